@@ -90,7 +90,7 @@ fn a_master_that_only_lost_its_address_had_not_stopped() {
     node.write("addresses", "2: eth0 inet 10.0.0.1/24 scope global eth0\n");
     node.wish("master");
     let told = told(&node);
-    assert!(told.len() == 1 && told[0].ends_with("s: the address 10.0.0.9 was missing here"), "{told:?}");
+    assert!(told.len() == 1 && told[0].ends_with("s: the address 127.0.0.9 was missing here"), "{told:?}");
 }
 
 /// keepalived may elect this node before DRBD has noticed that the peer is gone.

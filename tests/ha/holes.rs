@@ -12,7 +12,7 @@ fn with_metalogger() -> Node {
     fs::create_dir(node.path("ml")).unwrap();
     fs::create_dir_all(node.path("data/.mfs-ha")).unwrap();
     node.write("data/.mfs-ha/reserve", "");
-    node.write("mfsmetalogger.cfg", &format!("MASTER_HOST = 10.0.0.9\nDATA_PATH = {}\n", node.path("ml").display()));
+    node.write("mfsmetalogger.cfg", &format!("MASTER_HOST = 127.0.0.9\nDATA_PATH = {}\n", node.path("ml").display()));
     node.set(&format!("METALOGGER_CFG={}", node.path("mfsmetalogger.cfg").display()));
     let all = lines(&node);
     let (old, new) = all.split_at(140);

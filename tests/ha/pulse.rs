@@ -200,7 +200,7 @@ fn the_address_comes_back_to_the_active_node_and_leaves_the_standby() {
     assert_eq!(node.says("vip"), "yes", "{}", node.read("log"));
 
     let node = Node::alone("node1");
-    node.write("addresses", "2: eth0 inet 10.0.0.1/24 scope global eth0\n2: eth0 inet 10.0.0.9/24 scope global eth0\n");
+    node.write("addresses", "2: eth0 inet 10.0.0.1/24 scope global eth0\n2: eth0 inet 127.0.0.9/24 scope global eth0\n");
     node.shell("prepare; snapshot; : >\"$RUN/busy\"; watch_address");
     assert_eq!(node.says("vip"), "yes", "a promotion under way is left alone");
     let out = node.shell("prepare; snapshot; rm -f \"$RUN/busy\"; exec 7>\"$RUN/lock\"; flock 7; watch_address 7>&-");
@@ -213,11 +213,11 @@ fn the_address_comes_back_to_the_active_node_and_leaves_the_standby() {
 #[test]
 fn an_address_that_a_person_added_leaves_the_standby_wherever_it_is() {
     let node = Node::alone("node1");
-    node.write("addresses", "2: eth0 inet 10.0.0.1/24 scope global eth0\n3: eth1 inet 10.0.0.9/32 scope global eth1\n");
+    node.write("addresses", "2: eth0 inet 10.0.0.1/24 scope global eth0\n3: eth1 inet 127.0.0.9/32 scope global eth1\n");
     node.shell("prepare; snapshot; watch_address");
     assert_eq!(node.says("vip"), "no", "{}", node.read("log"));
-    assert!(node.read("calls").contains("ip addr del 10.0.0.9/32 dev eth1\n"), "{}", node.read("calls"));
-    node.write("addresses", "2: eth0 inet 10.0.0.9/24 scope global eth0\n");
+    assert!(node.read("calls").contains("ip addr del 127.0.0.9/32 dev eth1\n"), "{}", node.read("calls"));
+    node.write("addresses", "2: eth0 inet 127.0.0.9/24 scope global eth0\n");
     node.fake("ip", "case $1 in -o) cat \"$S/addresses\" ;; *) exit 2 ;; esac");
     node.write("log", "");
     node.shell("prepare; snapshot; watch_address");
@@ -230,7 +230,7 @@ fn the_virtual_address_goes_where_the_nodes_own_is_now() {
     let node = Node::alone("node1");
     let moved = "prepare; interface; sed -i 's/eth0/bond0/g' \"$S/addresses\"; vip_up; echo \"$? $INTERFACE\"";
     assert_eq!(node.prints(moved), "0 bond0\n");
-    assert!(node.read("calls").contains("ip addr add 10.0.0.9/24 dev bond0\n"), "{}", node.read("calls"));
+    assert!(node.read("calls").contains("ip addr add 127.0.0.9/24 dev bond0\n"), "{}", node.read("calls"));
     // While the network is restarted.
     node.write("addresses", "");
     assert_eq!(node.prints("prepare; INTERFACE=bond0 found_interface=bond0; vip_up; echo $?"), "1\n");
@@ -259,7 +259,7 @@ fn the_router_learns_where_the_address_is_now() {
         node.fake("ip", &format!("echo '{route}'"));
         node.write("calls", "");
         node.shell("prepare; INTERFACE=eth0; garp 1; wait");
-        node.read("calls").contains("arping -q -c 1 -w 1 -I eth0 -s 10.0.0.9 10.0.0.254\n")
+        node.read("calls").contains("arping -q -c 1 -w 1 -I eth0 -s 127.0.0.9 10.0.0.254\n")
     };
     assert!(asked("default via 10.0.0.254 proto static "), "{}", node.read("calls"));
     assert!(!asked("default scope link "));
@@ -322,14 +322,14 @@ fn a_demotion_that_was_killed_is_gone_on_with() {
 fn an_address_astray_is_seen_at_the_next_look() {
     let look = &format!("{AGENT}; bad=0 good=0 told=''; tick; end_pulse");
     let table = |here: bool| {
-        let own = if here { "           |-- 10.0.0.9\n              /32 host LOCAL\n" } else { "" };
+        let own = if here { "           |-- 127.0.0.9\n              /32 host LOCAL\n" } else { "" };
         format!(
             "Main:\n  +-- 0.0.0.0/0 3 0 5\n     |-- 10.0.0.0\n        /24 link UNICAST\n{own}           |-- 10.0.0.1\n              /32 host LOCAL\n"
         )
     };
     let (without, with) = (
         "2: eth0 inet 10.0.0.1/24 scope global eth0\n",
-        "2: eth0 inet 10.0.0.1/24 scope global eth0\n2: eth0 inet 10.0.0.9/24 scope global eth0\n",
+        "2: eth0 inet 10.0.0.1/24 scope global eth0\n2: eth0 inet 127.0.0.9/24 scope global eth0\n",
     );
     let node = Node::alone("node1");
     node.write("addresses", with);

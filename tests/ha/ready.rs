@@ -65,8 +65,8 @@ fn each_thing_a_promotion_needs_is_looked_at() {
             n.fake("drbdadm", "echo /dev/vg/mfs");
             n.fake("dd", "echo 'Input/output error' >&2; exit 1");
         }),
-        ("address several machines answer for 10.0.0.9", |n| {
-            answered_by(n, "10.0.0.9", &["02:00:00:00:00:01", "02:00:00:00:00:02"]);
+        ("address several machines answer for 127.0.0.9", |n| {
+            answered_by(n, "127.0.0.9", &["02:00:00:00:00:01", "02:00:00:00:00:02"]);
             answered_by(n, "10.0.0.2", &["02:00:00:00:00:01"]);
         }),
     ];
@@ -78,13 +78,13 @@ fn each_thing_a_promotion_needs_is_looked_at() {
         assert!(node.read("run/ready").ends_with(&lacking), "what status and gates read");
     }
     let node = standby();
-    answered_by(&node, "10.0.0.9", &["02:00:00:00:00:0a", "02:00:00:00:00:0A"]);
+    answered_by(&node, "127.0.0.9", &["02:00:00:00:00:0a", "02:00:00:00:00:0A"]);
     assert_eq!(lacks(&node), "", "one machine answers twice");
-    for address in ["10.0.0.9", "10.0.0.2"] {
+    for address in ["127.0.0.9", "10.0.0.2"] {
         answered_by(&node, address, &["02:00:00:00:00:0a", "02:00:00:00:00:0b"]);
     }
     assert_eq!(lacks(&node), "", "the other master has two interfaces in this network");
-    answered_by(&node, "10.0.0.9", &["02:00:00:00:00:0a", "02:00:00:00:00:0b", "02:00:00:00:00:0c"]);
+    answered_by(&node, "127.0.0.9", &["02:00:00:00:00:0a", "02:00:00:00:00:0b", "02:00:00:00:00:0c"]);
     assert!(lacks(&node).starts_with("address several machines answer"), "a foreign machine answers after them");
 }
 

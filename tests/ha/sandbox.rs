@@ -85,6 +85,11 @@ fn program() -> &'static Path {
     })
 }
 
+/// The program that is to replace the script does what it can already.
+pub fn by_program() -> bool {
+    std::env::var_os("MFS_HA_PROGRAM").is_some()
+}
+
 /// By this name mfsmaster tries a configuration, and accepts it.
 const TRIAL: &str = "[ \"${0##*/}\" != mfs-trial ] || exec echo 'mfsmaster daemon initialized properly'";
 
@@ -98,15 +103,15 @@ impl Node {
         let peer = if name == "node1" { "node2" } else { "node1" };
         let dir = node.dir.path().display();
         node.write("mfs-ha", ha::SCRIPT);
-        // The program that is to replace the script does what it can already.
         let whole = std::env::var("MFS_HA_PROGRAM").ok();
         // It sees that the volume is a directory of this machine.
         let reserve = whole.as_ref().map_or("", |_| "8");
         if let Some(program) = whole {
             node.write("script", ha::SCRIPT);
-            let does = "before-master | exec-master | status | report | votes | prove | trial | view | serve";
+            let does = "before-master | exec-master | status | report | votes | prove | trial | view | serve | reconcile | fence";
             let text = format!(
-                "case ${{MFS_HA_FUNCTIONS_ONLY:-no}}=${{1:-}} in no=agent | no=worker) shift; set -- serve ;; esac\n\
+                "case ${{MFS_HA_FUNCTIONS_ONLY:-no}}=${{1:-}} in no=agent | no=worker) shift; set -- serve ;; \
+                 no=unfence | no=master-exited) exit ;; esac\n\
                  [ \"${{MFS_HA_FUNCTIONS_ONLY:-no}}\" != no ] || case ${{1:-}} in {does}) . \"$MFS_HA_CONF\"; export PATH; exec {program} \"$@\" ;; esac\n\
                  . {dir}/script\n"
             );
@@ -117,7 +122,7 @@ impl Node {
             "conf",
             &format!(
                 "NODE={name} PEER={peer} ADDRESS=10.0.0.1 PEER_ADDRESS=10.0.0.2 INTERFACE=\n\
-                 VIP=10.0.0.9 VIP_PREFIX=24 MOUNT_POINT={dir}/data DATA_PATH={dir}/data/mfs\n\
+                 VIP=127.0.0.9 VIP_PREFIX=24 MOUNT_POINT={dir}/data DATA_PATH={dir}/data/mfs\n\
                  WITNESSES='{witnesses}' WITNESS_PORT={port} WITNESS_SECRET='s3cret $x' WITNESS_WAIT=20\n\
                  RUN={dir}/run VAR={dir}/var PROC={dir}/proc MASTER_BIN={dir}/bin/mfsmaster\n\
                  PROGRAM={} MASTER_CFG={dir}/etc/mfsmaster.cfg PASSWD={dir}/etc/passwd EMERGENCY_PLACES={dir}/emergency\n\
@@ -129,8 +134,8 @@ impl Node {
         for (program, body) in FAKES {
             node.fake(program, body);
         }
-        // The agent asks mfsmaster at the virtual address: no test may connect to a machine. `answers` has it one word earlier.
-        let silent = "[ \"${4-}\" != 10.0.0.9 ] || exit 1\n[ \"${5-}\" != 10.0.0.9 ] || exec sleep 600";
+        // mfsmaster is asked at the virtual address: nobody is there. `answers` has it one word earlier.
+        let silent = "[ \"${4-}\" != 127.0.0.9 ] || exit 1\n[ \"${5-}\" != 127.0.0.9 ] || exec sleep 600";
         node.write("bin/bash", &format!("#!/bin/sh\n{silent}\nexec /bin/bash \"$@\"\n"));
         node.executable("bin/bash");
         let owner = fs::metadata(node.path("data/mfs")).unwrap();
@@ -175,7 +180,7 @@ impl Node {
         }
         fs::rename(new, path).unwrap();
         // The program reads the kernel's own table of them.
-        if sub == "addresses" && std::env::var_os("MFS_HA_PROGRAM").is_some() {
+        if sub == "addresses" && by_program() {
             let address = |line: &str| Some(line.split(" inet ").nth(1)?.split('/').next()?.to_owned());
             let table = text.lines().filter_map(address).map(|address| format!("|-- {address}\n/32 host LOCAL\n"));
             self.write("proc/net/fib_trie", &table.collect::<String>());
@@ -231,7 +236,7 @@ impl Node {
         self.write("proc/mounts", &format!("/dev/drbd0 {} xfs rw 0 0\n", self.path("data").display()));
         self.write("unit", "active\n");
         self.write("proc/net/tcp", "  sl\n0: 00000000:24CD 00000000:0000 0A x\n");
-        self.write("addresses", "2: eth0 inet 10.0.0.1/24 scope global eth0\n2: eth0 inet 10.0.0.9/24 scope global eth0\n");
+        self.write("addresses", "2: eth0 inet 10.0.0.1/24 scope global eth0\n2: eth0 inet 127.0.0.9/24 scope global eth0\n");
     }
 
     /// Its mfsmaster listens at this port of loopback, where its virtual address is too.
@@ -250,6 +255,8 @@ impl Node {
 
     /// Runs `mfs-ha ARGS`.
     pub fn ha(&self, args: &[&str]) -> Output {
+        // DRBD's question is the service's.
+        let _service = (args == ["fence"] && by_program()).then(|| self.spawn(&["worker"]));
         self.command("sh").arg(self.path("mfs-ha")).args(args).output().unwrap()
     }
 

@@ -99,7 +99,7 @@ fn the_timeline_names_every_step_in_order() {
     let marks: Vec<(u64, &str)> = lines.map(|l| l.split_once(' ').unwrap()).map(|(at, what)| (at.parse().unwrap(), what)).collect();
     assert!(marks.is_sorted_by_key(|(at, _)| *at) && marks.last().unwrap().0 <= now);
     let words: Vec<&str> = marks.iter().map(|(_, what)| *what).collect();
-    let expected = ["yield: begin", "demote: begin", "demote: mfsmaster stopped", "demote: 10.0.0.9 removed"];
+    let expected = ["yield: begin", "demote: begin", "demote: mfsmaster stopped", "demote: 127.0.0.9 removed"];
     assert_eq!(words[..4], expected, "{timeline}");
     assert_eq!(words.last(), Some(&"demote: done"));
 }

@@ -53,7 +53,7 @@ fn a_right_configuration_is_accepted() {
     // The addresses that a master has when it serves.
     configure(
         &node,
-        "MATOCL_LISTEN_HOST = 10.0.0.9\nMATOCS_LISTEN_HOST = localhost\nMATOML_LISTEN_HOST = 10.0.0.1",
+        "MATOCL_LISTEN_HOST = 127.0.0.9\nMATOCS_LISTEN_HOST = localhost\nMATOML_LISTEN_HOST = 10.0.0.1",
         "10.0.0.0/24 /shop rw,mapall=0",
     );
     let metadata = std::fs::read_dir(node.path("data/mfs")).unwrap().count();
@@ -67,9 +67,9 @@ fn what_mfsmaster_refuses_is_told_with_its_line() {
     let node = with_program(as_standby(Node::alone("node2")));
     for (setting, export, told) in [
         (
-            "MATOCL_LISTEN_HOST = 10.0.0.1,10.0.0.9",
+            "MATOCL_LISTEN_HOST = 10.0.0.1,127.0.0.9",
             "",
-            "mfsmaster would not start: main master server module: can't listen on 10.0.0.1,10.0.0.9:9421",
+            "mfsmaster would not start: main master server module: can't listen on 10.0.0.1,127.0.0.9:9421",
         ),
         ("MATOCL_LISTEN_PORT = 9421,9431", "", "can't listen on *:9421,9431"),
         ("MATOCL_LISTEN_HOST = master.invalid", "", "can't listen on master.invalid:9421"),

@@ -404,7 +404,7 @@ fn with_its_address_aside(node: &Node, witnesses: &Witnesses) -> Running {
     witnesses.deafen_all(true);
     node.lost("Primary");
     let fence = node.spawn(&["fence"]);
-    node.until("the address is aside", |n| !n.read("addresses").contains("10.0.0.9/"));
+    node.until("the address is aside", |n| !n.read("addresses").contains("127.0.0.9/"));
     fence
 }
 
@@ -416,10 +416,10 @@ fn a_primary_that_nobody_answers_puts_its_address_aside_until_it_has_the_votes()
     let mut fence = with_its_address_aside(&one, &witnesses);
     // The agent does not bring it back either: nothing gives it the right to.
     one.shell("correct_address");
-    assert!(!one.read("addresses").contains("10.0.0.9/"));
+    assert!(!one.read("addresses").contains("127.0.0.9/"));
     witnesses.deafen_all(false);
     assert_eq!(fence.0.wait().unwrap().code(), Some(4), "{}", one.read("log"));
-    assert!(one.read("addresses").contains("10.0.0.9/"));
+    assert!(one.read("addresses").contains("127.0.0.9/"));
     assert!(!one.exists("proc/sysrq-trigger"));
 }
 
@@ -433,7 +433,7 @@ fn a_primary_does_not_serve_again_beside_a_missing_disk_until_it_has_the_votes()
     assert_eq!(fence.0.wait().unwrap().code(), Some(1), "{}", one.read("log"));
     let corrected = || {
         one.shell("correct_address");
-        one.read("addresses").contains("10.0.0.9/")
+        one.read("addresses").contains("127.0.0.9/")
     };
     assert!(!corrected(), "{}", one.read("log"));
     one.write("var/holding", "token\n");
@@ -1410,7 +1410,7 @@ fn the_address_is_back_when_the_peer_is() {
     let mut fence = with_its_address_aside(&one, &witnesses);
     one.in_sync("Primary/Secondary");
     assert_eq!(fence.0.wait().unwrap().code(), Some(1), "{}", one.read("log"));
-    assert!(one.read("addresses").contains("10.0.0.9/"), "{}", one.read("log"));
+    assert!(one.read("addresses").contains("127.0.0.9/"), "{}", one.read("log"));
     assert!(!one.exists("proc/sysrq-trigger"));
 }
 

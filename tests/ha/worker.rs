@@ -28,10 +28,10 @@ fn an_earlier_virtual_address_goes_with_the_next_demotion() {
     node.set("VIP=10.0.0.8 INTERFACE=eth1");
     assert_eq!(node.status(&["reconcile"]), 0);
     let has = |address: &str| node.read("addresses").contains(&format!(" {address}/"));
-    assert!(has("10.0.0.8") && has("10.0.0.9"), "what is connected stays so: {}", node.read("log"));
+    assert!(has("10.0.0.8") && has("127.0.0.9"), "what is connected stays so: {}", node.read("log"));
     node.wish("fault");
-    assert!(!has("10.0.0.8") && !has("10.0.0.9") && has("10.0.0.1"), "{}", node.read("log"));
-    assert_eq!(calls(&node, "ip addr del 10.0.0.9/24 dev eth0"), 1, "the new one is on another interface");
+    assert!(!has("10.0.0.8") && !has("127.0.0.9") && has("10.0.0.1"), "{}", node.read("log"));
+    assert_eq!(calls(&node, "ip addr del 127.0.0.9/24 dev eth0"), 1, "the new one is on another interface");
 }
 
 /// In the middle of a change of the virtual address some nodes know the old one, some the new one.
@@ -41,15 +41,15 @@ fn a_takeover_brings_the_next_virtual_address_too() {
     node.set("NEXT_VIP=10.0.0.8/24");
     node.wish("master");
     let has = |address: &str| node.read("addresses").contains(&format!(" {address}/24 "));
-    assert!(has("10.0.0.8") && has("10.0.0.9"), "{}", node.read("log"));
+    assert!(has("10.0.0.8") && has("127.0.0.9"), "{}", node.read("log"));
     node.until("the neighbours are told", |n| n.read("calls").contains("arping -q -A -c 1 -w 1 -I eth0 10.0.0.8\n"));
     // Cut off from everybody: the peer may bring both.
     node.shell("withdraw_address");
-    assert!(!has("10.0.0.8") && !has("10.0.0.9"), "{}", node.read("log"));
+    assert!(!has("10.0.0.8") && !has("127.0.0.9"), "{}", node.read("log"));
     node.shell("restore_address");
-    assert!(has("10.0.0.8") && has("10.0.0.9"), "{}", node.read("log"));
+    assert!(has("10.0.0.8") && has("127.0.0.9"), "{}", node.read("log"));
     node.wish("fault");
-    assert!(!has("10.0.0.8") && !has("10.0.0.9") && has("10.0.0.1"), "{}", node.read("log"));
+    assert!(!has("10.0.0.8") && !has("127.0.0.9") && has("10.0.0.1"), "{}", node.read("log"));
 }
 
 #[test]
@@ -378,7 +378,7 @@ fn a_master_with_other_metadata_is_gone_before_the_address_comes() {
         node.wish("master");
     });
     assert!(node.read("log").contains(&format!("killing process {pid} ()")), "{}", node.read("log"));
-    assert!(!node.read("addresses-then").contains("10.0.0.9"), "{}", node.read("addresses-then"));
+    assert!(!node.read("addresses-then").contains("127.0.0.9"), "{}", node.read("addresses-then"));
     assert_eq!(["role", "listening", "vip"].map(|key| node.says(key)), ["Primary", "yes", "yes"]);
     assert_eq!(calls(&node, "systemctl start moosefs-master"), 1);
 }

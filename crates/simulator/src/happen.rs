@@ -305,8 +305,22 @@ impl World {
     }
     /// `mfsctl failover --force`: the active master is off.
     pub fn forced(&mut self, node: usize) {
-        if !self.nodes[1 - node].on {
-            self.person(node, Person::Seize);
+        if self.nodes[1 - node].on {
+            return;
         }
+        if self.random.one_in(2) {
+            self.person(node, Person::Seize);
+        } else {
+            self.person(node, Person::Alone);
+            self.unplugged[1 - node] += 1;
+            self.heard(node);
+        }
+    }
+    pub fn heard(&mut self, node: usize) {
+        if self.nodes[node].core.notes.forced {
+            return self.at(self.now + 2_000, Event::Heard(node));
+        }
+        self.unplugged[1 - node] -= 1;
+        self.switch_on(1 - node);
     }
 }

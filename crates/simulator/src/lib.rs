@@ -127,6 +127,8 @@ pub enum Event {
         sound: Option<u32>,
     },
     Forced(usize),
+    /// A person said that this one goes on alone: the other machine stays off until the witnesses know.
+    Heard(usize),
     /// A person looks after a master that was rolled back.
     Chosen,
     /// A master that is being shut down is off as soon as everything has stopped.
@@ -351,6 +353,7 @@ impl World {
             Event::Ends(number) => self.fault_ends(number),
             Event::Mover { from, until, sound } => self.mover(from, until, sound),
             Event::Forced(node) => self.forced(node),
+            Event::Heard(node) => self.heard(node),
             Event::Chosen => self.chosen(),
             Event::Halts { node, boot, until } => self.halts(node, boot, until),
             Event::OldLists => self.forget_old_lists(),

@@ -27,9 +27,9 @@ pub(crate) struct Fence {
 impl Core {
     pub(crate) fn fence(&mut self) {
         let serves = self.seen.primary();
-        if self.lists.all() == 0 {
-            // Nobody can judge: the one that serves goes on, the other one never takes over by itself.
-            return self.act(Action::Fenced(serves));
+        if self.notes.forced || self.lists.all() == 0 {
+            // Nobody can judge, but a person. The one that serves goes on, the other one never takes over by itself.
+            return self.act(Action::Fenced(serves || self.notes.forced));
         }
         if !serves && self.now < self.refused_until {
             return self.act(Action::Fenced(false));

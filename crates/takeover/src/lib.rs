@@ -30,6 +30,8 @@ pub use words::{Action, Input, Person, Reply, Step, Verb, Wish};
 pub struct Notes {
     /// The votes that this node has, until both masters are in sync.
     pub votes: Option<Token>,
+    /// A person gave them, and the witnesses do not know yet.
+    pub forced: bool,
     /// The peer's disk has changes that this one lacks.
     pub older: bool,
     /// The disk failed while this program did not run: the peer may have gone on since. The votes stay, so that nobody serves before both have met.

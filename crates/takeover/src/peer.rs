@@ -43,6 +43,10 @@ impl Core {
             self.peer.waited = false;
             self.peer.connect_tries = 0;
             (self.peer.was_connected, self.memory.lost, self.memory.quorum) = (true, None, None);
+            if core::mem::take(&mut self.notes.forced) {
+                // It is not dead any more.
+                self.act(Action::Keep);
+            }
             if seen.in_sync() {
                 self.end_refusal();
                 if self.memory.peer_named && seen.role == Role::Secondary && !self.votes_busy() {
@@ -115,7 +119,8 @@ impl Core {
     }
     /// Whether its votes still count: one that was cut off does not know who got them meanwhile.
     pub fn confirmed(&self) -> bool {
-        self.seen.connected() || self.notes.votes.is_none() || self.lists.all() == 0 || self.peer.was_connected || self.quorum_seen()
+        let alone = self.notes.votes.is_some() && self.lists.all() != 0 && !self.notes.forced;
+        !alone || self.seen.connected() || self.peer.was_connected || self.quorum_seen()
     }
 
     /// The disk fails, and the peer's, which had all data, may go on: right after that no votes tell yet whose data are newer. Or the disk is

@@ -23,7 +23,7 @@ impl Core {
             Person::Restart => seen.primary() && self.job.is_none(),
             Person::StayDown => !self.paused(),
             // One without a disk can serve nobody, and may still have the votes.
-            Person::Seize => !seen.connected() || (seen.peer_role != Role::Primary && seen.beside_missing_disk()),
+            Person::Seize | Person::Alone => !seen.connected() || (seen.peer_role != Role::Primary && seen.beside_missing_disk()),
             Person::AcceptLoss => !seen.connected(),
             Person::Moved | Person::Hold(_) | Person::Release | Person::ComeBack => true,
         };
@@ -70,6 +70,11 @@ impl Core {
                 let token = self.claim_token();
                 self.untidy();
                 self.ask(Why::Seize, Verb::Seize, token, 0, WITNESS_WAIT);
+            }
+            Person::Alone => {
+                (self.refused_until, self.memory.fault, self.notes.forced) = (0, None, true);
+                let token = self.claim_token();
+                self.note_votes(token);
             }
             Person::AcceptLoss => {
                 (self.notes.older, self.notes.unsure, self.notes.rolled_back) = (false, false, false);

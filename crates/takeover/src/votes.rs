@@ -96,7 +96,11 @@ impl Core {
     }
     pub(crate) fn claim(&mut self, why: Why, token: Token, after: Ms, patience: Ms) {
         (self.votes.tidy, self.votes.claimed_at) = (false, self.now);
-        let verb = if self.notes.votes == Some(token) { Verb::Hold } else { Verb::Claim };
+        let verb = match self.notes.votes == Some(token) {
+            true if self.notes.forced => Verb::Seize,
+            true => Verb::Hold,
+            false => Verb::Claim,
+        };
         self.ask(why, verb, token, after, patience);
     }
     fn release(&mut self, token: Token) {
@@ -163,13 +167,17 @@ impl Core {
     }
 
     pub(crate) fn note_votes(&mut self, token: Token) {
-        self.notes.votes = Some(token);
+        (self.notes.votes, self.memory.taken) = (Some(token), false);
         self.act(Action::Keep);
     }
     fn answered(&mut self, question: &Question, verdict: Verdict) {
         let Verdict { agreed, refused, quorate } = verdict;
         if agreed && matches!(question.why, Why::Outlive | Why::Promote | Why::Seize) {
             self.note_votes(question.token);
+        }
+        if agreed && self.notes.forced && self.notes.votes == Some(question.token) {
+            self.notes.forced = false;
+            self.act(Action::Keep);
         }
         match question.why {
             Why::Fence => self.fence_claimed(question.token, agreed, refused),
@@ -194,8 +202,7 @@ impl Core {
         if self.votes_busy() || self.fence.is_some() {
             return;
         }
-        if self.notes.votes.take().is_some() {
-            self.act(Action::Keep);
+        if self.lose_votes().is_some() {
             self.votes.tidy_at = self.now;
         }
         if self.now >= self.votes.tidy_at {
@@ -206,10 +213,15 @@ impl Core {
     }
     /// The peer goes on with all data.
     pub(crate) fn give_back(&mut self) {
-        if let Some(token) = self.notes.votes.take() {
-            self.act(Action::Keep);
+        if let Some(token) = self.lose_votes() {
             self.release(token);
         }
+    }
+    fn lose_votes(&mut self) -> Option<Token> {
+        let votes = self.notes.votes.take()?;
+        self.notes.forced = false;
+        self.act(Action::Keep);
+        Some(votes)
     }
     pub(crate) fn untidy(&mut self) {
         (self.votes.tidy, self.votes.tidy_at) = (false, self.votes.tidy_at.min(self.now + 5_000));

@@ -64,6 +64,8 @@ pub enum Person {
     ComeBack,
     /// The peer is dead: this node takes the votes from it.
     Seize,
+    /// So are the witnesses: this node goes on by a person's word. They hear of it as soon as they answer.
+    Alone,
     /// Changes that only the peer has are lost: this node may serve what it has.
     AcceptLoss,
 }

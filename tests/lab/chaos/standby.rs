@@ -152,7 +152,6 @@ pub fn off_for_a_day(a: &Arena, r: &Roles) -> Done {
 /// What is acknowledged while the standby is down is on one disk, and that fails. Beside a master without a disk DRBD takes the standby's old
 /// data for the newest. Only when the disk is back, as `mfsctl status` advises, does one of them serve again, and nothing is lost.
 pub fn newest_disk_fails(a: &Arena, r: &Roles) -> Done {
-    let begin = a.sh(&r.standby, CURSOR)?;
     a.sh(&r.standby, "drbdadm down mfs")?;
     a.until("the active node knows that it was shut down", 20, || a.sh(&r.active, "grep -q ds:UpToDate/Outdated /proc/drbd").is_ok())?;
     // What only the active node has.
@@ -160,8 +159,9 @@ pub fn newest_disk_fails(a: &Arena, r: &Roles) -> Done {
     a.sh(&r.active, DISK_FAILS)?;
     let gave_up = a.until("it steps down, and has the votes", 60, || a.sh(&r.active, STEPPED_DOWN).is_ok());
     a.sh(&r.standby, "drbdadm up mfs")?;
-    let refusal = format!("journalctl -t mfs-ha --after-cursor='{}' --no-pager | grep 'which has no disk now'", begin.trim());
-    let refused = a.until("the old data are refused", 60, || a.sh(&r.standby, &refusal).is_ok());
+    // In a fault because the witnesses name the other one; or unfit, where that one has let go of it.
+    let refusal = "mfs-ha status | grep -E '^why=.*(no disk now|Outdated)'";
+    let refused = a.until("the old data are refused", 60, || a.sh(&r.standby, refusal).is_ok());
     let advice = a.world.mfsctl(&["status", "--format", "json"], 120).out;
     let serves = a.sh(&r.standby, "grep -q ro:Primary /proc/drbd").is_ok();
     // The disk is good, and a boot attaches it.
