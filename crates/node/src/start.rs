@@ -188,7 +188,8 @@ pub fn note_running(settings: &Settings) {
     if settings.var.join("served").exists() && release::noted(settings).exists() {
         return;
     }
-    let process = run(Duration::from_secs(5), Command::new("systemctl").args(["show", "-p", "MainPID", "moosefs-master"])).unwrap_or_default();
+    let process =
+        run(Duration::from_secs(5), Command::new("systemctl").args(["show", "-p", "MainPID", "moosefs-master"])).unwrap_or_default();
     note(settings, &settings.proc.join(process.trim_start_matches("MainPID=")).join("exe").display().to_string());
 }
 

@@ -13,6 +13,8 @@ use simulator::{Kind, World};
 /// Of each kind how many runs had it, and the first seeds; None is what nothing could have helped.
 type Found = BTreeMap<Option<Kind>, Vec<u64>>;
 
+const HELPLESS: &str = "two failures within a second: nothing could have helped";
+
 fn main() -> ExitCode {
     let words: Vec<String> = std::env::args().skip(1).collect();
     let number = |name: &str| words.iter().position(|word| word == name).and_then(|at| words.get(at + 1)?.parse::<u64>().ok());
@@ -37,15 +39,13 @@ fn one(seed: u64) -> ExitCode {
         println!("{line}");
     }
     for violation in &world.verdict.violations {
-        println!("{}: {}", name_of(violation.kind), violation.why);
+        let helpless = if world.verdict.helpless(violation) { format!(" ({HELPLESS})") } else { String::new() };
+        println!("{}: {}{helpless}", name_of(violation.kind), violation.why);
     }
     if world.verdict.violations.is_empty() {
         println!("nothing went wrong");
         ExitCode::SUCCESS
     } else {
-        if world.verdict.helpless() {
-            println!("nothing could have helped: two failures within a second took the newest data");
-        }
         ExitCode::FAILURE
     }
 }
@@ -66,8 +66,8 @@ fn many(from: u64, runs: u64, cores: u64, first: bool) -> ExitCode {
             }
             let mut world = World::new(seed);
             world.run();
-            let helpless = world.verdict.helpless();
             for violation in &world.verdict.violations {
+                let helpless = world.verdict.helpless(violation);
                 if !helpless {
                     eprintln!("seed {seed}: {}", violation.why);
                 }
@@ -85,11 +85,10 @@ fn many(from: u64, runs: u64, cores: u64, first: bool) -> ExitCode {
             found.entry(kind).or_default().extend(seeds);
         }
     });
-    for (kind, name) in
-        Kind::ALL.iter().map(|(kind, name)| (Some(*kind), *name)).chain([(None, "two failures within a second: nothing could have helped")])
-    {
+    for (kind, name) in Kind::ALL.iter().map(|(kind, name)| (Some(*kind), *name)).chain([(None, HELPLESS)]) {
         let mut seeds = found.remove(&kind).unwrap_or_default();
         seeds.sort_unstable();
+        seeds.dedup();
         let some: Vec<String> = seeds.iter().take(5).map(u64::to_string).collect();
         println!("{name:<56} {:>6}  {}", seeds.len(), some.join(" "));
         if kind.is_some() && !seeds.is_empty() {

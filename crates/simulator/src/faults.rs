@@ -48,6 +48,8 @@ pub enum Fault {
     MasterHangs(bool),
     /// mfsmaster does not start on this master.
     CannotStart(Who),
+    /// What is repaired before mfsmaster serves on this master takes so long.
+    StartsLate(Who, Ms),
     /// The program that holds the core is killed, and started again.
     ProgramKilled(Who),
     /// systemd starts it again.
@@ -60,7 +62,11 @@ pub enum Fault {
     RolledBack(Who, Ms, bool),
     /// A standby that is shut down notes that its data get old, and the other side knows it.
     CleanStop(Who),
+    /// Its volume is another cluster's, until a person lets it copy everything.
+    ForeignData(Who),
     PlannedMove,
+    /// mfsctl is killed in a planned move: before it lets the active master go, or after that.
+    MoveCutOff(bool),
     Hold(Who),
     Restart,
     StayDown(Who),
@@ -80,6 +86,7 @@ impl Fault {
                 | Fault::WitnessForgets(_)
                 | Fault::AddressRemoved
                 | Fault::AddressDoubled
+                | Fault::StartsLate(..)
                 | Fault::Hold(_)
                 | Fault::NewWitnesses(_)
         )
@@ -115,6 +122,7 @@ impl Fault {
             Kind::MasterEnds => Fault::MasterEnds,
             Kind::MasterHangs => Fault::MasterHangs(!long),
             Kind::CannotStart => Fault::CannotStart(who),
+            Kind::StartsLate => Fault::StartsLate(who, random.range(1_000, 20_000)),
             Kind::ProgramKilled => Fault::ProgramKilled(who),
             Kind::KeepalivedKilled => return (Fault::KeepalivedKilled(who), 2_000),
             Kind::KeepalivedDeaf => Fault::KeepalivedDeaf(Who::Standby),
@@ -124,6 +132,7 @@ impl Fault {
             Kind::CleanStop => Fault::CleanStop(Who::Standby),
             Kind::CleanReboot => return (Fault::CleanStop(who), 2_000),
             Kind::PlannedMove => return (Fault::PlannedMove, time.max(15_000)),
+            Kind::MoveCutOff => return (Fault::MoveCutOff(random.one_in(2)), time.max(15_000)),
             Kind::Hold => Fault::Hold(who),
             Kind::Restart => Fault::Restart,
             Kind::StayDown => Fault::StayDown(who),

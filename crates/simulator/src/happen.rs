@@ -1,11 +1,23 @@
 //! How faults begin and end, and what people do.
 
-use takeover::{Disk, Input, Lists, Ms, Person, Role, Wish};
+use takeover::{Disk, Input, Link, Lists, Ms, Person, Role, Wish};
 
+use crate::drbd::Platter;
 use crate::faults::{Fault, Who, all_links_of};
 use crate::keepalived::Vrrp;
 use crate::verdict::Kind;
 use crate::{Event, Here, MACHINES, MASTERS, NAMES, World, tell};
+
+/// The person who moves the master.
+#[derive(Clone, Copy, Debug)]
+pub struct Mover {
+    from: usize,
+    until: Ms,
+    /// How many faults there were, where it began with a sound pair.
+    sound: Option<u32>,
+    /// mfsctl lives to tell the end of the move.
+    ends: bool,
+}
 
 impl World {
     fn which(&self, who: Who) -> usize {
@@ -33,6 +45,8 @@ impl World {
             Fault::FileSystem(who) => Fault::FileSystem(at(who)),
             Fault::Frozen(who, clock) => Fault::Frozen(at(who), *clock),
             Fault::CannotStart(who) => Fault::CannotStart(at(who)),
+            Fault::StartsLate(who, by) => Fault::StartsLate(at(who), *by),
+            Fault::ForeignData(who) => Fault::ForeignData(at(who)),
             Fault::ProgramKilled(who) => Fault::ProgramKilled(at(who)),
             Fault::KeepalivedKilled(who) => Fault::KeepalivedKilled(at(who)),
             Fault::KeepalivedDeaf(who) => Fault::KeepalivedDeaf(at(who)),
@@ -116,6 +130,13 @@ impl World {
                 (self.nodes[active].hangs_since, self.nodes[active].sleeps) = (Some(self.now), sleeps);
             }
             Fault::CannotStart(Who::Master(node)) => self.nodes[node].cannot_start += 1,
+            Fault::StartsLate(Who::Master(node), by) => self.nodes[node].starts_late += by,
+            Fault::ForeignData(Who::Master(node)) => {
+                self.drbd_goes_down(node);
+                let platter = &mut self.nodes[node].platter;
+                *platter = Platter { current: self.random.draw(), age: platter.age, ..Platter::blank() };
+                self.drbd_starts(node);
+            }
             Fault::ProgramKilled(Who::Master(node)) => self.program_ends(node),
             Fault::KeepalivedKilled(Who::Master(node)) if self.nodes[node].on => self.keepalived_is_killed(node),
             Fault::KeepalivedDeaf(Who::Master(node)) => {
@@ -125,11 +146,13 @@ impl World {
             Fault::AddressRemoved => self.nodes[active].address = false,
             Fault::AddressDoubled => self.nodes[1 - active].address = true,
             Fault::CleanStop(Who::Master(node)) => self.shut_down(node),
-            Fault::PlannedMove => {
+            Fault::MoveCutOff(false) => self.person(active, Person::Yield(time)),
+            Fault::PlannedMove | Fault::MoveCutOff(true) => {
                 let sound = self.green(0) && self.green(1) && self.faults_now == 1;
                 self.person(active, Person::Yield(time));
                 let sound = sound && self.nodes[active].core.memory.yield_until > 0;
-                self.at(self.now + 100, Event::Mover { from: active, until: self.now + time, sound: sound.then_some(self.faults) });
+                let (sound, ends) = (sound.then_some(self.faults), fault == Fault::PlannedMove);
+                self.at(self.now + 100, Event::Mover(Mover { from: active, until: self.now + time, sound, ends }));
             }
             Fault::Hold(Who::Master(node)) => self.person(node, Person::Hold(time)),
             Fault::Restart => self.person(active, Person::Restart),
@@ -198,6 +221,13 @@ impl World {
                 }
             }
             Fault::CannotStart(Who::Master(node)) => self.nodes[node].cannot_start -= 1,
+            Fault::StartsLate(Who::Master(node), by) => self.nodes[node].starts_late -= by,
+            // `mfsctl split-brain resolve`
+            Fault::ForeignData(Who::Master(node)) => {
+                self.drbd_goes_down(node);
+                self.renew(node);
+                self.nodes[1 - node].link = Link::Connecting;
+            }
             Fault::ProgramKilled(Who::Master(node)) if self.nodes[node].on => self.after(node, 0, Here::ProgramStarts),
             Fault::CleanStop(Who::Master(node)) => {
                 self.unplugged[node] -= 1;
@@ -268,18 +298,18 @@ impl World {
         self.feed(node, Input::Witnesses(lists));
     }
 
-    /// The person who moves the master: waits until the peer is elected, then lets this one go.
-    pub fn mover(&mut self, from: usize, until: Ms, sound: Option<u32>) {
+    /// Waits until the peer is elected, then lets this one go.
+    pub fn mover(&mut self, mover: Mover) {
+        let Mover { from, until, sound, ends } = mover;
         if self.nodes[1 - from].core.memory.wish == Wish::Master {
             self.person(from, Person::LetGo);
+        } else if self.now < until {
+            return self.at(self.now + 200, Event::Mover(mover));
+        } else if sound == Some(self.faults) {
+            self.violation(Kind::NotMoved, &format!("{} still serves", NAMES[from]));
+        }
+        if ends {
             self.person(from, Person::Moved);
-        } else if self.now >= until {
-            if sound == Some(self.faults) {
-                self.violation(Kind::NotMoved, &format!("{} still serves", NAMES[from]));
-            }
-            self.person(from, Person::Moved);
-        } else {
-            self.at(self.now + 200, Event::Mover { from, until, sound });
         }
     }
     /// Where the only disk with the newest data was rolled back, nobody serves, and somebody has to choose from what is left.

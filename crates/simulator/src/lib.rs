@@ -27,6 +27,7 @@ pub use verdict::{Kind, Violation};
 
 use client::Client;
 use faults::{Fault, Who};
+use happen::Mover;
 use node::Node;
 use random::Random;
 use verdict::Verdict;
@@ -120,12 +121,7 @@ pub enum Event {
     Begins(usize),
     Ends(usize),
     /// The person who moves the master looks whether the other one was elected.
-    Mover {
-        from: usize,
-        until: Ms,
-        /// How many faults there were, where it began with a sound pair.
-        sound: Option<u32>,
-    },
+    Mover(Mover),
     Forced(usize),
     /// A person said that this one goes on alone: the other machine stays off until the witnesses know.
     Heard(usize),
@@ -351,7 +347,7 @@ impl World {
             Event::Snapshot(node) => self.snapshot(node),
             Event::Begins(number) => self.fault_begins(number),
             Event::Ends(number) => self.fault_ends(number),
-            Event::Mover { from, until, sound } => self.mover(from, until, sound),
+            Event::Mover(mover) => self.mover(mover),
             Event::Forced(node) => self.forced(node),
             Event::Heard(node) => self.heard(node),
             Event::Chosen => self.chosen(),

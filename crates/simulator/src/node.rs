@@ -66,6 +66,7 @@ pub struct Node {
     pub hangs_since: Option<Ms>,
     pub sleeps: bool,
     pub cannot_start: u8,
+    pub starts_late: Ms,
     pub write: Option<Write>,
     /// How many acknowledged records its data lacked when mfsmaster read them, until the first client is served.
     pub lacked: Option<u32>,
@@ -207,7 +208,7 @@ impl World {
         let time = match step {
             Step::Start => {
                 self.nodes[node].runs = true;
-                self.loading
+                self.loading + self.nodes[node].starts_late
             }
             Step::Stop => {
                 self.nodes[node].listens = false;
@@ -299,6 +300,7 @@ impl World {
             platter: old.platter,
             old: old.old,
             cannot_start: old.cannot_start,
+            starts_late: old.starts_late,
             ..Node::default()
         };
         self.after(node, wait, Here::ProgramStarts);

@@ -69,13 +69,26 @@ impl Verdict {
         let lost = self.silent.iter().chain(&self.frozen).filter(|(_, lost)| !runs && *lost == node).map(|(at, _)| *at).max();
         self.left_over.push(lost.unwrap_or(now));
     }
-    /// Two failures within a second took the only disk with the newest data, before anybody could note or tell that it was the only one.
-    pub fn helpless(&self) -> bool {
-        let near = |(at, _): &(Ms, usize), (other, _): &(Ms, usize)| at.abs_diff(*other) <= 1_000;
-        let two_disks = self.disks.iter().any(|disk| self.disks.iter().any(|other| disk.1 != other.1 && near(disk, other)));
-        let mut lost = self.silent.iter().chain(&self.frozen).chain(&self.disks);
-        let votes_left = lost.any(|(at, _)| self.left_over.iter().any(|since| at.abs_diff(*since) <= 1_000));
-        two_disks || votes_left || self.disks.iter().any(|disk| self.silent.iter().any(|silent| near(disk, silent)))
+    /// Whether nothing could have helped: it is what two failures within a second lead to, and came after them.
+    pub fn helpless(&self, violation: &Violation) -> bool {
+        let meet = |one: Ms, other: Ms| one.abs_diff(other) <= 1_000 && one.max(other) <= violation.at;
+        match violation.kind {
+            // The only disk with the newest data failed before anybody could note, or tell, that it was the only one.
+            Kind::RecordLost | Kind::OlderServed => self.disks.iter().any(|(at, node)| {
+                let other_disk = self.disks.iter().filter(|(_, other)| other != node);
+                other_disk.chain(&self.silent).any(|(then, _)| meet(*at, *then))
+            }),
+            // A master was lost just before its votes were released.
+            Kind::StandbyIdle | Kind::ActiveStops => {
+                let mut lost = self.silent.iter().chain(&self.frozen).chain(&self.disks);
+                lost.any(|(at, _)| self.left_over.iter().any(|since| meet(*at, *since)))
+            }
+            _ => false,
+        }
+    }
+    /// What went wrong, and need not have.
+    pub fn faults(&self) -> impl Iterator<Item = &Violation> {
+        self.violations.iter().filter(|violation| !self.helpless(violation))
     }
 }
 

@@ -77,21 +77,18 @@ fn scenarios() -> Vec<(&'static str, Moves, Faults)> {
         ("witness-forgets", Either, vec![(0.0, off(Standby), 30.0), (20.0, F::WitnessForgets(0), 2.0), (20.5, off(Active), 50.0)]),
         ("standby-off-for-a-day", Yes, vec![(0.0, off(Standby), 100.0), (190.0, off(Active), 20.0)]),
         ("newest-disk-fails", Either, vec![(0.0, F::CleanStop(Standby), 15.0), (10.0, F::Disk(Active), 60.0)]),
+        ("change-unreadable", No, vec![(0.0, F::StartsLate(Active, 15_000), 30.0), (0.1, F::MasterEnds, 0.1)]),
+        ("chunkservers-go-first", Yes, vec![(0.0, F::WitnessesOff(vec![0, 1, 2]), 1.0), (1.0, F::CutOff(Active), 40.0)]),
+        ("mfsctl-killed", Yes, vec![(0.0, F::MoveCutOff(true), 60.0)]),
+        ("while-resyncing", No, vec![(0.0, F::Detached(Standby), 5.0), (5.1, F::PlannedMove, 60.0)]),
+        ("standby-other-account", Yes, vec![(0.0, F::StartsLate(Standby, 2_000), 30.0), (0.1, off(Active), 20.0)]),
+        ("standby-emergency-left", Yes, vec![(0.0, F::StartsLate(Standby, 1_000), 30.0), (0.1, off(Active), 20.0)]),
+        ("standby-foreign-data", No, vec![(0.0, F::ForeignData(Standby), 20.0)]),
     ]
 }
 
-/// What fails there is outside the core: the changelogs, the files of mfsmaster, its account, mfsctl itself, or a volume of another cluster.
-const NOT_HERE: &[&str] = &[
-    "change-unreadable",
-    "chunkservers-go-first",
-    "volume-full",
-    "mfsctl-killed",
-    "while-resyncing",
-    "standby-other-account",
-    "standby-emergency-left",
-    "word-overtaken",
-    "standby-foreign-data",
-];
+/// The core never hears of these: the program frees the volume's reserve, and drops a message of keepalived that comes after a later one.
+const NOT_HERE: &[&str] = &["volume-full", "word-overtaken"];
 
 /// Of each scenario the longest and shortest time that clients waited on the machines, of runs in which nothing was wrong.
 fn recorded() -> BTreeMap<String, (f64, f64)> {

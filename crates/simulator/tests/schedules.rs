@@ -17,9 +17,7 @@ fn nothing_goes_wrong() {
         for seed in (first..RUNS).step_by(cores as usize) {
             let mut world = World::new(seed);
             world.run();
-            if !world.verdict.helpless() {
-                wrong.extend(world.verdict.violations.iter().map(|violation| format!("make simulate SEED={seed}: {}", violation.why)));
-            }
+            wrong.extend(world.verdict.faults().map(|violation| format!("make simulate SEED={seed}: {}", violation.why)));
         }
         wrong
     };
@@ -66,8 +64,8 @@ fn rare_meetings_end_well() {
                 world.add_fault(Planned { at, fault: fault.clone(), time });
             }
             world.run();
-            let wrong = &world.verdict.violations;
-            assert!(wrong.is_empty() || world.verdict.helpless(), "{what}, seed {seed}: {wrong:?}");
+            let wrong = world.verdict.faults().next();
+            assert!(wrong.is_none(), "{what}, seed {seed}: {wrong:?}");
         }
     }
 }
@@ -82,7 +80,7 @@ fn a_master_of_the_version_before_can_be_beside_it() {
         world.run();
         let worst = |violation: &&Violation| matches!(violation.kind, Kind::TwoWriters | Kind::NobodyServes);
         let wrong = world.verdict.violations.iter().find(worst);
-        assert!(wrong.is_none() || world.verdict.helpless(), "{seed}: {wrong:?}");
+        assert!(wrong.is_none(), "{seed}: {wrong:?}");
     }
 }
 
