@@ -347,7 +347,8 @@ impl World {
         }
     }
     pub fn heard(&mut self, node: usize) {
-        if self.nodes[node].core.notes.forced {
+        let notes = &self.nodes[node].core.notes;
+        if notes.forced && !notes.rolled_back {
             return self.at(self.now + 2_000, Event::Heard(node));
         }
         self.unplugged[1 - node] -= 1;

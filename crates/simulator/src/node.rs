@@ -381,7 +381,9 @@ impl World {
         let this = &self.nodes[node];
         let (elected, wish) = if this.role == Role::Primary { (Vrrp::Master, Wish::Master) } else { (Vrrp::Backup, Wish::Backup) };
         let memory = &this.core.memory;
-        this.on && !this.frozen_machine && memory.healthy && this.vrrp == elected && memory.wish == wish && self.seen(node).in_sync()
+        // `mfsctl status` warns of a pause.
+        let works = this.on && !this.frozen_machine && memory.healthy && self.uptime(node) >= memory.hold_until;
+        works && this.vrrp == elected && memory.wish == wish && self.seen(node).in_sync()
     }
 }
 

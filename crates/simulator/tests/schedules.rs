@@ -5,7 +5,8 @@ use std::thread;
 
 use simulator::faults::{Fault as F, Who};
 use simulator::random::Random;
-use simulator::{CALM_START, Kind, Planned, Violation, World};
+use simulator::{CALM_START, FIRST_WITNESSES, Kind, Planned, Violation, World};
+use takeover::{Core, Disk, Input, Link, Lists, Memory, Notes, Role, Seen};
 
 const RUNS: u64 = 20_000;
 
@@ -51,6 +52,10 @@ fn rare_meetings_end_well() {
             vec![(0.0, F::SlowNetwork(1_330), 4.8), (7.3, F::Disk(active), 28.0), (45.0, F::MastersCut, 115.0)],
         ),
         (
+            "the standby's disk fails while the peer is lost, which goes on beside it and loses power",
+            vec![(0.0, F::SlowNetwork(1_313), 4.9), (3.0, F::Detached(standby), 22.0), (6.2, F::Power(active), 40.0)],
+        ),
+        (
             "both disks are rolled back",
             vec![(100.0, F::RolledBack(Who::Master(0), 76_000, false), 90.0), (150.0, F::RolledBack(Who::Master(1), 72_000, true), 16.0)],
         ),
@@ -68,6 +73,21 @@ fn rare_meetings_end_well() {
             assert!(wrong.is_none(), "{what}, seed {seed}: {wrong:?}");
         }
     }
+}
+
+/// Too short a moment for a schedule to aim at: the core never sees both in sync.
+#[test]
+fn a_disk_that_fails_at_the_end_of_its_resync_keeps_no_votes() {
+    let lists = Lists { now: FIRST_WITNESSES, before: None };
+    let mut core = Core::new(0, 0, lists, Notes { votes: Some(1), ..Notes::default() }, Memory::default());
+    for (now, link, disk, peer_disk) in
+        [(0, Link::Syncing, Disk::UpToDate, Disk::Inconsistent), (50, Link::Connected, Disk::Missing, Disk::UpToDate)]
+    {
+        assert_eq!((core.notes.votes, core.notes.older), (Some(1), false));
+        let seen = Seen { role: Role::Primary, peer_role: Role::Secondary, link, disk, peer_disk, ..Seen::default() };
+        core.step(now, &seen, Input::Changed, &mut Vec::new());
+    }
+    assert_eq!((core.notes.votes, core.notes.older), (None, true));
 }
 
 /// While a cluster is updated one master has the scripts of the version before. It has their faults; but never two take writes, and the service

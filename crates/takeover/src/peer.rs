@@ -135,11 +135,14 @@ impl Core {
         let before = core::mem::replace(&mut self.memory.data, now);
         let unseen = !core::mem::replace(&mut self.peer.watched, true);
         let fails = |from: Data| now == Data::Missing && before == from;
-        let lags = fails(Data::InSync) && !seen.peer_known_older();
+        // DRBD connects a Primary without its disk only to the data that it had. A peer that is Primary may still be refused by the votes.
+        let only_there = now == Data::Missing && seen.beside_good_peer();
+        let lags = (fails(Data::InSync) && !seen.peer_known_older()) || (only_there && seen.primary());
         if lags {
             self.give_back();
         }
-        let older = (self.notes.older || lags || seen.disk == Disk::Outdated) && !seen.in_sync();
+        let behind = lags || (only_there && seen.peer_role == Role::Primary) || seen.disk == Disk::Outdated;
+        let older = (self.notes.older || behind) && !seen.in_sync();
         let unsure = (self.notes.unsure || (fails(Data::Alone) && unseen)) && !seen.in_sync();
         if (older, unsure) != (self.notes.older, self.notes.unsure) {
             (self.notes.older, self.notes.unsure) = (older, unsure);
