@@ -30,14 +30,20 @@ const SINCE: &[(&str, Version)] = &[
 /// Settings that went, with the first version that no longer reads them.
 const UNTIL: &[(&str, Version)] =
     &[("REPLICATIONS_DELAY_DISCONNECT", Version::new(3, 0, 101)), ("WORKERS_QUEUE_LENGTH", Version::new(3, 0, 114))];
+/// Settings whose highest value rose: that value, and the first version that takes more.
+const AT_MOST: &[(&str, u64, Version)] = &[("CHANGELOG_PRESERVE_SECONDS", 3600, Version::new(3, 0, 106))];
 
-/// What a version makes of settings that it does not read, one clause each.
+/// What a version makes of settings that it does not read as they are written, one clause each.
 fn ignored(version: Version, settings: &Settings) -> Vec<String> {
     let set = |key: &str| settings.contains_key(key);
     let early = SINCE.iter().filter(|(key, since)| version < *since && set(key));
     let late = UNTIL.iter().filter(|(key, until)| version >= *until && set(key));
     let early = early.map(|(key, since)| format!("ignores the setting {key}, which {since} reads"));
-    early.chain(late.map(|(key, until)| format!("ignores the setting {key}, which was removed in {until}"))).collect()
+    let late = late.map(|(key, until)| format!("ignores the setting {key}, which was removed in {until}"));
+    let number = |key: &str| settings.get(key).and_then(|value| value.parse::<u64>().ok());
+    let cut = AT_MOST.iter().filter(|(key, most, until)| version < *until && number(key) > Some(*most));
+    let cut = cut.map(|(key, most, until)| format!("takes {most} for the setting {key}; {until} takes more"));
+    early.chain(late).chain(cut).collect()
 }
 
 /// Whether a master obeys the option `disable=` of exports.
@@ -110,6 +116,11 @@ mod tests {
         let of = |patch, key: &str| ignored(Version::new(3, 0, patch), &Settings::from([(key.to_owned(), "1".to_owned())])).len();
         assert_eq!((of(97, "WORKERS_QUEUE_LENGTH"), of(117, "WORKERS_QUEUE_LENGTH")), (0, 1));
         assert_eq!((of(97, "HDD_TEST_SPEED"), of(103, "HDD_TEST_SPEED"), of(97, "ATIME_MODE")), (1, 0, 0));
+        let kept = |patch, seconds: &str| {
+            ignored(Version::new(3, 0, patch), &Settings::from([("CHANGELOG_PRESERVE_SECONDS".to_owned(), seconds.to_owned())]))
+        };
+        assert_eq!(kept(105, "7200"), ["takes 3600 for the setting CHANGELOG_PRESERVE_SECONDS; 3.0.106 takes more"]);
+        assert!(kept(105, "3600").is_empty() && kept(106, "7200").is_empty());
         // In both lines of versions.
         let of = |major, minor, patch| switches_off(Version::new(major, minor, patch));
         assert!(!of(3, 0, 97) && of(3, 0, 112) && !of(4, 20, 0) && of(4, 21, 0));
