@@ -2,6 +2,8 @@
 
 mod search;
 
+pub use search::anchor;
+
 use std::sync::LazyLock;
 
 use clap::CommandFactory;

@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use mfsctl::command::docs::anchor;
 use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd};
 
 /// What the tests ask of a page.
@@ -58,11 +59,6 @@ impl Page {
     pub fn sentences(&self) -> impl Iterator<Item = &str> {
         self.paragraphs.iter().flat_map(|p| p.split_inclusive(". ").flat_map(|s| s.split_inclusive("? "))).filter(|s| s.len() > 2)
     }
-}
-
-fn anchor(heading: &str) -> String {
-    let kept = heading.to_lowercase().replace(' ', "-");
-    kept.chars().filter(|c| c.is_alphanumeric() || matches!(c, '-' | '_')).collect()
 }
 
 /// The commands of a code block: lines that begin with a program, continued after a backslash.

@@ -40,7 +40,7 @@ const QUESTIONS: &[(&str, &str, &str)] = &[
     ("Ransomware encrypted the files.", "ransomware", "mfsctl snapshot list"),
     ("The metadata volume is full.", "volume full", "mfsctl grow --size all"),
     ("mfsmaster does not start: its metadata are damaged.", "restore", "mfsctl restore-meta --list"),
-    ("Everything is slow.", "slow", "`mfsctl status -v`"),
+    ("Everything is slow.", "slow", "`mfsctl doctor slow`"),
     ("mfsctl cannot log in any more.", "login refused", "ssh -v"),
     ("A master machine is dead for good.", "dead master", "Give the new machine one empty disk"),
     ("The computer with mfsctl is dead.", "without mfsctl", "mfs-ha status"),
@@ -51,12 +51,14 @@ const MOST: usize = 200;
 
 #[test]
 fn questions_are_answered_within_two_hundred_words() {
-    let late = |(question, words, answer): &(&str, &str, &str)| {
+    let late = |(question, words, answer): (&str, &str, &str)| {
         let Some((page, text)) = find(words) else { return Some(format!("{question} Nothing is found for {words:?}")) };
         let text = regex::Regex::new("<!-- also: .*? -->").unwrap().replace_all(&text, "").into_owned();
         let Some(at) = text.find(answer) else { return Some(format!("{question} Not in what {words:?} finds in {page}: {answer}")) };
         let read = text[..at].split_whitespace().count();
         (read > MOST).then(|| format!("{question} {read} words of {page} come before: {answer}"))
     };
-    super::none(&QUESTIONS.iter().filter_map(late).collect::<Vec<_>>(), "questions have no quick answer");
+    // By its main words, and typed whole.
+    let asked = QUESTIONS.iter().flat_map(|&(question, words, answer)| [(question, words, answer), (question, question, answer)]);
+    super::none(&asked.filter_map(late).collect::<Vec<_>>(), "questions have no quick answer");
 }

@@ -151,7 +151,7 @@ const BY_LENGTH: f64 = 0.4;
 /// Nobody reads more at night.
 const MOST: usize = 200;
 /// What destroys data where it does not fit: such a section waits until it is clearly meant.
-const RISKY: &[&str] = &["failover --force\n", "--discard-my-data", "create-md", "lvremove", "--delete-data"];
+const RISKY: &[&str] = &["failover --force\n", "--discard-my-data", "create-md", "lvremove", "--delete-data", "trash purge"];
 const WAITS: f64 = 0.85;
 /// The least score of what may answer.
 const WORTH: f64 = 8.0;
@@ -235,8 +235,20 @@ impl Index {
             }
             shown.push(part.section);
             text += &more;
+            // A row that only points the way.
+            if let Some(section) = self.linked(part).filter(|section| shown.len() == 1 && !shown.contains(section)) {
+                shown.push(section);
+                text += section;
+            }
         }
         Some((first.page, text))
+    }
+
+    /// The section that a row's link leads to.
+    fn linked(&self, part: &Part) -> Option<&'static str> {
+        let (_, link) = part.alone.as_ref()?.1.split_once("](")?;
+        let (page, wanted) = link.split_once(')')?.0.split_once(".md#")?;
+        self.parts.iter().find(|other| other.page == page && anchor(&other.heading) == wanted).map(|other| other.section)
     }
 
     /// The headings of all parts that may answer, the best first, and whether they are near the best.
@@ -333,6 +345,11 @@ impl Index {
     }
 }
 
+/// A heading as links name it.
+pub fn anchor(heading: &str) -> String {
+    heading.to_lowercase().replace(' ', "-").chars().filter(|sign| sign.is_alphanumeric() || matches!(sign, '-' | '_')).collect()
+}
+
 /// A heading as a shell takes it.
 pub fn typed(heading: &str) -> String {
     heading.replace(['`', '\'', '?', ':', ','], "")
@@ -358,12 +375,15 @@ fn is_slip(one: &str, other: &str) -> bool {
 }
 
 impl Part {
-    /// Its section; of a long one the row or point that answers, with those near it.
+    /// Its section; of a long one the command that it begins with, and the row or point that answers, with those near it.
     fn excerpt(&self, near: &[&Self]) -> String {
         let Some((head, _)) = self.alone.as_ref().filter(|_| count(self.section) > MOST / 2) else { return self.section.to_owned() };
         let beside = near.iter().filter(|part| part.section == self.section).filter_map(|part| part.alone.as_ref());
         let rows: String = beside.filter(|(other, _)| other == head).take(4).map(|(_, row)| row.as_str()).collect();
-        format!("{}\n\n{head}\n{rows}\n", self.section.lines().next().unwrap_or_default())
+        let mut blocks = self.section.split("\n\n").filter(|block| !block.starts_with("<!--"));
+        let heading = blocks.next().unwrap_or_default();
+        let command = blocks.next().filter(|block| block.starts_with("    ")).map_or_else(String::new, |block| format!("{block}\n\n"));
+        format!("{heading}\n\n{command}{head}\n{rows}\n")
     }
 
     fn say(&mut self, text: &str, weight: f64) {
@@ -437,6 +457,8 @@ fn parts(page: &'static str, text: &'static str) -> Vec<Part> {
         }
         whole.answers(also);
         whole.messages = if page == "findings" && first.starts_with("### ") { vec![vec![heading.to_owned()]] } else { messages(heading) };
+        // Some questions have only words that say little alone.
+        whole.messages.extend(also.split(',').map(str::trim).filter(|one| one.split(' ').count() > 3).map(|one| vec![one.to_lowercase()]));
         // What a command does.
         whole.answers(body.trim_start().lines().next().filter(|_| page == "commands").unwrap_or_default());
         parts.push(whole);
