@@ -233,8 +233,8 @@ fn yum_does_not_put_the_successor_in_the_place_of_the_old_monitor() {
         fs::read_to_string(room.path("asked")).unwrap()
     };
     let asked = install("moosefs-cgi", "3.0.118-1.rhsystemd");
-    assert_eq!(asked, "-y --exclude=moosefs-gui install -- moosefs-cgi-3.0.118-1.rhsystemd\n");
-    assert_eq!(install("moosefs-gui", "4.59.2-1.rhsystemd"), "-y install -- moosefs-gui-4.59.2-1.rhsystemd\n");
+    assert_eq!(asked, "-y --exclude=moosefs-gui install moosefs-cgi-3.0.118-1.rhsystemd\n");
+    assert_eq!(install("moosefs-gui", "4.59.2-1.rhsystemd"), "-y install moosefs-gui-4.59.2-1.rhsystemd\n");
 }
 
 #[test]
@@ -248,8 +248,23 @@ fn yum_installs_the_release_of_the_masters_where_it_is_offered() {
         assert_eq!(code, Some(0), "{errors}");
         fs::read_to_string(room.path("asked")).unwrap()
     };
-    assert_eq!(install("3.0.117"), "-y --exclude=moosefs-gui install -- moosefs-client-3.0.117-*\n");
-    assert_eq!(install("3.0.116"), "-y --exclude=moosefs-gui install -- moosefs-client-3.*\n");
+    assert_eq!(install("3.0.117"), "-y --exclude=moosefs-gui install moosefs-client-3.0.117-*\n");
+    assert_eq!(install("3.0.116"), "-y --exclude=moosefs-gui install moosefs-client-3.*\n");
+}
+
+/// Its parser (libdnf5-cli/argument_parser.cpp) knows a command's options only behind the command, and older ones no `--`.
+#[test]
+fn dnf_5_understands_what_it_is_asked() {
+    let room = Room::new();
+    room.program("rpm", "#!/bin/sh\n");
+    room.program(
+        "dnf",
+        "#!/bin/sh\ncase $* in *' -- '* | *--downloadonly*install* | *' available '*) echo Unknown argument; exit 2 ;; esac\n",
+    );
+    for words in [&["moosefs-client"][..], &["--download-only", "moosefs-client"]] {
+        let (code, _, errors) = room.run(RPM, &[&["4.", "dnf"], words].concat());
+        assert_eq!(code, Some(0), "{errors}");
+    }
 }
 
 #[test]

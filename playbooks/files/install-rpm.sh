@@ -52,9 +52,10 @@ new_key() {
 	fi
 }
 
+# dnf 5 knows --downloadonly only behind the command, and before 2026 no `--`.
 install() {
 	status=0
-	"$tool" -y ${only:+"$only"} ${without:+"$without"} install -- "$@" >"$log" 2>&1 </dev/null || status=$?
+	"$tool" -y ${without:+"$without"} install ${only:+"$only"} "$@" >"$log" 2>&1 </dev/null || status=$?
 }
 
 names=
@@ -97,7 +98,7 @@ if [ -n "$only" ]; then
 	! grep -q '^No package .* available' "$log" || status=1
 	[ $status -ne 0 ] || exit 0
 # Once the lists are old, not even what is in the cache is installed unless the repositories answer.
-elif [ $status -ne 0 ] && "$tool" -y -C ${without:+"$without"} install -- "$@" >/dev/null 2>&1 </dev/null; then
+elif [ $status -ne 0 ] && "$tool" -y -C ${without:+"$without"} install "$@" >/dev/null 2>&1 </dev/null; then
 	status=0
 fi
 
