@@ -241,7 +241,7 @@ fn yum_does_not_put_the_successor_in_the_place_of_the_old_monitor() {
 fn yum_installs_the_release_of_the_masters_where_it_is_offered() {
     let room = Room::new();
     room.program("rpm", "#!/bin/sh\n");
-    let offers = "printf 'moosefs-client.x86_64  3.0.%s-1.rhsystemd  mfsctl-moosefs\\n' 117 118";
+    let offers = "printf 'moosefs-client.x86_64\\n  3.0.%s-1.rhsystemd  mfsctl-moosefs\\n' 117 118";
     room.program("yum", &format!("#!/bin/sh\ncase $* in *' list '*) {offers} ;; *) echo \"$*\" >\"$ROOM/asked\" ;; esac\n"));
     let install = |release: &str| {
         let (code, _, errors) = room.run(RPM, &["3.", "yum", "--like", release, "moosefs-client"]);
@@ -350,6 +350,16 @@ fn what_yum_offers_is_seen_past_a_locked_version() {
     assert_eq!(releases.installed["moosefs-cli"], "3.0.97-1.rhsystemd");
     assert!(releases.reaches("moosefs-master", "3.0.118-1.rhsystemd") && releases.trouble.is_empty(), "{releases:?}");
     assert_eq!(releases.held.into_iter().collect::<Vec<_>>(), ["moosefs-master"]);
+}
+
+/// Satellite and Foreman give repositories such names.
+#[test]
+fn what_is_offered_is_seen_in_rows_that_yum_has_broken() {
+    let rows = "Available Packages\nmoosefs-master.x86_64\n    1:3.0.118-1.rhsystemd Default_Organization_MooseFS_el7\n\
+                moosefs-cli.x86_64 3.0.118-1.rhsystemd\n    moosefs-3.0\nmoosefs-gui.x86_64  4.59.2-1.rhsystemd  MooseFS";
+    let releases = releases_with(&Room::new(), &format!("echo '{rows}'\n"));
+    assert!(["moosefs-master", "moosefs-cli"].iter().all(|name| releases.reaches(name, "3.0.118-1.rhsystemd")), "{releases:?}");
+    assert_eq!(releases.offers.len(), 3, "{releases:?}");
 }
 
 /// So many keep packages from the updates of the night: without their newer versions there would be nothing to upgrade to.

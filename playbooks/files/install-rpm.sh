@@ -25,9 +25,10 @@ fail() {
 # yum 3 has the word alone, dnf 5 the option alone.
 if [ "$tool" = yum ]; then available=available; else available=--available; fi
 
-# Versions of a package that the repositories offer.
+# Versions of a package that the repositories offer. Word by word: a row wider than 80 columns is broken into lines.
 versions() {
-	"$tool" -q list "$available" --showduplicates "$1" 2>/dev/null </dev/null | awk -v name="$1" 'index($1, name ".") == 1 { sub(/^[0-9]+:/, "", $2); print $2 }'
+	"$tool" -q list "$available" --showduplicates "$1" 2>/dev/null </dev/null | tr -s ' ' '\n' |
+		awk -v name="$1" 'index(last, name ".") == 1 && /^[0-9]/ { sub(/^[0-9]+:/, ""); print } { last = $0 }'
 }
 
 # What yum and dnf say where a signature does not fit the keys that rpm knows.

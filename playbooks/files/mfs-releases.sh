@@ -80,8 +80,9 @@ apt-get)
                 ;;
             esac
         fi
-        printf '%s\n' "$said" |
-            awk 'NF >= 3 && $1 ~ /^moosefs-/ { name = $1; sub(/\.[^.]*$/, "", name); version = $2; sub(/^[0-9]+:/, "", version); print "offer|" name "|" version }'
+        # Word by word: a row wider than 80 columns is broken into lines.
+        printf '%s\n' "$said" | tr -s ' ' '\n' |
+            awk 'name ~ /^moosefs-/ && /^[0-9].*-/ && sub(/\.[^.]*$/, "", name) { sub(/^[0-9]+:/, ""); print "offer|" name "|" $0 } { name = $0 }'
     fi
     ;;
 esac
