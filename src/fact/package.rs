@@ -8,6 +8,12 @@ use crate::remote::shell;
 const NAME: &str = "packages";
 /// First comment of the policy-rc.d that keeps daemons from starting while packages are installed.
 pub const POLICY_MARK: &str = "# mfsctl: no daemon starts while packages are installed";
+/// Both forms of sources.list(5), without mfsctl's own list.
+const SOURCES: &str = r#"set --
+for f in /etc/apt/sources.list /etc/apt/sources.list.d/*.list /etc/apt/sources.list.d/*.sources; do
+  [ ! -f "$f" ] || [ "${f##*/}" = mfsctl-moosefs.list ] || set -- "$@" "$f"
+done
+awk '$1 ~ /^(deb|URIs:|Suites:|Components:|Enabled:)$/ { gsub("//[^/ ]*@", "//"); sub("[#|].*", ""); print "source|" FILENAME "|" $0 }' "$@" </dev/null"#;
 
 /// What stands at /usr/sbin/policy-rc.d.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -31,6 +37,8 @@ pub struct Packages {
     pub rpm_keys: Vec<String>,
     /// policy-rc.d.
     pub policy: Policy,
+    /// The words in the host's own lists of apt sources, by file; URLs are without logins.
+    pub sources: BTreeMap<String, Vec<String>>,
 }
 
 impl Packages {
@@ -48,12 +56,13 @@ impl Packages {
     }
 }
 
-/// Asks for packages by name; one process.
+/// Asks for packages by name; two processes.
 pub fn ask(names: &[String]) -> Question {
     let names = if names.is_empty() { "mfsctl-none".to_owned() } else { shell::join(names) };
     let script = format!(
         "if command -v dpkg-query >/dev/null 2>&1 && [ -e /var/lib/dpkg/status ] && [ ! -e /etc/redhat-release ]; then\n\
          dpkg-query -W -f '${{Package}}|${{Version}}|${{Status}}\\n' {names} 2>/dev/null\n\
+         {SOURCES}\n\
          else\n\
          rpm -q --qf '%{{NAME}}|%{{VERSION}}-%{{RELEASE}}|rpm\\n' gpg-pubkey {names} 2>/dev/null\n\
          fi\n\
@@ -73,6 +82,9 @@ pub fn parse(answer: &str) -> Result<Packages, FactError> {
         match fields[..] {
             ["policy", "stale"] => packages.policy = Policy::Stale,
             ["policy", _] => packages.policy = Policy::Foreign,
+            ["source", file, words] => {
+                packages.sources.entry(file.to_owned()).or_default().extend(words.split_whitespace().map(str::to_owned))
+            }
             ["gpg-pubkey", key, "rpm"] => packages.rpm_keys.push(key.to_owned()),
             [name, version, "rpm"] => {
                 packages.installed.insert(name.to_owned(), version.to_owned());
@@ -134,5 +146,22 @@ mod tests {
         let names = vec!["dpkg".to_owned(), "no-such-package".to_owned()];
         let packages = of(&printed(&ask(&names).script));
         assert!(packages.version("dpkg").is_some() && packages.version("no-such-package").is_none());
+    }
+
+    #[test]
+    fn the_sources_of_others_are_told_without_their_logins() {
+        let dir = tempfile::tempdir().unwrap();
+        std::fs::create_dir(dir.path().join("sources.list.d")).unwrap();
+        for (name, text) in [
+            ("a.list", "# deb http://old/ x main\ndeb [arch=amd64] https://me:secret@mirror/debian bookworm main # ours\n"),
+            ("b.sources", "Types: deb\nSuites: trixie\nURIs: http://other/\n"),
+            ("b.list.save", "deb http://old/ x main\n"),
+            ("mfsctl-moosefs.list", "deb http://ours/ x main\n"),
+        ] {
+            std::fs::write(dir.path().join("sources.list.d").join(name), text).unwrap();
+        }
+        let packages = parse(&crate::fact::testing::printed(&SOURCES.replace("/etc/apt", dir.path().to_str().unwrap()))).unwrap();
+        let told: Vec<String> = packages.sources.values().map(|words| words.join(" ")).collect();
+        assert_eq!(told, ["deb [arch=amd64] https://mirror/debian bookworm main", "Suites: trixie URIs: http://other/"]);
     }
 }

@@ -118,7 +118,11 @@ fn apt(view: &View) -> Result<Vec<Action>, Refusal> {
         }
     };
     let list = ManagedFile::new(APT_LIST, format!("# written by mfsctl\n{line}")).marks(APT_MARK);
-    actions.extend(file::ensure(view, list)?);
+    let list = file::ensure(view, list)?;
+    if list.is_some() && has_source(view, &line) && !moosefs_mirror(view.cluster).is_some_and(|mirror| mirror.exclusive) {
+        return Ok(remove(view, APT_LIST).into_iter().collect());
+    }
+    actions.extend(list);
     if !actions.is_empty() || view.pending.contains(APT_MARK) {
         // Only this list: other sources of the host may be out of reach, and are not our business here.
         let options = ["APT::Update::Error-Mode=any", "Acquire::Retries=2", "Acquire::http::Timeout=20"];
@@ -128,6 +132,15 @@ fn apt(view: &View) -> Result<Vec<Action>, Refusal> {
         actions.push(Action::run(format!("read the package list of {from}"), argv).input(LISTS).within(REFRESH).clears(APT_MARK));
     }
     Ok(actions)
+}
+
+/// Whether a list of the host's own has the source of this line, as after MooseFS's instructions. With one source twice, and two keys for
+/// it, apt reads no list any more (apt-pkg/deb/debmetaindex.cc, `SetSignedBy`). Whether by HTTP or HTTPS is the same to it.
+fn has_source(view: &View, line: &str) -> bool {
+    let bare = |word: &str| shown(word).rsplit("://").next().unwrap_or_default().trim_end_matches('/').to_owned();
+    let wanted: Vec<String> = line.split_whitespace().skip(1).filter(|word| !word.starts_with('[')).map(bare).collect();
+    let mut enabled = view.facts.packages.sources.values().filter(|words| !words.windows(2).any(|pair| pair == ["Enabled:", "no"]));
+    enabled.any(|words| wanted.iter().all(|wanted| words.iter().any(|word| bare(word) == *wanted)))
 }
 
 /// Base URL of the official apt repository for this distribution and version line.

@@ -249,3 +249,25 @@ fn logins_in_urls_are_not_shown() {
     assert_eq!(shown("http://host"), "http://host");
     assert_eq!(shown("file:///srv/repo"), "file:///srv/repo");
 }
+
+#[test]
+fn a_source_that_the_host_has_is_not_written_again() {
+    let writes = |source: MooseFsSource, words: &str| {
+        let mut world = world(source, None);
+        world.facts("node3").packages.sources.insert("moosefs.list".into(), words.split(' ').map(str::to_owned).collect());
+        matches!(world.plan("node3", step), Outcome::Do(_))
+    };
+    let official = "repository.moosefs.com/moosefs-3/apt/debian/bookworm";
+    for (words, is_written) in [
+        (format!("deb [arch=amd64 signed-by=/etc/apt/keyrings/moosefs.gpg] http://{official} bookworm main"), false),
+        (format!("Suites: bookworm URIs: https://{official}/ Components: main"), false),
+        (format!("Enabled: no Suites: bookworm URIs: https://{official}/ Components: main"), true),
+        (format!("deb http://{} bookworm main", official.replace("-3", "-4")), true),
+    ] {
+        assert_eq!(writes(MooseFsSource::Official, &words), is_written, "{words}");
+    }
+    let of = |exclusive| MooseFsSource::Mirror(Mirror { exclusive, ..mirror() });
+    assert!(!writes(of(false), "deb http://172.16.0.1/debian bookworm main contrib"));
+    assert!(writes(of(false), "deb http://172.16.0.1/debian bookworm-updates main"));
+    assert!(writes(of(true), "deb http://172.16.0.1/debian bookworm main"), "nothing but mfsctl's list is read then");
+}
