@@ -1,6 +1,7 @@
 //! Where packages come from: the MooseFS repository and its key, and ELRepo on Enterprise Linux masters.
 
 use std::cmp::Ordering;
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use crate::fact::file::FileFact;
@@ -34,6 +35,8 @@ const OFFICIAL_ELREPO_KEY: &str = "https://www.elrepo.org/RPM-GPG-KEY-elrepo.org
 const OFFICIAL_ELREPO_KEY_10: &str = "https://www.elrepo.org/RPM-GPG-KEY-v2-elrepo.org";
 /// When that other key was made. A master may have it there already, from an earlier mfsctl or an earlier release of the system.
 const REFUSED_ELREPO_KEY: u32 = 0x49be_ffa4;
+/// Releases of Enterprise Linux. Others of the family, such as Fedora and Amazon Linux, count otherwise.
+const RELEASES: RangeInclusive<u32> = 6..=11;
 
 fn step(view: &View) -> Outcome {
     if let Some(why) = stays(view) {
@@ -251,9 +254,7 @@ fn official_yum(view: &View) -> Result<String, Refusal> {
 /// Whether a text names another release of Enterprise Linux, as `el8` behind `before`: the system was upgraded from that one.
 fn is_of_another_release(view: &View, text: &str, before: &str) -> bool {
     let major = view.facts.system.os.major();
-    let mut releases = 6..=10;
-    // Others of the family count otherwise.
-    releases.contains(&major) && releases.any(|n| n != major && text.contains(&format!("{before}el{n}")))
+    RELEASES.contains(&major) && RELEASES.into_iter().any(|n| n != major && text.contains(&format!("{before}el{n}")))
 }
 
 /// DRBD for Enterprise Linux, whose kernels come without it.
@@ -264,6 +265,12 @@ fn elrepo(view: &View, family: Family) -> Result<Vec<Action>, Refusal> {
         return Ok(actions);
     }
     let major = view.facts.system.os.major();
+    if !RELEASES.contains(&major) {
+        return Err(Refusal {
+            found: format!("ELRepo has no DRBD for {}", view.facts.system.os.pretty),
+            fix: "install DRBD there yourself, and set `repositories.elrepo: false`".to_owned(),
+        });
+    }
     let key = if major >= 10 { OFFICIAL_ELREPO_KEY_10 } else { OFFICIAL_ELREPO_KEY };
     let mut actions = fetched_and_imported(view, ELREPO_KEY, key);
     if view.facts.packages.version("elrepo-release").is_none_or(|version| is_of_another_release(view, version, ".")) {

@@ -271,3 +271,14 @@ fn a_source_that_the_host_has_is_not_written_again() {
     assert!(writes(of(false), "deb http://172.16.0.1/debian bookworm-updates main"));
     assert!(writes(of(true), "deb http://172.16.0.1/debian bookworm main"), "nothing but mfsctl's list is read then");
 }
+
+/// Amazon Linux 2 and 2023, and Fedora.
+#[test]
+fn relatives_of_enterprise_linux_are_not_sent_to_elrepo() {
+    for version in ["2", "2023", "42"] {
+        let mut world = world(MooseFsSource::Distribution, Some(version));
+        assert!(show(&world.plan("node1", step)).starts_with("refused: ELRepo has no DRBD for"), "{version}");
+        world.cluster.repositories.elrepo = false;
+        assert!(matches!(world.plan("node1", step), Outcome::Unchanged(_)));
+    }
+}
