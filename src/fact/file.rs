@@ -6,8 +6,6 @@ use super::{FactError, Question};
 use crate::remote::shell;
 
 const NAME: &str = "files";
-/// Larger files are not fetched: nothing mfsctl manages comes near.
-const LARGEST: u64 = 1 << 20;
 
 /// What stands at a path.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -20,7 +18,7 @@ pub enum FileFact {
         meta: Meta,
     },
     Directory(Meta),
-    /// Something else, or too large: its type in `stat`'s words.
+    /// Something else: its type in `stat`'s words.
     Other(String),
 }
 
@@ -95,11 +93,7 @@ pub fn parse(paths: &[String], answer: &str) -> Result<Files, FactError> {
                 let take = usize::try_from(size).map_err(|_| error("a size", line))?;
                 let (content, left) = rest.split_at_checked(take).ok_or_else(|| error("a file that holds still", line))?;
                 rest = left;
-                if size > LARGEST {
-                    FileFact::Other(format!("file of {size} bytes"))
-                } else {
-                    FileFact::Regular { content: super::text(content), meta }
-                }
+                FileFact::Regular { content: super::text(content), meta }
             }
             other => FileFact::Other(other.to_owned()),
         };

@@ -38,3 +38,14 @@ fn only_masters_need_the_inventorys_name() {
     let output = cluster.mfsctl(&["provision", "--only", "names", "--yes"]);
     assert!(!output.status.success() && both(&output).contains("the host name of node2 is node2.example.com"), "{}", both(&output));
 }
+
+/// With a list of advertisers, without its last line end, behind a link, and under an owner of its own.
+#[test]
+fn a_file_is_edited_as_it_is() {
+    let hosts = "seq -f '0.0.0.0 ads%g.example.com' 50000 >>/etc/hosts; printf '10.0.0.9 printer' >>/etc/hosts
+        mv /etc/hosts /srv/hosts; ln -s /srv/hosts /etc/hosts; chown daemon /srv/hosts; chmod 664 /srv/hosts";
+    let cluster = Cluster::boot(&[("", ""), ("", ""), (hosts, "")], "/dev/sdb");
+    cluster.succeed(&["provision", "--only", "names", "--yes"]);
+    let found = cluster.on(2, "stat -c '%U %a' /srv/hosts; grep -c ads /srv/hosts; tail -n 4 /srv/hosts; readlink /etc/hosts");
+    assert_eq!(found, "daemon 664\n50000\n10.0.0.9 printer\n# mfsctl begin\n172.16.0.47 mfsmaster\n# mfsctl end\n/srv/hosts\n");
+}
