@@ -75,6 +75,8 @@ pub struct Mounts {
     pub listed: BTreeMap<String, Vec<String>>,
     /// Those of the directories asked for that are exported by NFS, with the file that says so.
     pub exported: BTreeMap<String, String>,
+    /// Symbolic links on the way to the paths asked for.
+    pub links: BTreeSet<String>,
 }
 
 impl Mounts {
@@ -107,15 +109,24 @@ impl Mounts {
     }
 }
 
-/// Asks for mounts, swaps, and the entries of the given directories; one process.
-pub fn ask(dirs: &[String]) -> Question {
+/// Asks for mounts, swaps, the entries of `dirs`, and links on the way to these and to `paths`; one process. A way is followed up to its
+/// first mount, which may hang, or a name that the kernel's table has in another spelling.
+pub fn ask(dirs: &[String], paths: &[String]) -> Question {
     let script = format!(
-        "cat /proc/mounts\n\
+        "table=$(cat /proc/mounts); printf '%s\\n' \"$table\"\n\
          echo ---\n\
          while read -r line; do printf '%s\\n' \"$line\"; done </proc/swaps\n\
          echo ---\n\
          for d in {}; do\n\
-         [ -n \"$d\" ] || continue\n\
+         p= rest=${{d#/}}/\n\
+         while p=$p/${{rest%%/*}} && [ -n \"$rest\" ]; do\n\
+         rest=${{rest#*/}}\n\
+         case $p in *[!-_./[:alnum:]]*) break ;; esac\n\
+         case $table in *\" $p \"*) break ;; esac\n\
+         if [ -L \"$p\" ]; then echo \">$p\"; break; fi\n\
+         done\n\
+         done\n\
+         for d in {}; do\n\
          for e in /etc/exports /etc/exports.d/*.exports; do\n\
          [ -r \"$e\" ] || continue\n\
          while read -r path _; do case $path in \"$d\" | \"$d/\" | \"\\\"$d\\\"\") echo \"=$e $d\" ;; esac; done <\"$e\"\n\
@@ -128,7 +139,8 @@ pub fn ask(dirs: &[String]) -> Question {
          [ $n -lt 10 ] || break\n\
          done\n\
          done\n",
-        if dirs.is_empty() { "''".to_owned() } else { shell::join(dirs) }
+        shell::join(&[dirs, paths].concat()),
+        shell::join(dirs)
     );
     Question { name: NAME.to_owned(), script }
 }
@@ -150,6 +162,7 @@ pub fn parse(answer: &str) -> Result<Mounts, FactError> {
     let swaps = swaps.lines().filter(|l| l.starts_with('/')).filter_map(|l| l.split_whitespace().next()).map(unescape).collect();
     let mut listed: BTreeMap<String, Vec<String>> = BTreeMap::new();
     let mut exported = BTreeMap::new();
+    let links = lists.lines().filter_map(|line| line.strip_prefix('>')).map(str::to_owned).collect();
     let mut dir = None;
     for line in lists.lines() {
         if let Some((file, path)) = line.strip_prefix('=').and_then(|pair| pair.split_once(' ')) {
@@ -161,7 +174,7 @@ pub fn parse(answer: &str) -> Result<Mounts, FactError> {
             names.push(line.strip_prefix(' ').unwrap_or(line).to_owned());
         }
     }
-    Ok(Mounts { mounted, swaps, listed, exported })
+    Ok(Mounts { mounted, swaps, listed, exported, links })
 }
 
 /// Undoes the kernel's octal escapes (`\040` for a space, `\043` for `#`; proc(5), fstab(5)).
@@ -245,7 +258,7 @@ mod tests {
         std::fs::write(dir.path().join(".a b"), "").unwrap();
         let dirs = [dir.path().display().to_string(), "/no/such/dir".to_owned()];
         for dirs in [&dirs[..], &[]] {
-            let mounts = parse(&printed(&ask(dirs).script)).unwrap();
+            let mounts = parse(&printed(&ask(dirs, &[]).script)).unwrap();
             assert!(mounts.at("/").is_some());
             assert_eq!(
                 mounts.listed.values().cloned().collect::<Vec<_>>(),
@@ -261,7 +274,7 @@ mod tests {
         std::fs::create_dir(dir.path().join("exports.d")).unwrap();
         std::fs::write(&at, "# /srv/a x\n\n/srv/a/b *(ro)\n\"/srv/a\" 10.0.0.0/8(rw) \\\n  10.1.1.1(ro)\n").unwrap();
         std::fs::write(dir.path().join("exports.d/more.exports"), "/no/such/ *(rw)\n").unwrap();
-        let question = |dirs: &[String]| ask(dirs).script.replace("/etc/exports", &at);
+        let question = |dirs: &[String]| ask(dirs, &[]).script.replace("/etc/exports", &at);
         let exported = |dirs: &[&str]| {
             let dirs: Vec<String> = dirs.iter().map(|d| (*d).to_owned()).collect();
             parse(&printed(&question(&dirs))).unwrap().exported

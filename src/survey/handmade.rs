@@ -12,7 +12,7 @@ pub fn look(node: &Node, transport: &mut dyn Transport) -> Result<Machine, Strin
     let names = |all: &[&str]| all.iter().map(|name| (*name).to_owned()).collect::<Vec<_>>();
     let (units, packages) = (unit::ask(&names(&handmade::UNITS)), package::ask(&names(&handmade::PACKAGES)));
     let daemons = [handmade::ask(), handmade::ask_replication(), units, packages];
-    let questions = [[system::ask(&[]), disk::ask(), mount::ask(&[]), network::ask(), place::ask()].as_slice(), &daemons].concat();
+    let questions = [[system::ask(&[]), disk::ask(), mount::ask(&[], &[]), network::ask(), place::ask()].as_slice(), &daemons].concat();
     let answers = ask(node, transport, &questions, DEADLINE)?;
     let running = handmade::parse(text(&answers, "handmade")).map_err(fact)?;
     let disks = disk::parse(text(&answers, "disks")).map_err(fact)?;

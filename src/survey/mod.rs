@@ -27,6 +27,7 @@ const HEAVY: &[&str] = &["files", "packages", "block", "pending", "program", fir
 
 /// Everything asked of a node.
 pub fn questions(cluster: &Cluster, node: &Node) -> Vec<Question> {
+    let paths: Vec<String> = node.disks.iter().map(|d| &d.path).chain(node.mounts.iter().map(|m| &m.path)).cloned().collect();
     let mut questions = vec![
         file::ask(&layout::files(cluster, node)),
         unit::ask(&layout::units(cluster, node)),
@@ -34,7 +35,7 @@ pub fn questions(cluster: &Cluster, node: &Node) -> Vec<Question> {
         system::ask(&if node.is(Role::Master) { vec![cluster.mount_point.clone()] } else { Vec::new() }),
         package::ask(&layout::storage::packages(cluster, node)),
         block::ask(&layout::storage::devices(cluster, node), layout::storage::uses_lvm(node)),
-        mount::ask(&layout::storage::mount_points(cluster, node)),
+        mount::ask(&layout::storage::mount_points(cluster, node), &paths),
         firewall::ask(node.address),
         Question { name: "pending".to_owned(), script: unfinished(cluster, node) },
     ];

@@ -45,3 +45,12 @@ fn a_file_system_buried_under_a_wiped_table_is_seen_before_anything_is_made() {
     let text = plan(&empty.device);
     assert!(text.contains("make one partition of type Linux LVM over all of"), "{text}");
 }
+
+/// The kernel would name the mount otherwise, and the next run would take the metadata for files that lie under it.
+#[test]
+fn a_mount_point_behind_a_link_is_refused_before_anything_is_made() {
+    let disk = Loop::new(|_| {});
+    let cluster = Cluster::boot(&[("ln -sT /srv /data", ""), ("", ""), ("", "")], &disk.device);
+    let text = both(&cluster.mfsctl(&["provision", "--only", "filesystem", "--dry-run"]));
+    assert!(text.contains("/data on node1 is a symbolic link") && !text.contains("on node2 is a symbolic link"), "{text}");
+}

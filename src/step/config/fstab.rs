@@ -3,6 +3,7 @@
 use crate::fact::mount::unescape;
 use crate::fact::system::Init;
 use crate::inventory::layout::storage::FSTAB;
+use crate::inventory::model::below;
 use crate::step::config::managed;
 use crate::step::{Action, Refusal, View};
 
@@ -110,6 +111,15 @@ pub fn settle(view: &View, changed: bool) -> Option<Action> {
     Some(action)
 }
 
+/// Refuses a mount point behind a symbolic link. The kernel and systemd know a mount by its real path: it would never count as mounted.
+pub fn without_link(view: &View, path: &str) -> Result<(), Refusal> {
+    let Some(link) = view.facts.mounts.links.iter().find(|link| below(path, link).is_some()) else { return Ok(()) };
+    Err(Refusal {
+        found: format!("{link} on {} is a symbolic link, and the mount point {path} must have none in its path", view.node.name),
+        fix: format!("write in the inventory what `readlink -m {path}` prints there"),
+    })
+}
+
 /// Whether two spellings are of one mount point.
 pub fn same_path(a: &str, b: &str) -> bool {
     a.trim_end_matches('/') == b.trim_end_matches('/')
@@ -178,5 +188,20 @@ mod tests {
     fn a_broken_block_is_refused() {
         let world = world("# mfsctl begin mounts\n");
         assert!(ensure(&world.view("node6"), Block::Mounts, &[entry("/mnt/mfs")], &[]).unwrap_err().found.contains("line 1"));
+    }
+
+    #[test]
+    fn no_mount_point_lies_behind_a_link() {
+        let mut world = World::new();
+        for (node, link, name) in
+            [("node1", "/data", "mount-point"), ("node3", "/mnt/mfs1", "chunk-disks"), ("node6", "/mnt", "client-files")]
+        {
+            let mut told = |link: &str| {
+                world.facts(node).mounts.links = [link.to_owned()].into();
+                show(&world.plan(node, crate::step::testing::step(name)))
+            };
+            assert!(told(link).starts_with(&format!("refused: {link} on {node} is a symbolic link")), "{}", told(link));
+            assert!(!told("/mn").contains("symbolic link"));
+        }
     }
 }

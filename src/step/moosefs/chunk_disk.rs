@@ -144,7 +144,11 @@ fn taken_into_use(view: &View) -> Option<Action> {
 
 /// Refuses a directory that holds what is not a chunkserver's, or chunks that a mount would hide.
 fn check(view: &View, disk: &ChunkDisk) -> Result<(), Refusal> {
-    if disk.device.is_none() && unmounted_disks(view.node, view.facts).contains(&disk.path) {
+    let is_away = unmounted_disks(view.node, view.facts).contains(&disk.path);
+    if is_away {
+        fstab::without_link(view, &disk.path)?;
+    }
+    if disk.device.is_none() && is_away {
         let (path, name) = (&disk.path, &view.node.name);
         // A chunkserver that began again on the system disk would go on there under the mount.
         let mount = if view.facts.units.get(layout::CHUNKSERVER_UNIT).is_active() {

@@ -66,6 +66,7 @@ fn client_mounts(view: &View) -> Result<Outcome, Refusal> {
 
 fn files(view: &View) -> Result<Vec<Action>, Refusal> {
     let wanted: Vec<&Mount> = view.node.mounts.iter().filter(|m| m.present).collect();
+    wanted.iter().try_for_each(|mount| fstab::without_link(view, &mount.path))?;
     let entries = entries(view);
     // What the operator wants unmounted, a step before this one sees to, with its holders asked about.
     let seen_to = |path: &String| !view.options.unmount.paths.is_empty() && view.options.unmount.covers(&view.node.name, path);

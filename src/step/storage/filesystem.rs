@@ -93,6 +93,7 @@ fn mount_point(view: &View) -> Outcome {
 
 /// Makes a directory to mount on; one with content is refused: what lies under a mount is read by mistake when the mount is missing.
 fn directory(view: &View, path: &str) -> Result<Option<Action>, Refusal> {
+    fstab::without_link(view, path)?;
     let make = || Action::run(format!("make directory {path}"), ["install", "-d", "-m", "0755", "-o", "root", "-g", "root", path]);
     match view.facts.files.get(path) {
         Some(FileFact::Directory(meta)) => {
