@@ -54,3 +54,15 @@ fn a_mount_point_behind_a_link_is_refused_before_anything_is_made() {
     let text = both(&cluster.mfsctl(&["provision", "--only", "filesystem", "--dry-run"]));
     assert!(text.contains("/data on node1 is a symbolic link") && !text.contains("on node2 is a symbolic link"), "{text}");
 }
+
+#[test]
+fn a_directory_that_the_chunkserver_could_not_reach_is_named() {
+    let closed = "id mfs || useradd -r mfs; chmod 700 /mnt";
+    let cluster = Cluster::boot(&[("", ""), ("", ""), (closed, "")], "/dev/sdb");
+    let give = ["provision", "--only", "chunkservers", "--limit", "node3", "--yes"];
+    let text = both(&cluster.mfsctl(&give));
+    assert!(text.contains("the user mfs cannot reach /mnt/mfs1"), "{text}");
+    cluster.on(2, "chmod o+x /mnt");
+    assert!(!both(&cluster.mfsctl(&give)).contains("cannot reach"));
+    assert_eq!(cluster.on(2, "stat -c %U /mnt/mfs1"), "mfs\n");
+}

@@ -45,8 +45,12 @@ done <"$2""#;
 
 /// Gives the directory `$1` to `mfs`. After a new installation that user may have another number, and could neither lock the directory
 /// nor read the chunks there (mfschunkserver/hddspacemgr.c, `hdd_parseline`). `chown` does the directory itself last: while that is not
-/// given, the rest may not be either.
-const GIVE: &str = r#"if [ -e "$1/.lock" ] && [ "$(stat -c %U "$1")" != mfs ]; then chown -R mfs:mfs "$1" || exit; fi
+/// given, the rest may not be either. Directories above it are other people's: where one is closed to `mfs`, nothing is given.
+const GIVE: &str = r#"above=${1%/*}/
+mkdir -p "$above" || exit
+chroot --userspec=mfs:mfs / test -x "$above"
+[ $? -ne 1 ] || { echo "the user mfs cannot reach $1: \`namei -l $above\` shows which directory is closed; \`chmod o+x\` opens it" >&2; exit 1; }
+if [ -e "$1/.lock" ] && [ "$(stat -c %U "$1")" != mfs ]; then chown -R mfs:mfs "$1" || exit; fi
 install -d -o mfs -g mfs -m 0750 "$1""#;
 
 pub const STEPS: &[StepDef] = &[StepDef { name: "chunk-disks", about: "Data directories: file systems, mounts, owner", plan: chunk_disks }];
