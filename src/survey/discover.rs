@@ -9,7 +9,7 @@ use crate::fact::disk::{self, Disk};
 use crate::fact::network::{self, Address};
 use crate::fact::place::{self, Place};
 use crate::fact::system;
-use crate::inventory::model::{Node, Ssh};
+use crate::inventory::model::{Node, SMALLEST_VOLUME, Ssh};
 use crate::remote::Transport;
 
 /// A machine as it was found.
@@ -68,10 +68,16 @@ pub fn look(node: &Node, transport: &mut dyn Transport) -> Result<Machine, Strin
     })
 }
 
-/// A disk with what is on it. One that does not last counts as taken, or the metadata and all chunks could lie on such disks.
+/// A disk with what is on it. One that is of no use counts as taken, or the metadata and all chunks could lie on such disks: the
+/// boot areas of an eMMC and the virtual media of a server's controller are the smallest empty ones.
 fn found(blocks: &Blocks, disk: Disk) -> Found {
-    let temporary = disk.is_temporary().then(|| "temporary: emptied when the machine is stopped".to_owned());
-    Found { holds: temporary.into_iter().chain(holds(blocks, &disk.path)).collect(), disk }
+    let faults = [
+        (disk.is_temporary(), "temporary: emptied when the machine is stopped"),
+        (blocks.device(&disk.path).is_some_and(|device| device.read_only), "read-only"),
+        (disk.size < SMALLEST_VOLUME, "too small"),
+    ];
+    let faults = faults.into_iter().filter(|(has, _)| *has).map(|(_, fault)| fault.to_owned());
+    Found { holds: faults.chain(holds(blocks, &disk.path)).collect(), disk }
 }
 
 /// What is on a disk, for people: mounts first, for they tell most.
@@ -131,9 +137,20 @@ mod tests {
         assert_eq!(holds(&blocks, "/dev/sdc").len(), 1);
         assert!(holds(&Blocks { hangs: true, ..Blocks::default() }, "/dev/sdb")[0].contains("does not answer"));
         let empty = |model: &str| {
-            let disk = Disk { path: "/dev/sdb".to_owned(), id: None, size: 4096, model: model.to_owned() };
+            let disk = Disk { path: "/dev/sdb".to_owned(), id: None, size: 1 << 30, model: model.to_owned() };
             found(&blocks, disk).holds.is_empty()
         };
         assert!(empty("Amazon Elastic Block Store") && !empty("Amazon EC2 NVMe Instance Storage"), "nobody takes the second by itself");
+    }
+
+    #[test]
+    fn a_disk_of_no_use_is_not_empty() {
+        let told = |read_only: u8, size: u64| {
+            let text = format!("KNAME=\"sdb\" RO=\"{read_only}\"\n@ /dev/sdb\ndisk /dev/sdb\nstatus 2\nplace 0 8\n");
+            found(&block::parse(&text).unwrap(), Disk { path: "/dev/sdb".to_owned(), id: None, size, model: String::new() })
+                .holds
+                .join("; ")
+        };
+        assert_eq!([told(0, 1 << 30), told(1, 1 << 30), told(0, 4 << 20)], ["", "read-only", "too small"]);
     }
 }

@@ -50,7 +50,10 @@ pub fn choose(machine: &Machine, typed: Option<Ipv4Addr>, vip: Option<Ipv4Addr>)
         let own = addresses.iter().find(|own| own.address == typed);
         return own.map(|own| (own, Reason::Typed)).ok_or_else(|| fault(format!("{hostname} has no address {typed}")));
     }
-    let outer: Vec<&Address> = addresses.iter().filter(|own| !place.inner.contains(&own.interface) && Some(own.address) != vip).collect();
+    let mut outer: Vec<&Address> =
+        addresses.iter().filter(|own| !place.inner.contains(&own.interface) && Some(own.address) != vip).collect();
+    // Of two in one network the first may be somebody else's virtual IP.
+    outer.sort_by_key(|own| place.reached != Some(own.address));
     let near = || outer.iter().find(|own| vip.is_some_and(|vip| is_near(own, vip))).map(|own| (*own, Reason::Near));
     let reached = || outer.iter().find(|own| place.reached == Some(own.address)).map(|own| (*own, Reason::Reached));
     match outer.as_slice() {
@@ -90,6 +93,8 @@ mod tests {
         assert_eq!(of(&machine, Some([172, 17, 0, 1]), vip), Ok(([172, 17, 0, 1], Reason::Typed)), "whoever types it has a reason");
         assert_eq!(of(&machine, None, vip), Ok(([10, 0, 0, 11], Reason::Near)), "not the virtual IP itself");
         assert_eq!(of(&machine, None, Some([172, 17, 0, 9].into())), Ok(([10, 1, 0, 11], Reason::Reached)));
+        machine.place.reached = Some([10, 0, 0, 11].into());
+        assert_eq!(of(&machine, None, Some([10, 0, 0, 9].into())), Ok(([10, 0, 0, 11], Reason::Near)), "nor that of another service");
         machine.place.reached = None;
         assert_eq!(of(&machine, None, None), Ok(([10, 0, 0, 10], Reason::First)));
         let told = of(&machine, Some([10, 0, 0, 12]), vip).unwrap_err();
