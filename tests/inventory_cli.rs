@@ -300,3 +300,21 @@ fn the_machines_of_other_files_become_an_inventory() {
     let (status, told, text) = from("d.yaml", "services: {web: {}}\n", &[]);
     assert!(status == 2 && text.is_empty() && told.contains("from is a Compose file, which lists no machines"), "{told}");
 }
+
+#[test]
+fn what_another_file_says_is_taken_or_named_and_a_dry_run_writes_nothing() {
+    let directory = tempfile::tempdir().unwrap();
+    let from = |text: &str| {
+        std::fs::write(directory.path().join("from"), text).unwrap();
+        let (status, shown, told) = mfsctl(directory.path(), &["inventory", "init", "--from", "from", "--dry-run"]);
+        assert!(status == 0 && !directory.path().join("inventory.yaml").exists(), "{told}");
+        (shown, told)
+    };
+    let (shown, told) = from(
+        "all:\n  hosts:\n    m1: {ansible_host: 10.0.0.41, ansible_private_key_file: /keys/m1}\n    m2: {ansible_host: '{{ ip }}'}\n  vars:\n    \
+         ansible_become_pass: !vault |\n      $ANSIBLE_VAULT;1.1;AES256\n      3365\n",
+    );
+    assert!(shown.contains("identity: \"/keys/m1\"") && told.contains("left out: ansible_become_pass, ansible_host;"), "{shown}{told}");
+    let (shown, told) = from("127.0.0.1 localhost\n255.255.255.255 broadcasthost\n0.0.0.0 ads.example.com\n10.0.0.41 a\n10.0.0.42 b\n");
+    assert!(told.contains(": 2 machines") && shown.contains("a: {address: 10.0.0.41, roles: [master"), "{shown}{told}");
+}

@@ -1,6 +1,7 @@
 //! Inventories of Ansible, in INI form and in YAML: their groups, and each host with the variables that count for it.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroUsize;
 
 use indexmap::IndexMap;
 
@@ -95,7 +96,7 @@ impl Ansible {
                         group.children.push(name.to_owned());
                         self.group(name, inner)?;
                     }
-                    "vars" => group.variables.extend(inner.plain_text().map(|text| (name.to_owned(), text.to_owned()))),
+                    "vars" => group.variables.extend([variable((name, inner))]),
                     _ => return None,
                 }
             }
@@ -137,19 +138,24 @@ fn entries(tree: &Tree) -> Option<Vec<(&str, &Tree)>> {
 }
 
 fn variables(tree: &Tree) -> Option<Variables> {
-    let text = |(name, value): (&str, &Tree)| Some((name.to_owned(), value.plain_text()?.to_owned()));
-    Some(entries(tree)?.into_iter().filter_map(text).collect())
+    Some(entries(tree)?.into_iter().map(variable).collect())
 }
 
-/// `node[1:3]` and `node[01:03].lan` are three hosts each, `db-[a:c]` too.
+/// One that is no plain text, such as `!vault`, is empty.
+fn variable((name, value): (&str, &Tree)) -> (String, String) {
+    (name.to_owned(), value.plain_text().unwrap_or_default().to_owned())
+}
+
+/// `node[1:3]` and `node[01:03].lan` are three hosts each, `db-[a:c]` and `node[1:5:2]` too.
 fn expanded(name: &str) -> Vec<String> {
     let parts = || {
         let (before, rest) = name.split_once('[')?;
         let (range, after) = rest.split_once(']')?;
         let (from, to) = range.split_once(':')?;
-        Some((before, from, to, after))
+        let (to, step) = to.split_once(':').unwrap_or((to, "1"));
+        Some((before, from, to, step.parse::<NonZeroUsize>().ok()?, after))
     };
-    let Some((before, from, to, after)) = parts() else { return vec![name.to_owned()] };
+    let Some((before, from, to, step, after)) = parts() else { return vec![name.to_owned()] };
     let middle: Vec<String> = match (from.parse::<u32>(), to.parse::<u32>(), from.as_bytes(), to.as_bytes()) {
         (Ok(first), Ok(last), ..) if last.saturating_sub(first) < 10_000 => {
             (first..=last).map(|number| format!("{number:0width$}", width = from.len())).collect()
@@ -157,7 +163,7 @@ fn expanded(name: &str) -> Vec<String> {
         (_, _, [first], [last]) if first.is_ascii_alphabetic() => (*first..=*last).map(|letter| char::from(letter).to_string()).collect(),
         _ => return vec![name.to_owned()],
     };
-    middle.iter().flat_map(|middle| expanded(&format!("{before}{middle}{after}"))).collect()
+    middle.iter().step_by(step.get()).flat_map(|middle| expanded(&format!("{before}{middle}{after}"))).collect()
 }
 
 #[cfg(test)]
@@ -189,6 +195,7 @@ mod tests {
     #[test]
     fn ranges_are_many_hosts() {
         assert_eq!(expanded("cs[08:10].lan"), ["cs08.lan", "cs09.lan", "cs10.lan"]);
+        assert_eq!(expanded("cs[01:06:2]"), ["cs01", "cs03", "cs05"]);
         assert_eq!(expanded("r[1:2]-[a:b]"), ["r1-a", "r1-b", "r2-a", "r2-b"]);
         assert_eq!([expanded("node"), expanded("[fd00::13]")], [["node"], ["[fd00::13]"]]);
     }

@@ -90,24 +90,26 @@ fn is_value(rest: &str) -> bool {
 
 fn of_ansible(host: Host) -> Machine {
     let mut machine = Machine::default();
-    // Older releases have `ssh` in these names.
-    let get =
-        |key: &str| [format!("ansible_{key}"), format!("ansible_ssh_{key}")].iter().find_map(|name| host.variables.get(name).cloned());
+    // Older releases have `ssh` in these names. What only Ansible can work out is not taken.
+    let mut variables = host.variables;
+    let mut take = |key: &str, fits: fn(&str) -> bool| {
+        let is_plain = |value: &String| !value.is_empty() && !value.contains("{{") && fits(value);
+        let names = [format!("ansible_{key}"), format!("ansible_ssh_{key}")];
+        let name = names.iter().find(|name| variables.get(*name).is_some_and(is_plain))?;
+        variables.remove(name)
+    };
     let named = rule::destination(&host.name).ok();
-    let place = get("host").and_then(|place| rule::destination(&place).ok()).or(named.clone());
-    if let Some(place) = place {
+    let place = take("host", |place| rule::destination(place).is_ok()).and_then(|place| rule::destination(&place).ok());
+    if let Some(place) = place.or(named.clone()) {
         machine.address = place.host.parse().ok();
         machine.ssh.host = (machine.address.is_none() && place.host != host.name).then(|| place.host.clone());
-        machine.ssh.port = get("port").and_then(|port| port.parse().ok()).or(place.port);
-        machine.ssh.user = get("user").filter(|user| rule::login(user).is_ok()).or(place.user);
+        machine.ssh.port = take("port", |port| port.parse::<u16>().is_ok()).and_then(|port| port.parse().ok()).or(place.port);
+        machine.ssh.user = take("user", |user| rule::login(user).is_ok()).or(place.user);
     }
     machine.name = name([named.map_or(host.name, |named| named.host)].iter().map(String::as_str), machine.address);
-    machine.ssh.identities = host.variables.get("ansible_ssh_private_key_file").map(Into::into).into_iter().collect();
-    let is_taken = |name: &str| {
-        let key = name.trim_start_matches("ansible_").trim_start_matches("ssh_");
-        matches!(key, "host" | "port" | "user" | "private_key_file" | "connection" | "python_interpreter")
-    };
-    machine.left = host.variables.into_keys().filter(|name| name.starts_with("ansible_") && !is_taken(name)).collect();
+    machine.ssh.identities = take("private_key_file", |_| true).map(Into::into).into_iter().collect();
+    let counts = |name: &String| name.strip_prefix("ansible_").is_some_and(|key| !matches!(key, "connection" | "python_interpreter"));
+    machine.left = variables.into_keys().filter(counts).collect();
     machine.roles = host.groups.iter().filter_map(|group| role(group)).collect();
     machine
 }
@@ -144,9 +146,13 @@ fn listed(lines: &[&str]) -> Option<Vec<Machine>> {
             }
             return None;
         };
-        // MooseFS knows IPv4 only, and a machine's name for itself is nobody else's.
+        // MooseFS knows IPv4 only, and hosts files have names for the machine itself, for all, and for those that are blocked.
         let Ok(address) = place.host.parse::<Ipv4Addr>() else { continue };
-        if address.is_loopback() || machines.iter().any(|known| known.address == Some(address)) {
+        if address.is_loopback()
+            || address.is_broadcast()
+            || address.is_unspecified()
+            || machines.iter().any(|known| known.address == Some(address))
+        {
             continue;
         }
         let ssh = Ssh { port: place.port, user: place.user, ..Ssh::default() };
