@@ -22,7 +22,7 @@ pub enum ActError {
     #[error("{status}{}", indented(.output))]
     Command { status: String, output: String },
     /// The host is not as planned for; nothing was changed.
-    #[error("not done: the host has changed, this is no longer true: {because}{}", indented(.found))]
+    #[error("not done, because this is not true: {because}{}", indented(.found))]
     NotAsPlanned { because: String, found: String },
     #[error("not within {} s{}", .deadline.as_secs(), indented(.output))]
     Waited { deadline: Duration, output: String },
