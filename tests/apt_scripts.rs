@@ -408,3 +408,26 @@ fn a_full_boot_that_keeps_packages_from_being_completed_is_shown() {
     let said = String::from_utf8(out.stderr).unwrap();
     assert!(!out.status.success() && said.starts_with("the disk is full") && said.contains("disk /boot"), "{said}");
 }
+
+#[test]
+fn what_kept_a_package_from_making_its_user_is_told() {
+    let room = Room::new();
+    let said = "useradd: cannot open /etc/passwd\ndpkg: error processing package moosefs-client (--configure):\n1\n2\n3\n4\nE: Sub-process";
+    room.program(
+        "apt-get",
+        &format!("#!/bin/sh\ncase $* in *' install '*) echo '{said}'; exit 100 ;; esac\nexec /usr/bin/apt-get \"$@\"\n"),
+    );
+    room.program("lsattr", "#!/bin/sh\n[ \"$3\" != /etc/passwd ] || echo \"----i---- $3\"\n");
+    let told = String::from_utf8(room.install(PACKAGE).stderr).unwrap();
+    assert!(told.contains("useradd: cannot open /etc/passwd") && told.contains("`chattr -ia /etc/passwd` allows"), "{told}");
+    assert!(!told.contains("/etc/group"), "{told}");
+}
+
+/// Such as Proxmox's for subscribers, or the installer's DVD.
+#[test]
+fn a_source_that_cannot_be_read_keeps_nothing_from_being_installed() {
+    let room = Room::new();
+    let ours = fs::read_to_string(room.path("sources.list")).unwrap();
+    room.write("sources.list", &format!("{}{ours}", ours.replace("[trusted=yes] ", "").replace(" ./", "/pve bookworm enterprise")));
+    room.installs(PACKAGE, "beside it");
+}

@@ -397,3 +397,13 @@ fn where_a_repository_cannot_be_read_yum_is_asked_what_it_knows() {
     let newest = releases_with(&room, "echo 'Error: No matching Packages to list' >&2; exit 1\n");
     assert!(newest.unread().is_none() && newest.offers.is_empty(), "{newest:?}");
 }
+
+#[test]
+fn a_protected_list_of_users_is_named_where_rpm_cannot_add_one() {
+    let room = Room::new();
+    room.program("rpm", "#!/bin/sh\nexit 1\n");
+    room.program("dnf", "#!/bin/sh\ncase $* in *' list '*) echo 'moosefs-master.x86_64 3.0.118-1 m' ;; *) echo 'groupadd: cannot open /etc/gshadow'; exit 1 ;; esac\n");
+    room.program("lsattr", "#!/bin/sh\necho \"----i---- $3\"\n");
+    let (code, _, errors) = room.run(RPM, &["3.", "dnf", "moosefs-master"]);
+    assert!(code == Some(1) && errors.contains("`chattr -ia /etc/gshadow` allows"), "{errors}");
+}

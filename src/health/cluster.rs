@@ -407,3 +407,20 @@ impl ClusterReport {
         self.nodes.iter().filter_map(|n| Some((n.name.as_str(), n.clock_offset_ms?.saturating_sub(median)))).collect()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use crate::health::testing::heard;
+    use crate::inventory::model::VersionLine;
+    use crate::step::testing::World;
+
+    #[test]
+    fn how_long_a_session_is_kept_is_read_as_the_master_reads_it() {
+        for (version, text, seconds) in [(VersionLine::V4, "2h", 7200), (VersionLine::V3, "2h", 60), (VersionLine::V4, "1 day", 86_400)] {
+            let mut world = World::new();
+            world.cluster.moosefs.version = version;
+            world.cluster.moosefs.master.insert("SESSION_SUSTAIN_TIME".into(), text.into());
+            assert_eq!(heard(&world, None).session_sustain, seconds, "{text}");
+        }
+    }
+}

@@ -193,7 +193,10 @@ mod tests {
             let fault = Daemon::Master.check(version, "METADATA_SAVE_FREQUENCY", "1").unwrap_err();
             assert_eq!(fault.fix, "did you mean METADATA_SAVE_FREQ?");
         }
-        assert!(Daemon::Master.check(VersionLine::V4, "DEFAULT_EC_DATA_PARTS", "8").is_ok());
+        // MooseFS spells it with one L up to 4.58.1.
+        for key in ["DEFAULT_EC_DATA_PARTS", "JOBS_TIMER_MILISECONDS", "JOBS_TIMER_MILLISECONDS"] {
+            assert!(Daemon::Master.check(VersionLine::V4, key, "8").is_ok(), "{key}");
+        }
         assert!(Daemon::Master.check(VersionLine::V3, "DEFAULT_EC_DATA_PARTS", "8").is_err());
     }
 
