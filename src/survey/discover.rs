@@ -56,6 +56,9 @@ pub fn look(node: &Node, transport: &mut dyn Transport) -> Result<Machine, Strin
     let system = system::parse(text(&answers, "system")).map_err(fact)?;
     let disks = disk::parse(text(&answers, "disks")).map_err(fact)?;
     let network = network::parse(text(&answers, "network")).map_err(fact)?;
+    let mut place = place::parse(text(&answers, "place")).map_err(fact)?;
+    // Whatever its ports look like: a login came in by it.
+    place.inner.retain(|bridge| place.reached.and_then(|address| network.interface_of(address)) != Some(bridge.as_str()));
     let paths: Vec<String> = disks.iter().map(|d| d.path.clone()).collect();
     let answers = ask(node, transport, &[block::ask(&paths, true)], DEADLINE)?;
     let blocks = block::parse(text(&answers, "block")).map_err(fact)?;
@@ -63,7 +66,7 @@ pub fn look(node: &Node, transport: &mut dyn Transport) -> Result<Machine, Strin
         hostname: system.hostname,
         system: system.os.pretty,
         addresses: network.addresses.into_iter().filter(|a| !a.address.is_loopback() && !a.address.is_link_local()).collect(),
-        place: place::parse(text(&answers, "place")).map_err(fact)?,
+        place,
         disks: disks.into_iter().map(|disk| found(&blocks, disk)).collect(),
     })
 }
