@@ -113,7 +113,8 @@ fn named_apart<'h>(hosts: impl Iterator<Item = (&'h str, &'h Host)>) -> Result<(
     for (name, host) in hosts {
         named.entry(name).or_default().push(&host.asked);
     }
-    let Some((name, machines)) = named.iter().find(|(name, machines)| machines.len() > 1 || name.starts_with("localhost")) else {
+    let is_none = |name: &str| name.starts_with("localhost") || !is_name(name);
+    let Some((name, machines)) = named.iter().find(|(name, machines)| machines.len() > 1 || is_none(name)) else {
         return Ok(());
     };
     Err(Error::input(format!("the host name of {} is {name}: each machine needs its own", machines.join(" and of ")))
@@ -351,6 +352,7 @@ mod tests {
         assert!(told(["a", "b"]).is_ok());
         assert!(told(["debian", "debian"]).unwrap_err().contains("the host name of 10.1.0.11 and of 10.1.0.12 is debian"));
         assert!(told(["a", "localhost.localdomain"]).unwrap_err().contains("of 10.1.0.12 is localhost.localdomain"));
+        assert!(told(["a", "10.1.0.12"]).unwrap_err().contains("hostnamectl"), "an address is no name");
     }
 
     #[test]

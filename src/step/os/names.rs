@@ -7,6 +7,7 @@ use crate::inventory::layout::moosefs::{CHUNKSERVER_CFG, METALOGGER_CFG};
 use crate::inventory::layout::storage::{HOSTS, HOSTS_TEMPLATES};
 use crate::inventory::layout::takeover::HA_CONF;
 use crate::inventory::model::{Node, Role};
+use crate::inventory::rule;
 use crate::step::config::managed::{self, foreign_lines, with_block};
 use crate::step::moosefs::identity;
 use crate::step::moosefs::mfs_keys::{self, Daemon};
@@ -49,7 +50,8 @@ fn hostname(view: &View) -> Outcome {
     // A new machine's name, or that of the one it was copied from, can be no other node's.
     let is_free =
         |node: &Node| node.name != *found && crate::step::facts_of(view.state, &node.name).is_none_or(|f| f.system.hostname != *found);
-    let fits = !found.starts_with("localhost") && view.cluster.nodes.iter().filter(|node| node.name != *wanted).all(is_free);
+    let is_name = !found.starts_with("localhost") && rule::node_name(found).is_ok();
+    let fits = is_name && view.cluster.nodes.iter().filter(|node| node.name != *wanted).all(is_free);
     let rename = if fits { format!(", or rename the node in the inventory to {found}") } else { String::new() };
     Outcome::refused(
         format!("the host name of {wanted} is {found} (uname -n): DRBD needs the name of the inventory"),
@@ -222,8 +224,10 @@ mod tests {
         assert!(advice(&world).contains("to debian\n"));
         world.facts("node4").system.hostname = "debian".into();
         assert!(advice(&world).ends_with("(hostnamectl set-hostname node1)\n"), "copies of one machine");
-        world.facts("node1").system.hostname = "localhost.localdomain".into();
-        assert!(advice(&world).ends_with("(hostnamectl set-hostname node1)\n"));
+        for name in ["localhost.localdomain", "172.16.0.41"] {
+            world.facts("node1").system.hostname = name.into();
+            assert!(advice(&world).ends_with("(hostnamectl set-hostname node1)\n"), "{name}");
+        }
     }
 
     #[test]
