@@ -74,6 +74,9 @@ impl World {
         if peer.session == session {
             if peer.disk == Disk::UpToDate {
                 peer.platter.records.add(record);
+            } else {
+                // Its answer says that it has not written it.
+                self.tell_peer(1 - from);
             }
             let way = self.way();
             self.after(from, way, Here::Acknowledged { session, record });

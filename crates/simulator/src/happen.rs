@@ -234,7 +234,7 @@ impl World {
                 self.switch_on(node);
             }
             Fault::Hold(Who::Master(node)) => self.person(node, Person::Release),
-            Fault::StayDown(Who::Master(node)) => self.person(node, Person::ComeBack),
+            Fault::StayDown(Who::Master(node)) => self.comes_back(node),
             Fault::NewWitnesses(_) if self.lists.before.is_some() => self.forget_old_lists(),
             _ => {}
         }
@@ -276,6 +276,15 @@ impl World {
         tell!(self, NAMES[node], "is shut down");
         self.power_off(node);
         self.switch_on(node);
+    }
+
+    /// `mfsctl start`, again and again until that master hears it.
+    pub fn comes_back(&mut self, node: usize) {
+        if self.nodes[node].program_runs && !self.nodes[node].frozen_machine {
+            self.person(node, Person::ComeBack);
+        } else {
+            self.at(self.now + 5_000, Event::ComesBack(node));
+        }
     }
 
     /// Only when both have all data again, and ask both lists.

@@ -122,6 +122,7 @@ pub enum Event {
     Ends(usize),
     /// The person who moves the master looks whether the other one was elected.
     Mover(Mover),
+    ComesBack(usize),
     Forced(usize),
     /// A person said that this one goes on alone: the other machine stays off until the witnesses know.
     Heard(usize),
@@ -348,6 +349,7 @@ impl World {
             Event::Begins(number) => self.fault_begins(number),
             Event::Ends(number) => self.fault_ends(number),
             Event::Mover(mover) => self.mover(mover),
+            Event::ComesBack(node) => self.comes_back(node),
             Event::Forced(node) => self.forced(node),
             Event::Heard(node) => self.heard(node),
             Event::Chosen => self.chosen(),

@@ -137,8 +137,8 @@ impl World {
             if lacks > 0 {
                 self.violation(Kind::RecordLost, &format!("{} lacks {lacks} acknowledged records at the end", NAMES[node]));
             }
-            // After a split brain a person chooses a side; and whoever stopped a master while another fault began has not started it again.
-            let left_to_people = self.nodes.iter().any(|node| node.link == Link::StandAlone || node.core.notes.down);
+            // After a split brain a person chooses a side.
+            let left_to_people = self.nodes.iter().any(|node| node.link == Link::StandAlone);
             if !left_to_people && !self.all_is_well() {
                 self.violation(Kind::NotReady, "all machines work, but there is no standby, or somebody still has votes");
             }
