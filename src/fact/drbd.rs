@@ -37,7 +37,7 @@ pub enum Backing {
 pub struct Drbd {
     /// Resources as the kernel has them.
     pub status: DrbdStatus,
-    /// Version of the module on disk, where DRBD 9 does not run: a later one may have been installed beside a running 8.4.
+    /// Version of the module on disk: another one may have been installed beside the one that runs.
     pub available: Option<String>,
     /// The newest kernel installed, where the next boot starts it, and it has no module of the DRBD that the running one has.
     pub next_without: Option<String>,
@@ -109,7 +109,7 @@ if [ -r /proc/drbd ]; then
     case $line in 'version: 9'*) nine=yes ;; *" $2: cs:Connected "*" ds:UpToDate/UpToDate "*) well=yes ;; esac
   done </proc/drbd
 fi
-[ $nine = yes ] || { echo @available; modinfo -F version drbd 2>/dev/null; }
+echo @available; modinfo -F version drbd 2>/dev/null
 device=$(readlink -f "$3"); size=/sys/class/block/${device##*/}/size
 echo @sectors; [ ! -b "$device" ] || [ ! -r "$size" ] || { read -r size <"$size" && echo "$size"; }
 echo @others; for f in /etc/drbd.d/*.res; do [ ! -e "$f" ] || [ "$f" = "/etc/drbd.d/$1.res" ] || echo "$f"; done

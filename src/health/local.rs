@@ -54,6 +54,9 @@ pub struct Local {
     pub lacks_newest: bool,
     /// Masters: version of the DRBD module loaded.
     pub drbd_version: Option<String>,
+    /// Masters: version of the one on disk.
+    #[serde(skip)]
+    pub drbd_installed: Option<String>,
     /// Masters: the kernel that the next boot starts, where it has no module of DRBD, and how it gets one.
     #[serde(skip)]
     pub next_without_drbd: Option<(String, String)>,
@@ -263,6 +266,7 @@ impl Local {
         self.elsewhere = facts.moosefs.elsewhere.iter().filter_map(saved).collect();
         self.volume_bytes = facts.drbd.bytes;
         self.drbd_version = facts.drbd.status.version.clone();
+        self.drbd_installed = facts.drbd.available.clone();
         self.next_without_drbd = facts.drbd.next_without.as_ref().map(|kernel| (kernel.clone(), module_for(kernel, facts)));
         self.drbd_due = drbd_due(facts);
         let resource = facts.files.content(&ha::drbd_resource(cluster));

@@ -682,6 +682,19 @@ fn modules_that_refuse_each_other_are_no_mere_difference() {
     }
 }
 
+#[test]
+fn a_module_that_would_be_refused_is_told_before_the_boot_that_loads_it() {
+    let mut report = healthy();
+    for node in ["node1", "node2"] {
+        own(&mut report, node).drbd_version = Some("9.2.2".to_owned());
+    }
+    own(&mut report, "node2").drbd_installed = Some("9.2.16".to_owned());
+    assert_eq!(faults(&report), [] as [&str; 0]);
+    own(&mut report, "node2").drbd_installed = Some("9.3.3".to_owned());
+    assert_eq!(faults(&report), ["warning cluster packages"]);
+    assert!(finding(&report, "drbd-versions-refuse").message.starts_with("DRBD 9.2.2 on node1 and 9.3.3 on node2 do not"));
+}
+
 /// A password that changed is noticed before the alert that would matter.
 #[test]
 fn a_master_that_cannot_send_alerts_is_told() {

@@ -9,7 +9,7 @@ use crate::context::Context;
 use crate::engine::converge::Job;
 use crate::engine::run;
 use crate::error::{Error, Result};
-use crate::fact::drbd_versions::replicate;
+use crate::fact::drbd_versions::{BRIDGE, apart};
 use crate::health::gate;
 use crate::inventory::model::{Cluster, Node};
 use crate::playbook;
@@ -43,7 +43,7 @@ fn rounds(context: &Context, args: &Args, changed: &mut bool) -> Result<()> {
         let mut operation = Operation::new(context, cluster)?;
         let seen = first_look(&mut operation, "upgrade drbd", args.dry_run)?;
         let way = Direction::away(cluster, &seen.state);
-        let versions = installed(way, &seen.state)?;
+        let versions = modules(way, &seen.state)?;
         let is_due = |node: &Node| facts_of(&seen.state, &node.name).is_some_and(|facts| drbd::is_due(cluster, facts));
         if !is_due(way.to) && !is_due(way.from) {
             return done(context, cluster, &versions, if *changed { "done" } else { "nothing to do" });
@@ -92,10 +92,10 @@ fn rounds(context: &Context, args: &Args, changed: &mut bool) -> Result<()> {
     Err(halted("DRBD is not upgraded, although every step was done: `mfsctl status` shows what is wrong".to_owned()))
 }
 
-/// The module that each master has on disk, the one that serves first. Nothing is begun before both have 9: one that is rebooted in
+/// The module that each master runs, the one that serves first. Nothing is begun before both have 9 on disk: one that is rebooted in
 /// between would come back with 8.4, and lack what was written since.
-fn installed(way: Direction, state: &ClusterState) -> Result<[String; 2]> {
-    let of = |node: &Node| -> Result<(String, String)> {
+fn modules(way: Direction, state: &ClusterState) -> Result<[String; 2]> {
+    let of = |node: &Node| {
         let facts = facts_of(state, &node.name).ok_or_else(|| {
             Error::refused(format!("{}: {}", node.name, why_unknown(state, &node.name))).hint("both masters must be reached")
         })?;
@@ -105,14 +105,13 @@ fn installed(way: Direction, state: &ClusterState) -> Result<[String; 2]> {
                 "install the module of DRBD 9 and its drbd-utils on both masters, and reboot neither: see `mfsctl docs drbd 8.4 to 9`",
             ));
         }
-        Ok((version.to_owned(), facts.drbd.module().unwrap_or(version).to_owned()))
+        Ok([facts.drbd.module(), Some(version)])
     };
-    let ((from, serves), (to, _)) = (of(way.from)?, of(way.to)?);
-    if let Some(other) = [&serves, &from].into_iter().find(|other| !replicate(&to, other)) {
-        let message = format!("DRBD {to} on {} does not replicate with {other} on {}", way.to.name, way.from.name);
-        return Err(Error::refused(message).hint("install a later release of DRBD 9 on both"));
+    let both = [(way.from.name.as_str(), of(way.from)?), (way.to.name.as_str(), of(way.to)?)];
+    if let Some(message) = apart(both) {
+        return Err(Error::refused(message).hint(BRIDGE));
     }
-    Ok([from, to])
+    Ok(both.map(|(_, [runs, _])| runs.unwrap_or_default().to_owned()))
 }
 
 fn question(way: Direction) -> String {
@@ -130,4 +129,25 @@ fn done(context: &Context, cluster: &Cluster, versions: &[String; 2], word: &str
     let names: Vec<&str> = cluster.masters().iter().map(|node| node.name.as_str()).collect();
     report::say(&format!("{word}: DRBD {} runs on {}", versions[0], names.join(" and ")));
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::step::testing::World;
+
+    #[test]
+    fn nothing_is_begun_with_a_module_that_the_other_master_would_refuse() {
+        let with = |installed: &str| {
+            let mut world = World::new();
+            for node in ["node1", "node2"] {
+                let drbd = &mut world.facts(node).drbd;
+                (drbd.status.version, drbd.available) = (Some("8.4.11".to_owned()), Some(installed.to_owned()));
+            }
+            modules(Direction::away(&world.cluster, &world.state), &world.state).map_err(|error| error.message)
+        };
+        assert!(with("9.1.8").is_ok());
+        assert!(with("9.1.7").unwrap_err().contains("DRBD 8.4.11 on node1 and 9.1.7 on node2 do not replicate"));
+        assert!(with("8.4.11").unwrap_err().contains("is 8.4.11, not 9"));
+    }
 }

@@ -133,8 +133,10 @@ super::entries! {
          other.",
         "Install the same package on both, on the standby first. From 8.4 to 9: `mfsctl docs drbd 8.4 to 9`.";
     DRBD_VERSIONS_REFUSE: Critical "drbd-versions-refuse", "the masters' DRBD modules do not replicate with each other",
-        "Releases 9.1.0 to 9.1.7 refuse 8.4; 9.1.23, 9.2.12, 9.3 and later refuse everything from 9.0.0 to 9.0.25.",
-        "Install a newer module on the master with the older one and boot it, the standby first.";
+        "Releases 9.1.0 to 9.1.7 refuse 8.4. From 9.1.23, 9.2.12 and 9.3.0 on, 9.0.0 to 9.0.25 are refused; from 9.2.17 and 9.3.1 on, also \
+         9.2.0 to 9.2.2. It is a warning while such a module is only installed.",
+        "Install a release that replicates with the older one, and boot it, the standby first: 9.1.8 or later after 8.4, 9.0.32 after an \
+         earlier 9.0, 9.2.16 after 9.2.0 to 9.2.2.";
     DRBD_UPGRADE_DUE: Warning "drbd-upgrade-due", "DRBD 9 is installed on a master, but not in use yet",
         "The next boot loads it, and it cannot read what 8.4 has left: this master then has no copy of the metadata and cannot take over.",
         "`mfsctl upgrade drbd`, when it is installed on both masters.";

@@ -7,7 +7,7 @@ use super::super::local::Local;
 use super::super::view::shut_in;
 use super::super::{CLUSTER, ClusterReport, Found, NodeView, Severity, drbd};
 use crate::fact::capability::{self, version_of_package};
-use crate::fact::drbd_versions::replicate;
+use crate::fact::drbd_versions::{BRIDGE, apart};
 use crate::fact::release::{order, upstream};
 use crate::inventory::layout::alerts::PATH_UNIT;
 use crate::inventory::model::Role;
@@ -348,16 +348,22 @@ pub fn scripts(report: &ClusterReport, found: &mut Found) {
     }
 }
 
+/// Modules of DRBD that refuse each other, in words: of those that run, or also of those that the next boot loads.
+pub(super) fn modules_apart(report: &ClusterReport, at_boot: bool) -> Option<String> {
+    apart(masters(report).map(|(n, l)| (n.name.as_str(), [l.drbd_version.as_deref(), l.drbd_installed.as_deref().filter(|_| at_boot)])))
+}
+
 pub fn packages(report: &ClusterReport, found: &mut Found) {
-    let modules: Vec<&str> = masters(report).filter_map(|(_, local)| local.drbd_version.as_deref()).collect();
-    let entry = if let [one, other] = modules[..]
-        && !replicate(one, other)
-    {
-        &pair::DRBD_VERSIONS_REFUSE
+    let wanted = "the same on both masters";
+    if let Some(message) = modules_apart(report, false) {
+        found.tell(&pair::DRBD_VERSIONS_REFUSE, CLUSTER, message, wanted, BRIDGE);
+    } else if let Some(message) = modules_apart(report, true) {
+        found.tell(&pair::DRBD_VERSIONS_REFUSE, CLUSTER, format!("{message}, and the next boot loads what is installed"), wanted, BRIDGE);
+        found.milder(Severity::Warning);
     } else {
-        &pair::DRBD_VERSIONS_DIFFER
-    };
-    pair_differs(report, found, "the DRBD module", entry, |l| l.drbd_version.as_deref(), |_| entry.fix.to_owned());
+        let entry = &pair::DRBD_VERSIONS_DIFFER;
+        pair_differs(report, found, "the DRBD module", entry, |l| l.drbd_version.as_deref(), |_| entry.fix.to_owned());
+    }
     // Without a version it stays in the inventory's line, which the newer one may have left.
     let upgrade = |newest: &str| format!("run `mfsctl upgrade masters --to {newest}`");
     let entry = &pair::MASTER_PACKAGES_DIFFER;

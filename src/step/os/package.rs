@@ -4,6 +4,7 @@ use std::cmp::Ordering;
 use std::time::Duration;
 
 use crate::fact::HostFacts;
+use crate::fact::drbd_versions::{BRIDGE, refused_by};
 use crate::fact::package::Policy;
 use crate::fact::release;
 use crate::fact::system::{Family, Init};
@@ -12,7 +13,7 @@ use crate::inventory::model::{Layout, Node, Role, VersionLine};
 use crate::step::config::file::{self, ManagedFile};
 use crate::step::os::repository::{family, prefix, tool};
 use crate::step::storage::disk;
-use crate::step::storage::drbd::earlier_packages;
+use crate::step::storage::drbd::{apart, earlier_packages};
 use crate::step::{Action, Outcome, Refusal, StepDef, View, facts_of};
 
 pub const STEPS: &[StepDef] = &[StepDef { name: "packages", about: "All packages the node's roles need", plan: step }];
@@ -25,6 +26,17 @@ pub const APT: &str = concat!(
 );
 /// Installs with yum or dnf; arguments: version line, tool, the rest as with apt.
 pub const RPM: &str = concat!(include_str!("../../../playbooks/files/replace.sh"), include_str!("../../../playbooks/files/install-rpm.sh"));
+/// Fails where the release that tool `$1` offers of package `$2` lies between two of the arguments from `$4` on, and says `$3` of it.
+/// yum 3 breaks long lines; LINBIT's versions go on with that of the kernel.
+const REPLICATES: &str = r#"[ "$1" = yum ] && available=available || available=--available
+offered=$(LC_ALL=C "$1" -q list $available "$2" 2>/dev/null </dev/null | tr -s ' ' '\n' | grep -A 1 "^$2\." |
+  sed -n 's/^[0-9]*://; s/^\([0-9][0-9.]*\)[-_].*/\1/p' | sort -V | tail -n 1)
+refusal="$2 $offered $3"
+shift 3
+while [ -n "$offered" ] && [ $# -gt 0 ]; do
+  if printf '%s\n' "$1" "$offered" "$2" | sort -V -C; then echo "$refusal" >&2; exit 1; fi
+  shift 2
+done"#;
 /// Slow nodes install the masters' set in minutes; a mirror over a slow line adds to it.
 const INSTALLING: Duration = Duration::from_secs(1800);
 /// Bytes that must be free under `/` and `/var`: the masters' set takes some 60 MB, twice that while it is unpacked.
@@ -76,6 +88,9 @@ fn plan(view: &View) -> Result<Vec<Action>, Refusal> {
         }
         return Ok(Vec::new());
     }
+    if let Some(refusal) = apart(view).filter(|_| view.node.is(Role::Master)) {
+        return Err(refusal);
+    }
     if let Some(held) = facts.held.iter().find(|name| missing.contains(name)) {
         return Err(Refusal {
             found: format!("package {held} is needed on {}, but held back", view.node.name),
@@ -108,7 +123,18 @@ fn plan(view: &View) -> Result<Vec<Action>, Refusal> {
         argv.extend(["--like", release]);
     }
     argv.extend(missing.iter().map(String::as_str));
-    Ok(vec![Action::run(title, argv).input(script).within(INSTALLING)])
+    Ok(replicates(view, family, &missing).into_iter().chain([Action::run(title, argv).input(script).within(INSTALLING)]).collect())
+}
+
+/// Holds a module of DRBD that is to be installed against the other master's. Its release is known only when the repositories are there.
+fn replicates(view: &View, family: Family, missing: &[String]) -> Option<Action> {
+    let package = missing.iter().find(|name| name.starts_with("kmod-drbd"))?;
+    let peer = &view.cluster.peer(view.node).name;
+    let theirs = facts_of(view.state, peer)?.drbd.module()?;
+    let refusal = format!("is offered, which does not replicate with DRBD {theirs} on {peer}: {BRIDGE}");
+    let mut argv = vec!["sh", "-s", "--", tool(family), package, &refusal];
+    refused_by(theirs).for_each(|releases| argv.extend(releases));
+    Some(Action::run(format!("check that {package} replicates with DRBD {theirs} on {peer}"), argv).input(REPLICATES).within(INSTALLING))
 }
 
 /// The release of the master that serves, else of the other one, with its name. What is newer may leave metadata that this master cannot

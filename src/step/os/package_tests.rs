@@ -79,6 +79,43 @@ fn drbd_of_the_earlier_release_of_the_system_makes_room_first() {
 }
 
 #[test]
+fn nothing_is_installed_beside_a_module_that_the_other_master_refuses() {
+    let mut world = World::new();
+    world.facts("node1").drbd.available = Some("8.4.11".into());
+    world.facts("node2").drbd.status.version = Some("9.1.7".into());
+    assert!(show(&world.plan("node1", step)).starts_with("refused: DRBD 8.4.11 on node1 and 9.1.7 on node2 do not replicate"));
+    assert!(matches!(world.plan("node3", step), Outcome::Do(_)));
+}
+
+#[test]
+fn a_module_that_is_offered_is_held_against_the_other_masters_first() {
+    let said = |theirs: &str, listed: &str| {
+        let mut world = World::new();
+        world.centos("9.6");
+        world.facts("node2").drbd.status.version = Some(theirs.into());
+        let planned = world.plan("node1", step);
+        let [check, install] = actions(&planned) else { panic!("{}", show(&planned)) };
+        assert!(install.title.starts_with("install "));
+        let script = format!("dnf() {{ printf 'Available Packages\\n{listed}  elrepo\\n'; }}\n{REPLICATES}");
+        let out = std::process::Command::new("sh").args(["-c", &script]).args(&crate::step::testing::argv(check)[2..]).output().unwrap();
+        assert_eq!(out.status.success(), out.stderr.is_empty());
+        String::from_utf8(out.stderr).unwrap()
+    };
+    let refused = said("9.2.2", "kmod-drbd9x.x86_64  9.3.3-1.el9_8.elrepo");
+    assert!(refused.starts_with("kmod-drbd9x 9.3.3 is offered, which does not replicate with DRBD 9.2.2 on node2"), "{refused}");
+    for (theirs, listed, well) in [
+        ("9.2.2", "kmod-drbd9x.x86_64  9.2.16-1.el9_6.elrepo", true),
+        ("9.2.2", "kmod-drbd9x.x86_64\\n    1:9.2.17_5.14.0_570-1", false),
+        ("8.4.11", "kmod-drbd9x.x86_64  9.1.7-1.el9", false),
+        ("8.4.11", "kmod-drbd9x.x86_64  9.1.10-1.el9", true),
+        ("9.1.22", "kmod-drbd9x.x86_64  9.3.3-1.el9", true),
+        ("9.2.2", "", true),
+    ] {
+        assert_eq!(said(theirs, listed).is_empty(), well, "{theirs} and {listed}");
+    }
+}
+
+#[test]
 fn every_package_wanted_is_asked_for() {
     let mut world = World::new();
     world.cluster.repositories.fastestmirror = true;

@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 
 use crate::fact::HostFacts;
-use crate::fact::drbd_versions::replicate;
+use crate::fact::drbd_versions::{self, BRIDGE};
 use crate::fact::handmade::block::{self, Resource};
 use crate::fact::system::Family;
 use crate::fact::takeover::known_address;
@@ -119,14 +119,10 @@ pub fn earlier_packages(view: &View) -> Option<Refusal> {
 }
 
 /// Modules that refuse each other look like a split brain as soon as they are to connect.
-fn apart(view: &View) -> Option<Refusal> {
-    let peer = &view.cluster.peer(view.node).name;
-    let here = view.facts.drbd.module()?;
-    let there = facts_of(view.state, peer)?.drbd.module()?;
-    (!replicate(here, there)).then(|| Refusal {
-        found: format!("DRBD {here} on {} and {there} on {peer} do not replicate with each other", view.node.name),
-        fix: "install a newer module on the master with the older one and boot it, the standby first".to_owned(),
-    })
+pub fn apart(view: &View) -> Option<Refusal> {
+    let module = |master: &Node| facts_of(view.state, &master.name).and_then(|facts| facts.drbd.module());
+    let found = drbd_versions::apart(view.cluster.masters().map(|master| (master.name.as_str(), [module(master), None])))?;
+    Some(Refusal { found, fix: BRIDGE.to_owned() })
 }
 
 fn config(view: &View) -> Outcome {
