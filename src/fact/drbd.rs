@@ -168,7 +168,7 @@ fi
 echo @kernel
 # Other resources are refused, and agree, by themselves.
 dmesg 2>/dev/null | grep -E "drbd $1[:/ ]|drbd$2[: ]" |
-  grep -E -e 'Authentication of peer failed|disk size is too small|Split-Brain detected|[Uu]nrelated data|incompatible DRBD' \
+  grep -E -e 'Authentication of peer failed|size is too small|Split-Brain detected|[Uu]nrelated data|incompatible ' \
     -e 'cram-hmac|expected AuthChallenge|Peer authenticated' | tail -n 3
 return 0
 "#;
@@ -206,9 +206,9 @@ pub fn parse(answer: &str) -> Result<Drbd, FactError> {
 }
 
 /// What was refused since the peers last agreed. `Peer authenticated` comes before sizes and generations are compared
-/// (drbd_receiver.c); a split brain that is healed is told as `manually solved` or `automatically solved`.
+/// (drbd_receiver.c); a split brain that is healed is told as `solved.` or `resolved.`, one that is not as `unresolved,`.
 fn refusals(log: &str) -> Vec<String> {
-    let over = |line: &str| line.contains("Peer authenticated") || line.contains("ally solved");
+    let over = |line: &str| line.contains("Peer authenticated") || line.contains("solved.");
     let lines: Vec<&str> = log.lines().collect();
     let since = lines.iter().rposition(|line| over(line)).map_or(0, |at| at + 1);
     // A line that broke off while they compared their secrets is no refusal: `failed, trying again`.

@@ -183,12 +183,12 @@ pub struct DrbdResource {
     pub flags: String,
     /// Whether I/O is frozen (fencing under way, or no quorum on DRBD 9).
     pub suspended: bool,
-    /// Why it is frozen, where that is not the loss of the peer; DRBD 9 alone tells it.
+    /// Why it is frozen or fails, where that is not the loss of the peer; DRBD 9 alone tells it.
     #[serde(skip)]
     pub frozen_by: Option<Freeze>,
-    /// Whether somebody paused the resync on this side.
+    /// What holds up a resync, the present one or the next.
     #[serde(skip)]
-    pub paused_here: Option<bool>,
+    pub paused_by: Option<Pause>,
     /// Quorum, where DRBD 9 tells it.
     pub quorum: Option<bool>,
     /// A resync or verification under way.
@@ -201,13 +201,28 @@ pub struct DrbdResource {
     pub other_peers: Vec<OtherPeer>,
 }
 
-/// What freezes I/O although nothing is asked of the witnesses.
+/// What stops I/O although nothing is asked of the witnesses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Freeze {
     /// `drbdadm suspend-io`.
     User,
     /// No side has data that can be used.
     NoData,
+    /// DRBD's own quorum is lost.
+    Quorum,
+    /// `drbdadm secondary --force`: requests fail, and it cannot become Primary, until nobody has the device open.
+    Forced,
+}
+
+/// What holds up a resync. Of several, the first counts: nothing else ends it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Pause {
+    /// `drbdadm pause-sync` on this side.
+    User,
+    /// Another resync comes first, or the source has no usable data.
+    Turn,
+    /// One of these on the other side.
+    Peer,
 }
 
 /// A further connection of a DRBD 9 resource.
@@ -273,7 +288,9 @@ impl Connection {
     fn joined(connection: &str, replication: Option<&str>) -> Self {
         match (connection, replication) {
             ("Connecting", _) => Self::WFConnection,
-            ("Connected", None | Some("Established" | "Off")) => Self::Connected,
+            ("Connected", Some("Established")) => Self::Connected,
+            // The machines have agreed, their volumes not yet: no write is replicated.
+            ("Connected", None | Some("Off")) => Self::WFReportParams,
             ("Connected", Some(replication)) => Self::from_word(replication),
             (other, _) => Self::from_word(other),
         }
@@ -286,8 +303,8 @@ impl Connection {
 /// failed, or of 8.4).
 pub fn parse(proc: &str, setup: &str) -> Result<DrbdStatus, FactError> {
     let mut status = proc::parse(proc)?;
-    // A comment says that there is no resource.
-    if status.resources.is_empty() && !setup.is_empty() && !setup.starts_with('#') {
+    // A comment says that there is no resource. In `proc`, 9.3 shows those alone that were made with the utilities of 8.4.
+    if !setup.is_empty() && !setup.starts_with('#') {
         status.resources = json::parse(setup)?;
     }
     Ok(status)

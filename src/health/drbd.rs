@@ -2,7 +2,7 @@
 
 use super::catalogue::{Entry, pair};
 use super::{ClusterReport, NodeView, Severity, older_data};
-use crate::fact::drbd_status::{Connection, Disk, DrbdResource, Sync};
+use crate::fact::drbd_status::{Connection, Disk, DrbdResource, Pause, Sync};
 use crate::step::storage::drbd::FIND_DISK;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -86,10 +86,11 @@ pub fn fix(entry: &Entry, report: &ClusterReport, node: &NodeView) -> String {
         pair::DRBD_STANDALONE => {
             format!("`mfsctl split-brain show` shows the reason; if it is not a split brain, run `drbdadm connect {resource}` there")
         }
-        pair::DRBD_SYNC_PAUSED if node.drbd.as_ref().is_some_and(|d| d.paused_here == Some(false)) => {
-            "the other master paused it: see the finding there".to_owned()
-        }
-        pair::DRBD_SYNC_PAUSED => format!("run `drbdadm resume-sync {resource}` there"),
+        pair::DRBD_SYNC_PAUSED => match node.drbd.as_ref().and_then(|d| d.paused_by) {
+            Some(Pause::Peer) => "the other master paused it: see the finding there".to_owned(),
+            Some(Pause::Turn) => "it goes on by itself when another resync has ended, or its source has usable data".to_owned(),
+            Some(Pause::User) | None => format!("run `drbdadm resume-sync {resource}` there"),
+        },
         pair::DRBD_VERIFY_DIFFERS if node.is_primary() == Some(true) => "see the finding about the other master".to_owned(),
         pair::DRBD_VERIFY_DIFFERS => format!(
             "run `drbdadm disconnect {resource} && drbdadm connect {resource}` there: the different blocks are copied again; check the \

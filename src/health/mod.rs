@@ -203,6 +203,8 @@ const RULES: &[Rule] = &[
 ];
 
 #[cfg(test)]
+mod drbd_tests;
+#[cfg(test)]
 pub mod testing;
 #[cfg(test)]
 mod tests;

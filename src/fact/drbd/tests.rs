@@ -57,6 +57,9 @@ fn a_refusal_is_over_when_the_peers_have_agreed_since() {
     let healed = "block drbd0: Split-Brain detected, manually solved. Sync from this node\n";
     assert_eq!(log(&format!("{secret}{agreed}")), Vec::<String>::new());
     assert_eq!(log(&format!("{split}{agreed}{healed}")), Vec::<String>::new());
+    let attached =
+        "drbd mfs/0 drbd0 node2: Split-Brain detected during attach, 1 primary(ies), automatically resolved. Sync from this node";
+    assert_eq!(log(attached), Vec::<String>::new());
     assert_eq!(log(&format!("{secret}{agreed}{split}")), [split.trim_end()]);
     assert_eq!(log(&format!("{agreed}{secret}")), [secret.trim_end()]);
     // A flapping line, and a peer that has no secret at all.

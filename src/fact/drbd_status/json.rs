@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 
-use super::{Connection, Disk, DrbdResource, DrbdRole, FactError, Freeze, OtherPeer, Sync, SyncKind};
+use super::{Connection, Disk, DrbdResource, DrbdRole, FactError, Freeze, OtherPeer, Pause, Sync, SyncKind};
 
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -15,6 +15,10 @@ struct Resource {
     suspended_user: bool,
     #[serde(default)]
     suspended_no_data: bool,
+    #[serde(default)]
+    suspended_quorum: bool,
+    #[serde(default)]
+    force_io_failures: bool,
     #[serde(default)]
     devices: Vec<Device>,
     #[serde(default)]
@@ -50,7 +54,9 @@ struct PeerDevice {
     peer_disk_state: Option<String>,
     #[serde(default)]
     peer_client: bool,
-    resync_suspended: Option<String>,
+    /// `no`, or reasons with commas between them.
+    #[serde(default)]
+    resync_suspended: String,
     /// KiB.
     #[serde(default)]
     out_of_sync: u64,
@@ -70,7 +76,7 @@ const NEVER: f64 = 987_654_321.0;
 /// All volumes of all resources.
 pub(super) fn parse(text: &str) -> Result<Vec<DrbdResource>, FactError> {
     // A percentage of a device whose size is not known yet.
-    let text = &text.replace(": -nan", ": 0").replace(": nan", ": 0");
+    let text = &[": nan", ": -nan", ": inf", ": -inf"].iter().fold(text.to_owned(), |text, word| text.replace(word, ": 0"));
     let told: Result<Vec<Resource>, _> = serde_json::from_str(text);
     let resources = told.map_err(|e| FactError::new("drbd", &format!("drbdsetup's JSON ({e})"), text))?;
     Ok(resources.iter().flat_map(|r| r.devices.iter().map(|d| volume(r, d))).collect())
@@ -84,6 +90,12 @@ fn volume(resource: &Resource, device: &Device) -> DrbdResource {
         peer.map_or(1, |p| if p.peer_client { 2 } else { u8::from(p.peer_disk_state.as_deref() == Some("Diskless")) })
     });
 
+    let freezes = [
+        (resource.force_io_failures, Freeze::Forced),
+        (resource.suspended_user, Freeze::User),
+        (resource.suspended_no_data, Freeze::NoData),
+        (resource.suspended_quorum, Freeze::Quorum),
+    ];
     let mut out = DrbdResource {
         name: Some(resource.name.clone()),
         minor: device.minor,
@@ -92,7 +104,7 @@ fn volume(resource: &Resource, device: &Device) -> DrbdResource {
         role: DrbdRole::from_word(&resource.role),
         disk: Disk::from_word(&device.disk_state),
         suspended: resource.suspended,
-        frozen_by: if resource.suspended_user { Some(Freeze::User) } else { resource.suspended_no_data.then_some(Freeze::NoData) },
+        frozen_by: freezes.into_iter().find_map(|(is, freeze)| is.then_some(freeze)),
         quorum: device.quorum,
         ..DrbdResource::default()
     };
@@ -102,7 +114,11 @@ fn volume(resource: &Resource, device: &Device) -> DrbdResource {
         (out.connection, out.peer_role, out.peer_disk) = (other.connection, other.role, other.disk);
         out.peer_name = Some(other.name).filter(|n| !n.is_empty());
         out.out_of_sync_kib = peer.map_or(0, |p| p.out_of_sync);
-        out.paused_here = peer.and_then(|p| p.resync_suspended.as_ref()).map(|who| who.contains("user"));
+        out.paused_by = peer.and_then(|p| match p.resync_suspended.as_str() {
+            "" | "no" => None,
+            "peer" => Some(Pause::Peer),
+            reasons => Some(if reasons.contains("user") { Pause::User } else { Pause::Turn }),
+        });
         out.sync = peer.and_then(|p| progress(p, &out.connection));
     }
     out.other_peers = links.map(|(link, peer)| peer_of(link, peer)).collect();
@@ -125,14 +141,16 @@ fn progress(peer: &PeerDevice, connection: &Connection) -> Option<Sync> {
         _ => return None,
     };
     let percent = peer.percent_resync_done.or(peer.done).or(peer.percent_in_sync)?;
+    // Where writes have left more to do than there was at the start, drbdsetup subtracts below zero without a sign.
+    let gains = (0.0..=100.0).contains(&percent);
     // `as` saturates, and a negative or absent estimate becomes none
     let whole = |value: f64| (value.is_finite() && value >= 0.0).then_some(value as u64);
     Some(Sync {
         kind,
-        percent,
+        percent: if gains { percent } else { 0.0 },
         left_kib: (kind == SyncKind::Resync).then_some(peer.out_of_sync),
         total_kib: peer.rs_total.map(|sectors| sectors / 2),
         finish_seconds: peer.estimated_seconds_to_finish.filter(|s| *s < NEVER).and_then(whole),
-        speed_kib_s: peer.speed_mib_s.and_then(|s| whole(s * 1024.0)),
+        speed_kib_s: peer.speed_mib_s.filter(|_| gains).and_then(|s| whole(s * 1024.0)),
     })
 }

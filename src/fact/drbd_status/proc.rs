@@ -1,6 +1,6 @@
 //! `/proc/drbd` of DRBD 8.4 (`drbd_proc.c` of the module; captured in every state).
 
-use super::{Connection, Disk, DrbdResource, DrbdRole, DrbdStatus, FactError, Sync, SyncKind};
+use super::{Connection, Disk, DrbdResource, DrbdRole, DrbdStatus, FactError, Pause, Sync, SyncKind};
 
 /// Reads the whole file; text before the first device other than `version:` is of no matter.
 pub(super) fn parse(text: &str) -> Result<DrbdStatus, FactError> {
@@ -42,7 +42,8 @@ fn head(minor: u32, text: &str) -> Result<DrbdResource, FactError> {
             resource.protocol = Some(letter);
         } else if word.starts_with(['r', 's']) {
             resource.suspended = word.starts_with('s');
-            resource.paused_here = Some(word.contains('u'));
+            let pauses = [(3, "u", Pause::User), (1, "a", Pause::Turn), (2, "p", Pause::Peer)];
+            resource.paused_by = pauses.into_iter().find(|&(at, flag, _)| word.get(at..=at) == Some(flag)).map(|(.., pause)| pause);
             word.clone_into(&mut resource.flags);
         }
     }

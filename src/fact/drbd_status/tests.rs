@@ -89,6 +89,13 @@ fn json_of_9_without_its_peer_and_without_statistics() {
 }
 
 #[test]
+fn a_resource_that_nine_shows_as_eight_does_hides_no_other() {
+    let proc = "version: 9.3.3 (api:2/proto:118-124) (compat 8.4)\n\n 7: cs:StandAlone ro:Primary/Unknown ds:UpToDate/DUnknown C r-----\n";
+    assert!(parse(proc, &read("json/connected.json")).unwrap().resource("mfs", 0).unwrap().in_sync());
+    assert_eq!(parse(proc, "").unwrap().resource("mfs", 7).unwrap().connection, Connection::StandAlone);
+}
+
+#[test]
 fn large_volumes_are_told_in_mib() {
     let text = "version: 8.4.11\n 0: cs:SyncTarget ro:Secondary/Primary ds:Inconsistent/UpToDate C s-----\n    \
         oos:25165824\n\t[=>..] sync'ed: 12.5% (24576/28086)M\n\tfinish: 1:02:03 speed: 1,234,567 (9) want: 0 K/sec (stalled)\n";

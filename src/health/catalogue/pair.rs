@@ -88,7 +88,7 @@ super::entries! {
         "Until it ends, the side with the older data cannot take over.",
         "Wait: it ends by itself. `mfsctl status` shows how long it takes. Without progress, `mfsctl doctor` tests the network.";
     DRBD_SYNC_PAUSED: Warning "drbd-sync-paused", "a resync is paused",
-        "The side with the older data cannot take over, and the resync does not continue by itself.",
+        "The side with the older data cannot take over, and a resync that somebody paused does not continue by itself.",
         "`drbdadm resume-sync mfs` on the master that paused it: the finding names it.";
     DRBD_CONGESTED: Warning "drbd-congested", "the peer falls behind because the network is congested",
         "If the Primary dies now, the changes that the peer does not have yet are lost.",
@@ -123,7 +123,7 @@ super::entries! {
         "`drbdadm verify` found it: one of the disks stored or returned wrong data.",
         "On the Secondary: `drbdadm disconnect mfs && drbdadm connect mfs`. The different blocks are then copied again. Check the disks.";
     DRBD_FROZEN: Critical "drbd-frozen", "I/O on the metadata volume is frozen",
-        "The peer is lost and this node is not allowed to continue alone. All clients wait.",
+        "All clients wait. Mostly the peer is lost, and this node is not allowed to continue alone; DRBD 9 also tells other causes.",
         "Check that the witnesses answer and that the other master is really down. It continues by itself when it gets the votes.";
     DRBD_NO_QUORUM: Critical "drbd-no-quorum", "DRBD has no quorum",
         "It is not allowed to write.",

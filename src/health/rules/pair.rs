@@ -2,8 +2,9 @@
 
 use super::super::catalogue::{Entry, pair};
 use super::super::{CLUSTER, ClusterReport, Found, NodeView, Severity, drbd};
+use super::local::modules_apart;
 use super::takeover::{masters, names, way_back};
-use crate::fact::drbd_status::{Connection, Disk, DrbdResource, DrbdRole, Freeze};
+use crate::fact::drbd_status::{Connection, Disk, DrbdResource, DrbdRole, Freeze, Pause};
 use crate::inventory::model::Role;
 
 fn unseen(report: &ClusterReport) -> bool {
@@ -97,7 +98,9 @@ pub fn connection(report: &ClusterReport, found: &mut Found) {
             found.tell(&pair::DRBD_STANDALONE, &node.name, message, "Connected", fix);
             continue;
         }
-        let refused = refused(drbd, node.drbd_log.as_deref(), alone > 1);
+        // The side that refuses knows why, and the other one may give up without a word.
+        let theirs = masters(report).find_map(|n| n.drbd_log.as_deref()).filter(|_| alone > 1);
+        let refused = refused(drbd, node.drbd_log.as_deref().or(theirs), alone > 1, modules_apart(report, false).is_some());
         let waits_for = |peer: &&NodeView| peer.drbd.as_ref().is_some_and(|d| d.connection == Connection::StandAlone);
         if drbd.connection == Connection::WFConnection
             && refused.is_none()
@@ -109,7 +112,7 @@ pub fn connection(report: &ClusterReport, found: &mut Found) {
             continue;
         }
         let entry = refused.or(told.entry);
-        if alone > 1 && drbd.connection == Connection::StandAlone {
+        if alone > 1 && entry == Some(&pair::SPLIT_BRAIN) {
             message += "; both masters are StandAlone: this may be a split brain";
         }
         if drbd.out_of_sync_kib > 0 && told.severity > Severity::Ok {
@@ -119,6 +122,11 @@ pub fn connection(report: &ClusterReport, found: &mut Found) {
             message += &format!("; last kernel message: {log}");
         }
         match entry {
+            None if drbd.paused_by == Some(Pause::User) => {
+                let fix = drbd::fix(&pair::DRBD_SYNC_PAUSED, report, node);
+                found.tell(&pair::DRBD_SYNC_PAUSED, &node.name, message + "; but the next resync would be paused", "Connected", fix);
+                found.milder(Severity::Notice);
+            }
             None => found.ok(&node.name, message, "Connected"),
             Some(entry) => found.tell(entry, &node.name, message, "Connected", drbd::fix(entry, report, node)),
         }
@@ -127,7 +135,7 @@ pub fn connection(report: &ClusterReport, found: &mut Found) {
 
 /// What the kernel's last word makes of a connection that is refused: both sides alone is how a split brain looks
 /// where nothing else is said.
-fn refused(drbd: &DrbdResource, log: Option<&str>, both_alone: bool) -> Option<&'static Entry> {
+fn refused(drbd: &DrbdResource, log: Option<&str>, both_alone: bool, modules_apart: bool) -> Option<&'static Entry> {
     if drbd.connection.is_connected() {
         return None;
     }
@@ -135,13 +143,13 @@ fn refused(drbd: &DrbdResource, log: Option<&str>, both_alone: bool) -> Option<&
     let alone = drbd.connection == Connection::StandAlone;
     if says(&["Authentication of peer failed", "cram-hmac", "expected AuthChallenge"]) {
         Some(&pair::DRBD_SECRET_DIFFERS)
-    } else if says(&["incompatible DRBD"]) {
+    } else if modules_apart || says(&["incompatible DRBD"]) {
         Some(&pair::DRBD_VERSIONS_REFUSE)
-    } else if says(&["disk size is too small"]) {
+    } else if says(&["size is too small"]) {
         Some(&pair::DRBD_PEER_TOO_SMALL)
     } else if alone && says(&["nrelated data"]) {
         Some(&pair::DRBD_UNRELATED)
-    } else if alone && (both_alone || says(&["Split-Brain detected"])) {
+    } else if alone && ((both_alone && log.is_none()) || says(&["Split-Brain detected"])) {
         Some(&pair::SPLIT_BRAIN)
     } else {
         None
@@ -184,18 +192,29 @@ pub fn io(report: &ClusterReport, found: &mut Found) {
     for node in masters(report) {
         let Some(drbd) = &node.drbd else { continue };
         let wanted = "I/O running, quorum held";
-        if drbd.suspended {
-            let (why, fix) = match drbd.frozen_by {
-                Some(Freeze::User) => ("somebody suspended it", format!("run `drbdadm resume-io {}` there", report.resource)),
-                Some(Freeze::NoData) => ("neither side has data that can be used", drbd::fix(&pair::DRBD_DISKLESS, report, node)),
-                None => ("the peer is lost and this node is not allowed to continue alone", pair::DRBD_FROZEN.fix.to_owned()),
-            };
-            found.tell(&pair::DRBD_FROZEN, &node.name, format!("I/O on the metadata volume is frozen: {why}"), wanted, fix);
-        } else if drbd.quorum == Some(false) {
-            found.say(&pair::DRBD_NO_QUORUM, &node.name, "DRBD has no quorum here", wanted);
-        } else {
-            found.ok(&node.name, "I/O runs", wanted);
-        }
+        let (what, fix) = match (drbd.frozen_by, drbd.suspended, drbd.quorum) {
+            (Some(Freeze::Forced), ..) => (
+                "fails: this node was made Secondary by force while the volume was in use",
+                "run `mfs-ha demote` there: DRBD works again when nothing has the volume open".to_owned(),
+            ),
+            (Some(Freeze::User), ..) => ("is frozen: somebody suspended it", format!("run `drbdadm resume-io {}` there", report.resource)),
+            (Some(Freeze::NoData), ..) => {
+                ("is frozen: neither side has data that can be used", drbd::fix(&pair::DRBD_DISKLESS, report, node))
+            }
+            (Some(Freeze::Quorum), ..) => ("is frozen: DRBD has no quorum here", pair::DRBD_NO_QUORUM.fix.to_owned()),
+            (None, true, _) => {
+                ("is frozen: the peer is lost and this node is not allowed to continue alone", pair::DRBD_FROZEN.fix.to_owned())
+            }
+            (None, false, Some(false)) => {
+                found.say(&pair::DRBD_NO_QUORUM, &node.name, "DRBD has no quorum here", wanted);
+                continue;
+            }
+            (None, false, _) => {
+                found.ok(&node.name, "I/O runs", wanted);
+                continue;
+            }
+        };
+        found.tell(&pair::DRBD_FROZEN, &node.name, format!("I/O on the metadata volume {what}"), wanted, fix);
     }
 }
 
