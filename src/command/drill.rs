@@ -5,6 +5,7 @@ mod lab;
 mod writer;
 
 use std::sync::atomic::AtomicBool;
+use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -117,8 +118,11 @@ pub fn run(context: &Context, args: &Args) -> Result<()> {
     let stop = AtomicBool::new(false);
     let mut state = DrillState { drill: Drill { crash: args.crash, ..Drill::default() }, ..DrillState::default() };
     let (ended, client) = thread::scope(|scope| {
-        let client = writer.map(|place| scope.spawn(|| writer::write(connector, place, &stop)));
-        let until_done = StopOnDrop(&stop);
+        let ((begun, writes), stop) = (mpsc::channel(), &stop);
+        let client = writer.map(move |place| scope.spawn(move || writer::write(connector, place, &begun, stop)));
+        let until_done = StopOnDrop(stop);
+        // A client that still logs in when the master goes sees only the end of the gap.
+        let _ = writes.recv();
         let ended = state.there_and_back(&mut operation, &playbook, way, &seen);
         drop(until_done);
         (ended, client.and_then(|c| c.join().ok()))

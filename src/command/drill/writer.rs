@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::Sender;
 use std::time::Duration;
 
 use crate::engine::fleet::target;
@@ -14,19 +15,21 @@ use crate::step::{self, ClusterState};
 const FOLDER: &str = ".mfsctl-drill";
 
 /// Arguments: folder, first number, seconds. Prints `FROM TO NUMBER 1` for each record that was flushed and read back, with a 0
-/// where that failed; times are the node's uptime.
+/// where that failed; times are the node's uptime. The first one's includes the wait for the folder.
 const WRITE: &str = r#"dir=$1 n=$2 end=$(($(date +%s) + $3))
+read -r from _ </proc/uptime
 mkdir -p "$dir" || exit 1
 [ "$n" -gt 0 ] || rm -f "$dir"/records*
-while [ "$(date +%s)" -lt "$end" ]; do
+while :; do
   n=$((n + 1)) said=0
-  read -r from _ </proc/uptime
   if echo "$n" | dd of="$dir/records" oflag=append conv=notrunc,fsync 2>/dev/null; then
     [ "$(tail -n 1 "$dir/records")" != "$n" ] || said=1
   fi
   read -r to _ </proc/uptime
   echo "$from $to $n $said"
+  [ "$(date +%s)" -lt "$end" ] || break
   sleep 0.1
+  read -r from _ </proc/uptime
 done
 "#;
 /// Prints what is there, and takes the folder away.
@@ -51,8 +54,8 @@ pub fn place<'a>(cluster: &'a Cluster, state: &ClusterState) -> Option<Place<'a>
     cluster.with_role(Role::Client).filter_map(writable).max_by_key(|(whole, _)| *whole).map(|(_, place)| place)
 }
 
-/// Writes until told to stop, then reads all back.
-pub fn write(connector: &dyn Connect, place: Place, stop: &AtomicBool) -> Writes {
+/// Writes until told to stop, then reads all back. `begun` is told when the first record is written.
+pub fn write(connector: &dyn Connect, place: Place, begun: &Sender<()>, stop: &AtomicBool) -> Writes {
     let mut seen = Writes { node: place.node.name.clone(), mount: place.mount.clone(), ..Writes::default() };
     let folder = format!("{}/{FOLDER}", place.mount.trim_end_matches('/'));
     let mut acknowledged = BTreeSet::new();
@@ -62,12 +65,13 @@ pub fn write(connector: &dyn Connect, place: Place, stop: &AtomicBool) -> Writes
         return seen;
     };
     while !stop.load(Ordering::Relaxed) && seen.note.is_none() {
-        let words = ["sh", "-c", WRITE, "mfsctl-drill", &folder, &last.to_string(), "3"];
+        let words = ["sh", "-c", WRITE, "mfsctl-drill", &folder, &last.to_string(), if last == 0 { "0" } else { "3" }];
         match transport.run(&Request::new(words).within(STALLED)) {
             Ok(output) if output.success() => last = count(&output.text(), last, &mut seen, &mut acknowledged),
             Ok(output) => seen.note = Some(output.error_text().trim().to_owned()),
             Err(error) => seen.note = Some(error.to_string()),
         }
+        let _ = begun.send(());
     }
     match transport.run(&Request::new(["sh", "-c", READ, "mfsctl-drill", &folder]).within(STALLED)) {
         Ok(output) => {
@@ -112,6 +116,16 @@ mod tests {
         assert_eq!((last, seen.records, seen.failed, seen.longest_ms), (6, 2, 1, 5200));
         assert_eq!(acknowledged, BTreeSet::from([4, 5]));
         assert_eq!(count("", 6, &mut seen, &mut acknowledged), 6);
+    }
+
+    /// A master may fall between two turns, and then it is `mkdir` that waits for the next one.
+    #[test]
+    fn a_wait_before_the_first_record_of_a_turn_counts() {
+        let dir = tempfile::tempdir().unwrap();
+        let script = format!("set -- '{}' 7 0\nmkdir() {{ sleep 1; }}\n{WRITE}", dir.path().display());
+        let mut seen = Writes::default();
+        count(&crate::fact::testing::printed(&script), 7, &mut seen, &mut BTreeSet::new());
+        assert!(seen.records == 1 && seen.longest_ms >= 990, "{seen:?}");
     }
 
     #[test]
