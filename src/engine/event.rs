@@ -16,6 +16,8 @@ pub enum EventKind {
     Connected(Duration),
     /// It could not be reached or asked.
     Unknown(String),
+    /// The login worked, but its facts could not be read.
+    Unread(String),
     /// What a person can do about that; follows it.
     Advice(String),
     Observed(Duration),

@@ -270,7 +270,7 @@ pub fn report_facts(node: &Node, slot: &mut Slot, begin: Instant, sink: Sink, fa
         Ok(_) => EventKind::Observed(begin.elapsed()),
         Err(reason) => {
             slot.close();
-            EventKind::Unknown(reason.clone())
+            EventKind::Unread(reason.clone())
         }
     };
     sink(Event { node: node.name.clone(), what });

@@ -152,6 +152,7 @@ impl Monitor {
     fn lasting(&self, event: &Event) -> Option<String> {
         let words = match &event.what {
             EventKind::Unknown(reason) => format!("UNREACHABLE: {reason}"),
+            EventKind::Unread(reason) => format!("STATE NOT KNOWN: {reason}"),
             EventKind::Failed { stage, title, reason } => format!("FAILED {stage}: {title}\n    {reason}"),
             EventKind::Blocked { stage, by } => format!("not done: {stage}, because of {by}"),
             EventKind::Done { stage, title, skipped: None, elapsed } => format!("{stage}: {title} ({:.1} s)", elapsed.as_secs_f64()),
@@ -168,7 +169,7 @@ impl Monitor {
 
     fn bar(&self, all: &MultiProgress, each: &mut BTreeMap<String, ProgressBar>, event: &Event) {
         let important = match &event.what {
-            EventKind::Unknown(_) | EventKind::Failed { .. } | EventKind::Blocked { .. } => true,
+            EventKind::Unknown(_) | EventKind::Unread(_) | EventKind::Failed { .. } | EventKind::Blocked { .. } => true,
             EventKind::Progress { progress, .. } => progress.fraction.is_none(),
             _ => false,
         };
@@ -198,6 +199,7 @@ impl Monitor {
             EventKind::Awaiting { until, now } => bar.set_message(self.fit(&format!("waiting until {until}: {now}"))),
             EventKind::Done { .. } | EventKind::Advice(_) => {}
             EventKind::Unknown(_) => bar.abandon_with_message("unreachable"),
+            EventKind::Unread(_) => bar.abandon_with_message("state not known"),
             EventKind::Failed { stage, .. } => bar.abandon_with_message(format!("failed at {stage}")),
             EventKind::Blocked { stage, .. } => bar.abandon_with_message(format!("stopped before {stage}")),
             EventKind::Finished => bar.finish(),
@@ -241,6 +243,14 @@ mod tests {
         };
         assert!(line(None).is_some_and(|line| line.ends_with("s node1  wait: node2 loads the metadata")));
         assert_eq!(line(Some(0.5)), None);
+    }
+
+    #[test]
+    fn a_node_whose_answer_cannot_be_read_is_not_called_unreachable() {
+        let cluster = crate::step::testing::cluster();
+        let monitor = Monitor::new(false, 0, Masker::new(&cluster), std::iter::once("node1"));
+        let sink = |event: Event| assert!(monitor.lasting(&event).unwrap().ends_with("node1  STATE NOT KNOWN: no JSON"));
+        crate::engine::fleet::report_facts(&cluster.nodes[0], &mut Default::default(), Instant::now(), &sink, &Err("no JSON".to_owned()));
     }
 
     #[test]
