@@ -1,5 +1,5 @@
 //! What only `doctor` asks of a node: how the network is, units as they are in force, who else may start a master,
-//! torn changelogs, secrets in copies. One question, read-only.
+//! damaged changelogs, secrets in copies. One question, read-only.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -32,6 +32,9 @@ pub struct Checkup {
     pub starters: Vec<String>,
     /// Finished changelogs that do not end with a whole line.
     pub torn: Vec<String>,
+    /// Metaloggers: changes that follow missing ones in a changelog, and its path.
+    #[serde(skip)]
+    pub gaps: Vec<(u64, String)>,
     /// Copies with secrets of files that hold some, and files MooseFS writes secrets to, that everybody may read.
     pub readable: Vec<String>,
     /// What SELinux denied today to programs of the cluster, without ids of processes and files.
@@ -77,6 +80,13 @@ torn() {
 }
 [ -z "$5" ] || torn "$5"/changelog.[1-9]*.mfs
 [ -z "$6" ] || torn "$6"/changelog_ml.[1-9]*.mfs
+if [ -n "$6" ]; then
+  # What was downloaded beside the metadata fills a gap. The newest are read first, as many as there is time for.
+  had=$(tail -q -n 1 -- "$6"/changelog_ml_back.[01].mfs 2>/dev/null | cut -d: -f1 | sort -n | tail -n 1)
+  timeout 5 awk -F: -v had="$had" 'FNR == 1 { last = 0 }
+    /^[0-9]+: / { if (last && $1 > last + 1 && $1 > had + 1 && told++ < 100) { print "gap", $1, FILENAME; fflush() }; last = $1 }' \
+    "$6"/changelog_ml.[0-9].mfs "$6"/changelog_ml.[12][0-9].mfs 2>/dev/null
+fi
 data=$5
 shift 6
 for f; do shift; set -- "$@" "$f.mfsctl-previous"; done
@@ -123,6 +133,7 @@ pub fn parse(answer: &str) -> Result<Checkup, FactError> {
             }
             ("starter", _) => found.starters.push(value.to_owned()),
             ("torn", _) => found.torn.push(value.to_owned()),
+            ("gap", [id, path @ ..]) => found.gaps.push((id.parse().unwrap_or(u64::MAX), path.join(" "))),
             ("denial", _) => found.denials.push(value.to_owned()),
             ("rule", _) => found.firewall.push(value.to_owned()),
             _ => return Err(wrong("a known line")),

@@ -43,7 +43,8 @@ fn the_question_runs_here_on_files_of_its_own() {
     for (name, text) in [
         ("changelog.1.mfs", "1: 1|A()\n"),
         ("changelog.2.mfs", "2: 1|A()\n3: 1|B("),
-        ("changelog_ml.0.mfs", ""),
+        ("changelog_ml.0.mfs", "43: 1|A()\n\0\0\0 1|A()\n46: 1|A()\n47: 1|A(48: 1|A()\n49: 1|A()\n50: 1|A()\n"),
+        ("changelog_ml_back.0.mfs", "44: 1|A()\n45: 1|A()\n"),
         ("changelog_ml.1.mfs", "41: 1|A()\n42: 1|B()\n"),
         ("changelog_ml.2.mfs", "1: 1|A()\n"),
         (".mfsmaster_info.txt", "AUTH_CODE = x\n"),
@@ -57,6 +58,7 @@ fn the_question_runs_here_on_files_of_its_own() {
     let out = std::process::Command::new("sh").arg("-c").arg(script).output().unwrap();
     let found = parse(&String::from_utf8(out.stdout).unwrap()).unwrap();
     assert!(found.torn.len() == 1 && found.torn[0].ends_with("changelog.2.mfs"), "{found:?}");
+    assert!(matches!(&found.gaps[..], [(49, path)] if path.ends_with("changelog_ml.0.mfs")), "{found:?}");
     assert!(found.readable.len() == 1 && found.readable[0].ends_with(".mfsmaster_info.txt"), "{found:?}");
     assert_eq!(found.vip_name, Some(Ipv4Addr::LOCALHOST));
     assert!(String::from_utf8_lossy(&out.stderr).is_empty(), "{}", String::from_utf8_lossy(&out.stderr));

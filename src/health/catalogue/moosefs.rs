@@ -127,7 +127,7 @@ super::entries! {
         "Run `mfsctl provision --limit NODE --only metaloggers`. If there is nothing to do, wait until the master has stored its metadata \
          once (every hour).";
     METALOGGER_BEHIND: Warning "metalogger-behind", "a metalogger's copy no longer follows the master",
-        "If you restore from it, all later changes are lost.",
+        "If you restore from it, all later changes are lost. `status` looks at the last change; `doctor` also finds damage before it.",
         "Check the free space there, then run `systemctl restart moosefs-metalogger`: it downloads everything again.";
     MOUNT_HANGS: Critical "mount-hangs", "a mount does not answer",
         "Programs that use it hang.",

@@ -26,6 +26,11 @@ pub fn node(seen: &DoctorContext, node: &Node, checkup: &Checkup, found: &mut Fo
         let message = format!("{} finished changelogs end with an incomplete line, the first is {first}", checkup.torn.len());
         found.say(&pair::CHANGELOG_TORN, &node.name, message, "every finished changelog ends with a complete line");
     }
+    let saved = seen.report.node(&node.name).and_then(|view| view.metalogger_copy.as_ref()?.saved_version);
+    if let Some((id, path)) = checkup.gaps.iter().filter(|(id, _)| Some(*id) > saved).min() {
+        let message = format!("{path} is damaged: changes before {id} are missing, and no later one can be restored from this copy");
+        found.say(&moosefs::METALOGGER_BEHIND, &node.name, message, "every change since its full copy");
+    }
     if node.is(Role::Master) {
         master(seen, node, checkup, found);
     }

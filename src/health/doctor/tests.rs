@@ -148,6 +148,11 @@ fn each_thing_examined_has_its_finding() {
         ("mtu-path node1", |c| c.checkup("node1").pings = Some((true, false))),
         ("secret-readable node1", |c| c.checkup("node1").readable.push("/etc/mfs-ha.conf.mfsctl-previous".into())),
         ("changelog-torn node1", |c| c.checkup("node1").torn.push("/data/drbd/mfs/changelog.3.mfs".into())),
+        ("metalogger-behind node2", |c| {
+            // The full copy has what is missing on node1.
+            c.checkup("node1").gaps.push((10_120, "changelog_ml.1.mfs".into()));
+            c.checkup("node2").gaps.push((10_121, "changelog_ml.1.mfs".into()));
+        }),
         ("master-at-boot-otherwise node2", |c| c.checkup("node2").starters.push("rc /etc/rc3.d/S20mfsmaster".into())),
         ("master-at-boot-otherwise node2", |c| c.checkup("node2").starters.push("line /etc/rc.local".into())),
         ("unit-packaged node1", |c| {
