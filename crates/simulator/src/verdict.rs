@@ -137,8 +137,8 @@ impl World {
             if lacks > 0 {
                 self.violation(Kind::RecordLost, &format!("{} lacks {lacks} acknowledged records at the end", NAMES[node]));
             }
-            // After a split brain a person chooses a side.
-            let left_to_people = self.nodes.iter().any(|node| node.link == Link::StandAlone);
+            // After a split brain a person chooses a side, and starts a master whose snapshot was taken while it was stopped.
+            let left_to_people = self.nodes.iter().any(|node| node.link == Link::StandAlone || node.core.notes.down);
             if !left_to_people && !self.all_is_well() {
                 self.violation(Kind::NotReady, "all machines work, but there is no standby, or somebody still has votes");
             }
