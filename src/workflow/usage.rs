@@ -19,6 +19,8 @@ use crate::workflow::master;
 const DEADLINE: Duration = Duration::from_secs(15);
 /// Mounts whose programs are looked at.
 const BUSIEST: usize = 3;
+/// Seconds for which one close look waits for a program: one that writes shows nothing while its data are flushed.
+const PATIENCE: usize = 10;
 /// What a client must do to be worth that, a second.
 const IDLE: (f64, f64) = (5.0, 100_000.0);
 
@@ -35,7 +37,7 @@ pub fn look_closely(context: &Context, cluster: &Cluster, interval: Duration) ->
         let reasons: Vec<String> = usage.unknown.iter().map(|(node, reason)| format!("{node}: {reason}")).collect();
         return Err(Error::failed(format!("{}: no node can be asked\n{}", cluster.name, reasons.join("\n"))));
     }
-    watcher.look_at_programs(&mut usage);
+    watcher.look_at_programs(&mut usage, PATIENCE);
     watcher.look_at_snapshots(&mut usage);
     Ok(usage)
 }
@@ -104,8 +106,8 @@ impl<'a> Watcher<'a> {
         master.snapshot_files_last_minute = answer.map(|answer| load::parse_snapshots(&answer.text, 60));
     }
 
-    /// Looks for a second at the programs on the busiest clients.
-    pub fn look_at_programs(&mut self, usage: &mut Usage) {
+    /// Looks for a second at the programs on the busiest clients; where none shows, up to so many times.
+    pub fn look_at_programs(&mut self, usage: &mut Usage, times: usize) {
         let cluster = self.cluster;
         let mut busiest: Vec<usize> = (0..usage.clients.len()).collect();
         let bytes = |at: &usize| usage.clients[*at].bytes_per_second.unwrap_or(0.0);
@@ -128,9 +130,14 @@ impl<'a> Watcher<'a> {
             let mut found = Vec::new();
             for (at, mount) in mounts.get(&node.name).into_iter().flatten() {
                 let question = oplog::ask(mount);
-                let answers = survey::ask(node, transport, std::slice::from_ref(&question), DEADLINE)?;
-                let text = answers.get(&question.name).map(|answer| answer.text.as_str()).unwrap_or_default();
-                found.push((*at, oplog::parse(text).map(|rows| programs(&rows)).unwrap_or_default()));
+                for _ in 0..times {
+                    let answers = survey::ask(node, transport, std::slice::from_ref(&question), DEADLINE)?;
+                    let Some(Ok(rows)) = answers.get(&question.name).map(|answer| oplog::parse(&answer.text)) else { break };
+                    if !rows.is_empty() {
+                        found.push((*at, programs(&rows)));
+                        break;
+                    }
+                }
             }
             Ok(found)
         });

@@ -7,7 +7,7 @@ use crate::Scenario;
 use crate::harness::World;
 
 /// Longest time of a load, seconds; what is left of it then ends by itself.
-const LASTS: u32 = 60;
+const LASTS: u32 = 120;
 
 pub const SCENARIOS: &[Scenario] = &[
     ("a_quiet_cluster_is_not_slow", |w| {
@@ -29,8 +29,8 @@ pub const SCENARIOS: &[Scenario] = &[
         end(w, node);
     }),
     ("a_process_that_lists_a_large_folder_for_ever", |w| {
-        let files = [500, 1000, 2000][strength(2)];
-        w.sh("cl1", &format!("mkdir -p /mnt/mfs/shop/cache && cd /mnt/mfs/shop/cache && seq 1 {files} | timeout 55 xargs touch"));
+        let files = folder();
+        prepare(w, &format!("mkdir -p shop/cache && cd shop/cache && seq 1 {files} | xargs touch"));
         begin(w, "cl1", "while :; do ls -l /mnt/mfs/shop/cache; done", "");
         named(w, "slow-client", "cl1", "in /shop/cache");
         end(w, "cl1");
@@ -76,29 +76,29 @@ pub const SCENARIOS: &[Scenario] = &[
     ("a_chunkserver_that_swaps", |w| {
         let more = [40, 60, 80][strength(7)];
         w.sh("cs1", "fallocate -l 400M /swap && chmod 600 /swap && mkswap /swap && swapon /swap");
-        // More than there is, touched again and again.
+        // More than there is, touched again and again. Pages of zeros would go to no disk.
         let hog = format!(
             "import random\nfree = [int(l.split()[1]) for l in open(\"/proc/meminfo\") if l.startswith(\"MemAvailable\")][0] >> 10\n\
-             blocks = [bytearray(1 << 20) for _ in range(free + {more})]\nwhile True:\n for b in blocks: b[random.randrange(1 << 20)] = 1\n"
+             blocks = [bytearray(b'x') * (1 << 20) for _ in range(free + {more})]\nwhile True:\n for b in blocks: b[random.randrange(1 << 20)] = 1\n"
         );
         w.sh("cs1", &format!("cat >/root/hog.py <<'END'\n{hog}END"));
         begin(w, "cs1", "", "python3 /root/hog.py");
-        thread::sleep(Duration::from_secs(5));
+        // Until it has all that memory it only computes.
+        w.wait("cs1", &format!("awk '/^.swap / {{ exit $4 < {more} * 1024 }}' /proc/swaps"), LASTS.into());
         named(w, "slow-swap", "cs1", "between memory and swap space");
         end(w, "cs1");
         w.sh("cs1", "swapoff /swap && rm /swap");
     }),
     ("a_snapshot_of_everything", |w| {
-        w.sh("cl1", "cd /mnt/mfs && mkdir -p copies && for i in $(seq 20); do mfsmakesnapshot shop copies/$i; done");
-        let times = [6, 9, 12][strength(8)];
-        begin(w, "cl1", "cd /mnt/mfs; mkdir all", &format!("for i in $(seq {times}); do mfsmakesnapshot copies all/$i; done"));
+        snapshots(w, "shop", "copies", 20);
+        snapshots(w, "copies", "all", [6, 9, 12][strength(8)]);
         named(w, "slow-snapshot", &crate::doctor::active(w), "files and folders");
     }),
     ("a_million_files_deleted", |w| {
-        let parts = ["all copies", "all", "all shop"][strength(9)];
-        begin(w, "cl1", "cd /mnt/mfs", &format!("rm -rf {parts}"));
+        snapshots(w, "copies", "million", 1_000_000 / (20 * folder()));
+        begin(w, "cl1", "cd /mnt/mfs/million", &format!("ls | xargs -n 1 -P {} rm -rf", strength(9) + 1));
         // The snapshots of the minute before are told until it is over.
-        thread::sleep(Duration::from_secs(50));
+        thread::sleep(Duration::from_secs(60));
         named(w, "slow-client", "cl1", "files deleted a second");
         end(w, "cl1");
     }),
@@ -125,6 +125,21 @@ fn strength(load: u32) -> usize {
     let seed = std::env::var("MFSCTL_TEST_SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or_else(days);
     // A digit of the seed for each.
     usize::try_from(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) / 3_u64.pow(load) % 3).unwrap()
+}
+
+/// Files in the large folder.
+fn folder() -> usize {
+    [500, 1000, 2000][strength(2)]
+}
+
+#[track_caller]
+fn prepare(w: &World, line: &str) {
+    let (code, said) = w.try_sh("cl1", &format!("cd /mnt/mfs && {line}"), 600);
+    assert!(code == 0, "{line}: {said}");
+}
+
+fn snapshots(w: &World, of: &str, into: &str, count: usize) {
+    prepare(w, &format!("mkdir {into} && for i in $(seq {count}); do mfsmakesnapshot {of} {into}/$i || exit; done"));
 }
 
 /// Begins a load that ends by itself at last.
