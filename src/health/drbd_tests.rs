@@ -145,3 +145,21 @@ fn masters_that_refuse_each_other_for_a_known_reason_have_no_split_brain() {
         }
     }
 }
+
+/// Each file is what `drbdsetup status --json` printed on a master with 9.3.3; the other master is taken for healthy.
+#[test]
+fn every_recorded_state_of_nine() {
+    let dir = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/drbd/9.3.3")).unwrap();
+    let mut table = String::new();
+    for path in dir.map(|entry| entry.unwrap().path()).collect::<std::collections::BTreeSet<_>>() {
+        let told = drbd_status::parse("", &std::fs::read_to_string(&path).unwrap()).unwrap().resources.pop();
+        let node = if told.as_ref().is_some_and(|r| r.role == drbd_status::DrbdRole::Primary) { "node1" } else { "node2" };
+        table += &format!("{}: in sync: {}\n", path.file_stem().unwrap().display(), told.as_ref().is_some_and(DrbdResource::in_sync));
+        let mut report = healthy();
+        report.node_mut(node).drbd = told;
+        for found in faults(&report, node) {
+            table += &format!("  {} {}: {}\n", found.severity.word(), found.id.unwrap(), found.message);
+        }
+    }
+    insta::assert_snapshot!(table);
+}
