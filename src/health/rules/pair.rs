@@ -160,7 +160,8 @@ pub fn disk(report: &ClusterReport, found: &mut Found) {
     for node in masters(report) {
         let Some(drbd) = &node.drbd else { continue };
         let mut told = drbd::disk(&drbd.disk);
-        if drbd.disk == Disk::Inconsistent && drbd.connection == Connection::SyncTarget {
+        if matches!(drbd.disk, Disk::Inconsistent | Disk::Outdated) && drbd::connection(&drbd.connection).entry == Some(&pair::DRBD_SYNCING)
+        {
             told.severity = Severity::Warning;
         }
         let message = format!("its copy is {}: {}", drbd.disk, told.meaning);
