@@ -7,8 +7,9 @@ use crate::Scenario;
 use crate::advice::follow;
 use crate::chaos::client::{self, Client};
 use crate::chaos::loses_nothing;
-use crate::doctor::active;
+use crate::doctor::{active, standby};
 use crate::harness::{KERNEL, World, finish};
+use crate::restore::in_sync;
 
 const VIP: &str = "172.16.2.47";
 const UPGRADE: [&str; 3] = ["upgrade", "drbd", "--yes"];
@@ -67,6 +68,32 @@ pub const SCENARIOS: &[Scenario] = &[
     ("moves_power_cuts_and_a_failed_disk_lose_nothing", |w| {
         loses_nothing(w, &["planned-switchover", "active-power-cut", "both-power-cut", "disk-fails"]);
     }),
+    ("the_volume_grows", |w| {
+        w.edit("size: 512MiB", "size: 640MiB");
+        w.mfsctl(&["grow", "--yes"], LIMIT).ends(0);
+        w.sh(&active(w), "[ $(df -m --output=size /data/drbd | tail -n 1) -gt 512 ]");
+        w.mfsctl(&["grow", "--yes"], 120).ends(0).says(&["nothing to do"]);
+    }),
+    ("a_split_brain_is_named_and_healed", |w| {
+        in_sync(w, 120);
+        let (discarded, kept) = (active(w), standby(w));
+        // On a busy computer it might be the first to ask for the votes.
+        w.sh(&kept, "mfs-ha hold 600 'a split brain' test");
+        w.lab().cut(&discarded, &[&kept]).unwrap();
+        w.wait(&discarded, "test -e /var/lib/mfs-ha/holding", 60);
+        w.sh("cl1", "mkdir /mnt/mfs/discarded");
+        w.lab().cut(&discarded, &[]).unwrap();
+        w.sh(&kept, "mfs-ha seize THE-PEER-IS-DEAD && mfs-ha unhold");
+        w.wait("cl2", "timeout 15 mkdir -p /mnt/mfs/kept", 240);
+        w.lab().heal(None).unwrap();
+        w.wait(&discarded, "drbd | grep -q ro:Secondary", 120);
+        // One side gives up, and the other one may go on waiting.
+        w.wait(&kept, "journalctl -k --since -5min | grep -qi 'split-brain detected'", 120);
+        w.mfsctl(&["status"], 120).ends(1).says(&["[split-brain]"]);
+        w.mfsctl(&["split-brain", "resolve", "--keep", &kept, "--discard", &discarded, "--yes"], LIMIT).ends(0);
+        in_sync(w, 120);
+        w.sh("cl2", "test -d /mnt/mfs/kept && ! test -e /mnt/mfs/discarded");
+    }),
 ];
 
 /// Installs the modules of DRBD 9 as a package does, which leaves the running one alone.
@@ -86,7 +113,9 @@ fn install(w: &World, node: &str) {
 fn struck(w: &World, node: &str, strike: &Strike) {
     let begin = Instant::now();
     let mut child = w.start(&w.inventory(), &UPGRADE);
-    while w.try_sh(node, strike.when, 30).0 != 0 {
+    // Asked by the node itself: a login for each look would take more than the upgrade.
+    let soon = format!("for look in $(seq 30); do if {}; then exit 0; fi; sleep 0.3; done; exit 1", strike.when);
+    while w.try_sh(node, &soon, 90).0 != 0 {
         assert!(begin.elapsed() < Duration::from_secs(LIMIT), "{node}: {}: never came", strike.when);
         if child.try_wait().unwrap().is_some() {
             let ran = finish(child, Duration::from_secs(10), &UPGRADE);
