@@ -45,17 +45,21 @@ fn try_some(count: u64, seed: u64, runs: u64, cores: Option<u64>) -> io::Result<
     if !built.success() {
         return Err(io::Error::other("the changed core does not compile"));
     }
+    let play = |mutant: usize| {
+        let mut command = Command::new(place.join("target/release/examples/simulate"));
+        command.env("MUTANT", mutant.to_string()).args(["--first", "--runs", &runs.to_string()]);
+        command.args(cores.iter().flat_map(|cores| ["--cores".to_owned(), cores.to_string()])).output()
+    };
+    // Else every mistake would count as noticed.
+    if !play(0)?.status.success() {
+        return Err(io::Error::other("something goes wrong without a mistake, too: see `make simulate`"));
+    }
     // The numbers stay those of the copy.
     let mut left: Vec<usize> = (0..mutants.len()).collect();
     let (mut random, mut noticed) = (Random(seed), 0);
     for _ in 0..count.min(mutants.len() as u64) {
         let number = left.swap_remove(random.index(left.len()));
-        let mut command = Command::new(place.join("target/release/examples/simulate"));
-        command.env("MUTANT", (number + 1).to_string()).args(["--first", "--runs", &runs.to_string()]);
-        if let Some(cores) = cores {
-            command.args(["--cores", &cores.to_string()]);
-        }
-        let out = command.output()?;
+        let out = play(number + 1)?;
         let said = String::from_utf8_lossy(&out.stderr).lines().next().unwrap_or("it crashes").to_owned();
         let found = out.status.code() != Some(0);
         noticed += u64::from(found);

@@ -91,6 +91,22 @@ impl Fault {
                 | Fault::NewWitnesses(_)
         )
     }
+    /// Whether the active master stays where this is the only fault; its masters are named by their numbers.
+    pub fn is_mild(&self, active: usize) -> bool {
+        match self {
+            Fault::Restart | Fault::MasterEnds | Fault::MasterHangs(true) | Fault::ProgramKilled(_) | Fault::CannotStart(_) => true,
+            Fault::Power(who)
+            | Fault::Disk(who)
+            | Fault::Detached(who)
+            | Fault::Frozen(who, _)
+            | Fault::KeepalivedKilled(who)
+            | Fault::KeepalivedDeaf(who)
+            | Fault::RolledBack(who, ..)
+            | Fault::CleanStop(who)
+            | Fault::StayDown(who) => *who != Who::Master(active),
+            _ => false,
+        }
+    }
     pub fn any(random: &mut Random) -> (Fault, Ms) {
         let node = random.index(MASTERS);
         let who = Who::Master(node);

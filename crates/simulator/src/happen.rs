@@ -6,7 +6,7 @@ use crate::drbd::Platter;
 use crate::faults::{Fault, Who, all_links_of};
 use crate::keepalived::Vrrp;
 use crate::verdict::Kind;
-use crate::{Event, Here, MACHINES, MASTERS, NAMES, World, tell};
+use crate::{Event, Here, MACHINES, MASTERS, NAMES, Planned, WITNESSES, World, tell};
 
 /// The person who moves the master.
 #[derive(Clone, Copy, Debug)]
@@ -65,12 +65,13 @@ impl World {
     }
 
     pub fn fault_begins(&mut self, number: usize) {
-        self.may_move |= self.schedule[number].fault.is_a_cause();
+        self.causes |= self.schedule[number].fault.is_a_cause();
         let fault = self.resolved(&self.schedule[number].fault);
         let time = self.schedule[number].time;
         tell!(self, "FAULT", "{fault:?} for {}.{:03} s", time / 1_000, time % 1_000);
         self.schedule[number].fault = fault.clone();
         let active = self.which(Who::Active);
+        self.may_move = self.causes && (self.faults > 0 || !fault.is_mild(active));
         self.faults_now += 1;
         self.faults += 1;
         self.last_change = self.now;
@@ -81,6 +82,9 @@ impl World {
                 // A person forces only what had all data.
                 if self.green(standby) && self.green(active) {
                     self.at(self.now + 10_000, Event::Forced(standby));
+                    if self.random.one_in(2) {
+                        self.add_fault(Planned { at: self.now, fault: Fault::WitnessesOff((0..WITNESSES).collect()), time });
+                    }
                 }
                 self.schedule[number].fault = Fault::Power(Who::Master(active));
                 self.power_fails(active);
@@ -148,9 +152,14 @@ impl World {
             Fault::CleanStop(Who::Master(node)) => self.shut_down(node),
             Fault::MoveCutOff(false) => self.person(active, Person::Yield(time)),
             Fault::PlannedMove | Fault::MoveCutOff(true) => {
-                let sound = self.green(0) && self.green(1) && self.faults_now == 1;
+                let this = &self.nodes[active];
+                let sound = self.green(0) && self.green(1) && self.faults_now == 1 && this.listens && !this.core.paused();
+                let (before, fit) = (this.core.memory.yield_until, self.seen(active).in_sync() && this.role == Role::Primary);
                 self.person(active, Person::Yield(time));
-                let sound = sound && self.nodes[active].core.memory.yield_until > 0;
+                if !fit && self.nodes[active].core.memory.yield_until > before {
+                    self.violation(Kind::Misplaced, "a planned move begins without a standby");
+                }
+                self.serves_on = sound.then_some((active, self.faults));
                 let (sound, ends) = (sound.then_some(self.faults), fault == Fault::PlannedMove);
                 self.at(self.now + 100, Event::Mover(Mover { from: active, until: self.now + time, sound, ends }));
             }
@@ -311,12 +320,14 @@ impl World {
     pub fn mover(&mut self, mover: Mover) {
         let Mover { from, until, sound, ends } = mover;
         if self.nodes[1 - from].core.memory.wish == Wish::Master {
+            self.serves_on = None;
             self.person(from, Person::LetGo);
         } else if self.now < until {
             return self.at(self.now + 200, Event::Mover(mover));
         } else if sound == Some(self.faults) {
             self.violation(Kind::NotMoved, &format!("{} still serves", NAMES[from]));
         }
+        self.serves_on = None;
         if ends {
             self.person(from, Person::Moved);
         }
@@ -347,9 +358,12 @@ impl World {
         if self.nodes[1 - node].on {
             return;
         }
-        if self.random.one_in(2) {
+        if self.witnesses.iter().any(|witness| witness.on) {
             self.person(node, Person::Seize);
         } else {
+            if self.faults == 2 {
+                self.at(self.now + 30_000 + self.loading, Event::Due { other: node, faults: self.faults, kind: Kind::StandbyIdle });
+            }
             self.person(node, Person::Alone);
             self.unplugged[1 - node] += 1;
             self.heard(node);

@@ -5,6 +5,7 @@
 #![forbid(unsafe_code)]
 
 mod client;
+mod conduct;
 mod drbd;
 mod earlier;
 pub mod faults;
@@ -42,6 +43,9 @@ pub const NAMES: [&str; MACHINES] = ["node1", "node2", "witness1", "witness2", "
 
 /// Faults begin after this.
 pub const CALM_START: Ms = 40_000;
+
+/// Far more than any run has.
+const MOST_EVENTS: u64 = 1_000_000;
 
 /// A question on its way to a witness.
 #[derive(Clone, Copy, Debug)]
@@ -201,8 +205,11 @@ pub struct World {
     pub faults_now: u32,
     pub faults: u32,
     pub last_change: Ms,
-    /// One of them was a cause for the service to move.
+    /// One of them can be a cause for the service to move; and it is no mild one that came alone.
+    pub causes: bool,
     pub may_move: bool,
+    /// The master that a person has not let go yet in a planned move, and how many faults there were then.
+    pub serves_on: Option<(usize, u32)>,
     /// When the last fault ends, and when the run does.
     over: Ms,
     pub end: Ms,
@@ -292,6 +299,9 @@ impl World {
             if at > self.end {
                 break;
             }
+            if self.serial > MOST_EVENTS {
+                return self.violation(Kind::Restless, "the run does not end");
+            }
             self.now = at;
             self.handle(event);
             if matches!(event, Event::Client) && !self.watched && self.now > self.over + 20_000 && self.all_is_well() {
@@ -366,6 +376,7 @@ impl World {
             Here::KeepalivedStarts => self.keepalived_starts(node),
             Here::Look => {
                 self.feed(node, Input::Look);
+                self.judge_look(node);
                 self.after(node, 1_000, Here::Look);
             }
             Here::Drbd => self.drbd_looks(node),

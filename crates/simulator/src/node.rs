@@ -2,6 +2,7 @@
 
 use takeover::{Action, Core, Disk, Input, Link, Lists, Memory, Ms, Notes, Reply, Role, Seen, Step, Wish};
 
+use crate::conduct::Conduct;
 use crate::drbd::Platter;
 use crate::earlier;
 use crate::keepalived::Vrrp;
@@ -25,6 +26,7 @@ pub struct Node {
     pub missed: Vec<Here>,
 
     pub core: Core,
+    pub conduct: Conduct,
     /// How often the program has started.
     starts: u32,
     pub program_runs: bool,
@@ -54,6 +56,8 @@ pub struct Node {
     /// `drbdadm primary` waits for it, too.
     pub promoting: bool,
     pub polls: bool,
+    /// How often the program has had it connect again, since it saw DRBD wait for the peer.
+    pub reconnects: Option<u32>,
     /// The disk under it does not answer.
     pub stuck: bool,
 
@@ -111,12 +115,17 @@ impl World {
         if self.earlier == Some(node) {
             earlier::forget(&mut self.nodes[node].core);
         }
+        if matches!(input, Input::Look) && seen.role != Role::Unknown && seen.link != Link::StandAlone {
+            let tries = &mut self.nodes[node].reconnects;
+            *tries = (seen.link == Link::Connecting).then(|| tries.unwrap_or(0));
+        }
         let mut actions = Vec::new();
         self.nodes[node].core.step(now, &seen, input, &mut actions);
         for action in actions {
             if !self.nodes[node].on {
                 return;
             }
+            self.judge_action(node, &action);
             self.act(node, action);
         }
     }
@@ -181,7 +190,8 @@ impl World {
         match step {
             Step::Reconnect => {
                 tell!(self, NAMES[node], "DRBD tries to connect again");
-                self.nodes[node].link = Link::Connecting;
+                let this = &mut self.nodes[node];
+                (this.link, this.reconnects) = (Link::Connecting, this.reconnects.map(|tries| tries + 1));
                 return self.drbd_wakes();
             }
             Step::Kill => {
@@ -324,7 +334,7 @@ impl World {
         this.starts += 1;
         let core = std::mem::take(&mut this.core);
         this.core = Core::new(node as u8, this.starts, lists, core.notes, core.memory);
-        this.program_runs = true;
+        (this.program_runs, this.reconnects) = (true, None);
         let asks = this.asks;
         if let Some(wish) = this.unread.take() {
             self.feed(node, Input::Wish(wish));

@@ -16,10 +16,13 @@ pub enum Kind {
     NotMoved,
     TwoAddresses,
     NotReady,
+    Misplaced,
+    LeftUndone,
+    Restless,
 }
 
 impl Kind {
-    pub const ALL: [(Kind, &str); 10] = [
+    pub const ALL: [(Kind, &str); 13] = [
         (Kind::TwoWriters, "two masters take writes at once"),
         (Kind::RecordLost, "an acknowledged record is lost, though a disk has it"),
         (Kind::OlderServed, "older data are served in silence"),
@@ -30,6 +33,9 @@ impl Kind {
         (Kind::NotMoved, "a planned move does not happen"),
         (Kind::TwoAddresses, "both masters keep the address"),
         (Kind::NotReady, "the standby does not come back by itself"),
+        (Kind::Misplaced, "a master does something at the wrong time"),
+        (Kind::LeftUndone, "a master leaves something undone"),
+        (Kind::Restless, "a master finds no rest"),
     ];
 }
 

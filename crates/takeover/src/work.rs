@@ -156,7 +156,7 @@ impl Core {
             // DRBD asks for no votes where it takes the peer's data for older, nor beside a peer without a disk. That one may have connected while
             // this node became Primary.
             let unasked = seen.beside_missing_disk() || (!seen.connected() && seen.peer_known_older());
-            if unasked && !self.cleared && self.lists.all() != 0 {
+            if unasked && !(self.cleared && self.surely_newest()) && self.lists.all() != 0 {
                 self.job = Some(Job::Promote(step, true));
                 let token = self.claim_token();
                 return self.claim(Why::Promote, token, 0, WITNESS_WAIT);
