@@ -7,6 +7,8 @@ use crate::remote::shell;
 const NAME: &str = "oplog";
 /// Longest time for one second of it.
 const LIMIT: u32 = 8;
+/// Debian's awk does nothing until its buffer is full or its input ends, and a program that writes large blocks says little.
+const READ: &str = r#"[ -e "$2" ] && timeout 2 cat "$2" | awk "$1""#;
 /// Rows kept; the others are small.
 const MOST: usize = 200;
 
@@ -37,7 +39,8 @@ impl Doing {
 pub fn ask(mount: &str) -> Question {
     let program = include_str!("../../playbooks/files/mfs-oplog.awk");
     let script = format!(
-        "{BOUNDED}LC_ALL=C bounded {LIMIT} awk {} {}\n",
+        "{BOUNDED}LC_ALL=C bounded {LIMIT} sh -c {} mfsctl {} {}\n",
+        shell::quote(READ),
         shell::quote(program),
         shell::quote(&format!("{}/.oplog", mount.trim_end_matches('/')))
     );
@@ -88,6 +91,16 @@ mod tests {
             assert!(read.operations >= 4.0 && read.inodes.iter().all(|inode| *inode < 100), "{line}: {read:?}");
             assert!(!rows.iter().any(|row| ["flush", "release"].contains(&row.operation.as_str())));
         }
+    }
+
+    /// As a real one it never ends.
+    #[test]
+    fn a_few_lines_are_enough() {
+        let dir = tempfile::tempdir().unwrap();
+        let line = "12.25 10:00:00.1 uid:0 gid:0 pid:1 cmd:write (5,1048576,0): OK (1048576)";
+        let at = dir.path().display().to_string();
+        let script = format!("mkfifo {at}/.oplog; exec 7<>{at}/.oplog; echo '{line}' >&7\n{}", ask(&at).script);
+        assert_eq!(parse(&printed(&script)).unwrap()[0].bytes, 1_048_576.0);
     }
 
     #[test]
