@@ -6,9 +6,9 @@ use crate::remote::shell;
 
 const NAME: &str = "oplog";
 /// Longest time for one second of it.
-const LIMIT: u32 = 8;
+const LIMIT: u32 = 10;
 /// Debian's awk does nothing until its buffer is full or its input ends, and a program that writes large blocks says little.
-const READ: &str = r#"[ -e "$2" ] && timeout 2 cat "$2" | awk "$1""#;
+const READ: &str = r#"[ -e "$2" ] && timeout 5 cat "$2" | awk "$1""#;
 /// Rows kept; the others are small.
 const MOST: usize = 200;
 

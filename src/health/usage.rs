@@ -89,10 +89,9 @@ pub struct Program {
     pub operation: String,
     pub operations_per_second: f64,
     pub bytes_per_second: f64,
+    /// Some of the inodes that it used, and whether it did something in them: then they are folders.
     #[serde(skip)]
-    pub inodes: Vec<u32>,
-    #[serde(skip)]
-    pub is_in_folder: bool,
+    pub inodes: Vec<(u32, bool)>,
 }
 
 /// A disk in the last full minute, as its chunkserver measured it. Times are averages.
@@ -354,10 +353,9 @@ pub fn programs(rows: &[Doing]) -> Vec<Program> {
             process: row.process.clone(),
             user: row.user.clone(),
             operation: row.operation.clone(),
-            inodes: row.inodes.clone(),
-            is_in_folder: row.is_in_folder(),
             ..Program::default()
         });
+        program.inodes.extend(row.inodes.iter().map(|inode| (*inode, row.is_in_folder())));
         program.operations_per_second += row.operations;
         program.bytes_per_second += row.bytes;
     }
@@ -368,11 +366,15 @@ pub fn programs(rows: &[Doing]) -> Vec<Program> {
     programs
 }
 
-/// The folder that holds all of these paths; of files their own folders count.
-pub fn common_folder<'a>(paths: impl Iterator<Item = &'a str>, are_folders: bool) -> Option<String> {
-    let folder = |path: &'a str| if are_folders { path } else { path.rsplit_once('/').map_or("", |(folder, _)| folder) };
-    let parts = |path: &'a str| folder(path).split('/').filter(|part| !part.is_empty()).collect::<Vec<_>>();
-    let common = paths.map(parts).reduce(|a, b| a.into_iter().zip(b).take_while(|(a, b)| a == b).map(|(a, _)| a).collect())?;
+/// The folder that holds all of these paths, each with whether it is a folder itself. Those above another one are only the way there.
+pub fn common_folder<'a>(paths: impl Iterator<Item = (&'a str, bool)>) -> Option<String> {
+    let parts = |(path, is_folder): (&'a str, bool)| {
+        let folder = if is_folder { path } else { path.rsplit_once('/').map_or("", |(folder, _)| folder) };
+        folder.split('/').filter(|part| !part.is_empty()).collect::<Vec<_>>()
+    };
+    let all: Vec<Vec<&str>> = paths.map(parts).collect();
+    let deepest = all.iter().filter(|one| !all.iter().any(|other| other.len() > one.len() && other.starts_with(one))).cloned();
+    let common = deepest.reduce(|a, b| a.into_iter().zip(b).take_while(|(a, b)| a == b).map(|(a, _)| a).collect())?;
     Some(format!("/{}", common.join("/")))
 }
 

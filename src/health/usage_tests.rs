@@ -105,12 +105,13 @@ fn programs_by_name_and_user() {
     let programs = programs(&rows);
     let shown: Vec<_> = programs.iter().map(|p| (p.process.as_str(), p.operation.as_str(), p.operations_per_second)).collect();
     assert_eq!(shown, [("cp", "write", 20.0), ("find", "lookup", 150.0)]);
-    assert!(programs[1].is_in_folder && !programs[0].is_in_folder);
+    assert!(programs[1].inodes[0].1 && !programs[0].inodes[0].1);
 }
 
 #[test]
 fn the_folder_that_holds_all() {
-    let common = |paths: &[&str], are_folders| common_folder(paths.iter().copied(), are_folders);
+    let common = |paths: &[&str], are_folders| common_folder(paths.iter().map(|path| (*path, are_folders)));
+    assert_eq!(common(&["/", "/shop", "/shop/cache"], true).as_deref(), Some("/shop/cache"), "each name of a path is looked up");
     assert_eq!(common(&["/shop/cache/a", "/shop/cache/b/c"], true).as_deref(), Some("/shop/cache"));
     assert_eq!(common(&["/shop/cache/a"], false).as_deref(), Some("/shop/cache"));
     assert_eq!(common(&["/shop/a", "/home"], true).as_deref(), Some("/"));

@@ -149,18 +149,18 @@ impl<'a> Watcher<'a> {
 
     /// Turns inodes into the folder that they have in common.
     fn name_folders(&mut self, programs: Vec<&mut Program>) {
-        let inodes: BTreeSet<u32> = programs.iter().flat_map(|program| &program.inodes).copied().collect();
+        let inodes: BTreeSet<u32> = programs.iter().flat_map(|program| &program.inodes).map(|(inode, _)| *inode).collect();
         if inodes.is_empty() {
             return;
         }
         let Ok(places) = master::places(self.cluster, &mut self.fleet, &inodes.into_iter().collect::<Vec<_>>()) else { return };
         for program in programs {
-            let paths = program.inodes.iter().filter_map(|inode| match places.get(inode)?.first()? {
-                Place::At(path) => Some(String::from_utf8_lossy(path)),
+            let paths = program.inodes.iter().filter_map(|(inode, is_folder)| match places.get(inode)?.first()? {
+                Place::At(path) => Some((String::from_utf8_lossy(path), *is_folder)),
                 _ => None,
             });
             let paths: Vec<_> = paths.collect();
-            program.folder = common_folder(paths.iter().map(AsRef::as_ref), program.is_in_folder);
+            program.folder = common_folder(paths.iter().map(|(path, is_folder)| (path.as_ref(), *is_folder)));
         }
     }
 }
