@@ -150,7 +150,9 @@ pub fn ask_replication() -> Question {
 
 /// Reads the answer of [`ask_replication`].
 pub fn parse_replication(answer: &str) -> Result<DrbdStatus, FactError> {
-    let (proc, setup) = answer.split_once("---\n").ok_or_else(|| FactError::new(REPLICATION, "two parts", answer))?;
+    // The flags of a resource end with dashes, too.
+    let answer = &format!("\n{answer}");
+    let (proc, setup) = answer.split_once("\n---\n").ok_or_else(|| FactError::new(REPLICATION, "two parts", answer))?;
     drbd_status::parse(proc, setup)
 }
 
