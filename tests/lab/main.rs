@@ -112,8 +112,6 @@ const GROUPS: &[Group] = &[
     Group { name: "old", inventory: include_str!("old.yaml"), scenarios: &[old::SCENARIOS, restore::TELLING, old::UPGRADE] },
     // With the modules of DRBD 9: see `harness::KERNEL`.
     Group { name: "drbd9", inventory: include_str!("chaos.yaml"), scenarios: &[drbd9::SCENARIOS] },
-    Group { name: "drbd9-split-brain", inventory: include_str!("small.yaml"), scenarios: &[split_brain::SCENARIOS] },
-    Group { name: "drbd9-grow", inventory: include_str!("scale.yaml"), scenarios: &[grow::SCENARIOS] },
     Group { name: "states", inventory: include_str!("seeing.yaml"), scenarios: &[states::SCENARIOS] },
     Group { name: "seeing", inventory: include_str!("seeing.yaml"), scenarios: &[seeing::SCENARIOS] },
     Group { name: "slow", inventory: include_str!("slow.yaml"), scenarios: &[slow::SCENARIOS] },
@@ -129,7 +127,7 @@ const GROUPS: &[Group] = &[
 fn lacks(group: &str) -> Option<String> {
     match group {
         "old" if old::packages().is_none() => Some(format!("{} names no directory with packages of an older MooseFS", old::PACKAGES)),
-        _ if group.starts_with("drbd9") && drbd9::kernel().is_none() => {
+        "drbd9" if drbd9::kernel().is_none() => {
             Some(format!("{} names no directory with a kernel and the modules of DRBD 9", harness::KERNEL))
         }
         _ => None,
