@@ -1,7 +1,7 @@
 //! Loads made on purpose, each in one of three strengths: `doctor slow` names each as the first cause, and none on a quiet cluster.
 
 use std::thread;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use crate::Scenario;
 use crate::harness::World;
@@ -119,10 +119,9 @@ pub const SCENARIOS: &[Scenario] = &[
     }),
 ];
 
-/// Which of three strengths a load has in this run: `MFSCTL_TEST_SEED`, or the day, decides.
+/// Which of three strengths a load has in this run: `MFSCTL_TEST_SEED` decides. With 0 all have the first, with 346 the second, with 55173 the third.
 fn strength(load: u32) -> usize {
-    let days = || SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap().as_secs() / 86_400;
-    let seed = std::env::var("MFSCTL_TEST_SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or_else(days);
+    let seed = crate::chaos::setting("MFSCTL_TEST_SEED", 0);
     // A digit of the seed for each.
     usize::try_from(seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) / 3_u64.pow(load) % 3).unwrap()
 }

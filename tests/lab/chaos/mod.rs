@@ -70,7 +70,7 @@ pub fn loses_nothing(world: &World, faults: &[&str]) {
 const BATCH: usize = 8;
 
 /// A number from the environment.
-fn setting(name: &str, default: u64) -> u64 {
+pub fn setting(name: &str, default: u64) -> u64 {
     std::env::var(name)
         .ok()
         .filter(|v| !v.is_empty())
