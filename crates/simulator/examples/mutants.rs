@@ -7,6 +7,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
+use std::time::Instant;
 
 use simulator::random::Random;
 
@@ -45,22 +46,26 @@ fn try_some(count: u64, seed: u64, runs: u64, cores: Option<u64>) -> io::Result<
     if !built.success() {
         return Err(io::Error::other("the changed core does not compile"));
     }
-    let play = |mutant: usize| {
-        let mut command = Command::new(place.join("target/release/examples/simulate"));
+    // A mistake may be a loop without an end. 0 seconds are no limit.
+    let play = |mutant: usize, seconds: u64| {
+        let mut command = Command::new("timeout");
+        command.arg(seconds.to_string()).arg(place.join("target/release/examples/simulate"));
         command.env("MUTANT", mutant.to_string()).args(["--first", "--runs", &runs.to_string()]);
         command.args(cores.iter().flat_map(|cores| ["--cores".to_owned(), cores.to_string()])).output()
     };
     // Else every mistake would count as noticed.
-    if !play(0)?.status.success() {
+    let began = Instant::now();
+    if !play(0, 0)?.status.success() {
         return Err(io::Error::other("something goes wrong without a mistake, too: see `make simulate`"));
     }
+    let limit = 10 * (began.elapsed().as_secs() + 1);
     // The numbers stay those of the copy.
     let mut left: Vec<usize> = (0..mutants.len()).collect();
     let (mut random, mut noticed) = (Random(seed), 0);
     for _ in 0..count.min(mutants.len() as u64) {
         let number = left.swap_remove(random.index(left.len()));
-        let out = play(number + 1)?;
-        let said = String::from_utf8_lossy(&out.stderr).lines().next().unwrap_or("it crashes").to_owned();
+        let out = play(number + 1, limit)?;
+        let said = String::from_utf8_lossy(&out.stderr).lines().next().unwrap_or("it crashes, or does not end").to_owned();
         let found = out.status.code() != Some(0);
         noticed += u64::from(found);
         let Mutant { place, was, becomes } = &mut mutants[number];
