@@ -11,8 +11,9 @@ say() {
     echo "! $*"
 }
 
+# One look: a zombie may be gone before a second one.
 alive() {
-    [ -e "/proc/$1/stat" ] && ! grep -q '^[0-9]* (.*) Z' "/proc/$1/stat" 2>/dev/null
+    grep -qs '^[0-9]* (.*) [^ZX] ' "/proc/$1/stat"
 }
 
 # Processes that hold one of the locks: "PID FILE". The device in /proc/locks is major:minor, hexadecimal.
