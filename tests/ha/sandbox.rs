@@ -86,7 +86,7 @@ fn program() -> &'static Path {
 }
 
 /// The program that is to replace the script does what it can already.
-pub fn by_program() -> bool {
+fn by_program() -> bool {
     std::env::var_os("MFS_HA_PROGRAM").is_some()
 }
 
@@ -108,10 +108,9 @@ impl Node {
         let reserve = whole.as_ref().map_or("", |_| "8");
         if let Some(program) = whole {
             node.write("script", ha::SCRIPT);
-            let does = "before-master | exec-master | status | report | votes | prove | trial | view | serve | reconcile | fence";
+            let does = "before-master | exec-master | status | report | votes | prove | trial | view | serve";
             let text = format!(
-                "case ${{MFS_HA_FUNCTIONS_ONLY:-no}}=${{1:-}} in no=agent | no=worker) shift; set -- serve ;; \
-                 no=unfence | no=master-exited) exit ;; esac\n\
+                "case ${{MFS_HA_FUNCTIONS_ONLY:-no}}=${{1:-}} in no=agent | no=worker) shift; set -- serve ;; esac\n\
                  [ \"${{MFS_HA_FUNCTIONS_ONLY:-no}}\" != no ] || case ${{1:-}} in {does}) . \"$MFS_HA_CONF\"; export PATH; exec {program} \"$@\" ;; esac\n\
                  . {dir}/script\n"
             );
@@ -255,8 +254,6 @@ impl Node {
 
     /// Runs `mfs-ha ARGS`.
     pub fn ha(&self, args: &[&str]) -> Output {
-        // DRBD's question is the service's.
-        let _service = (args == ["fence"] && by_program()).then(|| self.spawn(&["worker"]));
         self.command("sh").arg(self.path("mfs-ha")).args(args).output().unwrap()
     }
 

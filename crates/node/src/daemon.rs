@@ -30,8 +30,6 @@ const GLANCE_EVERY: Ms = 250;
 
 /// Who was silent for so long is killed, not asked to stop.
 const MUTE: Ms = 45_000;
-/// The service is back after a second, if at all.
-const HANDLER_WAITS: Ms = 60_000;
 /// Longer no restart takes that stores the whole metadata.
 const REPAIRS: &str = "restart of mfsmaster after the volume was full";
 
@@ -80,14 +78,8 @@ struct Daemon {
     around: Around,
 }
 
-/// Runs for good; or, where the service does not run, until this node is as keepalived wants it.
-///
-/// # Errors
-/// There is no room for its files.
-pub fn serve(settings: Settings, once: bool) -> Result<(), String> {
-    if once && wake(&settings) {
-        return Ok(());
-    }
+/// Runs for good.
+pub fn serve(settings: Settings) -> Result<(), String> {
     let (events, inbox) = channel();
     let settings = Arc::new(settings);
     for dir in [&settings.run, &settings.var] {
@@ -132,10 +124,8 @@ pub fn serve(settings: Settings, once: bool) -> Result<(), String> {
         daemon.files.forget("restarting");
     }
     daemon.files.remember(&mut daemon.core.memory);
-    if !once {
-        log("begins");
-    }
-    daemon.run(&inbox, once);
+    log("begins");
+    daemon.run(&inbox);
     Ok(())
 }
 
@@ -183,8 +173,8 @@ fn listen(settings: &Settings, events: &Sender<Event>) -> Result<(), String> {
 }
 
 impl Daemon {
-    fn run(&mut self, inbox: &Receiver<Event>, once: bool) {
-        let (mut next, mut looks) = (uptime(), 0_u32);
+    fn run(&mut self, inbox: &Receiver<Event>) {
+        let mut next = uptime();
         loop {
             let wait = next.saturating_sub(uptime()).min(GLANCE_EVERY);
             match inbox.recv_timeout(Duration::from_millis(wait)) {
@@ -209,10 +199,6 @@ impl Daemon {
                     self.step(Input::Look);
                     self.beside(|around, at, core, machine| around.second(at, core, machine));
                     self.mend();
-                    looks += u32::from(self.under_way == 0);
-                    if once && looks > 2 {
-                        return;
-                    }
                 }
                 Err(RecvTimeoutError::Disconnected) => return,
             }
@@ -459,22 +445,12 @@ impl Daemon {
     }
 }
 
-/// DRBD's handler: the exit status that tells it whether to go on. Its disk is frozen meanwhile, and nobody asks again: where the service begins anew,
-/// that one gets the question, too.
+/// DRBD's handler: the exit status that tells it whether to go on.
 pub fn fence(settings: &Settings) -> u8 {
-    let began = uptime();
-    while uptime() < began + HANDLER_WAITS {
-        let mut line = String::new();
-        if let Ok(stream) = UnixStream::connect(settings.run.join("socket")) {
-            let _ = BufReader::new(stream).read_line(&mut line);
-        }
-        match line.as_str() {
-            "4\n" => return 4,
-            "" => thread::sleep(Duration::from_millis(100)),
-            _ => break,
-        }
-    }
-    1
+    let asked = UnixStream::connect(settings.run.join("socket")).ok();
+    let mut line = String::new();
+    let answered = asked.is_some_and(|stream| BufReader::new(stream).read_line(&mut line).is_ok());
+    if answered && line == "4\n" { 4 } else { 1 }
 }
 
 /// Has the service look at what was written; whether it runs.

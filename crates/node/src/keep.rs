@@ -13,9 +13,6 @@ use crate::{files, log};
 /// What this node's disk had at the last look.
 const DATA: [(Data, &str); 3] = [(Data::InSync, "in-sync"), (Data::Alone, "alone"), (Data::Missing, "missing")];
 
-/// The votes that a person gave without the witnesses.
-const FORCED: &str = "forced";
-
 pub struct Files {
     run: PathBuf,
     var: PathBuf,
@@ -112,7 +109,6 @@ impl Files {
 
     /// What an earlier run of this program, or of the scripts, left since the boot.
     pub fn remember(&self, memory: &mut Memory) {
-        memory.wish = self.wish();
         memory.healthy = self.said("health").as_deref() == Some("0");
         memory.serving = self.said("serving").as_deref() == Some("1");
         let data = self.said("data");
@@ -123,7 +119,6 @@ impl Files {
     pub fn read(&mut self, core: &mut Core, tokens: &Tokens) {
         core.notes.votes = self.votes().map(|word| tokens.number(&word));
         self.votes = core.notes.votes;
-        core.notes.forced = self.votes().is_some_and(|votes| self.noted(FORCED).is_some_and(|forced| forced == votes));
         core.notes.older = self.noted("older").is_some();
         core.notes.unsure = self.noted("unsure").is_some();
         core.notes.down = self.var.join("down").exists();
@@ -144,10 +139,6 @@ impl Files {
         if notes.votes != self.votes {
             self.votes = notes.votes;
             self.keep_votes(notes.votes.map(|token| tokens.word(token)).as_deref());
-        }
-        // Scripts write it, and not for later votes.
-        if !notes.forced && self.noted(FORCED).is_some() {
-            self.note(FORCED, None);
         }
         for (name, holds) in [("older", notes.older), ("unsure", notes.unsure), ("rolled-back", notes.rolled_back)] {
             if holds != self.noted(name).is_some() {
@@ -241,15 +232,6 @@ mod tests {
         assert_eq!(core.notes.votes.map(|votes| tokens.word(votes)).as_deref(), Some("4a3f5b0e-5f5c"));
         (core.notes.votes, core.notes.older, core.notes.age) = (Some(9), true, 17);
         files.keep(&core.notes, &tokens);
-        write("var/forced", "someone-elses");
-        files.read(&mut core, &tokens);
-        assert!(!core.notes.forced, "of earlier votes");
-        write("var/forced", &files.votes().unwrap());
-        files.read(&mut core, &tokens);
-        assert!(core.notes.forced);
-        core.notes.forced = false;
-        files.keep(&core.notes, &tokens);
-        assert!(!dir.path().join("var/forced").exists());
         let mut later = Core::default();
         Files::new(&settings).read(&mut later, &tokens);
         assert_eq!((later.notes.votes, later.notes.older, later.notes.age), (Some(9), true, 17));

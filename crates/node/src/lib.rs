@@ -100,7 +100,7 @@ pub fn main() -> ExitCode {
     OF_A_PERSON.store(!matches!(command.as_str(), "serve" | "before-master" | "exec-master" | "stop-all"), Ordering::Relaxed);
     let argument = std::env::args().nth(2).unwrap_or_default();
     match command.as_str() {
-        "serve" | "reconcile" => end(daemon::serve(settings, command == "reconcile"), "mfs-ha"),
+        "serve" => end(daemon::serve(settings), "mfs-ha"),
         "before-master" => end(start::before(&settings), "mfsmaster not started"),
         "exec-master" => end(Err(start::exec(&settings)), &format!("mfs-ha: {}", settings.master_bin)),
         "stop-all" => end(daemon::stop_all(&settings), "stop-all"),

@@ -13,7 +13,6 @@ use crate::alert::{Severity, alert};
 use crate::machine::{Machine, mounted, uptime};
 use crate::metadata::new_chunks::{self, New};
 use crate::metadata::{self, Aside, Place};
-use crate::program::run;
 use crate::settings::Settings;
 use crate::witness::{self, Question};
 use crate::{config, emergency, files, log, look, release, space};
@@ -170,8 +169,8 @@ fn nowhere(settings: &Settings, data: &Path, base: &str, logs: &[u32], new: &[Ne
     Ok(new.iter().filter(|new| !held.contains(&new.chunk)).cloned().collect())
 }
 
-/// Of a mfsmaster, this program, that an earlier takeover started: what it may leave in an emergency counts too, and its packages may have been
-/// replaced since.
+/// Of a running mfsmaster, this program, that an earlier takeover started: what it may leave in an emergency counts too, and its packages may have
+/// been replaced since.
 pub fn note(settings: &Settings, program: &str) {
     if !settings.var.join("served").exists() {
         emergency::note_start(settings);
@@ -181,16 +180,6 @@ pub fn note(settings: &Settings, program: &str) {
     {
         release::note(settings, &release);
     }
-}
-
-/// The same of the one that runs.
-pub fn note_running(settings: &Settings) {
-    if settings.var.join("served").exists() && release::noted(settings).exists() {
-        return;
-    }
-    let process =
-        run(Duration::from_secs(5), Command::new("systemctl").args(["show", "-p", "MainPID", "moosefs-master"])).unwrap_or_default();
-    note(settings, &settings.proc.join(process.trim_start_matches("MainPID=")).join("exe").display().to_string());
 }
 
 /// ExecStart: becomes mfsmaster.

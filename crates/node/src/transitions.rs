@@ -16,7 +16,7 @@ use crate::look::{Look, Task};
 use crate::machine::uptime;
 use crate::program::run;
 use crate::settings::Settings;
-use crate::{log, pulse, start};
+use crate::{log, pulse};
 
 const DAY: u64 = 86_400;
 /// A node that boots gets that to find its peer; one that was shut down gets it to come back.
@@ -168,7 +168,6 @@ pub struct Moves {
     /// When it began to become active, and why; a peer that is there reports by itself whether anything is wrong.
     began: Option<(Ms, Severity, String)>,
     active: bool,
-    task: Task,
 }
 
 impl Moves {
@@ -180,15 +179,12 @@ impl Moves {
             if let Some((began, severity, why)) = self.began.take() {
                 let took = now.saturating_sub(began) / 100;
                 alert(severity, "active", &format!("became the active master in {}.{} s: {why}", took / 10, took % 10));
+                // What it steps down for later has another reason.
+                if at.files.in_force("yield", at.now).is_none() {
+                    at.files.forget("switchover");
+                }
             }
-            // What it steps down for later has another reason.
-            if wanted && at.files.in_force("yield", at.now).is_none() {
-                at.files.forget("switchover");
-            }
-            if !std::mem::replace(&mut self.active, true) {
-                let settings = Arc::clone(at.settings);
-                self.task.run(move || start::note_running(&settings));
-            }
+            self.active = true;
         } else if wanted && at.files.in_force("fault", at.now).is_none() {
             // Where keepalived was faster than DRBD the peer looked as if it stepped down.
             if self.began.is_none() || (!seen.primary() && !seen.connected()) {
