@@ -19,7 +19,7 @@ use crate::workflow::master;
 const DEADLINE: Duration = Duration::from_secs(15);
 /// Mounts whose programs are looked at.
 const BUSIEST: usize = 3;
-/// Seconds for which one close look waits for a program: one that writes shows nothing while its data are flushed.
+/// How often a close look asks a client for its programs until one shows: one that writes shows nothing while its data are flushed.
 const PATIENCE: usize = 10;
 /// What a client must do to be worth that, a second.
 const IDLE: (f64, f64) = (5.0, 100_000.0);
