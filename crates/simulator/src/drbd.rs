@@ -38,7 +38,9 @@ impl World {
 
     pub fn drbd_starts(&mut self, node: usize) {
         let this = &mut self.nodes[node];
-        this.up = true;
+        if std::mem::replace(&mut this.up, true) {
+            return;
+        }
         (this.role, this.link) = (Role::Secondary, Link::Connecting);
         this.peer_disk = if this.platter.peer_outdated { Disk::Outdated } else { Disk::Unknown };
         this.disk = match this.platter.state {

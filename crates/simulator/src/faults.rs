@@ -56,6 +56,10 @@ pub enum Fault {
     KeepalivedKilled(Who),
     /// keepalived elects nobody here until it is started again.
     KeepalivedDeaf(Who),
+    /// keepalived's interface is down; DRBD and the witnesses have another.
+    Cable(Who),
+    /// keepalived hears somebody with a higher priority.
+    Outranked(Who),
     AddressRemoved,
     AddressDoubled,
     /// Off, then back with its disk, or all disks, as they were so long ago.
@@ -70,6 +74,8 @@ pub enum Fault {
     Hold(Who),
     Restart,
     StayDown(Who),
+    /// A person takes DRBD down on the standby; or only disconnects it.
+    TakenDown(Who, bool),
     /// The active master is off for good, a person thinks, and lets the other one take over.
     Force,
     NewWitnesses(Lists),
@@ -103,6 +109,7 @@ impl Fault {
             | Fault::KeepalivedDeaf(who)
             | Fault::RolledBack(who, ..)
             | Fault::CleanStop(who)
+            | Fault::TakenDown(who, _)
             | Fault::StayDown(who) => *who != Who::Master(active),
             _ => false,
         }
@@ -152,6 +159,7 @@ impl Fault {
             Kind::Hold => Fault::Hold(who),
             Kind::Restart => Fault::Restart,
             Kind::StayDown => Fault::StayDown(who),
+            Kind::TakenDown => Fault::TakenDown(Who::Standby, random.one_in(2)),
             Kind::Force => return (Fault::Force, time + 20_000),
             Kind::NewWitnesses => return (Fault::NewWitnesses(new_witnesses(random)), time.min(20_000)),
         };

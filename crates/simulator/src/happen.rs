@@ -54,6 +54,9 @@ impl World {
             Fault::CleanStop(who) => Fault::CleanStop(at(who)),
             Fault::Hold(who) => Fault::Hold(at(who)),
             Fault::StayDown(who) => Fault::StayDown(at(who)),
+            Fault::Cable(who) => Fault::Cable(at(who)),
+            Fault::Outranked(who) => Fault::Outranked(at(who)),
+            Fault::TakenDown(who, whole) => Fault::TakenDown(at(who), *whole),
             other => other.clone(),
         }
     }
@@ -61,6 +64,13 @@ impl World {
         if self.nodes[node].on && !self.nodes[node].frozen_machine {
             tell!(self, "person", "{}: {person:?}", NAMES[node]);
             self.feed(node, Input::Person(person));
+        }
+    }
+
+    fn changes(&mut self, fault: &Fault) {
+        self.last_change = self.now;
+        if !matches!(fault, Fault::Cable(_) | Fault::Outranked(_) | Fault::KeepalivedDeaf(_)) {
+            self.disturbed = self.disturbed.max(self.now);
         }
     }
 
@@ -74,7 +84,7 @@ impl World {
         self.may_move = self.causes && (self.faults > 0 || !fault.is_mild(active));
         self.faults_now += 1;
         self.faults += 1;
-        self.last_change = self.now;
+        self.changes(&fault);
         match fault {
             Fault::Power(Who::Master(node)) | Fault::RolledBack(Who::Master(node), ..) => self.power_fails(node),
             Fault::Force => {
@@ -143,9 +153,23 @@ impl World {
             }
             Fault::ProgramKilled(Who::Master(node)) => self.program_ends(node),
             Fault::KeepalivedKilled(Who::Master(node)) if self.nodes[node].on => self.keepalived_is_killed(node),
-            Fault::KeepalivedDeaf(Who::Master(node)) => {
+            Fault::KeepalivedDeaf(Who::Master(node)) | Fault::Cable(Who::Master(node)) => {
                 self.nodes[node].deaf = true;
                 self.keepalived_hears(node);
+            }
+            Fault::Outranked(Who::Master(node)) => {
+                for after in (0..time).step_by(1_000) {
+                    self.after(node, after, Here::Advert { priority: 255 });
+                }
+            }
+            // Only where all is well.
+            Fault::TakenDown(Who::Master(node), whole) if self.faults_now == 1 && self.all_is_well() => {
+                self.drbd_goes_down(node);
+                if !whole {
+                    self.drbd_starts(node);
+                    self.nodes[node].link = Link::StandAlone;
+                }
+                self.nodes[node].taken_down = true;
             }
             Fault::AddressRemoved => self.nodes[active].address = false,
             Fault::AddressDoubled => self.nodes[1 - active].address = true,
@@ -160,6 +184,7 @@ impl World {
                     self.violation(Kind::Misplaced, "a planned move begins without a standby");
                 }
                 self.serves_on = sound.then_some((active, self.faults));
+                self.yields = self.serves_on.filter(|_| fault != Fault::PlannedMove);
                 let (sound, ends) = (sound.then_some(self.faults), fault == Fault::PlannedMove);
                 self.at(self.now + 100, Event::Mover(Mover { from: active, until: self.now + time, sound, ends }));
             }
@@ -170,6 +195,10 @@ impl World {
             Fault::NewWitnesses(lists) if self.green(0) && self.green(1) && self.lists.before.is_none() => self.tell_lists(lists),
             _ => {}
         }
+        // Neither is a cause alone.
+        if !self.reaches(0, 1) && !self.majority_votes() {
+            (self.causes, self.may_move) = (true, true);
+        }
         self.drbd_wakes();
     }
 
@@ -177,7 +206,7 @@ impl World {
         let fault = self.schedule[number].fault.clone();
         tell!(self, "FAULT", "over: {fault:?}");
         self.faults_now -= 1;
-        self.last_change = self.now;
+        self.changes(&fault);
         match fault {
             Fault::Power(Who::Master(node)) | Fault::RolledBack(Who::Master(node), ..) => {
                 self.unplugged[node] -= 1;
@@ -243,6 +272,19 @@ impl World {
                 self.switch_on(node);
             }
             Fault::Hold(Who::Master(node)) => self.person(node, Person::Release),
+            Fault::Cable(Who::Master(node)) => {
+                self.nodes[node].deaf = false;
+                self.keepalived_hears(node);
+            }
+            Fault::TakenDown(Who::Master(node), _) if self.nodes[node].taken_down => {
+                self.nodes[node].taken_down = false;
+                if !self.nodes[node].up {
+                    self.drbd_starts(node);
+                } else if self.nodes[node].link == Link::StandAlone {
+                    self.nodes[node].link = Link::Connecting;
+                }
+            }
+            Fault::MoveCutOff(_) => self.yields = None,
             Fault::StayDown(Who::Master(node)) => self.comes_back(node),
             Fault::NewWitnesses(_) if self.lists.before.is_some() => self.forget_old_lists(),
             _ => {}

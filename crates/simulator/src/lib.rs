@@ -11,11 +11,14 @@ mod earlier;
 pub mod faults;
 mod happen;
 mod keepalived;
+mod meetings;
 mod node;
 mod odds;
+mod pace;
 pub mod random;
 mod records;
 mod resync;
+mod undone;
 mod verdict;
 mod witness;
 
@@ -205,11 +208,15 @@ pub struct World {
     pub faults_now: u32,
     pub faults: u32,
     pub last_change: Ms,
+    /// The same of those that are not keepalived's alone; or until when a slow witness writes.
+    pub disturbed: Ms,
     /// One of them can be a cause for the service to move; and it is no mild one that came alone.
     pub causes: bool,
     pub may_move: bool,
     /// The master that a person has not let go yet in a planned move, and how many faults there were then.
     pub serves_on: Option<(usize, u32)>,
+    /// The same until the move has run out.
+    pub yields: Option<(usize, u32)>,
     /// When the last fault ends, and when the run does.
     over: Ms,
     pub end: Ms,
@@ -264,8 +271,16 @@ impl World {
     }
 
     fn plan(&mut self) {
-        let count = self.random.weighted(odds::COUNT);
         let mut at = CALM_START + self.loading + self.random.below(10_000);
+        let mut count = self.random.weighted(odds::COUNT);
+        if self.random.one_in(odds::MEETING) {
+            let mut meetings = meetings::all();
+            let millis = |seconds: f64| (seconds * 1000.0) as Ms;
+            for (after, fault, time) in meetings.swap_remove(self.random.index(meetings.len())) {
+                self.add_fault(Planned { at: at + millis(after), fault, time: millis(time) });
+            }
+            count = 0;
+        }
         for _ in 0..count {
             let (fault, time) = Fault::any(&mut self.random);
             if let Fault::RolledBack(_, ago, _) = fault {

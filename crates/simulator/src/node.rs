@@ -7,6 +7,8 @@ use crate::drbd::Platter;
 use crate::earlier;
 use crate::keepalived::Vrrp;
 use crate::odds;
+use crate::pace::Pace;
+use crate::undone::Undone;
 use crate::verdict::Kind;
 use crate::{Ask, Event, Here, NAMES, World, tell};
 
@@ -27,6 +29,9 @@ pub struct Node {
 
     pub core: Core,
     pub conduct: Conduct,
+    pub pace: Pace,
+    pub undone: Undone,
+    pub looked_at: Ms,
     /// How often the program has started.
     starts: u32,
     pub program_runs: bool,
@@ -38,6 +43,8 @@ pub struct Node {
     // DRBD.
     pub platter: Platter,
     pub up: bool,
+    /// By a person, or disconnected by one.
+    pub taken_down: bool,
     pub role: Role,
     pub link: Link,
     pub disk: Disk,
@@ -111,23 +118,26 @@ impl World {
             }
             return;
         }
-        let (now, seen) = (self.uptime(node), self.seen(node));
         if self.earlier == Some(node) {
             earlier::forget(&mut self.nodes[node].core);
         }
-        if matches!(input, Input::Look) && seen.role != Role::Unknown && seen.link != Link::StandAlone {
+        let (now, call) = (self.uptime(node), self.call(node, input));
+        let seen = call.seen;
+        self.nodes[node].pace.hears(&input);
+        if matches!(input, Input::Look | Input::Changed) && seen.role != Role::Unknown && seen.link != Link::StandAlone {
             let tries = &mut self.nodes[node].reconnects;
             *tries = (seen.link == Link::Connecting).then(|| tries.unwrap_or(0));
         }
         let mut actions = Vec::new();
         self.nodes[node].core.step(now, &seen, input, &mut actions);
-        for action in actions {
+        for action in &actions {
+            self.judge_action(node, &call, action);
+            self.act(node, *action);
             if !self.nodes[node].on {
                 return;
             }
-            self.judge_action(node, &action);
-            self.act(node, action);
         }
+        self.judge_call(node, &call, &actions);
     }
 
     pub fn seen(&self, node: usize) -> Seen {
@@ -206,7 +216,7 @@ impl World {
             Step::Renew => return self.renew(node),
             Step::Down => return self.drbd_goes_down(node),
             Step::Up => {
-                let time = self.between(odds::STEP);
+                let time = self.between(odds::DRBD_UP);
                 return self.after(node, time, Here::DrbdStarts);
             }
             _ => {}
@@ -232,7 +242,7 @@ impl World {
 
     pub fn step_ends(&mut self, node: usize, step: Step, number: u32, waited: Ms) {
         let this = &mut self.nodes[node];
-        if this.step != number {
+        if this.step != number && step != Step::DropAddress {
             return;
         }
         // Whatever touches the volume waits while DRBD holds it back, or the disk hangs.
@@ -335,6 +345,7 @@ impl World {
         let core = std::mem::take(&mut this.core);
         this.core = Core::new(node as u8, this.starts, lists, core.notes, core.memory);
         (this.program_runs, this.reconnects) = (true, None);
+        (this.conduct, this.pace, this.undone) = Default::default();
         let asks = this.asks;
         if let Some(wish) = this.unread.take() {
             self.feed(node, Input::Wish(wish));
@@ -356,8 +367,10 @@ impl World {
     pub fn roll_back(&mut self, node: usize, whole: bool) {
         // See `age.rs` of the core: a snapshot of the last minute is not noticed.
         let known = self.witnesses.iter().filter(|witness| witness.ages[node] > self.nodes[node].old_age()).count();
+        let peer_has_data = self.nodes[1 - node].platter.state != Disk::Inconsistent && self.nodes[1 - node].disk != Disk::Inconsistent;
         let this = &mut self.nodes[node];
-        if known < 3 {
+        // Two halves of a resync are a case for the backup.
+        if known < 3 || this.old.as_ref().is_some_and(|(platter, _)| platter.state == Disk::Inconsistent && !peer_has_data) {
             this.old = None;
         }
         if let Some((platter, notes)) = this.old.take() {
@@ -378,10 +391,7 @@ impl World {
     pub fn one_is_lost(&mut self, node: usize, other_faults: u32) {
         let other = 1 - node;
         let served = self.takes_writes(node) || self.takes_writes(other);
-        // One that lost its disk does not vote before it was told who may.
-        let votes = self.asked_witnesses().filter(|witness| witness.on && !witness.new).count();
-        let other_faults = if votes * 2 > self.asked_witnesses().count() { other_faults } else { 1 };
-        if self.green(node) && self.green(other) && served && other_faults == 0 {
+        if self.green(node) && self.green(other) && served && other_faults == 0 && self.majority_votes() {
             let kind = if self.takes_writes(node) { Kind::StandbyIdle } else { Kind::ActiveStops };
             tell!(self, NAMES[node], "is lost while both were green");
             self.at(self.now + 60_000 + self.loading, Event::Due { other, faults: self.faults, kind });

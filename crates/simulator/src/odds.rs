@@ -40,6 +40,7 @@ pub enum Kind {
     Hold,
     Restart,
     StayDown,
+    TakenDown,
     Force,
     NewWitnesses,
 }
@@ -80,6 +81,7 @@ pub const FAULTS: &[(u64, Kind)] = &[
     (2, Kind::Hold),
     (2, Kind::Restart),
     (2, Kind::StayDown),
+    (1, Kind::TakenDown),
     (2, Kind::Force),
     (2, Kind::NewWitnesses),
 ];
@@ -89,6 +91,8 @@ pub const COUNT: &[(u64, u64)] = &[(1, 1), (1, 2), (1, 3), (1, 4)];
 pub const PAUSE: &[(u64, Ms)] = &[(1, 500), (1, 5_000), (1, 30_000), (1, 100_000)];
 /// How long one lasts: up to the second number.
 pub const LASTS: &[(u64, (Ms, Ms))] = &[(1, (200, 15_000)), (1, (15_000, 120_000))];
+/// One run in so many has the faults of one of `meetings.rs` instead.
+pub const MEETING: u64 = 16;
 /// One run in so many does not end with the loss of the active master when all has been well for a while.
 pub const NO_LAST_LOSS: u64 = 2;
 /// One run in so many is watched to its end, though all is well.
@@ -104,6 +108,7 @@ pub const BOOT: (Ms, Ms) = (8_000, 40_000);
 pub const WITNESS_WRITES: (Ms, Ms) = (5, 60);
 pub const SLOW_WITNESS_WRITES: (Ms, Ms) = (1_000, 15_000);
 pub const STEP: (Ms, Ms) = (20, 300);
+pub const DRBD_UP: (Ms, Ms) = (20, 1_500);
 pub const STOP: (Ms, Ms) = (100, 1_500);
 pub const HANDLER_BEGINS: (Ms, Ms) = (10, 60);
 pub const NOTES_WRITTEN: (Ms, Ms) = (2, 30);

@@ -30,6 +30,10 @@ impl World {
         let asked = self.lists.now;
         self.witnesses.iter().enumerate().filter(move |(number, _)| asked >> number & 1 == 1).map(|(_, witness)| witness)
     }
+    /// One that lost its disk does not vote before it was told who may.
+    pub fn majority_votes(&self) -> bool {
+        self.asked_witnesses().filter(|witness| witness.on && !witness.new).count() * 2 > self.asked_witnesses().count()
+    }
     pub fn reaches(&self, from: usize, to: usize) -> bool {
         self.cut[from][to] == 0
     }
@@ -98,6 +102,9 @@ impl World {
         };
         this.busy_until = self.now + time;
         let (until, witness_boot) = (this.busy_until, this.boot);
+        if this.slow > 0 {
+            self.disturbed = self.disturbed.max(until);
+        }
         self.at(until, Event::Written { from, boot, witness_boot, ask, vote });
     }
     pub fn written(&mut self, from: usize, boot: u32, witness_boot: u32, ask: Ask, vote: Option<(usize, Token)>) {

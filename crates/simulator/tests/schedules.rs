@@ -3,10 +3,8 @@
 
 use std::thread;
 
-use simulator::faults::{Fault as F, Who};
-use simulator::random::Random;
-use simulator::{CALM_START, FIRST_WITNESSES, Kind, Planned, Violation, World};
-use takeover::{Core, Disk, Input, Link, Lists, Memory, Notes, Role, Seen};
+use simulator::{FIRST_WITNESSES, Kind, Violation, World};
+use takeover::{Action, Core, Disk, Input, Link, Lists, Memory, Notes, Reply, Role, Seen};
 
 const RUNS: u64 = 20_000;
 
@@ -29,52 +27,6 @@ fn nothing_goes_wrong() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
-/// Faults that meet about once in a hundred thousand schedules: seconds after the begin, the fault, and how many seconds it lasts.
-#[test]
-fn rare_meetings_end_well() {
-    let (active, standby) = (Who::Active, Who::Standby);
-    let meetings = [
-        (
-            "the only good disk is off when one comes back that failed unseen",
-            vec![
-                (0.0, F::CleanStop(standby), 1.0),
-                (5.0, F::ProgramKilled(active), 120.0),
-                (80.0, F::Disk(active), 60.0),
-                (85.0, F::Power(standby), 200.0),
-            ],
-        ),
-        (
-            "the standby's disk fails unseen, and the active master is cut off",
-            vec![(0.0, F::ProgramKilled(standby), 60.0), (40.0, F::Detached(standby), 15.0), (41.5, F::CutOff(active), 90.0)],
-        ),
-        (
-            "the votes come when the peer is back, and then the disk fails",
-            vec![(0.0, F::SlowNetwork(1_330), 4.8), (7.3, F::Disk(active), 28.0), (45.0, F::MastersCut, 115.0)],
-        ),
-        (
-            "the standby's disk fails while the peer is lost, which goes on beside it and loses power",
-            vec![(0.0, F::SlowNetwork(1_313), 4.9), (3.0, F::Detached(standby), 22.0), (6.2, F::Power(active), 40.0)],
-        ),
-        (
-            "both disks are rolled back",
-            vec![(100.0, F::RolledBack(Who::Master(0), 76_000, false), 90.0), (150.0, F::RolledBack(Who::Master(1), 72_000, true), 16.0)],
-        ),
-    ];
-    for (what, faults) in meetings {
-        for seed in 0..200 {
-            let mut world = World::with(Random(seed), Vec::new());
-            world.loading = 1_500;
-            for (at, fault, time) in &faults {
-                let (at, time) = (CALM_START + (at * 1000.0) as u64, (time * 1000.0) as u64);
-                world.add_fault(Planned { at, fault: fault.clone(), time });
-            }
-            world.run();
-            let wrong = world.verdict.faults().next();
-            assert!(wrong.is_none(), "{what}, seed {seed}: {wrong:?}");
-        }
-    }
-}
-
 /// Too short a moment for a schedule to aim at: the core never sees both in sync.
 #[test]
 fn a_disk_that_fails_at_the_end_of_its_resync_keeps_no_votes() {
@@ -88,6 +40,22 @@ fn a_disk_that_fails_at_the_end_of_its_resync_keeps_no_votes() {
         core.step(now, &seen, Input::Changed, &mut Vec::new());
     }
     assert_eq!((core.notes.votes, core.notes.older), (None, true));
+}
+
+/// No look sees the peer: it comes and goes within a second.
+#[test]
+fn drbd_gets_its_answer_where_the_votes_come_beside_a_peer_that_is_back() {
+    let lists = Lists { now: FIRST_WITNESSES, before: None };
+    let mut core = Core::new(0, 0, lists, Notes::default(), Memory::default());
+    let (mut seen, mut actions) = (Seen { role: Role::Secondary, disk: Disk::UpToDate, ..Seen::default() }, Vec::new());
+    core.step(0, &seen, Input::Fence, &mut actions);
+    seen.link = Link::Connected;
+    for action in std::mem::take(&mut actions) {
+        let Action::Ask { question, witness, .. } = action else { panic!("{action:?}") };
+        let reply = Reply::Says { yes: true, own: None, other: false, age: 0 };
+        core.step(600, &seen, Input::Answer { question, witness, reply }, &mut actions);
+    }
+    assert!(actions.contains(&Action::Fenced(false)) && core.notes.votes.is_none(), "{actions:?}");
 }
 
 /// While a cluster is updated one master has the scripts of the version before. It has their faults; but never two take writes, and the service

@@ -40,19 +40,20 @@ impl Core {
         self.claim(Why::Fence, token, after, WITNESS_WAIT);
     }
 
+    /// A machine that stood still could not ask. That time does not count, as long again as the whole at most.
+    pub(crate) fn stood_still(&mut self, time: Ms) {
+        if let Some(fence) = &mut self.fence {
+            fence.until = (fence.until + time).min(fence.began + 2 * FENCE_WAIT);
+        }
+    }
+
     /// A look while DRBD waits.
     pub(crate) fn fence_goes_on(&mut self) {
         let now = self.now;
         let Some(fence) = &mut self.fence else { return };
         if self.seen.connected() {
             let token = fence.token;
-            self.act(Action::Tell("the peer is back"));
-            self.give_up_claim(token);
-            return self.end_fence(false);
-        }
-        // A machine that stood still could not ask. That time does not count, as long again as the whole at most.
-        if self.stood_still > 0 {
-            fence.until = (fence.until + self.stood_still).min(fence.began + 2 * FENCE_WAIT);
+            return self.peer_is_back(token);
         }
         let (token, again, left) = (fence.token, fence.again, fence.until.saturating_sub(now));
         fence.again = false;
@@ -65,12 +66,13 @@ impl Core {
 
     /// A claim for DRBD's question has ended.
     pub(crate) fn fence_claimed(&mut self, token: Token, agreed: bool, refused: bool) {
-        let connected = self.seen.connected();
-        let Some(fence) = self.fence.as_mut().filter(|fence| fence.token == token && !fence.given_up && !connected) else {
+        let Some(fence) = self.fence.as_mut().filter(|fence| fence.token == token && !fence.given_up) else {
             // Of an earlier loss of the peer, or too late. Votes that nobody needs any more could outlive a disk that fails next.
             return self.give_up_claim(token);
         };
-        if agreed {
+        if self.seen.connected() {
+            self.peer_is_back(token);
+        } else if agreed {
             self.note_votes(token);
             self.act(Action::Tell("this node has the votes: it goes on without its peer"));
             self.end_fence(true);
@@ -85,6 +87,11 @@ impl Core {
             fence.again = true;
         }
     }
+    fn peer_is_back(&mut self, token: Token) {
+        self.act(Action::Tell("the peer is back"));
+        self.give_up_claim(token);
+        self.end_fence(false);
+    }
     /// At the first look after its time this Primary gives back what it got; at the next one it reboots.
     fn give_up(&mut self) {
         let Some(fence) = &mut self.fence else { return };
@@ -96,7 +103,7 @@ impl Core {
             self.give_up_claim(token);
         }
     }
-    fn end_fence(&mut self, go_on: bool) {
+    pub(crate) fn end_fence(&mut self, go_on: bool) {
         self.fence = None;
         self.act(Action::Fenced(go_on));
     }

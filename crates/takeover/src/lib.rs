@@ -26,7 +26,7 @@ pub use seen::{Disk, Link, Ms, Role, Seen};
 pub use words::{Action, Input, Person, Reply, Step, Verb, Wish};
 
 /// Kept over a reboot, on the system's disk.
-#[derive(Clone, Default, Debug)]
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct Notes {
     /// The votes that this node has, until both masters are in sync.
     pub votes: Option<Token>,
@@ -82,7 +82,6 @@ pub struct Core {
     lists: Lists,
     // The call that is under way.
     now: Ms,
-    stood_still: Ms,
     seen: Seen,
     out: Vec<Action>,
     // The peer and the witnesses.
@@ -123,7 +122,7 @@ impl Core {
     /// Takes the uptime, what the node shows, and what happened; adds what is to be done.
     pub fn step(&mut self, now: Ms, seen: &Seen, input: Input, actions: &mut Vec<Action>) {
         // A look comes each second: more is time in which this machine got none.
-        self.stood_still = now.saturating_sub(self.now + 2_000);
+        self.stood_still(now.saturating_sub(self.now + 2_000));
         self.see(now, seen);
         match input {
             Input::Look => self.look(),
@@ -152,7 +151,7 @@ impl Core {
         self.watch_address();
         self.promote();
         self.stop_loading();
-        if !self.is_as_requested() || self.rival != work::Rival::No {
+        if !self.is_as_requested() {
             self.reconcile();
         }
         self.judge_health();

@@ -75,6 +75,9 @@ impl Core {
                 (self.refused_until, self.memory.fault, self.notes.forced) = (0, None, true);
                 let token = self.claim_token();
                 self.note_votes(token);
+                if self.fence.is_some() {
+                    self.end_fence(true);
+                }
             }
             Person::AcceptLoss => {
                 (self.notes.older, self.notes.unsure, self.notes.rolled_back) = (false, false, false);

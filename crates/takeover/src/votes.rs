@@ -95,7 +95,8 @@ impl Core {
         }
     }
     pub(crate) fn claim(&mut self, why: Why, token: Token, after: Ms, patience: Ms) {
-        (self.votes.tidy, self.votes.claimed_at) = (false, self.now);
+        self.untidy();
+        self.votes.claimed_at = self.now;
         let verb = match self.notes.votes == Some(token) {
             true if self.notes.forced => Verb::Seize,
             true => Verb::Hold,

@@ -29,7 +29,7 @@ pub(crate) enum Rival {
     #[default]
     No,
     Asked,
-    /// This node serves on until then: it may be elected again.
+    /// This node serves on until then: it may be elected again. Only once: an election ends this.
     Until(Ms),
 }
 
@@ -74,7 +74,6 @@ impl Core {
             _ if self.notes.down => self.demote(),
             Wish::Nothing => {}
             Wish::Master => {
-                self.rival = Rival::No;
                 if !(self.seen.primary() && self.seen.mounted && self.seen.listens) {
                     (self.promote_since, self.cleared) = (self.now, false);
                     self.job = Some(Job::Promote(Step::Primary, false));
@@ -100,30 +99,29 @@ impl Core {
     /// Without its peer, a master that serves by right does not step down at once: nobody else could serve, and large metadata take minutes to load.
     fn outlasts_rival(&mut self) -> bool {
         let alone = self.seen.primary() && !self.seen.connected() && self.seen.runs;
-        match self.rival {
-            Rival::Asked => return true,
-            Rival::Until(until) if self.now < until => return true,
-            Rival::No if !alone => {}
-            // Only keepalived sees a fault, as of a cable that is out for a moment.
-            Rival::No if self.memory.wish == Wish::Fault => {
-                let sound = self.memory.healthy && self.by_right() && self.confirmed();
-                self.rival = if sound { Rival::Until(self.now + ELECTED_AGAIN) } else { Rival::No };
-                return sound;
+        if self.rival == Rival::No && alone {
+            if self.memory.wish == Wish::Fault {
+                // Only keepalived sees a fault, as of a cable that is out for a moment.
+                self.rival_waited_for(self.memory.healthy && self.by_right() && self.confirmed());
+            } else if let Some(token) = self.notes.votes {
+                self.rival = Rival::Asked;
+                self.claim(Why::Rival, token, 0, 2_000);
             }
-            Rival::No => {
-                if let Some(token) = self.notes.votes {
-                    self.rival = Rival::Asked;
-                    self.claim(Why::Rival, token, 0, 2_000);
-                    return true;
-                }
-            }
-            Rival::Until(_) => {}
         }
-        self.rival = Rival::No;
-        false
+        match self.rival {
+            Rival::No => false,
+            Rival::Asked => true,
+            Rival::Until(until) => self.now < until,
+        }
+    }
+    fn rival_waited_for(&mut self, by_right: bool) {
+        self.rival = Rival::Until(if by_right { self.now + ELECTED_AGAIN } else { self.now });
     }
     pub(crate) fn rival_judged(&mut self, agreed: bool) {
-        self.rival = Rival::Until(if agreed { self.now + ELECTED_AGAIN } else { self.now });
+        // Else this node was elected again meanwhile.
+        if self.rival == Rival::Asked {
+            self.rival_waited_for(agreed);
+        }
         self.stop_loading();
         self.reconcile();
     }
