@@ -7,8 +7,8 @@ use crate::remote::shell;
 const NAME: &str = "oplog";
 /// Longest time for one second of it.
 const LIMIT: u32 = 10;
-/// Debian's awk does nothing until its buffer is full or its input ends, and a program that writes large blocks says little.
-const READ: &str = r#"[ -e "$2" ] && timeout 5 cat "$2" | awk "$1""#;
+/// Unless told otherwise, Debian's awk does nothing until its buffer is full: by then the processes may be gone.
+const READ: &str = r#"awk=awk; ! command -v mawk >/dev/null || awk='mawk -W interactive'; [ -e "$2" ] && timeout 5 cat "$2" | $awk "$1""#;
 /// Rows kept; the others are small.
 const MOST: usize = 200;
 
@@ -95,12 +95,14 @@ mod tests {
 
     /// As a real one it never ends.
     #[test]
-    fn a_few_lines_are_enough() {
+    fn one_line_is_enough_and_its_process_is_looked_up_at_once() {
         let dir = tempfile::tempdir().unwrap();
-        let line = "12.25 10:00:00.1 uid:0 gid:0 pid:1 cmd:write (5,1048576,0): OK (1048576)";
+        let line = "12.25 10:00:00.1 uid:0 gid:0 pid:$! cmd:write (5,1048576,0): OK (1048576)";
         let at = dir.path().display().to_string();
-        let script = format!("mkfifo {at}/.oplog; exec 7<>{at}/.oplog; echo '{line}' >&7\n{}", ask(&at).script);
-        assert_eq!(parse(&printed(&script)).unwrap()[0].bytes, 1_048_576.0);
+        let script =
+            format!("mkfifo {at}/.oplog; exec 7<>{at}/.oplog; (sleep 4 & echo \"{line}\" >&7; wait) &\nsleep 0.5\n{}", ask(&at).script);
+        let rows = parse(&printed(&script)).unwrap();
+        assert_eq!((rows[0].process.as_str(), rows[0].bytes), ("sleep", 1_048_576.0));
     }
 
     #[test]

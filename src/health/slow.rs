@@ -25,8 +25,9 @@ const MASTER_BUSY: f64 = 40.0;
 const MOUNT_BUSY: f64 = 40.0;
 /// A client's operations and bytes a second that are worth a word.
 const OPERATIONS: f64 = 100.0;
-/// The same of files that it creates, deletes and renames: both masters write each change to their disks before the next one.
-const CHANGES: f64 = 15.0;
+/// The same of files that it creates, deletes and renames. A small file is six changes, and both masters flush each before the next one: a third
+/// of what a spinning disk can do.
+const CHANGES: f64 = 5.0;
 const BYTES: f64 = 4e6;
 /// Percent of all that one client must have to be the cause.
 const MOST: f64 = 50.0;

@@ -122,7 +122,7 @@ fn the_program_behind_a_load() {
     let wanted = "backup (user www) in /shop/cache: 4000 questions about files a second, 71 % of the master's work";
     assert_eq!(message, wanted);
     assert!(told(&[("lookup", 300.0), ("unlink", 150.0)], 0.0).2.contains(": 150 files deleted a second, "));
-    assert!(told(&[("lookup", 30.0), ("mknod", 15.0)], 0.0).2.contains(": 15 files created a second, "), "each change is written to disks");
+    assert!(told(&[("lookup", 30.0), ("mknod", 5.0)], 0.0).2.contains(": 5 files created a second, "), "each change is written to disks");
     assert!(told(&[("lookup", 300.0), ("mknod", 150.0), ("setattr", 150.0)], 0.0).2.contains(": 150 files created a second, "));
     let (id, _, message) = told(&[("writechunk", 2.0)], 5e7);
     assert_eq!(id, "slow-transfer");

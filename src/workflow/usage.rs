@@ -19,8 +19,8 @@ use crate::workflow::master;
 const DEADLINE: Duration = Duration::from_secs(15);
 /// Mounts whose programs are looked at.
 const BUSIEST: usize = 3;
-/// How often a close look asks a client for its programs until one shows: one that writes shows nothing while its data are flushed.
-const PATIENCE: usize = 10;
+/// How long a close look waits until a client's program shows: one that writes shows nothing while its data are flushed.
+const PATIENCE: Duration = Duration::from_secs(15);
 /// What a client must do to be worth that, a second.
 const IDLE: (f64, f64) = (5.0, 100_000.0);
 
@@ -106,8 +106,8 @@ impl<'a> Watcher<'a> {
         master.snapshot_files_last_minute = answer.map(|answer| load::parse_snapshots(&answer.text, 60));
     }
 
-    /// Looks for a second at the programs on the busiest clients; where none shows, up to so many times.
-    pub fn look_at_programs(&mut self, usage: &mut Usage, times: usize) {
+    /// Looks for a second at the programs on the busiest clients; where none shows with its name, again until `patience` is over.
+    pub fn look_at_programs(&mut self, usage: &mut Usage, patience: Duration) {
         let cluster = self.cluster;
         let mut busiest: Vec<usize> = (0..usage.clients.len()).collect();
         let bytes = |at: &usize| usage.clients[*at].bytes_per_second.unwrap_or(0.0);
@@ -129,12 +129,12 @@ impl<'a> Watcher<'a> {
         let seen = self.fleet.ask(&mounts.keys().cloned().collect(), |node, transport| {
             let mut found = Vec::new();
             for (at, mount) in mounts.get(&node.name).into_iter().flatten() {
-                let question = oplog::ask(mount);
-                for _ in 0..times {
+                let (question, until) = (oplog::ask(mount), Instant::now() + patience);
+                loop {
                     let answers = survey::ask(node, transport, std::slice::from_ref(&question), DEADLINE)?;
                     let Some(Ok(rows)) = answers.get(&question.name).map(|answer| oplog::parse(&answer.text)) else { break };
-                    if !rows.is_empty() {
-                        found.push((*at, programs(&rows)));
+                    found.extend((!rows.is_empty()).then(|| (*at, programs(&rows))));
+                    if rows.iter().any(|row| !row.process.is_empty()) || Instant::now() >= until {
                         break;
                     }
                 }

@@ -160,5 +160,5 @@ fn named(w: &World, id: &str, node: &str, says: &str) {
     let first = &causes[0];
     println!("  {}", first["measured"].as_str().unwrap_or("nothing"));
     let is_named = first["id"] == id && first["host"] == node && first["measured"].as_str().is_some_and(|text| text.contains(says));
-    assert!(is_named, "{id} of {node} with {says:?} is not the first cause: {causes:#}");
+    assert!(is_named, "{id} of {node} with {says:?} is not the first cause: {causes:#}\n{}", w.mfsctl(&["top", "--once"], 120).out);
 }

@@ -45,7 +45,7 @@ pub fn run(context: &Context, args: &Args) -> Result<()> {
         let mut paused = false;
         loop {
             if let Some(mut usage) = watcher.look() {
-                watcher.look_at_programs(&mut usage, 1);
+                watcher.look_at_programs(&mut usage, Duration::ZERO);
                 if told.send(usage).is_err() {
                     return;
                 }
