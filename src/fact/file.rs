@@ -77,7 +77,7 @@ pub fn ask(paths: &[String]) -> Question {
 /// Reads the answer for the same paths; its text has a character for each byte.
 pub fn parse(paths: &[String], answer: &str) -> Result<Files, FactError> {
     let error = |what: &str, found: &str| FactError::new(NAME, what, found);
-    let (stats, contents) = answer.split_once("---\n").ok_or_else(|| error("the separator line", answer))?;
+    let [stats, contents] = super::parts(NAME, answer)?;
     let bytes = super::bytes(contents);
     let mut files = Files(paths.iter().map(|p| (p.clone(), FileFact::Missing)).collect());
     let mut rest = bytes.as_slice();

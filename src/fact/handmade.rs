@@ -150,9 +150,7 @@ pub fn ask_replication() -> Question {
 
 /// Reads the answer of [`ask_replication`].
 pub fn parse_replication(answer: &str) -> Result<DrbdStatus, FactError> {
-    // The flags of a resource end with dashes, too.
-    let answer = &format!("\n{answer}");
-    let (proc, setup) = answer.split_once("\n---\n").ok_or_else(|| FactError::new(REPLICATION, "two parts", answer))?;
+    let [proc, setup] = super::parts(REPLICATION, answer)?;
     drbd_status::parse(proc, setup)
 }
 
@@ -201,10 +199,7 @@ done
 
 pub fn parse(answer: &str) -> Result<Running, FactError> {
     let error = |what: &str, found: &str| FactError::new(NAME, what, found);
-    let mut parts = answer.splitn(3, "---\n");
-    let (Some(processes), Some(paths), Some(names)) = (parts.next(), parts.next(), parts.next()) else {
-        return Err(error("three parts", answer));
-    };
+    let [processes, paths, names] = super::parts(NAME, answer)?;
     let mut running = Running { paths: paths.lines().map(str::to_owned).collect(), ..Running::default() };
     for line in processes.lines() {
         if let Some(argument) = line.strip_prefix(' ') {

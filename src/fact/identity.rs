@@ -34,8 +34,7 @@ pub fn ask(file: &str, disks: &[&str]) -> Question {
 
 /// Reads the answer. Ids of a length that MooseFS does not write are left out.
 pub fn parse(answer: &str) -> Result<Identity, FactError> {
-    let parts: Vec<&str> = answer.split("---\n").collect();
-    let [disks, ids, own] = parts[..] else { return Err(FactError::new(NAME, "three parts", answer)) };
+    let [disks, ids, own] = super::parts(NAME, answer)?;
     let number = |line: &str, digits: usize| {
         let hex: String = line.split_whitespace().collect();
         if hex.len() == digits { u128::from_str_radix(&hex, 16).ok() } else { None }

@@ -123,6 +123,19 @@ fn sections(text: &str) -> BTreeMap<&str, Vec<&str>> {
     sections
 }
 
+/// The parts of an answer between lines of `---`. The last one is all the rest.
+fn parts<'a, const N: usize>(question: &str, answer: &'a str) -> Result<[&'a str; N], FactError> {
+    const LINE: &str = "---\n";
+    let mut lines = answer.match_indices(LINE).map(|(at, _)| at).filter(|at| *at == 0 || answer[..*at].ends_with('\n'));
+    let (mut parts, mut from) = ([""; N], 0);
+    for part in &mut parts[..N - 1] {
+        let to = lines.next().ok_or_else(|| FactError::new(question, &format!("{N} parts"), answer))?;
+        (*part, from) = (&answer[from..to], to + LINE.len());
+    }
+    parts[N - 1] = &answer[from..];
+    Ok(parts)
+}
+
 /// An answer that could not be understood.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{question}: cannot read {what}: {found:?}")]
@@ -197,6 +210,12 @@ impl HostFacts {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_line_of_its_own_parts_an_answer() {
+        assert_eq!(parts("q", "---\nr-----\n/a---\n---\nb\n---\n"), Ok(["", "r-----\n/a---\n", "b\n---\n"]));
+        assert!(parts::<2>("q", "a---\nb\n").is_err());
+    }
 
     #[test]
     fn bytes_of_any_encoding_survive() {

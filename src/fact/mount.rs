@@ -147,10 +147,7 @@ pub fn ask(dirs: &[String], paths: &[String]) -> Question {
 
 pub fn parse(answer: &str) -> Result<Mounts, FactError> {
     let error = |what: &str, found: &str| FactError::new(NAME, what, found);
-    let mut parts = answer.splitn(3, "---\n");
-    let (Some(mounts), Some(swaps), Some(lists)) = (parts.next(), parts.next(), parts.next()) else {
-        return Err(error("three parts", answer));
-    };
+    let [mounts, swaps, lists] = super::parts(NAME, answer)?;
     let mut mounted = Vec::new();
     for line in mounts.lines() {
         let [source, target, fs, options] = line.split(' ').take(4).collect::<Vec<_>>()[..] else {

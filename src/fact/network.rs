@@ -66,7 +66,7 @@ if [ $up = no ] && command -v ss >/dev/null 2>&1; then echo ss; ss -ltnp; else e
 
 pub fn parse(answer: &str) -> Result<Network, FactError> {
     let error = |what: &str, found: &str| FactError::new(NAME, what, found);
-    let (ip, tcp) = answer.split_once("---\n").ok_or_else(|| error("the separator line", answer))?;
+    let [ip, tcp] = super::parts(NAME, answer)?;
     let mut network = Network::default();
     for line in ip.lines() {
         // "2: eth0    inet 172.16.0.41/24 brd 172.16.0.255 scope global eth0\       valid_lft …"

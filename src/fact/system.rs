@@ -102,10 +102,7 @@ pub fn ask(directories: &[String]) -> Question {
 
 pub fn parse(answer: &str) -> Result<System, FactError> {
     let error = |what: &str, found: &str| FactError::new(NAME, what, found);
-    let mut parts = answer.split("---\n");
-    let (Some(host), Some(memory), Some(release)) = (parts.next(), parts.next(), parts.next()) else {
-        return Err(error("three parts", answer));
-    };
+    let [host, memory, release] = super::parts(NAME, answer)?;
     let mut lines = host.lines();
     let mut next = |what: &str| lines.next().ok_or_else(|| error(what, host));
     let hostname = next("uname")?.to_owned();
