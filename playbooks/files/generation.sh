@@ -1,1 +1,1 @@
-# Generation of these scripts: 33
+# Generation of these scripts: 34

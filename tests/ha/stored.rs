@@ -46,6 +46,15 @@ fn it_ends_as_soon_as_it_begins_to_store() {
     assert!(node.read("log").contains("metadata.mfs.back and the changes up to version 21 are on the volume"));
 }
 
+#[test]
+fn a_store_that_was_quicker_is_not_said_to_be_saved() {
+    let node = moving("mfsctl");
+    node.write("data/mfs/metadata.mfs.back.tmp", "MFSM 2.0");
+    let stores = "follow_to() { mv \"$half\" \"$DATA_PATH/metadata.mfs\"; }";
+    node.prints(&format!("prepare; sleep 30 & PID=$! half=$DATA_PATH/metadata.mfs.back.tmp; {stores}; end_before_store"));
+    assert!(node.exists("data/mfs/metadata.mfs") && !node.read("log").contains("without a store"), "{}", node.read("log"));
+}
+
 /// Whatever is not certain, or costs the next start more, leaves it to its store.
 #[test]
 fn it_stores_all_where_the_volume_may_lack_something() {

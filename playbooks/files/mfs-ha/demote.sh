@@ -28,7 +28,11 @@ stop_master() {
 			log "demote: nothing can be written to $MOUNT_POINT any more: killing mfsmaster"
 			bounded 5 systemctl kill -s KILL "$MASTER_UNIT"
 		fi
-		if needs_no_store; then (end_before_store) 9>&- 8>&- 3>&- & fi
+		if needs_no_store; then
+			(end_before_store) 9>&- 8>&- 3>&- &
+			# mfsmaster runs at -19: beside it on one processor nothing else would get a turn until all is stored.
+			renice -n -20 -p $! >/dev/null 2>&1
+		fi
 		if ! bounded 0 systemctl stop "$MASTER_UNIT"; then
 			log "demote: mfsmaster did not stop ($OUT): killing it"
 			bounded 5 systemctl kill -s KILL "$MASTER_UNIT"
@@ -75,7 +79,8 @@ end_before_store() {
 	reached=0
 	for byte in $(od -An -v -tu1 -j 8 -N 8 "$half"); do reached=$((reached * 256 + byte)); done
 	follow_to "$reached" || { log "metadata: the changes on the volume do not lead to version $reached: all metadata are stored" && return 0; }
-	kill -9 "$PID"
+	# A store that is complete has another name.
+	kill -9 "$PID" 2>/dev/null && [ -e "$half" ] || return 0
 	log "metadata: mfsmaster ended without a store: $BEST and the changes up to version $reached are on the volume"
 }
 # follow_to VERSION: whether the changes after EXPECTED are on the volume, up to that version.
