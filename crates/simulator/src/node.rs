@@ -1,6 +1,6 @@
 //! One master: what the core sees there, and how its actions are carried out.
 
-use takeover::{Action, Core, Disk, Input, Link, Lists, Memory, Ms, Notes, Reply, Role, Seen, Step, Wish};
+use takeover::{Action, Core, Data, Disk, Input, Link, Lists, Memory, Ms, Notes, Reply, Role, Seen, Step, Wish};
 
 use crate::conduct::Conduct;
 use crate::drbd::Platter;
@@ -330,6 +330,11 @@ impl World {
     pub fn power_off(&mut self, node: usize) {
         self.note_state(node);
         let this = &mut self.nodes[node];
+        // For a program that was dead in between, the disk and the power go at the same moment.
+        if this.up && !this.program_runs && this.disk == Disk::Missing && this.core.memory.data != Data::Missing {
+            self.verdict.disk_fails(self.now, node);
+            self.verdict.falls_silent(self.now, node);
+        }
         (this.on, this.up, this.program_runs, this.session) = (false, false, false, 0);
         (this.role, this.vrrp, this.address) = (Role::Unknown, Vrrp::Off, false);
         (this.frozen_machine, this.missed) = (false, Vec::new());

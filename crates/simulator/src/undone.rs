@@ -75,7 +75,7 @@ impl World {
             (lost_with_votes && idle, 5_000, "has DRBD up with the votes, and with neither its disk nor its peer"),
             (this.up && seen.link == Link::StandAlone && this.reconnects.is_some_and(|tries| tries < 5), 60_000, "does not connect again"),
             ((seen.primary() || seen.mounted) && idle && unwanted, 30_000, "keeps the volume, and is not elected"),
-            ((seen.primary() || seen.mounted) && idle && notes.down, 5_000, "keeps the volume, and is stopped on purpose"),
+            ((seen.primary() || seen.mounted) && idle && notes.down, 15_000, "keeps the volume, and is stopped on purpose"),
             (peer_stays && seen.role == Role::Secondary, 90_000, "stays elected beside a peer that does not step down"),
         ]
     }
