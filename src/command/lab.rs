@@ -12,7 +12,7 @@ use clap::Subcommand;
 
 use crate::context::Context;
 use crate::error::{Error, Kind, Result};
-use crate::lab::{self, Dirs, Lab, LabError, Suite};
+use crate::lab::{self, Dirs, Lab, LabError, MASTER_MEMORY, Suite};
 use crate::report::{self, table};
 
 pub use from_inventory::wanted;
@@ -54,6 +54,10 @@ struct Wanted {
     /// Another empty disk on a node (512 MiB), for tests
     #[arg(long, value_name = "NODE:DEVICE")]
     spare: Vec<String>,
+    /// Memory of each master; a million files need 350 MiB more
+    #[arg(long, value_name = "MIB", default_value_t = MASTER_MEMORY)]
+    #[arg(value_parser = clap::value_parser!(u32).range(i64::from(MASTER_MEMORY)..=65_536))]
+    master_memory: u32,
     /// Debian release of the nodes, with its MooseFS, keepalived, systemd and OpenSSH [default: bookworm, or what the lab has]
     #[arg(long)]
     suite: Option<Suite>,
@@ -236,6 +240,7 @@ fn up(context: &Context, dirs: &Dirs, name: &str, wanted: Wanted) -> Result<()> 
     let begun = Instant::now();
     let (mut spec, inventory) = from_inventory::wanted(&context.named_inventory(), name)?;
     from_inventory::add_spares(&mut spec, &wanted.spare)?;
+    spec.nodes.iter_mut().filter(|node| node.is_master()).for_each(|master| master.memory_mb = wanted.master_memory);
     let program = std::env::current_exe().map_err(|e| Error::failed(format!("cannot find mfsctl itself: {e}")))?;
     let shown = progress::Shown::new(context.interactive);
     let tell = |event: lab::Event<'_>| shown.show(&event);

@@ -24,6 +24,7 @@ mod four;
 mod grow;
 mod harness;
 mod interrupted;
+mod large;
 mod lived_in;
 mod old;
 mod paused;
@@ -116,6 +117,7 @@ const GROUPS: &[Group] = &[
     Group { name: "seeing", inventory: include_str!("seeing.yaml"), scenarios: &[seeing::SCENARIOS] },
     Group { name: "slow", inventory: include_str!("slow.yaml"), scenarios: &[slow::SCENARIOS] },
     Group { name: "takeover", inventory: include_str!("chaos.yaml"), scenarios: &[chaos::QUICK] },
+    Group { name: "large", inventory: include_str!("chaos.yaml"), scenarios: &[large::SCENARIOS] },
     // The program that is to replace the scripts on the masters.
     Group { name: "program", inventory: include_str!("chaos.yaml"), scenarios: &[program::SCENARIOS] },
     Group { name: "reference", inventory: include_str!("../../inventory/lab.yaml"), scenarios: &[reference::SCENARIOS] },

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::Lab;
 use super::error::{LabError, Result};
-use super::spec::{LabSpec, MASTER_MEMORY, NodeSpec};
+use super::spec::{LabSpec, NodeSpec};
 use super::tool::inside;
 
 /// What their image holds beside that of bare machines.
@@ -59,8 +59,7 @@ pub(super) fn settle(lab: &Lab) -> Result<()> {
 /// What is the matter with one machine. Each peculiarity is somewhere, and no machine has all: masters keep their short names,
 /// which DRBD needs; the second master's root has fish, the first other machine's has tcsh.
 fn habits(spec: &LabSpec, node: &NodeSpec) -> Vec<String> {
-    let master = |n: &&NodeSpec| n.memory_mb >= MASTER_MEMORY;
-    let of_kind: Vec<&str> = spec.nodes.iter().filter(|n| master(n) == master(&node)).map(|n| n.name.as_str()).collect();
+    let of_kind: Vec<&str> = spec.nodes.iter().filter(|n| n.is_master() == node.is_master()).map(|n| n.name.as_str()).collect();
     let place = of_kind.iter().position(|n| *n == node.name).unwrap_or_default();
     let (last, diskless) = (place + 1 == of_kind.len(), node.disks.is_empty());
     let mapped = node.disks.iter().zip('b'..).find_map(|(d, c)| Some(format!("mapper=ubd{c}:{}", d.device.strip_prefix(MAPPER)?)));
@@ -71,7 +70,7 @@ fn habits(spec: &LabSpec, node: &NodeSpec) -> Vec<String> {
         }
     };
     add(!diskless && mapped.is_none(), "leftovers");
-    if master(&node) {
+    if node.is_master() {
         add(place == 1, "shell=fish");
     } else {
         add(true, "full-name");

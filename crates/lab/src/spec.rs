@@ -71,6 +71,11 @@ impl LabSpec {
 }
 
 impl NodeSpec {
+    /// No other node has so much memory.
+    pub fn is_master(&self) -> bool {
+        self.memory_mb >= MASTER_MEMORY
+    }
+
     fn faults(&self) -> Vec<String> {
         let mut faults = Vec::new();
         let plain = |c: char| c.is_ascii_alphanumeric() || c == '-' || c == '.';

@@ -12,16 +12,19 @@ use super::{cluster, setting};
 
 type Done = Result<(), String>;
 /// What is done to the cluster whose active node is named.
-type Act = fn(&Arena, &str) -> Done;
+pub type Act = fn(&Arena, &str) -> Done;
 
 /// How long writes may stand still before a takeover counts as never.
 const NEVER: Duration = Duration::from_secs(150);
 /// How long a write that was under way may hang before it counts as never ended; with the hand-made pair they hang for minutes.
 const HANGS: Duration = Duration::from_secs(400);
-/// Planned gap over the floor, at most: clients try again every two seconds, so the least more is such a step.
-const PLANNED: f64 = 1.5;
-/// Crash gap without loading the metadata, at most; s.
-const CRASH: f64 = 6.0;
+/// A gap over the floor, at most: clients try again every two seconds, so the least more is such a step.
+const OVER_FLOOR: f64 = 1.5;
+/// With so many files the store that a planned move saves is longer than all its steps.
+const MANY: u64 = 2_000_000;
+/// Gaps without loading the metadata, at most; s.
+const PLANNED: f64 = 2.5;
+const CRASH: f64 = 4.0;
 /// Crash gap over that of the hand-made pair, at most. Both with loading: clients try again every two seconds, so a master that has loaded
 /// half a second earlier shortens no gap, and without loading would look slower.
 const PAIR: f64 = 1.1;
@@ -42,7 +45,7 @@ const INTERFACE: &str = "ip -o -4 addr show | sed -n 's/^[0-9]*: \\([a-z0-9]*\\)
 
 /// One measured gap.
 #[derive(Debug, Clone)]
-struct Round {
+pub struct Round {
     /// Longest time without an acknowledged record; `None` when writing did not go on, or one write never ended. Seconds.
     gap: Option<f64>,
     /// From mfsmaster's start until it listens; s.
@@ -62,12 +65,12 @@ pub fn main() -> bool {
     let arena = Arena::new(&world);
     cost_of_a_process(&arena);
     let mut found: BTreeMap<&'static str, Vec<Round>> = BTreeMap::new();
-    let mut done = turns(&arena, rounds, OURS, &wanted, &mut found, &|name, act| ours(&arena, name, act));
+    let mut done = turns(&arena, rounds, OURS, &wanted, &mut found, &|name, act| round(&arena, name, act));
     if done.is_ok() && HAND_MADE.iter().any(|(name, _)| wanted(name)) {
         done = hand_made(&arena, rounds, &wanted, &mut found);
     }
     // What was measured is told also when something broke.
-    let met = verdict(&found, !only.is_empty());
+    let met = verdict(&found, &wanted);
     done.map_or_else(|e| panic!("{e}"), |()| met)
 }
 
@@ -113,13 +116,19 @@ fn hand_made(arena: &Arena, rounds: u64, wanted: &dyn Fn(&str) -> bool, found: &
     done.and(removed)
 }
 
+pub const RESTART: Act = |a, active| match a.world.try_sh(active, "mfs-ha restart-master", 600) {
+    (0, _) => Ok(()),
+    (code, said) => Err(format!("exit {code}: {said}")),
+};
+pub const SWITCHOVER: Act = |a, _| {
+    let ran = a.world.mfsctl(&["failover", "--yes"], 300);
+    if ran.code == Some(0) { Ok(()) } else { Err(format!("exit {:?}: {}{}", ran.code, ran.out, ran.err)) }
+};
+
 /// What is done to the cluster, and how mfsctl's pair takes it.
 const OURS: &[(&str, Act)] = &[
-    ("floor", |a, active| a.sh(active, "mfs-ha restart-master").map(drop)),
-    ("planned", |a, _| {
-        let ran = a.world.mfsctl(&["failover", "--yes"], 300);
-        if ran.code == Some(0) { Ok(()) } else { Err(format!("exit {:?}: {}{}", ran.code, ran.out, ran.err)) }
-    }),
+    ("floor", RESTART),
+    ("planned", SWITCHOVER),
     ("killed", |a, active| {
         a.sh(active, "rm -f /run/mfs-ha/restarted; pkill -KILL -x mfsmaster")?;
         a.restarted(active, 120)
@@ -144,7 +153,8 @@ fn power_cut(a: &Arena, active: &str, then: impl FnOnce(&Arena) -> Done) -> Done
     done
 }
 
-fn ours(arena: &Arena, name: &str, act: Act) -> Result<Round, String> {
+/// One round with mfsctl's pair, while a client writes. A lost record is an error.
+pub fn round(arena: &Arena, name: &str, act: Act) -> Result<Round, String> {
     let active = arena.settle(180)?;
     let begin = epoch();
     let (pause, lost) = pause(arena, || act(arena, &active))?;
@@ -302,25 +312,33 @@ fn median(mut values: Vec<f64>) -> Option<f64> {
     values.get(values.len().checked_sub(1)? / 2).copied()
 }
 
-/// A line of the table of `make bench`; seconds.
-fn table_row(what: &str, ours: f64, peer: &str, theirs: f64, most: f64, rounds: usize) {
-    if std::env::var_os("BENCH_TABLE").is_none() {
-        return;
-    }
-    let mut row = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/bench-row"));
-    let [ours, theirs] = [ours, theirs].map(|seconds| format!("{seconds:.1}"));
-    row.args([what, &ours, "s", peer, &theirs, &most.to_string(), &rounds.to_string()]);
-    // 1 is over the limit, which the verdict tells too.
-    let ran = row.status().unwrap();
-    assert!(matches!(ran.code(), Some(0 | 1)), "{ran}");
+/// Something that has a limit: a time, or its ratio to the time of a peer.
+struct Limit {
+    what: String,
+    /// The rounds without which it was not measured.
+    needs: &'static [&'static str],
+    ours: Option<f64>,
+    peer: Option<(&'static str, Option<f64>)>,
+    most: f64,
 }
 
-/// The table, and whether the limits are met; with `partial` what was not measured has none.
-fn verdict(found: &BTreeMap<&str, Vec<Round>>, partial: bool) -> bool {
+impl Limit {
+    /// Its line in the table of `make bench`; `true` when it is met.
+    fn judge(&self, rounds: usize) -> bool {
+        let (peer, theirs) = self.peer.unwrap_or(("-", Some(0.0)));
+        let [ours, theirs] = [self.ours, theirs].map(|seconds| seconds.map_or_else(|| "-".to_owned(), |seconds| format!("{seconds:.1}")));
+        let mut row = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/bench-row"));
+        row.args([&self.what, &ours, "s", peer, &theirs, &self.most.to_string(), &rounds.to_string()]).status().unwrap().success()
+    }
+}
+
+/// The table, and whether the limits of the rounds that were `wanted` are met.
+fn verdict(found: &BTreeMap<&str, Vec<Round>>, wanted: &dyn Fn(&str) -> bool) -> bool {
     let of = |name: &str| found.get(name).map(Vec::as_slice).unwrap_or_default();
-    let gap = |name: &str| median(of(name).iter().filter_map(|r| r.gap).collect());
+    // Writes that never went on are the longest gap.
+    let gap = |name: &str| median(of(name).iter().map(|r| r.gap.unwrap_or(HANGS.as_secs_f64())).collect());
     // Without loading: the time of that very round is taken off.
-    let net = |name: &str| median(of(name).iter().filter_map(|r| Some(r.gap? - r.load?)).collect());
+    let net = |name: &str| median(of(name).iter().filter_map(|r| Some(r.gap.unwrap_or(HANGS.as_secs_f64()) - r.load?)).collect());
     let word = |value: Option<f64>| value.map_or_else(|| "-".to_owned(), |v| format!("{v:.1}"));
     println!("\n{:<16} {:>5} {:>11} {:>11} {:>13} {:>6} {:>6}", "", "runs", "gap, s", "loading, s", "gap - load, s", "never", "lost");
     for (name, rounds) in found {
@@ -329,33 +347,25 @@ fn verdict(found: &BTreeMap<&str, Vec<Round>>, partial: bool) -> bool {
         let lost: u64 = rounds.iter().map(|r| r.lost).sum();
         println!("{name:<16} {:>5} {:>11} {:>11} {:>13} {never:>6} {lost:>6}", rounds.len(), word(gap(name)), word(load), word(net(name)));
     }
-    let rounds = of("planned").len().max(of("killed").len());
-    let row = |what: &str, ours: Option<f64>, peer: &str, theirs: Option<f64>, most: f64| {
-        if let (Some(ours), Some(theirs)) = (ours, theirs) {
-            table_row(what, ours, peer, theirs, most, rounds);
-        }
-    };
-    row("clients wait: planned move", gap("planned"), "mfsmaster restarted in place", gap("floor"), PLANNED);
-    for (what, name, peer) in [("killed", "killed", "naive killed"), ("power cut", "power cut", "naive power cut")] {
-        row(&format!("{what}, without loading"), net(name), "-", Some(0.0), CRASH);
-        row(&format!("clients wait: {what}"), gap(name), "hand-made pair", gap(peer), PAIR);
-    }
-    let mut met = true;
-    let mut limit = |what: &str, value: Option<f64>, most: Option<f64>| {
-        if partial && (value.is_none() || most.is_none()) {
-            return;
-        }
-        let well = matches!((value, most), (Some(value), Some(most)) if value <= most);
-        println!("{what}: {} (limit {}): {}", word(value), word(most), if well { "met" } else { "NOT met" });
-        met &= well;
-    };
     println!();
-    limit("hung master known, s", median(of("hung").iter().filter_map(|r| r.detected).collect()), Some(DETECTED));
-    limit("planned / floor", gap("planned").zip(gap("floor")).map(|(a, b)| a / b), Some(PLANNED));
-    for (name, peer) in [("killed", "naive killed"), ("power cut", "naive power cut")] {
-        limit(&format!("{name}, without loading, s"), net(name), Some(CRASH));
-        // A peer that never came back is no limit.
-        limit(&format!("{name} / hand-made pair"), gap(name).map(|ours| ours / gap(peer).unwrap_or(f64::INFINITY)), Some(PAIR));
-    }
-    met
+    let files = setting("FILES", 0);
+    let size = if files > 0 { format!(", {files} files") } else { String::new() };
+    let limit = |what: &str, needs, ours, peer, most| Limit { what: format!("{what}{size}"), needs, ours, peer, most };
+    let floor = Some(("mfsmaster restarted in place", gap("floor")));
+    let pair = |name: &str| Some(("hand-made pair", gap(name)));
+    let detected = median(of("hung").iter().filter_map(|r| r.detected).collect());
+    let limits = [
+        limit("planned move", &["planned", "floor"], gap("planned"), floor, if files >= MANY { 1.0 } else { OVER_FLOOR }),
+        limit("planned, without loading", &["planned"], net("planned"), None, PLANNED),
+        limit("power cut", &["power cut", "floor"], gap("power cut"), floor, OVER_FLOOR),
+        limit("power cut", &["power cut", "naive power cut"], gap("power cut"), pair("naive power cut"), PAIR),
+        limit("power cut, without loading", &["power cut"], net("power cut"), None, CRASH),
+        limit("killed", &["killed", "naive killed"], gap("killed"), pair("naive killed"), PAIR),
+        limit("killed, without loading", &["killed"], net("killed"), None, CRASH),
+        limit("hung master known", &["hung"], detected, None, DETECTED),
+    ];
+    let asked = limits.iter().filter(|limit| limit.needs.iter().all(|name| wanted(name)));
+    let met: Vec<bool> = asked.map(|limit| limit.judge(of(limit.needs[0]).len())).collect();
+    println!("{} of {} limits were not measured", limits.len() - met.len(), limits.len());
+    !met.is_empty() && !met.contains(&false)
 }

@@ -6,6 +6,7 @@
 pub mod arena;
 pub mod bench;
 pub mod client;
+pub mod files;
 pub mod operators;
 pub mod record;
 pub mod report;
@@ -87,14 +88,17 @@ fn pass_points<'a>(known: impl Iterator<Item = &'a Outcome>) {
     operators::points_done(known.filter(|o| o.scenario == "mfsctl-killed").count());
 }
 
-/// The cluster for it, provisioned, with PROGRAM=1 run by the program of `crates/node`; with CHAOS_LAB one that runs already.
+/// The cluster for it, provisioned: with so many FILES, with PROGRAM=1 run by the program of `crates/node`; with CHAOS_LAB one that runs already.
 pub fn cluster() -> World {
     if let Some(name) = std::env::var("CHAOS_LAB").ok().filter(|n| !n.is_empty()) {
         return World::attach(&name);
     }
     let mut world = World::new("chaos-hours", include_str!("../chaos.yaml"));
-    world.up();
-    world.mfsctl(&["provision", "--yes"], 900).ends(0);
+    let many = setting("FILES", 0);
+    files::provision_for(&mut world, many);
+    if many > 0 {
+        files::grow_to(&world, many);
+    }
     // The standby first, as in an update.
     if setting("PROGRAM", 0) > 0 {
         arena::MASTERS.iter().rev().for_each(|node| world.runs_program(node));
