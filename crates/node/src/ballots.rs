@@ -7,9 +7,9 @@ use std::time::Duration;
 use takeover::{Lists, Reply, Verb, Verdict, Witnesses};
 
 use crate::alert::{Severity, alert};
-use crate::daemon::witnesses;
 use crate::log;
 use crate::look::{Look, due};
+use crate::service::witnesses;
 use crate::settings::Settings;
 use crate::witness::{self, Question};
 

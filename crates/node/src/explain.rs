@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use takeover::{Action, Core, Disk, Input, Link, Memory, Ms, Notes, Reply, Role, Seen, Step, Verb, Wish};
 
-use crate::daemon::witnesses;
 use crate::keep::Files;
 use crate::machine::{Machine, uptime};
+use crate::service::witnesses;
 use crate::settings::Settings;
 use crate::witness::{self, Question, Tokens};
 

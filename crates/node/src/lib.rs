@@ -2,10 +2,11 @@
 
 mod after_full;
 mod alert;
+mod alerts;
 mod around;
 mod ballots;
+mod commands;
 mod config;
-mod daemon;
 mod drbd;
 mod elected;
 mod emergency;
@@ -23,13 +24,16 @@ mod refused;
 mod release;
 mod report;
 mod resource;
-mod settings;
+mod restore;
+mod service;
+pub mod settings;
 mod space;
 mod start;
 mod steps;
 mod transitions;
 mod trial;
 mod view;
+mod voter;
 mod witness;
 
 use std::io::{IsTerminal, Write};
@@ -42,9 +46,10 @@ const CONF: &str = "/etc/mfs-ha.conf";
 /// Only one that runs elsewhere takes its settings from elsewhere.
 const HOME: &str = "/usr/local/";
 
-fn conf() -> String {
+/// The file with the settings: that one, or for a test the one that this variable names.
+fn conf(usual: &str, variable: &str) -> String {
     let elsewhere = std::env::current_exe().is_ok_and(|program| !program.starts_with(HOME));
-    std::env::var("MFS_HA_CONF").ok().filter(|_| elsewhere).unwrap_or_else(|| CONF.to_owned())
+    std::env::var(variable).ok().filter(|_| elsewhere).unwrap_or_else(|| usual.to_owned())
 }
 
 /// What systemd started has the journal at its standard error.
@@ -69,10 +74,19 @@ fn say((words, status): (String, u8)) -> ExitCode {
     ExitCode::from(status)
 }
 
+/// A refusal or a failure: for the journal, and for who asked.
+fn die(why: &str, status: u8) -> ExitCode {
+    log(why);
+    let mut errors = std::io::stderr();
+    if OF_A_PERSON.load(Ordering::Relaxed) && !errors.is_terminal() {
+        let _ = writeln!(errors, "mfs-ha: {why}");
+    }
+    ExitCode::from(status)
+}
+
 fn end(result: Result<(), String>, what: &str) -> ExitCode {
     let Err(why) = result else { return ExitCode::SUCCESS };
-    log(&format!("{what}: {why}"));
-    ExitCode::FAILURE
+    die(&format!("{what}: {why}"), 1)
 }
 
 /// The sources it was built from; `provision` replaces a program of others.
@@ -83,36 +97,40 @@ const VERSION: &str = match option_env!("MFS_HA_VERSION") {
 
 /// The whole program. It is in a library so that `cargo install --git` finds one program in this repository.
 pub fn main() -> ExitCode {
-    let command = std::env::args().nth(1).unwrap_or_default();
-    if command == "version" {
-        let _ = writeln!(std::io::stdout(), "{VERSION}");
-        return ExitCode::SUCCESS;
+    let words: Vec<String> = std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned()).collect();
+    match words.split_first().map(|(first, rest)| (first.as_str(), rest)) {
+        Some(("version", _)) => say((VERSION.to_owned(), 0)),
+        Some(("alert", rest)) => alerts::main(rest),
+        Some(("metadata", rest)) => restore::main(rest),
+        Some(("witness", rest)) => voter::main(rest),
+        None | Some(("help" | "-h" | "--help", _)) => say((commands::USAGE.to_owned(), 64)),
+        Some((command, _)) => takeover(command, &words),
     }
-    let conf = conf();
-    let settings = match std::fs::read_to_string(&conf).map_err(|e| e.to_string()).and_then(|text| Settings::parse(&text)) {
+}
+
+/// `mfs-ha`, on a master.
+fn takeover(command: &str, words: &[String]) -> ExitCode {
+    let conf = conf(CONF, "MFS_HA_CONF");
+    let text = std::fs::read_to_string(&conf).map_err(|_| format!("cannot read {conf}"));
+    let settings = match text.and_then(|text| Settings::parse(&text).map_err(|why| format!("{conf}: {why}"))) {
         Ok(settings) => settings,
         Err(why) => {
-            log(&format!("mfs-ha: {conf}: {why}"));
+            log(&format!("mfs-ha: {why}"));
             return ExitCode::from(78);
         }
     };
     alert::places(&settings);
-    OF_A_PERSON.store(!matches!(command.as_str(), "serve" | "before-master" | "exec-master" | "stop-all"), Ordering::Relaxed);
-    let argument = std::env::args().nth(2).unwrap_or_default();
-    match command.as_str() {
-        "serve" => end(daemon::serve(settings), "mfs-ha"),
+    let of_systemd = matches!(command, "worker" | "serve" | "before-master" | "exec-master" | "bring-up");
+    OF_A_PERSON.store(!of_systemd, Ordering::Relaxed);
+    let _ = std::fs::create_dir_all(&settings.run);
+    if !settings.var.is_dir() {
+        let _ = files::make_private(&settings.var);
+    }
+    match command {
         "before-master" => end(start::before(&settings), "mfsmaster not started"),
         "exec-master" => end(Err(start::exec(&settings)), &format!("mfs-ha: {}", settings.master_bin)),
-        "stop-all" => end(daemon::stop_all(&settings), "stop-all"),
-        "fence" => ExitCode::from(daemon::fence(&settings)),
-        "explain" => say((explain::explain(&settings), 0)),
-        "status" => say((report::status(&settings), 0)),
-        "report" => say((report::report(&settings), 0)),
-        "votes" => say((report::votes(&settings), 0)),
-        "prove" => say(ready::command(&settings)),
-        "trial" => say(trial::command(&settings)),
         "note-start" => {
-            start::note(&settings, &argument);
+            start::note(&settings, words.get(1).map_or("", String::as_str));
             ExitCode::SUCCESS
         }
         "refused" => {
@@ -120,10 +138,9 @@ pub fn main() -> ExitCode {
             let (why, again) = refused::judge(&settings, &said);
             say((why, u8::from(!again)))
         }
-        "view" => view::command(&settings, std::env::args_os().skip(2)),
-        _ => {
-            log("usage: mfs-ha serve | fence | explain | status | report | votes | prove | trial | view PROGRAM... | version");
+        _ => [service::command, steps::command, commands::command].iter().find_map(|part| part(&settings, words)).unwrap_or_else(|| {
+            let _ = write!(std::io::stderr(), "{}", commands::USAGE);
             ExitCode::from(64)
-        }
+        }),
     }
 }

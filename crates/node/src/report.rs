@@ -60,7 +60,7 @@ pub fn status(settings: &Settings) -> String {
         ("switchover", said("switchover")),
         ("space", said("space")),
         ("holding", yes_no(files.votes().is_some()).to_owned()),
-        ("witnesses", crate::daemon::witnesses(settings).1.len().to_string()),
+        ("witnesses", crate::service::witnesses(settings).1.len().to_string()),
     ] {
         report.say(key, value);
     }

@@ -22,7 +22,23 @@ pub struct Settings {
     pub metalogger_cfg: PathBuf,
     /// MiB kept in reserve on the volume.
     pub reserve: Option<u64>,
+    pub master_unit: String,
     pub vip: String,
+    pub vip_prefix: String,
+    /// While the virtual address changes: the next one, with its prefix.
+    pub next_vip: Option<String>,
+    /// The peer's.
+    pub drbd_port: Option<u16>,
+    /// Seconds.
+    pub promote_wait: u64,
+    pub stop_wait: u64,
+    pub fence_wait: u64,
+    pub witness_wait: u64,
+    pub loading_wait: u64,
+    pub settle: u64,
+    /// By so many hundredths of a second the standby asks for the votes later than the one that serves.
+    pub fence_handicap_centis: u64,
+    pub self_fence: bool,
     /// The address that keepalived adds where it elects this node.
     pub elected: String,
     pub address: String,
@@ -61,6 +77,7 @@ impl Settings {
         let given = |name: &str| word(name).ok_or_else(|| format!("{name} is missing"));
         let or = |name: &str, usual: &str| word(name).unwrap_or_else(|| usual.to_owned());
         let port = |name: &str, usual: &str| or(name, usual).parse().map_err(|_| format!("{name} is no port"));
+        let number = |name: &str, usual: &str| or(name, usual).parse().map_err(|_| format!("{name} is no number"));
         let list = |text: String| text.split_whitespace().filter(|word| *word != "none").map(str::to_owned).collect();
         Ok(Self {
             node: given("NODE")?,
@@ -83,7 +100,19 @@ impl Settings {
             last_words: or("LAST_WORDS", "/var/lib/mfs-alert/in").into(),
             script: or("SCRIPT", "/usr/local/lib/mfs-ha/script").into(),
             program: or("PROGRAM", "/usr/local/lib/mfs-ha/program").into(),
+            master_unit: or("MASTER_UNIT", "moosefs-master"),
             vip: given("VIP")?,
+            vip_prefix: or("VIP_PREFIX", "32"),
+            next_vip: word("NEXT_VIP"),
+            drbd_port: word("DRBD_PORT").and_then(|port| port.parse().ok()),
+            promote_wait: number("PROMOTE_WAIT", "30")?,
+            stop_wait: number("STOP_WAIT", "45")?,
+            fence_wait: number("FENCE_WAIT", "10")?,
+            witness_wait: number("WITNESS_WAIT", "8")?,
+            loading_wait: number("LOADING_WAIT", "120")?,
+            settle: number("SETTLE", "8")?,
+            fence_handicap_centis: number("FENCE_HANDICAP_CENTIS", "50")?,
+            self_fence: or("SELF_FENCE", "yes") == "yes",
             elected: or("ELECTED", ""),
             address: or("ADDRESS", ""),
             peer_address: or("PEER_ADDRESS", ""),
@@ -99,28 +128,21 @@ impl Settings {
     }
 }
 
-/// Every `NAME=value` of a shell's words, with quotes as mfsctl writes them: `'it'\\''s'`.
-fn assignments(text: &str) -> BTreeMap<String, String> {
+/// Every `NAME=value` of a shell's words, with quotes as mfsctl writes them: `'it'\''s'`, also over several lines.
+pub fn assignments(text: &str) -> BTreeMap<String, String> {
     let mut found = BTreeMap::new();
-    for line in text.lines().filter(|line| !line.trim_start().starts_with('#')) {
-        let (mut word, mut inside, mut signs) = (String::new(), None, line.chars());
-        loop {
-            let sign = signs.next();
-            match sign {
-                None | Some(' ' | '\t') if inside.is_none() || sign.is_none() => {
-                    if let Some((name, value)) = word.split_once('=') {
-                        found.insert(name.to_owned(), value.to_owned());
-                    }
-                    word.clear();
-                    if sign.is_none() {
-                        break;
-                    }
-                }
-                Some(quote @ ('\'' | '"')) if inside.is_none() => inside = Some(quote),
-                _ if inside.is_some() && inside == sign => inside = None,
-                Some('\\') if inside != Some('\'') => word.extend(signs.next()),
-                _ => word.extend(sign),
+    let (mut word, mut inside, mut signs) = (String::new(), None, text.chars().chain(['\n']));
+    while let Some(sign) = signs.next() {
+        match (sign, inside) {
+            (' ' | '\t' | '\n', None) => {
+                found.extend(word.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned())));
+                word.clear();
             }
+            ('#', None) if word.is_empty() => drop(signs.find(|sign| *sign == '\n')),
+            ('\'' | '"', None) => inside = Some(sign),
+            _ if inside == Some(sign) => inside = None,
+            ('\\', None | Some('"')) => word.extend(signs.next()),
+            _ => word.push(sign),
         }
     }
     found
@@ -144,6 +166,12 @@ mod tests {
     fn several_in_a_line() {
         let settings = Settings::parse("NODE=m1 PEER=m2 VIP=10.0.0.9 RUN='/a b' VAR=\"/c\"\nexport NODE\n").unwrap();
         assert_eq!((settings.run, settings.var), ("/a b".into(), "/c".into()));
+    }
+
+    #[test]
+    fn a_value_may_have_several_lines_and_a_comment_a_quote() {
+        let found = assignments("# it's a comment\nA='one\n# two' B=#3 # C=4");
+        assert_eq!(Vec::from_iter(found), [("A".to_owned(), "one\n# two".to_owned()), ("B".to_owned(), "#3".to_owned())]);
     }
 
     #[test]

@@ -159,7 +159,7 @@ fn word(verb: Verb) -> &'static str {
     }
 }
 
-fn seal(secret: &str, text: &str) -> String {
+pub fn seal(secret: &str, text: &str) -> String {
     checksum(format!("{secret}|{text}|{secret}\n").as_bytes())
 }
 

@@ -78,6 +78,16 @@ struct Daemon {
     around: Around,
 }
 
+/// The service, and the commands that ask it; none for another command.
+pub fn command(settings: &Settings, words: &[String]) -> Option<std::process::ExitCode> {
+    Some(match words.first()?.as_str() {
+        "worker" | "serve" => crate::end(serve(settings.clone()), "mfs-ha"),
+        "stop-all" => crate::end(stop_all(settings), "stop-all"),
+        "fence" => fence(settings).into(),
+        _ => return None,
+    })
+}
+
 /// Runs for good.
 pub fn serve(settings: Settings) -> Result<(), String> {
     let (events, inbox) = channel();
@@ -454,7 +464,7 @@ pub fn fence(settings: &Settings) -> u8 {
 }
 
 /// Has the service look at what was written; whether it runs.
-fn wake(settings: &Settings) -> bool {
+pub fn wake(settings: &Settings) -> bool {
     let nonblocking = rustix::fs::OFlags::NONBLOCK.bits().cast_signed();
     let pipe = OpenOptions::new().write(true).custom_flags(nonblocking).open(settings.run.join("wake"));
     pipe.is_ok_and(|mut pipe| pipe.write_all(b"1\n").is_ok())

@@ -99,3 +99,8 @@ pub fn take(step: Step, settings: &Settings, began: Option<Ms>) -> Result<(), St
         why.or_else(|| said.lines().last()).unwrap_or("it failed").to_owned()
     })
 }
+
+/// The steps that a person or systemd asks for; none for another command.
+pub fn command(_settings: &Settings, _words: &[String]) -> Option<std::process::ExitCode> {
+    None
+}

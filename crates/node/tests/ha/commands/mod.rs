@@ -1,0 +1,1 @@
+//! What people, mfsctl and keepalived ask of a master.

@@ -1,0 +1,1 @@
+//! The service decides: votes, fences and roles.

@@ -1,0 +1,1 @@
+//! What the service looks after beside its decisions.
