@@ -6,6 +6,7 @@ use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::time::Duration;
 
 use moosefs::protocol::Master;
+use takeover::Wish;
 
 use crate::alert::{Severity, alert};
 use crate::keep::Files;
@@ -60,7 +61,8 @@ pub fn look(settings: &Settings, room: Room, sizes: Sizes) {
     }
     let again_in = |seconds: u64| drop(files::put(&full, &(now + seconds).to_string()));
     again_in(10);
-    if run("mend").exists() || Files::new(settings).paused(now).is_some() {
+    let notes = Files::new(settings);
+    if run("mend").exists() || notes.paused(now).is_some() || notes.wish() != Wish::Master {
         return;
     }
     let why = match missing(settings) {
@@ -167,7 +169,7 @@ mod tests {
         fs::write(data.join("metadata.mfs.back"), "MFSM NEW").unwrap();
         let lines = (1..=last).filter(|change| !missing.contains(change)).map(|change| format!("{change}: 1795|CREATE(1,f{change})\n"));
         fs::write(data.join("changelog.0.mfs"), lines.collect::<String>()).unwrap();
-        fs::write(dir.path().join("was-full"), "").unwrap();
+        fs::write(dir.path().join("wish"), "master\n").unwrap();
         (dir, Settings::parse(&text).unwrap())
     }
 

@@ -3,6 +3,10 @@
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use crate::program::run;
 
 /// The last value of a key; none without one. With the line ends of Windows, too: MooseFS reads them.
 pub fn value(file: &Path, key: &str) -> Option<String> {
@@ -19,26 +23,21 @@ pub fn value(file: &Path, key: &str) -> Option<String> {
 pub fn account(cfg: &Path, passwd: &Path) -> Result<(u32, u32, Option<String>), String> {
     let name = |key: &str| value(cfg, key).unwrap_or_else(|| "mfs".to_owned());
     let (user, group) = (name("WORKING_USER"), name("WORKING_GROUP"));
-    let accounts = fs::read_to_string(passwd).unwrap_or_default();
-    let of = |text: &str, name: &str| -> Option<Vec<String>> {
-        let words = text.lines().map(|line| line.split(':').map(str::to_owned).collect::<Vec<_>>());
-        words.into_iter().find(|words| {
-            words.first().is_some_and(|first| first == name)
-                || words.get(2).is_some_and(|number| Some(number.as_str()) == name.strip_prefix('#'))
-        })
+    let (account, members) = (entry(passwd, "passwd", &user), entry(Path::new("/etc/group"), "group", &group));
+    let number = |kind: &str, name: &str, entry: Option<&str>| {
+        let number = name.strip_prefix('#').or_else(|| entry?.split(':').nth(2)).and_then(|number| number.parse().ok());
+        number.ok_or_else(|| format!("mfsmaster cannot run: there is no {kind} {name} here"))
     };
-    let number = |text: &str, name: &str| match name.strip_prefix('#') {
-        Some(number) => number.parse().ok(),
-        None => of(text, name)?.get(2)?.parse().ok(),
-    };
-    let home = of(&accounts, &user).and_then(|words| words.get(5).cloned());
-    let groups = fs::read_to_string("/etc/group").unwrap_or_default();
-    let missing = |kind: &str, name: &str| format!("mfsmaster cannot run: there is no {kind} {name} here");
-    Ok((
-        number(&accounts, &user).ok_or_else(|| missing("account", &user))?,
-        number(&groups, &group).ok_or_else(|| missing("group", &group))?,
-        home,
-    ))
+    let home = account.as_deref().and_then(|account| account.split(':').nth(5)).map(str::to_owned);
+    Ok((number("account", &user, account.as_deref())?, number("group", &group, members.as_deref())?, home))
+}
+
+/// The line for a name, or for `#NUMBER`. A name that is not in the file may be in a directory of the company, which a static program cannot ask itself.
+fn entry(file: &Path, database: &str, name: &str) -> Option<String> {
+    let (field, word) = name.strip_prefix('#').map_or((0, name), |number| (2, number));
+    let find = |text: String| text.lines().find(|line| line.split(':').nth(field) == Some(word)).map(str::to_owned);
+    let asked = || find(run(Duration::from_secs(10), Command::new("getent").args([database, word])).ok()?);
+    find(String::from_utf8_lossy(&fs::read(file).unwrap_or_default()).into_owned()).or_else(|| (field == 0).then(asked)?)
 }
 
 /// Whether both lead to one place, however it is written.

@@ -3,13 +3,21 @@
 use takeover::{Disk, Link, Role};
 
 /// In DRBD's own words.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Volume {
     pub connection: String,
     pub role: String,
     pub peer_role: String,
     pub disk: String,
     pub peer_disk: String,
+}
+
+impl Default for Volume {
+    /// One that is not up.
+    fn default() -> Self {
+        let none = String::new;
+        Self { connection: none(), role: none(), peer_role: "Unknown".to_owned(), disk: none(), peer_disk: "DUnknown".to_owned() }
+    }
 }
 
 impl Volume {
@@ -107,8 +115,12 @@ pub fn of_nine(events: &str, peer: &str) -> Volume {
             _ => {}
         }
     }
-    if volume.connection == "Connected" && !matches!(replication, "Established" | "Off") {
-        replication.clone_into(&mut volume.connection);
+    // People and mfsctl read the words of version 8.
+    match (volume.connection.as_str(), replication) {
+        ("Connected", "Established" | "Off") => {}
+        ("Connected", _) => replication.clone_into(&mut volume.connection),
+        ("Connecting", _) => "WFConnection".clone_into(&mut volume.connection),
+        _ => {}
     }
     volume
 }
@@ -140,5 +152,8 @@ mod tests {
         assert_eq!((volume.role(), volume.peer_role(), volume.link()), (Role::Secondary, Role::Primary, Link::Syncing));
         assert_eq!((volume.disk(), volume.peer_disk()), (Disk::Inconsistent, Disk::UpToDate));
         assert_eq!(of_nine(text, "another"), volume);
+        assert_eq!(of_nine(&text.replace("connection:Connected", "connection:Connecting"), "m2").connection, "WFConnection");
+        let alone = of_nine(text.lines().next().unwrap(), "m2");
+        assert_eq!([alone.role, alone.peer_role, alone.peer_disk], ["Secondary", "Unknown", "DUnknown"]);
     }
 }

@@ -42,8 +42,9 @@ impl Elected {
             });
         } else {
             self.doubted = None;
+            let before = if at.wish == Wish::Backup { "backup" } else { "fault" };
             at.files.put("wish", "master");
-            log(&format!("keepalived has elected this node, but its message was lost: requested role {:?} -> master", at.wish));
+            log(&format!("keepalived has elected this node, but its message was lost: requested role {before} -> master"));
         }
     }
 }

@@ -1,43 +1,58 @@
 //! What a promotion will need: the standby looks at all of it every minute, without touching the service. `ready` in the run directory has the uptime
 //! of the look, then a line for each thing that it lacks: KIND, and why.
 
+mod known;
+mod owners;
+
 use std::fs::{self, File, OpenOptions};
-use std::io::{BufReader, Read};
+use std::io::Read;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::process::Command;
-use std::sync::Arc;
 use std::sync::mpsc::channel;
-use std::time::Duration;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
 
 use takeover::{Role, Wish};
 
+use self::known::Known;
+use self::owners::{owners, surely_one};
 use crate::alert::{Severity, alert};
 use crate::ballots::{counted, holders};
+use crate::drbd::Volume;
 use crate::look::{Look, Task, due};
-use crate::machine::{Machine, listens, mounted, uptime};
+use crate::machine::{Machine, has_processes, mounted, uptime};
 use crate::program::run;
 use crate::settings::Settings;
-use crate::{config, files, log, neighbours, start, trial};
+use crate::{config, files, log, neighbours, resource, start, trial};
 
 const DAY: u64 = 86_400;
 const PATIENCE: Duration = Duration::from_secs(10);
+
+static UNIT: Known = Known::new();
+static LOWER: Known = Known::new();
 
 #[derive(Default)]
 pub struct Ready {
     at: Option<u64>,
     /// Since when keepalived elects nobody here although this node is healthy.
     deaf_since: Option<u64>,
+    forgets_until: Option<u64>,
     task: Task,
 }
 
 impl Ready {
     pub fn look(&mut self, at: &Look) {
         if at.seen.role != Role::Secondary || at.busy || at.down {
-            self.at = None;
-            return at.files.forget("ready");
+            (self.at, self.deaf_since) = (None, None);
+            // A look that was under way aside may write it later.
+            if at.now < *self.forgets_until.get_or_insert(at.now + 120) {
+                at.files.forget("ready");
+            }
+            return;
         }
-        let deaf = matches!(at.wish, Wish::Nothing | Wish::Fault | Wish::Stop) && at.healthy && at.held().is_none();
+        self.forgets_until = None;
+        let deaf = matches!(at.wish, Wish::Nothing | Wish::Fault | Wish::Stop) && at.healthy && at.files.paused(at.now).is_none();
         let since = deaf.then(|| self.deaf_since.unwrap_or(at.now));
         self.deaf_since = since;
         let deaf = since.is_some_and(|since| at.now >= since + 15);
@@ -46,8 +61,8 @@ impl Ready {
         let soon = at.now + 40 >= *due && at.now < *due && !lacked(at.settings).is_empty();
         if at.now >= *due || soon {
             *due = at.now + 60;
-            let settings = Arc::clone(at.settings);
-            self.task.run(move || drop(prove(&settings, deaf)));
+            let (settings, volume) = (Arc::clone(at.settings), at.volume.clone());
+            self.task.run(move || drop(prove(&settings, &volume, Some(deaf))));
         }
     }
 }
@@ -57,15 +72,15 @@ fn lacked(settings: &Settings) -> Vec<String> {
     text.lines().skip(1).map(str::to_owned).collect()
 }
 
-/// Everything that it lacks, a line each.
-pub fn prove(settings: &Settings, deaf: bool) -> Vec<String> {
+/// Everything that it lacks, a line each. Only the service knows whether keepalived is `deaf`.
+fn prove(settings: &Settings, volume: &Volume, deaf: Option<bool>) -> Vec<String> {
     let mut lacks = Lacks(Vec::new());
     lacks.election(settings, deaf);
     lacks.program(settings);
     lacks.room(settings);
-    lacks.volume(settings);
+    lacks.volume(settings, volume);
     lacks.votes(settings);
-    lacks.address(settings);
+    lacks.address(settings, volume);
     let (now, note, before) = (uptime() / 1000, settings.run.join("ready"), lacked(settings));
     let lines = std::iter::once(now.to_string()).chain(lacks.0.iter().cloned()).collect::<Vec<_>>().join("\n");
     // With /run full it takes the room of the last one.
@@ -86,7 +101,7 @@ fn tell(settings: &Settings, now: u64, lacks: &[String], before: &[String]) {
     } else if !lacks.is_empty() && !before.is_empty() {
         let words: Vec<&str> = lacks.iter().filter_map(|lack| Some(lack.split_once(' ')?.1)).collect();
         let words = words.join(";");
-        if due(&told, now, DAY, &words) {
+        if due(&told, now, DAY, "unready") {
             log(&format!("ready: this standby could not take over: {words}"));
             alert(Severity::Warning, "standby-unready", &format!("this standby could not take over: {words}"));
         }
@@ -101,8 +116,12 @@ impl Lacks {
         self.0.push(format!("{kind} {why}"));
     }
 
-    fn election(&mut self, settings: &Settings, deaf: bool) {
-        let said = run(PATIENCE, Command::new("systemctl").args(["is-active", "mfs-ha", "keepalived"])).unwrap_or_else(|said| said);
+    fn election(&mut self, settings: &Settings, deaf: Option<bool>) {
+        let said = if deaf.is_some() && has_processes(settings, "keepalived.service") {
+            "active\nactive".to_owned()
+        } else {
+            run(PATIENCE, Command::new("systemctl").args(["is-active", "mfs-ha", "keepalived"])).unwrap_or_else(|said| said)
+        };
         let mut states = said.lines().filter(|line| !line.contains(' '));
         let mut state = || states.next().unwrap_or("unknown").to_owned();
         let (worker, keepalived) = (state(), state());
@@ -111,7 +130,7 @@ impl Lacks {
         }
         if keepalived != "active" {
             self.add("keepalived", &format!("keepalived is {keepalived}: nobody would elect this node"));
-        } else if deaf {
+        } else if deaf == Some(true) {
             let wish = files::first_line(&settings.run.join("wish")).unwrap_or_else(|| "none".to_owned());
             let words = format!("keepalived would not elect this node although it is healthy (its last message: {wish})");
             self.add("keepalived", &words);
@@ -131,18 +150,21 @@ impl Lacks {
                 format!("there is no {}, without which mfsmaster does not start: mfsctl provision writes it", settings.program.display());
             self.add("program", &words);
         }
-        let unit = run(PATIENCE, Command::new("systemctl").args(["show", "-p", "LoadState", "moosefs-master"])).unwrap_or_default();
-        if unit != "LoadState=loaded" {
-            self.add("program", &format!("the unit moosefs-master cannot be started ({unit})"));
+        let unit = UNIT.or_ask(&known::of_units(), || {
+            let said =
+                run(PATIENCE, Command::new("systemctl").args(["show", "-p", "LoadState", &settings.master_unit])).unwrap_or_default();
+            let state = said.lines().find(|line| line.starts_with("LoadState=")).unwrap_or_default().to_owned();
+            if state == "LoadState=loaded" { Ok(state) } else { Err(state) }
+        });
+        if let Err(unit) = unit {
+            self.add("program", &format!("the unit {} cannot be started ({unit})", settings.master_unit));
         }
         let port = |key: &str, usual: u16| config::value(cfg, key).and_then(|port| port.parse().ok()).unwrap_or(usual);
         // One that listens on every address of IPv6 takes the port from IPv4 too.
         let everywhere = "00000000000000000000000000000000";
-        let taken = |table: &str, port, address| {
-            File::open(settings.proc.join(table)).is_ok_and(|table| listens(BufReader::new(table), port, address))
-        };
+        let machine = Machine::new(&settings.proc);
         for port in [settings.master_port, port("MATOCS_LISTEN_PORT", 9420), port("MATOML_LISTEN_PORT", 9419)] {
-            if taken("net/tcp", port, "") || taken("net/tcp6", port, everywhere) {
+            if machine.port_taken("net/tcp", port, "") || machine.port_taken("net/tcp6", port, everywhere) {
                 self.add("port", &format!("port {port} is in use here: mfsmaster could not start"));
             }
         }
@@ -162,7 +184,7 @@ impl Lacks {
     }
 
     /// The disk under DRBD is read itself: a standby whose disk gives errors on reading notices nothing as long as it only receives.
-    fn volume(&mut self, settings: &Settings) {
+    fn volume(&mut self, settings: &Settings, volume: &Volume) {
         // Loaded ahead: when the volume is to be mounted, sysctl may forbid to load modules, or an update may have removed those of this kernel.
         let known =
             fs::read_to_string(settings.proc.join("filesystems")).map_or(true, |text| text.split_whitespace().any(|word| word == "xfs"));
@@ -171,8 +193,7 @@ impl Lacks {
             let cure = format!("mfsctl provision --limit {node} --only drbd, then a reboot of {node}, loads it in time");
             self.add("mount", &format!("the kernel cannot load XFS ({said}): {cure}"));
         }
-        let mut machine = Machine::new(&settings.proc);
-        let (point, mounts) = (&settings.mount_point, machine.mounts());
+        let (point, mounts) = (&settings.mount_point, Machine::new(&settings.proc).mounts());
         if !Path::new(point).is_dir() {
             self.add("volume", &format!("there is no directory {point} to mount the volume at"));
         }
@@ -180,9 +201,10 @@ impl Lacks {
             self.add("volume", &format!("{source} is mounted at {point}"));
         }
         // The promotion is a command of drbdadm, which reads all of its configuration first.
-        let lower = match run(PATIENCE, Command::new("drbdadm").args(["sh-ll-dev", &settings.resource])) {
+        let began = Instant::now();
+        let lower = match LOWER.or_ask(&known::of_drbdadm(), || resource::lower_disk(settings, PATIENCE)) {
             Ok(lower) => lower,
-            Err(said) if said.contains("did not end within") => return,
+            Err(_) if began.elapsed() >= PATIENCE => return,
             Err(_) => {
                 let resource = &settings.resource;
                 let words = format!("drbdadm cannot read its configuration: `drbdadm sh-ll-dev {resource}` there shows why");
@@ -192,10 +214,10 @@ impl Lacks {
         if lower.is_empty() {
             return;
         }
-        match first_block(&lower).filter(|block| block.starts_with(b"XFSB")) {
-            Some(block) => self.mount(settings, &lower, &block),
+        match first_block(&lower).filter(|(block, _)| block.starts_with(b"XFSB")) {
+            Some((block, sectors)) => self.mount(settings, sectors, &block),
             // With larger sectors than the file system's DRBD drops a new disk before it has all data.
-            None if machine.volume(settings).disk == "UpToDate" => {
+            None if volume.disk == "UpToDate" => {
                 self.add("volume", &format!("no file system can be read on {lower}, the disk under DRBD"));
             }
             None => {}
@@ -204,11 +226,9 @@ impl Lacks {
 
     /// No kernel mounts a file system whose sectors are smaller than the disk's, or with features that it does not know. What it knows is seen by its
     /// number only. Red Hat's since 9 and Oracle's know more than that says: they are not judged.
-    fn mount(&mut self, settings: &Settings, lower: &str, block: &[u8]) {
+    fn mount(&mut self, settings: &Settings, disk: u32, block: &[u8]) {
         let byte = |at: usize| block.get(at).copied().unwrap_or(0);
         let sector = u32::from(byte(102)) << 8 | u32::from(byte(103));
-        let disk =
-            run(PATIENCE, Command::new("blockdev").args(["--getss", lower])).ok().and_then(|size| size.parse().ok()).unwrap_or(0_u32);
         if disk > sector {
             let words = format!(
                 "its disk has sectors of {disk} bytes, the file system {sector}: it cannot be mounted here. Use a disk with {sector}"
@@ -240,12 +260,14 @@ impl Lacks {
     }
 
     /// While the active node serves, it alone answers for the virtual address.
-    fn address(&mut self, settings: &Settings) {
-        let volume = Machine::new(&settings.proc).volume(settings);
+    fn address(&mut self, settings: &Settings, volume: &Volume) {
         if volume.peer_role != "Primary" {
             return;
         }
         let Some(interface) = neighbours::interface_name(settings) else { return };
+        if surely_one(&interface, &settings.address, &settings.vip) {
+            return;
+        }
         let all = owners(&interface, &settings.vip);
         // With two interfaces in one network a machine answers on both, for each of its addresses.
         if all.len() > 1
@@ -259,44 +281,43 @@ impl Lacks {
     }
 }
 
-/// Of a disk, past the kernel's own memory of it. One that never answers holds up nobody.
-fn first_block(disk: &str) -> Option<Vec<u8>> {
+/// Of a disk, past the kernel's own memory of it; and the size of its sectors. One that never answers holds up nobody, and only one thread.
+fn first_block(disk: &str) -> Option<(Vec<u8>, u32)> {
+    static READS: Mutex<()> = Mutex::new(());
     let (sender, answer) = channel();
     let disk = disk.to_owned();
-    std::thread::spawn(move || {
-        let read = || {
-            let mut file = OpenOptions::new().read(true).custom_flags(rustix::fs::OFlags::DIRECT.bits().cast_signed()).open(disk).ok()?;
-            // The kernel wants a whole block at a place of such.
-            let mut room = vec![0; 2 * 4096];
-            let begin = room.as_ptr().align_offset(4096);
-            let block = room.get_mut(begin..begin + 4096)?;
-            let count = file.read(block).ok()?;
-            block.get(..count).map(<[u8]>::to_vec)
-        };
-        let _ = sender.send(read());
-    });
+    let read = move || {
+        let _alone = READS.try_lock().ok()?;
+        let mut file = OpenOptions::new().read(true).custom_flags(rustix::fs::OFlags::DIRECT.bits().cast_signed()).open(&disk).ok()?;
+        // The kernel wants a whole block at a place of such.
+        let mut room = vec![0; 2 * 4096];
+        let begin = room.as_ptr().align_offset(4096);
+        let block = room.get_mut(begin..begin + 4096)?;
+        let count = file.read(block).ok()?;
+        let asked = || run(PATIENCE, Command::new("blockdev").args(["--getss", &disk])).ok()?.parse().ok();
+        Some((block.get(..count)?.to_vec(), rustix::fs::ioctl_blksszget(&file).ok().or_else(asked).unwrap_or(0)))
+    };
+    std::thread::Builder::new().spawn(move || drop(sender.send(read()))).ok()?;
     answer.recv_timeout(PATIENCE).ok().flatten()
-}
-
-/// The hardware addresses that answer for it. With -w, arping ends after as many answers as -c says: the two of one machine must not hide another's.
-fn owners(interface: &str, address: &str) -> Vec<String> {
-    let said = run(PATIENCE, Command::new("arping").args(["-c", "9", "-w", "2", "-I", interface, address])).unwrap_or_else(|said| said);
-    let cards = said.split(|sign: char| sign.is_whitespace() || "[]".contains(sign)).map(str::to_uppercase);
-    let mut owners: Vec<String> = cards.filter(|word| word.len() == 17 && word.matches(':').count() == 5).collect();
-    owners.sort();
-    owners.dedup();
-    owners
 }
 
 /// For a person: what to print, and the exit status.
 pub fn command(settings: &Settings) -> (String, u8) {
-    let role = Machine::new(&settings.proc).volume(settings).role;
+    let mut machine = Machine::new(&settings.proc);
+    let role = machine.volume(settings).role;
     if role != "Secondary" {
         let role = if role.is_empty() { "not configured" } else { &role };
         return (format!("prove: this node is {role}, not a standby"), 1);
     }
     trial::tried(settings, true);
-    let lacks = prove(settings, false);
+    let volume = machine.volume(settings);
+    // Nothing is asked of one that is being promoted, or was stopped on purpose.
+    let lacks = if volume.role != "Secondary" || settings.run.join("busy").exists() || settings.var.join("down").exists() {
+        let _ = files::remove(&settings.run.join("ready"));
+        Vec::new()
+    } else {
+        prove(settings, &volume, None)
+    };
     if lacks.is_empty() { ("this standby could take over".to_owned(), 0) } else { (lacks.join("\n"), 1) }
 }
 
@@ -309,7 +330,7 @@ mod tests {
         let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();
         let disk = dir.path().join("disk");
         fs::write(&disk, [&b"XFSB"[..], &[7; 8188]].concat()).unwrap();
-        let block = first_block(disk.to_str().unwrap()).unwrap();
+        let (block, _) = first_block(disk.to_str().unwrap()).unwrap();
         assert_eq!((block.len(), &block[..5]), (4096, &b"XFSB\x07"[..]));
         assert_eq!(first_block("/no/such/disk"), None);
     }

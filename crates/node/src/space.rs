@@ -11,6 +11,7 @@ use rustix::fs::{FallocateFlags, fallocate};
 
 use crate::alert::{Severity, alert};
 use crate::look::{Look, Task};
+use crate::machine::{Machine, mounted};
 use crate::metadata::sets;
 use crate::settings::Settings;
 use crate::{after_full, files, log};
@@ -101,6 +102,7 @@ pub struct Space {
     look_at: u64,
     keep_at: u64,
     trim_at: u64,
+    forgets_until: Option<u64>,
     looks: Task,
     keeps: Task,
 }
@@ -109,10 +111,15 @@ impl Space {
     /// Each second, without a process. What may wait for the disk is done aside.
     pub fn look(&mut self, at: &Look) {
         if !at.seen.primary() || at.busy || !at.seen.mounted {
-            at.files.forget("space");
-            at.files.forget("tight");
+            // What was under way aside may write them a moment later.
+            if at.now < *self.forgets_until.get_or_insert(at.now + 60) {
+                at.files.forget("space");
+                at.files.forget("tight");
+            }
+            self.look_at = 0;
             return;
         }
+        self.forgets_until = None;
         if self.moved(at.settings) || at.settings.run.join("was-full").exists() {
             self.look_at = 0;
         }
@@ -159,17 +166,27 @@ impl Space {
 /// Where nothing else is left.
 fn give_up_reserve(settings: &Settings, room: Room, sizes: Sizes) {
     if room.free < sizes.last {
-        let _ = fs::write(settings.run.join("was-full"), "");
+        // One that is there has the time of the next look at what the changelog lacks.
+        let _ = OpenOptions::new().append(true).create(true).open(settings.run.join("was-full"));
         if fs::remove_file(home(settings).join("reserve")).is_ok() {
             log("space: the reserve is released");
         }
     }
 }
 
+/// Before anything that must write: a start, or a stop that stores the metadata.
+pub fn make_room(settings: &Settings) {
+    let point = &settings.mount_point;
+    if mounted(&Machine::new(&settings.proc).mounts(), point) == Some(&settings.device)
+        && let Some(room) = measured(Path::new(point))
+    {
+        give_up_reserve(settings, room, Sizes::of(room, settings));
+    }
+}
+
 /// Before a start of mfsmaster. Gives whether changes may be missing because the volume was full.
 pub fn before_start(settings: &Settings) -> bool {
-    let room = measured(Path::new(&settings.mount_point)).unwrap_or(Room { free: 0, size: 0 });
-    give_up_reserve(settings, room, Sizes::of(room, settings));
+    make_room(settings);
     settings.run.join("was-full").exists() || !home(settings).join("reserve").exists()
 }
 

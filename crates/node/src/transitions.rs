@@ -13,10 +13,10 @@ use crate::ballots::Count;
 use crate::drbd::Volume;
 use crate::keep::Files;
 use crate::look::{Look, Task};
-use crate::machine::uptime;
+use crate::machine::{UNIT, uptime};
 use crate::program::run;
 use crate::settings::Settings;
-use crate::{log, pulse};
+use crate::{files, log, pulse};
 
 const DAY: u64 = 86_400;
 /// A node that boots gets that to find its peer; one that was shut down gets it to come back.
@@ -33,6 +33,8 @@ pub struct Replication {
     peer_was: String,
     /// The peer was shut down: its data were outdated before anybody had votes.
     left: Option<bool>,
+    /// Then its note need not be read at each look.
+    told_synced: bool,
     other: Task,
     other_at: u64,
     other_serves: Arc<AtomicBool>,
@@ -45,13 +47,15 @@ impl Replication {
         if seen.connected() {
             at.volume.peer_role.clone_into(&mut self.peer_was);
             (self.left, self.other_at) = (None, 0);
-            if !seen.in_sync() {
+            if !seen.in_sync() || self.told_synced {
                 return;
             }
         }
         let before = at.files.said("told-replication").unwrap_or_default();
         let outdated = seen.primary() && at.volume.peer_disk == "Outdated" && witnesses;
-        let left = !seen.in_sync() && *self.left.get_or_insert(outdated && (!at.votes || before == "away"));
+        // A service that begins finds the votes that were taken after the peer had left.
+        let unasked = !at.votes || (before == "away" && self.peer_was.is_empty());
+        let left = !seen.in_sync() && *self.left.get_or_insert(outdated && unasked) && outdated;
         let back_by = at.lost.is_some_and(|ago| ago >= REBOOTS);
         let state = match (seen.in_sync(), before.as_str()) {
             (true, _) => "synced",
@@ -60,6 +64,7 @@ impl Replication {
             (_, "away") if left && !back_by => "away",
             _ => "lost",
         };
+        self.told_synced = state == "synced" && state == before;
         if state == before {
             return;
         }
@@ -218,6 +223,7 @@ impl Moves {
 #[derive(Default)]
 pub struct Master {
     ran: bool,
+    answers: bool,
     restarted: Option<Ms>,
     task: Task,
 }
@@ -227,37 +233,63 @@ impl Master {
     pub fn look(&mut self, at: &Look, restarted: Option<Ms>, silent: Ms) {
         let ended = std::mem::replace(&mut self.ran, at.seen.runs) && !at.seen.runs;
         let again = std::mem::replace(&mut self.restarted, restarted) != restarted;
-        let asked =
-            at.down || at.wish != Wish::Master || ["stopping", "restarting"].iter().any(|name| at.files.in_force(name, at.now).is_some());
-        if ended && !asked {
-            let held = at.held();
+        let asked = || {
+            at.down || at.wish != Wish::Master || ["stopping", "restarting"].iter().any(|name| at.files.in_force(name, at.now).is_some())
+        };
+        if ended && (again || at.held().is_some()) && !asked() {
+            let (held, settings, now) = (at.held(), Arc::clone(at.settings), at.now);
             self.task.run(move || {
-                let show = ["show", "-p", "Result", "moosefs-master"];
-                let result = run(Duration::from_secs(5), Command::new("systemctl").args(show)).unwrap_or_default();
-                let result = result.trim_start_matches("Result=");
-                let what = format!("mfsmaster stopped unexpectedly ({result})");
+                let how = how_it_ended(&settings, now);
+                let what = format!("mfsmaster stopped unexpectedly ({how})");
                 match held {
                     // People pause the takeover to stop mfsmaster by hand.
-                    Some(_) if matches!(result, "success" | "timeout") => {}
+                    Some(_) if matches!(how.split(' ').next(), Some("success" | "timeout" | "unknown")) => {}
                     Some(held) => unserved("master-ended", &what, &held),
-                    None if again => alert(Severity::Warning, "master-ended", &format!("{what}: starting it again on this node")),
-                    None => {}
+                    None => alert(Severity::Warning, "master-ended", &format!("{what}: starting it again on this node")),
                 }
             });
         }
-        let told = at.settings.run.join("mute").exists();
         if silent < 2_000 {
-            if told {
+            if !std::mem::replace(&mut self.answers, true) {
                 at.files.forget("mute");
             }
-        } else if let Some(held) = at.held()
+            return;
+        }
+        self.answers = false;
+        if let Some(held) = at.held()
             && silent >= MUTE
-            && !told
+            && !at.settings.run.join("mute").exists()
         {
             at.files.put("mute", &at.now.to_string());
             unserved("master-hangs", &format!("mfsmaster has not answered for {} s", silent / 1000), &held);
         }
     }
+}
+
+/// For the command that systemd runs after mfsmaster: how that ended. Its unit forgets it when it is started again.
+pub fn note_end(settings: &Settings) {
+    let word = |name: &str| std::env::var(name).unwrap_or_default();
+    let (result, code, status) = (word("SERVICE_RESULT"), word("EXIT_CODE"), word("EXIT_STATUS"));
+    if !result.is_empty() {
+        let slash = if status.is_empty() { "" } else { "/" };
+        let _ = files::put(&settings.run.join("ended"), &format!("{} {result} {code}{slash}{status}", uptime() / 1000));
+    }
+}
+
+/// That command may come a moment after the look. systemd before 232 (EL7) tells it nothing.
+fn how_it_ended(settings: &Settings, seen_at: u64) -> String {
+    let note = settings.run.join("ended");
+    for _ in 0..20 {
+        if let Some((at, how)) = files::first_line(&note).as_deref().and_then(|line| line.split_once(' '))
+            && at.parse().is_ok_and(|at: u64| seen_at <= at + 5)
+        {
+            let _ = files::remove(&note);
+            return how.to_owned();
+        }
+        std::thread::sleep(Duration::from_millis(100));
+    }
+    let said = run(Duration::from_secs(5), Command::new("systemctl").args(["show", "-p", "Result", UNIT])).unwrap_or_default();
+    said.lines().find_map(|line| line.strip_prefix("Result=")).unwrap_or("unknown").to_owned()
 }
 
 /// For what nothing mends before a person's pause is over: the seconds left of it, and its reason.

@@ -2,21 +2,26 @@
 //! fails by it, or leaves out exports. So it is started with them by another name, on an empty file system and in a network of its own.
 //! `tried` in the run directory: the uptime with `starts`, `fails` or `untried WHY`, then a line for all that it refuses.
 
+mod said;
+
 use std::fs::{self, File};
-use std::net::ToSocketAddrs;
-use std::os::unix::fs::{PermissionsExt, symlink};
+use std::io::{self, Write};
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt, symlink};
 use std::os::unix::process::ExitStatusExt;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, SystemTime};
 
 use rustix::fs::{FlockOperation, flock};
 use rustix::process::{Pid, Signal, kill_process};
+use rustix::thread::UnshareFlags;
 
+use self::said::{judge, served};
 use crate::look::{Look, Task};
 use crate::machine::uptime;
+use crate::program::run;
 use crate::settings::Settings;
 use crate::{config, files, neighbours};
 
@@ -26,34 +31,40 @@ const DAY: u64 = 86_400;
 const PATIENCE: u64 = 120_000;
 /// Only what concerns the process, and where its data are, differs from the node's own settings.
 const OWN: [&str; 5] = ["DATA_PATH", "SYSLOG_IDENT", "NICE_LEVEL", "LOCK_MEMORY", "DISABLE_OOM_KILLER"];
-/// The addresses are those that it would have as the active master. Where memory is short it is ended before all others.
-const START: &str = "ip link set lo up || exit 99
-for address; do ip address add \"$address\" dev lo; done 2>/dev/null
-echo 1000 >/proc/self/oom_score_adj
-exec timeout -s KILL 120 nice -n 19 ./mfs-trial -c \"$PWD/cfg\" -f start";
+/// Seconds between two looks at its files.
+const EVERY: u64 = 5;
 
 #[derive(Default)]
 pub struct Trial {
     at: Option<u64>,
+    look_at: u64,
     task: Task,
 }
 
 impl Trial {
-    /// Tried when something changed, and once a day. Who changes one file may change another: it gets a moment.
     pub fn look(&mut self, at: &Look) {
-        let due = self.at.get_or_insert(at.now + DAY);
-        if at.now < *due {
-            if *due > at.now + 5 && changed(at.settings).is_some() {
-                *due = at.now + 5;
-            }
-            if *due > at.now + 120 && at.settings.run.join("untried").exists() {
-                *due = at.now + 120;
-            }
-        } else if !at.busy {
-            self.at = None;
+        if self.due(at.settings, at.now, at.busy) {
             let settings = Arc::clone(at.settings);
             self.task.run(move || drop(tried(&settings, false)));
         }
+    }
+
+    /// Tried when something changed, and once a day. Who changes one file may change another: it gets a moment.
+    fn due(&mut self, settings: &Settings, now: u64, busy: bool) -> bool {
+        let due = self.at.get_or_insert(now + DAY);
+        if now >= *due {
+            self.at = self.at.filter(|_| busy);
+            return !busy;
+        }
+        if now >= self.look_at {
+            self.look_at = now + EVERY;
+            if changed(settings).is_some() {
+                *due = (*due).min(now + EVERY);
+            } else if settings.run.join("untried").exists() {
+                *due = (*due).min(now + 120);
+            }
+        }
+        false
     }
 }
 
@@ -109,7 +120,7 @@ pub fn tried(settings: &Settings, waits: bool) -> Tried {
         untried(&format!("{kib} KiB of memory are available, a trial needs {KIB}"))
     } else {
         match make(settings) {
-            Ok(()) => judge(settings, start(settings, &busy)),
+            Ok(()) => start(settings, &busy).map_or_else(|why| untried(&why), |ended| judge(settings, &text(&home(settings)), ended)),
             Err(_) => untried(&format!("nothing can be written to {}", settings.run.display())),
         }
     };
@@ -148,22 +159,36 @@ fn home(settings: &Settings) -> PathBuf {
     settings.run.join("trial")
 }
 
-/// Also one that somebody killed half-way. Whoever works in its directory belongs to it.
-fn end(settings: &Settings) {
-    let home = home(settings);
-    if !home.exists() {
-        return;
-    }
-    for entry in fs::read_dir("/proc").into_iter().flatten().flatten() {
-        let Some(process) = entry.file_name().to_str().and_then(|name| name.parse().ok()).and_then(Pid::from_raw) else { continue };
-        if fs::read_link(entry.path().join("cwd")).is_ok_and(|cwd| cwd.starts_with(&home)) {
-            let _ = kill_process(process, Signal::KILL);
-        }
-    }
-    let _ = fs::remove_dir_all(&home);
+/// Whoever works in its directory belongs to it.
+fn processes(home: &Path) -> impl Iterator<Item = Pid> {
+    let all = fs::read_dir("/proc").into_iter().flatten().flatten();
+    let ours = all.filter(move |entry| fs::read_link(entry.path().join("cwd")).is_ok_and(|cwd| cwd.starts_with(home)));
+    ours.filter_map(|entry| Pid::from_raw(entry.file_name().to_str()?.parse().ok()?))
 }
 
-fn make(settings: &Settings) -> std::io::Result<()> {
+/// Also one that somebody killed half-way.
+fn end(settings: &Settings) {
+    let home = home(settings);
+    if home.exists() {
+        for process in processes(&home) {
+            let _ = kill_process(process, Signal::KILL);
+        }
+        let _ = fs::remove_dir_all(&home);
+    }
+}
+
+/// Both the configuration and what mfsmaster says of it may have secrets.
+fn private(path: &Path) -> io::Result<File> {
+    File::options().write(true).create_new(true).mode(0o600).open(path)
+}
+
+/// As mfsmaster would find it: this program alone knows only the file of hosts and the name servers.
+fn resolved(name: &str) -> Option<String> {
+    let said = run(Duration::from_secs(30), Command::new("getent").args(["ahostsv4", name])).ok()?;
+    said.split_whitespace().next().map(str::to_owned)
+}
+
+fn make(settings: &Settings) -> io::Result<()> {
     let (home, cfg) = (home(settings), &settings.master_cfg);
     let data = home.join("data");
     fs::create_dir_all(&data)?;
@@ -178,12 +203,9 @@ fn make(settings: &Settings) -> std::io::Result<()> {
     for key in ["MATOML_LISTEN_HOST", "MATOCS_LISTEN_HOST", "MATOCL_LISTEN_HOST"] {
         // It asks no name server there. What does not resolve here either it gets as it is.
         let name = config::value(cfg, key).filter(|host| host.contains(|sign: char| sign.is_ascii_alphabetic()));
-        let found = name.and_then(|name| (name.as_str(), 0).to_socket_addrs().ok()?.map(|found| found.ip()).find(|ip| ip.is_ipv4()));
-        lines.extend(found.map(|address| format!("{key} = {address}")));
+        lines.extend(name.and_then(|name| resolved(&name)).map(|address| format!("{key} = {address}")));
     }
-    let written = home.join("cfg");
-    fs::write(&written, lines.join("\n") + "\n")?;
-    fs::set_permissions(&written, PermissionsExt::from_mode(0o600))?;
+    private(&home.join("cfg"))?.write_all((lines.join("\n") + "\n").as_bytes())?;
     fs::write(data.join("metadata.mfs"), "MFSM NEW")?;
     if let Ok((user, group, _)) = config::account(cfg, &settings.passwd) {
         for path in [data.join("metadata.mfs"), data] {
@@ -199,19 +221,22 @@ fn make(settings: &Settings) -> std::io::Result<()> {
 }
 
 /// The exit status, where it ended before it served.
-fn start(settings: &Settings, busy: &dyn Fn() -> bool) -> Option<i32> {
+///
+/// # Errors
+/// Why it was not started.
+fn start(settings: &Settings, busy: &dyn Fn() -> bool) -> Result<Option<i32>, String> {
     let home = home(settings);
-    let said = File::create(home.join("said")).ok()?;
-    let addresses = neighbours::own().into_iter().chain([settings.address.clone(), settings.vip.clone()]);
-    let mut child = Command::new("unshare")
-        .args(["--net", "sh", "-c", START, "mfs-trial"])
-        .args(addresses)
-        .current_dir(&home)
-        .stdin(Stdio::null())
-        .stdout(said.try_clone().ok()?)
-        .stderr(said)
-        .spawn()
-        .ok()?;
+    // Those that it would have as the active master.
+    let next = settings.next_vip.as_deref().and_then(|next| next.split('/').next()).map(str::to_owned);
+    let addresses: Vec<String> =
+        neighbours::own().into_iter().chain([settings.address.clone(), settings.vip.clone()]).chain(next).collect();
+    // Only that thread leaves the node's network, with all that it starts.
+    let started = thread::scope(|scope| thread::Builder::new().spawn_scoped(scope, || start_apart(&home, &addresses)).ok()?.join().ok());
+    let mut child = started.ok_or("it was killed: too little memory, or no time for it")??;
+    // Where memory is short it is ended before all others. What is forked from here on inherits that.
+    let ends_first = |process: i64| drop(fs::write(format!("/proc/{process}/oom_score_adj"), "1000\n"));
+    ends_first(child.id().into());
+    processes(&home).for_each(|process| ends_first(process.as_raw_nonzero().get().into()));
     let until = uptime() + PATIENCE;
     let ended = loop {
         match child.try_wait() {
@@ -224,81 +249,31 @@ fn start(settings: &Settings, busy: &dyn Fn() -> bool) -> Option<i32> {
         let _ = child.kill();
         let _ = child.wait();
     }
-    ended
+    Ok(ended)
+}
+
+fn start_apart(home: &Path, addresses: &[String]) -> Result<Child, String> {
+    let ip = |words: &[&str]| run(Duration::from_secs(30), Command::new("ip").args(words));
+    // It is deprecated for the flag that parts open files, which is not given.
+    #[allow(deprecated)]
+    let apart = rustix::thread::unshare(UnshareFlags::NEWNET).map_err(|why| format!("unshare: {why}"));
+    let apart = apart.and_then(|()| ip(&["link", "set", "lo", "up"]));
+    apart.map_err(|why| format!("a network of its own is not possible here: {}", why.replace('\n', " ")))?;
+    for address in addresses.iter().filter(|address| *address != "127.0.0.1") {
+        let _ = ip(&["address", "add", address, "dev", "lo"]);
+    }
+    let spawn = || {
+        let said = private(&home.join("said"))?;
+        // It ends also where this program does not live to end it.
+        let mut master = Command::new("timeout");
+        master.args(["-s", "KILL", "120", "nice", "-n", "19", "./mfs-trial", "-c"]).arg(home.join("cfg")).args(["-f", "start"]);
+        master.current_dir(home).stdin(Stdio::null()).stdout(said.try_clone()?).stderr(said).spawn()
+    };
+    spawn().map_err(|why| format!("it could not be started: {why}"))
 }
 
 fn text(home: &Path) -> String {
     String::from_utf8_lossy(&fs::read(home.join("said")).unwrap_or_default()).into_owned()
-}
-
-fn served(said: &str) -> bool {
-    said.contains(" initialized properly")
-}
-
-fn judge(settings: &Settings, ended: Option<i32>) -> Tried {
-    let text = text(&home(settings));
-    let end = match ended {
-        _ if served(&text) => "starts".to_owned(),
-        None => "untried it did not get the time for it".to_owned(),
-        Some(99) => format!("untried a network of its own is not possible here: {}", text.replace('\n', " ").trim()),
-        Some(_) if text.starts_with("unshare:") => {
-            format!("untried a network of its own is not possible here: {}", text.replace('\n', " ").trim())
-        }
-        Some(137) => "untried it was killed: too little memory, or no time for it".to_owned(),
-        Some(_) => "fails".to_owned(),
-    };
-    let (mut why, mut refused, mut heard) = (Vec::new(), Vec::new(), Vec::new());
-    for line in text.lines() {
-        // Most lines come twice: syslog's have its name in front, and later versions the weight.
-        let line = if line.starts_with("mfs-trial[") { line.split_once("]: ").map_or(line, |(_, line)| line) } else { line };
-        let weight = line.strip_prefix('[').is_some_and(|rest| rest.starts_with(|sign: char| sign.is_ascii_lowercase()));
-        let line = if weight { line.split_once("] ").map_or(line, |(_, line)| line) } else { line };
-        if heard.contains(&line) {
-            continue;
-        }
-        heard.push(line);
-        // Lines of the file may have secrets.
-        let idle = ["bad definition", "variable ", "init: ", "error occurred during"];
-        if line.ends_with("(ignored)") || line.ends_with("using defaults") || idle.iter().any(|begin| line.starts_with(begin)) {
-            continue;
-        }
-        if let Some(number) = line.strip_prefix("mfsexports").and_then(|_| line.rsplit_once("line: ")).and_then(|(_, rest)| number(rest)) {
-            refused.push(left_out(settings, line, number));
-        } else if line.starts_with("initializing ") {
-            // What came before it did not keep it from starting.
-            why.clear();
-        } else if ["error", "can't ", "wrong", "no such", "no exports", "not found", "denied"].iter().any(|word| line.contains(word)) {
-            why.push(line.strip_suffix(": Success (errno=0)").unwrap_or(line));
-        }
-    }
-    if end == "fails" {
-        let why = if why.is_empty() { "it ended without a word".to_owned() } else { why.join("; ") };
-        let program = Path::new(&settings.master_bin).file_name().unwrap_or_default().to_string_lossy();
-        refused.insert(0, format!("{program} would not start: {why}"));
-    }
-    Tried { end, refused }
-}
-
-fn number(rest: &str) -> Option<usize> {
-    let digits = rest.find(|sign: char| !sign.is_ascii_digit()).unwrap_or(rest.len());
-    rest.get(..digits)?.parse().ok()
-}
-
-/// An export, for what mfsmaster says of its line. In it may be a password.
-fn left_out(settings: &Settings, said: &str, line: usize) -> String {
-    let etc = settings.master_cfg.parent().unwrap_or(Path::new("/etc/mfs"));
-    let file = config::value(&settings.master_cfg, "EXPORTS_FILENAME").map_or_else(|| etc.join("mfsexports.cfg"), PathBuf::from);
-    let text = String::from_utf8_lossy(&fs::read(&file).unwrap_or_default()).into_owned();
-    let mut words = text.lines().nth(line - 1).unwrap_or_default().split_whitespace();
-    let offered = match (words.next(), words.next()) {
-        (Some(to), Some(what)) if what.starts_with(['.', '/']) => format!(" of {what} to {to}"),
-        _ => String::new(),
-    };
-    let why = said.split_once(": ").map_or(said, |(_, why)| why);
-    let why = why.split("line: ").next().unwrap_or_default();
-    let why = why.trim_end_matches("in ").trim_end().trim_end_matches(" defined");
-    let why = if why.contains("md5pass") { "incorrect md5pass" } else { why };
-    format!("the export{offered} would be left out: {why} (line {line} of {})", file.display())
 }
 
 /// For a person, and for mfsctl: what to print, and the exit status. 3: there is no answer.
@@ -308,5 +283,32 @@ pub fn command(settings: &Settings) -> (String, u8) {
         Some(why) => (format!("not tried: {why}"), 3),
         None if tried.refused.is_empty() => ("mfsmaster would start with its configuration, and use all of it".to_owned(), 0),
         None => (tried.refused.join("\n"), 1),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn it_is_tried_when_something_changes_and_once_a_day() {
+        let dir = tempfile::tempdir().unwrap();
+        let (etc, began) = (dir.path().join("etc"), dir.path().join("trial-began"));
+        fs::create_dir(&etc).unwrap();
+        let text =
+            format!("NODE=m1 PEER=m2 VIP=127.0.0.9 RUN={0} MASTER_CFG={1}/m.cfg PASSWD={1}/passwd", dir.path().display(), etc.display());
+        let (settings, mut trial) = (Settings::parse(&text).unwrap(), Trial::default());
+        let hence =
+            |file: &Path, seconds| File::create(file).unwrap().set_modified(SystemTime::now() + Duration::from_secs(seconds)).unwrap();
+        let mut first = |from: u64| (from..from + 2 * DAY).find(|now| trial.due(&settings, *now, false));
+        assert_eq!(first(1000), Some(1005));
+        hence(&began, 10);
+        hence(&etc.join("m.cfg"), 20);
+        assert_eq!(first(2000), Some(2005));
+        hence(&began, 30);
+        fs::write(dir.path().join("untried"), "").unwrap();
+        assert_eq!(first(3000), Some(3120));
+        fs::remove_file(dir.path().join("untried")).unwrap();
+        assert_eq!(first(3121), Some(3121 + DAY));
     }
 }
