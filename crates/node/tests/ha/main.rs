@@ -7,5 +7,6 @@ mod sandbox;
 mod service;
 mod start;
 mod steps;
+mod voter;
 mod watch;
 mod witnesses;
