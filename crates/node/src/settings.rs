@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 /// Where mfsmaster leaves metadata that it cannot store, beside its account's home (mfsmaster/metadata.c, `meta_emergency_locations`).
-const EMERGENCY_PLACES: &str = "/ /tmp /var /usr /usr/share /usr/local /usr/local/var /usr/local/share";
+pub const EMERGENCY_PLACES: &str = "/ /tmp /var /usr /usr/share /usr/local /usr/local/var /usr/local/share";
 
 /// What the takeover has to know of this node and its cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
