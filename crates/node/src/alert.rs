@@ -36,7 +36,15 @@ pub fn places(settings: &Settings) {
     let _ = PLACES.set((settings.alerts.clone(), settings.last_words.clone()));
 }
 
+#[cfg(test)]
+thread_local! {
+    /// What this thread told.
+    pub static TOLD: std::cell::RefCell<Vec<String>> = const { std::cell::RefCell::new(Vec::new()) };
+}
+
 pub fn alert(severity: Severity, kind: &str, text: &str) {
+    #[cfg(test)]
+    TOLD.with_borrow_mut(|told| told.push(format!("{} {kind}: {text}", severity.word())));
     if let Some((inbox, _)) = PLACES.get() {
         drop_in(inbox, severity, kind, text);
     }

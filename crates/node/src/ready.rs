@@ -325,6 +325,22 @@ pub fn command(settings: &Settings) -> (String, u8) {
 mod tests {
     use super::*;
 
+    /// Its words change with each look, as the room that is left does.
+    #[test]
+    fn what_is_lacking_is_told_once_a_day() {
+        let dir = tempfile::tempdir().unwrap();
+        let settings = Settings::parse(&format!("NODE=m1 PEER=m2 VIP=127.0.0.9 RUN={}", dir.path().display())).unwrap();
+        for now in [100, 160, 100 + DAY, 160 + DAY, 100 + 2 * DAY] {
+            let lacks = [format!("room /run has {now} KiB free")];
+            tell(&settings, now, &lacks, &lacks);
+        }
+        let told = crate::alert::TOLD.take();
+        assert!(
+            told.len() == 3 && told[0] == "warning standby-unready: this standby could not take over: /run has 100 KiB free",
+            "{told:?}"
+        );
+    }
+
     #[test]
     fn a_disk_is_read_itself() {
         let dir = tempfile::tempdir_in(env!("CARGO_MANIFEST_DIR")).unwrap();

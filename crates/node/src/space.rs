@@ -1,20 +1,19 @@
 //! Room on the metadata volume. mfsmaster answers its clients although the line of a change found no room, and never writes it later. Against that
 //! stand room taken ahead for the changelog being written, and a reserve that is given up when nothing else is left.
 
-use std::fs::{self, File, OpenOptions};
-use std::os::unix::fs::MetadataExt;
+mod keep;
+
+use std::fs::{self, OpenOptions};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
 
-use rustix::fs::{FallocateFlags, fallocate};
-
+use self::keep::keep;
+pub use self::keep::metadata_mib;
 use crate::alert::{Severity, alert};
 use crate::look::{Look, Task};
 use crate::machine::{Machine, mounted};
-use crate::metadata::sets;
 use crate::settings::Settings;
-use crate::{after_full, files, log};
+use crate::{files, log};
 
 const MIB: u64 = 1 << 20;
 
@@ -137,10 +136,10 @@ impl Space {
         }
         let (settings, task) = (Arc::clone(at.settings), self.keeps.clone());
         self.looks.run(move || {
-            if let Some(room) = watch(&settings, measured)
+            if let Some(room) = watch(&settings)
                 && keeps
             {
-                task.run(move || keep(&settings, room, trims, measured));
+                task.run(move || keep(&settings, room, trims));
             }
         });
     }
@@ -190,11 +189,9 @@ pub fn before_start(settings: &Settings) -> bool {
     settings.run.join("was-full").exists() || !home(settings).join("reserve").exists()
 }
 
-type Measure = fn(&Path) -> Option<Room>;
-
 /// What is free now, told where that is another state than before. The reserve goes at once when nothing else is left.
-fn watch(settings: &Settings, measure: Measure) -> Option<Room> {
-    let room = measure(Path::new(&settings.mount_point))?;
+fn watch(settings: &Settings) -> Option<Room> {
+    let room = measured(Path::new(&settings.mount_point))?;
     let (sizes, reserve, note) = (Sizes::of(room, settings), home(settings).join("reserve"), settings.run.join("space"));
     let before = files::first_line(&note).unwrap_or_default();
     let was = before.split(' ').next().unwrap_or_default();
@@ -226,236 +223,4 @@ fn watch(settings: &Settings, measure: Measure) -> Option<Room> {
         _ => {}
     }
     Some(room)
-}
-
-/// Room for the changelog, the reserve when there is ample room, and what a full volume left behind.
-fn keep(settings: &Settings, room: Room, trims: bool, measure: Measure) {
-    let sizes = Sizes::of(room, settings);
-    if files::first_line(&settings.run.join("space")).is_some_and(|line| !line.starts_with("ok ")) {
-        drop_sets(settings);
-    }
-    keep_room_ahead(settings, room, sizes);
-    keep_reserve(settings, room, sizes);
-    if trims {
-        trim_old_logs(&settings.data_path);
-    }
-    after_full::look(settings, room, sizes);
-    note_tight(settings, measure);
-}
-
-/// All but the newest.
-fn drop_sets(settings: &Settings) {
-    let mut sets = sets(&home(settings));
-    sets.pop();
-    sets.iter().for_each(|set| drop(fs::remove_dir_all(set)));
-}
-
-/// Removes the oldest set whose mfsmaster has stored its metadata since. Hard links at first, two days later each holds as much as all metadata and
-/// changelogs together.
-fn drop_outlived(settings: &Settings) -> bool {
-    if home(settings).join("unreadable").exists() {
-        return false;
-    }
-    let changed = |path: &Path| fs::metadata(path).and_then(|meta| meta.modified()).ok();
-    let stored = changed(&settings.data_path.join("metadata.mfs.back"));
-    let outlived = sets(&home(settings)).into_iter().find(|set| stored > changed(set) && fs::remove_dir_all(set).is_ok());
-    if let Some(set) = &outlived {
-        log(&format!(
-            "space: the metadata kept in {} from before a start is removed: mfsmaster needs the room to store its metadata",
-            set.display()
-        ));
-    }
-    outlived.is_some()
-}
-
-/// At full hours mfsmaster stores its whole metadata beside the old ones, and ends where they find no room: `tight` tells how much that is.
-fn note_tight(settings: &Settings, measure: Measure) {
-    let (storing, note) = (settings.data_path.join("metadata.mfs.back.tmp"), settings.run.join("tight"));
-    // While it writes them, part of the room is taken already.
-    let begun = storing.exists();
-    let Some(room) = measure(Path::new(&settings.mount_point)) else { return };
-    let needed = metadata_mib(&settings.data_path);
-    if begun || storing.exists() {
-        return;
-    }
-    let noted = note.exists();
-    if room.free >= if noted { needed * 5 / 4 } else { needed } {
-        let _ = files::remove(&note);
-    // Freed space may show a moment later: the next look judges whether that was enough.
-    } else if !drop_outlived(settings) {
-        if !noted {
-            let point = &settings.mount_point;
-            let words = format!(
-                "{} MiB free on {point}: mfsmaster needs {needed} MiB to store its metadata at the next full hour, and ends without them",
-                room.free
-            );
-            log(&format!("space: {words}"));
-            alert(Severity::Critical, "volume-low", &format!("{words}: free or add space before (mfsctl grow)"));
-        }
-        let _ = files::put(&note, &needed.to_string());
-    }
-}
-
-/// What the largest file of metadata takes.
-pub fn metadata_mib(data: &Path) -> u64 {
-    let entries = fs::read_dir(data).into_iter().flatten().flatten();
-    let metadata = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with("metadata.mfs"));
-    metadata.filter_map(|entry| entry.metadata().ok()).map(|meta| meta.len() / MIB + 1).max().unwrap_or(0)
-}
-
-fn keep_reserve(settings: &Settings, room: Room, sizes: Sizes) {
-    let file = home(settings).join("reserve");
-    if let Ok(meta) = fs::metadata(&file) {
-        // Another size was set, or the volume has grown.
-        let has = meta.len() / MIB;
-        if has == sizes.reserve || room.free + has < sizes.reserve * 4 {
-            return;
-        }
-        let _ = fs::remove_file(&file);
-    }
-    if sizes.reserve == 0 || room.free < sizes.reserve * 3 {
-        return;
-    }
-    let new = file.with_extension("new");
-    let made = file.parent().map_or(Ok(()), files::make_private).and_then(|()| {
-        fallocate(File::create(&new)?, FallocateFlags::empty(), 0, sizes.reserve * MIB)?;
-        fs::rename(&new, &file)
-    });
-    match made {
-        Ok(()) => log(&format!("space: {} MiB in reserve at {}", sizes.reserve, file.display())),
-        Err(why) => {
-            let _ = fs::remove_file(&new);
-            log(&format!("space: no reserve: {why}"));
-        }
-    }
-}
-
-/// Bytes taken behind the end of a file.
-fn behind(file: &File) -> Option<(u64, u64)> {
-    let meta = file.metadata().ok()?;
-    Some(((meta.blocks() * 512).saturating_sub(meta.len()), meta.len()))
-}
-
-/// Blocks behind the end of the changelog being written: what mfsmaster appends needs no free space then. Opened it may be renamed at any moment;
-/// it is never made.
-fn keep_room_ahead(settings: &Settings, room: Room, sizes: Sizes) {
-    let Ok(log) = OpenOptions::new().write(true).open(settings.data_path.join("changelog.0.mfs")) else { return };
-    if let Some((ahead, size @ 1..)) = behind(&log)
-        && ahead < sizes.ahead * MIB / 2
-        && room.free >= sizes.ahead
-    {
-        let _ = fallocate(&log, FallocateFlags::KEEP_SIZE, 0, size + sizes.ahead * MIB);
-    }
-}
-
-/// Changelogs that are no longer written give their room back. After two minutes without a change mfsmaster has closed one.
-fn trim_old_logs(data: &Path) {
-    for entry in fs::read_dir(data).into_iter().flatten().flatten() {
-        let name = entry.file_name();
-        let old = name.to_str().and_then(|name| name.strip_prefix("changelog.")).is_some_and(|rest| !rest.starts_with("0."));
-        let Some(log) = old.then(|| OpenOptions::new().write(true).open(entry.path()).ok()).flatten() else { continue };
-        let closed = log
-            .metadata()
-            .and_then(|meta| meta.modified())
-            .is_ok_and(|changed| SystemTime::now().duration_since(changed).is_ok_and(|ago| ago > Duration::from_secs(120)));
-        if let Some((MIB.., size)) = behind(&log)
-            && closed
-        {
-            let _ = log.set_len(size);
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    struct Volume(tempfile::TempDir, Settings);
-
-    /// Its volume seems to have 1000 MiB, and as many free as the file beside it says.
-    fn volume(free: u64) -> Volume {
-        let dir = tempfile::tempdir().unwrap();
-        let text = format!("NODE=m1 PEER=m2 VIP=10.0.0.9 RUN={0}/run MOUNT_POINT={0}/data DATA_PATH={0}/data/mfs", dir.path().display());
-        ["run", "data/mfs"].iter().for_each(|sub| fs::create_dir_all(dir.path().join(sub)).unwrap());
-        let volume = Volume(dir, Settings::parse(&text).unwrap());
-        volume.room(free);
-        volume
-    }
-
-    fn seeming(point: &Path) -> Option<Room> {
-        Some(Room { free: files::first_line(&point.with_file_name("free"))?.parse().ok()?, size: 1000 })
-    }
-
-    impl Volume {
-        fn room(&self, free: u64) {
-            files::put(&self.0.path().join("free"), &free.to_string()).unwrap();
-        }
-        fn look(&self) -> String {
-            let room = watch(&self.1, seeming).unwrap();
-            keep(&self.1, room, true, seeming);
-            files::first_line(&self.1.run.join("space")).unwrap()
-        }
-        fn path(&self, sub: &str) -> PathBuf {
-            self.0.path().join(sub)
-        }
-    }
-
-    #[test]
-    fn the_reserve_is_made_given_up_and_made_again_only_with_ample_room() {
-        let volume = volume(800);
-        volume.look();
-        let reserve = volume.path("data/.mfs-ha/reserve");
-        assert_eq!(fs::metadata(&reserve).unwrap().blocks() * 512 / MIB, 50);
-        for (free, state, kept) in [
-            (800, "ok 800 1000 50", true),
-            (49, "low 49 1000 50", true),
-            (5, "full 5 1000 50", false),
-            (55, "full 55 1000 0", false),
-            (60, "full 60 1000 0", false),
-            (120, "low 120 1000 0", false),
-            (149, "low 149 1000 0", false),
-            (150, "ok 150 1000 0", true),
-        ] {
-            volume.room(free);
-            assert_eq!((volume.look().as_str(), reserve.exists()), (state, kept));
-        }
-    }
-
-    #[test]
-    fn too_little_room_for_the_next_metadata_is_noted_and_older_sets_go_first() {
-        let volume = volume(800);
-        volume.look();
-        File::create(volume.path("data/mfs/metadata.mfs.back")).unwrap().set_len(300 * MIB).unwrap();
-        let set = volume.path("data/.mfs-ha/20260101T000000");
-        fs::create_dir(&set).unwrap();
-        File::open(&set).unwrap().set_modified(SystemTime::now() - Duration::from_secs(600)).unwrap();
-        volume.room(290);
-        fs::write(volume.path("data/mfs/metadata.mfs.back.tmp"), "").unwrap();
-        volume.look();
-        assert!(set.exists() && volume.look() == "ok 290 1000 50", "half written they have taken their room");
-        fs::remove_file(volume.path("data/mfs/metadata.mfs.back.tmp")).unwrap();
-        volume.look();
-        assert!(!set.exists() && !volume.path("run/tight").exists());
-        volume.look();
-        assert_eq!((volume.look().as_str(), files::first_line(&volume.path("run/tight")).unwrap().as_str()), ("low 290 1000 50", "301"));
-        volume.room(400);
-        volume.look();
-        assert_eq!(volume.look(), "ok 400 1000 50");
-    }
-
-    #[test]
-    fn the_changelog_being_written_gets_room_ahead_and_old_ones_give_it_back() {
-        let volume = volume(800);
-        let (log, old) = (volume.path("data/mfs/changelog.0.mfs"), volume.path("data/mfs/changelog.1.mfs"));
-        fs::write(&log, "1: 1|A()\n").unwrap();
-        volume.look();
-        let taken = |path: &Path| fs::metadata(path).unwrap().blocks() * 512;
-        assert!(taken(&log) >= 7 * MIB && fs::read_to_string(&log).unwrap() == "1: 1|A()\n");
-        fs::rename(&log, &old).unwrap();
-        volume.look();
-        assert!(!log.exists(), "it makes none");
-        File::options().write(true).open(&old).unwrap().set_modified(SystemTime::now() - Duration::from_secs(600)).unwrap();
-        volume.look();
-        assert_eq!(fs::read_to_string(&old).unwrap(), "1: 1|A()\n");
-    }
 }
