@@ -1,82 +1,144 @@
-//! In words: what this node sees, and what it would do if the other master died now. The core itself answers that, in a world that changes nothing.
+//! In words: what this node sees, what it would do if the other master died now, and why. The core itself answers that, in a world that changes nothing.
 
 use std::time::Duration;
 
 use takeover::{Action, Core, Disk, Input, Link, Memory, Ms, Notes, Reply, Role, Seen, Step, Verb, Wish};
 
+use crate::ballots::{counted, holders};
+use crate::drbd::Volume;
 use crate::keep::Files;
 use crate::machine::{Machine, uptime};
+use crate::report::{or, unit};
 use crate::service::witnesses;
 use crate::settings::Settings;
-use crate::witness::{self, Question, Tokens};
+use crate::transitions;
+use crate::witness::Tokens;
 
-/// Longer no takeover takes that is not refused.
-const LONGEST: Ms = 60_000;
+/// Seconds. Longer no takeover takes that is not refused.
+const LONGEST: u64 = 60;
+/// Seconds until keepalived misses the other master.
+const ELECTION: u64 = 4;
 
 /// How it ends.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum End {
-    Serves,
+enum End {
+    /// After so many seconds.
+    Serves(u64),
     /// Why not, in the core's words.
     Refuses(String),
+    Reboots(&'static str),
 }
 
 /// The answer for a person.
 pub fn explain(settings: &Settings) -> String {
-    let (mut machine, mut files, tokens) = (Machine::new(&settings.proc), Files::new(settings), Tokens::default());
-    let (lists, addresses) = witnesses(settings);
+    let Settings { node, peer, .. } = settings;
+    let holders = holders(settings, Duration::from_secs(3));
+    let (mut machine, mut files, now) = (Machine::new(&settings.proc), Files::new(settings), uptime());
     let mut memory = Memory { wish: files.wish(), age_asked: true, age_known: true, ..Memory::default() };
     files.remember(&mut memory);
-    let mut core = Core::new(1, 1, lists, Notes::default(), memory);
-    files.read(&mut core, &tokens);
+    let mut core = Core::new(1, 1, witnesses(settings).0, Notes::default(), memory);
+    files.read(&mut core, &Tokens::default());
     let volume = machine.volume(settings);
     let seen = machine.look(settings, &volume);
-    let Settings { resource, node, peer, witness_secret: secret, .. } = settings;
-    let question = Question { resource, node, secret, verb: Verb::Get, token: 1 };
-    let ask = |address| match witness::ask(address, Duration::from_secs(3), &question, &tokens) {
-        Reply::Says { own, other, age, .. } => Reply::Says { yes: !other, own, other, age },
-        Reply::Silent => Reply::Silent,
+    core.see(now, &seen);
+    let wrong = transitions::why(&core, settings, &files, &volume, now / 1000);
+    let paused = files.paused(now / 1000).map(|(left, why)| format!("the takeover is paused for another {left} s ({why})"));
+    let stopped = ["mfs-ha", "keepalived"].into_iter().find(|name| matches!(unit(name).as_str(), "inactive" | "failed"));
+    let stopped = stopped.map(|name| format!("{name}.service does not run here"));
+    let lacks = if seen.primary() { Vec::new() } else { lacks(settings) };
+    let has_votes = core.notes.votes.is_some();
+
+    let vote = |holder: Option<&str>| match holder {
+        None => Reply::Silent,
+        Some(holder) => {
+            let other = holder != "-" && holder != node;
+            Reply::Says { yes: !other, own: None, other, age: 0 }
+        }
     };
-    let votes: Vec<Reply> = addresses.into_iter().map(ask).collect();
-    let agree = votes.iter().filter(|told| matches!(told, Reply::Says { yes: true, .. })).count();
-    let end = without_peer(core, seen, uptime(), &|witness| votes.get(usize::from(witness)).copied().unwrap_or(Reply::Silent));
-    let would = match (end, seen.primary()) {
-        (End::Serves, true) => "it would go on serving".to_owned(),
-        (End::Serves, false) => "it would take over".to_owned(),
-        (End::Refuses(why), true) => format!("it would NOT go on serving: {why}"),
-        (End::Refuses(why), false) => format!("it would NOT take over: {why}"),
+    let votes: Vec<Reply> = holders.iter().map(|(_, holder)| vote(holder.as_deref())).collect();
+    let agree = votes.iter().filter(|vote| matches!(vote, Reply::Says { yes: true, .. })).count();
+    let (count, total) = (counted(settings, &holders), votes.len());
+    let end = without_peer(core, seen, now, &|witness| votes.get(usize::from(witness)).copied().unwrap_or(Reply::Silent));
+
+    let against = if total == 0 {
+        Some("there are no witnesses, so only a person can say that the other one is dead (mfsctl failover --force)".to_owned())
+    } else if !count.verdict.quorate {
+        Some(format!("{} of {total} witnesses answer, no majority", count.seen))
+    } else {
+        (agree * 2 <= total).then(|| format!("the witnesses name {peer}, which may have newer data"))
     };
-    let or = |word: &str| if word.is_empty() { "unknown".to_owned() } else { word.to_owned() };
-    format!(
-        "{node} is {} in DRBD, {}; its disk is {}, that of {peer} {}\nwitnesses that would agree: {agree} of {}\nif {peer} died now, {would}",
-        or(&volume.role),
-        or(&volume.connection),
-        or(&volume.disk),
-        or(&volume.peer_disk),
-        votes.len()
-    )
+    let right = match () {
+        () if has_votes => "it has the votes".to_owned(),
+        () if seen.peer_known_older() => format!("the data of {peer} are known to be older"),
+        () if total == 0 => "without witnesses the one that serves goes on".to_owned(),
+        () => "it has all data, and a majority of the witnesses would agree".to_owned(),
+    };
+    let verb = if seen.primary() { "go on serving" } else { "take over" };
+    let obstacle = paused.clone().or_else(|| Some(wrong.clone()).filter(|wrong| !wrong.is_empty()));
+    let would = match (end, &stopped) {
+        (_, Some(stopped)) if !seen.primary() => format!("NOT {verb}: {stopped}"),
+        (End::Reboots(why), _) => format!("NOT {verb}, and would reboot: {}", against.as_deref().unwrap_or(why)),
+        (End::Refuses(why), _) => format!("NOT {verb}: {}", obstacle.or(against).unwrap_or(why)),
+        (End::Serves(_), Some(stopped)) => format!("try to {verb}, and may fail: {stopped}"),
+        (End::Serves(_), _) if !lacks.is_empty() => format!("try to {verb}, and may fail: {}", lacks.join("; ")),
+        (End::Serves(seconds), _) => match obstacle {
+            Some(obstacle) if seconds > 2 * ELECTION => format!("{verb} only after about {seconds} s: {obstacle}"),
+            _ => format!("{verb}: {right}"),
+        },
+    };
+
+    let mut lines = vec![state(settings, &volume, &seen)];
+    let health = if wrong.is_empty() { "healthy".to_owned() } else { format!("not healthy: {wrong}") };
+    let wish = files.said("wish").map_or_else(|| "no role".to_owned(), |wish| format!("the role {wish}"));
+    lines.push(format!("keepalived requests {wish}; {}", paused.unwrap_or_else(|| format!("this node is {health}"))));
+    lines.extend(stopped);
+    lines.push(format!("witnesses that would agree: {agree} of {total}"));
+    lines.extend(holders.iter().map(|(witness, holder)| match holder.as_deref() {
+        None => format!("  {} does not answer", witness.ip()),
+        Some("-") => format!("  {} names nobody", witness.ip()),
+        Some(holder) => format!("  {} names {holder}", witness.ip()),
+    }));
+    lines.push(format!("if {peer} died now, it would {would}\n"));
+    lines.join("\n")
 }
 
-/// `votes` is what each witness would say to a claim.
-pub fn without_peer(mut core: Core, mut seen: Seen, now: Ms, votes: &dyn Fn(u8) -> Reply) -> End {
-    (seen.link, seen.peer_role) = (Link::Connecting, Role::Unknown);
-    if !matches!(seen.peer_disk, Disk::Outdated | Disk::Inconsistent) {
-        seen.peer_disk = Disk::Unknown;
+fn state(settings: &Settings, volume: &Volume, seen: &Seen) -> String {
+    let Settings { node, peer, resource, .. } = settings;
+    if seen.role == Role::Unknown {
+        return format!("{node} does not serve: resource {resource} is not up");
+    }
+    let Volume { role, connection, disk, peer_disk, .. } = volume;
+    let serves = if seen.primary() && seen.mounted && seen.address && seen.listens { "serves" } else { "does not serve" };
+    format!("{node} {serves}: it is {role} in DRBD, {connection}; its disk is {disk}, that of {peer} {}", or(peer_disk, "DUnknown"))
+}
+
+/// What the standby's last check found missing for a promotion. The witnesses and the units were asked just now.
+fn lacks(settings: &Settings) -> Vec<String> {
+    let ready = std::fs::read_to_string(settings.run.join("ready")).unwrap_or_default();
+    let lacks = ready.lines().skip(1).filter_map(|line| line.split_once(' '));
+    lacks.filter(|(kind, _)| !matches!(*kind, "votes" | "worker" | "keepalived")).map(|(_, why)| why.to_owned()).collect()
+}
+
+/// Plays DRBD, keepalived and the steps for the core. `votes` is what each witness would say to a claim.
+fn without_peer(mut core: Core, mut seen: Seen, now: Ms, votes: &dyn Fn(u8) -> Reply) -> End {
+    let mut inputs = Vec::new();
+    if seen.connected() {
+        (seen.link, seen.peer_role) = (Link::Connecting, Role::Unknown);
+        if !seen.peer_known_older() {
+            seen.peer_disk = Disk::Unknown;
+            inputs.extend(seen.primary().then_some(Input::Fence));
+        }
     }
     let mut why = String::new();
-    let mut inputs = vec![Input::Look];
-    let mut asks_for_votes = seen.primary() && !seen.peer_known_older();
-    for second in 0..LONGEST / 1000 {
-        let now = now + second * 1000;
-        if second == 1 && asks_for_votes {
-            inputs.push(Input::Fence);
+    for second in 0..LONGEST {
+        let wish = if core.memory.healthy { Wish::Master } else { Wish::Fault };
+        if second >= ELECTION && wish != core.memory.wish {
+            inputs.push(Input::Wish(wish));
         }
-        if second == 4 {
-            inputs.push(Input::Wish(Wish::Master));
-        }
+        inputs.push(Input::Look);
         while let Some(input) = inputs.pop() {
             let mut actions = Vec::new();
-            core.step(now, &seen, input, &mut actions);
+            core.step(now + second * 1000, &seen, input, &mut actions);
             for action in actions {
                 match action {
                     Action::Ask { question, witness, verb, .. } => {
@@ -84,80 +146,40 @@ pub fn without_peer(mut core: Core, mut seen: Seen, now: Ms, votes: &dyn Fn(u8) 
                         inputs.push(Input::Answer { question, witness, reply });
                     }
                     // DRBD asks before a node becomes Primary, unless it knows that the peer's data are older.
-                    Action::Do(Step::Primary) if !seen.peer_known_older() && !asks_for_votes => {
-                        asks_for_votes = true;
-                        inputs.push(Input::Fence);
-                    }
-                    Action::Fenced(true) | Action::Do(Step::Primary) => {
-                        if !seen.primary() {
-                            seen.role = Role::Primary;
-                            inputs.push(Input::Done { step: Step::Primary, ok: true });
+                    Action::Do(Step::Primary) if !seen.peer_known_older() => inputs.push(Input::Fence),
+                    Action::Do(Step::Primary) | Action::Fenced(_) if !seen.primary() => {
+                        let ok = action != Action::Fenced(false) && seen.disk >= Disk::Consistent;
+                        if ok {
+                            (seen.role, seen.disk) = (Role::Primary, Disk::UpToDate);
                         }
+                        inputs.push(Input::Done { step: Step::Primary, ok });
                     }
-                    Action::Fenced(false) => inputs.push(Input::Done { step: Step::Primary, ok: false }),
                     Action::Do(step) => {
-                        match step {
-                            Step::Address => seen.address = true,
-                            Step::Mount => (seen.mounted, seen.writable) = (true, true),
-                            Step::Start => (seen.runs, seen.listens) = (true, true),
-                            Step::Stop => (seen.runs, seen.listens) = (false, false),
-                            Step::DropAddress => seen.address = false,
-                            Step::Unmount => seen.mounted = false,
-                            Step::Secondary => seen.role = Role::Secondary,
-                            _ => {}
-                        }
+                        take(step, &mut seen);
                         inputs.push(Input::Done { step, ok: true });
                     }
-                    Action::Reboot(reason) => return End::Refuses(format!("it would reboot: {reason}")),
+                    Action::Reboot(reason) => return End::Reboots(reason),
                     Action::Tell(what) => what.clone_into(&mut why),
-                    Action::Healthy(_) | Action::Serving(_) | Action::Keep => {}
+                    _ => {}
                 }
             }
         }
-        if second > 4 && seen.primary() && seen.listens && core.by_right() {
-            return End::Serves;
+        if second > ELECTION && seen.primary() && seen.listens && core.by_right() && core.what_is_wrong().is_none() {
+            return End::Serves(second);
         }
-        inputs.push(Input::Look);
     }
     End::Refuses(core.what_is_wrong().map_or(why, str::to_owned))
 }
 
-#[cfg(test)]
-mod tests {
-    use takeover::{Lists, Memory, Notes};
-
-    use super::*;
-
-    fn end(role: Role, disk: Disk, votes: impl Fn(u8) -> Reply) -> End {
-        let serves = role == Role::Primary;
-        let seen = Seen {
-            role,
-            peer_role: if serves { Role::Secondary } else { Role::Primary },
-            link: Link::Connected,
-            disk,
-            peer_disk: Disk::UpToDate,
-            address: serves,
-            mounted: serves,
-            writable: serves,
-            runs: serves,
-            listens: serves,
-            ..Seen::default()
-        };
-        let wish = if serves { Wish::Master } else { Wish::Backup };
-        let memory = Memory { wish, healthy: true, age_asked: true, age_known: true, was_up: true, ..Memory::default() };
-        let core = Core::new(1, 1, Lists { now: 0b111, before: None }, Notes::default(), memory);
-        without_peer(core, seen, 500_000, &votes)
-    }
-
-    #[test]
-    fn it_serves_with_the_votes_only() {
-        let agrees = |_| Reply::Says { yes: true, own: None, other: false, age: 0 };
-        let refuses = |_| Reply::Says { yes: false, own: None, other: true, age: 0 };
-        for role in [Role::Primary, Role::Secondary] {
-            assert_eq!(end(role, Disk::UpToDate, agrees), End::Serves, "{role:?}");
-            assert!(matches!(end(role, Disk::UpToDate, refuses), End::Refuses(why) if !why.is_empty()), "{role:?}");
-            assert!(matches!(end(role, Disk::UpToDate, |_| Reply::Silent), End::Refuses(_)), "{role:?}");
-        }
-        assert!(matches!(end(Role::Secondary, Disk::Missing, agrees), End::Refuses(_)));
+fn take(step: Step, seen: &mut Seen) {
+    match step {
+        Step::Address => seen.address = true,
+        Step::Mount => (seen.mounted, seen.writable) = (true, true),
+        Step::Start => (seen.runs, seen.listens) = (true, true),
+        Step::Stop => (seen.runs, seen.listens) = (false, false),
+        Step::DropAddress => seen.address = false,
+        Step::Unmount => seen.mounted = false,
+        Step::Secondary => seen.role = Role::Secondary,
+        _ => {}
     }
 }

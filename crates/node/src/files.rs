@@ -3,23 +3,33 @@
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::{Duration, Instant};
+
+use rustix::fs::{FlockOperation, flock};
 
 /// The first line; `None` where there is no file, or nothing in it.
 pub fn first_line(path: &Path) -> Option<String> {
-    let text = fs::read_to_string(path).ok()?;
-    text.lines().next().filter(|line| !line.is_empty()).map(str::to_owned)
+    let text = fs::read(path).ok()?;
+    String::from_utf8_lossy(&text).lines().next().filter(|line| !line.is_empty()).map(str::to_owned)
+}
+
+/// Where its next text is written first. Commands and the service's threads write the same files at once.
+fn draft(path: &Path) -> PathBuf {
+    static NUMBER: AtomicU32 = AtomicU32::new(0);
+    let mut name = path.as_os_str().to_owned();
+    name.push(format!(".new.{}.{}", std::process::id(), NUMBER.fetch_add(1, Ordering::Relaxed)));
+    name.into()
 }
 
 /// A reader sees the old text or the new one. Where there is no room for a second file it is written in place: with a full /run a sick master
 /// still steps down.
 pub fn put(path: &Path, text: &str) -> io::Result<()> {
-    let new = path.with_extension("new");
-    let put = fs::write(&new, format!("{text}\n")).and_then(|()| fs::rename(&new, path));
-    put.or_else(|_| {
+    let (new, text) = (draft(path), format!("{text}\n"));
+    fs::write(&new, &text).and_then(|()| fs::rename(&new, path)).or_else(|_| {
         let _ = fs::remove_file(&new);
         let mut file = fs::OpenOptions::new().write(true).open(path)?;
-        let text = format!("{text}\n");
         file.write_all(text.as_bytes())?;
         file.set_len(text.len() as u64)
     })
@@ -27,12 +37,30 @@ pub fn put(path: &Path, text: &str) -> io::Result<()> {
 
 /// As [`put`], and it survives a power cut, by its name too.
 pub fn put_durable(path: &Path, text: &str) -> io::Result<()> {
-    let new = path.with_extension("new");
-    let mut file = File::create(&new)?;
-    file.write_all(format!("{text}\n").as_bytes())?;
-    file.sync_all()?;
-    fs::rename(&new, path)?;
+    let new = draft(path);
+    let written = File::create(&new).and_then(|mut file| {
+        file.write_all(format!("{text}\n").as_bytes())?;
+        file.sync_all()?;
+        fs::rename(&new, path)
+    });
+    if written.is_err() {
+        let _ = fs::remove_file(&new);
+    }
+    written?;
     path.parent().map_or(Ok(()), |parent| File::open(parent)?.sync_all())
+}
+
+/// A lock that others take with `flock`, held until the file is dropped; `None` where it is not had within that time.
+pub fn lock(path: &Path, patience: Duration) -> Option<File> {
+    let (file, begin, mut nap) = (File::create(path).ok()?, Instant::now(), Duration::from_millis(1));
+    while flock(&file, FlockOperation::NonBlockingLockExclusive).is_err() {
+        if begin.elapsed() >= patience {
+            return None;
+        }
+        std::thread::sleep(nap);
+        nap = (nap * 2).min(Duration::from_millis(50));
+    }
+    Some(file)
 }
 
 /// Removes it, also where there is none.
@@ -70,5 +98,23 @@ mod tests {
         }
         assert!(put_durable(&dir.path().join("none/file"), "").is_err());
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
+    }
+
+    #[test]
+    fn two_writers_never_show_a_reader_half_a_text() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = &dir.path().join("wish");
+        put(file, "stop").unwrap();
+        std::thread::scope(|scope| {
+            for word in ["stop", "undecided"] {
+                scope.spawn(move || {
+                    for _ in 0..300 {
+                        put(file, word).unwrap();
+                        let seen = fs::read_to_string(file).unwrap();
+                        assert!(seen == "stop\n" || seen == "undecided\n", "{seen:?}");
+                    }
+                });
+            }
+        });
     }
 }

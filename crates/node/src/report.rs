@@ -5,65 +5,71 @@ use std::process::Command;
 use std::time::Duration;
 
 use crate::ballots::holders;
+use crate::commands::Signs;
 use crate::keep::Files;
 use crate::machine::{Machine, uptime};
 use crate::program::run;
 use crate::settings::Settings;
 
-const PATIENCE: Duration = Duration::from_secs(5);
+/// systemd answers late on a machine under load, and while it reads its units again.
+const PATIENCE: Duration = Duration::from_secs(20);
 
-struct Report(String);
+/// Lines of `key=value`.
+#[derive(Default)]
+pub struct Report(pub String);
 
 impl Report {
-    fn say(&mut self, key: &str, value: impl Display) {
+    pub fn say(&mut self, key: &str, value: impl Display) {
         let _ = writeln!(self.0, "{key}={value}");
     }
 }
 
-fn yes_no(yes: bool) -> &'static str {
+pub fn yes_no(yes: bool) -> &'static str {
     if yes { "yes" } else { "no" }
 }
 
+/// That word, or the other one where it is empty.
+pub fn or<'a>(word: &'a str, other: &'a str) -> &'a str {
+    if word.is_empty() { other } else { word }
+}
+
+/// What systemctl says, its warnings included.
+fn systemctl(words: &[&str]) -> String {
+    run(PATIENCE, Command::new("systemctl").args(words)).unwrap_or_else(|said| said)
+}
+
 /// The state of systemd's unit.
-fn unit(name: &str) -> String {
-    let said = run(PATIENCE, Command::new("systemctl").args(["is-active", name])).unwrap_or_else(|said| said);
-    if said.is_empty() || said.contains(' ') { "unknown".to_owned() } else { said }
+pub fn unit(name: &str) -> String {
+    systemctl(&["is-active", name]).lines().find(|line| !line.is_empty() && !line.contains(' ')).unwrap_or("unknown").to_owned()
 }
 
 pub fn status(settings: &Settings) -> String {
-    let (files, mut machine, now) = (Files::new(settings), Machine::new(&settings.proc), uptime() / 1000);
-    let volume = machine.volume(settings);
-    let seen = machine.look(settings, &volume);
-    let or = |word: &str, other: &str| if word.is_empty() { other.to_owned() } else { word.to_owned() };
+    let (files, now) = (Files::new(settings), uptime() / 1000);
+    let (volume, signs) = (Machine::new(&settings.proc).volume(settings), Signs::read(settings));
     let said = |name: &str| files.said(name).unwrap_or_default();
     let reason = |name: &str| files.in_force(name, now).map(|(_, why)| why).unwrap_or_default();
-    let master = run(PATIENCE, Command::new("systemctl").args(["show", "-p", "ActiveState", "moosefs-master"])).unwrap_or_default();
-    let paused = ["hold", "restarting"].map(reason).into_iter().find(|why| !why.is_empty()).unwrap_or_default();
-    let mut report = Report(String::new());
-    for (key, value) in [
-        ("node", settings.node.clone()),
-        ("wish", or(&said("wish"), "none")),
-        ("role", or(&volume.role, "unknown")),
-        ("peer_role", or(&volume.peer_role, "Unknown")),
-        ("connection", or(&volume.connection, "unknown")),
-        ("disk", or(&volume.disk, "unknown")),
-        ("peer_disk", or(&volume.peer_disk, "DUnknown")),
-        ("mounted", yes_no(seen.mounted).to_owned()),
-        ("master", master.trim_start_matches("ActiveState=").to_owned()),
-        ("listening", yes_no(seen.listens).to_owned()),
-        ("vip", yes_no(seen.address).to_owned()),
-        ("health", or(&said("health"), "unknown")),
-        ("why", said("why")),
-        ("fault", reason("fault")),
-        ("hold", paused),
-        ("yield", reason("yield")),
-        ("switchover", said("switchover")),
-        ("space", said("space")),
-        ("holding", yes_no(files.votes().is_some()).to_owned()),
-        ("witnesses", crate::service::witnesses(settings).1.len().to_string()),
-    ] {
-        report.say(key, value);
-    }
+    let master = systemctl(&["show", "-p", "ActiveState", &settings.master_unit]);
+    let mut report = Report::default();
+    report.say("node", &settings.node);
+    report.say("wish", &signs.wish);
+    report.say("role", or(&volume.role, "unknown"));
+    report.say("peer_role", or(&volume.peer_role, "Unknown"));
+    report.say("connection", or(&volume.connection, "unknown"));
+    report.say("disk", or(&volume.disk, "unknown"));
+    report.say("peer_disk", or(&volume.peer_disk, "DUnknown"));
+    report.say("mounted", yes_no(signs.mounted));
+    report.say("master", master.lines().find_map(|line| line.strip_prefix("ActiveState=")).unwrap_or_default());
+    report.say("listening", yes_no(signs.listens));
+    report.say("vip", yes_no(signs.address));
+    report.say("health", or(&said("health"), "unknown"));
+    report.say("why", said("why"));
+    report.say("fault", reason("fault"));
+    report.say("hold", files.paused(now).map(|(_, why)| why).unwrap_or_default());
+    report.say("yield", reason("yield"));
+    report.say("switchover", said("switchover"));
+    report.say("space", said("space"));
+    report.say("holding", yes_no(files.votes().is_some()));
+    report.say("witnesses", crate::service::witnesses(settings).1.len());
     report.0
 }
 
@@ -78,12 +84,14 @@ pub fn report(settings: &Settings) -> String {
     };
     report.say("fault_left", left("fault"));
     report.say("hold_left", left("hold"));
-    report.say("hold_by", text("hold").lines().nth(1).unwrap_or_default());
+    report.say("hold_by", text("hold").lines().nth(1).filter(|_| !left("hold").is_empty()).unwrap_or_default());
     report.say("restarting_left", left("restarting"));
     report.say("busy", yes_no(settings.run.join("busy").exists()));
-    for (key, name) in [("keepalived", "keepalived"), ("worker", "mfs-ha"), ("agent", "mfs-ha-agent")] {
-        report.say(key, unit(name));
-    }
+    report.say("keepalived", unit("keepalived"));
+    // One unit does the work of both, and every version of mfsctl asks for both.
+    let service = unit("mfs-ha");
+    report.say("worker", &service);
+    report.say("agent", &service);
     report.say("lost_since", since("lost"));
     report.say("ready_age", since("ready"));
     text("ready").lines().skip(1).for_each(|lack| report.say("lacks", lack));
@@ -112,5 +120,5 @@ pub fn votes(settings: &Settings) -> String {
         };
         format!("{}: {holder}\n", witness.ip())
     };
-    holders(settings, Duration::from_secs(8)).into_iter().map(line).collect()
+    holders(settings, Duration::from_secs(settings.witness_wait)).into_iter().map(line).collect()
 }

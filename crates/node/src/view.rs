@@ -6,56 +6,52 @@
 use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::Write;
-use std::path::PathBuf;
-use std::process::{Command, ExitCode, ExitStatus, Stdio};
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitCode, Stdio};
 use std::thread;
 use std::time::Duration;
 
-use rustix::fs::{FlockOperation, flock};
-
+use crate::commands::signals;
 use crate::drbd::Volume;
-use crate::machine::{Machine, mounted, uptime};
+use crate::machine::{Machine, mounted};
 use crate::program::run;
 use crate::settings::Settings;
-use crate::{files, log};
+use crate::{die, end, files, log};
 
 const NAME: &str = "mfs-ha-view";
 const BASE: &str = "mfs-ha-view-base";
 /// MiB that the replay of the file system's log may take. Without room for that a sound volume would look broken.
 const ROOM: u64 = 16;
-const SHORT: Duration = Duration::from_secs(5);
+/// The device mapper waits for udev, which takes its time on a busy machine.
+const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Runs a program with the directory in `VIEW`, for reading.
 pub fn command(settings: &Settings, mut words: impl Iterator<Item = OsString>) -> ExitCode {
-    let Some(program) = words.next() else {
-        log("view: give a program");
-        return ExitCode::from(64);
-    };
-    let mut reader = Command::new(program);
+    let Some(program) = words.next() else { return die("view: give a program", 64) };
+    let mut reader = Command::new(&program);
     reader.args(words);
-    match read(settings, &mut reader) {
-        Ok(status) if status.success() => ExitCode::SUCCESS,
-        Ok(_) => fail("it cannot be read"),
-        Err(why) => fail(&why),
-    }
+    let read = with(settings, |directory, how| {
+        let ended = signals::unblocked(|| reader.env("VIEW", directory).env("VIEW_HOW", how).spawn()).and_then(|mut child| child.wait());
+        match ended {
+            Ok(status) if status.success() => Ok(()),
+            Ok(_) => Err("it cannot be read".to_owned()),
+            Err(error) => Err(format!("{}: {error}", program.to_string_lossy())),
+        }
+    });
+    end(read, "view")
 }
 
-#[expect(clippy::print_stderr, reason = "mfsctl reads it")]
-fn fail(why: &str) -> ExitCode {
-    eprintln!("mfs-ha: view: {why}");
-    ExitCode::FAILURE
-}
-
-fn read(settings: &Settings, reader: &mut Command) -> Result<ExitStatus, String> {
+/// Calls the reader with the data directory as this side has it, and with how it is read.
+///
+/// # Errors
+/// Why it cannot be read, or why what was read does not count.
+pub fn with<T>(settings: &Settings, reader: impl FnOnce(&Path, &str) -> Result<T, String>) -> Result<T, String> {
     let mut machine = Machine::new(&settings.proc);
-    let mut seen_by = |directory: PathBuf, how: &str| {
-        reader.env("VIEW", directory).env("VIEW_HOW", how).status().map_err(|e| format!("{}: {e}", reader.get_program().to_string_lossy()))
-    };
     if let Some(source) = mounted(&machine.mounts(), &settings.mount_point) {
         if source != settings.device {
             return Err(format!("{source} is mounted on {}, not {}", settings.mount_point, settings.device));
         }
-        return seen_by(settings.data_path.clone(), "the mounted volume");
+        return reader(&settings.data_path, "the mounted volume");
     }
     let volume = machine.volume(settings);
     if volume.role.is_empty() {
@@ -67,26 +63,26 @@ fn read(settings: &Settings, reader: &mut Command) -> Result<ExitStatus, String>
         let Volume { connection, disk, peer_role, .. } = &volume;
         return Err(format!("it is {connection}, {disk}, and the peer is {peer_role}: it receives the peer's writes"));
     }
-    let lock = File::create(settings.run.join("view.lock")).map_err(|e| e.to_string())?;
-    let until = uptime() + 30_000;
-    while flock(&lock, FlockOperation::NonBlockingLockExclusive).is_err() {
-        if uptime() >= until {
-            return Err("another view is open".to_owned());
-        }
-        thread::sleep(Duration::from_millis(200));
-    }
+    let _lock = files::lock(&settings.run.join("view.lock"), Duration::from_secs(30)).ok_or("another view is open")?;
+    let _until_it_is_closed = signals::Deferred::begin();
     let view = View { settings };
     view.close();
-    let directory = view.open()?;
-    let status = seen_by(directory, "a snapshot of the volume")?;
+    let read = reader(&view.open()?, "a snapshot of the volume")?;
     let now = machine.volume(settings);
     match quiet {
         None if connected(&now) => Err(format!("it became {} while it was read", now.connection)),
         Some(quiet) if now.role != "Secondary" || now.peer_role != "Secondary" || received(settings) != quiet => {
             Err("a side became Primary while it was read".to_owned())
         }
-        _ => Ok(status),
+        _ => Ok(read),
     }
+}
+
+/// The lines of a program that begin so, without its warnings; `None` where there are none, or it fails.
+fn answer(command: &mut Command, begins: fn(char) -> bool) -> Option<String> {
+    let said = run(PATIENCE, command).ok()?;
+    let lines: Vec<&str> = said.lines().filter(|line| line.starts_with(begins)).collect();
+    (!lines.is_empty()).then(|| lines.join("\n"))
 }
 
 fn connected(volume: &Volume) -> bool {
@@ -98,7 +94,7 @@ fn received(settings: &Settings) -> String {
     let text = fs::read_to_string(settings.proc.join("drbd")).unwrap_or_default();
     if crate::drbd::is_nine(&text) {
         let mut status = Command::new("drbdsetup");
-        let said = run(SHORT, status.args(["status", &settings.resource, "--verbose", "--statistics"])).unwrap_or_default();
+        let said = run(PATIENCE, status.args(["status", &settings.resource, "--verbose", "--statistics"])).unwrap_or_default();
         return said.split_whitespace().filter(|word| word.starts_with("received:")).collect::<Vec<_>>().join(" ");
     }
     let volume = format!("{}:", settings.minor);
@@ -120,18 +116,17 @@ impl Drop for View<'_> {
 impl View<'_> {
     fn open(&self) -> Result<PathBuf, String> {
         let Settings { run: at, var, resource, mount_point, data_path, .. } = self.settings;
-        let lower = run(SHORT, Command::new("drbdadm").args(["sh-ll-dev", resource])).unwrap_or_default();
-        if lower.is_empty() {
-            return Err("drbdadm names no backing device".to_owned());
-        }
-        let size = run(SHORT, Command::new("blockdev").args(["--getsz", &lower])).map_err(|_| format!("{lower} cannot be read"))?;
-        let table = run(SHORT, Command::new("dmsetup").args(["table", &lower])).map_err(|_| format!("{lower} is not a logical volume"))?;
+        let (path, number) = (|sign| sign == '/', |sign: char| sign.is_ascii_digit());
+        let lower = answer(Command::new("drbdadm").args(["sh-ll-dev", resource]), path).ok_or("drbdadm names no backing device")?;
+        let size = answer(Command::new("blockdev").args(["--getsz", &lower]), number).ok_or_else(|| format!("{lower} cannot be read"))?;
+        let table =
+            answer(Command::new("dmsetup").args(["table", &lower]), number).ok_or_else(|| format!("{lower} is not a logical volume"))?;
         let kinds = table.lines().filter_map(|line| line.split(' ').nth(2));
         if let Some(kind) = kinds.into_iter().find(|kind| !matches!(*kind, "linear" | "striped")) {
             return Err(format!("{lower} has the type {kind}, which cannot be mapped a second time"));
         }
         for module in ["dm-snapshot", "loop"] {
-            let _ = run(SHORT, Command::new("modprobe").args(["-q", module]));
+            let _ = run(PATIENCE, Command::new("modprobe").args(["-q", module]));
         }
         let free = crate::release::free(var) >> 20;
         if free < ROOM {
@@ -139,11 +134,11 @@ impl View<'_> {
         }
         let changes = self.changes();
         File::create(&changes).and_then(|file| file.set_len(256 << 20)).map_err(|_| format!("{} cannot be written", var.display()))?;
-        let device =
-            run(SHORT, Command::new("losetup").args(["-f", "--show"]).arg(&changes)).map_err(|said| format!("no loop device: {said}"))?;
+        let device = run(PATIENCE, Command::new("losetup").args(["-f", "--show"]).arg(&changes))
+            .map_err(|said| format!("no loop device: {said}"))?;
         let mapped = self.map(&table, &size, &device);
         // Both go by themselves with the mapping that uses them.
-        let _ = run(SHORT, Command::new("losetup").args(["-d", &device]));
+        let _ = run(PATIENCE, Command::new("losetup").args(["-d", &device]));
         let _ = fs::remove_file(&changes);
         mapped?;
         // What cannot be mounted has nothing that could be saved; all else can be repaired.
@@ -151,7 +146,7 @@ impl View<'_> {
         files::make_private(&directory).map_err(|e| e.to_string())?;
         let mut mount = Command::new("mount");
         mount.args(["-t", "xfs", "-o", "ro,nouuid,nodev,nosuid,noexec", &format!("/dev/mapper/{NAME}")]).arg(&directory);
-        run(Duration::from_secs(60), &mut mount).map_err(|said| format!("the volume cannot be read: {said}"))?;
+        run(PATIENCE, &mut mount).map_err(|said| format!("the volume cannot be read: {said}"))?;
         let inside = data_path.strip_prefix(mount_point).unwrap_or(data_path);
         let inside = directory.join(inside);
         if inside.is_dir() { Ok(inside) } else { Err(format!("there is no {} on the volume", data_path.display())) }
@@ -176,24 +171,27 @@ impl View<'_> {
         if !made.status.success() {
             return Err(words(String::from_utf8_lossy(&made.stderr).trim()));
         }
-        run(SHORT, Command::new("dmsetup").args(["create", NAME, "--table", &snapshot])).map_err(|said| words(&said))?;
-        run(SHORT, Command::new("dmsetup").arg("mknodes")).map_err(|said| words(&said)).map(drop)
+        run(PATIENCE, Command::new("dmsetup").args(["create", NAME, "--table", &snapshot])).map_err(|said| words(&said))?;
+        run(PATIENCE, Command::new("dmsetup").arg("mknodes")).map_err(|said| words(&said)).map(drop)
     }
 
     fn close(&self) {
         let directory = self.settings.run.join("view");
         let machine = Machine::new(&self.settings.proc);
-        for _ in 0..20 {
+        for tries in 0.. {
             if mounted(&machine.mounts(), &directory.to_string_lossy()).is_none() {
                 break;
             }
-            if run(SHORT, Command::new("umount").arg(&directory)).is_err() {
+            if tries > 20 {
+                return log(&format!("view: {} stays mounted", directory.display()));
+            }
+            if run(PATIENCE, Command::new("umount").arg(&directory)).is_err() {
                 thread::sleep(Duration::from_millis(200));
             }
         }
         for name in [NAME, BASE] {
-            let there = run(SHORT, Command::new("dmsetup").args(["info", name])).is_ok();
-            if there && run(SHORT, Command::new("dmsetup").args(["remove", "--retry", name])).is_err() {
+            let there = run(PATIENCE, Command::new("dmsetup").args(["info", name])).is_ok();
+            if there && run(PATIENCE, Command::new("dmsetup").args(["remove", "--retry", name])).is_err() {
                 log(&format!("view: {name} stays"));
             }
         }
