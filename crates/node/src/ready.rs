@@ -43,7 +43,7 @@ pub struct Ready {
 
 impl Ready {
     pub fn look(&mut self, at: &Look) {
-        if at.seen.role != Role::Secondary || at.busy || at.down {
+        if at.seen.role != Role::Secondary || at.down {
             (self.at, self.deaf_since) = (None, None);
             // A look that was under way aside may write it later.
             if at.now < *self.forgets_until.get_or_insert(at.now + 120) {
@@ -59,7 +59,7 @@ impl Ready {
         let due = self.at.get_or_insert(at.now + 5);
         // What was lacking is looked at again soon.
         let soon = at.now + 40 >= *due && at.now < *due && !lacked(at.settings).is_empty();
-        if at.now >= *due || soon {
+        if !at.busy && (at.now >= *due || soon) {
             *due = at.now + 60;
             let (settings, volume) = (Arc::clone(at.settings), at.volume.clone());
             self.task.run(move || drop(prove(&settings, &volume, Some(deaf))));

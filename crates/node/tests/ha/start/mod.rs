@@ -1,1 +1,10 @@
 //! The metadata before a start of mfsmaster.
+
+mod dice;
+mod found;
+mod histories;
+mod holes;
+mod metadata;
+mod new_chunks;
+mod release;
+mod replay;
