@@ -38,7 +38,7 @@ impl<'a> Line<'a> {
 
 impl Line<'_> {
     /// What of its text copies of one history have in common: number and time of a change that a start may correct or leave out, on the
-    /// volume alone (`same_change` in `mfs-metadata/correct.sh`), and where that changes the time, nothing.
+    /// volume alone (`same_change` in `metadata/correct.rs` of the program for the nodes), and where that changes the time, nothing.
     pub fn common<'t>(&self, text: &'t [u8]) -> &'t [u8] {
         let head = text.split_inclusive(|byte| *byte == b'|').next().unwrap_or_default();
         match self.operation {

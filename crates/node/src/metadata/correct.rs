@@ -12,7 +12,7 @@ use super::edit::{Edit, replace};
 use super::{Aside, Place};
 use crate::log;
 
-const NOTHING: &str = "ACCESS(1)";
+pub const NOTHING: &str = "ACCESS(1)";
 /// Of locks, of what clients have open, or of what the master finds out again by itself: they hold nothing of files and their data. UNLOCK, the end of
 /// a write, is written before the master looks for the chunk (fs_writeend): where that is gone, it has changed nothing. Missing or immutable files are
 /// archived by chunk_fileloop_task, and not when it is read again. A flock in the metadata may have become a reader's since, which is not written.
@@ -49,6 +49,16 @@ pub fn changelogs(place: &Place, aside: &Aside, logs: &[u32], refused: &str) -> 
     Ok(())
 }
 
+/// What stands in place of the changes that an mfsmaster is known not to read, by what it says of its version.
+pub fn known_edits(path: &Path, said: &str) -> io::Result<Vec<Edit>> {
+    edits(path, release(said), "")
+}
+
+/// Whether a changelog has such changes; also where that cannot be told.
+pub fn needed(log: &Path, said: &str) -> bool {
+    !known_edits(log, said).is_ok_and(|edits| edits.is_empty())
+}
+
 /// The last number of a version 3.0; of another one, none of its faults are known.
 fn release(said: &str) -> u32 {
     let version = said.split("version: ").nth(1).unwrap_or_default();
@@ -63,7 +73,7 @@ fn release(said: &str) -> u32 {
 fn edits(path: &Path, release: u32, refused: &str) -> io::Result<Vec<Edit>> {
     let mut lines = Lines::new(File::open(path)?, u64::MAX);
     let mut history = History { release, ..History::default() };
-    let (mut at, mut left_out) = (0, None);
+    let mut at = 0;
     while let Some(taken) = lines.take()? {
         history.line += 1;
         if let Some(change) = Line::read(&lines.line).filter(|_| taken.ended) {
@@ -72,7 +82,7 @@ fn edits(path: &Path, release: u32, refused: &str) -> io::Result<Vec<Edit>> {
             history.places.insert(history.line, Spot { at, length: taken.bytes, id: change.id, time: change.time });
             let is_refused = text == refused;
             if is_refused {
-                left_out = Some(history.line);
+                history.refused = Some(history.line);
             }
             if !history.hear(change.operation, text.get(begin..).unwrap_or_default()) && !is_refused {
                 history.places.remove(&history.line);
@@ -80,7 +90,7 @@ fn edits(path: &Path, release: u32, refused: &str) -> io::Result<Vec<Edit>> {
         }
         at += taken.bytes;
     }
-    Ok(history.end(left_out))
+    Ok(history.end())
 }
 
 /// Where a line stands.
@@ -96,7 +106,9 @@ struct Spot {
 struct History {
     release: u32,
     line: u64,
+    /// Of the lines that are, or may become, others.
     places: BTreeMap<u64, Spot>,
+    refused: Option<u64>,
     /// Time and change in place of a line's.
     new: BTreeMap<u64, (u64, String)>,
     /// Changes of locks that follow each other directly: as they were, and in the order in which they can be read.
@@ -175,7 +187,16 @@ impl History {
             }
             if change.starts_with("FLOCK(") {
                 self.flock(line, change);
+            } else {
+                self.is_final(line);
             }
+        }
+    }
+
+    /// Nothing that follows changes that line: an hour may have millions of locks.
+    fn is_final(&mut self, line: u64) {
+        if !self.new.contains_key(&line) && self.refused != Some(line) {
+            self.places.remove(&line);
         }
     }
 
@@ -184,21 +205,25 @@ impl History {
         let words = parts(&change);
         let word = |at: usize| words.get(at).copied().unwrap_or_default().to_owned();
         let (file, owner, kind) = (word(1), format!("{} {}", word(2), word(3)), word(4));
-        let before = self.writers.remove(&file);
-        if let Some((_, line, lock)) = before.filter(|(writer, ..)| kind == "R" && *writer != owner) {
-            let readers = lock.strip_suffix("W)").map_or_else(|| lock.clone(), |lock| format!("{lock}R)"));
-            self.tell(line, readers);
+        if let Some((writer, line, lock)) = self.writers.remove(&file) {
+            if kind == "R" && writer != owner {
+                let readers = lock.strip_suffix("W)").map_or_else(|| lock.clone(), |lock| format!("{lock}R)"));
+                self.tell(line, readers);
+            }
+            self.is_final(line);
         }
         if kind == "W" {
             self.writers.insert(file, (owner, line, change));
+        } else {
+            self.is_final(line);
         }
     }
 
     /// Where nothing is known to be wrong, the line that was refused is left out.
-    fn end(mut self, left_out: Option<u64>) -> Vec<Edit> {
+    fn end(mut self) -> Vec<Edit> {
         self.settle();
         if self.new.is_empty()
-            && let Some(line) = left_out
+            && let Some(line) = self.refused
         {
             self.tell(line, NOTHING.to_owned());
         }

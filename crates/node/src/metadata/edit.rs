@@ -19,7 +19,7 @@ pub struct Edit {
 pub fn replace(aside: &Aside, log: &Path, edits: &[Edit], old_name: &str) -> io::Result<()> {
     let name = log.file_name().unwrap_or_default().to_string_lossy();
     let new = log.with_file_name(format!(".{name}.new"));
-    let done = write(log, edits, &new).and_then(|()| {
+    let done = write(log, edits.iter().cloned().map(Ok), &new).and_then(|()| {
         fs::set_permissions(&new, fs::metadata(log)?.permissions())?;
         files::own_like(&new, log)?;
         File::open(&new)?.sync_all()?;
@@ -34,10 +34,12 @@ pub fn replace(aside: &Aside, log: &Path, edits: &[Edit], old_name: &str) -> io:
     done
 }
 
-fn write(from: &Path, edits: &[Edit], to: &Path) -> io::Result<()> {
+/// Writes the edited changelog to another file.
+pub fn write(from: &Path, edits: impl Iterator<Item = io::Result<Edit>>, to: &Path) -> io::Result<()> {
     let (mut source, mut out) = (File::open(from)?, BufWriter::new(File::create(to)?));
     let mut at = 0;
     for edit in edits {
+        let edit = edit?;
         io::copy(&mut (&mut source).take(edit.at.saturating_sub(at)), &mut out)?;
         out.write_all(&edit.text)?;
         at = edit.at + edit.length;

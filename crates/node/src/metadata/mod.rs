@@ -2,10 +2,10 @@
 //! whose last line is incomplete, and goes on without changes that are missing.
 
 mod aside;
-mod base;
+pub mod base;
 pub mod changes;
 pub mod correct;
-mod edit;
+pub mod edit;
 pub mod locks;
 mod metalogger;
 pub mod new_chunks;
