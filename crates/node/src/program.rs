@@ -1,65 +1,38 @@
 //! Runs a program, and never waits much longer than it may take: not even for one that is stuck in the kernel.
 
-use std::io::Read;
+use std::io::{self, PipeReader, Read};
 use std::os::unix::process::CommandExt;
-use std::process::{Command, Stdio};
-use std::sync::{Arc, Mutex};
+use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::mpsc::channel;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use nix::sys::signal::SigSet;
+use nix::sys::signal::Signal::{SIGHUP, SIGINT, SIGTERM};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::fs::{OFlags, fcntl_setfl};
 use rustix::process::{Pid, Signal, kill_process_group};
 
 /// How long the end of a program is waited for after it was asked to end.
 const GRACE: Duration = Duration::from_secs(1);
+/// A program's end closes its output, which is noticed at once; unless a process of its own keeps that open.
+const LOOK_EVERY: Timespec = Timespec { tv_sec: 0, tv_nsec: 50_000_000 };
+
+/// How a program ended.
+pub struct Ran {
+    /// None: it was given up.
+    pub status: Option<ExitStatus>,
+    pub said: String,
+}
 
 /// Gives what it said.
 ///
 /// # Errors
 /// What it said, where it failed or did not end within that time.
 pub fn run(limit: Duration, command: &mut Command) -> Result<String, String> {
-    let program = command.get_program().to_string_lossy().into_owned();
-    let (mut reader, writer) = std::io::pipe().map_err(|e| e.to_string())?;
-    let errors = writer.try_clone().map_err(|e| e.to_string())?;
-    let spawned = command.stdin(Stdio::null()).stdout(writer).stderr(errors).process_group(0).spawn();
-    // What it keeps of the pipe would keep the reader waiting.
-    command.stdout(Stdio::null()).stderr(Stdio::null());
-    let mut child = spawned.map_err(|e| format!("{program}: {e}"))?;
-    let said = Arc::new(Mutex::new(Vec::new()));
-    let heard = Arc::clone(&said);
-    let listener = thread::spawn(move || {
-        let mut piece = [0; 4096];
-        while let Ok(count @ 1..) = reader.read(&mut piece) {
-            if let (Ok(mut heard), Some(piece)) = (heard.lock(), piece.get(..count)) {
-                heard.extend_from_slice(piece);
-            }
-        }
-    });
-    let begin = Instant::now();
-    let mut nap = Duration::from_millis(2);
-    let ended = loop {
-        match child.try_wait() {
-            Ok(Some(status)) => break Some(status),
-            Err(error) => return Err(format!("{program}: {error}")),
-            Ok(None) if begin.elapsed() >= limit + GRACE => break None,
-            Ok(None) => {
-                if begin.elapsed() >= limit {
-                    end(child.id(), Signal::TERM);
-                }
-                thread::sleep(nap);
-                nap = (nap * 2).min(Duration::from_millis(100));
-            }
-        }
-    };
-    if ended.is_none() {
-        end(child.id(), Signal::KILL);
-    }
-    // A process of its own may keep the pipe, and go on for good.
-    while !listener.is_finished() && begin.elapsed() < limit + GRACE && nap < Duration::from_secs(1) {
-        thread::sleep(Duration::from_millis(2));
-        nap += Duration::from_millis(2);
-    }
-    let said = said.lock().map(|said| String::from_utf8_lossy(&said).trim().to_owned()).unwrap_or_default();
-    match ended {
+    let (program, begin) = (command.get_program().to_string_lossy().into_owned(), Instant::now());
+    let Ran { status, said } = run_while(command, || begin.elapsed() < limit).map_err(|e| format!("{program}: {e}"))?;
+    match status {
         Some(status) if status.success() => Ok(said),
         Some(_) if !said.is_empty() => Err(said),
         Some(status) => Err(format!("{program}: {status}")),
@@ -67,9 +40,81 @@ pub fn run(limit: Duration, command: &mut Command) -> Result<String, String> {
     }
 }
 
-fn end(process: u32, signal: Signal) {
-    if let Some(group) = i32::try_from(process).ok().and_then(Pid::from_raw) {
-        let _ = kill_process_group(group, signal);
+/// Lets it run as long as `goes_on` says so, which is asked many times a second.
+///
+/// # Errors
+/// It cannot be started.
+pub fn run_while(command: &mut Command, mut goes_on: impl FnMut() -> bool) -> io::Result<Ran> {
+    let (mut output, writer) = io::pipe()?;
+    fcntl_setfl(&output, OFlags::NONBLOCK)?;
+    let spawned = command.stdin(Stdio::null()).stdout(writer.try_clone()?).stderr(writer).process_group(0).spawn();
+    // What it keeps of the pipe would hide the end.
+    command.stdout(Stdio::null()).stderr(Stdio::null());
+    let mut child = spawned?;
+    let (mut said, mut asked, mut nap) = (Vec::new(), None::<Instant>, Duration::from_micros(250));
+    let status = loop {
+        let status = child.try_wait()?;
+        let closed = hear(&mut output, &mut said);
+        if status.is_some() {
+            break status.filter(|status| asked.is_none() || status.success());
+        }
+        match asked {
+            Some(asked) if asked.elapsed() >= GRACE => {
+                end(&child, Signal::KILL);
+                background(move || drop(child.wait()));
+                break None;
+            }
+            None if !goes_on() => {
+                end(&child, Signal::TERM);
+                asked = Some(Instant::now());
+            }
+            _ => {}
+        }
+        if closed {
+            thread::sleep(nap);
+            nap = (nap * 2).min(Duration::from_millis(20));
+        } else {
+            let _ = poll(&mut [PollFd::new(&output, PollFlags::IN)], Some(&LOOK_EVERY));
+        }
+    };
+    Ok(Ran { status, said: String::from_utf8_lossy(&said).trim().to_owned() })
+}
+
+/// Takes what is there, but not for ever from one that never stops talking. Gives whether no more can come.
+fn hear(output: &mut PipeReader, said: &mut Vec<u8>) -> bool {
+    const AT_ONCE: u64 = 1 << 20;
+    output.take(AT_ONCE).read_to_end(said).is_ok_and(|count| (count as u64) < AT_ONCE)
+}
+
+fn end(child: &Child, signal: Signal) {
+    let _ = kill_process_group(Pid::from_child(child), signal);
+}
+
+/// For what nobody waits for. Without memory for a thread it is left undone.
+pub fn background(work: impl FnOnce() + Send + 'static) {
+    let _ = thread::Builder::new().spawn(work);
+}
+
+/// For work on a disk that may never answer: none where it has not ended within that time, or could not begin.
+pub fn aside<T: Send + 'static>(limit: Duration, work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+    let (done, result) = channel();
+    background(move || drop(done.send(work())));
+    result.recv_timeout(limit).ok()
+}
+
+/// Where this command is interrupted, it tidies up and ends with 130. To be called while it has no other thread.
+pub fn when_interrupted(tidy: impl FnOnce() + Send + 'static) {
+    // A signal that is waited for arrives also where it is ignored, as under nohup.
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let ignored = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok()).unwrap_or(0);
+    let signals: SigSet = [SIGHUP, SIGINT, SIGTERM].into_iter().filter(|signal| ignored >> (*signal as u32 - 1) & 1 == 0).collect();
+    if signals.thread_block().is_ok() {
+        background(move || {
+            if signals.wait().is_ok() {
+                tidy();
+                std::process::exit(130);
+            }
+        });
     }
 }
 
@@ -97,5 +142,11 @@ mod tests {
         // One that left the group keeps the output.
         assert_eq!(sh(5, "setsid sleep 20 & echo done"), Ok("done".to_owned()));
         assert!(begin.elapsed() < Duration::from_secs(10), "{:?}", begin.elapsed());
+    }
+
+    #[test]
+    fn work_that_hangs_is_left_behind() {
+        assert_eq!(aside(Duration::from_secs(30), || 7), Some(7));
+        assert_eq!(aside(Duration::from_millis(50), || thread::sleep(Duration::from_secs(30))), None);
     }
 }

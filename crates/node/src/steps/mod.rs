@@ -1,106 +1,166 @@
-//! The steps of a promotion and a demotion. Each ends within its own time, and says why it failed.
+//! The steps of a promotion and a demotion. Each ends within its own time, and says why it failed. When and whether is the core's matter, or a
+//! person's. Clients wait meanwhile, and each process takes its time: what the kernel's files tell is not asked of a program.
 
-use std::fs::OpenOptions;
-use std::io::Write;
-use std::process::Command;
+mod address;
+mod by_hand;
+mod holders;
+mod job;
+mod load;
+mod lock;
+mod replication;
+mod stop;
+mod unit;
+mod unstored;
+mod volume;
+
 use std::sync::Arc;
-use std::time::Duration;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use takeover::{Ms, Step};
 
+pub use by_hand::command;
+pub use lock::by_hand;
+
+use crate::alert::{Severity, alert};
 use crate::machine::uptime;
 use crate::settings::Settings;
 use crate::{log, program};
+use job::Job;
+use lock::Lock;
 
-/// Longer than any step may take: loading and storing the metadata take as long as they take, and are ended where nothing moves.
-const LONGEST: Duration = Duration::from_secs(24 * 3600);
+/// How many stops the service has begun. A start that began before the last one is not wanted any more.
+static STOPS: AtomicU64 = AtomicU64::new(0);
 
-fn line(step: Step) -> &'static str {
-    match step {
-        Step::Primary => "bounded $((FENCE_WAIT + 25)) drbdadm primary \"$RESOURCE\" || { WHY=\"drbdadm primary: $OUT\"; false; }",
-        Step::Address => "take_vip",
-        Step::Mount => "{ mounted || end_others; } && mount_volume",
-        Step::Start => "start_master && garp 5",
-        Step::Stop => "stop_master && note_stored",
-        Step::DropAddress => "vip_down || :",
-        Step::Unmount => "write_out && unmount_volume",
-        Step::Secondary => "become_secondary",
-        // With a unit that stays failed, it would come up again after a person has taken it down.
-        Step::Up => "adjust && { systemctl reset-failed \"drbd@$RESOURCE.service\" drbd.service 2>/dev/null || :; }",
-        Step::Reconnect => "adjust",
-        Step::Down => "bounded 30 drbdadm down \"$RESOURCE\"",
-        Step::Kill => "echo hangs >\"$RUN/hung\" && kill_hung",
-        Step::Elect => "requested_role && revive_keepalived",
-        Step::Renew => "adjust && bounded 30 drbdadm invalidate \"$RESOURCE\"",
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum To {
+    Active,
+    Passive,
+}
+
+impl To {
+    fn of(step: Step) -> Option<Self> {
+        match step {
+            Step::Primary | Step::Address | Step::Mount | Step::Start => Some(Self::Active),
+            Step::Stop | Step::DropAddress | Step::Unmount | Step::Secondary => Some(Self::Passive),
+            Step::Up | Step::Down | Step::Kill | Step::Reconnect | Step::Elect | Step::Renew => None,
+        }
     }
 }
 
 /// The way to another role: its times are for people, and for mfsctl, which shows them after a switchover.
 #[derive(Default)]
 pub struct Way {
-    began: Option<(Ms, &'static str)>,
+    began: Option<(Ms, To)>,
 }
 
 impl Way {
-    /// Gives what does the step. A restart in place is no way to anywhere.
-    pub fn begins(&mut self, step: Step, restart: bool, settings: &Arc<Settings>) -> impl FnOnce() -> Result<(), String> + use<> {
-        let way = match step {
-            _ if restart => None,
-            Step::Primary | Step::Address | Step::Mount | Step::Start => Some("promote"),
-            Step::Stop | Step::Unmount | Step::Secondary => Some("demote"),
-            _ => self.began.map(|(_, way)| way),
-        };
-        if way != self.began.map(|(_, way)| way) {
-            self.began = way.map(|way| (uptime(), way));
-            if let Some(way) = way {
-                self.mark(settings, &format!("{way}: begin"));
+    /// Gives what does the step. What is repaired in place, a restart of mfsmaster or a lost address, is no way to anywhere.
+    pub fn begins(&mut self, step: Step, in_place: bool, settings: &Arc<Settings>) -> impl FnOnce() -> Result<(), String> + use<> {
+        if step == Step::Stop {
+            STOPS.fetch_add(1, Ordering::Relaxed);
+        }
+        let to = To::of(step).filter(|_| !in_place);
+        let mut job = Job::new(Arc::clone(settings), self.since(to));
+        job.in_place = in_place;
+        // The address also goes by itself.
+        if let Some(to) = to.filter(|_| job.began.is_none() && step != Step::DropAddress) {
+            let now = uptime();
+            self.began = Some((now, to));
+            job.begin(now, to);
+            if step == Step::Address {
+                job.log("promote: primary");
             }
         }
-        let (settings, began) = (Arc::clone(settings), self.began);
-        move || take(step, &settings, began.map(|(began, _)| began))
+        move || locked(step, &job)
     }
 
-    pub fn ended(&mut self, step: Step, ok: bool, settings: &Settings) {
-        match step {
-            Step::Primary if ok => self.mark(settings, "promote: primary"),
-            Step::Secondary if ok => self.mark(settings, "demote: done"),
-            _ => {}
-        }
-        // To become Primary is tried again for a while.
-        if (!ok && step != Step::Primary) || matches!(step, Step::Start | Step::Secondary) {
+    pub fn ended(&mut self, step: Step, ok: bool, _: &Settings) {
+        // To become Primary is tried again for a while. A start that was given up ends when the demotion has begun.
+        let last = matches!(step, Step::Start | Step::Secondary) || (!ok && step != Step::Primary);
+        if last && self.since(To::of(step)).is_some() {
             self.began = None;
         }
     }
 
-    fn mark(&self, settings: &Settings, what: &str) {
-        let Some((began, _)) = self.began else { return };
-        let now = uptime();
-        let took = now.saturating_sub(began) / 100;
-        log(&format!("{what} [+{}.{}s]", took / 10, took % 10));
-        let timeline = settings.run.join("timeline");
-        if std::fs::read_to_string(&timeline).is_ok_and(|text| text.lines().count() >= 60) {
-            let _ = std::fs::remove_file(&timeline);
-        }
-        if let Ok(mut file) = OpenOptions::new().append(true).create(true).open(timeline) {
-            let _ = writeln!(file, "{} {what}", now / 10);
-        }
+    /// A promotion is over between two steps.
+    pub fn give_up(&mut self) {
+        self.began.take_if(|(_, to)| *to == To::Active);
+    }
+
+    fn since(&self, to: Option<To>) -> Option<Ms> {
+        self.began.filter(|(_, way)| Some(*way) == to).map(|(began, _)| began)
     }
 }
 
+/// One step, outside of the service's way.
 pub fn take(step: Step, settings: &Settings, began: Option<Ms>) -> Result<(), String> {
-    let began = began.map(|began| (began / 10).to_string()).unwrap_or_default();
-    let ready = format!("LOG_TO=logger; . \"$CONF\"; voters; prepare; snapshot; BEGAN={began}");
-    let script = settings.script.display();
-    let script = format!(". {script}\n{ready}\nWHY=''\n{{ {}; }} && exit\n[ -z \"$WHY\" ] || echo \"@$WHY\"\nexit 1", line(step));
-    let mut shell = Command::new("bash");
-    shell.args(["-c", &script, "mfs-ha"]).env("MFS_HA_FUNCTIONS_ONLY", "yes");
-    program::run(LONGEST, &mut shell).map(|_| ()).map_err(|said| {
-        let why = said.lines().rev().find_map(|line| line.strip_prefix('@'));
-        why.or_else(|| said.lines().last()).unwrap_or("it failed").to_owned()
-    })
+    locked(step, &Job::new(Arc::new(settings.clone()), began))
 }
 
-/// The steps that a person or systemd asks for; none for another command.
-pub fn command(_settings: &Settings, _words: &[String]) -> Option<std::process::ExitCode> {
-    None
+/// At the start of the service: what an earlier one, or an earlier version, left undone.
+pub fn resume(settings: &Arc<Settings>) {
+    let job = Job::new(Arc::clone(settings), None);
+    load::usual_pages(settings);
+    if job.has_address(&settings.vip) {
+        address::note(&job);
+    }
+    if job.mounted() && job.listening() {
+        program::background(move || load::note_earlier_start(&job));
+    }
+}
+
+fn locked(step: Step, job: &Job) -> Result<(), String> {
+    let lock = match step {
+        // A restart of keepalived has this node step down, which takes the lock.
+        Step::Kill | Step::DropAddress | Step::Elect => None,
+        // Replication must not wait for a master that loads for minutes, nor a takeover for a drbdadm that hangs.
+        Step::Up | Step::Reconnect => Some(Lock::wait(&job.settings, "up.lock")),
+        _ => Some(Lock::wait(&job.settings, lock::ROLE)),
+    };
+    // A person may have made it step down meanwhile.
+    if lock.as_ref().is_some_and(Lock::waited) && matches!(step, Step::Address | Step::Mount | Step::Start) && !job.primary() {
+        return Err("this node is not Primary any more".to_owned());
+    }
+    perform(step, job)
+}
+
+fn perform(step: Step, job: &Job) -> Result<(), String> {
+    match step {
+        Step::Primary => replication::primary(job).map(|()| job.log("promote: primary")),
+        Step::Address if job.in_place => address::restore(job),
+        Step::Address => stop::end_others_without_volume(job).and_then(|()| address::take(job)),
+        Step::Mount => volume::mount(job),
+        Step::Start if job.in_place => load::start(job),
+        Step::Start => load::start(job).map(|()| {
+            for note in ["silence", "mute", "hung"] {
+                job.forget(note);
+            }
+            address::announce(job, &job.settings.vip, 5);
+        }),
+        Step::Stop => stop::stop(job).map(|()| stop::note_stored(job)),
+        Step::DropAddress => {
+            address::give_up(job);
+            Ok(())
+        }
+        Step::Unmount => volume::unmount(job),
+        Step::Secondary => replication::secondary(job).map(|()| job.log("demote: done")),
+        Step::Up | Step::Reconnect => replication::up(job),
+        Step::Down => job.drbdadm(30, "down"),
+        Step::Renew => replication::adjust(job).and_then(|()| job.drbdadm(30, "invalidate")),
+        Step::Kill => stop::kill_hung(job),
+        Step::Elect => revive_keepalived(job),
+    }
+}
+
+fn revive_keepalived(job: &Job) -> Result<(), String> {
+    // One that was stopped was stopped by somebody; one that ended is started by systemd.
+    if job::call(10, "systemctl", &["is-active", "keepalived"]).as_deref() != Ok("active") {
+        return Ok(());
+    }
+    let wish = job.files().said("wish").unwrap_or_else(|| "none".to_owned());
+    let words = format!("keepalived would not elect this node although it is healthy (its last message: {wish}): restarting keepalived");
+    log(&words);
+    alert(Severity::Warning, "keepalived-restarted", &words);
+    let restarted = job::call(job.settings.stop_wait + 100, "systemctl", &["restart", "keepalived"]);
+    restarted.map(drop).map_err(|said| format!("systemctl restart keepalived: {said}"))
 }

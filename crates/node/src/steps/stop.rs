@@ -1,0 +1,178 @@
+//! The end of mfsmaster. Storing its metadata takes as long as it takes: only one that does nothing more is killed.
+
+use std::fs::File;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use moosefs::metadata::Metadata;
+use rustix::process::Signal;
+
+use super::job::{Clock, Job, call, within};
+use super::{holders, unit, unstored, volume};
+use crate::machine::{Work, uptime};
+use crate::program::{self, Ran};
+use crate::{files, space};
+
+/// For a look at the volume.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+pub fn stop(job: &Job) -> Result<(), String> {
+    // Asked to stop it would go on like this.
+    if job.noted("hung") {
+        let _ = kill_hung(job);
+        dies(job)?;
+    }
+    let writable = !job.mounted() || make_room(job);
+    if unit::runs(job) {
+        note_stopping(job);
+        if !writable {
+            job.log(&format!("demote: nothing can be written to {} any more: killing mfsmaster", job.settings.mount_point));
+            let _ = unit::kill(job);
+        }
+        let watch = unstored::watch(job);
+        let stopped = while_it_works(job, Command::new("systemctl").args(["stop", &job.settings.master_unit]));
+        drop(watch);
+        if let Err(said) = stopped {
+            job.log(&format!("demote: mfsmaster did not stop ({said}): killing it"));
+            let _ = unit::kill(job);
+            dies(job)?;
+            let _ = unit::systemctl(job, 10, &["stop"]);
+        }
+        job.forget("stopping");
+    }
+    // One that stays has other metadata, and is no reason to keep the volume.
+    let _ = end_stray(job);
+    job.log("demote: mfsmaster stopped");
+    Ok(())
+}
+
+/// Gives false where the file system has shut itself down, as XFS does on damage: it is still mounted, and mfsmaster would try to store for ever.
+fn make_room(job: &Job) -> bool {
+    let settings = job.settings.clone();
+    let readable = program::aside(PATIENCE, move || {
+        space::make_room(&settings);
+        Path::new(&settings.mount_point).join(".").exists()
+    });
+    readable.unwrap_or(true)
+}
+
+/// Its end is no fault of it while this holds.
+fn note_stopping(job: &Job) {
+    job.note_for("stopping", job.settings.stop_wait + 30, "stop");
+    job.renew_pause(job.settings.stop_wait + 330);
+}
+
+/// Asked many times a second, it looks once in each: a quick end needs no look at all.
+fn works(job: &Job, mut looked: impl FnMut()) -> impl FnMut() -> bool {
+    let (mut second, mut work) = (Clock::start(), None);
+    move || {
+        if !second.every(1) {
+            return true;
+        }
+        looked();
+        work.get_or_insert_with(|| Work::begin(&job.settings, None)).goes_on(job.settings.stop_wait)
+    }
+}
+
+/// Runs what makes mfsmaster end.
+fn while_it_works(job: &Job, command: &mut Command) -> Result<(), String> {
+    match program::run_while(command, works(job, || note_stopping(job))).map_err(|error| error.to_string())? {
+        Ran { status: Some(status), .. } if status.success() => Ok(()),
+        Ran { status: Some(_), said } => Err(said),
+        Ran { status: None, .. } => Err(format!("it did nothing for {} s", job.settings.stop_wait)),
+    }
+}
+
+/// With `CHANGELOG_SAVE_MODE` 2 that loses nothing.
+pub fn kill_hung(job: &Job) -> Result<(), String> {
+    job.forget("hung");
+    job.log("mfsmaster hangs: killing it");
+    unit::kill(job).map_err(|said| format!("systemctl kill {}: {said}", job.settings.master_unit))
+}
+
+/// After a kill. A process that waits for a disk that never answers cannot be ended, nor its file system unmounted.
+fn dies(job: &Job) -> Result<(), String> {
+    let (Some(process), machine) = (unit::master(job), job.machine()) else { return Ok(()) };
+    if within(10, || machine.life_signs(process).is_none_or(|(state, _)| state != 'D')) {
+        return Ok(());
+    }
+    job.cannot_demote("mfsmaster waits for its disk, which does not answer, and cannot be ended".to_owned())
+}
+
+/// A mfsmaster that somebody started by hand, outside its unit, holds the lock and the ports. It stores its metadata and ends. It closes its port
+/// first: where it hangs it is killed, as the unit's is, or the next start would work on the metadata beside it.
+pub fn end_stray(job: &Job) -> Result<(), String> {
+    if !job.listening() || unit::runs(job) {
+        return Ok(());
+    }
+    job.log("mfsmaster was started by hand: stopping it");
+    let (master, cfg) = (&job.settings.master_bin, job.settings.master_cfg.to_string_lossy());
+    let stopped = while_it_works(job, Command::new(master).args(["-c", &cfg, "-t", "86400", "stop"]));
+    job.forget("stopping");
+    if let Err(said) = stopped {
+        job.log(&format!("mfsmaster did not stop ({said}): killing it"));
+        if let Err(said) = call(10, master, &["-c", &cfg, "-t", "10", "kill"]) {
+            job.log(&format!("mfsmaster kill: {said}"));
+        }
+    }
+    end_others(job)
+}
+
+/// Before the address comes. What runs without the volume has other metadata. Where somebody mounted that elsewhere it may be the right one, which
+/// is stopped before the start.
+pub fn end_others_without_volume(job: &Job) -> Result<(), String> {
+    if job.mounted() || !volume::mounts(job).is_empty() { Ok(()) } else { end_others(job) }
+}
+
+/// Kills a mfsmaster that has the port, and other metadata than the volume's, such as an old copy: by the lock of ours it is not found. At the
+/// virtual address chunkservers, metaloggers and clients would follow it.
+fn end_others(job: &Job) -> Result<(), String> {
+    // Where systemd does not answer, it may be the unit's own.
+    let foreign = job.listening() && unit::state(job).is_some_and(|state| unit::is_over(&state));
+    if foreign && holders::kill_listeners(job) && !within(10, || !job.listening()) {
+        return Err(format!("port {} is still in use by a mfsmaster with other metadata", job.settings.master_port));
+    }
+    Ok(())
+}
+
+/// `ExecStop`: where systemd alone was asked to stop mfsmaster, as by a person or a shutdown, it may work as long as it needs, too. systemd asks it
+/// to end itself, and waits without a limit.
+pub fn end_master(job: &Job, process: u32) {
+    // Whoever asked watches it.
+    if job.files().in_force("stopping", uptime() / 1000).is_some() || !holders::signal(process, Signal::TERM) {
+        return;
+    }
+    // One that is only suspended sees it then.
+    holders::signal(process, Signal::CONT);
+    let (clock, mut works) = (Clock::start(), works(job, || {}));
+    while job.settings.proc.join(process.to_string()).exists() {
+        if !works() {
+            job.log(&format!("mfsmaster did not stop and did nothing for {} s: killing it", job.settings.stop_wait));
+            holders::signal(process, Signal::KILL);
+            return;
+        }
+        clock.nap();
+    }
+}
+
+/// After a stop on purpose: whether what mfsmaster stored is whole, and as new as what it reported before. `whole VERSION ID`, or `torn WHY`.
+pub fn note_stored(job: &Job) {
+    if job.in_place || !job.settings.var.join("down").exists() || !job.mounted() {
+        return;
+    }
+    let job = job.clone();
+    program::aside(Duration::from_secs(60), move || {
+        let settings = &job.settings;
+        let down = std::fs::read(settings.var.join("down")).unwrap_or_default();
+        let reported: u64 = String::from_utf8_lossy(&down).lines().nth(2).and_then(|line| line.parse().ok()).unwrap_or(0);
+        let metadata = File::open(settings.data_path.join("metadata.mfs")).and_then(Metadata::read).ok();
+        let stored = match metadata.and_then(|metadata| Some((metadata.version()?, metadata.id()))) {
+            None => "torn metadata.mfs is missing or incomplete".to_owned(),
+            Some((version, _)) if version < reported => format!("torn metadata.mfs has version {version}, mfsmaster had reported {reported}"),
+            Some((version, id)) => format!("whole {version} {}", id.map(|id| format!("{id:016x}")).unwrap_or_default()),
+        };
+        let _ = files::put_durable(&settings.var.join("stored"), &stored);
+        job.log(&format!("stay-down: metadata: {stored}"));
+    });
+}
