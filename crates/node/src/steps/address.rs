@@ -129,7 +129,8 @@ pub fn give_up(job: &Job) {
     // With it goes the next one: the peer may bring that, too.
     let current = current(job);
     let places = places(job, &current.iter().map(|address| bare(address)).collect::<Vec<_>>());
-    match places.iter().filter_map(|place| remove(job, place).err()).last() {
+    let refusals: Vec<String> = places.iter().filter_map(|place| remove(job, place).err()).collect();
+    match refusals.first() {
         Some(said) => job.log(&format!("demote: {vip} could not be removed: {said}")),
         None if places.is_empty() => {}
         None if cut_off => job.log(&format!("fence: {vip} removed until this node has the votes")),

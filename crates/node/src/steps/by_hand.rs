@@ -1,8 +1,7 @@
 //! The steps that a person, mfsctl or systemd asks for. They run in the caller's process, also where the service does not run.
 
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io::Write;
-use std::os::unix::fs::OpenOptionsExt;
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::thread;
@@ -14,6 +13,7 @@ use super::job::{Job, within};
 use super::lock::{Lock, ROLE};
 use super::{To, load, perform, replication, stop, unit, volume};
 use crate::machine::uptime;
+use crate::service::wake;
 use crate::settings::Settings;
 use crate::{die, end, program, pulse, trial};
 
@@ -69,12 +69,6 @@ fn tidy(job: &Job) {
     }
     load::usual_pages(&job.settings);
     job.forget("busy");
-}
-
-fn wake(settings: &Settings) {
-    let nonblocking = rustix::fs::OFlags::NONBLOCK.bits().cast_signed();
-    let pipe = OpenOptions::new().write(true).custom_flags(nonblocking).open(settings.run.join("wake"));
-    let _ = pipe.and_then(|mut pipe| pipe.write_all(b"1\n"));
 }
 
 /// Whoever asked may be gone by now. As a failure mfsctl would have it done once more.

@@ -169,7 +169,9 @@ pub fn note_stored(job: &Job) {
         let metadata = File::open(settings.data_path.join("metadata.mfs")).and_then(Metadata::read).ok();
         let stored = match metadata.and_then(|metadata| Some((metadata.version()?, metadata.id()))) {
             None => "torn metadata.mfs is missing or incomplete".to_owned(),
-            Some((version, _)) if version < reported => format!("torn metadata.mfs has version {version}, mfsmaster had reported {reported}"),
+            Some((version, _)) if version < reported => {
+                format!("torn metadata.mfs has version {version}, mfsmaster had reported {reported}")
+            }
             Some((version, id)) => format!("whole {version} {}", id.map(|id| format!("{id:016x}")).unwrap_or_default()),
         };
         let _ = files::put_durable(&settings.var.join("stored"), &stored);

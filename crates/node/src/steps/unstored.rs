@@ -97,7 +97,13 @@ fn look(job: &Job) -> Option<Enough> {
     // Without a store since its start: 64 MiB a second.
     let store = Some(u64::from(info.last_store_duration_ms)).filter(|took| *took > 0).unwrap_or(mib * 1000 / 64);
     let unreadable = |number: &u32| correct::needed(&data.join(format!("changelog.{number}.mfs")), &said);
-    (store > replay && !changes.with_changes.iter().any(unreadable)).then_some(Enough { process, base: best.name, next: changes.next, log, from })
+    (store > replay && !changes.with_changes.iter().any(unreadable)).then_some(Enough {
+        process,
+        base: best.name,
+        next: changes.next,
+        log,
+        from,
+    })
 }
 
 /// mfsmaster has answered everybody, and written its charts, when it begins to store. The store names the version that it has: if the last change on

@@ -122,7 +122,9 @@ fn write_out(job: &Job) {
 fn progress(job: &Job) -> Option<[String; 2]> {
     let table = fs::read_to_string(job.settings.proc.join("diskstats")).ok()?;
     table.lines().find_map(|line| match line.split_whitespace().collect::<Vec<_>>()[..] {
-        ["147", minor, _, _, _, _, _, _, _, sectors, _, flying, ..] if minor == job.settings.minor => Some([sectors, flying].map(str::to_owned)),
+        ["147", minor, _, _, _, _, _, _, _, sectors, _, flying, ..] if minor == job.settings.minor => {
+            Some([sectors, flying].map(str::to_owned))
+        }
         _ => None,
     })
 }
