@@ -13,7 +13,7 @@ use super::job::{Clock, Job, call, no_secret, pause};
 use crate::drbd::Volume;
 use crate::machine::uptime;
 use crate::witness::{self, Question, Tokens};
-use crate::{files, program, pulse, service, view};
+use crate::{drbd, files, program, pulse, service};
 
 fn connected(volume: &Volume) -> bool {
     matches!(volume.link(), Link::Connected | Link::Syncing)
@@ -38,9 +38,9 @@ pub fn primary_by_hand(job: &Job) -> Result<(), String> {
         }
         if connected(&volume) && volume.peer_role() == Role::Primary {
             // The peer steps down: it gets the time it may need for that, and more while it has stopped serving and stores its metadata.
-            let before = arrived.get_or_insert_with(|| view::received(settings));
+            let before = arrived.get_or_insert_with(|| received(job));
             if clock.ms() >= patience {
-                let now = view::received(settings);
+                let now = received(job);
                 if now == *before || job.master_address().is_some_and(pulse::answers) {
                     return Err("the peer stays primary".to_owned());
                 }
@@ -60,6 +60,17 @@ pub fn primary_by_hand(job: &Job) -> Result<(), String> {
     }
     job.log("promote: primary");
     Ok(())
+}
+
+/// DRBD's count of what has come from the peer.
+fn received(job: &Job) -> Option<String> {
+    let settings = &job.settings;
+    let count = |text: &str, name: &str| text.split_whitespace().find(|word| word.starts_with(name)).map(str::to_owned);
+    let text = std::fs::read_to_string(settings.proc.join("drbd")).ok()?;
+    if drbd::is_nine(&text) {
+        return count(&call(5, "drbdsetup", &["status", &settings.resource, "--verbose", "--statistics"]).ok()?, "received:");
+    }
+    count(text.split_once(&format!(" {}: cs:", settings.minor))?.1, "nr:")
 }
 
 /// DRBD asks for no votes where it holds the peer's data for older. A person may have let that peer take over since, and where the masters do not
