@@ -71,7 +71,7 @@ pub fn receive(work: &Path, name: &str, bytes: u64) -> Result<String> {
     if whole(&dir) {
         return Ok(tell(&dir));
     }
-    disk::make_anew(&beside(&dir, ".new"))?;
+    disk::make_empty(&beside(&dir, ".new"))?;
     disk::room(work, bytes)?;
     Ok(NONE.to_owned())
 }

@@ -63,7 +63,7 @@ pub fn make(dir: &Path) -> Result<()> {
 }
 
 /// An empty directory, in place of what a run that was cut off left.
-pub fn make_anew(dir: &Path) -> Result<()> {
+pub fn make_empty(dir: &Path) -> Result<()> {
     remove(dir)?;
     make(dir)
 }

@@ -100,7 +100,7 @@ pub fn keep(work: &Path, from: &Path, name: &str, how: How) -> Result<Kept> {
 fn as_directory(work: &Path, from: &Path) -> Result<PathBuf> {
     let Some(name) = from.file_name().filter(|_| from.is_file()) else { return Ok(from.to_owned()) };
     let dir = work.join(".alone");
-    disk::make_anew(&dir)?;
+    disk::make_empty(&dir)?;
     symlink(from, dir.join(name)).of(&dir, "cannot be made")?;
     Ok(dir)
 }
@@ -134,7 +134,7 @@ fn fill(work: &Path, from: &Path, new: &Path, how: How) -> Result<bool> {
         files_of(from).into_iter().map(|name| (fs::metadata(from.join(&name)).ok().map(|about| about.ino()), name)).collect()
     };
     for attempt in 1..=TRIES {
-        disk::make_anew(new)?;
+        disk::make_empty(new)?;
         let before = listing();
         match before.iter().try_for_each(|(_, name)| copy_file(&from.join(name), &new.join(name), how)) {
             Ok(()) if listing() == before => return Ok(true),

@@ -14,7 +14,7 @@ use rustix::process::{Resource, Rlimit, setrlimit};
 
 use super::disk::{self, Failed, beside};
 use super::system::{self, Programs};
-use super::{Result, mend};
+use super::{Result, changelogs};
 
 /// `RESTORE_COMMAND` of mfsctl's `fact/capability.rs`. From 3.0.106 on there is one, which never ends once a change deletes a file (`dcm_modify`).
 const RESTORE_COMMAND: Version = Version::new(3, 0, 116);
@@ -49,8 +49,8 @@ impl Scratch {
         String::from_utf8_lossy(&end).into_owned()
     }
 
-    pub fn refused(&self) -> Option<mend::Found> {
-        mend::find(&self.dir, self.said().rsplit(['\r', '\n']).find_map(crate::refused::number)?)
+    pub fn refused(&self) -> Option<changelogs::Found> {
+        changelogs::find(&self.dir, self.said().rsplit(['\r', '\n']).find_map(crate::refused::number)?)
     }
 
     fn config(&self) -> PathBuf {
@@ -86,15 +86,15 @@ impl<'a> Master<'a> {
         let emergency = self.programs.emergency_files(&scratch.user);
         system::hide(&emergency).map_err(|why| format!("{why}; mfsmaster would load it: move it away first"))?;
         self.programs.give(&scratch.dir, &format!("{}:{}", scratch.user, scratch.group))?;
-        mend::correct(&scratch.dir, &self.told)?;
-        mend::past_zero(&scratch.dir)?;
+        changelogs::correct(&scratch.dir, &self.told)?;
+        changelogs::past_zero(&scratch.dir)?;
         disk::remove(&scratch.left_out())?;
         let began = Instant::now();
         loop {
             let left = seconds.saturating_sub(began.elapsed().as_secs());
             let status = if left == 0 { return Ok(TOO_LONG) } else { self.once(scratch, left)? };
             let Some(refused) = (status != 0).then(|| scratch.refused()).flatten() else { return Ok(status) };
-            if !mend::leave_out(&scratch.dir, &refused, &scratch.left_out())? {
+            if !changelogs::leave_out(&scratch.dir, &refused, &scratch.left_out())? {
                 return Ok(status);
             }
         }

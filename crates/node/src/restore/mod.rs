@@ -4,13 +4,13 @@
 //! A restore has one directory, WORK, on each node it touches. Every command may be cut off anywhere and run again: what it makes gets its name
 //! only once it is whole, and nothing that was there is ever deleted.
 
+mod changelogs;
 mod copy;
 mod disk;
 mod gather;
 mod install;
 mod keep;
 mod master;
-mod mend;
 mod merge;
 mod metalogger;
 mod notes;

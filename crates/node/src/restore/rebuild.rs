@@ -127,7 +127,7 @@ impl Order<'_> {
         }
         let same = head.id.as_deref().zip(self.extension.as_deref()).is_some_and(|(id, copy)| has_metadata_of(copy, id));
         let sources = Sources::new(head.version, &self.base, self.extension.as_deref());
-        disk::make_anew(&scratch)?;
+        disk::make_empty(&scratch)?;
         // The metadata as it is and as it will be; the changes in one file, and once more while they are corrected.
         disk::room(self.work, 2 * (disk::size(&source) + sources.bytes()))?;
         let merged = sources.merge(self.until.then_some(self.version), same, &scratch.join("changelog.0.mfs"))?;
@@ -171,7 +171,7 @@ impl Order<'_> {
         let result = self.work.join("result");
         let new = beside(&result, ".new");
         let metadata = new.join("metadata.mfs");
-        disk::make_anew(&new)?;
+        disk::make_empty(&new)?;
         fs::rename(&made, &metadata).of(&made, "cannot be moved")?;
         let (bytes, sum, inputs) =
             (disk::size(&metadata), disk::sha256(&metadata).of(&metadata, "cannot be read back")?, self.inputs(name));
