@@ -23,6 +23,14 @@ pub fn is_dispensable(operation: &str) -> bool {
     operation != "CHUNKDEL" && DISPENSABLE.contains(&operation)
 }
 
+/// The change that mfsmaster refused, by a line of what it said: `changelog.0.mfs:204: operation (…`, or `version mismatch`.
+pub fn refused_number(said: &str) -> Option<u64> {
+    said.match_indices(".mfs:").find_map(|(at, sign)| {
+        let (number, what) = said.get(at + sign.len()..)?.split_once(": ")?;
+        ["operation (", "version mismatch"].iter().any(|begin| what.starts_with(begin)).then(|| number.parse().ok())?
+    })
+}
+
 const LOCKS: [&str; 3] = ["FLOCK", "POSIXLOCK", "SESDEL"];
 
 /// Only after a start that failed, and noted the dispensable change that was refused: a changelog that mfsmaster reads is never touched.

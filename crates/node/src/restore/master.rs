@@ -15,6 +15,7 @@ use rustix::process::{Resource, Rlimit, setrlimit};
 use super::disk::{self, Failed, beside};
 use super::system::{self, Programs};
 use super::{Result, changelogs};
+use crate::metadata::correct::refused_number;
 
 /// `RESTORE_COMMAND` of mfsctl's `fact/capability.rs`. From 3.0.106 on there is one, which never ends once a change deletes a file (`dcm_modify`).
 const RESTORE_COMMAND: Version = Version::new(3, 0, 116);
@@ -50,7 +51,7 @@ impl Scratch {
     }
 
     pub fn refused(&self) -> Option<changelogs::Found> {
-        changelogs::find(&self.dir, self.said().rsplit(['\r', '\n']).find_map(crate::refused::number)?)
+        changelogs::find(&self.dir, self.said().rsplit(['\r', '\n']).find_map(refused_number)?)
     }
 
     fn config(&self) -> PathBuf {
