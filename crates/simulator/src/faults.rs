@@ -169,7 +169,7 @@ impl Fault {
 
 /// One is replaced, or two are added.
 fn new_witnesses(random: &mut Random) -> Lists {
-    Lists { now: random.pick(&[0b0_1011, 0b0_1110, 0b1_1111]), before: Some(crate::FIRST_WITNESSES) }
+    Lists { now: random.pick(&[0b0_1011, 0b0_1110, 0b1_1111]), before: Some(crate::FIRST_WITNESSES), earlier: &[] }
 }
 
 pub fn all_links_of(machine: usize) -> Vec<(usize, usize)> {

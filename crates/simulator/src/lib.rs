@@ -254,7 +254,7 @@ impl World {
         let (least, most) = random.weighted(odds::LOADING);
         let loading = random.range(least, most);
         let drbd_9 = random.one_in(odds::DRBD_9);
-        let lists = Lists { now: FIRST_WITNESSES, before: None };
+        let lists = Lists { now: FIRST_WITNESSES, ..Lists::default() };
         let mut world = World { random, loading, drbd_9, lists, ..World::default() };
         for witness in &mut world.witnesses {
             witness.on = true;

@@ -30,7 +30,7 @@ fn nothing_goes_wrong() {
 /// Too short a moment for a schedule to aim at: the core never sees both in sync.
 #[test]
 fn a_disk_that_fails_at_the_end_of_its_resync_keeps_no_votes() {
-    let lists = Lists { now: FIRST_WITNESSES, before: None };
+    let lists = Lists { now: FIRST_WITNESSES, ..Lists::default() };
     let mut core = Core::new(0, 0, lists, Notes { votes: Some(1), ..Notes::default() }, Memory::default());
     for (now, link, disk, peer_disk) in
         [(0, Link::Syncing, Disk::UpToDate, Disk::Inconsistent), (50, Link::Connected, Disk::Missing, Disk::UpToDate)]
@@ -45,7 +45,7 @@ fn a_disk_that_fails_at_the_end_of_its_resync_keeps_no_votes() {
 /// No look sees the peer: it comes and goes within a second.
 #[test]
 fn drbd_gets_its_answer_where_the_votes_come_beside_a_peer_that_is_back() {
-    let lists = Lists { now: FIRST_WITNESSES, before: None };
+    let lists = Lists { now: FIRST_WITNESSES, ..Lists::default() };
     let mut core = Core::new(0, 0, lists, Notes::default(), Memory::default());
     let (mut seen, mut actions) = (Seen { role: Role::Secondary, disk: Disk::UpToDate, ..Seen::default() }, Vec::new());
     core.step(0, &seen, Input::Fence, &mut actions);

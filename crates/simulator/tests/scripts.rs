@@ -29,8 +29,8 @@ const FILES: &[&str] = &[
 
 struct State {
     lists: Lists,
-    yes: u16,
-    no: u16,
+    yes: u128,
+    no: u128,
     seen: Seen,
     notes: Notes,
     memory: Memory,
@@ -80,15 +80,15 @@ fn any(random: &mut Random) -> State {
     };
     let notes = Notes { votes: random.one_in(3).then_some(7), down: random.one_in(12), older: random.one_in(6), ..Notes::default() };
     let sets = [0b111, 0b111, 0b1_1111, 0b11, 0b1, 0];
-    let lists = Lists { now: random.pick(&sets), before: random.one_in(3).then(|| random.pick(&[0b1110, 0b111, 0b11_1000, 0])) };
-    let yes = random.below(64) as u16;
-    State { lists, yes, no: random.below(64) as u16 & !yes, seen, notes, memory }
+    let lists = Lists { now: random.pick(&sets), before: random.one_in(3).then(|| random.pick(&[0b1110, 0b111, 0b11_1000, 0])), earlier: &[] };
+    let yes = random.below(64) as u128;
+    State { lists, yes, no: random.below(64) as u128 & !yes, seen, notes, memory }
 }
 
 /// The state as the scripts have it: variables, and the files in `run`.
 fn as_script(state: &State, run: &str) -> String {
     let State { lists, yes, no, seen, notes, memory } = state;
-    let names = |set: u16| (0..6).filter(|bit| set >> bit & 1 == 1).map(|bit| format!("w{bit}")).collect::<Vec<_>>().join(" ");
+    let names = |set: u128| (0..6).filter(|bit| set >> bit & 1 == 1).map(|bit| format!("w{bit}")).collect::<Vec<_>>().join(" ");
     let role = |role: Role| match role {
         Role::Primary => "Primary",
         Role::Secondary => "Secondary",

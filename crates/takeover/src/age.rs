@@ -4,7 +4,7 @@
 
 use crate::Core;
 use crate::seen::{Disk, Ms, Role};
-use crate::votes::{WITNESS_WAIT, Why};
+use crate::votes::Why;
 use crate::words::{Action, Step, Verb};
 
 /// After a power cut of everything the witnesses may be the last to be back. Without them DRBD comes up after this uptime.
@@ -42,7 +42,7 @@ impl Core {
         } else if self.notes.rolled_back {
             // Connected it would pass for good.
             self.age.up_at = self.now + 5_000;
-            self.ask(Why::Renew, Verb::Get, 0, 0, WITNESS_WAIT);
+            self.ask(Why::Renew, Verb::Get, 0, 0, self.times.witness);
         } else {
             self.age.up_at = self.now + 30_000;
             self.act(Action::Do(Step::Up));
@@ -62,7 +62,7 @@ impl Core {
             // By now the disk has it: the witnesses never know more than an honest one.
             if !self.votes_busy() {
                 self.age.tell = false;
-                self.ask(Why::Age, Verb::Age, self.notes.age, 0, WITNESS_WAIT);
+                self.ask(Why::Age, Verb::Age, self.notes.age, 0, self.times.witness);
             }
         } else if self.now >= self.age.grows_at && self.seen.disk >= Disk::Consistent {
             (self.age.grows_at, self.age.tell) = (self.now + GROWS_EVERY, true);

@@ -14,6 +14,7 @@ pub enum Reason {
     Other,
 }
 
+const HEARD_WITHIN: Ms = 5_000;
 const FORGOTTEN_AFTER: Ms = 900_000;
 /// mfsmaster is started again where it ended, but not twice within this time.
 const RESTART_AGAIN: Ms = 600_000;
@@ -28,6 +29,13 @@ impl Core {
         self.memory.fault = Some((self.now + (20_000 << count.min(4)), reason));
         self.act(Action::Tell(why));
         self.set_healthy(false);
+    }
+    pub(crate) fn is_faulty(&self) -> bool {
+        self.memory.fault.is_some_and(|(until, _)| self.now < until)
+    }
+    /// keepalived has yet to hear of the fault. Each promotion until then would make it twice as long.
+    pub(crate) fn just_failed(&self) -> bool {
+        self.is_faulty() && self.now < self.memory.faults.1 + HEARD_WITHIN
     }
     /// A standby that was refused must be there as soon as it is in sync, or the next loss of the active node finds nobody.
     pub(crate) fn end_refusal(&mut self) {
@@ -55,7 +63,7 @@ impl Core {
             } else {
                 self.set_fault(Reason::Other, "mfsmaster ended");
             }
-        } else if self.seen.runs && self.seen.sleeps && self.memory.fault.is_none_or(|(until, _)| self.now >= until) {
+        } else if self.seen.runs && self.seen.sleeps && !self.is_faulty() {
             self.act(Action::Tell("mfsmaster hangs"));
             self.act(Action::Do(Step::Kill));
         }

@@ -3,13 +3,9 @@
 use crate::Core;
 use crate::lists::Token;
 use crate::seen::Ms;
-use crate::votes::{WITNESS_WAIT, Why};
+use crate::votes::Why;
 use crate::words::Action;
 
-/// A Primary whose disk is frozen tries for so long; its clients wait.
-pub(crate) const FENCE_WAIT: Ms = 10_000;
-/// The one that serves asks first.
-const HEAD_START: Ms = 500;
 /// DRBD asks several times for one promotion. A refusal holds for all of them.
 const REFUSED_FOR: Ms = 3_000;
 
@@ -35,15 +31,15 @@ impl Core {
             return self.act(Action::Fenced(false));
         }
         let token = self.claim_token();
-        self.fence = Some(Fence { token, began: self.now, until: self.now + FENCE_WAIT, again: false, given_up: false });
-        let after = if serves { 0 } else { *self.memory.lost.get_or_insert(self.now) + HEAD_START };
-        self.claim(Why::Fence, token, after, WITNESS_WAIT);
+        self.fence = Some(Fence { token, began: self.now, until: self.now + self.times.fence, again: false, given_up: false });
+        let after = if serves { 0 } else { *self.memory.lost.get_or_insert(self.now) + self.times.head_start };
+        self.claim(Why::Fence, token, after, self.times.witness);
     }
 
     /// A machine that stood still could not ask. That time does not count, as long again as the whole at most.
     pub(crate) fn stood_still(&mut self, time: Ms) {
         if let Some(fence) = &mut self.fence {
-            fence.until = (fence.until + time).min(fence.began + 2 * FENCE_WAIT);
+            fence.until = (fence.until + time).min(fence.began + 2 * self.times.fence);
         }
     }
 
@@ -60,7 +56,7 @@ impl Core {
         if self.seen.primary() && left == 0 {
             self.give_up();
         } else if again {
-            self.claim(Why::Fence, token, 0, left.clamp(2_000, WITNESS_WAIT));
+            self.claim(Why::Fence, token, 0, left.max(2_000).min(self.times.witness));
         }
     }
 

@@ -13,6 +13,7 @@ mod lists;
 mod peer;
 mod person;
 mod seen;
+mod times;
 mod votes;
 mod words;
 mod work;
@@ -23,7 +24,8 @@ pub use fault::Reason;
 pub use lists::{Lists, Token, Verdict, Witnesses};
 pub use peer::Data;
 pub use seen::{Disk, Link, Ms, Role, Seen};
-pub use words::{Action, Input, Person, Reply, Step, Verb, Wish};
+pub use times::Times;
+pub use words::{Action, Input, News, Person, Reply, Step, Verb, Wish};
 
 /// Kept over a reboot, on the system's disk.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
@@ -36,6 +38,8 @@ pub struct Notes {
     pub older: bool,
     /// The disk failed while this program did not run: the peer may have gone on since. The votes stay, so that nobody serves before both have met.
     pub unsure: bool,
+    /// This node went on beside an outdated peer, and no witness knows of it. Whoever calls the core notes that.
+    pub newest: bool,
     /// Stopped on purpose.
     pub down: bool,
     /// The minutes that this node has lived. On the disk under the volume: where that is rolled back, so is this.
@@ -79,6 +83,9 @@ pub struct Memory {
 pub struct Core {
     pub notes: Notes,
     pub memory: Memory,
+    pub times: Times,
+    /// Somebody else promotes or demotes this node: as a pause.
+    pub stands_back: bool,
     lists: Lists,
     // The call that is under way.
     now: Ms,
@@ -128,6 +135,8 @@ impl Core {
             Input::Look => self.look(),
             Input::Changed if seen.role != Role::Unknown => self.watch_peer(),
             Input::Changed => {}
+            Input::Woken => self.woken(),
+            Input::Learnt(news) => self.learn(news),
             Input::Wish(wish) => self.wished(wish),
             Input::Fence => self.fence(),
             Input::Answer { question, witness, reply } => self.answer(question, witness, reply),
@@ -149,13 +158,31 @@ impl Core {
         self.fence_goes_on();
         self.watch_master();
         self.watch_address();
+        self.woken();
+        self.judge_health();
+        self.watch_election();
+    }
+
+    fn woken(&mut self) {
         self.promote();
         self.stop_loading();
         if !self.is_as_requested() {
             self.reconcile();
         }
-        self.judge_health();
-        self.watch_election();
+    }
+
+    fn learn(&mut self, news: News) {
+        match news {
+            News::Ended => {
+                // A look may have seen it first.
+                self.ran |= !self.is_faulty();
+                self.watch_master();
+            }
+            News::Stopped => self.ran = false,
+            News::PeerStores => self.wait_for_peer(),
+            News::NoReboot => self.give_up_demotion(),
+            News::GaveUp => self.peer.waited = true,
+        }
     }
 
     /// Somebody may remove the address from the active node, or add it to the standby.

@@ -3,13 +3,15 @@
 /// Names one claim, so that a late release cannot take back a newer one.
 pub type Token = u64;
 /// A set of witnesses: bit N is witness N.
-pub type Witnesses = u16;
+pub type Witnesses = u128;
 
 /// Those that are asked. While they change, a majority of each list is needed.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub struct Lists {
     pub now: Witnesses,
     pub before: Option<Witnesses>,
+    /// Where one change was cut off and another one followed.
+    pub earlier: &'static [Witnesses],
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -24,12 +26,15 @@ pub struct Verdict {
 
 impl Lists {
     pub fn all(self) -> Witnesses {
-        self.now | self.before.unwrap_or_default()
+        self.each().fold(0, |all, list| all | list)
+    }
+    fn each(self) -> impl Iterator<Item = Witnesses> {
+        [self.now].into_iter().chain(self.before).chain(self.earlier.iter().copied())
     }
     pub fn judge(self, yes: Witnesses, no: Witnesses, serves: bool) -> Verdict {
         let some = self.all() != 0;
         let mut verdict = Verdict { agreed: some, refused: false, quorate: some };
-        for list in [Some(self.now), self.before].into_iter().flatten() {
+        for list in self.each() {
             if list == 0 {
                 // Without witnesses the one that serves goes on, and nobody takes over.
                 verdict.agreed &= serves;

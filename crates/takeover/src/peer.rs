@@ -2,7 +2,7 @@
 
 use crate::Core;
 use crate::seen::{Disk, Link, Ms, Role};
-use crate::votes::{WITNESS_WAIT, Why};
+use crate::votes::Why;
 use crate::words::{Action, Step, Verb};
 
 /// What this node's disk had at the last look.
@@ -28,7 +28,7 @@ pub(crate) struct Peer {
     hold_at: Ms,
     outlive_at: Ms,
     /// DRBD waited for it, before it gave up.
-    waited: bool,
+    pub waited: bool,
     connect_at: Option<Ms>,
     connect_tries: u32,
 }
@@ -56,7 +56,7 @@ impl Core {
             } else {
                 self.untidy();
                 self.memory.peer_named = self.lists.all() != 0;
-                if seen.beside_missing_disk() && !self.lacks_changes() {
+                if (seen.beside_missing_disk() && !self.lacks_changes()) || self.lost_newest() {
                     self.outlive();
                 }
             }
@@ -78,7 +78,7 @@ impl Core {
             (self.peer.grace_until, self.peer.quorum_at, self.peer.hold_at) = (now + 15_000, now + 12_000, now + 15_000);
         }
         self.peer.was_connected = false;
-        if seen.peer_known_older() && (seen.primary() || seen.disk == Disk::Missing) {
+        if (seen.peer_known_older() && (seen.primary() || seen.disk == Disk::Missing)) || self.lost_newest() {
             // DRBD did not ask. Whoever has the newest data has the votes all the same.
             self.outlive();
         }
@@ -89,18 +89,22 @@ impl Core {
         match self.notes.votes {
             Some(token) if seen.primary() && (now >= self.peer.hold_at || !self.quorum_seen()) => {
                 self.peer.hold_at = now + 30_000;
-                self.claim(Why::HoldAll, token, 0, WITNESS_WAIT);
+                self.claim(Why::HoldAll, token, 0, self.times.witness);
             }
-            _ => self.ask(Why::Quorum, Verb::Get, 0, 0, WITNESS_WAIT),
+            _ => self.ask(Why::Quorum, Verb::Get, 0, 0, self.times.witness),
         }
     }
 
+    /// The newest data are on the disk that is missing here, and no votes tell it.
+    fn lost_newest(&self) -> bool {
+        self.seen.disk == Disk::Missing && self.notes.newest && !self.notes.older
+    }
     /// Takes the votes before anybody asks: as long as both are connected DRBD does not.
     fn outlive(&mut self) {
         if self.notes.votes.is_none() && self.fence.is_none() && !self.votes_busy() && self.now >= self.peer.outlive_at {
             self.peer.outlive_at = self.now + 5_000;
             let token = self.claim_token();
-            self.claim(Why::Outlive, token, 0, WITNESS_WAIT);
+            self.claim(Why::Outlive, token, 0, self.times.witness);
         }
     }
 
@@ -167,5 +171,9 @@ impl Core {
             self.peer.connect_tries += 1;
             self.act(Action::Do(Step::Reconnect));
         }
+    }
+    /// It was not tried, as where the peer takes no connections yet: that does not count.
+    pub(crate) fn not_connected(&mut self) {
+        self.peer.connect_tries = self.peer.connect_tries.saturating_sub(1);
     }
 }

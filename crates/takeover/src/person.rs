@@ -2,14 +2,14 @@
 
 use crate::Core;
 use crate::fault::Reason;
-use crate::seen::Role;
-use crate::votes::{WITNESS_WAIT, Why};
+use crate::seen::{Disk, Role};
+use crate::votes::Why;
 use crate::words::{Action, Person, Step, Verb};
-use crate::work::{ELECTED_AGAIN, Job, STOP_WAIT};
+use crate::work::Job;
 
 impl Core {
     pub fn paused(&self) -> bool {
-        self.now < self.memory.hold_until || self.now < self.memory.restarting_until
+        self.stands_back || self.now < self.memory.hold_until || self.now < self.memory.restarting_until
     }
 
     /// A refusal changes nothing.
@@ -25,6 +25,8 @@ impl Core {
             // One without a disk can serve nobody, and may still have the votes.
             Person::Seize | Person::Alone => !seen.connected() || (seen.peer_role != Role::Primary && seen.beside_missing_disk()),
             Person::AcceptLoss => !seen.connected(),
+            Person::Restored => seen.disk == Disk::UpToDate,
+            Person::GiveBack => seen.in_sync(),
             Person::Moved | Person::Hold(_) | Person::Release | Person::ComeBack => true,
         };
         if !allowed {
@@ -32,7 +34,7 @@ impl Core {
         }
         match person {
             Person::Yield(time) => {
-                (self.memory.yield_until, self.memory.serve_on_until) = (now + time, now + time + ELECTED_AGAIN);
+                (self.memory.yield_until, self.memory.serve_on_until) = (now + time, now + time + self.times.elected_again());
                 self.set_healthy(false);
             }
             Person::LetGo => {
@@ -42,7 +44,7 @@ impl Core {
             Person::Moved => {
                 self.memory.yield_until = 0;
                 // Where nobody was elected it serves until keepalived has elected it again.
-                self.memory.serve_on_until = if now < self.memory.serve_on_until { now + ELECTED_AGAIN } else { 0 };
+                self.memory.serve_on_until = if now < self.memory.serve_on_until { now + self.times.elected_again() } else { 0 };
             }
             Person::Decline => self.set_fault(Reason::Other, "declined by a person"),
             Person::Hold(time) => self.memory.hold_until = now + time,
@@ -51,7 +53,7 @@ impl Core {
                 self.reconcile();
             }
             Person::Restart => {
-                self.memory.restarting_until = now + STOP_WAIT + 330_000;
+                self.memory.restarting_until = now + self.times.stop + 330_000;
                 self.job = Some(Job::Restart(Step::Stop));
                 self.act(Action::Do(Step::Stop));
             }
@@ -65,12 +67,8 @@ impl Core {
                 }
                 self.reconcile();
             }
-            Person::Seize => {
-                (self.refused_until, self.memory.fault) = (0, None);
-                let token = self.claim_token();
-                self.untidy();
-                self.ask(Why::Seize, Verb::Seize, token, 0, WITNESS_WAIT);
-            }
+            Person::Seize => self.seize(),
+            Person::GiveBack => self.give_back(),
             Person::Alone => {
                 (self.refused_until, self.memory.fault, self.notes.forced) = (0, None, true);
                 let token = self.claim_token();
@@ -79,11 +77,20 @@ impl Core {
                     self.end_fence(true);
                 }
             }
-            Person::AcceptLoss => {
+            Person::AcceptLoss | Person::Restored => {
                 (self.notes.older, self.notes.unsure, self.notes.rolled_back) = (false, false, false);
                 self.act(Action::Keep);
+                if seen.beside_missing_disk() {
+                    self.seize();
+                }
             }
         }
+    }
+    fn seize(&mut self) {
+        (self.refused_until, self.memory.fault) = (0, None);
+        let token = self.claim_token();
+        self.untidy();
+        self.ask(Why::Seize, Verb::Seize, token, 0, self.times.witness);
     }
 
     /// As soon as the peer is Primary, or lost, this node must be healthy: it is the standby, or the only one.

@@ -7,8 +7,6 @@ use crate::lists::{Lists, Token, Verdict, Witnesses};
 use crate::seen::Ms;
 use crate::words::{Action, Reply, Verb};
 
-/// How long a witness may take.
-pub(crate) const WITNESS_WAIT: Ms = 8_000;
 /// How long after a claim a slow witness may still write it down.
 const WRITES_LATE: Ms = 30_000;
 
@@ -83,7 +81,7 @@ impl Core {
             return;
         }
         self.votes.questions.push(Question { id: question, why, token, lists, yes: 0, no: 0, silent: 0, other: 0, own: None, age: 0 });
-        for witness in (0..16).filter(|witness| all >> witness & 1 == 1) {
+        for witness in (0..128).take_while(|witness| all >> witness != 0).filter(|witness| all >> witness & 1 == 1) {
             self.act(Action::Ask { question, witness, verb, token, after, patience });
         }
     }
@@ -105,7 +103,7 @@ impl Core {
         self.ask(why, verb, token, after, patience);
     }
     fn release(&mut self, token: Token) {
-        self.ask(Why::Release, Verb::Release, token, 0, WITNESS_WAIT);
+        self.ask(Why::Release, Verb::Release, token, 0, self.times.witness);
     }
     /// Gives back what a claim without a majority has left with some witnesses.
     pub(crate) fn give_up_claim(&mut self, token: Token) {
@@ -119,7 +117,7 @@ impl Core {
     }
 
     pub(crate) fn answer(&mut self, id: u64, witness: u8, reply: Reply) {
-        let bit = 1_u16.checked_shl(witness.into()).unwrap_or(0);
+        let bit = Witnesses::checked_shl(1, witness.into()).unwrap_or(0);
         let serves = self.seen.primary();
         // An answer that comes after the end of its question is nobody's.
         let Some(at) = self.votes.questions.iter().position(|question| question.id == id) else { return };
@@ -209,7 +207,7 @@ impl Core {
         if self.now >= self.votes.tidy_at {
             let over = self.votes.tidy && self.now >= self.votes.claimed_at + WRITES_LATE;
             self.votes.tidy_at = self.now + if over { 60_000 } else { 5_000 };
-            self.ask(Why::Tidy, Verb::Settled, self.notes.age, 0, WITNESS_WAIT);
+            self.ask(Why::Tidy, Verb::Settled, self.notes.age, 0, self.times.witness);
         }
     }
     /// The peer goes on with all data.

@@ -68,6 +68,25 @@ pub enum Person {
     Alone,
     /// Changes that only the peer has are lost: this node may serve what it has.
     AcceptLoss,
+    /// The metadata here were restored: they count, not those of a peer that has no disk any more.
+    Restored,
+    /// In sync: the votes go back now.
+    GiveBack,
+}
+
+/// What no look shows.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum News {
+    /// mfsmaster has ended, and nobody had asked it to.
+    Ended,
+    /// Somebody had.
+    Stopped,
+    /// The peer has stopped serving, and still writes: it stores its metadata.
+    PeerStores,
+    /// The volume cannot be released, and the settings allow no reboot.
+    NoReboot,
+    /// DRBD stands alone because it could not bind to the node's address: nobody wanted that.
+    GaveUp,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -76,6 +95,9 @@ pub enum Input {
     Look,
     /// DRBD's state has changed: what cannot wait for the next look.
     Changed,
+    /// What the work waits for may have come: it goes on before the next look.
+    Woken,
+    Learnt(News),
     Wish(Wish),
     /// DRBD asks whether this node may go on, or become Primary, without its peer.
     Fence,

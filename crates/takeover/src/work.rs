@@ -3,15 +3,11 @@
 use crate::Core;
 use crate::fault::Reason;
 use crate::seen::{Disk, Ms, Role};
-use crate::votes::{WITNESS_WAIT, Why};
+use crate::votes::Why;
 use crate::words::{Action, Step, Wish};
 
-const PROMOTE_WAIT: Ms = 30_000;
-pub(crate) const STOP_WAIT: Ms = 45_000;
-/// An election takes no longer.
-const SETTLE: Ms = 8_000;
-/// How long keepalived may take to elect this node again.
-pub(crate) const ELECTED_AGAIN: Ms = 2 * SETTLE;
+/// A peer that was seen to store its metadata gets that much more.
+const STORES_ON: Ms = 20_000;
 
 /// What is under way.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -34,6 +30,32 @@ pub(crate) enum Rival {
 }
 
 impl Core {
+    /// A promotion, a demotion or a restart is under way.
+    pub fn works(&self) -> bool {
+        self.job.is_some()
+    }
+    /// mfsmaster is being started, and that is still wanted.
+    pub fn starts(&self) -> bool {
+        matches!(self.job, Some(Job::Promote(Step::Start, true) | Job::Restart(Step::Start)))
+    }
+    /// Elected, it waits for the peer to step down.
+    pub fn waits_for_peer(&self) -> bool {
+        self.job == Some(Job::Promote(Step::Primary, false)) && self.seen.connected() && self.seen.peer_role == Role::Primary
+    }
+    /// Not elected, it serves on for a while.
+    pub fn outlasts(&self) -> bool {
+        matches!(self.rival, Rival::Until(until) if self.now < until)
+    }
+    pub(crate) fn wait_for_peer(&mut self) {
+        if self.waits_for_peer() {
+            self.promote_since = self.promote_since.max((self.now + STORES_ON).saturating_sub(self.times.promote + self.times.stop));
+        }
+    }
+    /// The next look begins anew.
+    pub(crate) fn give_up_demotion(&mut self) {
+        self.job = self.job.filter(|job| !matches!(job, Job::Demote(_)));
+    }
+
     pub(crate) fn wished(&mut self, wish: Wish) {
         // keepalived begins as backup before anybody was elected.
         let begins = wish == Wish::Backup && matches!(self.memory.wish, Wish::Nothing | Wish::Stop | Wish::Undecided);
@@ -74,14 +96,15 @@ impl Core {
             _ if self.notes.down => self.demote(),
             Wish::Nothing => {}
             Wish::Master => {
-                if !(self.seen.primary() && self.seen.mounted && self.seen.listens) {
+                let serves = self.seen.primary() && self.seen.mounted && self.seen.listens;
+                if !serves && !self.just_failed() {
                     (self.promote_since, self.cleared) = (self.now, false);
                     self.job = Some(Job::Promote(Step::Primary, false));
                     self.promote();
                 }
             }
             // Whoever serves gets the time of an election to be confirmed.
-            Wish::Undecided if self.seen.primary() && self.now < self.wished_at + SETTLE => {}
+            Wish::Undecided if self.seen.primary() && self.now < self.wished_at + self.times.settle => {}
             Wish::Undecided => {
                 self.memory.wish = Wish::Backup;
                 self.reconcile();
@@ -115,7 +138,7 @@ impl Core {
         }
     }
     fn rival_waited_for(&mut self, by_right: bool) {
-        self.rival = Rival::Until(if by_right { self.now + ELECTED_AGAIN } else { self.now });
+        self.rival = Rival::Until(if by_right { self.now + self.times.elected_again() } else { self.now });
     }
     pub(crate) fn rival_judged(&mut self, agreed: bool) {
         // Else this node was elected again meanwhile.
@@ -137,7 +160,7 @@ impl Core {
         if step == Step::Primary && !seen.primary() {
             if seen.connected() && seen.peer_role == Role::Primary {
                 // The peer steps down: it gets the time it may need for that.
-                if self.now >= self.promote_since + PROMOTE_WAIT + STOP_WAIT {
+                if self.now >= self.promote_since + self.times.promote + self.times.stop {
                     self.promotion_failed(Reason::PeerStays, "the peer stays Primary");
                 }
                 return;
@@ -157,7 +180,7 @@ impl Core {
             if unasked && !(self.cleared && self.surely_newest()) && self.lists.all() != 0 {
                 self.job = Some(Job::Promote(step, true));
                 let token = self.claim_token();
-                return self.claim(Why::Promote, token, 0, WITNESS_WAIT);
+                return self.claim(Why::Promote, token, 0, self.times.witness);
             }
         }
         let step = if step == Step::Primary && seen.primary() { Step::Address } else { step };
@@ -195,6 +218,7 @@ impl Core {
     pub(crate) fn done(&mut self, step: Step, ok: bool) {
         match self.job {
             _ if step == Step::Renew => self.renewed(ok),
+            _ if step == Step::Reconnect && !ok => self.not_connected(),
             Some(Job::Promote(at, true)) if at == step => self.promoted(step, ok),
             Some(Job::Demote(at)) if at == step => {
                 if !ok {
@@ -233,7 +257,7 @@ impl Core {
         } else if ok {
             self.job = Some(Job::Promote(after(step), false));
             self.promote();
-        } else if step == Step::Primary && self.now < self.promote_since + PROMOTE_WAIT {
+        } else if step == Step::Primary && self.now < self.promote_since + self.times.promote {
             // Again at the next look.
             self.job = Some(Job::Promote(step, false));
         } else {
