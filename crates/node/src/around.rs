@@ -1,8 +1,8 @@
 //! All that the service looks after beside the core's decisions, each second and after each step.
 
-use takeover::{Action, Core, Input, Lists, Ms};
+use takeover::{Action, Core, Input, Lists, Ms, Verb};
 
-use crate::ballots::{self, Ballots};
+use crate::ballots::{self, Ballots, Count};
 use crate::elected::Elected;
 use crate::look::Look;
 use crate::machine::Machine;
@@ -43,12 +43,22 @@ impl Around {
         self.master.look(at, core.memory.restarted, silent);
     }
 
-    pub fn hears(&mut self, at: &Look, input: Input, lists: Lists) {
-        if let Input::Answer { question, witness, reply } = input
-            && let Some(count) = self.ballots.answered(question, witness, reply, lists)
-        {
+    /// Gives what a question has come to, when all have answered it.
+    pub fn hears(&mut self, at: &Look, input: Input, lists: Lists) -> Option<(Verb, Count)> {
+        if input == Input::Fence {
+            self.ballots.forget_claim();
+        }
+        let Input::Answer { question, witness, reply } = input else { return None };
+        let (verb, count) = self.ballots.answered(question, witness, reply, lists, at.seen.primary())?;
+        if verb == Verb::Settled {
             ballots::tell_majority(at, &count);
         }
+        Some((verb, count))
+    }
+
+    /// What the last claim came to for a node that does not serve.
+    pub fn claimed(&self, lists: Lists) -> Option<Count> {
+        self.ballots.claimed(lists, false)
     }
 
     pub fn acts(&mut self, at: &Look, action: Action, lists: Lists) {

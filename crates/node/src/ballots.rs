@@ -49,15 +49,15 @@ impl Ballot {
 impl Ballots {
     pub fn asked(&mut self, question: u64, verb: Verb) {
         self.open.entry(question).or_insert(Ballot { verb, yes: 0, no: 0, silent: 0 });
-        while self.open.len() > 8 {
+        while self.open.len() > 32 {
             self.open.pop_first();
         }
     }
 
-    /// Gives the count when every witness was asked whether votes are left that nobody needs.
-    pub fn answered(&mut self, question: u64, witness: u8, reply: Reply, lists: Lists) -> Option<Count> {
+    /// Gives the count when every witness has answered, or has had its time.
+    pub fn answered(&mut self, question: u64, witness: u8, reply: Reply, lists: Lists, serves: bool) -> Option<(Verb, Count)> {
         let ballot = self.open.get_mut(&question)?;
-        let bit = 1_u16.checked_shl(witness.into()).unwrap_or(0);
+        let bit = Witnesses::checked_shl(1, witness.into()).unwrap_or(0);
         match reply {
             Reply::Says { yes: true, .. } => ballot.yes |= bit,
             Reply::Says { .. } => ballot.no |= bit,
@@ -71,7 +71,11 @@ impl Ballots {
         if heard {
             self.open.remove(&question);
         }
-        (heard && ballot.verb == Verb::Settled).then(|| ballot.count(lists, true))
+        heard.then(|| (ballot.verb, ballot.count(lists, serves)))
+    }
+
+    pub fn forget_claim(&mut self) {
+        self.claim = None;
     }
 
     pub fn claimed(&self, lists: Lists, serves: bool) -> Option<Count> {
@@ -109,16 +113,20 @@ pub fn holders(settings: &Settings, patience: Duration) -> Vec<(SocketAddr, Opti
     let Settings { resource, node, witness_secret: secret, .. } = settings;
     let question = &Question { resource, node, secret, verb: Verb::Get, token: 0 };
     std::thread::scope(|scope| {
-        let ask = |witness| (witness, scope.spawn(move || witness::holder(witness, patience, question)));
+        let holder = move |witness| witness::holder(witness, patience, question);
+        let ask = |witness| (witness, std::thread::Builder::new().spawn_scoped(scope, move || holder(witness)));
         let asked: Vec<_> = witnesses(settings).1.into_iter().map(ask).collect();
-        asked.into_iter().map(|(witness, holder)| (witness, holder.join().ok().flatten())).collect()
+        asked
+            .into_iter()
+            .map(|(witness, asked)| (witness, asked.map_or_else(|_| holder(witness), |asked| asked.join().ok().flatten())))
+            .collect()
     })
 }
 
 /// What these answers come to.
 pub fn counted(settings: &Settings, holders: &[(SocketAddr, Option<String>)]) -> Count {
     let heard = holders.iter().enumerate().filter(|(_, (_, holder))| holder.is_some());
-    let yes = heard.fold(0_u16, |set, (number, _)| set | 1_u16.checked_shl(u32::try_from(number).unwrap_or(16)).unwrap_or(0));
+    let yes = heard.filter_map(|(number, _)| Witnesses::checked_shl(1, u32::try_from(number).ok()?)).sum();
     Ballot { verb: Verb::Get, yes, no: 0, silent: 0 }.count(witnesses(settings).0, false)
 }
 
@@ -128,16 +136,16 @@ mod tests {
 
     #[test]
     fn only_when_all_have_answered_it_is_counted() {
-        let lists = Lists { now: 0b111, before: None };
+        let lists = Lists { now: 0b111, ..Lists::default() };
         let mut ballots = Ballots::default();
         let says = Reply::Says { yes: true, own: None, other: false, age: 0 };
         ballots.asked(7, Verb::Settled);
-        assert!(ballots.answered(7, 0, says, lists).is_none() && ballots.answered(7, 1, Reply::Silent, lists).is_none());
-        let count = ballots.answered(7, 2, Reply::Silent, lists).unwrap();
+        assert!(ballots.answered(7, 0, says, lists, true).is_none() && ballots.answered(7, 1, Reply::Silent, lists, true).is_none());
+        let (_, count) = ballots.answered(7, 2, Reply::Silent, lists, true).unwrap();
         assert_eq!((count.seen, count.total, count.verdict.quorate), (1, 3, false));
         ballots.asked(8, Verb::Claim);
-        assert!(ballots.answered(8, 1, says, lists).is_none());
+        assert!(ballots.answered(8, 1, says, lists, true).is_none());
         assert_eq!(ballots.claimed(lists, true).unwrap().agreed, 1);
-        assert!(ballots.answered(9, 1, says, lists).is_none(), "nobody asked that");
+        assert!(ballots.answered(9, 1, says, lists, true).is_none(), "nobody asked that");
     }
 }

@@ -90,9 +90,14 @@ pub struct Question<'a> {
 
 /// Silent is one that gives no answer, or none that has the secret.
 pub fn ask(address: SocketAddr, patience: Duration, question: &Question, tokens: &Tokens) -> Reply {
+    ask_while(|| true, address, patience, question, tokens)
+}
+
+/// The same, unless it is not wanted any more when the line is made.
+pub fn ask_while(wanted: impl Fn() -> bool, address: SocketAddr, patience: Duration, question: &Question, tokens: &Tokens) -> Reply {
     let verb = word(question.verb);
     let token = if verb == "get" { NONE.to_owned() } else { tokens.word(question.token) };
-    let Some([said, holder, held]) = exchange(address, patience, question, verb, &token) else { return Reply::Silent };
+    let Some([said, holder, held]) = exchange_while(&wanted, address, patience, question, verb, &token) else { return Reply::Silent };
     let (ours, nobody) = (holder == question.node, holder == NOBODY);
     Reply::Says { yes: said == "yes", own: ours.then(|| tokens.number(&held)), other: !ours && !nobody, age: 0 }
 }
@@ -113,7 +118,7 @@ pub fn forget_strangers(address: SocketAddr, patience: Duration, question: &Ques
         && holder != peer
         && exchange(address, patience, question, "forget", NONE).is_some_and(|[said, ..]| said == "yes")
     {
-        log(&format!("the vote of {holder}, which is no master any more, was deleted"));
+        log(&format!("votes of {holder}, which is no master any more, were deleted (1)"));
     }
 }
 
@@ -127,6 +132,17 @@ pub fn ask_for_chunks(address: SocketAddr, patience: Duration, question: &Questi
 
 /// The answer, its holder and its token.
 fn exchange(address: SocketAddr, patience: Duration, question: &Question, verb: &str, token: &str) -> Option<[String; 3]> {
+    exchange_while(&|| true, address, patience, question, verb, token)
+}
+
+fn exchange_while(
+    wanted: &dyn Fn() -> bool,
+    address: SocketAddr,
+    patience: Duration,
+    question: &Question,
+    verb: &str,
+    token: &str,
+) -> Option<[String; 3]> {
     let until = Instant::now() + patience;
     let left = || until.checked_duration_since(Instant::now()).filter(|left| !left.is_zero());
     let stream = TcpStream::connect_timeout(&address, left()?).ok()?;
@@ -138,7 +154,7 @@ fn exchange(address: SocketAddr, patience: Duration, question: &Question, verb: 
         reader.read_line(&mut line).ok()?;
         line.strip_suffix('\n').map(str::to_owned)
     };
-    let nonce = line()?;
+    let nonce = line().filter(|_| wanted())?;
     let Question { resource, node, secret, .. } = question;
     let asked = format!("{nonce}|{verb}|{resource}|{node}|{token}");
     let sealed = seal(secret, &asked);

@@ -80,7 +80,8 @@ fn any(random: &mut Random) -> State {
     };
     let notes = Notes { votes: random.one_in(3).then_some(7), down: random.one_in(12), older: random.one_in(6), ..Notes::default() };
     let sets = [0b111, 0b111, 0b1_1111, 0b11, 0b1, 0];
-    let lists = Lists { now: random.pick(&sets), before: random.one_in(3).then(|| random.pick(&[0b1110, 0b111, 0b11_1000, 0])), earlier: &[] };
+    let lists =
+        Lists { now: random.pick(&sets), before: random.one_in(3).then(|| random.pick(&[0b1110, 0b111, 0b11_1000, 0])), earlier: &[] };
     let yes = random.below(64) as u128;
     State { lists, yes, no: random.below(64) as u128 & !yes, seen, notes, memory }
 }

@@ -21,6 +21,11 @@ pub(crate) struct Fence {
 }
 
 impl Core {
+    /// DRBD waits for an answer.
+    pub fn asks(&self) -> bool {
+        self.fence.is_some()
+    }
+
     pub(crate) fn fence(&mut self) {
         let serves = self.seen.primary();
         if self.notes.forced || self.lists.all() == 0 {

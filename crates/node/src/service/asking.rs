@@ -1,0 +1,133 @@
+//! The core's questions to the witnesses: each in a thread, all at once.
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::Duration;
+
+use takeover::{Action, Input, Lists, Ms, Reply, Token, Verb, Witnesses};
+
+use super::{Event, Service};
+use crate::look::aside;
+use crate::machine::uptime;
+use crate::settings::Settings;
+use crate::witness::{self, Question};
+
+/// Without a thread the service itself waits for a witness.
+const IN_TURN: Ms = 1_000;
+
+#[derive(Default)]
+pub struct Asking {
+    addresses: Vec<SocketAddr>,
+    /// For who waits before it asks: the peer may be back by then, and will need the votes.
+    connected: Arc<AtomicBool>,
+    /// Answers that have yet to come.
+    pub open: usize,
+    /// The last question that takes the votes by force.
+    pub seizure: Option<u64>,
+    /// The votes that this node has, or had last; and the last question that gives those back.
+    pub held: Option<Token>,
+    pub release: Option<u64>,
+    /// How nice the service was before it hurried.
+    nice: Option<i32>,
+}
+
+impl Asking {
+    pub fn new(addresses: Vec<SocketAddr>) -> Self {
+        Self { addresses, ..Self::default() }
+    }
+
+    pub fn sees_peer(&self, connected: bool) {
+        self.connected.store(connected, Ordering::Relaxed);
+    }
+}
+
+/// The witnesses by their numbers, and the lists that each need a majority. Those of before are parted by `;`.
+pub fn witnesses(settings: &Settings) -> (Lists, Vec<SocketAddr>) {
+    let mut all: Vec<SocketAddr> = Vec::new();
+    let mut set = |names: &str| {
+        names.split_whitespace().filter_map(|name| name.parse::<IpAddr>().ok()).fold(0, |set, address| {
+            let witness = SocketAddr::new(address, settings.witness_port);
+            let number = all.iter().position(|known| *known == witness).unwrap_or_else(|| {
+                all.push(witness);
+                all.len() - 1
+            });
+            set | u32::try_from(number).ok().and_then(|number| Witnesses::checked_shl(1, number)).unwrap_or(0)
+        })
+    };
+    let now = set(&settings.witnesses.join(" "));
+    let earlier = settings.earlier.as_ref().map(|words| words.join(" "));
+    let mut earlier = earlier.iter().flat_map(|lists| lists.split(';')).map(set);
+    // Some bytes, and only while a change that was cut off is changed again.
+    let lists = Lists { now, before: earlier.next(), earlier: earlier.collect::<Vec<_>>().leak() };
+    (lists, all)
+}
+
+impl Service {
+    pub(super) fn ask(&mut self, action: Action) {
+        let Action::Ask { question, witness, verb, token, after, patience } = action else { return };
+        self.asking.open += 1;
+        let lists = self.lists;
+        self.beside(|around, at, _, _| around.acts(at, action, lists));
+        let address = self.asking.addresses.get(usize::from(witness)).copied();
+        // Witnesses keep no age, so none knows a higher one.
+        let Some(address) = address.filter(|_| verb != Verb::Age) else {
+            let reply = if verb == Verb::Age { Reply::Says { yes: true, own: None, other: false, age: 0 } } else { Reply::Silent };
+            return self.next.push_back(Input::Answer { question, witness, reply });
+        };
+        match verb {
+            // It gets its word now: the words tell which claim is the newer.
+            Verb::Claim | Verb::Seize => drop(self.tokens.word(token)),
+            Verb::Release if self.asking.held == Some(token) => self.asking.release = Some(question),
+            _ => {}
+        }
+        if verb == Verb::Seize {
+            self.asking.seizure = Some(question);
+        }
+        let (settings, tokens, events) = (Arc::clone(&self.settings), Arc::clone(&self.tokens), self.events.clone());
+        let connected = Arc::clone(&self.asking.connected);
+        let ask = move |patience: Ms| {
+            // A line made ahead would use up the head start of the other one, which has to make its own.
+            thread::sleep(Duration::from_millis(after.saturating_sub(uptime())));
+            let Settings { resource, node, witness_secret: secret, .. } = &*settings;
+            let (asked, patience) = (Question { resource, node, secret, verb, token }, Duration::from_millis(patience));
+            // What a standby began while the network was away may get through when its peer is back, which serves and will need the votes.
+            let wanted = || after == 0 || !connected.load(Ordering::Relaxed);
+            let reply = witness::ask_while(wanted, address, patience, &asked, &tokens);
+            let _ = events.send(Event::Input(Input::Answer { question, witness, reply }));
+            if verb == Verb::Settled && matches!(reply, Reply::Says { other: true, .. }) {
+                witness::forget_strangers(address, patience, &asked, &settings.peer);
+            }
+        };
+        let in_turn = ask.clone();
+        if aside(move || ask(patience)).is_err() {
+            in_turn(patience.min(IN_TURN));
+        }
+    }
+
+    /// While the writes of a Primary are frozen, the threads that ask go before other work of a busy machine.
+    pub(super) fn hurry(&mut self, hurry: bool) {
+        let usual = self.asking.nice.take().or_else(|| rustix::process::getpriority_process(None).ok());
+        if let Some(usual) = usual {
+            let _ = rustix::process::setpriority_process(None, if hurry { usual.min(-15) } else { usual });
+        }
+        self.asking.nice = usual.filter(|_| hurry);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_earlier_list_needs_its_own_majority() {
+        let lists = |earlier: &str| {
+            let text = format!("NODE=m1 PEER=m2 VIP=10.0.0.9 WITNESSES='10.0.0.1 10.0.0.2' EARLIER='{earlier}'");
+            let lists = witnesses(&Settings::parse(&text).unwrap()).0;
+            [lists.now].into_iter().chain(lists.before).chain(lists.earlier.iter().copied()).collect::<Vec<_>>()
+        };
+        assert_eq!((lists(""), lists("none")), (vec![0b11], vec![0b11, 0]));
+        assert_eq!(lists("10.0.0.2 10.0.0.3; 10.0.0.4;10.0.0.1; none"), [0b11, 0b110, 0b1000, 0b1, 0]);
+    }
+}

@@ -1,0 +1,148 @@
+//! What the core says, in the words of the journal, of faults and of alerts. mfsctl and earlier versions read some of them.
+
+use takeover::{Action, Disk, Role, Wish};
+
+use super::Service;
+use crate::alert::{Severity, alert};
+use crate::ballots::Count;
+use crate::machine::uptime;
+use crate::{log, look, transitions};
+
+/// What the core does not know of its reasons.
+#[derive(Default)]
+pub struct Told {
+    /// Why the last step failed.
+    pub failed: String,
+    pub declined: String,
+    /// How mfsmaster ended, where systemd has told that.
+    pub ended: Option<String>,
+    /// DRBD's question is not in the journal yet.
+    pub fence_asked: bool,
+}
+
+impl Service {
+    /// Empty where nothing is.
+    pub(super) fn what_is_wrong(&self) -> String {
+        let (settings, now) = (&self.settings, uptime());
+        match self.core.what_is_wrong() {
+            None => String::new(),
+            Some("the peer has newer data") => self.older(),
+            Some("a person let the peer take over") => format!("the witnesses name {}: a person let it take over", settings.peer),
+            Some("the file system is shut down after an error") => {
+                format!("the file system on {} is shut down after an error: what mfsmaster writes is lost", settings.mount_point)
+            }
+            // The words must not change with each look.
+            Some("mfsmaster does not answer") if self.why.starts_with("mfsmaster has not answered") => self.why.clone(),
+            Some("mfsmaster does not answer") => format!("mfsmaster has not answered since uptime {}", self.silent_since()),
+            Some(_) => transitions::why(&self.core, settings, &self.files, &self.volume, now / 1000),
+        }
+    }
+
+    fn older(&self) -> String {
+        format!("the disk of {} has newer data than this one", self.settings.peer)
+    }
+
+    fn silent_since(&self) -> u64 {
+        uptime().saturating_sub(self.sense.pulse.silent()) / 1000
+    }
+
+    fn master_ended(&self) -> String {
+        format!("mfsmaster stopped unexpectedly ({})", self.told.ended.as_deref().unwrap_or("unknown"))
+    }
+
+    /// The reason of a fault that begins with this.
+    pub(super) fn fault_words(&self, action: Action) -> Option<String> {
+        let Action::Tell(what) = action else { return None };
+        let (peer, failed) = (&self.settings.peer, &self.told.failed);
+        let why = match what {
+            "declined by a person" => return Some(format!("declined: {}", self.told.declined)),
+            "mfsmaster ended" => return Some(self.master_ended()),
+            "mfsmaster could not be restarted" => return Some(format!("{what}: {failed}")),
+            "the promotion failed" if self.seen.role == Role::Unknown => format!("resource {} is not up", self.settings.resource),
+            "the promotion failed" => failed.clone(),
+            "the peer stays Primary" => "the peer stays primary".to_owned(),
+            "the peer may have newer data" if self.seen.disk == Disk::Missing => format!("the disk is {}", self.volume.disk),
+            "the peer may have newer data" => self.older(),
+            "the witnesses do not name this node: the peer may have newer data" => {
+                let named = self.around.claimed(self.lists).is_some_and(|count| count.verdict.refused);
+                let advice = "the data here may be older. Repair that disk; if it is lost, run mfsctl restore-meta --list";
+                match (self.seen.connected(), named) {
+                    (false, _) => format!("the witnesses name {peer}, which may serve already"),
+                    (true, true) => format!("the witnesses name {peer}, which has no disk now: {advice}"),
+                    (true, false) => format!("the witnesses do not answer, and {peer} has no disk now: {advice}"),
+                }
+            }
+            _ => return None,
+        };
+        Some(format!("promotion failed: {why}"))
+    }
+
+    /// Faults and changes of health have their own lines.
+    pub(super) fn tell(&mut self, what: &str) {
+        match what {
+            "this node is active" => log("promote: this node is active"),
+            "mfsmaster ended: starting it again here" => log(&format!("{}: starting it again here", self.master_ended())),
+            // One that waits for a disk in the kernel outlives its kill, and gets another each second.
+            "mfsmaster hangs" if look::due(&self.settings.run.join("told-hangs"), uptime() / 1000, 600, "hangs") => {
+                let words = format!("mfsmaster hangs: it listens, but has not answered since uptime {}", self.silent_since());
+                log(&words);
+                alert(Severity::Critical, "master-hangs", &words);
+            }
+            _ => {}
+        }
+        if what.starts_with("mfsmaster ended") {
+            self.told.ended = None;
+            self.files.forget("told-hangs");
+        }
+    }
+
+    pub(super) fn tell_fenced(&self, go_on: bool) {
+        let words = match (go_on, self.lists.all() == 0) {
+            (true, _) if self.core.notes.forced => "a person has confirmed that the peer is dead".to_owned(),
+            (true, true) => return,
+            (true, false) => "this node has the votes".to_owned(),
+            (false, true) => "refused: there are no witnesses, so only a person can know that the peer is dead".to_owned(),
+            (false, false) if self.seen.connected() => format!("the peer is back ({})", self.volume.connection),
+            (false, false) => format!("no majority of the witnesses for this {}", self.volume.role),
+        };
+        log(&format!("fence: {words}"));
+    }
+
+    pub(super) fn tell_release(&self, question: u64, count: &Count) {
+        if self.asking.release == Some(question) {
+            log(&format!("votes released ({} of {})", count.agreed, count.total));
+        } else if count.agreed > 0 && self.seen.in_sync() {
+            log(&format!("a left-over vote was released ({})", count.agreed));
+        }
+    }
+
+    /// What the last step has changed. Before it this node had no votes; it did not serve on without being elected.
+    pub(super) fn tell_changes(&mut self, had_no_votes: bool, elected: bool) {
+        let (peer, volume, seen) = (&self.settings.peer, &self.volume, self.seen);
+        let (before, memory) = (self.files.before(), &self.core.memory);
+        if std::mem::take(&mut self.told.fence_asked) {
+            log(&format!("fence: asked as {}, {}, {}", volume.role, volume.connection, volume.disk));
+        }
+        if before.fault.is_some() && memory.fault.is_none() && seen.in_sync() {
+            log(&format!("fault is over: in sync with {peer} again"));
+        }
+        if before.yield_until > 0 && memory.yield_until == 0 {
+            log(&format!("yield: {peer} is {}", if seen.connected() { "primary" } else { "lost" }));
+        }
+        if memory.taken && !before.taken {
+            log(&format!("a majority of the witnesses names {peer} now"));
+        }
+        let only_here = seen.beside_missing_disk() || seen.disk == Disk::Missing || seen.peer_known_older();
+        if had_no_votes && self.core.notes.votes.is_some() && only_here {
+            let disks = format!("{}, the peer's {}", volume.disk, volume.peer_disk);
+            log(&format!("the newest data are on this node's disk only ({disks}): it holds the votes until both are in sync again"));
+        }
+        if elected && self.core.outlasts() {
+            let why = match self.wish {
+                Wish::Fault => format!("keepalived sees a fault, but this node is healthy and {peer} is away"),
+                _ => format!("keepalived gives way to {peer}, which the witnesses do not name"),
+            };
+            log(&format!("reconcile: {why}: serving on for {} s at most", self.core.times.elected_again() / 1000));
+        }
+    }
+}
