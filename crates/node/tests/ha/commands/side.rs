@@ -1,0 +1,134 @@
+//! A side's data, read and kept.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::process::Command;
+
+use super::view::mappable;
+use super::{value, values};
+use crate::sandbox::Node;
+
+/// A node whose kernel has said nothing.
+fn quiet(node: Node) -> Node {
+    node.fake("dmesg", ":");
+    node
+}
+
+fn changes(node: &Node) -> String {
+    node.tells(&["side"]).split_once("@changes\n").unwrap().1.to_owned()
+}
+
+#[test]
+fn a_mounted_side_is_read_where_it_is() {
+    let node = Node::active();
+    mappable(&node, ":");
+    let refused = "drbd mfs: Authentication of peer failed";
+    node.fake("dmesg", &format!("echo '{refused}, trying again'; echo '{refused}'; echo 'sshd: unrelated data'"));
+    fs::write(node.path("data/mfs/metadata.mfs.back"), b"MFSM 2.0\0\0\0\0\0\0\0\x13\x0b\x03\x1f\xca\xfe\x27\xe6\x3d[MFS EOF MARKER]")
+        .unwrap();
+    node.write("data/mfs/metadata.mfs", "MFSM NEW");
+    node.write("data/mfs/metadata.mfs.back.1", "MFSM 2.0 without its end");
+    node.write("data/mfs/changelog.1.mfs", "17: 1700000000|CREATE(1,a)\n");
+    node.write("data/mfs/changelog.0.mfs", "18: 1700000001|CREATE(1,b)\n19: 17000");
+    let side = node.tells(&["side"]);
+    let keys: Vec<&str> = side.lines().map_while(|line| Some(line.split_once('=')?.0)).collect();
+    let expected = "node time role connection disk peer_role peer_disk mounted listening vip hold holding generation kernel read room";
+    assert_eq!(keys.join(" "), format!("{expected} metadata metadata metadata"));
+    assert_eq!(values(&side, "metadata"), ["metadata.mfs 1 -", "metadata.mfs.back 19 0b031fcafe27e63d", "metadata.mfs.back.1 - -"]);
+    assert_eq!(value(&side, "generation"), "8E7B13C2A0F6AF8A:0D0A4B3E5C6F7A80:0000000000000004:0000000000000000");
+    assert_eq!((value(&side, "kernel").as_str(), value(&side, "read").as_str()), (refused, "the mounted volume"));
+    assert_eq!(changes(&node), "17: 1700000000|CREATE(1,a)\n18: 1700000001|CREATE(1,b)\n19: 17000");
+    node.refuses(&["save-side"], "demote this node first");
+}
+
+#[test]
+fn the_newest_twenty_thousand_changes_are_shown_oldest_first() {
+    let node = quiet(Node::active());
+    let lines = |ids: std::ops::Range<u32>| ids.map(|id| format!("{id}: 1700000000|CREATE(1,a)\n")).collect::<String>();
+    for (number, ids) in [(11, 0..9), (10, 9..15_000), (2, 15_000..29_999), (1, 0..0), (0, 29_999..30_000)] {
+        node.write(&format!("data/mfs/changelog.{number}.mfs"), &lines(ids));
+    }
+    assert!(changes(&node) == lines(10_000..30_000));
+    node.write("data/mfs/changelog.0.mfs", &lines(29_999..49_999));
+    assert!(changes(&node) == lines(29_999..49_999));
+}
+
+/// DRBD connects as the view is taken: what was printed must not count, also after a torn last line.
+#[test]
+fn a_side_that_changed_while_it_was_read_is_unread_and_not_saved() {
+    let node = quiet(Node::alone("node1"));
+    mappable(&node, ":");
+    node.write("data/mfs/changelog.0.mfs", "18: 1700000001|CREATE(1,b)\n19: 17000");
+    node.fake("modprobe", "sed -i 's|cs:StandAlone|cs:SyncTarget|' \"$PROC/drbd\"");
+    node.drbd("cs:StandAlone ro:Secondary/Unknown ds:UpToDate/DUnknown   r-----");
+    assert!(changes(&node).ends_with("19: 17000\nunread=it became SyncTarget while it was read\n"));
+    node.drbd("cs:StandAlone ro:Secondary/Unknown ds:UpToDate/DUnknown   r-----");
+    node.refuses(&["save-side"], "it became SyncTarget while it was read");
+    node.refuses(&["saved-side"], "there is no complete copy of this side's generation 8E7B13C2A0F6AF8A");
+}
+
+fn stopped_side() -> Node {
+    let node = Node::active();
+    mappable(&node, ":");
+    fs::remove_file(node.path("bin/mount")).unwrap();
+    node.write("proc/net/tcp", "  sl\n");
+    node.write("data/mfs/metadata.mfs", "x");
+    node.write("data/mfs/changelog.0.mfs", "1: 2|A()\n");
+    node.write("data/mfs/stats.mfs", "not wanted");
+    node
+}
+
+#[test]
+fn a_kept_copy_is_whole_named_by_its_content_and_found_again() {
+    let node = stopped_side();
+    let save = || node.tells(&["save-side"]);
+    let first = save();
+    let dir = value(&first, "saved");
+    assert!(first.contains(" 1 metadata.mfs\n") && !first.contains("stats"), "{first}");
+    // People check it with the system's own tool, by whose sums it has its name.
+    let sums = "sha256sum -c --quiet SHA256SUMS && sha256sum metadata* changelog* | sha256sum | cut -c 1-12";
+    let content = Command::new("sh").args(["-c", sums]).current_dir(&dir).output().unwrap().stdout;
+    assert_eq!(
+        dir,
+        format!("{}/mfs-8E7B13C2A0F6AF8A-{}", node.path("var/split-brain").display(), String::from_utf8_lossy(&content).trim())
+    );
+    let mode = |path: &str| fs::metadata(path).unwrap().permissions().mode() & 0o777;
+    assert_eq!((mode(&dir), mode(&format!("{dir}/metadata.mfs"))), (0o700, 0o600));
+    assert_eq!(save(), first, "the same again is the same copy");
+    assert_eq!(node.tells(&["saved-side"]), first);
+    // Another content is another copy; a damaged one is no copy.
+    node.write("data/mfs/metadata.mfs", "y");
+    let second = save();
+    assert_ne!(second, first);
+    assert_eq!(node.tells(&["saved-side"]), second);
+    node.write("data/mfs/metadata.mfs", "x");
+    assert_eq!((save(), node.tells(&["saved-side"])), (first.clone(), first));
+    fs::write(format!("{dir}/metadata.mfs"), "damaged").unwrap();
+    assert_eq!(node.tells(&["saved-side"]), second);
+    node.refuses(&["save-side"], "damaged");
+}
+
+#[test]
+fn without_room_or_metadata_or_a_generation_nothing_is_saved() {
+    let node = stopped_side();
+    let said = node.with_full("var", 64, "$HA save-side 2>&1; ls \"$S/var/split-brain\"");
+    assert!(said.ends_with("has 0 MiB free, 64 MiB are needed\n"), "{said}");
+    for file in ["metadata.mfs", "changelog.0.mfs"] {
+        fs::remove_file(node.path("data/mfs").join(file)).unwrap();
+    }
+    node.refuses(&["save-side"], "there is no metadata in");
+    node.fake("drbdadm", "exit 1");
+    node.refuses(&["save-side"], "the generation of this side cannot be read");
+}
+
+#[test]
+fn a_secondary_whose_peer_writes_is_not_read() {
+    let node = quiet(Node::alone("node1"));
+    node.in_sync("Secondary/Primary");
+    assert!(value(&node.tells(&["side"]), "unread").contains("receives the peer's writes"));
+    // Nor one whose device nobody can name.
+    node.drbd("cs:StandAlone ro:Secondary/Unknown ds:UpToDate/DUnknown   r-----");
+    node.fake("dmsetup", "exit 1");
+    assert!(value(&node.tells(&["side"]), "unread").contains("no backing device"));
+    assert!(!node.exists("run/view") && !node.exists("var/view.cow"));
+}
