@@ -121,16 +121,16 @@ fn lacks(settings: &Settings) -> Vec<String> {
 
 /// Plays DRBD, keepalived and the steps for the core. `votes` is what each witness would say to a claim.
 fn without_peer(mut core: Core, mut seen: Seen, now: Ms, votes: &dyn Fn(u8) -> Reply) -> End {
-    let mut inputs = Vec::new();
-    if seen.connected() {
-        (seen.link, seen.peer_role) = (Link::Connecting, Role::Unknown);
-        if !seen.peer_known_older() {
-            seen.peer_disk = Disk::Unknown;
-            inputs.extend(seen.primary().then_some(Input::Fence));
-        }
-    }
-    let mut why = String::new();
+    let (mut inputs, mut why) = (Vec::new(), String::new());
     for second in 0..LONGEST {
+        // At its first look the peer is still there: the core must see it go.
+        if second == 1 && seen.connected() {
+            (seen.link, seen.peer_role) = (Link::Connecting, Role::Unknown);
+            if !seen.peer_known_older() {
+                seen.peer_disk = Disk::Unknown;
+                inputs.extend(seen.primary().then_some(Input::Fence));
+            }
+        }
         let wish = if core.memory.healthy { Wish::Master } else { Wish::Fault };
         if second >= ELECTION && wish != core.memory.wish {
             inputs.push(Input::Wish(wish));
@@ -146,7 +146,7 @@ fn without_peer(mut core: Core, mut seen: Seen, now: Ms, votes: &dyn Fn(u8) -> R
                         inputs.push(Input::Answer { question, witness, reply });
                     }
                     // DRBD asks before a node becomes Primary, unless it knows that the peer's data are older.
-                    Action::Do(Step::Primary) if !seen.peer_known_older() => inputs.push(Input::Fence),
+                    Action::Do(Step::Primary) if !seen.connected() && !seen.peer_known_older() => inputs.push(Input::Fence),
                     Action::Do(Step::Primary) | Action::Fenced(_) if !seen.primary() => {
                         let ok = action != Action::Fenced(false) && seen.disk >= Disk::Consistent;
                         if ok {
