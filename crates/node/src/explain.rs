@@ -9,7 +9,7 @@ use crate::drbd::Volume;
 use crate::keep::Files;
 use crate::machine::{Machine, uptime};
 use crate::report::{or, unit};
-use crate::service::witnesses;
+use crate::service::{times, witnesses};
 use crate::settings::Settings;
 use crate::transitions;
 use crate::witness::Tokens;
@@ -37,6 +37,7 @@ pub fn explain(settings: &Settings) -> String {
     let mut memory = Memory { wish: files.wish(), age_asked: true, age_known: true, ..Memory::default() };
     files.remember(&mut memory);
     let mut core = Core::new(1, 1, witnesses(settings).0, Notes::default(), memory);
+    core.times = times(settings);
     files.read(&mut core, &Tokens::default());
     let volume = machine.volume(settings);
     let seen = machine.look(settings, &volume);

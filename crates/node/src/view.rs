@@ -90,11 +90,12 @@ fn connected(volume: &Volume) -> bool {
 }
 
 /// What this side has received from its peer: the same twice means that nothing was written between.
-fn received(settings: &Settings) -> String {
+pub fn received(settings: &Settings) -> String {
     let text = fs::read_to_string(settings.proc.join("drbd")).unwrap_or_default();
     if crate::drbd::is_nine(&text) {
         let mut status = Command::new("drbdsetup");
-        let said = run(PATIENCE, status.args(["status", &settings.resource, "--verbose", "--statistics"])).unwrap_or_default();
+        let said =
+            run(Duration::from_secs(5), status.args(["status", &settings.resource, "--verbose", "--statistics"])).unwrap_or_default();
         return said.split_whitespace().filter(|word| word.starts_with("received:")).collect::<Vec<_>>().join(" ");
     }
     let volume = format!("{}:", settings.minor);
