@@ -15,7 +15,7 @@ const MOST: usize = 20;
 /// In words, and whether one more start may get further: the next one, on either master, corrects what is known of changes that mfsmaster writes and
 /// cannot read. What it refuses even then is left out, where it is dispensable. Of what it said anything else: another start would end the same way.
 pub fn judge(settings: &Settings, said: &str) -> (String, bool) {
-    let number = said.lines().rev().find_map(number);
+    let number = said.lines().rev().find_map(correct::refused_number);
     let why = number.map_or_else(String::new, |number| format!("it cannot read change {number}. Run mfsctl restore-meta"));
     if number.is_none() && !said.trim().is_empty() {
         return (why, false);
@@ -27,14 +27,6 @@ pub fn judge(settings: &Settings, said: &str) -> (String, bool) {
     }
     let note = fs::OpenOptions::new().append(true).create(true).open(noted).and_then(|mut file| writeln!(file, "{change}"));
     (why, note.is_ok())
-}
-
-/// `changelog.0.mfs:204: operation (…`, or `version mismatch`.
-fn number(said: &str) -> Option<u64> {
-    said.match_indices(".mfs:").find_map(|(at, sign)| {
-        let (number, what) = said.get(at + sign.len()..)?.split_once(": ")?;
-        ["operation (", "version mismatch"].iter().any(|begin| what.starts_with(begin)).then(|| number.parse().ok())?
-    })
 }
 
 /// The line of that change, where mfsmaster can do without it.
@@ -53,7 +45,7 @@ fn line(data: &Path, number: u64) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::number;
+    use super::correct::refused_number as number;
 
     #[test]
     fn which_change_it_was() {

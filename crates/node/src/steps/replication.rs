@@ -6,14 +6,14 @@ use std::sync::Arc;
 use std::sync::mpsc::channel;
 use std::time::Duration;
 
-use takeover::{Disk, Link, Reply, Role, Verb};
+use takeover::{Disk, Link, Reply, Role, Verb, Witnesses};
 
 use super::holders;
 use super::job::{Clock, Job, call, no_secret, pause};
 use crate::drbd::Volume;
 use crate::machine::uptime;
 use crate::witness::{self, Question, Tokens};
-use crate::{drbd, files, program, pulse, service};
+use crate::{files, program, pulse, service, view};
 
 fn connected(volume: &Volume) -> bool {
     matches!(volume.link(), Link::Connected | Link::Syncing)
@@ -38,9 +38,9 @@ pub fn primary_by_hand(job: &Job) -> Result<(), String> {
         }
         if connected(&volume) && volume.peer_role() == Role::Primary {
             // The peer steps down: it gets the time it may need for that, and more while it has stopped serving and stores its metadata.
-            let before = arrived.get_or_insert_with(|| received(job));
+            let before = arrived.get_or_insert_with(|| view::received(settings));
             if clock.ms() >= patience {
-                let now = received(job);
+                let now = view::received(settings);
                 if now == *before || job.master_address().is_some_and(pulse::answers) {
                     return Err("the peer stays primary".to_owned());
                 }
@@ -62,17 +62,6 @@ pub fn primary_by_hand(job: &Job) -> Result<(), String> {
     Ok(())
 }
 
-/// DRBD's count of what has come from the peer.
-fn received(job: &Job) -> Option<String> {
-    let settings = &job.settings;
-    let count = |text: &str, name: &str| text.split_whitespace().find(|word| word.starts_with(name)).map(str::to_owned);
-    let text = std::fs::read_to_string(settings.proc.join("drbd")).ok()?;
-    if drbd::is_nine(&text) {
-        return count(&call(5, "drbdsetup", &["status", &settings.resource, "--verbose", "--statistics"]).ok()?, "received:");
-    }
-    count(text.split_once(&format!(" {}: cs:", settings.minor))?.1, "nr:")
-}
-
 /// DRBD asks for no votes where it holds the peer's data for older. A person may have let that peer take over since, and where the masters do not
 /// hear each other nobody else would tell. Without an answer it goes on: a standby that was shut down needs no witnesses. Nor does a person who has
 /// just said that the peer is dead.
@@ -84,7 +73,7 @@ fn peer_has_votes(job: &Job) -> bool {
     }
     let (tokens, (told, answers)) = (Arc::new(Tokens::default()), channel());
     let word = tokens.word(CLAIM);
-    for (bit, witness) in (0..u16::BITS).map(|number| 1_u16 << number).zip(witnesses) {
+    for (bit, witness) in (0..Witnesses::BITS).map(|number| -> Witnesses { 1 << number }).zip(witnesses) {
         let (job, tokens, told) = (job.clone(), Arc::clone(&tokens), told.clone());
         program::background(move || {
             let _ = told.send((bit, claim(&job, witness, &tokens)));

@@ -1,7 +1,7 @@
 //! The virtual address comes and goes.
 
 use super::{ACTIVE, PASSIVE, calls, does, first, has, logs, state};
-use crate::sandbox::Node;
+use crate::sandbox::{Node, text};
 
 #[test]
 fn an_earlier_virtual_address_goes_with_the_next_demotion() {
@@ -94,4 +94,36 @@ fn a_promotion_waits_a_moment_for_the_nodes_own_address() {
     node.write("addresses", "2: bond0 inet 10.0.0.1/24 scope global bond0\n");
     assert!(promotion.0.wait().unwrap().success(), "{}", node.read("log"));
     assert_eq!(calls(&node, "ip addr add 127.0.0.9/24 dev bond0"), 1);
+}
+
+/// Cut off from everybody: the peer may bring both.
+#[test]
+fn both_addresses_are_put_aside_while_nobody_answers() {
+    let node = Node::new("node1", "127.0.0.1", 1);
+    node.set("NEXT_VIP=127.0.0.8/24");
+    does(&node, "promote");
+    node.notify("master");
+    let _service = node.service();
+    node.lost("Primary");
+    logs(&node, "fence: 127.0.0.9 removed until this node has the votes");
+    assert!(!has(&node, "127.0.0.8") && !has(&node, "127.0.0.9"), "{}", node.read("log"));
+    node.in_sync("Primary/Secondary");
+    node.until("both are back", |n| has(n, "127.0.0.8") && has(n, "127.0.0.9"));
+}
+
+/// In a network of its own, with two cards that are wired to each other.
+#[test]
+fn a_real_kernel_is_asked_and_the_neighbours_are_told_without_a_process() {
+    let node = Node::alone("node1");
+    let script = r#"ip link add here type veth peer name there && ip addr add 10.0.0.1/24 dev here label here:1 || exit
+        for card in here there; do echo 1 >/proc/sys/net/ipv6/conf/$card/disable_ipv6; ip link set $card up; done
+        until ip link show here | grep -q 'state UP'; do sleep 0.1; done
+        ln -sf /proc/net/fib_trie "$S/proc/net/fib_trie"
+        for command in promote demote; do sh "$S/mfs-ha" $command; ip -o -4 addr show dev here | awk '{ print $4 }' | xargs; done
+        awk '$1 == "there:" { print $3 }' /proc/net/dev"#;
+    node.set("VIP=10.0.0.9");
+    node.fake("ip", "PATH=${PATH#*:} exec ip \"$@\"");
+    let out = node.command("unshare").args(["--net", "sh", "-c", script]).env("S", node.dir.path()).output().unwrap();
+    assert_eq!(text(&out.stdout), "10.0.0.1/24 10.0.0.9/24\n10.0.0.1/24\n4\n", "{}{}", text(&out.stderr), node.read("log"));
+    assert_eq!(["ip", "arping"].map(|program| calls(&node, program)), [2, 0], "{}", node.read("calls"));
 }
