@@ -122,14 +122,15 @@ fn lacks(settings: &Settings) -> Vec<String> {
 
 /// Plays DRBD, keepalived and the steps for the core. `votes` is what each witness would say to a claim.
 fn without_peer(mut core: Core, mut seen: Seen, now: Ms, votes: &dyn Fn(u8) -> Reply) -> End {
-    let (mut inputs, mut why) = (Vec::new(), String::new());
+    let (mut inputs, mut why, mut frozen) = (Vec::new(), String::new(), false);
     for second in 0..LONGEST {
         // At its first look the peer is still there: the core must see it go.
         if second == 1 && seen.connected() {
             (seen.link, seen.peer_role) = (Link::Connecting, Role::Unknown);
             if !seen.peer_known_older() {
                 seen.peer_disk = Disk::Unknown;
-                inputs.extend(seen.primary().then_some(Input::Fence));
+                frozen = seen.primary();
+                inputs.extend(frozen.then_some(Input::Fence));
             }
         }
         let wish = if core.memory.healthy { Wish::Master } else { Wish::Fault };
@@ -155,6 +156,9 @@ fn without_peer(mut core: Core, mut seen: Seen, now: Ms, votes: &dyn Fn(u8) -> R
                         }
                         inputs.push(Input::Done { step: Step::Primary, ok });
                     }
+                    Action::Fenced(true) => frozen = false,
+                    // DRBD holds back every write until it has its answer.
+                    Action::Do(step @ Step::Unmount) if frozen => inputs.push(Input::Done { step, ok: false }),
                     Action::Do(step) => {
                         take(step, &mut seen);
                         inputs.push(Input::Done { step, ok: true });
