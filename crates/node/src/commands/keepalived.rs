@@ -26,7 +26,8 @@ pub fn born() -> String {
 fn is_older(one: &str, other: &str) -> bool {
     let read = |born: &str| born.split_once(' ').and_then(|(tick, number)| Some((tick.parse::<u64>().ok()?, number.parse::<u64>().ok()?)));
     let (Some((tick, number)), Some((other_tick, other_number))) = (read(one), read(other)) else { return false };
-    if tick == other_tick { other_number.checked_sub(number).is_some_and(|ahead| ahead <= 10_000) } else { tick < other_tick }
+    let begun_again = number.abs_diff(other_number) > 10_000;
+    if tick == other_tick { (number <= other_number) != begun_again } else { tick < other_tick }
 }
 
 /// keepalived starts a process for each of its messages, and on a machine short of time the later one may be here first: a message that is older than
