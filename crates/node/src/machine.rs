@@ -1,10 +1,11 @@
 //! What this machine shows at a look, from the kernel's own files: no process is started for it, a look a second for years.
 
 mod bell;
+mod ports;
 mod work;
 
 use std::fs::{self, File};
-use std::io::{BufRead, BufReader, Read};
+use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
@@ -13,6 +14,8 @@ use std::time::Duration;
 use takeover::{Ms, Role, Seen};
 
 use self::bell::Bell;
+use self::ports::Socket;
+pub use self::ports::{listeners, listens};
 pub use self::work::Work;
 use crate::drbd::{self, Volume};
 use crate::settings::Settings;
@@ -38,6 +41,7 @@ pub struct Machine {
     known: Option<(Ms, Volume)>,
     /// Where systemd keeps the groups of its services; none where it is not found.
     slice: Option<PathBuf>,
+    socket: Socket,
 }
 
 /// Uptime: it never jumps.
@@ -59,7 +63,7 @@ pub fn tune(settings: &Settings) {
 
 impl Machine {
     pub fn new(proc: impl Into<PathBuf>) -> Self {
-        Self { proc: proc.into(), master: None, glance: Volume::default(), bell: None, known: None, slice: None }
+        Self { proc: proc.into(), master: None, glance: Volume::default(), bell: None, known: None, slice: None, socket: Socket::default() }
     }
 
     /// With room for all of it at once: the kernel makes such a file anew for each piece.
@@ -147,15 +151,10 @@ impl Machine {
             // XFS that shut itself down is still mounted, but nothing on it can be looked at. Asked of memory alone: it waits for no disk.
             writable: mounted && Path::new(point).join(".").exists(),
             runs: !rests && self.master().is_some(),
-            listens: !rests && self.port_taken("net/tcp", settings.master_port, ""),
+            listens: !rests && self.socket.listens(&self.proc, settings.master_port, self.master),
             silent: 0,
             sleeps: false,
         }
-    }
-
-    /// A line at a time: for more the kernel would walk its whole table of connections.
-    pub fn port_taken(&self, table: &str, port: u16, address: &str) -> bool {
-        File::open(self.proc.join(table)).is_ok_and(|table| listens(BufReader::with_capacity(150, table), port, address))
     }
 
     /// mfsmaster's process. One that tries its configuration beside it belongs to another unit; one that it forked to store its metadata is not it.
@@ -213,22 +212,6 @@ pub fn mounted<'a>(mounts: &'a str, point: &str) -> Option<&'a str> {
     fields.rfind(|(_, rest)| rest.split(' ').next() == Some(point)).map(|(source, _)| source)
 }
 
-/// Whether somebody listens on that port, and at that address if one is given, all as the kernel's tables of connections have it. It names those who
-/// listen (0A) first: of thousands of connections none is read. Before version 4.4 those that are being opened (03) stand among them.
-pub fn listens(table: impl BufRead, port: u16, address: &str) -> bool {
-    let port = format!("{address}:{port:04X}");
-    let lines = table.lines().skip(1).map_while(Result::ok);
-    for line in lines {
-        let mut fields = line.split_whitespace().skip(1);
-        match (fields.next().unwrap_or_default(), fields.nth(1).unwrap_or_default()) {
-            (here, "0A") if here.ends_with(&port) => return true,
-            (_, "0A" | "03") => {}
-            _ => return false,
-        }
-    }
-    false
-}
-
 /// This machine's own addresses, by the kernel's table of routes: `|-- 10.0.0.9`, then `/32 host LOCAL`.
 fn addresses(fib_trie: &str) -> impl Iterator<Item = &str> {
     let mut place = "";
@@ -246,14 +229,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn mounts_ports_and_addresses() {
+    fn mounts_and_addresses() {
         let mounts =
             "/dev/sda1 / ext4 rw 0 0\n/dev/sdb /data/drbd xfs rw 0 0\n/dev/drbd0 /data/drbd xfs rw 0 0\n/dev/sdc /data/drbd2 xfs rw 0 0\n";
         assert_eq!((mounted(mounts, "/data/drbd"), mounted(mounts, "/data")), (Some("/dev/drbd0"), None));
-        let tcp = "  sl  local_address rem_address   st tx_queue\n   0: 00000000:24CD 00000000:0000 0A 00000000:00000000\n   \
-                   1: 0100007F:1F90 0100007F:0001 03 0\n   2: 00000000:0016 00000000:0000 0A 0\n   3: 0100007F:24CC 0100007F:9999 01 0\n   \
-                   4: 00000000:24CE 00000000:0000 0A 0\n";
-        assert_eq!([9421, 22, 8080, 9420, 9422].map(|port| listens(tcp.as_bytes(), port, "")), [true, true, false, false, false]);
         let trie = "Main:\n  +-- 0.0.0.0/0 3 0 5\n     |-- 10.0.0.0\n        /24 link UNICAST\n     |-- 10.0.0.9\n        /32 host LOCAL\n     |-- 10.0.0.255\n        /32 link BROADCAST\n";
         assert_eq!(addresses(trie).collect::<Vec<_>>(), ["10.0.0.9"]);
     }

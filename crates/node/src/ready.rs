@@ -21,7 +21,7 @@ use crate::alert::{Severity, alert};
 use crate::ballots::{counted, holders};
 use crate::drbd::Volume;
 use crate::look::{Look, Task, due};
-use crate::machine::{Machine, has_processes, mounted, uptime};
+use crate::machine::{Machine, has_processes, listeners, mounted, uptime};
 use crate::program::run;
 use crate::settings::Settings;
 use crate::{config, files, log, neighbours, resource, start, trial};
@@ -162,9 +162,9 @@ impl Lacks {
         let port = |key: &str, usual: u16| config::value(cfg, key).and_then(|port| port.parse().ok()).unwrap_or(usual);
         // One that listens on every address of IPv6 takes the port from IPv4 too.
         let everywhere = "00000000000000000000000000000000";
-        let machine = Machine::new(&settings.proc);
+        let [four, six] = ["net/tcp", "net/tcp6"].map(|table| listeners(&settings.proc.join(table)).collect::<Vec<_>>());
         for port in [settings.master_port, port("MATOCS_LISTEN_PORT", 9420), port("MATOML_LISTEN_PORT", 9419)] {
-            if machine.port_taken("net/tcp", port, "") || machine.port_taken("net/tcp6", port, everywhere) {
+            if four.iter().any(|one| one.is_at("", port)) || six.iter().any(|one| one.is_at(everywhere, port)) {
                 self.add("port", &format!("port {port} is in use here: mfsmaster could not start"));
             }
         }
