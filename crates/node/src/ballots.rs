@@ -14,6 +14,8 @@ use crate::settings::Settings;
 use crate::witness::{self, Question};
 
 const DAY: u64 = 86_400;
+/// Seconds in which witnesses may restart.
+const MOMENT: u64 = 60;
 
 #[derive(Clone, Copy)]
 struct Ballot {
@@ -83,21 +85,29 @@ impl Ballots {
     }
 }
 
-/// Told when two looks in a row of the active node found no majority of the witnesses, then once a day, and when there is one again.
+/// Told when the active node has found no majority of the witnesses for a minute, then once a day, and when there is one again.
 pub fn tell_majority(at: &Look, count: &Count) {
     let Count { seen, total, .. } = count;
-    let _ = crate::files::put(&at.settings.run.join("witnesses"), &format!("{} {seen} {total}", at.now));
+    at.files.put("witnesses", &format!("{} {seen} {total}", at.now));
     let before = at.files.said("minority").unwrap_or_default();
     if count.verdict.quorate {
         at.files.forget("minority");
+        at.files.forget("minority-grace");
         at.files.forget("told-minority");
         if before == "told" {
             let words = format!("a majority of the witnesses answers again ({seen} of {total})");
             alert(Severity::Notice, "witnesses-back", &words);
         }
     } else if at.seen.primary() {
-        at.files.put("minority", if before.is_empty() { "once" } else { "told" });
-        if !before.is_empty() && due(&at.settings.run.join("told-minority"), at.now, DAY, "minority") {
+        if before.is_empty() {
+            at.files.put("minority", "once");
+            at.files.put("minority-grace", &(at.now + MOMENT).to_string());
+        }
+        if at.files.in_force("minority-grace", at.now).is_some() {
+            return;
+        }
+        at.files.set("minority", Some("told"));
+        if due(&at.settings.run.join("told-minority"), at.now, DAY, "minority") {
             let peer = &at.settings.peer;
             let words = format!(
                 "{seen} of {total} witnesses answer, no majority: clients are served, but if {peer} is lost now, this node freezes and reboots"

@@ -56,8 +56,8 @@ impl Core {
                 self.memory.was_up = false;
                 self.act(Action::Do(Step::Down));
             }
-        } else if self.seen.disk == Disk::Missing {
-            // It takes no notes.
+        } else if self.ageless || self.seen.disk == Disk::Missing {
+            // Nobody takes a note.
         } else if self.age.tell || !self.memory.age_known {
             // By now the disk has it: the witnesses never know more than an honest one.
             if !self.votes_busy() {

@@ -60,11 +60,15 @@ impl Core {
                 self.memory.restarted = Some(self.now);
                 self.act(Action::Tell("mfsmaster ended: starting it again here"));
                 self.reconcile();
-            } else {
+            } else if !self.is_faulty() {
                 self.set_fault(Reason::Other, "mfsmaster ended");
             }
         } else if self.seen.runs && self.seen.sleeps && !self.is_faulty() {
-            self.act(Action::Tell("mfsmaster hangs"));
+            if self.may_restart() {
+                self.act(Action::Tell("mfsmaster hangs"));
+            } else {
+                self.set_fault(Reason::Other, "mfsmaster hangs, and may not be started again");
+            }
             self.act(Action::Do(Step::Kill));
         }
     }

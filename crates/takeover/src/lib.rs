@@ -86,6 +86,8 @@ pub struct Core {
     pub times: Times,
     /// Somebody else promotes or demotes this node: as a pause.
     pub stands_back: bool,
+    /// The witnesses keep no age, so none is counted: a disk that was rolled back is not noticed.
+    pub ageless: bool,
     lists: Lists,
     // The call that is under way.
     now: Ms,

@@ -12,7 +12,7 @@ use super::{Event, Service};
 use crate::look::Task;
 use crate::machine::uptime;
 use crate::settings::Settings;
-use crate::{files, log, program, pulse};
+use crate::{files, log, program, pulse, view};
 
 #[derive(Default)]
 pub struct Again {
@@ -106,7 +106,7 @@ impl Service {
             self.again.store_at = now + 5_000;
             let (settings, events, known) = (Arc::clone(&self.settings), self.events.clone(), Arc::clone(&self.again.received));
             self.again.store.run(move || {
-                let received = received(&settings);
+                let received = view::received(&settings);
                 let before = known.lock().ok().and_then(|mut known| known.replace(received.clone()));
                 let serves = || settings.vip.parse().is_ok_and(|vip| pulse::answers(SocketAddr::new(vip, settings.master_port)));
                 if before.is_some_and(|before| before != received) && !serves() {
@@ -115,17 +115,6 @@ impl Service {
             });
         }
     }
-}
-
-/// What this side has received from its peer: the same twice means that nothing was written between.
-fn received(settings: &Settings) -> String {
-    let mut said = std::fs::read_to_string(settings.proc.join("drbd")).unwrap_or_default();
-    if crate::drbd::is_nine(&said) {
-        let status = ["status", &settings.resource, "--verbose", "--statistics"];
-        said = program::run(Duration::from_secs(5), Command::new("drbdsetup").args(status)).unwrap_or_default();
-    }
-    let own = said.split_once(&format!(" {}: cs:", settings.minor)).map_or(&*said, |(_, own)| own);
-    own.split_whitespace().find(|word| word.starts_with("nr:") || word.starts_with("received:")).unwrap_or_default().to_owned()
 }
 
 /// Whether the peer's DRBD takes connections: after a split brain it does not.

@@ -70,11 +70,8 @@ impl Service {
         self.asking.open += 1;
         let lists = self.lists;
         self.beside(|around, at, _, _| around.acts(at, action, lists));
-        let address = self.asking.addresses.get(usize::from(witness)).copied();
-        // Witnesses keep no age, so none knows a higher one.
-        let Some(address) = address.filter(|_| verb != Verb::Age) else {
-            let reply = if verb == Verb::Age { Reply::Says { yes: true, own: None, other: false, age: 0 } } else { Reply::Silent };
-            return self.next.push_back(Input::Answer { question, witness, reply });
+        let Some(address) = self.asking.addresses.get(usize::from(witness)).copied() else {
+            return self.next.push_back(Input::Answer { question, witness, reply: Reply::Silent });
         };
         match verb {
             // It gets its word now: the words tell which claim is the newer.

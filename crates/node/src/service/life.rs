@@ -62,7 +62,7 @@ pub fn serve(settings: &Settings) -> ! {
     steps::resume(&service.settings);
     log("begins");
     // A promotion or demotion that was cut goes on.
-    service.step(Input::Wish(service.wish));
+    service.begin_with_wish();
     loop {
         service.turn();
     }
@@ -75,7 +75,7 @@ pub fn stand_in(settings: &Settings, request: Request) -> Answer {
     let role = matches!(request, Request::Reconcile | Request::StopAll | Request::Check);
     let mut service = Service::new(settings, if role { Duty::Role } else { Duty::Votes });
     if request == Request::Reconcile {
-        service.step(Input::Wish(service.wish));
+        service.begin_with_wish();
     }
     service.asked(request, None);
     let answer = loop {
@@ -102,11 +102,10 @@ impl Service {
         let (lists, addresses) = asking::witnesses(settings);
         let files = Files::new(settings);
         let wish = files.wish();
-        // Witnesses keep no age.
         let mut memory = Memory { wish, age_asked: true, age_known: true, ..Memory::default() };
         files.remember(&mut memory);
         let mut core = Core::new(1, std::process::id(), lists, Notes::default(), memory);
-        core.times = times(settings);
+        (core.times, core.ageless) = (times(settings), true);
         let mut service = Self {
             settings: Arc::new(settings.clone()),
             duty,
@@ -137,6 +136,14 @@ impl Service {
         service.go_on_in_grace();
         service.take_first_release_votes();
         service
+    }
+
+    /// The message that counts now, which may be newer than the one at the start.
+    fn begin_with_wish(&mut self) {
+        self.prepare(Input::Woken);
+        self.wish = self.files.wish();
+        self.decide(Input::Wish(self.wish));
+        self.step(Input::Woken);
     }
 
     /// The peer was lost just before this start, or during it. Without the grace that a running service has then, keepalived would hear that this

@@ -46,6 +46,10 @@ impl Service {
         uptime().saturating_sub(self.sense.pulse.silent()) / 1000
     }
 
+    fn master_hangs(&self) -> String {
+        format!("mfsmaster hangs: it listens, but has not answered since uptime {}", self.silent_since())
+    }
+
     fn master_ended(&self) -> String {
         format!("mfsmaster stopped unexpectedly ({})", self.told.ended.as_deref().unwrap_or("unknown"))
     }
@@ -56,6 +60,7 @@ impl Service {
         let (peer, failed) = (&self.settings.peer, &self.told.failed);
         let why = match what {
             "declined by a person" => return Some(format!("declined: {}", self.told.declined)),
+            "mfsmaster hangs, and may not be started again" => return Some(self.master_hangs()),
             "mfsmaster ended" => return Some(self.master_ended()),
             "mfsmaster could not be restarted" => return Some(format!("{what}: {failed}")),
             "the promotion failed" if self.seen.role == Role::Unknown => format!("resource {} is not up", self.settings.resource),
@@ -84,7 +89,7 @@ impl Service {
             "mfsmaster ended: starting it again here" => log(&format!("{}: starting it again here", self.master_ended())),
             // One that waits for a disk in the kernel outlives its kill, and gets another each second.
             "mfsmaster hangs" if look::due(&self.settings.run.join("told-hangs"), uptime() / 1000, 600, "hangs") => {
-                let words = format!("mfsmaster hangs: it listens, but has not answered since uptime {}", self.silent_since());
+                let words = self.master_hangs();
                 log(&words);
                 alert(Severity::Critical, "master-hangs", &words);
             }

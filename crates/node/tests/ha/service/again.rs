@@ -45,7 +45,11 @@ fn the_one_with_the_votes_connects_again_where_its_peer_waits() {
         node.set(&format!("PEER_ADDRESS=127.0.0.1 DRBD_PORT={port}"));
         node.write("var/holding", votes);
         node.write("run/hold", hold);
-        if waited { node.lost("Secondary") } else { node.drbd(STANDS_ALONE) }
+        if waited {
+            node.lost("Secondary")
+        } else {
+            node.drbd(STANDS_ALONE)
+        }
         let service = started(&node);
         looks(&node, 1);
         node.drbd(STANDS_ALONE);

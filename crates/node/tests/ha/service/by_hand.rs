@@ -116,9 +116,13 @@ fn a_standby_declines_for_longer_each_time_until_its_faults_are_cleared() {
         node.write("run/health", "0\n");
         let _service = start(&node);
         for seconds in [20, 40, 80, 160, 320, 320] {
-            node.write("log", "");
+            let before = node.read("log").len();
             ends(&node, &["decline", "switchover undone"], 0);
-            assert!(node.read("log").contains(&format!("fault for {seconds} s: declined: switchover undone\n")), "{}", node.read("log"));
+            assert!(
+                node.read("log")[before..].contains(&format!("fault for {seconds} s: declined: switchover undone\n")),
+                "{}",
+                node.read("log")
+            );
         }
         assert_eq!((node.read("run/health").as_str(), node.says("fault").as_str()), ("1\n", "declined: switchover undone"));
         assert_eq!(node.tells(&["check"]), "not healthy: fault: declined: switchover undone\n");

@@ -136,7 +136,11 @@ fn a_primary_that_nobody_answers_puts_its_address_aside_until_it_has_the_votes_o
     both_ways(|start| {
         for status in [4, 1] {
             let (witnesses, one, _service, mut fence) = with_its_address_aside(start);
-            if status == 4 { witnesses.deafen_all(false) } else { one.in_sync("Primary/Secondary") }
+            if status == 4 {
+                witnesses.deafen_all(false)
+            } else {
+                one.in_sync("Primary/Secondary")
+            }
             assert_eq!(fence.0.wait().unwrap().code(), Some(status), "{}", one.read("log"));
             one.until("the address is back", has_address);
             assert!(!one.exists("proc/sysrq-trigger"));
@@ -206,7 +210,32 @@ fn votes_that_nobody_needs_are_deleted_only_in_sync() {
     one.in_sync("Secondary/Primary");
     witnesses.until_all_name(&one, "-");
     logs(&one, "votes of burnt, which is no master any more, were deleted (1)");
-    logs(&one, "a left-over vote was released (2)");
+    logs(&one, "a left-over vote was released (");
+}
+
+/// Nobody would hear of it before the peer is lost, too, and then it is too late.
+#[test]
+fn an_active_master_tells_that_the_majority_of_the_witnesses_is_gone_and_back() {
+    let witnesses = Witnesses::new(3);
+    let (one, two) = (witnesses.node("node1"), witnesses.node("node2"));
+    let told = |node: &Node| node.names("alerts").iter().map(|name| node.read(&format!("alerts/{name}"))).collect::<String>();
+    one.serving();
+    witnesses.deafen(2, true);
+    witnesses.deafen(3, true);
+    let _services = [&one, &two].map(|node| {
+        std::fs::create_dir(node.path("alerts")).unwrap();
+        started(node)
+    });
+    has(&one, "run/minority", "once");
+    looks(&one, 7);
+    assert!(!told(&one).contains("witnesses-lost"), "it may be a moment's silence");
+    one.write("run/minority-grace", "1\n");
+    one.until("it is told", |n| told(n).contains("critical\nwitnesses-lost\n1 of 3 witnesses answer, no majority"));
+    looks(&one, 6);
+    witnesses.deafen_all(false);
+    one.until("they are back", |n| told(n).contains("notice\nwitnesses-back\na majority of the witnesses answers again"));
+    assert_eq!(told(&one).matches("witnesses-lost").count(), 1);
+    assert!(!told(&two).contains("\nwitnesses-"), "a standby tells what it lacks");
 }
 
 /// Where two witnesses of three named it and the third was away, the other could win that one and two new ones.

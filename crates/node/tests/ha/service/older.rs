@@ -140,7 +140,12 @@ fn old_data_are_not_served_where_a_peer_without_a_disk_connects_at_that_moment()
     let (witnesses, _one, _) = with_votes();
     let two = other(&witnesses);
     let beside_none = "s|cs:.*|cs:Connected ro:Primary/Secondary ds:UpToDate/Diskless C r-----|";
-    two.fake("drbdadm", &format!("case $1 in primary) sed -i '{beside_none}' \"$PROC/drbd\" ;; *) sed -i s/ro:Primary/ro:Secondary/ \"$PROC/drbd\" ;; esac"));
+    two.fake(
+        "drbdadm",
+        &format!(
+            "case $1 in primary) sed -i '{beside_none}' \"$PROC/drbd\" ;; *) sed -i s/ro:Primary/ro:Secondary/ \"$PROC/drbd\" ;; esac"
+        ),
+    );
     assert!(promoted(&two, ALONE_AGAIN).starts_with("the witnesses name node1, which has no disk now"), "{}", two.read("log"));
     assert_eq!(role(&two), "Secondary");
 }
@@ -163,7 +168,10 @@ fn one_that_comes_back_does_not_serve_beside_the_one_that_was_forced() {
 fn a_master_without_its_disk_is_not_promoted() {
     let node = Node::alone("node1");
     for disk in ["Diskless", "Failed"] {
-        assert_eq!(promoted(&node, &format!("cs:Connected ro:Secondary/Secondary ds:{disk}/UpToDate C r-----")), format!("the disk is {disk}"));
+        assert_eq!(
+            promoted(&node, &format!("cs:Connected ro:Secondary/Secondary ds:{disk}/UpToDate C r-----")),
+            format!("the disk is {disk}")
+        );
         assert_eq!(calls(&node, "drbdadm primary"), 0);
     }
 }

@@ -34,7 +34,11 @@ fn it_takes_over_from_the_scripts_and_keepalived_hears_of_nothing() {
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     for (wish, lost) in [("master", false), ("backup", false), ("master", true)] {
         let node = Node::new("node1", "127.0.0.1", silent.local_addr().unwrap().port());
-        if wish == "master" { node.serving() } else { node.in_sync("Secondary/Primary") }
+        if wish == "master" {
+            node.serving()
+        } else {
+            node.in_sync("Secondary/Primary")
+        }
         if lost {
             node.lost("Primary");
             node.write("var/holding", "b00t.1.aa\n");
@@ -136,6 +140,20 @@ fn what_somebody_removed_of_its_files_is_made_again() {
     has(&node, "run/health", "0");
 }
 
+/// No thread gets a stack of that size.
+#[test]
+fn without_threads_it_looks_and_gets_the_votes_all_the_same() {
+    let (witnesses, one) = without_its_peer("Primary");
+    one.set("export RUST_MIN_STACK=1000000000000000");
+    let mut service = started(&one);
+    has(&one, "run/health", "0");
+    fences(&one, 4);
+    assert!(witnesses.holders() == ["node1"; 3] && one.exists("var/holding"), "{}", one.read("log"));
+    one.in_sync("Primary/Secondary");
+    witnesses.until_all_name(&one, "-");
+    assert!(service.0.try_wait().unwrap().is_none(), "{}", one.read("log"));
+}
+
 /// Waits in a script.
 const UNTIL: &str = "until_() { n=0; until eval \"$1\"; do n=$((n + 1)); [ $n -lt 300 ] || { echo \"not $1\"; break; }; sleep 0.1; done; }
     serve() { $HA worker >/dev/null 2>>\"$S/log\" & until_ 'grep -q ^begins \"$S/log\"'; }";
@@ -144,7 +162,8 @@ const UNTIL: &str = "until_() { n=0; until eval \"$1\"; do n=$((n + 1)); [ $n -l
 fn a_full_run_keeps_no_master_from_the_votes() {
     for (role, before, after) in [("Primary", "", ""), ("Secondary", "", "serve;"), ("Primary", "serve;", "")] {
         let (witnesses, one) = without_its_peer(role);
-        let said = one.with_full_run(&format!("{UNTIL}; {before}"), &format!("{after} $HA fence; echo $?; until_ 'test -s \"$S/var/holding\"'"));
+        let said =
+            one.with_full_run(&format!("{UNTIL}; {before}"), &format!("{after} $HA fence; echo $?; until_ 'test -s \"$S/var/holding\"'"));
         assert_eq!(said, "4\n", "{role}: {}", one.read("log"));
         assert!(witnesses.holders().iter().filter(|holder| *holder == "node1").count() >= 2);
     }

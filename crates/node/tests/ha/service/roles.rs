@@ -18,7 +18,11 @@ pub fn dies(node: &Node) {
     node.write("proc/net/tcp", "  sl\n");
     std::fs::remove_dir_all(node.path("proc/5000000")).unwrap();
     let mut exited = node.command("sh");
-    exited.arg(node.path("mfs-ha")).arg("master-exited").envs([("SERVICE_RESULT", "signal"), ("EXIT_CODE", "killed"), ("EXIT_STATUS", "KILL")]);
+    exited.arg(node.path("mfs-ha")).arg("master-exited").envs([
+        ("SERVICE_RESULT", "signal"),
+        ("EXIT_CODE", "killed"),
+        ("EXIT_STATUS", "KILL"),
+    ]);
     assert!(exited.status().unwrap().success());
 }
 
