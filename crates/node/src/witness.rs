@@ -181,66 +181,15 @@ pub fn seal(secret: &str, text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::net::TcpListener;
-    use std::process::{Command, Stdio};
-    use std::thread;
-
     use super::*;
 
-    const SCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../playbooks/files/mfs-witness");
-
-    /// A witness, as systemd starts it for each connection.
-    fn witness(dir: &std::path::Path) -> SocketAddr {
-        let conf = dir.join("conf");
-        let text = format!("SECRET='a secret'\nRESOURCE=mfs\nNODES='m1 m2'\nMASTERS=127.0.0.1\nVAR={}\n", dir.join("votes").display());
-        std::fs::write(&conf, text).unwrap();
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let address = listener.local_addr().unwrap();
-        thread::spawn(move || {
-            for stream in listener.incoming().flatten() {
-                let (input, output) = (stream.try_clone().unwrap(), stream);
-                let mut script = Command::new("sh");
-                script.arg(SCRIPT).env("MFS_WITNESS_CONF", &conf).stdin(Stdio::from(std::os::fd::OwnedFd::from(input)));
-                let _ = script.stdout(Stdio::from(std::os::fd::OwnedFd::from(output))).stderr(Stdio::null()).status();
-            }
-        });
-        address
-    }
-
+    /// By that a witness knows a claim that comes late.
     #[test]
-    fn the_witnesses_of_today_understand_it() {
-        let dir = tempfile::tempdir().unwrap();
-        let (address, tokens) = (witness(dir.path()), Tokens::default());
-        let ask = |node: &str, verb, token| {
-            let question = Question { resource: "mfs", node, secret: "a secret", verb, token };
-            ask(address, Duration::from_secs(10), &question, &tokens)
-        };
-        let says = |yes, own, other| Reply::Says { yes, own, other, age: 0 };
-        assert_eq!(ask("m1", Verb::Get, 1), says(true, None, false));
-        assert_eq!(ask("m1", Verb::Claim, 7), says(true, Some(7), false));
-        assert_eq!(ask("m2", Verb::Claim, 8), says(false, None, true));
-        // A release of an earlier claim takes nothing away.
-        assert_eq!(ask("m1", Verb::Release, 6), says(false, Some(7), false));
-        assert_eq!(ask("m1", Verb::Release, 7), says(true, None, false));
-        assert_eq!(ask("m2", Verb::Seize, 9), says(true, Some(9), false));
-        assert_eq!(ask("m3", Verb::Get, 1), Reply::Silent);
-        let wrong = Question { resource: "mfs", node: "m1", secret: "another", verb: Verb::Get, token: 1 };
-        assert_eq!(super::ask(address, Duration::from_secs(5), &wrong, &tokens), Reply::Silent);
-    }
-
-    /// The network, or a witness that is slow, may bring it when a newer one counts already. The scripts' claims are of the same form.
-    #[test]
-    fn a_late_claim_takes_nothing_from_a_newer_one() {
-        let dir = tempfile::tempdir().unwrap();
-        let (address, tokens) = (witness(dir.path()), Tokens::default());
-        let [older, newer] = [7, 8].map(|token| (token, tokens.word(token)));
-        let of_a_script = newer.1.split('.').next().unwrap().to_owned() + ".1.0123abcd";
-        let ask = |verb, token| {
-            let question = Question { resource: "mfs", node: "m1", secret: "a secret", verb, token };
-            ask(address, Duration::from_secs(10), &question, &tokens)
-        };
-        let held = Reply::Says { yes: true, own: Some(newer.0), other: false, age: 0 };
-        assert_eq!([newer.0, older.0, tokens.number(&of_a_script)].map(|token| ask(Verb::Claim, token)), [held; 3]);
+    fn words_grow_within_a_boot() {
+        let tokens = Tokens::default();
+        let [older, newer] = [8, 7].map(|token| tokens.word(token).split('.').map(str::to_owned).collect::<Vec<_>>());
+        assert!(older.len() == 3 && older[0] == newer[0] && older[0].len() == 8, "{older:?} {newer:?}");
+        assert!(older[1].parse::<u64>().unwrap() < newer[1].parse().unwrap(), "{older:?} {newer:?}");
     }
 
     #[test]

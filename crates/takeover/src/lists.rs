@@ -31,8 +31,7 @@ impl Lists {
     fn each(self) -> impl Iterator<Item = Witnesses> {
         [self.now].into_iter().chain(self.before).chain(self.earlier.iter().copied())
     }
-    pub fn judge<Set: Into<Witnesses>>(self, yes: Set, no: Set, serves: bool) -> Verdict {
-        let (yes, no): (Witnesses, Witnesses) = (yes.into(), no.into());
+    pub fn judge(self, yes: Witnesses, no: Witnesses, serves: bool) -> Verdict {
         let some = self.all() != 0;
         let mut verdict = Verdict { agreed: some, refused: false, quorate: some };
         for list in self.each() {

@@ -288,6 +288,15 @@ fn every_list_has_to_agree_and_its_silence_is_no_majority() {
     }
 }
 
+#[test]
+fn a_witness_with_another_secret_gives_no_vote() {
+    let witnesses = Witnesses::new(3);
+    let node = other(&witnesses);
+    node.set("WITNESS_SECRET=another");
+    fences(&node, 1);
+    assert_eq!(witnesses.holders(), ["-"; 3]);
+}
+
 /// Each chunkserver is one.
 #[test]
 fn of_many_witnesses_the_last_count_as_the_first() {

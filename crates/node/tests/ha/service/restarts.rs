@@ -130,6 +130,22 @@ fn drbd_gets_its_answer_where_the_service_ends_or_hangs() {
     }
 }
 
+/// Whoever promotes or demotes this node has the lock: one that was killed left only its mark.
+#[test]
+fn it_stands_back_for_a_person_until_that_one_ends() {
+    let (node, _service) = elected("");
+    let lock = std::fs::File::create(node.path("run/lock")).unwrap();
+    rustix::fs::flock(&lock, rustix::fs::FlockOperation::LockExclusive).unwrap();
+    node.write("run/busy", "");
+    dies(&node);
+    looks(&node, 4);
+    assert!(node.exists("run/busy") && calls(&node, "systemctl start") == 0 && node.read("run/health") == "0\n", "{}", node.read("log"));
+    drop(lock);
+    logs(&node, "promote: this node is active");
+    node.until("the mark is gone", |n| !n.exists("run/busy"));
+    assert_eq!(node.says("fault"), "");
+}
+
 #[test]
 fn what_somebody_removed_of_its_files_is_made_again() {
     let (node, _service) = elected("");
