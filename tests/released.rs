@@ -13,7 +13,6 @@ use mfsctl::command::Cli;
 use mfsctl::engine::history;
 use mfsctl::error::{Error, Kind};
 use mfsctl::health::catalogue;
-use mfsctl::step::takeover::ha;
 use mfsctl::{archive, playbook};
 use regex::Regex;
 use serde_json::Value;
@@ -160,12 +159,8 @@ fn names() {
         match kind {
             "rule" => health.contains(&format!("(\"{name}\", ")),
             "check" => health.contains(&format!("\"{name}\"")),
-            "alert" => {
-                let script = Regex::new(&format!(r#"\balert \S+ {name} ["']"#)).unwrap();
-                script.is_match(ha::SCRIPT) || program.contains(&format!("\"{name}\", &"))
-            }
-            "answer" => ["echo \"", "echo '", "printf '"].iter().any(|begin| ha::SCRIPT.contains(&format!("{begin}{name}="))),
-            "setting" => ha::SCRIPT.contains(&format!("{name}=")),
+            "alert" | "setting" => program.contains(&format!("\"{name}\"")),
+            "answer" => [format!("\"{name}\""), format!("\"{name}="), format!("\\n{name}=")].iter().any(|said| program.contains(said)),
             "webhook" => message.contains(&format!("\"{name}\":")),
             _ => false,
         }
@@ -225,14 +220,6 @@ fn files_on_nodes() {
     let mut texts = vec![fs::read_to_string("src/step/lifecycle/removal/files.rs").unwrap()];
     source(Path::new("src/inventory/layout"), &mut texts);
     gone("files.txt", |path| texts.iter().any(|text| text.contains(&format!("\"{path}\""))));
-}
-
-/// Files of keepalived, DRBD and systemd that are still the first release's call them: in the middle of `provision`.
-#[test]
-fn words_of_the_takeover() {
-    let main = fs::read_to_string("playbooks/files/mfs-ha/main.sh").unwrap();
-    let calls = main.rsplit("case $command in").next().unwrap();
-    gone("mfs-ha.txt", |word| Regex::new(&format!(r"(?m)^\t(?:[a-z-]+ \| )*{word}(?: \| [a-z-]+)*\) ")).unwrap().is_match(calls));
 }
 
 #[test]

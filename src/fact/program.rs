@@ -1,4 +1,4 @@
-//! The program that the takeover's script calls on a master, and the machine that it has to run on.
+//! The program of masters and witnesses, and the machine that it has to run on.
 
 use super::Question;
 use crate::inventory::layout::takeover::HA_PROGRAM;

@@ -367,12 +367,14 @@ fn strays(cluster: &Cluster, node: &Node, facts: &HostFacts) -> Vec<Stray> {
 /// Scripts that are not this version's: those that are older or changed, and those of a newer one.
 fn other_scripts(facts: &HostFacts) -> (Vec<String>, Vec<String>) {
     let (mut old, mut newer) = (Vec::new(), Vec::new());
-    for (path, wanted) in [(ha::HA_SCRIPT, SCRIPT), (ha::WITNESS_SCRIPT, WITNESS_SCRIPT)] {
+    let scripts = [(ha::HA_SCRIPT, SCRIPT), (ha::WITNESS_SCRIPT, WITNESS_SCRIPT)];
+    for (path, wanted) in scripts {
         let Some(found) = facts.files.content(path).filter(|found| *found != wanted) else { continue };
         let list = if generation(found) > generation(GENERATION) { &mut newer } else { &mut old };
         list.push(path.to_owned());
     }
-    if facts.files.content(ha::HA_SCRIPT) == Some(SCRIPT) && facts.program.version.as_deref() != Some(program::VERSION) {
+    let calls_it = scripts.into_iter().any(|(path, wanted)| facts.files.content(path) == Some(wanted));
+    if calls_it && facts.program.version.as_deref() != Some(program::VERSION) {
         old.push(ha::HA_PROGRAM.to_owned());
     }
     (old, newer)

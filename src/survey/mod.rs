@@ -45,7 +45,10 @@ pub fn questions(cluster: &Cluster, node: &Node) -> Vec<Question> {
     }
     if node.is(Role::Master) {
         questions.extend(drbd::ask(cluster, node));
-        questions.extend([network::ask(), program::ask(), takeover::ask(), maintenance::ask(), journal::ask()]);
+        questions.extend([network::ask(), takeover::ask(), maintenance::ask(), journal::ask()]);
+    }
+    if node.is(Role::Master) || layout::takeover::is_witness(cluster, node) {
+        questions.push(program::ask());
     }
     questions
 }
@@ -82,6 +85,7 @@ pub fn facts(cluster: &Cluster, node: &Node, answers: &Answers) -> Result<HostFa
         blocks: block::parse(answer("block")?)?,
         mounts: mount::parse(answer("mounts")?)?,
         firewall: firewall::parse(answer(firewall::NAME)?)?,
+        program: program::parse(text(answers, "program")),
         pending,
         leftovers,
         ..HostFacts::default()
@@ -93,7 +97,6 @@ pub fn facts(cluster: &Cluster, node: &Node, answers: &Answers) -> Result<HostFa
         facts.network = network::parse(answer("network")?)?;
         facts.drbd = drbd::parse(answer("drbd")?)?;
         facts.takeover = takeover::parse(answer("takeover")?)?;
-        facts.program = program::parse(answer("program")?);
         facts.maintenance = maintenance::parse(answer("maintenance")?)?;
         facts.switchover = journal::parse(answer("journal")?);
         facts.drill = journal::parse_drill(answer("journal")?);

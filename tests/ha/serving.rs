@@ -48,24 +48,3 @@ fn without_one_the_reason_is_told() {
     let paused = "no takeover yet; node1: the takeover is paused: new switch";
     assert_eq!(asked(&node, "No route to host", &["wait-serving", "0"]), (4, paused.to_owned()));
 }
-
-/// Where programs must ask for huge pages, which mfsmaster does not.
-#[test]
-fn all_programs_get_huge_pages_only_while_mfsmaster_loads() {
-    let pages = "sys/kernel/mm/transparent_hugepage/enabled";
-    for (before, meanwhile, after) in [
-        ("always [madvise] never\n", "always\n", "madvise\n"),
-        ("always madvise [never]\n", "always madvise [never]\n", "always madvise [never]\n"),
-    ] {
-        let node = Node::alone("node1");
-        std::fs::create_dir_all(node.path("sys/kernel/mm/transparent_hugepage")).unwrap();
-        node.write(pages, before);
-        node.set(&format!("SYS={}", node.path("sys").display()));
-        let told = node.prints("start_master() { cat \"$SYS/$HUGE_PAGES\"; return 3; }; start_in_huge_pages; echo $?");
-        assert_eq!((told, node.read(pages).as_str()), (format!("{meanwhile}3\n"), after));
-        // One that was killed meanwhile.
-        node.write("run/huge-pages", "");
-        node.shell("usual_pages");
-        assert!(node.read(pages).starts_with("madvise") && !node.exists("run/huge-pages"));
-    }
-}

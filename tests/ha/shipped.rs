@@ -4,7 +4,6 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use mfsctl::step::takeover::ha;
-use regex::Regex;
 use sha2::{Digest, Sha256};
 
 fn lint(name: &str, script: &str) {
@@ -62,65 +61,7 @@ fn scripts_that_changed_are_a_new_generation() {
         std::fs::write(noted, format!("{} {sum}\n", own + 1)).unwrap();
         return;
     }
-    assert_eq!(before, now, "the scripts have changed: run `UPDATE_DOCS=1 cargo test --test ha generation`");
-}
-
-/// A bash before 5.1 makes a file for each, and even /run may be full.
-#[test]
-fn the_takeover_needs_no_here_documents() {
-    let (_, functions) = ha::SCRIPT.split_once("\nEND\n").unwrap();
-    let found: Vec<&str> = functions.lines().filter(|line| line.contains("<<")).collect();
-    assert!(found.is_empty(), "{found:?}");
-}
-
-/// The shell has no variables of a function's own. Who changes a shared one, in upper case, says so, and all of them stand in one list.
-#[test]
-fn every_shared_variable_is_told() {
-    let silent = [("mfs-ha", "settings.sh"), ("mfs-alert", "base.sh")].map(|(script, list)| silently_set(script, list)).concat();
-    assert!(silent.is_empty(), "set and not told:\n{}", silent.join("\n"));
-}
-
-fn silently_set(script: &str, list: &str) -> Vec<String> {
-    let (set, function) = (Regex::new(r"(?:^|[\s;({])([A-Z][A-Z_0-9]*)=").unwrap(), Regex::new(r"^([a-z_0-9]+)\(\) ").unwrap());
-    let quoted = Regex::new("'[^']*'").unwrap();
-    let dir = std::path::Path::new("playbooks/files").join(script);
-    let all = std::fs::read_to_string(dir.join(list)).unwrap();
-    let anyone = all.lines().skip_while(|l| !l.ends_with("that any may set:")).take_while(|l| *l != "# The others, by file:");
-    let anyone = anyone.collect::<String>() + " IFS ";
-    let has = |text: &str, name: &str| text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').any(|word| word == name);
-    let mut silent = Vec::new();
-    for file in std::fs::read_dir(dir).unwrap() {
-        let path = file.unwrap().path();
-        let (mut comment, mut inside) = (String::new(), None);
-        for line in std::fs::read_to_string(&path).unwrap().lines() {
-            if line.starts_with('#') {
-                comment += line;
-                continue;
-            }
-            if let Some(found) = function.captures(line) {
-                inside = Some(found[1].to_owned());
-                comment += line.split_once(" # ").map_or("", |(_, behind)| behind);
-            }
-            for name in set.captures_iter(&quoted.replace_all(line, "")).map(|found| found[1].to_owned()) {
-                let told = inside.is_none() || has(&anyone, &name) || has(&comment, &name);
-                if !told || !(has(&all, &name) || has(&anyone, &name)) {
-                    silent.push(format!("{}: {}: {name}", path.display(), inside.as_deref().unwrap_or("-")));
-                }
-            }
-            let ends = line == "}" || (function.is_match(line) && line.ends_with('}'));
-            if ends || (inside.is_none() && line.is_empty()) {
-                (comment, inside) = (String::new(), None);
-            }
-        }
-    }
-    silent
-}
-
-#[test]
-fn an_installed_script_takes_no_settings_from_its_caller() {
-    for script in [ha::SCRIPT, ha::WITNESS_SCRIPT] {
-        assert!(script.contains("\n/usr/local/sbin/mfs-"), "the installed path keeps its own settings");
-    }
+    assert_eq!(before, now, "the program or its scripts have changed: run `UPDATE_DOCS=1 cargo test --test ha generation`");
 }
 
 #[test]

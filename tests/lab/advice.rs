@@ -74,7 +74,7 @@ pub const SCENARIOS: &[Scenario] = &[
         until_only(w, ALWAYS);
     }),
     ("the_takeover_paused_stopped_and_without_votes", |w| {
-        w.sh(&standby(w), "systemctl stop mfs-ha-agent");
+        w.sh(&standby(w), "systemctl stop mfs-ha");
         follow(w, "takeover-unit-down");
         w.mfsctl(&["ha", "hold", "--for", "30m", "--reason", "advice"], 180).ends(0);
         follow(w, "takeover-hold");

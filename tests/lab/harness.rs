@@ -36,14 +36,6 @@ fn program() -> PathBuf {
     std::env::var_os("MFSCTL_TEST_PROGRAM").map_or_else(|| env!("CARGO_BIN_EXE_mfsctl").into(), PathBuf::from)
 }
 
-/// The program for the masters, as it is now.
-fn built() -> PathBuf {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let built = Command::new(env!("CARGO")).args(["build", "-q", "-p", "node", "--example", "mfs-ha"]).current_dir(root).status().unwrap();
-    assert!(built.success());
-    root.join("target/debug/examples/mfs-ha")
-}
-
 /// One lab, its inventory and the operator's files.
 pub struct World {
     pub name: String,
@@ -127,18 +119,6 @@ impl World {
     /// Boots it.
     pub fn up(&mut self) -> Ran {
         self.up_with(&[])
-    }
-
-    /// Puts the program of `crates/node`, or `MFS_HA_PROGRAM`, in place of the scripts' worker, agent and fence handler.
-    pub fn runs_program(&self, node: &str) {
-        let program = std::env::var_os("MFS_HA_PROGRAM").map_or_else(built, PathBuf::from);
-        let program = fs::read(program).unwrap();
-        for (line, input) in
-            [("cat >/root/beside.sh", &include_bytes!("../../crates/node/beside.sh")[..]), ("sh /root/beside.sh", &program)]
-        {
-            let (code, said) = self.try_sh_with(node, line, input, 120);
-            assert!(code == 0, "{node}: {line}: exit {code}: {said}");
-        }
     }
 
     /// Boots it with more words for `lab up`.

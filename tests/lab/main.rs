@@ -28,7 +28,6 @@ mod large;
 mod lived_in;
 mod old;
 mod paused;
-mod program;
 mod readme;
 mod reference;
 mod released;
@@ -105,6 +104,7 @@ const GROUPS: &[Group] = &[
     Group { name: "secrets", inventory: include_str!("secrets.yaml"), scenarios: &[secrets::SCENARIOS] },
     Group { name: "upgrade", inventory: include_str!("upgrade.yaml"), scenarios: &[upgrade::SCENARIOS] },
     Group { name: "released", inventory: include_str!("small.yaml"), scenarios: &[released::SCENARIOS] },
+    Group { name: "released-second", inventory: include_str!("small.yaml"), scenarios: &[released::SCENARIOS] },
     Group { name: "four", inventory: include_str!("four.yaml"), scenarios: &[four::SHORT, restore::TELLING, four::SCENARIOS] },
     // Debian's next release, with the web interface in one package.
     Group { name: "forky", inventory: include_str!("four.yaml"), scenarios: &[four::SHORT, four::SCENARIOS] },
@@ -118,8 +118,6 @@ const GROUPS: &[Group] = &[
     Group { name: "slow", inventory: include_str!("slow.yaml"), scenarios: &[slow::SCENARIOS] },
     Group { name: "takeover", inventory: include_str!("chaos.yaml"), scenarios: &[chaos::QUICK] },
     Group { name: "large", inventory: include_str!("chaos.yaml"), scenarios: &[large::SCENARIOS] },
-    // The program that is to replace the scripts on the masters.
-    Group { name: "program", inventory: include_str!("chaos.yaml"), scenarios: &[program::SCENARIOS] },
     Group { name: "reference", inventory: include_str!("../../inventory/lab.yaml"), scenarios: &[reference::SCENARIOS] },
     Group { name: "lived-in", inventory: include_str!("lived-in.yaml"), scenarios: &[lived_in::SCENARIOS] },
     Group { name: "debian-13", inventory: include_str!("four.yaml"), scenarios: &[four::SHORT] },

@@ -106,7 +106,7 @@ pub const SCENARIOS: &[Scenario] = &[
         let (from, to) = (active(w), standby(w));
         fit(w, &to);
         w.try_sh_with("cl", "sh", MANY.as_bytes(), 600);
-        w.sh(&from, "sed -i 's/^STOP_WAIT=.*/STOP_WAIT=10/' /etc/mfs-ha.conf");
+        w.sh(&from, "sed -i 's/^STOP_WAIT=.*/STOP_WAIT=10/' /etc/mfs-ha.conf && systemctl restart mfs-ha");
         w.sh(&from, &format!("systemd-run -q --unit=slow sh -c '{SLOW}'"));
         w.mfsctl(&["failover", "--yes"], LIMIT).ends(0);
         let said = w.sh(&from, "journalctl -t mfs-ha --no-pager -o cat | grep demote: | tail -n 8");

@@ -129,6 +129,7 @@ fn takeover(command: &str, words: &[String]) -> ExitCode {
     match command {
         "before-master" => end(start::before(&settings), "mfsmaster not started"),
         "exec-master" => end(Err(start::exec(&settings)), &format!("mfs-ha: {}", settings.master_bin)),
+        // The worker of earlier scripts calls these two until `provision` has restarted it.
         "note-start" => {
             start::note(&settings, words.get(1).map_or("", String::as_str));
             ExitCode::SUCCESS

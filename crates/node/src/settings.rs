@@ -59,8 +59,6 @@ pub struct Settings {
     /// Where `mfs-alert` looks for news, and the same on the disk.
     pub alerts: PathBuf,
     pub last_words: PathBuf,
-    /// The scripts whose functions do the steps.
-    pub script: PathBuf,
     /// This program, by which mfsmaster's unit checks its metadata.
     pub program: PathBuf,
     /// Until the next boot, and for good.
@@ -98,7 +96,6 @@ impl Settings {
             dpkg_log: or("DPKG_LOG", "/var/log/dpkg.log").into(),
             alerts: or("ALERTS", "/run/mfs-alert/in").into(),
             last_words: or("LAST_WORDS", "/var/lib/mfs-alert/in").into(),
-            script: or("SCRIPT", "/usr/local/lib/mfs-ha/script").into(),
             program: or("PROGRAM", "/usr/local/lib/mfs-ha/program").into(),
             master_unit: or("MASTER_UNIT", "moosefs-master"),
             vip: given("VIP")?,

@@ -14,9 +14,9 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, SystemTime};
 
+use nix::sched::{CloneFlags, unshare};
 use rustix::fs::{FlockOperation, flock};
 use rustix::process::{Pid, Signal, kill_process};
-use rustix::thread::UnshareFlags;
 
 use self::said::{judge, served};
 use crate::look::{Look, Task};
@@ -254,9 +254,7 @@ fn start(settings: &Settings, busy: &dyn Fn() -> bool) -> Result<Option<i32>, St
 
 fn start_apart(home: &Path, addresses: &[String]) -> Result<Child, String> {
     let ip = |words: &[&str]| run(Duration::from_secs(30), Command::new("ip").args(words));
-    // It is deprecated for the flag that parts open files, which is not given.
-    #[allow(deprecated)]
-    let apart = rustix::thread::unshare(UnshareFlags::NEWNET).map_err(|why| format!("unshare: {why}"));
+    let apart = unshare(CloneFlags::CLONE_NEWNET).map_err(|why| format!("unshare: {why}"));
     let apart = apart.and_then(|()| ip(&["link", "set", "lo", "up"]));
     apart.map_err(|why| format!("a network of its own is not possible here: {}", why.replace('\n', " ")))?;
     for address in addresses.iter().filter(|address| *address != "127.0.0.1") {

@@ -162,7 +162,7 @@ pub fn made_ready(node: &str, lacks: &[Lack]) -> String {
     }
     // One look by hand would hide for some minutes that nobody looks.
     if all.is_empty() && lacks.iter().any(|lack| lack.kind == "look") {
-        return format!("run `systemctl restart mfs-ha-agent` on {node}: it checks every minute");
+        return format!("run `systemctl restart mfs-ha mfs-ha-agent` on {node}: it checks every minute");
     }
     let mut ways = Vec::new();
     if !all.is_empty() {

@@ -12,7 +12,8 @@ pub const DRBD_CONF: &str = "/etc/drbd.conf";
 /// Settings common to all resources.
 pub const DRBD_COMMON: &str = "/etc/drbd.d/global_common.conf";
 pub const HA_SCRIPT: &str = "/usr/local/sbin/mfs-ha";
-/// What that script calls for the metadata before each start of mfsmaster.
+pub const PROGRAM_DIR: &str = "/usr/local/lib/mfs-ha";
+/// `crates/node`: what that script calls, as do those of the witnesses and of the alerts.
 pub const HA_PROGRAM: &str = "/usr/local/lib/mfs-ha/program";
 /// What keepalived calls.
 pub const HA_VRRP: &str = "/usr/libexec/keepalived/mfs-ha-vrrp";
@@ -27,6 +28,7 @@ pub const BEING_REMOVED: &str = "the cluster is being removed (mfsctl remove-clu
 /// Virtual addresses that the active master has added since its boot.
 pub const HA_ADDRESSES: &str = "/run/mfs-ha/addresses";
 pub const HA_UNIT: &str = "mfs-ha.service";
+/// Where scripts do the takeover it reports the health; beside the program it runs nothing.
 pub const HA_AGENT_UNIT: &str = "mfs-ha-agent.service";
 pub const HA_UNIT_FILE: &str = "/etc/systemd/system/mfs-ha.service";
 pub const HA_AGENT_UNIT_FILE: &str = "/etc/systemd/system/mfs-ha-agent.service";
@@ -56,7 +58,7 @@ pub const MARK_ADJUST: &str = "drbd:adjust";
 pub const MARK_COMPARE: &str = "drbd:compare";
 /// multipathd has not read its configuration.
 pub const MARK_MULTIPATH: &str = "multipathd:reload";
-/// The takeover's scripts or settings changed and worker and agent still run the old ones.
+/// The takeover's program or settings changed, and its service still runs the old ones.
 pub const MARK_HA: &str = "mfs-ha:restart";
 /// keepalived's configuration changed.
 pub const MARK_KEEPALIVED: &str = "keepalived:reload";

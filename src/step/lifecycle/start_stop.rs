@@ -86,9 +86,7 @@ pub(in crate::step) fn down(view: &View) -> Outcome {
     let version = if serves { stopping.version } else { 0 }.to_string();
     let argv = [at::HA_SCRIPT, "stay-down", &version, &stopping.why, &view.options.operator];
     let title = if serves { "stop mfsmaster, release address and volume, and stay stopped" } else { "do not take over" };
-    // An older mfs-ha would only print its usage.
-    let knows = ["grep", "-q", "stay-down)", at::HA_SCRIPT];
-    let order = Action::run(title, argv).require("mfs-ha knows `stay-down` (`mfsctl provision` updates it)", knows);
+    let order = Action::run(title, argv);
     let within = view.cluster.ha.stop_wait + Duration::from_secs(120);
     Outcome::Do(vec![order, takeover::until_state("wait until it is down", "down", within)])
 }

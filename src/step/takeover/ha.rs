@@ -1,4 +1,4 @@
-//! The takeover: scripts, settings and units on the masters, keepalived, the witnesses, the serving master.
+//! The takeover: program, settings and units on the masters, keepalived, the witnesses, the serving master.
 
 pub mod address;
 mod keepalived;
@@ -44,46 +44,23 @@ const DRBD_DROP_IN: &str = include_str!("../../../playbooks/files/drbd-mfs-ha.co
 const DRBD_INSTANCE_DROP_IN: &str = include_str!("../../../playbooks/files/drbd-instance-mfs-ha.conf");
 const KEEPALIVED_DROP_IN: &str = include_str!("../../../playbooks/files/keepalived-mfs-ha.conf");
 
-/// The takeover script: one file on the node, a file a subject here.
-pub const SCRIPT: &str = concat!(
-    include_str!("../../../playbooks/files/mfs-ha/usage.sh"),
-    include_str!("../../../playbooks/files/mfs-ha/settings.sh"),
-    include_str!("../../../playbooks/files/mfs-ha/tools.sh"),
-    include_str!("../../../playbooks/files/mfs-ha/state.sh"),
-    include_str!("../../../playbooks/files/mfs-ha/address.sh"),
-    include_str!("../../../playbooks/files/mfs-ha/requested-role.sh"),
-    include_str!("../../../playbooks/files/mfs-ha/pause.sh"),
-    include_str!("../../../playbooks/files/mfs-ha/switchover.sh"),
-    include_str!("../../../playbooks/files/mfs-ha/planned-stop.sh"),
-    include_str!("../../../playbooks/files/mfs-ha/alerts.sh"),
-    include_str!("../../../playbooks/files/mfs-ha/votes.sh"),
-    include_str!("../../../playbooks/files/mfs-ha/fence.sh"),
-    include_str!("../../../playbooks/files/mfs-ha/by-hand.sh"),
-    include_str!("../../../playbooks/files/mfs-ha/health.sh"),
-    include_str!("../../../playbooks/files/mfs-ha/reconnect.sh"),
-    include_str!("../../../playbooks/files/mfs-ha/work.sh"),
-    include_str!("../../../playbooks/files/mfs-ha/pulse.sh"),
-    include_str!("../../../playbooks/files/mfs-ha/keepalived.sh"),
-    include_str!("../../../playbooks/files/mfs-ha/agent.sh"),
-    include_str!("../../../playbooks/files/mfs-ha/ready.sh"),
-    include_str!("../../../playbooks/files/mfs-ha/trial.sh"),
-    include_str!("../../../playbooks/files/mfs-ha/worker.sh"),
-    include_str!("../../../playbooks/files/mfs-ha/promote.sh"),
-    include_str!("../../../playbooks/files/mfs-ha/demote.sh"),
-    include_str!("../../../playbooks/files/mfs-ha/space.sh"),
-    include_str!("../../../playbooks/files/mfs-ha/after-full.sh"),
-    include_str!("../../../playbooks/files/mfs-metadata/line.sh"),
-    include_str!("../../../playbooks/files/mfs-metadata/correct.sh"),
-    include_str!("../../../playbooks/files/mfs-ha/master.sh"),
-    include_str!("../../../playbooks/files/mfs-ha/metadata.sh"),
-    include_str!("../../../playbooks/files/mfs-ha/report.sh"),
-    include_str!("../../../playbooks/files/mfs-ha/view.sh"),
-    include_str!("../../../playbooks/files/mfs-ha/side.sh"),
-    include_str!("../../../playbooks/files/mfs-ha/main.sh"),
-    include_str!("../../../playbooks/files/generation.sh"),
-);
+/// A script that calls the program. It changes with the program, so that whoever runs that one is restarted, and an older mfsctl sees a newer one.
+macro_rules! calling {
+    ($text:expr) => {
+        concat!(
+            $text,
+            "# Program: ",
+            env!("MFSCTL_PROGRAM_VERSION"),
+            "\n",
+            include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/playbooks/files/generation.sh"))
+        )
+    };
+}
 
-/// The line at the end of every script that tells which generation it is. A test has it raised whenever the scripts change.
+pub const SCRIPT: &str = calling!(include_str!("../../../playbooks/files/mfs-ha"));
+pub const WITNESS_SCRIPT: &str = calling!(include_str!("../../../playbooks/files/mfs-witness"));
+
+/// The line at the end of every script that tells which generation it is. A test has it raised whenever the program changes.
 pub const GENERATION: &str = include_str!("../../../playbooks/files/generation.sh");
 
 /// Which generation of the scripts a text is; those of the first release have none.
@@ -103,7 +80,6 @@ pub(in crate::step) use serving::into_its_unit;
 pub(super) use settings::settle;
 pub(in crate::step) use settings::vip_prefix;
 pub(in crate::step) use units::stray_keepalived;
-pub use witness::SCRIPT as WITNESS_SCRIPT;
 
 fn ha_files(view: &View) -> Result<Outcome, Refusal> {
     let (cluster, resource) = (view.cluster, &view.cluster.drbd.resource);

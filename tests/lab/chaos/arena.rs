@@ -386,7 +386,5 @@ fn ill(status: &str) -> Vec<String> {
     let findings = status["findings"].as_array().cloned().unwrap_or_default();
     let of = |f: &serde_json::Value, key: &str| f[key].as_str().unwrap_or_default().to_owned();
     let ill = findings.iter().filter(|f| matches!(f["severity"].as_str(), Some("warning" | "critical")));
-    // Where the program of `crates/node` decides, the script is another one on purpose.
-    let ill = ill.filter(|f| super::setting("PROGRAM", 0) == 0 || of(f, "id") != "scripts-old");
     ill.map(|f| format!("{}: {}", of(f, "id"), of(f, "message"))).collect()
 }

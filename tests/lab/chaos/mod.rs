@@ -88,7 +88,7 @@ fn pass_points<'a>(known: impl Iterator<Item = &'a Outcome>) {
     operators::points_done(known.filter(|o| o.scenario == "mfsctl-killed").count());
 }
 
-/// The cluster for it, provisioned: with so many FILES, with PROGRAM=1 run by the program of `crates/node`; with CHAOS_LAB one that runs already.
+/// The cluster for it, provisioned: with so many FILES; with CHAOS_LAB one that runs already.
 pub fn cluster() -> World {
     if let Some(name) = std::env::var("CHAOS_LAB").ok().filter(|n| !n.is_empty()) {
         return World::attach(&name);
@@ -98,10 +98,6 @@ pub fn cluster() -> World {
     files::provision_for(&mut world, many);
     if many > 0 {
         files::grow_to(&world, many);
-    }
-    // The standby first, as in an update.
-    if setting("PROGRAM", 0) > 0 {
-        arena::MASTERS.iter().rev().for_each(|node| world.runs_program(node));
     }
     world
 }

@@ -41,7 +41,7 @@ pub const ALL: &[Scenario] = &[
     scenario("standby-rebooted", "the standby is rebooted the clean way", Moves::No, 120, standby_rebooted),
     scenario("both-power-cut", "both masters lose power at once and get it back", Moves::Either, 180, both_power_cut),
     scenario("keepalived-killed", "keepalived of the active node gets SIGKILL", Moves::Either, 120, keepalived_killed),
-    scenario("agent-killed", "the agent of the active node gets SIGKILL", Moves::No, 60, agent_killed),
+    scenario("agent-killed", "mfs-ha.service of the active node gets SIGKILL", Moves::No, 60, agent_killed),
     scenario("workers-killed", "both workers get SIGKILL, then mfsmaster does", Moves::Either, 120, workers_killed),
     scenario("disk-detached", "the active node's disk is detached from DRBD; later attached again", Moves::Yes, 150, disk_detached),
     scenario("disk-fails", "the active node's disk answers every request with an error", Moves::Yes, 150, disk_fails),
@@ -318,7 +318,7 @@ fn keepalived_killed(a: &Arena, r: &Roles) -> Done {
 }
 
 fn agent_killed(a: &Arena, r: &Roles) -> Done {
-    a.sh(&r.active, "systemctl kill -s KILL mfs-ha-agent")?;
+    a.sh(&r.active, "systemctl kill -s KILL mfs-ha")?;
     a.pause(10);
     Ok(())
 }

@@ -177,8 +177,8 @@ pub fn newest_disk_fails(a: &Arena, r: &Roles) -> Done {
 /// would keep the standby from taking over.
 pub fn answers_lost(a: &Arena, r: &Roles) -> Done {
     let begin = a.sh(&r.active, CURSOR)?;
-    let lose = "cp /etc/mfs-witness.conf /root/witness.conf; \
-        echo 'dd() { command dd \"$@\"; case $* in *.new*) ;; *) exec >/dev/null ;; esac; }' >>/etc/mfs-witness.conf";
+    // Only the first line, the nonce, gets through.
+    let lose = "cp -p /usr/local/sbin/mfs-witness /root/witness; sed -i 's/^exec .*/& | sed -n -u 1p/' /usr/local/sbin/mfs-witness";
     WITNESSES.iter().try_for_each(|witness| a.sh(witness, lose).map(drop))?;
     let lab = a.world.lab();
     lab.cut(&r.active, &[&r.standby]).map_err(|e| e.to_string())?;
@@ -187,7 +187,7 @@ pub fn answers_lost(a: &Arena, r: &Roles) -> Done {
     lab.heal(Some(&r.active)).map_err(|e| e.to_string())?;
     let back = format!("journalctl -t mfs-ha --after-cursor='{}' --no-pager | grep 'the peer is back'", begin.trim());
     let unheard = a.until("it hears its peer, not the witnesses", 20, || a.sh(&r.active, &back).is_ok());
-    WITNESSES.iter().try_for_each(|witness| a.sh(witness, "cat /root/witness.conf >/etc/mfs-witness.conf").map(drop))?;
+    WITNESSES.iter().try_for_each(|witness| a.sh(witness, "cp -p /root/witness /usr/local/sbin/mfs-witness").map(drop))?;
     claimed.and(unheard)?;
     let active = a.settle(120)?;
     let standby = Arena::other(&active).to_owned();

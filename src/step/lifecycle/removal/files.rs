@@ -19,7 +19,7 @@ const KEPT: [&str; 10] = [
     "/var/log/mfsctl",
     "/run/mfsctl-admin",
     "/run/mfs-ha",
-    "/usr/local/lib/mfs-ha",
+    at::PROGRAM_DIR,
     alerts::RUN_DIR,
     alerts::VAR_DIR,
     at::WITNESS_DIR,

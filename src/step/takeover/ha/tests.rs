@@ -66,9 +66,12 @@ fn the_program_comes_before_the_script_that_calls_it() {
     assert_eq!(install(program::VERSION), "");
     assert_eq!(run(&[place, "version".to_owned()]).stdout, format!("{}\n", program::VERSION).into_bytes());
     assert!(!titles(&world.plan("node1", step("ha-files"))).iter().any(|title| title.ends_with(at::HA_PROGRAM)));
-    world.facts("node2").program.machine = "riscv64".to_owned();
-    let outcome = world.plan("node2", step("ha-files"));
-    assert!(refused(&outcome).found.contains("node2 is a machine of the type riscv64"), "{}", show(&outcome));
+    in_order(&titles(&world.plan("node3", step("witness"))), &[at::HA_PROGRAM, at::WITNESS_SCRIPT]);
+    for (node, name) in [("node2", "ha-files"), ("node3", "witness")] {
+        world.facts(node).program.machine = "riscv64".to_owned();
+        let outcome = world.plan(node, step(name));
+        assert!(refused(&outcome).found.contains(&format!("{node} is a machine of the type riscv64")), "{}", show(&outcome));
+    }
 }
 
 #[test]
@@ -410,7 +413,6 @@ fn a_standby_is_set_up_while_it_still_receives_and_ready_when_it_has_all() {
         assert!(out.status.success() || String::from_utf8_lossy(&out.stderr).trim() == why.trim(), "{out:?}");
         out.status.success()
     };
-    assert!(SCRIPT.contains(r#"WHY="the disk is $DISK""#) && SCRIPT.contains(r#"put "$RUN/why" "$WHY""#), "the agent's words");
     let (receives, fault) = ("the disk is Inconsistent\n", "fault: no\n");
     for (argv, set_up) in
         [(waits("node1", "ha-units"), false), (waits("node2", "ha-units"), true), (waits("node2", "standby-ready"), false)]
@@ -558,6 +560,7 @@ fn a_keepalived_started_by_hand_is_replaced_where_nothing_moves() {
 #[test]
 fn the_witness_of_the_reference_cluster() {
     let mut world = World::new();
+    world.facts("node3").program.version = Some(program::VERSION.to_owned());
     let outcome = world.act("node3", step("witness"));
     let script = WITNESS_SCRIPT.lines().map(|l| format!("    | {l}\n")).collect::<String>();
     insta::assert_snapshot!(show(&outcome).replace(&script, "    | <the script>\n"));

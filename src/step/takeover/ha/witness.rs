@@ -1,9 +1,9 @@
-//! The vote service of a witness: a socket unit and a small script.
+//! The vote service of a witness: a socket unit that starts the program.
 
 use serde_json::json;
 
 use super::voters::voters;
-use super::{port, seal, settings, warn_of_older};
+use super::{WITNESS_SCRIPT, port, program, seal, settings, warn_of_older};
 use crate::fact::HostFacts;
 use crate::fact::file::FileFact;
 use crate::inventory::layout::takeover as at;
@@ -15,8 +15,6 @@ use crate::step::config::template;
 use crate::step::moosefs::{daemon, leaving};
 use crate::step::{Action, Outcome, Refusal, View};
 
-pub const SCRIPT: &str =
-    concat!(include_str!("../../../../playbooks/files/mfs-witness"), include_str!("../../../../playbooks/files/generation.sh"));
 const CONF: &str = include_str!("../../../../playbooks/files/mfs-witness.conf");
 const SOCKET: &str = include_str!("../../../../playbooks/files/mfs-witness.socket");
 const SERVICE: &str = include_str!("../../../../playbooks/files/mfs-witness@.service");
@@ -28,7 +26,8 @@ for file in "$@" "$socket"; do rm -rf -- "$file.mfsctl-previous" "$file" || exit
 systemctl daemon-reload"#;
 
 /// What a witness has on it: nothing of it may stay on a node that was removed.
-const FILES: [&str; 5] = [at::WITNESS_SOCKET_FILE, at::WITNESS_CONF, at::WITNESS_SCRIPT, at::WITNESS_SERVICE_FILE, at::WITNESS_DIR];
+const FILES: [&str; 6] =
+    [at::WITNESS_SOCKET_FILE, at::WITNESS_CONF, at::WITNESS_SCRIPT, at::PROGRAM_DIR, at::WITNESS_SERVICE_FILE, at::WITNESS_DIR];
 
 /// Whether a node has the vote service, and the secret with it.
 pub fn is_installed(facts: &HostFacts) -> bool {
@@ -51,7 +50,8 @@ pub fn plan(view: &View) -> Result<Outcome, Refusal> {
     if leaving::has_left_for_good(view) {
         return Ok(removed(view));
     }
-    let mut actions = file::actions(view, files(view)?)?;
+    let mut actions: Vec<Action> = program::plan(view)?.into_iter().collect();
+    actions.extend(file::actions(view, files(view)?)?);
     warn_of_older(&mut actions);
     let both = !seal::earlier(view).is_empty();
     if let Some(action) = actions.iter_mut().find(|action| both && action.title.ends_with(at::WITNESS_CONF)) {
@@ -92,7 +92,7 @@ fn files(view: &View) -> Result<Vec<ManagedFile>, Refusal> {
     let settings = earlier.iter().chain([&ha.witness_secret]).fold(settings, ManagedFile::secret);
     let socket = json!({ "resource": cluster.drbd.resource, "address": view.node.address, "ports": port::of_witness(view) });
     Ok(vec![
-        ManagedFile::new(at::WITNESS_SCRIPT, SCRIPT).mode(0o755),
+        ManagedFile::new(at::WITNESS_SCRIPT, WITNESS_SCRIPT).mode(0o755),
         settings,
         ManagedFile::new(at::WITNESS_SOCKET_FILE, template::render("mfs-witness.socket", SOCKET, socket)?).marks(at::MARK_WITNESS),
         ManagedFile::new(at::WITNESS_SERVICE_FILE, SERVICE),
