@@ -169,6 +169,16 @@ pub struct Choice {
 }
 
 impl Choice {
+    /// Bytes that the restore writes beside the volume on the master that does it: a copy of the volume, one of the source, and twice the metadata
+    /// while mfsmaster builds them.
+    pub fn room(&self, sources: &[Source], target: &str) -> u64 {
+        let is_copied =
+            |(at, source): &(usize, &Source)| *at == self.base || (source.place == Place::Volume && source.node.as_deref() == Some(target));
+        let copied = sources.iter().enumerate().filter(is_copied).flat_map(|(_, source)| &source.found);
+        let base = sources[self.base].found.as_ref().ok().and_then(|found| found.file(self.metadata.first()?));
+        copied.flat_map(|found| &found.files).map(|file| file.size).sum::<u64>() + 2 * base.map_or(0, |file| file.size)
+    }
+
     /// The same without that change and all later ones. Metadata that has the change already is left out, too.
     ///
     /// # Errors

@@ -79,6 +79,12 @@ pub fn restore(operation: &mut Operation, args: &Args, backups: &[Source]) -> Re
     let gates = gate::ask(&work.playbook.gates, &gate_context(cluster, &seen, target));
     let whole = work.plan(cluster, &seen, &[])?;
     announce(operation, args, &seen, &judgement, &choice, &gates, &whole, begun.as_deref());
+    // No refusal: one that goes on has some of the copies, and somebody may have mounted a disk there.
+    let room = choice.room(&seen.sources, &target.name);
+    if let Some(free) = step::facts_of(&seen.state, &target.name).map(|facts| facts.system.free_var).filter(|free| *free < room) {
+        let (node, dir, [free, room]) = (&target.name, layout::RESTORE_DIR, [free, room].map(report::format::bytes));
+        report::say(&format!("warning: {node}: the restore needs about {room} in {dir}, and /var has {free} free: make room first"));
+    }
     refuse_closed(operation, &gates, &[])?;
     refuse_refused(operation, &[&whole])?;
     if args.dry_run {

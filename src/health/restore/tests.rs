@@ -45,6 +45,14 @@ fn judged(sources: &[Source]) -> Judgement {
 }
 
 #[test]
+fn room_is_needed_for_the_volume_the_source_and_the_work() {
+    let (stored, logged) = (metadata(100, ID).len() as u64, changes(100..=199).len() as u64);
+    let sources = [volume(&[("metadata.mfs.back", metadata(100, ID))]), logger("m2", 100, 199), logger("m3", 100, 150)];
+    let from = |name| judge(&sources, &Known::default(), Some(name)).choice.unwrap().room(&sources, "m1");
+    assert_eq!((from(0), from(1)), (3 * stored, 4 * stored + logged));
+}
+
+#[test]
 fn changes_from_one_that_cannot_be_read_on_are_left_out_and_lost() {
     let sources = [volume(&[("metadata.mfs.back", metadata(100, ID)), ("changelog.0.mfs", changes(90..=199))])];
     let choice = judged(&sources).choice.unwrap();
