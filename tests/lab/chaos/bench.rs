@@ -20,7 +20,7 @@ const NEVER: Duration = Duration::from_secs(150);
 const HANGS: Duration = Duration::from_secs(400);
 /// A gap over the floor, at most: clients try again every two seconds, so the least more is such a step.
 const OVER_FLOOR: f64 = 1.5;
-/// With so many files the store that a planned move saves is longer than all its steps.
+/// From so many files on a planned move, which saves the store, has to be shorter than a restart in place.
 const MANY: u64 = 2_000_000;
 /// Gaps without loading the metadata, at most; s.
 const PLANNED: f64 = 2.5;
@@ -326,7 +326,7 @@ impl Limit {
     /// Its line in the table of `make bench`; `true` when it is met.
     fn judge(&self, rounds: usize) -> bool {
         let (peer, theirs) = self.peer.unwrap_or(("-", Some(0.0)));
-        let [ours, theirs] = [self.ours, theirs].map(|seconds| seconds.map_or_else(|| "-".to_owned(), |seconds| format!("{seconds:.1}")));
+        let [ours, theirs] = [self.ours, theirs].map(|seconds| seconds.map_or_else(|| "-".to_owned(), |seconds| format!("{seconds:.3}")));
         let mut row = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/bench-row"));
         row.args([&self.what, &ours, "s", peer, &theirs, &self.most.to_string(), &rounds.to_string()]).status().unwrap().success()
     }
