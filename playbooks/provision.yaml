@@ -88,7 +88,6 @@ stages:
   - id: alerts
     title: Alerts
     on: masters
-    aside: true
     steps: [alerts]
   - id: chunkservers
     title: Chunkservers

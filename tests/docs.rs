@@ -187,8 +187,12 @@ fn every_command_for_the_nodes_is_one() {
         let text = fs::read_to_string(&page.path).unwrap();
         for call in calls.captures_iter(&text) {
             seen += 1;
-            let main = fs::read_to_string(format!("playbooks/files/{}/main.sh", &call[1])).unwrap();
-            let known = regex::Regex::new(&format!(r"(?m)^\t(?:[a-z-]+ \| )*{}(?: \| [a-z-]+)*\) ", &call[2])).unwrap();
+            let (main, known) = if &call[1] == "mfs-alert" {
+                ("crates/node/src/alerts/mod.rs", format!("\"{}\" => ", &call[2]))
+            } else {
+                ("playbooks/files/mfs-ha/main.sh", format!(r"(?m)^\t(?:[a-z-]+ \| )*{}(?: \| [a-z-]+)*\) ", &call[2]))
+            };
+            let (main, known) = (fs::read_to_string(main).unwrap(), regex::Regex::new(&known).unwrap());
             if !known.is_match(&main) {
                 wrong.push(format!("{}: {}", page.path.display(), &call[0]));
             }

@@ -153,7 +153,7 @@ fn names() {
     let mut program = Vec::new();
     source(Path::new("crates/node/src"), &mut program);
     let program = program.concat();
-    let message = fs::read_to_string("playbooks/files/mfs-alert/message.sh").unwrap();
+    let message = fs::read_to_string("crates/node/src/alerts/webhook.rs").unwrap();
     gone("names.txt", |line| {
         let (kind, name) = line.split_once(' ').unwrap();
         match kind {

@@ -38,7 +38,7 @@ mod returned;
 mod scale;
 mod secrets;
 mod seeing;
-#[path = "../alert/server.rs"]
+#[path = "../../crates/node/tests/alert/server.rs"]
 mod server;
 mod slow;
 mod split_brain;

@@ -7,11 +7,13 @@ use serde_json::json;
 
 use crate::fact::file::FileFact;
 use crate::inventory::layout::alerts as at;
+use crate::inventory::layout::takeover::HA_PROGRAM;
 use crate::inventory::secret::Secret;
 use crate::remote::shell::quote;
 use crate::step::config::file::{self, ManagedFile};
 use crate::step::config::template;
 use crate::step::moosefs::daemon;
+use crate::step::takeover::ha::program;
 use crate::step::{Action, Outcome, Refusal, StepDef, View};
 
 pub const STEPS: &[StepDef] =
@@ -21,20 +23,21 @@ const CONF: &str = include_str!("../../../playbooks/files/mfs-alert.conf");
 const PATH_UNIT: &str = include_str!("../../../playbooks/files/mfs-alert.path");
 const SERVICE_UNIT: &str = include_str!("../../../playbooks/files/mfs-alert.service");
 
-/// The sender: one file on the node, a file a subject here.
-pub const SCRIPT: &str = concat!(
-    include_str!("../../../playbooks/files/mfs-alert/base.sh"),
-    include_str!("../../../playbooks/files/mfs-alert/queue.sh"),
-    include_str!("../../../playbooks/files/mfs-alert/message.sh"),
-    include_str!("../../../playbooks/files/mfs-alert/send.sh"),
-    include_str!("../../../playbooks/files/mfs-alert/main.sh"),
-);
+/// The command. The sender is a part of the program for the masters.
+pub const SCRIPT: &str =
+    concat!(include_str!("../../../playbooks/files/mfs-alert.sh"), include_str!("../../../playbooks/files/generation.sh"));
 
 fn plan(view: &View) -> Result<Outcome, Refusal> {
     if view.cluster.notify.is_empty() {
         return Ok(remove(view));
     }
     let mut actions = file::actions(view, files(view)?)?;
+    // The program that the command calls comes with the takeover's files, which `--only` may leave out.
+    if view.facts.program.version.as_deref() != Some(program::VERSION) {
+        let has_it = ["sh", "-c", r#"[ "$("$1" version)" = "$2" ]"#, "mfsctl", HA_PROGRAM, program::VERSION];
+        let guard = |action: Action| action.require("this mfsctl's program is on the node (`mfsctl provision` writes it)", has_it);
+        actions = actions.into_iter().map(|action| if action.title.ends_with(at::SCRIPT) { guard(action) } else { action }).collect();
+    }
     if view.cluster.notify.ca.is_none() && stands(view, at::CA) {
         actions.push(Action::run("remove certificates that are no longer wanted", ["rm", "-f", "--", at::CA]));
     }

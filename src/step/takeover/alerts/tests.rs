@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::inventory::model::{Smtp, Webhook};
+use crate::step::takeover::ha;
 use crate::step::testing::{World, actions, show};
 
 fn world() -> World {
@@ -20,6 +21,7 @@ fn world() -> World {
     world.cluster.notify.smtp = vec![account, relay];
     world.cluster.notify.to = vec!["ops@example.com".into(), "night@example.com".into()];
     world.cluster.notify.webhook = Some(Webhook { url, token: Some(Secret::new("bearer-token")), headers });
+    world.facts("node1").program.version = Some(program::VERSION.to_owned());
     world
 }
 
@@ -36,6 +38,28 @@ fn the_files_then_nothing() {
     done(&mut world);
     let outcome = world.plan("node1", plan);
     assert_eq!(show(&outcome), "unchanged: reports to 2 receivers through 2 mail accounts and a webhook\n");
+}
+
+#[test]
+fn the_command_is_not_written_without_the_program_that_it_calls() {
+    assert!(SCRIPT.contains(&format!("\nexec {HA_PROGRAM} alert \"$@\"\n")) && SCRIPT.ends_with(ha::GENERATION), "{SCRIPT}");
+    let mut world = world();
+    world.facts("node1").program.version = None;
+    let outcome = world.plan("node1", plan);
+    let guarded: Vec<&str> = actions(&outcome).iter().filter(|action| action.guard.is_some()).map(|action| action.title.as_str()).collect();
+    assert_eq!(guarded, [format!("write {}", at::SCRIPT)]);
+}
+
+#[test]
+fn the_program_reads_awkward_values_as_they_are() {
+    for value in ["it's $HOME \"x\" `id`", "one\n# two\r\nNODE=three\n", "'", "\\", "a\\'b\\\n", " \t", "#x", "a=b", "größe {{ 7*7 }}"] {
+        let mut world = world();
+        world.cluster.notify.smtp[0].password = Some(Secret::new(value));
+        done(&mut world);
+        let read = node::settings::assignments(world.facts("node1").files.content(at::CONF).unwrap());
+        let found = ["A1_PASSWORD", "A1_FROM", "A2_PASSWORD", "NODE", "HEADER2_SECRET"].map(|name| read[name].as_str());
+        assert_eq!(found, [value, "mfs@example.com", "", "node1", "X-Other: o\"ther"]);
+    }
 }
 
 #[test]
