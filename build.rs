@@ -1,4 +1,4 @@
-//! Builds the program for the masters (crates/node), static, into OUT_DIR/program-x86_64 and program-aarch64: empty where it is not built.
+//! Builds the program for the nodes (crates/node), static, into OUT_DIR/program-x86_64 and program-aarch64: empty where it is not built.
 //! It is built for the architecture of mfsctl itself, or for the targets that MFSCTL_PROGRAM_TARGETS lists.
 
 use std::error::Error;
@@ -38,7 +38,7 @@ fn build(target: &str, version: &str, out: &Path) -> Result<(), Box<dyn Error>> 
     let own = out.join("target");
     let mut cargo = Command::new(env::var("CARGO")?);
     cargo
-        .args(["build", "--locked", "--release", "--package", "node", "--example", "mfs-ha", "--target", target, "--target-dir"])
+        .args(["build", "--locked", "--profile", "node", "--package", "node", "--example", "mfs-ha", "--target", target, "--target-dir"])
         .arg(&own);
     // The outer build holds the lock of its own directories until this one ends.
     cargo.env("CARGO_BUILD_BUILD_DIR", &own);
@@ -47,12 +47,11 @@ fn build(target: &str, version: &str, out: &Path) -> Result<(), Box<dyn Error>> 
     // Rust brings musl and a linker for it, for every architecture.
     let musl = if target.ends_with("-musl") { "\x1f-Clinker=rust-lld\x1f-Clink-self-contained=yes" } else { "" };
     cargo.env("CARGO_ENCODED_RUSTFLAGS", format!("-Ctarget-feature=+crt-static{musl}"));
-    cargo.envs([("CARGO_PROFILE_RELEASE_LTO", "fat"), ("CARGO_PROFILE_RELEASE_CODEGEN_UNITS", "1")]);
     let built = cargo.env("MFS_HA_VERSION", version).output()?;
     let said = String::from_utf8_lossy(&built.stderr);
     if built.status.success() {
         let arch = target.split('-').next().unwrap_or_default();
-        fs::copy(own.join(target).join("release/examples/mfs-ha"), out.join(format!("program-{arch}")))?;
+        fs::copy(own.join(target).join("node/examples/mfs-ha"), out.join(format!("program-{arch}")))?;
     } else if said.contains("find library -lc") || said.contains("cannot find -lc") {
         println!("cargo::error=the program for the masters is static, and libc.a for {target} is missing: install libc6-dev (Debian),");
         println!("cargo::error=or glibc-static (Enterprise Linux; from 8 on it is in the repository powertools or crb)");
