@@ -1,4 +1,4 @@
-//! A backup from its making to its proof, on this machine: real files, the real scripts, and a stand-in for mfsmaster.
+//! A backup from its making to its proof, on this machine: real files, the real program, and a stand-in for mfsmaster.
 //! The real one restores one in the lab (group `backup`).
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 

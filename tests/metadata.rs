@@ -1,15 +1,16 @@
-//! Metadata directories that real masters and metaloggers left (3.0.117), read by the library and by the shell
-//! script that reads them on nodes: both must say the same, also of damaged ones.
+//! Metadata directories that real masters and metaloggers left (3.0.117), read by the library and by the
+//! program that reads them on nodes: both must say the same, also of damaged ones.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use std::fs;
-use std::os::unix::fs::{FileExt, symlink};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use mfsctl::archive::read_directory;
-use mfsctl::fact::metadata_dir;
 use mfsctl::metadata::{Content, Directory, Kind, Range, Tail, best};
+use mfsctl::remote::local::LocalTransport;
+use mfsctl::workflow::backup::bring::look;
 use proptest::prelude::*;
 use tempfile::TempDir;
 
@@ -29,42 +30,21 @@ fn copy_of(name: &str) -> TempDir {
     dir
 }
 
-/// Runs a question with the given shell, and with that awk when it is named.
-fn run(question: &str, shell: &str, awk: Option<&str>) -> String {
-    let shims = tempfile::tempdir().unwrap();
-    if let Some(awk) = awk {
-        symlink(which::which(awk).unwrap(), shims.path().join("awk")).unwrap();
-    }
-    let path = format!("{}:{}", shims.path().display(), std::env::var("PATH").unwrap());
-    let out = Command::new(shell).arg("-c").arg(question).env("PATH", path).output().unwrap();
-    assert!(out.stderr.is_empty(), "{}", String::from_utf8_lossy(&out.stderr));
-    String::from_utf8(out.stdout).unwrap()
-}
-
-/// What the script says.
-fn told_by(shell: &str, awk: Option<&str>, dir: &Path) -> Directory {
-    let path = dir.to_str().unwrap();
-    metadata_dir::parse(path, &run(&metadata_dir::ask(path).script, shell, awk)).unwrap()
+/// What the program says.
+fn read_there(dir: &Path) -> Directory {
+    look(&mut LocalTransport::new("n"), dir.to_str().unwrap()).unwrap()
 }
 
 fn both(dir: &Path) -> Directory {
     let read = read_directory(dir).unwrap();
-    assert_eq!(told_by("sh", None, dir), read);
+    assert_eq!(read_there(dir), read);
     read
 }
 
 #[test]
-fn the_script_and_the_library_agree_with_every_shell_and_awk_here() {
-    let awks: Vec<&str> = ["mawk", "gawk", "original-awk"].into_iter().filter(|awk| which::which(awk).is_ok()).collect();
-    assert!(!awks.is_empty());
+fn the_program_and_the_library_agree() {
     for name in ["m1.clean1", "m1.crash1", "m1.crash2", "ml1.crash2", "ml2.crash2"] {
-        let dir = fixture(name);
-        let read = read_directory(&dir).unwrap();
-        for shell in ["sh", "bash"] {
-            for awk in &awks {
-                assert_eq!(told_by(shell, Some(awk), &dir), read, "{name} with {shell} and {awk}");
-            }
-        }
+        assert!(both(&fixture(name)).present, "{name}");
     }
     assert!(!both(Path::new("/no/such/directory")).present);
 }
@@ -72,7 +52,7 @@ fn the_script_and_the_library_agree_with_every_shell_and_awk_here() {
 #[test]
 fn shellcheck_finds_nothing() {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("playbooks/files/mfs-metadata");
-    for (script, shell) in [("gather.sh", "sh"), ("scratch.sh", "sh"), ("master.sh", "sh"), ("restore.sh", "sh"), ("pin.sh", "bash")] {
+    for (script, shell) in [("program.sh", "sh"), ("scratch.sh", "sh"), ("state.sh", "sh"), ("pin.sh", "bash")] {
         let out = Command::new("shellcheck")
             .args(["-s", shell])
             .arg(dir.join(script))
@@ -148,16 +128,6 @@ fn damage_is_seen_alike() {
     assert_eq!((long.damaged, long.last.unwrap().id, long.gaps), (1, 204, 1));
 }
 
-/// Here it does so behind a whole line.
-#[test]
-fn a_changelog_whose_disk_fails_is_incomplete() {
-    let dir = copy_of("m1.crash2");
-    let path = dir.path().to_str().unwrap();
-    let question = format!("head() {{ command head \"$@\"; return 1; }}\n{}", metadata_dir::ask(path).script);
-    let best = metadata_dir::parse(path, &run(&question, "sh", None)).unwrap().best().unwrap();
-    assert_eq!((best.next, best.torn), (203, vec!["changelog.0.mfs".to_owned()]));
-}
-
 /// A 64 KiB extended attribute is written as up to 196,608 characters.
 #[test]
 fn the_line_of_a_large_attribute_is_whole_and_one_that_no_master_writes_is_not() {
@@ -197,14 +167,14 @@ fn a_sparse_file_of_terabytes_is_not_read() {
     let file = fs::OpenOptions::new().write(true).open(dir.path().join("changelog.0.mfs")).unwrap();
     file.set_len(4 << 40).unwrap_or_else(|_| file.set_len(9 << 30).unwrap());
     let started = std::time::Instant::now();
-    for read in [told_by("sh", None, dir.path()), read_directory(dir.path()).unwrap()] {
+    for read in [read_there(dir.path()), read_directory(dir.path()).unwrap()] {
         assert!(matches!(read.file("changelog.0.mfs").unwrap().content, Content::Unread(_)), "{read:?}");
         assert_eq!(read.best().unwrap().doubtful, ["changelog.0.mfs"]);
     }
     assert!(started.elapsed().as_secs() < 60);
 }
 
-/// ZFS compresses, and tells fewer blocks than a changelog has bytes. Holes do the same here; one long one would be slow for awk.
+/// ZFS compresses, and tells fewer blocks than a changelog has bytes. Holes do the same here.
 #[test]
 fn a_changelog_with_fewer_blocks_than_bytes_is_read() {
     let dir = copy_of("m1.crash2");
@@ -274,7 +244,7 @@ fn many_blocks_and_what_is_not_needed() {
     let mut newer = fs::read(dir.path().join("metadata.mfs.back")).unwrap();
     newer.splice(8..16, 9_000_u64.to_be_bytes());
     fs::write(dir.path().join("metadata.mfs.back"), newer).unwrap();
-    let needed = told_by("sh", None, dir.path());
+    let needed = read_there(dir.path());
     assert_eq!(needed.file("changelog.1.mfs").unwrap().content, Content::Ends(Range { from: 203, to: 3_456 }));
     let best = needed.best().unwrap();
     assert_eq!((best.version, best.next, best.changelogs), (9_000, 10_000, vec!["changelog.0.mfs".to_owned()]));

@@ -1,20 +1,18 @@
 //! A metadata directory on its host: files, headers, changelogs with their gaps, tails and checksums.
 //!
-//! The question is not part of every survey: it reads whole changelogs (100 MB take some seconds), and
+//! The question is not part of every survey: it reads whole changelogs, and
 //! is asked only where metadata is backed up or restored.
 
+use super::program::command;
 use super::{FactError, Question};
 use crate::metadata::{Block, Changelog, Content, Directory, File, Kind, Metadata, Range, Stamp, Tail};
 use crate::remote::shell;
 
 const NAME: &str = "metadata-dir";
-/// Functions that tell what a metadata directory holds: `mfs_gather`.
-pub const SCRIPT: &str =
-    concat!(include_str!("../../playbooks/files/mfs-metadata/line.sh"), include_str!("../../playbooks/files/mfs-metadata/gather.sh"));
 
-/// Asks for everything of a directory; of changelogs that end long before the newest whole metadata only for their ends.
+/// Asks the program, which the node must have, for everything of a directory; of changelogs that end long before the newest whole metadata only for their ends.
 pub fn ask(path: &str) -> Question {
-    Question { name: NAME.to_owned(), script: format!("{SCRIPT}\nmfs_gather {}\n", shell::quote(path)) }
+    Question { name: NAME.to_owned(), script: shell::join(&command(&["gather", path])) }
 }
 
 /// Reads the answer to [`ask`] of the same path.
@@ -138,10 +136,10 @@ mod tests {
 
     #[test]
     fn a_file_that_could_not_be_read_keeps_nothing_of_its_half_answer() {
-        let text = "dir|present\nfile|changelog.0.mfs|8|1\ngap|2|3\nunread|awk failed\nfile|changelog.1.mfs|0|1\n\
+        let text = "dir|present\nfile|changelog.0.mfs|8|1\ngap|2|3\nunread|cannot be read\nfile|changelog.1.mfs|0|1\n\
                     log|whole|-|-|-|-|0|0|0|0|0|clean|-\nend\n";
         let read = parse("/x", text).unwrap();
-        assert_eq!(read.files[0].content, Content::Unread("awk failed".to_owned()));
+        assert_eq!(read.files[0].content, Content::Unread("cannot be read".to_owned()));
         let (_, log) = read.changelogs().next().unwrap();
         assert!(log.missing.is_empty() && log.first.is_none());
     }

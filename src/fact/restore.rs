@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 
+use super::program::command;
 use super::{Answer, Answers, FactError, Question, metadata_dir};
 use crate::inventory::layout::moosefs as layout;
 use crate::inventory::layout::takeover::HA_SCRIPT;
@@ -13,23 +14,7 @@ use crate::inventory::model::{Cluster, Node, Role};
 use crate::metadata::{Directory, Kind};
 use crate::remote::shell;
 
-/// The script that does the work of a restore on a node; it is sent, never installed.
-pub const SCRIPT: &str = concat!(
-    include_str!("../../playbooks/files/mfs-metadata/line.sh"),
-    include_str!("../../playbooks/files/mfs-metadata/gather.sh"),
-    include_str!("../../playbooks/files/mfs-metadata/emergency.sh"),
-    include_str!("../../playbooks/files/mfs-metadata/correct.sh"),
-    include_str!("../../playbooks/files/mfs-metadata/master.sh"),
-    include_str!("../../playbooks/files/mfs-restore/base.sh"),
-    include_str!("../../playbooks/files/mfs-restore/keep.sh"),
-    include_str!("../../playbooks/files/mfs-restore/merge.sh"),
-    include_str!("../../playbooks/files/mfs-restore/rebuild.sh"),
-    include_str!("../../playbooks/files/mfs-restore/install.sh"),
-    include_str!("../../playbooks/files/mfs-restore/run.sh"),
-);
-
-/// Where else a master may have stored its metadata.
-const EMERGENCY: &str = include_str!("../../playbooks/files/mfs-metadata/emergency.sh");
+const NOTED: &str = include_str!("../../playbooks/files/mfs-metadata/state.sh");
 const NAME: &str = "restore";
 const STATE: &str = "restore-state";
 const VOLUME: &str = "restore-volume";
@@ -74,7 +59,7 @@ pub struct RestoreState {
     pub memory: u64,
 }
 
-/// Metadata that mfsmaster built, as the script tells it.
+/// Metadata that mfsmaster built, as the program tells it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Built {
     /// Its version: the last change and one.
@@ -92,7 +77,7 @@ pub struct Built {
 }
 
 impl Built {
-    /// Reads what the script's `build` prints.
+    /// Reads what the program's `build` prints.
     pub fn parse(text: &str) -> Option<Self> {
         let word = |key: &str| text.lines().find_map(|l| l.strip_prefix(key)?.strip_prefix('='));
         let number = |key: &str| word(key)?.parse::<u64>().ok();
@@ -107,34 +92,22 @@ impl Built {
     }
 }
 
-/// The command of the script on a node, as an argument list.
-pub fn command(words: &[&str]) -> Vec<String> {
-    ["sh", "-c", SCRIPT, "mfs-restore"].into_iter().chain(words.iter().copied()).map(str::to_owned).collect()
-}
-
-/// Asks a node for all of it. Changelogs are read to their ends: 100 MB take some seconds.
+/// Asks a node for all of it; a master or a metalogger must have the program. Changelogs are read to their ends.
 pub fn ask(node: &Node) -> Vec<Question> {
     let question = |name: &str, script: String| Question { name: name.to_owned(), script };
-    let functions = metadata_dir::SCRIPT;
     let home = layout::RESTORE_DIR;
-    let mut questions = vec![question(STATE, shell::join(&command(&["state", home])))];
+    let mut questions = vec![question(STATE, shell::join(&["sh", "-c", NOTED, "mfsctl", home]))];
     if node.is(Role::Master) {
-        let gather = format!("{functions}\nmfs_gather \"$VIEW\"\n");
-        let words = [HA_SCRIPT, "view", "sh", "-c", &gather];
-        questions.push(question(VOLUME, format!("{} 2>&1", shell::join(&words))));
+        questions.push(question(VOLUME, format!("{HA_SCRIPT} view {} 2>&1", shell::join(&command(&["gather", "@VIEW"])))));
     }
     // A restore saves a metalogger's copy there, and then has it start over.
     if node.is(Role::Master) || node.is(Role::Metalogger) {
-        let kept = format!(
-            "{functions}\nfor dir in {home}/*/volume* {home}/*/metalogger* {home}/*/brought-* /var/lib/mfs-ha/split-brain/* /var/lib/mfs-ha/before-*; do\n\
-             [ ! -s \"$dir/SHA256SUMS\" ] || {{ echo \"copy|$dir\"; mfs_gather \"$dir\"; }}\ndone\n\
-             {EMERGENCY}\n{{ emergency_files mfs; emergency_files mfs '.aside-*'; }} | while read -r file; do echo \"copy|$file\"; mfs_single \"$file\"; done\necho 'copies|end'\n"
-        );
-        questions.push(question(KEPT, shell::join(&["sh", "-c", &kept])));
+        let places =
+            format!("{home}/*/volume* {home}/*/metalogger* {home}/*/brought-* /var/lib/mfs-ha/split-brain/* /var/lib/mfs-ha/before-*");
+        questions.push(question(KEPT, format!("{} {places}", shell::join(&command(&["kept"])))));
     }
     if node.is(Role::Metalogger) {
-        let gather = metadata_dir::ask(layout::metalogger_dir(node)).script;
-        questions.push(question(METALOGGER, shell::join(&["sh", "-c", &gather])));
+        questions.push(question(METALOGGER, metadata_dir::ask(layout::metalogger_dir(node)).script));
     }
     if node.is(Role::Chunkserver) {
         let disks: Vec<String> = node.disks.iter().map(|d| shell::quote(&format!("{}/.metaid", d.path))).collect();
@@ -242,15 +215,6 @@ mod tests {
 
     const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/moosefs");
 
-    /// mfsmaster's own list (metadata.c, meta_emergency_locations) stands in both.
-    #[test]
-    fn the_takeover_and_restores_look_for_emergency_metadata_in_the_same_places() {
-        let takeover = include_str!("../../crates/node/src/settings.rs");
-        let places = takeover.lines().find_map(|l| l.strip_prefix("const EMERGENCY_PLACES: &str = \"")?.strip_suffix("\";")).unwrap();
-        let places = places.split(' ').map(|place| if place == "/" { "''" } else { place }).collect::<Vec<_>>().join(" ");
-        assert!(EMERGENCY.contains(&format!("in {places} \"${{emergency_home%/}}\"; do")), "{places}");
-    }
-
     #[test]
     fn a_metalogger_and_a_chunkserver_are_asked_and_read() {
         let mut cluster = crate::step::testing::cluster();
@@ -260,6 +224,7 @@ mod tests {
         cluster.nodes[2].disks[0].path = dir.path().display().to_string();
         std::fs::write(dir.path().join(".metaid"), 0x6b02_c020_d883_eb1c_u64.to_be_bytes()).unwrap();
         let node = &cluster.nodes[2];
+        crate::workflow::program::provide(&mut crate::remote::local::LocalTransport::new("n")).unwrap();
         let nonce = frame::nonce();
         let out = Command::new("sh").arg("-c").arg(frame::script(&ask(node), &nonce)).output().unwrap();
         let mut answers = frame::split(&out.stdout, &nonce, &[]).unwrap();
@@ -276,62 +241,26 @@ mod tests {
     #[test]
     fn a_restore_under_way_is_told_with_its_age() {
         let dir = tempfile::tempdir().unwrap();
-        let home = dir.path().to_str().unwrap();
-        let node = |words: &[&str]| {
-            let argv = command(words);
-            let out = Command::new(&argv[0]).args(&argv[1..]).output().unwrap();
-            assert!(out.status.success(), "{}", String::from_utf8_lossy(&out.stderr));
-            state(&String::from_utf8(out.stdout).unwrap())
-        };
+        let told = || state(&printed(&shell::join(&["sh", "-c", NOTED, "mfsctl", dir.path().to_str().unwrap()]))).unwrap();
+        let note = |name: &str, text: &str| std::fs::write(dir.path().join(name), text).unwrap();
+        assert_eq!(told().run, None);
+        std::fs::create_dir(dir.path().join("first")).unwrap();
+        note("under-way", "first\n");
         let began = std::time::SystemTime::now() - std::time::Duration::from_secs(90_000);
-        assert!(node(&["begin", home, "first", "target=node1"]).is_err(), "it says nothing");
-        assert_eq!(std::fs::read_to_string(dir.path().join("first/plan")).unwrap(), "target=node1\n");
         std::fs::File::open(dir.path().join("under-way")).unwrap().set_modified(began).unwrap();
-        let told = node(&["state", home]).unwrap();
-        assert_eq!((told.run.as_deref(), told.installed), (Some("first"), false));
-        assert!((90_000..90_060).contains(&told.age), "{}", told.age);
-        for name in ["installed", "afresh"] {
-            std::fs::write(dir.path().join("first").join(name), "x").unwrap();
+        let now = told();
+        assert_eq!((now.run.as_deref(), now.installed, now.afresh), (Some("first"), false, false));
+        assert!((90_000..90_060).contains(&now.age), "{}", now.age);
+        for name in ["first/installed", "first/afresh", "first/passed"] {
+            note(name, "x\n");
         }
-        let told = node(&["state", home]).unwrap();
-        assert!(told.installed && told.afresh && told.restored.is_empty(), "{told:?}");
-        assert!(node(&["finish", home, "first", "done"]).is_err(), "it says nothing");
-        let told = node(&["state", home]).unwrap();
-        assert_eq!((told.run, told.restored), (None, BTreeSet::from(["first".to_owned()])));
-        // One that changed nothing, and is run again.
-        assert!(node(&["begin", home, "second", "target=node1"]).is_err(), "it says nothing");
-        assert!(node(&["finish", home, "second", "done"]).is_err(), "it says nothing");
-        assert_eq!(node(&["state", home]).unwrap().restored.len(), 1);
-        for name in ["installed", "afresh"] {
-            std::fs::write(dir.path().join("second").join(name), "x").unwrap();
-        }
-        assert!(node(&["begin", home, "second", "target=node1"]).is_err(), "it says nothing");
-        let told = node(&["state", home]).unwrap();
-        assert!(!told.afresh, "what was heard since will be given up, too");
-        assert!(told.restored.len() == 1 && told.missed.is_empty(), "it has not ended: {told:?}");
-        // It ends without this node, and so does the next one.
-        for next in ["third", "fourth"] {
-            assert!(node(&["begin", home, next, "target=node1"]).is_err(), "it says nothing");
-        }
-        assert_eq!(node(&["state", home]).unwrap().missed, ["second", "third"].map(str::to_owned).into());
-    }
-
-    #[test]
-    fn a_restore_that_was_cut_off_can_go_on_when_a_later_one_is_undone() {
-        let dir = tempfile::tempdir().unwrap();
-        let home = dir.path().to_str().unwrap();
-        let under_way = |words: &[&str]| {
-            let argv = command(words);
-            assert!(Command::new(&argv[0]).args(&argv[1..]).status().unwrap().success());
-            std::fs::read_to_string(dir.path().join("under-way")).unwrap_or_default()
-        };
-        under_way(&["begin", home, "first", "target=node1"]);
-        for (result, left) in [("undone", "first\n"), ("ended", "")] {
-            assert_eq!(under_way(&["begin", home, "second", "target=node1"]), "second\n");
-            // Once as a master, once for its metalogger.
-            under_way(&["finish", home, "second", result]);
-            assert_eq!(under_way(&["finish", home, "second", result]), left, "{result}");
-        }
+        let now = told();
+        assert!(now.installed && now.afresh && now.passed.as_deref() == Some("x"), "{now:?}");
+        assert!(now.restored.is_empty() && now.missed.is_empty(), "it has not ended: {now:?}");
+        note("first/ended", "1 ended\n");
+        note("missed", "second\nthird\n");
+        let now = told();
+        assert_eq!((now.restored, now.missed), (["first".to_owned()].into(), ["second", "third"].map(str::to_owned).into()));
     }
 
     #[test]
@@ -352,16 +281,5 @@ mod tests {
         let text = format!("copy|/x/metalogger\n{file}copy|/x/brought-1\n{file}copies|end\n");
         let found = kept(&text).unwrap();
         assert_eq!(found.iter().map(|d| d.best().map(|c| c.version)).collect::<Vec<_>>(), [None, Some(999)]);
-    }
-
-    #[test]
-    fn what_a_takeover_set_aside_is_offered_too() {
-        let dir = tempfile::tempdir().unwrap();
-        let file = dir.path().join("metadata.mfs.emergency.aside-20260101T000000");
-        std::fs::write(&file, "").unwrap();
-        let functions = EMERGENCY.replace(" /tmp ", &format!(" {} ", dir.path().display()));
-        let script =
-            format!("{functions}\nemergency_files root | grep -F {0}; echo --; emergency_files root '.aside-*'", dir.path().display());
-        assert_eq!(printed(&script), format!("--\n{}\n", file.display()));
     }
 }

@@ -22,7 +22,6 @@ fn lint(name: &str, script: &str) {
 fn scripts_are_clean() {
     lint("mfs-ha", ha::SCRIPT);
     lint("mfs-witness", ha::WITNESS_SCRIPT);
-    lint("mfs-restore", mfsctl::fact::restore::SCRIPT);
     let read = |name: &str| std::fs::read_to_string(format!("playbooks/files/{name}")).unwrap();
     for name in ["mfs-ha-vrrp", "mfs-maintenance"] {
         lint(name, &read(name));

@@ -11,6 +11,7 @@ use crate::archive::{self, ArchiveError, LastRehearsal, Manifest, Proof};
 use crate::context::Context;
 use crate::engine::fleet::target;
 use crate::error::{Error, Kind, Result};
+use crate::fact::program::command;
 use crate::inventory::model::{Cluster, Node, Role};
 use crate::metadata::Metadata;
 use crate::remote::local::LocalTransport;
@@ -20,7 +21,7 @@ use crate::report::backup::{Verified, verified};
 use crate::step::facts_of;
 use crate::workflow::backup::{MOST_MEMORY, archive_error, memory_for_each, memory_needed, note_rehearsal};
 use crate::workflow::operation::Operation;
-use crate::workflow::{master, nodes};
+use crate::workflow::{master, nodes, program};
 
 /// Where scratch directories are made: on the node's disk, not on the metadata volume.
 const SCRATCH: &str = "/var/tmp";
@@ -28,12 +29,6 @@ const SCRATCH: &str = "/var/tmp";
 const DEADLINE: Duration = Duration::from_secs(7500);
 const WITHIN: &str = "7200";
 const KEEP: &str = include_str!("../../../playbooks/files/mfs-metadata/scratch.sh");
-const RESTORE: &str = concat!(
-    include_str!("../../../playbooks/files/mfs-metadata/emergency.sh"),
-    include_str!("../../../playbooks/files/mfs-metadata/correct.sh"),
-    include_str!("../../../playbooks/files/mfs-metadata/master.sh"),
-    include_str!("../../../playbooks/files/mfs-metadata/restore.sh")
-);
 
 /// Verifies one, on a node or here.
 ///
@@ -186,6 +181,7 @@ pub fn restore(
     let held = archive::read_directory(backup).map_err(|e| trial(&e))?;
     let total: u64 = held.files.iter().map(|f| f.size).sum();
     let base = held.file(&manifest.base).map_or(0, |f| f.size);
+    program::provide(transport).map_err(Error::failed)?;
     let line = transport
         .hold(&Request { stdin: Vec::new(), ..Request::new(["sh", "-c", KEEP, "mfsctl-scratch", SCRATCH]) })
         .map_err(|e| trial(&e))?;
@@ -222,8 +218,7 @@ pub fn restore(
         return Err(Error::failed(format!("the copy is incomplete or damaged: {}", checked.error_text().trim())));
     }
     progress("restoring", 1.0).map_err(Error::failed)?;
-    let output =
-        transport.run(&Request::new(["sh", "-c", RESTORE, "mfsctl-restore", scratch, WITHIN]).within(DEADLINE)).map_err(|e| trial(&e))?;
+    let output = transport.run(&Request::new(command(&["verify", scratch, WITHIN])).within(DEADLINE)).map_err(|e| trial(&e))?;
     // The held process does so too when the connection ends; this is sooner.
     let _ = transport.run(&Request::new(["rm", "-rf", "--", scratch]));
     if !output.success() {

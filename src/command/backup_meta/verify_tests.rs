@@ -36,8 +36,8 @@ fn only_what_the_manifest_says_is_proof() {
 /// Hundreds of millions of files are loaded and stored for an hour.
 #[test]
 fn a_test_gets_the_time_of_a_restore() {
-    let restore = include_str!("../../../playbooks/files/mfs-restore/rebuild.sh");
-    assert!(restore.contains(&format!("seconds={WITHIN}\n")) && DEADLINE.as_secs() > WITHIN.parse::<u64>().unwrap());
+    let restore = include_str!("../../../crates/node/src/restore/rebuild.rs");
+    assert!(restore.contains(&format!("const SECONDS: u64 = {WITHIN};")) && DEADLINE.as_secs() > WITHIN.parse::<u64>().unwrap());
 }
 
 #[test]

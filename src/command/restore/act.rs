@@ -10,7 +10,7 @@ use super::look::{self, RestoreSnapshot, Unfinished};
 use super::{Args, choose, see, up_to};
 use crate::engine::run::{self, HostResult, Results, StopKind, Stopped};
 use crate::error::{Error, Kind, Result};
-use crate::fact::restore::command;
+use crate::fact::program::command;
 use crate::health::ClusterReport;
 use crate::health::gate::{self, Answer, GateContext};
 use crate::health::restore::{Choice, Judgement, Place, Source};

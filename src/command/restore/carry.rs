@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use crate::archive::{self, Manifest, SUMS};
 use crate::engine::history;
 use crate::error::{self, Error};
-use crate::fact::restore::command;
+use crate::fact::program::command;
 use crate::health::restore::{Place, Source};
 use crate::inventory::layout::takeover::HA_SCRIPT;
 use crate::metadata::{Kind, checksum};

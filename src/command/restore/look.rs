@@ -15,9 +15,10 @@ use crate::health::restore::{Judgement, Known, Place, Source, judge};
 use crate::inventory::model::{Cluster, Node, Role};
 use crate::metadata::{Directory, Kind};
 use crate::remote::Transport;
+use crate::step::lifecycle::restore::takes_part;
 use crate::step::{ClusterState, facts_of, why_unknown};
 use crate::survey;
-use crate::workflow::observe;
+use crate::workflow::{observe, program};
 
 /// Longest time a node may take: it reads its changelogs to their ends, gigabytes for each hour and copy, and what is not read is not used.
 const DEADLINE: Duration = Duration::from_secs(1800);
@@ -128,6 +129,9 @@ pub fn look(cluster: &Cluster, fleet: &mut Fleet, backups: Vec<Source>, locks: O
 }
 
 fn site(cluster: &Cluster, node: &Node, transport: &mut dyn Transport) -> std::result::Result<Site, String> {
+    if takes_part(node) {
+        program::provide(transport)?;
+    }
     let answers = survey::ask(node, transport, &restore::ask(node), DEADLINE)?;
     restore::parse(cluster, node, &answers).map_err(|e| e.to_string())
 }

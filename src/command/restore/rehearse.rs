@@ -10,7 +10,8 @@ use super::{Args, choose, up_to};
 use crate::archive::LastRehearsal;
 use crate::engine::history;
 use crate::error::{Error, Kind, Result};
-use crate::fact::restore::{Built, command};
+use crate::fact::program::command;
+use crate::fact::restore::Built;
 use crate::health::restore::{Choice, Judgement};
 use crate::inventory::layout::moosefs as layout;
 use crate::inventory::model::{Node, Role};
@@ -18,7 +19,7 @@ use crate::report::{self, format};
 use crate::step;
 use crate::step::lifecycle::restore::{Build, build_command};
 use crate::workflow::operation::Operation;
-use crate::workflow::{backup, master, nodes};
+use crate::workflow::{backup, master, nodes, program};
 
 struct Rehearsed {
     built: Built,
@@ -105,6 +106,8 @@ fn work(
     run: &str,
     node: &str,
 ) -> std::result::Result<Rehearsed, String> {
+    // One that is neither master nor metalogger has not got it yet.
+    operation.fleet.on(node, program::provide).map_err(|why| format!("{node}: {why}"))?;
     let before = live(operation, seen);
     let began = Instant::now();
     let base = carry(operation, &seen.sources[choice.base], run, node)?;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::fact::file::FileFact;
-use crate::fact::restore::command;
+use crate::fact::program::command;
 use crate::inventory::layout::moosefs as layout;
 use crate::inventory::layout::takeover as at;
 use crate::inventory::model::{Cluster, Role};

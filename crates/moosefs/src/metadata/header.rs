@@ -67,7 +67,7 @@ impl Metadata {
         Ok(Self { header: Header::read(&head), sealed: tail == END_MARKER })
     }
 
-    /// Reads what scripts on nodes tell of a file: its first bytes in hex, and `sealed` or `open`.
+    /// Reads what the program on a node tells of a file: its first bytes in hex, and `sealed` or `open`.
     pub fn from_script(head: &str, seal: &str) -> Option<Self> {
         let bytes = head.as_bytes().chunks(2).map(|two| u8::from_str_radix(std::str::from_utf8(two).ok()?, 16).ok());
         let header = Header::read(&bytes.collect::<Option<Vec<u8>>>()?);

@@ -2,7 +2,7 @@
 
 /// Longest line taken, without its newline: a number, and what mfsmaster writes at most after it (changelog.c, `MAXLOGLINESIZE`).
 pub const LINE_LIMIT: usize = DIGITS + 2 + 199_999;
-/// Most digits of a number: so many are exact also in awk's floating point, which reads changelogs on nodes.
+/// Most digits of a number: no master gets that far, and sums of them do not overflow.
 const DIGITS: usize = 15;
 
 /// A line that a master finished.

@@ -1,7 +1,7 @@
 //! MooseFS metadata as files: headers, changelogs, what a directory can be restored to, whether copies agree.
 //!
 //! Pure: readers are given, and each reads a file of any size in little memory. The same is told of a node's
-//! directory by the script in `playbooks/files/mfs-metadata`, without copying it here; both give a [`Directory`].
+//! directory by the program there (`crates/node/src/restore/gather.rs`), without copying it here; both give a [`Directory`].
 
 #![cfg_attr(not(test), deny(clippy::disallowed_methods, clippy::disallowed_types))]
 

@@ -11,4 +11,5 @@ mod install;
 mod merge;
 mod notes;
 mod sandbox;
+mod sent;
 mod verify;

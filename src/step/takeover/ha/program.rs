@@ -1,4 +1,4 @@
-//! The program that the takeover's script calls for the metadata before each start of mfsmaster. `build.rs` builds it.
+//! The program of masters and witnesses, put in its place.
 
 use std::time::Duration;
 
@@ -7,14 +7,7 @@ use crate::metadata::checksum;
 use crate::step::moosefs::daemon::script;
 use crate::step::{Action, Refusal, View};
 
-/// By what `uname -m` says. One that this mfsctl was built without is empty.
-const PROGRAMS: [(&str, &[u8]); 2] = [
-    ("x86_64", include_bytes!(concat!(env!("OUT_DIR"), "/program-x86_64"))),
-    ("aarch64", include_bytes!(concat!(env!("OUT_DIR"), "/program-aarch64"))),
-];
-
-/// The sources they were built from, as the program itself says.
-pub const VERSION: &str = env!("MFSCTL_PROGRAM_VERSION");
+pub use crate::fact::program::{VERSION, of};
 
 /// `$1` is the file, `$2` the checksum of its content, `$3` what it says when it runs here.
 const INSTALL: &str = concat!(
@@ -29,11 +22,6 @@ said=$("$draft" version 2>&1) && [ "$said" = "$3" ] || { echo "it does not run h
 replace 0755 root:root"#
 );
 
-/// The program for a machine; none where this mfsctl has none.
-pub fn of(machine: &str) -> Option<&'static [u8]> {
-    PROGRAMS.into_iter().find(|(name, program)| *name == machine && !program.is_empty()).map(|(_, program)| program)
-}
-
 pub fn plan(view: &View) -> Result<Option<Action>, Refusal> {
     let found = &view.facts.program;
     if found.version.as_deref() == Some(VERSION) {
@@ -41,7 +29,7 @@ pub fn plan(view: &View) -> Result<Option<Action>, Refusal> {
     }
     let program = of(&found.machine).ok_or_else(|| Refusal {
         found: format!(
-            "{} is a machine of the type {}, and this mfsctl has no program for a master of that type",
+            "{} is a machine of the type {}, and this mfsctl has no program for that type",
             view.node.name, found.machine
         ),
         fix: "use an mfsctl that has one: `mfsctl docs install` says how it is built".to_owned(),

@@ -1,0 +1,61 @@
+# Runs the program of this mfsctl's own version: the installed one, or one that was sent for the work on metadata. The installed one is never
+# touched, for a takeover that serves may use it. $0 is the version.
+#
+#   WORD...                    `program metadata WORD...`
+#   --lacks                    says the type of the machine where there is none
+#   --sent SUM SIZE [WORD...]  standard input has it, for a node where there is none
+version=$0 me=$(id -u) found=''
+# The second place is for a disk that is full or read-only, and for other users than root; the third for noexec on both.
+places=${MFS_RESTORE_PLACES:-/var/lib/mfsctl/program /dev/shm/mfsctl-program-$me /usr/local/lib/mfsctl}
+
+# Anybody can make a directory in /dev/shm.
+own() { [ "$(stat -c %u -- "$1" 2>/dev/null)" = "$me" ]; }
+runs() { [ "$("$1" version 2>/dev/null </dev/null)" = "$version" ] && found=$1; }
+
+# fits PLACE SIZE: whether a program of that size can be kept and run there. Standard input can be read only once.
+fits() {
+	(umask 077 && mkdir -p -- "$1") && own "$1" || return 1
+	# Another mfsctl may be at work with its own.
+	find "$1" -maxdepth 1 -type f -mmin +1440 -delete
+	draft=$(mktemp -- "$1/.XXXXXXXX") || return 1
+	chmod 0700 "$draft" && [ -x "$draft" ] && head -c "$2" /dev/zero >"$draft" && return 0
+	rm -f -- "$draft"
+	return 1
+}
+
+# take SUM SIZE
+take() {
+	for place in $places; do
+		fits "$place" "$2" 2>/dev/null || continue
+		if ! { cat >"$draft" && [ "$(sha256sum <"$draft")" = "$1  -" ]; }; then
+			echo "mfsctl's program arrived damaged in $place" >&2
+		elif ! runs "$draft"; then
+			echo "mfsctl's program does not run here: $("$draft" version 2>&1)" >&2
+		elif mv -f -- "$draft" "$place/$version"; then
+			found=$place/$version
+			return 0
+		fi
+		rm -f -- "$draft"
+		return 1
+	done
+	echo "mfsctl's program cannot be written and run in any of $places: free $(($2 / 1048576 + 1)) MiB in one of them" >&2
+	return 1
+}
+
+runs /usr/local/lib/mfs-ha/program || for place in $places; do
+	own "$place" && runs "$place/$version" && { touch -c -- "$found" 2>/dev/null; break; }
+done
+case ${1-} in
+--lacks)
+	[ -n "$found" ] || uname -m
+	exit
+	;;
+--sent)
+	if [ -n "$found" ]; then cat >/dev/null; else take "$2" "$3" || exit 1; fi
+	shift 3
+	[ $# -gt 0 ] || exit 0
+	;;
+esac
+[ -z "$found" ] || exec "$found" metadata "$@"
+echo "mfsctl's program is not on this machine ($(uname -m)): run the command again; \`mfsctl docs install\` tells of other processors" >&2
+exit 1
