@@ -20,8 +20,10 @@ use crate::step::config::template;
 use crate::step::{self, Refusal, View};
 
 const CONF: &str = include_str!("../../../../playbooks/files/mfs-ha.conf");
-/// A list of before without any witness, as the script has it.
+/// A list of before without any witness.
 const NONE: &str = "none";
+/// The bits of `takeover::Witnesses`.
+const MOST_WITNESSES: usize = 128;
 
 type List = BTreeSet<String>;
 
@@ -176,6 +178,15 @@ pub fn file(view: &View) -> Result<ManagedFile, Refusal> {
     let spelled = |list: &List| if list.is_empty() { NONE.to_owned() } else { list.iter().cloned().collect::<Vec<_>>().join(" ") };
     let witnesses: Vec<String> = voters(view).map(|node| node.address.to_string()).collect();
     let earlier: Vec<String> = earlier(view, &witnesses.iter().cloned().collect())?.iter().map(spelled).collect();
+    let all: BTreeSet<&str> = witnesses.iter().chain(&earlier).flat_map(|list| list.split(' ')).filter(|word| *word != NONE).collect();
+    if all.len() > MOST_WITNESSES {
+        return Err(Refusal {
+            found: format!("the masters would ask {} witnesses, with those of before, and can count {MOST_WITNESSES}", all.len()),
+            fix: "name five or seven of the present ones in `ha.witnesses`; where more than that limit vote already, run `provision` with the \
+                  mfsctl of before first"
+                .to_owned(),
+        });
+    }
     let secret = seal::of_master(view, !earlier.is_empty());
     // In whole seconds, and never none: `timeout 0` has no limit, and a primary that tries for votes 0 s long fences itself at once.
     let seconds = |wait: Duration| wait.as_millis().div_ceil(1000);

@@ -156,6 +156,22 @@ fn a_standby_takes_over_the_virtual_addresses_that_nodes_know() {
     assert!(told.contains("| VIP=172.16.0.48\n") && told.contains("| INTERFACE=vec1\n") && !told.contains("NEXT_VIP"), "{told}");
 }
 
+#[test]
+fn more_witnesses_than_the_masters_can_count_are_refused() {
+    let mut world = World::new();
+    let own = world.cluster.ha.witnesses.len();
+    let with = |world: &mut World, more: usize| {
+        let earlier: Vec<String> = (0..more).map(|n| format!("10.9.0.{n}")).collect();
+        finish(world, "node1");
+        let conf = world.facts("node1").files.content(at::HA_CONF).unwrap().to_owned();
+        let lines = conf.lines().filter(|line| !line.starts_with("EARLIER=")).collect::<Vec<_>>().join("\n");
+        world.file("node1", at::HA_CONF, &format!("{lines}\nEARLIER='{}'\n", earlier.join(" ")), 0o600);
+        world.plan("node1", step("ha-files"))
+    };
+    assert!(matches!(with(&mut world, 128 - own), Outcome::Do(_)));
+    assert!(refused(&with(&mut world, 129 - own)).found.contains("would ask 129 witnesses"));
+}
+
 /// Who holds the votes of the present ones need not be known to a majority of others.
 #[test]
 fn other_witnesses_are_asked_only_in_sync_and_without_votes() {
