@@ -14,19 +14,23 @@ const MOST: usize = 200;
 
 static PLACES: OnceLock<(PathBuf, PathBuf)> = OnceLock::new();
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
-    Critical,
-    Warning,
     Notice,
+    Warning,
+    Critical,
 }
 
 impl Severity {
-    fn word(self) -> &'static str {
+    pub fn parse(word: &str) -> Option<Self> {
+        [Self::Notice, Self::Warning, Self::Critical].into_iter().find(|severity| severity.word() == word)
+    }
+
+    pub fn word(self) -> &'static str {
         match self {
-            Self::Critical => "critical",
-            Self::Warning => "warning",
             Self::Notice => "notice",
+            Self::Warning => "warning",
+            Self::Critical => "critical",
         }
     }
 }

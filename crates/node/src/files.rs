@@ -52,15 +52,20 @@ pub fn put_durable(path: &Path, text: &str) -> io::Result<()> {
 
 /// A lock that others take with `flock`, held until the file is dropped; `None` where it is not had within that time.
 pub fn lock(path: &Path, patience: Duration) -> Option<File> {
-    let (file, begin, mut nap) = (File::create(path).ok()?, Instant::now(), Duration::from_millis(1));
-    while flock(&file, FlockOperation::NonBlockingLockExclusive).is_err() {
+    File::create(path).ok().filter(|file| locks(file, patience))
+}
+
+/// The same with a file that is open.
+pub fn locks(file: &File, patience: Duration) -> bool {
+    let (begin, mut nap) = (Instant::now(), Duration::from_millis(1));
+    while flock(file, FlockOperation::NonBlockingLockExclusive).is_err() {
         if begin.elapsed() >= patience {
-            return None;
+            return false;
         }
         std::thread::sleep(nap);
         nap = (nap * 2).min(Duration::from_millis(50));
     }
-    Some(file)
+    true
 }
 
 /// Removes it, also where there is none.
@@ -78,6 +83,11 @@ pub fn make_private(dir: &Path) -> io::Result<()> {
 pub fn own_like(file: &Path, other: &Path) -> io::Result<()> {
     let owner = fs::metadata(other)?;
     chown(file, Some(owner.uid()), Some(owner.gid()))
+}
+
+/// For a file or a message that is read by lines.
+pub fn one_line(text: &str) -> String {
+    text.replace(|sign: char| sign.is_ascii_control(), " ")
 }
 
 #[cfg(test)]

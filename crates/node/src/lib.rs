@@ -1,16 +1,8 @@
-//! `mfs-ha` on a master: runs the takeover's core there.
+//! The program on the nodes: the takeover on a master, the witness, the sender of alerts, and mfsctl's work on metadata.
 
-mod after_full;
 mod alert;
 mod alerts;
-mod around;
-mod ballots;
 mod commands;
-mod config;
-mod drbd;
-mod elected;
-mod emergency;
-mod explain;
 mod files;
 mod keep;
 mod look;
@@ -18,22 +10,16 @@ mod machine;
 pub mod metadata;
 mod neighbours;
 mod program;
-mod pulse;
-mod ready;
-mod refused;
-mod release;
-mod report;
-mod resource;
 mod restore;
 mod service;
 pub mod settings;
+mod signals;
 mod space;
 mod start;
 mod steps;
-mod transitions;
-mod trial;
 mod view;
 mod voter;
+mod watch;
 mod witness;
 
 use std::io::{IsTerminal, Write};
@@ -136,7 +122,7 @@ fn takeover(command: &str, words: &[String]) -> ExitCode {
         }
         "refused" => {
             let said = std::io::read_to_string(std::io::stdin()).unwrap_or_default();
-            let (why, again) = refused::judge(&settings, &said);
+            let (why, again) = start::refused::judge(&settings, &said);
             say((why, u8::from(!again)))
         }
         _ => [service::command, steps::command, commands::command].iter().find_map(|part| part(&settings, words)).unwrap_or_else(|| {

@@ -7,9 +7,9 @@ use std::thread;
 
 use takeover::{Seen, Wish};
 
-use crate::drbd::Volume;
 use crate::files;
 use crate::keep::Files;
+use crate::machine::drbd::Volume;
 use crate::settings::Settings;
 
 pub struct Look<'a> {

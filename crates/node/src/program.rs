@@ -7,8 +7,6 @@ use std::sync::mpsc::channel;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use nix::sys::signal::SigSet;
-use nix::sys::signal::Signal::{SIGHUP, SIGINT, SIGTERM};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::{OFlags, fcntl_setfl};
 use rustix::process::{Pid, Signal, kill_process_group};
@@ -100,22 +98,6 @@ pub fn aside<T: Send + 'static>(limit: Duration, work: impl FnOnce() -> T + Send
     let (done, result) = channel();
     background(move || drop(done.send(work())));
     result.recv_timeout(limit).ok()
-}
-
-/// Where this command is interrupted, it tidies up and ends with 130. To be called while it has no other thread.
-pub fn when_interrupted(tidy: impl FnOnce() + Send + 'static) {
-    // A signal that is waited for arrives also where it is ignored, as under nohup.
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let ignored = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok()).unwrap_or(0);
-    let signals: SigSet = [SIGHUP, SIGINT, SIGTERM].into_iter().filter(|signal| ignored >> (*signal as u32 - 1) & 1 == 0).collect();
-    if signals.thread_block().is_ok() {
-        background(move || {
-            if signals.wait().is_ok() {
-                tidy();
-                std::process::exit(130);
-            }
-        });
-    }
 }
 
 #[cfg(test)]

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use takeover::Times;
+
 /// Where mfsmaster leaves metadata that it cannot store, beside its account's home (mfsmaster/metadata.c, `meta_emergency_locations`).
 pub const EMERGENCY_PLACES: &str = "/ /tmp /var /usr /usr/share /usr/local /usr/local/var /usr/local/share";
 
@@ -143,6 +145,18 @@ pub fn assignments(text: &str) -> BTreeMap<String, String> {
         }
     }
     found
+}
+
+/// As the core counts them.
+pub fn times(settings: &Settings) -> Times {
+    Times {
+        promote: settings.promote_wait * 1000,
+        stop: settings.stop_wait * 1000,
+        fence: settings.fence_wait * 1000,
+        head_start: settings.fence_handicap_centis * 10,
+        settle: settings.settle * 1000,
+        witness: settings.witness_wait * 1000,
+    }
 }
 
 #[cfg(test)]

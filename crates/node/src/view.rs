@@ -11,12 +11,11 @@ use std::process::{Command, ExitCode, Stdio};
 use std::thread;
 use std::time::Duration;
 
-use crate::commands::signals;
-use crate::drbd::Volume;
+use crate::machine::drbd::Volume;
 use crate::machine::{Machine, mounted};
 use crate::program::run;
 use crate::settings::Settings;
-use crate::{die, end, files, log};
+use crate::{die, end, files, log, signals};
 
 const NAME: &str = "mfs-ha-view";
 const BASE: &str = "mfs-ha-view-base";
@@ -92,7 +91,7 @@ fn connected(volume: &Volume) -> bool {
 /// What this side has received from its peer: the same twice means that nothing was written between.
 pub fn received(settings: &Settings) -> String {
     let text = fs::read_to_string(settings.proc.join("drbd")).unwrap_or_default();
-    if crate::drbd::is_nine(&text) {
+    if crate::machine::drbd::is_nine(&text) {
         let mut status = Command::new("drbdsetup");
         let said =
             run(Duration::from_secs(5), status.args(["status", &settings.resource, "--verbose", "--statistics"])).unwrap_or_default();
@@ -129,7 +128,7 @@ impl View<'_> {
         for module in ["dm-snapshot", "loop"] {
             let _ = run(PATIENCE, Command::new("modprobe").args(["-q", module]));
         }
-        let free = crate::release::free(var) >> 20;
+        let free = crate::start::release::free(var) >> 20;
         if free < ROOM {
             return Err(format!("{} has {free} MiB free, {ROOM} MiB are needed to read the volume", var.display()));
         }

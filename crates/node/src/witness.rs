@@ -2,16 +2,17 @@
 
 use std::collections::VecDeque;
 use std::io::{BufRead, BufReader, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use moosefs::metadata::checksum;
 use sha2::{Digest, Sha256};
-use takeover::{Reply, Token, Verb};
+use takeover::{Lists, Reply, Token, Verb, Witnesses};
 
 use crate::machine::uptime;
+use crate::settings::Settings;
 use crate::{files, log};
 
 /// Longer answers are none of ours.
@@ -179,9 +180,41 @@ pub fn seal(secret: &str, text: &str) -> String {
     checksum(format!("{secret}|{text}|{secret}\n").as_bytes())
 }
 
+/// The witnesses by their numbers, and the lists that each need a majority. Those of before are parted by `;`.
+pub fn witnesses(settings: &Settings) -> (Lists, Vec<SocketAddr>) {
+    let mut all: Vec<SocketAddr> = Vec::new();
+    let mut set = |names: &str| {
+        names.split_whitespace().filter_map(|name| name.parse::<IpAddr>().ok()).fold(0, |set, address| {
+            let witness = SocketAddr::new(address, settings.witness_port);
+            let number = all.iter().position(|known| *known == witness).unwrap_or_else(|| {
+                all.push(witness);
+                all.len() - 1
+            });
+            set | u32::try_from(number).ok().and_then(|number| Witnesses::checked_shl(1, number)).unwrap_or(0)
+        })
+    };
+    let now = set(&settings.witnesses.join(" "));
+    let earlier = settings.earlier.as_ref().map(|words| words.join(" "));
+    let mut earlier = earlier.iter().flat_map(|lists| lists.split(';')).map(set);
+    // Some bytes, and only while a change that was cut off is changed again.
+    let lists = Lists { now, before: earlier.next(), earlier: earlier.collect::<Vec<_>>().leak() };
+    (lists, all)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_earlier_list_needs_its_own_majority() {
+        let lists = |earlier: &str| {
+            let text = format!("NODE=m1 PEER=m2 VIP=10.0.0.9 WITNESSES='10.0.0.1 10.0.0.2' EARLIER='{earlier}'");
+            let lists = witnesses(&Settings::parse(&text).unwrap()).0;
+            [lists.now].into_iter().chain(lists.before).chain(lists.earlier.iter().copied()).collect::<Vec<_>>()
+        };
+        assert_eq!((lists(""), lists("none")), (vec![0b11], vec![0b11, 0]));
+        assert_eq!(lists("10.0.0.2 10.0.0.3; 10.0.0.4;10.0.0.1; none"), [0b11, 0b110, 0b1000, 0b1, 0]);
+    }
 
     /// By that a witness knows a claim that comes late.
     #[test]

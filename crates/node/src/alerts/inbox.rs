@@ -11,10 +11,12 @@ use std::time::{Duration, Instant};
 
 use super::conf::Conf;
 use super::disk::{self, Job};
-use super::queue::{self, Alert, LONGEST_TEXT, Lock, Severity};
+use super::queue::{self, Alert, LONGEST_TEXT, Lock};
 use super::text::clean;
+use super::upkeep;
 use super::way::Way;
 use super::{Failure, epoch};
+use crate::alert::Severity;
 
 /// How long another process is waited for that takes alerts in.
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -48,7 +50,7 @@ pub fn take_in(conf: &Conf) -> Result<(), Failure> {
     if !new.is_empty() {
         disk::run(Job::Keep, &new);
     }
-    queue::bound(conf);
+    upkeep::bound(conf);
     Ok(())
 }
 

@@ -8,8 +8,9 @@ use super::conf::{Account, Conf};
 use super::curl::{Curl, Tried};
 use super::epoch;
 use super::message::Message;
-use super::queue::Severity;
-use super::text::{self, base64, one_line};
+use super::text::{self, base64};
+use crate::alert::Severity;
+use crate::files::one_line;
 
 /// All but Kerberos: where a server offers it, as Exchange does, curl would try nothing else, and there is no ticket. Before 7.34
 /// (Enterprise Linux 7) curl knows neither that nor this setting.

@@ -1,8 +1,10 @@
 //! What waits on a way goes in one message.
 
 use super::conf::Conf;
-use super::queue::{Alert, Severity};
+use super::queue::Alert;
 use super::text::{self, clean, clock};
+use crate::alert::Severity;
+use crate::files::one_line;
 
 /// Bytes of a subject, without the count of further alerts.
 const SUBJECT: usize = 160;
@@ -48,7 +50,7 @@ impl Message {
     }
 
     pub fn subject(&self, conf: &Conf) -> String {
-        let whole = text::one_line(&format!("[{}] {}: {}", conf.cluster, conf.node, self.text));
+        let whole = one_line(&format!("[{}] {}: {}", conf.cluster, conf.node, self.text));
         let subject = if whole.len() > SUBJECT { clean(whole.as_bytes(), SUBJECT - 3) + "..." } else { whole };
         match self.lines.len() {
             0 | 1 => subject,

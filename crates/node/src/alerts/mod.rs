@@ -12,6 +12,7 @@ mod message;
 mod people;
 mod queue;
 mod text;
+mod upkeep;
 mod way;
 mod webhook;
 mod worker;
@@ -49,7 +50,7 @@ pub fn main(words: &[String]) -> ExitCode {
     let conf = Conf::parse(&String::from_utf8_lossy(&text));
     let done = match command.as_str() {
         "work" => worker::work(&conf),
-        "save" => queue::prepare(&conf).and_then(|()| inbox::take_in(&conf)),
+        "save" => upkeep::prepare(&conf).and_then(|()| inbox::take_in(&conf)),
         "send" => people::send(&conf, rest),
         "queue" => people::queue(&conf),
         "test" => people::test(&conf),

@@ -9,10 +9,13 @@ use std::time::Instant;
 use super::conf::{Account, Conf, Hook, WEBHOOK};
 use super::curl::Tried;
 use super::message::Message;
-use super::queue::{self, Alert, Severity};
-use super::text::{self, clock, json, one_line};
+use super::queue::{self, Alert};
+use super::text::{self, clock, json};
+use super::upkeep;
 use super::way::Way;
 use super::{Failure, epoch, inbox, mail, webhook};
+use crate::alert::Severity;
+use crate::files::one_line;
 
 fn print(line: &str) {
     let _ = writeln!(std::io::stdout(), "{line}");
@@ -23,14 +26,14 @@ pub fn send(conf: &Conf, words: &[String]) -> Result<(), Failure> {
     if text.is_empty() || Severity::parse(severity).is_none() {
         return Err(Failure::Usage);
     }
-    queue::prepare(conf)?;
+    upkeep::prepare(conf)?;
     let file = conf.run.join(format!("in/{}.{}.1", crate::machine::uptime() / 10, std::process::id()));
     let lines = format!("{severity}\n{}\n{}\n.\n", one_line(kind), one_line(&text.join(" ")));
     fs::write(&file, lines).map_err(|error| Failure::Other(format!("{}: {error}", file.display())))
 }
 
 pub fn queue(conf: &Conf) -> Result<(), Failure> {
-    queue::prepare(conf)?;
+    upkeep::prepare(conf)?;
     let _ = inbox::take_in(conf);
     if let Some(dropped) = queue::number(&conf.run.join("dropped")) {
         print(&format!("{dropped} alerts were dropped since the boot: too many were waiting"));
@@ -58,7 +61,7 @@ enum Route<'a> {
 
 /// Everything at once: the slowest way bounds the time.
 pub fn test(conf: &Conf) -> Result<(), Failure> {
-    queue::prepare(conf)?;
+    upkeep::prepare(conf)?;
     let scratch = conf.run.join(format!("test.{}", std::process::id()));
     fs::create_dir_all(&scratch).map_err(|error| Failure::Other(format!("{}: {error}", scratch.display())))?;
     print(&result("worker", "started when something happens", "", || worker(conf)));

@@ -5,14 +5,12 @@ use std::path::Path;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
+use crate::files::one_line;
+
 /// One line without control characters, in whole UTF-8 characters, of at most `most` bytes.
 pub fn clean(bytes: &[u8], most: usize) -> String {
     let whole: String = bytes.get(..most).unwrap_or(bytes).utf8_chunks().map(|chunk| chunk.valid()).collect();
     one_line(&whole)
-}
-
-pub fn one_line(text: &str) -> String {
-    text.replace(|sign: char| sign.is_ascii_control(), " ")
 }
 
 /// With its quotes.

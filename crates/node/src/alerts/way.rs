@@ -4,8 +4,9 @@ use std::fs;
 use std::path::PathBuf;
 
 use super::conf::{Conf, WEBHOOK};
-use super::queue::{self, Alert, Severity, number};
+use super::queue::{self, Alert, number};
 use super::uptime;
+use crate::alert::Severity;
 use crate::files;
 
 /// Its files in `RUN/way/NAME`, with times in seconds since the boot:

@@ -8,7 +8,8 @@ use jiff::tz::TimeZone;
 use super::conf::{Conf, Hook};
 use super::curl::{Curl, Tried};
 use super::message::{Line, Message};
-use super::text::{self, clean, json, one_line};
+use super::text::{self, clean, json};
+use crate::files::one_line;
 
 /// Bytes of an answer that are kept.
 const ANSWER: usize = 200;

@@ -8,11 +8,12 @@ use super::curl::Tried;
 use super::disk::{self, Job, Outcome};
 use super::message::Message;
 use super::queue::{self, Lock};
+use super::upkeep;
 use super::way::Way;
 use super::{Failure, inbox, mail, uptime, webhook};
 
 pub fn work(conf: &Conf) -> Result<(), Failure> {
-    queue::prepare(conf)?;
+    upkeep::prepare(conf)?;
     disk::run(Job::LastWords, &[]);
     // Once a boot: copies that cannot be removed later must not come again and again.
     if !conf.run.join("loaded").exists() {
@@ -26,14 +27,14 @@ pub fn work(conf: &Conf) -> Result<(), Failure> {
             loop {
                 let _ = inbox::take_in(conf);
                 Way::all(conf).for_each(|way| start(tries, way));
-                if queue::sweep(conf) && tidying.is_done() {
+                if upkeep::sweep(conf) && tidying.is_done() {
                     break;
                 }
                 thread::sleep(conf.nap);
             }
         });
         // systemd before 246 may start nobody for what came while the last tries were ending.
-        if queue::sweep(conf) {
+        if upkeep::sweep(conf) {
             return Ok(());
         }
     }

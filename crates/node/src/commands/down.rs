@@ -3,15 +3,13 @@
 
 use jiff::Timestamp;
 
+use super::signs::is_down;
 use super::{Arguments, Done, misuse, pause, refuse};
 use crate::alert::{Severity, alert};
-use crate::service::wake;
+use crate::keep::wake;
 use crate::settings::Settings;
-use crate::{files, log, transitions};
-
-pub(super) fn is_down(settings: &Settings) -> bool {
-    settings.var.join("down").exists()
-}
+use crate::watch::transitions;
+use crate::{files, log};
 
 pub(super) fn stay_down(settings: &Settings, arguments: Arguments) -> Done {
     let Some(version) = arguments.number(0) else { return misuse("stay-down: give the metadata version that mfsmaster reports, or 0") };

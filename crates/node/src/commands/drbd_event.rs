@@ -1,11 +1,11 @@
 //! DRBD's handlers that only tell people. It waits for the end of some of them.
 
+use super::report::or;
 use super::{Done, misuse};
 use crate::alert::{Severity, alert};
-use crate::drbd::Volume;
 use crate::log;
 use crate::machine::Machine;
-use crate::report::or;
+use crate::machine::drbd::Volume;
 use crate::settings::Settings;
 
 pub(super) fn tell(settings: &Settings, handler: &str) -> Done {

@@ -4,23 +4,13 @@ use std::process::Command;
 use std::thread::sleep;
 use std::time::Duration;
 
-use super::wait::requested_role;
-use super::{Done, misuse, now, put, refuse, signals};
+use super::{Done, misuse, now, put, refuse};
+use crate::keep::{born, requested_role, wake};
 use crate::machine::{Machine, uptime};
-use crate::service::wake;
 use crate::settings::Settings;
-use crate::{files, log, program};
+use crate::{files, log, program, signals};
 
 const LOOK_EVERY: Duration = Duration::from_millis(100);
-
-/// When this process was made, in the kernel's ticks since the boot, and its number: the text of `wish-born`.
-pub fn born() -> String {
-    let stat = std::fs::read("/proc/self/stat").unwrap_or_default();
-    let stat = String::from_utf8_lossy(&stat);
-    // The name in it may hold anything.
-    let tick = stat.rsplit_once(") ").and_then(|(_, rest)| rest.split(' ').nth(19));
-    format!("{} {}", tick.unwrap_or("0"), std::process::id())
-}
 
 /// Whether the first was made before the second. Numbers of one tick may have begun again. What cannot be read holds no message back.
 fn is_older(one: &str, other: &str) -> bool {

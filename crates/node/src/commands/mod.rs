@@ -3,24 +3,25 @@
 
 mod down;
 mod drbd_event;
+mod explain;
 mod keepalived;
 mod pause;
+mod report;
 mod saved;
 mod side;
-pub mod signals;
+mod signs;
 mod switchover;
 mod wait;
 
 use std::io::Write;
 use std::process::ExitCode;
 
-use rustix::fs::{CWD, FileType, Mode, mknodat};
-
-pub use keepalived::born;
-pub use wait::Signs;
-
+use crate::files::one_line;
+use crate::keep::prepare;
 use crate::settings::Settings;
-use crate::{die, explain, files, ready, report, say, trial, view};
+use crate::start::trial;
+use crate::watch::ready;
+use crate::{die, files, say, view};
 
 pub const USAGE: &str = include_str!("usage.txt");
 
@@ -68,10 +69,6 @@ impl<'a> Arguments<'a> {
     }
 }
 
-fn one_line(text: &str) -> String {
-    text.replace(|sign: char| sign.is_ascii_control(), " ")
-}
-
 /// Uptime in seconds.
 fn now() -> u64 {
     crate::machine::uptime() / 1000
@@ -86,20 +83,6 @@ fn put(settings: &Settings, command: &str, name: &str, text: &str) -> Done {
 /// Nobody may listen any more.
 fn print(text: &str) {
     let _ = std::io::stdout().write_all(text.as_bytes());
-}
-
-/// What keepalived needs before it starts. Until the service has looked, the node is unhealthy and does not serve.
-pub fn prepare(settings: &Settings) {
-    // Nobody writes to `beat`: keepalived's check waits there without starting a process.
-    for pipe in ["wake", "beat"] {
-        let _ = mknodat(CWD, settings.run.join(pipe), FileType::Fifo, Mode::RUSR | Mode::WUSR, 0);
-    }
-    for (name, first) in [("health", "1"), ("serving", "0")] {
-        let file = settings.run.join(name);
-        if !file.exists() {
-            let _ = files::put(&file, first);
-        }
-    }
 }
 
 fn prepared(settings: &Settings) -> Done {

@@ -1,9 +1,9 @@
 //! A person's pause of the takeover. The file `hold` has the uptime at which it ends and its reason, then who set it.
 
-use super::{Arguments, Done, down, now, put, refuse};
+use super::signs::is_down;
+use super::{Arguments, Done, now, put, refuse};
 use crate::alert::{Severity, alert};
-use crate::keep::Files;
-use crate::service::wake;
+use crate::keep::{Files, wake};
 use crate::settings::Settings;
 use crate::{files, log};
 
@@ -34,7 +34,7 @@ pub(super) fn stand(settings: &Settings) -> Done {
     if Files::new(settings).paused(now()).is_none() {
         return refuse("stand: refused: only while the takeover is paused");
     }
-    if down::is_down(settings) {
+    if is_down(settings) {
         return refuse("stand: refused: this node is stopped on purpose (mfsctl start, or mfs-ha come-back, ends that)");
     }
     put(settings, "stand", "health", "0")?;

@@ -9,11 +9,13 @@ use std::time::SystemTime;
 
 use moosefs::metadata::{checksum, checksum_of};
 
+use super::report::Report;
 use super::side::{SPARE, generation, kib, names};
-use super::{Refusal, Signs, refuse, signals};
-use crate::report::Report;
+use super::signs::Signs;
+use super::{Refusal, refuse};
 use crate::settings::Settings;
-use crate::{files, release, view};
+use crate::start::release;
+use crate::{files, signals, view};
 
 const SUMS: &str = "SHA256SUMS";
 

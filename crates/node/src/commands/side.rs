@@ -9,13 +9,15 @@ use std::time::Duration;
 
 use moosefs::metadata::{Kind, Metadata};
 
-use super::{Done, Signs, now, print};
+use super::report::{Report, or, yes_no};
+use super::signs::Signs;
+use super::{Done, now, print};
 use crate::keep::Files;
 use crate::machine::Machine;
 use crate::metadata::changes;
-use crate::report::{Report, or, yes_no};
 use crate::settings::Settings;
-use crate::{program, release, view};
+use crate::start::release;
+use crate::{program, view};
 
 /// The newest changes that are shown; with them the other side's are compared.
 const CHANGES: usize = 20_000;

@@ -2,11 +2,10 @@
 //! `let-go`, or soon after its time if the peer was elected; if that was not, nothing happened. The marker `switchover` stays until whoever asked has
 //! seen the end (`unyield`), so that a second asker can see it, or until this node is active again.
 
+use super::report::or;
 use super::{Arguments, Done, now, one_line, pause, put, refuse};
-use crate::keep::Files;
+use crate::keep::{Files, wake};
 use crate::machine::{Machine, uptime};
-use crate::report::or;
-use crate::service::wake;
 use crate::settings::Settings;
 use crate::{files, log};
 

@@ -1,57 +1,24 @@
 //! `await STATE SECONDS`: 0 when this node is so, 1 when it is not within that time, 3 when something keeps it from it.
 
-use std::fs::File;
-use std::io::BufReader;
 use std::net::SocketAddr;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use takeover::{Link, Ms, Role};
 
-use super::{Arguments, Refusal, down, misuse, now};
-use crate::drbd::{self, Volume};
+use super::report::or;
+use super::signs::{Signs, is_down};
+use super::{Arguments, Refusal, misuse, now};
 use crate::keep::Files;
-use crate::machine::{self, Machine, uptime};
-use crate::report::or;
+use crate::machine::drbd::{self, Volume};
+use crate::machine::{Machine, pulse, uptime};
+use crate::say;
 use crate::settings::Settings;
-use crate::{files, pulse, say};
 
 /// In a planned move clients wait for this.
 const LOOK_EVERY: Duration = Duration::from_millis(25);
 /// DRBD 9 tells its state only to a process: it is asked when anything else has changed, and else so often.
 const ASK_EVERY: Ms = 200;
-
-/// What the node shows beside DRBD, without a process.
-#[derive(PartialEq, Eq)]
-pub struct Signs {
-    /// The role that keepalived requests.
-    pub wish: String,
-    /// Anything, at the volume's place.
-    pub mounted: bool,
-    pub listens: bool,
-    pub address: bool,
-    /// A promotion or demotion is under way.
-    pub busy: bool,
-}
-
-impl Signs {
-    pub fn read(settings: &Settings) -> Self {
-        let machine = Machine::new(&settings.proc);
-        let connections = File::open(settings.proc.join("net/tcp"));
-        Self {
-            wish: requested_role(settings),
-            mounted: machine::mounted(&machine.mounts(), &settings.mount_point).is_some(),
-            listens: connections.is_ok_and(|table| machine::listens(BufReader::new(table), settings.master_port, "")),
-            address: machine.has_address(&settings.vip),
-            busy: settings.run.join("busy").exists(),
-        }
-    }
-}
-
-/// `master`, `backup`, `fault`, `stop`, `undecided`; `none` before keepalived said anything.
-pub(super) fn requested_role(settings: &Settings) -> String {
-    files::first_line(&settings.run.join("wish")).unwrap_or_else(|| "none".to_owned())
-}
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
@@ -108,7 +75,7 @@ impl State {
             Self::Primary => volume.role() == Role::Primary,
             Self::Serving => volume.role() == Role::Primary && signs.listens && signs.address && !signs.busy && answers(),
             Self::Standby => passive(),
-            Self::Down => !signs.busy && down::is_down(settings) && passive(),
+            Self::Down => !signs.busy && is_down(settings) && passive(),
         }
     }
 
@@ -118,7 +85,7 @@ impl State {
         if let Some((_, why)) = files.in_force("fault", now()).filter(|_| !matches!(self, Self::Standby | Self::Down)) {
             return Some(format!("fault: {why}"));
         }
-        // Asked of one that stepped down, once the other has it: nothing brings it back by itself.
+        // Asked of one that stepped once the other has it: nothing brings it back by itself.
         let connected = matches!(volume.link(), Link::Connected | Link::Syncing);
         let moved = connected && (volume.role(), volume.peer_role()) == (Role::Secondary, Role::Primary);
         (self == Self::Serving && moved && files.in_force("yield", now()).is_none()).then(|| format!("{} is Primary", settings.peer))

@@ -1,11 +1,14 @@
 //! The files under `/run/mfs-ha` and `/var/lib/mfs-ha`: what the core knows over its own end, and what people and other programs read and write
 //! there. They are the truth: whoever changes one is heard at the next look.
 
+mod door;
 mod memory;
 mod notes;
 mod shelf;
 
 use takeover::{Memory, Ms, Wish};
+
+pub use door::{born, prepare, requested_role, wake};
 
 use crate::alert::{Severity, alert};
 use crate::log;

@@ -3,11 +3,10 @@
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
-use std::thread;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use moosefs::metadata::checksum_of;
-use rustix::fs::{FlockOperation, Mode, flock, statvfs};
+use rustix::fs::{Mode, statvfs};
 use rustix::io::{FdFlags, fcntl_setfd};
 use rustix::process::umask;
 
@@ -40,12 +39,8 @@ pub fn alone<T>(work: &str, command: impl FnOnce(&Path) -> Result<T>) -> Result<
     make_passable(work)?;
     let lock = File::create(work.join(".lock")).of(work, "cannot be written")?;
     fcntl_setfd(&lock, FdFlags::empty()).map_err(io::Error::from).of(work, "cannot be locked")?;
-    let (began, wait) = (Instant::now(), setting("MFS_RESTORE_WAIT", WAIT));
-    while flock(&lock, FlockOperation::NonBlockingLockExclusive).is_err() {
-        if began.elapsed().as_secs() >= wait {
-            return Err(format!("an earlier run still works in {}: wait until it has ended", work.display()));
-        }
-        thread::sleep(Duration::from_millis(100));
+    if !files::locks(&lock, Duration::from_secs(setting("MFS_RESTORE_WAIT", WAIT))) {
+        return Err(format!("an earlier run still works in {}: wait until it has ended", work.display()));
     }
     command(work)
 }

@@ -5,7 +5,7 @@ use takeover::{Action, Input, Verb};
 use super::work::REPAIRS;
 use super::{Duty, Service};
 use crate::machine::uptime;
-use crate::transitions;
+use crate::watch::transitions;
 
 impl Service {
     pub(super) fn decide(&mut self, input: Input) {

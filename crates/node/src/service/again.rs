@@ -10,9 +10,9 @@ use takeover::{Input, Ms, News, Step};
 use super::work::Take;
 use super::{Event, Service};
 use crate::look::Task;
-use crate::machine::uptime;
+use crate::machine::{pulse, uptime};
 use crate::settings::Settings;
-use crate::{files, log, program, pulse, view};
+use crate::{files, log, program, view};
 
 #[derive(Default)]
 pub struct Again {

@@ -7,11 +7,12 @@ use std::time::Duration;
 use takeover::Wish;
 
 use super::life;
-use super::line::{self, Answer, Request, Unheard, wake};
-use crate::keep::Files;
+use super::line::{self, Answer, Request, Unheard};
+use crate::keep::{Files, born, wake};
 use crate::machine::{Machine, uptime};
 use crate::settings::Settings;
-use crate::{commands, die, files, log, program, say, transitions};
+use crate::watch::transitions;
+use crate::{die, files, log, program, say};
 
 /// Seconds that `reconcile` waits beside the times of the settings: large metadata take minutes to load.
 const RECONCILES: u64 = 900;
@@ -117,7 +118,7 @@ fn stop_all(settings: &Settings) -> ExitCode {
     let lock = files::lock(&settings.run.join("wish.lock"), Duration::from_secs(5));
     files.put("wish", "stop");
     // What keepalived said before may come later.
-    files.put("wish-born", &commands::born());
+    files.put("wish-born", &born());
     drop(lock);
     decided(settings, Request::StopAll);
     // At a shutdown /run goes away: what is not sent yet goes to the disk.

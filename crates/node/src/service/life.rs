@@ -9,11 +9,12 @@ use rustix::fs::{FlockOperation, flock};
 use takeover::{Core, Input, Memory, Ms, Notes};
 
 use super::line::{self, Answer, Request};
-use super::{Duty, Event, Service, asking, times};
-use crate::keep::Files;
+use super::{Duty, Event, Service, asking};
+use crate::keep::{self, Files};
 use crate::machine::{self, Machine, uptime};
-use crate::settings::Settings;
-use crate::{commands, log, resource, steps};
+use crate::settings::{Settings, times};
+use crate::watch::resource;
+use crate::{log, steps, witness};
 
 /// For so long after the loss of the peer the witnesses count as there: the question is under way.
 const GRACE: Ms = 15_000;
@@ -71,7 +72,7 @@ pub fn serve(settings: &Settings) -> ! {
 /// Decides in this process, until the question has its answer.
 pub fn stand_in(settings: &Settings, request: Request) -> Answer {
     end_at_a_panic();
-    commands::prepare(settings);
+    keep::prepare(settings);
     let role = matches!(request, Request::Reconcile | Request::StopAll | Request::Check);
     let mut service = Service::new(settings, if role { Duty::Role } else { Duty::Votes });
     if request == Request::Reconcile {
@@ -99,7 +100,7 @@ pub fn stand_in(settings: &Settings, request: Request) -> Answer {
 impl Service {
     fn new(settings: &Settings, duty: Duty) -> Self {
         let (events, inbox) = channel();
-        let (lists, addresses) = asking::witnesses(settings);
+        let (lists, addresses) = witness::witnesses(settings);
         let files = Files::new(settings);
         let wish = files.wish();
         let mut memory = Memory { wish, age_asked: true, age_known: true, ..Memory::default() };
@@ -180,7 +181,7 @@ impl Service {
         if socket || pipe || now >= self.door.checked_at + 60_000 {
             self.door.checked_at = now;
             let _ = fs::create_dir_all(&self.settings.run);
-            commands::prepare(&self.settings);
+            keep::prepare(&self.settings);
             if socket {
                 self.door.socket = line::listen(&self.settings, self.events.clone());
             }

@@ -3,7 +3,7 @@
 
 use std::fs::{self, OpenOptions};
 use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
-use std::os::unix::fs::{FileTypeExt, OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{FileTypeExt, PermissionsExt};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::sync::mpsc::Sender;
 use std::thread::{self, Builder, JoinHandle};
@@ -151,11 +151,4 @@ pub(super) fn listen_at_pipe(settings: &Settings, events: Sender<Event>) -> Opti
     let mut pipe = OpenOptions::new().read(true).write(true).open(settings.run.join("wake")).ok()?;
     pipe.metadata().ok().filter(|pipe| pipe.file_type().is_fifo())?;
     Builder::new().spawn(move || while matches!(pipe.read(&mut [0; 512]), Ok(1..)) && events.send(Event::Wake).is_ok() {}).ok()
-}
-
-/// Has the service look at what was written; whether it runs. It never waits.
-pub fn wake(settings: &Settings) -> bool {
-    let nonblocking = rustix::fs::OFlags::NONBLOCK.bits().cast_signed();
-    let pipe = OpenOptions::new().write(true).custom_flags(nonblocking).open(settings.run.join("wake"));
-    pipe.is_ok_and(|mut pipe| pipe.write_all(b"1\n").is_ok())
 }

@@ -19,19 +19,17 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender};
 use std::time::Duration;
 
-use takeover::{Core, Input, Lists, Ms, Person, Seen, Step, Times, Wish};
+use takeover::{Core, Input, Lists, Ms, Person, Seen, Step, Wish};
 
-pub use asking::witnesses;
 pub use commands::command;
-pub use line::wake;
 
-use crate::around::Around;
-use crate::drbd::Volume;
 use crate::files;
 use crate::keep::Files;
 use crate::look::Look;
+use crate::machine::drbd::Volume;
 use crate::machine::{Machine, uptime};
 use crate::settings::Settings;
+use crate::watch::Around;
 use crate::witness::Tokens;
 use line::Request;
 
@@ -89,17 +87,6 @@ struct Service {
     requests: requests::Requests,
     told: words::Told,
     around: Around,
-}
-
-pub fn times(settings: &Settings) -> Times {
-    Times {
-        promote: settings.promote_wait * 1000,
-        stop: settings.stop_wait * 1000,
-        fence: settings.fence_wait * 1000,
-        head_start: settings.fence_handicap_centis * 10,
-        settle: settings.settle * 1000,
-        witness: settings.witness_wait * 1000,
-    }
 }
 
 impl Service {

@@ -6,9 +6,9 @@ use takeover::{Input, Ms, News, Person, Role, Wish};
 
 use super::line::{self, Answer, GO_ON, Request};
 use super::{Duty, Service};
-use crate::ballots::Count;
 use crate::log;
 use crate::machine::uptime;
+use crate::watch::ballots::Count;
 
 /// Seconds in which a person's word lets a standby become Primary without the witnesses.
 const ALONE_FOR: u64 = 600;

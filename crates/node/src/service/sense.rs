@@ -5,8 +5,8 @@ use std::net::{IpAddr, SocketAddr};
 use takeover::{Disk, Input, Link, Ms, Wish};
 
 use super::{Duty, Service};
+use crate::machine::pulse::Pulse;
 use crate::machine::uptime;
-use crate::pulse::Pulse;
 use crate::steps;
 
 /// Less than the time between two looks.

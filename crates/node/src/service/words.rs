@@ -4,9 +4,10 @@ use takeover::{Action, Disk, Role, Wish};
 
 use super::Service;
 use crate::alert::{Severity, alert};
-use crate::ballots::Count;
 use crate::machine::uptime;
-use crate::{log, look, transitions};
+use crate::watch::ballots::Count;
+use crate::watch::transitions;
+use crate::{log, look};
 
 /// What the core does not know of its reasons.
 #[derive(Default)]

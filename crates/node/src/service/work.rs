@@ -5,10 +5,11 @@ use std::sync::Arc;
 use takeover::{Input, Ms, News, Person, Step, Wish};
 
 use super::{Duty, Event, Service};
+use crate::log;
 use crate::look::aside;
 use crate::machine::uptime;
+use crate::space::after_full;
 use crate::steps::Way;
-use crate::{after_full, log};
 
 pub const REPAIRS: &str = "restart of mfsmaster after the volume was full";
 /// Who did nothing for so long is killed, not asked to stop.

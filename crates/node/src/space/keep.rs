@@ -7,11 +7,12 @@ use std::time::{Duration, SystemTime};
 
 use rustix::fs::{FallocateFlags, fallocate};
 
-use super::{MIB, Room, Sizes, home, measured};
+use super::after_full;
+use super::room::{MIB, Room, Sizes, home, measured, metadata_mib};
 use crate::alert::{Severity, alert};
 use crate::metadata::sets;
 use crate::settings::Settings;
-use crate::{after_full, files, log};
+use crate::{files, log};
 
 /// Room for the changelog, the reserve when there is ample room, and what a full volume left behind.
 pub fn keep(settings: &Settings, room: Room, trims: bool) {
@@ -79,13 +80,6 @@ fn note_tight(settings: &Settings) {
         }
         let _ = files::put(&note, &needed.to_string());
     }
-}
-
-/// What the largest file of metadata takes.
-pub fn metadata_mib(data: &Path) -> u64 {
-    let entries = fs::read_dir(data).into_iter().flatten().flatten();
-    let metadata = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with("metadata.mfs"));
-    metadata.filter_map(|entry| entry.metadata().ok()).map(|meta| meta.len() / MIB + 1).max().unwrap_or(0)
 }
 
 fn keep_reserve(settings: &Settings, room: Room, sizes: Sizes) {

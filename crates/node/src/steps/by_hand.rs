@@ -12,10 +12,11 @@ use takeover::Step;
 use super::job::{Job, within};
 use super::lock::{Lock, ROLE};
 use super::{To, load, perform, replication, stop, unit, volume};
-use crate::machine::uptime;
-use crate::service::wake;
+use crate::keep::wake;
+use crate::machine::{pulse, uptime};
 use crate::settings::Settings;
-use crate::{die, end, program, pulse, trial};
+use crate::start::trial;
+use crate::{die, end, signals};
 
 /// None for another command.
 pub fn command(settings: &Settings, words: &[String]) -> Option<ExitCode> {
@@ -48,7 +49,7 @@ fn alone(job: Job, work: fn(Job) -> Result<(), String>) -> Result<(), String> {
     let _ = std::env::set_current_dir("/");
     let lock = Lock::within(&job.settings, ROLE, 60).ok_or("the worker is busy")?;
     let (ends, interrupted) = (job.clone(), job.clone());
-    program::when_interrupted(move || {
+    signals::when_interrupted(move || {
         tidy(&interrupted);
         wake(&interrupted.settings);
     });

@@ -12,8 +12,8 @@ use std::time::Duration;
 use takeover::{Ms, Role};
 
 use super::{STOPS, To};
-use crate::drbd::Volume;
 use crate::keep::Files;
+use crate::machine::drbd::Volume;
 use crate::machine::{self, Machine, uptime};
 use crate::settings::Settings;
 use crate::{files, log, program};

@@ -11,7 +11,8 @@ use super::job::{Clock, Job, call};
 use super::{stop, unit};
 use crate::machine::Work;
 use crate::settings::Settings;
-use crate::{files, program, refused, release, start};
+use crate::start::{refused, release};
+use crate::{files, program, start};
 
 const HUGE_PAGES: &str = "kernel/mm/transparent_hugepage/enabled";
 const WITHDRAWN: &str = "promote: no longer requested";

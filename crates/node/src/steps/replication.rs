@@ -10,10 +10,10 @@ use takeover::{Disk, Link, Reply, Role, Verb, Witnesses};
 
 use super::holders;
 use super::job::{Clock, Job, call, no_secret, pause};
-use crate::drbd::Volume;
-use crate::machine::uptime;
+use crate::machine::drbd::Volume;
+use crate::machine::{pulse, uptime};
 use crate::witness::{self, Question, Tokens};
-use crate::{files, program, pulse, service, view};
+use crate::{files, program, view};
 
 fn connected(volume: &Volume) -> bool {
     matches!(volume.link(), Link::Connected | Link::Syncing)
@@ -67,7 +67,7 @@ pub fn primary_by_hand(job: &Job) -> Result<(), String> {
 /// just said that the peer is dead.
 fn peer_has_votes(job: &Job) -> bool {
     let (settings, notes) = (&job.settings, job.files());
-    let (lists, witnesses) = service::witnesses(settings);
+    let (lists, witnesses) = witness::witnesses(settings);
     if witnesses.is_empty() || (notes.votes().is_some() && notes.in_force("alone", uptime() / 1000).is_some()) {
         return false;
     }

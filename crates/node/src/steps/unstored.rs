@@ -18,8 +18,10 @@ use rustix::process::{Signal, setpriority_process};
 use super::job::{Clock, Job};
 use super::volume::HALF;
 use super::{holders, unit};
+use crate::machine::config;
 use crate::metadata::{base, changes, correct};
-use crate::{config, program, release, space};
+use crate::start::release;
+use crate::{program, space};
 
 /// Smaller metadata are stored sooner than looked at.
 const LEAST_MIB: u64 = 64;

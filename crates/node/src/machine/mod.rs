@@ -1,7 +1,10 @@
 //! What this machine shows at a look, from the kernel's own files: no process is started for it, a look a second for years.
 
 mod bell;
+pub mod config;
+pub mod drbd;
 mod ports;
+pub mod pulse;
 mod work;
 
 use std::fs::{self, File};
@@ -14,10 +17,10 @@ use std::time::Duration;
 use takeover::{Ms, Role, Seen};
 
 use self::bell::Bell;
+use self::drbd::Volume;
 use self::ports::Socket;
 pub use self::ports::{listeners, listens};
 pub use self::work::Work;
-use crate::drbd::{self, Volume};
 use crate::settings::Settings;
 use crate::{files, program};
 

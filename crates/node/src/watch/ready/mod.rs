@@ -9,7 +9,6 @@ use std::io::Read;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::process::Command;
-use std::sync::mpsc::channel;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -18,13 +17,16 @@ use takeover::{Role, Wish};
 use self::known::Known;
 use self::owners::{owners, surely_one};
 use crate::alert::{Severity, alert};
-use crate::ballots::{counted, holders};
-use crate::drbd::Volume;
+use crate::keep::requested_role;
 use crate::look::{Look, Task, due};
-use crate::machine::{Machine, has_processes, listeners, mounted, uptime};
-use crate::program::run;
+use crate::machine::drbd::Volume;
+use crate::machine::{Machine, config, has_processes, listeners, mounted, uptime};
+use crate::program::{aside, run};
 use crate::settings::Settings;
-use crate::{config, files, log, neighbours, resource, start, trial};
+use crate::start::trial;
+use crate::watch::ballots::{counted, holders};
+use crate::watch::resource;
+use crate::{files, log, neighbours, start};
 
 const DAY: u64 = 86_400;
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -131,7 +133,7 @@ impl Lacks {
         if keepalived != "active" {
             self.add("keepalived", &format!("keepalived is {keepalived}: nobody would elect this node"));
         } else if deaf == Some(true) {
-            let wish = files::first_line(&settings.run.join("wish")).unwrap_or_else(|| "none".to_owned());
+            let wish = requested_role(settings);
             let words = format!("keepalived would not elect this node although it is healthy (its last message: {wish})");
             self.add("keepalived", &words);
         }
@@ -284,7 +286,6 @@ impl Lacks {
 /// Of a disk, past the kernel's own memory of it; and the size of its sectors. One that never answers holds up nobody, and only one thread.
 fn first_block(disk: &str) -> Option<(Vec<u8>, u32)> {
     static READS: Mutex<()> = Mutex::new(());
-    let (sender, answer) = channel();
     let disk = disk.to_owned();
     let read = move || {
         let _alone = READS.try_lock().ok()?;
@@ -297,8 +298,7 @@ fn first_block(disk: &str) -> Option<(Vec<u8>, u32)> {
         let asked = || run(PATIENCE, Command::new("blockdev").args(["--getss", &disk])).ok()?.parse().ok();
         Some((block.get(..count)?.to_vec(), rustix::fs::ioctl_blksszget(&file).ok().or_else(asked).unwrap_or(0)))
     };
-    std::thread::Builder::new().spawn(move || drop(sender.send(read()))).ok()?;
-    answer.recv_timeout(PATIENCE).ok().flatten()
+    aside(PATIENCE, read).flatten()
 }
 
 /// For a person: what to print, and the exit status.

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::alert::{Severity, alert};
 use crate::look::{Look, Task};
-use crate::pulse;
+use crate::machine::pulse;
 
 const DAY: u64 = 86_400;
 /// A node that boots gets that to find its peer; one that was shut down gets it to come back.

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use takeover::Seen;
 
 use super::*;
-use crate::drbd::of_eight;
+use crate::machine::drbd::of_eight;
 
 const SYNCED: &str = "cs:Connected ro:Primary/Secondary ds:UpToDate/UpToDate";
 const OUTDATED: &str = "cs:WFConnection ro:Primary/Unknown ds:UpToDate/Outdated";

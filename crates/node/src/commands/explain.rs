@@ -4,15 +4,14 @@ use std::time::Duration;
 
 use takeover::{Action, Core, Disk, Input, Link, Memory, Ms, Notes, Reply, Role, Seen, Step, Verb, Wish};
 
-use crate::ballots::{counted, holders};
-use crate::drbd::Volume;
+use super::report::{or, unit};
 use crate::keep::Files;
+use crate::machine::drbd::Volume;
 use crate::machine::{Machine, uptime};
-use crate::report::{or, unit};
-use crate::service::{times, witnesses};
-use crate::settings::Settings;
-use crate::transitions;
-use crate::witness::Tokens;
+use crate::settings::{Settings, times};
+use crate::watch::ballots::{counted, holders};
+use crate::watch::transitions;
+use crate::witness::{Tokens, witnesses};
 
 /// Seconds. Longer no takeover takes that is not refused.
 const LONGEST: u64 = 60;

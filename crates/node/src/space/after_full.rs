@@ -8,11 +8,11 @@ use std::time::Duration;
 use moosefs::protocol::Master;
 use takeover::Wish;
 
+use super::room::{Room, Sizes, metadata_mib};
 use crate::alert::{Severity, alert};
 use crate::keep::Files;
 use crate::machine::{Machine, uptime};
 use crate::settings::Settings;
-use crate::space::{Room, Sizes, metadata_mib};
 use crate::{files, log, metadata};
 
 const PATIENCE: Duration = Duration::from_secs(5);

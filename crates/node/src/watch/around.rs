@@ -2,16 +2,16 @@
 
 use takeover::{Action, Core, Input, Lists, Ms, Verb};
 
-use crate::ballots::{self, Ballots, Count};
-use crate::elected::Elected;
+use super::ballots::{self, Ballots, Count};
+use super::elected::Elected;
+use super::ready::Ready;
+use super::resource::Resource;
+use super::transitions::{self, Master, Moves, Replication};
 use crate::look::Look;
 use crate::machine::Machine;
 use crate::neighbours::Neighbours;
-use crate::ready::Ready;
-use crate::resource::Resource;
 use crate::space::Space;
-use crate::transitions::{self, Master, Moves, Replication};
-use crate::trial::Trial;
+use crate::start::trial::Trial;
 
 #[derive(Default)]
 pub struct Around {

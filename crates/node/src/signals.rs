@@ -2,6 +2,8 @@
 
 use nix::sys::signal::{SigSet, SigmaskHow, Signal};
 
+use crate::program::background;
+
 const ENDS: [Signal; 3] = [Signal::SIGHUP, Signal::SIGINT, Signal::SIGTERM];
 
 /// While it lives these signals wait; then they end the process. For a command's only thread.
@@ -22,10 +24,18 @@ impl Drop for Deferred {
 
 /// Whether one waits that will end the process: under `nohup` a hang-up does not.
 pub fn interrupted() -> bool {
+    let [waiting, ignored] = masks(["ShdPnd:", "SigIgn:"]);
+    ENDS.into_iter().any(|signal| is_among(signal, waiting & !ignored))
+}
+
+/// This process's sets of signals, by the kernel's names.
+fn masks<const N: usize>(names: [&str; N]) -> [u64; N] {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask = |name: &str| status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix(name)?.trim(), 16).ok()).unwrap_or(0);
-    let waiting = mask("ShdPnd:") & !mask("SigIgn:");
-    ENDS.into_iter().any(|signal| waiting >> (signal as u32 - 1) & 1 == 1)
+    names.map(|name| status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix(name)?.trim(), 16).ok()).unwrap_or(0))
+}
+
+fn is_among(signal: Signal, mask: u64) -> bool {
+    mask >> (signal as u32 - 1) & 1 == 1
 }
 
 /// Starts a program that a person can interrupt: it would inherit what waits here.
@@ -37,4 +47,19 @@ pub fn unblocked<T>(start: impl FnOnce() -> std::io::Result<T>) -> std::io::Resu
     let started = start();
     let _ = before.thread_set_mask();
     started
+}
+
+/// Where this command is interrupted, it tidies up and ends with 130. To be called while it has no other thread.
+pub fn when_interrupted(tidy: impl FnOnce() + Send + 'static) {
+    // A signal that is waited for arrives also where it is ignored, as under nohup.
+    let [ignored] = masks(["SigIgn:"]);
+    let signals: SigSet = ENDS.into_iter().filter(|signal| !is_among(*signal, ignored)).collect();
+    if signals.thread_block().is_ok() {
+        background(move || {
+            if signals.wait().is_ok() {
+                tidy();
+                std::process::exit(130);
+            }
+        });
+    }
 }

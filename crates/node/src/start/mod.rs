@@ -1,5 +1,10 @@
 //! The start of mfsmaster by its unit: refused where it must not run, and as its metadata need it.
 
+mod emergency;
+pub mod refused;
+pub mod release;
+pub mod trial;
+
 use std::fs;
 use std::os::unix::fs::{MetadataExt, lchown};
 use std::os::unix::process::CommandExt;
@@ -10,12 +15,12 @@ use std::time::Duration;
 use takeover::Verb;
 
 use crate::alert::{Severity, alert};
-use crate::machine::{Machine, mounted, uptime};
+use crate::machine::{Machine, config, mounted, uptime};
 use crate::metadata::new_chunks::{self, New};
 use crate::metadata::{self, Aside, Place};
 use crate::settings::Settings;
 use crate::witness::{self, Question};
-use crate::{config, emergency, files, log, look, release, space};
+use crate::{files, log, look, space};
 
 /// mfsmaster waits for their answers, and its clients with it.
 const PATIENCE: Duration = Duration::from_secs(3);

@@ -8,13 +8,13 @@ use takeover::{Core, Ms, Wish};
 pub use self::master::{Master, note_end};
 pub use self::replication::Replication;
 use crate::alert::{Severity, alert};
-use crate::ballots::Count;
-use crate::drbd::Volume;
 use crate::keep::Files;
 use crate::log;
 use crate::look::Look;
+use crate::machine::drbd::Volume;
 use crate::machine::uptime;
 use crate::settings::Settings;
+use crate::watch::ballots::Count;
 
 /// This node, active and passive.
 #[derive(Default)]

@@ -9,9 +9,8 @@ use takeover::{Lists, Reply, Verb, Verdict, Witnesses};
 use crate::alert::{Severity, alert};
 use crate::log;
 use crate::look::{Look, due};
-use crate::service::witnesses;
 use crate::settings::Settings;
-use crate::witness::{self, Question};
+use crate::witness::{self, Question, witnesses};
 
 const DAY: u64 = 86_400;
 /// Seconds in which witnesses may restart.

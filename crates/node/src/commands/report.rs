@@ -4,12 +4,12 @@ use std::fmt::{Display, Write};
 use std::process::Command;
 use std::time::Duration;
 
-use crate::ballots::holders;
-use crate::commands::Signs;
+use super::signs::Signs;
 use crate::keep::Files;
 use crate::machine::{Machine, uptime};
 use crate::program::run;
 use crate::settings::Settings;
+use crate::watch::ballots::holders;
 
 /// systemd answers late on a machine under load, and while it reads its units again.
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -69,7 +69,7 @@ pub fn status(settings: &Settings) -> String {
     report.say("switchover", said("switchover"));
     report.say("space", said("space"));
     report.say("holding", yes_no(files.votes().is_some()));
-    report.say("witnesses", crate::service::witnesses(settings).1.len());
+    report.say("witnesses", crate::witness::witnesses(settings).1.len());
     report.0
 }
 

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::Tried;
-use crate::config;
+use crate::machine::config;
 use crate::settings::Settings;
 
 pub fn served(said: &str) -> bool {

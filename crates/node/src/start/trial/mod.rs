@@ -15,15 +15,14 @@ use std::thread;
 use std::time::{Duration, SystemTime};
 
 use nix::sched::{CloneFlags, unshare};
-use rustix::fs::{FlockOperation, flock};
 use rustix::process::{Pid, Signal, kill_process};
 
 use self::said::{judge, served};
 use crate::look::{Look, Task};
-use crate::machine::uptime;
+use crate::machine::{config, uptime};
 use crate::program::run;
 use crate::settings::Settings;
-use crate::{config, files, neighbours};
+use crate::{files, neighbours};
 
 /// Twice what it takes, beside a mfsmaster that serves.
 const KIB: u64 = 430_000;
@@ -97,12 +96,8 @@ pub struct Tried {
 pub fn tried(settings: &Settings, waits: bool) -> Tried {
     let untried = |why: &str| Tried { end: format!("untried {why}"), refused: Vec::new() };
     let Ok(lock) = File::create(settings.run.join("trial.lock")) else { return untried("nothing can be written to the run directory") };
-    let until = uptime() + if waits { PATIENCE + 10_000 } else { 0 };
-    while flock(&lock, FlockOperation::NonBlockingLockExclusive).is_err() {
-        if uptime() >= until {
-            return untried("another trial is under way");
-        }
-        thread::sleep(Duration::from_millis(200));
+    if !files::locks(&lock, Duration::from_millis(if waits { PATIENCE + 10_000 } else { 0 })) {
+        return untried("another trial is under way");
     }
     let run = |name: &str| settings.run.join(name);
     end(settings);

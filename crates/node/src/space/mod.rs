@@ -1,62 +1,22 @@
 //! Room on the metadata volume. mfsmaster answers its clients although the line of a change found no room, and never writes it later. Against that
 //! stand room taken ahead for the changelog being written, and a reserve that is given up when nothing else is left.
 
+pub mod after_full;
 mod keep;
+mod room;
 
 use std::fs::{self, OpenOptions};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use self::keep::keep;
-pub use self::keep::metadata_mib;
+pub use self::room::metadata_mib;
+use self::room::{MIB, Room, Sizes, home, measured};
 use crate::alert::{Severity, alert};
 use crate::look::{Look, Task};
 use crate::machine::{Machine, mounted};
 use crate::settings::Settings;
 use crate::{files, log};
-
-const MIB: u64 = 1 << 20;
-
-/// MiB free and in all.
-#[derive(Clone, Copy, Debug)]
-pub struct Room {
-    pub free: u64,
-    size: u64,
-}
-
-fn measured(point: &Path) -> Option<Room> {
-    let volume = rustix::fs::statvfs(point).ok()?;
-    Some(Room { free: volume.f_bavail * volume.f_frsize / MIB, size: volume.f_blocks * volume.f_frsize / MIB })
-}
-
-/// MiB: the reserve, the room ahead of the changelog, and what counts as nothing left.
-#[derive(Clone, Copy)]
-pub struct Sizes {
-    reserve: u64,
-    ahead: u64,
-    pub last: u64,
-}
-
-impl Sizes {
-    fn of(room: Room, settings: &Settings) -> Self {
-        let reserve = settings.reserve.unwrap_or_else(|| (room.size / 20).clamp(8, 4096));
-        Self { reserve, ahead: (room.size / 128).clamp(2, 64), last: (reserve / 8).clamp(2, 256) }
-    }
-}
-
-#[cfg(test)]
-impl Room {
-    pub fn of(free: u64) -> Self {
-        Self { free, size: 1000 }
-    }
-}
-
-#[cfg(test)]
-impl Sizes {
-    pub fn tiny() -> Self {
-        Self { reserve: 8, ahead: 2, last: 2 }
-    }
-}
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum State {
@@ -87,11 +47,6 @@ fn judge(room: Room, sizes: Sizes, kept: bool, tight: bool, was: &str) -> State 
     } else {
         State::Ok
     }
-}
-
-/// What the takeover keeps on the volume.
-fn home(settings: &Settings) -> PathBuf {
-    Path::new(&settings.mount_point).join(".mfs-ha")
 }
 
 #[derive(Default)]
