@@ -5,8 +5,10 @@ pub mod config;
 pub mod drbd;
 mod ports;
 pub mod pulse;
+mod table;
 mod work;
 
+use std::cell::RefCell;
 use std::fs::{self, File};
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -20,6 +22,7 @@ use self::bell::Bell;
 use self::drbd::Volume;
 use self::ports::Socket;
 pub use self::ports::{listeners, listens};
+use self::table::Table;
 pub use self::work::Work;
 use crate::settings::Settings;
 use crate::{files, program};
@@ -45,6 +48,8 @@ pub struct Machine {
     /// Where systemd keeps the groups of its services; none where it is not found.
     slice: Option<PathBuf>,
     socket: Socket,
+    mounts: RefCell<Table>,
+    routes: RefCell<Table>,
 }
 
 /// Uptime: it never jumps.
@@ -66,7 +71,17 @@ pub fn tune(settings: &Settings) {
 
 impl Machine {
     pub fn new(proc: impl Into<PathBuf>) -> Self {
-        Self { proc: proc.into(), master: None, glance: Volume::default(), bell: None, known: None, slice: None, socket: Socket::default() }
+        Self {
+            proc: proc.into(),
+            master: None,
+            glance: Volume::default(),
+            bell: None,
+            known: None,
+            slice: None,
+            socket: Socket::default(),
+            mounts: RefCell::default(),
+            routes: RefCell::default(),
+        }
     }
 
     /// With room for all of it at once: the kernel makes such a file anew for each piece.
@@ -79,6 +94,14 @@ impl Machine {
     /// For the service: `wake` is called when DRBD's state may have changed.
     pub fn watch(&mut self, settings: &Settings, wake: impl Fn() + Send + 'static) {
         self.bell = Some(Bell::start(self.proc.join("drbd"), settings.resource.clone(), wake));
+        self.mounts = Table::of_mounts(&self.proc.join("mounts"), uptime()).into();
+        self.routes = Table::of_routes(&self.proc.join("net/fib_trie"), uptime()).into();
+    }
+
+    /// Mounts and addresses are read anew, whatever the kernel has told.
+    pub fn forget_tables(&mut self) {
+        self.mounts.get_mut().forget();
+        self.routes.get_mut().forget();
     }
 
     /// Whether it would be called now.
@@ -126,7 +149,7 @@ impl Machine {
     }
 
     pub fn has_address(&self, address: &str) -> bool {
-        addresses(&self.read("net/fib_trie")).any(|own| own == address)
+        addresses(self.routes.borrow_mut().text(uptime(), || self.read("net/fib_trie"))).any(|own| own == address)
     }
 
     pub fn mounts(&self) -> String {
@@ -136,7 +159,7 @@ impl Machine {
     /// All but what mfsmaster's pulse tells.
     pub fn look(&mut self, settings: &Settings, volume: &Volume) -> Seen {
         let point = &settings.mount_point;
-        let mounted = mounted(&self.read("mounts"), point).is_some_and(|source| source == settings.device);
+        let mounted = mounted(self.mounts.borrow_mut().text(uptime(), || self.read("mounts")), point) == Some(&settings.device);
         if self.slice.is_none() {
             self.slice = slice(&settings.sys);
         }

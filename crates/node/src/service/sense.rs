@@ -35,6 +35,9 @@ impl Service {
         // With DRBD 9 a fresh look costs a process.
         let idle = matches!(input, Input::Look | Input::Changed | Input::Answer { .. }) && !self.work.is_under_way();
         self.volume = if idle { self.machine.known_volume(&self.settings) } else { self.machine.volume(&self.settings) };
+        if !idle {
+            self.machine.forget_tables();
+        }
         self.seen = self.machine.look(&self.settings, &self.volume);
         // After the machine: who changes that has written before why.
         self.files.read(&mut self.core, &self.tokens);

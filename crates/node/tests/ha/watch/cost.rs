@@ -1,17 +1,63 @@
 //! What the service costs while nothing changes: it looks every second, for months, on machines that have other work.
 
 use std::io::Write;
-use std::time::Duration;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use nix::time::clock_getcpuclockid;
+use nix::unistd::Pid;
 
 use super::pulse::{Served, served};
 use super::ready::as_standby;
 use crate::sandbox::{Node, Running};
 use crate::witnesses::Witnesses;
 
+/// Numbered as in proc(5).
+fn stat(service: &Running, field: usize) -> u64 {
+    let stat = std::fs::read_to_string(format!("/proc/{}/stat", service.0.id())).unwrap();
+    stat.rsplit_once(") ").unwrap().1.split(' ').nth(field - 3).unwrap().parse().unwrap()
+}
+
 /// The page faults of the processes that it has started and waited for: each adds some.
 fn started(service: &Running) -> u64 {
-    let stat = std::fs::read_to_string(format!("/proc/{}/stat", service.0.id())).unwrap();
-    stat.rsplit_once(") ").unwrap().1.split(' ').nth(8).unwrap().parse().unwrap()
+    stat(service, 11)
+}
+
+/// Of all its threads, also those that have ended, and of the processes that it has waited for.
+fn processor_time(service: &Running) -> Duration {
+    let clock = clock_getcpuclockid(Pid::from_raw(service.0.id().cast_signed())).unwrap();
+    Duration::from(clock.now().unwrap()) + Duration::from_millis(10 * (stat(service, 16) + stat(service, 17)))
+}
+
+/// For `scripts/bench-takeover`, which sets `COST_SECONDS`: enough of them, so that what is done once a minute counts too.
+#[allow(clippy::print_stdout)]
+fn measure(role: &str, service: &Running) {
+    let Ok(seconds) = std::env::var("COST_SECONDS") else { return };
+    // Just after its start it keeps no table of the kernel.
+    std::thread::sleep(Duration::from_secs(6));
+    let (began, before) = (Instant::now(), processor_time(service));
+    std::thread::sleep(Duration::from_secs(seconds.parse().unwrap()));
+    let a_day = (processor_time(service) - before).div_duration_f64(began.elapsed()) * 86_400.0;
+    let status = std::fs::read_to_string(format!("/proc/{}/status", service.0.id())).unwrap();
+    let kib: f64 = status.lines().find_map(|line| line.strip_prefix("VmRSS:")?.split_whitespace().next()).unwrap().parse().unwrap();
+    let (a_day, memory) = (format!("{a_day:.2}"), format!("{:.2}", kib * 1024.0 / 1e6));
+    println!("takeover, {role}: {a_day} CPU seconds a day, {memory} MB resident");
+    if std::env::var_os("BENCH_TABLE").is_some() {
+        let rows = [("CPU a day", a_day, "s"), ("memory", memory, "MB")].map(|(what, figure, unit)| {
+            let mut row = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../scripts/bench-row"));
+            row.args([&format!("takeover's {what}, {role}"), &figure, unit, "-", "-", "10", "1"]).status().unwrap().success()
+        });
+        assert_eq!(rows, [true, true], "over the limit");
+    }
+}
+
+/// These files are the kernel's own, as on a master: to make them is much of the cost.
+fn of_the_kernel(node: &Node, names: &[&str]) {
+    for name in names {
+        let file = node.path(&format!("proc/{name}"));
+        std::fs::remove_file(&file).unwrap();
+        std::os::unix::fs::symlink(format!("/proc/{name}"), file).unwrap();
+    }
 }
 
 /// It starts no process while `meanwhile` runs, once it has settled.
@@ -70,8 +116,10 @@ fn a_standby_starts_no_process() {
     let witnesses = Witnesses::new(3);
     let node = standby(witnesses.node("node2"));
     listened_to(&node);
+    of_the_kernel(&node, &["mounts", "net/fib_trie"]);
     let service = node.service();
     starts_none(&node, &service, "run/ready", || proves_again(&node));
+    measure("standby", &service);
 }
 
 /// Its state is in no file.
@@ -80,16 +128,23 @@ fn nor_does_it_with_drbd_9() {
     let node = standby(Node::alone("node2"));
     listened_to(&node);
     nine(&node, "UpToDate");
+    of_the_kernel(&node, &["mounts", "net/fib_trie"]);
     let service = node.service();
     starts_none(&node, &service, "run/ready", || proves_again(&node));
+    measure("DRBD 9", &service);
 }
 
 #[test]
 fn nor_does_the_active_node() {
     let Served { node, .. } = served();
     listened_to(&node);
+    of_the_kernel(&node, &["net/fib_trie"]);
+    // XFS's counters stand still.
+    std::fs::create_dir_all(node.path("sys/fs/xfs/drbd0/stats")).unwrap();
+    node.write("sys/fs/xfs/drbd0/stats/stats", "extent_alloc 10 100 3 4\nxpc 111 222 333\n");
     let service = node.service();
     starts_none(&node, &service, "run/space", || std::thread::sleep(Duration::from_secs(12)));
+    measure("active", &service);
 }
 
 #[test]
