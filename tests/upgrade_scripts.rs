@@ -1,4 +1,4 @@
-//! The node-side scripts of maintenance and upgrades, run for real: with stand-ins for systemd and mfscli, and with
+//! The node-side scripts of upgrades, run for real: with stand-ins for systemd, and with
 //! processes that hold real locks.
 
 #![allow(clippy::unwrap_used)]
@@ -13,7 +13,6 @@ use mfsctl::fact::release::{self, Releases};
 use mfsctl::step::os::package::RPM;
 
 const STOP: &str = include_str!("../playbooks/files/mfs-stop.sh");
-const MAINTENANCE: &str = include_str!("../playbooks/files/mfs-maintenance");
 
 /// Knows one unit, whose process stands in the file `main`; asked to stop it sends TERM, unless `deaf` is there.
 const SYSTEMCTL: &str = r#"#!/bin/sh
@@ -88,14 +87,8 @@ impl Room {
 
     fn run(&self, script: &str, words: &[&str]) -> (Option<i32>, String, String) {
         let path = format!("{}:{}", self.path("bin").display(), std::env::var("PATH").unwrap());
-        let Output { status, stdout, stderr } = Command::new("sh")
-            .args(["-c", script, "mfsctl"])
-            .args(words)
-            .env("PATH", path)
-            .env("ROOM", self.0.path())
-            .env("MFS_MAINTENANCE_DIR", self.path("limits"))
-            .output()
-            .unwrap();
+        let Output { status, stdout, stderr } =
+            Command::new("sh").args(["-c", script, "mfsctl"]).args(words).env("PATH", path).env("ROOM", self.0.path()).output().unwrap();
         let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
         (status.code(), text(stdout), text(stderr))
     }
@@ -165,59 +158,6 @@ fn a_second_process_has_the_time_of_a_stop_before_it_is_killed() {
     assert_eq!(code, Some(0), "{errors}");
     assert!(said.contains("sent TERM") && !said.contains("sent KILL") && room.path("disk.lock.closed").exists(), "{said}");
     reaper.join().unwrap();
-}
-
-#[test]
-fn the_time_of_a_maintenance_is_kept_told_and_ended() {
-    let room = Room::new();
-    room.program("mfscli", "#!/bin/sh\nprintf '%s ' \"$@\" >>\"$ROOM/asked\"\ncat \"$ROOM/answer\"\n");
-    let answer = |text: &str| fs::write(room.path("answer"), text).unwrap();
-    let limit = |seconds: &str| room.run(MAINTENANCE, &["limit", "10.0.0.3:9422", seconds, "10.0.0.9", "9421", "ann|@desk", "disk swap"]);
-    assert_eq!(limit("100").0, Some(0));
-    let listed = room.run(MAINTENANCE, &["list"]).1;
-    let (left, rest) = listed.strip_prefix("10.0.0.3:9422 ").unwrap().split_once(' ').unwrap();
-    assert!((40..=100).contains(&left.parse::<u64>().unwrap()) && rest == "ann@desk|disk swap\n", "{listed}");
-    assert_eq!(room.run(MAINTENANCE, &["expire"]).0, Some(0));
-    assert!(!room.path("asked").exists(), "it is not time");
-    // Over, but the master does not answer: kept, and tried again.
-    limit("0");
-    answer("master servers not found !!!\n");
-    let (code, _, errors) = room.run(MAINTENANCE, &["expire"]);
-    assert!(code == Some(1) && errors.contains("not found !!!"), "{errors}");
-    answer("Chunkserver 10.0.0.3/9422 has been switched to standard mode\n");
-    assert_eq!(room.run(MAINTENANCE, &["expire"]).0, Some(0));
-    assert_eq!(fs::read_dir(room.path("limits")).unwrap().count(), 0);
-    assert!(fs::read_to_string(room.path("asked")).unwrap().contains("-n -H 10.0.0.9 -P 9421 -CM0/10.0.0.3/9422"));
-    assert_eq!(room.run(MAINTENANCE, &["clear", "10.0.0.3:9422"]).0, Some(0), "nothing there is fine");
-    assert_eq!(room.run(MAINTENANCE, &["limit", "10.0.0.3:9422"]).0, Some(64));
-}
-
-#[test]
-fn a_master_that_was_off_leaves_the_end_of_a_maintenance_to_the_other() {
-    let room = Room::new();
-    room.program("mfscli", "#!/bin/sh\necho \"$*\" >>\"$ROOM/asked\"\ncat \"$ROOM/answer\"\n");
-    room.program("ip", "#!/bin/sh\ncat \"$ROOM/here\" 2>/dev/null\n");
-    fs::write(room.path("answer"), "chunk servers:|10.0.0.3|9422|1|-\nChunkserver 10.0.0.3/9422 has been switched to standard mode\n")
-        .unwrap();
-    let file = room.path("limits").join("10.0.0.3:9422");
-    // Kept before an earlier boot, so many seconds over; gives whether it ended the maintenance.
-    let ends = |over: u64, boot: Option<&str>| {
-        let _ = fs::remove_file(room.path("asked"));
-        room.run(MAINTENANCE, &["limit", "10.0.0.3:9422", "0", "10.0.0.9", "9421", "ann", "disk swap"]);
-        room.run(MAINTENANCE, &["both", "10.0.0.3:9422"]);
-        let text = fs::read_to_string(&file).unwrap();
-        let (first, own_boot) = text.split_once('\n').unwrap();
-        let (end, rest) = first.split_once(' ').unwrap();
-        let end = end.parse::<u64>().unwrap() - over;
-        fs::write(&file, format!("{end} {rest}\n{}\n", boot.unwrap_or(own_boot.trim()))).unwrap();
-        assert_eq!(room.run(MAINTENANCE, &["expire"]).0, Some(0));
-        fs::read_to_string(room.path("asked")).unwrap().contains("-CM0/")
-    };
-    assert!(ends(0, None), "it was on all the time");
-    assert!(!ends(0, Some("an-earlier-boot")) && file.exists(), "the other may have to be helped yet");
-    assert!(!ends(400, Some("an-earlier-boot")) && !file.exists());
-    fs::write(room.path("here"), "2: eth0 inet 10.0.0.9/24\n").unwrap();
-    assert!(ends(400, Some("an-earlier-boot")), "this one serves");
 }
 
 #[test]

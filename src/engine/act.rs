@@ -3,8 +3,9 @@
 use std::time::{Duration, Instant};
 
 use super::interrupt::Interrupt;
+use super::program::{self, ProgramError};
 use super::script::{self, FILE_CHANGED, GUARD_SAYS_NO};
-use crate::remote::{Exit, Output, RemoteError, Transport};
+use crate::remote::{Exit, Output, RemoteError, Request, Transport};
 use crate::step::{Action, ActionKind, Otherwise, Progress, Run};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -26,6 +27,9 @@ pub enum ActError {
     NotAsPlanned { because: String, found: String },
     #[error("not within {} s{}", .deadline.as_secs(), indented(.output))]
     Waited { deadline: Duration, output: String },
+    /// The node cannot have this mfsctl's program; nothing was changed.
+    #[error("{0}")]
+    NoProgram(String),
     #[error("stopped by the operator")]
     Interrupted,
 }
@@ -37,7 +41,7 @@ fn indented(text: &str) -> String {
 pub fn act(action: &Action, transport: &mut dyn Transport, interrupt: &Interrupt, progress: &dyn Fn(Progress)) -> Result<Done, ActError> {
     match &action.kind {
         ActionKind::Run(run) if run.every.is_some() => wait(action, run, transport, interrupt, progress),
-        _ => judge(action, &transport.run(&script::request(action))?),
+        _ => judge(action, &once(action, transport)?),
     }
 }
 
@@ -74,8 +78,24 @@ pub fn heard(action: &Action, transport: &mut dyn Transport, interrupt: &Interru
     if matches!(&action.kind, ActionKind::Run(run) if run.every.is_some()) {
         return act(action, transport, interrupt, &|_| {}).map(|_| String::new());
     }
-    let output = transport.run(&script::request(action))?;
+    let output = once(action, transport)?;
     judge(action, &output).map(|_| output.text())
+}
+
+/// The action's command, which the node can run from now on.
+fn prepare(action: &Action, transport: &mut dyn Transport) -> Result<Request, ActError> {
+    if action.calls_program() {
+        program::provide(transport).map_err(|error| match error {
+            ProgramError::Remote(error) => ActError::Remote(error),
+            ProgramError::Lacks(why) => ActError::NoProgram(why),
+        })?;
+    }
+    Ok(script::request(action))
+}
+
+fn once(action: &Action, transport: &mut dyn Transport) -> Result<Output, ActError> {
+    let request = prepare(action, transport)?;
+    Ok(transport.run(&request)?)
 }
 
 fn judge(action: &Action, output: &Output) -> Result<Done, ActError> {
@@ -107,9 +127,9 @@ fn wait(
     interrupt: &Interrupt,
     progress: &dyn Fn(Progress),
 ) -> Result<Done, ActError> {
+    let mut request = prepare(action, transport)?;
     let end = Instant::now() + run.deadline;
     let every = run.every.unwrap_or(Duration::from_secs(1));
-    let mut request = script::request(action);
     let (mut told, mut in_vain, mut since) = (String::new(), Duration::ZERO, Instant::now());
     loop {
         let left = end.saturating_duration_since(Instant::now());
@@ -180,7 +200,7 @@ mod tests {
     use crate::playbook;
     use crate::playbook::plan::{self, Scope};
     use crate::remote::fake::{FakeConnector, Reply, output};
-    use crate::remote::{Connect, Request, Target};
+    use crate::remote::{Connect, Target};
     use crate::step::Outcome;
     use crate::step::testing::World;
 

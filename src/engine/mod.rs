@@ -10,6 +10,7 @@ pub mod fleet;
 pub mod history;
 pub mod interrupt;
 pub mod lock;
+pub mod program;
 pub mod run;
 pub mod script;
 pub mod slot;

@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use crate::fact;
+use crate::fact::{self, program};
 use crate::inventory::layout::PENDING_DIR;
 use crate::metadata::checksum;
 use crate::remote::{Request, shell};
@@ -70,7 +70,7 @@ trap - EXIT
 
 pub fn request(action: &Action) -> Request {
     let mut request = match &action.kind {
-        ActionKind::Run(run) => Request { argv: run.argv.clone(), stdin: run.stdin.clone(), deadline: run.deadline },
+        ActionKind::Run(run) => Request { argv: program::on_node(&run.argv), stdin: run.stdin.clone(), deadline: run.deadline },
         ActionKind::Write(write) => write_files([write]),
     };
     if action.guard.is_some() || !action.clears.is_empty() {
@@ -128,7 +128,7 @@ pub fn take_in_place(stderr: &mut Vec<u8>) -> usize {
 fn with_bookkeeping(action: &Action, command: &str) -> String {
     let mut script = String::new();
     if let Some(guard) = &action.guard {
-        let condition = shell::join(&guard.argv);
+        let condition = shell::join(&program::on_node(&guard.argv));
         let _ = writeln!(script, "{condition} </dev/null >&2 || {{ echo '{GUARD_SAYS_NO}' >&2; exit 1; }}");
     }
     let _ = writeln!(script, "{command}\nstatus=$?");

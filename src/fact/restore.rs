@@ -224,7 +224,7 @@ mod tests {
         cluster.nodes[2].disks[0].path = dir.path().display().to_string();
         std::fs::write(dir.path().join(".metaid"), 0x6b02_c020_d883_eb1c_u64.to_be_bytes()).unwrap();
         let node = &cluster.nodes[2];
-        crate::workflow::program::provide(&mut crate::remote::local::LocalTransport::new("n")).unwrap();
+        crate::engine::program::provide(&mut crate::remote::local::LocalTransport::new("n")).unwrap();
         let nonce = frame::nonce();
         let out = Command::new("sh").arg("-c").arg(frame::script(&ask(node), &nonce)).output().unwrap();
         let mut answers = frame::split(&out.stdout, &nonce, &[]).unwrap();

@@ -158,6 +158,7 @@ pub fn master_report() -> MasterReport {
         },
         chunkservers: (1..=3_u8).map(|n| chunkserver(Ipv4Addr::new(172, 16, 0, 42 + n), u16::from(n))).collect(),
         chunks: ChunkMatrix {
+            needs_marked: false,
             progress: Progress { disconnecting: false, connecting: false },
             all: summary,
             regular: summary,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::fact::drbd_status;
+use crate::fact::{drbd_status, program};
 use crate::step::config::file::ManagedFile;
 
 /// One change on one host.
@@ -168,6 +168,12 @@ impl Action {
     /// Whether it must not run on several hosts at the same time.
     pub fn takes_turns(&self) -> bool {
         matches!(&self.kind, ActionKind::Run(run) if run.in_turn)
+    }
+
+    /// Whether its command or its guard is a [`program::call`].
+    pub fn calls_program(&self) -> bool {
+        matches!(&self.kind, ActionKind::Run(run) if program::is_call(&run.argv))
+            || self.guard.as_ref().is_some_and(|guard| program::is_call(&guard.argv))
     }
 
     /// The file that it writes; none for a command.

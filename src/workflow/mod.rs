@@ -20,7 +20,6 @@ pub mod nodes;
 pub mod observe;
 pub mod operation;
 pub mod outcome;
-pub mod program;
 pub mod saved_copy;
 pub mod screen;
 pub mod switchover;

@@ -30,8 +30,6 @@ fn scripts_are_clean() {
     for file in std::fs::read_dir("playbooks/files").unwrap() {
         let name = file.unwrap().file_name().into_string().unwrap();
         match name.as_str() {
-            // bash, for /dev/tcp
-            "mfs-ask.sh" | "mfs-copied.sh" | "mfs-emptied.sh" | "mfs-joined.sh" | "mfs-rejoin.sh" | "mfs-spared.sh" => {}
             "install-apt.sh" => lint(&name, &[replace.as_str(), &apt, &read(&name)].concat()),
             "mfs-releases.sh" => lint(&name, &[apt.as_str(), &read(&name)].concat()),
             "fetch.sh" | "install-rpm.sh" | "mfs-adopt.sh" | "mfs-reload-exports.sh" => {

@@ -2,11 +2,13 @@
 
 mod alert;
 mod alerts;
+mod chunks;
 mod commands;
 mod files;
 mod keep;
 mod look;
 mod machine;
+mod maintenance;
 pub mod metadata;
 mod neighbours;
 mod program;
@@ -87,6 +89,8 @@ pub fn main() -> ExitCode {
     match words.split_first().map(|(first, rest)| (first.as_str(), rest)) {
         Some(("version", _)) => say((VERSION.to_owned(), 0)),
         Some(("alert", rest)) => alerts::main(rest),
+        Some(("chunks", rest)) => chunks::main(rest),
+        Some(("maintenance", rest)) => maintenance::main(rest),
         Some(("metadata", rest)) => restore::main(rest),
         Some(("witness", rest)) => voter::main(rest),
         None | Some(("help" | "-h" | "--help", _)) => say((commands::USAGE.to_owned(), 64)),

@@ -1,9 +1,9 @@
-# Runs the program of this mfsctl's own version: the installed one, or one that was sent for the work on metadata. The installed one is never
-# touched, for a takeover that serves may use it. $0 is the version.
+# Runs the program of this mfsctl's own version: the installed one, or one that was sent. The installed one is never touched, for a takeover
+# that serves may use it. $0 is the version.
 #
-#   WORD...                    `program metadata WORD...`
-#   --lacks                    says the type of the machine where there is none
-#   --sent SUM SIZE [WORD...]  standard input has it, for a node where there is none
+#   WORD...          `program WORD...`
+#   --lacks          says the type of the machine where there is none
+#   --sent SUM SIZE  standard input has it, for a node where there is none
 version=$0 me=$(id -u) found=''
 # The second place is for a disk that is full or read-only, and for other users than root; the third for noexec on both.
 places=${MFS_RESTORE_PLACES:-/var/lib/mfsctl/program /dev/shm/mfsctl-program-$me /usr/local/lib/mfsctl}
@@ -51,11 +51,10 @@ case ${1-} in
 	exit
 	;;
 --sent)
-	if [ -n "$found" ]; then cat >/dev/null; else take "$2" "$3" || exit 1; fi
-	shift 3
-	[ $# -gt 0 ] || exit 0
+	if [ -n "$found" ]; then cat >/dev/null; else take "$2" "$3"; fi
+	exit
 	;;
 esac
-[ -z "$found" ] || exec "$found" metadata "$@"
+[ -z "$found" ] || exec "$found" "$@"
 echo "mfsctl's program is not on this machine ($(uname -m)): run the command again; \`mfsctl docs install\` tells of other processors" >&2
 exit 1

@@ -10,6 +10,7 @@ use super::Args;
 use crate::archive::{self, ArchiveError, LastRehearsal, Manifest, Proof};
 use crate::context::Context;
 use crate::engine::fleet::target;
+use crate::engine::program;
 use crate::error::{Error, Kind, Result};
 use crate::fact::program::command;
 use crate::inventory::model::{Cluster, Node, Role};
@@ -21,7 +22,7 @@ use crate::report::backup::{Verified, verified};
 use crate::step::facts_of;
 use crate::workflow::backup::{MOST_MEMORY, archive_error, memory_for_each, memory_needed, note_rehearsal};
 use crate::workflow::operation::Operation;
-use crate::workflow::{master, nodes, program};
+use crate::workflow::{master, nodes};
 
 /// Where scratch directories are made: on the node's disk, not on the metadata volume.
 const SCRATCH: &str = "/var/tmp";
@@ -181,7 +182,7 @@ pub fn restore(
     let held = archive::read_directory(backup).map_err(|e| trial(&e))?;
     let total: u64 = held.files.iter().map(|f| f.size).sum();
     let base = held.file(&manifest.base).map_or(0, |f| f.size);
-    program::provide(transport).map_err(Error::failed)?;
+    program::provide(transport).map_err(|e| Error::failed(e.to_string()))?;
     let line = transport
         .hold(&Request { stdin: Vec::new(), ..Request::new(["sh", "-c", KEEP, "mfsctl-scratch", SCRATCH]) })
         .map_err(|e| trial(&e))?;

@@ -8,6 +8,7 @@ use crate::archive;
 use crate::engine::event::Sink;
 use crate::engine::fleet::Fleet;
 use crate::engine::lock::Locks;
+use crate::engine::program;
 use crate::error::{Error, Result, word};
 use crate::fact::restore::{self, Site};
 use crate::health::ClusterReport;
@@ -18,7 +19,7 @@ use crate::remote::Transport;
 use crate::step::lifecycle::restore::takes_part;
 use crate::step::{ClusterState, facts_of, why_unknown};
 use crate::survey;
-use crate::workflow::{observe, program};
+use crate::workflow::observe;
 
 /// Longest time a node may take: it reads its changelogs to their ends, gigabytes for each hour and copy, and what is not read is not used.
 const DEADLINE: Duration = Duration::from_secs(1800);
@@ -130,7 +131,7 @@ pub fn look(cluster: &Cluster, fleet: &mut Fleet, backups: Vec<Source>, locks: O
 
 fn site(cluster: &Cluster, node: &Node, transport: &mut dyn Transport) -> std::result::Result<Site, String> {
     if takes_part(node) {
-        program::provide(transport)?;
+        program::provide(transport).map_err(|e| e.to_string())?;
     }
     let answers = survey::ask(node, transport, &restore::ask(node), DEADLINE)?;
     restore::parse(cluster, node, &answers).map_err(|e| e.to_string())

@@ -9,6 +9,7 @@ use super::look::RestoreSnapshot;
 use super::{Args, choose, up_to};
 use crate::archive::LastRehearsal;
 use crate::engine::history;
+use crate::engine::program;
 use crate::error::{Error, Kind, Result};
 use crate::fact::program::command;
 use crate::fact::restore::Built;
@@ -19,7 +20,7 @@ use crate::report::{self, format};
 use crate::step;
 use crate::step::lifecycle::restore::{Build, build_command};
 use crate::workflow::operation::Operation;
-use crate::workflow::{backup, master, nodes, program};
+use crate::workflow::{backup, master, nodes};
 
 struct Rehearsed {
     built: Built,
@@ -107,7 +108,7 @@ fn work(
     node: &str,
 ) -> std::result::Result<Rehearsed, String> {
     // One that is neither master nor metalogger has not got it yet.
-    operation.fleet.on(node, program::provide).map_err(|why| format!("{node}: {why}"))?;
+    operation.fleet.on(node, |transport| program::provide(transport).map_err(|e| e.to_string())).map_err(|why| format!("{node}: {why}"))?;
     let before = live(operation, seen);
     let began = Instant::now();
     let base = carry(operation, &seen.sources[choice.base], run, node)?;

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::fact::HostFacts;
 use crate::fact::takeover::{lost_address, master_port};
+use crate::fact::{HostFacts, program};
 use crate::inventory::daemon::Daemon;
 use crate::inventory::layout::PENDING_DIR;
 use crate::inventory::layout::moosefs as layout;
@@ -19,7 +19,6 @@ use crate::step::takeover::{self, ha};
 use crate::step::{Action, Outcome, Refusal, StepDef, View, facts_of};
 
 const STOP_UNIT: &str = include_str!("../../../playbooks/files/mfs-stop-unit.sh");
-const WHOLE: &str = include_str!("../../../playbooks/files/mfs-whole.sh");
 /// Longest time until all chunkservers are connected, and again until another missing chunk is back.
 const WHOLE_WITHIN: Duration = Duration::from_secs(300);
 /// Longest time that chunkservers may take to read their disks, as they do after a power cut.
@@ -163,7 +162,7 @@ fn whole(view: &View) -> Outcome {
             chunkserver::wait_joined(view, &vip, WHOLE_WITHIN, &servers),
         )
         .within(WHOLE_WITHIN + Duration::from_secs(60)),
-        Action::run("wait until no chunk is missing", script(WHOLE, &[vip, port, seconds])).within(READ_WITHIN),
+        Action::run("wait until no chunk is missing", program::call(["chunks", "whole", &vip, &port, &seconds])).within(READ_WITHIN),
     ])
 }
 

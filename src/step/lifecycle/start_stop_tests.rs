@@ -104,7 +104,7 @@ fn a_master_and_all_chunkservers_are_waited_for_at_the_virtual_address() {
     assert_eq!(titles(&world.plan("node1", serves)), ["wait until a master serves at 172.16.0.47"]);
     let outcome = world.plan("node1", whole);
     assert_eq!(titles(&outcome), ["wait until all 3 chunkservers are connected", "wait until no chunk is missing"]);
-    assert_eq!(argv(&actions(&outcome)[0])[4..7], ["172.16.0.47", "9421", "300"]);
+    assert_eq!(argv(&actions(&outcome)[0])[3..6], ["172.16.0.47", "9421", "300"]);
     world.has_vip("node2");
     world.runs("node2", "mfsmaster");
     assert_eq!(titles(&world.plan("node2", serves)).len(), 1, "it loads its metadata");

@@ -5,7 +5,7 @@
 //! given to `mfs`: without its device a chunkserver cannot use it, and starts with the others.
 
 use crate::fact::takeover::master_port;
-use crate::fact::{HostFacts, capability};
+use crate::fact::{HostFacts, capability, program};
 use crate::inventory::layout::moosefs as layout;
 use crate::inventory::layout::storage::FSTAB;
 use crate::inventory::model::{ChunkDisk, Node};
@@ -26,9 +26,6 @@ for dir; do
     echo "put $dir back into the disks of $node in the inventory; \`mfsctl disk remove $node $dir\` moves its chunks elsewhere first" >&2
     exit 1
 done"#;
-
-/// Run by bash, which can open connections by itself.
-const EMPTIED: &str = concat!(include_str!("../../../playbooks/files/mfs-ask.sh"), include_str!("../../../playbooks/files/mfs-emptied.sh"));
 
 /// Fails where /etc/fstab (`$2`) has a file system for the directory `$1`, or one above it, that is not mounted: after a boot without it
 /// the chunkserver would begin again on the system disk, and the next mount would hide those chunks.
@@ -86,8 +83,7 @@ fn dropped(view: &View) -> Vec<Action> {
     }
     let (node, master, port) = (view.node.name.as_str(), view.cluster.vip.name.as_str(), master_port(view.cluster).to_string());
     let no_chunks = script(NO_CHUNKS, &[&[node][..], &used].concat());
-    let emptied = ["bash", "-c", EMPTIED, "mfsctl", master, port.as_str(), node].into_iter().chain(marked.iter().copied());
-    let emptied = emptied.map(str::to_owned).collect();
+    let emptied = program::call(["chunks", "emptied", master, &port, node].into_iter().chain(marked.iter().copied()));
     let stop = |(paths, condition, argv): (Vec<&str>, &str, Vec<String>)| {
         let all = paths.join(", ");
         let action = Action::run(format!("stop using {all}, which the inventory does not have"), ["true"]);
@@ -428,7 +424,7 @@ mod tests {
         let [action, marked] = of(&outcome) else { unreachable!("{outcome:?}") };
         assert_eq!(action.title, format!("stop using {path}, which the inventory does not have"));
         assert_eq!(marked.title, "stop using /mnt/emptied, which the inventory does not have");
-        assert_eq!(marked.guard.as_ref().unwrap().argv[4..], ["mfsmaster", "9421", "node3", "/mnt/emptied"]);
+        assert_eq!(marked.guard.as_ref().unwrap().argv[2..], ["emptied", "mfsmaster", "9421", "node3", "/mnt/emptied"]);
         let guard = action.guard.as_ref().unwrap();
         let allowed = || run(&guard.argv);
         std::fs::create_dir(dir.path().join("0A")).unwrap();

@@ -8,6 +8,7 @@ use serde_json::json;
 
 use crate::fact::capability::{self, Program};
 use crate::fact::file::FileFact;
+use crate::fact::program;
 use crate::fact::system::Family;
 use crate::fact::takeover::master_port;
 use crate::inventory::layout::PENDING_DIR;
@@ -25,11 +26,6 @@ use crate::step::{Action, Outcome, Refusal, StepDef, View};
 
 const HDD: &str = include_str!("../../../playbooks/files/mfshdd.cfg.j2");
 const DROP_IN: &str = include_str!("../../../playbooks/files/mfs-chunkserver-drop-in.conf.j2");
-/// Run by bash, which can open connections by itself.
-const JOINED: &str = concat!(include_str!("../../../playbooks/files/mfs-ask.sh"), include_str!("../../../playbooks/files/mfs-joined.sh"));
-const REJOIN: &str = concat!(include_str!("../../../playbooks/files/mfs-ask.sh"), include_str!("../../../playbooks/files/mfs-rejoin.sh"));
-const COPIED: &str = concat!(include_str!("../../../playbooks/files/mfs-ask.sh"), include_str!("../../../playbooks/files/mfs-copied.sh"));
-const SPARED: &str = concat!(include_str!("../../../playbooks/files/mfs-ask.sh"), include_str!("../../../playbooks/files/mfs-spared.sh"));
 /// The mark of a change that a reload takes up while the chunkserver stays at the master.
 const RELOAD: &str = "moosefs-chunkserver:reload";
 /// Longest time in which a chunkserver that is on its way back to the master gets no further with its disks and chunks.
@@ -214,7 +210,7 @@ pub(in crate::step) fn unless_it_deletes(view: &View, reload: Action) -> Action 
         return reload;
     }
     let (address, port) = (view.node.address.to_string(), layout::chunkserver_port(view.node).to_string());
-    reload.require("no disk would lose its chunks by that", ["bash", "-c", SPARED, "mfsctl", address.as_str(), port.as_str()])
+    reload.require("no disk would lose its chunks by that", program::call(["chunks", "spared", &address, &port]))
 }
 
 /// Has a chunkserver that is connected reload or restart, and waits until the master has it with all its chunks. The marks are cleared
@@ -223,7 +219,7 @@ pub(in crate::step) fn unless_it_deletes(view: &View, reload: Action) -> Action 
 pub(in crate::step) fn rejoin(view: &View, title: &str, how: &str, marks: &[&str]) -> Action {
     let how = if view.facts.moosefs.replaced { "restart" } else { how };
     // It may wait for another one first, so the condition is no guard.
-    let condition = if how == "reload" && !view.facts.can(&capability::SPARING_RELOAD) { SPARED } else { "" };
+    let condition = if how == "reload" && !view.facts.can(&capability::SPARING_RELOAD) { "spared" } else { "" };
     let arguments = [
         view.cluster.vip.name.clone(),
         master_port(view.cluster).to_string(),
@@ -236,7 +232,7 @@ pub(in crate::step) fn rejoin(view: &View, title: &str, how: &str, marks: &[&str
         condition.to_owned(),
     ];
     let files = marks.iter().map(|mark| format!("{PENDING_DIR}/{mark}"));
-    let argv = ["bash", "-c", REJOIN, "mfsctl"].map(str::to_owned).into_iter().chain(arguments).chain(files);
+    let argv = program::call(["chunks", "rejoin"]).into_iter().chain(arguments).chain(files);
     let action = Action::run(title, argv).within(daemon::SLOW + READ_WITHIN);
     marks.iter().fold(action, |action, mark| action.clears(*mark))
 }
@@ -244,7 +240,7 @@ pub(in crate::step) fn rejoin(view: &View, title: &str, how: &str, marks: &[&str
 /// The same, one chunkserver after the other. One that failed keeps the others from it as long as chunks lack their copies.
 pub(in crate::step) fn rejoin_in_turn(view: &View, title: &str, how: &str, marks: &[&str]) -> Action {
     let port = master_port(view.cluster).to_string();
-    rejoin(view, title, how, marks).in_turn().despite_others(["bash", "-c", COPIED, "mfsctl", &view.cluster.vip.name, &port])
+    rejoin(view, title, how, marks).in_turn().despite_others(program::call(["chunks", "copied", &view.cluster.vip.name, &port]))
 }
 
 /// An address that is connected to the master's port for chunkservers counts as joined when nothing else is to be done;
@@ -269,7 +265,7 @@ pub(in crate::step) fn expected<'a>(view: &View<'a>) -> Vec<&'a Node> {
 }
 
 pub(in crate::step) fn wait_joined(view: &View, master: &str, within: Duration, servers: &[&Node]) -> Vec<String> {
-    let head = ["bash", "-c", JOINED, "mfsctl", master].map(str::to_owned).into_iter();
+    let head = program::call(["chunks", "joined", master]).into_iter();
     let head = head.chain([master_port(view.cluster).to_string(), within.as_secs().to_string()]);
     let addresses = |node: &Node| view.cluster.seen_at(node).map(|address| address.to_string()).collect::<Vec<_>>().join(",");
     head.chain(servers.iter().map(|n| format!("{}={}", n.name, addresses(n)))).collect()

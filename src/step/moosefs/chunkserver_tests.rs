@@ -173,7 +173,7 @@ fn one_that_leaves_the_master_for_new_settings_does_it_in_its_turn() {
     assert!(action.takes_turns() && action.title.ends_with("wait until its chunks are there again"), "{action:?}");
     assert_eq!(action.clears, [RELOAD, RECONNECT]);
     let marks = [RELOAD, RECONNECT].map(|mark| format!("{PENDING_DIR}/{mark}"));
-    assert_eq!(argv(&action)[9..], ["reload", "172.16.0.43", "9422", "", &marks[0], &marks[1]]);
+    assert_eq!(argv(&action)[8..], ["reload", "172.16.0.43", "9422", "", &marks[0], &marks[1]]);
 }
 
 #[test]
@@ -202,7 +202,7 @@ fn one_whose_program_was_replaced_restarts_instead_and_in_its_turn() {
     let action = first(&world);
     assert!(action.takes_turns() && action.clears.iter().any(|mark| mark == RELOAD), "{action:?}");
     for action in [action, rejoin(&world.view("node3"), "x", "reload", &[])] {
-        assert_eq!(argv(&action)[9], "restart");
+        assert_eq!(argv(&action)[8], "restart");
     }
 }
 
@@ -221,7 +221,7 @@ fn an_old_one_is_not_reloaded_where_that_deletes_chunks() {
             world.pending = [mark.to_owned()].into();
             let action = first(&world);
             // One that leaves the master may have to wait first, and is checked after that.
-            assert_eq!(action.guard.is_some() || argv(&action).iter().any(|word| word == SPARED), guarded, "{serves}: {version} {mark}");
+            assert_eq!(action.guard.is_some() || argv(&action).iter().any(|word| word == "spared"), guarded, "{serves}: {version} {mark}");
         }
     }
 }
@@ -229,7 +229,7 @@ fn an_old_one_is_not_reloaded_where_that_deletes_chunks() {
 #[test]
 fn joined_is_seen_in_the_connections() {
     let mut world = World::new();
-    let waits = |world: &World| argv(&actions(&world.plan("node1", joined))[0])[4..].to_vec();
+    let waits = |world: &World| argv(&actions(&world.plan("node1", joined))[0])[3..].to_vec();
     assert_eq!(waits(&world), ["127.0.0.1", "9421", "90", "node3=172.16.0.43", "node4=172.16.0.44", "node5=172.16.0.45"]);
     world.joined(&["node3", "node4", "node5"]);
     assert!(matches!(world.plan("node1", joined), Outcome::Unchanged(_)));

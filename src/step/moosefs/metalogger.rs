@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::fact::file::FileFact;
 use crate::fact::moosefs::Header;
-use crate::fact::program::{self, command, command_with};
+use crate::fact::program;
 use crate::inventory::layout::moosefs as layout;
 use crate::step::config::file;
 use crate::step::moosefs::daemon::{self, script};
@@ -96,14 +96,10 @@ pub fn start_over(view: &View) -> Option<Action> {
         _ => return None,
     };
     let work = format!("{}/{run}", layout::RESTORE_DIR);
-    let words = ["afresh", &work, layout::METALOGGER_UNIT, layout::metalogger_dir(view.node)];
-    // The restore may have been another mfsctl's, and the node may lack this one's program.
-    let program = program::of(&view.facts.program.machine);
-    let argv = program.map_or_else(|| command(&words), |program| command_with(program, &words));
+    let argv = program::call(["metadata", "afresh", &work, layout::METALOGGER_UNIT, layout::metalogger_dir(view.node)]);
     let (vip, port) = (view.cluster.vip.address.to_string(), layout::port_for_metaloggers(view.cluster).to_string());
     let action = Action::run(format!("save moosefs-metalogger's copy from before the restore {run}, and begin a new one"), argv);
     // Without a master to download from, the old copy may be the best there is.
-    let action = action.input(program.unwrap_or_default());
     Some(action.within(DOWNLOAD).require(format!("a master serves at {vip}"), script(ANSWERS, &[vip, port])))
 }
 
@@ -166,8 +162,8 @@ mod tests {
         );
         let new_copy = &actions(&outcome)[0];
         let words = ["afresh", "/var/lib/mfsctl-restore/20261222T061200", "moosefs-metalogger.service", "/var/lib/mfs"];
-        assert_eq!(argv(new_copy)[4], "--sent");
-        assert_eq!(argv(new_copy)[7..], words);
+        assert_eq!(argv(new_copy)[..2], [program::CALL, "metadata"]);
+        assert_eq!(argv(new_copy)[2..], words);
         assert_eq!(new_copy.guard.as_ref().map(|guard| guard.otherwise), Some(Otherwise::Stop));
         // The mark alone is nothing to do.
         up(&mut world);

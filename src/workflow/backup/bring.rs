@@ -10,10 +10,10 @@ use std::thread;
 use std::time::Duration;
 
 use crate::archive::{self, Partial};
+use crate::engine::program;
 use crate::fact::metadata_dir;
 use crate::metadata::{self, Candidate, Content, Directory, File, Kind, Tail};
 use crate::remote::{Request, Transport, pieces, shell};
-use crate::workflow::program;
 
 /// How often a copy with a hole, or one that is behind, is made again.
 const ATTEMPTS: usize = 4;
@@ -53,7 +53,7 @@ struct Pinned {
 
 /// Reads a directory on its node, which gets nothing but the program for that.
 pub fn look(transport: &mut dyn Transport, dir: &str) -> Result<Directory, String> {
-    program::provide(transport)?;
+    program::provide(transport).map_err(|e| e.to_string())?;
     let question = metadata_dir::ask(dir);
     let output = transport.run(&Request::script(&question.script).within(LOOK)).map_err(|e| e.to_string())?;
     if !output.success() {

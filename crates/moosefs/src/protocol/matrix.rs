@@ -29,6 +29,9 @@ pub struct ChunkMatrix {
     /// Chunkservers that the parts of an erasure-coded chunk need, each its own; 0 without such chunks.
     #[serde(skip)]
     pub parts: usize,
+    /// Whether chunks would lack copies, or lack more of them, without the disks that are marked for removal.
+    #[serde(skip)]
+    pub needs_marked: bool,
 }
 
 /// What makes the counters doubtful.
@@ -104,6 +107,7 @@ pub(super) fn decode(payload: &[u8]) -> Result<ChunkMatrix, ProtocolError> {
         regular: summary(&regular),
         table,
         parts: coded.max().unwrap_or(0),
+        needs_marked: (1..SIDE).any(|wanted| table[wanted][..wanted] != regular[wanted][..wanted]),
     })
 }
 

@@ -210,6 +210,17 @@ impl Master {
     pub fn info<S: Stream + ?Sized>(stream: &mut S) -> Result<MasterInfo, ProtocolError> {
         info::decode(&info::ASK.exchange(stream)?)
     }
+
+    /// Asks only for its chunkservers.
+    pub fn chunkservers<S: Stream + ?Sized>(stream: &mut S) -> Result<Vec<Chunkserver>, ProtocolError> {
+        let (version, _) = version::ask(stream)?;
+        chunkservers::decode(version, &chunkservers::request(version).exchange(stream)?)
+    }
+
+    /// Asks only for the counters of chunks.
+    pub fn chunks<S: Stream + ?Sized>(stream: &mut S) -> Result<ChunkMatrix, ProtocolError> {
+        matrix::decode(&matrix::ASK.exchange(stream)?)
+    }
 }
 
 impl Master {

@@ -22,7 +22,8 @@ fn run(node: &Node, version: &str, words: &[&str]) -> Result<String, String> {
 }
 
 fn send(node: &Node, version: &str, size: usize, words: &[&str]) -> Result<String, String> {
-    run(node, version, &[&["--sent", &checksum(PROGRAM.as_bytes()), &size.to_string()], words].concat())
+    let said = run(node, version, &["--sent", &checksum(PROGRAM.as_bytes()), &size.to_string()])?;
+    if words.is_empty() { Ok(said) } else { run(node, version, words) }
 }
 
 fn names(node: &Node, place: &str) -> Vec<String> {
@@ -41,7 +42,7 @@ fn it_is_sent_once_and_those_of_other_versions_go_when_nobody_uses_them() {
     for (name, hours) in [("old", 25), ("in-use", 1)] {
         File::create(node.path("first").join(name)).unwrap().set_modified(SystemTime::now() - Duration::from_secs(hours * 3600)).unwrap();
     }
-    let ran = format!("{} metadata gather a b\n", node.text("first/v1"));
+    let ran = format!("{} gather a b\n", node.text("first/v1"));
     assert_eq!(send(&node, "v1", 99, &["gather", "a b"]).unwrap(), ran);
     assert_eq!(send(&node, "v1", 99, &[]).unwrap(), "");
     assert_eq!((run(&node, "v1", &["--lacks"]).unwrap(), run(&node, "v1", &["gather", "a b"]).unwrap()), (String::new(), ran));
@@ -54,7 +55,7 @@ fn it_is_sent_once_and_those_of_other_versions_go_when_nobody_uses_them() {
 #[test]
 fn one_that_is_damaged_or_does_not_run_is_not_kept() {
     let node = Node::new();
-    assert!(run(&node, "v1", &["--sent", &checksum(b"other"), "99", "gather"]).unwrap_err().contains("arrived damaged"));
+    assert!(run(&node, "v1", &["--sent", &checksum(b"other"), "99"]).unwrap_err().contains("arrived damaged"));
     assert!(send(&node, "v2", 99, &["gather"]).unwrap_err().contains("does not run here: v1"));
     assert!(names(&node, "first").is_empty());
 }

@@ -85,7 +85,7 @@ fn only_copies_that_are_needed_must_have_room() {
     let plan = planned(|_| (), &options());
     for (node, how) in [("node1", "spare"), ("node2", "still-or-none")] {
         let keep = plan.host(node).unwrap().actions().find(|action| action.title.ends_with("/metalogger")).unwrap();
-        assert_eq!(argv(keep)[7..], ["metalogger", how], "{node}");
+        assert_eq!(argv(keep)[8..], ["metalogger", how], "{node}");
     }
 }
 
@@ -95,6 +95,6 @@ fn the_build_names_what_is_expected() {
     let action = plan.host("node1").unwrap().actions().find(|a| a.title.contains("build the metadata")).unwrap().clone();
     let wanted =
         ["build", "/var/lib/mfsctl-restore/20260101T000000Z", "/etc/mfs/mfsmaster.cfg", "6b02c020d883eb1c", "203", "volume", "brought-1"];
-    assert_eq!(argv(&action)[4..11], wanted);
-    assert_eq!(argv(&action)[11..], ["metadata.mfs.back", "metadata.mfs.back.1"]);
+    assert_eq!(argv(&action)[5..12], wanted);
+    assert_eq!(argv(&action)[12..], ["metadata.mfs.back", "metadata.mfs.back.1"]);
 }

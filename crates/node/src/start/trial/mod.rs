@@ -178,7 +178,7 @@ fn private(path: &Path) -> io::Result<File> {
 }
 
 /// As mfsmaster would find it: this program alone knows only the file of hosts and the name servers.
-fn resolved(name: &str) -> Option<String> {
+pub fn resolved(name: &str) -> Option<String> {
     let said = run(Duration::from_secs(30), Command::new("getent").args(["ahostsv4", name])).ok()?;
     said.split_whitespace().next().map(str::to_owned)
 }

@@ -1,0 +1,75 @@
+//! Gives a node this mfsctl's program before a command of it. The node may have none, or an older one that its takeover still uses.
+
+use std::time::Duration;
+
+use crate::fact::program;
+use crate::remote::{RemoteError, Request, Transport};
+
+const WITHIN: Duration = Duration::from_secs(300);
+
+#[derive(Debug, thiserror::Error)]
+pub enum ProgramError {
+    #[error("{0}")]
+    Remote(#[from] RemoteError),
+    #[error("{0}")]
+    Lacks(String),
+}
+
+/// Sends it where it is not there yet. Nothing else is changed. The node is asked, not its facts: an earlier stage may have installed it.
+///
+/// # Errors
+/// Why the node cannot have it, with the way out.
+pub fn provide(transport: &mut dyn Transport) -> Result<(), ProgramError> {
+    let mut run = |request: Request| {
+        let output = transport.run(&request.within(WITHIN))?;
+        if output.success() { Ok(output.text()) } else { Err(ProgramError::Lacks(output.error_text().trim().to_owned())) }
+    };
+    let lacks = run(Request::new(program::lacks()))?;
+    let Some(machine) = lacks.lines().next() else { return Ok(()) };
+    let bytes = program::of(machine).ok_or_else(|| {
+        ProgramError::Lacks(format!(
+            "it is a machine of the type {machine}, and this mfsctl has no program for that type: use an mfsctl that has one; \
+             `mfsctl docs install` says how it is built"
+        ))
+    })?;
+    run(Request { stdin: bytes.to_vec(), ..Request::new(program::sent(bytes)) }).map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::engine::act::act;
+    use crate::engine::interrupt::Interrupt;
+    use crate::remote::fake::{FakeConnector, Reply};
+    use crate::remote::{Connect, Target};
+    use crate::step::Action;
+
+    /// On a node that says this of what it lacks, and fails the first command after that: how it ended, and what was run.
+    fn done(action: &Action, lacks: &str) -> (Result<(), String>, Vec<Request>) {
+        let fake = FakeConnector::new();
+        let host = fake.host("n");
+        host.on(|r| r.argv == program::lacks(), Reply::ok(lacks));
+        host.on_times(1, |r| r.argv.last().is_some_and(|word| word == "again"), Reply::exit(1, "not yet"));
+        let mut transport = fake.connect(&Target { name: "n".to_owned(), ..Target::default() }).unwrap();
+        let ended = act(action, transport.as_mut(), &Interrupt::default(), &|_| {});
+        (ended.map(drop).map_err(|error| error.to_string()), host.requests())
+    }
+
+    #[test]
+    fn it_is_sent_once_before_an_action_and_only_where_it_is_not() {
+        let call = || program::call(["chunks", "again"]);
+        let wait = Action::wait("x", call(), Duration::from_millis(1), Duration::from_secs(60));
+        let sent = |action: &Action, lacks: &str| {
+            let (ended, requests) = done(action, lacks);
+            assert_eq!(ended, Ok(()));
+            assert!(!requests.iter().flat_map(|r| &r.argv).any(|word| word.contains(&format!("{} chunks", program::CALL))));
+            requests.iter().map(|request| !request.stdin.is_empty()).collect::<Vec<_>>()
+        };
+        assert_eq!(sent(&wait, std::env::consts::ARCH), [false, true, false, false]);
+        assert_eq!(sent(&wait, ""), [false, false, false]);
+        assert_eq!(sent(&Action::run("x", ["true"]).require("so", call()), std::env::consts::ARCH), [false, true, false]);
+        assert_eq!(sent(&Action::run("x", ["true"]), std::env::consts::ARCH), [false]);
+        let (ended, requests) = done(&wait, "s390x");
+        assert!(ended.unwrap_err().contains("of the type s390x") && requests.len() == 1);
+    }
+}
