@@ -178,7 +178,7 @@ fn every_stage_and_check_that_a_text_names_is_one() {
     assert!(seen > 50, "only {seen} were found");
 }
 
-/// The same for the scripts on the nodes: they know each word that a page gives them.
+/// The same for the program on the nodes: it knows each word that a page gives it.
 #[test]
 fn every_command_for_the_nodes_is_one() {
     let calls = regex::Regex::new(r"\b(mfs-ha|mfs-alert) ([a-z][a-z-]*)").unwrap();
@@ -190,7 +190,7 @@ fn every_command_for_the_nodes_is_one() {
             let (main, known) = if &call[1] == "mfs-alert" {
                 ("crates/node/src/alerts/mod.rs", format!("\"{}\" => ", &call[2]))
             } else {
-                ("playbooks/files/mfs-ha/main.sh", format!(r"(?m)^\t(?:[a-z-]+ \| )*{}(?: \| [a-z-]+)*\) ", &call[2]))
+                ("crates/node/src/commands/usage.txt", format!(r"(?m)^  (?:[a-z-]+ \| )?{}(?: |$)", &call[2]))
             };
             let (main, known) = (fs::read_to_string(main).unwrap(), regex::Regex::new(&known).unwrap());
             if !known.is_match(&main) {

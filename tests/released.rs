@@ -160,7 +160,9 @@ fn names() {
             "rule" => health.contains(&format!("(\"{name}\", ")),
             "check" => health.contains(&format!("\"{name}\"")),
             "alert" | "setting" => program.contains(&format!("\"{name}\"")),
-            "answer" => [format!("\"{name}\""), format!("\"{name}="), format!("\\n{name}=")].iter().any(|said| program.contains(said)),
+            "answer" => [format!("\"{name}\""), format!("\"{name}="), format!("\\n{name}="), format!("}}{name}=")]
+                .iter()
+                .any(|said| program.contains(said)),
             "webhook" => message.contains(&format!("\"{name}\":")),
             _ => false,
         }

@@ -14,7 +14,7 @@ const RUST: &str = r####"(?s)//[^\n]*|/\*.*?\*/|r#".*?"#|r"[^"]*"|"((?:[^"\\]|\\
 /// Every text with a space in it: its file, its line and itself. Raw strings are scripts and samples.
 pub fn texts() -> Vec<(PathBuf, usize, String)> {
     let mut files = Vec::new();
-    for root in ["src", "crates/lab", "crates/moosefs", "crates/node", "crates/remote", "playbooks", "monitoring"] {
+    for root in ["src", "crates/lab", "crates/moosefs", "crates/node", "crates/remote", "crates/takeover", "playbooks", "monitoring"] {
         page::files(Path::new(root), &mut files);
     }
     let rust = Regex::new(RUST).unwrap();

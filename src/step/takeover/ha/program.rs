@@ -28,10 +28,7 @@ pub fn plan(view: &View) -> Result<Option<Action>, Refusal> {
         return Ok(None);
     }
     let program = of(&found.machine).ok_or_else(|| Refusal {
-        found: format!(
-            "{} is a machine of the type {}, and this mfsctl has no program for that type",
-            view.node.name, found.machine
-        ),
+        found: format!("{} is a machine of the type {}, and this mfsctl has no program for that type", view.node.name, found.machine),
         fix: "use an mfsctl that has one: `mfsctl docs install` says how it is built".to_owned(),
     })?;
     let install = script(INSTALL, &[HA_PROGRAM, &checksum(program), VERSION]);

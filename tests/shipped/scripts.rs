@@ -58,7 +58,7 @@ fn scripts_that_changed_are_a_new_generation() {
         std::fs::write(noted, format!("{} {sum}\n", own + 1)).unwrap();
         return;
     }
-    assert_eq!(before, now, "the program or its scripts have changed: run `UPDATE_DOCS=1 cargo test --test ha generation`");
+    assert_eq!(before, now, "the program or its scripts have changed: run `UPDATE_DOCS=1 cargo test --test shipped generation`");
 }
 
 #[test]

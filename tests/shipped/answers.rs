@@ -19,7 +19,8 @@ fn a_report_names_a_hold_as_it_was_typed() {
 #[test]
 fn a_side_is_read_or_says_why_not() {
     let node = Node::active();
-    std::fs::write(node.path("data/mfs/metadata.mfs.back"), b"MFSM 2.0\0\0\0\0\0\0\0\x13\x6b\x03\x1f\xca\xfe\x27\xe6\x3d[MFS EOF MARKER]").unwrap();
+    std::fs::write(node.path("data/mfs/metadata.mfs.back"), b"MFSM 2.0\0\0\0\0\0\0\0\x13\x6b\x03\x1f\xca\xfe\x27\xe6\x3d[MFS EOF MARKER]")
+        .unwrap();
     node.write("data/mfs/changelog.1.mfs", "17: 1700000000|CREATE(1,a)\n");
     node.write("data/mfs/changelog.0.mfs", "18: 1700000001|CREATE(1,b)\n19: 17000");
     let found = side::parse(&node.tells(&["side"])).unwrap();

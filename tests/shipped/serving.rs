@@ -5,6 +5,7 @@ use crate::sandbox::{Node, text};
 /// Exit status and first line, where a connection to the virtual address ends like this.
 fn asked(node: &Node, address: &str, question: &[&str]) -> (i32, String) {
     node.write("bin/bash", &format!("#!/bin/sh\necho 'connect: {address}'\nexit 1\n"));
+    node.executable("bin/bash");
     let out = node.sent(include_str!("../../playbooks/files/mfs-serving.sh"), question);
     assert!(out.stderr.is_empty(), "{}", text(&out.stderr));
     (out.status.code().unwrap(), text(&out.stdout).lines().next().unwrap().to_owned())
