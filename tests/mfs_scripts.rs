@@ -413,9 +413,9 @@ fn no_script_but_those_of_apt_syncs_a_single_file_with_sync() {
         let text = fs::read_to_string(&path).unwrap();
         let found = text.lines().find(|line| !line.trim_start().starts_with('#') && call.is_match(line));
         assert!(found.is_none() || path.to_str().unwrap().contains("apt"), "{}: {found:?}", path.display());
-        read += usize::from(text.contains("flush"));
+        read += usize::from(text.starts_with("#!"));
     }
-    assert!(read > 5, "the scripts are elsewhere");
+    assert!(read > 10, "the scripts are elsewhere");
 }
 
 /// At each moment one of both places has all metadata, and what was cut off is finished by the next run.

@@ -5,8 +5,8 @@
 #   --lacks          says the type of the machine where there is none
 #   --sent SUM SIZE  standard input has it, for a node where there is none
 version=$0 me=$(id -u) found=''
-# The second place is for a disk that is full or read-only, and for other users than root; the third for noexec on both.
-places=${MFS_RESTORE_PLACES:-/var/lib/mfsctl/program /dev/shm/mfsctl-program-$me /usr/local/lib/mfsctl}
+# The second place is for a disk that is full or read-only, and for other users than root; the others for noexec on both.
+places=${MFS_RESTORE_PLACES:-/var/lib/mfsctl/program /dev/shm/mfsctl-program-$me /usr/local/lib/mfsctl /var/tmp/mfsctl-program-$me}
 
 # Anybody can make a directory in /dev/shm.
 own() { [ "$(stat -c %u -- "$1" 2>/dev/null)" = "$me" ]; }
@@ -38,7 +38,7 @@ take() {
 		rm -f -- "$draft"
 		return 1
 	done
-	echo "mfsctl's program cannot be written and run in any of $places: free $(($2 / 1048576 + 1)) MiB in one of them" >&2
+	echo "mfsctl's program cannot be written and run in any of $places: free $(($2 / 1048576 + 1)) MiB in one of them that is not mounted with noexec" >&2
 	return 1
 }
 

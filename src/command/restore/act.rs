@@ -85,6 +85,7 @@ pub fn restore(operation: &mut Operation, args: &Args, backups: &[Source]) -> Re
         let (node, dir, [free, room]) = (&target.name, layout::RESTORE_DIR, [free, room].map(report::format::bytes));
         report::say(&format!("warning: {node}: the restore needs about {room} in {dir}, and /var has {free} free: make room first"));
     }
+    look::refuse_unread(&seen.state, &seen.unreachable)?;
     refuse_closed(operation, &gates, &[])?;
     refuse_refused(operation, &[&whole])?;
     if args.dry_run {

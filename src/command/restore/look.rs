@@ -137,6 +137,14 @@ fn site(cluster: &Cluster, node: &Node, transport: &mut dyn Transport) -> std::r
     restore::parse(cluster, node, &answers).map_err(|e| e.to_string())
 }
 
+/// A metalogger deletes its copy when it meets an older master. One that runs where nothing could be read would not be stopped before that.
+pub fn refuse_unread(state: &ClusterState, unreachable: &[(String, String)]) -> Result<()> {
+    let runs = |name: &str| step::facts_of(state, name).is_some_and(|facts| facts.moosefs.runs("mfsmetalogger"));
+    let Some((name, why)) = unreachable.iter().find(|(name, _)| runs(name)) else { return Ok(()) };
+    Err(Error::refused(format!("{name}: its metalogger runs, and its copy cannot be read: {why}"))
+        .hint(format!("to restore without that copy, run `systemctl stop moosefs-metalogger` on {name}, and save its directory")))
+}
+
 /// The sources on nodes. Of a volume whose sides are connected one side is enough: the one that could be read.
 fn of_nodes(cluster: &Cluster, state: &ClusterState, sites: &BTreeMap<String, Site>) -> Vec<Source> {
     let mut sources = Vec::new();
@@ -238,6 +246,16 @@ mod tests {
 
     fn site(run: &str, age: u64, installed: bool) -> Site {
         Site { state: RestoreState { run: Some(run.to_owned()), age, installed, ..RestoreState::default() }, ..Site::default() }
+    }
+
+    #[test]
+    fn a_metalogger_that_cannot_be_read_must_not_run() {
+        let mut world = step::testing::World::new();
+        let unreachable = [("node2".to_owned(), "no program for that type".to_owned())];
+        assert!(refuse_unread(&world.state, &unreachable).is_ok());
+        world.runs("node2", "mfsmetalogger");
+        assert!(refuse_unread(&world.state, &[]).is_ok());
+        assert_eq!(refuse_unread(&world.state, &unreachable).unwrap_err().exit_code(), 3);
     }
 
     #[test]

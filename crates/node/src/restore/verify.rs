@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+use rustix::process::{getegid, geteuid};
+
 use super::master::{Master, Scratch};
 use super::system::{self, Programs};
 use super::{Result, gather};
@@ -16,12 +18,13 @@ const LAST_WORDS: usize = 2000;
 pub fn verify(place: &Path, seconds: u64) -> Result<String> {
     let programs = Programs::of_user();
     let master = Master::here(&programs)?;
-    let user = match system::is_root() {
-        true if programs.ask("id", &["mfs"]).is_ok() => "mfs".to_owned(),
-        true => "nobody".to_owned(),
-        false => programs.ask("id", &["-un"])?,
+    let (user, group) = if system::is_root() {
+        let user = if programs.ask("id", &["mfs"]).is_ok() { "mfs" } else { "nobody" };
+        (user.to_owned(), programs.ask("id", &["-gn", user])?)
+    } else {
+        // They may have no names, as in a container.
+        (geteuid().as_raw().to_string(), getegid().as_raw().to_string())
     };
-    let group = if system::is_root() { programs.ask("id", &["-gn", &user]) } else { programs.ask("id", &["-gn"]) }?;
     programs.give(place, &format!("{user}:{group}"))?;
     let scratch = Scratch { dir: place.join("data"), log: place.join("log"), user, group };
     let status = master.restore(&scratch, seconds)?;

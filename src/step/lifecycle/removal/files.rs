@@ -54,7 +54,7 @@ shift
 rmdir -- "$@" 2>/dev/null
 if [ -d /run/systemd/system ]; then systemctl daemon-reload; systemctl reset-failed 'mfs-*' 'moosefs-*' keepalived.service 2>/dev/null; fi
 if [ -d /var/lib/mfs-ha ]; then find /var/lib/mfs-ha -mindepth 1 -maxdepth 1 ! -name split-brain ! -name set-aside -exec rm -rf {} +; rmdir /var/lib/mfs-ha 2>/dev/null; fi
-rm -rf /var/lib/mfsctl/pending /var/lib/mfsctl/program && { rmdir /var/lib/mfsctl 2>/dev/null || :; }"#
+rm -rf /var/lib/mfsctl/pending /var/lib/mfsctl/program /usr/local/lib/mfsctl /dev/shm/mfsctl-program-0 /var/tmp/mfsctl-program-0 && { rmdir /var/lib/mfsctl 2>/dev/null || :; }"#
 );
 
 pub fn plan(view: &View) -> Outcome {
