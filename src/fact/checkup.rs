@@ -68,7 +68,7 @@ if [ -n "$4" ]; then
   { iptables -S INPUT; nft list ruleset; } 2>/dev/null | head -n 400 | while IFS= read -r line; do echo "rule $line"; done
 fi
 if [ -e /sys/fs/selinux/enforce ] && command -v ausearch >/dev/null 2>&1; then
-  LC_ALL=C timeout 10 ausearch --input-logs -m avc -ts today 2>/dev/null | grep -E 'denied .*(comm="(keepalived|mfs|drbd)|mfs-ha|path="[^"]*/mfs)' |
+  LC_ALL=C timeout 10 ausearch --input-logs -m avc -ts today 2>/dev/null | grep -E 'denied .*(comm="(keepalived|mfs|drbd|program")|mfs-ha|path="[^"]*/mfs)' |
     grep -vE 'denied +[{] (setsched|sys_nice|[gs]etpgid|signal) [}] .*comm="keepalived"' |
     sed -E 's/^.*denied +//; s/ (pid|ino)=[0-9]+//g; s/ +/ /g' | sort -u | tail -n 5 | while IFS= read -r line; do echo "denial $line"; done
 fi

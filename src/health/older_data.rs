@@ -32,7 +32,8 @@ pub fn would_count(entry: &Entry, report: &ClusterReport, node: &NodeView) -> bo
     let has_votes = |node: &NodeView| node.agent.as_ref().is_some_and(|agent| agent.note.contains(HOLDS_VOTES));
     let serves = |node: &NodeView| node.is_primary() == Some(true) && node.master_running == Some(true);
     let is_newest = match *entry {
-        pair::DRBD_DISKLESS | pair::DRBD_DISK_FAILED if has_votes(node) => true,
+        // Without its peer it takes DRBD down.
+        pair::DRBD_DISKLESS | pair::DRBD_DISK_FAILED | pair::DRBD_DOWN | pair::DRBD_UNCONFIGURED if has_votes(node) => true,
         // As after a boot. `provision` refuses a new disk then.
         pair::DRBD_DOWN | pair::DRBD_STANDALONE | pair::DRBD_UNCONFIGURED | pair::DRBD_DISKLESS => {
             node.local.as_ref().is_some_and(|local| local.lacks_newest)

@@ -415,6 +415,12 @@ fn advice_fits_the_circumstances() {
             booted_without_newest(r);
             r.node_mut("node1").drbd = None;
         }),
+        // Its disk failed, and can still be read.
+        ("drbd-down", "`mfsctl restore-meta --list`", "provision", |r| {
+            without_newest(r);
+            let node = r.node_mut("node1");
+            (node.drbd, node.volume_mounted, node.master_running) = (None, Some(false), Some(false));
+        }),
         ("drbd-down", "`mfsctl provision --limit node2 --only storage,drbd`", "restore-meta", |r| r.node_mut("node2").drbd = None),
         // The metadata were restored on the other one. Until both are in sync the votes of before are noted here.
         ("drbd-diskless", "`mfsctl provision --limit node1 --only storage,drbd`", "restore-meta", |r| {

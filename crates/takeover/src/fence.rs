@@ -56,6 +56,10 @@ impl Core {
             let token = fence.token;
             return self.peer_is_back(token);
         }
+        // Votes were won meanwhile: by a person, or by DRBD's handler while this program stood still.
+        if self.notes.votes.is_some_and(|votes| votes != fence.token) {
+            return self.end_fence(true);
+        }
         let (token, again, left) = (fence.token, fence.again, fence.until.saturating_sub(now));
         fence.again = false;
         if self.seen.primary() && left == 0 {

@@ -201,6 +201,8 @@ impl Core {
         let serves = idle && self.memory.wish == Wish::Master && self.seen.listens && self.by_right() && self.surely_newest();
         match self.seen.role {
             Role::Primary if serves && !self.seen.address => self.act(Action::Do(Step::Address)),
+            // With the volume mounted it is Primary, also where DRBD could not be asked.
+            Role::Unknown if self.seen.mounted => {}
             Role::Secondary | Role::Unknown if self.seen.address => self.act(Action::Do(Step::DropAddress)),
             _ => {}
         }

@@ -139,7 +139,7 @@ fn site(cluster: &Cluster, node: &Node, transport: &mut dyn Transport) -> std::r
 
 /// A metalogger deletes its copy when it meets an older master. One that runs where nothing could be read would not be stopped before that.
 pub fn refuse_unread(state: &ClusterState, unreachable: &[(String, String)]) -> Result<()> {
-    let runs = |name: &str| step::facts_of(state, name).is_some_and(|facts| facts.moosefs.runs("mfsmetalogger"));
+    let runs = |name: &str| facts_of(state, name).is_some_and(|facts| facts.moosefs.runs("mfsmetalogger"));
     let Some((name, why)) = unreachable.iter().find(|(name, _)| runs(name)) else { return Ok(()) };
     Err(Error::refused(format!("{name}: its metalogger runs, and its copy cannot be read: {why}"))
         .hint(format!("to restore without that copy, run `systemctl stop moosefs-metalogger` on {name}, and save its directory")))
@@ -250,7 +250,7 @@ mod tests {
 
     #[test]
     fn a_metalogger_that_cannot_be_read_must_not_run() {
-        let mut world = step::testing::World::new();
+        let mut world = crate::step::testing::World::new();
         let unreachable = [("node2".to_owned(), "no program for that type".to_owned())];
         assert!(refuse_unread(&world.state, &unreachable).is_ok());
         world.runs("node2", "mfsmetalogger");

@@ -13,7 +13,7 @@ const CURSOR: &str = "journalctl -n 1 -o cat --show-cursor --no-pager | sed -n '
 pub const DISK_FAILS: &str =
     "read -r up _ </proc/uptime; echo ${up%.*} >/run/mfs-ha/restarted; pkill -KILL -x mfsmaster; drbdadm detach --force mfs";
 /// 0 when it has stepped down after that, and has the votes.
-pub const STEPPED_DOWN: &str = "test -s /var/lib/mfs-ha/holding && grep -q ro:Secondary /proc/drbd";
+pub const STEPPED_DOWN: &str = "test -s /var/lib/mfs-ha/holding && ! grep -q ro:Primary /proc/drbd";
 
 /// Waits until the standby says that it could take over, and keepalived agrees.
 fn ready(a: &Arena, node: &str, seconds: u64) -> Done {
@@ -160,7 +160,7 @@ pub fn newest_disk_fails(a: &Arena, r: &Roles) -> Done {
     let gave_up = a.until("it steps down, and has the votes", 60, || a.sh(&r.active, STEPPED_DOWN).is_ok());
     a.sh(&r.standby, "drbdadm up mfs")?;
     // In a fault because the witnesses name the other one; or unfit, where that one has let go of it.
-    let refusal = "mfs-ha status | grep -E '^why=.*(no disk now|Outdated)'";
+    let refusal = "mfs-ha status | grep -E '^why=.*(no disk now|newer data)'";
     let refused = a.until("the old data are refused", 60, || a.sh(&r.standby, refusal).is_ok());
     let advice = a.world.mfsctl(&["status", "--format", "json"], 120).out;
     let serves = a.sh(&r.standby, "grep -q ro:Primary /proc/drbd").is_ok();

@@ -159,7 +159,9 @@ impl Machine {
     /// All but what mfsmaster's pulse tells.
     pub fn look(&mut self, settings: &Settings, volume: &Volume) -> Seen {
         let point = &settings.mount_point;
-        let mounted = mounted(self.mounts.borrow_mut().text(uptime(), || self.read("mounts")), point) == Some(&settings.device);
+        // On a standby whatever is mounted there is in the way of the next takeover, and has to go.
+        let counts = |source: &str| source == settings.device || volume.role() != Role::Primary;
+        let mounted = mounted(self.mounts.borrow_mut().text(uptime(), || self.read("mounts")), point).is_some_and(counts);
         if self.slice.is_none() {
             self.slice = slice(&settings.sys);
         }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use takeover::{Action, Input, Ms, Reply, Token, Verb};
 
-use super::{Event, Service};
+use super::{Duty, Event, Service};
 use crate::look::aside;
 use crate::machine::uptime;
 use crate::settings::Settings;
@@ -53,8 +53,14 @@ impl Service {
             return self.next.push_back(Input::Answer { question, witness, reply: Reply::Silent });
         };
         match verb {
-            // It gets its word now: the words tell which claim is the newer.
-            Verb::Claim | Verb::Seize => drop(self.tokens.word(token)),
+            Verb::Claim | Verb::Seize => {
+                // It gets its word now: the words tell which claim is the newer.
+                let word = self.tokens.word(token);
+                // The agent of earlier scripts may still run, and would release these votes as left over.
+                if self.duty != Duty::Service {
+                    self.files.put("claiming", &format!("{} {word}", uptime() / 1000));
+                }
+            }
             Verb::Release if self.asking.held == Some(token) => self.asking.release = Some(question),
             _ => {}
         }

@@ -47,7 +47,9 @@ pub fn command(settings: &Settings, words: &[String]) -> Option<ExitCode> {
 fn alone(job: Job, work: fn(Job) -> Result<(), String>) -> Result<(), String> {
     // Its own directory must not keep the volume busy.
     let _ = std::env::set_current_dir("/");
-    let lock = Lock::within(&job.settings, ROLE, 60).ok_or("the worker is busy")?;
+    // The service has the lock for one step at a time, and its mark for all of them. It removes the mark of one that was killed.
+    let idle = !job.noted("busy") || !wake(&job.settings) || within(60, || !job.noted("busy"));
+    let lock = idle.then(|| Lock::within(&job.settings, ROLE, 60)).flatten().ok_or("the worker is busy")?;
     let (ends, interrupted) = (job.clone(), job.clone());
     signals::when_interrupted(move || {
         tidy(&interrupted);

@@ -66,7 +66,12 @@ pub fn plan(view: &View) -> Outcome {
     // only when it reads its settings.
     let listens = |port| facts.network.listener(vip, port).is_some();
     if running && listens(port_for_chunkservers(view.cluster)) && !listens(takeover::master_port(view.cluster)) {
-        actions.rotate_left(1);
+        if restart {
+            // The takeover waits for that port as for a start, and allows no restart meanwhile.
+            actions.insert(0, Action::run("make mfsmaster open its new port", [at::HA_SCRIPT, "reload-master"]));
+        } else {
+            actions.rotate_left(1);
+        }
     }
     Outcome::from_actions(actions, format!("serves at {vip}"))
 }

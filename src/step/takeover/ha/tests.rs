@@ -539,6 +539,8 @@ fn a_new_port_for_clients_is_read_before_anybody_waits_for_it() {
     assert!(first(&world).starts_with("wait until"), "it loads its metadata");
     world.listens("node1", 9420);
     assert_eq!(first(&world), "make mfsmaster read its settings again");
+    world.pending.insert(at::MARK_MASTER_RESTART.to_owned());
+    in_order(&titles(&world.plan("node1", step("master-serving"))), &["open its new port", "wait until", "restart mfsmaster"]);
 }
 
 #[test]

@@ -130,6 +130,55 @@ fn drbd_gets_its_answer_where_the_service_ends_or_hangs() {
     }
 }
 
+/// Its own question is still open then, and its time is over.
+#[test]
+fn a_service_that_stood_still_does_not_reboot_a_master_that_got_the_votes_meanwhile() {
+    let (witnesses, one) = without_its_peer("Primary");
+    one.set("FENCE_WAIT=4");
+    witnesses.deafen_all(true);
+    let (service, mut fence) = (started(&one), one.spawn(&["fence"]));
+    let signal = |signal: &str| assert!(Command::new("kill").args([signal, &service.0.id().to_string()]).status().unwrap().success());
+    logs(&one, "fence: asked as Primary");
+    signal("-STOP");
+    witnesses.deafen_all(false);
+    assert_eq!(fence.0.wait().unwrap().code(), Some(4), "{}", one.read("log"));
+    // What keeps the agent of earlier scripts from releasing them.
+    assert!(one.read("run/claiming").ends_with(&format!(" {}", one.read("var/holding"))));
+    witnesses.deafen_all(true);
+    std::thread::sleep(std::time::Duration::from_secs(5));
+    signal("-CONT");
+    looks(&one, 4);
+    assert!(!one.read("log").contains("SELF-FENCE"), "{}", one.read("log"));
+    assert_eq!(one.says("holding"), "yes");
+}
+
+/// As where drbdsetup fails once.
+#[test]
+fn a_master_that_serves_keeps_its_address_while_drbd_cannot_be_asked() {
+    let (node, _service) = elected("");
+    node.write("proc/drbd", "");
+    looks(&node, 3);
+    assert_eq!(calls(&node, "ip addr del"), 0, "{}", node.read("log"));
+}
+
+#[test]
+fn a_person_waits_for_all_steps_of_a_demotion() {
+    let (node, _service) = elected("");
+    // The address goes without the lock.
+    let ip =
+        node.read("bin/ip").replace("case $1 in\n-o)", "while [ \"$2\" = del ] && [ ! -e \"$S/go\" ]; do sleep 0.1; done\ncase $1 in\n-o)");
+    node.write("bin/ip", &ip);
+    node.notify("backup");
+    node.until("the address is being removed", |n| calls(n, "ip addr del") > 0);
+    assert_eq!(node.status(&["hold", "600"]), 0);
+    let mut open = node.spawn(&["open-volume"]);
+    looks(&node, 1);
+    node.write("go", "");
+    assert!(open.0.wait().unwrap().success(), "{}", node.read("log"));
+    logs(&node, "demote: done");
+    assert_eq!((node.says("role"), node.says("mounted")), ("Primary".to_owned(), "yes".to_owned()));
+}
+
 /// Whoever promotes or demotes this node has the lock: one that was killed left only its mark.
 #[test]
 fn it_stands_back_for_a_person_until_that_one_ends() {

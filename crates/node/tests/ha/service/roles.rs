@@ -215,3 +215,22 @@ fn what_keepalived_hears_is_corrected_whoever_wrote_it() {
     node.write("run/health", "0\n");
     has(&node, "run/health", "1");
 }
+
+#[test]
+fn a_standby_unmounts_whatever_is_in_the_place_of_the_volume() {
+    let node = Node::alone("node2");
+    node.write("run/wish", "backup\n");
+    node.write("proc/mounts", &format!("tmpfs {} tmpfs rw 0 0\n", node.path("data").display()));
+    let _service = node.service();
+    node.until("it is unmounted", |node| node.read("proc/mounts").is_empty());
+}
+
+/// mfsctl advises by this reason to keep the other disk.
+#[test]
+fn an_outdated_standby_without_its_peer_names_the_newer_data() {
+    let node = Node::alone("node2");
+    node.drbd("cs:WFConnection ro:Secondary/Unknown ds:Outdated/DUnknown C r-----");
+    node.write("var/older", "yes\n");
+    let _service = node.service();
+    node.until("it says so", |node| node.read("run/why").contains("has newer data than this one"));
+}
