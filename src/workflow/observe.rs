@@ -174,7 +174,15 @@ fn from_elsewhere(cluster: &Cluster, nodes: &[NodeView], fleet: &mut Fleet) -> M
     let asked: BTreeSet<String> =
         Some(reachable(others)).filter(|some: &BTreeSet<_>| !some.is_empty()).unwrap_or_else(|| reachable(masters));
     let mut silent = "no node could be reached".to_owned();
-    let said = fleet.each(&asked, |_, slot, _| ask_master(cluster, &[cluster.vip.address], slot.open().ok_or("the connection is lost")?));
+    let connector = fleet.connector();
+    let said = fleet.each(&asked, |node, slot, _| {
+        let said = ask_master(cluster, &[cluster.vip.address], slot.open().ok_or("the connection is lost")?);
+        // Who goes on with this node must not take it for unreachable: a restore would leave its copy out.
+        if slot.keep_alive().is_err() {
+            let _ = slot.connect(connector, node);
+        }
+        said
+    });
     for (through, answer) in said {
         match answer {
             Ok((address, report)) => return MasterAnswer::Answered { through, address, report },
