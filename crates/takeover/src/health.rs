@@ -69,7 +69,11 @@ impl Core {
                 first(&[
                     (self.lacks_changes(), "the peer has newer data"),
                     (!fit, "the disk, or replication, is not fit to take over"),
-                    (seen.in_sync() && self.memory.peer_named, "the peer is about to give back its votes"),
+                    // One that is elected needs none beside its peer: it would only be sent away in the middle of its promotion.
+                    (
+                        seen.in_sync() && self.memory.peer_named && self.memory.wish != Wish::Master,
+                        "the peer is about to give back its votes",
+                    ),
                     (!self.memory.age_asked && self.lists.all() != 0, "the witnesses are asked how old its data are"),
                     (!seen.connected() && !votes && !self.quorum_seen(), CUT_OFF),
                 ])

@@ -195,17 +195,20 @@ pub fn answers_lost(a: &Arena, r: &Roles) -> Done {
     active_power_cut(a, &Roles { active, standby })
 }
 
-/// The active node's disk fails while no witness answers, so that its heir goes on without votes. Then both lose power, and the failed disk works
-/// again: only its own note tells that its data are older.
+/// The active node's disk fails while no witness answers: its heir waits for them. Then both lose power, the witnesses lose their votes, and the
+/// failed disk works again: only its own note tells that its data are older.
 pub fn failed_disk_is_back(a: &Arena, r: &Roles) -> Done {
     WITNESSES.iter().try_for_each(|witness| a.sh(witness, "systemctl stop mfs-witness.socket").map(drop))?;
     a.sh(&r.active, DISK_FAILS)?;
-    let moved = a.serves(&r.standby, 90);
+    a.pause(15);
+    let waited = a.sh(&r.standby, "! grep ro:Primary /proc/drbd");
+    WITNESSES.iter().try_for_each(|witness| a.sh(witness, "systemctl start mfs-witness.socket").map(drop))?;
+    let moved = waited.and_then(|_| a.serves(&r.standby, 120));
     // What only that one has.
     a.pause(10);
     crash(a, &r.standby)?;
     crash(a, &r.active)?;
-    WITNESSES.iter().try_for_each(|witness| a.sh(witness, "systemctl start mfs-witness.socket").map(drop))?;
+    WITNESSES.iter().try_for_each(|witness| a.sh(witness, "rm -f /var/lib/mfs-witness/mfs").map(drop))?;
     boot(a, &r.active)?;
     a.pause(40);
     let serves = a.sh(&r.active, "grep -q ro:Primary /proc/drbd").is_ok();
