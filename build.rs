@@ -53,7 +53,7 @@ fn build(target: &str, version: &str, out: &Path) -> Result<(), Box<dyn Error>> 
         let arch = target.split('-').next().unwrap_or_default();
         fs::copy(own.join(target).join("node/examples/mfs-ha"), out.join(format!("program-{arch}")))?;
     } else if said.contains("find library -lc") || said.contains("cannot find -lc") {
-        println!("cargo::error=the program for the masters is static, and libc.a for {target} is missing: install libc6-dev (Debian),");
+        println!("cargo::error=the program for the nodes is static, and libc.a for {target} is missing: install libc6-dev (Debian),");
         println!("cargo::error=or glibc-static (Enterprise Linux; from 8 on it is in the repository powertools or crb)");
     } else {
         said.lines().for_each(|line| println!("cargo::error={line}"));
@@ -67,7 +67,7 @@ fn version() -> io::Result<String> {
     while let Some(path) = open.pop() {
         if path.is_dir() {
             open.extend(fs::read_dir(path)?.flatten().map(|entry| entry.path()));
-        } else if path.extension().is_some_and(|end| end == "rs" || end == "toml") {
+        } else if path.extension().is_some_and(|end| end == "rs" || end == "toml" || end == "txt") {
             files.push(path);
         }
     }

@@ -1,1 +1,1 @@
-# Generation of these scripts: 34
+# Generation of these scripts: 35

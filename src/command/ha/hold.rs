@@ -19,7 +19,7 @@ use crate::workflow::nodes;
 use crate::workflow::operation::{self, Operation};
 use crate::workflow::takeover::layers;
 
-/// Longest hold, as the script on the nodes has it.
+/// Longest hold, as the program on the nodes has it.
 const LONGEST: Duration = Duration::from_secs(3600);
 /// Shortest hold worth the name.
 const SHORTEST: Duration = Duration::from_secs(60);
