@@ -170,8 +170,10 @@ fn a_receiver_that_is_refused_does_not_stop_the_others() {
     let mails = server.wait(2, 30);
     assert!(mails.iter().all(|m| m.to == ["ops@example.com"]), "{mails:?}");
     assert!(mails[1].text().contains("second") && !mails[1].text().contains("first"));
+    // The server has the mail before the sender knows.
+    node.until("nothing waits for the good one", |n| !n.says(&["queue"]).contains("ops@"));
     let queue = node.says(&["queue"]);
-    assert!(queue.contains("gone@example.com: 2 since") && queue.contains("550 5.1.1") && !queue.contains("ops@"), "{queue}");
+    assert!(queue.contains("gone@example.com: 2 since") && queue.contains("550 5.1.1"), "{queue}");
     drop(worker);
 }
 

@@ -180,7 +180,8 @@ fn health_by_state() {
             ("", "Connected ro:Secondary/Primary ds:UpToDate/UpToDate", ""),
             ("", "SyncTarget ro:Secondary/Primary ds:Inconsistent/UpToDate", "the disk is Inconsistent"),
             ("", "StandAlone ro:Secondary/Unknown ds:UpToDate/DUnknown", "replication is StandAlone"),
-            ("", "WFConnection ro:Secondary/Unknown ds:Outdated/DUnknown", "the disk is Outdated"),
+            // mfsctl advises by this reason to keep the other disk.
+            ("", "WFConnection ro:Secondary/Unknown ds:Outdated/DUnknown", "the disk of node2 has newer data than this one"),
             ("", "WFConnection ro:Secondary/Unknown ds:UpToDate/DUnknown", cut_off),
             ("", "Connected ro:Primary/Secondary ds:Diskless/UpToDate", "the disk is Diskless"),
             ("", "Connected ro:Primary/Secondary ds:UpToDate/UpToDate", ""),
@@ -223,14 +224,4 @@ fn a_standby_unmounts_whatever_is_in_the_place_of_the_volume() {
     node.write("proc/mounts", &format!("tmpfs {} tmpfs rw 0 0\n", node.path("data").display()));
     let _service = node.service();
     node.until("it is unmounted", |node| node.read("proc/mounts").is_empty());
-}
-
-/// mfsctl advises by this reason to keep the other disk.
-#[test]
-fn an_outdated_standby_without_its_peer_names_the_newer_data() {
-    let node = Node::alone("node2");
-    node.drbd("cs:WFConnection ro:Secondary/Unknown ds:Outdated/DUnknown C r-----");
-    node.write("var/older", "yes\n");
-    let _service = node.service();
-    node.until("it says so", |node| node.read("run/why").contains("has newer data than this one"));
 }
