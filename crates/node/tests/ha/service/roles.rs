@@ -180,6 +180,7 @@ fn health_by_state() {
             ("", "Connected ro:Secondary/Primary ds:UpToDate/UpToDate", ""),
             ("", "SyncTarget ro:Secondary/Primary ds:Inconsistent/UpToDate", "the disk is Inconsistent"),
             ("", "StandAlone ro:Secondary/Unknown ds:UpToDate/DUnknown", "replication is StandAlone"),
+            ("", "Connected ro:Secondary/Primary ds:Outdated/UpToDate", "the disk is Outdated"),
             // mfsctl advises by this reason to keep the other disk.
             ("", "WFConnection ro:Secondary/Unknown ds:Outdated/DUnknown", "the disk of node2 has newer data than this one"),
             ("", "WFConnection ro:Secondary/Unknown ds:UpToDate/DUnknown", cut_off),
@@ -194,6 +195,10 @@ fn health_by_state() {
             node.fake("dmesg", ":");
             node.write("addresses", &node.read("addresses"));
             node.drbd(&format!("cs:{state} C r-----"));
+            // As the service notes it at its first look.
+            if state.contains("ds:Outdated") {
+                node.write("var/older", "yes\n");
+            }
             let _service = start(&node);
             let out = node.ha(&["check"]);
             let expected = if why.is_empty() { (0, String::new()) } else { (1, format!("not healthy: {why}\n")) };
