@@ -160,7 +160,8 @@ fn bare(w: &World) {
         ("traces", "grep -rl mfsctl /etc /usr/local /var/lib --exclude-dir=dpkg --exclude-dir=apt || :".to_owned()),
         ("units", "systemctl list-units --no-legend --plain 'moosefs*' 'mfs*' 'keepalived*' 'drbd*' || :".to_owned()),
         ("units at boot", "systemctl list-unit-files --no-legend --state=enabled 'moosefs*' 'mfs*' 'keepalived*' 'drbd*' || :".to_owned()),
-        ("processes", "pgrep -l 'mfs|keepalived' || :".to_owned()),
+        // An idle worker of the kernel keeps the name of its last queue.
+        ("processes", "pgrep -l 'mfs|keepalived' | grep -v ' kworker/' || :".to_owned()),
         ("mounts", "grep -E '[/#]mfs|drbd' /proc/mounts || :".to_owned()),
     ];
     for node in NODES {

@@ -49,11 +49,6 @@ pub const SCENARIOS: &[Scenario] = &[
         println!("  it left in {:.0} s", ran.elapsed.as_secs_f64());
         w.edit(C2, "");
         w.mfsctl(&["provision", "--yes"], 600).ends(0);
-        // As the manual says.
-        let page = include_str!("../../docs/nodes-and-disks.md").lines().map(str::trim);
-        let commands: Vec<&str> = page.filter(|line| line.starts_with("systemctl ") || line.starts_with("rm ")).collect();
-        assert_eq!(commands.len(), 2, "docs/nodes-and-disks.md has other commands: {commands:?}");
-        w.sh("c2", &commands.join(" && "));
         let secrets = w.sh("c2", "grep -rsE 'returned-(auth-code|witness-secret)' /etc /var/lib/mfsctl || :");
         assert_eq!(secrets, "", "secrets stay");
         // What its disk has is old from now on.

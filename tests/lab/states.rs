@@ -12,6 +12,8 @@ const ALWAYS: &[&str] = &["witnesses-few", "protocol-open", "meta-export-open", 
 
 pub const SCENARIOS: &[Scenario] = &[
     ("healthy_and_nothing_else", |w| {
+        // Nobody takes alerts here: after ten minutes that is a finding.
+        w.cut_out("notify:", "chunkservers:");
         w.up();
         w.mfsctl(&["provision", "--yes"], 900).ends(0);
         w.wait("m1", SYNCED, 180);

@@ -65,9 +65,11 @@ pub const SCENARIOS: &[Scenario] = &[
         let known = w.lab().known_hosts();
         let text = fs::read_to_string(&known).unwrap();
         let (m1, m2) = (key_of(&text, "172.16.1.41"), key_of(&text, "172.16.1.42"));
-        w.with_file(&known, &m1, &m2, DRY, 120).ends(4).says(&["HOST KEY CHANGED", "m1"]);
+        // The other master is refused a new volume beside one that is not seen.
+        w.with_file(&known, &m1, &m2, DRY, 120).ends(3).says(&["m1: HOST KEY CHANGED"]);
         // Also where new keys are welcome.
-        w.with_file(&known, &m1, &m2, &["provision", "--dry-run", "--accept-new-host-keys"], 120).ends(4).says(&["HOST KEY CHANGED"]);
+        let (cs, welcome) = (key_of(&text, "172.16.1.43"), ["provision", "--dry-run", "--accept-new-host-keys"]);
+        w.with_file(&known, &cs, &m2, &welcome, 120).ends(4).says(&["cs: HOST KEY CHANGED"]);
     }),
     ("a_host_key_never_seen", |w| {
         let known = w.lab().known_hosts();
