@@ -106,6 +106,7 @@ pub const SCENARIOS: &[Scenario] = &[
         assert_eq!((["node1", "node2"].map(|node| old(w, node)), chunkservers()), before);
         for node in ["node1", "node2"] {
             w.sh(node, "systemctl -q is-active keepalived && ! systemctl -q is-active mfs-ha && [ ! -e /var/lib/mfsctl/adopted ]");
+            w.sh(node, "[ ! -e /usr/local/lib/mfs-ha/program ]");
         }
         w.wait("node1", "ip -o -4 addr | grep -q ' 172.16.0.47/32'", 30);
         assert_eq!(w.try_sh("node6", "cat /root/errors", 20).0, 1, "the client saw an error");

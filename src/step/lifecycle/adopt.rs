@@ -67,6 +67,8 @@ fn keep(view: &View) -> Outcome {
         .into_iter()
         .chain(configuration)
         .chain(written.iter().map(String::as_str).filter(own))
+        // Last: an undo that is cut off calls it again while the script is there.
+        .chain([at::HA_PROGRAM])
         .collect();
     let keep = act("keep the present files under /var/lib/mfsctl/adopted", &words);
     if role.0 == Stage::BegunStandby {
