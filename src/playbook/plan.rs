@@ -228,6 +228,11 @@ mod tests {
             let hosts = plan.hosts.iter().filter(|host| host.takes_turns_in("chunkservers"));
             assert_eq!(hosts.map(|host| host.node.as_str()).collect::<Vec<_>>(), in_turn);
         }
+        // The program waits for their turn.
+        world.facts("node4").program.machine = "s390x".to_owned();
+        let plan = plan(&playbook, &world.cluster, &world.state, &scope, &RunOptions::default()).unwrap();
+        let refused = plan.hosts.iter().filter_map(|host| Some(host.refusal()?.2.found.as_str()));
+        assert_eq!(refused.collect::<Vec<_>>(), ["node4 is a machine of the type s390x, and this mfsctl has no program for that type"]);
     }
 
     /// Else clients would be mounted while nobody serves yet.

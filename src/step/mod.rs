@@ -195,8 +195,16 @@ pub fn plan(step: &StepDef, view: &View) -> Outcome {
                 format!("find it in the kernel's log there (`dmesg`); {first}pull it out or restart the machine, and run this again"),
             )
         }
-        None => (step.plan)(view),
+        None => with_program((step.plan)(view), view),
     }
+}
+
+/// What calls the program is refused in the plan where there is none for the node, not in the middle of a run.
+fn with_program(outcome: Outcome, view: &View) -> Outcome {
+    let calls = matches!(&outcome, Outcome::Do(actions) if actions.iter().any(Action::calls_program));
+    let found = &view.facts.program;
+    let lacks = calls && !found.machine.is_empty() && found.version.as_deref() != Some(takeover::ha::program::VERSION);
+    takeover::ha::program::carried(view).err().filter(|_| lacks).map_or(outcome, Outcome::Refused)
 }
 
 impl View<'_> {

@@ -47,7 +47,9 @@ pub fn questions(cluster: &Cluster, node: &Node) -> Vec<Question> {
         questions.extend(drbd::ask(cluster, node));
         questions.extend([network::ask(), takeover::ask(), maintenance::ask(), journal::ask()]);
     }
-    if node.is(Role::Master) || node.is(Role::Metalogger) || layout::takeover::is_witness(cluster, node) {
+    if [Role::Master, Role::Metalogger, Role::Chunkserver].into_iter().any(|role| node.is(role))
+        || layout::takeover::is_witness(cluster, node)
+    {
         questions.push(program::ask());
     }
     questions

@@ -22,15 +22,21 @@ said=$("$draft" version 2>&1) && [ "$said" = "$3" ] || { echo "it does not run h
 replace 0755 root:root"#
 );
 
+/// This mfsctl's program for that node.
+pub fn carried(view: &View) -> Result<&'static [u8], Refusal> {
+    let machine = &view.facts.program.machine;
+    of(machine).ok_or_else(|| Refusal {
+        found: format!("{} is a machine of the type {machine}, and this mfsctl has no program for that type", view.node.name),
+        fix: "use an mfsctl that has one: `mfsctl docs install` says how it is built".to_owned(),
+    })
+}
+
 pub fn plan(view: &View) -> Result<Option<Action>, Refusal> {
     let found = &view.facts.program;
     if found.version.as_deref() == Some(VERSION) {
         return Ok(None);
     }
-    let program = of(&found.machine).ok_or_else(|| Refusal {
-        found: format!("{} is a machine of the type {}, and this mfsctl has no program for that type", view.node.name, found.machine),
-        fix: "use an mfsctl that has one: `mfsctl docs install` says how it is built".to_owned(),
-    })?;
+    let program = carried(view)?;
     let install = script(INSTALL, &[HA_PROGRAM, &checksum(program), VERSION]);
     let verb = if found.version.is_none() { "write" } else { "change" };
     Ok(Some(Action::run(format!("{verb} {HA_PROGRAM}"), install).input(program).within(Duration::from_secs(300))))
