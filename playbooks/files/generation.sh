@@ -1,1 +1,1 @@
-# Generation of these scripts: 35
+# Generation of these scripts: 36

@@ -110,7 +110,7 @@ fn takeover(command: &str, words: &[String]) -> ExitCode {
         }
     };
     alert::places(&settings);
-    let of_systemd = matches!(command, "worker" | "serve" | "before-master" | "exec-master" | "bring-up");
+    let of_systemd = matches!(command, "worker" | "before-master" | "exec-master" | "bring-up");
     OF_A_PERSON.store(!of_systemd, Ordering::Relaxed);
     let _ = std::fs::create_dir_all(&settings.run);
     if !settings.var.is_dir() {

@@ -71,7 +71,7 @@ impl Task {
 }
 
 /// Does it in a thread of its own, or gives it back where the machine has none.
-pub fn aside<F: FnOnce() + Send + 'static>(work: F) -> Result<(), F> {
+pub fn in_thread<F: FnOnce() + Send + 'static>(work: F) -> Result<(), F> {
     let (give, take) = std::sync::mpsc::sync_channel::<F>(1);
     let _ = thread::Builder::new().spawn(move || take.recv().map(|work| work()));
     give.send(work).map_err(|unsent| unsent.0)

@@ -121,7 +121,8 @@ impl Core {
 
     /// Without its peer, a master that serves by right does not step down at once: nobody else could serve, and large metadata take minutes to load.
     fn outlasts_rival(&mut self) -> bool {
-        let alone = self.seen.primary() && !self.seen.connected() && self.seen.runs;
+        // One that was started by hand only listens.
+        let alone = self.seen.primary() && !self.seen.connected() && (self.seen.runs || self.seen.listens);
         if self.rival == Rival::No && alone {
             if self.memory.wish == Wish::Fault {
                 // Only keepalived sees a fault, as of a cable that is out for a moment.

@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use crate::program::run;
 
-/// The last value of a key; none without one. With the line ends of Windows, too: MooseFS reads them.
+/// The last value of a key; none without one. Indented, or with the line ends of Windows, too: MooseFS reads them.
 pub fn value(file: &Path, key: &str) -> Option<String> {
     let text = String::from_utf8_lossy(&fs::read(file).ok()?).into_owned();
-    let values = text.lines().filter_map(|line| line.strip_prefix(key)?.trim_start_matches([' ', '\t']).strip_prefix('='));
+    let values = text.lines().filter_map(|line| line.trim_start().strip_prefix(key)?.trim_start_matches([' ', '\t']).strip_prefix('='));
     let last = values.map(|value| value.split_whitespace().next().unwrap_or_default().to_owned()).next_back();
     last.filter(|value| !value.is_empty())
 }
@@ -54,7 +54,7 @@ mod tests {
     fn the_last_value_counts() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("cfg");
-        fs::write(&file, "# DATA_PATH = /no\nDATA_PATH = /one\nDATA_PATHS=/x\nDATA_PATH\t=\t/two\r\nEMPTY =\n").unwrap();
+        fs::write(&file, "# DATA_PATH = /no\nDATA_PATH = /one\nDATA_PATHS=/x\n \tDATA_PATH\t=\t/two\r\nEMPTY =\n").unwrap();
         assert_eq!(
             [value(&file, "DATA_PATH").as_deref(), value(&file, "EMPTY").as_deref(), value(&file, "NONE").as_deref()],
             [Some("/two"), None, None]

@@ -31,10 +31,11 @@ impl Volume {
 
     pub fn link(&self) -> Link {
         match self.connection.as_str() {
-            "StandAlone" => Link::StandAlone,
+            // Also on the way there: who is disconnected by a person has not waited for the peer.
+            "StandAlone" | "Disconnecting" => Link::StandAlone,
             "Connected" => Link::Connected,
-            "" | "Disconnecting" | "Unconnected" | "Timeout" | "BrokenPipe" | "NetworkFailure" | "ProtocolError" | "TearDown"
-            | "WFConnection" | "WFReportParams" | "Connecting" | "Unconfigured" => Link::Connecting,
+            "" | "Unconnected" | "Timeout" | "BrokenPipe" | "NetworkFailure" | "ProtocolError" | "TearDown" | "WFConnection"
+            | "WFReportParams" | "Connecting" | "Unconfigured" => Link::Connecting,
             _ => Link::Syncing,
         }
     }
@@ -115,6 +116,10 @@ pub fn of_nine(events: &str, peer: &str) -> Volume {
             _ => {}
         }
     }
+    // On its way up it has neither disk nor connection, which version 8 calls Unconfigured: no disk has failed.
+    if volume.role == "Secondary" && matches!((volume.disk.as_str(), volume.connection.as_str()), ("" | "Diskless", "" | "StandAlone")) {
+        return Volume::default();
+    }
     // People and mfsctl read the words of version 8.
     match (volume.connection.as_str(), replication) {
         ("Connected", "Established" | "Off") => {}
@@ -153,7 +158,18 @@ mod tests {
         assert_eq!((volume.disk(), volume.peer_disk()), (Disk::Inconsistent, Disk::UpToDate));
         assert_eq!(of_nine(text, "another"), volume);
         assert_eq!(of_nine(&text.replace("connection:Connected", "connection:Connecting"), "m2").connection, "WFConnection");
-        let alone = of_nine(text.lines().next().unwrap(), "m2");
-        assert_eq!([alone.role, alone.peer_role, alone.peer_disk], ["Secondary", "Unknown", "DUnknown"]);
+    }
+
+    #[test]
+    fn version_9_is_not_up_until_it_has_a_disk_or_a_connection() {
+        let resource = "exists resource name:mfs role:Secondary suspended:no\n";
+        let shown = |disk: &str, connection: &str| {
+            let peer = format!("exists connection name:mfs peer-node-id:1 conn-name:m2 connection:{connection} role:Unknown\n");
+            of_nine(&format!("{resource}{peer}exists device name:mfs volume:0 minor:0 disk:{disk}\n"), "m2")
+        };
+        assert_eq!([of_nine(resource, "m2"), shown("Diskless", "StandAlone")], [Volume::default(), Volume::default()]);
+        for up in [shown("UpToDate", "StandAlone"), shown("Diskless", "Connecting")] {
+            assert_eq!([up.role, up.peer_role, up.peer_disk], ["Secondary", "Unknown", "DUnknown"]);
+        }
     }
 }

@@ -214,7 +214,7 @@ impl Machine {
     }
 }
 
-fn processes(proc: &Path) -> Vec<u32> {
+pub fn processes(proc: &Path) -> Vec<u32> {
     let entries = fs::read_dir(proc).into_iter().flatten().flatten();
     entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect()
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use takeover::{Action, Input, Ms, Reply, Token, Verb};
 
 use super::{Duty, Event, Service};
-use crate::look::aside;
+use crate::look::in_thread;
 use crate::machine::uptime;
 use crate::settings::Settings;
 use crate::witness::{self, Question};
@@ -83,7 +83,7 @@ impl Service {
             }
         };
         let in_turn = ask.clone();
-        if aside(move || ask(patience)).is_err() {
+        if in_thread(move || ask(patience)).is_err() {
             in_turn(patience.min(IN_TURN));
         }
     }

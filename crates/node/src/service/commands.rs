@@ -22,7 +22,7 @@ pub fn command(settings: &Settings, words: &[String]) -> Option<ExitCode> {
     let word = |at: usize| words.get(at).map_or("", String::as_str);
     let ask = |request| decided(settings, request);
     Some(match (word(0), word(1)) {
-        ("worker" | "serve", _) => life::serve(settings),
+        ("worker", _) => life::serve(settings),
         // Units of earlier versions still start it.
         ("agent", _) => loop {
             thread::park();

@@ -12,6 +12,7 @@ use std::time::Duration;
 use rustix::net::{AddressFamily, SocketAddrUnix, SocketFlags, SocketType};
 
 use super::Event;
+use crate::files::one_line;
 use crate::settings::Settings;
 
 /// The exit status, and words for who asked.
@@ -49,10 +50,6 @@ const PLAIN: [(&str, Request); 10] = [
     ("reconcile", Request::Reconcile),
     ("stop-all", Request::StopAll),
 ];
-
-pub fn one_line(text: &str) -> String {
-    text.replace(char::is_control, " ")
-}
 
 impl Request {
     fn line(&self) -> String {

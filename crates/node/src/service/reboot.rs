@@ -9,7 +9,7 @@ use std::time::Duration;
 use takeover::{Input, News};
 
 use super::Service;
-use crate::look::aside;
+use crate::look::in_thread;
 use crate::{alert, log, program};
 
 impl Service {
@@ -24,8 +24,8 @@ impl Service {
         };
         // Neither the journal nor a disk that is stuck must hold it up.
         let (words, file) = (format!("SELF-FENCE: {why}"), self.settings.var.join("self-fence.log"));
-        let _ = aside(move || log(&words));
-        let _ = aside(move || {
+        let _ = in_thread(move || log(&words));
+        let _ = in_thread(move || {
             if let Ok(mut file) = OpenOptions::new().append(true).create(true).open(file) {
                 let _ = writeln!(file, "{} {why}", jiff::Timestamp::now().strftime("%Y-%m-%dT%H:%M:%S"));
                 let _ = file.sync_all();

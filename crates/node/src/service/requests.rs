@@ -225,7 +225,7 @@ impl Service {
         for waiting in std::mem::take(&mut self.requests.waiting) {
             match (self.answer(&waiting), &waiting.line) {
                 (None, _) => self.requests.waiting.push(waiting),
-                (Some((status, words)), Some(line)) => drop(line::tell(line, &format!("{status} {}\n", line::one_line(&words)))),
+                (Some((status, words)), Some(line)) => drop(line::tell(line, &format!("{status} {}\n", crate::files::one_line(&words)))),
                 (answer, None) => self.requests.own = answer,
             }
         }

@@ -6,7 +6,7 @@ use takeover::{Input, Ms, News, Person, Step, Wish};
 
 use super::{Duty, Event, Service};
 use crate::log;
-use crate::look::aside;
+use crate::look::in_thread;
 use crate::machine::uptime;
 use crate::space::after_full;
 use crate::steps::Way;
@@ -77,7 +77,7 @@ impl Service {
     /// A machine without memory, or with too many processes, may give a thread later.
     pub(super) fn begin_steps(&mut self) {
         for (step, since, run) in std::mem::take(&mut self.work.waiting) {
-            match aside(run) {
+            match in_thread(run) {
                 Ok(()) => {}
                 Err(run) if uptime() < since + NO_THREAD => self.work.waiting.push((step, since, run)),
                 Err(_) => drop(self.events.send(Event::Ended(step, Err("this machine starts no thread".to_owned())))),
@@ -95,7 +95,7 @@ impl Service {
             self.work.mends = false;
             self.files.forget("mending");
             let settings = Arc::clone(&self.settings);
-            let _ = ok && aside(move || after_full::end(&settings)).is_ok();
+            let _ = ok && in_thread(move || after_full::end(&settings)).is_ok();
         }
         self.told.failed = result.err().unwrap_or_default();
         // Others tell of a step of the role: a fault, or the reboot.

@@ -4,8 +4,6 @@ use std::fs::File;
 use std::io::Write;
 use std::process::ExitCode;
 use std::sync::Arc;
-use std::thread;
-use std::time::Duration;
 
 use takeover::Step;
 
@@ -131,18 +129,12 @@ fn reload_master(job: &Job) -> Result<(), String> {
     unit::systemctl(job, 120, &["reload"]).map_err(|said| format!("systemctl reload failed: {said}"))
 }
 
-/// In place of the command of drbd@RESOURCE.service. A slow machine exceeds the 5 s that drbdadm gives each command.
+/// In place of the command of drbd@RESOURCE.service.
 fn bring_up(job: &Job) -> Result<(), String> {
-    for tried in 0..3 {
-        if tried > 0 {
-            thread::sleep(Duration::from_secs(2));
-        }
-        match replication::adjust(job) {
-            Ok(()) => return Ok(()),
-            Err(why) => job.log(&why),
-        }
-    }
-    Err("failed; the agent tries again".to_owned())
+    replication::bring_up(job).map_err(|why| {
+        job.log(&why);
+        "failed; the agent tries again".to_owned()
+    })
 }
 
 fn wait_serving(job: &Job, seconds: &str) -> ExitCode {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::job::Job;
-use crate::{files, program};
+use crate::{files, machine, program};
 
 const USES_VOLUME: &str = "which uses the volume";
 
@@ -19,8 +19,8 @@ pub fn signal(process: u32, signal: Signal) -> bool {
 
 /// Names and kills those whose directory in /proc shows that. Gives whether there were any.
 fn kill_each(job: &Job, why: &str, is: impl Fn(&Path) -> bool) -> bool {
-    let entries = fs::read_dir(&job.settings.proc).into_iter().flatten().flatten();
-    let processes = entries.filter_map(|entry| Some((entry.file_name().to_str()?.parse::<u32>().ok()?, entry.path())));
+    let proc = &job.settings.proc;
+    let processes = machine::processes(proc).into_iter().map(|process| (process, proc.join(process.to_string())));
     let found: Vec<_> = processes.filter(|(process, dir)| *process != 1 && *process != std::process::id() && is(dir)).collect();
     for (process, dir) in &found {
         // The command line of a process that waits for a disk may wait with it.

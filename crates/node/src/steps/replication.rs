@@ -144,8 +144,19 @@ pub fn adjust(job: &Job) -> Result<(), String> {
     Ok(())
 }
 
+/// A slow machine exceeds the 5 s that drbdadm gives each command. Left before it connects, the resource would pass for one that a person has
+/// disconnected.
+pub fn bring_up(job: &Job) -> Result<(), String> {
+    for _ in 0..2 {
+        let Err(why) = adjust(job) else { return Ok(()) };
+        job.log(&why);
+        std::thread::sleep(Duration::from_secs(2));
+    }
+    adjust(job)
+}
+
 pub fn up(job: &Job) -> Result<(), String> {
-    adjust(job)?;
+    bring_up(job)?;
     job.forget("gave-up");
     // With a unit that stays failed, it would come up again after a person has taken it down.
     let _ = call(10, "systemctl", &["reset-failed", &format!("drbd@{}.service", job.settings.resource), "drbd.service"]);

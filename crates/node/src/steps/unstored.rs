@@ -4,7 +4,7 @@
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
 use std::net::TcpStream;
-use std::path::PathBuf;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
 use std::thread;
@@ -38,9 +38,9 @@ struct Enough {
     base: String,
     /// The version after all changes.
     next: u64,
-    /// The changelog being written, and a line in it that is older than all that comes after them.
-    log: PathBuf,
-    from: u64,
+    /// Where a line begins in the changelog being written that is older than all that comes after them. None is written until the first change
+    /// after a store.
+    from: Option<u64>,
 }
 
 /// While it is there, mfsmaster is ended as soon as it begins to store.
@@ -90,8 +90,7 @@ fn look(job: &Job) -> Option<Enough> {
     stream.set_read_timeout(Some(PATIENCE)).ok()?;
     let info = Master::info(&mut stream).ok().filter(|info| info.metadata_version > 0)?;
     let best = base::best(data, None).0.filter(|best| info.metadata_version.saturating_sub(best.version) <= MOST_CHANGES)?;
-    let log = data.join("changelog.0.mfs");
-    let from = changes::last_line(&log).map_or(0, |(from, _)| from);
+    let from = changes::last_line(&data.join("changelog.0.mfs")).ok().map(|(from, _)| from);
     let clock = Clock::start();
     let changes = changes::read(data, best.version).ok().filter(|changes| changes.next >= info.metadata_version)?;
     // Milliseconds. The next start looks at the changes as this did, and replays a million in a second.
@@ -103,7 +102,6 @@ fn look(job: &Job) -> Option<Enough> {
         process,
         base: best.name,
         next: changes.next,
-        log,
         from,
     })
 }
@@ -120,7 +118,7 @@ fn end_before_store(job: &Job, enough: &Enough, wanted: impl Fn() -> bool) {
         thread::sleep(Duration::from_millis(10));
     }
     let version = u64::from_be_bytes(version);
-    if reached(enough) != Some(version) {
+    if reached(&job.settings.data_path, enough) != Some(version) {
         return job.log(&format!("metadata: the changes on the volume do not lead to version {version}: all metadata are stored"));
     }
     // A store that is complete has another name.
@@ -131,11 +129,11 @@ fn end_before_store(job: &Job, enough: &Enough, wanted: impl Fn() -> bool) {
 }
 
 /// The version after the changes that were written since the look; none where one is missing or damaged.
-fn reached(enough: &Enough) -> Option<u64> {
+fn reached(data: &Path, enough: &Enough) -> Option<u64> {
     let mut next = enough.next;
-    // None is there until the first change after a store.
-    let Ok(mut file) = File::open(&enough.log) else { return (enough.from == 0).then_some(next) };
-    file.seek(SeekFrom::Start(enough.from)).ok()?;
+    // mfsmaster renames its changelogs before it stores; with `BACK_LOGS = 0` it deletes them.
+    let Ok(mut file) = File::open(data.join("changelog.1.mfs")) else { return enough.from.is_none().then_some(next) };
+    file.seek(SeekFrom::Start(enough.from.unwrap_or(0))).ok()?;
     let mut lines = Lines::new(file, u64::MAX);
     while let Some(taken) = lines.take().ok()? {
         let change = Line::read(&lines.line).filter(|change| taken.ended && change.id <= next)?;

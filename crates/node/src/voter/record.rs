@@ -2,9 +2,7 @@
 
 use std::fs::{self, File};
 use std::path::Path;
-use std::time::{Duration, Instant};
-
-use rustix::fs::{FlockOperation, flock};
+use std::time::Duration;
 
 use super::{Answer, BUSY, FAILED, NONE, Question, Settings};
 use crate::{files, log};
@@ -53,14 +51,8 @@ pub(super) fn answer(settings: &Settings, question: &Question) -> Result<Answer,
 }
 
 fn lock(path: &Path) -> Result<File, u8> {
-    let (file, begin) = (File::create(path).map_err(|_| FAILED)?, Instant::now());
-    while flock(&file, FlockOperation::NonBlockingLockExclusive).is_err() {
-        if begin.elapsed() >= LOCK_WAIT {
-            return Err(BUSY);
-        }
-        std::thread::sleep(Duration::from_millis(5));
-    }
-    Ok(file)
+    let file = File::create(path).map_err(|_| FAILED)?;
+    files::locks(&file, LOCK_WAIT).then_some(file).ok_or(BUSY)
 }
 
 /// Where the disk takes no record a claim gets no answer, so a look gets none either.

@@ -75,7 +75,7 @@ pub fn note_end(settings: &Settings) {
 /// That command may come a moment after the look. systemd before 232 (EL7) tells it nothing.
 fn how_it_ended(settings: &Settings, seen_at: u64) -> String {
     let note = settings.run.join("ended");
-    for _ in 0..20 {
+    for _ in 0..50 {
         if let Some((at, how)) = files::first_line(&note).as_deref().and_then(|line| line.split_once(' '))
             && at.parse().is_ok_and(|at: u64| seen_at <= at + 5)
         {

@@ -54,7 +54,8 @@ impl Replication {
             _ => "lost",
         };
         self.told_synced = state == "synced" && state == before;
-        if state == before {
+        // A loss that nobody can be told of is told when alerts are installed.
+        if state == before || (state != "synced" && !at.settings.alerts.is_dir()) {
             return;
         }
         let up = !at.volume.role.is_empty();

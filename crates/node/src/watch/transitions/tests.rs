@@ -26,7 +26,7 @@ struct World {
 impl World {
     fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let text = format!("NODE=m1 PEER=m2 VIP=127.0.0.1 MASTER_PORT=1 RUN={}", dir.path().display());
+        let text = format!("NODE=m1 PEER=m2 VIP=127.0.0.1 MASTER_PORT=1 RUN={0} ALERTS={0}", dir.path().display());
         let settings = Arc::new(Settings::parse(&text).unwrap());
         Self { dir, settings, replication: Replication::default(), votes: false, healthy: true, down: false }
     }

@@ -48,7 +48,7 @@ fn the_one_with_the_votes_connects_again_where_its_peer_waits() {
         if waited {
             node.lost("Secondary")
         } else {
-            node.drbd(STANDS_ALONE)
+            node.drbd(&STANDS_ALONE.replace("StandAlone", "Disconnecting"))
         }
         let service = started(&node);
         looks(&node, 1);

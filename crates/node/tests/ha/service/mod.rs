@@ -36,10 +36,16 @@ fn without_its_peer(role: &str) -> (Witnesses, Node) {
 
 /// The same, when it is elected and serves, and all of them name it.
 fn with_votes() -> (Witnesses, Node, Running) {
+    with_votes_after(|_| {})
+}
+
+/// The same, changed like this before its service begins.
+fn with_votes_after(change: impl FnOnce(&Node)) -> (Witnesses, Node, Running) {
     let witnesses = Witnesses::new(3);
     let node = witnesses.node("node1");
     node.serving();
     node.write("run/wish", "master\n");
+    change(&node);
     let service = started(&node);
     has(&node, "run/health", "0");
     node.lost("Primary");

@@ -149,6 +149,14 @@ fn the_one_with_the_votes_serves_on_until_it_is_elected_again() {
     assert_eq!((role(&one).as_str(), one.read("log").matches("serving on for").count()), ("Secondary", 2));
 }
 
+/// As in an adoption, before its move.
+#[test]
+fn so_does_a_master_that_was_started_by_hand() {
+    let (_witnesses, one, _service) = with_votes_after(|node| node.write("proc/5000000/cgroup", "0::/system.slice/ssh.service\n"));
+    one.notify("fault");
+    logs(&one, "this node is healthy and node2 is away: serving on for 15 s at most");
+}
+
 /// Where the masters do not see each other for long, the standby is out for minutes at a time. The active one may die as soon as they do.
 #[test]
 fn the_fault_of_a_standby_that_was_refused_ends_when_its_reason_does() {

@@ -35,7 +35,8 @@ fn sized(node: &Node, mib: u64) {
 }
 
 /// The active node of a planned move, changed like this, steps down. It has 20 changes since the last store, which took two minutes. Asked to stop,
-/// mfsmaster writes the changes in `last`, and begins a store of two seconds with the version in `header`. Gives whether it was killed in it.
+/// mfsmaster writes the changes in `last`, renames its changelog unless it `keeps-none`, and begins a store of two seconds with the version in
+/// `header`. Gives whether it was killed in it.
 fn is_killed(change: impl Fn(&Node)) -> (bool, String) {
     let node = Node::active();
     let mut master = Running(Command::new("sleep").arg("60").spawn().unwrap());
@@ -50,7 +51,8 @@ fn is_killed(change: impl Fn(&Node)) -> (bool, String) {
     node.write("run/switchover", "node2 mfsctl\n");
     node.write("last", "");
     node.write("header", "MFSM 2.0\0\0\0\0\0\0\0\u{15}");
-    let stores = r#"cat "$S/last" >>"$S/data/mfs/changelog.0.mfs"; cp "$S/header" "$S/data/mfs/metadata.mfs.back.tmp"; sleep 2"#;
+    let stores = r#"log=$S/data/mfs/changelog; cat "$S/last" >>"$log.0.mfs"; mv "$log.0.mfs" "$log.1.mfs"
+        [ ! -e "$S/keeps-none" ] || rm "$log.1.mfs"; cp "$S/header" "$S/data/mfs/metadata.mfs.back.tmp"; sleep 2"#;
     first(&node, "systemctl", &format!("[ \"$1\" != stop ] || {{ {stores}; }}"));
     change(&node);
     does(&node, "demote");
@@ -110,4 +112,10 @@ fn a_change_that_does_not_reach_the_volume_at_the_last_moment_is_stored() {
         });
         assert_eq!((killed, log.contains("do not lead to version 23: all metadata are stored")), (whole, !whole), "{last}: {log}");
     }
+}
+
+#[test]
+fn a_changelog_that_mfsmaster_deletes_at_its_end_is_not_enough() {
+    let (killed, log) = is_killed(|node| node.write("keeps-none", ""));
+    assert!(!killed && log.contains("do not lead to version 21"), "{log}");
 }

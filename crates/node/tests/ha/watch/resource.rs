@@ -34,6 +34,15 @@ fn a_resource_that_did_not_come_up_at_boot_is_brought_up() {
 }
 
 #[test]
+fn a_bring_up_that_fails_before_it_connects_is_not_left_so() {
+    let node = Node::alone("node1");
+    node.drbd("cs:Unconfigured");
+    node.fake("drbdadm", r#"echo " 0: cs:StandAlone ro:Secondary/Unknown ds:UpToDate/DUnknown" >"$S/proc/drbd"; exit 20"#);
+    let _service = node.service();
+    node.until("it is tried again", |n| n.read("calls").matches("drbdadm adjust mfs").count() > 1);
+}
+
+#[test]
 fn a_resource_that_a_package_or_its_unit_took_down_is_brought_up_but_not_a_persons() {
     let (by_hand, _service) = taken_down(|_| ());
     by_hand.until("it is judged", |n| n.read("run/was-up") == "taken down\n");
