@@ -79,7 +79,8 @@ mod tests {
         for line in ["3.0.117", "4.57.5"] {
             let dir = tempfile::tempdir().unwrap();
             let captured = format!("{}/tests/fixtures/activity/{line}-oplog", env!("CARGO_MANIFEST_DIR"));
-            std::fs::copy(captured, dir.path().join(".oplog")).unwrap();
+            // No process of this computer has such a number: its name would split the rows.
+            std::fs::write(dir.path().join(".oplog"), std::fs::read_to_string(captured).unwrap().replace(" pid:", " pid:9999999")).unwrap();
             let rows = parse(&printed(&ask(&dir.path().display().to_string()).script)).unwrap();
             let row = |operation: &str| rows.iter().find(|row| row.operation == operation).unwrap_or_else(|| panic!("{line}: {rows:?}"));
             assert!(rows.iter().all(|row| row.user == "root" && row.operations > 0.0));
