@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use super::arena::{Arena, MASTERS, READER, VIP, WRITER, epoch};
 use super::client::Client;
+use super::report::median;
 use super::{cluster, setting};
 
 type Done = Result<(), String>;
@@ -307,11 +308,6 @@ impl<'a, 'b> Naive<'a, 'b> {
     }
 }
 
-fn median(mut values: Vec<f64>) -> Option<f64> {
-    values.sort_by(f64::total_cmp);
-    values.get(values.len().checked_sub(1)? / 2).copied()
-}
-
 /// Something that has a limit: a time, or its ratio to the time of a peer.
 struct Limit {
     what: String,
@@ -336,13 +332,13 @@ impl Limit {
 fn verdict(found: &BTreeMap<&str, Vec<Round>>, wanted: &dyn Fn(&str) -> bool) -> bool {
     let of = |name: &str| found.get(name).map(Vec::as_slice).unwrap_or_default();
     // Writes that never went on are the longest gap.
-    let gap = |name: &str| median(of(name).iter().map(|r| r.gap.unwrap_or(HANGS.as_secs_f64())).collect());
+    let gap = |name: &str| median(of(name).iter().map(|r| r.gap.unwrap_or(HANGS.as_secs_f64())));
     // Without loading: the time of that very round is taken off.
-    let net = |name: &str| median(of(name).iter().filter_map(|r| Some(r.gap.unwrap_or(HANGS.as_secs_f64()) - r.load?)).collect());
+    let net = |name: &str| median(of(name).iter().filter_map(|r| Some(r.gap.unwrap_or(HANGS.as_secs_f64()) - r.load?)));
     let word = |value: Option<f64>| value.map_or_else(|| "-".to_owned(), |v| format!("{v:.1}"));
     println!("\n{:<16} {:>5} {:>11} {:>11} {:>13} {:>6} {:>6}", "", "runs", "gap, s", "loading, s", "gap - load, s", "never", "lost");
     for (name, rounds) in found {
-        let load = median(rounds.iter().filter_map(|r| r.load).collect());
+        let load = median(rounds.iter().filter_map(|r| r.load));
         let never = rounds.iter().filter(|r| r.gap.is_none()).count();
         let lost: u64 = rounds.iter().map(|r| r.lost).sum();
         println!("{name:<16} {:>5} {:>11} {:>11} {:>13} {never:>6} {lost:>6}", rounds.len(), word(gap(name)), word(load), word(net(name)));
@@ -353,7 +349,7 @@ fn verdict(found: &BTreeMap<&str, Vec<Round>>, wanted: &dyn Fn(&str) -> bool) ->
     let limit = |what: &str, needs, ours, peer, most| Limit { what: format!("{what}{size}"), needs, ours, peer, most };
     let floor = Some(("mfsmaster restarted in place", gap("floor")));
     let pair = |name: &str| Some(("hand-made pair", gap(name)));
-    let detected = median(of("hung").iter().filter_map(|r| r.detected).collect());
+    let detected = median(of("hung").iter().filter_map(|r| r.detected));
     let limits = [
         limit("planned move", &["planned", "floor"], gap("planned"), floor, if files >= MANY { 1.0 } else { OVER_FLOOR }),
         limit("planned, without loading", &["planned"], net("planned"), None, PLANNED),

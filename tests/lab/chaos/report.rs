@@ -6,11 +6,11 @@ use std::path::Path;
 
 use super::arena::{Outcome, Scenario};
 
-/// The middle value; 0 without values.
-pub fn median(values: impl Iterator<Item = f64>) -> f64 {
+/// Of an even number the mean of the two in the middle.
+pub fn median(values: impl Iterator<Item = f64>) -> Option<f64> {
     let mut values: Vec<f64> = values.collect();
     values.sort_by(f64::total_cmp);
-    values.get(values.len() / 2).copied().unwrap_or(0.0)
+    Some(values.get(values.len().checked_sub(1)? / 2)?.midpoint(values[values.len() / 2]))
 }
 
 /// One line about a run.
@@ -50,10 +50,10 @@ pub fn scenarios(known: &[Scenario], outcomes: &[Outcome]) -> String {
             runs.iter().map(|o| o.lost).sum::<u64>(),
             most(|o| o.claims.two_primaries),
             most(|o| o.claims.frozen_primary),
-            median(runs.iter().map(|o| o.gap)),
+            median(runs.iter().map(|o| o.gap)).unwrap_or_default(),
             most(|o| o.gap),
             most(|o| o.longest),
-            median(runs.iter().map(|o| o.healthy)),
+            median(runs.iter().map(|o| o.healthy)).unwrap_or_default(),
             runs.iter().filter(|o| !o.wrong.is_empty()).count(),
         );
     }
@@ -83,7 +83,7 @@ fn totals(outcomes: &[Outcome]) -> String {
         outcomes.len(),
         outcomes.iter().map(|o| o.records).sum::<u64>(),
         outcomes.iter().map(|o| o.lost).sum::<u64>(),
-        median(outcomes.iter().map(|o| o.gap)),
+        median(outcomes.iter().map(|o| o.gap)).unwrap_or_default(),
         wrong.len(),
         if wrong.is_empty() { "" } else { "\n" },
         wrong.concat(),
