@@ -83,8 +83,11 @@ torn() {
 if [ -n "$6" ]; then
   # What was downloaded beside the metadata fills a gap. The newest are read first, as many as there is time for.
   had=$(tail -q -n 1 -- "$6"/changelog_ml_back.[01].mfs 2>/dev/null | cut -d: -f1 | sort -n | tail -n 1)
-  timeout 5 awk -F: -v had="$had" 'FNR == 1 { last = 0 }
-    /^[0-9]+: / { if (last && $1 > last + 1 && $1 > had + 1 && told++ < 100) { print "gap", $1, FILENAME; fflush() }; last = $1 }' \
+  # A change behind half a number has a number that is too high: the next line tells where the gap ends.
+  timeout 5 awk -F: -v had="$had" 'function tell() { if (gap > had + 1 && told++ < 100) { print "gap", gap, file; fflush() }; gap = 0 }
+    FNR == 1 { tell(); last = 0; file = FILENAME }
+    /^[0-9]+: / { if ($1 < gap) gap = $1; tell(); if (last && $1 > last + 1) gap = $1; last = $1 }
+    END { tell() }' \
     "$6"/changelog_ml.[0-9].mfs "$6"/changelog_ml.[12][0-9].mfs 2>/dev/null
 fi
 data=$5

@@ -45,7 +45,7 @@ fn the_question_runs_here_on_files_of_its_own() {
         ("changelog.2.mfs", "2: 1|A()\n3: 1|B("),
         ("changelog_ml.0.mfs", "43: 1|A()\n\0\0\0 1|A()\n46: 1|A()\n47: 1|A(48: 1|A()\n49: 1|A()\n50: 1|A()\n"),
         ("changelog_ml_back.0.mfs", "44: 1|A()\n45: 1|A()\n"),
-        ("changelog_ml.1.mfs", "41: 1|A()\n42: 1|B()\n"),
+        ("changelog_ml.1.mfs", "38: 1|A()\n340: 1|A()\n41: 1|A()\n42: 1|B()\n"),
         ("changelog_ml.2.mfs", "1: 1|A()\n"),
         (".mfsmaster_info.txt", "AUTH_CODE = x\n"),
         ("packaged.mfsctl-previous", "# AUTH_CODE = x\n"),
