@@ -135,6 +135,8 @@ pub const SCENARIOS: &[Scenario] = &[
         all_tell(w, &["metalogger-behind", "node-full"], 1);
         w.lab().fill(&standby, "/", true).unwrap();
         follow(w, "metalogger-behind");
+        // These are not appended to the line that the full disk cut short.
+        w.sh("cl", "rm /mnt/mfs/behind/1 /mnt/mfs/behind/2 && sleep 2");
         until_only(w, ALWAYS);
     }),
     ("address_and_master_apart", |w| {

@@ -41,6 +41,7 @@ pub const RESTORE_DIR: &str = "/var/lib/mfsctl-restore";
 pub const RESTORE_UNDER_WAY: &str = "/var/lib/mfsctl-restore/under-way";
 pub const CGI_DROP_IN: &str = "/etc/systemd/system/moosefs-cgiserv.service.d/mfsctl.conf";
 pub const CHUNKSERVER_DROP_IN: &str = "/etc/systemd/system/moosefs-chunkserver.service.d/mfsctl.conf";
+pub const METALOGGER_DROP_IN: &str = "/etc/systemd/system/moosefs-metalogger.service.d/mfsctl.conf";
 
 pub const MASTER_UNIT: &str = "moosefs-master.service";
 pub const METALOGGER_UNIT: &str = "moosefs-metalogger.service";
@@ -117,7 +118,7 @@ pub fn files(cluster: &Cluster, node: &Node) -> Vec<String> {
         add(if cluster.moosefs.version == VersionLine::V4 { &[GUI_CFG, CGI_DROP_IN] } else { &[CGI_DROP_IN] });
     }
     if node.is(Role::Metalogger) {
-        add(&[METALOGGER_CFG, metalogger_dir(node), RESTORE_UNDER_WAY]);
+        add(&[METALOGGER_CFG, METALOGGER_DROP_IN, metalogger_dir(node), RESTORE_UNDER_WAY]);
     }
     if node.is(Role::Chunkserver) {
         add(&[CHUNKSERVER_CFG, HDD_CFG, CHUNKSERVER_DROP_IN, DATA_DIR]);

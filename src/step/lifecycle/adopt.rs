@@ -62,7 +62,7 @@ fn keep(view: &View) -> Outcome {
     let written = at::files(view.cluster, view.node);
     let own = |path: &&str| !["/var/", "/etc/keepalived/", "/etc/drbd.d/"].iter().any(|start| path.starts_with(start));
     let next = format!("{}.adopted", layout::MASTER_CFG);
-    let configuration = [layout::MASTER_CFG, layout::EXPORTS_CFG, layout::TOPOLOGY_CFG, layout::METALOGGER_CFG];
+    let configuration = [layout::MASTER_CFG, layout::EXPORTS_CFG, layout::TOPOLOGY_CFG, layout::METALOGGER_CFG, layout::METALOGGER_DROP_IN];
     let words: Vec<&str> = ["keep", role.1, "/etc/keepalived", "/etc/drbd.d", DROP_IN, &next]
         .into_iter()
         .chain(configuration)

@@ -243,10 +243,7 @@ fn configured(view: &View) -> Vec<Action> {
         Some(FileFact::Regular { content, .. }) => !content.lines().any(is_set),
         _ => false,
     };
-    match metalogger::config(view) {
-        Outcome::Do(actions) if bare => actions,
-        _ => Vec::new(),
-    }
+    metalogger::cfg(view).ok().flatten().filter(|_| bare).into_iter().collect()
 }
 
 fn finish(_: &View, restoring: &Restoring) -> Vec<Action> {

@@ -6,12 +6,13 @@ use crate::fact::file::FileFact;
 use crate::fact::moosefs::Header;
 use crate::fact::program;
 use crate::inventory::layout::moosefs as layout;
-use crate::step::config::file;
+use crate::step::config::file::{self, ManagedFile};
 use crate::step::moosefs::daemon::{self, script};
 use crate::step::moosefs::leaving;
 use crate::step::moosefs::mfs_keys::{self, Daemon};
 use crate::step::{Action, Outcome, Refusal, StepDef, View, facts_of};
 
+const DROP_IN: &str = include_str!("../../../playbooks/files/mfs-metalogger-drop-in.conf");
 const WAIT_COPY: &str = include_str!("../../../playbooks/files/mfs-wait-copy.sh");
 /// 0 when somebody listens at an address and port.
 const ANSWERS: &str = r#"timeout 5 bash -c 'exec 3<>"/dev/tcp/$1/$2"' mfsctl "$@""#;
@@ -27,11 +28,13 @@ pub const STEPS: &[StepDef] = &[
     StepDef { name: "metalogger-running", about: "The metalogger runs, also after a boot, and has a copy of the metadata", plan: running },
 ];
 
-pub fn config(view: &View) -> Outcome {
-    Outcome::planned(cfg(view), "mfsmetalogger.cfg is correct")
+fn config(view: &View) -> Outcome {
+    let drop_in = ManagedFile::new(layout::METALOGGER_DROP_IN, DROP_IN).marks("moosefs-metalogger:daemon-reload");
+    let both = cfg(view).and_then(|cfg| Ok(cfg.into_iter().chain(file::ensure(view, drop_in)?)));
+    Outcome::planned(both, "mfsmetalogger.cfg is correct")
 }
 
-fn cfg(view: &View) -> Result<Option<Action>, Refusal> {
+pub fn cfg(view: &View) -> Result<Option<Action>, Refusal> {
     let port = layout::port_for_metaloggers(view.cluster).to_string();
     // A download an hour keeps the copy near the changelogs that are kept; reconnecting fast keeps it so after a takeover.
     let mut typed = vec![
@@ -126,6 +129,24 @@ mod tests {
         world.node("node1").metalogger.insert("META_DOWNLOAD_FREQ".into(), "2".into());
         insta::assert_snapshot!(show(&world.act("node1", config)));
         assert!(matches!(world.plan("node1", config), Outcome::Unchanged(_)));
+    }
+
+    #[test]
+    fn half_a_line_at_the_end_of_the_changelog_goes_before_a_start() {
+        let trim = DROP_IN.split('\'').nth(1).unwrap().replace("$$", "$");
+        assert!(DROP_IN.ends_with(&format!("' trim {}/changelog_ml.0.mfs\n", layout::DATA_DIR)));
+        let log = tempfile::NamedTempFile::new().unwrap();
+        for (before, runs, after) in [
+            ("1: A\n2: B\n", false, "1: A\n2: B\n"),
+            ("1: A\n2: B", false, "1: A\n"),
+            ("1: A\n\0\0\0", false, "1: A\n"),
+            ("1", false, ""),
+            ("1: A\n2: B", true, "1: A\n2: B"),
+        ] {
+            std::fs::write(&log, before).unwrap();
+            crate::fact::testing::printed(&format!("pidof() {{ {runs}; }}; set -- {}; {trim}", log.path().display()));
+            assert_eq!(std::fs::read_to_string(&log).unwrap(), after, "{before:?}");
+        }
     }
 
     #[test]
