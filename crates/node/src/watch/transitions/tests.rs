@@ -174,3 +174,13 @@ fn a_master_that_hangs_in_a_pause_is_told_once() {
     assert_eq!([silent(46), silent(145), silent(0)], ["", "", ""]);
     assert!(!world.dir.path().join("mute").exists());
 }
+
+#[test]
+fn a_loss_from_before_alerts_were_installed_is_told_then() {
+    let mut world = World::new();
+    let installed = Arc::clone(&world.settings);
+    world.settings = Arc::new(Settings { alerts: world.dir.path().join("none"), ..Settings::clone(&installed) });
+    assert_eq!(world.lose(100, SYNCED, CRASHED), "");
+    world.settings = installed;
+    assert!(world.look(200, CRASHED, Some(99)).contains("replication lost: m2 cannot be seen"));
+}
