@@ -1,1 +1,1 @@
-# Generation of these scripts: 36
+# Generation of these scripts: 37

@@ -4,6 +4,7 @@ mod alert;
 mod alerts;
 mod chunks;
 mod commands;
+mod connections;
 mod files;
 mod keep;
 mod look;

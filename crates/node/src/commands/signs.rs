@@ -1,8 +1,5 @@
 //! What the node shows beside DRBD, without a process.
 
-use std::fs::File;
-use std::io::BufReader;
-
 use crate::keep::requested_role;
 use crate::machine::{self, Machine};
 use crate::settings::Settings;
@@ -22,11 +19,10 @@ pub struct Signs {
 impl Signs {
     pub fn read(settings: &Settings) -> Self {
         let machine = Machine::new(&settings.proc);
-        let connections = File::open(settings.proc.join("net/tcp"));
         Self {
             wish: requested_role(settings),
             mounted: machine::mounted(&machine.mounts(), &settings.mount_point).is_some(),
-            listens: connections.is_ok_and(|table| machine::listens(BufReader::new(table), settings.master_port, "")),
+            listens: machine::listens(&settings.proc, settings.master_port),
             address: machine.has_address(&settings.vip),
             busy: settings.run.join("busy").exists(),
         }

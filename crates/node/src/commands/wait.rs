@@ -17,6 +17,8 @@ use crate::settings::Settings;
 
 /// In a planned move clients wait for this.
 const LOOK_EVERY: Duration = Duration::from_millis(25);
+/// Once the volume is mounted they wait for mfsmaster, which loads its metadata slower beside such looks.
+const LOOK_WHILE_LOADING: Duration = Duration::from_millis(300);
 /// DRBD 9 tells its state only to a process: it is asked when anything else has changed, and else so often.
 const ASK_EVERY: Ms = 200;
 
@@ -61,8 +63,8 @@ pub(super) fn until(settings: &Settings, arguments: Arguments) -> Result<ExitCod
             }
             ask_at = uptime() + ASK_EVERY;
         }
+        std::thread::sleep(if state == State::Serving && signs.mounted { LOOK_WHILE_LOADING } else { LOOK_EVERY });
         before = Some(signs);
-        std::thread::sleep(LOOK_EVERY);
     }
 }
 

@@ -17,9 +17,9 @@ impl Listener {
     }
 }
 
-/// Whether somebody listens on that port, and at that address if one is given.
-pub fn listens(table: impl BufRead, port: u16, address: &str) -> bool {
-    among(table).any(|one| one.is_at(address, port))
+/// Whether somebody listens on that port.
+pub fn listens(proc: &Path, port: u16) -> bool {
+    listeners(&proc.join("net/tcp")).any(|one| one.is_at("", port))
 }
 
 /// The kernel is asked for a line at a time, and walks no further than that takes.

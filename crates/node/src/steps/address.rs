@@ -1,13 +1,15 @@
 //! The virtual address, and the next one while it changes.
 
+use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
 use takeover::Wish;
 
 use super::job::{Job, call, within};
+use super::replication;
 use crate::neighbours::{self, Place};
-use crate::{files, program};
+use crate::{connections, files, program};
 
 /// `addresses` in the run directory: those that this node has taken. When the settings name another one, what is connected to the old one stays so
 /// until this node steps down.
@@ -59,9 +61,19 @@ fn interface(job: &Job) -> Option<String> {
     job.settings.interface.clone().or_else(|| places(job, &[&job.settings.address]).pop().map(|place| place.interface))
 }
 
+/// The clients of a peer that is lost still wait for its answers. Told before mfsmaster listens they would be refused, and try again in pauses of
+/// seconds.
+pub fn take(job: &Job) -> Result<(), String> {
+    add_when_possible(job)?;
+    if replication::connected(&job.volume()) {
+        announce(job, 2);
+    }
+    Ok(())
+}
+
 /// A restarted network or a DHCP client takes the node's own address away for a moment. The peer does not wait for the end of this: without that
 /// address it neither hears this node nor is connected to it.
-pub fn take(job: &Job) -> Result<(), String> {
+fn add_when_possible(job: &Job) -> Result<(), String> {
     if add(job).is_ok() {
         return Ok(());
     }
@@ -76,7 +88,7 @@ pub fn restore(job: &Job) -> Result<(), String> {
         return Ok(());
     }
     job.log(&format!("the address {} is missing on this active node: adding it", job.settings.vip));
-    add(job)
+    add(job).map(|()| announce(job, 2))
 }
 
 fn add(job: &Job) -> Result<(), String> {
@@ -88,25 +100,26 @@ fn add(job: &Job) -> Result<(), String> {
     if !adds(&format!("{}/{}", settings.vip, settings.vip_prefix)) && !job.has_address(&settings.vip) {
         return Err(refused(&interface));
     }
-    if let Some(next) = settings.next_vip.as_deref().filter(|next| adds(next)) {
-        announce(job, bare(next), 2);
+    if let Some(next) = &settings.next_vip {
+        adds(next);
     }
     note(job);
-    announce(job, &settings.vip, 2);
     job.log(&format!("promote: {} on {interface}", settings.vip));
     Ok(())
 }
 
-/// Tells the neighbours where an address is now: in the background, and again each second.
-pub fn announce(job: &Job, address: &str, times: u32) {
-    let (by_hand, job, address) = (job.by_hand, job.clone(), address.to_owned());
+/// Tells the neighbours where the addresses are now, then those who were connected to the last master: in the background, and again each second.
+pub fn announce(job: &Job, times: u32) {
+    let (by_hand, job) = (job.by_hand, job.clone());
     let tell = move |times| {
-        let Some(interface) = interface(&job) else { return };
+        let (Some(interface), settings) = (interface(&job), Arc::clone(&job.settings)) else { return };
+        let earlier = program::aside(Duration::from_secs(1), move || connections::noted(&settings)).unwrap_or_default();
         for time in 0..times {
             if time > 0 {
                 thread::sleep(Duration::from_secs(1));
             }
-            neighbours::announce(&job.settings, &interface, &address);
+            current(&job).iter().for_each(|address| neighbours::announce(&job.settings, &interface, bare(address)));
+            connections::end(&earlier);
         }
     };
     if by_hand { tell(1) } else { program::background(move || tell(times)) }

@@ -1,7 +1,7 @@
 //! What each step has at hand: who wants it, the journal with its times, and looks at the machine.
 
-use std::fs::{self, File, OpenOptions};
-use std::io::{BufReader, Write};
+use std::fs::{self, OpenOptions};
+use std::io::Write;
 use std::net::{IpAddr, SocketAddr};
 use std::process::Command;
 use std::sync::Arc;
@@ -119,8 +119,7 @@ impl Job {
     }
 
     pub fn listening(&self) -> bool {
-        let table = File::open(self.settings.proc.join("net/tcp"));
-        table.is_ok_and(|table| machine::listens(BufReader::new(table), self.settings.master_port, ""))
+        machine::listens(&self.settings.proc, self.settings.master_port)
     }
 
     /// Where clients find mfsmaster.

@@ -135,7 +135,7 @@ fn perform(step: Step, job: &Job) -> Result<(), String> {
             for note in ["silence", "mute", "hung"] {
                 job.forget(note);
             }
-            address::announce(job, &job.settings.vip, 5);
+            address::announce(job, 5);
         }),
         Step::Stop => stop::stop(job).map(|()| stop::note_stored(job)),
         Step::DropAddress => {

@@ -15,7 +15,7 @@ use crate::machine::{pulse, uptime};
 use crate::witness::{self, Question, Tokens};
 use crate::{files, program, view};
 
-fn connected(volume: &Volume) -> bool {
+pub fn connected(volume: &Volume) -> bool {
     matches!(volume.link(), Link::Connected | Link::Syncing)
 }
 

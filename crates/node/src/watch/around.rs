@@ -7,6 +7,7 @@ use super::elected::Elected;
 use super::ready::Ready;
 use super::resource::Resource;
 use super::transitions::{self, Master, Moves, Replication};
+use crate::connections::Connections;
 use crate::look::Look;
 use crate::machine::Machine;
 use crate::neighbours::Neighbours;
@@ -21,6 +22,7 @@ pub struct Around {
     ballots: Ballots,
     elected: Elected,
     neighbours: Neighbours,
+    connections: Connections,
     resource: Resource,
     space: Space,
     ready: Ready,
@@ -31,6 +33,7 @@ impl Around {
     pub fn second(&mut self, at: &Look, core: &Core, machine: &Machine) {
         self.elected.look(at, core.paused(), |address| machine.has_address(address));
         self.neighbours.look(at);
+        self.connections.look(at);
         self.resource.look(at, core.paused());
         self.space.look(at);
         self.ready.look(at);

@@ -22,7 +22,7 @@ fn a_takeover_brings_the_next_virtual_address_too() {
     node.set("NEXT_VIP=127.0.0.8/24");
     does(&node, "promote");
     assert!(has(&node, "127.0.0.8") && has(&node, "127.0.0.9"), "{}", node.read("log"));
-    assert_eq!(calls(&node, "arping -q -A -c 1 -w 1 -I eth0 127.0.0.8"), 1, "the neighbours are told");
+    assert_eq!(calls(&node, "arping -q -A -c 1 -w 1 -I eth0 127.0.0.8"), 2, "the neighbours are told, and again when mfsmaster listens");
     does(&node, "demote");
     assert!(!has(&node, "127.0.0.8") && !has(&node, "127.0.0.9") && has(&node, "10.0.0.1"), "{}", node.read("log"));
 }

@@ -2,6 +2,7 @@
 
 mod address;
 mod by_hand;
+mod connections;
 mod demotion;
 mod promotion;
 mod start;
