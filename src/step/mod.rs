@@ -201,10 +201,12 @@ pub fn plan(step: &StepDef, view: &View) -> Outcome {
 
 /// What calls the program is refused in the plan where there is none for the node, not in the middle of a run.
 fn with_program(outcome: Outcome, view: &View) -> Outcome {
+    use takeover::ha::program::{carried, is_installed};
     let calls = matches!(&outcome, Outcome::Do(actions) if actions.iter().any(Action::calls_program));
-    let found = &view.facts.program;
-    let lacks = calls && !found.machine.is_empty() && found.version.as_deref() != Some(takeover::ha::program::VERSION);
-    takeover::ha::program::carried(view).err().filter(|_| lacks).map_or(outcome, Outcome::Refused)
+    match carried(view) {
+        Err(refusal) if calls && !view.facts.program.machine.is_empty() && !is_installed(view) => Outcome::Refused(refusal),
+        _ => outcome,
+    }
 }
 
 impl View<'_> {

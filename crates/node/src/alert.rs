@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use crate::files::one_line;
 use crate::machine::uptime;
 use crate::settings::Settings;
 
@@ -68,7 +69,7 @@ fn drop_in(inbox: &Path, severity: Severity, kind: &str, text: &str) -> Option<P
     /// Numbers of one length sort.
     static NUMBER: AtomicU32 = AtomicU32::new(100_000);
     let name = format!("{}.{}.{}", uptime() / 10, std::process::id(), NUMBER.fetch_add(1, Ordering::Relaxed));
-    let text: String = text.chars().map(|sign| if sign.is_control() { ' ' } else { sign }).collect();
+    let text = one_line(text);
     let file = inbox.join(name);
     fs::write(&file, format!("{}\n{kind}\n{text}\n.\n", severity.word())).ok()?;
     let mut all: Vec<PathBuf> = fs::read_dir(inbox).into_iter().flatten().flatten().map(|entry| entry.path()).collect();

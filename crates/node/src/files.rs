@@ -87,7 +87,7 @@ pub fn own_like(file: &Path, other: &Path) -> io::Result<()> {
 
 /// For a file or a message that is read by lines.
 pub fn one_line(text: &str) -> String {
-    text.replace(|sign: char| sign.is_ascii_control(), " ")
+    text.replace(char::is_control, " ")
 }
 
 #[cfg(test)]

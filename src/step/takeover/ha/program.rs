@@ -31,13 +31,16 @@ pub fn carried(view: &View) -> Result<&'static [u8], Refusal> {
     })
 }
 
+pub fn is_installed(view: &View) -> bool {
+    view.facts.program.version.as_deref() == Some(VERSION)
+}
+
 pub fn plan(view: &View) -> Result<Option<Action>, Refusal> {
-    let found = &view.facts.program;
-    if found.version.as_deref() == Some(VERSION) {
+    if is_installed(view) {
         return Ok(None);
     }
     let program = carried(view)?;
     let install = script(INSTALL, &[HA_PROGRAM, &checksum(program), VERSION]);
-    let verb = if found.version.is_none() { "write" } else { "change" };
+    let verb = if view.facts.program.version.is_none() { "write" } else { "change" };
     Ok(Some(Action::run(format!("{verb} {HA_PROGRAM}"), install).input(program).within(Duration::from_secs(300))))
 }

@@ -19,7 +19,7 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use self::said::{judge, served};
 use crate::look::{Look, Task};
-use crate::machine::{config, uptime};
+use crate::machine::{self, config, uptime};
 use crate::program::run;
 use crate::settings::Settings;
 use crate::{files, neighbours};
@@ -156,9 +156,8 @@ fn home(settings: &Settings) -> PathBuf {
 
 /// Whoever works in its directory belongs to it.
 fn processes(home: &Path) -> impl Iterator<Item = Pid> {
-    let all = fs::read_dir("/proc").into_iter().flatten().flatten();
-    let ours = all.filter(move |entry| fs::read_link(entry.path().join("cwd")).is_ok_and(|cwd| cwd.starts_with(home)));
-    ours.filter_map(|entry| Pid::from_raw(entry.file_name().to_str()?.parse().ok()?))
+    let ours = move |process: &u32| fs::read_link(format!("/proc/{process}/cwd")).is_ok_and(|cwd| cwd.starts_with(home));
+    machine::processes(Path::new("/proc")).into_iter().filter(ours).filter_map(|process| Pid::from_raw(process.cast_signed()))
 }
 
 /// Also one that somebody killed half-way.

@@ -114,7 +114,7 @@ struct Lacks(Vec<String>);
 
 impl Lacks {
     fn add(&mut self, kind: &str, why: &str) {
-        let why: String = why.chars().map(|sign| if sign.is_control() { ' ' } else { sign }).collect();
+        let why = files::one_line(why);
         self.0.push(format!("{kind} {why}"));
     }
 
