@@ -78,7 +78,7 @@ pub const SCENARIOS: &[Scenario] = &[
         same_on_both(w, 832);
         w.sh(active, "drbdadm verify mfs");
         w.wait(active, "! drbd | grep -q cs:Verify", 600);
-        let wrong = w.sh(active, "drbd | grep -o 'oos:[0-9]*'");
+        let wrong = w.sh(active, "{ drbd; cat /proc/drbd; } | grep -o -m 1 'oos:[0-9]*'");
         assert_eq!(wrong.trim(), "oos:0", "the two sides differ after the power cut");
     }),
     ("a_disk_that_holds_something_is_refused_an_empty_one_is_added", |w| {
