@@ -212,25 +212,35 @@ mod tests {
     use crate::fact::unit::Unit;
     use crate::step::testing::World;
 
-    #[test]
-    fn chunkservers_that_clients_use_restart_one_after_the_other() {
-        let mut world = World::new();
-        let playbook = crate::playbook::embedded("start").unwrap();
-        let scope = Scope { only: vec!["chunkservers".to_owned()], ..Scope::default() };
+    /// The plan of `start` for chunkservers that run, are in use, and have to restart.
+    fn restart_of(world: &mut World, names: &[&str]) -> Plan {
         world.facts("node1").moosefs.processes.push(Process { pid: 1, name: "mfsmaster".into(), age: 1.0 });
-        for (name, in_turn) in [("node3", vec!["node3"]), ("node4", vec!["node3", "node4"])] {
+        for name in names {
             let address = world.cluster.node(name).unwrap().address;
             world.facts("node1").moosefs.peers.entry(9420).or_default().insert(address);
             let unit = Unit { load: "loaded".into(), active: "active".into(), enabled: "enabled".into(), ..Unit::default() };
             world.facts(name).units.0.insert("moosefs-chunkserver.service".into(), unit);
             world.facts(name).pending.insert("moosefs-chunkserver:restart".to_owned());
-            let plan = plan(&playbook, &world.cluster, &world.state, &scope, &RunOptions::default()).unwrap();
-            let hosts = plan.hosts.iter().filter(|host| host.takes_turns_in("chunkservers"));
-            assert_eq!(hosts.map(|host| host.node.as_str()).collect::<Vec<_>>(), in_turn);
         }
-        // The program waits for their turn.
+        let scope = Scope { only: vec!["chunkservers".to_owned()], ..Scope::default() };
+        plan(&crate::playbook::embedded("start").unwrap(), &world.cluster, &world.state, &scope, &RunOptions::default()).unwrap()
+    }
+
+    #[test]
+    fn chunkservers_that_clients_use_restart_one_after_the_other() {
+        for names in [&["node3"][..], &["node3", "node4"]] {
+            let plan = restart_of(&mut World::new(), names);
+            let hosts = plan.hosts.iter().filter(|host| host.takes_turns_in("chunkservers"));
+            assert_eq!(hosts.map(|host| host.node.as_str()).collect::<Vec<_>>(), names);
+        }
+    }
+
+    /// The program waits for a chunkserver's turn.
+    #[test]
+    fn what_calls_the_program_is_refused_on_a_machine_without_one() {
+        let mut world = World::new();
         world.facts("node4").program.machine = "s390x".to_owned();
-        let plan = plan(&playbook, &world.cluster, &world.state, &scope, &RunOptions::default()).unwrap();
+        let plan = restart_of(&mut world, &["node3", "node4"]);
         let refused = plan.hosts.iter().filter_map(|host| Some(host.refusal()?.2.found.as_str()));
         assert_eq!(refused.collect::<Vec<_>>(), ["node4 is a machine of the type s390x, and this mfsctl has no program for that type"]);
     }
