@@ -1,1 +1,1 @@
-# Generation of these scripts: 37
+# Generation of these scripts: 38

@@ -4,14 +4,14 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddrV4};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use rustix::net::{AddressFamily, SendFlags, SocketType, bind, ipproto, sendto, socket};
 
-use crate::files;
 use crate::look::{Look, Task};
 use crate::settings::Settings;
+use crate::{files, machine};
 
 /// Seconds between two looks. They double from the first, for everybody connects soon after a start, and stays.
 const FIRST_PAUSE: u64 = 2;
@@ -44,7 +44,7 @@ impl Connections {
 
 /// A line for each: `ADDRESS:PORT ADDRESS:PORT`.
 fn list(settings: &Settings) -> PathBuf {
-    Path::new(&settings.mount_point).join(".mfs-ha/connections")
+    settings.notes().join("connections")
 }
 
 /// Who is missing in a list that is old, or could not be written, only waits longer.
@@ -63,11 +63,11 @@ pub fn noted(settings: &Settings) -> BTreeSet<Connection> {
     fs::read_to_string(list(settings)).unwrap_or_default().lines().filter_map(ends).collect()
 }
 
-/// Those of other machines, by `/proc/net/tcp`: its addresses are the kernel's own numbers, in hexadecimal.
+/// Those of other machines, by `/proc/net/tcp`.
 fn established(table: &str, vip: Ipv4Addr) -> BTreeSet<Connection> {
     let end = |word: &str| {
         let (address, port) = word.split_once(':')?;
-        Some(SocketAddrV4::new(u32::from_str_radix(address, 16).ok()?.to_ne_bytes().into(), u16::from_str_radix(port, 16).ok()?))
+        Some(SocketAddrV4::new(machine::address(address)?, u16::from_str_radix(port, 16).ok()?))
     };
     let ends = |line: &str| match line.split_whitespace().collect::<Vec<_>>()[..] {
         [_, here, there, "01", ..] => end(here).zip(end(there)),

@@ -126,12 +126,11 @@ fn packet(word: Word, card: [u8; 6], vip: Ipv4Addr, other: Ipv4Addr) -> Vec<u8> 
     [&EVERYBODY[..], &card, &kinds, &card, &vip.octets(), &EVERYBODY, &other.octets()].concat()
 }
 
-/// The routers behind that interface, by `/proc/net/route`: its numbers are the kernel's own, in hexadecimal.
+/// The routers behind that interface, by `/proc/net/route`.
 fn gateways<'a>(table: &'a str, interface: &'a str) -> impl Iterator<Item = Ipv4Addr> + 'a {
     let of = table.lines().skip(1).map(|line| line.split_whitespace().collect::<Vec<_>>());
     let routes = of.filter(move |words| words.first() == Some(&interface));
-    let gateway = routes.filter_map(|words| u32::from_str_radix(words.get(2)?, 16).ok());
-    gateway.filter(|gateway| *gateway != 0).map(|gateway| Ipv4Addr::from(gateway.to_ne_bytes()))
+    routes.filter_map(|words| crate::machine::address(words.get(2)?)).filter(|gateway| !gateway.is_unspecified())
 }
 
 #[cfg(test)]

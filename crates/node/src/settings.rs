@@ -1,12 +1,15 @@
 //! `/etc/mfs-ha.conf`: assignments as a shell reads them, written by mfsctl.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use takeover::Times;
 
 /// Where mfsmaster leaves metadata that it cannot store, beside its account's home (mfsmaster/metadata.c, `meta_emergency_locations`).
 pub const EMERGENCY_PLACES: &str = "/ /tmp /var /usr /usr/share /usr/local /usr/local/var /usr/local/share";
+
+/// The takeover's directory on the volume.
+pub const NOTES: &str = ".mfs-ha";
 
 /// What the takeover has to know of this node and its cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -124,6 +127,11 @@ impl Settings {
             run: or("RUN", "/run/mfs-ha").into(),
             var: or("VAR", "/var/lib/mfs-ha").into(),
         })
+    }
+
+    /// What the takeover keeps on the volume.
+    pub fn notes(&self) -> PathBuf {
+        Path::new(&self.mount_point).join(NOTES)
     }
 }
 

@@ -56,7 +56,7 @@ pub fn with<T>(settings: &Settings, reader: impl FnOnce(&Path, &str) -> Result<T
     if volume.role.is_empty() {
         return Err(format!("resource {} is not up", settings.resource));
     }
-    let quiet = connected(&volume).then(|| received(settings));
+    let quiet = volume.connected().then(|| received(settings));
     if quiet.is_some() && (volume.role.as_str(), volume.peer_role.as_str(), volume.disk.as_str()) != ("Secondary", "Secondary", "UpToDate")
     {
         let Volume { connection, disk, peer_role, .. } = &volume;
@@ -69,7 +69,7 @@ pub fn with<T>(settings: &Settings, reader: impl FnOnce(&Path, &str) -> Result<T
     let read = reader(&view.open()?, "a snapshot of the volume")?;
     let now = machine.volume(settings);
     match quiet {
-        None if connected(&now) => Err(format!("it became {} while it was read", now.connection)),
+        None if now.connected() => Err(format!("it became {} while it was read", now.connection)),
         Some(quiet) if now.role != "Secondary" || now.peer_role != "Secondary" || received(settings) != quiet => {
             Err("a side became Primary while it was read".to_owned())
         }
@@ -82,10 +82,6 @@ fn answer(command: &mut Command, begins: fn(char) -> bool) -> Option<String> {
     let said = run(PATIENCE, command).ok()?;
     let lines: Vec<&str> = said.lines().filter(|line| line.starts_with(begins)).collect();
     (!lines.is_empty()).then(|| lines.join("\n"))
-}
-
-fn connected(volume: &Volume) -> bool {
-    matches!(volume.link(), takeover::Link::Connected | takeover::Link::Syncing)
 }
 
 /// What this side has received from its peer: the same twice means that nothing was written between.

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use takeover::{Link, Ms, Role};
+use takeover::{Ms, Role};
 
 use super::report::or;
 use super::signs::{Signs, is_down};
@@ -88,7 +88,7 @@ impl State {
             return Some(format!("fault: {why}"));
         }
         // Asked of one that stepped once the other has it: nothing brings it back by itself.
-        let connected = matches!(volume.link(), Link::Connected | Link::Syncing);
+        let connected = volume.connected();
         let moved = connected && (volume.role(), volume.peer_role()) == (Role::Secondary, Role::Primary);
         (self == Self::Serving && moved && files.in_force("yield", now()).is_none()).then(|| format!("{} is Primary", settings.peer))
     }

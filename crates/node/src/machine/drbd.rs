@@ -40,6 +40,10 @@ impl Volume {
         }
     }
 
+    pub fn connected(&self) -> bool {
+        matches!(self.link(), Link::Connected | Link::Syncing)
+    }
+
     pub fn disk(&self) -> Disk {
         disk(&self.disk)
     }

@@ -21,7 +21,7 @@ use takeover::{Ms, Role, Seen};
 use self::bell::Bell;
 use self::drbd::Volume;
 use self::ports::Socket;
-pub use self::ports::{listeners, listens};
+pub use self::ports::{address, listeners, listens};
 use self::table::Table;
 pub use self::work::Work;
 use crate::settings::Settings;

@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{BufRead, BufReader};
+use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
 pub struct Listener {
@@ -17,20 +18,20 @@ impl Listener {
     }
 }
 
+/// An address in the tables of `/proc/net`: the kernel's own number, in hexadecimal.
+pub fn address(word: &str) -> Option<Ipv4Addr> {
+    Some(u32::from_str_radix(word, 16).ok()?.to_ne_bytes().into())
+}
+
 /// Whether somebody listens on that port.
 pub fn listens(proc: &Path, port: u16) -> bool {
     listeners(&proc.join("net/tcp")).any(|one| one.is_at("", port))
 }
 
-/// The kernel is asked for a line at a time, and walks no further than that takes.
+/// The kernel is asked for a line at a time, and names those who listen (0A) first: of thousands of connections none is read. Before version 4.4 those
+/// that are being opened (03) stand among them.
 pub fn listeners(table: &Path) -> impl Iterator<Item = Listener> + use<> {
-    File::open(table).into_iter().flat_map(|table| among(BufReader::with_capacity(150, table)))
-}
-
-/// The kernel names those who listen (0A) first: of thousands of connections none is read. Before version 4.4 those that are being opened (03) stand
-/// among them.
-fn among(table: impl BufRead) -> impl Iterator<Item = Listener> {
-    let lines = table.lines().skip(1).map_while(Result::ok);
+    let lines = File::open(table).into_iter().flat_map(|table| BufReader::with_capacity(150, table).lines().skip(1).map_while(Result::ok));
     let listener = |line: String| {
         let field = |number: usize| line.split_whitespace().nth(number).unwrap_or_default().to_owned();
         match field(3).as_str() {

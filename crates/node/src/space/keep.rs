@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 use rustix::fs::{FallocateFlags, fallocate};
 
 use super::after_full;
-use super::room::{MIB, Room, Sizes, home, measured, metadata_mib};
+use super::room::{MIB, Room, Sizes, measured, metadata_mib};
 use crate::alert::{Severity, alert};
 use crate::metadata::sets;
 use crate::settings::Settings;
@@ -31,7 +31,7 @@ pub fn keep(settings: &Settings, room: Room, trims: bool) {
 
 /// All but the newest.
 fn drop_sets(settings: &Settings) {
-    let mut sets = sets(&home(settings));
+    let mut sets = sets(&settings.notes());
     sets.pop();
     sets.iter().for_each(|set| drop(fs::remove_dir_all(set)));
 }
@@ -39,12 +39,12 @@ fn drop_sets(settings: &Settings) {
 /// Removes the oldest set whose mfsmaster has stored its metadata since. Hard links at first, two days later each holds as much as all metadata and
 /// changelogs together.
 fn drop_outlived(settings: &Settings) -> bool {
-    if home(settings).join("unreadable").exists() {
+    if settings.notes().join("unreadable").exists() {
         return false;
     }
     let changed = |path: &Path| fs::metadata(path).and_then(|meta| meta.modified()).ok();
     let stored = changed(&settings.data_path.join("metadata.mfs.back"));
-    let outlived = sets(&home(settings)).into_iter().find(|set| stored > changed(set) && fs::remove_dir_all(set).is_ok());
+    let outlived = sets(&settings.notes()).into_iter().find(|set| stored > changed(set) && fs::remove_dir_all(set).is_ok());
     if let Some(set) = &outlived {
         log(&format!(
             "space: the metadata kept in {} from before a start is removed: mfsmaster needs the room to store its metadata",
@@ -83,7 +83,7 @@ fn note_tight(settings: &Settings) {
 }
 
 fn keep_reserve(settings: &Settings, room: Room, sizes: Sizes) {
-    let file = home(settings).join("reserve");
+    let file = settings.notes().join("reserve");
     if let Ok(meta) = fs::metadata(&file) {
         // Another size was set, or the volume has grown.
         let has = meta.len() / MIB;

@@ -1,7 +1,7 @@
 //! How much room the volume has, and how much of it is set aside.
 
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use crate::settings::Settings;
 
@@ -46,11 +46,6 @@ impl Sizes {
     pub fn tiny() -> Self {
         Self { reserve: 8, ahead: 2, last: 2 }
     }
-}
-
-/// What the takeover keeps on the volume.
-pub fn home(settings: &Settings) -> PathBuf {
-    Path::new(&settings.mount_point).join(".mfs-ha")
 }
 
 /// What the largest file of metadata takes.

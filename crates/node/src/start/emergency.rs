@@ -77,7 +77,7 @@ fn changed_since(settings: &Settings, file: &Path, left: &fs::Metadata, checked:
 /// again.
 pub fn note_start(settings: &Settings) {
     let Some(token) = files::first_line(&settings.proc.join("sys/kernel/random/uuid")) else { return };
-    let kept = Path::new(&settings.mount_point).join(".mfs-ha");
+    let kept = settings.notes();
     let _ = files::make_private(&kept);
     for file in [settings.var.join("served"), kept.join("served")] {
         let _ = fs::write(file, format!("{token}\n"));
@@ -86,5 +86,5 @@ pub fn note_start(settings: &Settings) {
 
 fn served_last(settings: &Settings) -> bool {
     let here = files::first_line(&settings.var.join("served"));
-    here.is_some() && here == files::first_line(&Path::new(&settings.mount_point).join(".mfs-ha/served"))
+    here.is_some() && here == files::first_line(&settings.notes().join("served"))
 }

@@ -87,7 +87,7 @@ fn prepared(settings: &Settings) -> Result<bool, String> {
     }
     let (user, group, home) = config::account(&settings.master_cfg, &settings.passwd)?;
     right_owners(data, user, group)?;
-    let kept = Path::new(point).join(".mfs-ha");
+    let kept = settings.notes();
     let metalogger = config::value(&settings.metalogger_cfg, "DATA_PATH").map_or_else(|| PathBuf::from("/var/lib/mfs"), PathBuf::from);
     let said = release::said(&settings.master_bin);
     let now = time_name();

@@ -21,7 +21,7 @@ pub fn judge(settings: &Settings, said: &str) -> (String, bool) {
         return (why, false);
     }
     let change = number.and_then(|number| line(&settings.data_path, number)).unwrap_or_default();
-    let noted = Path::new(&settings.mount_point).join(".mfs-ha/unreadable");
+    let noted = settings.notes().join("unreadable");
     if fs::read_to_string(&noted).is_ok_and(|before| change.is_empty() || before.lines().count() >= MOST) {
         return (why, false);
     }

@@ -60,7 +60,7 @@ pub fn judge(settings: &Settings, said: &str, checked: &Checked) {
 
 /// The release that served last, on the volume.
 pub fn noted(settings: &Settings) -> PathBuf {
-    Path::new(&settings.mount_point).join(".mfs-ha/release")
+    settings.notes().join("release")
 }
 
 /// It is also noted on the node, with the time, where it can be read while nobody serves.

@@ -7,7 +7,6 @@ use std::time::Duration;
 use takeover::Wish;
 
 use super::job::{Job, call, within};
-use super::replication;
 use crate::neighbours::{self, Place};
 use crate::{connections, files, program};
 
@@ -65,7 +64,7 @@ fn interface(job: &Job) -> Option<String> {
 /// seconds.
 pub fn take(job: &Job) -> Result<(), String> {
     add_when_possible(job)?;
-    if replication::connected(&job.volume()) {
+    if job.volume().connected() {
         announce(job, 2);
     }
     Ok(())

@@ -3,7 +3,6 @@
 
 use std::fs::{self, File};
 use std::io::Read;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -57,7 +56,7 @@ fn start_and_load(job: &Job) -> Result<(), String> {
             }
         }
     }
-    let refused = Path::new(&job.settings.mount_point).join(".mfs-ha/unreadable");
+    let refused = job.settings.notes().join("unreadable");
     program::aside(Duration::from_secs(5), move || files::remove(&refused));
     job.log("promote: mfsmaster listens");
     Ok(())

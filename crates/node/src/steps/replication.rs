@@ -6,23 +6,18 @@ use std::sync::Arc;
 use std::sync::mpsc::channel;
 use std::time::Duration;
 
-use takeover::{Disk, Link, Reply, Role, Verb, Witnesses};
+use takeover::{Disk, Reply, Role, Verb, Witnesses};
 
 use super::holders;
 use super::job::{Clock, Job, call, no_secret, pause};
-use crate::machine::drbd::Volume;
 use crate::machine::{pulse, uptime};
 use crate::witness::{self, Question, Tokens};
 use crate::{files, program, view};
 
-pub fn connected(volume: &Volume) -> bool {
-    matches!(volume.link(), Link::Connected | Link::Syncing)
-}
-
 /// One try. Without its peer DRBD asks its fence handler, and so the witnesses.
 pub fn primary(job: &Job) -> Result<(), String> {
     let tried = job.drbdadm(job.settings.fence_wait + 25, "primary");
-    tried.map_err(|why| if connected(&job.volume()) { why } else { format!("the peer is lost: {why}") })
+    tried.map_err(|why| if job.volume().connected() { why } else { format!("the peer is lost: {why}") })
 }
 
 /// For a person, where no core judges. Whoever restores the metadata needs the volume also where its data are the older ones.
@@ -36,7 +31,7 @@ pub fn primary_by_hand(job: &Job) -> Result<(), String> {
             Role::Primary => break,
             Role::Secondary => {}
         }
-        if connected(&volume) && volume.peer_role() == Role::Primary {
+        if volume.connected() && volume.peer_role() == Role::Primary {
             // The peer steps down: it gets the time it may need for that, and more while it has stopped serving and stores its metadata.
             let before = arrived.get_or_insert_with(|| view::received(settings));
             if clock.ms() >= patience {
@@ -49,7 +44,7 @@ pub fn primary_by_hand(job: &Job) -> Result<(), String> {
             clock.nap();
             continue;
         }
-        if !connected(&volume) && volume.peer_disk() == Disk::Outdated && peer_has_votes(job) {
+        if !volume.connected() && volume.peer_disk() == Disk::Outdated && peer_has_votes(job) {
             return Err(format!("the witnesses name {}, which may serve already", settings.peer));
         }
         match primary(job) {
