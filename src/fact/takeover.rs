@@ -7,7 +7,7 @@ use super::capability::version_of_package;
 use super::ha_report::{Lack, Pause, Ready, Space, Tried};
 use super::{FactError, HostFacts, Question};
 use crate::inventory::layout::moosefs;
-use crate::inventory::layout::takeover::HA_CONF;
+use crate::inventory::layout::takeover::{HA_CONF, HA_UNIT, KEEPALIVED_UNIT};
 use crate::inventory::model::{Cluster, Node};
 use crate::protocol::Version;
 
@@ -63,6 +63,11 @@ impl Takeover {
     pub fn has_older_data(&self) -> bool {
         self.older && !self.holding
     }
+}
+
+/// Whether the takeover decides the roles there. Its worker alone is enough: without keepalived it undoes what others promote or mount.
+pub fn decides(facts: &HostFacts) -> bool {
+    [KEEPALIVED_UNIT, HA_UNIT].iter().any(|unit| facts.units.get(unit).is_active())
 }
 
 /// The port the master serves clients on.

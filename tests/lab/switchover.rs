@@ -143,6 +143,15 @@ pub const SCENARIOS: &[Scenario] = &[
         fit(w, &other);
         w.mfsctl(&["failback", "--wait", "--yes"], LIMIT).ends(0);
     }),
+    ("where_neither_serves_provision_starts_both", |w| {
+        for node in ["m2", "m1"] {
+            w.sh(node, "systemctl stop keepalived");
+        }
+        w.wait("m1", "drbd; drbd | grep 'cs:Connected ro:Secondary/Secondary ds:UpToDate/UpToDate'", 120);
+        w.mfsctl(&["provision", "--yes", "--limit", "m1,m2"], LIMIT).ends(0);
+        fit(w, &standby(w));
+        w.mfsctl(&["failback", "--wait", "--yes"], LIMIT).ends(0);
+    }),
     ("an_active_master_that_lives_is_not_forced_aside", |w| {
         w.mfsctl(&["failover", "--force", "--yes"], 120).ends(3).says(&["both masters can be reached"]);
         w.mfsctl(&["failover", "--force", "--to", "m2", "--yes"], 120).ends(3).says(&["m1 can be reached and is Primary"]);

@@ -9,10 +9,10 @@ use std::time::Duration;
 use crate::fact::HostFacts;
 use crate::fact::drbd::Backing;
 use crate::fact::moosefs::{Directory, Header};
-use crate::fact::takeover::master_port;
+use crate::fact::takeover::{self, master_port};
 use crate::inventory::layout::moosefs as layout;
 use crate::inventory::layout::storage::HOSTS;
-use crate::inventory::layout::takeover::{HA_SCRIPT, KEEPALIVED_UNIT};
+use crate::inventory::layout::takeover::HA_SCRIPT;
 use crate::inventory::model::{Node, Role};
 use crate::step::config::managed;
 use crate::step::moosefs::daemon::{hex_port, script};
@@ -41,8 +41,7 @@ fn first_metadata(view: &View) -> Outcome {
     if mounted && facts.data.metadata().next().is_some() {
         return Outcome::Unchanged(describe(&facts.data, &cluster.data_path()));
     }
-    // keepalived decides who serves from then on.
-    let runs = |n: &&Node| facts_of(view.state, &n.name).is_some_and(|f| f.units.get(KEEPALIVED_UNIT).is_active());
+    let runs = |n: &&Node| facts_of(view.state, &n.name).is_some_and(takeover::decides);
     if let Some(Node { name: keeper, .. }) = cluster.with_role(Role::Master).find(runs) {
         // Where nothing at all was seen, the volume was just being mounted or unmounted.
         if mounted && !facts.under_mount_point.is_empty() {
@@ -225,7 +224,7 @@ mod tests {
     }
 
     fn keepalived(world: &mut World, node: &str) {
-        world.unit(node, KEEPALIVED_UNIT, "active", "");
+        world.unit(node, "keepalived.service", "active", "");
     }
 
     #[test]

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use crate::fact::HostFacts;
 use crate::fact::block::Probe;
 use crate::fact::file::FileFact;
 use crate::fact::mount::BOUNDED;
+use crate::fact::{HostFacts, takeover};
 use crate::inventory::layout::storage::{FSTAB, collides};
-use crate::inventory::layout::takeover::{HA_CONF, KEEPALIVED_UNIT};
+use crate::inventory::layout::takeover::HA_CONF;
 use crate::inventory::model::{ChunkDisk, Layout, MasterStorage, Node};
 use crate::metadata::checksum;
 use crate::step::config::fstab::{self, Block, Entry};
@@ -147,10 +147,10 @@ fn filesystem(view: &View) -> Outcome {
         let make = make(format!("make the XFS file system on {device}"), &[]);
         actions.push(make.only_if(format!("{device} is empty"), disk::empty_guard(device)));
     }
-    if view.facts.units.get(KEEPALIVED_UNIT).is_active() {
+    if takeover::decides(view.facts) {
         // A file system that cannot be seen (a secondary is not readable) is no reason to make one behind takeover's back.
         if fs.is_some() || probe.is_none_or(|p| !p.is_empty()) {
-            return Outcome::Unchanged("keepalived runs: the takeover mounts the volume on the active master".to_owned());
+            return Outcome::Unchanged("the takeover mounts the volume on the active master".to_owned());
         }
         return Outcome::Do(actions);
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::{unequal, with_state};
 use crate::fact::drbd_status::{Disk, DrbdRole};
-use crate::inventory::layout::takeover as at;
+use crate::fact::takeover;
 use crate::inventory::model::Cluster;
 use crate::step::{Action, Outcome, Refusal, View, facts_of};
 
@@ -130,7 +130,7 @@ pub fn primary(view: &View) -> Outcome {
         (_, DrbdRole::Primary) => return Outcome::Unchanged(format!("{equal}, the other side is primary")),
         _ => {}
     }
-    if view.facts.units.get(at::KEEPALIVED_UNIT).is_active() {
+    if takeover::decides(view.facts) {
         return Outcome::Unchanged(format!("{equal}; the takeover decides who is primary"));
     }
     Outcome::Do(vec![promote(view)])
