@@ -1,1 +1,1 @@
-# Generation of these scripts: 38
+# Generation of these scripts: 39

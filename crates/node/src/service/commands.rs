@@ -130,7 +130,7 @@ fn stop_all(settings: &Settings) -> ExitCode {
 
 /// systemd runs it after each end of mfsmaster, and starts no other before it returns. A service that does not run finds mfsmaster missing at its start.
 fn master_exited(settings: &Settings) -> ExitCode {
-    transitions::note_end(settings);
+    let how = transitions::note_end(settings);
     let (files, now) = (Files::new(settings), uptime() / 1000);
     if files.wish() != Wish::Master || files.exists("busy") || files.in_force("stopping", now).is_some() {
         return ExitCode::SUCCESS;
@@ -140,9 +140,6 @@ fn master_exited(settings: &Settings) -> ExitCode {
     if system == "stopping" {
         files.put("stopping", &format!("{} shutdown", now + settings.stop_wait + 30));
     }
-    let said = |name: &str| std::env::var(name).ok().filter(|word| !word.is_empty());
-    let result = said("SERVICE_RESULT").unwrap_or_else(|| "unknown".to_owned());
-    let status = said("EXIT_STATUS").map(|status| format!("/{status}")).unwrap_or_default();
-    let _ = line::ask(settings, &Request::Exited(format!("{result} {}{status}", said("EXIT_CODE").unwrap_or_default())), 5, 5);
+    let _ = line::ask(settings, &Request::Exited(how), 5, 5);
     ExitCode::SUCCESS
 }

@@ -49,7 +49,7 @@ esac"#,
 -q) [ -e "$S/unit-failed" ] || exit 1 ;;
 reset-failed) rm -f "$S/unit-failed" ;;
 is-active) shift; for unit; do cat "$S/unit-$unit" 2>/dev/null || echo active; done ;;
-show) case $* in *LoadState*) echo LoadState=loaded ;; *MainPID*) echo "MainPID=$(cat "$S/main-pid" 2>/dev/null)" ;; *) echo "ActiveState=$(cat "$S/unit")" ;; esac ;;
+show) case $* in *Result*) grep -s . "$S/result" ;; *LoadState*) echo LoadState=loaded ;; *MainPID*) echo "MainPID=$(cat "$S/main-pid" 2>/dev/null)" ;; *) echo "ActiveState=$(cat "$S/unit")" ;; esac ;;
 start) [ ! -e "$S/start-fails" ] || { echo 'Job failed' >&2; exit 1; }
   cp -rT "$S/process" "$PROC/5000000"
   echo active >"$S/unit"; [ -e "$S/never-listens" ] || echo '0: 00000000:24CD 00000000:0000 0A x' >>"$PROC/net/tcp"

@@ -62,17 +62,19 @@ impl Master {
     }
 }
 
-/// For the command that systemd runs after mfsmaster: how that ended. Its unit forgets it when it is started again.
-pub fn note_end(settings: &Settings) {
+/// For the command that systemd runs after mfsmaster: notes how that ended, and gives it. Its unit forgets it when it is started again.
+pub fn note_end(settings: &Settings) -> String {
     let word = |name: &str| std::env::var(name).unwrap_or_default();
-    let (result, code, status) = (word("SERVICE_RESULT"), word("EXIT_CODE"), word("EXIT_STATUS"));
-    if !result.is_empty() {
-        let slash = if status.is_empty() { "" } else { "/" };
-        let _ = files::put(&settings.run.join("ended"), &format!("{} {result} {code}{slash}{status}", uptime() / 1000));
-    }
+    let how = match word("SERVICE_RESULT") {
+        // systemd before 232 (EL7) tells nothing by itself.
+        result if result.is_empty() => result_of_unit(),
+        result => format!("{result} {}/{}", word("EXIT_CODE"), word("EXIT_STATUS")).trim_end_matches([' ', '/']).to_owned(),
+    };
+    let _ = files::put(&settings.run.join("ended"), &format!("{} {how}", uptime() / 1000));
+    how
 }
 
-/// That command may come a moment after the look. systemd before 232 (EL7) tells it nothing.
+/// That command may come a moment after the look.
 fn how_it_ended(settings: &Settings, seen_at: u64) -> String {
     let note = settings.run.join("ended");
     for _ in 0..50 {
@@ -84,6 +86,10 @@ fn how_it_ended(settings: &Settings, seen_at: u64) -> String {
         }
         std::thread::sleep(Duration::from_millis(100));
     }
+    result_of_unit()
+}
+
+fn result_of_unit() -> String {
     let said = run(Duration::from_secs(5), Command::new("systemctl").args(["show", "-p", "Result", UNIT])).unwrap_or_default();
     said.lines().find_map(|line| line.strip_prefix("Result=")).unwrap_or("unknown").to_owned()
 }

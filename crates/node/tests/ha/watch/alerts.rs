@@ -203,6 +203,17 @@ fn a_master_that_dies_is_told_with_its_signal() {
     assert_eq!(nth(&node, &["master-ended"], 0), words);
 }
 
+/// As with systemd 219. The next start of the unit resets its result.
+#[test]
+fn a_systemd_that_does_not_say_how_the_master_ended_is_asked_in_time() {
+    let (node, _service) = elected();
+    node.write("result", "Result=signal\n");
+    ends(&node, "");
+    node.write("result", "Result=success\n");
+    let words = "mfsmaster stopped unexpectedly (signal): starting it again";
+    assert_eq!(nth(&node, &["master-ended"], 0), format!("warning master-ended: {words} on this node"));
+}
+
 /// Nothing starts it again before the pause is over, and clients hang until then.
 #[test]
 fn a_master_that_dies_in_a_pause_is_told() {
