@@ -1,6 +1,7 @@
 use super::*;
 use crate::fact::block::{Device, Lv, Pv, Vg};
 use crate::fact::testing::program;
+use crate::inventory::layout::takeover::{HA_UNIT, KEEPALIVED_UNIT};
 use crate::step::testing::{World, actions, brief, show, step, titles};
 
 fn on_drbd(world: &mut World, fs: Option<&str>) {
@@ -143,14 +144,16 @@ fn a_foreign_file_system_on_the_device_is_refused() {
 
 #[test]
 fn takeover_owns_the_mount_once_it_runs() {
-    let mut world = World::new();
-    world.unit("node1", KEEPALIVED_UNIT, "active", "");
-    assert!(matches!(world.plan("node1", filesystem), Outcome::Unchanged(_)));
-    on_drbd(&mut world, Some("xfs"));
-    assert!(matches!(world.plan("node1", filesystem), Outcome::Unchanged(_)));
-    on_drbd(&mut world, None);
-    let outcome = show(&world.plan("node1", filesystem));
-    assert!(outcome.contains("mkfs.xfs") && !outcome.contains("mount -t"));
+    for unit in [KEEPALIVED_UNIT, HA_UNIT] {
+        let mut world = World::new();
+        world.unit("node1", unit, "active", "");
+        assert!(matches!(world.plan("node1", filesystem), Outcome::Unchanged(_)));
+        on_drbd(&mut world, Some("xfs"));
+        assert!(matches!(world.plan("node1", filesystem), Outcome::Unchanged(_)));
+        on_drbd(&mut world, None);
+        let outcome = show(&world.plan("node1", filesystem));
+        assert!(outcome.contains("mkfs.xfs") && !outcome.contains("mount -t"));
+    }
 }
 
 fn plan_chunks(world: &World, node: &str) -> Outcome {
