@@ -7,6 +7,7 @@ pub mod arena;
 pub mod bench;
 pub mod client;
 pub mod files;
+pub mod load;
 pub mod operators;
 pub mod record;
 pub mod report;

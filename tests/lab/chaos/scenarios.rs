@@ -2,7 +2,7 @@
 
 use super::arena::{Arena, BLUR, Moves, READER, Roles, Scenario, VIP, WITNESSES, WRITER};
 use super::operators::{mfsctl_killed, on_hold, planned_switchover, two_operators, while_resyncing};
-use super::standby;
+use super::{load, standby};
 
 pub type Done = Result<(), String>;
 
@@ -169,6 +169,18 @@ pub const ALL: &[Scenario] = &[
         Moves::Either,
         180,
         standby::failed_disk_is_back,
+    ),
+    // Meanwhile each answer of mfsmaster takes seconds, and an operation needs several.
+    Scenario {
+        beside: 40.0,
+        ..scenario("active-overloaded", "a hundred processes compute on the active node for 40 s", Moves::No, 120, load::on_active)
+    },
+    scenario(
+        "standby-overloaded",
+        "a hundred processes compute on the standby; the active node loses power",
+        Moves::Yes,
+        150,
+        load::on_standby,
     ),
 ];
 
