@@ -203,10 +203,11 @@ pub fn plan(step: &StepDef, view: &View) -> Outcome {
 fn with_program(outcome: Outcome, view: &View) -> Outcome {
     use takeover::ha::program::{carried, is_installed};
     let calls = matches!(&outcome, Outcome::Do(actions) if actions.iter().any(Action::calls_program));
-    match carried(view) {
-        Err(refusal) if calls && !view.facts.program.machine.is_empty() && !is_installed(view) => Outcome::Refused(refusal),
-        _ => outcome,
+    let needs_it = calls && !view.facts.program.machine.is_empty() && !is_installed(view);
+    if needs_it && let Err(refusal) = carried(view) {
+        return Outcome::Refused(refusal);
     }
+    outcome
 }
 
 impl View<'_> {

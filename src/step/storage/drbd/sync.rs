@@ -40,9 +40,10 @@ done
 cat /proc/drbd
 grep -q '^version: 8' /proc/drbd || drbdsetup status "$2" --json
 exit 1"#;
-/// 0 when nobody is primary, this side is newest, and keepalived does not decide.
+/// 0 when nobody is primary, this side is newest, and the takeover does not [decide](takeover::decides). Asked for two units at once,
+/// systemd 219 wants both to be active.
 pub(super) const NOBODY_PRIMARY: &str = r#"
-! systemctl -q is-active keepalived.service || exit 1
+for unit in keepalived.service mfs-ha.service; do ! systemctl -q is-active $unit || exit 1; done
 case $(state "$1" "$2") in *ro:Secondary/Secondary\ ds:UpToDate/*) exit 0 ;; esac
 exit 1"#;
 
