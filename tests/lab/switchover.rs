@@ -144,11 +144,14 @@ pub const SCENARIOS: &[Scenario] = &[
         w.mfsctl(&["failback", "--wait", "--yes"], LIMIT).ends(0);
     }),
     ("where_neither_serves_provision_starts_both", |w| {
+        w.sh("cl", "cd /mnt/mfs && { setsid sleep 300 >/dev/null 2>&1 </dev/null & }");
         for node in ["m2", "m1"] {
             w.sh(node, "systemctl stop keepalived");
         }
         w.wait("m1", "drbd; drbd | grep 'cs:Connected ro:Secondary/Secondary ds:UpToDate/UpToDate'", 120);
-        w.mfsctl(&["provision", "--yes", "--limit", "m1,m2"], LIMIT).ends(0);
+        // The client's mount does not answer when this is planned, and is in use when a master is back.
+        let ran = w.mfsctl(&["provision", "--yes"], LIMIT).ends(0).says(&["mount /mnt/mfs again: it does not answer"]);
+        assert!(!format!("{}{}", ran.out, ran.err).contains("FAILED"), "{}{}", ran.out, ran.err);
         fit(w, &standby(w));
         w.mfsctl(&["failback", "--wait", "--yes"], LIMIT).ends(0);
     }),

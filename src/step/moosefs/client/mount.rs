@@ -17,8 +17,6 @@ pub const SERVED: &str =
     concat!(include_str!("../../../../playbooks/files/mfs-mounted.sh"), "mounted && { answers || answers || answers; }\n");
 /// Longest time a mount may take until it answers.
 const WAIT: Duration = Duration::from_secs(60);
-/// Whether a mount gives no answer, asked as in [`MOUNT`].
-const NO_ANSWER: &str = r#"! timeout -k 1 3 sh -c 'stat -f "$1" >/dev/null 2>&1 & wait $!' mfsctl "$1""#;
 /// Whether that file names no other master; arguments: the file, the master's name, its address, its port.
 const SAME_MASTER: &str = r#"file=$1
 named() { grep -v '^[#;]' "$file" 2>/dev/null | tr , '\n' | sed -n "s/[[:blank:]]*\$//; s/^[[:blank:]]*$1=//p" | tail -n 1; }
@@ -40,9 +38,19 @@ exit 1"#;
 pub(in crate::step) fn mounts_now(view: &View) -> Vec<Action> {
     let now = |mount: &Mount| match (mount_now(view, mount, &[])?, view.facts.client_mount(&mount.path)) {
         (action, None) => Some(action),
-        (action, Some(_)) => Some(action.only_if("it still does not answer", script(NO_ANSWER, &[&mount.path]))),
+        (action, Some(_)) => Some(if_silent(action, mount)),
     };
     view.node.mounts.iter().filter(|m| m.present).filter_map(now).collect()
+}
+
+/// No mount answers while no master serves, and an earlier step may start one.
+fn if_silent(action: Action, mount: &Mount) -> Action {
+    action.only_if("it still does not answer", script(&format!("! (\n{SERVED})"), &[&mount.path]))
+}
+
+fn mounting(title: String, mount: &Mount) -> Action {
+    let words = [mount.path.as_str(), &mount_unit(&mount.path), &WAIT.as_secs().to_string()];
+    Action::run(title, script(MOUNT, &words)).within(WAIT * 3).clears(mark(&mount.path))
 }
 
 /// The action that mounts, or mounts again; none when it is mounted as it should be and answers.
@@ -58,13 +66,11 @@ pub(super) fn mount_now(view: &View, mount: &Mount, set: &[String]) -> Option<Ac
         }
         Some(_) if stale => format!("mount {} again, with its new options", mount.path),
         Some(_) if matches!(view.facts.moosefs.answers.get(&mount.path), Some(None)) => {
-            format!("mount {} again: it does not answer", mount.path)
+            return Some(if_silent(mounting(format!("mount {} again: it does not answer", mount.path), mount), mount));
         }
         Some(_) => return None,
     };
-    let seconds = WAIT.as_secs().to_string();
-    let words = [mount.path.as_str(), &mount_unit(&mount.path), &seconds];
-    let action = Action::run(title, script(MOUNT, &words)).within(WAIT * 3).clears(mark);
+    let action = mounting(title, mount);
     // With an old password it would be cut off as soon as the master forgets that.
     if stale && mount.password.is_some() {
         let unit = format!("/etc/systemd/system/{}", mount_unit(&mount.path));
@@ -84,8 +90,8 @@ pub(super) fn mount_now(view: &View, mount: &Mount, set: &[String]) -> Option<Ac
 mod tests {
     use super::super::tests::{client_mounts, settled};
     use super::*;
-    use crate::step::Outcome;
     use crate::step::testing::{World, actions as of, run, titles};
+    use crate::step::{Otherwise, Outcome};
 
     #[test]
     fn a_mount_that_waits_for_somebody_to_look_is_not_missing() {
@@ -114,7 +120,9 @@ mod tests {
             assert_eq!(planned, if stays { String::new() } else { format!("mount /mnt/mfs again: it is mounted from {source}") });
         }
         world.facts("node6").moosefs.answers.insert("/mnt/mfs".into(), None);
-        assert_eq!(titles(&world.plan("node6", client_mounts)), ["mount /mnt/mfs again: it does not answer"]);
+        let outcome = world.plan("node6", client_mounts);
+        assert_eq!(titles(&outcome), ["mount /mnt/mfs again: it does not answer"]);
+        assert_eq!(of(&outcome)[0].guard.as_ref().map(|guard| guard.otherwise), Some(Otherwise::Skip), "it may answer by then");
         world.facts("node6").mounts.mounted.clear();
         assert_eq!(titles(&world.plan("node6", client_mounts)), ["mount /mnt/mfs"]);
     }
