@@ -1,1 +1,1 @@
-# Generation of these scripts: 39
+# Generation of these scripts: 40

@@ -10,6 +10,10 @@ pub const EMERGENCY_PLACES: &str = "/ /tmp /var /usr /usr/share /usr/local /usr/
 
 /// The takeover's directory on the volume.
 pub const NOTES: &str = ".mfs-ha";
+/// In there: room that is given up when the volume is full.
+pub const RESERVE: &str = "reserve";
+/// In there: the changes at which mfsmaster has refused to start.
+pub const UNREADABLE: &str = "unreadable";
 
 /// What the takeover has to know of this node and its cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use std::io::{self, BufRead, BufReader, Read};
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 
-use super::line::{LINE_LIMIT, Line};
+use super::line::{LINE_LIMIT, Line, Parts};
 use super::{Range, hex};
 
 /// Most gaps kept of a changelog; more are counted only.
@@ -134,7 +134,6 @@ pub struct Lines<R: Read> {
 pub struct Taken {
     pub bytes: u64,
     pub ended: bool,
-    nul: bool,
 }
 
 impl<R: Read> Lines<R> {
@@ -146,8 +145,8 @@ impl<R: Read> Lines<R> {
     /// The next change that a master finished; what is none is passed over.
     pub fn change(&mut self) -> io::Result<Option<Line<'_>>> {
         while let Some(taken) = self.take()? {
-            if taken.ended && Line::read(&self.line).is_some() {
-                return Ok(Line::read(&self.line));
+            if let Some(parts) = Parts::of(&self.line).filter(|_| taken.ended) {
+                return Ok(parts.of_text(&self.line));
             }
         }
         Ok(None)
@@ -155,7 +154,7 @@ impl<R: Read> Lines<R> {
 
     pub fn take(&mut self) -> io::Result<Option<Taken>> {
         self.line.clear();
-        let mut taken = Taken { bytes: 0, ended: false, nul: false };
+        let mut taken = Taken { bytes: 0, ended: false };
         loop {
             let ready = self.source.fill_buf()?;
             if ready.is_empty() {
@@ -163,7 +162,6 @@ impl<R: Read> Lines<R> {
             }
             let newline = memchr::memchr(b'\n', ready);
             let part = ready.get(..newline.unwrap_or(ready.len())).unwrap_or_default();
-            taken.nul |= memchr::memchr2(0, 1, part).is_some();
             let room = (LINE_LIMIT + 1).saturating_sub(self.line.len());
             self.line.extend_from_slice(part.get(..room).unwrap_or(part));
             let used = part.len() + usize::from(newline.is_some());
@@ -201,7 +199,7 @@ impl Scan {
         self.at += taken.bytes;
         let Some(line) = Line::read(text).filter(|_| taken.ended) else {
             self.pending += 1;
-            self.nul |= taken.nul;
+            self.nul |= memchr::memchr2(0, 1, text).is_some();
             return;
         };
         let found = &mut self.found;

@@ -20,19 +20,42 @@ impl<'a> Line<'a> {
     /// Reads a line without its newline. `None` when it is torn: another form, control bytes 0 or 1, or a second
     /// line begun within it (names are escaped, so the form cannot occur in them).
     pub fn read(line: &'a [u8]) -> Option<Self> {
-        if line.len() > LINE_LIMIT || memchr::memchr2(0, 1, line).is_some() {
-            return None;
-        }
-        let (id, rest) = number(line)?;
+        Parts::of(line)?.of_text(line)
+    }
+}
+
+/// A line without its text: where the name of its operation begins, and where its parentheses are.
+pub(super) struct Parts {
+    id: u64,
+    time: u64,
+    name: usize,
+    open: usize,
+    close: usize,
+}
+
+impl Parts {
+    /// In one pass: clients wait while millions of lines are read.
+    pub(super) fn of(line: &[u8]) -> Option<Self> {
+        let (id, rest) = number(line).filter(|_| line.len() <= LINE_LIMIT)?;
         let (time, rest) = number(rest.strip_prefix(b": ")?)?;
         let rest = rest.strip_prefix(b"|")?;
-        let length = name_length(rest)?;
-        let (operation, rest) = (rest.get(..length)?, rest.get(length + 1..)?);
-        let end = rest.iter().rposition(|b| *b == b')')?;
-        if begins_another(rest) {
-            return None;
+        let name = line.len() - rest.len();
+        let open = name + name_length(rest)?;
+        let mut close = None;
+        for (at, byte) in line.get(open..)?.iter().enumerate() {
+            match byte {
+                0 | 1 => return None,
+                b')' => close = Some(open + at),
+                b' ' if begins_another(line, open + at) => return None,
+                _ => {}
+            }
         }
-        Some(Self { id, time, operation: std::str::from_utf8(operation).ok()?, arguments: rest.get(..end)? })
+        Some(Self { id, time, name, open, close: close? })
+    }
+
+    pub(super) fn of_text(self, line: &[u8]) -> Option<Line<'_>> {
+        let operation = std::str::from_utf8(line.get(self.name..self.open)?).ok()?;
+        Some(Line { id: self.id, time: self.time, operation, arguments: line.get(self.open + 1..self.close)? })
     }
 }
 
@@ -53,12 +76,9 @@ impl Line<'_> {
 
 /// A decimal number of up to 15 digits and what follows it.
 fn number(text: &[u8]) -> Option<(u64, &[u8])> {
-    let digits = text.iter().take_while(|b| b.is_ascii_digit()).count();
-    if digits == 0 || digits > DIGITS {
-        return None;
-    }
-    let (number, rest) = text.split_at(digits);
-    Some((number.iter().fold(0, |sum, digit| sum * 10 + u64::from(digit - b'0')), rest))
+    let digits = text.iter().take(DIGITS + 1).take_while(|b| b.is_ascii_digit());
+    let (count, sum) = digits.fold((0, 0), |(count, sum), digit| (count + 1, sum * 10 + u64::from(digit - b'0')));
+    (1..=DIGITS).contains(&count).then_some((sum, text.get(count..)?))
 }
 
 /// Length of the operation's name, which a parenthesis follows.
@@ -67,15 +87,11 @@ fn name_length(text: &[u8]) -> Option<usize> {
     (length > 0 && text.get(length) == Some(&b'(')).then_some(length)
 }
 
-/// Whether the head of a line stands somewhere in `text`.
-fn begins_another(text: &[u8]) -> bool {
-    memchr::memchr_iter(b':', text).any(|colon| {
-        let Some(rest) = text.get(colon + 1..).and_then(|rest| rest.strip_prefix(b" ")) else { return false };
-        let digits = rest.iter().take_while(|b| b.is_ascii_digit()).count();
-        let begins =
-            digits > 0 && rest.get(digits) == Some(&b'|') && rest.get(digits + 1..).is_some_and(|name| name_length(name).is_some());
-        begins && colon > 0 && text.get(colon - 1).is_some_and(u8::is_ascii_digit)
-    })
+/// Whether the blank at that place is the one in the head of a line.
+fn begins_another(line: &[u8], blank: usize) -> bool {
+    let Some(([.., digit, b':'], [_, rest @ ..])) = line.split_at_checked(blank) else { return false };
+    let digits = rest.iter().take_while(|b| b.is_ascii_digit()).count();
+    digit.is_ascii_digit() && digits > 0 && rest.get(digits..).and_then(|rest| name_length(rest.strip_prefix(b"|")?)).is_some()
 }
 
 #[cfg(test)]
@@ -114,6 +130,16 @@ mod tests {
         #[test]
         fn any_bytes_can_be_read(bytes in proptest::collection::vec(proptest::num::u8::ANY, 0..80)) {
             let _ = Line::read(&bytes);
+        }
+
+        /// By its description, on pieces that come close to a line.
+        #[test]
+        fn only_a_whole_line_is_read(head in "([0-9]{1,16}: [0-9]{1,2}\\|A\\()?", rest in "(7|: |:| |\\||A|a|\\(|\\)|\\x00|\\x01|7: 7\\|A\\(){0,8}") {
+            let is = |form: &str, text: &str| regex::Regex::new(form).unwrap().is_match(text);
+            let line = head + &rest;
+            let behind = line.split_once('(').map_or("", |(_, behind)| behind);
+            let whole = is(r"^[0-9]{1,15}: [0-9]{1,15}\|[A-Z0-9_]+\(.*\)", &line) && !is(r"[\x00\x01]|[0-9]: [0-9]+\|[A-Z0-9_]+\(", behind);
+            proptest::prop_assert_eq!(Line::read(line.as_bytes()).is_some(), whole);
         }
 
         #[test]

@@ -18,6 +18,7 @@ pub use aside::{Aside, sets};
 
 use crate::alert::{Severity, alert};
 use crate::log;
+use crate::settings::UNREADABLE;
 
 /// Where the metadata are, and what may help.
 pub struct Place {
@@ -83,7 +84,7 @@ pub fn check(place: &Place, aside: &Aside, ask: &new_chunks::Ask, emergencies: &
         best = past_zero(data, aside, best, changes.next)?;
         checked.base.clone_from(&best.name);
     }
-    let refused = place.kept.join("unreadable");
+    let refused = place.kept.join(UNREADABLE);
     aside.keep_links(data, !refused.exists());
     if let Ok(refused) = fs::read_to_string(&refused) {
         correct::changelogs(place, aside, &changes.with_changes, refused.lines().last().unwrap_or_default())?;

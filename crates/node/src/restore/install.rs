@@ -11,6 +11,7 @@ use super::Result;
 use super::disk::{self, Failed, beside, parent};
 use super::rebuild::Built;
 use super::system::{Programs, master_runs};
+use crate::settings::{NOTES, RESERVE};
 
 const METADATA: &str = "metadata.mfs";
 
@@ -73,7 +74,7 @@ fn make_room(built: &Built, data: &Path) -> Result<()> {
     // mfsmaster writes a second file before it removes the first.
     let needed = 2 * disk::size(&built.metadata) + other_files(data).iter().map(|name| disk::size(&data.join(name))).sum::<u64>();
     // The takeover makes a new reserve once there is ample room.
-    let reserve = volume.join(crate::settings::NOTES).join("reserve");
+    let reserve = volume.join(NOTES).join(RESERVE);
     let held = disk::size(&reserve);
     if held > 0 && disk::roomy(volume, needed).is_err() && disk::would_be_roomy(volume, needed, held).is_ok() {
         disk::remove(&reserve)?;

@@ -11,7 +11,7 @@ use super::after_full;
 use super::room::{MIB, Room, Sizes, measured, metadata_mib};
 use crate::alert::{Severity, alert};
 use crate::metadata::sets;
-use crate::settings::Settings;
+use crate::settings::{RESERVE, Settings, UNREADABLE};
 use crate::{files, log};
 
 /// Room for the changelog, the reserve when there is ample room, and what a full volume left behind.
@@ -39,7 +39,7 @@ fn drop_sets(settings: &Settings) {
 /// Removes the oldest set whose mfsmaster has stored its metadata since. Hard links at first, two days later each holds as much as all metadata and
 /// changelogs together.
 fn drop_outlived(settings: &Settings) -> bool {
-    if settings.notes().join("unreadable").exists() {
+    if settings.notes().join(UNREADABLE).exists() {
         return false;
     }
     let changed = |path: &Path| fs::metadata(path).and_then(|meta| meta.modified()).ok();
@@ -83,7 +83,7 @@ fn note_tight(settings: &Settings) {
 }
 
 fn keep_reserve(settings: &Settings, room: Room, sizes: Sizes) {
-    let file = settings.notes().join("reserve");
+    let file = settings.notes().join(RESERVE);
     if let Ok(meta) = fs::metadata(&file) {
         // Another size was set, or the volume has grown.
         let has = meta.len() / MIB;

@@ -15,7 +15,7 @@ use self::room::{MIB, Room, Sizes, measured};
 use crate::alert::{Severity, alert};
 use crate::look::{Look, Task};
 use crate::machine::{Machine, mounted};
-use crate::settings::Settings;
+use crate::settings::{RESERVE, Settings};
 use crate::{files, log};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -122,7 +122,7 @@ fn give_up_reserve(settings: &Settings, room: Room, sizes: Sizes) {
     if room.free < sizes.last {
         // One that is there has the time of the next look at what the changelog lacks.
         let _ = OpenOptions::new().append(true).create(true).open(settings.run.join("was-full"));
-        if fs::remove_file(settings.notes().join("reserve")).is_ok() {
+        if fs::remove_file(settings.notes().join(RESERVE)).is_ok() {
             log("space: the reserve is released");
         }
     }
@@ -141,13 +141,13 @@ pub fn make_room(settings: &Settings) {
 /// Before a start of mfsmaster. Gives whether changes may be missing because the volume was full.
 pub fn before_start(settings: &Settings) -> bool {
     make_room(settings);
-    settings.run.join("was-full").exists() || !settings.notes().join("reserve").exists()
+    settings.run.join("was-full").exists() || !settings.notes().join(RESERVE).exists()
 }
 
 /// What is free now, told where that is another state than before. The reserve goes at once when nothing else is left.
 fn watch(settings: &Settings) -> Option<Room> {
     let room = measured(Path::new(&settings.mount_point))?;
-    let (sizes, reserve, note) = (Sizes::of(room, settings), settings.notes().join("reserve"), settings.run.join("space"));
+    let (sizes, reserve, note) = (Sizes::of(room, settings), settings.notes().join(RESERVE), settings.run.join("space"));
     let before = files::first_line(&note).unwrap_or_default();
     let was = before.split(' ').next().unwrap_or_default();
     let kept = reserve.exists();

@@ -7,7 +7,7 @@ use std::path::Path;
 use moosefs::metadata::Lines;
 
 use crate::metadata::{changes, correct};
-use crate::settings::Settings;
+use crate::settings::{Settings, UNREADABLE};
 
 /// So many that are left out are no exception.
 const MOST: usize = 20;
@@ -21,7 +21,7 @@ pub fn judge(settings: &Settings, said: &str) -> (String, bool) {
         return (why, false);
     }
     let change = number.and_then(|number| line(&settings.data_path, number)).unwrap_or_default();
-    let noted = settings.notes().join("unreadable");
+    let noted = settings.notes().join(UNREADABLE);
     if fs::read_to_string(&noted).is_ok_and(|before| change.is_empty() || before.lines().count() >= MOST) {
         return (why, false);
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use super::job::{Clock, Job, call};
 use super::{stop, unit};
 use crate::machine::Work;
-use crate::settings::Settings;
+use crate::settings::{Settings, UNREADABLE};
 use crate::start::{refused, release};
 use crate::{files, program, start};
 
@@ -56,7 +56,7 @@ fn start_and_load(job: &Job) -> Result<(), String> {
             }
         }
     }
-    let refused = job.settings.notes().join("unreadable");
+    let refused = job.settings.notes().join(UNREADABLE);
     program::aside(Duration::from_secs(5), move || files::remove(&refused));
     job.log("promote: mfsmaster listens");
     Ok(())

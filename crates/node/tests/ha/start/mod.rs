@@ -1,5 +1,6 @@
 //! The metadata before a start of mfsmaster.
 
+mod cost;
 mod dice;
 mod found;
 mod histories;

@@ -1,7 +1,6 @@
 //! What the service costs while nothing changes: it looks every second, for months, on machines that have other work.
 
 use std::io::Write;
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use nix::time::clock_getcpuclockid;
@@ -9,6 +8,7 @@ use nix::unistd::Pid;
 
 use super::pulse::{Served, served};
 use super::ready::as_standby;
+use crate::bench;
 use crate::sandbox::{Node, Running};
 use crate::witnesses::Witnesses;
 
@@ -29,26 +29,19 @@ fn processor_time(service: &Running) -> Duration {
     Duration::from(clock.now().unwrap()) + Duration::from_millis(10 * (stat(service, 16) + stat(service, 17)))
 }
 
-/// For `scripts/bench-takeover`, which sets `COST_SECONDS`: enough of them, so that what is done once a minute counts too.
-#[allow(clippy::print_stdout)]
+/// For long enough, so that what is done once a minute counts too.
 fn measure(role: &str, service: &Running) {
-    let Ok(seconds) = std::env::var("COST_SECONDS") else { return };
+    let Some(seconds) = bench::seconds() else { return };
     // Just after its start it keeps no table of the kernel.
     std::thread::sleep(Duration::from_secs(6));
     let (began, before) = (Instant::now(), processor_time(service));
-    std::thread::sleep(Duration::from_secs(seconds.parse().unwrap()));
+    std::thread::sleep(Duration::from_secs(seconds));
     let a_day = (processor_time(service) - before).div_duration_f64(began.elapsed()) * 86_400.0;
     let status = std::fs::read_to_string(format!("/proc/{}/status", service.0.id())).unwrap();
     let kib: f64 = status.lines().find_map(|line| line.strip_prefix("VmRSS:")?.split_whitespace().next()).unwrap().parse().unwrap();
-    let (a_day, memory) = (format!("{a_day:.2}"), format!("{:.2}", kib * 1024.0 / 1e6));
-    println!("takeover, {role}: {a_day} CPU seconds a day, {memory} MB resident");
-    if std::env::var_os("BENCH_TABLE").is_some() {
-        let rows = [("CPU a day", a_day, "s"), ("memory", memory, "MB")].map(|(what, figure, unit)| {
-            let mut row = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../scripts/bench-row"));
-            row.args([&format!("takeover's {what}, {role}"), &figure, unit, "-", "-", "10", "1"]).status().unwrap().success()
-        });
-        assert_eq!(rows, [true, true], "over the limit");
-    }
+    let rows = [("CPU a day", a_day, "s"), ("memory", kib * 1024.0 / 1e6, "MB")];
+    let within = rows.map(|(what, figure, unit)| bench::row(&format!("takeover's {what}, {role}"), figure, unit, 10.0));
+    assert_eq!(within, [true, true], "over the limit");
 }
 
 /// These files are the kernel's own, as on a master: to make them is much of the cost.
