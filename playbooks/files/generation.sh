@@ -1,1 +1,1 @@
-# Generation of these scripts: 40
+# Generation of these scripts: 41

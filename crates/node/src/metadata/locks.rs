@@ -4,19 +4,19 @@
 //! before the start, with the changes that mfsmaster itself would have written.
 
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::{Seek, SeekFrom};
-use std::path::Path;
+use std::fs::{self, File};
+use std::io::{self, Seek, SeekFrom};
+use std::path::{Path, PathBuf};
 
 use moosefs::metadata::{Line, Lines, Stamp};
 
-use super::changes::{Changes, logs};
+use super::changes::{Changes, Log, last_line, logs};
 use super::metalogger::append;
 use super::new_chunks::{self, New};
 use crate::log;
 
 const LOCKED_FOR: u64 = 120;
-/// Of each of the two newest changelogs: more changes than two minutes have.
+/// Most that is read of a changelog: more changes than two minutes have.
 const READ: u64 = 64 << 20;
 
 /// What was under way at the end of the changes.
@@ -34,8 +34,10 @@ pub struct Under {
 /// Which changelog cannot be read.
 pub fn find(data: &Path, next: u64) -> Result<(Under, Vec<New>), String> {
     let (mut under, mut creations) = (Under::default(), new_chunks::Creations::default());
-    for log in logs(data).iter().take(2).rev() {
-        read(&log.path, &mut under, &mut creations).map_err(|e| format!("{}: {e}", log.path.display()))?;
+    let ends = ends(data)?;
+    let mut left = ends.iter().map(|(_, bytes)| bytes).sum();
+    for (path, bytes) in ends.iter().rev() {
+        read(path, *bytes, &mut left, &mut under, &mut creations).map_err(|e| format!("{}: {e}", path.display()))?;
     }
     match under.last.filter(|last| last.id + 1 == next) {
         Some(last) => under.locked.retain(|chunk, since| *chunk > 0 && *since + LOCKED_FOR >= last.time),
@@ -74,14 +76,36 @@ pub fn release(data: &Path, base: &str, ask: &new_chunks::Ask, changes: &mut Cha
     Ok(())
 }
 
-fn read(path: &Path, under: &mut Under, creations: &mut new_chunks::Creations) -> std::io::Result<()> {
+/// The newest changelogs, each with so many of its last bytes that they reach further back than a lock lasts. Newest first, and without a gap.
+fn ends(data: &Path) -> Result<Vec<(PathBuf, u64)>, String> {
+    let (logs, mut ends) = (logs(data), Vec::new());
+    let last = logs.first().and_then(|log| Some(Line::read(last_line(&log.path).ok()?.1.strip_suffix(b"\n")?)?.time)).unwrap_or(0);
+    for Log { path, .. } in logs.into_iter().take(2) {
+        let size = fs::metadata(&path).map_err(|e| format!("{}: {e}", path.display()))?.len();
+        let begins = |bytes| Some(end_of(&path, bytes).ok()?.change().ok()??.time);
+        let mut bytes = new_chunks::READ;
+        while bytes < size.min(READ) && begins(bytes).is_none_or(|time| time + LOCKED_FOR >= last) {
+            bytes *= 2;
+        }
+        ends.push((path, bytes.min(size)));
+        if bytes < size {
+            break;
+        }
+    }
+    Ok(ends)
+}
+
+fn end_of(path: &Path, bytes: u64) -> io::Result<Lines<File>> {
     let mut file = File::open(path)?;
-    let size = file.metadata()?.len();
-    let mut left = size.min(READ);
-    file.seek(SeekFrom::Start(size - left))?;
-    let mut lines = Lines::new(file, READ);
+    file.seek(SeekFrom::End(-bytes.cast_signed()))?;
+    Ok(Lines::new(file, bytes))
+}
+
+/// `left` counts the bytes of all changelogs that are still to be read: `creations` must miss no change behind the first that it hears.
+fn read(path: &Path, bytes: u64, left: &mut u64, under: &mut Under, creations: &mut new_chunks::Creations) -> io::Result<()> {
+    let mut lines = end_of(path, bytes)?;
     while let Some(taken) = lines.take()? {
-        left = left.saturating_sub(taken.bytes);
+        *left = left.saturating_sub(taken.bytes);
         let Some(line) = Line::read(&lines.line).filter(|_| taken.ended) else { continue };
         // Where changes are missing the chunk may be gone, and nothing starts after an UNLOCK of such a one.
         if under.last.is_none_or(|last| line.id != last.id + 1) {
@@ -102,7 +126,7 @@ fn read(path: &Path, under: &mut Under, creations: &mut new_chunks::Creations) -
             _ => None,
         };
         ends.map(|chunk| under.locked.remove(&chunk));
-        if left < new_chunks::READ {
+        if *left < new_chunks::READ {
             let arguments = String::from_utf8_lossy(line.arguments);
             creations.hear(line.time, line.operation, &arguments, &String::from_utf8_lossy(result().unwrap_or_default()));
         }

@@ -14,7 +14,7 @@ use moosefs::metadata::Lines;
 
 use super::changes::reaches;
 
-/// Of the end of a changelog: more changes than these minutes have.
+/// Of the end of the changelogs: more changes than these minutes have.
 pub const READ: u64 = 2 << 20;
 /// Witnesses answer for the last three minutes.
 const RECENT: u64 = 150;

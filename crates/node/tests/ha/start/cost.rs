@@ -11,13 +11,13 @@ use crate::sandbox::text;
 /// The first change that `m1.crash2` lacks.
 const NEXT: u64 = 203;
 
-/// Seconds before a start after a crash, with so many writes of three changes each. The last of them is under way.
+/// Seconds before a start after a crash, with so many writes of three changes each in an hour. The last of them is under way.
 fn seconds_with(writes: u64) -> f64 {
     let node = node_with("m1.crash2");
     let mut log = BufWriter::new(File::options().append(true).open(node.path("data/mfs/changelog.0.mfs")).unwrap());
     let write = |n: u64| [format!("WRITE({n},0,0,1):{n}"), format!("LENGTH({n},65536,1)"), format!("UNLOCK({n})")];
     let changes = (1000..1000 + writes).flat_map(write).chain(["WRITE(37,0,0,1):7".to_owned()]);
-    (NEXT..).zip(changes).for_each(|(id, change)| writeln!(log, "{id}: 1795342940|{change}").unwrap());
+    (NEXT..).zip(changes).for_each(|(id, change)| writeln!(log, "{id}: {}|{change}", 1_795_342_940 + id * 1200 / writes).unwrap());
     // What a start finds is on the disk.
     log.into_inner().unwrap().sync_all().unwrap();
     let began = Instant::now();

@@ -185,6 +185,29 @@ fn a_doubt_in_the_log_leaves_a_chunk_as_it_is() {
     }
 }
 
+/// A chunkserver tells only of chunks that were never written to: this one would be taken back with its data.
+#[test]
+fn a_chunk_stays_that_was_written_between_the_full_hour_and_the_last_changes() {
+    let busy = "ACCESS(5)\n".repeat(100_000);
+    let world = World::new(&format!("{BEGUN}UNLOCK(4011)\n{busy}WRITE(40,0,1,0):4011\n"));
+    let log = world.node.read("data/mfs/changelog.0.mfs");
+    let hour = log.find("ACQUIRE(1,40)\n").unwrap() + "ACQUIRE(1,40)\n".len();
+    world.node.write("data/mfs/changelog.1.mfs", &log[..hour]);
+    world.node.write("data/mfs/changelog.0.mfs", &log[hour..]);
+    let (added, said) = world.checked();
+    assert_eq!(added, ["UNLOCK(4011)"], "{said}");
+}
+
+#[test]
+fn a_lock_is_found_behind_all_changes_of_two_minutes() {
+    let world = World::new("");
+    for (chunk, ago) in [(1, 300), (2, 200), (3, 110), (4, 50), (5, 0)] {
+        world.append(&format!("WRITE({chunk},0,0,0):{chunk}\n{}", "ACCESS(5)\n".repeat(50_000)), ago);
+    }
+    let (added, said) = world.checked();
+    assert_eq!(added, ["UNLOCK(3)", "UNLOCK(4)", "UNLOCK(5)"], "{said}");
+}
+
 #[test]
 fn a_doubt_about_any_chunkserver_leaves_a_chunk_as_it_is() {
     type Spoil = fn(&World);
