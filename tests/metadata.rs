@@ -122,6 +122,8 @@ fn damage_is_seen_alike() {
     let (twice, best) = log(&[&whole[..], &whole[..]].concat());
     assert_eq!((twice.disordered, twice.blocks.len(), twice.lines), (1, 2, 404));
     assert_eq!(best.doubtful, ["changelog.0.mfs"]);
+    let (_, best) = log(&[&whole[..], &whole[..], b"203: 17"].concat());
+    assert_eq!((best.doubtful.len(), best.torn.len()), (1, 1), "the end hides nothing before it");
     let (empty, best) = log(b"");
     assert_eq!((empty.first, empty.tail, best.next), (None, Tail::Clean, 125));
     let (long, _) = log(&with(format!("203: 1|WRITE({})\n204: 1|WRITE(1)\n", "x".repeat(200_100)).as_bytes()));

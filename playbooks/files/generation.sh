@@ -1,1 +1,1 @@
-# Generation of these scripts: 41
+# Generation of these scripts: 42

@@ -46,7 +46,11 @@ pub fn put_durable(path: &Path, text: &str) -> io::Result<()> {
     if written.is_err() {
         let _ = fs::remove_file(&new);
     }
-    written?;
+    written.and_then(|()| sync_name(path))
+}
+
+/// Puts on the disk that there is such a file, or none any more.
+pub fn sync_name(path: &Path) -> io::Result<()> {
     path.parent().map_or(Ok(()), |parent| File::open(parent)?.sync_all())
 }
 

@@ -144,10 +144,11 @@ impl Directory {
                 continue;
             }
             found.changelogs.push(file.name.clone());
-            match &file.content {
-                Content::Changelog(log) if log.tail != Tail::Clean => found.torn.push(file.name.clone()),
-                Content::Changelog(log) if log.in_order() && log.gaps as usize <= log.missing.len() => {}
-                _ => found.doubtful.push(file.name.clone()),
+            if matches!(&file.content, Content::Changelog(log) if log.tail != Tail::Clean) {
+                found.torn.push(file.name.clone());
+            }
+            if !matches!(&file.content, Content::Changelog(log) if log.in_order() && log.gaps as usize <= log.missing.len()) {
+                found.doubtful.push(file.name.clone());
             }
         }
         for run in joined(all) {

@@ -1,6 +1,7 @@
 //! What outlives a boot: the votes, and whose data are the newest. It is written aside, for the system's disk may be stuck while DRBD waits for an
 //! answer. Where that disk is full, or can only be read, a note is under `/run`, and is the newer one.
 
+use std::io;
 use std::path::{Path, PathBuf};
 use std::thread::{Builder, JoinHandle};
 
@@ -72,9 +73,10 @@ impl Keeper {
         self.write();
     }
 
-    /// What no file took is tried again.
+    /// What the disk did not take is tried again.
     pub fn catch_up(&mut self) {
-        self.due |= self.meant != self.found;
+        let waits = ["older", "newest", "unsure", "forced", "holding"].iter().any(|name| self.places.waits(name));
+        self.due |= waits || self.meant != self.found;
     }
 
     fn write(&mut self) {
@@ -90,6 +92,11 @@ impl Keeper {
 }
 
 impl Places {
+    /// Whether a boot would lose that note.
+    fn waits(&self, name: &str) -> bool {
+        self.run.join(name).exists()
+    }
+
     /// The votes come last: without them it must be known that the data are older, with them that a person gave them.
     fn write(&self, found: &Noted, meant: &Noted) {
         let (older, newer) = (format!("{} has older data", self.peer), format!("{} has newer data", self.peer));
@@ -98,14 +105,14 @@ impl Places {
             ("newest", found.newest, meant.newest, older.as_str()),
             ("unsure", found.unsure, meant.unsure, "yes"),
         ];
-        for (name, _, holds, words) in marks.into_iter().filter(|(_, held, holds, _)| held != holds) {
+        for (name, _, holds, words) in marks.into_iter().filter(|(name, held, holds, _)| held != holds || self.waits(name)) {
             self.note(name, holds.then_some(words));
         }
-        if meant.forced != found.forced {
+        if meant.forced != found.forced || self.waits("forced") {
             self.note("forced", meant.forced.as_deref());
         }
         match &meant.votes {
-            votes if *votes == found.votes => {}
+            votes if *votes == found.votes && !self.waits("holding") => {}
             Some(votes) => self.note("holding", Some(votes)),
             None => release(&self.run, &self.var.join("holding")),
         }
@@ -114,16 +121,21 @@ impl Places {
     /// `no` is a note that could not be removed.
     fn note(&self, name: &str, text: Option<&str>) {
         let (run, var) = (self.run.join(name), self.var.join(name));
-        let _ = match text.map_or_else(|| files::remove(&var), |text| files::put_durable(&var, text)) {
+        let _ = match text.map_or_else(|| remove(&var), |text| files::put_durable(&var, text)) {
             Ok(()) => files::remove(&run),
             Err(_) => files::put(&run, text.unwrap_or("no")),
         };
     }
 }
 
+/// Votes that came back after a power cut would let older data count.
+fn remove(note: &Path) -> io::Result<()> {
+    files::remove(note).map(|()| drop(files::sync_name(note)))
+}
+
 /// Votes that a disk keeps, because it can only be read by now, are noted as released.
 fn release(run: &Path, noted: &Path) {
-    if let (Some(votes), Err(_)) = (files::first_line(noted), files::remove(noted)) {
+    if let (Some(votes), Err(_)) = (files::first_line(noted), remove(noted)) {
         let _ = files::put(&run.join("released"), &votes);
     }
     let _ = files::remove(&run.join("holding"));

@@ -44,8 +44,11 @@ pub fn logs(data: &Path) -> Vec<Log> {
 
 /// The last line of a file, with its newline if it has one, and where it begins.
 pub fn last_line(path: &Path) -> io::Result<(u64, Vec<u8>)> {
+    line_before(path, fs::metadata(path)?.len())
+}
+
+fn line_before(path: &Path, size: u64) -> io::Result<(u64, Vec<u8>)> {
     let mut file = File::open(path)?;
-    let size = file.seek(SeekFrom::End(0))?;
     let mut reach = 4096;
     loop {
         let from = size.saturating_sub(reach);
@@ -64,10 +67,11 @@ pub fn last_line(path: &Path) -> io::Result<(u64, Vec<u8>)> {
     }
 }
 
-/// Whether a changelog may have that change or a later one. Numbers rise, so the last line shows it, unless it is incomplete: fifty hours of
-/// changes are kept, gigabytes of them, and only the last are needed.
+/// Whether a changelog may have that change or a later one. Numbers rise, so the last line shows it, or the one before an incomplete one: fifty
+/// hours of changes are kept, gigabytes of them, and only the last are needed.
 pub fn reaches(path: &Path, change: u64) -> bool {
-    let last = last_line(path).ok().and_then(|(_, line)| Some(Line::read(line.strip_suffix(b"\n")?)?.id));
+    let id = |line: &[u8]| Some(Line::read(line.strip_suffix(b"\n")?)?.id);
+    let last = last_line(path).ok().and_then(|(at, line)| id(&line).or_else(|| id(&line_before(path, at).ok()?.1)));
     last.is_none_or(|last| last >= change)
 }
 

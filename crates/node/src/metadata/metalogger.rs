@@ -93,6 +93,8 @@ pub fn to_the_end(place: &Place, base: &Base, changes: Changes, torn: bool) -> R
     };
     let path = newest.unwrap_or_else(|| place.data.join("changelog.0.mfs"));
     append(&path, &place.data.join(&base.name), &later.concat()).map_err(|e| {
+        // The next try must look for them too, also when they are not young any more.
+        let _ = fs::OpenOptions::new().append(true).create(true).open(&place.full_note);
         let (count, from) = (later.len(), changes.next);
         format!(
             "{count} changes from {from} on are in the metalogger here, but cannot be written to {}: {e}: free or add space",
@@ -126,8 +128,8 @@ fn is_ahead(place: &Place, next: u64) -> bool {
     let newest = ["changelog_ml.0.mfs", "changelog_ml.1.mfs"].map(|name| place.metalogger.join(name));
     let Some(path) = newest.into_iter().find(|path| fs::metadata(path).is_ok_and(|meta| meta.len() > 0)) else { return false };
     let written = fs::metadata(&path).and_then(|meta| meta.modified()).ok();
-    let young = written.is_some_and(|at| SystemTime::now().duration_since(at).is_ok_and(|age| age <= JUST_NOW));
-    young && last_change(&path).is_some_and(|last| last >= next)
+    // The clock may have been set back since.
+    written.is_some_and(|at| SystemTime::now() <= at + JUST_NOW) && reaches(&path, next)
 }
 
 /// A metalogger writes once a second what it heard: the last of it may be on its way.

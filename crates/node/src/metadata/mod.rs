@@ -15,6 +15,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 pub use aside::{Aside, sets};
+use base::Base;
+use changes::Changes;
 
 use crate::alert::{Severity, alert};
 use crate::log;
@@ -30,6 +32,8 @@ pub struct Place {
     pub metalogger: PathBuf,
     /// The volume was full, or its reserve is gone: changes may be missing at the end.
     pub was_full: bool,
+    /// The file that tells the next start so.
+    pub full_note: PathBuf,
     /// What `mfsmaster -v` says.
     pub release: String,
 }
@@ -66,7 +70,7 @@ pub fn check(place: &Place, aside: &Aside, ask: &new_chunks::Ask, emergencies: &
         changes = metalogger::to_the_end(place, &best, changes, torn)?;
     }
     locks::release(data, &best.name, ask, &mut changes)?;
-    let mut checked = Checked { base: best.name.clone(), version: best.version, logs: changes.with_changes.clone() };
+    let mut checked = Checked::of(&best, &changes);
     if let Some(plain) = plain.as_ref().filter(|plain| plain.version >= changes.next) {
         let from = if plain.fresh {
             "a new, empty file system".to_owned()
@@ -81,8 +85,8 @@ pub fn check(place: &Place, aside: &Aside, ask: &new_chunks::Ask, emergencies: &
     }
     let emergency = emergencies(&checked)?;
     if !emergency {
-        best = past_zero(data, aside, best, changes.next)?;
-        checked.base.clone_from(&best.name);
+        (best, changes) = past_zero(data, aside, best, changes)?;
+        checked = Checked::of(&best, &changes);
     }
     let refused = place.kept.join(UNREADABLE);
     aside.keep_links(data, !refused.exists());
@@ -93,25 +97,29 @@ pub fn check(place: &Place, aside: &Aside, ask: &new_chunks::Ask, emergencies: &
     Ok(Start { recovers: true, from, checked, emergency })
 }
 
-/// What was found before emergency metadata are judged.
+/// The metadata and the changelogs that a start needs.
 pub struct Checked {
     pub base: String,
     pub version: u64,
     pub logs: Vec<u32>,
 }
 
+impl Checked {
+    fn of(base: &Base, changes: &Changes) -> Self {
+        Self { base: base.name.clone(), version: base.version, logs: changes.with_changes.clone() }
+    }
+}
+
 /// mfsmaster -a dies of a division by zero when 2497 divides the version of the newest metadata and more than one change follows it
 /// (merger.c, `merger_loop`): it gets the metadata before that, and the changes since, which lead to the same.
-fn past_zero(data: &Path, aside: &Aside, best: base::Base, next: u64) -> Result<base::Base, String> {
-    let deadly = best.version;
+fn past_zero(data: &Path, aside: &Aside, best: Base, changes: Changes) -> Result<(Base, Changes), String> {
+    let (deadly, next) = (best.version, changes.next);
     if !deadly.is_multiple_of(2497) || next <= deadly + 1 {
-        return Ok(best);
+        return Ok((best, changes));
     }
-    let earlier = base::best(data, Some(deadly)).0.filter(|base| {
-        let changes = changes::read(data, base.version);
-        !base.version.is_multiple_of(2497) && changes.is_ok_and(|changes| changes.next == next)
-    });
-    let Some(earlier) = earlier else {
+    let earlier = base::best(data, Some(deadly)).0.filter(|base| !base.version.is_multiple_of(2497));
+    let changes = earlier.as_ref().and_then(|base| changes::read(data, base.version).ok()).filter(|changes| changes.next == next);
+    let Some((earlier, changes)) = earlier.zip(changes) else {
         return Err(format!(
             "mfsmaster divides by zero when it starts from version {deadly} of the metadata, and there is none before: mfsctl restore-meta can use it"
         ));
@@ -127,7 +135,7 @@ fn past_zero(data: &Path, aside: &Aside, best: base::Base, next: u64) -> Result<
         fs::hard_link(data.join(&earlier.name), &usual).map_err(|e| format!("{}: {e}", usual.display()))?;
     }
     log(&format!("metadata: mfsmaster cannot start from version {deadly}: moved away"));
-    Ok(earlier)
+    Ok((earlier, changes))
 }
 
 /// The version to which the files of a master lead.

@@ -3,7 +3,7 @@
 use std::fs::{self, File};
 use std::path::Path;
 
-use moosefs::metadata::Line;
+use moosefs::metadata::{LINE_LIMIT, Line};
 
 use super::changes::{last_line, logs};
 use super::{Aside, mended};
@@ -22,7 +22,8 @@ pub fn cut(data: &Path, aside: &Aside) -> Result<bool, String> {
             if line.is_empty() || line.strip_suffix(b"\n").is_some_and(|line| Line::read(line).is_some()) {
                 break;
             }
-            tries += 1;
+            // What is longer than any line, as the zeros that a power cut leaves, goes piece by piece.
+            tries += usize::from(line.len() <= LINE_LIMIT);
             if tries > MOST {
                 return Err(format!("the end of {} is damaged, not only its last line", log.path.display()));
             }

@@ -95,7 +95,7 @@ impl Sources {
     }
 }
 
-/// Of each copy, the first of the UNLOCK changes that nothing follows.
+/// Of each copy, the first of the changes that nothing follows, and that a start appends to end writes: UNLOCK and ROLLBACK.
 #[derive(Default)]
 struct Unlocks {
     base: Option<u64>,
@@ -107,7 +107,7 @@ impl Unlocks {
         let (mut found, mut changes) = (Self::default(), sorted.changes());
         while let Some(change) = changes.take()? {
             let first = if change.side == Side::Base { &mut found.base } else { &mut found.extension };
-            let unlocks = Line::read(&change.text).is_some_and(|line| line.operation == "UNLOCK");
+            let unlocks = Line::read(&change.text).is_some_and(|line| matches!(line.operation, "UNLOCK" | "ROLLBACK"));
             *first = first.or(Some(change.id)).filter(|_| unlocks);
         }
         Ok(found)

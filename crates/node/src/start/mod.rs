@@ -93,7 +93,7 @@ fn prepared(settings: &Settings) -> Result<bool, String> {
     let now = time_name();
     let aside =
         if release::free(Path::new(point)) < MIB { Aside::new(&settings.var.join("set-aside"), &now) } else { Aside::new(&kept, &now) };
-    let place = Place { data: data.clone(), kept, metalogger, was_full, release: said.clone() };
+    let place = Place { data: data.clone(), kept, metalogger, was_full, full_note: settings.run.join("was-full"), release: said.clone() };
     let ask = |data: &Path, base: &str, logs: &[u32], new: &[New]| nowhere(settings, data, base, logs, new);
     let start = metadata::check(&place, &aside, &ask, &mut |checked| emergency::judge(settings, user, home.as_deref(), checked))?;
     release::judge(settings, &said, &start.checked);

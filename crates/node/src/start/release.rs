@@ -77,11 +77,13 @@ pub fn note(settings: &Settings, release: &str) {
 fn keep(settings: &Settings, before: &str, checked: &Checked) -> Result<PathBuf, String> {
     let names = std::iter::once(checked.base.clone()).chain(checked.logs.iter().map(|number| format!("changelog.{number}.mfs")));
     let names: Vec<String> = names.filter(|name| settings.data_path.join(name).is_file()).collect();
-    let size: u64 = names.iter().filter_map(|name| fs::metadata(settings.data_path.join(name)).ok()).map(|meta| meta.len()).sum();
+    let size = bytes(names.iter().map(|name| settings.data_path.join(name)));
     let kept = settings.var.join(format!("before-{before}"));
     let new = settings.var.join("before-new");
     let _ = fs::remove_dir_all(&new);
-    if free(&settings.var) < size + SPARE {
+    let files = earlier(&settings.var).into_iter().flat_map(fs::read_dir).flatten().flatten();
+    let lacks = (size + SPARE).saturating_sub(free(&settings.var));
+    if (1..=bytes(files.map(|file| file.path()))).contains(&lacks) {
         earlier(&settings.var).iter().for_each(|dir| drop(fs::remove_dir_all(dir)));
     }
     if free(&settings.var) < size + SPARE {
@@ -97,9 +99,13 @@ fn keep(settings: &Settings, before: &str, checked: &Checked) -> Result<PathBuf,
         format!("they cannot be copied: {e}")
     })?;
     let _ = fs::remove_dir_all(&kept);
-    fs::rename(&new, &kept).map_err(|e| e.to_string())?;
+    fs::rename(&new, &kept).and_then(|()| files::sync_name(&kept)).map_err(|e| e.to_string())?;
     earlier(&settings.var).iter().filter(|dir| **dir != kept).for_each(|dir| drop(fs::remove_dir_all(dir)));
     Ok(kept)
+}
+
+fn bytes(files: impl Iterator<Item = PathBuf>) -> u64 {
+    files.flat_map(fs::metadata).map(|meta| meta.len()).sum()
 }
 
 fn earlier(var: &Path) -> Vec<PathBuf> {
@@ -121,7 +127,11 @@ fn copy(from: &Path, names: &[String], to: &Path) -> std::io::Result<()> {
         fs::copy(&source, &target)?;
         fs::set_permissions(&target, std::os::unix::fs::PermissionsExt::from_mode(0o600))?;
         File::open(&target)?.sync_all()?;
-        sums += &format!("{}  {name}\n", checksum_of(File::open(&target)?, &mut || {})?);
+        let sum = checksum_of(File::open(&source)?, &mut || {})?;
+        if checksum_of(File::open(&target)?, &mut || {})? != sum {
+            return Err(std::io::Error::other(format!("the copy of {name} is different")));
+        }
+        sums += &format!("{sum}  {name}\n");
     }
     fs::write(to.join("SHA256SUMS"), sums)?;
     File::open(to.join("SHA256SUMS"))?.sync_all()

@@ -2,7 +2,7 @@
 //! after a power cut: where each change was flushed before its answer, all are there, and mfsmaster can read them.
 
 use std::fs::File;
-use std::io::{Read, Seek, SeekFrom};
+use std::io::Read;
 use std::net::TcpStream;
 use std::path::Path;
 use std::sync::Arc;
@@ -10,7 +10,6 @@ use std::sync::mpsc::{Receiver, channel};
 use std::thread;
 use std::time::Duration;
 
-use moosefs::metadata::{Line, Lines};
 use moosefs::protocol::{Master, Version};
 use moosefs::release::version_of_package;
 use rustix::process::{Signal, setpriority_process};
@@ -36,11 +35,8 @@ const PATIENCE: Duration = Duration::from_secs(5);
 struct Enough {
     process: u32,
     base: String,
-    /// The version after all changes.
-    next: u64,
-    /// Where a line begins in the changelog being written that is older than all that comes after them. None is written until the first change
-    /// after a store.
-    from: Option<u64>,
+    /// The version of that store.
+    stored: u64,
 }
 
 /// While it is there, mfsmaster is ended as soon as it begins to store.
@@ -90,20 +86,14 @@ fn look(job: &Job) -> Option<Enough> {
     stream.set_read_timeout(Some(PATIENCE)).ok()?;
     let info = Master::info(&mut stream).ok().filter(|info| info.metadata_version > 0)?;
     let best = base::best(data, None).0.filter(|best| info.metadata_version.saturating_sub(best.version) <= MOST_CHANGES)?;
-    let from = changes::last_line(&data.join("changelog.0.mfs")).ok().map(|(from, _)| from);
     let clock = Clock::start();
     let changes = changes::read(data, best.version).ok().filter(|changes| changes.next >= info.metadata_version)?;
-    // Milliseconds. The next start looks at the changes as this did, and replays a million in a second.
-    let replay = clock.ms() + (changes.next - best.version) / 1000 + 500;
+    // Milliseconds. The end and the next start look at the changes as this did, and mfsmaster replays a million in a second.
+    let replay = 2 * clock.ms() + (changes.next - best.version) / 1000 + 500;
     // Without a store since its start: 64 MiB a second.
     let store = Some(u64::from(info.last_store_duration_ms)).filter(|took| *took > 0).unwrap_or(mib * 1000 / 64);
     let unreadable = |number: &u32| correct::needed(&data.join(format!("changelog.{number}.mfs")), &said);
-    (store > replay && !changes.with_changes.iter().any(unreadable)).then_some(Enough {
-        process,
-        base: best.name,
-        next: changes.next,
-        from,
-    })
+    (store > replay && !changes.with_changes.iter().any(unreadable)).then_some(Enough { process, base: best.name, stored: best.version })
 }
 
 /// mfsmaster has answered everybody, and written its charts, when it begins to store. The store names the version that it has: if the last change on
@@ -118,7 +108,7 @@ fn end_before_store(job: &Job, enough: &Enough, wanted: impl Fn() -> bool) {
         thread::sleep(Duration::from_millis(10));
     }
     let version = u64::from_be_bytes(version);
-    if reached(&job.settings.data_path, enough) != Some(version) {
+    if reached(&job.settings.data_path, enough.stored) != Some(version) {
         return job.log(&format!("metadata: the changes on the volume do not lead to version {version}: all metadata are stored"));
     }
     // A store that is complete has another name.
@@ -128,16 +118,9 @@ fn end_before_store(job: &Job, enough: &Enough, wanted: impl Fn() -> bool) {
     }
 }
 
-/// The version after the changes that were written since the look; none where one is missing or damaged.
-fn reached(data: &Path, enough: &Enough) -> Option<u64> {
-    let mut next = enough.next;
-    // mfsmaster renames its changelogs before it stores; with `BACK_LOGS = 0` it deletes them.
-    let Ok(mut file) = File::open(data.join("changelog.1.mfs")) else { return enough.from.is_none().then_some(next) };
-    file.seek(SeekFrom::Start(enough.from.unwrap_or(0))).ok()?;
-    let mut lines = Lines::new(file, u64::MAX);
-    while let Some(taken) = lines.take().ok()? {
-        let change = Line::read(&lines.line).filter(|change| taken.ended && change.id <= next)?;
-        next = next.max(change.id + 1);
-    }
-    Some(next)
+/// The version that the next start would reach. mfsmaster has renamed its changelogs by now, and deleted those beyond `BACK_LOGS`.
+fn reached(data: &Path, stored: u64) -> Option<u64> {
+    let is_whole = |log: &changes::Log| changes::last_line(&log.path).is_ok_and(|(_, line)| line.ends_with(b"\n"));
+    let next = changes::read(data, stored).ok()?.next;
+    changes::logs(data).first().is_none_or(is_whole).then_some(next)
 }

@@ -18,7 +18,8 @@ pub(super) fn answer(settings: &Settings, question: &Question) -> Result<Answer,
     // The record is replaced whole: only who changes it needs the lock.
     let _lock = if verb == "get" { None } else { Some(lock(&dir.join(format!("{resource}.lock")))?) };
     let file = dir.join(resource);
-    let line = files::first_line(&file).unwrap_or_default();
+    // A damaged file system leaves zeros.
+    let line = files::first_line(&file).unwrap_or_default().replace('\0', "");
     let mut words = line.split_whitespace();
     let (holder, held) = (words.next(), words.next().unwrap_or(NONE));
     if holder.is_none() && file.exists() {

@@ -88,8 +88,10 @@ fn it_forgets_only_who_is_no_master_any_more() {
 fn an_empty_record_gives_no_vote_until_a_person_takes_it() {
     let witness = Witnesses::new(1);
     std::fs::create_dir_all(witness.path("w1")).unwrap();
-    std::fs::write(witness.path("w1/mfs"), "").unwrap();
-    answers(&witness, &[("get mfs node1 a", ""), ("claim mfs node1 a", ""), ("seize mfs node1 a", "yes node1 a")]);
+    for record in ["", "\0\0\0\0"] {
+        std::fs::write(witness.path("w1/mfs"), record).unwrap();
+        answers(&witness, &[("get mfs node1 a", ""), ("claim mfs node1 a", ""), ("seize mfs node1 a", "yes node1 a")]);
+    }
 }
 
 #[test]

@@ -106,6 +106,10 @@ fn what_was_given_up_before_the_metadata_is_no_hindrance() {
     node.with("metadata-dirs/m1.crash2", "data");
     node.edit("data/changelog.0.mfs", |b| [b"110: 1795342932|CREATE(1,other)\n", &b[..]].concat());
     assert_eq!(value(&node.restore(203, BACK).unwrap(), "changes"), "78");
+    // It went further than the second history had at the full hour, when the disk was full.
+    let earlier = "130: 1795342932|CREATE(1,other)\n120: 1795342932|ACCESS(1)\n121: 1795342932|ACC";
+    std::fs::write(node.path("data/changelog.1.mfs"), earlier).unwrap();
+    assert_eq!(value(&node.restore(203, BACK).unwrap(), "changes"), "78");
     node.edit("data/changelog.0.mfs", |b| [b"130: 1795342932|CREATE(1,other)\n", &b[..]].concat());
     assert!(node.restore(203, BACK).unwrap_err().contains("two different changes have the number 130"));
 }
@@ -115,7 +119,7 @@ fn what_was_given_up_before_the_metadata_is_no_hindrance() {
 fn locks_given_back_give_way_in_either_copy() {
     let node = pair();
     node.lines("ml/changelog_ml.0.mfs", only(0, 190));
-    node.edit("ml/changelog_ml.0.mfs", |b| [&b[..], b"191: 1795342932|UNLOCK(7)\n192: 1795342932|UNLOCK(9)\n"].concat());
+    node.edit("ml/changelog_ml.0.mfs", |b| [&b[..], b"191: 1795342932|UNLOCK(7)\n192: 1795342932|ROLLBACK(40,0,0,9)\n"].concat());
     node.lines("data/changelog.0.mfs", only(0, 191));
     let told = node.restore(192, BACK).unwrap();
     assert_eq!((value(&told, "version"), value(&told, "added"), value(&told, "dropped")), ("192".into(), "0".into(), "2".into()));

@@ -243,6 +243,19 @@ fn a_fault_that_a_full_run_does_not_take_counts_all_the_same() {
 }
 
 #[test]
+fn a_note_reaches_the_disk_when_that_has_room_again() {
+    let (_witnesses, one) = without_its_peer("Primary");
+    let script = [
+        &format!("{UNTIL}; serve; $HA fence; echo $?"),
+        "until_ '[ -s \"$S/run/holding\" ]'",
+        // Without its door the service tries all again at once, not within a minute.
+        "cp \"$S/run/holding\" \"$S/held\"; rm \"$S/var/filler\" \"$S/run/wake\"",
+        "until_ '[ ! -e \"$S/run/holding\" ]'; cmp \"$S/held\" \"$S/var/holding\"; echo $?",
+    ];
+    assert_eq!(one.with_full("var", 64, &script.join("\n")), "4\n0\n", "{}", one.read("log"));
+}
+
+#[test]
 fn votes_count_where_the_disk_takes_no_note_and_not_where_it_keeps_an_old_one() {
     let (witnesses, one) = without_its_peer("Primary");
     let holding = |word: &str| format!("until_ '$HA status | grep -q holding={word}'");

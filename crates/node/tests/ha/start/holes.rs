@@ -239,6 +239,31 @@ fn the_last_changes_of_a_volume_that_was_full_are_taken_too() {
 }
 
 #[test]
+fn changes_that_the_metalogger_heard_just_now_are_not_overlooked() {
+    type Case = fn(&Node);
+    let cases: [(&str, Case); 3] = [
+        ("it is in the middle of a line", |n| n.write("ml/changelog_ml.0.mfs", &(n.read("ml/changelog_ml.0.mfs") + "203: 17"))),
+        ("the clock was set back", |n| {
+            let file = fs::File::options().write(true).open(n.path("ml/changelog_ml.0.mfs")).unwrap();
+            file.set_modified(SystemTime::now() + Duration::from_secs(600)).unwrap();
+        }),
+        ("an earlier start could not write them", |n| {
+            written_before(n, 30);
+            let mut start = n.command("sh");
+            let out = start.args(["-c", "trap '' XFSZ; ulimit -f 2; sh \"$0\" before-master"]).arg(n.path("mfs-ha")).output().unwrap();
+            assert!(n.read("run/refused").contains("but cannot be written"), "{}", text(&out.stderr));
+            written_before(n, 600);
+        }),
+    ];
+    for (what, case) in cases {
+        let node = with_metalogger();
+        hole(&node, 191..=999);
+        case(&node);
+        assert_eq!((check(&node), lines(&node).len()), (Ok("-a".to_owned()), 202), "{what}");
+    }
+}
+
+#[test]
 fn changelogs_that_somebody_deleted_are_taken_from_the_metalogger() {
     for restored in [false, true] {
         let node = with_metalogger();

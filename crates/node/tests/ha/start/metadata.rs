@@ -390,6 +390,15 @@ fn emergency_metadata_that_found_no_room_on_the_volume_gives_it_back() {
 }
 
 #[test]
+fn any_number_of_zeros_at_the_end_is_cut_off() {
+    let node = node_with("m1.crash2");
+    let whole = node.read("data/mfs/changelog.0.mfs");
+    change(&node, "changelog.0.mfs", |log| [log, vec![0; 22 << 20]].concat());
+    assert_eq!(check(&node), Ok("-a".to_owned()));
+    assert!(node.read("data/mfs/changelog.0.mfs") == whole);
+}
+
+#[test]
 fn a_hole_in_the_changelogs_is_named() {
     let node = node_with("m1.crash2");
     change(&node, "changelog.0.mfs", |bytes| {

@@ -42,6 +42,20 @@ fn the_metadata_are_kept_before_a_release_without_a_way_back() {
     assert_eq!(std::fs::read(node.path("var/before-3.0.118/changelog.0.mfs")).unwrap(), kept);
 }
 
+/// mfsmaster cannot start from version 2497.
+#[test]
+fn earlier_metadata_are_kept_with_all_changes_since() {
+    let node = node("4.59.2", "3.0.118");
+    let whole = std::fs::read(node.path("data/mfs/metadata.mfs.back")).unwrap();
+    for (name, number, from, to) in [("metadata.mfs.back.1", 1, 2400_u64, 2497), ("metadata.mfs.back", 0, 2497, 2500)] {
+        std::fs::write(node.path("data/mfs").join(name), [&whole[..8], &from.to_be_bytes(), &whole[16..]].concat()).unwrap();
+        let changes: String = (from..to).map(|id| format!("{id}: 1795342400|ACCESS(1)\n")).collect();
+        node.write(&format!("data/mfs/changelog.{number}.mfs"), &changes);
+    }
+    start(&node);
+    assert_eq!(node.names("var/before-3.0.118"), ["SHA256SUMS", "changelog.0.mfs", "changelog.1.mfs", "metadata.mfs.back.1"]);
+}
+
 #[test]
 fn a_release_that_the_one_before_can_follow_is_only_told() {
     let node = node("3.0.118", "3.0.117");
@@ -53,9 +67,12 @@ fn a_release_that_the_one_before_can_follow_is_only_told() {
 #[test]
 fn without_room_it_starts_all_the_same() {
     let node = node("4.59.2", "3.0.118");
-    let said = node.with_full("var", 256, "$HA before-master 2>&1; ls \"$S/var\"");
+    let earlier = "mkdir \"$S/var/before-3.0.97\"; mv \"$S/var/filler\" \"$S/var/before-3.0.97\"";
+    let said = node.with_full("var", 256, &format!("{earlier}; $HA before-master 2>&1; ls \"$S/var\""));
     assert!(said.contains("are not kept: ") && said.contains(" has 0 MiB free"), "{said}");
-    assert!(said.contains("start option: -a") && !said.contains("\nbefore-"), "{said}");
+    assert!(said.contains("start option: -a"), "{said}");
+    let copies: Vec<&str> = said.lines().filter(|line| line.starts_with("before-")).collect();
+    assert_eq!(copies, ["before-3.0.97"], "it would not have made room");
 }
 
 /// Packages are replaced under a mfsmaster that runs on, for months.

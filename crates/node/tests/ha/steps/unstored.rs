@@ -51,8 +51,8 @@ fn is_killed(change: impl Fn(&Node)) -> (bool, String) {
     node.write("run/switchover", "node2 mfsctl\n");
     node.write("last", "");
     node.write("header", "MFSM 2.0\0\0\0\0\0\0\0\u{15}");
-    let stores = r#"log=$S/data/mfs/changelog; cat "$S/last" >>"$log.0.mfs"; mv "$log.0.mfs" "$log.1.mfs"
-        [ ! -e "$S/keeps-none" ] || rm "$log.1.mfs"; cp "$S/header" "$S/data/mfs/metadata.mfs.back.tmp"; sleep 2"#;
+    let stores = r#"log=$S/data/mfs/changelog; cat "$S/last" >>"$log.0.mfs"; [ -e "$S/keeps-none" ] || mv "$log.0.mfs" "$log.1.mfs"
+        rm -f "$log.0.mfs"; cp "$S/header" "$S/data/mfs/metadata.mfs.back.tmp"; sleep 2"#;
     first(&node, "systemctl", &format!("[ \"$1\" != stop ] || {{ {stores}; }}"));
     change(&node);
     does(&node, "demote");
@@ -116,6 +116,12 @@ fn a_change_that_does_not_reach_the_volume_at_the_last_moment_is_stored() {
 
 #[test]
 fn a_changelog_that_mfsmaster_deletes_at_its_end_is_not_enough() {
-    let (killed, log) = is_killed(|node| node.write("keeps-none", ""));
-    assert!(!killed && log.contains("do not lead to version 21"), "{log}");
+    // One from before `BACK_LOGS = 0` stays for good.
+    for old in [None, Some("1: 1795|CREATE(1,f1)\n")] {
+        let (killed, log) = is_killed(|node| {
+            node.write("keeps-none", "");
+            old.into_iter().for_each(|old| node.write("data/mfs/changelog.1.mfs", old));
+        });
+        assert!(!killed && log.contains("do not lead to version 21"), "{old:?}: {log}");
+    }
 }
