@@ -197,12 +197,16 @@ impl<'a> Arena<'a> {
             {
                 outcome.wrong.push(wrong);
             }
+            outcome.wrong.extend(done.clone().err());
             struck.push((outcome, (from, to)));
-            if done.is_err() {
-                // What was written is not read back now: the faults before this one do not count.
-                struck.drain(..struck.len() - 1);
+            if done.is_ok() {
+                continue;
             }
-            done?;
+            if client.goes_on(Duration::from_secs(10)) {
+                break;
+            }
+            struck.drain(..struck.len() - 1);
+            return Err("what was written cannot be read back now: the faults before this one do not count".into());
         }
         let found = client.finish();
         self.judge_findings(scenarios, &found, struck);
@@ -216,7 +220,7 @@ impl<'a> Arena<'a> {
         let begin = Instant::now();
         let injected = (scenario.inject)(self, &roles);
         let settled = self.settle(scenario.bound);
-        if promised && settled.as_ref().ok() != Some(&roles.standby) {
+        if promised && self.timeline.serving().as_ref() != Some(&roles.standby) {
             outcome.wrong.push(format!("`mfsctl status` was green, and {} did not take over", roles.standby));
         }
         outcome.healthy = (begin.elapsed().as_secs_f64() - 3.0).max(0.0);

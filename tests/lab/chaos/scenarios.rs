@@ -182,6 +182,24 @@ pub const ALL: &[Scenario] = &[
         150,
         load::on_standby,
     ),
+    // Meanwhile the kernel reads each program from the disk again and again, mfsmaster too.
+    Scenario {
+        beside: 40.0,
+        ..scenario(
+            "active-out-of-memory",
+            "a process takes all memory of the active node, again and again for 40 s",
+            Moves::No,
+            120,
+            load::no_memory_on_active,
+        )
+    },
+    scenario(
+        "standby-out-of-memory",
+        "a process takes all memory of the standby, again and again; the active node loses power",
+        Moves::Yes,
+        150,
+        load::no_memory_on_standby,
+    ),
 ];
 
 const fn scenario(name: &'static str, about: &'static str, moves: Moves, bound: u64, inject: super::arena::Inject) -> Scenario {

@@ -76,7 +76,7 @@ fn votes_that_the_first_release_took_without_witnesses_are_told_to_them_once() {
     two.write("run/alone", "600 said by hand\n");
     let service = started(&two);
     witnesses.until_all_name(&two, "node2");
-    two.until("the witnesses have it", |n| !n.exists("run/forced"));
+    two.until("the witnesses have it", |n| !n.exists("run/forced") && !n.exists("var/forced"));
     drop(service);
     ends(&one, &SEIZE, 0);
     let _service = started(&two);
