@@ -14,6 +14,8 @@ pub const WITNESSES: [&str; 3] = ["cs1", "cs2", "cs3"];
 pub const WRITER: &str = "cl1";
 pub const READER: &str = "cl2";
 pub const VIP: &str = "172.16.2.47";
+/// Shell: whether mfsmaster listens for clients.
+pub const LISTENS: &str = "grep -q ':24CD 00000000:0000 0A' /proc/net/tcp";
 /// What two claims may overlap by before it counts: looks are 0.4 s apart, and arrive late on a busy host.
 pub const BLUR: f64 = 0.5;
 /// How much longer than the gap an operation may take; s.

@@ -6,7 +6,7 @@ use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::arena::{Arena, MASTERS, READER, VIP, WRITER, epoch};
+use super::arena::{Arena, LISTENS, MASTERS, READER, VIP, WRITER, epoch};
 use super::client::Client;
 use super::report::median;
 use super::{cluster, setting};
@@ -221,7 +221,7 @@ const HAND_MADE: &[(&str, Act)] = &[
 ];
 
 fn listens(a: &Arena, node: &str) -> bool {
-    a.world.try_sh(node, "grep -q ':24CD 00000000:0000 0A' /proc/net/tcp", 20).0 == 0
+    a.world.try_sh(node, LISTENS, 20).0 == 0
 }
 
 impl<'a, 'b> Naive<'a, 'b> {

@@ -1,6 +1,6 @@
 //! A master with a load of 100, or with no memory left.
 
-use super::arena::{Arena, Roles};
+use super::arena::{Arena, LISTENS, Roles};
 use super::scenarios::{Done, boot, crash};
 
 /// What burdens a node, as shell.
@@ -52,7 +52,7 @@ fn active_bears(a: &Arena, r: &Roles, load: &Load) -> Done {
 }
 
 fn standby_takes_over(a: &Arena, r: &Roles, load: &Load) -> Done {
-    burden(a, &r.standby, load, &format!("grep -q ':24CD 00000000:0000 0A' /proc/net/tcp && {{ {}; }}", load.proof), 240)?;
+    burden(a, &r.standby, load, &format!("{LISTENS} && {{ {}; }}", load.proof), 240)?;
     crash(a, &r.active)?;
     let took_over = a.serves(&r.standby, 200).and_then(|()| proven(a, &r.standby, load));
     boot(a, &r.active)?;

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use super::arena::{Arena, Roles};
+use super::arena::{Arena, LISTENS, Roles};
 use super::scenarios::{Done, forget_restart};
 use crate::harness::{UNLOCKED, finish};
 
@@ -57,7 +57,7 @@ const POINTS: [Point; 10] = [
     Point { name: "when the old active is Secondary", on_target: false, when: "drbd | grep -q ' ro:Secondary/'" },
     Point { name: "when the target is Primary", on_target: true, when: "drbd | grep -q ' ro:Primary/'" },
     Point { name: "when the target has mounted the volume", on_target: true, when: "mountpoint -q /data/drbd" },
-    Point { name: "when the target serves", on_target: true, when: "grep -q ':24CD 00000000:0000 0A' /proc/net/tcp" },
+    Point { name: "when the target serves", on_target: true, when: LISTENS },
 ];
 
 /// Each run takes the next point.

@@ -117,12 +117,16 @@ fn what_was_given_up_before_the_metadata_is_no_hindrance() {
 /// The volume is the extension where a metalogger's metadata is the base.
 #[test]
 fn locks_given_back_give_way_in_either_copy() {
-    let node = pair();
-    node.lines("ml/changelog_ml.0.mfs", only(0, 190));
-    node.edit("ml/changelog_ml.0.mfs", |b| [&b[..], b"191: 1795342932|UNLOCK(7)\n192: 1795342932|ROLLBACK(40,0,0,9)\n"].concat());
-    node.lines("data/changelog.0.mfs", only(0, 191));
-    let told = node.restore(192, BACK).unwrap();
-    assert_eq!((value(&told, "version"), value(&told, "added"), value(&told, "dropped")), ("192".into(), "0".into(), "2".into()));
+    for last in ["UNLOCK(9)", "ROLLBACK(40,0,0,9)"] {
+        let node = pair();
+        node.lines("ml/changelog_ml.0.mfs", only(0, 190));
+        node.edit("ml/changelog_ml.0.mfs", |b| {
+            [&b[..], format!("191: 1795342932|UNLOCK(7)\n192: 1795342932|{last}\n").as_bytes()].concat()
+        });
+        node.lines("data/changelog.0.mfs", only(0, 191));
+        let told = node.restore(192, BACK).unwrap();
+        assert_eq!((value(&told, "version"), value(&told, "added"), value(&told, "dropped")), ("192".into(), "0".into(), "2".into()));
+    }
 }
 
 #[test]

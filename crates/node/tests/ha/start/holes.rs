@@ -25,8 +25,11 @@ fn with_metalogger() -> Node {
 
 /// Lets the metalogger have heard its last change so many seconds ago.
 fn written_before(node: &Node, seconds: u64) {
-    let file = fs::File::options().write(true).open(node.path("ml/changelog_ml.0.mfs")).unwrap();
-    file.set_modified(SystemTime::now() - Duration::from_secs(seconds)).unwrap();
+    written_at(node, SystemTime::now() - Duration::from_secs(seconds));
+}
+
+fn written_at(node: &Node, time: SystemTime) {
+    fs::File::open(node.path("ml/changelog_ml.0.mfs")).unwrap().set_modified(time).unwrap();
 }
 
 fn lines(node: &Node) -> Vec<String> {
@@ -243,10 +246,7 @@ fn changes_that_the_metalogger_heard_just_now_are_not_overlooked() {
     type Case = fn(&Node);
     let cases: [(&str, Case); 3] = [
         ("it is in the middle of a line", |n| n.write("ml/changelog_ml.0.mfs", &(n.read("ml/changelog_ml.0.mfs") + "203: 17"))),
-        ("the clock was set back", |n| {
-            let file = fs::File::options().write(true).open(n.path("ml/changelog_ml.0.mfs")).unwrap();
-            file.set_modified(SystemTime::now() + Duration::from_secs(600)).unwrap();
-        }),
+        ("the clock was set back", |n| written_at(n, SystemTime::now() + Duration::from_secs(600))),
         ("an earlier start could not write them", |n| {
             written_before(n, 30);
             let mut start = n.command("sh");
