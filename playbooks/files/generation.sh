@@ -1,1 +1,1 @@
-# Generation of these scripts: 42
+# Generation of these scripts: 43

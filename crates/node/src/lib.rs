@@ -5,6 +5,7 @@ mod alerts;
 mod chunks;
 mod commands;
 mod connections;
+mod copies;
 mod files;
 mod keep;
 mod look;

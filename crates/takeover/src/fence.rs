@@ -79,6 +79,8 @@ impl Core {
             self.peer_is_back(token);
         } else if agreed {
             self.note_votes(token);
+            // After a yes DRBD takes the peer's data for older, as if it had asked nobody.
+            self.cleared = true;
             self.act(Action::Tell("this node has the votes: it goes on without its peer"));
             self.end_fence(true);
         } else if !self.seen.primary() {
@@ -111,5 +113,37 @@ impl Core {
     pub(crate) fn end_fence(&mut self, go_on: bool) {
         self.fence = None;
         self.act(Action::Fenced(go_on));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::vec::Vec;
+
+    use crate::{Action, Core, Disk, Input, Lists, Memory, Notes, Reply, Role, Seen, Step, Wish};
+
+    fn step(core: &mut Core, seen: &Seen, input: Input) -> Vec<Action> {
+        let mut actions = Vec::new();
+        core.step(1_000, seen, input, &mut actions);
+        actions
+    }
+
+    #[test]
+    fn a_takeover_asks_the_witnesses_once() {
+        let mut core = Core::new(1, 1, Lists { now: 1, ..Lists::default() }, Notes::default(), Memory::default());
+        let lost = Seen { role: Role::Secondary, disk: Disk::UpToDate, ..Seen::default() };
+        assert_eq!(step(&mut core, &lost, Input::Wish(Wish::Master)), [Action::Do(Step::Primary)]);
+        let yes = Reply::Says { yes: true, own: None, other: false, age: 0 };
+        let mut answered = Vec::new();
+        for action in step(&mut core, &lost, Input::Fence) {
+            if let Action::Ask { question, witness, .. } = action {
+                answered.extend(step(&mut core, &lost, Input::Answer { question, witness, reply: yes }));
+            }
+        }
+        assert_eq!(answered.last(), Some(&Action::Fenced(true)));
+        let primary = Seen { role: Role::Primary, peer_disk: Disk::Outdated, ..lost };
+        for (done, next) in [(Step::Primary, Step::Address), (Step::Address, Step::Mount), (Step::Mount, Step::Start)] {
+            assert_eq!(step(&mut core, &primary, Input::Done { step: done, ok: true }), [Action::Do(next)]);
+        }
     }
 }

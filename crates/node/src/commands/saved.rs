@@ -1,13 +1,11 @@
 //! Copies of this side's metadata and changelogs. Each is a directory named after its generation and content: the same again is the same directory.
 //! Both commands print `saved=DIRECTORY`, and `file=SHA256 BYTES NAME` for each file.
 
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, BufReader, Read, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use moosefs::metadata::{checksum, checksum_of};
+use moosefs::metadata::checksum;
 
 use super::report::Report;
 use super::side::{SPARE, generation, kib, names};
@@ -15,9 +13,7 @@ use super::signs::Signs;
 use super::{Refusal, refuse};
 use crate::settings::Settings;
 use crate::start::release;
-use crate::{files, signals, view};
-
-const SUMS: &str = "SHA256SUMS";
+use crate::{copies, files, view};
 
 fn home(settings: &Settings) -> PathBuf {
     settings.var.join("split-brain")
@@ -53,9 +49,9 @@ fn copy(settings: &Settings, data: &Path, new: &Path) -> Result<String, String> 
     let (home, all) = (home(settings), names(data));
     let keep = home.display();
     let _ = fs::remove_dir_all(new);
-    files::make_private(&home).and_then(|()| files::make_private(new)).map_err(|_| format!("{keep} cannot be written"))?;
-    let wanted: Vec<&String> =
-        ["metadata", "changelog"].iter().flat_map(|kind| all.iter().filter(move |name| name.starts_with(kind))).collect();
+    files::make_private(&home).map_err(|_| format!("{keep} cannot be written"))?;
+    let wanted: Vec<String> =
+        ["metadata", "changelog"].iter().flat_map(|kind| all.iter().filter(move |name| name.starts_with(kind))).cloned().collect();
     let (need, free) = (wanted.iter().map(|name| kib(&data.join(name))).sum::<u64>() + SPARE, release::free(&home) >> 10);
     if free < need {
         return Err(format!("{keep} has {} MiB free, {} MiB are needed", free >> 10, need >> 10));
@@ -63,55 +59,15 @@ fn copy(settings: &Settings, data: &Path, new: &Path) -> Result<String, String> 
     if wanted.is_empty() {
         return Err(format!("there is no metadata in {} on this side", settings.data_path.display()));
     }
-    let mut sums = String::new();
-    for name in wanted {
-        let sum = sum(&data.join(name)).map_err(|_| "its files cannot be read")?;
-        copy_file(&data.join(name), &new.join(name)).map_err(|_| format!("{name} cannot be copied to {keep}"))?;
-        sums += &format!("{sum}  {name}\n");
-    }
-    let noted = private_file(&new.join(SUMS)).and_then(|mut file| {
-        file.write_all(sums.as_bytes())?;
-        file.sync_all()?;
-        File::open(new)?.sync_all()
-    });
-    noted.map_err(|_| format!("{} cannot be written to the disk", new.join(SUMS).display()))?;
-    Ok(sums)
-}
-
-fn private_file(path: &Path) -> io::Result<File> {
-    OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)
-}
-
-fn copy_file(from: &Path, to: &Path) -> io::Result<()> {
-    let mut copy = private_file(to)?;
-    io::copy(&mut BufReader::with_capacity(1 << 20, Interruptible(File::open(from)?)), &mut copy)?;
-    copy.set_modified(fs::metadata(from)?.modified()?)?;
-    copy.sync_all()
-}
-
-fn sum(file: &Path) -> io::Result<String> {
-    checksum_of(Interruptible(File::open(file)?), &mut || {})
-}
-
-/// Gigabytes take minutes, and while a view is open signals wait.
-struct Interruptible(File);
-
-impl Read for Interruptible {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        if signals::interrupted() { Err(io::Error::other("interrupted")) } else { self.0.read(buffer) }
-    }
+    copies::make(data, &wanted, new)
 }
 
 /// What is printed of a copy, if each of its files has its sum.
 fn checked(dir: &Path) -> Option<String> {
-    let sums = fs::read_to_string(dir.join(SUMS)).ok().filter(|sums| !sums.is_empty())?;
     let mut report = Report::default();
     report.say("saved", dir.display());
-    for line in sums.lines() {
-        let (noted, name) = line.split_once("  ")?;
-        let file = dir.join(name);
-        sum(&file).ok().filter(|sum| sum == noted)?;
-        report.say("file", format!("{noted} {} {name}", fs::metadata(&file).ok()?.len()));
+    for (sum, name) in copies::whole(dir)? {
+        report.say("file", format!("{sum} {} {name}", fs::metadata(dir.join(&name)).ok()?.len()));
     }
     Some(report.0)
 }

@@ -47,6 +47,15 @@ pub fn last_line(path: &Path) -> io::Result<(u64, Vec<u8>)> {
     line_before(path, fs::metadata(path)?.len())
 }
 
+/// The number and the time of the change in the last line, if that is whole.
+pub fn last_change(path: &Path) -> Option<(u64, u64)> {
+    change(&last_line(path).ok()?.1)
+}
+
+fn change(line: &[u8]) -> Option<(u64, u64)> {
+    Line::read(line.strip_suffix(b"\n")?).map(|line| (line.id, line.time))
+}
+
 fn line_before(path: &Path, size: u64) -> io::Result<(u64, Vec<u8>)> {
     let mut file = File::open(path)?;
     let mut reach = 4096;
@@ -69,10 +78,9 @@ fn line_before(path: &Path, size: u64) -> io::Result<(u64, Vec<u8>)> {
 
 /// Whether a changelog may have that change or a later one. Numbers rise, so the last line shows it, or the one before an incomplete one: fifty
 /// hours of changes are kept, gigabytes of them, and only the last are needed.
-pub fn reaches(path: &Path, change: u64) -> bool {
-    let id = |line: &[u8]| Some(Line::read(line.strip_suffix(b"\n")?)?.id);
-    let last = last_line(path).ok().and_then(|(at, line)| id(&line).or_else(|| id(&line_before(path, at).ok()?.1)));
-    last.is_none_or(|last| last >= change)
+pub fn reaches(path: &Path, wanted: u64) -> bool {
+    let last = last_line(path).ok().and_then(|(at, line)| change(&line).or_else(|| change(&line_before(path, at).ok()?.1)));
+    last.is_none_or(|(last, _)| last >= wanted)
 }
 
 fn first(path: &Path) -> Option<u64> {

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 
 use moosefs::metadata::{Line, Lines, Stamp};
 
-use super::changes::{Changes, Log, last_line, logs};
+use super::changes::{Changes, Log, last_change, logs};
 use super::metalogger::append;
 use super::new_chunks::{self, New};
 use crate::log;
@@ -79,7 +79,7 @@ pub fn release(data: &Path, base: &str, ask: &new_chunks::Ask, changes: &mut Cha
 /// The newest changelogs, each with so many of its last bytes that they reach further back than a lock lasts. Newest first, and without a gap.
 fn ends(data: &Path) -> Result<Vec<(PathBuf, u64)>, String> {
     let (logs, mut ends) = (logs(data), Vec::new());
-    let last = logs.first().and_then(|log| Some(Line::read(last_line(&log.path).ok()?.1.strip_suffix(b"\n")?)?.time)).unwrap_or(0);
+    let last = logs.first().and_then(|log| last_change(&log.path)).map_or(0, |(_, time)| time);
     for Log { path, .. } in logs.into_iter().take(2) {
         let size = fs::metadata(&path).map_err(|e| format!("{}: {e}", path.display()))?.len();
         let begins = |bytes| Some(end_of(&path, bytes).ok()?.change().ok()??.time);

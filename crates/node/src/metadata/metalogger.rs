@@ -11,7 +11,7 @@ use std::time::{Duration, SystemTime};
 use moosefs::metadata::{Kind, Line, Lines, Range};
 
 use super::base::Base;
-use super::changes::{self, Changes, Gap, last_line, logs, reaches};
+use super::changes::{self, Changes, Gap, last_change, logs, reaches};
 use super::edit::{Edit, replace};
 use super::{Aside, Place, mended};
 use crate::alert::Severity;
@@ -80,7 +80,7 @@ pub fn to_the_end(place: &Place, base: &Base, changes: Changes, torn: bool) -> R
     match &newest {
         // Somebody deleted all. Just after a restore there are none either, nor earlier metadata, and what a metalogger has was given up.
         None if !place.data.join("metadata.mfs.back.1").exists() => return Ok(changes),
-        Some(path) if last_change(path) != Some(changes.next - 1) => return Ok(changes),
+        Some(path) if last_change(path).is_none_or(|(last, _)| last + 1 != changes.next) => return Ok(changes),
         _ => {}
     }
     let later = match patiently(place, base, changes.next, None) {
@@ -106,11 +106,6 @@ pub fn to_the_end(place: &Place, base: &Base, changes: Changes, torn: bool) -> R
     let (to, whose) = (changes.next - 1, place.metalogger.display());
     mended(Severity::Notice, "hole-filled", &format!("changes {from} to {to} were missing on the volume and were copied from {whose}"));
     Ok(changes)
-}
-
-fn last_change(path: &Path) -> Option<u64> {
-    let (_, line) = last_line(path).ok()?;
-    Some(Line::read(line.strip_suffix(b"\n")?)?.id)
 }
 
 /// Whole or not at all; a new file gets the owner of the metadata.

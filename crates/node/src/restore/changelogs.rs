@@ -9,7 +9,7 @@ use moosefs::metadata::{Kind, Line, Lines, Metadata};
 use super::Result;
 use super::disk::{self, Failed, beside};
 use crate::files;
-use crate::metadata::changes::{last_line, reaches};
+use crate::metadata::changes::last_change;
 use crate::metadata::correct::{self, NOTHING};
 use crate::metadata::edit::{self, Edit};
 
@@ -58,8 +58,7 @@ pub fn past_zero(dir: &Path) -> Result<()> {
     let version = bases.find_map(|name| Metadata::read(File::open(dir.join(name)).ok()?).ok()?.version());
     let Some(first) = version.filter(|version| version.is_multiple_of(2497)).and_then(|version| find(dir, version)) else { return Ok(()) };
     // mfsmaster passes over one that ends before it; with this line it would not.
-    let ends_well = |log: &Path| last_line(log).is_ok_and(|(_, line)| line.strip_suffix(b"\n").and_then(Line::read).is_some());
-    logs(dir).filter(|log| ends_well(log) && reaches(log, first.id)).try_for_each(|log| append(&log, &first.text))
+    logs(dir).filter(|log| last_change(log).is_some_and(|(last, _)| last >= first.id)).try_for_each(|log| append(&log, &first.text))
 }
 
 /// Whether mfsmaster can do without the change that it refused. Then nothing stands in its place, and `noted` has it.

@@ -1,18 +1,17 @@
 //! Another release of MooseFS, started by nobody's wish, as after a crash or a boot with new packages.
 
-use std::fs::{self, File};
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use moosefs::metadata::checksum_of;
 use moosefs::protocol::Version;
 use moosefs::release::{reads_metadata, version_of_package};
 
 use crate::alert::{Severity, alert};
 use crate::metadata::Checked;
 use crate::settings::Settings;
-use crate::{files, log, program};
+use crate::{copies, files, log, program};
 
 /// What must stay free beside a copy.
 const SPARE: u64 = 64 << 20;
@@ -94,10 +93,9 @@ fn keep(settings: &Settings, before: &str, checked: &Checked) -> Result<PathBuf,
             (size + SPARE) >> 20
         ));
     }
-    copy(&settings.data_path, &names, &new).map_err(|e| {
-        let _ = fs::remove_dir_all(&new);
-        format!("they cannot be copied: {e}")
-    })?;
+    copies::make(&settings.data_path, &names, &new)
+        .and_then(|_| copies::whole(&new).ok_or_else(|| "their copy is different".to_owned()))
+        .inspect_err(|_| drop(fs::remove_dir_all(&new)))?;
     let _ = fs::remove_dir_all(&kept);
     fs::rename(&new, &kept).and_then(|()| files::sync_name(&kept)).map_err(|e| e.to_string())?;
     earlier(&settings.var).iter().filter(|dir| **dir != kept).for_each(|dir| drop(fs::remove_dir_all(dir)));
@@ -116,25 +114,6 @@ fn earlier(var: &Path) -> Vec<PathBuf> {
 
 pub fn free(dir: &Path) -> u64 {
     rustix::fs::statvfs(dir).map_or(0, |room| room.f_bavail * room.f_frsize)
-}
-
-/// A copy that only root reads, on the disk, with its sums.
-fn copy(from: &Path, names: &[String], to: &Path) -> std::io::Result<()> {
-    files::make_private(to)?;
-    let mut sums = String::new();
-    for name in names {
-        let (source, target) = (from.join(name), to.join(name));
-        fs::copy(&source, &target)?;
-        fs::set_permissions(&target, std::os::unix::fs::PermissionsExt::from_mode(0o600))?;
-        File::open(&target)?.sync_all()?;
-        let sum = checksum_of(File::open(&source)?, &mut || {})?;
-        if checksum_of(File::open(&target)?, &mut || {})? != sum {
-            return Err(std::io::Error::other(format!("the copy of {name} is different")));
-        }
-        sums += &format!("{sum}  {name}\n");
-    }
-    fs::write(to.join("SHA256SUMS"), sums)?;
-    File::open(to.join("SHA256SUMS"))?.sync_all()
 }
 
 #[cfg(test)]
