@@ -149,6 +149,8 @@ fn power_cut(a: &Arena, active: &str, then: impl FnOnce(&Arena) -> Done) -> Done
     a.world.lab().crash(active).map_err(|e| e.to_string())?;
     a.timeline.away(active, true);
     let done = then(a);
+    // A boot would take this computer's processors from the chunkservers and clients that come back just now.
+    thread::sleep(Duration::from_secs(4));
     a.timeline.away(active, false);
     a.world.lab().boot(active).map_err(|e| e.to_string())?;
     done
