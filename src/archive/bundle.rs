@@ -5,14 +5,15 @@ use std::path::{Path, PathBuf};
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
+use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use tempfile::NamedTempFile;
 
-use super::{ArchiveError, at, damaged, directory_of, sync};
+use super::{ArchiveError, at, damaged, directory_of, json, sync};
 use crate::metadata::checksum;
 
 /// Name of the manifest in the archive.
-pub const CONTENTS: &str = "MANIFEST.json";
+const CONTENTS: &str = "MANIFEST.json";
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Contents {
@@ -52,13 +53,13 @@ pub struct Bundle {
     root: String,
     tar: tar::Builder<GzEncoder<NamedTempFile>>,
     contents: Contents,
+    /// Its files' time, seconds since 1970.
     mtime: u64,
 }
 
 impl Bundle {
-    /// Begins an archive at `path`, readable for its owner only, with the one directory `root` in it; `mtime` is its files' time,
-    /// seconds since 1970.
-    pub fn begin(path: &Path, root: &str, mtime: u64, contents: Contents) -> Result<Self, ArchiveError> {
+    /// Begins an archive at `path`, readable for its owner only, with the one directory `root` in it.
+    pub fn begin(path: &Path, root: &str, cluster: &str, now: Timestamp) -> Result<Self, ArchiveError> {
         if path.symlink_metadata().is_ok() {
             return Err(damaged(path, "there is a file already"));
         }
@@ -66,6 +67,9 @@ impl Bundle {
         // Made with mode 0600.
         let draft = tempfile::Builder::new().prefix(".mfsctl-").tempfile_in(parent).map_err(at(parent))?;
         let tar = tar::Builder::new(GzEncoder::new(draft, Compression::default()));
+        let (cluster, mfsctl) = (cluster.to_owned(), env!("CARGO_PKG_VERSION").to_owned());
+        let contents = Contents { format: 1, cluster, time: now.to_string(), mfsctl, files: Vec::new(), missing: Vec::new() };
+        let mtime = u64::try_from(now.as_second()).unwrap_or(0);
         Ok(Self { path: path.to_owned(), root: root.to_owned(), tar, contents, mtime })
     }
 
@@ -86,9 +90,7 @@ impl Bundle {
 
     /// Writes the manifest, and puts the archive in its place at once.
     pub fn finish(mut self) -> Result<Contents, ArchiveError> {
-        let mut manifest = serde_json::to_string_pretty(&self.contents).unwrap_or_default();
-        manifest.push('\n');
-        self.put(CONTENTS, manifest.as_bytes()).map_err(at(&self.path))?;
+        self.put(CONTENTS, json(&self.contents).as_bytes()).map_err(at(&self.path))?;
         let Self { path, tar, contents, .. } = self;
         let draft = tar.into_inner().and_then(GzEncoder::finish).map_err(at(&path))?;
         draft.as_file().sync_all().map_err(at(&path))?;
@@ -108,21 +110,16 @@ impl Bundle {
 
 #[cfg(test)]
 mod tests {
-    use std::io::Read;
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;
-
-    fn contents() -> Contents {
-        let text = |t: &str| t.to_owned();
-        Contents { format: 1, cluster: text("c"), time: text("t"), mfsctl: text("0"), files: Vec::new(), missing: Vec::new() }
-    }
+    use crate::archive::testing::unpacked;
 
     #[test]
     fn what_was_added_is_read_back_with_its_sums() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("b.tar.gz");
-        let mut bundle = Bundle::begin(&path, "root", 1_700_000_000, contents()).unwrap();
+        let mut bundle = Bundle::begin(&path, "root", "c", Timestamp::now()).unwrap();
         let long = format!("nodes/n/{}/x.txt", "a".repeat(150));
         bundle.add("/etc/mfs/a.cfg", "hello\n").unwrap();
         bundle.add(&long, "").unwrap();
@@ -133,32 +130,24 @@ mod tests {
         assert!(!path.exists(), "nothing is there before it is whole");
         let written = bundle.finish().unwrap();
         assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o7777, 0o600);
-        let mut archive = tar::Archive::new(flate2::read::GzDecoder::new(std::fs::File::open(&path).unwrap()));
-        let mut files = std::collections::BTreeMap::new();
-        for entry in archive.entries().unwrap() {
-            let mut entry = entry.unwrap();
-            let name = entry.path().unwrap().display().to_string();
-            let mut text = String::new();
-            entry.read_to_string(&mut text).unwrap();
-            files.insert(name, text);
-        }
+        let files = unpacked(&path);
         assert_eq!(files["root/etc/mfs/a.cfg"], "hello\n");
         assert!(files.contains_key(&format!("root/{long}")));
         let manifest: Contents = serde_json::from_str(&files["root/MANIFEST.json"]).unwrap();
         assert_eq!((manifest.files.len(), manifest.missing[0].node.as_str()), (2, "n2"));
         assert_eq!(manifest.files[0].sha256, "5891b5b522d5df086d0ff0b110fbd9d21bb4fc7163af34d08286a2e846f6be03");
         assert_eq!(manifest, written);
-        let taken = Bundle::begin(&path, "root", 0, contents()).err().unwrap();
+        let taken = Bundle::begin(&path, "root", "c", Timestamp::UNIX_EPOCH).err().unwrap();
         assert!(taken.to_string().contains("already"), "{taken}");
     }
 
     #[test]
     fn one_that_is_given_up_leaves_nothing() {
         let dir = tempfile::tempdir().unwrap();
-        let mut bundle = Bundle::begin(&dir.path().join("b"), "r", 0, contents()).unwrap();
+        let mut bundle = Bundle::begin(&dir.path().join("b"), "r", "c", Timestamp::UNIX_EPOCH).unwrap();
         bundle.add("a", "x").unwrap();
         drop(bundle);
         assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
-        assert!(Bundle::begin(Path::new("/no/such/dir/b"), "r", 0, contents()).is_err());
+        assert!(Bundle::begin(Path::new("/no/such/dir/b"), "r", "c", Timestamp::UNIX_EPOCH).is_err());
     }
 }

@@ -1,13 +1,12 @@
 //! The last backup of a cluster and its last rehearsal of a restore, noted where `status` finds them.
 
-use std::fs::{self, DirBuilder, OpenOptions};
-use std::io::Write;
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::fs::{self, DirBuilder};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-use super::{ArchiveError, at, sync};
+use super::{ArchiveError, at, json, sync, write};
 use crate::fact::mount::BOUNDED;
 use crate::remote::local::LocalTransport;
 use crate::remote::{Exit, Request, Transport, shell};
@@ -42,18 +41,18 @@ pub struct LastRehearsal {
     pub took_ms: Option<u64>,
 }
 
-fn file(state: &Path, cluster: &str) -> PathBuf {
-    state.join("backups").join(format!("{cluster}.json"))
+fn file(state: &Path, kind: &str, cluster: &str) -> PathBuf {
+    state.join(kind).join(format!("{cluster}.json"))
 }
 
 /// Notes the last backup under this machine's directory of state.
 pub fn record(state: &Path, cluster: &str, last: &LastBackup) -> Result<(), ArchiveError> {
-    replace(&file(state, cluster), last)
+    replace(&file(state, "backups", cluster), last)
 }
 
 /// The last backup noted there, if any can be read; one that cannot be seen now is degraded.
 pub fn last_backup(state: &Path, cluster: &str) -> Option<LastBackup> {
-    let mut last: LastBackup = serde_json::from_slice(&fs::read(file(state, cluster)).ok()?).ok()?;
+    let mut last: LastBackup = serde_json::from_slice(&fs::read(file(state, "backups", cluster)).ok()?).ok()?;
     last.degraded.extend(unseen(&last.path).map(str::to_owned));
     Some(last)
 }
@@ -70,18 +69,14 @@ fn unseen(path: &Path) -> Option<&'static str> {
     }
 }
 
-fn rehearsal_file(state: &Path, cluster: &str) -> PathBuf {
-    state.join("rehearsals").join(format!("{cluster}.json"))
-}
-
 /// Notes a rehearsal under this machine's directory of state.
 pub fn record_rehearsal(state: &Path, cluster: &str, last: &LastRehearsal) -> Result<(), ArchiveError> {
-    replace(&rehearsal_file(state, cluster), last)
+    replace(&file(state, "rehearsals", cluster), last)
 }
 
 /// The last rehearsal noted there.
 pub fn last_rehearsal(state: &Path, cluster: &str) -> Option<LastRehearsal> {
-    serde_json::from_slice(&fs::read(rehearsal_file(state, cluster)).ok()?).ok()
+    serde_json::from_slice(&fs::read(file(state, "rehearsals", cluster)).ok()?).ok()
 }
 
 /// Writes a value as a file of its own, whole or not at all.
@@ -91,10 +86,7 @@ pub(super) fn replace(path: &Path, value: &impl Serialize) -> Result<(), Archive
     let mut name = path.file_name().unwrap_or_default().to_owned();
     name.push(".new");
     let new = path.with_file_name(name);
-    let mut text = serde_json::to_vec_pretty(value).unwrap_or_default();
-    text.push(b'\n');
-    let mut file = OpenOptions::new().create(true).write(true).truncate(true).mode(0o600).open(&new).map_err(at(&new))?;
-    file.write_all(&text).and_then(|()| file.sync_all()).map_err(at(&new))?;
+    write(&new, &json(value))?;
     fs::rename(&new, path).map_err(at(path))?;
     sync(parent)
 }

@@ -7,16 +7,19 @@ mod manifest;
 mod read;
 mod store;
 mod sums;
+#[cfg(test)]
+pub mod testing;
 
-use std::fs::File;
-use std::io;
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
-pub use bundle::{Bundle, CONTENTS, Contents, Missing};
+pub use bundle::{Bundle, Contents};
 pub use last::{LastBackup, LastRehearsal, last_backup, last_rehearsal, record, record_rehearsal};
 pub use manifest::{ChangeTime, MANIFEST, Manifest, Proof, Role};
-pub use read::{differing, read_directory};
-pub use store::{Backup, BackupStore, Partial, backups};
+pub use read::{differing, is_metadata_or_changelog, is_plain_name, read_directory};
+pub use store::{BackupStore, Partial};
 pub use sums::{SUMS, check, sha256, sha256_while};
 
 /// Why a backup could not be written or read.
@@ -47,6 +50,25 @@ pub fn available(path: &Path) -> io::Result<u64> {
 /// The directory that a file lies in: of a bare name the present one.
 pub fn directory_of(path: &Path) -> &Path {
     path.parent().filter(|p| !p.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
+fn entries(dir: &Path) -> Result<Vec<fs::DirEntry>, ArchiveError> {
+    fs::read_dir(dir).and_then(Iterator::collect).map_err(at(dir))
+}
+
+/// An empty file that only its owner may read.
+fn create(path: &Path) -> Result<File, ArchiveError> {
+    OpenOptions::new().create(true).write(true).truncate(true).mode(0o600).open(path).map_err(at(path))
+}
+
+/// Writes such a file, and waits until it is on the disk.
+fn write(path: &Path, text: &str) -> Result<(), ArchiveError> {
+    let mut file = create(path)?;
+    file.write_all(text.as_bytes()).and_then(|()| file.sync_all()).map_err(at(path))
+}
+
+fn json(value: &impl serde::Serialize) -> String {
+    serde_json::to_string_pretty(value).unwrap_or_default() + "\n"
 }
 
 /// Waits until the names in a directory are on the disk. Some shares cannot be asked to, as SMB before Linux 4.17: EINVAL.

@@ -7,6 +7,15 @@ use std::path::Path;
 
 use crate::metadata::{Changelog, Content, Directory, File, Kind, Metadata, Range, digest};
 
+/// Whether mfsmaster may take a file of that name for one of its own.
+pub fn is_metadata_or_changelog(name: &str) -> bool {
+    name.starts_with("metadata") || name.starts_with("changelog")
+}
+
+pub fn is_plain_name(name: &str) -> bool {
+    name.bytes().all(|b| b.is_ascii_alphanumeric() || b"._-".contains(&b))
+}
+
 /// Reads all metadata and changelogs of a directory to their ends.
 ///
 /// # Errors
@@ -20,22 +29,15 @@ pub fn read_directory(path: &Path) -> io::Result<Directory> {
     directory.present = true;
     for entry in entries {
         let entry = entry?;
-        let name = entry.file_name();
-        let kind = name.to_str().map_or(Kind::Other, Kind::of);
-        let text = name.to_string_lossy();
-        if !(text.starts_with("metadata") || text.starts_with("changelog")) {
+        let name = entry.file_name().to_string_lossy().into_owned();
+        if !is_metadata_or_changelog(&name) || !is_plain_name(&name) {
             continue;
         }
         // A link is followed, as mfsmaster follows it.
-        let Ok(about) = fs::metadata(entry.path()).map_err(|_| ()) else { continue };
-        if !about.is_file() {
-            continue;
-        }
-        if text.bytes().any(|b| !(b.is_ascii_alphanumeric() || b"._-".contains(&b))) {
-            continue;
-        }
+        let Some(about) = fs::metadata(entry.path()).ok().filter(fs::Metadata::is_file) else { continue };
+        let kind = Kind::of(&name);
         let content = content(&entry.path(), kind, &about).unwrap_or_else(|e| Content::Unread(e.to_string()));
-        directory.files.push(File { name: text.into_owned(), kind, size: about.len(), modified: about.mtime(), content });
+        directory.files.push(File { name, kind, size: about.len(), modified: about.mtime(), content });
     }
     directory.files.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(directory)

@@ -1,7 +1,6 @@
 //! The directory backups are kept in: one writer at a time, whole backups only, the oldest given up.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
-use std::io::Write;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::thread;
@@ -9,7 +8,7 @@ use std::time::Duration;
 
 use rustix::fs::{FlockOperation, flock};
 
-use super::{ArchiveError, MANIFEST, Manifest, Proof, SUMS, at, sums, sync};
+use super::{ArchiveError, MANIFEST, Manifest, Proof, SUMS, at, create, entries, json, sums, sync, write};
 
 /// Beginning of the names of what is being written or given up; left behind by a cut only.
 const HIDDEN: &str = ".mfsctl-partial-";
@@ -31,17 +30,16 @@ impl Drop for BackupStore {
 }
 
 /// A whole backup.
-#[derive(Debug, Clone)]
-pub struct Backup {
+struct Backup {
     /// Its directory.
-    pub path: PathBuf,
-    pub manifest: Manifest,
-    pub proof: Option<Proof>,
+    path: PathBuf,
+    manifest: Manifest,
+    proof: Option<Proof>,
 }
 
 impl Backup {
     /// Whether nothing was wrong when it was made, or a restore of it worked.
-    pub fn is_sound(&self) -> bool {
+    fn is_sound(&self) -> bool {
         self.manifest.degraded.is_empty() || self.proof.is_some()
     }
 }
@@ -66,12 +64,9 @@ impl BackupStore {
             rustix::io::Errno::WOULDBLOCK => ArchiveError::Busy(dir.to_owned()),
             other => at(&path)(other.into()),
         })?;
-        for entry in fs::read_dir(dir).map_err(at(dir))? {
-            let stale = entry.map_err(at(dir))?.path();
-            if name(&stale).starts_with(HIDDEN) {
-                // NFS keeps a directory of which somebody still reads a file. The next run removes it.
-                let _ = fs::remove_dir_all(&stale);
-            }
+        for stale in entries(dir)?.iter().map(fs::DirEntry::path).filter(|path| name(path).starts_with(HIDDEN)) {
+            // NFS keeps a directory of which somebody still reads a file. The next run removes it.
+            let _ = fs::remove_dir_all(&stale);
         }
         Ok(Self { dir: dir.to_owned(), lock })
     }
@@ -91,10 +86,8 @@ impl BackupStore {
     /// # Errors
     /// When something cannot be written; nothing is left then.
     pub fn finish(&self, mut partial: Partial, manifest: &Manifest) -> Result<PathBuf, ArchiveError> {
-        let text = serde_json::to_string_pretty(manifest).unwrap_or_default() + "\n";
-        partial.write(MANIFEST, text.as_bytes())?;
-        let list = sums::list(&partial.path)?;
-        partial.write(SUMS, list.as_bytes())?;
+        write(&partial.path.join(MANIFEST), &json(manifest))?;
+        write(&partial.path.join(SUMS), &sums::list(&partial.path)?)?;
         sync(&partial.path)?;
         loop {
             let path = self.dir.join(format!("{}-{}", manifest.cluster, jiff::Timestamp::now().strftime("%Y%m%dT%H%M%SZ")));
@@ -142,22 +135,12 @@ impl Partial {
 
     /// A new file in it, for writing.
     pub fn create(&self, name: &str) -> Result<File, ArchiveError> {
-        let path = self.path.join(name);
-        OpenOptions::new().create(true).write(true).truncate(true).mode(0o600).open(&path).map_err(at(&path))
+        create(&self.path.join(name))
     }
 
     /// Removes every file, for another attempt.
     pub fn clear(&self) -> Result<(), ArchiveError> {
-        for entry in fs::read_dir(&self.path).map_err(at(&self.path))? {
-            let path = entry.map_err(at(&self.path))?.path();
-            fs::remove_file(&path).map_err(at(&path))?;
-        }
-        Ok(())
-    }
-
-    fn write(&self, name: &str, bytes: &[u8]) -> Result<(), ArchiveError> {
-        let mut file = self.create(name)?;
-        file.write_all(bytes).and_then(|()| file.sync_all()).map_err(at(&self.path.join(name)))
+        entries(&self.path)?.iter().map(fs::DirEntry::path).try_for_each(|path| fs::remove_file(&path).map_err(at(&path)))
     }
 }
 
@@ -171,10 +154,9 @@ impl Drop for Partial {
 
 /// A cluster's whole backups in a directory, the oldest first. Only what mfsctl made itself counts: a directory
 /// named by the cluster and a time, with checksums and a manifest of that cluster.
-pub fn backups(dir: &Path, cluster: &str) -> Result<Vec<Backup>, ArchiveError> {
+fn backups(dir: &Path, cluster: &str) -> Result<Vec<Backup>, ArchiveError> {
     let mut found = Vec::new();
-    for entry in fs::read_dir(dir).map_err(at(dir))? {
-        let entry = entry.map_err(at(dir))?;
+    for entry in entries(dir)? {
         let path = entry.path();
         let time = name(&path).strip_prefix(&format!("{cluster}-")).map(str::to_owned);
         if !entry.file_type().map_err(at(&path))?.is_dir() || !time.is_some_and(|t| is_time(&t)) || !path.join(SUMS).is_file() {

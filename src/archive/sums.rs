@@ -5,7 +5,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 
-use super::{ArchiveError, at, damaged};
+use super::{ArchiveError, at, damaged, entries, is_metadata_or_changelog};
 use crate::metadata::checksum_of;
 
 /// Name of the list in a backup.
@@ -24,9 +24,8 @@ pub fn sha256_while(path: &Path, keep_alive: &mut dyn FnMut()) -> io::Result<Str
 /// The list for all of a directory's files but itself, by name.
 pub(super) fn list(dir: &Path) -> Result<String, ArchiveError> {
     let mut sums = BTreeMap::new();
-    for entry in fs::read_dir(dir).map_err(at(dir))? {
-        let path = entry.map_err(at(dir))?.path();
-        let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+    for entry in entries(dir)? {
+        let (path, name) = (entry.path(), entry.file_name().to_string_lossy().into_owned());
         if name != SUMS {
             sums.insert(name, sha256(&path).map_err(at(&path))?);
         }
@@ -40,18 +39,16 @@ pub fn check(dir: &Path) -> Result<(), ArchiveError> {
     let text = fs::read_to_string(&path).map_err(at(&path))?;
     let mut named = BTreeMap::new();
     for line in text.lines() {
-        let (sum, name) = line.split_once("  ").ok_or_else(|| damaged(&path, format!("not a line of checksums: {line:?}")))?;
-        if name.contains('/') || sum.len() != 64 {
-            return Err(damaged(&path, format!("not a line of checksums: {line:?}")));
-        }
+        let parts = line.split_once("  ").filter(|(sum, name)| !name.contains('/') && sum.len() == 64);
+        let (sum, name) = parts.ok_or_else(|| damaged(&path, format!("not a line of checksums: {line:?}")))?;
         named.insert(name, sum);
     }
     if !named.contains_key(super::MANIFEST) {
         return Err(damaged(&path, "it does not list the manifest"));
     }
-    for entry in fs::read_dir(dir).map_err(at(dir))? {
-        let name = entry.map_err(at(dir))?.file_name().to_string_lossy().into_owned();
-        if (name.starts_with("metadata") || name.starts_with("changelog")) && !named.contains_key(name.as_str()) {
+    for entry in entries(dir)? {
+        let name = entry.file_name().to_string_lossy().into_owned();
+        if is_metadata_or_changelog(&name) && !named.contains_key(name.as_str()) {
             return Err(damaged(&dir.join(&name), "it is not part of the backup"));
         }
     }

@@ -57,16 +57,13 @@ pub fn run(context: &Context, args: &Args) -> Result<()> {
         return Err(Error::input(format!("{}: no such directory", parent.display())).hint("name a file in an existing directory with --to"));
     }
     report::say(&format!("asking {} nodes …", cluster.nodes.len()));
-    let connector = context.connector();
-    let jobs = usize::from(context.global.jobs);
-    let collected = collect::collect(&cluster, connector, jobs, since.as_second(), args.lines as usize);
+    let collected = collect::collect(&cluster, context.fleet(&cluster), since.as_second(), args.lines as usize);
     let contents = write::write(&path, &root, &now, &cluster, &collected).map_err(|error| {
         Error::failed(error.to_string()).hint("its directory must be writable and have free space; choose another with --to")
     })?;
     let size = path.metadata().map_or(0, |m| m.len());
     if context.json() {
-        let document = json!({ "path": path, "bytes": size, "files": contents.files.len(), "missing": contents.missing });
-        report::json(&document);
+        report::json(&json!({ "path": path, "bytes": size, "files": contents.files.len(), "missing": contents.missing }));
         return Ok(());
     }
     let mut text = format!("{}  {}, {} files\n", path.display(), format::bytes(size), contents.files.len());

@@ -19,6 +19,8 @@ use crate::report::backup::Made;
 use crate::step::ClusterState;
 use crate::step::config::fstab::is_mounted_at_boot;
 use crate::workflow::operation::Operation;
+use bring::CopiedMetadata;
+use source::{Choice, Source};
 
 /// Room left free here beside a backup, bytes.
 const SPARE: u64 = 16 << 20;
@@ -40,7 +42,7 @@ pub struct Request {
 /// When none could be made; see [`Backup::judged`] for one that is less than it should be.
 pub fn back_up(context: &Context, cluster: &Cluster, request: &Request) -> Result<Backup> {
     // A wrong --from is told before anything is made or asked.
-    let choice = source::Choice::read(cluster, request.from.as_deref())?;
+    let choice = Choice::read(cluster, request.from.as_deref())?;
     let store = BackupStore::open(&request.to).map_err(archive_error)?;
     let mounts = std::fs::read_to_string("/proc/mounts").ok().and_then(|table| mount::parse(&format!("{table}---\n---\n")).ok());
     let fstab = std::fs::read(FSTAB).unwrap_or_default();
@@ -52,7 +54,7 @@ pub fn back_up(context: &Context, cluster: &Cluster, request: &Request) -> Resul
     }
     let mut operation = Operation::new(context, cluster)?;
     operation.begin_backup()?;
-    let outcome = make(request, &mut operation, &store, &choice);
+    let outcome = make(request, &mut operation, &store, choice);
     let result = match &outcome {
         Ok((_, manifest)) if manifest.degraded.is_empty() => "done",
         Ok(_) => "incomplete",
@@ -84,8 +86,9 @@ pub struct Backup {
 impl Backup {
     /// What is told of it.
     pub fn made(&self) -> Made<'_> {
-        let (backup, removed) = (self.path.clone(), self.removed.clone());
-        Made { backup, manifest: &self.manifest, bytes: size_of(&self.path), seconds: self.seconds, removed }
+        let files = std::fs::read_dir(&self.path).into_iter().flatten().flatten();
+        let bytes = files.filter_map(|f| f.metadata().ok()).map(|m| m.len()).sum();
+        Made { backup: self.path.clone(), manifest: &self.manifest, bytes, seconds: self.seconds, removed: self.removed.clone() }
     }
 
     /// Whether it is all that it should be.
@@ -98,10 +101,9 @@ impl Backup {
     }
 }
 
-fn make(request: &Request, operation: &mut Operation, store: &BackupStore, choice: &source::Choice) -> Result<(PathBuf, Manifest)> {
+fn make<'a>(request: &Request, operation: &mut Operation<'a>, store: &BackupStore, choice: Choice<'a>) -> Result<(PathBuf, Manifest)> {
     let (cluster, connector) = (operation.cluster, operation.fleet.connector());
-    let source = source::find(operation, choice)?;
-    let node = cluster.node(&source.node).ok_or_else(|| Error::failed(format!("{}: no such node", source.node)))?;
+    let Source { node, role, wanted, moosefs, doubts } = source::find(operation, choice)?;
     let partial = store.begin().map_err(archive_error)?;
     let room = store.available().map_err(archive_error)?.saturating_sub(SPARE);
     let (interrupt, monitor) = (operation.interrupt.clone(), &operation.monitor);
@@ -111,42 +113,41 @@ fn make(request: &Request, operation: &mut Operation, store: &BackupStore, choic
         }
         if !request.quiet {
             let note = format!("{} of {}", report::format::bytes(done), report::format::bytes(total));
-            monitor.progress(&source.node, "copying", done as f64 / total.max(1) as f64, note);
+            monitor.progress(&node.name, "copying", done as f64 / total.max(1) as f64, note);
         }
         Ok(())
     };
     let mut connect = || connector.connect(&target(node)).map_err(|e| e.to_string());
-    let brought = bring::bring(&mut connect, &source.wanted, &partial, room, &mut progress);
+    let brought = bring::bring(&mut connect, &wanted, &partial, room, &mut progress);
     if interrupt.requested() {
         return Err(Error::new(Kind::Interrupted, "stopped by the operator; no backup was kept"));
     }
-    let brought = brought.map_err(|reason| {
-        Error::failed(format!("{}: no backup: {reason}", source.node))
+    let CopiedMetadata { best, degraded } = brought.map_err(|reason| {
+        Error::failed(format!("{}: no backup: {reason}", node.name))
             .hint("the earlier backups are unchanged; run it again, or copy from another source with --from")
     })?;
-    let best = &brought.best;
-    let mut degraded = source.doubts.clone();
-    degraded.extend(brought.degraded.iter().cloned());
     let time_of = |seconds: u64| i64::try_from(seconds).ok().and_then(|s| jiff::Timestamp::from_second(s).ok()).map(|t| t.to_string());
     let manifest = Manifest {
         format: 1,
         cluster: cluster.name.clone(),
-        node: source.node.clone(),
-        role: source.role,
-        path: source.wanted.dir.clone(),
+        node: node.name.clone(),
+        role,
+        path: wanted.dir,
         id: best.id.map(|id| format!("{id:016x}")),
         version: best.next,
-        base: best.base.clone(),
+        base: best.base,
         base_version: best.version,
         last_change: best.last.and_then(|last| Some(ChangeTime { id: last.id, time: time_of(last.time)? })),
-        master_version: source.wanted.at_least,
-        moosefs: source.moosefs.clone(),
-        degraded,
+        master_version: wanted.at_least,
+        moosefs,
+        degraded: [doubts, degraded].concat(),
         time: jiff::Timestamp::now().strftime("%Y-%m-%dT%H:%M:%SZ").to_string(),
         mfsctl: env!("CARGO_PKG_VERSION").to_owned(),
     };
     let path = store.finish(partial, &manifest).map_err(archive_error)?;
-    note(cluster, &path, &manifest);
+    let absolute = std::path::absolute(&path).unwrap_or_else(|_| path.clone());
+    let Manifest { time, node, version, degraded, .. } = manifest.clone();
+    note("backup", |state| archive::record(state, &cluster.name, &LastBackup { path: absolute, time, node, version, degraded }));
     Ok((path, manifest))
 }
 
@@ -182,32 +183,16 @@ fn missing_mount<'a>(fstab: &str, mounts: &Mounts, path: &'a Path) -> Option<&'a
     path.ancestors().take_while(|above| is_free(above)).find(|above| is_mounted_at_boot(fstab, &above.to_string_lossy()))
 }
 
-/// Notes it for `status`; that it cannot be noted does not make the backup worse.
-fn note(cluster: &Cluster, path: &Path, manifest: &Manifest) {
-    let last = LastBackup {
-        path: std::path::absolute(path).unwrap_or_else(|_| path.to_owned()),
-        time: manifest.time.clone(),
-        node: manifest.node.clone(),
-        version: manifest.version,
-        degraded: manifest.degraded.clone(),
-    };
-    let noted = state_dir().and_then(|state| archive::record(&state, &cluster.name, &last).map_err(|e| e.to_string()));
-    if let Err(reason) = noted {
-        report::say(&format!("warning: `mfsctl status` will not know of this backup: {reason}"));
+/// Notes something for `status`; that it cannot be noted does not make it worse.
+fn note(what: &str, record: impl FnOnce(&Path) -> std::result::Result<(), ArchiveError>) {
+    if let Err(reason) = state_dir().and_then(|state| record(&state).map_err(|e| e.to_string())) {
+        report::say(&format!("warning: `mfsctl status` will not know of this {what}: {reason}"));
     }
 }
 
 /// Notes for `status` that metadata was restored for trial.
 pub fn note_rehearsal(cluster: &str, last: &LastRehearsal) {
-    let noted = state_dir().and_then(|state| archive::record_rehearsal(&state, cluster, last).map_err(|e| e.to_string()));
-    if let Err(reason) = noted {
-        report::say(&format!("warning: `mfsctl status` will not know of this rehearsal: {reason}"));
-    }
-}
-
-fn size_of(backup: &Path) -> u64 {
-    let files = std::fs::read_dir(backup).into_iter().flatten().flatten();
-    files.filter_map(|f| f.metadata().ok()).map(|m| m.len()).sum()
+    note("rehearsal", |state| archive::record_rehearsal(state, cluster, last));
 }
 
 /// An error of the archive, with its exit status and next step.
@@ -223,13 +208,13 @@ pub fn archive_error(error: ArchiveError) -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fact::moosefs::{MetaFile, Process};
+    use crate::fact::moosefs::MetaFile;
     use crate::step::testing::World;
 
     #[test]
     fn a_standby_that_can_serve_can_try_a_backup() {
         let (mut world, mut told) = (World::new(), crate::health::testing::master_report());
-        world.facts("node1").moosefs.processes.push(Process { pid: 1, name: "mfsmaster".to_owned(), age: 5.0 });
+        world.runs("node1", "mfsmaster");
         // GiB for a backup with 40 GiB of metadata, by the memory and the metadata of the master that serves.
         let mut needed = |memory: u64, stored: u64| {
             told.info.memory = memory << 30;

@@ -70,8 +70,7 @@ fn of_cluster(backup: &Path, manifest: &Manifest, name: &str) -> Result<()> {
 
 /// Nothing that a backup consists of is there: another directory was named. One that lost its checksums is damaged.
 fn is_no_backup(dir: &Path) -> bool {
-    let part =
-        |name: &str| name == archive::SUMS || name == archive::MANIFEST || name.starts_with("metadata") || name.starts_with("changelog");
+    let part = |name: &str| name == archive::SUMS || name == archive::MANIFEST || archive::is_metadata_or_changelog(name);
     std::fs::read_dir(dir).is_ok_and(|entries| entries.flatten().all(|e| !part(&e.file_name().to_string_lossy())))
 }
 
@@ -99,16 +98,12 @@ fn intact(backup: &Path) -> Result<Manifest> {
     })?;
     let manifest = Manifest::read(backup).map_err(archive_error)?;
     let held = archive::read_directory(backup).map_err(|e| Error::failed(format!("{}: {e}", backup.display())))?;
-    match held.best() {
-        Some(best) if best.next == manifest.version && best.base == manifest.base => Ok(manifest),
-        best => {
-            let reaches = best.map_or("nothing".to_owned(), |b| format!("version {}", b.next));
-            Err(Error::new(
-                Kind::Refused,
-                format!("{}: it holds {reaches}, its manifest says version {}", backup.display(), manifest.version),
-            ))
-        }
-    }
+    let reaches = match held.best() {
+        Some(best) if best.next == manifest.version && best.base == manifest.base => return Ok(manifest),
+        Some(best) => format!("version {}", best.next),
+        None => "nothing".to_owned(),
+    };
+    Err(Error::new(Kind::Refused, format!("{}: it holds {reaches}, its manifest says version {}", backup.display(), manifest.version)))
 }
 
 fn prove(args: &Args, operation: &mut Operation, backup: &Path, manifest: &Manifest) -> Result<Proof> {
@@ -182,10 +177,8 @@ pub fn restore(
     let held = archive::read_directory(backup).map_err(|e| trial(&e))?;
     let total: u64 = held.files.iter().map(|f| f.size).sum();
     let base = held.file(&manifest.base).map_or(0, |f| f.size);
-    program::provide(transport).map_err(|e| Error::failed(e.to_string()))?;
-    let line = transport
-        .hold(&Request { stdin: Vec::new(), ..Request::new(["sh", "-c", KEEP, "mfsctl-scratch", SCRATCH]) })
-        .map_err(|e| trial(&e))?;
+    program::provide(transport).map_err(|e| trial(&e))?;
+    let line = transport.hold(&Request::new(["sh", "-c", KEEP, "mfsctl-scratch", SCRATCH])).map_err(|e| trial(&e))?;
     let words: Vec<&str> = line.split(' ').collect();
     let [scratch, room, memory] = words[..] else { return Err(Error::failed(format!("no scratch directory: {line}"))) };
     let number = |text: &str| text.parse::<u64>().map_err(|e| trial(&e));
@@ -251,12 +244,8 @@ fn judge(text: &str, manifest: &Manifest) -> Result<String> {
         return Err(broken(format!("it restores to version {version}, its manifest says {}", manifest.version)));
     }
     let id = found.id().map(|id| format!("{id:016x}"));
-    if manifest.id.is_some() && id != manifest.id {
-        return Err(broken(format!(
-            "it restores file system {}, its manifest says {}",
-            id.unwrap_or_default(),
-            manifest.id.clone().unwrap_or_default()
-        )));
+    if let Some(wanted) = manifest.id.as_ref().filter(|_| id != manifest.id) {
+        return Err(broken(format!("it restores file system {}, its manifest says {wanted}", id.unwrap_or_default())));
     }
     Ok(field("mfsmaster").unwrap_or("?").to_owned())
 }

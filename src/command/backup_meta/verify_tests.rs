@@ -1,11 +1,5 @@
 use super::*;
-
-fn manifest() -> Manifest {
-    let text = r#"{"format": 1, "cluster": "c", "node": "n", "role": "master", "path": "/d", "id": "6b02c020d883eb1c", "version": 203,
-        "base": "metadata.mfs.back", "base_version": 125, "last_change": null, "master_version": null, "moosefs": null,
-        "degraded": [], "time": "t", "mfsctl": "0"}"#;
-    serde_json::from_str(text).unwrap()
-}
+use crate::archive::testing::{backup, manifest, proof, store};
 
 const HEAD: &str = "4d46534d20322e3000000000000000cb6b02c020d883eb1c";
 
@@ -53,13 +47,9 @@ fn a_directory_that_is_no_backup_is_named() {
 
 #[test]
 fn a_backup_that_was_damaged_since_is_not_proved_any_more() {
-    let dir = tempfile::tempdir().unwrap();
-    let store = archive::BackupStore::open(dir.path()).unwrap();
-    let partial = store.begin().unwrap();
-    std::fs::write(partial.path().join("metadata.mfs.back"), "MFSM NEW").unwrap();
-    let backup = store.finish(partial, &manifest()).unwrap();
-    let proof = Proof { time: "t".into(), node: "n".into(), mfsmaster: "3.0.117".into(), version: 203 };
-    proof.write(&backup).unwrap();
+    let (_dir, store) = store();
+    let backup = backup(&store, &manifest());
+    proof().write(&backup).unwrap();
     // Refused for another reason: the files are still those that were proved.
     assert!(intact(&backup).is_err() && Proof::read(&backup).is_some());
     std::fs::write(backup.join("metadata.mfs.back"), "MFSM OLD").unwrap();
@@ -68,7 +58,7 @@ fn a_backup_that_was_damaged_since_is_not_proved_any_more() {
 
 #[test]
 fn a_backup_from_under_another_name_can_be_rehearsed() {
-    of_cluster(Path::new("/b/c-1"), &manifest(), "c").unwrap();
+    of_cluster(Path::new("/b/c-1"), &manifest(), "prod").unwrap();
     let error = of_cluster(Path::new("/b/c-1"), &manifest(), "new").unwrap_err();
     assert!(error.kind == Kind::Input && error.hints[0].contains("--rehearse --from /b/c-1`"), "{error}");
 }

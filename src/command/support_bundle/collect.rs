@@ -10,7 +10,7 @@ use crate::fact::{Answers, HostFacts, support};
 use crate::health::ClusterReport;
 use crate::inventory::layout::logs::sources;
 use crate::inventory::model::{Cluster, Node};
-use crate::remote::{Connect, Transport};
+use crate::remote::Transport;
 use crate::survey;
 use crate::workflow::observe;
 
@@ -37,14 +37,13 @@ pub struct Collected {
 }
 
 /// Asks everybody at once; for the last `lines` of each node's log since that time, in seconds since 1970.
-pub fn collect(cluster: &Cluster, connector: &dyn Connect, jobs: usize, since: i64, lines: usize) -> Collected {
+pub fn collect(cluster: &Cluster, mut fleet: Fleet, since: i64, lines: usize) -> Collected {
     let nodes = Mutex::new(BTreeMap::new());
     let observe = |cluster: &Cluster, node: &Node, transport: &mut dyn Transport| {
         let (given, facts) = ask(cluster, node, transport, since, lines);
         nodes.lock().unwrap_or_else(PoisonError::into_inner).insert(node.name.clone(), given);
         facts
     };
-    let mut fleet = Fleet::new(cluster, connector, jobs);
     let (report, _) = observe::observe_cluster(cluster, &mut fleet, &observe, None, &|_| {});
     Collected { report, nodes: nodes.into_inner().unwrap_or_else(PoisonError::into_inner) }
 }

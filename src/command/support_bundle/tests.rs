@@ -1,8 +1,7 @@
-use std::collections::BTreeMap;
-use std::io::Read;
-
 use super::super::collect::collect;
 use super::*;
+use crate::archive::testing::unpacked;
+use crate::engine::fleet::Fleet;
 use crate::inventory::model::{Notify, Smtp, Webhook};
 use crate::inventory::secret::Secret;
 use crate::remote::fake::{FakeConnector, Reply, output};
@@ -66,18 +65,6 @@ fn leaky(secrets: &[String]) -> Reply {
     })
 }
 
-fn unpacked(path: &Path) -> BTreeMap<String, String> {
-    let mut archive = tar::Archive::new(flate2::read::GzDecoder::new(std::fs::File::open(path).unwrap()));
-    let mut files = BTreeMap::new();
-    for entry in archive.entries().unwrap() {
-        let mut entry = entry.unwrap();
-        let mut text = String::new();
-        entry.read_to_string(&mut text).unwrap();
-        files.insert(entry.path().unwrap().display().to_string(), text);
-    }
-    files
-}
-
 #[test]
 fn no_secret_is_in_it_and_a_dead_node_is_noted() {
     let (cluster, fake) = (cluster(), FakeConnector::new());
@@ -87,7 +74,7 @@ fn no_secret_is_in_it_and_a_dead_node_is_noted() {
         fake.host(&node.name).otherwise(leaky(&secrets));
     }
     fake.host("node5").down(Some(RemoteError::Unreachable { node: "node5".into(), reason: "no route to host".into() }));
-    let collected = collect(&cluster, &fake, 4, 0, 100);
+    let collected = collect(&cluster, Fleet::new(&cluster, &fake, 4), 0, 100);
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("b.tar.gz");
     let contents = write(&path, "root", &Zoned::now(), &cluster, &collected).unwrap();

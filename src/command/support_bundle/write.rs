@@ -30,16 +30,7 @@ struct Writer<'a> {
 }
 
 pub fn write(path: &Path, root: &str, now: &Zoned, cluster: &Cluster, collected: &Collected) -> Result<Contents, ArchiveError> {
-    let contents = Contents {
-        format: 1,
-        cluster: cluster.name.clone(),
-        time: now.timestamp().to_string(),
-        mfsctl: env!("CARGO_PKG_VERSION").to_owned(),
-        files: Vec::new(),
-        missing: Vec::new(),
-    };
-    let mtime = u64::try_from(now.timestamp().as_second()).unwrap_or(0);
-    let bundle = Bundle::begin(path, root, mtime, contents)?;
+    let bundle = Bundle::begin(path, root, &cluster.name, now.timestamp())?;
     let mut writer = Writer { bundle, cluster, masker: redact::thorough(cluster) };
     writer.state(collected)?;
     writer.runs()?;
@@ -49,8 +40,7 @@ pub fn write(path: &Path, root: &str, now: &Zoned, cluster: &Cluster, collected:
             None => {
                 let view = collected.report.node(&node.name);
                 let why = view.and_then(|v| v.unreachable_reason.as_deref()).unwrap_or("not reached");
-                let why = redact::message(&writer.masker.mask(why));
-                writer.bundle.missing(&node.name, "everything", &why);
+                writer.missing(&node.name, "everything", why);
             }
         }
     }
@@ -61,14 +51,16 @@ pub fn write(path: &Path, root: &str, now: &Zoned, cluster: &Cluster, collected:
 impl Writer<'_> {
     /// Adds a text of any kind.
     fn text(&mut self, path: &str, text: &str) -> Result<(), ArchiveError> {
-        let masked = self.masker.mask(&redact::file(&self.masker.mask(text)));
-        self.bundle.add(path, &masked)
+        self.masked(path, &redact::file(&self.masker.mask(text)))
     }
 
     /// Adds text that is masked inside already and would break if words in it were taken for keys.
     fn masked(&mut self, path: &str, text: &str) -> Result<(), ArchiveError> {
-        let masked = self.masker.mask(text);
-        self.bundle.add(path, &masked)
+        self.bundle.add(path, &self.masker.mask(text))
+    }
+
+    fn missing(&mut self, node: &str, what: &str, why: &str) {
+        self.bundle.missing(node, what, &redact::message(&self.masker.mask(why)));
     }
 
     fn json(&self, value: impl serde::Serialize) -> serde_json::Value {
@@ -129,8 +121,7 @@ impl Writer<'_> {
             self.text(&format!("{under}/{question}.txt"), &answer.text)?;
         }
         for (what, why) in &given.missing {
-            let why = redact::message(&self.masker.mask(why));
-            self.bundle.missing(name, what, &why);
+            self.missing(name, what, why);
         }
         Ok(())
     }

@@ -132,10 +132,11 @@ fn once(
 }
 
 fn nothing(there: &Directory, wanted: &Wanted) -> String {
-    let other = there.best().map(|c| format!("it holds metadata of another file system (id {:016x})", c.id.unwrap_or(0)));
-    let other =
-        other.unwrap_or_else(|| if there.present { "it has no complete metadata" } else { "there is no such directory" }.to_owned());
-    format!("{}: {other}", wanted.dir)
+    match there.best() {
+        Some(other) => format!("{}: it holds metadata of another file system (id {:016x})", wanted.dir, other.id.unwrap_or(0)),
+        None if there.present => format!("{}: it has no complete metadata", wanted.dir),
+        None => format!("{}: there is no such directory", wanted.dir),
+    }
 }
 
 fn pin(transport: &mut dyn Transport, dir: &str) -> Result<Vec<Pinned>, String> {
@@ -150,7 +151,7 @@ fn parse(line: &str) -> Option<Vec<Pinned>> {
     let file = |word: &str| {
         let mut parts = word.splitn(3, ':');
         let (fd, size, name) = (parts.next()?.parse::<u32>().ok()?, parts.next()?.parse().ok()?, parts.next()?);
-        let plain = name.bytes().all(|b| b.is_ascii_alphanumeric() || b"._-".contains(&b)) && !name.starts_with('.');
+        let plain = archive::is_plain_name(name) && !name.starts_with('.');
         plain.then(|| Pinned { path: format!("/proc/{pid}/fd/{fd}"), size, name: name.to_owned() })
     };
     words.map(file).collect()

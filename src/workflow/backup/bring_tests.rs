@@ -1,5 +1,6 @@
 use super::*;
 use crate::archive::BackupStore;
+use crate::archive::testing::{names, store};
 use crate::remote::local::LocalTransport;
 use crate::remote::{Output, RemoteError, Stream};
 use std::fs;
@@ -23,8 +24,7 @@ impl World {
             let entry = entry.unwrap();
             fs::write(there.path().join(entry.file_name()), fs::read(entry.path()).unwrap()).unwrap();
         }
-        let here = tempfile::tempdir().unwrap();
-        let store = BackupStore::open(here.path()).unwrap();
+        let (here, store) = store();
         Self { there, here, store }
     }
 
@@ -42,16 +42,19 @@ impl World {
 
     fn bring(&self, wanted: &Wanted, progress: &mut Progress) -> (Partial, Result<CopiedMetadata, String>) {
         let partial = self.store.begin().unwrap();
-        let mut connect = || Ok(Box::new(LocalTransport::new("n")) as Box<dyn Transport>);
-        let brought = bring(&mut connect, wanted, &partial, 1 << 30, progress);
+        let brought = bring(&mut local, wanted, &partial, 1 << 30, progress);
         (partial, brought)
+    }
+
+    /// A copy that nobody disturbs, and that is to reach that version.
+    fn copy(&self, at_least: u64) -> (Partial, CopiedMetadata) {
+        let (partial, brought) = self.bring(&Wanted { at_least: Some(at_least), ..self.wanted() }, &mut quiet);
+        (partial, brought.unwrap())
     }
 }
 
-fn names(dir: &Path) -> Vec<String> {
-    let mut names: Vec<String> = fs::read_dir(dir).unwrap().map(|e| e.unwrap().file_name().into_string().unwrap()).collect();
-    names.sort();
-    names
+fn local() -> Result<Box<dyn Transport>, String> {
+    Ok(Box::new(LocalTransport::new("n")))
 }
 
 fn quiet(_: u64, _: u64) -> Result<(), String> {
@@ -68,8 +71,7 @@ fn what_is_needed_and_no_more() {
     let world = World::of("m1.crash2");
     fs::write(world.file("changelog.7.mfs"), more(1..=20)).unwrap();
     fs::write(world.file("metadata.mfs.empty"), b"MFSM NEW").unwrap();
-    let (partial, brought) = world.bring(&world.wanted(), &mut quiet);
-    let brought = brought.unwrap();
+    let (partial, brought) = world.copy(203);
     assert_eq!((brought.best.next, brought.best.version, brought.degraded), (203, 125, vec![]));
     assert_eq!(names(partial.path()), ["changelog.0.mfs", "metadata.mfs.back"]);
     for name in names(partial.path()) {
@@ -81,25 +83,22 @@ fn what_is_needed_and_no_more() {
 #[test]
 fn a_new_cluster_and_a_metalogger() {
     let world = World::of("m1.crash1");
-    let (partial, brought) = world.bring(&Wanted { at_least: Some(123), ..world.wanted() }, &mut quiet);
-    assert_eq!((brought.unwrap().best.next, names(partial.path()).len()), (123, 2));
+    let (partial, brought) = world.copy(123);
+    assert_eq!((brought.best.next, names(partial.path()).len()), (123, 2));
     let world = World::of("ml2.crash2");
-    let (partial, brought) = world.bring(&world.wanted(), &mut quiet);
-    let brought = brought.unwrap();
+    let (partial, brought) = world.copy(203);
     assert_eq!((brought.best.next, brought.degraded.len()), (203, 0));
     assert_eq!(names(partial.path()), ["changelog_ml.0.mfs", "metadata_ml.mfs.back"]);
     assert!(World::of("ml1.crash2").bring(&world.wanted(), &mut quiet).1.is_ok(), "the directory asked for counts");
     let empty = World::of("ml1.crash2");
-    let (_, brought) = empty.bring(&empty.wanted(), &mut quiet);
-    assert!(brought.unwrap_err().contains("no complete metadata"));
+    assert!(empty.bring(&empty.wanted(), &mut quiet).1.unwrap_err().contains("no complete metadata"));
 }
 
 #[test]
 fn a_line_being_written_is_cut_off_here_and_not_there() {
     let world = World::of("m1.crash2");
     world.change("changelog.0.mfs", |text| text + &more(203..=204) + "205: 17953");
-    let (partial, brought) = world.bring(&Wanted { at_least: Some(204), ..world.wanted() }, &mut quiet);
-    let brought = brought.unwrap();
+    let (partial, brought) = world.copy(204);
     assert_eq!((brought.best.next, brought.degraded, brought.best.torn), (205, vec![], vec![]));
     assert!(fs::read_to_string(partial.path().join("changelog.0.mfs")).unwrap().ends_with("ACCESS(204)\n"));
     assert!(fs::read_to_string(world.file("changelog.0.mfs")).unwrap().ends_with("205: 17953"));
@@ -177,41 +176,28 @@ fn a_full_hour_between_looking_and_copying_costs_nothing_or_another_attempt() {
 #[test]
 fn what_is_less_than_it_should_be_is_kept_and_said() {
     let world = World::of("m1.crash2");
-    let (_, behind) = world.bring(&Wanted { at_least: Some(210), ..world.wanted() }, &mut quiet);
-    assert_eq!(behind.unwrap().degraded, ["it reaches version 203, 7 behind the master's 210"]);
+    assert_eq!(world.copy(210).1.degraded, ["it reaches version 203, 7 behind the master's 210"]);
     world.change("changelog.0.mfs", |text| text.lines().filter(|l| !l.starts_with("150: ")).map(|l| format!("{l}\n")).collect());
-    let (_, hole) = world.bring(&world.wanted(), &mut quiet);
-    let hole = hole.unwrap();
+    let (_, hole) = world.copy(203);
     assert_eq!((hole.best.next, hole.degraded.len()), (150, 2));
     assert!(hole.degraded[0].contains("changes 150-150 are missing"), "{:?}", hole.degraded);
 
     let world = World::of("ml2.crash2");
     fs::copy(world.file("changelog_ml.0.mfs"), world.file("changelog_ml_back.0.mfs")).unwrap();
     world.change("changelog_ml_back.0.mfs", |text| text.replacen("CREATE(", "CREATF(", 1));
-    let (_, other) = world.bring(&world.wanted(), &mut quiet);
-    assert!(other.unwrap().degraded[0].contains("disagree about changes 125-202"));
+    assert!(world.copy(203).1.degraded[0].contains("disagree about changes 125-202"));
 }
 
 #[test]
 fn a_stranger_no_room_and_a_cut_leave_nothing() {
     let world = World::of("m1.crash2");
-    let (partial, stranger) = world.bring(&Wanted { id: Some(7), ..world.wanted() }, &mut quiet);
-    assert!(stranger.unwrap_err().contains("another file system (id 6b02c020d883eb1c)"));
-    drop(partial);
-    let (partial, absent) = world.bring(&Wanted { dir: "/no/such".into(), ..world.wanted() }, &mut quiet);
-    assert!(absent.unwrap_err().contains("there is no such directory"));
-    drop(partial);
-    let partial = world.store.begin().unwrap();
-    let mut connect = || Ok(Box::new(LocalTransport::new("n")) as Box<dyn Transport>);
-    assert!(bring(&mut connect, &world.wanted(), &partial, 1000, &mut quiet).unwrap_err().contains("only 1000 are free here"));
-    drop(partial);
-    let (partial, cut) = world.bring(&world.wanted(), &mut |_, _| Err("cut".into()));
-    assert_eq!(cut.unwrap_err(), "cut");
-    drop(partial);
-    let mut broken = || Err("unreachable".to_owned());
-    let partial = world.store.begin().unwrap();
-    assert!(bring(&mut broken, &world.wanted(), &partial, 1 << 30, &mut quiet).is_err());
-    drop(partial);
+    let refused =
+        |connect: &mut Connect, wanted, room| bring(connect, &wanted, &world.store.begin().unwrap(), room, &mut quiet).unwrap_err();
+    assert!(refused(&mut local, Wanted { id: Some(7), ..world.wanted() }, 1 << 30).contains("another file system (id 6b02c020d883eb1c)"));
+    assert!(refused(&mut local, Wanted { dir: "/no/such".into(), ..world.wanted() }, 1 << 30).contains("there is no such directory"));
+    assert!(refused(&mut local, world.wanted(), 1000).contains("only 1000 are free here"));
+    assert_eq!(refused(&mut || Err("unreachable".to_owned()), world.wanted(), 1 << 30), "unreachable");
+    assert_eq!(world.bring(&world.wanted(), &mut |_, _| Err("cut".into())).1.unwrap_err(), "cut");
     assert_eq!(names(world.here.path()), [".mfsctl-backup.lock"]);
 }
 

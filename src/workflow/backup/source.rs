@@ -20,19 +20,19 @@ use crate::workflow::operation::Operation;
 const STORE: Duration = Duration::from_secs(600);
 
 /// What was asked for.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Choice {
+#[derive(Clone, Copy)]
+pub enum Choice<'a> {
     /// The master that serves.
     Master,
     /// The metalogger of that node.
-    Of(String),
+    Of(&'a Node),
     /// The metalogger that reaches furthest.
     Best,
 }
 
-impl Choice {
+impl<'a> Choice<'a> {
     /// Reads `--from`.
-    pub fn read(cluster: &Cluster, from: Option<&str>) -> Result<Self> {
+    pub fn read(cluster: &'a Cluster, from: Option<&str>) -> Result<Self> {
         match from {
             None => Ok(Self::Master),
             Some("metalogger") => Ok(Self::Best),
@@ -42,15 +42,14 @@ impl Choice {
                 if !node.is(Role::Metalogger) {
                     return Err(Error::input(format!("--from: {name} has no metalogger")).hint(hint));
                 }
-                Ok(Self::Of(name.to_owned()))
+                Ok(Self::Of(node))
             }
         }
     }
 }
 
-#[derive(Debug, Clone)]
-pub struct Source {
-    pub node: String,
+pub struct Source<'a> {
+    pub node: &'a Node,
     pub role: Whose,
     pub wanted: Wanted,
     pub moosefs: Option<String>,
@@ -58,52 +57,39 @@ pub struct Source {
     pub doubts: Vec<String>,
 }
 
-struct Serving {
-    node: String,
+struct Serving<'a> {
+    node: &'a Node,
     address: Ipv4Addr,
     report: Box<MasterReport>,
     id: Option<u64>,
 }
 
-pub fn find(operation: &mut Operation, choice: &Choice) -> Result<Source> {
-    let cluster = operation.cluster;
-    let serving = serving(operation);
-    let known = |role, node: String, dir: String, serving: &Serving| Source {
-        node,
-        role,
-        wanted: Wanted { dir, id: serving.id, at_least: Some(serving.report.info.metadata_version) },
-        moosefs: Some(serving.report.version_text.clone()),
-        doubts: Vec::new(),
-    };
-    if *choice == Choice::Master {
-        let mut serving = serving.map_err(|reason| {
-            Error::failed(format!("no master to copy from: {reason}")).hint("`--from metalogger` copies a metalogger's files instead")
-        })?;
-        if serving.report.version.major >= 4 {
-            store(operation, &mut serving);
-        }
-        return Ok(known(Whose::Master, serving.node.clone(), cluster.data_path(), &serving));
-    }
+pub fn find<'a>(operation: &mut Operation<'a>, choice: Choice<'a>) -> Result<Source<'a>> {
+    let mut serving = serving(operation);
     let id = serving.as_ref().ok().and_then(|s| s.id);
-    let node = match choice {
-        Choice::Of(name) => name.clone(),
-        _ => furthest(operation, id)?,
+    let (node, role) = match choice {
+        Choice::Master => {
+            let serving = serving.as_mut().map_err(|reason| {
+                Error::failed(format!("no master to copy from: {reason}")).hint("`--from metalogger` copies a metalogger's files instead")
+            })?;
+            if serving.report.version.major >= 4 {
+                store(operation, serving);
+            }
+            (serving.node, Whose::Master)
+        }
+        Choice::Of(node) => (node, Whose::Metalogger),
+        Choice::Best => (furthest(operation, id)?, Whose::Metalogger),
     };
-    let dir = cluster.node(&node).map_or(layout::DATA_DIR, layout::metalogger_dir).to_owned();
-    Ok(match serving {
-        Ok(serving) => known(Whose::Metalogger, node, dir, &serving),
-        Err(reason) => Source {
-            node,
-            role: Whose::Metalogger,
-            wanted: Wanted { dir, id: None, at_least: None },
-            moosefs: None,
-            doubts: vec![format!("no master could report its metadata version: {reason}")],
-        },
-    })
+    let dir = if role == Whose::Master { operation.cluster.data_path() } else { layout::metalogger_dir(node).to_owned() };
+    let (at_least, moosefs, doubts) = match serving {
+        Ok(Serving { report, .. }) => (Some(report.info.metadata_version), Some(report.version_text), Vec::new()),
+        Err(reason) => (None, None, vec![format!("no master could report its metadata version: {reason}")]),
+    };
+    Ok(Source { node, role, wanted: Wanted { dir, id, at_least }, moosefs, doubts })
 }
 
 /// The master that answers, the one with the virtual address first.
-fn serving(operation: &mut Operation) -> std::result::Result<Serving, String> {
+fn serving<'a>(operation: &mut Operation<'a>) -> std::result::Result<Serving<'a>, String> {
     let cluster = operation.cluster;
     let masters = cluster.names(Role::Master);
     let state = operation.observe(&masters);
@@ -124,7 +110,7 @@ fn serving(operation: &mut Operation) -> std::result::Result<Serving, String> {
         match ask_master(cluster, &[node.address, cluster.vip.address], transport) {
             Ok((address, report)) => {
                 let id = report.info.metadata_id.filter(|id| *id != 0).or_else(|| facts(node)?.moosefs.data.id());
-                return Ok(Serving { node: node.name.clone(), address, report, id });
+                return Ok(Serving { node, address, report, id });
             }
             Err(reason) => reasons.push(format!("{}: {reason}", node.name)),
         }
@@ -137,14 +123,14 @@ fn serving(operation: &mut Operation) -> std::result::Result<Serving, String> {
 fn store(operation: &mut Operation, serving: &mut Serving) {
     let cluster = operation.cluster;
     let before = stored(&serving.report);
-    let Some(transport) = operation.fleet.slot(&serving.node).open() else { return };
+    let Some(transport) = operation.fleet.slot(&serving.node.name).open() else { return };
     let request = Request::new(["mfssupervisor", "-H", &serving.address.to_string(), "-s"]).within(Duration::from_secs(30));
     let asked = transport.run(&request).is_ok_and(|output| output.success());
     let until = Instant::now() + stored_within(&serving.report);
     let mut done = false;
     while asked && !done && Instant::now() < until && !operation.interrupt.requested() {
         thread::sleep(Duration::from_secs(1));
-        let Some(transport) = operation.fleet.slot(&serving.node).open() else { break };
+        let Some(transport) = operation.fleet.slot(&serving.node.name).open() else { break };
         let Ok((_, report)) = ask_master(cluster, &[serving.address], transport) else { break };
         done = stored(&report) != before;
         serving.report = report;
@@ -166,7 +152,7 @@ fn stored(report: &MasterReport) -> (Option<u32>, Option<u64>) {
 }
 
 /// The node whose metalogger reaches furthest.
-fn furthest(operation: &mut Operation, id: Option<u64>) -> Result<String> {
+fn furthest<'a>(operation: &mut Operation<'a>, id: Option<u64>) -> Result<&'a Node> {
     let seen = operation.fleet.ask(&operation.cluster.names(Role::Metalogger), |node, transport| {
         bring::look(transport, layout::metalogger_dir(node)).map_err(|e| format!("{}: {e}", node.name))
     });
@@ -179,7 +165,7 @@ fn furthest(operation: &mut Operation, id: Option<u64>) -> Result<String> {
             Err(reason) => reasons.push(reason),
         }
     }
-    let best = metadata::best(&directories, id).map(|(directory, _)| directory.path.clone());
+    let best = metadata::best(&directories, id).and_then(|(directory, _)| operation.cluster.node(&directory.path));
     best.ok_or_else(|| {
         reasons.extend(directories.iter().map(|d| format!("{}: no complete metadata of this file system", d.path)));
         Error::failed(format!("no metalogger to copy from: {}", reasons.join("; ")))
