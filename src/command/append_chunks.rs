@@ -2,6 +2,8 @@
 
 use std::ffi::OsString;
 
+use serde_json::json;
+
 use crate::context::Context;
 use crate::error::{Error, Kind, Result};
 use crate::fact::capability;
@@ -67,9 +69,7 @@ pub fn run(context: &Context, args: &Args) -> Result<()> {
         files.find(&target).map_err(|e| stopped(&target, &sources, sources.len(), place, e))
     })?;
     if context.json() {
-        let mut document = object(&target);
-        document.insert("length".to_owned(), grown.attr.length.into());
-        report::json(&document.into());
+        report::json(&object(&[("path", &target)], json!({ "length": grown.attr.length })));
     } else {
         report::say(&format!("{} has {} now", path::show(&target), format::bytes(grown.attr.length)));
     }

@@ -1,7 +1,7 @@
 //! `mfsctl eattr`: MooseFS' extra attributes.
 
 use crate::context::Context;
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, word};
 use crate::files::access::Need;
 use crate::protocol::files::{EATTRS, How, PROTECTION};
 use crate::workflow::file_settings::{self, Targets};
@@ -70,28 +70,22 @@ struct ChangeArgs {
 
 pub fn run(context: &Context, args: &Args) -> Result<()> {
     match &args.command {
-        Sub::Get(targets) => file_settings::get(
-            context,
-            targets,
-            "eattr",
-            |files, inode, all| files.eattrs(inode, all),
-            |bits| {
-                let names: Vec<&str> = (0..8).filter(|bit| bits & 1 << bit != 0).map(|bit| EATTRS[bit]).collect();
-                (names.clone().into(), if names.is_empty() { "-".to_owned() } else { names.join(", ") })
-            },
-        ),
+        Sub::Get(targets) => file_settings::get(context, targets, "eattr", |files, inode, all| files.eattrs(inode, all), shown),
         Sub::Set(args) => change(context, args, How::Raise),
         Sub::Delete(args) => change(context, args, How::Lower),
     }
+}
+
+fn shown(bits: &u8) -> (serde_json::Value, String) {
+    let names: Vec<&str> = (0..8).filter(|bit| bits & 1 << bit != 0).map(|bit| EATTRS[bit]).collect();
+    (names.clone().into(), if names.is_empty() { "-".to_owned() } else { names.join(", ") })
 }
 
 fn change(context: &Context, args: &ChangeArgs, how: How) -> Result<()> {
     let mut bits = 0;
     for name in args.attributes.split(',').map(str::trim) {
         let bit = EATTRS.iter().position(|known| *known == name);
-        let unknown = || {
-            Error::input(format!("{}: not an extra attribute", crate::error::word(name))).hint(format!("they are: {}", EATTRS.join(", ")))
-        };
+        let unknown = || Error::input(format!("{}: not an extra attribute", word(name))).hint(format!("they are: {}", EATTRS.join(", ")));
         bits |= 1 << bit.ok_or_else(unknown)?;
     }
     let need = if bits & PROTECTION == 0 { Need::Change } else { Need::Admin };

@@ -116,17 +116,15 @@ enum ClassSub {
 
 pub fn run(context: &Context, args: &Args) -> Result<()> {
     match &args.command {
-        Sub::Get(targets) => file_settings::get(
-            context,
-            targets,
-            "goal",
-            |files, inode, all| files.policies(inode, all),
-            |policy| match policy {
-                Policy::Goal(goal) => (json!(goal), goal.to_string()),
-                Policy::Class(name) => (json!(name), name.clone()),
-            },
-        ),
+        Sub::Get(targets) => file_settings::get(context, targets, "goal", |files, inode, all| files.policies(inode, all), shown),
         Sub::Set(args) => set(context, args),
+    }
+}
+
+fn shown(policy: &Policy) -> (serde_json::Value, String) {
+    match policy {
+        Policy::Goal(goal) => (json!(goal), goal.to_string()),
+        Policy::Class(name) => (json!(name), name.clone()),
     }
 }
 
@@ -143,10 +141,13 @@ pub fn class(context: &Context, args: &ClassArgs) -> Result<()> {
 struct GoalRequest {
     policy: Policy,
     class: StorageClass,
-    /// As many copies as a chunk has at least when all is done: archived ones may have fewer.
-    least: u8,
     /// The class, when the master has none for that number yet.
     new: Option<NewClass>,
+}
+
+/// As many copies as a chunk has at least when all is done: archived ones may have fewer.
+fn least(class: &StorageClass) -> u8 {
+    class.archive.as_ref().map_or(class.copies, |a| a.on.copies().min(class.copies))
 }
 
 /// The class of so many copies anywhere: what a goal is.
@@ -157,22 +158,16 @@ fn of_copies(copies: u8) -> Result<NewClass> {
 fn request(typed: &str, version: Version, classes: &[StorageClass]) -> Result<GoalRequest> {
     let number = typed.parse::<u8>().ok().filter(|n| (1..=9).contains(n));
     if let Some(goal) = number.filter(|_| version.major < 4) {
-        return Ok(GoalRequest { policy: Policy::Goal(goal), class: of_copies(goal)?.into(), least: goal, new: None });
+        return Ok(GoalRequest { policy: Policy::Goal(goal), class: of_copies(goal)?.into(), new: None });
     }
     // 4.x calls its own ones 2CP and 3CP, and those of an upgraded file system 1 to 9.
     let called = |name: &str| classes.iter().find(|c| c.name == name);
     if let Some(class) = called(typed).or_else(|| number.and_then(|n| called(&format!("{n}CP")))) {
-        let least = class.archive.as_ref().map_or(class.copies, |a| a.on.copies().min(class.copies));
-        return Ok(GoalRequest {
-            policy: Policy::Class(class.name.clone()),
-            class: StorageClass { files: 0, ..class.clone() },
-            least,
-            new: None,
-        });
+        return Ok(GoalRequest { policy: Policy::Class(class.name.clone()), class: StorageClass { files: 0, ..class.clone() }, new: None });
     }
     if let Some(copies) = number {
         let new = of_copies(copies)?;
-        return Ok(GoalRequest { policy: Policy::Class(new.name.clone()), class: new.clone().into(), least: copies, new: Some(new) });
+        return Ok(GoalRequest { policy: Policy::Class(new.name.clone()), class: new.clone().into(), new: Some(new) });
     }
     let names: Vec<&str> = classes.iter().map(|c| c.name.as_str()).collect();
     Err(Error::input(format!("{}: there is no storage class of that name", word(typed))).hint(format!("there are: {}", names.join(", "))))
@@ -237,7 +232,7 @@ fn set(context: &Context, args: &SetArgs) -> Result<()> {
     }
     let need = if request.new.is_some() { Need::Admin } else { Need::Change };
     let recursive = args.targets.recursive;
-    file_settings::set(context, &mut operation, need, &paths, |files, entry| {
+    file_settings::set(&mut operation, need, &paths, |files, entry| {
         let result = files.set_policy(entry.inode, &request.policy, recursive);
         let Some(class) = request.new.as_ref().filter(|_| matches!(result, Err(FilesError::Status(Status::NOSUCHCLASS)))) else {
             return result;
@@ -246,7 +241,7 @@ fn set(context: &Context, args: &SetArgs) -> Result<()> {
         report::say(&format!("created the storage class {} with {copies} copies", class.name));
         files.set_policy(entry.inode, &request.policy, recursive)
     })?;
-    if args.wait { follow::until_copied(&mut operation, &paths, request.least) } else { Ok(()) }
+    if args.wait { follow::until_copied(&mut operation, &paths, least(&request.class)) } else { Ok(()) }
 }
 
 /// A master adds up the space once a second: no total means that it has just started, not that everything is full.
@@ -269,23 +264,15 @@ fn list(context: &Context) -> Result<()> {
         report::json(&json!({ "cluster": cluster.name, "classes": classes }));
         return Ok(());
     }
-    let rows: Vec<_> = classes
-        .iter()
-        .map(|c| {
-            let count = |n: u32| table::plain(format::grouped(u64::from(n)));
-            let labels = c.create_on.as_ref().map_or_else(|| c.keep_on.to_string(), |first| format!("{first}, then {}", c.keep_on));
-            let archive = c.archive.as_ref().map(|a| format!("{} after {}", a.on, report::files::span(u64::from(a.after_hours) * 3600)));
-            vec![
-                table::plain(format::clean(&c.name)),
-                table::plain(c.copies.to_string()),
-                table::plain(labels),
-                table::plain(archive.unwrap_or_else(|| "-".to_owned())),
-                count(c.files),
-                count(c.directories),
-                report::files::fulfilled(c.keep),
-            ]
-        })
-        .collect();
+    let mut rows = Vec::new();
+    for c in &classes {
+        let count = |n: u32| format::grouped(u64::from(n));
+        let labels = c.create_on.as_ref().map_or_else(|| c.keep_on.to_string(), |first| format!("{first}, then {}", c.keep_on));
+        let archive = c.archive.as_ref().map(|a| format!("{} after {}", a.on, report::files::span(u64::from(a.after_hours) * 3600)));
+        let archive = archive.unwrap_or_else(|| "-".to_owned());
+        let texts = [format::clean(&c.name), c.copies.to_string(), labels, archive, count(c.files), count(c.directories)];
+        rows.push(texts.map(table::plain).into_iter().chain([report::files::fulfilled(c.keep)]).collect());
+    }
     let headers = ["class", "copies", "labels", "archive", "files", "folders", "chunkservers"];
     report::data(&table::render("Storage classes", &headers, &rows, context.color));
     Ok(())
@@ -311,8 +298,9 @@ mod tests {
     fn a_number_means_copies_in_every_version() {
         let (old, new) = (Version::new(3, 0, 97), Version::new(4, 59, 2));
         let mut classes = [class("2CP", "2"), class("3CP", "3"), class("rooms", "A,B,C")];
-        let meant =
-            |typed: &str, version, classes: &[StorageClass]| request(typed, version, classes).map(|w| (w.policy, w.class.copies, w.least));
+        let meant = |typed: &str, version, classes: &[StorageClass]| {
+            request(typed, version, classes).map(|w| (w.policy, w.class.copies, least(&w.class)))
+        };
         let upgraded = [class("1", "1"), class("2", "2")];
         assert_eq!(meant("2", old, &[]).unwrap(), (Policy::Goal(2), 2, 2));
         assert_eq!(meant("2", new, &classes).unwrap(), (Policy::Class("2CP".into()), 2, 2));

@@ -151,9 +151,7 @@ fn create(context: &Context, typed: &OsString, to: Option<&OsString>) -> Result<
         Ok((target, limited))
     })?;
     if context.json() {
-        let mut document = object(&source);
-        path::put(&mut document, "snapshot", &target);
-        report::json(&document.into());
+        report::json(&object(&[("path", &source), ("snapshot", &target)], json!({})));
     } else {
         report::say(&format!("made {}", path::show(&target)));
     }
@@ -371,13 +369,12 @@ mod tests {
         let second = names("2026-10-25T02:00:59.5+01:00");
         assert_eq!((second.len(), &second[..2]), (60, &["db-2026-10-25-020059".to_owned(), "db-2026-10-25-020000".to_owned()][..]));
         assert_eq!(names("2026-10-25T03:00:00+01:00"), ["db-2026-10-25-030000"]);
-        assert_eq!(super::names(&[b'x'; 255], &jiff::Zoned::now())[0].len(), LONGEST_NAME);
     }
 
     #[test]
     fn a_long_name_is_cut_between_two_characters() {
-        let long = format!("a{}", "文".repeat(84));
-        let name = names(long.as_bytes(), &jiff::Zoned::now()).remove(0);
+        assert_eq!(names(&[b'x'; 255], &jiff::Zoned::now())[0].len(), LONGEST_NAME);
+        let name = names(format!("a{}", "文".repeat(84)).as_bytes(), &jiff::Zoned::now()).remove(0);
         assert!(name.len() <= LONGEST_NAME && std::str::from_utf8(&name).is_ok(), "{}", path::show(&name));
     }
 

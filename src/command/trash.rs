@@ -105,9 +105,8 @@ pub fn run(context: &Context, args: &Args) -> Result<()> {
 }
 
 pub fn sustained(context: &Context, args: &SustainedArgs) -> Result<()> {
-    match args.command {
-        SustainedSub::List => list::sustained(context),
-    }
+    let SustainedSub::List = args.command;
+    list::sustained(context)
 }
 
 fn patterns(typed: &[OsString]) -> Result<Vec<Pattern>> {
@@ -149,37 +148,35 @@ fn read(operation: &mut Operation, patterns: &[Pattern], window: Window, take: &
             files::progress(monitor, "looking through the trash", fraction, format!("{} files", format::grouped(count as u64)));
             go_on()
         })
-    });
-    found.and_then(|found| {
-        // Between two sessions: among millions of files this takes longer than a master waits for a client that says nothing.
-        let named = trash::select(found, patterns);
-        if named.cut > 0 {
-            let count = format::grouped(named.cut as u64);
-            monitor.note(&format!(
-                "note: of {count} other deleted files MooseFS has only the end of the path, which was too long: name the file or its last \
-                 folder, without slashes; `restore` needs --to for them"
-            ));
-        }
-        if named.is_empty() {
-            return Ok(());
-        }
-        if !named.missed.is_empty() {
-            let missed: Vec<&str> = named.missed.iter().map(String::as_str).collect();
-            monitor.note(&format!("note: nothing in the trash matches {}", listed(&missed)));
-        }
-        files::enter(cluster, fleet, Need::Trash, |files| {
-            let mut done = 0;
-            while done < named.len() {
-                go_on()?;
-                let part = named.part(done, PART);
-                let picks = named.picks(done, files.trash_files(part)?, window);
-                done += part.len();
-                if take(monitor, picks, done as f64 / named.len() as f64).is_break() {
-                    break;
-                }
+    })?;
+    // Between two sessions: among millions of files this takes longer than a master waits for a client that says nothing.
+    let named = trash::select(found, patterns);
+    if named.cut > 0 {
+        let count = format::grouped(named.cut as u64);
+        monitor.note(&format!(
+            "note: of {count} other deleted files MooseFS has only the end of the path, which was too long: name the file or its last \
+             folder, without slashes; `restore` needs --to for them"
+        ));
+    }
+    if named.files.is_empty() {
+        return Ok(());
+    }
+    if !named.missed.is_empty() {
+        let missed: Vec<&str> = named.missed.iter().map(String::as_str).collect();
+        monitor.note(&format!("note: nothing in the trash matches {}", listed(&missed)));
+    }
+    files::enter(cluster, fleet, Need::Trash, |files| {
+        let mut done = 0;
+        while done < named.files.len() {
+            go_on()?;
+            let part = named.part(done, PART);
+            let picks = named.picks(done, files.trash_files(part)?, window);
+            done += part.len();
+            if take(monitor, picks, done as f64 / named.files.len() as f64).is_break() {
+                break;
             }
-            Ok(())
-        })
+        }
+        Ok(())
     })
 }
 

@@ -1,7 +1,7 @@
 //! `mfsctl trashtime`: how long deleted files stay in the trash.
 
 use crate::context::Context;
-use crate::error::{Error, Result};
+use crate::error::{Error, Result, word};
 use crate::files::access::Need;
 use crate::inventory::unit;
 use crate::protocol::files::How;
@@ -64,22 +64,20 @@ struct SetArgs {
 
 pub fn run(context: &Context, args: &Args) -> Result<()> {
     match &args.command {
-        Sub::Get(targets) => file_settings::get(
-            context,
-            targets,
-            "trashtime",
-            |files, inode, all| files.trash_times(inode, all),
-            |seconds| ((*seconds).into(), if *seconds == 0 { "0 (deleted at once)".to_owned() } else { span(u64::from(*seconds)) }),
-        ),
+        Sub::Get(targets) => file_settings::get(context, targets, "trashtime", |files, inode, all| files.trash_times(inode, all), shown),
         Sub::Set(args) => set(context, args),
     }
 }
 
+fn shown(seconds: &u32) -> (serde_json::Value, String) {
+    ((*seconds).into(), if *seconds == 0 { "0 (deleted at once)".to_owned() } else { span(u64::from(*seconds)) })
+}
+
 fn set(context: &Context, args: &SetArgs) -> Result<()> {
     let seconds = unit::trashtime(&args.time)
-        .ok_or_else(|| Error::input(format!("{}: not a trash time", crate::error::word(&args.time))).hint("write 36h, 7d or 2w"))?;
+        .ok_or_else(|| Error::input(format!("{}: not a trash time", word(&args.time))).hint("write 36h, 7d or 2w"))?;
     if seconds > unit::LONGEST_TRASHTIME {
-        return Err(Error::input(format!("{}: the longest trash time is 2730d", crate::error::word(&args.time))));
+        return Err(Error::input(format!("{}: the longest trash time is 2730d", word(&args.time))));
     }
     if unit::lacks_unit(&args.time) {
         let time = &args.time;

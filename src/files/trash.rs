@@ -93,7 +93,7 @@ fn ends(path: &[u8]) -> impl Iterator<Item = usize> {
 /// Deleted files that were named, in the order of their paths.
 #[derive(Debug)]
 pub struct Named {
-    files: Vec<Deleted>,
+    pub files: Vec<Deleted>,
     reach: Vec<usize>,
     /// The patterns that name none.
     pub missed: Vec<String>,
@@ -154,14 +154,6 @@ pub fn select(files: Vec<Deleted>, patterns: &[Pattern]) -> Named {
 }
 
 impl Named {
-    pub fn len(&self) -> usize {
-        self.files.len()
-    }
-
-    pub fn is_empty(&self) -> bool {
-        self.files.is_empty()
-    }
-
     /// The next ones from there on, about so many: files of one path stay together.
     pub fn part(&self, from: usize, size: usize) -> &[Deleted] {
         let mut end = from.saturating_add(size).min(self.files.len());
@@ -228,14 +220,18 @@ mod tests {
         TrashFile { inode: Inode(inode), path: path.to_vec(), attr, stays: 3600 }
     }
 
+    fn named(files: Vec<TrashFile>, patterns: &[&[u8]]) -> Named {
+        let patterns: Vec<_> = patterns.iter().map(|p| Pattern::parse(p).unwrap()).collect();
+        select(files.into_iter().map(|f| Deleted { inode: f.inode, path: f.path }).collect(), &patterns)
+    }
+
     /// All at once, or in parts of two.
-    fn select(patterns: &[Pattern], window: Window) -> Vec<Pick> {
-        let deleted = trash().into_iter().map(|f| Deleted { inode: f.inode, path: f.path }).collect();
-        let named = super::select(deleted, patterns);
+    fn picks(patterns: &[&[u8]], window: Window) -> Vec<Pick> {
+        let named = named(trash(), patterns);
         let known = |part: &[Deleted]| part.iter().map(|d| trash().into_iter().find(|f| f.inode == d.inode)).collect();
         let all = named.picks(0, known(named.part(0, usize::MAX)), window);
         let (mut parts, mut from) = (Vec::new(), 0);
-        while from < named.len() {
+        while from < named.files.len() {
             let part = named.part(from, 2);
             parts.extend(named.picks(from, known(part), window));
             from += part.len();
@@ -256,13 +252,13 @@ mod tests {
         ]
     }
 
-    fn picked(patterns: &[&[u8]]) -> Vec<u32> {
-        let patterns: Vec<_> = patterns.iter().map(|p| Pattern::parse(p).unwrap()).collect();
-        select(&patterns, Window::default()).iter().map(|p| p.file.inode.0).collect()
+    fn numbers(picks: &[Pick]) -> Vec<u32> {
+        picks.iter().map(|p| p.file.inode.0).collect()
     }
 
     #[test]
     fn files_folders_names_and_numbers() {
+        let picked = |patterns: &[&[u8]]| numbers(&picks(patterns, Window::default()));
         assert_eq!(picked(&[b"/b/db"]), [3, 2, 1], "a folder is not the beginning of a name");
         assert_eq!(picked(&[b"/b/db/x"]), [2, 1]);
         assert_eq!(picked(&[b"/b/*"]), [5], "what is called so comes before the pattern");
@@ -279,11 +275,7 @@ mod tests {
 
     #[test]
     fn what_matches_nothing_is_told() {
-        let missed = |patterns: &[&[u8]]| {
-            let patterns: Vec<_> = patterns.iter().map(|p| Pattern::parse(p).unwrap()).collect();
-            let deleted = trash().into_iter().map(|f| Deleted { inode: f.inode, path: f.path }).collect();
-            super::select(deleted, &patterns).missed
-        };
+        let missed = |patterns: &[&[u8]]| named(trash(), patterns).missed;
         assert_eq!(missed(&[b"/b/db", b"/b/d", b"*.pdf", b"id:99", b"/c/\xC4"]), ["/b/d", "*.pdf", "id:99", "$'/c/\\304'"]);
         assert!(missed(&[b"/b", b"/b/db/x", b"x", b"/b/d*"]).is_empty(), "the first one named them already");
     }
@@ -291,24 +283,19 @@ mod tests {
     #[test]
     fn files_that_lost_the_beginning_of_their_path_are_told() {
         let path = [&b"/ss1"[..], b"/folder".repeat(146).as_slice()].concat();
-        let cut = |patterns: &[&[u8]]| {
-            let patterns: Vec<_> = patterns.iter().map(|p| Pattern::parse(p).unwrap()).collect();
-            let all = [Deleted { inode: Inode(1), path: path.clone() }, Deleted { inode: Inode(2), path: b"/a".to_vec() }];
-            super::select(all.to_vec(), &patterns).cut
-        };
+        let cut = |patterns: &[&[u8]]| named(vec![file(1, &path, 0), file(2, b"/a", 0)], patterns).cut;
         assert_eq!([cut(&[b"/business1"]), cut(&[b"folder", b"/a"]), cut(&[b"a"]), cut(&[])], [1, 0, 0, 0]);
     }
 
     #[test]
     fn only_what_was_deleted_then() {
-        let of = |since, until| select(&[], Window { since, until }).len();
+        let of = |since, until| picks(&[], Window { since, until }).len();
         assert_eq!((of(Some(20), None), of(None, Some(20)), of(Some(11), Some(29))), (6, 5, 4));
     }
 
     #[test]
     fn the_newest_of_a_path_comes_back() {
-        let of = |stays: &dyn Fn(&TrashFile) -> bool| newest(select(&[Pattern::parse(b"/b/db").unwrap()], Window::default()), stays);
-        let numbers = |picks: &[Pick]| picks.iter().map(|p| p.file.inode.0).collect::<Vec<_>>();
+        let of = |stays: &dyn Fn(&TrashFile) -> bool| newest(picks(&[b"/b/db"], Window::default()), stays);
         let (picks, older) = of(&|_| false);
         assert_eq!((numbers(&picks), numbers(&older)), (vec![3, 2], vec![1]));
         let (rest, older) = of(&|file| file.inode.0 != 3);
@@ -321,9 +308,9 @@ mod tests {
 
     #[test]
     fn one_file_gets_the_name_or_goes_into_the_folder() {
-        let picks = select(&[Pattern::parse(b"id:3").unwrap()], Window::default());
-        assert_eq!((target(&picks[0], b"/z", false), target(&picks[0], b"/z", true)), (b"/z".to_vec(), b"/z/y.txt".to_vec()));
-        assert!(!is_one(&select(&[Pattern::parse(b"*.txt").unwrap()], Window::default())));
+        let one = picks(&[b"id:3"], Window::default()).remove(0);
+        assert_eq!((target(&one, b"/z", false), target(&one, b"/z", true)), (b"/z".to_vec(), b"/z/y.txt".to_vec()));
+        assert!(!is_one(&picks(&[b"*.txt"], Window::default())));
     }
 
     #[test]

@@ -24,7 +24,7 @@ pub struct Targets {
     pub recursive: bool,
 }
 
-pub fn get<T: Clone>(
+pub fn get<T>(
     context: &Context,
     targets: &Targets,
     name: &str,
@@ -45,15 +45,10 @@ pub fn get<T: Clone>(
         files::json_list(&cluster.name, "paths", paths.iter().zip(&all).map(|(path, settings)| (path, told(settings))));
         return Ok(());
     }
-    let rows: Vec<_> = paths
-        .iter()
-        .zip(&all)
-        .flat_map(|(path, settings)| settings.iter().map(move |s| (path, s)))
-        .map(|(path, s)| {
-            let count = |n: u32| table::plain(format::grouped(u64::from(n)));
-            vec![table::plain(path::show(path)), table::plain(show(&s.value).1), count(s.files), count(s.folders)]
-        })
-        .collect();
+    let count = |n: u32| format::grouped(u64::from(n));
+    let row =
+        |path: &[u8], s: &Settings<T>| [path::show(path), show(&s.value).1, count(s.files), count(s.folders)].map(table::plain).to_vec();
+    let rows: Vec<_> = paths.iter().zip(&all).flat_map(|(path, settings)| settings.iter().map(|s| row(path, s))).collect();
     report::data(&table::render(&format!("{name} of paths"), &["path", name, "files", "folders"], &rows, context.color));
     Ok(())
 }
@@ -68,12 +63,11 @@ pub fn change(
     let paths = files::paths(&targets.paths)?;
     let cluster = context.cluster()?;
     let mut operation = Operation::new(context, &cluster)?;
-    set(context, &mut operation, need, &paths, |files, entry| order(files, entry.inode, targets.recursive))
+    set(&mut operation, need, &paths, |files, entry| order(files, entry.inode, targets.recursive))
 }
 
 /// Sets something on paths in an operation that was prepared; says what came of it.
 pub fn set(
-    context: &Context,
     operation: &mut Operation,
     need: Need,
     paths: &[Vec<u8>],
@@ -86,15 +80,14 @@ pub fn set(
         changed.collect::<Result<Vec<_>>>()
     });
     let changed = files::finish(operation, result)?;
-    if context.json() {
+    if operation.context.json() {
         let list = paths.iter().zip(&changed).map(|(path, changed)| (path, json!(changed)));
         files::json_list(&operation.cluster.name, "paths", list);
     } else {
         for (path, changed) in paths.iter().zip(&changed) {
-            let so = if changed.unchanged > 0 {
-                format!(", {} were so already", format::grouped(u64::from(changed.unchanged)))
-            } else {
-                String::new()
+            let so = match changed.unchanged {
+                0 => String::new(),
+                some => format!(", {} were so already", format::grouped(u64::from(some))),
             };
             report::say(&format!("{}: {} changed{so}", path::show(path), format::grouped(u64::from(changed.changed))));
         }

@@ -70,8 +70,7 @@ pub fn change<T>(context: &Context, cluster: &Cluster, need: Need, work: impl Fn
 
 /// As [`enter`], in an operation.
 pub fn within<T>(operation: &mut Operation, need: Need, work: impl FnOnce(&mut Files) -> Result<T>) -> Result<T> {
-    let Operation { cluster, fleet, .. } = operation;
-    enter(cluster, fleet, need, work)
+    enter(operation.cluster, &mut operation.fleet, need, work)
 }
 
 /// Opens the file system, works in it, and closes it.
@@ -175,13 +174,11 @@ pub fn find_all(files: &mut Files, paths: &[Vec<u8>]) -> Result<Vec<Entry>> {
 }
 
 pub fn about(path: &[u8], error: FilesError) -> Error {
-    let status = error.status();
-    let error = Error::from(error);
-    if status.is_none() {
-        error
-    } else {
-        Error { message: format!("{}: {}", path::show(path), error.message.trim_start_matches("the master: ")), ..error }
+    if error.status().is_none() {
+        return error.into();
     }
+    let error = Error::from(error);
+    Error { message: format!("{}: {}", path::show(path), error.message.trim_start_matches("the master: ")), ..error }
 }
 
 pub fn about_entry(path: &[u8], entry: &Entry, error: FilesError) -> Error {
@@ -191,23 +188,25 @@ pub fn about_entry(path: &[u8], entry: &Entry, error: FilesError) -> Error {
     about(path, error)
 }
 
-/// An object that begins with a path.
-pub fn object(path: &[u8]) -> Map<String, Value> {
+/// An object that begins with these paths, each under its name, and goes on with the keys of `more`.
+pub fn object(paths: &[(&str, &[u8])], more: Value) -> Value {
     let mut object = Map::new();
-    path::put(&mut object, "path", path);
-    object
+    paths.iter().for_each(|(name, path)| path::put(&mut object, name, path));
+    if let Value::Object(more) = more {
+        object.extend(more);
+    }
+    object.into()
 }
 
 /// Prints a list of paths as JSON, each with more that is told of it.
 pub fn json_list<'a>(cluster: &str, name: &str, list: impl Iterator<Item = (&'a Vec<u8>, Value)>) {
-    let list = list.map(|(path, more)| {
-        let mut one = object(path);
-        if let Value::Object(more) = more {
-            one.extend(more);
-        }
-        Value::Object(one)
-    });
-    report::json(&serde_json::json!({ "cluster": cluster, name: list.collect::<Vec<_>>() }));
+    let list: Vec<Value> = list.map(|(path, more)| object(&[("path", path)], more)).collect();
+    report::json(&serde_json::json!({ "cluster": cluster, name: list }));
+}
+
+/// Prints a line for each of very many things; `false` when nobody reads them any more.
+pub fn lines<T>(all: &[T], line: impl Fn(&T) -> String) -> bool {
+    all.chunks(1000).all(|part| report::flow(&part.iter().map(|one| line(one) + "\n").collect::<String>()))
 }
 
 /// Shows how far something is, as a bar or lines.

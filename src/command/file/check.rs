@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::context::Context;
 use crate::error::{Error, Kind, Result};
@@ -55,38 +55,36 @@ pub fn check(context: &Context, args: &CheckArgs) -> Result<()> {
     let cluster = context.cluster()?;
     let mut operation = Operation::new(context, &cluster)?;
     let (mut unlisted, mut elsewhere) = (0, 0);
-    let (mut damaged, counts) = {
-        let Operation { cluster, fleet, monitor, interrupt, .. } = &mut operation;
-        files::enter(cluster, fleet, Need::Look, |files| {
-            if paths.is_empty() {
-                let (damaged, chunks) = listed(files)?;
-                let missing = files.cluster()?.chunks.all.missing;
-                unlisted = if damaged.is_empty() { missing } else { missing.saturating_sub(chunks) };
-                return Ok((damaged, None));
+    let Operation { fleet, monitor, interrupt, .. } = &mut operation;
+    let (mut damaged, counts) = files::enter(&cluster, fleet, Need::Look, |files| {
+        if paths.is_empty() {
+            let (damaged, chunks) = listed(files)?;
+            let missing = files.cluster()?.chunks.all.missing;
+            unlisted = if damaged.is_empty() { missing } else { missing.saturating_sub(chunks) };
+            return Ok((damaged, None));
+        }
+        let entries = files::find_all(files, &paths)?;
+        let (mut damaged, mut sum, mut seen) = (Vec::new(), Counts::default(), 0_u64);
+        for (path, entry) in paths.iter().zip(entries) {
+            if !entry.attr.is_folder() {
+                count(files, vec![(path.clone(), entry.inode)], &mut damaged, &mut sum)?;
+                continue;
             }
-            let entries = files::find_all(files, &paths)?;
-            let (mut damaged, mut sum, mut seen) = (Vec::new(), Counts::default(), 0_u64);
-            for (path, entry) in paths.iter().zip(entries) {
-                if !entry.attr.is_folder() {
-                    count(files, vec![(path.clone(), entry.inode)], &mut damaged, &mut sum)?;
-                    continue;
-                }
-                let all = files.stats(entry.inode)?.files.max(1);
-                files.walk(entry.inode, &mut |files, found| {
-                    let found: Vec<_> =
-                        found.into_iter().filter(|(_, e)| e.attr.is_file()).map(|(below, e)| (path::join(path, &below), e.inode)).collect();
-                    seen += found.len() as u64;
-                    count(files, found, &mut damaged, &mut sum)?;
-                    files::progress(monitor, "checking", seen as f64 / f64::from(all), format!("{} files", format::grouped(seen)));
-                    if interrupt.requested() { Err(Error::new(Kind::Interrupted, "stopped by the operator")) } else { Ok(()) }
-                })?;
-            }
-            if damaged.is_empty() && paths.iter().any(|path| path == b"/") {
-                elsewhere = files.cluster()?.chunks.all.missing;
-            }
-            Ok((damaged, Some(sum)))
-        })
-    }?;
+            let all = files.stats(entry.inode)?.files.max(1);
+            files.walk(entry.inode, &mut |files, found| {
+                let found: Vec<_> =
+                    found.into_iter().filter(|(_, e)| e.attr.is_file()).map(|(below, e)| (path::join(path, &below), e.inode)).collect();
+                seen += found.len() as u64;
+                count(files, found, &mut damaged, &mut sum)?;
+                files::progress(monitor, "checking", seen as f64 / f64::from(all), format!("{} files", format::grouped(seen)));
+                if interrupt.requested() { Err(Error::new(Kind::Interrupted, "stopped by the operator")) } else { Ok(()) }
+            })?;
+        }
+        if damaged.is_empty() && paths.iter().any(|path| path == b"/") {
+            elsewhere = files.cluster()?.chunks.all.missing;
+        }
+        Ok((damaged, Some(sum)))
+    })?;
     damaged.sort();
     show(context, &cluster.name, &damaged, counts.as_ref());
     if unlisted > 0 {
@@ -131,11 +129,8 @@ fn listed(files: &mut Files) -> Result<(Vec<Damaged>, u64)> {
     for (inode, counts) in inodes.iter().zip(now) {
         let Some(missing) = counts.map(|c| c.missing()).filter(|missing| *missing > 0) else { continue };
         for place in places.get(inode).into_iter().flatten() {
-            let (path, deleted) = match place {
-                Place::At(path) => (path.clone(), false),
-                Place::Trash(path) | Place::Sustained(path) => (path.clone(), true),
-            };
-            damaged.push(Damaged { path, missing, deleted });
+            let (Place::At(path) | Place::Trash(path) | Place::Sustained(path)) = place;
+            damaged.push(Damaged { path: path.clone(), missing, deleted: !matches!(place, Place::At(_)) });
         }
     }
     Ok((damaged, chunks.len() as u64))
@@ -144,24 +139,18 @@ fn listed(files: &mut Files) -> Result<(Vec<Damaged>, u64)> {
 fn show(context: &Context, cluster: &str, damaged: &[Damaged], counts: Option<&Counts>) {
     if context.json() {
         let list = damaged.iter().map(|file| {
-            let mut one = object(&file.path);
-            one.insert("missing_chunks".to_owned(), file.missing.into());
+            let mut one = object(&[("path", &file.path)], json!({ "missing_chunks": file.missing }));
             if file.deleted {
-                one.insert("deleted".to_owned(), true.into());
+                one["deleted"] = true.into();
             }
-            Value::Object(one)
+            one
         });
         report::json(&json!({ "cluster": cluster, "counts": counts, "files": list.collect::<Vec<_>>() }));
         return;
     }
-    for part in damaged.chunks(1000) {
-        let state = |file: &Damaged| if file.deleted { " (deleted file)" } else { "" };
-        let lines: String = part.iter().map(|f| format!("{} chunks missing{}  {}\n", f.missing, state(f), path::show(&f.path))).collect();
-        if !report::flow(&lines) {
-            return;
-        }
-    }
-    if let Some(counts) = counts {
+    let state = |file: &Damaged| if file.deleted { " (deleted file)" } else { "" };
+    let to_the_end = files::lines(damaged, |f| format!("{} chunks missing{}  {}", f.missing, state(f), path::show(&f.path)));
+    if to_the_end && let Some(counts) = counts {
         report::data(&report::files::counts(counts, context.color));
     }
 }

@@ -69,19 +69,17 @@ pub fn repair(context: &Context, args: &RepairArgs) -> Result<()> {
     let paths = files::paths(&args.paths)?;
     let cluster = context.cluster()?;
     let mut operation = Operation::new(context, &cluster)?;
-    let (others, damaged) = files::within(&mut operation, Need::Look, |files| {
+    let (others, mut damaged) = files::within(&mut operation, Need::Look, |files| {
         let others = refuse(&cluster, files, &args.without, UNTOUCHED)?;
         Ok((others, look(files, &paths)?))
     })?;
     if !damaged.is_empty() {
         refuse_disks(&mut operation, &others, &args.without, UNTOUCHED)?;
     }
-    let damaged = if !args.dry_run && damaged.iter().flat_map(|(_, chunks)| chunks).any(ChunkCopies::is_only_old) {
+    if !args.dry_run && damaged.iter().flat_map(|(_, chunks)| chunks).any(ChunkCopies::is_only_old) {
         wait_for_loop(&mut operation)?;
-        files::within(&mut operation, Need::Look, |files| look(files, &paths))?
-    } else {
-        damaged
-    };
+        damaged = files::within(&mut operation, Need::Look, |files| look(files, &paths))?;
+    }
     if damaged.is_empty() {
         report::say("nothing is missing: every chunk has a readable copy");
         if context.json() {

@@ -1,6 +1,6 @@
 //! New storage classes.
 
-use serde_json::{Value, json};
+use serde_json::json;
 
 use crate::context::Context;
 use crate::error::{Error, Kind, Result, word};
@@ -88,7 +88,7 @@ pub fn create(context: &Context, args: &CreateArgs) -> Result<()> {
     let servers = told.chunkservers.iter().filter(|s| s.connected).count();
     let copies = class.keep_on.copies();
     if context.json() {
-        report::json(&json!({ "cluster": cluster.name, "created": Value::from(args.name.as_str()), "copies": copies }));
+        report::json(&json!({ "cluster": cluster.name, "created": args.name, "copies": copies }));
     } else {
         report::say(&format!("created {}: {copies} copies", word(&args.name)));
     }

@@ -115,7 +115,8 @@ fn act(context: &Context, patterns: &[Pattern], window: &dyn Fn(&Zoned) -> Resul
     let result = remove(&mut operation, &picks);
     let (done, failed) = files::finish(&mut operation, result)?;
     if context.json() {
-        let failed: Vec<_> = failed.iter().map(|(path, status)| document(path, *status)).collect();
+        let failed: Vec<_> =
+            failed.iter().map(|(path, why)| files::object(&[("path", path)], json!({ "reason": why.to_string() }))).collect();
         report::json(&json!({ "cluster": cluster.name, "purged": done.0, "bytes": done.1, "failed": failed }));
     } else {
         report::say(&format!("{} removed for good", files::amount(done.0, done.1)));
@@ -129,12 +130,6 @@ fn act(context: &Context, patterns: &[Pattern], window: &dyn Fn(&Zoned) -> Resul
     let some: Vec<_> = failed.iter().take(10).map(|(path, status)| format!("{}: {status}", path::show(path))).collect();
     Err(Error::new(Kind::Incomplete, format!("{} files are still there:\n{}", failed.len(), some.join("\n")))
         .hint("run the same command again"))
-}
-
-fn document(path: &[u8], status: Status) -> serde_json::Value {
-    let mut file = files::object(path);
-    file.insert("reason".to_owned(), status.to_string().into());
-    file.into()
 }
 
 type Removed = ((usize, u64), Vec<(Vec<u8>, Status)>);

@@ -16,7 +16,7 @@ use crate::files::path;
 use crate::files::trash::{self, Pick};
 use crate::inventory::model::Tenant;
 use crate::protocol::Place;
-use crate::protocol::files::{Attr, Entry, Files, FilesError, Inode, Kind as FileKind, LONGEST_PATH, ROOT, Status};
+use crate::protocol::files::{Attr, Entry, Files, FilesError, Inode, LONGEST_PATH, ROOT, Status, TrashFile};
 use crate::report::{self, format};
 use crate::workflow::files;
 use crate::workflow::operation::Operation;
@@ -74,13 +74,9 @@ pub struct RestoreArgs {
     pub yes: bool,
 }
 
-struct Move {
-    inode: Inode,
-    from: Vec<u8>,
+struct Move<'a> {
+    file: &'a TrashFile,
     to: Vec<u8>,
-    length: u64,
-    /// When it goes for good, seconds since 1970.
-    expires: u64,
     /// Something was there: it stands beside it.
     beside: bool,
     failed: Option<Status>,
@@ -157,25 +153,16 @@ fn remade(tenants: &[Tenant], made: &[Vec<u8>]) -> Vec<String> {
 /// Whether they go into the folder `to`: it exists, or several things were named, which need one.
 fn goes_into(files: &mut Files, to: &[u8], picks: &[Pick]) -> Result<bool> {
     match files.find(to) {
-        Ok(entry) => Ok(entry.attr.kind == FileKind::Folder || !trash::is_one(picks)),
+        Ok(entry) => Ok(entry.attr.is_folder() || !trash::is_one(picks)),
         Err(FilesError::Status(Status::ENOENT)) => Ok(!trash::is_one(picks)),
         Err(error) => Err(files::about(to, error)),
     }
 }
 
-fn plan(picks: &[Pick], to: Option<&[u8]>, into: bool) -> Vec<Move> {
-    let target = |pick: &Pick| to.map_or_else(|| pick.file.path.clone(), |to| trash::target(pick, to, into));
-    let one = |pick: &Pick| {
-        let to = target(pick);
-        Move {
-            inode: pick.file.inode,
-            from: pick.file.path.clone(),
-            length: pick.file.attr.length,
-            expires: pick.file.expires(),
-            beside: false,
-            failed: (to.len() > LONGEST_PATH).then_some(Status::ENAMETOOLONG),
-            to,
-        }
+fn plan<'a>(picks: &'a [Pick], to: Option<&[u8]>, into: bool) -> Vec<Move<'a>> {
+    let one = |pick: &'a Pick| {
+        let to = to.map_or_else(|| pick.file.path.clone(), |to| trash::target(pick, to, into));
+        Move { file: &pick.file, beside: false, failed: (to.len() > LONGEST_PATH).then_some(Status::ENAMETOOLONG), to }
     };
     picks.iter().map(one).collect()
 }
@@ -188,16 +175,13 @@ fn act(operation: &mut Operation, moves: &mut [Move]) -> Result<Vec<Vec<u8>>> {
     let folders: BTreeSet<Vec<u8>> = above.map(<[u8]>::to_vec).collect();
     let made = files::enter(cluster, fleet, Need::Change, |files| make_folders(files, &folders))?;
     // Millions take minutes, and trash times may end meanwhile.
-    moves.sort_by_key(|one| one.expires);
+    moves.sort_by_key(|one| one.file.expires());
     files::enter(cluster, fleet, Need::Trash, |files| {
         let (all, mut done) = (moves.len(), 0);
         for part in moves.chunks_mut(PART) {
             if interrupt.requested() {
-                return Err(Error::new(
-                    Kind::Interrupted,
-                    format!("stopped by the operator; {} of {all} files are back", format::grouped(done)),
-                )
-                .hint("run the same command again: the rest is still in the trash"));
+                let message = format!("stopped by the operator; {} of {all} files are back", format::grouped(done));
+                return Err(Error::new(Kind::Interrupted, message).hint("run the same command again: the rest is still in the trash"));
             }
             put_back(files, part)?;
             find_again(files, part)?;
@@ -206,7 +190,7 @@ fn act(operation: &mut Operation, moves: &mut [Move]) -> Result<Vec<Vec<u8>>> {
         }
         Ok(())
     })?;
-    moves.sort_by(|a, b| a.from.cmp(&b.from));
+    moves.sort_by(|a, b| a.file.path.cmp(&b.file.path));
     Ok(made)
 }
 
@@ -227,7 +211,7 @@ fn make_folders(files: &mut Files, wanted: &BTreeSet<Vec<u8>>) -> Result<Vec<Vec
         let mut missing = Vec::new();
         for ((folder, place), entry) in level.iter().zip(found) {
             match entry {
-                Ok(Entry { inode, attr, .. }) if attr.kind == FileKind::Folder => {
+                Ok(Entry { inode, attr, .. }) if attr.is_folder() => {
                     known.insert(folder, (inode, attr));
                 }
                 Err(Status::ENOENT) => missing.push((*folder, *place)),
@@ -272,7 +256,7 @@ fn put_back(files: &mut Files, moves: &mut [Move]) -> Result<()> {
         if attempt > 0 {
             left.iter_mut().for_each(|(wanted, one)| one.to = trash::beside(wanted, attempt));
         }
-        let orders: Vec<_> = left.iter().map(|(_, one)| (one.inode, one.from.as_slice(), one.to.as_slice())).collect();
+        let orders: Vec<_> = left.iter().map(|(_, one)| (one.file.inode, one.file.path.as_slice(), one.to.as_slice())).collect();
         let answers = files.undelete(&orders)?;
         for ((_, one), answer) in left.iter_mut().zip(answers) {
             one.beside = attempt > 0 && answer.is_ok();
@@ -289,9 +273,9 @@ fn put_back(files: &mut Files, moves: &mut [Move]) -> Result<()> {
 /// What is not in the trash any more is back if somebody else restored it, and else gone for good.
 fn find_again(files: &mut Files, moves: &mut [Move]) -> Result<()> {
     let left: Vec<&mut Move> = moves.iter_mut().filter(|one| one.failed == Some(Status::ENOENT)).collect();
-    let places = files.places(&left.iter().map(|one| one.inode.0).collect::<Vec<_>>())?;
+    let places = files.places(&left.iter().map(|one| one.file.inode.0).collect::<Vec<_>>())?;
     for one in left {
-        if let Some(Place::At(path)) = places.get(&one.inode.0).and_then(|places| places.first()) {
+        if let Some(Place::At(path)) = places.get(&one.file.inode.0).and_then(|places| places.first()) {
             one.beside = *path != one.to;
             one.to.clone_from(path);
             one.failed = None;
@@ -306,13 +290,10 @@ fn show_plan(context: &Context, cluster: &str, moves: &[Move], older: usize) {
         return;
     }
     let (back, left): (Vec<&Move>, Vec<&Move>) = moves.iter().partition(|m| m.failed.is_none());
-    for part in back.chunks(1000) {
-        let lines: String = part.iter().map(|m| line(m) + "\n").collect();
-        if !report::flow(&lines) {
-            return;
-        }
+    if !files::lines(&back, |one| line(one)) {
+        return;
     }
-    let amount = |some: &[&Move]| files::amount(some.len(), some.iter().map(|m| m.length).sum());
+    let amount = |some: &[&Move]| files::amount(some.len(), some.iter().map(|m| m.file.attr.length).sum());
     report::say(&format!("{} would come back; nothing was changed", amount(&back)));
     if !left.is_empty() {
         report::say(&format!("{} would stay in the trash, because the path is too long: {ELSEWHERE}", amount(&left)));
@@ -320,22 +301,21 @@ fn show_plan(context: &Context, cluster: &str, moves: &[Move], older: usize) {
 }
 
 fn line(one: &Move) -> String {
-    if one.to == one.from { path::show(&one.from) } else { format!("{} -> {}", path::show(&one.from), path::show(&one.to)) }
+    let from = path::show(&one.file.path);
+    if one.to == one.file.path { from } else { format!("{from} -> {}", path::show(&one.to)) }
 }
 
 fn document(one: &Move) -> Value {
-    let mut file = files::object(&one.from);
-    path::put(&mut file, "restored_to", &one.to);
-    file.insert("length".to_owned(), one.length.into());
+    let mut file = files::object(&[("path", &one.file.path), ("restored_to", &one.to)], json!({ "length": one.file.attr.length }));
     if let Some(status) = one.failed {
-        file.insert("failed".to_owned(), status.to_string().into());
+        file["failed"] = status.to_string().into();
     }
-    file.into()
+    file
 }
 
 fn conclude(context: &Context, cluster: &str, moves: &[Move], folders: usize, older: usize) -> Result<()> {
     let (back, failed): (Vec<&Move>, Vec<&Move>) = moves.iter().partition(|m| m.failed.is_none());
-    let bytes: u64 = back.iter().map(|m| m.length).sum();
+    let bytes: u64 = back.iter().map(|m| m.file.attr.length).sum();
     if context.json() {
         report::json(&json!({
             "cluster": cluster,
@@ -362,7 +342,7 @@ fn conclude(context: &Context, cluster: &str, moves: &[Move], folders: usize, ol
     }
     let why = |status: Status| if status == Status::ENOENT { GONE.to_owned() } else { status.to_string() };
     let some: Vec<String> =
-        failed.iter().take(20).filter_map(|m| m.failed.map(|s| format!("  {}: {}", path::show(&m.from), why(s)))).collect();
+        failed.iter().take(20).filter_map(|m| m.failed.map(|s| format!("  {}: {}", path::show(&m.file.path), why(s)))).collect();
     let message = format!("{} files did not come back:\n{}", format::grouped(failed.len() as u64), some.join("\n"));
     let mut error = Error::new(Kind::Incomplete, message);
     let gone = failed.iter().filter(|m| m.failed == Some(Status::ENOENT)).count();
@@ -387,7 +367,7 @@ mod tests {
     use std::io::{self, Read, Write};
 
     use super::*;
-    use crate::protocol::files::{Part, TrashFile};
+    use crate::protocol::files::{Kind as FileKind, Part};
 
     /// A master with prepared answers, whatever it is asked.
     struct Peer(VecDeque<u8>);
@@ -473,16 +453,9 @@ mod tests {
     fn what_somebody_else_restored_is_back() {
         let place = [&[0_u8, 0, 0, 8, 0, 0, 0, 7, 0, 0, 0, 3][..], b"a/b"].concat();
         let mut files = session(&[(537, place)]);
-        let one = |inode, failed| Move {
-            inode: Inode(inode),
-            from: b"/a/b".to_vec(),
-            to: b"/c/b".to_vec(),
-            length: 1,
-            expires: 0,
-            beside: false,
-            failed: Some(failed),
-        };
-        let mut moves = [one(7, Status::EEXIST), one(8, Status::ENOENT), one(9, Status::ENOENT)];
+        let [a, b, c] = [7, 8, 9].map(|inode| TrashFile { inode: Inode(inode), ..pick(b"/a/b", 0).file });
+        let one = |(file, failed)| Move { file, to: b"/c/b".to_vec(), beside: false, failed: Some(failed) };
+        let mut moves = [(&a, Status::EEXIST), (&b, Status::ENOENT), (&c, Status::ENOENT)].map(one);
         find_again(&mut files, &mut moves).unwrap();
         assert_eq!((moves[1].to.as_slice(), moves[1].beside), (&b"/a/b"[..], true));
         assert_eq!(moves.map(|one| one.failed), [Some(Status::EEXIST), None, Some(Status::ENOENT)]);
