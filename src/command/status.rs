@@ -152,7 +152,7 @@ fn check(context: &Context) -> Result<()> {
 ///
 /// # Errors
 /// Only for a wrong inventory: nodes that cannot be asked are part of the report.
-pub fn gather(context: &Context) -> Result<ClusterReport> {
+fn gather(context: &Context) -> Result<ClusterReport> {
     let cluster = context.cluster()?;
     let mut report = observe::gather_for(context, &cluster);
     report.records = Some(records::look(&report));

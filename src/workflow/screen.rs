@@ -15,6 +15,7 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use crate::cli::Format;
 use crate::context::{Context, can_draw};
 use crate::error::{Error, Kind, Result};
+use crate::remote::ssh::{SshConnector, SshOptions};
 
 pub use prompt::ClosablePrompt;
 
@@ -38,6 +39,13 @@ pub fn check(context: &Context, what: &str, once: &str) -> Result<()> {
             .hint(format!("use another terminal, or ask once: `{once}`")));
     }
     Ok(())
+}
+
+/// What connects to nodes, and its questions for passphrases, which are to be closed before the screen is taken.
+pub fn connector(context: &Context) -> (SshConnector, Arc<ClosablePrompt>) {
+    let (prompt, accept_new_host_keys) = (Arc::new(ClosablePrompt::default()), context.global.accept_new_host_keys);
+    let options = SshOptions { accept_new_host_keys, prompts: Arc::<ClosablePrompt>::clone(&prompt), ..SshOptions::default() };
+    (SshConnector::new(options), prompt)
 }
 
 /// Takes the screen until `work` ends, or a signal comes: SIGINT, SIGTERM and SIGHUP raise the flag that `work` gets.

@@ -97,7 +97,7 @@ impl<'a> Watcher<'a> {
     }
 
     /// Looks at the snapshots in the changelog of the active master.
-    pub fn look_at_snapshots(&mut self, usage: &mut Usage) {
+    fn look_at_snapshots(&mut self, usage: &mut Usage) {
         let Some((master, node)) = usage.master.as_mut().and_then(|master| master.node.clone().map(|node| (master, node))) else { return };
         let question = load::ask_snapshots(&self.cluster.data_path());
         let answers =
@@ -109,16 +109,11 @@ impl<'a> Watcher<'a> {
     /// Looks for a second at the programs on the busiest clients; where none shows with its name, again until `patience` is over.
     pub fn look_at_programs(&mut self, usage: &mut Usage, patience: Duration) {
         let cluster = self.cluster;
-        let mut busiest: Vec<usize> = (0..usage.clients.len()).collect();
         let bytes = |at: &usize| usage.clients[*at].bytes_per_second.unwrap_or(0.0);
-        // Those with most work for the master come first; then whoever moves most bytes.
-        busiest.sort_by(|a, b| bytes(b).total_cmp(&bytes(a)));
-        let most = busiest.into_iter().take(1);
+        // Those with most work for the master come first; then whoever moves most bytes, of equals the first.
+        let most = (0..usage.clients.len()).min_by(|a, b| bytes(b).total_cmp(&bytes(a)));
         let chosen: BTreeSet<usize> = (0..usage.clients.len().min(BUSIEST - 1)).chain(most).collect();
-        let is_busy = |at: &usize| {
-            let client = &usage.clients[*at];
-            client.operations_per_second > IDLE.0 || client.bytes_per_second.unwrap_or(0.0) > IDLE.1
-        };
+        let is_busy = |at: &usize| usage.clients[*at].operations_per_second > IDLE.0 || bytes(at) > IDLE.1;
         let mut mounts: BTreeMap<String, Vec<(usize, String)>> = BTreeMap::new();
         for at in chosen.into_iter().filter(is_busy) {
             let client = &usage.clients[at];

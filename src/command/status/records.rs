@@ -57,15 +57,18 @@ mod tests {
     use super::*;
     use crate::fact::journal::{Begin, Receipt};
 
+    fn moved(time: &str, to: &str) -> End {
+        let receipt = Some(Receipt { to: to.into(), ..Receipt::default() });
+        End { run: "r".into(), time: time.into(), result: "done".into(), seconds: 1, hosts: BTreeMap::new(), receipt, drill: None }
+    }
+
     #[test]
     fn only_a_switchover_of_this_cluster_counts() {
         let text = |s: &str| s.to_owned();
         let begin =
             Begin { run: text("r"), time: text("t"), operator: text("a@b"), cluster: text("c"), command: text("x"), version: text("0") };
-        let receipt = Some(Receipt { to: text("node2"), ..Receipt::default() });
-        let moved = End { run: text("r"), time: text("t"), result: text("done"), seconds: 1, hosts: BTreeMap::new(), receipt, drill: None };
-        let changed = End { receipt: None, ..moved.clone() };
-        let runs = [Some(moved), Some(changed), None].map(|end| Run { begin: begin.clone(), end });
+        let changed = End { receipt: None, ..moved("t", "node2") };
+        let runs = [Some(moved("t", "node2")), Some(changed), None].map(|end| Run { begin: begin.clone(), end });
         assert_eq!(ends(&runs, "c").find_map(End::switchover).map(|s| s.to), Some(text("node2")));
         assert_eq!((ends(&runs, "c").count(), ends(&runs, "other").count()), (2, 0));
     }
@@ -74,17 +77,8 @@ mod tests {
     fn the_newest_of_the_masters_journals_counts() {
         let mut report = crate::health::testing::healthy();
         report.cluster = "no-such-cluster-here".to_owned();
-        let moved = |time: &str, to: &str| Switchover {
-            time: time.to_owned(),
-            run: "r".to_owned(),
-            result: "done".to_owned(),
-            from: "x".to_owned(),
-            to: to.to_owned(),
-            gap_ms: None,
-            total_ms: 1,
-        };
-        report.node_mut("node1").switchover = Some(moved("2026-11-22T12:00:00+02:00", "node2"));
-        report.node_mut("node2").switchover = Some(moved("2026-11-22T11:00:00Z", "node1"));
+        report.node_mut("node1").switchover = moved("2026-11-22T12:00:00+02:00", "node2").switchover();
+        report.node_mut("node2").switchover = moved("2026-11-22T11:00:00Z", "node1").switchover();
         let records = look(&report);
         assert_eq!(records.switchover.map(|s| s.to), Some("node1".to_owned()));
         assert_eq!((records.backup, records.rehearsal), (None, None));

@@ -14,7 +14,6 @@ use ratatui::crossterm::event::Event;
 use super::records;
 use crate::context::Context;
 use crate::error::Result;
-use crate::remote::ssh::{SshConnector, SshOptions};
 use crate::report::{self, watch};
 use crate::workflow::observe::now;
 use crate::workflow::screen::{self, ClosablePrompt, TICK};
@@ -28,16 +27,11 @@ const RECORDS: Duration = Duration::from_secs(30);
 pub fn run(context: &Context, seconds: u16) -> Result<()> {
     screen::check(context, "--watch", "mfsctl status")?;
     let cluster = Arc::new(context.cluster()?);
-    let prompt = Arc::new(ClosablePrompt::default());
-    let options = SshOptions {
-        accept_new_host_keys: context.global.accept_new_host_keys,
-        prompts: Arc::<ClosablePrompt>::clone(&prompt),
-        ..SshOptions::default()
-    };
+    let (connector, prompt) = screen::connector(context);
     let mut model = watch::Model::new(Arc::clone(&cluster), seconds, now());
     let (sender, messages) = mpsc::channel();
     report::say(&format!("asking {} nodes", cluster.nodes.len()));
-    let pollers = PollerPool::start(&cluster, Arc::new(SshConnector::new(options)), usize::from(context.global.jobs), seconds, &sender);
+    let pollers = PollerPool::start(&cluster, Arc::new(connector), usize::from(context.global.jobs), seconds, &sender);
     first_answers(&mut model, &messages, &prompt);
     screen::on_it(|terminal, stop| {
         let ended = watching(&mut model, &messages, &pollers, terminal, context.color, stop);

@@ -1,6 +1,5 @@
 //! `mfsctl top` on the whole screen: a thread asks, this one draws and reads keys.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
@@ -13,34 +12,22 @@ use crate::context::Context;
 use crate::engine::fleet::Fleet;
 use crate::error::{Error, Result};
 use crate::health::usage::Usage;
-use crate::remote::ssh::{SshConnector, SshOptions};
+use crate::report;
 use crate::report::top::Screen;
-use crate::report::{self, watch};
-use crate::workflow::screen::{self, ASKS, ClosablePrompt};
+use crate::report::watch::{self, Effect};
+use crate::workflow::screen::{self, ASKS};
 use crate::workflow::usage::Watcher;
-
-/// What the thread that asks is told.
-enum Order {
-    Refresh,
-    Pause(bool),
-}
 
 pub fn run(context: &Context, args: &Args) -> Result<()> {
     screen::check(context, "`mfsctl top`", "mfsctl top --once")?;
     let (cluster, jobs, interval) = (context.cluster()?, usize::from(context.global.jobs), Duration::from_secs(u64::from(args.interval)));
-    let prompt = Arc::new(ClosablePrompt::default());
-    let options = SshOptions {
-        accept_new_host_keys: context.global.accept_new_host_keys,
-        prompts: Arc::<ClosablePrompt>::clone(&prompt),
-        ..SshOptions::default()
-    };
+    let (connector, prompt) = screen::connector(context);
     let name = cluster.name.clone();
     report::say(&format!("looking at {} nodes for {} s", cluster.nodes.len(), args.interval));
     let (told, usages) = mpsc::channel::<Usage>();
     let (orders, heard) = mpsc::channel();
     // It is not waited for at the end: a node that hangs must not hold the operator up.
     let asks = move || {
-        let connector = SshConnector::new(options);
         let mut watcher = Watcher::new(&cluster, Fleet::new(&cluster, &connector, jobs));
         let mut paused = false;
         loop {
@@ -52,10 +39,9 @@ pub fn run(context: &Context, args: &Args) -> Result<()> {
             }
             loop {
                 match heard.recv_timeout(interval) {
-                    Ok(Order::Pause(now)) => paused = now,
-                    Ok(Order::Refresh) => break,
+                    Ok(Effect::Pause(now)) => paused = now,
                     Err(RecvTimeoutError::Timeout) if paused => {}
-                    Err(RecvTimeoutError::Timeout) => break,
+                    Ok(_) | Err(RecvTimeoutError::Timeout) => break,
                     Err(RecvTimeoutError::Disconnected) => return,
                 }
             }
@@ -72,13 +58,11 @@ pub fn run(context: &Context, args: &Args) -> Result<()> {
             }
             terminal.draw(|frame| shown.draw(frame))?;
             let Some(Event::Key(pressed)) = screen::heard()? else { continue };
-            let order = match watch::key(pressed).map(|key| shown.press(key)) {
-                Some(watch::Effect::Quit) => return Ok(()),
-                Some(watch::Effect::Refresh) => Order::Refresh,
-                Some(watch::Effect::Pause(paused)) => Order::Pause(paused),
-                Some(watch::Effect::None) | None => continue,
-            };
-            let _ = orders.send(order);
+            match watch::key(pressed).map(|key| shown.press(key)) {
+                Some(Effect::Quit) => return Ok(()),
+                Some(order @ (Effect::Refresh | Effect::Pause(_))) => _ = orders.send(order),
+                Some(Effect::None) | None => {}
+            }
         }
         Ok(())
     })

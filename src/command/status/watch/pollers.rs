@@ -38,32 +38,26 @@ struct Orders {
     deputy: Option<(String, Instant)>,
 }
 
-struct Shared {
+pub struct PollerPool {
     orders: Mutex<Orders>,
     changed: Condvar,
     gate: Semaphore,
     interval: Duration,
 }
 
-pub struct PollerPool {
-    shared: Arc<Shared>,
-}
+impl PollerPool {
+    fn new(jobs: usize, seconds: u16) -> Self {
+        let interval = Duration::from_secs(u64::from(seconds));
+        Self { orders: Mutex::default(), changed: Condvar::new(), gate: Semaphore::new(jobs.max(1)), interval }
+    }
 
-impl Shared {
     fn orders(&self) -> MutexGuard<'_, Orders> {
         self.orders.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
 
-impl PollerPool {
     /// Starts a thread for each node; at most `jobs` ask at a time.
-    pub fn start(cluster: &Arc<Cluster>, connector: Arc<dyn Connect>, jobs: usize, seconds: u16, sender: &Sender<Message>) -> Self {
-        let shared = Arc::new(Shared {
-            orders: Mutex::default(),
-            changed: Condvar::new(),
-            gate: Semaphore::new(jobs.max(1)),
-            interval: Duration::from_secs(u64::from(seconds)),
-        });
+    pub fn start(cluster: &Arc<Cluster>, connector: Arc<dyn Connect>, jobs: usize, seconds: u16, sender: &Sender<Message>) -> Arc<Self> {
+        let shared = Arc::new(Self::new(jobs, seconds));
         for at in 0..cluster.nodes.len() {
             let (cluster, connector) = (Arc::clone(cluster), Arc::clone(&connector));
             let (shared, told) = (Arc::clone(&shared), sender.clone());
@@ -74,28 +68,28 @@ impl PollerPool {
                 let _ = sender.send(Message::Looked(Box::new(Look { node: name, at: now(), view, word: None })));
             }
         }
-        Self { shared }
+        shared
     }
 
     pub fn refresh(&self) {
-        self.shared.orders().round += 1;
-        self.shared.changed.notify_all();
+        self.orders().round += 1;
+        self.changed.notify_all();
     }
 
     pub fn pause(&self, paused: bool) {
-        self.shared.orders().paused = paused;
-        self.shared.changed.notify_all();
+        self.orders().paused = paused;
+        self.changed.notify_all();
     }
 
     /// Lets them go; none is waited for.
     pub fn dismiss(&self) {
-        self.shared.orders().dismissed = true;
-        self.shared.changed.notify_all();
+        self.orders().dismissed = true;
+        self.changed.notify_all();
     }
 }
 
 /// One thread's work: looks at its node again and again.
-fn asks(cluster: &Cluster, node: &Node, connector: &dyn Connect, shared: &Shared, told: &Sender<Message>) {
+fn asks(cluster: &Cluster, node: &Node, connector: &dyn Connect, shared: &PollerPool, told: &Sender<Message>) {
     let mut slot = Slot::default();
     loop {
         let round = shared.orders().round;
@@ -121,7 +115,7 @@ fn asks(cluster: &Cluster, node: &Node, connector: &dyn Connect, shared: &Shared
 }
 
 /// Waits until it is time, or everybody is to be asked; `false` when nobody is to be asked any more.
-fn rest(shared: &Shared, slot: &mut Slot, until: Instant, round: u64) -> bool {
+fn rest(shared: &PollerPool, slot: &mut Slot, until: Instant, round: u64) -> bool {
     let mut orders = shared.orders();
     loop {
         if orders.dismissed {
@@ -146,7 +140,7 @@ fn visit(
     node: &Node,
     connector: &dyn Connect,
     slot: &mut Slot,
-    shared: &Shared,
+    shared: &PollerPool,
 ) -> (Result<NodeView, String>, Option<MasterReply>) {
     let transport = match slot.connect(connector, node) {
         Ok(transport) => transport,
@@ -167,7 +161,7 @@ fn visit(
 }
 
 /// Whether this node is to ask the virtual address: no master's node had an answer lately, and no other node does it.
-fn is_deputy(shared: &Shared, node: &Node) -> bool {
+fn is_deputy(shared: &PollerPool, node: &Node) -> bool {
     let lately = shared.interval * 2 + Duration::from_secs(3);
     let mut orders = shared.orders();
     // At the start the masters' nodes get their time first.
@@ -255,12 +249,8 @@ mod tests {
     fn one_node_asks_in_the_masters_stead() {
         let cluster = crate::step::testing::cluster();
         let long_ago = Instant::now().checked_sub(Duration::from_secs(60)).unwrap();
-        let shared = Shared {
-            orders: Mutex::new(Orders { answered: Some(long_ago), ..Orders::default() }),
-            changed: Condvar::new(),
-            gate: Semaphore::new(1),
-            interval: Duration::from_secs(1),
-        };
+        let shared = PollerPool::new(1, 1);
+        shared.orders().answered = Some(long_ago);
         let node = |name: &str| cluster.node(name).unwrap();
         assert!(is_deputy(&shared, node("node3")) && !is_deputy(&shared, node("node4")) && is_deputy(&shared, node("node3")));
         // The deputy is gone for long: another takes its place.
