@@ -132,13 +132,8 @@ fn about(command: &str) -> Option<(&'static str, String)> {
     let typed = format!("mfsctl {command}");
     let of_line = |line: &str, begins: bool| match line.to_lowercase().split("  #").next() {
         Some(said) if !said.contains(&typed) => 0,
-        _ if line.starts_with("    ") => {
-            if begins {
-                10
-            } else {
-                3
-            }
-        }
+        _ if line.starts_with("    ") && begins => 10,
+        _ if line.starts_with("    ") => 3,
         _ => 1,
     };
     let parts = PAGES
@@ -157,9 +152,8 @@ mod tests {
 
     #[test]
     fn every_page_is_carried() {
-        let mut files: Vec<String> = std::fs::read_dir("docs").unwrap().map(|e| e.unwrap().file_name().into_string().unwrap()).collect();
+        let mut files = crate::archive::testing::names("docs".as_ref());
         files.retain(|f| f.ends_with(".md"));
-        files.sort();
         let mut carried: Vec<String> = PAGES.iter().map(|(name, _)| format!("{name}.md")).collect();
         carried.sort();
         assert_eq!(files, carried);
@@ -177,7 +171,6 @@ mod tests {
     /// Each command has its page, and so has each name that a page had.
     #[test]
     fn commands_and_earlier_names_lead_to_a_page() {
-        use clap::CommandFactory;
         let root = crate::command::Cli::command();
         let lost: Vec<&str> =
             root.get_subcommands().map(clap::Command::get_name).filter(|name| *name != "man" && find(name).is_none()).collect();
@@ -256,14 +249,13 @@ mod tests {
 
     #[test]
     fn questions_are_answered_by_the_first_part() {
-        let wrong: Vec<String> = ASKED
-            .iter()
-            .flat_map(|(heading, questions)| questions.iter().map(move |question| (heading, question)))
-            .filter_map(|(heading, question)| {
+        let mut wrong = Vec::new();
+        for (heading, questions) in ASKED {
+            for question in *questions {
                 let found = find(question).map(|(_, text)| text).unwrap_or_default();
-                (!found.contains(heading)).then(|| format!("{question}: not {heading:?} but {:?}", found.lines().next()))
-            })
-            .collect();
+                wrong.extend((!found.contains(heading)).then(|| format!("{question}: not {heading:?} but {:?}", found.lines().next())));
+            }
+        }
         assert!(wrong.is_empty(), "{}", wrong.join("\n"));
         assert!(with_others("quota", String::new()).contains("`mfsctl quota get --help`"));
         // A shell would wait for the other apostrophe.

@@ -55,6 +55,8 @@ fn time(text: &str) -> std::result::Result<Duration, String> {
     unit::duration(text).filter(|time| !time.is_zero()).ok_or_else(|| "write 30s, 5m or 1h".to_owned())
 }
 
+type End = std::result::Result<Output, RemoteError>;
+
 /// Statuses of ssh(1) and timeout(1) for what is no end of the command's own.
 const NOT_REACHED: u8 = 255;
 const TIME_OVER: u8 = 124;
@@ -88,8 +90,7 @@ pub fn run(context: &Context, args: &Args) -> Result<()> {
         }
         end
     });
-    let ends: Vec<(&str, &std::result::Result<Output, RemoteError>)> =
-        cluster.nodes.iter().filter_map(|n| Some((n.name.as_str(), ends.get(&n.name)?))).collect();
+    let ends: Vec<(&str, &End)> = cluster.nodes.iter().filter_map(|n| Some((n.name.as_str(), ends.get(&n.name)?))).collect();
     if context.json() {
         let all: Vec<_> = ends.iter().map(|(node, end)| document(node, end)).collect();
         report::json(&json!({ "nodes": all }));
@@ -100,7 +101,7 @@ pub fn run(context: &Context, args: &Args) -> Result<()> {
     }
 }
 
-fn status(end: &std::result::Result<Output, RemoteError>) -> u8 {
+fn status(end: &End) -> u8 {
     match end {
         Ok(Output { exit: Exit::Code(code), .. }) => u8::try_from(*code).unwrap_or(u8::MAX),
         Ok(Output { exit: Exit::Signal(name), .. }) => {
@@ -122,12 +123,10 @@ fn with_advice(error: &RemoteError) -> Error {
 }
 
 /// One node's output as it is; of several, each line with the node's name in a column of that width.
-fn show(node: &str, width: Option<usize>, end: &std::result::Result<Output, RemoteError>) {
+fn show(node: &str, width: Option<usize>, end: &End) {
     let output = match end {
         Ok(output) => output,
-        Err(error) => {
-            return report::say(&clean_lines(&format!("error: {}", with_advice(error))));
-        }
+        Err(error) => return report::say(&clean_lines(&format!("error: {}", with_advice(error)))),
     };
     let Some(width) = width else {
         // A reader who has had enough ends nothing: the command is over.
@@ -145,7 +144,7 @@ fn show(node: &str, width: Option<usize>, end: &std::result::Result<Output, Remo
     }
 }
 
-fn document(node: &str, end: &std::result::Result<Output, RemoteError>) -> serde_json::Value {
+fn document(node: &str, end: &End) -> serde_json::Value {
     match end {
         Ok(output) => {
             let (code, signal) = match &output.exit {
@@ -168,7 +167,7 @@ fn document(node: &str, end: &std::result::Result<Output, RemoteError>) -> serde
 mod tests {
     use super::*;
 
-    fn ended(exit: Exit) -> std::result::Result<Output, RemoteError> {
+    fn ended(exit: Exit) -> End {
         Ok(Output { exit, stdout: b"a\n".to_vec(), stderr: Vec::new(), elapsed: Duration::from_millis(1500) })
     }
 

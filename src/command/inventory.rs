@@ -2,7 +2,7 @@
 
 mod address;
 mod discover;
-pub mod flags;
+mod flags;
 mod import;
 mod init;
 

@@ -15,8 +15,6 @@ use crate::error::{Error, Kind, Result};
 use crate::lab::{self, Dirs, Lab, LabError, MASTER_MEMORY, Suite};
 use crate::report::{self, table};
 
-pub use from_inventory::wanted;
-
 /// Heading of the options that every action of `lab` has.
 const OPTIONS: &str = "Lab options";
 

@@ -144,18 +144,12 @@ pub fn run(context: &Context, args: &Args) -> Result<()> {
     let cluster = context.cluster()?;
     let choice = Choice::new(&cluster, args)?;
     let mut fleet = context.fleet(&cluster);
-    let style = Style::new(
-        choice.nodes.iter().map(String::as_str).collect(),
-        context.color,
-        context.json(),
-        jiff::tz::TimeZone::system(),
-        redact::thorough(&cluster),
-    );
+    let names = choice.nodes.iter().map(String::as_str).collect();
+    let style = Style::new(names, context.color, context.json(), jiff::tz::TimeZone::system(), redact::thorough(&cluster));
     let asked = gather(&cluster, &choice, &mut fleet);
     let failed: Vec<&str> = asked.iter().filter(|a| a.log.is_err()).map(|a| a.node.as_str()).collect();
-    let fitting = fitting(&choice, &asked);
-    let lines = merged(&choice, &fitting);
-    notes(&choice, &asked, &fitting, &lines).iter().for_each(|note| report::say(note));
+    let (lines, notes) = merged(&choice, &asked);
+    notes.iter().for_each(|note| report::say(note));
     // Stops where nobody reads any more.
     let goes_on = lines.into_iter().all(|(node, line)| report::flow(&style.line(&asked[node].node, line)));
     if args.follow && goes_on {
@@ -164,48 +158,29 @@ pub fn run(context: &Context, args: &Args) -> Result<()> {
     if failed.is_empty() { Ok(()) } else { Err(Error::new(Kind::Incomplete, format!("not reached: {}", failed.join(", ")))) }
 }
 
-/// The lines of each node that are wanted, also those that are too many.
-fn fitting<'a>(choice: &Choice, asked: &'a [Asked]) -> Vec<Vec<&'a Line>> {
-    let of = |one: &'a Asked| one.log.iter().flat_map(|log| &log.lines).filter(|l| choice.fits(l)).collect();
-    asked.iter().map(of).collect()
-}
-
-/// The last of them in the order of time; those of one node, and of one microsecond, as they were.
-fn merged<'a>(choice: &Choice, fitting: &[Vec<&'a Line>]) -> Vec<(usize, &'a Line)> {
-    let mut lines: Vec<(usize, &Line)> = Vec::new();
-    for (at, own) in fitting.iter().enumerate() {
-        let from = own.len().saturating_sub(choice.lines);
-        lines.extend(own[from..].iter().map(|l| (at, *l)));
-    }
-    lines.sort_by_key(|(_, line)| line.time);
-    lines
-}
-
-/// What a reader must know beside the lines.
-fn notes(choice: &Choice, asked: &[Asked], fitting: &[Vec<&Line>], lines: &[(usize, &Line)]) -> Vec<String> {
-    let mut notes = Vec::new();
-    for (one, own) in asked.iter().zip(fitting) {
-        match &one.log {
-            Err(reason) => notes.push(format!("{}: not reached: {reason}", one.node)),
-            Ok(log) => {
-                if own.len() > choice.lines {
-                    notes.push(format!(
-                        "{}: only the last {} lines are shown; more with --lines, others with --until",
-                        one.node, choice.lines
-                    ));
-                } else if log.cut {
-                    let what = if choice.grep.is_some() { "searched" } else { "shown" };
-                    notes.push(format!("{}: older lines are not {what}; more with --lines, others with --until", one.node));
-                }
-                if log.odd > 0 {
-                    notes.push(format!("{}: {} lines are damaged and left out", one.node, log.odd));
-                }
-                if log.from_files {
-                    notes.push(format!("{}: lines are from /var/log, not from a journal: most of their times are whole seconds", one.node));
-                }
-            }
+/// The last lines of each node that are wanted, in the order of time; those of one node, and of one microsecond, as they were. And what a
+/// reader must know beside them.
+fn merged<'a>(choice: &Choice, asked: &'a [Asked]) -> (Vec<(usize, &'a Line)>, Vec<String>) {
+    let (mut lines, mut notes) = (Vec::new(), Vec::new());
+    for (at, one) in asked.iter().enumerate() {
+        let mut note = |words: &str| notes.push(format!("{}: {words}", one.node));
+        let Ok(log) = one.log.as_ref().inspect_err(|reason| note(&format!("not reached: {reason}"))) else { continue };
+        let own: Vec<&Line> = log.lines.iter().filter(|line| choice.fits(line)).collect();
+        lines.extend(own[own.len().saturating_sub(choice.lines)..].iter().map(|line| (at, *line)));
+        if own.len() > choice.lines {
+            note(&format!("only the last {} lines are shown; more with --lines, others with --until", choice.lines));
+        } else if log.cut {
+            let what = if choice.grep.is_some() { "searched" } else { "shown" };
+            note(&format!("older lines are not {what}; more with --lines, others with --until"));
+        }
+        if log.odd > 0 {
+            note(&format!("{} lines are damaged and left out", log.odd));
+        }
+        if log.from_files {
+            note("lines are from /var/log, not from a journal: most of their times are whole seconds");
         }
     }
+    lines.sort_by_key(|(_, line)| line.time);
     let shown: Vec<(usize, i64)> = lines.iter().map(|(at, line)| (*at, line.time)).collect();
     let clocks: Vec<_> = asked.iter().map(|a| a.clock).collect();
     let count = misplaced(&shown, &clocks);
@@ -214,7 +189,7 @@ fn notes(choice: &Choice, asked: &[Asked], fitting: &[Vec<&Line>], lines: &[(usi
         let off: Vec<String> = off.map(|a| format!("{} {:+.2} s", a.node, a.clock.ahead)).collect();
         notes.push(format!("clocks differ ({} from this machine's): {count} lines are out of order", off.join(", ")));
     }
-    notes
+    (lines, notes)
 }
 
 #[cfg(test)]

@@ -46,9 +46,18 @@ fn children(command: &Command) -> impl Iterator<Item = &Command> {
 
 fn page(command: &Command, name: &str, parent: Option<&str>) -> std::io::Result<Vec<u8>> {
     let help = command.get_long_about().or_else(|| command.get_about()).map(ToString::to_string).unwrap_or_default();
-    let parts = Parts::of(&help);
+    let (mut about, mut exit, mut examples) = (Vec::new(), String::new(), "");
+    for paragraph in help.split("\n\n") {
+        if let Some(rest) = paragraph.strip_prefix("Exit status:") {
+            exit = rest.split_whitespace().collect::<Vec<_>>().join(" ");
+        } else if let Some(rest) = paragraph.strip_prefix("Examples:\n") {
+            examples = rest;
+        } else {
+            about.push(paragraph);
+        }
+    }
     let mut text = Vec::new();
-    let man = clap_mangen::Man::new(command.clone().display_name(name.to_owned()).long_about(parts.about));
+    let man = clap_mangen::Man::new(command.clone().display_name(name.to_owned()).long_about(about.join("\n\n").trim_start().to_owned()));
     man.render_title(&mut text)?;
     man.render_name_section(&mut text)?;
     man.render_synopsis_section(&mut text)?;
@@ -58,49 +67,24 @@ fn page(command: &Command, name: &str, parent: Option<&str>) -> std::io::Result<
         man.render_subcommands_section(&mut text)?;
     }
     let mut rest = Roff::new();
-    if !parts.exit.is_empty() {
-        rest.control("SH", ["EXIT STATUS"]).text([roman(parts.exit)]);
+    if !exit.is_empty() {
+        rest.control("SH", ["EXIT STATUS"]).text([roman(exit)]);
     }
-    if !parts.examples.is_empty() {
+    if !examples.is_empty() {
         rest.control("SH", ["EXAMPLES"]).control("nf", []);
-        parts.examples.iter().for_each(|line| _ = rest.text([roman(*line)]));
+        examples.lines().for_each(|line| _ = rest.text([roman(line)]));
         rest.control("fi", []);
     }
     rest.control("SH", ["FILES"]);
     for (file, about) in FILES {
         rest.control("TP", []).text([bold(*file)]).text([roman(*about)]);
     }
-    let mut related: Vec<String> = parent.map(str::to_owned).into_iter().collect();
-    related.extend(children(command).map(|c| format!("{name}-{}", c.get_name())));
-    let related: Vec<String> = related.iter().map(|page| format!("{page}(1)")).collect();
+    let below = children(command).map(|c| format!("{name}-{}(1)", c.get_name()));
+    let related: Vec<String> = parent.map(|page| format!("{page}(1)")).into_iter().chain(below).collect();
     let docs = "`mfsctl docs` lists the pages of the manual. `mfsctl docs emergency` shows what to do when something is broken.";
     rest.control("SH", ["SEE ALSO"]).text([roman(related.join(", "))]).control("PP", []).text([roman(docs)]);
     text.extend(rest.to_roff().into_bytes());
     Ok(text)
-}
-
-/// A help text by its paragraphs.
-#[derive(Default)]
-struct Parts<'a> {
-    about: String,
-    exit: String,
-    examples: Vec<&'a str>,
-}
-
-impl<'a> Parts<'a> {
-    fn of(help: &'a str) -> Self {
-        let mut parts = Self::default();
-        for paragraph in help.split("\n\n") {
-            if let Some(exit) = paragraph.strip_prefix("Exit status:") {
-                parts.exit = exit.split_whitespace().collect::<Vec<_>>().join(" ");
-            } else if let Some(examples) = paragraph.strip_prefix("Examples:\n") {
-                parts.examples = examples.lines().collect();
-            } else {
-                parts.about = format!("{}\n\n{paragraph}", parts.about).trim_start().to_owned();
-            }
-        }
-        parts
-    }
 }
 
 #[cfg(test)]

@@ -48,7 +48,7 @@ pub fn each<T: Send>(
             let mut hints: Vec<String> = faults.into_iter().flat_map(|e| e.hints).collect();
             hints.dedup();
             let message = format!("{n} machines could not be examined; nothing was written\n{}", lines.join("\n"));
-            Err(hints.into_iter().fold(Error::failed(message), Error::hint))
+            Err(Error { hints, ..Error::failed(message) })
         }
     }
 }

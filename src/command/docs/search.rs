@@ -7,6 +7,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
+use crate::inventory::suggest::distance;
+
 /// Words that say nothing about the subject of a question.
 const FILLERS: &str = "a about actually after again all already also always am an and another any anything are as at be because \
     been before being but by can come could did do does doing done either else ever every everything for from get gets give go \
@@ -177,7 +179,8 @@ pub struct Index {
     mean: f64,
 }
 
-pub struct Part {
+#[derive(Default)]
+struct Part {
     page: &'static str,
     heading: String,
     /// The section it is in.
@@ -271,7 +274,7 @@ impl Index {
     }
 
     /// The parts that say most with their scores, the best first.
-    pub fn find(&self, words: &str) -> Vec<(f64, &Part)> {
+    fn find(&self, words: &str) -> Vec<(f64, &Part)> {
         let phrase = words.trim().to_lowercase();
         let sought = self.sought(&phrase);
         // That of the word that was typed, where the manual has it.
@@ -361,17 +364,7 @@ fn count(text: &str) -> usize {
 
 /// One slip of the finger apart: a letter too many, too few, wrong, or two in the wrong order.
 fn is_slip(one: &str, other: &str) -> bool {
-    let (one, other): (Vec<char>, Vec<char>) = (one.chars().collect(), other.chars().collect());
-    if one.len().min(other.len()) < 4 || one.len().abs_diff(other.len()) > 1 {
-        return false;
-    }
-    let same = one.iter().zip(&other).take_while(|(a, b)| a == b).count();
-    let (one, other) = (&one[same..], &other[same..]);
-    let rest = |of: &[char], from: usize| of.get(from..).map(<[char]>::to_vec);
-    rest(one, 1) == rest(other, 1)
-        || rest(one, 1).as_deref() == Some(other)
-        || rest(other, 1).as_deref() == Some(one)
-        || (one.len() > 1 && other.len() > 1 && one[0] == other[1] && one[1] == other[0] && one[2..] == other[2..])
+    one.chars().count().min(other.chars().count()) >= 4 && distance(one, other) <= 1
 }
 
 impl Part {
@@ -424,23 +417,11 @@ fn parts(page: &'static str, text: &'static str) -> Vec<Part> {
     for section in sections(text) {
         let (first, body) = section.split_once('\n').unwrap_or((section, ""));
         let heading = first.trim_start_matches(['#', ' ']);
-        let (also, body) = match body.trim_start().strip_prefix("<!-- also:").and_then(|rest| rest.split_once("-->")) {
-            Some((also, rest)) => (also, rest),
-            None => ("", body),
-        };
+        let (also, body) = body.trim_start().strip_prefix("<!-- also:").and_then(|rest| rest.split_once("-->")).unwrap_or(("", body));
         let part = |text: &str, alone: Option<(String, String)>| {
             let (shown, instead) = split(text);
             let length = counted(&shown).count() as f64;
-            let mut part = Part {
-                page,
-                heading: heading.to_owned(),
-                section,
-                alone,
-                weights: BTreeMap::new(),
-                length,
-                asked: Vec::new(),
-                messages: Vec::new(),
-            };
+            let mut part = Part { page, heading: heading.to_owned(), section, alone, length, ..Part::default() };
             for (text, weight) in [(heading, HEADING), (title, TITLE), (also, ALSO), (instead, ALSO), (shown.as_str(), 1.0), (body, AROUND)]
             {
                 part.say(text, weight);

@@ -200,16 +200,13 @@ mod tests {
         thread::sleep(Duration::from_millis(50));
         assert!(age(&gatherer) >= first + 0.05, "the age is of the scrape, not of the gathering");
         let old = Gatherer { interval: Duration::ZERO, ..gatherer };
-        if let Some(snapshot) = old.last.lock().unwrap().as_mut() {
-            snapshot.end.at = Instant::now().checked_sub(LONGEST + Duration::from_secs(5)).unwrap();
-        }
+        let ended = |end: Moment| old.last.lock().unwrap().as_mut().unwrap().end = end;
+        ended(Moment { at: Instant::now().checked_sub(LONGEST + Duration::from_secs(5)).unwrap(), time: observe::now() });
         let health = old.answer("/healthz").unwrap();
         assert!(health.status == 503 && health.body.contains("125 s old"), "{} {}", health.status, health.body);
         assert!(old.page().contains("mfs_node_reachable"), "what is old is served, and says so");
         // The machine slept for a night.
-        if let Some(snapshot) = old.last.lock().unwrap().as_mut() {
-            snapshot.end = Moment { at: Instant::now(), time: observe::now() - 28_800.0 };
-        }
+        ended(Moment { at: Instant::now(), time: observe::now() - 28_800.0 });
         assert!(age(&old) >= 28_799.0 && old.answer("/healthz").unwrap().status == 503);
         *old.last.lock().unwrap() = None;
         assert_eq!(old.answer("/healthz").unwrap().body, "nothing was gathered yet\n");

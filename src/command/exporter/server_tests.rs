@@ -25,16 +25,16 @@ impl Here {
         Self { address, stop, server: Some(server) }
     }
 
-    fn connect(&self) -> TcpStream {
-        let stream = TcpStream::connect(self.address).unwrap();
+    /// Connects, and sends that.
+    fn begin(&self, request: &str) -> TcpStream {
+        let mut stream = TcpStream::connect(self.address).unwrap();
         stream.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
+        stream.write_all(request.as_bytes()).unwrap();
         stream
     }
 
     fn ask(&self, request: &str) -> String {
-        let mut stream = self.connect();
-        stream.write_all(request.as_bytes()).unwrap();
-        read(&mut stream)
+        read(&mut self.begin(request))
     }
 
     fn get(&self, path: &str) -> String {
@@ -85,8 +85,7 @@ fn garbage_and_too_much_are_refused() {
     assert!(here.ask(&format!("GET / HTTP/1.1\r\n{many}\r\n")).starts_with("HTTP/1.1 431 "));
     let long = format!("GET /{} HTTP/1.1\r\n", "a".repeat(REQUEST));
     assert!(here.ask(&long).starts_with("HTTP/1.1 431 "));
-    let mut half = here.connect();
-    half.write_all(b"GET /metr").unwrap();
+    let mut half = here.begin("GET /metr");
     half.shutdown(Shutdown::Write).unwrap();
     assert!(read(&mut half).starts_with("HTTP/1.1 400 "));
     assert!(here.get("/metrics").starts_with("HTTP/1.1 200 "), "it goes on");
@@ -97,26 +96,22 @@ fn slow_clients_hold_nobody_up_and_end_in_time() {
     let here = Here::start();
     let begin = Instant::now();
     // One that says nothing more, one that trickles, one that never reads.
-    let mut silent = here.connect();
-    silent.write_all(b"GET /metrics HT").unwrap();
-    let mut trickle = here.connect();
-    let (done, address) = (Arc::new(AtomicBool::new(false)), here.address);
-    let flag = Arc::clone(&done);
+    let mut silent = here.begin("GET /metrics HT");
+    let mut trickle = here.begin("");
     let mut drops = trickle.try_clone().unwrap();
     let dripper = thread::spawn(move || {
-        while !flag.load(Ordering::Relaxed) && drops.write_all(b"a").is_ok() {
+        while drops.write_all(b"a").is_ok() {
             thread::sleep(Duration::from_millis(100));
         }
     });
-    let mut deaf = TcpStream::connect(address).unwrap();
-    deaf.write_all(b"GET /metrics HTTP/1.1\r\n\r\n").unwrap();
+    let _deaf = here.begin("GET /metrics HTTP/1.1\r\n\r\n");
     assert!(here.get("/metrics").starts_with("HTTP/1.1 200 "));
     assert!(begin.elapsed() < ARRIVAL, "{:?}", begin.elapsed());
     assert!(read(&mut silent).starts_with("HTTP/1.1 408 "));
     let answer = read(&mut trickle);
     assert!(answer.starts_with("HTTP/1.1 408 ") || answer.starts_with("HTTP/1.1 400 "), "{answer}");
     assert!(begin.elapsed() < ARRIVAL * 3, "{:?}", begin.elapsed());
-    done.store(true, Ordering::Relaxed);
+    let _ = trickle.shutdown(Shutdown::Write);
     dripper.join().unwrap();
 }
 
@@ -127,14 +122,14 @@ fn many_at_once_are_served_and_more_than_that_wait() {
         let scrapes: Vec<_> = (0..CONNECTIONS / 2).map(|_| scope.spawn(|| here.get("/metrics"))).collect();
         assert!(scrapes.into_iter().all(|s| s.join().unwrap().ends_with("# filler\n")));
     });
-    let _silent: Vec<TcpStream> = (0..CONNECTIONS).map(|_| here.connect()).collect();
+    let _silent: Vec<TcpStream> = (0..CONNECTIONS).map(|_| here.begin("")).collect();
     assert!(here.get("/metrics").starts_with("HTTP/1.1 200 "), "room again once their time is over");
 }
 
 #[test]
 fn one_that_waits_for_room_does_not_delay_the_end() {
     let here = Here::start();
-    let _silent: Vec<TcpStream> = (0..=CONNECTIONS).map(|_| here.connect()).collect();
+    let _silent: Vec<TcpStream> = (0..=CONNECTIONS).map(|_| here.begin("")).collect();
     thread::sleep(TICK * 3);
     let begin = Instant::now();
     drop(here);
@@ -144,8 +139,7 @@ fn one_that_waits_for_room_does_not_delay_the_end() {
 #[test]
 fn an_open_request_comes_to_its_end_when_the_server_is_told_to_stop() {
     let here = Here::start();
-    let mut open = here.connect();
-    open.write_all(b"GET /metrics HTTP/1.1\r\n").unwrap();
+    let mut open = here.begin("GET /metrics HTTP/1.1\r\n");
     // They are let in one after the other.
     here.get("/healthz");
     here.stop.store(true, Ordering::Relaxed);

@@ -38,12 +38,16 @@ pub fn is_near(own: &Address, other: Ipv4Addr) -> bool {
     Ipv4Net::new(own.address, own.prefix).is_ok_and(|network| network.contains(&other))
 }
 
+/// All addresses of a machine, for people.
+pub fn all(machine: &Machine) -> String {
+    machine.addresses.iter().map(|a| format!("{} {}/{}", a.interface, a.address, a.prefix)).collect::<Vec<_>>().join(", ")
+}
+
 /// The address that was typed, else one that others can reach. The virtual IP, which the active master has, is nobody's own.
 pub fn choose(machine: &Machine, typed: Option<Ipv4Addr>, vip: Option<Ipv4Addr>) -> Result<(&Address, Reason)> {
     let Machine { hostname, addresses, place, .. } = machine;
     let fault = |message: String| {
-        let all: Vec<String> = addresses.iter().map(|a| format!("{} {}/{}", a.interface, a.address, a.prefix)).collect();
-        let all = if all.is_empty() { "no IPv4 address".to_owned() } else { all.join(", ") };
+        let all = if addresses.is_empty() { "no IPv4 address".to_owned() } else { all(machine) };
         Error::input(message).node(hostname).hint(format!("it has {all}"))
     };
     if let Some(typed) = typed {

@@ -90,10 +90,8 @@ pub fn starter(context: &Context, args: &Args) -> Result<Starter> {
     for (member, master) in masters_found.iter_mut().zip(&masters) {
         member.more.extend(metadata_disk(master.host, args, person)?);
     }
-    for (reason, all) in &guessed {
-        if let Some(reason) = reason.text() {
-            report::say(&format!("guessed: {}, {reason}", all.join(", ")));
-        }
+    for (reason, all) in guessed.iter().filter_map(|(reason, all)| Some((reason.text()?, all))) {
+        report::say(&format!("guessed: {}, {reason}", all.join(", ")));
     }
     Ok(Starter {
         name: args.name.clone().unwrap_or_else(|| "mfs".to_owned()),
@@ -153,12 +151,9 @@ fn show(context: &Context, hosts: &[Host]) {
         return report::json(&json!({ "machines": hosts.iter().map(host).collect::<Vec<_>>() }));
     }
     let mut rows = Vec::new();
-    for host in hosts {
-        let addresses: Vec<String> = host.machine.addresses.iter().map(|a| format!("{} {}/{}", a.interface, a.address, a.prefix)).collect();
-        rows.push(
-            [clean(&host.machine.hostname), clean(&host.machine.system), String::new(), clean(&addresses.join(", "))].map(plain).to_vec(),
-        );
-        for found in &host.machine.disks {
+    for Host { machine, .. } in hosts {
+        rows.push([clean(&machine.hostname), clean(&machine.system), String::new(), clean(&address::all(machine))].map(plain).to_vec());
+        for found in &machine.disks {
             let holds = if found.holds.is_empty() { "empty".to_owned() } else { clean(&found.holds.join("; ")) };
             rows.push([String::new(), clean(found.disk.lasting()), bytes(found.disk.size), holds].map(plain).to_vec());
         }
@@ -262,10 +257,8 @@ fn metadata_disk(host: &Host, args: &Args, person: bool) -> Result<Option<String
             .node(name)
             .hint("add a disk, or name one with --disk; for a cluster that runs already, use `mfsctl adopt`"));
     };
-    let disk = match names.len() {
-        1 => (*first).to_owned(),
-        _ => ask(person, &format!("Disk of {name} for the metadata ({})", names.join(", ")), first)?.unwrap_or_default(),
-    };
+    let question = format!("Disk of {name} for the metadata ({})", names.join(", "));
+    let disk = ask(person && names.len() > 1, &question, first)?.unwrap_or_default();
     rule::device(&disk).map_err(|rule| Error::input(format!("{disk:?} is not a disk")).hint(rule))?;
     if names.len() > 1 && !person {
         report::say(&format!("guessed: the metadata of {name} are on {disk}, its smallest empty disk"));
@@ -312,13 +305,8 @@ mod tests {
     }
 
     fn args(words: &str) -> Args {
-        use clap::Parser;
-        #[derive(Parser)]
-        struct Line {
-            #[command(flatten)]
-            args: Args,
-        }
-        Line::parse_from(["init"].into_iter().chain(words.split_whitespace())).args
+        let command = <Args as clap::Args>::augment_args(clap::Command::new("init").no_binary_name(true));
+        clap::FromArgMatches::from_arg_matches(&command.get_matches_from(words.split_whitespace())).unwrap()
     }
 
     fn names(all: &[Chosen]) -> String {

@@ -80,15 +80,12 @@ fn roles(args: &Args, machines: &mut Vec<Machine>) -> Result<()> {
         }
         report::say("guessed: the file tells no roles, so the first two machines are masters, and the others chunkservers; see --masters");
     }
-    let (ours, others): (Vec<Machine>, Vec<Machine>) = std::mem::take(machines).into_iter().partition(|machine| !machine.roles.is_empty());
+    let others: Vec<&str> = machines.iter().filter(|machine| machine.roles.is_empty()).map(|machine| machine.name.as_str()).collect();
     if !others.is_empty() {
-        let names: Vec<&str> = others.iter().map(|machine| machine.name.as_str()).collect();
-        report::say(&format!(
-            "left out: {}; no group of theirs is named after masters, chunkservers, metaloggers or clients",
-            listed(&names)
-        ));
+        let others = listed(&others);
+        report::say(&format!("left out: {others}; no group of theirs is named after masters, chunkservers, metaloggers or clients"));
     }
-    *machines = ours;
+    machines.retain(|machine| !machine.roles.is_empty());
     Ok(())
 }
 
@@ -111,11 +108,10 @@ fn member(machine: &Machine, has_shared_user: bool) -> Member {
     ssh.user = ssh.user.filter(|_| !has_shared_user);
     let mut keys = ways(&ssh, machine.address);
     keys.extend(ssh.identities.first().map(|path| format!("identity: {:?}", path.display().to_string())));
-    let usual: &[Role] = match machine.roles.contains(&Role::Master) {
-        true => &[Role::Master, Role::Metalogger],
-        false => &[],
-    };
-    let roles: BTreeSet<Role> = machine.roles.iter().chain(usual).copied().collect();
+    let mut roles = machine.roles.clone();
+    if roles.contains(&Role::Master) {
+        roles.insert(Role::Metalogger);
+    }
     let more = if keys.is_empty() { Vec::new() } else { vec![format!("ssh: {{{}}}", keys.join(", "))] };
     Member { name: machine.name.clone(), address: machine.address, roles, more }
 }

@@ -8,13 +8,8 @@ use crate::remote::{Exit, RemoteError, Request};
 use crate::step::testing::cluster;
 
 fn args(words: &[&str]) -> Args {
-    use clap::Parser;
-    #[derive(Parser)]
-    struct Only {
-        #[command(flatten)]
-        args: Args,
-    }
-    Only::parse_from(["logs"].iter().chain(words)).args
+    let command = <Args as clap::Args>::augment_args(clap::Command::new("logs").no_binary_name(true));
+    clap::FromArgMatches::from_arg_matches(&command.get_matches_from(words)).unwrap()
 }
 
 fn line(time: i64, message: &str) -> String {
@@ -35,13 +30,11 @@ fn journal(lines: &[String], ahead: f64) -> Reply {
     })
 }
 
-fn seen(cluster: &Cluster, fake: &FakeConnector, words: &[&str]) -> (Vec<(String, String)>, Vec<String>) {
+fn seen(cluster: &Cluster, fake: &FakeConnector, words: &[&str]) -> (Vec<String>, Vec<String>) {
     let choice = Choice::new(cluster, &args(words)).unwrap();
     let asked = gather(cluster, &choice, &mut Fleet::new(cluster, fake, 32));
-    let fitting = fitting(&choice, &asked);
-    let merged = merged(&choice, &fitting);
-    let lines = merged.iter().map(|(at, l)| (asked[*at].node.clone(), l.message.clone())).collect();
-    (lines, notes(&choice, &asked, &fitting, &merged))
+    let (lines, notes) = merged(&choice, &asked);
+    (lines.iter().map(|(_, line)| line.message.clone()).collect(), notes)
 }
 
 const HEAD: &str = "clock 1.0 +0000 2026\njournal\n";
@@ -65,8 +58,7 @@ fn journals_are_merged_in_order_of_time_in_one_round_trip_and_a_dead_node_is_tol
     fake.host("node2").otherwise(journal(&[line(20, "two"), line(30, "three too")], 0.0));
     fake.host("node3").down(Some(RemoteError::Unreachable { node: "node3".into(), reason: "no route to host".into() }));
     let (lines, notes) = seen(&cluster, &fake, &["masters", "node3"]);
-    let words: Vec<&str> = lines.iter().map(|(_, w)| w.as_str()).collect();
-    assert_eq!(words, ["one", "two", "three", "three too", "four"]);
+    assert_eq!(lines, ["one", "two", "three", "three too", "four"]);
     assert_eq!(notes, ["node3: not reached: unreachable: no route to host"]);
     assert_eq!(fake.host("node1").requests().len(), 1);
     assert_eq!(fake.host("node7").connections(), 0, "only those that were named");
@@ -80,7 +72,7 @@ fn what_is_left_out_is_said_and_patterns_search_further() {
     assert_eq!(lines.len(), 2);
     assert!(notes[0].contains("only the last 2 lines"), "{notes:?}");
     let (lines, notes) = seen(&cluster, &fake, &["node1", "-n", "2", "--grep", "fault"]);
-    assert_eq!((lines[0].1.as_str(), notes.len()), ("Fault here", 0));
+    assert_eq!((lines[0].as_str(), notes.len()), ("Fault here", 0));
     assert!(String::from_utf8_lossy(&fake.host("node1").requests()[1].stdin).contains("-n 50000"));
     assert_eq!(seen(&cluster, &fake, &["node1", "--grep", "FAULT"]).0.len(), 0, "capitals are meant");
 }
