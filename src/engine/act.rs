@@ -2,8 +2,9 @@
 
 use std::time::{Duration, Instant};
 
+use super::error::ActError;
 use super::interrupt::Interrupt;
-use super::program::{self, ProgramError};
+use super::program;
 use super::script::{self, FILE_CHANGED, GUARD_SAYS_NO};
 use crate::remote::{Exit, Output, RemoteError, Request, Transport};
 use crate::step::{Action, ActionKind, Otherwise, Progress, Run};
@@ -15,32 +16,9 @@ pub enum Done {
     Skipped(String),
 }
 
-#[derive(Debug, thiserror::Error)]
-pub enum ActError {
-    /// The node could not be spoken to; whether the action took effect is unknown.
-    #[error("{0}")]
-    Remote(#[from] RemoteError),
-    #[error("{status}{}", indented(.output))]
-    Command { status: String, output: String },
-    /// The host is not as planned for; nothing was changed.
-    #[error("not done, because this is not true: {because}{}", indented(.found))]
-    NotAsPlanned { because: String, found: String },
-    #[error("not within {} s{}", .deadline.as_secs(), indented(.output))]
-    Waited { deadline: Duration, output: String },
-    /// The node cannot have this mfsctl's program; nothing was changed.
-    #[error("{0}")]
-    NoProgram(String),
-    #[error("stopped by the operator")]
-    Interrupted,
-}
-
-fn indented(text: &str) -> String {
-    text.trim().lines().map(|line| format!("\n    {line}")).collect()
-}
-
 pub fn act(action: &Action, transport: &mut dyn Transport, interrupt: &Interrupt, progress: &dyn Fn(Progress)) -> Result<Done, ActError> {
     match &action.kind {
-        ActionKind::Run(run) if run.every.is_some() => wait(action, run, transport, interrupt, progress),
+        ActionKind::Run(run @ Run { every: Some(every), .. }) => wait(action, run, *every, transport, interrupt, progress),
         _ => judge(action, &once(action, transport)?),
     }
 }
@@ -85,10 +63,7 @@ pub fn heard(action: &Action, transport: &mut dyn Transport, interrupt: &Interru
 /// The action's command, which the node can run from now on.
 fn prepare(action: &Action, transport: &mut dyn Transport) -> Result<Request, ActError> {
     if action.calls_program() {
-        program::provide(transport).map_err(|error| match error {
-            ProgramError::Remote(error) => ActError::Remote(error),
-            ProgramError::Lacks(why) => ActError::NoProgram(why),
-        })?;
+        program::provide(transport)?;
     }
     Ok(script::request(action))
 }
@@ -123,13 +98,13 @@ fn judge(action: &Action, output: &Output) -> Result<Done, ActError> {
 fn wait(
     action: &Action,
     run: &Run,
+    every: Duration,
     transport: &mut dyn Transport,
     interrupt: &Interrupt,
     progress: &dyn Fn(Progress),
 ) -> Result<Done, ActError> {
     let mut request = prepare(action, transport)?;
     let end = Instant::now() + run.deadline;
-    let every = run.every.unwrap_or(Duration::from_secs(1));
     let (mut told, mut in_vain, mut since) = (String::new(), Duration::ZERO, Instant::now());
     loop {
         let left = end.saturating_duration_since(Instant::now());

@@ -15,6 +15,8 @@ use crate::step::{ClusterState, RunOptions, facts_of, why_unknown};
 /// Passes after which something that never holds is reported instead of tried again. A secret that two sides must know needs three:
 /// both are accepted, the new one is used, the old one is forgotten.
 const PASSES: usize = 5;
+/// The stage that is named for what is found when all have run.
+const VERIFY: &str = "verify";
 
 /// What a playbook has to do with the nodes as they were seen.
 pub struct Job<'a> {
@@ -92,8 +94,7 @@ fn note_unlocked(total: &mut Results, cluster: &Cluster, now: &ClusterState) {
     for master in cluster.with_role(Role::Master) {
         let result = total.entry(master.name.clone()).or_default();
         if result.stopped.as_ref().is_none_or(|s| s.kind == StopKind::Unclear) {
-            let reason = why_unknown(now, &master.name).to_owned();
-            result.stopped = Some(Stopped { stage: "verify".to_owned(), action: None, reason, kind: StopKind::Unclear });
+            result.stopped = Some(Stopped::at(VERIFY, StopKind::Unclear, why_unknown(now, &master.name)));
         }
     }
 }
@@ -120,7 +121,7 @@ fn note_unseen(total: &mut Results, plan: &Plan) {
         let changed = total.get_mut(&host.node).filter(|result| result.stopped.is_none() && !result.done.is_empty());
         if let (Some(reason), Some(result)) = (&host.unknown, changed) {
             let reason = format!("it was changed, but could not be examined afterwards: {reason}");
-            result.stopped = Some(Stopped { stage: "verify".to_owned(), action: None, reason, kind: StopKind::Unclear });
+            result.stopped = Some(Stopped::at(VERIFY, StopKind::Unclear, reason));
         }
     }
 }
@@ -132,7 +133,7 @@ fn note_leftovers(total: &mut Results, plan: &Plan) {
         let result = total.entry(host.node.clone()).or_default();
         if !left.is_empty() && result.stopped.is_none() {
             let reason = format!("done {PASSES} times, but something undoes it: {}", left.join("; "));
-            result.stopped = Some(Stopped { stage: "verify".to_owned(), action: None, reason, kind: StopKind::Failed });
+            result.stopped = Some(Stopped::at(VERIFY, StopKind::Failed, reason));
         }
     }
 }

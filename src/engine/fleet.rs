@@ -11,7 +11,7 @@ pub use super::slot::{Slot, target, without_name};
 use crate::fact::HostFacts;
 use crate::inventory::model::{Cluster, Node};
 use crate::remote::semaphore::Semaphore;
-use crate::remote::{Connect, RemoteError, Transport};
+use crate::remote::{Connect, Output, RemoteError, Request, Transport};
 use crate::step::{ClusterState, facts_of};
 use crate::survey;
 
@@ -44,33 +44,23 @@ impl<'a> Fleet<'a> {
         let busy = &Busy { count: Mutex::new(taken.len()), done: Condvar::new() };
         let idle = &mut self.slots;
         let start = &Start::default();
-        let results: Vec<(String, T)> = thread::scope(|scope| {
+        let results = thread::scope(|scope| {
             let held = start.0.lock();
-            let workers: Vec<_> = taken
-                .iter_mut()
-                .map(|(node, slot)| {
-                    let name = node.name.clone();
-                    let worker = scope.spawn(move || {
-                        start.wait();
-                        busy.until_all(slot, |slot| work(node, slot, gate))
-                    });
-                    (name, worker)
-                })
-                .collect();
+            let mut workers = Vec::new();
+            for (node, slot) in &mut taken {
+                workers.push(scope.spawn(move || {
+                    start.wait();
+                    (node.name.clone(), busy.until_all(slot, |slot| work(node, slot, gate)))
+                }));
+            }
             if idle.values_mut().any(|slot| slot.open().is_some()) {
                 scope.spawn(move || busy.keep_alive(idle.values_mut()));
             }
             drop(held);
-            workers
-                .into_iter()
-                .map(|(name, worker)| match worker.join() {
-                    Ok(result) => (name, result),
-                    Err(panic) => std::panic::resume_unwind(panic),
-                })
-                .collect()
+            workers.into_iter().map(|worker| worker.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))).collect()
         });
         self.slots.extend(taken.into_iter().map(|(node, slot)| (node.name.clone(), slot)));
-        results.into_iter().collect()
+        results
     }
 
     /// Runs `work` on one host as [`Fleet::each`] does: however long it takes, the operator lock on the other master's connection stays.
@@ -93,6 +83,11 @@ impl<'a> Fleet<'a> {
     ) -> BTreeMap<String, Result<T, String>> {
         let connector = self.connector;
         self.each(hosts, |node, slot, gate| gate.pass(|| question(node, slot.connect(connector, node).map_err(|e| e.to_string())?)))
+    }
+
+    /// Runs a command on this thread, over the connection that a host has; `None` where it has none.
+    pub fn run(&mut self, node: &str, request: &Request) -> Option<Result<Output, RemoteError>> {
+        self.slot(node).open().map(|transport| transport.run(request))
     }
 
     /// The slot of one host, for work on this thread.
@@ -118,10 +113,7 @@ impl<'a> Fleet<'a> {
     pub fn observe(&mut self, hosts: &BTreeSet<String>, sink: Sink) -> ClusterState {
         let (cluster, connector) = (self.cluster, self.connector);
         self.each(hosts, |node, slot, gate| {
-            gate.pass(|| {
-                reach(connector, node, slot, sink).map_err(|e| e.to_string())?;
-                survey(cluster, node, slot, sink)
-            })
+            gate.pass(|| reach(connector, node, slot, sink).and_then(|()| survey(cluster, node, slot, sink)))
         })
     }
 
@@ -170,13 +162,13 @@ impl<'a> Fleet<'a> {
         let mut state = self.each(hosts, |node, slot, gate| {
             let reached = gate.pass(|| reach(connector, node, slot, sink));
             if !locks.names(&node.name) {
-                reached.map_err(|e| e.to_string())?;
+                reached?;
                 return gate.pass(|| survey(cluster, node, slot, sink));
             }
             let begin = Instant::now();
             let begun = slot.open().map(|transport| survey::begin(cluster, node, transport));
             locks.take(&node.name, slot)?;
-            reached.map_err(|e| e.to_string())?;
+            reached?;
             let begun = begun.ok_or("the connection is lost")?;
             gate.pass(|| observed(node, slot, begin, sink, |transport| begun?.end(cluster, node, transport)))
         });
@@ -276,24 +268,20 @@ pub fn report_facts(node: &Node, slot: &mut Slot, begin: Instant, sink: Sink, fa
     sink(Event { node: node.name.clone(), what });
 }
 
-fn reach(connector: &dyn Connect, node: &Node, slot: &mut Slot, sink: Sink) -> Result<(), RemoteError> {
+fn reach(connector: &dyn Connect, node: &Node, slot: &mut Slot, sink: Sink) -> Result<(), String> {
     if slot.open().is_some() {
         return Ok(());
     }
     let emit = |what| sink(Event { node: node.name.clone(), what });
     emit(EventKind::Connecting);
     let begin = Instant::now();
-    match slot.connect(connector, node) {
-        Ok(_) => {
-            emit(EventKind::Connected(begin.elapsed()));
-            Ok(())
-        }
-        Err(error) => {
-            emit(EventKind::Unknown(error.to_string()));
-            error.hint().into_iter().for_each(|hint| emit(EventKind::Advice(hint)));
-            Err(error)
-        }
+    if let Err(error) = slot.connect(connector, node) {
+        emit(EventKind::Unknown(error.to_string()));
+        error.hint().into_iter().for_each(|hint| emit(EventKind::Advice(hint)));
+        return Err(error.to_string());
     }
+    emit(EventKind::Connected(begin.elapsed()));
+    Ok(())
 }
 
 #[cfg(test)]

@@ -23,12 +23,9 @@ pub struct Run {
 /// Where this machine keeps what mfsctl knows: `$XDG_STATE_HOME/mfsctl`.
 pub fn state_dir() -> Result<PathBuf, String> {
     let state = std::env::var_os("XDG_STATE_HOME").map(PathBuf::from).filter(|p| p.is_absolute());
-    let state = match state {
-        Some(state) => state,
-        // A job may have no HOME: the password file knows it too.
-        None => std::env::home_dir().ok_or("neither XDG_STATE_HOME nor HOME is set")?.join(".local/state"),
-    };
-    Ok(state.join("mfsctl"))
+    // A job may have no HOME: the password file knows it too.
+    let state = state.or_else(|| Some(std::env::home_dir()?.join(".local/state")));
+    Ok(state.ok_or("neither XDG_STATE_HOME nor HOME is set")?.join("mfsctl"))
 }
 
 pub fn path() -> Result<PathBuf, String> {

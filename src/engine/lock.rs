@@ -134,8 +134,8 @@ pub struct Turn {
     pub held: Vec<String>,
     /// Whether somebody else may have had one of them since these locks were begun with.
     pub disturbed: bool,
-    /// Masters that could not be asked: nothing depends on their lock then.
-    pub passed: Vec<(String, RemoteError)>,
+    /// Why masters could not be asked: nothing depends on their lock then.
+    pub passed: Vec<RemoteError>,
     /// Why no lock was taken from there on.
     pub refused: Option<LockError>,
 }
@@ -173,7 +173,7 @@ impl<'a> Locks<'a> {
                         // One that cannot be asked. Where only the lock is refused, the master would be changed without it.
                         LockError::Remote(error) if !matches!(error, RemoteError::Settings { .. }) => {
                             slot.close();
-                            turn.passed.push((node.to_owned(), error));
+                            turn.passed.push(error);
                         }
                         refused => turn.refused = Some(refused),
                     }

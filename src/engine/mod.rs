@@ -5,6 +5,7 @@
 
 pub mod act;
 pub mod converge;
+pub mod error;
 pub mod event;
 pub mod fleet;
 pub mod history;

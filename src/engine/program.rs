@@ -2,32 +2,25 @@
 
 use std::time::Duration;
 
+use super::error::ActError;
 use crate::fact::program;
-use crate::remote::{RemoteError, Request, Transport};
+use crate::remote::{Request, Transport};
 
 const WITHIN: Duration = Duration::from_secs(300);
-
-#[derive(Debug, thiserror::Error)]
-pub enum ProgramError {
-    #[error("{0}")]
-    Remote(#[from] RemoteError),
-    #[error("{0}")]
-    Lacks(String),
-}
 
 /// Sends it where it is not there yet. Nothing else is changed. The node is asked, not its facts: an earlier stage may have installed it.
 ///
 /// # Errors
 /// Why the node cannot have it, with the way out.
-pub fn provide(transport: &mut dyn Transport) -> Result<(), ProgramError> {
+pub fn provide(transport: &mut dyn Transport) -> Result<(), ActError> {
     let mut run = |request: Request| {
         let output = transport.run(&request.within(WITHIN))?;
-        if output.success() { Ok(output.text()) } else { Err(ProgramError::Lacks(output.error_text().trim().to_owned())) }
+        if output.success() { Ok(output.text()) } else { Err(ActError::NoProgram(output.error_text().trim().to_owned())) }
     };
     let lacks = run(Request::new(program::lacks()))?;
     let Some(machine) = lacks.lines().next() else { return Ok(()) };
     let bytes = program::of(machine).ok_or_else(|| {
-        ProgramError::Lacks(format!(
+        ActError::NoProgram(format!(
             "it is a machine of the type {machine}, and this mfsctl has no program for that type: use an mfsctl that has one; \
              `mfsctl docs install` says how it is built"
         ))

@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use super::act::{self, ActError, Done};
+use super::act::{self, Done};
+use super::error::ActError;
 use super::event::{Event, EventKind, Sink};
 use super::fleet::{Fleet, Slot};
 use super::interrupt::Interrupt;
@@ -35,8 +36,7 @@ impl HostResult {
     }
 
     pub fn failed(stage: &str, reason: String) -> Self {
-        let stopped = Stopped { stage: stage.to_owned(), action: None, reason, kind: StopKind::Failed };
-        Self { stopped: Some(stopped), ..Self::default() }
+        Self { stopped: Some(Stopped::at(stage, StopKind::Failed, reason)), ..Self::default() }
     }
 }
 
@@ -47,6 +47,13 @@ pub struct Stopped {
     pub action: Option<String>,
     pub reason: String,
     pub kind: StopKind,
+}
+
+impl Stopped {
+    /// While no action was running.
+    pub fn at(stage: &str, kind: StopKind, reason: impl Into<String>) -> Self {
+        Self { stage: stage.to_owned(), action: None, reason: reason.into(), kind }
+    }
 }
 
 /// Whether every host came to its end.
@@ -87,18 +94,15 @@ pub enum StopKind {
     Interrupted,
 }
 
-#[derive(Debug, Clone, PartialEq, Eq)]
-enum Ended {
-    Well,
-    Badly(String),
-}
+/// How stages have ended, by node and stage; with the reason where not well.
+type Ended = BTreeMap<(String, String), Result<(), String>>;
 
 /// A wait that is not worth filling with other work.
 const MOMENT: Duration = Duration::from_millis(500);
 
 struct Board<'a> {
     plan: &'a Plan,
-    ended: Mutex<BTreeMap<(String, String), Ended>>,
+    ended: Mutex<Ended>,
     changed: Condvar,
 }
 
@@ -110,20 +114,16 @@ enum Ready {
 }
 
 impl<'a> Board<'a> {
-    fn new(plan: &'a Plan) -> Self {
-        Self { plan, ended: Mutex::new(BTreeMap::new()), changed: Condvar::new() }
-    }
-
     fn hosts_of(&self, stage: &'a str) -> impl Iterator<Item = &'a HostPlan> {
         self.plan.hosts.iter().filter(move |h| h.stages.iter().any(|s| s.id == stage))
     }
 
-    fn end(&self, node: &str, stage: &str, how: Ended) {
+    fn end(&self, node: &str, stage: &str, how: Result<(), String>) {
         self.ended.lock().unwrap_or_else(PoisonError::into_inner).insert((node.to_owned(), stage.to_owned()), how);
         self.changed.notify_all();
     }
 
-    fn ready(&self, ended: &BTreeMap<(String, String), Ended>, stage: &'a Stage, host: &HostPlan) -> Ready {
+    fn ready(&self, ended: &Ended, stage: &'a Stage, host: &HostPlan) -> Ready {
         // What clients use waits for all else in its stage: of a chunk there, the only other copy may be on what is started again.
         let in_turn = !stage.one_by_one && host.takes_turns_in(&stage.id);
         let goes_on = in_turn && host.turns_in(&stage.id).all(|run| !run.despite.is_empty());
@@ -137,8 +137,8 @@ impl<'a> Board<'a> {
         let after = stage.after.iter().flat_map(|id| self.hosts_of(id).map(move |host| (id, host)));
         for (id, host) in before.chain(after) {
             match ended.get(&(host.node.clone(), id.clone())) {
-                Some(Ended::Well) => {}
-                Some(Ended::Badly(reason)) => {
+                Some(Ok(())) => {}
+                Some(Err(reason)) => {
                     let by = format!("{id} on {}: {reason}", host.node);
                     if !goes_on || *id != stage.id {
                         return Ready::Blocked(by);
@@ -153,8 +153,8 @@ impl<'a> Board<'a> {
             let mut well = 0;
             for host in self.hosts_of(id) {
                 match ended.get(&(host.node.clone(), id.clone())) {
-                    Some(Ended::Well) => well += 1,
-                    Some(Ended::Badly(reason)) => reasons.push(format!("{id} on {}: {reason}", host.node)),
+                    Some(Ok(())) => well += 1,
+                    Some(Err(reason)) => reasons.push(format!("{id} on {}: {reason}", host.node)),
                     None => return Ready::Wait(format!("{id} on {}", host.node)),
                 }
             }
@@ -167,7 +167,7 @@ impl<'a> Board<'a> {
 
     /// Whether a stage must wait for longer than a moment: what is begun meanwhile takes seconds, and others may wait for this host.
     fn must_wait(&self, stage: &'a Stage, host: &HostPlan) -> bool {
-        let waits = |ended: &mut BTreeMap<_, _>| matches!(self.ready(ended, stage, host), Ready::Wait(_));
+        let waits = |ended: &mut Ended| matches!(self.ready(ended, stage, host), Ready::Wait(_));
         let ended = self.ended.lock().unwrap_or_else(PoisonError::into_inner);
         let ended = self.changed.wait_timeout_while(ended, MOMENT, waits).unwrap_or_else(PoisonError::into_inner);
         ended.1.timed_out()
@@ -206,11 +206,11 @@ impl<'a> Board<'a> {
 
 pub fn run(plan: &Plan, fleet: &mut Fleet, interrupt: &Interrupt, sink: Sink) -> Results {
     let hosts: BTreeSet<String> = plan.hosts.iter().map(|h| h.node.clone()).collect();
-    let board = Board::new(plan);
+    let board = Board { plan, ended: Mutex::default(), changed: Condvar::new() };
     let connector = fleet.connector();
     fleet.each(&hosts, |node, slot, gate| {
         let Some(host) = plan.host(&node.name) else { return HostResult::default() };
-        let worker = Worker { plan, board: &board, node, host, connector, gate, interrupt, sink };
+        let worker = Worker { board: &board, node, host, connector, gate, interrupt, sink };
         let result = worker.run(slot);
         sink(Event { node: node.name.clone(), what: EventKind::Finished });
         result
@@ -258,7 +258,6 @@ pub fn undo(plan: &Plan, results: &Results, fleet: &mut Fleet, sink: Sink) -> Re
 type Ahead = BTreeMap<String, Result<(), Stopped>>;
 
 struct Worker<'a> {
-    plan: &'a Plan,
     board: &'a Board<'a>,
     node: &'a Node,
     host: &'a HostPlan,
@@ -277,20 +276,17 @@ impl Worker<'_> {
         let mut result = HostResult::default();
         let mut ahead = Ahead::new();
         for (at, planned) in self.host.stages.iter().enumerate() {
-            let ended = match ahead.remove(&planned.id) {
-                Some(ended) => ended,
-                None => self.stage(at, &mut ahead, slot, &mut result),
-            };
+            let ended = ahead.remove(&planned.id).unwrap_or_else(|| self.stage(at, &mut ahead, slot, &mut result));
             if let Err(stopped) = ended {
                 self.report_stop(&stopped);
                 // Whoever waits for this stage, or a later one of this host, waits for nothing.
                 for stage in self.host.stages.iter().skip(at) {
-                    self.board.end(&self.node.name, &stage.id, Ended::Badly(first_line(&stopped.reason)));
+                    self.board.end(&self.node.name, &stage.id, Err(stopped.reason.lines().next().unwrap_or_default().to_owned()));
                 }
                 result.stopped = Some(stopped);
                 break;
             }
-            self.board.end(&self.node.name, &planned.id, Ended::Well);
+            self.board.end(&self.node.name, &planned.id, Ok(()));
         }
         result
     }
@@ -305,13 +301,13 @@ impl Worker<'_> {
     }
 
     fn definition(&self, stage: &str) -> Option<&Stage> {
-        self.plan.stages.iter().find(|s| s.id == stage)
+        self.board.plan.stages.iter().find(|s| s.id == stage)
     }
 
     fn stage(&self, at: usize, ahead: &mut Ahead, slot: &mut Slot, result: &mut HostResult) -> Result<(), Stopped> {
         let Some(planned) = self.host.stages.get(at) else { return Ok(()) };
         if let Some(reason) = &self.host.unknown {
-            return Err(Stopped { stage: planned.id.clone(), action: None, reason: reason.clone(), kind: StopKind::Unknown });
+            return Err(Stopped::at(&planned.id, StopKind::Unknown, reason));
         }
         let waits_at = self.definition(&planned.id).and_then(|stage| stage.wait_before.as_deref());
         let waits_at = planned.steps.iter().position(|step| waits_at == Some(step.name)).unwrap_or_default();
@@ -340,7 +336,7 @@ impl Worker<'_> {
             ahead.insert(other.id.clone(), ended);
         }
         let waiting = |for_: String| self.emit(EventKind::Waiting { stage: planned.id.clone(), for_ });
-        let stop = |(kind, reason)| Stopped { stage: planned.id.clone(), action: None, reason, kind };
+        let stop = |(kind, reason): (StopKind, String)| Stopped::at(&planned.id, kind, reason);
         let Some(by) = self.board.wait(stage, self.host, slot, self.interrupt, waiting).map_err(stop)? else { return Ok(()) };
         let conditions: BTreeSet<&[String]> = self.host.turns_in(&planned.id).map(|run| run.despite.as_slice()).collect();
         for condition in conditions {
@@ -360,7 +356,7 @@ impl Worker<'_> {
                 Outcome::Unchanged(_) => {}
                 Outcome::Refused(refusal) => {
                     let reason = format!("{}: {}\n    fix: {}", step.name, refusal.found, refusal.fix);
-                    return Err(Stopped { stage: planned.id.clone(), action: None, reason, kind: StopKind::Refused });
+                    return Err(Stopped::at(&planned.id, StopKind::Refused, reason));
                 }
                 Outcome::Do(actions) => {
                     let mut left = actions.as_slice();
@@ -399,17 +395,11 @@ impl Worker<'_> {
         let each = begin.elapsed() / u32::try_from(done.len()).unwrap_or(u32::MAX).max(1);
         let count = done.len();
         for (at, done) in done.into_iter().enumerate() {
-            let entry = (stage.to_owned(), title(at));
-            let skipped = match done {
-                Done::Changed => {
-                    result.done.push(entry);
-                    None
-                }
-                Done::Skipped(because) => {
-                    result.skipped.push(entry);
-                    Some(because)
-                }
+            let (list, skipped) = match done {
+                Done::Changed => (&mut result.done, None),
+                Done::Skipped(because) => (&mut result.skipped, Some(because)),
             };
+            list.push((stage.to_owned(), title(at)));
             self.emit(EventKind::Done { stage: stage.to_owned(), title: title(at), skipped, elapsed: each });
         }
         let Some(error) = error else { return Ok(()) };
@@ -423,8 +413,4 @@ impl Worker<'_> {
         }
         Err(stop(count, kind, error.to_string()))
     }
-}
-
-fn first_line(text: &str) -> String {
-    text.lines().next().unwrap_or_default().to_owned()
 }

@@ -18,18 +18,16 @@ pub struct Slot {
 impl Slot {
     /// The connection, made when there is none. One that follows a lost one has the operator lock too, or is none.
     pub fn connect(&mut self, connector: &dyn Connect, node: &Node) -> Result<&mut (dyn Transport + 'static), RemoteError> {
-        let transport = match self.transport.take() {
-            Some(open) => open,
-            None => match &self.left_alone {
-                Some(reason) => return Err(RemoteError::Unreachable { node: node.name.clone(), reason: reason.clone() }),
-                None => {
-                    let mut new = connector.connect(&target(node))?;
-                    if let Some(lock) = &self.lock_again {
-                        lock(&node.name, new.as_mut())?;
-                    }
-                    new
+        let transport = match (self.transport.take(), &self.left_alone) {
+            (Some(open), _) => open,
+            (None, Some(reason)) => return Err(RemoteError::Unreachable { node: node.name.clone(), reason: reason.clone() }),
+            (None, None) => {
+                let mut new = connector.connect(&target(node))?;
+                if let Some(lock) = &self.lock_again {
+                    lock(&node.name, new.as_mut())?;
                 }
-            },
+                new
+            }
         };
         Ok(self.transport.insert(transport).as_mut())
     }

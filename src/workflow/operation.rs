@@ -102,7 +102,7 @@ impl<'a> Operation<'a> {
         let result = work(&mut self.fleet, &locks, &|event| monitor.show(&event));
         let turn = locks.into_turn();
         self.locked = turn.held;
-        for (_, error) in &turn.passed {
+        for error in &turn.passed {
             self.monitor.note(&format!("{error}: the operator lock cannot be taken there"));
         }
         match turn.refused {

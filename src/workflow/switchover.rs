@@ -12,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::cli::Change;
 use crate::context::Context;
-use crate::engine::act::ActError;
+use crate::engine::error::ActError;
 use crate::error::{Error, Kind, Result};
 use crate::fact::ha_report::Tried;
 use crate::fact::journal::Receipt;
