@@ -17,7 +17,7 @@ use crate::inventory::secret::Secret;
 use crate::playbook::plan::{HostPlan, Plan, Scope};
 use crate::report::{self, table};
 use crate::step::moosefs::leaving;
-use crate::step::{ActionKind, ClusterState, RunOptions, active_master, facts_of};
+use crate::step::{ClusterState, RunOptions, active_master, facts_of};
 use crate::workflow::mounts::until;
 use crate::workflow::observe;
 use crate::workflow::{change, nodes, outcome};
@@ -183,12 +183,8 @@ fn shut_out<'a>(cluster: &Cluster, state: &ClusterState, plan: &'a Plan) -> Vec<
     let Some(exports) = exports.filter(|text| text.contains(SIGNATURE)) else { return Vec::new() };
     let is_needed = |password: &Secret| cluster.exports.iter().any(|export| export.password.as_ref() == Some(password));
     let is_unknown = |password: &Secret| is_needed(password) && !exports.contains(&format!("password={}", password.expose()));
-    let loses = |host: &&HostPlan| {
-        host.actions().any(|action| match &action.kind {
-            ActionKind::Write(write) => write.path.starts_with(MOUNTS_DIR) && write.secrets.iter().any(is_unknown),
-            ActionKind::Run(_) => false,
-        })
-    };
+    let loses =
+        |host: &&HostPlan| change::writes(host).any(|file| file.path.starts_with(MOUNTS_DIR) && file.secrets.iter().any(is_unknown));
     plan.hosts.iter().filter(loses).map(|host| host.node.as_str()).collect()
 }
 

@@ -11,7 +11,7 @@ use crate::engine::run::{self, Results};
 use crate::error::{Error, Kind, Result};
 use crate::fact::growth::{self, Layers};
 use crate::fact::{HostFacts, block, capability};
-use crate::health::gate::{self, Answer};
+use crate::health::gate;
 use crate::inventory::model::{Cluster, Node, Role};
 use crate::inventory::unit;
 use crate::playbook::plan::{self, Plan, Scope};
@@ -21,7 +21,7 @@ use crate::step::storage::enlarge;
 use crate::step::storage::grow::{self, GrowRequest, Growing};
 use crate::step::{self, ClusterState, RunOptions, View};
 use crate::survey;
-use crate::workflow::change::{agree, refusal, refuse_closed, refuse_refused, show_gates};
+use crate::workflow::change::{agree, preview, refusal, refuse_closed, refuse_refused, show_gates};
 use crate::workflow::observe::{ClusterSnapshot, first_look};
 use crate::workflow::operation::Operation;
 use crate::workflow::outcome::{interrupted, unfinished};
@@ -105,7 +105,7 @@ pub fn run(context: &Context, args: &Args) -> Result<()> {
         ));
     }
     if args.change.dry_run {
-        show(context, &operation, &gates, &plan, bytes);
+        preview(&operation, &gates, &plan, false, |plan| json!({ "bytes": bytes, "gates": gates, "plan": plan }));
         return refuse_closed(&operation, &gates, &[]);
     }
     show_gates(&operation, &gates);
@@ -223,15 +223,6 @@ fn question(way: Direction, bytes: u64, layers: &BTreeMap<String, Layers>) -> St
         way.cluster.drbd.resync_rate,
         way.to.name
     )
-}
-
-fn show(context: &Context, operation: &Operation, gates: &[Answer], plan: &Plan, bytes: u64) {
-    if context.json() {
-        let plan = report::plan::json(plan, false, &operation.masker);
-        return report::json(&json!({ "bytes": bytes, "gates": gates, "plan": plan }));
-    }
-    report::data(&report::gate::answers("Pre-checks", gates, context.color));
-    report::data(&operation.text(plan, false));
 }
 
 /// The result, and the line the inventory lacks.

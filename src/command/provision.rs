@@ -12,7 +12,7 @@ use crate::playbook::plan::{Plan, Scope};
 use crate::step::moosefs::exports;
 use crate::step::storage::drbd;
 use crate::step::takeover::ha;
-use crate::step::{ActionKind, ClusterState, Outcome, RunOptions, facts_of};
+use crate::step::{ClusterState, RunOptions, facts_of};
 use crate::workflow::change::{self, other_secrets};
 use crate::workflow::copies::refuse_fewer;
 use crate::workflow::mounts::refuse_renamed;
@@ -111,7 +111,7 @@ pub fn run(context: &Context, args: &Args) -> Result<()> {
     older.and(fewer)?;
     change::refuse_before_harm(&operation, plan)?;
     if let Some(unsure) = unsure? {
-        unsure.confirm(&mut operation, args.accept_loss.as_deref())?;
+        operation.confirm_typed(&unsure.kept, args.accept_loss.as_deref(), "--accept-loss", &unsure.what)?;
     }
     let size = change::size(plan);
     let results = change::carry_out(&mut operation, job, args.diff, args.yes, &size)?;
@@ -120,8 +120,7 @@ pub fn run(context: &Context, args: &Args) -> Result<()> {
 
 /// Chunkservers that `--limit` leaves out, where metadata would be made: chunks on their disks tell of a file system that is lost.
 fn unseen_chunks(cluster: &Cluster, state: &ClusterState, plan: &Plan) -> BTreeSet<String> {
-    let mut steps = plan.hosts.iter().flat_map(|host| &host.stages).flat_map(|stage| &stage.steps);
-    if !steps.any(|step| step.name == "first-metadata" && matches!(step.outcome, Outcome::Do(_))) {
+    if !plan.hosts.iter().any(|host| change::does(host, "first-metadata")) {
         return BTreeSet::new();
     }
     cluster.names(Role::Chunkserver).into_iter().filter(|name| !state.contains_key(name)).collect()
@@ -156,10 +155,7 @@ fn refuse_half_a_pair(cluster: &Cluster, state: &ClusterState, plan: &Plan) -> R
         let takes_part = |peer: &&Node| plan.host(&peer.name).is_some_and(|host| host.unknown.is_none());
         let Some(peer) = cluster.node(&host.node).map(|node| cluster.peer(node)).filter(|peer| !takes_part(peer)) else { continue };
         for (what, path, are_apart) in pairs {
-            let written = host.actions().find_map(|action| match &action.kind {
-                ActionKind::Write(write) if write.path == path => Some(write),
-                _ => None,
-            });
+            let written = change::writes(host).find(|write| write.path == path);
             let seen = facts_of(state, &peer.name).and_then(|facts| facts.files.content(path));
             // What cannot be seen is what both had.
             let theirs = seen.or(written.and_then(|write| write.before.as_deref()));

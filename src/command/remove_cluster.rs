@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::archive;
 use crate::context::Context;
@@ -199,13 +199,11 @@ fn ask(operation: &mut Operation, args: &Args, plan: &Plan) -> Result<()> {
 
 fn show(operation: &Operation, args: &Args, plan: &Plan, users: &Users, data: &[Data]) {
     let deletes = args.delete_data.is_some();
+    let document = |plan: Value| json!({ "plan": plan, "data": data, "data_deleted": deletes, "other_users": users.as_ref().ok() });
+    change::preview(operation, &[], plan, false, document);
     if !operation.context.json() {
-        report::data(&operation.text(plan, false));
-        return report::data(&places(data, deletes));
+        report::data(&places(data, deletes));
     }
-    let plan = report::plan::json(plan, false, &operation.masker);
-    let all = json!({ "plan": plan, "data": data, "data_deleted": deletes, "other_users": users.as_ref().ok() });
-    report::json(&all);
 }
 
 /// Where data lie, a line each.

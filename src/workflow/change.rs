@@ -1,5 +1,7 @@
 //! A change before anything is touched: what speaks against it, the plan shown, and the question.
 
+use serde_json::Value;
+
 use crate::engine::converge::Job;
 use crate::engine::run::Results;
 use crate::error::{Error, Kind, Result, word};
@@ -14,16 +16,23 @@ use crate::report::format::count;
 use crate::step::config::file::ManagedFile;
 use crate::step::lifecycle::removal;
 use crate::step::takeover::ha;
-use crate::step::{ActionKind, ClusterState, facts_of};
+use crate::step::{ActionKind, ClusterState, Outcome, facts_of};
 use crate::workflow::operation::Operation;
+
+/// Prints the pre-checks and the plan of a dry run: for people, or as the document that has this plan in it.
+pub fn preview(operation: &Operation, gates: &[Answer], plan: &Plan, diff: bool, document: impl FnOnce(Value) -> Value) {
+    if operation.context.json() {
+        return report::json(&document(report::plan::json(plan, diff, &operation.masker)));
+    }
+    if !gates.is_empty() {
+        report::data(&report::gate::answers("Pre-checks", gates, operation.context.color));
+    }
+    report::data(&operation.text(plan, diff));
+}
 
 /// Prints a plan that is not to be run.
 pub fn dry_run(operation: &Operation, plan: &Plan, diff: bool) -> Result<()> {
-    if operation.context.json() {
-        report::json(&report::plan::json(plan, diff, &operation.masker));
-    } else {
-        report::data(&operation.text(plan, diff));
-    }
+    preview(operation, &[], plan, diff, |plan| plan);
     let refused = plan.hosts.iter().filter(|h| h.refusal().is_some()).count();
     let unknown: Vec<&str> = plan.hosts.iter().filter(|h| h.unknown.is_some()).map(|h| h.node.as_str()).collect();
     let error = match (refused, unknown.len()) {
@@ -56,6 +65,16 @@ pub fn size(plan: &Plan) -> String {
     format!("{} on {}", count(plan.len(), "action"), count(busy, "host"))
 }
 
+/// The files that a host is to get.
+pub fn writes(host: &HostPlan) -> impl Iterator<Item = &ManagedFile> {
+    host.actions().filter_map(|action| if let ActionKind::Write(write) = &action.kind { Some(write) } else { None })
+}
+
+/// Whether the step of that name has something to do on a host.
+pub fn does(host: &HostPlan, name: &str) -> bool {
+    host.stages.iter().flat_map(|stage| &stage.steps).any(|step| step.name == name && matches!(step.outcome, Outcome::Do(_)))
+}
+
 /// What a host refuses, and what to do about it.
 pub fn refusal(host: &HostPlan) -> Option<String> {
     host.refusal().map(|(_, step, r)| format!("{}: {step}: {}\n  fix: {}", host.node, r.found, r.fix))
@@ -72,12 +91,14 @@ pub fn refuse_refused(operation: &Operation, plans: &[&Plan]) -> Result<()> {
 
 /// Ends everything before anything is touched when a master refuses, on which everything else depends, or when nothing is left to do.
 pub fn refuse_before_harm(operation: &Operation, plan: &Plan) -> Result<()> {
-    let refuses = || plan.hosts.iter().filter(|h| h.refusal().is_some());
-    let on_a_master = refuses().any(|h| operation.cluster.node(&h.node).is_some_and(|n| n.is(Role::Master)));
-    if on_a_master || plan.is_empty() {
-        return refuse(operation, refuses().filter_map(refusal).collect());
-    }
-    Ok(())
+    let masters = operation.cluster.names(Role::Master);
+    let on_a_master = plan.hosts.iter().any(|host| host.refusal().is_some() && masters.contains(&host.node));
+    if on_a_master || plan.is_empty() { refuse_any(operation, plan) } else { Ok(()) }
+}
+
+/// Ends everything before anything is touched when a host refuses.
+pub fn refuse_any(operation: &Operation, plan: &Plan) -> Result<()> {
+    refuse(operation, plan.hosts.iter().filter_map(refusal).collect())
 }
 
 /// Ends everything before anything is touched where a newer mfsctl provisioned the cluster: this one would bring older files back, with
@@ -96,7 +117,7 @@ pub fn refuse_older(operation: &Operation, state: &ClusterState, plans: &[&Plan]
 }
 
 /// The refusal for these reasons; none when there is none.
-pub fn refuse(operation: &Operation, reasons: Vec<String>) -> Result<()> {
+fn refuse(operation: &Operation, reasons: Vec<String>) -> Result<()> {
     if reasons.is_empty() {
         return Ok(());
     }
@@ -129,8 +150,7 @@ pub fn refuse_closed(operation: &Operation, gates: &[Answer], accept: &[String])
     if operation.context.json() {
         message.push_str(&report::gate::failed(gates));
     }
-    let error = Error::refused(message);
-    Err(closed.iter().fold(error, |error, g| error.hint(format!("{}: {}", g.name, g.fix))))
+    Err(closed.iter().fold(Error::refused(message), |error, g| error.hint(format!("{}: {}", g.name, g.fix))))
 }
 
 /// Where secrets on nodes would be replaced, in a sentence: an inventory that is older than the last change of them brings old ones back.
@@ -145,8 +165,7 @@ pub fn other_secrets(cluster: &Cluster, plan: &Plan) -> Option<String> {
         let before = write.before.as_deref().filter(|before| counts(&write.path) && has_one(before));
         before.is_some_and(|before| write.secrets.iter().any(|secret| !before.contains(secret.expose())))
     };
-    let changes = |host: &&HostPlan| host.actions().any(|action| matches!(&action.kind, ActionKind::Write(write) if replaces(write)));
-    let names: Vec<&str> = plan.hosts.iter().filter(changes).map(|host| host.node.as_str()).collect();
+    let names: Vec<&str> = plan.hosts.iter().filter(|host| writes(host).any(replaces)).map(|host| host.node.as_str()).collect();
     (!names.is_empty()).then(|| {
         format!(
             "{} have other secrets than this inventory: if somebody else changed them, stop here and get the inventory with the new ones",

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use super::change::{does, writes};
 use super::master;
 use crate::error::{Error, Result};
-use crate::health::copies::{self, Loss};
+use crate::health::copies;
 use crate::health::gate::Answer;
 use crate::health::gate::classes::answer;
 use crate::inventory::daemon::labels;
@@ -15,7 +16,7 @@ use crate::protocol::MasterReport;
 use crate::report;
 use crate::step::moosefs::mfs_keys::setting;
 use crate::step::moosefs::tenant;
-use crate::step::{ActionKind, ClusterState, Outcome, facts_of};
+use crate::step::{ClusterState, facts_of};
 use crate::workflow::operation::Operation;
 
 /// Refuses a plan by which files have fewer copies than now, unless that is accepted.
@@ -50,7 +51,7 @@ fn judge(cluster: &Cluster, told: &MasterReport, labels: &BTreeMap<&str, String>
     let classes = told.further.classes.as_deref().unwrap_or_default();
     let mut losses = copies::by_servers(classes, &told.chunkservers, &servers);
     let new = classes.iter().filter(|class| names.contains(&class.name.as_str()));
-    losses.extend(new.filter_map(|class| copies::by_labels(class, &servers)).collect::<Vec<Loss>>());
+    losses.extend(new.filter_map(|class| copies::by_labels(class, &servers)));
     answer(&losses)
 }
 
@@ -59,8 +60,7 @@ fn relabelled<'a>(plans: &[&'a Plan]) -> BTreeMap<&'a str, String> {
     let in_file = |text: &str| labels(setting(text, "LABELS").unwrap_or_default());
     let mut found = BTreeMap::new();
     for host in plans.iter().flat_map(|plan| &plan.hosts) {
-        for action in host.actions() {
-            let ActionKind::Write(write) = &action.kind else { continue };
+        for write in writes(host) {
             let now = in_file(&write.content);
             if write.path == CHUNKSERVER_CFG && write.before.as_deref().is_some_and(|before| in_file(before) != now) {
                 found.insert(host.node.as_str(), now);
@@ -72,11 +72,9 @@ fn relabelled<'a>(plans: &[&'a Plan]) -> BTreeMap<&'a str, String> {
 
 /// Storage classes that folders of tenants get.
 fn classes<'a>(cluster: &'a Cluster, state: &ClusterState, plans: &[&Plan]) -> Vec<&'a str> {
-    let mut steps = plans.iter().flat_map(|plan| &plan.hosts).flat_map(|host| &host.stages).flat_map(|stage| &stage.steps);
+    let makes = plans.iter().flat_map(|plan| &plan.hosts).any(|host| does(host, "tenants"));
     let client = cluster.with_role(Role::Client).next().and_then(|first| facts_of(state, &first.name));
-    let Some(facts) = client.filter(|_| steps.any(|step| step.name == "tenants" && matches!(step.outcome, Outcome::Do(_)))) else {
-        return Vec::new();
-    };
+    let Some(facts) = client.filter(|_| makes) else { return Vec::new() };
     let has = |folder: &String, class: &String| {
         facts.moosefs.tenants.as_ref().and_then(|seen| seen.get(folder)).is_some_and(|dir| dir.class.as_ref() == Some(class))
     };

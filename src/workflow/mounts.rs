@@ -10,7 +10,6 @@ use crate::inventory::rule;
 use crate::playbook::plan::Plan;
 use crate::report::format::clean;
 use crate::step::{ClusterState, facts_of};
-use crate::workflow::change::{refusal, refuse};
 use crate::workflow::daemons::ask_master;
 use crate::workflow::observe::look_until;
 use crate::workflow::operation::Operation;
@@ -51,11 +50,6 @@ fn after_rename(tenant: &str, folder: &str) -> String {
     let fits = rule::path(folder).is_ok();
     let or = if fits { format!(", or write `folder: {folder}` for {tenant} in the inventory") } else { String::new() };
     format!("rename it back{or}; then run this again")
-}
-
-/// Stops before anything is touched when a host refuses: a mount is held.
-pub fn refuse_held(operation: &Operation, plan: &Plan) -> Result<()> {
-    refuse(operation, plan.hosts.iter().filter_map(refusal).collect())
 }
 
 #[cfg(test)]

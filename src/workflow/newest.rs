@@ -13,21 +13,15 @@ use crate::playbook::plan::Plan;
 use crate::remote::Request;
 use crate::step::storage::drbd::has_data;
 use crate::step::takeover::switchover::Means;
-use crate::step::{ClusterState, Outcome, facts_of, is_primary};
+use crate::step::{ClusterState, facts_of, is_primary};
+use crate::workflow::change::does;
 use crate::workflow::operation::Operation;
 
 /// Data of which nobody can tell whether they are the newest.
 pub struct Unsure {
     /// The master that has them.
-    kept: String,
+    pub kept: String,
     pub what: String,
-}
-
-impl Unsure {
-    /// Lets a person decide; `accepted` is the master whose data were accepted by a flag.
-    pub fn confirm(&self, operation: &mut Operation, accepted: Option<&str>) -> Result<()> {
-        operation.confirm_typed(&self.kept, accepted, "--accept-loss", &self.what)
-    }
 }
 
 /// Refuses a plan that copies a master's data to a new volume of the other one, where that had newer ones.
@@ -58,10 +52,7 @@ pub fn check(operation: &mut Operation, state: &ClusterState, plan: &Plan) -> Re
 
 /// The master that gets a new volume, and the one whose data it would get, where these are not served.
 fn copied<'a>(cluster: &'a Cluster, state: &ClusterState, plan: &Plan) -> Option<(&'a Node, &'a Node)> {
-    let makes = |master: &Node| {
-        let mut steps = plan.host(&master.name).into_iter().flat_map(|host| &host.stages).flat_map(|stage| &stage.steps);
-        steps.any(|step| step.name == "drbd-metadata" && matches!(step.outcome, Outcome::Do(_)))
-    };
+    let makes = |master: &Node| plan.host(&master.name).is_some_and(|host| does(host, "drbd-metadata"));
     let is_new = |master: &Node| makes(master) && facts_of(state, &master.name).is_some_and(|facts| !has_data(master, facts));
     let new = cluster.masters().into_iter().find(|master| is_new(master))?;
     let kept = cluster.peer(new);
@@ -72,8 +63,8 @@ fn copied<'a>(cluster: &'a Cluster, state: &ClusterState, plan: &Plan) -> Option
 
 /// What the witnesses say, asked by a master.
 pub fn votes(operation: &mut Operation, node: &Node) -> Result<Votes> {
-    let transport = operation.fleet.slot(&node.name).open().ok_or_else(|| Error::failed(format!("{}: no connection", node.name)))?;
-    let output = transport.run(&Request::new([HA_SCRIPT, "votes"]).within(Duration::from_secs(60)))?;
+    let asked = operation.fleet.run(&node.name, &Request::new([HA_SCRIPT, "votes"]).within(Duration::from_secs(60)));
+    let output = asked.ok_or_else(|| Error::failed(format!("{}: no connection", node.name)))??;
     let votes = Votes::parse(&output.text(), &node.name);
     // A question that failed is no answer: without witnesses is what the inventory says.
     if output.success() && votes.total >= operation.cluster.ha.witnesses.len().min(1) {

@@ -24,7 +24,7 @@ use crate::playbook::{self, Playbook};
 use crate::remote::{Exit, Output, Request as Command};
 use crate::report;
 use crate::step::{self, ClusterState, RunOptions};
-use crate::workflow::change::{acceptable, refuse_closed, show_gates};
+use crate::workflow::change::{acceptable, preview, refuse_closed, show_gates};
 use crate::workflow::nodes::master;
 use crate::workflow::observe::{ClusterSnapshot, first_look, look};
 use crate::workflow::operation::Operation;
@@ -106,7 +106,13 @@ pub fn switchover(context: &Context, request: &Request) -> Result<()> {
     let forecast = receipt::forecast(&operation.receipts(), seen.report.master_report());
     let plan = plan(&playbook, way, &seen)?;
     if request.change.dry_run {
-        return dry_run(context, &operation, way, (&gates, &accept), &plan, &forecast);
+        let document =
+            |plan: Value| json!({ "from": way.from.name, "to": way.to.name, "gates": gates, "forecast": forecast, "plan": plan });
+        preview(&operation, &gates, &plan, false, document);
+        if !context.json() {
+            report::data(&forecast);
+        }
+        return refuse_closed(&operation, &gates, &accept);
     }
     show_gates(&operation, &gates);
     refuse_closed(&operation, &gates, &accept)?;
@@ -267,26 +273,6 @@ pub fn plan(playbook: &Playbook, way: Direction, seen: &ClusterSnapshot) -> Resu
     let hosts = Some([way.from.name.clone(), way.to.name.clone()].into());
     let scope = Scope { hosts, ..Scope::default() };
     plan::plan(playbook, way.cluster, &seen.state, &scope, &RunOptions::default())
-}
-
-fn dry_run(
-    context: &Context,
-    operation: &Operation,
-    way: Direction,
-    (gates, accept): (&[Answer], &[String]),
-    plan: &Plan,
-    forecast: &str,
-) -> Result<()> {
-    if context.json() {
-        let plan = report::plan::json(plan, false, &operation.masker);
-        let all = json!({ "from": way.from.name, "to": way.to.name, "gates": gates, "forecast": forecast, "plan": plan });
-        report::json(&all);
-    } else {
-        report::data(&report::gate::answers("Pre-checks", gates, context.color));
-        report::data(&operation.text(plan, false));
-        report::data(forecast);
-    }
-    refuse_closed(operation, gates, accept)
 }
 
 fn print_result(context: &Context, operation: &Operation, way: Direction, end: End, checks: &[Answer], receipt: Option<&Receipt>) {

@@ -13,7 +13,7 @@ use crate::playbook::plan::{Plan, Scope};
 use crate::report;
 use crate::step::moosefs::unmount::UnmountRequest;
 use crate::step::{ClusterState, RunOptions, facts_of};
-use crate::workflow::mounts::{refuse_held, until};
+use crate::workflow::mounts::until;
 use crate::workflow::observe;
 use crate::workflow::operation::Operation;
 use crate::workflow::{change, outcome};
@@ -66,7 +66,7 @@ pub fn umount(context: &Context, args: &UmountArgs) -> Result<()> {
     if args.change.dry_run {
         return change::dry_run(&operation, &job.plan, false);
     }
-    refuse_held(&operation, &job.plan)?;
+    change::refuse_any(&operation, &job.plan)?;
     let (acted, size) = (!job.plan.is_empty(), change::size(&job.plan));
     let held = holders(&job.plan, &job.state, &paths);
     let results = change::carry_out(&mut operation, job, false, args.change.yes, &size)?;

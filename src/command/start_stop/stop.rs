@@ -1,6 +1,6 @@
 //! `mfsctl stop`.
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::StopArgs;
 use super::busy::busy;
@@ -61,9 +61,15 @@ pub fn stop(context: &Context, args: &StopArgs, asked: Command) -> Result<()> {
     let job = Job::new("stop", &cluster, what.scope(stages, &without), options, seen.state.clone())?;
     let blockers = blockers(&mut operation, &playbook, &what, &seen, &job.plan, args.lazy);
     if args.change.dry_run {
-        return dry_run(&operation, (args, asked), &what, &blockers, &job.plan);
+        let Blockers { gates, judgement, busy, .. } = &blockers;
+        let safe = judgement.as_ref().is_none_or(|j| j.verdict == Verdict::Safe);
+        let document = |plan: Value| json!({ "gates": gates, "safe": safe, "ok_to_stop": judgement, "busy": busy, "plan": plan });
+        change::preview(&operation, gates, &job.plan, false, document);
     }
     refuse(context, asked, args.accept.as_deref(), &what, &blockers)?;
+    if args.change.dry_run {
+        return Ok(());
+    }
     let served = stops_master(&cluster, &seen, &job.plan);
     let question = format!("stop {}: {} actions", what.name, job.plan.len());
     let results = change::carry_out(&mut operation, job, false, args.change.yes, &question)?;
@@ -149,20 +155,4 @@ pub fn refuse(context: &Context, asked: Command, accept: Option<&str>, what: &Se
         error = error.hint(format!("{name}: {fix}"));
     }
     Err(error.hint(format!("to do it anyway: --unsafe {}", what.name)))
-}
-
-fn dry_run(operation: &Operation, (args, asked): (&StopArgs, Command), what: &Selection, blockers: &Blockers, plan: &Plan) -> Result<()> {
-    let context = operation.context;
-    if context.json() {
-        let plan = report::plan::json(plan, false, &operation.masker);
-        let safe = blockers.judgement.as_ref().is_none_or(|j| j.verdict == Verdict::Safe);
-        let all = json!({ "gates": blockers.gates, "safe": safe, "ok_to_stop": blockers.judgement, "busy": blockers.busy, "plan": plan });
-        report::json(&all);
-    } else {
-        if !blockers.gates.is_empty() {
-            report::data(&report::gate::answers("Pre-checks", &blockers.gates, context.color));
-        }
-        report::data(&operation.text(plan, false));
-    }
-    refuse(context, asked, args.accept.as_deref(), what, blockers)
 }

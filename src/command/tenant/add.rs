@@ -19,7 +19,7 @@ use crate::step::RunOptions;
 use crate::step::moosefs::tenant::{distrust_stamp, is_so, wanted_mode};
 use crate::workflow::copies::refuse_fewer;
 use crate::workflow::files;
-use crate::workflow::mounts::{refuse_held, refuse_renamed, until};
+use crate::workflow::mounts::{refuse_renamed, until};
 use crate::workflow::observe::{self, ClusterSnapshot};
 use crate::workflow::{change, outcome};
 
@@ -183,7 +183,7 @@ pub fn add(context: &Context, args: &AddArgs) -> Result<()> {
     if args.change.dry_run {
         return change::dry_run(&operation, plan, true);
     }
-    refuse_held(&operation, plan)?;
+    change::refuse_any(&operation, plan)?;
     let acted = draft.is_some() || !plan.is_empty();
     if acted {
         report::say(&operation.text(plan, false));

@@ -14,7 +14,7 @@ use crate::playbook::plan::{self, Scope};
 use crate::report;
 use crate::step::RunOptions;
 use crate::step::moosefs::unmount::UnmountRequest;
-use crate::workflow::mounts::{refuse_held, until};
+use crate::workflow::mounts::until;
 use crate::workflow::observe;
 use crate::workflow::operation::Operation;
 use crate::workflow::{change, outcome};
@@ -87,7 +87,7 @@ pub fn remove(context: &Context, args: &RemoveArgs) -> Result<()> {
     if args.dry_run {
         return change::dry_run(&operation, &plan, false);
     }
-    refuse_held(&operation, &plan)?;
+    change::refuse_any(&operation, &plan)?;
     report::say(&operation.text(&plan, false));
     ask(&mut operation, args, &tenant)?;
     operation.begin()?;
