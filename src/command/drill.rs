@@ -17,7 +17,7 @@ use crate::engine::run::{self, Results};
 use crate::error::{Error, Kind, Result};
 use crate::fact::journal::Drill;
 use crate::health::ClusterReport;
-use crate::health::gate::{self, Answer};
+use crate::health::gate::Answer;
 use crate::health::repair::way_to_whole;
 use crate::health::view::whys;
 use crate::inventory::model::Role;
@@ -26,9 +26,8 @@ use crate::report;
 use crate::workflow::change::refuse_closed;
 use crate::workflow::observe::{ClusterSnapshot, begin, look};
 use crate::workflow::operation::Operation;
-use crate::workflow::switchover::Direction;
 use crate::workflow::switchover::receipt::forecast;
-use crate::workflow::switchover::{self, Moved, StopOnDrop};
+use crate::workflow::switchover::{Direction, Moved, StopOnDrop, carry_out};
 
 /// Longest time the node that gave the service away gets to be a standby again: a server's restart and a resync.
 const READY_WITHIN: Duration = Duration::from_secs(1800);
@@ -94,7 +93,7 @@ pub fn run(context: &Context, args: &Args) -> Result<()> {
     let connector = context.connector();
     let (mut operation, seen) = begin(context, &cluster, "drill", args.change.dry_run)?;
     let way = Direction::away(&cluster, &seen.state);
-    let gates = gate::ask(&playbook.gates, &way.gate_context(&seen));
+    let gates = way.ask(&playbook.gates, &seen);
     let writer = writer::place(&cluster, &seen.state);
     let words = question(&operation, way, &seen, args.crash, writer.as_ref());
     if args.change.dry_run && context.json() {
@@ -128,7 +127,7 @@ pub fn run(context: &Context, args: &Args) -> Result<()> {
         (ended, client.and_then(|c| c.join().ok()))
     });
     state.drill.client = client;
-    end(context, &mut operation, &state, ended)
+    end(&mut operation, &state, ended)
 }
 
 /// The pre-checks are those of a planned move, which needs no votes; a standby whose peer is gone does.
@@ -169,19 +168,14 @@ fn question(operation: &Operation, way: Direction, seen: &ClusterSnapshot, crash
     )
 }
 
-fn planned(operation: &mut Operation, playbook: &Playbook, way: Direction, seen: &ClusterSnapshot) -> Result<Moved> {
-    let plan = switchover::plan(playbook, way, seen)?;
-    Ok(switchover::carry_out(operation, playbook, way, &plan, seen))
-}
-
 impl DrillState {
     /// The two moves; where the first does not end as wanted there is no second.
     fn there_and_back(&mut self, operation: &mut Operation, playbook: &Playbook, way: Direction, seen: &ClusterSnapshot) -> Result<()> {
-        let first = if self.drill.crash { crash::fall(operation, way, seen) } else { planned(operation, playbook, way, seen) };
+        let first = if self.drill.crash { crash::fall(operation, way, seen) } else { carry_out(operation, playbook, way, seen) };
         self.add(first?, way)?;
         let back = way.back();
         let seen = ready(operation, playbook, back)?;
-        let second = planned(operation, playbook, back, &seen)?;
+        let second = carry_out(operation, playbook, back, &seen)?;
         self.add(second, back)
     }
 
@@ -204,7 +198,7 @@ fn ready(operation: &mut Operation, playbook: &Playbook, back: Direction) -> Res
     let mut said = String::new();
     loop {
         let seen = look(operation);
-        let gates = gate::ask(&playbook.gates, &back.gate_context(&seen));
+        let gates = back.ask(&playbook.gates, &seen);
         let Some(closed) = gates.iter().find(|g| !g.passed) else { return Ok(seen) };
         let why = format!("{}: {}", closed.name, closed.measured);
         if operation.interrupt.requested() || Instant::now() > end {
@@ -221,7 +215,7 @@ fn ready(operation: &mut Operation, playbook: &Playbook, back: Direction) -> Res
 }
 
 /// Keeps the result, tells it, and judges what the client saw.
-fn end(context: &Context, operation: &mut Operation, state: &DrillState, ended: Result<()>) -> Result<()> {
+fn end(operation: &mut Operation, state: &DrillState, ended: Result<()>) -> Result<()> {
     let DrillState { drill, checks, hosts } = state;
     let missing = drill.client.as_ref().map_or(0, |c| c.missing);
     let ended = match ended {
@@ -232,11 +226,11 @@ fn end(context: &Context, operation: &mut Operation, state: &DrillState, ended: 
     // The history has spaces in its words.
     let result = ended.as_ref().err().map_or("done".to_owned(), |error| error.kind.word().replace('-', " "));
     operation.end_drill(&result, hosts, drill);
-    if context.json() {
+    if operation.context.json() {
         let seconds = operation.seconds();
         report::json(&json!({ "run": operation.run_id, "result": result, "seconds": seconds, "checks": checks, "drill": drill }));
     } else {
-        report::data(&report::drill::text(drill, checks, context.color));
+        report::data(&report::drill::text(drill, checks, operation.context.color));
     }
     ended
 }

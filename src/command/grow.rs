@@ -11,7 +11,6 @@ use crate::engine::run::{self, Results};
 use crate::error::{Error, Kind, Result};
 use crate::fact::growth::{self, Layers};
 use crate::fact::{HostFacts, block, capability};
-use crate::health::gate;
 use crate::inventory::model::{Cluster, Node, Role};
 use crate::inventory::unit;
 use crate::playbook::plan::{self, Plan, Scope};
@@ -74,9 +73,9 @@ pub fn run(context: &Context, args: &Args) -> Result<()> {
     let request = request(&cluster, args)?;
     let playbook = playbook::embedded("grow")?;
     let mut operation = Operation::new(context, &cluster)?;
-    let (seen, layers) = look(&mut operation, &request, !args.change.dry_run)?;
+    let (seen, layers) = look(&mut operation, &request, args.change.dry_run)?;
     let way = Direction::away(&cluster, &seen.state);
-    let gates = gate::ask(&playbook.gates, &way.gate_context(&seen));
+    let gates = way.ask(&playbook.gates, &seen);
     let bytes = target(way, &seen.state, &request, &layers)?;
     let plan = planned(&playbook, &cluster, &seen, &request, &layers, bytes)?;
     refuse_refused(&operation, &[&plan])?;
@@ -127,8 +126,7 @@ fn planned(
 ) -> Result<Plan> {
     let growing = Growing { bytes, disks: request.disks.clone(), layers: layers.clone() };
     let options = RunOptions { growing: Some(growing), ..RunOptions::default() };
-    let scope = Scope { hosts: Some(cluster.names(Role::Master)), ..Scope::default() };
-    plan::plan(playbook, cluster, &seen.state, &scope, &options)
+    plan::plan(playbook, cluster, &seen.state, &Scope::of(cluster.names(Role::Master), &[]), &options)
 }
 
 /// What the flags ask for.
@@ -164,9 +162,9 @@ fn request(cluster: &Cluster, args: &Args) -> Result<GrowRequest> {
 }
 
 /// Looks at every node, at the sizes on both masters, and at the disks to be added.
-fn look(operation: &mut Operation, request: &GrowRequest, lock: bool) -> Result<(ClusterSnapshot, BTreeMap<String, Layers>)> {
+fn look(operation: &mut Operation, request: &GrowRequest, unlocked: bool) -> Result<(ClusterSnapshot, BTreeMap<String, Layers>)> {
     let cluster = operation.cluster;
-    let mut seen = first_look(operation, "grow", !lock)?;
+    let mut seen = first_look(operation, "grow", unlocked)?;
     let masters = cluster.names(Role::Master);
     let asked = operation.fleet.ask(&masters, |node, transport| {
         let mut questions: Vec<_> = growth::ask(cluster, node).into_iter().collect();
@@ -239,27 +237,21 @@ fn print_result(context: &Context, cluster: &Cluster, result: &str, bytes: u64, 
 
 /// Looks and plans again; it is done when nothing is left to do.
 fn conclude(operation: &mut Operation, playbook: &Playbook, request: &GrowRequest, bytes: u64, results: &Results) -> Result<()> {
-    let seen = look(operation, request, false);
+    let seen = look(operation, request, true);
     if operation.interrupt.requested() {
         return Err(interrupted());
     }
-    let stopped = run::stopped(results);
-    let incomplete = |why: String| Err(unfinished(operation, &why));
-    let (seen, layers) = match seen {
-        Ok(seen) => seen,
-        Err(error) => return incomplete(format!("{}\n{}", stopped.join("\n"), error.message)),
-    };
-    let cluster = operation.cluster;
+    let (cluster, mut left) = (operation.cluster, run::stopped(results));
+    let (seen, layers) = seen.map_err(|error| unfinished(operation, &format!("{}\n{}", left.join("\n"), error.message)))?;
     let plan = planned(playbook, cluster, &seen, request, &layers, bytes)?;
-    let sync = gate::ask(&["replication-in-sync".to_owned()], &Direction::away(cluster, &seen.state).gate_context(&seen));
-    let mut left = stopped;
+    let sync = Direction::away(cluster, &seen.state).ask(&["replication-in-sync".to_owned()], &seen);
     for host in &plan.hosts {
         left.extend(refusal(host));
         left.extend(host.actions().map(|action| format!("{}: not seen to be done: {}", host.node, action.title)));
     }
     left.extend(sync.iter().filter(|g| !g.passed).map(|g| format!("{}: {}", g.name, g.measured)));
     if !left.is_empty() {
-        return incomplete(left.join("\n"));
+        return Err(unfinished(operation, &left.join("\n")));
     }
     print_result(operation.context, cluster, "done", bytes, &layers);
     report::say(&format!(

@@ -12,10 +12,11 @@ use serde_json::{Value, json};
 
 use crate::cli::Change;
 use crate::context::Context;
+use crate::engine::act::act;
 use crate::engine::error::ActError;
+use crate::engine::event::{Event, EventKind};
 use crate::error::{Error, Kind, Result};
 use crate::fact::ha_report::Tried;
-use crate::fact::journal::Receipt;
 use crate::health::gate::{self, Answer, GateContext};
 use crate::inventory::layout::takeover::HA_SCRIPT;
 use crate::inventory::model::{Cluster, Node, Role};
@@ -60,6 +61,16 @@ impl<'a> Direction<'a> {
     pub fn gate_context(self, seen: &'a ClusterSnapshot) -> GateContext<'a> {
         GateContext { cluster: self.cluster, report: &seen.report, state: &seen.state, from: self.from, to: self.to }
     }
+
+    /// Asks the named pre-checks.
+    pub fn ask(self, gates: &[String], seen: &ClusterSnapshot) -> Vec<Answer> {
+        gate::ask(gates, &self.gate_context(seen))
+    }
+
+    /// Asks the named checks: how it was before, and is now.
+    pub fn verify(self, checks: &[String], before: &ClusterSnapshot, now: &ClusterSnapshot) -> Vec<Answer> {
+        gate::verify(checks, &self.gate_context(before), &self.gate_context(now))
+    }
 }
 
 #[derive(Default)]
@@ -80,6 +91,12 @@ pub struct Request {
     pub change: Change,
 }
 
+/// The switchover in the middle of another command, which has asked already. It takes the operator lock for itself.
+pub fn part_of(context: &Context, what: &'static str, to: &Node, besides: &'static [&'static str]) -> Result<()> {
+    let (to, change) = (Some(to.name.clone()), Change { dry_run: false, yes: true });
+    switchover(context, &Request { what, to, wait: true, besides, accept: Vec::new(), part: true, change })
+}
+
 pub fn switchover(context: &Context, request: &Request) -> Result<()> {
     acceptable(&request.accept, MAY_FAIL)?;
     let cluster = context.cluster()?;
@@ -94,9 +111,9 @@ pub fn switchover(context: &Context, request: &Request) -> Result<()> {
         try_configuration(&mut operation, way, &mut seen);
     }
     if step::is_primary(&cluster, &seen.state, &way.to.name) {
-        return already(context, &mut operation, request, way, &seen);
+        return already(&mut operation, request, way, &seen);
     }
-    let accept = accepted(request, &way.gate_context(&seen));
+    let accept: Vec<String> = request.accept.iter().filter(|name| may_fail(name, way, &seen)).cloned().collect();
     let mut gates = asked(&playbook, request, way, &seen);
     if request.wait && only_resync(&gates, &accept) {
         wait_for_sync(&mut operation, way)?;
@@ -104,11 +121,10 @@ pub fn switchover(context: &Context, request: &Request) -> Result<()> {
         gates = asked(&playbook, request, way, &seen);
     }
     let forecast = receipt::forecast(&operation.receipts(), seen.report.master_report());
-    let plan = plan(&playbook, way, &seen)?;
     if request.change.dry_run {
         let document =
             |plan: Value| json!({ "from": way.from.name, "to": way.to.name, "gates": gates, "forecast": forecast, "plan": plan });
-        preview(&operation, &gates, &plan, false, document);
+        preview(&operation, &gates, &plan(&playbook, way, &seen)?, false, document);
         if !context.json() {
             report::data(&forecast);
         }
@@ -120,28 +136,23 @@ pub fn switchover(context: &Context, request: &Request) -> Result<()> {
     operation.confirm(request.change.yes, &question)?;
     operation.begin()?;
     operation.fleet.leave_unknown(&seen.state, |node| !node.is(Role::Master));
-    let moved = carry_out(&mut operation, &playbook, way, &plan, &seen);
+    let moved = carry_out(&mut operation, &playbook, way, &seen)?;
     operation.end_as(moved.end.word(), &moved.results, moved.receipt.clone());
     if !(context.json() && request.part) {
-        print_result(context, &operation, way, moved.end, &moved.checks, moved.receipt.as_ref());
+        print_result(&operation, way, &moved);
     }
     moved.judged(way)
 }
 
 /// Whether a pre-check that is not passed may be accepted.
-fn may_fail(name: &str, gate_context: &GateContext) -> bool {
-    MAY_FAIL.contains(&name) && (name != SAME_VERSIONS || gate::can_take_over(gate_context))
-}
-
-fn accepted(request: &Request, gate_context: &GateContext) -> Vec<String> {
-    request.accept.iter().filter(|name| may_fail(name, gate_context)).cloned().collect()
+fn may_fail(name: &str, way: Direction, seen: &ClusterSnapshot) -> bool {
+    MAY_FAIL.contains(&name) && (name != SAME_VERSIONS || gate::can_take_over(&way.gate_context(seen)))
 }
 
 /// The pre-checks; the advice of one that may fail names the way past it.
 fn asked(playbook: &Playbook, request: &Request, way: Direction, seen: &ClusterSnapshot) -> Vec<Answer> {
-    let gate_context = way.gate_context(seen);
-    let mut gates = gate::ask(&playbook.gates, &gate_context);
-    for gate in gates.iter_mut().filter(|g| !g.passed && !request.part && may_fail(g.name, &gate_context)) {
+    let mut gates = way.ask(&playbook.gates, seen);
+    for gate in gates.iter_mut().filter(|g| !g.passed && !request.part && may_fail(g.name, way, seen)) {
         gate.fix += &format!("; if that cannot be done now, add `--accept {}`", gate.name);
     }
     gates
@@ -176,14 +187,12 @@ fn try_configuration(operation: &mut Operation, way: Direction, seen: &mut Clust
 }
 
 /// A switchover that was begun goes on by itself: while it is between the two nodes nothing can be judged.
-fn until_it_rests(operation: &mut Operation, way: Direction, seen: ClusterSnapshot) -> ClusterSnapshot {
+fn until_it_rests(operation: &mut Operation, way: Direction, mut seen: ClusterSnapshot) -> ClusterSnapshot {
     let end = Instant::now() + way.cluster.ha.stop_wait + way.cluster.ha.promote_wait + BACK_WITHIN;
     let serves = ["one-active".to_owned(), "master-answers".to_owned()];
-    let mut seen = seen;
     let mut told = false;
     while begun(&seen, way.from) || begun(&seen, way.to) {
-        let rests = step::is_primary(way.cluster, &seen.state, &way.to.name)
-            || gate::ask(&serves, &way.gate_context(&seen)).iter().all(|g| g.passed);
+        let rests = step::is_primary(way.cluster, &seen.state, &way.to.name) || way.ask(&serves, &seen).iter().all(|g| g.passed);
         if rests || operation.interrupt.requested() || Instant::now() > end {
             break;
         }
@@ -203,10 +212,10 @@ fn begun(seen: &ClusterSnapshot, node: &Node) -> bool {
 }
 
 /// The target is Primary: nothing is to be moved, but an earlier switchover may want to be seen to its end.
-fn already(context: &Context, operation: &mut Operation, request: &Request, way: Direction, seen: &ClusterSnapshot) -> Result<()> {
+fn already(operation: &mut Operation, request: &Request, way: Direction, seen: &ClusterSnapshot) -> Result<()> {
     let checks = ["one-master-answers", "target-is-active", "old-master-inactive", "chunkservers-back", "replication-in-sync-again"]
         .map(str::to_owned);
-    let mut answers = gate::verify(&checks, &way.gate_context(seen), &way.gate_context(seen));
+    let mut answers = way.verify(&checks, seen, seen);
     let unfinished = begun(seen, way.from) || begun(seen, way.to);
     if unfinished && !request.change.dry_run {
         if answers.iter().any(|a| !a.passed) {
@@ -217,12 +226,12 @@ fn already(context: &Context, operation: &mut Operation, request: &Request, way:
         let seen_to_its_end = !operation.interrupt.requested();
         for node in [way.from, way.to].into_iter().filter(|n| seen_to_its_end && begun(seen, n)) {
             let forget = Command::new([HA_SCRIPT, "unyield"]).within(Duration::from_secs(30));
-            if let Some(Err(error)) = operation.fleet.slot(&node.name).open().map(|t| t.run(&forget)) {
+            if let Some(Err(error)) = operation.fleet.run(&node.name, &forget) {
                 operation.monitor.note(&format!("warning: {error}"));
             }
         }
     }
-    let passed = answers.iter().all(|a| a.passed);
+    let (context, passed) = (operation.context, answers.iter().all(|a| a.passed));
     let result = match (passed, unfinished) {
         (false, _) => "incomplete",
         (true, true) => "done",
@@ -253,15 +262,12 @@ fn only_resync(gates: &[Answer], accept: &[String]) -> bool {
 fn wait_for_sync(operation: &mut Operation, way: Direction) -> Result<()> {
     let action = step::storage::drbd::wait_in_sync(way.cluster, "synchronise");
     let (monitor, interrupt) = (&operation.monitor, &operation.interrupt);
-    let title = action.title.clone();
-    let node = way.from.name.clone();
-    let progress = |progress| {
-        let what = crate::engine::event::EventKind::Progress { title: title.clone(), progress };
-        monitor.show(&crate::engine::event::Event { node: node.clone(), what });
-    };
-    let waited = operation.fleet.one(&node, |slot| {
+    let node = &way.from.name;
+    let progress =
+        |progress| monitor.show(&Event { node: node.clone(), what: EventKind::Progress { title: action.title.clone(), progress } });
+    let waited = operation.fleet.one(node, |slot| {
         let transport = slot.open().ok_or_else(|| Error::failed(format!("{node}: no connection")))?;
-        crate::engine::act::act(&action, transport, interrupt, &progress).map(drop).map_err(|error| match error {
+        act(&action, transport, interrupt, &progress).map(drop).map_err(|error| match error {
             ActError::Interrupted => Error::new(Kind::Interrupted, "stopped by the operator, nothing was changed"),
             error => Error::new(Kind::Refused, format!("{node}: {}: {error}; nothing was changed", action.title)),
         })
@@ -269,13 +275,13 @@ fn wait_for_sync(operation: &mut Operation, way: Direction) -> Result<()> {
     waited.unwrap_or(Ok(()))
 }
 
-pub fn plan(playbook: &Playbook, way: Direction, seen: &ClusterSnapshot) -> Result<Plan> {
-    let hosts = Some([way.from.name.clone(), way.to.name.clone()].into());
-    let scope = Scope { hosts, ..Scope::default() };
+fn plan(playbook: &Playbook, way: Direction, seen: &ClusterSnapshot) -> Result<Plan> {
+    let scope = Scope::of([way.from.name.clone(), way.to.name.clone()], &[]);
     plan::plan(playbook, way.cluster, &seen.state, &scope, &RunOptions::default())
 }
 
-fn print_result(context: &Context, operation: &Operation, way: Direction, end: End, checks: &[Answer], receipt: Option<&Receipt>) {
+fn print_result(operation: &Operation, way: Direction, moved: &Moved) {
+    let (context, Moved { end, checks, receipt, .. }) = (operation.context, moved);
     if context.json() {
         let value: Value = json!({
             "run": operation.run_id, "result": end.word(), "from": way.from.name, "to": way.to.name, "seconds": operation.seconds(),
@@ -283,7 +289,7 @@ fn print_result(context: &Context, operation: &Operation, way: Direction, end: E
         });
         return report::json(&value);
     }
-    if end != End::RolledBack {
+    if *end != End::RolledBack {
         report::data(&report::gate::answers("Checks", checks, context.color));
     }
     if let Some(receipt) = receipt {

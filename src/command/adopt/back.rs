@@ -1,7 +1,7 @@
 //! The way back from an adoption, open until the service was moved.
 
 use super::{Args, options};
-use crate::engine::run::{self, HostResult, Results};
+use crate::engine::run::{self, Results};
 use crate::error::{Error, Kind, Result};
 use crate::fact::adoption::{Stage, stage};
 use crate::health::adoption::Left;
@@ -42,11 +42,10 @@ pub fn undo(operation: &mut Operation, args: &Args, left: Left, state: &ClusterS
 
 /// Undoes the preparation, whichever run began it: of the masters first where the service is, so that it is elected again.
 pub fn put_back(operation: &mut Operation, plan: &Plan, from: &Node, to: &Node) -> Results {
-    let begun = |stage: &str| HostResult::done(vec![(stage.to_owned(), String::new())]);
-    let chunkservers = operation.cluster.with_role(Role::Chunkserver).map(|node| (node.name.clone(), begun("retry")));
-    let mut results: Results = chunkservers.collect();
-    for (node, stage) in [(from, "serving"), (to, "standby")] {
-        run::add(&mut results, Results::from([(node.name.clone(), begun(stage))]));
+    let chunkservers = operation.cluster.with_role(Role::Chunkserver).map(|node| (node, "retry"));
+    let mut results = Results::new();
+    for (node, stage) in chunkservers.chain([(from, "serving"), (to, "standby")]) {
+        results.entry(node.name.clone()).or_default().done.push((stage.to_owned(), String::new()));
     }
     operation.undo(plan, &results)
 }

@@ -33,10 +33,10 @@ pub fn write(context: &Context, hosts: &[String], name: &str, path: &Path) -> Re
     handmade::judge(&draft, &machines, &mut remarks);
     let text = render::inventory(&draft, [&secret(), &secret()]);
     let shown = path.display().to_string();
+    let stops: Vec<Remark> = remarks.0.iter().filter(|r| r.weight == Weight::Stops).cloned().collect();
     // What cannot stand in an inventory is named with its place there.
     let loaded = parse_text(&shown, &text).map_err(|errors| {
         // They often say what the errors come from.
-        let stops: Vec<Remark> = remarks.0.iter().filter(|r| r.weight == Weight::Stops).cloned().collect();
         if !stops.is_empty() {
             report::say(report::adopt::remarks(&stops).trim_end());
         }
@@ -50,9 +50,8 @@ pub fn write(context: &Context, hosts: &[String], name: &str, path: &Path) -> Re
         report::data(report::adopt::remarks(&remarks.0).trim_end());
     }
     loaded.warnings.iter().for_each(|warning| report::say(&warning.to_string()));
-    let stops = remarks.0.iter().filter(|r| r.weight == Weight::Stops).count();
     report::say(&format!("\nwrote {shown} (mode 0600, it has the cluster's secrets); nothing on the machines was changed"));
-    report::say(&match stops {
+    report::say(&match stops.len() {
         0 => format!("next: `mfsctl -i {} adopt --dry-run` shows how it is taken over", quote(&shown)),
         _ => "next: correct what is listed first, then run this again with a new file".to_owned(),
     });

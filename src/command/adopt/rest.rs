@@ -6,7 +6,6 @@ use super::options;
 use crate::engine::converge::Job;
 use crate::engine::run::{self, Results};
 use crate::error::Result;
-use crate::health::gate;
 use crate::inventory::model::Role;
 use crate::playbook::plan::Scope;
 use crate::workflow::observe::{ClusterSnapshot, look, look_until};
@@ -48,11 +47,10 @@ fn chunkservers(operation: &mut Operation, results: &mut Results) -> Result<Vec<
 
 /// Waits until all chunkservers of before are connected and no more chunks are missing; gives what is not so.
 fn until_whole(operation: &mut Operation, before: &ClusterSnapshot) -> Option<String> {
-    let cluster = operation.cluster;
-    let way = Direction::away(cluster, &before.state);
+    let way = Direction::away(operation.cluster, &before.state);
     let checks = ["chunkservers-back", "chunks-not-worse"].map(str::to_owned);
     look_until(operation, BACK_WITHIN, |now| {
-        let answers = gate::verify(&checks, &way.gate_context(before), &way.gate_context(now));
+        let answers = way.verify(&checks, before, now);
         let open = answers.iter().find(|answer| !answer.passed);
         (open.is_none(), open.map(|open| format!("{}: {} (wanted: {})", open.name, open.measured, open.wanted)))
     })

@@ -12,7 +12,6 @@ use crate::engine::run::{self, Results};
 use crate::error::{Error, Kind, Result};
 use crate::fact::journal::Receipt;
 use crate::health::adoption::{self, Left};
-use crate::health::gate;
 use crate::health::handmade;
 use crate::inventory::layout::takeover::HA_SCRIPT;
 use crate::inventory::model::Node;
@@ -172,8 +171,7 @@ fn move_service(operation: &mut Operation, way: Direction, moves_metadata: bool,
         part.gates.retain(|gate| gate != "same-configuration");
     }
     let seen = ready(operation, &part, way, results)?;
-    let plan = switchover::plan(&part, way, &seen)?;
-    Ok(switchover::carry_out(operation, &part, way, &plan, &seen))
+    switchover::carry_out(operation, &part, way, &seen)
 }
 
 /// Waits until the standby may take over.
@@ -182,7 +180,7 @@ fn ready(operation: &mut Operation, playbook: &Playbook, way: Direction, results
     let mut said = String::new();
     loop {
         let seen = look(operation);
-        let gates = gate::ask(&playbook.gates, &way.gate_context(&seen));
+        let gates = way.ask(&playbook.gates, &seen);
         let closed = gates.iter().find(|g| !g.passed).map(|g| (format!("{}: {}", g.name, g.measured), g.fix.clone()));
         let Some((why, fix)) = closed.or_else(|| unproven(operation, way.to)) else { return Ok(seen) };
         if operation.interrupt.requested() || Instant::now() > end {
@@ -203,7 +201,7 @@ fn ready(operation: &mut Operation, playbook: &Playbook, way: Direction, results
 /// What the standby itself finds lacking; it looks now, not within the next minute.
 fn unproven(operation: &mut Operation, standby: &Node) -> Option<(String, String)> {
     let prove = Request::new([HA_SCRIPT, "prove"]).within(Duration::from_secs(60));
-    let why = match operation.fleet.slot(&standby.name).open().map(|transport| transport.run(&prove)) {
+    let why = match operation.fleet.run(&standby.name, &prove) {
         Some(Ok(output)) if output.success() => return None,
         Some(Ok(output)) => output.text().trim().to_owned(),
         Some(Err(error)) => error.to_string(),

@@ -21,16 +21,15 @@ const CHECKS: [&str; 6] =
 pub fn fall(operation: &mut Operation, way: Direction, before: &ClusterSnapshot) -> Result<Moved> {
     let began = Instant::now();
     let node = &way.from.name;
-    let slot = operation.fleet.slot(node);
-    let transport = slot.open().ok_or_else(|| Error::failed(format!("{node}: no connection")))?;
-    let told = transport.run(&Request::new(["sh", "-c", FALL]).within(Duration::from_secs(20)))?;
+    let told = operation.fleet.run(node, &Request::new(["sh", "-c", FALL]).within(Duration::from_secs(20)));
+    let told = told.ok_or_else(|| Error::failed(format!("{node}: no connection")))??;
     if !told.success() {
         return Err(Error::failed(format!("{node}: it cannot restart itself by sysrq: {}", told.error_text().trim())));
     }
-    slot.close();
+    operation.fleet.slot(node).close();
     operation.monitor.note(&format!("{node} restarts at once; waiting for {}", way.to.name));
-    let ((end, why, checks), gap) = measured(operation, way.cluster, before, |operation| taken_over(operation, way, before));
-    let receipt = (end == End::Done).then(|| receipt::receipt(&mut operation.fleet, (node, &way.to.name), began, gap, &before.report));
+    let ((end, why, checks), gap) = measured(operation, before, |operation| taken_over(operation, way, before));
+    let receipt = (end == End::Done).then(|| receipt::receipt(&mut operation.fleet, way, began, gap, &before.report));
     let done = HostResult::done(vec![("drill".to_owned(), "restart at once, as after a power cut".to_owned())]);
     Ok(Moved { end, why, checks, receipt, results: Results::from([(node.clone(), done)]) })
 }

@@ -35,20 +35,18 @@ pub fn run(context: &Context, args: &Args) -> Result<()> {
         .map_err(|error| error.hint("the cluster itself was not touched"));
     let ended = match up {
         Ok(()) if interrupt.requested() => Err(Error::new(Kind::Interrupted, "stopped by the operator")),
-        Ok(()) => mfsctl(context, &twin, &tried.iter().map(String::as_str).collect::<Vec<_>>(), true),
+        Ok(()) => mfsctl(context, &twin, &tried, true),
         Err(error) => Err(error),
     };
     let down = mfsctl(context, &twin, &["lab", "--name", &name, "down"], false);
     ended.and(down.map_err(|error| error.hint(format!("`mfsctl lab --name {name} down` removes the twin"))))
 }
 
-fn tried(args: &Args) -> Vec<String> {
+fn tried(args: &Args) -> Vec<&str> {
     if !args.operation.is_empty() {
-        return args.operation.clone();
+        return args.operation.iter().map(String::as_str).collect();
     }
-    let mut words = vec!["drill".to_owned(), "--yes".to_owned()];
-    words.extend(args.crash.then(|| "--crash".to_owned()));
-    words
+    ["drill", "--yes"].into_iter().chain(args.crash.then_some("--crash")).collect()
 }
 
 /// Runs mfsctl itself; only what is tried may write to standard output.
@@ -67,16 +65,11 @@ fn mfsctl(context: &Context, inventory: &std::ffi::OsStr, words: &[&str], shown:
     }
     let what = format!("mfsctl {}", words.join(" "));
     let status = command.status().map_err(|e| Error::failed(format!("{what}: {e}")))?;
-    let kind = match status.code() {
-        Some(0) => return Ok(()),
-        Some(2) => Kind::Input,
-        Some(3) => Kind::Refused,
-        Some(4) => Kind::Incomplete,
-        Some(5) => Kind::Locked,
-        Some(6) => Kind::RolledBack,
-        Some(7) => Kind::Unknown,
-        Some(130) => Kind::Interrupted,
-        _ => Kind::Failed,
-    };
-    Err(Error::new(kind, format!("on the twin `{what}` ended with {status}")))
+    if status.success() {
+        return Ok(());
+    }
+    let message = format!("on the twin `{what}` ended with {status}");
+    let kinds = [Kind::Input, Kind::Refused, Kind::Incomplete, Kind::Locked, Kind::RolledBack, Kind::Unknown, Kind::Interrupted];
+    let same = kinds.into_iter().map(|kind| Error::new(kind, &message)).find(|error| status.code() == Some(i32::from(error.exit_code())));
+    Err(same.unwrap_or_else(|| Error::failed(message)))
 }

@@ -21,6 +21,7 @@ use crate::workflow::newest::votes;
 use crate::workflow::nodes::{master, the_masters};
 use crate::workflow::observe::{ClusterSnapshot, begin, look};
 use crate::workflow::operation::Operation;
+use crate::workflow::switchover::Direction;
 use crate::workflow::switchover::verdict::{End, serves};
 
 /// Longest time the taker gets to be seen as the active master after it said that it serves.
@@ -32,33 +33,33 @@ pub fn force(context: &Context, args: &Args) -> Result<()> {
     let (mut operation, seen) = begin(context, &cluster, "failover --force", args.change.dry_run)?;
     let node = taker(&cluster, args, named, &seen.state)?;
     let peer = cluster.peer(node);
+    let way = Direction { cluster: &cluster, from: peer, to: node };
     refuse_reachable(&cluster, peer, &seen)?;
     let facts = step::facts_of(&seen.state, &node.name);
     let drbd = facts.and_then(|f| f.drbd.resource(&cluster));
     if step::is_primary(&cluster, &seen.state, &node.name) && facts.is_some_and(|f| f.network.has(cluster.vip.address)) {
-        return active(&cluster, &seen, peer, node);
+        return active(way, &seen);
     }
     let votes = votes(&mut operation, node)?;
     let went_on = facts.is_some_and(|f| f.takeover.has_older_data());
     let mut judged = forced::judge(&node.name, &peer.name, drbd, went_on, &votes)
         .map_err(|(why, fix)| Error::new(Kind::Refused, format!("{why}; nothing was changed")).hint(fix))?;
-    judged
-        .known
-        .extend(facts.and_then(|f| f.takeover.hold.as_ref()).map(|hold| format!("{} is {}; this ends it", node.name, hold.describe())));
+    let hold = facts.and_then(|f| f.takeover.hold.as_ref());
+    judged.known.extend(hold.map(|hold| format!("{} is {}; this ends it", node.name, hold.describe())));
     let plan = plan(&cluster, node, &judged);
-    show(context, args, &operation, node, peer, &judged, &plan);
+    show(&operation, args, node, peer, &judged, &plan);
     if args.change.dry_run {
         return Ok(());
     }
     consent(&mut operation, args, node, peer, &judged)?;
     operation.begin()?;
     operation.fleet.leave_unknown(&seen.state, |node| !node.is(Role::Master));
-    act(context, &mut operation, &cluster, node, peer, &plan)
+    act(&mut operation, way, &plan)
 }
 
 /// The node is Primary and has the address: nothing is to be taken over.
-fn active(cluster: &Cluster, seen: &ClusterSnapshot, peer: &Node, node: &Node) -> Result<()> {
-    let answers = serves(cluster, seen, peer, node);
+fn active(way: Direction, seen: &ClusterSnapshot) -> Result<()> {
+    let (node, answers) = (way.to, serves(way, seen));
     if answers.iter().all(|a| a.passed) {
         report::say(&format!("nothing to do: {} is active", node.name));
         return Ok(());
@@ -155,8 +156,8 @@ fn plan(cluster: &Cluster, node: &Node, judged: &Forced) -> Plan {
     Plan { playbook: "failover --force".to_owned(), stages: vec![stage], hosts, notes: Vec::new() }
 }
 
-fn show(context: &Context, args: &Args, operation: &Operation, node: &Node, peer: &Node, judged: &Forced, plan: &Plan) {
-    if context.json() {
+fn show(operation: &Operation, args: &Args, node: &Node, peer: &Node, judged: &Forced, plan: &Plan) {
+    if operation.context.json() {
         if args.change.dry_run {
             let plan = report::plan::json(plan, false, &operation.masker);
             report::json(&json!({ "to": node.name, "without": peer.name, "judgement": judged, "plan": plan }));
@@ -184,7 +185,8 @@ fn consent(operation: &mut Operation, args: &Args, node: &Node, peer: &Node, jud
     operation.confirm_typed(&peer.name, args.dead.as_deref(), "--dead", &what)
 }
 
-fn act(context: &Context, operation: &mut Operation, cluster: &Cluster, node: &Node, peer: &Node, plan: &Plan) -> Result<()> {
+fn act(operation: &mut Operation, way: Direction, plan: &Plan) -> Result<()> {
+    let Direction { cluster, from: peer, to: node } = way;
     let results = operation.run(plan);
     let stopped = results.values().find_map(|r| r.stopped.clone());
     let mut undone = false;
@@ -201,7 +203,7 @@ fn act(context: &Context, operation: &mut Operation, cluster: &Cluster, node: &N
     let begin = Instant::now();
     let (end, answers) = loop {
         let now = look(operation);
-        let answers = serves(cluster, &now, peer, node);
+        let answers = serves(way, &now);
         let facts = step::facts_of(&now.state, &node.name);
         let primary = facts.map(|_| step::is_primary(cluster, &now.state, &node.name));
         let end = end(primary, facts.is_some_and(|f| f.takeover.holding), &answers, undone);
@@ -212,7 +214,7 @@ fn act(context: &Context, operation: &mut Operation, cluster: &Cluster, node: &N
         std::thread::sleep(Duration::from_secs(1));
     };
     operation.end_as(end.word(), &results, None);
-    if context.json() {
+    if operation.context.json() {
         let value = json!({
             "run": operation.run_id, "result": end.word(), "to": node.name, "without": peer.name, "seconds": operation.seconds(), "checks": answers,
         });

@@ -10,7 +10,7 @@ use crate::context::Context;
 use crate::engine::converge::Job;
 use crate::engine::run::{Results, StopKind, Stopped, well};
 use crate::error::{Error, Result};
-use crate::health::gate::{self, Answer};
+use crate::health::gate::Answer;
 use crate::health::started;
 use crate::inventory::model::{Cluster, Role};
 use crate::playbook;
@@ -78,8 +78,7 @@ fn lack_chunkservers(results: &Results) -> bool {
 pub fn until_up(operation: &mut Operation, what: &Selection) -> Result<Vec<Answer>> {
     let (cluster, whole) = (operation.cluster, playbook::embedded("start")?.verify);
     Ok(look_until(operation, SEEN_WITHIN, |now| {
-        let gate_context = Direction::away(cluster, &now.state).gate_context(now);
-        let mut checks = if what.whole { gate::verify(&whole, &gate_context, &gate_context) } else { Vec::new() };
+        let mut checks = if what.whole { Direction::away(cluster, &now.state).verify(&whole, now, now) } else { Vec::new() };
         checks.extend(started::judge(&now.report, &what.nodes, &what.roles));
         (checks.iter().all(|c| c.passed), checks)
     }))

@@ -10,7 +10,7 @@ use crate::context::Context;
 use crate::engine::converge::Job;
 use crate::engine::run::well;
 use crate::error::{Error, Result};
-use crate::health::gate::{self, Answer};
+use crate::health::gate::Answer;
 use crate::health::ok_to_stop::{self, Judgement, StopRequest, Verdict};
 use crate::inventory::model::{Cluster, Role};
 use crate::playbook::plan::{HostPlan, Plan};
@@ -23,6 +23,7 @@ use crate::workflow::observe::{ClusterSnapshot, begin, look};
 use crate::workflow::operation::{self, Operation};
 use crate::workflow::switchover::Direction;
 
+#[derive(Default)]
 pub struct Blockers {
     gates: Vec<Answer>,
     judgement: Option<Judgement>,
@@ -75,8 +76,7 @@ pub fn stop(context: &Context, args: &StopArgs, asked: Command) -> Result<()> {
     let results = change::carry_out(&mut operation, job, false, args.change.yes, &question)?;
     let mut checks = Vec::new();
     if let Some(way) = served.filter(|_| well(&results)) {
-        let now = look(&mut operation);
-        checks = gate::verify(&playbook.verify, &way.gate_context(&seen), &way.gate_context(&now));
+        checks = way.verify(&playbook.verify, &seen, &look(&mut operation));
     }
     conclude(&mut operation, ("stop", &what.name), &results, &checks, None)
 }
@@ -99,13 +99,13 @@ pub fn blockers(
     lazy: bool,
 ) -> Blockers {
     let cluster = operation.cluster;
-    let mut blockers = Blockers { gates: Vec::new(), judgement: None, busy: Vec::new(), serves: None };
+    let mut blockers = Blockers::default();
     if plan.is_empty() {
         return blockers;
     }
     let served = stops_master(cluster, seen, plan);
     if let Some(way) = served {
-        blockers.gates = gate::ask(&playbook.gates, &way.gate_context(seen));
+        blockers.gates = way.ask(&playbook.gates, seen);
     }
     if !what.whole {
         let alone = cluster.with_role(Role::Master).any(|n| !what.nodes.contains(&n.name));
@@ -135,24 +135,19 @@ pub fn refuse(context: &Context, asked: Command, accept: Option<&str>, what: &Se
             _ => "end these programs, or detach the mounts under them with --lazy",
         }));
     }
-    let closed: Vec<&Answer> = blockers.gates.iter().filter(|g| !g.passed).collect();
-    let unsafe_ones: Vec<_> = blockers.judgement.iter().flat_map(Judgement::against).collect();
-    if closed.is_empty() && unsafe_ones.is_empty() {
+    let closed = blockers.gates.iter().filter(|g| !g.passed);
+    let against: Vec<&Answer> = closed.chain(blockers.judgement.iter().flat_map(Judgement::against)).collect();
+    if against.is_empty() {
         return Ok(());
     }
-    let mut lines: Vec<String> = closed.iter().map(|g| format!("{}: {} (wanted: {})", g.name, g.measured, g.wanted)).collect();
-    lines.extend(unsafe_ones.iter().map(|r| format!("{}: {} (wanted: {})", r.name, r.measured, r.wanted)));
+    let lines: String = against.iter().map(|a| format!("\n{}: {} (wanted: {})", a.name, a.measured, a.wanted)).collect();
     if accept.is_some() {
-        report::say(&format!("continuing although it is not safe:\n{}", lines.join("\n")));
+        report::say(&format!("continuing although it is not safe:{lines}"));
         return Ok(());
     }
     if let Some(judgement) = blockers.judgement.as_ref().filter(|_| !context.json()) {
         report::say(report::ok_to_stop::render(judgement, context.color).trim_end());
     }
-    let mut error = Error::refused(format!("\n{}", lines.join("\n")));
-    let fixes = closed.iter().map(|g| (g.name, &g.fix)).chain(unsafe_ones.iter().map(|r| (r.name, &r.fix)));
-    for (name, fix) in fixes {
-        error = error.hint(format!("{name}: {fix}"));
-    }
+    let error = against.iter().fold(Error::refused(lines), |error, a| error.hint(format!("{}: {}", a.name, a.fix)));
     Err(error.hint(format!("to do it anyway: --unsafe {}", what.name)))
 }

@@ -4,13 +4,11 @@ use serde_json::json;
 
 use super::masters::{back_up, backup_dir, unlocked};
 use super::{Args, halfway, halted};
-use crate::cli::Change;
 use crate::context::Context;
 use crate::engine::converge::Job;
 use crate::engine::run;
 use crate::error::{Error, Result};
 use crate::fact::drbd_versions::{BRIDGE, apart};
-use crate::health::gate;
 use crate::inventory::model::{Cluster, Node};
 use crate::playbook;
 use crate::playbook::plan::Scope;
@@ -20,7 +18,7 @@ use crate::step::{ClusterState, RunOptions, facts_of, why_unknown};
 use crate::workflow::change::{dry_run, refuse_closed, refuse_refused, show_gates};
 use crate::workflow::observe::first_look;
 use crate::workflow::operation::Operation;
-use crate::workflow::switchover::{self, Direction, Request};
+use crate::workflow::switchover::{self, Direction};
 
 const PLAYBOOK: &str = "upgrade-drbd";
 /// Backup, standby, switchover, the other one, and twice as much for what changes meanwhile.
@@ -48,7 +46,7 @@ fn rounds(context: &Context, args: &Args, changed: &mut bool) -> Result<()> {
         if !is_due(way.to) && !is_due(way.from) {
             return done(context, cluster, &versions, if *changed { "done" } else { "nothing to do" });
         }
-        let answers = gate::ask(&gates, &way.gate_context(&seen));
+        let answers = way.ask(&gates, &seen);
         let scope = Scope::of([way.to.name.clone()], &[]);
         let job = is_due(way.to).then(|| Job::new(PLAYBOOK, cluster, scope, RunOptions::default(), seen.state.clone())).transpose()?;
         if !agreed {
@@ -77,8 +75,7 @@ fn rounds(context: &Context, args: &Args, changed: &mut bool) -> Result<()> {
         let Some(job) = job else {
             // The switchover takes the operator lock for itself.
             drop(operation);
-            let (to, change) = (Some(way.to.name.clone()), Change { dry_run: false, yes: true });
-            switchover::switchover(context, &Request { what: "upgrade drbd", to, wait: true, part: true, change, ..Request::default() })?;
+            switchover::part_of(context, "upgrade drbd", way.to, &[])?;
             continue;
         };
         operation.begin()?;

@@ -6,14 +6,13 @@ use std::path::{Path, PathBuf};
 use super::Job;
 use super::state::{UpgradeState, Work, act};
 use super::{halfway, halted};
-use crate::cli::Change;
 use crate::context::Context;
 use crate::engine::history;
 use crate::engine::interrupt::Interrupt;
 use crate::engine::run::HostResult;
 use crate::error::{Error, Kind, Result};
 use crate::fact::{capability, release};
-use crate::health::gate::{self, Answer};
+use crate::health::gate::Answer;
 use crate::health::upgrade::{self, Part};
 use crate::inventory::model::Node;
 use crate::playbook::{self, Playbook, Selector, Stage};
@@ -22,7 +21,7 @@ use crate::report::backup::made;
 use crate::workflow::backup;
 use crate::workflow::change::refuse_closed;
 use crate::workflow::operation::Operation;
-use crate::workflow::switchover::{self, Direction, Request};
+use crate::workflow::switchover::{self, Direction};
 
 /// The gate of a switchover that an upgrade is the reason of.
 const BESIDES: &[&str] = &["same-versions"];
@@ -112,16 +111,7 @@ fn rounds(job: Job, changed: &mut bool, behind: &mut Option<(String, String)>) -
             operation.monitor.note(&format!("{} takes over with the new program", standby.name));
             // The switchover takes the operator lock for itself.
             drop(operation);
-            let request = Request {
-                what: "upgrade masters",
-                to: Some(standby.name.clone()),
-                wait: true,
-                besides: BESIDES,
-                part: true,
-                change: Change { dry_run: false, yes: true },
-                ..Request::default()
-            };
-            let moved = switchover::switchover(context, &request);
+            let moved = switchover::part_of(context, "upgrade masters", standby, BESIDES);
             // Incomplete: it has taken over, with problems.
             if alone && matches!(&moved, Ok(()) | Err(Error { kind: Kind::Incomplete, .. })) {
                 *behind = Some((active.name.clone(), work.version.clone()));
@@ -176,7 +166,7 @@ fn download(operation: &mut Operation, playbook: &Playbook, state: &UpgradeState
 fn movable(way: Direction, state: &UpgradeState) -> Result<Vec<Answer>> {
     let mut names = playbook::embedded("failover")?.gates;
     names.retain(|name| !BESIDES.contains(&name.as_str()));
-    Ok(gate::ask(&names, &way.gate_context(&state.seen)))
+    Ok(way.ask(&names, &state.seen))
 }
 
 /// Where the backup goes; `old` is the version that cannot read the metadata any more after this. Nothing else is kept where its last

@@ -5,7 +5,7 @@ use std::thread;
 use std::time::Instant;
 
 use super::verdict::{End, conclude};
-use super::{Direction, probe, receipt};
+use super::{Direction, plan, probe, receipt};
 use crate::engine::run::{Results, well};
 use crate::error::{Error, Kind, Result};
 use crate::fact::drbd_status::DrbdRole;
@@ -47,17 +47,18 @@ impl Moved {
     }
 }
 
-/// Runs the plan, measures the gap meanwhile, and looks until it is clear how it ended.
-pub fn carry_out(operation: &mut Operation, playbook: &Playbook, way: Direction, plan: &Plan, before: &ClusterSnapshot) -> Moved {
+/// Runs the playbook, measures the gap meanwhile, and looks until it is clear how it ended.
+pub fn carry_out(operation: &mut Operation, playbook: &Playbook, way: Direction, before: &ClusterSnapshot) -> Result<Moved> {
+    let plan = plan(playbook, way, before)?;
     let began = Instant::now();
-    let ((results, (end, why, checks)), gap) = measured(operation, way.cluster, before, |operation| {
-        let results = run(operation, way, plan);
+    let ((results, (end, why, checks)), gap) = measured(operation, before, |operation| {
+        let results = run(operation, way, &plan);
         let concluded = conclude(operation, playbook, way, before, &results);
         (results, concluded)
     });
     let moved = matches!(end, End::Done | End::Incomplete);
-    let receipt = moved.then(|| receipt::receipt(&mut operation.fleet, (&way.from.name, &way.to.name), began, gap, &before.report));
-    Moved { end, why, checks, receipt, results }
+    let receipt = moved.then(|| receipt::receipt(&mut operation.fleet, way, began, gap, &before.report));
+    Ok(Moved { end, why, checks, receipt, results })
 }
 
 /// Tells threads to end, also when what they accompany panics: their scope waits for them.
@@ -70,14 +71,9 @@ impl Drop for StopOnDrop<'_> {
 }
 
 /// Does something while another node asks the master again and again; gives the longest time without an answer, too, in milliseconds.
-pub fn measured<T>(
-    operation: &mut Operation,
-    cluster: &Cluster,
-    before: &ClusterSnapshot,
-    work: impl FnOnce(&mut Operation) -> T,
-) -> (T, Option<u64>) {
+pub fn measured<T>(operation: &mut Operation, before: &ClusterSnapshot, work: impl FnOnce(&mut Operation) -> T) -> (T, Option<u64>) {
     let stop = AtomicBool::new(false);
-    let connector = operation.fleet.connector();
+    let (cluster, connector) = (operation.cluster, operation.fleet.connector());
     let observer = observer(cluster, before);
     let (vip, port) = (cluster.vip.address.to_string(), master_port(cluster));
     thread::scope(|scope| {
@@ -104,9 +100,7 @@ fn run(operation: &mut Operation, way: Direction, plan: &Plan) -> Results {
         for (node, back) in operation.undo(plan, &results) {
             let result = results.entry(node).or_default();
             result.done.extend(back.done);
-            if let Some(stopped) = back.stopped {
-                result.stopped.get_or_insert(stopped);
-            }
+            result.stopped = result.stopped.take().or(back.stopped);
         }
     }
     results

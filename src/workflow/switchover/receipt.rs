@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use super::Direction;
 use crate::engine::fleet::Fleet;
 use crate::fact::journal::{Phase, Receipt};
 use crate::health::ClusterReport;
@@ -12,17 +13,16 @@ use crate::remote::Request;
 use crate::report::format;
 
 /// Asks both nodes for their timelines and puts them on the operator's clock; `began` is when the request was sent.
-pub fn receipt(fleet: &mut Fleet, (from, to): (&str, &str), began: Instant, gap_ms: Option<u64>, before: &ClusterReport) -> Receipt {
-    let mut phases = Vec::new();
+pub fn receipt(fleet: &mut Fleet, way: Direction, began: Instant, gap_ms: Option<u64>, before: &ClusterReport) -> Receipt {
+    let (from, to, mut phases) = (&way.from.name, &way.to.name, Vec::new());
     for node in [from, to] {
-        let Some(transport) = fleet.slot(node).open() else { continue };
-        let Ok(output) = transport.run(&Request::new([HA_SCRIPT, "timeline"]).within(Duration::from_secs(20))) else { continue };
+        let Some(Ok(output)) = fleet.run(node, &Request::new([HA_SCRIPT, "timeline"]).within(Duration::from_secs(20))) else { continue };
         phases.extend(read(node, &output.text(), began.elapsed()));
     }
     phases.sort_by_key(|p| p.at_ms);
     let total_ms = phases.last().map_or(0, |p| p.at_ms);
     let inodes = before.master_report().map(|told| told.info.inodes);
-    Receipt { from: from.to_owned(), to: to.to_owned(), total_ms, gap_ms, inodes, phases }
+    Receipt { from: from.clone(), to: to.clone(), total_ms, gap_ms, inodes, phases }
 }
 
 /// Lines `now N` and `N STEP`, N in hundredths of seconds of that node's uptime; steps before the request are not this run's.

@@ -5,8 +5,7 @@ use std::time::{Duration, Instant};
 
 use super::Direction;
 use crate::engine::run::{self, Results};
-use crate::health::gate::{self, Answer};
-use crate::inventory::model::{Cluster, Node};
+use crate::health::gate::Answer;
 use crate::playbook::Playbook;
 use crate::report;
 use crate::step;
@@ -43,11 +42,9 @@ impl End {
     }
 }
 
-/// Whether that node serves, without the other one.
-pub fn serves(cluster: &Cluster, seen: &ClusterSnapshot, from: &Node, to: &Node) -> Vec<Answer> {
-    let checks = ["one-master-answers", "target-is-active"].map(str::to_owned);
-    let gate_context = Direction { cluster, from, to }.gate_context(seen);
-    gate::verify(&checks, &gate_context, &gate_context)
+/// Whether the target serves, without the other one.
+pub fn serves(way: Direction, seen: &ClusterSnapshot) -> Vec<Answer> {
+    way.verify(&["one-master-answers", "target-is-active"].map(str::to_owned), seen, seen)
 }
 
 /// Looks until these checks pass, or `within` is over, which begins when the new master has loaded its metadata.
@@ -62,7 +59,7 @@ pub fn until_passed(
     let mut since = began;
     loop {
         let now = look(operation);
-        let answers = gate::verify(checks, &way.gate_context(before), &way.gate_context(&now));
+        let answers = way.verify(checks, before, &now);
         // The first tells whether it answers.
         let loads = answers.first().is_some_and(|a| !a.passed) && step::is_primary(way.cluster, &now.state, &way.to.name);
         if loads && began.elapsed() < SERVES_WITHIN {
@@ -97,11 +94,11 @@ pub fn conclude(
     let mut stall = Stall::default();
     loop {
         let now = look(operation);
-        let checks = gate::verify(&playbook.verify, &way.gate_context(before), &way.gate_context(&now));
+        let checks = way.verify(&playbook.verify, before, &now);
         if checks.iter().all(|c| c.passed) {
             return (End::Done, String::new(), checks);
         }
-        let held = serves(way.cluster, &now, way.to, way.from).iter().all(|c| c.passed);
+        let held = serves(way.back(), &now).iter().all(|c| c.passed);
         // One that serves on although keepalived has elected the other steps down as soon as its time is over.
         let elected = step::facts_of(&now.state, &way.from.name).is_some_and(|f| f.takeover.wish.as_deref() == Some("master"));
         if held && elected {
