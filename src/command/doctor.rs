@@ -112,11 +112,8 @@ fn diagnose(context: &Context, cluster: &Cluster, fleet: &mut Fleet, fixed: &[(S
 fn explain(context: &Context, id: &str) -> Result<()> {
     let Some(entry) = catalogue::find(id) else {
         let near = catalogue::near(id);
-        let hint = match near.is_empty() {
-            true => "`mfsctl doctor --list` lists them all".to_owned(),
-            false => format!("did you mean {}? `mfsctl doctor --list` lists them all", near.join(", ")),
-        };
-        return Err(Error::input(format!("there is no finding {}", word(id))).hint(hint));
+        let meant = if near.is_empty() { String::new() } else { format!("did you mean {}? ", near.join(", ")) };
+        return Err(Error::input(format!("there is no finding {}", word(id))).hint(meant + "`mfsctl doctor --list` lists them all"));
     };
     if context.json() {
         report::json(&json!(entry));

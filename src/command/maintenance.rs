@@ -202,15 +202,12 @@ fn refuse_others(report: &ClusterReport, wanted: &[(&Node, Chunkserver)]) -> Res
         .filter(|s| !is_wanted(s) && (!s.connected || s.maintenance == Maintenance::On))
         .map(|s| format!("{} is {}", report.name_of(s.address), if s.connected { "in maintenance" } else { "away" }))
         .collect();
-    let refusal = |why: &str| {
-        Err(Error::new(Kind::Refused, format!("{why}; nothing was changed"))
-            .hint("put one at a time into maintenance; with --more-than-one, chunks whose copies are on both cannot be read meanwhile"))
-    };
-    match (others.is_empty(), wanted.len()) {
-        (false, _) => refusal(&others.join(", ")),
-        (true, 2..) => refusal("more than one chunkserver named"),
-        _ => Ok(()),
+    if others.is_empty() && wanted.len() < 2 {
+        return Ok(());
     }
+    let why = if others.is_empty() { "more than one chunkserver named".to_owned() } else { others.join(", ") };
+    Err(Error::new(Kind::Refused, format!("{why}; nothing was changed"))
+        .hint("put one at a time into maintenance; with --more-than-one, chunks whose copies are on both cannot be read meanwhile"))
 }
 
 /// Whoever began a maintenance counts on it to its end.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::context::Context;
 use crate::engine::fleet::Fleet;
-use crate::error::{Error, Kind, Result};
+use crate::error::{Error, Result};
 use crate::fact::side::{self, Side};
 use crate::health::split_brain::{State, Verdict, judge};
 use crate::inventory::model::Cluster;
@@ -78,13 +78,11 @@ fn print(context: &Context, cluster: &Cluster, sides: &[Side; 2], verdict: &Verd
 
 /// Asks both masters for their sides at once; the preferred one comes first.
 fn look(cluster: &Cluster, fleet: &mut Fleet) -> Result<[Side; 2]> {
-    let sides = takeover::ask(cluster, fleet, "side", DEADLINE, side::parse);
+    let sides = takeover::ask(&cluster.masters(), fleet, "side", DEADLINE, side::parse);
     let lost: Vec<String> =
         sides.iter().filter_map(|(node, side)| Some(format!("{node} could not be reached: {}", side.as_ref().err()?))).collect();
     let Ok([(_, Ok(first)), (_, Ok(second))]) = <[_; 2]>::try_from(sides) else {
-        return Err(
-            Error::new(Kind::Failed, lost.join("\n")).hint("both masters are needed to detect a split brain: make the other one reachable")
-        );
+        return Err(Error::failed(lost.join("\n")).hint("both masters are needed to detect a split brain: make the other one reachable"));
     };
     Ok([first, second])
 }

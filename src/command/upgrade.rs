@@ -177,9 +177,13 @@ pub fn run(context: &Context, args: &Args) -> Result<()> {
     let mut changed = false;
     for part in parts {
         let to = works.iter().find(|work| work.part == part).map(|work| work.version.as_str());
-        let job = Job { context, args, playbook: &playbook, part, to, operation: Operation::new(context, &cluster)? };
+        let job = Job { args, playbook: &playbook, part, to, operation: Operation::new(context, &cluster)? };
         let interrupt = job.operation.interrupt.clone();
-        let ended = job.run();
+        let ended = match part {
+            Part::Masters => masters::run(job),
+            Part::Chunkservers => chunkservers::run(job),
+            Part::Metaloggers | Part::Clients => nodes::run(job),
+        };
         // A client whose mount is in use has the packages all the same.
         if part == Part::Clients && !interrupt.requested() && ended.as_ref().is_err_and(|e| e.kind == Kind::Incomplete) {
             let _ = line::follow(context, &cluster, written);
@@ -192,7 +196,6 @@ pub fn run(context: &Context, args: &Args) -> Result<()> {
 }
 
 struct Job<'a> {
-    context: &'a Context,
     args: &'a Args,
     playbook: &'a Playbook,
     part: Part,
@@ -202,14 +205,6 @@ struct Job<'a> {
 }
 
 impl Job<'_> {
-    fn run(mut self) -> Result<()> {
-        match self.part {
-            Part::Masters => masters::run(self),
-            Part::Chunkservers => chunkservers::run(&mut self),
-            Part::Metaloggers | Part::Clients => nodes::run(&mut self),
-        }
-    }
-
     /// Looks at everything, and at what is left to do; with `lock` the operator lock is taken.
     fn look(&mut self, lock: Option<&str>) -> Result<(UpgradeState, Work)> {
         let state = UpgradeState::look(&mut self.operation, lock, false)?;

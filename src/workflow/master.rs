@@ -59,12 +59,7 @@ fn exchange<T>(cluster: &Cluster, fleet: &mut Fleet, with: impl Fn(&mut dyn Stre
 
 /// By how many bytes a day its memory grew, where it can tell.
 pub fn memory_growth(cluster: &Cluster, fleet: &mut Fleet) -> Option<u64> {
-    let vip = cluster.vip.address.to_string();
-    let asked = through(cluster, fleet, |transport| match transport.tcp(&vip, master_port(cluster), DEADLINE) {
-        Ok(mut stream) => Break(Master::memory_growth(stream.as_mut()).map_err(|e| e.to_string())),
-        Err(error) => Continue(error.to_string()),
-    });
-    asked.ok().flatten()
+    exchange(cluster, fleet, |stream| Master::memory_growth(stream)).ok().flatten()
 }
 
 /// Tries the nodes that are connected, masters first, until one of them has reached the master. A master that is reached and silent is

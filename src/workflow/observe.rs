@@ -10,7 +10,7 @@ use crate::context::Context;
 use crate::engine::event::Sink;
 use crate::engine::fleet::{self, Fleet, without_name};
 use crate::engine::lock::Locks;
-use crate::error::Error;
+use crate::error::{self, Error};
 use crate::fact::HostFacts;
 use crate::health::{ClusterReport, MasterAnswer, MasterReply, NodeView, clients};
 use crate::inventory::model::{Cluster, Node, Role};
@@ -71,8 +71,7 @@ fn naming_slow_nodes<T>(observe: &Observe, patience: Duration, say: impl Fn(&str
 
 /// Asks everybody at once, at most `jobs` nodes at a time.
 pub fn gather(cluster: &Cluster, connector: &dyn Connect, jobs: usize, observe: &Observe) -> ClusterReport {
-    let mut fleet = Fleet::new(cluster, connector, jobs);
-    observe_cluster(cluster, &mut fleet, observe, None, &|_| {}).0
+    observe_cluster(cluster, &mut Fleet::new(cluster, connector, jobs), observe, None, &|_| {}).0
 }
 
 /// Asks everybody at once over a fleet's connections, made where there are none: the judged report, and the facts
@@ -193,7 +192,7 @@ fn from_elsewhere(cluster: &Cluster, nodes: &[NodeView], fleet: &mut Fleet) -> M
 }
 
 /// What the master tells; without it nothing is to be changed.
-pub fn answered(report: &ClusterReport) -> crate::error::Result<&MasterReport> {
+pub fn answered(report: &ClusterReport) -> error::Result<&MasterReport> {
     match &report.master {
         MasterAnswer::Answered { report, .. } => Ok(report),
         MasterAnswer::Silent { reason } => {
@@ -209,8 +208,7 @@ pub fn now() -> f64 {
 
 /// Looks at every node.
 pub fn look(operation: &mut Operation) -> ClusterSnapshot {
-    let monitor = &operation.monitor;
-    let (report, state) = observe_cluster(operation.cluster, &mut operation.fleet, &survey, None, &|e| monitor.show(&e));
+    let (report, state) = observe_cluster(operation.cluster, &mut operation.fleet, &survey, None, &|e| operation.monitor.show(&e));
     ClusterSnapshot { report, state }
 }
 
@@ -233,19 +231,14 @@ pub fn look_until<T>(operation: &mut Operation, within: Duration, judge: impl Fn
 }
 
 /// Begins an operation with a look at every node; a dry run takes no operator lock.
-pub fn begin<'a>(
-    context: &'a Context,
-    cluster: &'a Cluster,
-    what: &str,
-    dry_run: bool,
-) -> crate::error::Result<(Operation<'a>, ClusterSnapshot)> {
+pub fn begin<'a>(context: &'a Context, cluster: &'a Cluster, what: &str, dry_run: bool) -> error::Result<(Operation<'a>, ClusterSnapshot)> {
     let mut operation = Operation::new(context, cluster)?;
     let seen = first_look(&mut operation, what, dry_run)?;
     Ok((operation, seen))
 }
 
 /// Looks at every node before a change, and takes the operator lock on the masters; a dry run takes none.
-pub fn first_look(operation: &mut Operation, what: &str, dry_run: bool) -> crate::error::Result<ClusterSnapshot> {
+pub fn first_look(operation: &mut Operation, what: &str, dry_run: bool) -> error::Result<ClusterSnapshot> {
     if dry_run {
         return Ok(look(operation));
     }

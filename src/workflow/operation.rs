@@ -5,7 +5,7 @@ mod journal;
 use std::collections::BTreeSet;
 use std::io::{BufRead, IsTerminal};
 use std::path::PathBuf;
-use std::sync::mpsc::RecvTimeoutError;
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
 use crate::context::Context;
@@ -79,8 +79,7 @@ impl<'a> Operation<'a> {
 
     /// Observes all these hosts at once, changing nothing.
     pub fn observe(&mut self, hosts: &BTreeSet<String>) -> ClusterState {
-        let monitor = &self.monitor;
-        self.fleet.observe(hosts, &|event| monitor.show(&event))
+        self.fleet.observe(hosts, &|event| self.monitor.show(&event))
     }
 
     /// Observes all these hosts at once before a change, and takes the operator lock on the masters; a dry run takes none.
@@ -98,8 +97,7 @@ impl<'a> Operation<'a> {
         let since = jiff::Zoned::now().strftime("%Y-%m-%d %H:%M:%S %Z").to_string();
         let holder = format!("{}, {what}, since {since}, pid {}", operator(), std::process::id());
         let locks = Locks::new(&holder, self.cluster.with_role(Role::Master).map(|n| n.name.as_str()).collect());
-        let monitor = &self.monitor;
-        let result = work(&mut self.fleet, &locks, &|event| monitor.show(&event));
+        let result = work(&mut self.fleet, &locks, &|event| self.monitor.show(&event));
         let turn = locks.into_turn();
         self.locked = turn.held;
         for error in &turn.passed {
@@ -126,11 +124,7 @@ impl<'a> Operation<'a> {
         if yes {
             return Ok(());
         }
-        if !std::io::stdin().is_terminal() {
-            return Err(Error::new(Kind::Refused, format!("{what}: no terminal to ask on, nothing was changed"))
-                .hint("add --yes to go on without being asked"));
-        }
-        match self.ask(&self.question(what, "Go on? [y/N]"))?.to_ascii_lowercase().as_str() {
+        match self.ask(what, "Go on? [y/N]", "add --yes to go on without being asked")?.to_ascii_lowercase().as_str() {
             "y" | "yes" => Ok(()),
             _ => Err(Error::new(Kind::Refused, "not confirmed, nothing was changed")),
         }
@@ -146,18 +140,17 @@ impl<'a> Operation<'a> {
     pub fn confirm_typed(&mut self, word: &str, given: Option<&str>, flag: &str, what: &str) -> Result<()> {
         let typed = match given.filter(|given| !given.is_empty()) {
             Some(given) => given.to_owned(),
-            None if !std::io::stdin().is_terminal() => {
-                return Err(Error::new(Kind::Refused, format!("{what}: no terminal to ask on, nothing was changed"))
-                    .hint(format!("--yes is not enough for this: add {flag} {word}")));
-            }
-            None => self.ask(&self.question(what, &format!("Type {word} to go on:")))?,
+            None => self.ask(what, &format!("Type {word} to go on:"), &format!("--yes is not enough for this: add {flag} {word}"))?,
         };
         if typed == word { Ok(()) } else { Err(Error::new(Kind::Refused, format!("{typed:?} is not {word}: nothing was changed"))) }
     }
 
-    /// One line from the terminal.
-    fn ask(&mut self, question: &str) -> Result<String> {
-        report::say(question);
+    /// One line from the terminal; `otherwise` is the way for those who have none.
+    fn ask(&mut self, what: &str, how: &str, otherwise: &str) -> Result<String> {
+        if !std::io::stdin().is_terminal() {
+            return Err(Error::new(Kind::Refused, format!("{what}: no terminal to ask on, nothing was changed")).hint(otherwise));
+        }
+        report::say(&self.question(what, how));
         let within = if self.locked.is_empty() { Duration::MAX } else { ANSWERED_WITHIN };
         let read = || {
             let mut line = String::new();
@@ -175,10 +168,7 @@ impl<'a> Operation<'a> {
 
     /// Does something here that takes long, while connections and locks are kept alive.
     pub fn meanwhile<T: Send + 'static>(&mut self, work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
-        let (sender, receiver) = std::sync::mpsc::channel();
-        std::thread::spawn(move || {
-            let _ = sender.send(work());
-        });
+        let receiver = aside(work);
         loop {
             match receiver.recv_timeout(Duration::from_secs(1)) {
                 Ok(done) => return Ok(done),
@@ -193,9 +183,9 @@ impl<'a> Operation<'a> {
 
     /// Keeps connections and locks alive while something else is done.
     pub fn keep_alive(&mut self) -> Result<()> {
-        for node in self.cluster.nodes.iter().map(|n| n.name.clone()) {
-            if let Err(error) = self.fleet.slot(&node).keep_alive()
-                && self.locked.contains(&node)
+        for node in &self.cluster.nodes {
+            if let Err(error) = self.fleet.slot(&node.name).keep_alive()
+                && self.locked.contains(&node.name)
             {
                 return Err(Error::failed(format!("{error}: the operator lock is lost")).hint("run the command again"));
             }
@@ -236,14 +226,12 @@ impl<'a> Operation<'a> {
     }
 
     pub fn run(&mut self, plan: &Plan) -> Results {
-        let monitor = &self.monitor;
-        run::run(plan, &mut self.fleet, &self.interrupt, &|event| monitor.show(&event))
+        run::run(plan, &mut self.fleet, &self.interrupt, &|event| self.monitor.show(&event))
     }
 
     /// Undoes what a plan has done, the last stage first.
     pub fn undo(&mut self, plan: &Plan, results: &Results) -> Results {
-        let monitor = &self.monitor;
-        run::undo(plan, results, &mut self.fleet, &|event| monitor.show(&event))
+        run::undo(plan, results, &mut self.fleet, &|event| self.monitor.show(&event))
     }
 
     /// A plan as people read it; with `diff` how files change.
@@ -253,9 +241,8 @@ impl<'a> Operation<'a> {
 
     /// Carries a job out, observing and planning again until nothing is left of it or nothing more can be done.
     pub fn converge(&mut self, job: Job) -> Result<Results> {
-        let monitor = &self.monitor;
-        let done = converge::converge(job, &mut self.fleet, &self.interrupt, &|event| monitor.show(&event))?;
-        done.notes.iter().for_each(|note| monitor.note(&format!("note: {note}")));
+        let done = converge::converge(job, &mut self.fleet, &self.interrupt, &|event| self.monitor.show(&event))?;
+        done.notes.iter().for_each(|note| self.monitor.note(&format!("note: {note}")));
         Ok(done.hosts)
     }
 }
@@ -268,11 +255,14 @@ impl Drop for Operation<'_> {
 
 /// What `work` gives, unless that takes longer.
 fn in_time<T: Send + 'static>(within: Duration, work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+    aside(work).recv_timeout(within).ok()
+}
+
+/// Does `work` on a thread that nobody has to wait for.
+fn aside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Receiver<T> {
     let (sender, receiver) = std::sync::mpsc::channel();
-    std::thread::spawn(move || {
-        let _ = sender.send(work());
-    });
-    receiver.recv_timeout(within).ok()
+    std::thread::spawn(move || drop(sender.send(work())));
+    receiver
 }
 
 /// Who works here: `user@host`.

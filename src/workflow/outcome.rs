@@ -1,7 +1,5 @@
 //! How a run ends: what became of each host, the journal, and the verdict.
 
-use std::collections::BTreeSet;
-
 use serde_json::{Value, json};
 
 use crate::engine::run::{self, HostResult, Results, StopKind};
@@ -38,7 +36,7 @@ fn rows(cluster: &Cluster, results: &Results) -> Vec<(String, String, HostResult
 }
 
 fn verdict(results: &Results, operation: &Operation, idle: &str) -> Result<()> {
-    let stopped: BTreeSet<&str> = results.iter().filter(|(_, r)| r.stopped.is_some()).map(|(n, _)| n.as_str()).collect();
+    let stopped: Vec<(&str, StopKind)> = results.iter().filter_map(|(node, r)| Some((node.as_str(), r.stopped.as_ref()?.kind))).collect();
     if operation.interrupt.requested() {
         return Err(interrupted());
     }
@@ -54,17 +52,11 @@ fn verdict(results: &Results, operation: &Operation, idle: &str) -> Result<()> {
         });
         return Ok(());
     }
-    let all: Vec<&str> = stopped.iter().copied().collect();
-    let kind = if results.values().filter_map(|r| r.stopped.as_ref()).all(|s| s.kind == StopKind::Refused)
-        && results.values().all(|r| r.done.is_empty())
-    {
-        Kind::Refused
-    } else {
-        Kind::Incomplete
-    };
+    let refused = stopped.iter().all(|(_, kind)| *kind == StopKind::Refused) && results.values().all(|r| r.done.is_empty());
+    let kind = if refused { Kind::Refused } else { Kind::Incomplete };
+    let all: Vec<&str> = stopped.iter().map(|(node, _)| *node).collect();
     let message = format!("not finished on {}\n{}", all.join(", "), run::stopped(results).join("\n"));
-    let unreached = results.iter().filter(|(_, r)| r.stopped.as_ref().is_some_and(|s| s.kind == StopKind::Unknown));
-    let advice = operation.monitor.advice(unreached.map(|(node, _)| node.as_str()));
+    let advice = operation.monitor.advice(stopped.iter().filter(|(_, kind)| *kind == StopKind::Unknown).map(|(node, _)| *node));
     let error = advice.into_iter().fold(Error::new(kind, operation.masker.mask(message.trim_end())), Error::hint);
     Err(error.hint(AGAIN))
 }

@@ -88,7 +88,6 @@ pub fn bring(
     for (name, bytes, sum) in &saved.files {
         let path = place.join(name);
         if sum_of(&path, transport).is_ok_and(|found| found == *sum) {
-            done += bytes;
             transport.keep_alive().map_err(|e| e.to_string())?;
         } else {
             let part = place.join(format!(".{name}.part"));
@@ -108,8 +107,8 @@ pub fn bring(
                 return Err(format!("{name} was damaged while it was copied: its checksum (SHA-256) differs"));
             }
             fs::rename(&part, &path).map_err(|e| told(&path, e))?;
-            done += bytes;
         }
+        done += bytes;
         sums.push_str(&format!("{sum}  {name}\n"));
     }
     let list = place.join("SHA256SUMS");

@@ -1,6 +1,6 @@
 //! What the takeover's scripts on both masters say.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::engine::fleet::{Fleet, without_name};
@@ -8,7 +8,7 @@ use crate::fact::FactError;
 use crate::fact::ha_report::{self, HaReport, Vote};
 use crate::health::takeover::Layers;
 use crate::inventory::layout::takeover::HA_SCRIPT;
-use crate::inventory::model::Cluster;
+use crate::inventory::model::{Cluster, Node};
 use crate::remote::{Exit, Output, RemoteError, Request};
 
 /// Longest wait for a node's report; it asks the witnesses for four seconds at most.
@@ -18,7 +18,7 @@ const VOTES: Duration = Duration::from_secs(60);
 
 /// Asks both masters at once for their layers; the preferred one comes first.
 pub fn layers(cluster: &Cluster, fleet: &mut Fleet) -> Vec<Layers> {
-    ask(cluster, fleet, "report", DEADLINE, ha_report::parse)
+    ask(&cluster.masters(), fleet, "report", DEADLINE, ha_report::parse)
 }
 
 /// The layers to judge: a master that heard no majority of its witnesses asks them once more, with the time they have when it counts. On a
@@ -26,11 +26,11 @@ pub fn layers(cluster: &Cluster, fleet: &mut Fleet) -> Vec<Layers> {
 pub fn confirmed_layers(cluster: &Cluster, fleet: &mut Fleet) -> Vec<Layers> {
     let mut layers = layers(cluster, fleet);
     let in_doubt = layers.iter().filter(|(_, report)| report.as_ref().is_ok_and(HaReport::lacks_majority));
-    let in_doubt: BTreeSet<String> = in_doubt.map(|(node, _)| node.clone()).collect();
+    let in_doubt: Vec<&Node> = in_doubt.filter_map(|(name, _)| cluster.node(name)).collect();
     if in_doubt.is_empty() {
         return layers;
     }
-    let mut again = ask_each(&in_doubt, fleet, "votes", VOTES, ha_report::parse_votes);
+    let mut again: BTreeMap<_, _> = ask(&in_doubt, fleet, "votes", VOTES, ha_report::parse_votes).into_iter().collect();
     for (node, report) in &mut layers {
         // Who answered either time is there. Without a second answer the first one counts.
         if let (Ok(HaReport { votes: Some(votes), .. }), Some(Ok(again))) = (report, again.remove(node.as_str())) {
@@ -40,29 +40,16 @@ pub fn confirmed_layers(cluster: &Cluster, fleet: &mut Fleet) -> Vec<Layers> {
     layers
 }
 
-/// Asks the takeover's scripts on both masters at once, in one round trip each; the preferred one comes first.
+/// Asks the takeover's scripts on these masters at once, in one round trip each; the answers come in their order.
 pub fn ask<T: Send>(
-    cluster: &Cluster,
+    masters: &[&Node],
     fleet: &mut Fleet,
     question: &str,
     within: Duration,
     parse: fn(&str) -> Result<T, FactError>,
 ) -> Vec<(String, Result<T, String>)> {
-    let masters = cluster.masters();
-    let names: BTreeSet<String> = masters.iter().map(|n| n.name.clone()).collect();
-    let mut seen = ask_each(&names, fleet, question, within, parse);
-    masters.iter().filter_map(|n| seen.remove(&n.name).map(|answer| (n.name.clone(), answer))).collect()
-}
-
-fn ask_each<T: Send>(
-    names: &BTreeSet<String>,
-    fleet: &mut Fleet,
-    question: &str,
-    within: Duration,
-    parse: fn(&str) -> Result<T, FactError>,
-) -> BTreeMap<String, Result<T, String>> {
     let connector = fleet.connector();
-    fleet.each(names, |node, slot, gate| {
+    let mut seen = fleet.each(&masters.iter().map(|n| n.name.clone()).collect(), |node, slot, gate| {
         gate.pass(|| {
             let ran = slot.connect(connector, node).and_then(|t| t.run(&Request::new([HA_SCRIPT, question]).within(within)));
             // The next look makes a new one.
@@ -72,7 +59,8 @@ fn ask_each<T: Send>(
             let told = ran.map_err(|e| e.to_string()).and_then(|output| read_answer(question, &output, parse));
             told.map_err(|reason| without_name(node, &reason))
         })
-    })
+    });
+    masters.iter().filter_map(|n| seen.remove_entry(&n.name)).collect()
 }
 
 fn read_answer<T>(question: &str, output: &Output, parse: fn(&str) -> Result<T, FactError>) -> Result<T, String> {

@@ -42,16 +42,12 @@ pub fn examine(cluster: &Cluster, fleet: &mut Fleet) -> Result<(Vec<Finding>, Ve
     let mut attempts = ports::wanted(cluster, &report);
     let targets = ports::targets(&attempts);
     let asked: BTreeSet<String> = report.nodes.iter().filter(|n| n.reachable).map(|n| n.name.clone()).collect();
-    let connector = fleet.connector();
-    let seen = fleet.each(&asked, |node, slot, gate| {
-        gate.pass(|| match slot.connect(connector, node) {
-            Ok(transport) => look(cluster, node, transport, targets.get(&node.name).map_or(&[][..], Vec::as_slice)),
-            Err(error) => (None, Err(error.to_string())),
-        })
-    });
+    let seen =
+        fleet.ask(&asked, |node, transport| Ok(look(cluster, node, transport, targets.get(&node.name).map_or(&[][..], Vec::as_slice))));
     let layers = takeover::confirmed_layers(cluster, fleet);
     let (mut examined, mut reached) = (BTreeMap::new(), BTreeMap::new());
-    for (name, (clock, told)) in seen {
+    for (name, answer) in seen {
+        let (clock, told) = answer.unwrap_or_else(|why| (None, Err(why)));
         if let Some(view) = report.nodes.iter_mut().find(|view| view.name == name) {
             view.clock_offset_ms = clock.or(view.clock_offset_ms);
         }

@@ -31,7 +31,7 @@ pub fn run(context: &Context, args: &Args, cluster: &Cluster) -> Result<()> {
     if operation.interrupt.requested() {
         return Err(interrupted());
     }
-    let fixed = done(&results);
+    let fixed: Vec<_> = results.iter().flat_map(|(node, r)| r.done.iter().map(|(_, title)| (node.clone(), title.clone()))).collect();
     for (node, action) in &fixed {
         report::say(&operation.masker.mask(&format!("{node}: done: {action}")));
     }
@@ -39,13 +39,9 @@ pub fn run(context: &Context, args: &Args, cluster: &Cluster) -> Result<()> {
     not_done(&results, &operation).map_or(verdict, Err)
 }
 
-fn done(results: &Results) -> Vec<(String, String)> {
-    results.iter().flat_map(|(node, r)| r.done.iter().map(|(_, title)| (node.clone(), title.clone()))).collect()
-}
-
 /// Hosts on which a fix failed; one that could not be asked is a finding, not a failure of a fix.
 fn not_done(results: &Results, operation: &Operation) -> Option<Error> {
-    let failed = results.iter().filter_map(|(node, r)| r.stopped.as_ref().filter(|s| s.action.is_some()).map(|s| (node, s)));
-    let lines: Vec<String> = failed.map(|(node, s)| format!("{node}: {}: {}", s.action.as_deref().unwrap_or(&s.stage), s.reason)).collect();
+    let failed = results.iter().filter_map(|(node, r)| Some((node, r.stopped.as_ref()?)));
+    let lines: Vec<String> = failed.filter_map(|(node, s)| Some(format!("{node}: {}: {}", s.action.as_ref()?, s.reason))).collect();
     (!lines.is_empty()).then(|| Error::new(Kind::Incomplete, operation.masker.mask(&format!("not repaired\n{}", lines.join("\n")))))
 }

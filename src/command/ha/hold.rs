@@ -117,23 +117,21 @@ pub fn hold(context: &Context, args: &HoldArgs) -> Result<()> {
 
 pub fn release(context: &Context, args: &ReleaseArgs) -> Result<()> {
     let cluster = context.cluster()?;
-    let masters = wanted(&cluster, None)?;
+    let masters = cluster.names(Role::Master);
     let mut operation = Operation::new(context, &cluster)?;
     operation.observe_first("ha release", false, &masters)?;
     let before = layers(&cluster, &mut operation.fleet);
     let held = |r: &HaReport| r.hold.is_some();
     let holding: BTreeSet<String> = before.iter().filter(|(_, r)| r.as_ref().is_ok_and(held)).map(|(n, _)| n.clone()).collect();
-    let unknown: Vec<&Layers> = before.iter().filter(|(_, r)| r.is_err()).collect();
+    let unknown = not_asked(&before, &masters);
     if holding.is_empty() {
-        return match unknown.as_slice() {
-            [] => {
-                show(&operation, &before, &before);
-                report::say("nothing to do: there is no hold");
-                Ok(())
-            }
-            some => Err(Error::new(Kind::Incomplete, format!("no hold where a master answered; {}", not_asked(some)))
-                .hint("a hold there ends by itself within an hour, or when that node restarts")),
-        };
+        if let Some(unknown) = unknown {
+            return Err(Error::new(Kind::Incomplete, format!("no hold where a master answered; {unknown}"))
+                .hint("a hold there ends by itself within an hour, or when that node restarts"));
+        }
+        show(&operation, &before, &before);
+        report::say("nothing to do: there is no hold");
+        return Ok(());
     }
     let mut moves = ended_early(&before, &operation::operator());
     moves.extend(after_release(&before));
@@ -142,9 +140,7 @@ pub fn release(context: &Context, args: &ReleaseArgs) -> Result<()> {
     }
     operation.begin()?;
     let (_, mut failed) = carry_out(&mut operation, &before, &holding, &[HA_SCRIPT, "unhold"], "end the hold", |r| !held(r));
-    if !unknown.is_empty() {
-        failed.push(not_asked(&unknown));
-    }
+    failed.extend(unknown);
     if failed.is_empty() {
         return Ok(());
     }
@@ -162,18 +158,17 @@ fn wanted(cluster: &Cluster, limit: Option<&str>) -> Result<BTreeSet<String>> {
     }
 }
 
-fn not_asked(unknown: &[&Layers]) -> String {
-    let each = unknown.iter().filter_map(|(n, r)| r.as_ref().err().map(|e| format!("{n} could not be reached: {e}")));
-    each.collect::<Vec<_>>().join("; ")
+/// Those of these masters that gave no answer, in words.
+fn not_asked(seen: &[Layers], masters: &BTreeSet<String>) -> Option<String> {
+    let asked = seen.iter().filter(|(node, _)| masters.contains(node));
+    let each: Vec<String> = asked.filter_map(|(node, r)| Some(format!("{node} could not be reached: {}", r.as_ref().err()?))).collect();
+    (!each.is_empty()).then(|| each.join("; "))
 }
 
 /// A hold on one side only is no hold, unless somebody says that it is meant.
 fn refuse_one_sided(before: &[Layers], wanted: &BTreeSet<String>) -> Result<()> {
-    let lost: Vec<&Layers> = before.iter().filter(|(n, r)| wanted.contains(n) && r.is_err()).collect();
-    if lost.is_empty() {
-        return Ok(());
-    }
-    let error = Error::new(Kind::Refused, format!("{}; nothing was changed", not_asked(&lost)));
+    let Some(lost) = not_asked(before, wanted) else { return Ok(()) };
+    let error = Error::new(Kind::Refused, format!("{lost}; nothing was changed"));
     Err(match before.iter().find(|(_, r)| r.is_ok()) {
         None => error,
         Some((node, _)) => error.hint(format!(
@@ -213,13 +208,10 @@ fn carry_out(
     holds: impl Fn(&HaReport) -> bool,
 ) -> (Vec<Layers>, Vec<String>) {
     let request = Request::new(argv.iter().copied()).within(Duration::from_secs(20));
-    let connector = operation.fleet.connector();
-    let mut told =
-        operation.fleet.each(nodes, |node, slot, gate| match gate.pass(|| slot.connect(connector, node).and_then(|t| t.run(&request))) {
-            Ok(output) if output.success() => Ok(()),
-            Ok(output) => Err(output.error_text().trim().to_owned()),
-            Err(error) => Err(error.to_string()),
-        });
+    let mut told = operation.fleet.ask(nodes, |_, transport| {
+        let output = transport.run(&request).map_err(|e| e.to_string())?;
+        if output.success() { Ok(()) } else { Err(output.error_text().trim().to_owned()) }
+    });
     let after = settled(operation, before);
     let (mut results, mut failed) = (BTreeMap::new(), Vec::new());
     for (node, seen) in &after {

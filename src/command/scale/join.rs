@@ -16,10 +16,10 @@ use crate::playbook;
 use crate::playbook::plan::{self, Plan, Scope};
 use crate::report;
 use crate::step::moosefs::leaving::{self, LeaveRequest};
-use crate::step::{self, RunOptions};
+use crate::step::{self, ClusterState, RunOptions};
 use crate::workflow::change::{acceptable, other_secrets, refuse_older, refuse_refused};
 use crate::workflow::copies::refuse_fewer;
-use crate::workflow::observe::{ClusterSnapshot, begin, look_again};
+use crate::workflow::observe::{begin, look_again};
 use crate::workflow::operation::Operation;
 use crate::workflow::outcome::unfinished;
 
@@ -59,9 +59,7 @@ pub fn join(context: &Context, request: &Request) -> Result<()> {
         leaving::foresee(facts, &leave);
     }
     let scopes = parts(&cluster, request);
-    let options = RunOptions { leaving: Some(leave), ..RunOptions::default() };
-    let plain = RunOptions::default();
-    let planned = |scope: &Scope| plan::plan(&provision, &cluster, &seen.state, scope, &plain);
+    let planned = |scope: &Scope| plan::plan(&provision, &cluster, &seen.state, scope, &RunOptions::default());
     let plans = scopes.iter().map(planned).collect::<Result<Vec<Plan>>>()?;
     let all: Vec<&Plan> = plans.iter().collect();
     refuse_older(&operation, &seen.state, &all)?;
@@ -96,7 +94,7 @@ pub fn join(context: &Context, request: &Request) -> Result<()> {
         operation.begin()?;
     }
     let mut total = Results::new();
-    let ended = act(&mut operation, scopes, &options, leaves, seen, &mut total);
+    let ended = act(&mut operation, scopes, leaves.then_some(leave), seen.state, &mut total);
     operation.end(&total);
     let lines = run::stopped(&total);
     if !lines.is_empty() || operation.interrupt.requested() {
@@ -125,19 +123,16 @@ fn without_master(cluster: &Cluster, plans: &[Plan], name: &str) -> Option<Strin
 fn act(
     operation: &mut Operation,
     scopes: Vec<Scope>,
-    options: &RunOptions,
-    leaves: bool,
-    seen: ClusterSnapshot,
+    leave: Option<LeaveRequest>,
+    mut state: ClusterState,
     total: &mut Results,
 ) -> Result<()> {
     let cluster = operation.cluster;
-    let mut state = seen.state;
-    if leaves {
-        state = look_again(operation).state;
-        let back = playbook::embedded("leave")?;
-        let scope = Scope::of(options.leaving.iter().map(|w| w.node.clone()), &["back"]);
-        let plan = plan::plan(&back, cluster, &state, &scope, options)?;
-        run::add(total, operation.run(&plan));
+    if let Some(leave) = leave {
+        let scope = Scope::of([leave.node.clone()], &["back"]);
+        let options = RunOptions { leaving: Some(leave), ..RunOptions::default() };
+        let job = Job::new("leave", cluster, scope, options, look_again(operation).state)?;
+        run::add(total, operation.run(&job.plan));
         if !run::well(total) {
             return Ok(());
         }

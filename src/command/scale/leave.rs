@@ -100,11 +100,12 @@ impl<'a> Removal<'a> {
         if request.change.dry_run {
             let plans: Vec<&Plan> = [&mark, &end].into_iter().chain(vote.iter().map(|job| &job.plan)).collect();
             self.show(&operation, &seen, &gates, &plans);
-            refuse_closed(&operation, &gates, request.accept)?;
-            return refuse_refused(&operation, &[first]).map(|()| true);
         }
         refuse_closed(&operation, &gates, request.accept)?;
         refuse_refused(&operation, &[first])?;
+        if request.change.dry_run {
+            return Ok(true);
+        }
         if !first.is_empty() {
             report::say(operation.text(first, false).trim_end());
         }
@@ -114,8 +115,7 @@ impl<'a> Removal<'a> {
         }
         operation.begin()?;
         let outcome = self.go(&mut operation, seen.state, noted, moved);
-        let word = operation.word(matches!(outcome, Ok(true)));
-        operation.end_as(word, &self.total, None);
+        operation.end_as(operation.word(matches!(outcome, Ok(true))), &self.total, None);
         let lines = run::stopped(&self.total);
         if !lines.is_empty() || operation.interrupt.requested() {
             return Err(unfinished(&operation, &lines.join("\n")).hint(self.way_back()));
@@ -264,18 +264,14 @@ impl<'a> Removal<'a> {
         Ok(run::well(&self.total))
     }
 
-    /// The result, and what is left to do.
+    /// The result, and what the inventory must lose.
     fn print_result(&self, operation: &Operation, result: &str) -> Result<()> {
-        print_result(operation, self.request, result, &format!("{} has left the cluster", self.name()), Some(&self.left_to_do()))
-    }
-
-    /// What the inventory must lose.
-    fn left_to_do(&self) -> String {
         let name = &self.node.name;
-        match self.request.disk {
+        let left = match self.request.disk {
             Some(path) => format!("delete {path} from the disks of {name} in the inventory: until then `mfsctl provision` refuses {name}"),
             None => format!("delete {name} from the inventory, then run `mfsctl provision`: the other nodes then forget its name"),
-        }
+        };
+        print_result(operation, self.request, result, &format!("{} has left the cluster", self.name()), Some(&left))
     }
 }
 

@@ -1,6 +1,5 @@
 //! `mfsctl split-brain resolve`: keeps one side, discards the other's changes once its metadata is saved twice.
 
-use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use serde_json::json;
@@ -71,15 +70,14 @@ pub fn resolve(context: &Context, args: &ResolveArgs) -> Result<()> {
     let discard = other(&cluster, args)?;
     let playbook = playbook::embedded("split-brain")?;
     let mut operation = Operation::new(context, &cluster)?;
-    let masters = cluster.names(Role::Master);
-    let state = operation.observe_first("split-brain resolve", args.dry_run, &masters)?;
+    let state = operation.observe_first("split-brain resolve", args.dry_run, &cluster.names(Role::Master))?;
     let sides = look(&cluster, &mut operation.fleet).map_err(|e| Error { message: format!("{}\nnothing was changed", e.message), ..e })?;
     let verdict = judge(&sides[0], &sides[1]);
     // They come in the order of the masters.
     let position = usize::from(cluster.masters()[0].name == args.keep);
     let (kept, discarded) = (&sides[1 - position], &sides[position]);
     let options = RunOptions { keep: Some(args.keep.clone()), operator: operation::operator(), ..RunOptions::default() };
-    let mut healing = Healing { context, playbook, options, masters, total: Results::new(), copy: None };
+    let mut healing = Healing { playbook, options, total: Results::new(), copy: None };
     match verdict.state {
         State::InSync | State::Resyncing => {
             refuse_overwritten(kept)?;
@@ -114,7 +112,6 @@ pub fn resolve(context: &Context, args: &ResolveArgs) -> Result<()> {
     }
     operation.begin()?;
     let outcome = healing.heal(&mut operation, &state, &discard);
-    operation.end(&healing.total);
     healing.conclude(&mut operation, outcome)
 }
 
@@ -218,18 +215,16 @@ fn announce(operation: &Operation, plan: &Plan, kept: &Side, discarded: &Side, l
     report::say(&operation.masker.mask(&lines.join("\n")));
 }
 
-struct Healing<'a> {
-    context: &'a Context,
+struct Healing {
     playbook: Playbook,
     options: RunOptions,
-    masters: BTreeSet<String>,
     total: Results,
     copy: Option<(String, PathBuf, u64)>,
 }
 
-impl Healing<'_> {
+impl Healing {
     fn plan(&self, cluster: &Cluster, state: &ClusterState, only: &[&str]) -> Result<Plan> {
-        plan::plan(&self.playbook, cluster, state, &Scope::of(self.masters.clone(), only), &self.options)
+        plan::plan(&self.playbook, cluster, state, &Scope::of(cluster.names(Role::Master), only), &self.options)
     }
 
     /// Runs the named stages for a state; false when a host stopped.
@@ -247,8 +242,7 @@ impl Healing<'_> {
             && saved
             && let Err(reason) = self.fetch(operation, discard)
         {
-            let stopped =
-                Stopped { stage: "save".to_owned(), action: Some("bring the copy here".to_owned()), reason, kind: StopKind::Failed };
+            let stopped = Stopped { action: Some("bring the copy here".to_owned()), ..Stopped::at("save", StopKind::Failed, reason) };
             self.total.entry(discard.to_owned()).or_default().stopped = Some(stopped);
             well = false;
         }
@@ -257,7 +251,7 @@ impl Healing<'_> {
             self.go_back(operation, state)?;
             return Ok(false);
         }
-        let state = operation.observe(&self.masters);
+        let state = operation.observe(&operation.cluster.names(Role::Master));
         self.act(operation, &state, AFTER)
     }
 
@@ -300,12 +294,12 @@ impl Healing<'_> {
         }
         operation.begin()?;
         let outcome = self.act(operation, &state, REST);
-        operation.end(&self.total);
         self.conclude(operation, outcome)
     }
 
-    /// Looks at both again; only what is seen counts.
+    /// Ends the run, and looks at both again; only what is seen counts.
     fn conclude(&mut self, operation: &mut Operation, outcome: Result<bool>) -> Result<()> {
+        operation.end(&self.total);
         let copy =
             self.copy.as_ref().map(|(there, here, bytes)| json!({ "node": there, "here": here.display().to_string(), "bytes": bytes }));
         if let Some((there, here, bytes)) = &self.copy {
@@ -315,7 +309,7 @@ impl Healing<'_> {
         let looked = look(operation.cluster, &mut operation.fleet);
         let state = looked.as_ref().map_or(State::Unknown, |sides| judge(&sides[0], &sides[1]).state);
         let stopped: Vec<String> = run::stopped(&self.total).iter().map(|line| operation.masker.mask(line)).collect();
-        if self.context.json() {
+        if operation.context.json() {
             let document = json!({
                 "run": operation.run_id, "seconds": operation.seconds(), "state": state, "copy": copy, "stopped": stopped,
             });

@@ -20,11 +20,11 @@ use crate::inventory::daemon::Daemon;
 use crate::inventory::layout::takeover::HA_SCRIPT;
 use crate::inventory::model::{Cluster, Role};
 use crate::playbook;
-use crate::playbook::plan::{self, Scope};
+use crate::playbook::plan;
 use crate::protocol::Maintenance;
 use crate::report;
 use crate::step::takeover::RESTARTED_WITHIN;
-use crate::step::{self, Action, ClusterState, RunOptions};
+use crate::step::{self, Action, RunOptions};
 use crate::workflow::observe::{ClusterSnapshot, begin, look};
 use crate::workflow::operation::Operation;
 use crate::workflow::switchover::verdict::Stall;
@@ -50,7 +50,7 @@ pub fn restart(context: &Context, args: &RestartArgs) -> Result<()> {
     if !context.json() {
         let note = |node: &str, role| match role {
             Role::Master => format!(" ({WAIT})"),
-            _ if is_down(&seen.report, &Selection::one(node, role), role) => " (does not run)".to_owned(),
+            _ if is_down(&seen.report, node, role) => " (does not run)".to_owned(),
             _ => String::new(),
         };
         let lines: String = services.iter().map(|(node, role)| format!("\n{node}: {}{}", role.word(), note(node, *role))).collect();
@@ -141,7 +141,7 @@ fn was_left_stopped(report: &ClusterReport, node: &str, role: Role) -> bool {
         Role::Master | Role::Client => return false,
     };
     let marked = view.local.as_ref().is_some_and(|local| local.pending.contains(&daemon.restart_mark()));
-    marked && !at_work && is_down(report, &Selection::one(node, role), role)
+    marked && !at_work && is_down(report, node, role)
 }
 
 /// Of each role first those that were left stopped: none of the others may stop until they are back.
@@ -182,36 +182,25 @@ fn one(operation: &mut Operation, args: &RestartArgs, node: &str, role: Role, be
         return Ok((master(operation, node), Vec::new()));
     }
     let what = Selection::one(node, role);
-    let seen = ready(operation, args, &what, role, before)?;
+    let seen = ready(operation, args, node, role, before)?;
     let none = BTreeSet::new();
     let mut options = stop::options(&seen, false, "restart");
     if let Some(stopping) = &mut options.stopping {
         stopping.restarts = true;
     }
-    let mut result = half(operation, node, "stop", what.scope(stop::stages, &none), options, seen.state)?;
+    let job = Job::new("stop", operation.cluster, what.scope(stop::stages, &none), options, seen.state)?;
+    let mut result = operation.converge(job)?.remove(node).unwrap_or_default();
     // What could not be stopped is still to be up at the end, and what was stopped is started although the operator wants to stop.
     let asked = std::mem::take(&mut operation.interrupt);
     let now = look(operation);
-    let started = half(operation, node, "start", what.scope(start::stages, &none), RunOptions::default(), now.state);
+    let job = Job::new("start", operation.cluster, what.scope(start::stages, &none), RunOptions::default(), now.state);
+    let started = job.and_then(|job| operation.converge(job));
     operation.interrupt = asked;
-    let started = started?;
+    let started = started?.remove(node).unwrap_or_default();
     result.done.extend(started.done);
     result.stopped = result.stopped.or(started.stopped);
     let checks = if result.stopped.is_none() { start::until_up(operation, &what)? } else { Vec::new() };
     Ok((result, checks))
-}
-
-/// Stops or starts what a playbook has for one service.
-fn half(
-    operation: &mut Operation,
-    node: &str,
-    playbook: &str,
-    scope: Scope,
-    options: RunOptions,
-    state: ClusterState,
-) -> Result<HostResult> {
-    let job = Job::new(playbook, operation.cluster, scope, options, state)?;
-    Ok(operation.converge(job)?.remove(node).unwrap_or_default())
 }
 
 /// What spoke against the first restart of each role, of what may pass.
@@ -241,8 +230,8 @@ fn may_go(judgement: &Judgement, accepted: bool, before: &BTreeSet<String>) -> b
 }
 
 /// Whether it does not run, as a run that was cut off leaves it. It lacks only its start, and chunks lack copies until then.
-fn is_down(report: &ClusterReport, what: &Selection, role: Role) -> bool {
-    what.nodes.iter().filter_map(|name| report.node(name)).any(|node| match role {
+fn is_down(report: &ClusterReport, node: &str, role: Role) -> bool {
+    report.node(node).is_some_and(|node| match role {
         Role::Chunkserver => node.chunkserver_running == Some(false),
         Role::Metalogger => node.metalogger_running == Some(false),
         Role::Master | Role::Client => false,
@@ -250,23 +239,22 @@ fn is_down(report: &ClusterReport, what: &Selection, role: Role) -> bool {
 }
 
 /// Waits until this one may stop: what was restarted before it may still be on its way back.
-fn ready(operation: &mut Operation, args: &RestartArgs, what: &Selection, role: Role, before: &mut Before) -> Result<ClusterSnapshot> {
-    let mut stall = Stall::default();
+fn ready(operation: &mut Operation, args: &RestartArgs, node: &str, role: Role, before: &mut Before) -> Result<ClusterSnapshot> {
+    let (mut stall, nodes) = (Stall::default(), BTreeSet::from([node.to_owned()]));
     loop {
         let seen = look(operation);
-        let judgement = ok_to_stop::judge(operation.cluster, &seen.report, &StopRequest::services(&what.nodes, what.roles.iter().copied()));
-        let judgement = judgement.without("clients");
-        let down = is_down(&seen.report, what, role);
+        let judgement = ok_to_stop::judge(operation.cluster, &seen.report, &StopRequest::services(&nodes, [role])).without("clients");
+        let down = is_down(&seen.report, node, role);
         let known = before.entry(role).or_insert_with(|| known(&judgement, down));
         if down || may_go(&judgement, args.accept.is_some(), known) {
             return Ok(seen);
         }
         let lines: Vec<String> = judgement.against().map(|r| format!("{}: {} (wanted: {})", r.name, r.measured, r.wanted)).collect();
         if !may_pass(&judgement) || is_stuck(&mut stall, &seen.report) || operation.interrupt.requested() {
-            let message = format!("{} cannot be stopped safely now; it and the rest were not restarted\n{}", what.name, lines.join("\n"));
+            let message = format!("{node} cannot be stopped safely now; it and the rest were not restarted\n{}", lines.join("\n"));
             return Err(Error::new(Kind::Incomplete, message));
         }
-        operation.monitor.waits(&format!("{} can be stopped safely", what.name), &lines.join("; "));
+        operation.monitor.waits(&format!("{node} can be stopped safely"), &lines.join("; "));
         thread::sleep(Duration::from_secs(2));
     }
 }
@@ -281,9 +269,7 @@ fn master(operation: &mut Operation, node: &str) -> HostResult {
     let action = Action::run("restart mfsmaster in place, without a takeover", [HA_SCRIPT, "restart-master"]).within(RESTARTED_WITHIN);
     let interrupt = &operation.interrupt;
     let result = operation.fleet.one(node, |slot| {
-        let Some(transport) = slot.open() else {
-            return failed(format!("{node}: the connection is lost"));
-        };
+        let Some(transport) = slot.open() else { return failed(format!("{node}: the connection is lost")) };
         match act::act(&action, transport, interrupt, &|_| {}) {
             Ok(_) => HostResult::done(vec![("master".to_owned(), action.title.clone())]),
             Err(error) => failed(format!("{}: {error}", action.title)),
@@ -307,7 +293,6 @@ mod tests {
     #[test]
     fn what_an_earlier_run_left_stopped_need_not_be_safe_to_stop() {
         let mut report = healthy();
-        let is_down = |report: &ClusterReport, node: &str, role| super::is_down(report, &Selection::one(node, role), role);
         assert!(!is_down(&report, "node3", Role::Chunkserver) && !is_down(&report, "node2", Role::Metalogger));
         report.node_mut("node3").chunkserver_running = Some(false);
         report.node_mut("node2").metalogger_running = Some(false);

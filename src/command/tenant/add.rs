@@ -153,7 +153,7 @@ pub fn add(context: &Context, args: &AddArgs) -> Result<()> {
     refuse_disconnects(&first, tenant, &seen, &rows)?;
     // Programs may work in a folder that is there already, and not as root: with other permissions they would get errors at once.
     if let Some(draft) = draft.as_mut().filter(|_| args.mode.is_none())
-        && let Ok(found) = files::within(&mut operation, Need::Look, |files| mode_of(files, tenant).map_err(Error::from))
+        && let Ok(found) = files::within(&mut operation, Need::Look, |files| mode_of(files, tenant))
     {
         draft.set_mode(&args.name, found.unwrap_or(tenant.mode))?;
     }
@@ -162,7 +162,7 @@ pub fn add(context: &Context, args: &AddArgs) -> Result<()> {
     let is_shown = seen.state.values().flatten().any(|facts| facts.moosefs.tenants.is_some());
     let mode = wanted_mode(cluster, &seen.state, tenant);
     // Who may not ask the master could not make the folder either.
-    if !is_shown && let Ok(false) = files::within(&mut operation, Need::Look, |files| is_made(files, tenant, mode).map_err(Error::from)) {
+    if !is_shown && let Ok(false) = files::within(&mut operation, Need::Look, |files| is_made(files, tenant, mode)) {
         distrust_stamp(&mut seen.state, tenant);
     }
     let job = Job::new("provision", cluster, Scope::of(concerned(cluster, tenant), &STAGES), RunOptions::default(), seen.state)?;
@@ -175,7 +175,7 @@ pub fn add(context: &Context, args: &AddArgs) -> Result<()> {
         report::say(&format!("into the inventory, under tenants:\n  - {}\n", draft.lines.join("\n    ")));
     }
     if tenant.quota.is_some()
-        && let Ok(found) = files::within(&mut operation, Need::Look, |files| quota_of(files, tenant).map_err(Error::from))
+        && let Ok(found) = files::within(&mut operation, Need::Look, |files| quota_of(files, tenant))
         && let Some(warning) = filled(tenant, &found)
     {
         report::say(&warning);
@@ -209,7 +209,7 @@ pub fn add(context: &Context, args: &AddArgs) -> Result<()> {
 }
 
 /// Permissions of the tenant's folder, where there is one.
-fn mode_of(files: &mut Files, tenant: &Tenant) -> std::result::Result<Option<u32>, FilesError> {
+fn mode_of(files: &mut Files, tenant: &Tenant) -> Result<Option<u32>> {
     match files.find(tenant.folder.as_bytes()) {
         Err(FilesError::Status(Status::ENOENT)) => Ok(None),
         found => Ok(Some(found?.attr.mode.into())),
@@ -217,9 +217,9 @@ fn mode_of(files: &mut Files, tenant: &Tenant) -> std::result::Result<Option<u32
 }
 
 /// What the tenant's folder has, and may have.
-fn quota_of(files: &mut Files, tenant: &Tenant) -> std::result::Result<QuotaState, FilesError> {
+fn quota_of(files: &mut Files, tenant: &Tenant) -> Result<QuotaState> {
     let folder = files.find(tenant.folder.as_bytes())?;
-    files.quota(folder.inode)
+    Ok(files.quota(folder.inode)?)
 }
 
 /// A warning where the folder has as much as its new quota allows: whoever writes there gets errors from then on.
@@ -231,7 +231,7 @@ fn filled(tenant: &Tenant, found: &QuotaState) -> Option<String> {
 
 /// Whether the master has the tenant's folder as the inventory wants it. It may have been deleted, or be back from the trash without its
 /// owner, permissions and quota.
-fn is_made(files: &mut Files, tenant: &Tenant, mode: Option<u32>) -> std::result::Result<bool, FilesError> {
+fn is_made(files: &mut Files, tenant: &Tenant, mode: Option<u32>) -> Result<bool> {
     let Entry { inode, attr, .. } = match files.find(tenant.folder.as_bytes()) {
         Err(FilesError::Status(Status::ENOENT)) => return Ok(false),
         found => found?,

@@ -12,7 +12,7 @@ use crate::inventory::{Diagnostic, Loaded, starter};
 use crate::report;
 use crate::workflow::inventory_file::{load, loaded, put, read, refuse_edited, replace, same};
 
-/// A changed inventory that was not written yet.
+/// The inventory with a new tenant, not written yet.
 pub struct Draft {
     path: PathBuf,
     /// The inventory's text as it was read, and as it will be.
@@ -64,19 +64,13 @@ pub fn with(context: &Context, old: &Cluster, name: &str, fields: &[String], ope
     let file = base.join(&reference);
     let mut lines = fields.to_vec();
     let mut checked = lines.clone();
-    let secret = match open {
-        true => None,
-        false => {
-            // One that lies there already is of a run that was cut off before the inventory was written.
-            let password = match fs::read_to_string(&file) {
-                Ok(text) => text.trim_end_matches('\n').to_owned(),
-                Err(_) => starter::secret(),
-            };
-            lines.push(format!("password: !file {reference}"));
-            checked.push(format!("password: {}", quoted(&password)));
-            Some((file, password))
-        }
-    };
+    let secret = (!open).then(|| {
+        // One that lies there already is of a run that was cut off before the inventory was written.
+        let password = fs::read_to_string(&file).map_or_else(|_| starter::secret(), |text| text.trim_end_matches('\n').to_owned());
+        lines.push(format!("password: !file {reference}"));
+        checked.push(format!("password: {}", quoted(&password)));
+        (file, password)
+    });
     let unable = |e: EditError| by_hand(&path, &e, &lines);
     let draft = edit::add_tenant(&text, &checked).map_err(unable)?;
     let flag = |d: &Diagnostic| flag(d, &path, &draft, &checked);
@@ -112,21 +106,14 @@ pub fn is_there(context: &Context, old: &Cluster, name: &str, fields: &[String],
     Ok(loaded(context, &path, text)?.is_ok_and(|loaded| same(&loaded.cluster, old)))
 }
 
-/// The cluster as the inventory has it now.
-pub fn present(context: &Context) -> Result<Cluster> {
-    let (path, text) = read(context)?;
-    load(context, &path, text).map(|loaded| loaded.cluster)
-}
-
-/// Composes the inventory without a tenant.
-pub fn without(context: &Context, old: &Cluster, name: &str) -> Result<Draft> {
+/// Composes the inventory without a tenant: its file, and the new text.
+pub fn without(context: &Context, old: &Cluster, name: &str) -> Result<(PathBuf, String)> {
     let (path, text) = read(context)?;
     let unable = |e: EditError| {
         Error::input(format!("{}: {e}; nothing was changed", path.display()))
             .hint(format!("write tenants as a list with one `- …` item a line, or delete {name} yourself and run `mfsctl provision`"))
     };
-    let before = text;
-    let text = edit::remove_tenant(&before, name).map_err(unable)?;
+    let text = edit::remove_tenant(&text, name).map_err(unable)?;
     let cluster = load(context, &path, text.clone())?.cluster;
     let expected = old.tenant(name).map(|t| old.without(t, false));
     if !expected.is_some_and(|e| same(&e, &cluster)) {
@@ -135,8 +122,25 @@ pub fn without(context: &Context, old: &Cluster, name: &str) -> Result<Draft> {
                 "a client without `mounts` gets /mnt/mfs when no tenant is mounted there: write its `mounts` (`mounts: []` for none) first",
             ));
     }
-    let secret = path.parent().map(|base| (base.join(secret_name(name)), String::new()));
-    Ok(Draft { path, before, text, cluster, lines: Vec::new(), secret })
+    Ok((path, text))
+}
+
+/// Writes the inventory as it is now without a tenant, then removes the password's file that was made for it.
+pub fn forget(context: &Context, name: &str) -> Result<()> {
+    let (path, text) = read(context)?;
+    let now = load(context, &path, text)?.cluster;
+    if now.tenant(name).is_none() {
+        return Ok(());
+    }
+    let (path, text) = without(context, &now, name)?;
+    replace(&path, &text)?;
+    if let Some(file) = path.parent().map(|base| base.join(secret_name(name))).filter(|file| file.exists()) {
+        match fs::remove_file(&file) {
+            Ok(()) => report::say(&format!("removed {}", file.display())),
+            Err(e) => report::say(&format!("warning: {}: {e}: remove it by hand", file.display())),
+        }
+    }
+    Ok(())
 }
 
 /// The line with a folder's permissions.
@@ -178,22 +182,6 @@ impl Draft {
             }
             report::say(&format!("wrote {} (0600)", file.display()));
         }
-        self.replace()
-    }
-
-    /// Writes the inventory, then removes the password's file that was made for the tenant.
-    pub fn write_and_forget(&self) -> Result<()> {
-        self.replace()?;
-        if let Some((file, _)) = self.secret.as_ref().filter(|(file, _)| file.exists()) {
-            match fs::remove_file(file) {
-                Ok(()) => report::say(&format!("removed {}", file.display())),
-                Err(e) => report::say(&format!("warning: {}: {e}: remove it by hand", file.display())),
-            }
-        }
-        Ok(())
-    }
-
-    fn replace(&self) -> Result<()> {
         replace(&self.path, &self.text)
     }
 }

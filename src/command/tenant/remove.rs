@@ -102,10 +102,7 @@ pub fn remove(context: &Context, args: &RemoveArgs) -> Result<()> {
     let rows = if done { until(&mut operation, |rows| clients::connected(rows, is_its).next().is_none()) } else { Vec::new() };
     if done {
         // All this may take an hour, in which somebody else writes into the inventory.
-        let now = draft::present(context)?;
-        if now.tenant(&args.name).is_some() {
-            draft::without(context, &now, &args.name)?.write_and_forget()?;
-        }
+        draft::forget(context, &args.name)?;
     }
     outcome::conclude(&mut operation, results, "without it")?;
     report::say(&match options.delete_folder {

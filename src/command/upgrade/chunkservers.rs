@@ -24,7 +24,7 @@ const COUNTED: Duration = Duration::from_secs(120);
 /// Time between the two counts that must both be good.
 const TWICE: Duration = Duration::from_secs(4);
 
-pub fn run(job: &mut Job) -> Result<()> {
+pub fn run(mut job: Job) -> Result<()> {
     let cluster = job.operation.cluster;
     let (mut state, mut work) = job.look(Some("upgrade chunkservers"))?;
     if work.is_done() {
@@ -43,11 +43,11 @@ pub fn run(job: &mut Job) -> Result<()> {
         let under_way = state.under_way(cluster);
         let next = under_way.clone().or_else(|| work.left.first().cloned());
         let Some(node) = next.and_then(|name| cluster.node(&name)) else { break };
-        let closed = if under_way.is_some() { closed(job, &state, &work) } else { wait_for_gates(job, node, &mut state, &mut work) };
+        let closed = if under_way.is_some() { closed(&job, &state, &work) } else { wait_for_gates(&mut job, node, &mut state, &mut work) };
         let outcome = if let Some(first) = closed.first() {
             Err(format!("not begun: {}: {} (wanted: {}); {}", first.name, first.measured, first.wanted, first.fix))
         } else {
-            one(job, &state, &work, node)
+            one(&mut job, &state, &work, node)
         };
         match outcome {
             Ok(done) => {
@@ -58,7 +58,7 @@ pub fn run(job: &mut Job) -> Result<()> {
                 results.insert(node.name.clone(), HostResult::done(done));
             }
             Err(reason) => {
-                let message = stands(job, &work, node, &reason);
+                let message = stands(&mut job, &work, node, &reason);
                 results.insert(node.name.clone(), HostResult::failed("chunkserver", reason));
                 job.operation.end(&results);
                 return Err(halted(message));
@@ -67,8 +67,7 @@ pub fn run(job: &mut Job) -> Result<()> {
         (state, work) = match job.look(None) {
             Ok(seen) => seen,
             Err(error) => {
-                let word = job.operation.word(false);
-                job.operation.end_as(word, &results, None);
+                job.operation.end_as(job.operation.word(false), &results, None);
                 return Err(halted(format!("{} is upgraded, nothing was begun after it: {}", node.name, error.message)));
             }
         };

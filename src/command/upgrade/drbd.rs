@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::masters::{back_up, backup_dir, unlocked};
+use super::masters::back_up;
 use super::{Args, halfway, halted};
 use crate::context::Context;
 use crate::engine::converge::Job;
@@ -65,9 +65,7 @@ fn rounds(context: &Context, args: &Args, changed: &mut bool) -> Result<()> {
             agreed = true;
         }
         if !backed_up {
-            operation.monitor.note("the metadata is backed up first");
-            let dir = backup_dir(args.backup_to.as_deref(), None, "")?;
-            unlocked(operation, || back_up(context, &dir))?;
+            back_up(operation, args, None, "")?;
             backed_up = true;
             continue;
         }

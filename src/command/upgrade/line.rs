@@ -17,7 +17,7 @@ pub fn follow(context: &Context, cluster: &Cluster, written: VersionLine) -> Res
     }
     let mut operation = Operation::new(context, cluster)?;
     let state = UpgradeState::look(&mut operation, None, false)?;
-    let (old, new) = (word(written), word(cluster.moosefs.version));
+    let (old, new) = (written.word(), cluster.moosefs.version.word());
     let behind = upgrade::behind(cluster, &state.releases, cluster.moosefs.version);
     if !behind.is_empty() {
         report::say(&format!(
@@ -40,12 +40,4 @@ pub fn follow(context: &Context, cluster: &Cluster, written: VersionLine) -> Res
         "the inventory now says `version: {new}` too; `mfsctl provision --dry-run` shows which other settings differ in {new}"
     ));
     Ok(())
-}
-
-fn word(line: VersionLine) -> &'static str {
-    match line {
-        VersionLine::V2 => "2.0",
-        VersionLine::V3 => "3.0",
-        VersionLine::V4 => "4",
-    }
 }

@@ -3,10 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use super::Job;
 use super::state::{UpgradeState, Work, act};
-use super::{halfway, halted};
-use crate::context::Context;
+use super::{Args, Job, halfway, halted};
 use crate::engine::history;
 use crate::engine::interrupt::Interrupt;
 use crate::engine::run::HostResult;
@@ -47,8 +45,8 @@ fn no_standby(error: Error, node: &str, version: &str) -> Error {
 /// Each round looks again and does the one thing that is next, so that it goes on wherever it was cut off.
 /// `behind` is the master that cannot read the metadata any more, and the version it lacks.
 fn rounds(job: Job, changed: &mut bool, behind: &mut Option<(String, String)>) -> Result<()> {
-    let Job { context, args, playbook, to, operation, .. } = job;
-    let cluster = operation.cluster;
+    let Job { args, playbook, to, operation, .. } = job;
+    let (context, cluster) = (operation.context, operation.cluster);
     drop(operation);
     let (mut downloaded, mut backed_up, mut worked) = (false, false, false);
     for _ in 0..ROUNDS {
@@ -82,9 +80,7 @@ fn rounds(job: Job, changed: &mut bool, behind: &mut Option<(String, String)>) -
             continue;
         }
         if moves && !backed_up {
-            operation.monitor.note("the metadata is backed up first");
-            let dir = backup_dir(args.backup_to.as_deref(), old.as_deref(), &work.version)?;
-            unlocked(operation, || back_up(context, &dir))?;
+            back_up(operation, args, old.as_deref(), &work.version)?;
             backed_up = true;
             continue;
         }
@@ -131,7 +127,7 @@ fn go_on(interrupt: &Interrupt) -> Result<()> {
 }
 
 /// Does what takes minutes, in which nobody would keep the operator lock: it is released, and the next round takes it again.
-pub(super) fn unlocked(operation: Operation, work: impl FnOnce() -> Result<()>) -> Result<()> {
+fn unlocked(operation: Operation, work: impl FnOnce() -> Result<()>) -> Result<()> {
     let interrupt = operation.interrupt.clone();
     go_on(&interrupt)?;
     drop(operation);
@@ -171,7 +167,7 @@ fn movable(way: Direction, state: &UpgradeState) -> Result<Vec<Answer>> {
 
 /// Where the backup goes; `old` is the version that cannot read the metadata any more after this. Nothing else is kept where its last
 /// metadata lie, so that no `--keep` gives them up. A new line of versions goes by its first number.
-pub(super) fn backup_dir(to: Option<&Path>, old: Option<&str>, new: &str) -> Result<PathBuf> {
+fn backup_dir(to: Option<&Path>, old: Option<&str>, new: &str) -> Result<PathBuf> {
     let new = release::upstream(new);
     let apart = old.map(|old| {
         let name = if upgrade::line(old) == upgrade::line(new) { new } else { new.split('.').next().unwrap_or(new) };
@@ -184,18 +180,23 @@ pub(super) fn backup_dir(to: Option<&Path>, old: Option<&str>, new: &str) -> Res
     })
 }
 
-pub(super) fn back_up(context: &Context, dir: &Path) -> Result<()> {
-    let cluster = context.cluster()?;
-    let request = backup::Request { to: dir.to_owned(), from: None, keep: None, quiet: false };
-    let outcome = backup::back_up(context, &cluster, &request).and_then(|backup| {
-        if !context.json() {
-            report::data(&made(&backup.made()));
-        }
-        backup.judged()
-    });
-    outcome.map_err(|e| {
-        let hint = "this backup may be the only way back, so nothing starts without it; choose another directory with --backup-to";
-        Error::new(e.kind, format!("nothing was upgraded: {}", e.message)).hint(hint)
+/// Ends the operation, and backs the metadata up; `old` and `new` as for [`backup_dir`].
+pub(super) fn back_up(operation: Operation, args: &Args, old: Option<&str>, new: &str) -> Result<()> {
+    let context = operation.context;
+    operation.monitor.note("the metadata is backed up first");
+    let request = backup::Request { to: backup_dir(args.backup_to.as_deref(), old, new)?, from: None, keep: None, quiet: false };
+    unlocked(operation, || {
+        let cluster = context.cluster()?;
+        let outcome = backup::back_up(context, &cluster, &request).and_then(|backup| {
+            if !context.json() {
+                report::data(&made(&backup.made()));
+            }
+            backup.judged()
+        });
+        outcome.map_err(|e| {
+            let hint = "this backup may be the only way back, so nothing starts without it; choose another directory with --backup-to";
+            Error::new(e.kind, format!("nothing was upgraded: {}", e.message)).hint(hint)
+        })
     })
 }
 

@@ -17,7 +17,7 @@ use crate::workflow::master;
 use crate::workflow::operation::Operation;
 
 /// Upgrades all that are not done. A client whose mount is in use does not keep the others from it; one that has lost its mount does.
-pub fn run(job: &mut Job) -> Result<()> {
+pub fn run(mut job: Job) -> Result<()> {
     let (cluster, part) = (job.operation.cluster, job.part);
     let (state, work) = job.look(Some(&format!("upgrade {}", part.word())))?;
     if work.is_done() {

@@ -90,9 +90,8 @@ impl Work {
         };
         let mut mine = playbook.clone();
         mine.stages.retain(|s| (s.on == selector || s.on == Selector::All) && wanted(s));
-        let scope = Scope { hosts: Some(nodes.iter().cloned().collect()), ..Scope::default() };
         let options = RunOptions { upgrade: Some(self.upgrading.clone()), ..RunOptions::default() };
-        plan::plan(&mine, cluster, state, &scope, &options)
+        plan::plan(&mine, cluster, state, &Scope::of(nodes.iter().cloned(), &[]), &options)
     }
 }
 
@@ -108,8 +107,7 @@ impl UpgradeState {
         let releases = releases(operation, &seen.state, refresh);
         thread::sleep(BETWEEN.saturating_sub(begin.elapsed()));
         if earlier.is_some() {
-            let cluster = operation.cluster;
-            match (master::report(cluster, &mut operation.fleet), &mut seen.report.master) {
+            match (master::report(operation.cluster, &mut operation.fleet), &mut seen.report.master) {
                 (Ok(newer), MasterAnswer::Answered { report, .. }) => *report = newer,
                 (Err(reason), master) => *master = MasterAnswer::Silent { reason },
                 _ => {}
@@ -268,23 +266,20 @@ fn one(operation: &mut Operation, name: &str, stage: &str, action: &Action) -> s
     // The web monitor and the site's own commands on the masters come without a `begin`.
     operation.changed = true;
     let (stage, title) = (stage.to_owned(), action.title.clone());
-    operation.monitor.show(&Event { node: name.to_owned(), what: EventKind::Started { stage: stage.clone(), title: title.clone() } });
-    let interrupt = &operation.interrupt;
-    let result = operation.fleet.on(name, |transport| act::heard(action, transport, interrupt).map_err(|e| e.to_string()));
-    match &result {
+    let Operation { fleet, monitor, interrupt, .. } = operation;
+    let show = |what| monitor.show(&Event { node: name.to_owned(), what });
+    show(EventKind::Started { stage: stage.clone(), title: title.clone() });
+    match fleet.on(name, |transport| act::heard(action, transport, interrupt).map_err(|e| e.to_string())) {
         Ok(said) => {
-            for line in said.lines().filter_map(|l| l.strip_prefix("! ")) {
-                operation.monitor.note(&format!("{name}: {line}"));
-            }
-            let what = EventKind::Done { stage, title, skipped: None, elapsed: begin.elapsed() };
-            operation.monitor.show(&Event { node: name.to_owned(), what });
+            said.lines().filter_map(|l| l.strip_prefix("! ")).for_each(|line| monitor.note(&format!("{name}: {line}")));
+            show(EventKind::Done { stage, title, skipped: None, elapsed: begin.elapsed() });
+            Ok(())
         }
         Err(reason) => {
-            let what = EventKind::Failed { stage, title, reason: reason.clone() };
-            operation.monitor.show(&Event { node: name.to_owned(), what });
+            show(EventKind::Failed { stage, title, reason: reason.clone() });
+            Err(reason)
         }
     }
-    result.map(|_| ())
 }
 
 #[cfg(test)]

@@ -92,8 +92,7 @@ impl Removal<'_> {
         operation.confirm(self.request.change.yes, &format!("{name} is away ({reason}): remove it from the master's list"))?;
         operation.begin()?;
         let outcome = self.until_gone(operation);
-        let word = operation.word(outcome.is_ok());
-        operation.end_as(word, &self.total, None);
+        operation.end_as(operation.word(outcome.is_ok()), &self.total, None);
         outcome?;
         self.print_result(operation, "done")
     }
