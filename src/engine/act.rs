@@ -187,15 +187,11 @@ mod tests {
     }
 
     #[test]
-    fn a_signal_is_a_failure() {
-        let error = on(Reply::signal("KILL"), &Action::run("x", ["x"])).unwrap_err();
-        assert_eq!(error.to_string(), "killed by SIGKILL");
-    }
-
-    #[test]
-    fn what_the_command_said_is_kept() {
-        let error = on(Reply::exit(5, "mkfs.xfs: cannot open\n"), &Action::run("x", ["x"])).unwrap_err();
-        assert_eq!(error.to_string(), "exit status 5\n    mkfs.xfs: cannot open");
+    fn a_failure_tells_how_the_command_ended_and_what_it_said() {
+        let failure = |reply| on(reply, &Action::run("x", ["x"])).unwrap_err();
+        assert_eq!(failure(Reply::signal("KILL")).to_string(), "killed by SIGKILL");
+        assert_eq!(failure(Reply::exit(5, "mkfs.xfs: cannot open\n")).to_string(), "exit status 5\n    mkfs.xfs: cannot open");
+        assert!(matches!(failure(Reply::lose()), ActError::Remote(RemoteError::Lost { .. })), "that is no failure of the command");
     }
 
     #[test]
@@ -246,11 +242,6 @@ mod tests {
         let action = Action::wait("w", ["x"], Duration::from_millis(1), Duration::from_secs(10)).tells();
         act(&action, transport.as_mut(), &Interrupt::default(), &|now| told.borrow_mut().push(now.note)).unwrap();
         assert_eq!(told.into_inner(), ["it checks", "it loads"]);
-    }
-
-    #[test]
-    fn a_lost_connection_is_not_called_a_failure_of_the_command() {
-        assert!(matches!(on(Reply::lose(), &Action::run("x", ["x"])), Err(ActError::Remote(RemoteError::Lost { .. }))));
     }
 
     /// What a first provision costs, told by what does not depend on the machine: commands sent to a host, one after the other, and how

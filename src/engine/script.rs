@@ -143,6 +143,8 @@ fn with_bookkeeping(action: &Action, command: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
+
     use super::*;
     use crate::remote::local::LocalTransport;
     use crate::remote::{Output, Transport};
@@ -172,7 +174,6 @@ mod tests {
 
     #[test]
     fn a_file_arrives_whole_with_mode_and_the_old_one_kept() {
-        use std::os::unix::fs::PermissionsExt;
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("sub dir/it's.conf");
         assert!(act(&write(&path, "one\n", None)).success());
@@ -185,7 +186,6 @@ mod tests {
 
     #[test]
     fn a_link_stays_one_and_what_nobody_told_stays_too() {
-        use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
         let dir = tempfile::tempdir().unwrap();
         let (path, real) = (dir.path().join("etc/hosts"), dir.path().join("data/hosts"));
         for file in [&path, &real] {
@@ -236,7 +236,6 @@ mod tests {
 
     #[test]
     fn a_copy_with_a_secret_is_closed() {
-        use std::os::unix::fs::PermissionsExt;
         let dir = tempfile::tempdir().unwrap();
         let kept = |name: &str, found: &str| {
             let path = dir.path().join(name);

@@ -86,45 +86,39 @@ fn through<T>(
 mod tests {
     use super::*;
     use crate::remote::fake::{Call, FakeConnector};
-    use crate::step::testing::cluster;
+    use crate::workflow::testing::{connected, operation};
 
     const SERVER: Ipv4Addr = Ipv4Addr::new(172, 16, 0, 43);
 
-    fn connected<'a>(cluster: &'a Cluster, fake: &'a FakeConnector, names: &[&str]) -> Fleet<'a> {
-        let mut fleet = Fleet::new(cluster, fake, 4);
-        for name in names {
-            fleet.slot(name).connect(fake, cluster.node(name).unwrap()).unwrap();
-        }
-        fleet
-    }
-
     #[test]
     fn the_order_goes_through_whoever_reaches_the_master() {
-        let (cluster, fake) = (cluster(), FakeConnector::new());
+        let fake = FakeConnector::new();
         fake.host("node2").serve(9421, |asked| {
             assert_eq!(asked, [0, 0, 2, 12, 0, 0, 0, 7, 2, 172, 16, 0, 43, 0x24, 0xCE]);
             vec![0, 0, 2, 13, 0, 0, 0, 1, 0]
         });
-        let mut fleet = connected(&cluster, &fake, &["node1", "node2"]);
-        assert_eq!(order(&cluster, &mut fleet, ServerOrder::MaintenanceOn, SERVER, 9422).unwrap(), ServerAnswer::Done);
+        let mut operation = connected(&fake);
+        assert_eq!(order(operation.cluster, &mut operation.fleet, ServerOrder::MaintenanceOn, SERVER, 9422).unwrap(), ServerAnswer::Done);
         let tcp = fake.host("node2").history().iter().filter(|c| matches!(c, Call::Tcp(..))).count();
         assert_eq!(tcp, 1);
     }
 
     #[test]
     fn a_master_that_is_reached_and_silent_is_asked_once() {
-        let (cluster, fake) = (cluster(), FakeConnector::new());
+        let fake = FakeConnector::new();
         for name in ["node1", "node2"] {
             fake.host(name).serve(9421, |_| Vec::new());
         }
-        let mut fleet = connected(&cluster, &fake, &["node1", "node2"]);
-        assert!(order(&cluster, &mut fleet, ServerOrder::Remove, SERVER, 9422).unwrap_err().starts_with("through node1: "));
+        let mut operation = connected(&fake);
+        assert!(
+            order(operation.cluster, &mut operation.fleet, ServerOrder::Remove, SERVER, 9422).unwrap_err().starts_with("through node1: ")
+        );
         assert_eq!(fake.host("node2").history().iter().filter(|c| matches!(c, Call::Tcp(..))).count(), 0);
     }
 
     #[test]
     fn nobody_connected_is_said() {
-        let (cluster, fake) = (cluster(), FakeConnector::new());
-        assert_eq!(report(&cluster, &mut Fleet::new(&cluster, &fake, 1)).unwrap_err(), "no node is connected");
+        let mut operation = operation(&FakeConnector::new());
+        assert_eq!(report(operation.cluster, &mut operation.fleet).unwrap_err(), "no node is connected");
     }
 }

@@ -276,71 +276,58 @@ pub fn operator() -> String {
 mod tests {
     use super::*;
     use crate::remote::fake::FakeConnector;
-    use crate::step::testing::cluster;
-    use crate::workflow::testing::context;
+    use crate::workflow::testing::{connected, operation};
 
     /// Takes the operator lock on one of the masters.
-    fn take_lock(operation: &mut Operation, fake: &FakeConnector) -> Result<std::result::Result<(), String>> {
-        let node = operation.cluster.node("node1").unwrap();
-        operation.locked("test", |fleet, locks, _| {
-            let slot = fleet.slot("node1");
-            slot.connect(fake, node).unwrap();
-            locks.take("node1", slot)
-        })
+    fn take_lock(operation: &mut Operation) -> Result<std::result::Result<(), String>> {
+        operation.locked("test", |fleet, locks, _| locks.take("node1", fleet.slot("node1")))
     }
 
     #[test]
     fn a_run_that_a_master_has_noted_needs_no_journal_here() {
-        let (cluster, fake) = (cluster(), FakeConnector::new());
+        let fake = FakeConnector::new();
         fake.host("node1").hold_answers(Ok("held 4000".to_owned()));
-        let context = context(&fake);
-        let mut operation = Operation::new(&context, &cluster).unwrap();
+        let mut operation = connected(&fake);
         operation.journal = PathBuf::from("/dev/null/history.jsonl");
         assert!(operation.begin().is_err(), "it would be noted nowhere");
         operation.begin_backup().unwrap();
-        assert_eq!(take_lock(&mut operation, &fake).unwrap(), Ok(()));
+        assert_eq!(take_lock(&mut operation).unwrap(), Ok(()));
         operation.begin().unwrap();
     }
 
     #[test]
     fn whoever_cannot_wait_is_told_how_another_run_is_ended() {
-        let (cluster, fake) = (cluster(), FakeConnector::new());
-        let context = context(&fake);
+        let fake = FakeConnector::new();
         fake.host("node1").hold_answers(Ok("busy anna@desk, provision, since 10:00, pid 7".to_owned()));
-        let mut operation = Operation::new(&context, &cluster).unwrap();
-        let error = take_lock(&mut operation, &fake).unwrap_err();
+        let error = take_lock(&mut connected(&fake)).unwrap_err();
         assert!(error.message.contains("anna@desk, provision") && error.hints[1].contains("`kill PID`"), "{error}");
         assert!(error.hints[2].contains("`mfsctl exec masters -- pkill -USR1"), "{error}");
     }
 
     #[test]
     fn a_question_names_the_cluster() {
-        let (cluster, fake) = (cluster(), FakeConnector::new());
-        let context = context(&fake);
-        let operation = Operation::new(&context, &cluster).unwrap();
-        let question = operation.question("node2 takes over from node1", "Go on? [y/N]");
+        let question = operation(&FakeConnector::new()).question("node2 takes over from node1", "Go on? [y/N]");
         assert_eq!(question, "In the cluster reference:\nnode2 takes over from node1. Go on? [y/N]");
     }
 
     /// In a log too; after hours it did not lack the time that it was given at first.
     #[test]
     fn a_wait_shows_how_it_is_and_tells_why_it_ended() {
-        let (cluster, fake) = (cluster(), FakeConnector::new());
-        let mut context = context(&fake);
-        context.interactive = false;
-        let mut operation = Operation::new(&context, &cluster).unwrap();
-        let mut ended = |progress: bool| {
-            let mut first = true;
-            let waited = operation.wait("all are copied", Duration::from_millis(500), |_, since| {
-                if std::mem::take(&mut first) && progress {
+        let mut operation = operation(&FakeConnector::new());
+        // Of the looks, a second apart, so many see progress; the third finds it ready.
+        let mut ended = |progress: usize| {
+            let mut looks = 0;
+            operation.wait("all are copied", Duration::from_millis(500), |_, since| {
+                looks += 1;
+                if looks <= progress {
                     *since = Instant::now();
                 }
-                Err("9 under goal".to_owned())
-            });
-            waited.unwrap_err()
+                if looks == 3 { Ok(()) } else { Err("9 under goal".to_owned()) }
+            })
         };
-        assert_eq!(ended(false), "not within 0 s: all are copied: 9 under goal");
-        assert_eq!(ended(true), "no progress for 0 s while waiting until all are copied: 9 under goal");
+        assert_eq!(ended(3), Ok(()));
+        assert_eq!(ended(0).unwrap_err(), "not within 0 s: all are copied: 9 under goal");
+        assert_eq!(ended(1).unwrap_err(), "no progress for 0 s while waiting until all are copied: 9 under goal");
         assert!(operation.monitor.has_line("waiting until all are copied"));
     }
 

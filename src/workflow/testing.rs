@@ -5,10 +5,27 @@ use std::sync::Arc;
 use crate::cli::Global;
 use crate::context::Context;
 use crate::remote::fake::FakeConnector;
+use crate::step::testing::cluster;
+use crate::workflow::operation::Operation;
 
 /// What a command gets that has these nodes.
 pub fn context(nodes: &FakeConnector) -> Context {
     Context::with(Global::usual().unwrap(), Arc::new(nodes.clone()))
+}
+
+/// A run on the reference cluster with these nodes, whose progress comes in plain lines.
+pub fn operation(nodes: &FakeConnector) -> Operation<'static> {
+    let context = Context { interactive: false, ..context(nodes) };
+    Operation::new(Box::leak(Box::new(context)), Box::leak(Box::new(cluster()))).unwrap()
+}
+
+/// The same, with connections to both masters.
+pub fn connected(nodes: &FakeConnector) -> Operation<'static> {
+    let mut operation = operation(nodes);
+    for master in operation.cluster.masters() {
+        operation.fleet.slot(&master.name).connect(nodes, master).unwrap();
+    }
+    operation
 }
 
 /// The frames that answer those of some requests.

@@ -283,21 +283,20 @@ mod tests {
     use crate::cli::Change;
     use crate::inventory::layout::moosefs::{FSTAB, HDD_CFG, LEAVING_FILE};
     use crate::remote::fake::FakeConnector;
-    use crate::step::testing::{World, in_order, step};
-    use crate::workflow::testing::context;
+    use crate::step::testing::{World, cluster, in_order, step};
+    use crate::workflow::testing::operation;
 
-    pub(super) fn request() -> Request<'static> {
-        Request { what: "node remove", node: "node3", disk: None, accept: &[], change: Change::default(), began: Instant::now() }
+    /// That of a node of the reference cluster.
+    pub(super) fn removal(node: &'static str) -> Removal<'static> {
+        let request = Request { what: "node remove", node, disk: None, accept: &[], change: Change::default(), began: Instant::now() };
+        Removal::new(Box::leak(Box::new(cluster())), Box::leak(Box::new(request))).unwrap()
     }
 
     /// The part ends with the marks, and the operator lock with it.
     #[test]
     fn nobody_has_the_operator_lock_while_data_move() {
-        let (world, fake, request) = (World::new(), FakeConnector::new(), request());
-        let context = context(&fake);
-        let mut operation = Operation::new(&context, &world.cluster).unwrap();
-        let mut removal = Removal::new(&world.cluster, &request).unwrap();
-        let left = removal.go(&mut operation, world.state.clone(), None, false).unwrap();
+        let (fake, mut removal) = (FakeConnector::new(), removal("node3"));
+        let left = removal.go(&mut operation(&fake), World::new().state, None, false).unwrap();
         assert!(!left && run::well(&removal.total), "{:?}", removal.total);
         let stops = |command: &String| command.contains("systemctl disable");
         assert!(!fake.host("node3").commands().iter().any(stops), "its chunks are still needed");
@@ -309,8 +308,7 @@ mod tests {
         let mut world = World::new();
         world.file("node6", FSTAB, "UUID=1f4c / ext4 errors=remount-ro 0 1\n", 0o644);
         world.mounted("node6", "mfs#mfsmaster:9421", "/mnt/mfs", "fuse");
-        let request = Request { node: "node6", ..request() };
-        let removal = Removal::new(&world.cluster, &request).unwrap();
+        let removal = removal("node6");
         let plan = removal.plan(&world.state, removal.first(), Stage::Leaving).unwrap();
         let titles: Vec<&str> = plan.hosts[0].actions().map(|action| action.title.as_str()).collect();
         in_order(&titles, &["unmount /mnt/mfs", LEAVING_FILE]);
@@ -319,10 +317,7 @@ mod tests {
     /// Somebody gave the chunkserver a second disk meanwhile, which this inventory does not have.
     #[test]
     fn the_end_of_a_removal_changes_nothing_else() {
-        let (mut world, cluster, request, fake) = (World::new(), crate::step::testing::cluster(), request(), FakeConnector::new());
-        let context = context(&fake);
-        let operation = Operation::new(&context, &cluster).unwrap();
-        let removal = Removal::new(&cluster, &request).unwrap();
+        let (mut world, operation, removal) = (World::new(), operation(&FakeConnector::new()), removal("node3"));
         world.options.leaving = Some(LeaveRequest { node: "node3".to_owned(), disk: None, to: Some(Stage::Leaving) });
         for name in ["leaving-noted", "chunkserver-config"] {
             world.act("node3", step(name));

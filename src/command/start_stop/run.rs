@@ -109,15 +109,13 @@ mod tests {
     use super::*;
     use crate::engine::run::HostResult;
     use crate::remote::fake::FakeConnector;
-    use crate::workflow::testing::context;
+    use crate::workflow::testing::operation;
 
     #[test]
     fn a_restart_that_halted_is_not_said_to_continue() {
-        let (cluster, fake) = (crate::step::testing::cluster(), FakeConnector::new());
-        let context = context(&fake);
         let results = Results::from([("node3".to_owned(), HostResult::failed("x", "it does not start".to_owned()))]);
         let hints = |rest: Option<&str>, interrupted: bool| {
-            let mut operation = Operation::new(&context, &cluster).unwrap();
+            let mut operation = operation(&FakeConnector::new());
             if interrupted {
                 operation.interrupt.request();
             }

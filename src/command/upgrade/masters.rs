@@ -233,14 +233,12 @@ fn hooks(operation: &mut Operation, playbook: &Playbook, state: &UpgradeState, w
 mod tests {
     use super::*;
     use crate::remote::fake::FakeConnector;
-    use crate::workflow::testing::context;
+    use crate::workflow::testing::operation;
 
     #[test]
     fn a_ctrl_c_at_the_end_of_the_backup_ends_the_upgrade() {
-        let cluster = crate::step::testing::cluster();
-        let context = context(&FakeConnector::new());
         for pressed in [false, true] {
-            let operation = Operation::new(&context, &cluster).unwrap();
+            let operation = operation(&FakeConnector::new());
             let interrupt = operation.interrupt.clone();
             let ended = unlocked(operation, || {
                 if pressed {

@@ -111,14 +111,12 @@ mod tests {
     use crate::fact::release::Process;
     use crate::playbook::plan::{HostPlan, Plan};
     use crate::remote::fake::{FakeConnector, Reply};
-    use crate::workflow::testing::context;
+    use crate::workflow::testing::operation;
 
     /// Clients may be switched off.
     #[test]
     fn a_node_that_is_off_is_named_once_and_the_others_are_told_of() {
-        let (cluster, fake) = (crate::step::testing::cluster(), FakeConnector::new());
-        let context = context(&fake);
-        let mut operation = Operation::new(&context, &cluster).unwrap();
+        let mut operation = operation(&FakeConnector::new());
         let off = HostPlan { node: "node6".to_owned(), unknown: Some("node6: unreachable: no route".to_owned()), stages: Vec::new() };
         let plan = Plan { playbook: "upgrade".to_owned(), stages: Vec::new(), hosts: vec![off], notes: Vec::new() };
         assert_eq!(act(&mut operation, &plan, "node6"), Err("unreachable: no route".to_owned()));
@@ -128,10 +126,9 @@ mod tests {
 
     #[test]
     fn a_client_whose_mount_is_gone_is_told_from_one_that_uses_it() {
-        let (cluster, fake) = (crate::step::testing::cluster(), FakeConnector::new());
-        let context = context(&fake);
-        let mut operation = Operation::new(&context, &cluster).unwrap();
-        let node = cluster.node("node6").unwrap();
+        let fake = FakeConnector::new();
+        let mut operation = operation(&fake);
+        let node = operation.cluster.node("node6").unwrap();
         let mount = Process { name: "mfsmount".to_owned(), pid: 7, current: false, paths: vec![node.mounts[0].path.clone()] };
         let had = Releases { processes: vec![mount], ..Releases::default() };
         assert!(!has_lost_a_mount(&mut operation, node, &had, &[]), "the old program still serves it");

@@ -288,18 +288,30 @@ mod tests {
     use crate::health::testing::healthy;
     use crate::remote::fake::{Call, FakeConnector};
     use crate::step::testing::World;
-    use crate::workflow::testing::context;
+    use crate::workflow::testing::connected;
+
+    /// Nodes have these versions of a package, and are offered those.
+    fn having(world: &World, package: &str, versions: &[(&str, &str)], offers: &[&str]) -> UpgradeState {
+        let told = |version: &str| {
+            let offers = (!offers.is_empty()).then(|| (package.to_owned(), offers.iter().map(|offer| (*offer).to_owned()).collect()));
+            Releases {
+                installed: [(package.to_owned(), version.to_owned())].into(),
+                offers: offers.into_iter().collect(),
+                ..Releases::default()
+            }
+        };
+        let releases = versions.iter().map(|(name, version)| ((*name).to_owned(), Ok(told(version)))).collect();
+        UpgradeState { seen: ClusterSnapshot { report: healthy(), state: world.state.clone() }, releases, earlier: None }
+    }
 
     #[test]
     fn whoever_waited_for_the_lock_looks_anew_after_any_action() {
-        let (cluster, fake) = (crate::step::testing::cluster(), FakeConnector::new());
-        let context = context(&fake);
+        let fake = FakeConnector::new();
         for (acts, last_word) in [(false, "unchanged"), (true, "end")] {
-            let mut operation = Operation::new(&context, &cluster).unwrap();
+            let mut operation = connected(&fake);
             let locked = operation.locked("upgrade masters", |fleet, locks, _| {
                 for name in ["node1", "node2"] {
                     fake.host(name).hold_answers(Ok("held 9".to_owned()));
-                    fleet.slot(name).connect(context.connector(), cluster.node(name).unwrap()).unwrap();
                     locks.take(name, fleet.slot(name)).unwrap();
                 }
             });
@@ -316,40 +328,13 @@ mod tests {
         }
     }
 
-    #[test]
-    fn the_time_of_a_wait_may_begin_anew() {
-        let (cluster, fake) = (crate::step::testing::cluster(), FakeConnector::new());
-        let context = context(&fake);
-        let mut operation = Operation::new(&context, &cluster).unwrap();
-        let mut waited = |again: bool| {
-            let mut left = 2;
-            operation.wait("it is read", Duration::from_millis(500), |_, since| {
-                if again {
-                    *since = Instant::now();
-                }
-                left -= 1;
-                if left < 0 { Ok(()) } else { Err("it is being read".to_owned()) }
-            })
-        };
-        assert_eq!(waited(true), Ok(()));
-        assert!(waited(false).is_err());
-    }
-
     /// The same command is run again after each halt.
     #[test]
     fn a_client_that_lost_its_mount_in_an_earlier_run_comes_first() {
         let mut world = World::new();
-        let package = "moosefs-client".to_owned();
-        let told = |version: &str| Releases {
-            installed: [(package.clone(), version.to_owned())].into(),
-            offers: [(package.clone(), BTreeSet::from(["3.0.118-1".to_owned()]))].into(),
-            ..Releases::default()
-        };
         let versions = [("node6", "3.0.117-1"), ("node7", "3.0.118-1"), ("node8", "3.0.118-1")];
-        let releases: AllReleases = versions.into_iter().map(|(name, version)| (name.to_owned(), Ok(told(version)))).collect();
         let left = |world: &World| {
-            let seen = ClusterSnapshot { report: healthy(), state: world.state.clone() };
-            let state = UpgradeState { seen, releases: releases.clone(), earlier: None };
+            let state = having(world, "moosefs-client", &versions, &["3.0.118-1"]);
             state.work(&world.cluster, Part::Clients, None, Duration::ZERO).unwrap().left
         };
         assert_eq!(left(&world), ["node6"], "nothing is mounted on the others, as a person wants it");
@@ -361,16 +346,8 @@ mod tests {
     #[test]
     fn the_version_agreed_to_stays_when_a_newer_one_is_offered() {
         let world = World::new();
-        let package = "moosefs-client".to_owned();
-        let told = |version: &str| Releases {
-            installed: [(package.clone(), version.to_owned())].into(),
-            offers: [(package.clone(), BTreeSet::from(["3.0.118-1", "3.0.119-1"].map(str::to_owned)))].into(),
-            ..Releases::default()
-        };
         let versions = [("node6", "3.0.118-1"), ("node7", "3.0.117-1"), ("node8", "3.0.117-1")];
-        let releases = versions.into_iter().map(|(name, version)| (name.to_owned(), Ok(told(version)))).collect();
-        let seen = ClusterSnapshot { report: healthy(), state: world.state.clone() };
-        let state = UpgradeState { seen, releases, earlier: None };
+        let state = having(&world, "moosefs-client", &versions, &["3.0.118-1", "3.0.119-1"]);
         let work = |to| state.work(&world.cluster, Part::Clients, to, Duration::ZERO).unwrap();
         assert_eq!((work(None).version, work(None).left.len()), ("3.0.119-1".to_owned(), 3));
         assert_eq!(work(Some("3.0.118-1")).left, ["node7", "node8"]);
@@ -381,13 +358,8 @@ mod tests {
     #[test]
     fn there_is_no_way_back_for_the_running_master_either() {
         let world = World::new();
-        let package =
-            |version: &str| Releases { installed: [("moosefs-master".to_owned(), version.to_owned())].into(), ..Releases::default() };
-        let one_way = |installed: &str| {
-            let releases = ["node1", "node2"].map(|node| (node.to_owned(), Ok(package(installed)))).into();
-            let seen = ClusterSnapshot { report: healthy(), state: world.state.clone() };
-            UpgradeState { seen, releases, earlier: None }.one_way(&world.cluster, "4.59.2-1")
-        };
+        let one_way =
+            |has: &str| having(&world, "moosefs-master", &[("node1", has), ("node2", has)], &[]).one_way(&world.cluster, "4.59.2-1");
         assert_eq!(one_way("3.0.118-1").as_deref(), Some("3.0.118"));
         assert_eq!(one_way("4.59.2-1").as_deref(), Some("3.0.117"), "it runs on after its package was replaced");
     }
@@ -396,11 +368,8 @@ mod tests {
     #[test]
     fn clients_that_are_all_switched_off_keep_nobody_from_the_upgrade() {
         let world = World::new();
-        let master = Releases { installed: [("moosefs-master".to_owned(), "3.0.118-1".to_owned())].into(), ..Releases::default() };
-        let off = ["node6", "node7", "node8"].map(|name| (name.to_owned(), Err("no route".to_owned())));
-        let releases: AllReleases = off.into_iter().chain([("node1".to_owned(), Ok(master))]).collect();
-        let seen = ClusterSnapshot { report: healthy(), state: world.state.clone() };
-        let state = UpgradeState { seen, releases, earlier: None };
+        let mut state = having(&world, "moosefs-master", &[("node1", "3.0.118-1")], &[]);
+        state.releases.extend(["node6", "node7", "node8"].map(|name| (name.to_owned(), Err("no route".to_owned()))));
         let work = state.work(&world.cluster, Part::Clients, None, Duration::ZERO).unwrap();
         assert_eq!((work.version.as_str(), work.left), ("3.0.118", ["node6", "node7", "node8"].map(str::to_owned).to_vec()));
     }

@@ -114,27 +114,15 @@ fn taken(way: Direction, state: &ClusterState) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
     #[test]
     fn a_probe_ends_when_the_work_panics() {
         let stop = AtomicBool::new(false);
-        let worked = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
-            let until = Instant::now() + Duration::from_secs(10);
-            thread::scope(|scope| {
-                scope.spawn(|| {
-                    while Instant::now() < until && !stop.load(Ordering::Relaxed) {
-                        thread::sleep(Duration::from_millis(5));
-                    }
-                });
-                let _until_done = StopOnDrop(&stop);
-                if !stop.load(Ordering::Relaxed) {
-                    std::panic::resume_unwind(Box::new("no more threads"));
-                }
-            });
-        }));
+        let worked = std::panic::catch_unwind::<_, ()>(|| {
+            let _until_done = StopOnDrop(&stop);
+            std::panic::resume_unwind(Box::new("no more threads"))
+        });
         assert!(worked.is_err() && stop.into_inner());
     }
 }

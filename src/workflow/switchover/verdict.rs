@@ -167,14 +167,11 @@ mod tests {
     use crate::health::testing::healthy;
     use crate::remote::fake::FakeConnector;
     use crate::step::testing::World;
-    use crate::workflow::testing::context;
+    use crate::workflow::testing::operation;
 
     #[test]
     fn the_check_that_is_waited_for_is_shown() {
-        let (world, fake) = (World::new(), FakeConnector::new());
-        let mut context = context(&fake);
-        context.interactive = false;
-        let mut operation = Operation::new(&context, &world.cluster).unwrap();
+        let (world, mut operation) = (World::new(), operation(&FakeConnector::new()));
         let before = ClusterSnapshot { report: healthy(), state: world.state.clone() };
         let way = Direction::away(&world.cluster, &before.state);
         let answers = until_passed(&mut operation, way, &before, &["one-master-answers".to_owned()], Duration::ZERO);

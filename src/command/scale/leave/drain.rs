@@ -169,7 +169,7 @@ fn words(left: u64, most: u64, elapsed: Duration) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::request;
+    use super::super::tests::removal;
     use super::*;
     use crate::health::testing::healthy;
     use crate::inventory::layout::moosefs::LEAVING_FILE;
@@ -177,7 +177,7 @@ mod tests {
     use crate::remote::fake::FakeConnector;
     use crate::step::ClusterState;
     use crate::step::testing::World;
-    use crate::workflow::testing::context;
+    use crate::workflow::testing::operation;
 
     /// A question that somebody left open may be all that it waits for.
     #[test]
@@ -189,8 +189,7 @@ mod tests {
 
     #[test]
     fn a_removal_that_somebody_cancelled_is_not_finished() {
-        let (mut world, cluster, request) = (World::new(), crate::step::testing::cluster(), request());
-        let removal = Removal::new(&cluster, &request).unwrap();
+        let (mut world, removal) = (World::new(), removal("node3"));
         let drain = |world: &World| removal.drain(&ClusterSnapshot { report: healthy(), state: world.state.clone() }).ok();
         assert_eq!(drain(&world), None);
         world.file("node3", LEAVING_FILE, "leaving node\n", 0o644);
@@ -202,28 +201,26 @@ mod tests {
     /// Each new connection wants another one-time code, or the ssh agent ended with the session.
     #[test]
     fn a_removal_that_cannot_log_in_again_says_so_at_once() {
-        let (cluster, request, fake) = (crate::step::testing::cluster(), request(), FakeConnector::new());
+        let fake = FakeConnector::new();
         let refusal = RemoteError::Auth { node: "node3".to_owned(), user: "ann".to_owned(), tried: "agent (does not answer)".to_owned() };
         fake.host("node3").down(Some(refusal));
-        let context = context(&fake);
-        let mut operation = Operation::new(&context, &cluster).unwrap();
+        let mut operation = operation(&fake);
         // It would wait for most of an hour.
         let interrupt = operation.interrupt.clone();
         thread::spawn(move || {
             thread::sleep(Duration::from_secs(20));
             interrupt.request();
         });
-        let error = Removal::new(&cluster, &request).unwrap().watch(&mut operation).unwrap_err();
+        let error = removal("node3").watch(&mut operation).unwrap_err();
         assert!(error.kind == Kind::Incomplete && error.message.contains("login as ann refused"), "{error}");
         assert!(error.hints.iter().any(|hint| hint.contains("`ssh-add FILE`")), "{error}");
-        let asked = cluster.nodes.iter().filter(|node| fake.host(&node.name).connections() > 0);
+        let asked = operation.cluster.nodes.iter().filter(|node| fake.host(&node.name).connections() > 0);
         assert_eq!(asked.map(|node| node.name.as_str()).collect::<Vec<_>>(), ["node1", "node2", "node3"], "nobody else knows of it");
     }
 
     #[test]
     fn what_keeps_one_from_seeing_the_progress_is_named() {
-        let (cluster, request) = (crate::step::testing::cluster(), request());
-        let removal = Removal::new(&cluster, &request).unwrap();
+        let removal = removal("node3");
         let mut seen = ClusterSnapshot { report: healthy(), state: ClusterState::new() };
         assert_eq!(removal.unseen(&seen), "the chunkserver is reading the mark");
         seen.report.master_report_mut().chunkservers[0].connected = false;

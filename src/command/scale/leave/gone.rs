@@ -109,8 +109,7 @@ fn gone_for_good(node: &Node) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::super::Request;
-    use super::super::tests::request;
+    use super::super::tests::removal;
     use super::*;
     use crate::health::MasterAnswer;
     use crate::health::testing::healthy;
@@ -119,18 +118,12 @@ mod tests {
     /// As while a chunkserver is away for days, or where the goal is higher than their number.
     #[test]
     fn a_client_leaves_while_chunks_lack_copies() {
-        let cluster = crate::step::testing::cluster();
         let mut seen = ClusterSnapshot { report: healthy(), state: ClusterState::new() };
         seen.report.master_report_mut().chunks.all.undergoal = 5;
-        let harmed = |node: &str, seen: &ClusterSnapshot| {
-            let request = Request { node, ..request() };
-            Removal::new(&cluster, &request).unwrap().harmed(seen)
-        };
-        assert_eq!(harmed("node3", &seen).as_deref(), Some("missing 0, endangered 0, under goal 5"));
-        assert_eq!(harmed("node6", &seen), None);
+        assert_eq!(removal("node3").harmed(&seen).as_deref(), Some("missing 0, endangered 0, under goal 5"));
+        assert_eq!(removal("node6").harmed(&seen), None);
         seen.report.master = MasterAnswer::Silent { reason: "no route".to_owned() };
-        let request = Request { node: "node6", ..request() };
-        assert!(Removal::new(&cluster, &request).unwrap().is_gone(&seen), "it needs no master for that");
+        assert!(removal("node6").is_gone(&seen), "it needs no master for that");
     }
 
     #[test]
