@@ -58,7 +58,7 @@ pub fn ask(leaver: &LeaveContext) -> Vec<Answer> {
             answers.push(enough_servers(leaver).named("enough-chunkservers"));
         }
         if leaver.disk.is_none() {
-            answers.push(labels(leaver));
+            answers.push(labels(leaver).named(classes::GATE));
         }
         answers.push(space(leaver).named("space-elsewhere"));
         if leaver.disk.is_some() {

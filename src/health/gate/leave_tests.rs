@@ -156,6 +156,15 @@ fn the_last_server_with_a_label_goes_only_when_its_copies_may_lie_elsewhere() {
 }
 
 #[test]
+fn a_silent_master_closes_gates_that_have_names() {
+    let mut seen = Fixture::new();
+    seen.world.cluster.ha.witnesses.clear();
+    seen.report.master = crate::health::MasterAnswer::Silent { reason: "refused".to_owned() };
+    let closed = ["chunkservers-connected", "chunks-whole", "no-maintenance", "enough-chunkservers", "storage-classes", "space-elsewhere"];
+    assert_eq!(seen.closed("node3", None), closed);
+}
+
+#[test]
 fn the_only_disk_is_not_taken_alone() {
     let mut seen = Fixture::new();
     assert_eq!(seen.closed("node3", Some("/mnt/mfs1")), ["another-disk"]);
