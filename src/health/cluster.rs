@@ -2,17 +2,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddrV4};
+use std::sync::Arc;
 
 use serde::Serialize;
 
 use super::local::Local;
 use crate::archive::{LastBackup, LastRehearsal};
+use crate::fact::HostFacts;
 use crate::fact::drbd_status::{DrbdResource, DrbdRole};
 use crate::fact::ha_report::{Lack, Pause, Space};
-use crate::fact::identity::Identity;
 use crate::fact::journal::{LastDrill, Switchover};
 use crate::fact::maintenance::{Limit, Limits};
-use crate::inventory::daemon;
 use crate::inventory::model::{Cluster, Mount, Node, Role, VersionLine};
 use crate::inventory::setting;
 use crate::protocol::{Chunkserver, Disk, MasterReport, Metalogger, Session};
@@ -21,15 +21,15 @@ use crate::protocol::{Chunkserver, Disk, MasterReport, Metalogger, Session};
 const SUSTAIN: u32 = 86_400;
 
 /// A whole cluster at one moment. Its serialised form is that of `mfsctl status --format json`.
-#[derive(Debug, Clone, PartialEq, Serialize)]
+#[derive(Debug, Clone, Serialize)]
 pub struct ClusterReport {
+    /// What the rules hold the facts against.
+    #[serde(skip)]
+    pub(super) inventory: Cluster,
     pub cluster: String,
     pub vip: Ipv4Addr,
     /// Where the metadata volume belongs.
     pub mount_point: String,
-    /// DATA_PATH of the master.
-    #[serde(skip)]
-    pub data_path: String,
     pub resource: String,
     /// MooseFS release line wanted.
     pub version_line: VersionLine,
@@ -75,11 +75,19 @@ pub enum MasterAnswer {
 }
 
 /// One node at one moment. `None` means not known: the node was not reached, or it has no such role.
-#[derive(Debug, Clone, PartialEq, Serialize)]
+///
+/// Its fields are what is shown, in JSON or on a screen. What only a rule wants to know gets none: the rule reads `facts`.
+#[derive(Debug, Clone, Serialize)]
 pub struct NodeView {
     pub name: String,
     pub address: Ipv4Addr,
     pub roles: BTreeSet<Role>,
+    /// All that it answered; empty where it was not asked. Secrets are among the contents of its files.
+    #[serde(skip)]
+    pub facts: Arc<HostFacts>,
+    /// Whether it was removed from the cluster.
+    #[serde(skip)]
+    pub left: bool,
     /// Whether it could be asked.
     pub reachable: bool,
     /// Why not.
@@ -93,9 +101,6 @@ pub struct NodeView {
     pub clock_offset_ms: Option<i64>,
     /// Masters: whether the virtual address is on an interface.
     pub vip_present: Option<bool>,
-    /// Masters: the virtual address as `ip address` names it there, `172.16.0.47/24 dev eth0`.
-    #[serde(skip)]
-    pub vip_at: Option<String>,
     /// Masters: the DRBD resource; `None` also when it is not up.
     pub drbd: Option<DrbdResource>,
     /// Masters: the kernel's last word about a refused connection.
@@ -123,15 +128,6 @@ pub struct NodeView {
     pub metalogger_copy: Option<CopyView>,
     /// Chunkservers: whether the daemon runs.
     pub chunkserver_running: Option<bool>,
-    /// Chunkservers: which MooseFS they and their disks belong to.
-    #[serde(skip)]
-    pub identity: Identity,
-    /// Chunkservers: sizes of the file systems under their data directories.
-    #[serde(skip)]
-    pub disk_space: BTreeMap<String, u64>,
-    /// Chunkservers: their labels by the inventory.
-    #[serde(skip)]
-    pub labels: String,
     /// Chunkservers: data directories the inventory wants.
     pub disks_wanted: Vec<String>,
     /// Chunkservers: disks as the daemon tells them.
@@ -231,13 +227,14 @@ impl NodeView {
             name: node.name.clone(),
             address: node.address,
             roles: node.roles.clone(),
+            facts: Arc::default(),
+            left: false,
             reachable: true,
             unreachable_reason: None,
             unreachable_fix: None,
             uname: None,
             clock_offset_ms: None,
             vip_present: None,
-            vip_at: None,
             drbd: None,
             drbd_log: None,
             volume_mounted: None,
@@ -250,9 +247,6 @@ impl NodeView {
             metalogger_running: None,
             metalogger_copy: None,
             chunkserver_running: None,
-            identity: Identity::default(),
-            disk_space: BTreeMap::new(),
-            labels: node.chunkserver.get("LABELS").map(|value| daemon::labels(value)).unwrap_or_default(),
             disks_wanted: node.disks.iter().map(|d| d.path.clone()).collect(),
             disks: None,
             disks_reason: None,
@@ -286,10 +280,10 @@ impl ClusterReport {
         const KEY: &str = "SESSION_SUSTAIN_TIME";
         let sustain = cluster.moosefs.master.get(KEY).and_then(|text| setting::number(cluster.moosefs.version, KEY, text));
         Self {
+            inventory: cluster.clone(),
             cluster: cluster.name.clone(),
             vip: cluster.vip.address,
             mount_point: cluster.mount_point.clone(),
-            data_path: cluster.data_path(),
             resource: cluster.drbd.resource.clone(),
             version_line: cluster.moosefs.version,
             witnesses: cluster.ha.witnesses.len(),
@@ -305,9 +299,14 @@ impl ClusterReport {
         self.nodes.iter().find(|n| n.name == name)
     }
 
+    /// A node as the inventory has it.
+    pub(super) fn wanted(&self, node: &NodeView) -> Option<&Node> {
+        self.inventory.node(&node.name)
+    }
+
     /// Nodes with a role, in inventory order; without those that were removed and are still in the inventory.
     pub fn with_role(&self, role: Role) -> impl Iterator<Item = &NodeView> {
-        self.nodes.iter().filter(move |n| n.is(role) && !n.local.as_ref().is_some_and(|local| local.left))
+        self.nodes.iter().filter(move |n| n.is(role) && !n.left)
     }
 
     /// What the master reported, if it answered.

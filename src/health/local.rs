@@ -1,44 +1,28 @@
-//! What of a node's own files, units and packages the rules want to know: facts held against the inventory. No secret is in it.
+//! A node's own files, units and packages, held against the inventory, as `mfsctl status --format json` shows them.
+//! No secret is in it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::net::Ipv4Addr;
 
 use serde::Serialize;
 
-use super::catalogue::pair;
-use super::refused::Accounts;
 use crate::fact::HostFacts;
 use crate::fact::capability;
 use crate::fact::file::FileFact;
-use crate::fact::ha_report::Tried;
 use crate::fact::moosefs::{DAEMONS, Header};
 use crate::fact::mount::Mounted;
-use crate::fact::system::Family;
-use crate::fact::takeover::{brings, known_vip, lost_address};
 use crate::inventory::layout;
 use crate::inventory::layout::moosefs as mfs;
-use crate::inventory::layout::storage::HOSTS;
 use crate::inventory::layout::takeover as ha;
 use crate::inventory::model::{Cluster, Node, Role};
 use crate::step::lifecycle::doctor::{not_at_boot, readable_secrets, stale_units};
 use crate::step::moosefs::chunk_disk::{named_disk, unmounted_disks};
-use crate::step::moosefs::leaving::{self, Stage};
 use crate::step::moosefs::mfs_keys::setting;
-use crate::step::os::firewall::{self, Opening};
-use crate::step::storage::drbd::lacks_newest;
 use crate::step::takeover::ha::{GENERATION, SCRIPT, WITNESS_SCRIPT, address, generation, program};
-
-/// ELRepo builds DRBD's module for each minor release of Enterprise Linux, some time after that.
-const NEWER_MODULE: &str = "`yum update 'kmod-drbd*'` there, before it boots; if that brings none for this kernel, let the running one \
-                            start: `grubby --set-default /boot/vmlinuz-$(uname -r)`";
 
 /// A node's own state. Lists are empty, and options `None`, where the node has no such role.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct Local {
-    /// Whether it was removed from the cluster.
-    #[serde(skip)]
-    pub left: bool,
     /// Masters: metadata found in the DATA_PATH while the volume is not mounted over it.
     pub stale_metadata: Vec<String>,
     /// Masters: what else lies directly under the mount point then.
@@ -49,20 +33,8 @@ pub struct Local {
     pub elsewhere: Vec<String>,
     /// Masters: size of the logical volume, bytes.
     pub volume_bytes: Option<u64>,
-    /// Masters: the newest metadata were on its disk, and that is gone.
-    #[serde(skip)]
-    pub lacks_newest: bool,
     /// Masters: version of the DRBD module loaded.
     pub drbd_version: Option<String>,
-    /// Masters: version of the one on disk.
-    #[serde(skip)]
-    pub drbd_installed: Option<String>,
-    /// Masters: the kernel that the next boot starts, where it has no module of DRBD, and how it gets one.
-    #[serde(skip)]
-    pub next_without_drbd: Option<(String, String)>,
-    /// Masters: how far the change to an installed DRBD 9 is, where it is not finished.
-    #[serde(skip)]
-    pub drbd_due: Option<String>,
     /// Masters: whether the DRBD secret in the resource's file is the inventory's.
     pub drbd_secret_matches: Option<bool>,
     /// Masters: CHANGELOG_SAVE_MODE as written; empty when the file has none.
@@ -75,77 +47,20 @@ pub struct Local {
     pub never_rotates: Option<String>,
     /// Masters: mfsmaster.cfg is there and mfsexports.cfg is not.
     pub exports_missing: bool,
-    /// Masters: what mfsmaster made of its configuration.
-    #[serde(skip)]
-    pub tried: Option<Tried>,
-    /// Masters: users that exports name, with their numbers.
-    #[serde(skip)]
-    pub accounts: Accounts,
     /// Masters: agent and worker of the takeover, and keepalived, where they do not run.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub stopped_units: Vec<String>,
-    /// Witnesses: the vote service is installed and does not run.
-    #[serde(skip)]
-    pub witness_stopped: bool,
-    /// Masters: what mfsmaster reads at its start, by path: a sum of each, for secrets are in them.
-    #[serde(skip)]
-    pub master_files: BTreeMap<String, u64>,
-    /// Masters: memory, bytes.
-    #[serde(skip)]
-    pub memory: u64,
-    /// Masters: id of the file system on the mounted volume.
-    #[serde(skip)]
-    pub metadata_id: Option<u64>,
-    /// Masters: id of the file system whose copy the metalogger beside it keeps.
-    #[serde(skip)]
-    pub copy_id: Option<u64>,
-    /// Masters: ports a master needs that no known rule of its firewall lets in.
-    #[serde(skip)]
-    pub closed_ports: BTreeSet<String>,
-    /// Masters: how many witnesses answered lately, and of how many.
-    #[serde(skip)]
-    pub answering_witnesses: Option<(u64, u64)>,
-    /// Masters: whether that was no majority for the first time.
-    #[serde(skip)]
-    pub majority_in_doubt: bool,
-    /// Masters: receivers of the inventory, or `webhook`, to whom they cannot send alerts.
-    #[serde(skip)]
-    pub unsent: Vec<String>,
-    /// Masters: the unit that has alerts sent does not run.
-    #[serde(skip)]
-    pub alerts_stopped: bool,
-    /// Masters: the address of its own that takeover and replication still use, and that is gone.
-    #[serde(skip)]
-    pub lost_address: Option<Ipv4Addr>,
-    /// Masters: the virtual address that their takeover would bring, where the inventory has another one.
-    #[serde(skip)]
-    pub other_vip: Option<Ipv4Addr>,
     /// Masters: earlier virtual addresses that are still there.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub earlier_addresses: Vec<Ipv4Addr>,
-    /// Masters: mfsmaster.cfg has no AUTH_CODE.
-    #[serde(skip)]
-    pub auth_not_asked: bool,
-    /// Metaloggers: a restore of the metadata was begun and is not finished.
-    #[serde(skip)]
-    pub restoring: bool,
     /// Chunkservers: whether the AUTH_CODE in its file is the inventory's.
     pub auth_matches: Option<bool>,
     /// Chunkservers: how many directories mfshdd.cfg names.
     pub directories: Option<usize>,
-    /// Chunkservers: these directories.
-    #[serde(skip)]
-    pub named_disks: BTreeSet<String>,
-    /// Chunkservers: whether its version does not start when one of several disks is missing.
-    #[serde(skip)]
-    pub needs_all_disks: bool,
     /// Chunkservers: directories with a device of their own that are not mounted.
     pub unmounted_disks: Vec<String>,
     /// Daemons told another master than the inventory's, by file.
     pub master_hosts: BTreeMap<String, String>,
-    /// Where daemons know the master by its name: the addresses that /etc/hosts gives it, if the virtual one is not among them.
-    #[serde(skip)]
-    pub misnamed: Option<Vec<Ipv4Addr>>,
     /// Bytes free of `/`, `/var`, and of `/run` where that is a file system of its own.
     pub free: BTreeMap<String, u64>,
     /// Those of `/` and `/var` that take no writes.
@@ -190,7 +105,6 @@ impl Local {
     pub fn of(cluster: &Cluster, node: &Node, facts: &HostFacts) -> Self {
         let (old_scripts, newer_scripts) = other_scripts(facts);
         let mut local = Self {
-            left: leaving::noted(facts).stage(None) == Some(Stage::Left),
             free: free(facts),
             read_only: read_only(facts),
             readable_secrets: readable_secrets(cluster, node, facts),
@@ -204,39 +118,18 @@ impl Local {
             leftovers: facts.leftovers.clone(),
             installed: installed(facts),
             master_hosts: master_hosts(cluster, node, facts),
-            misnamed: misnamed(cluster, facts),
-            restoring: matches!(facts.files.get(mfs::RESTORE_UNDER_WAY), Some(FileFact::Regular { .. })),
             ..Self::default()
         };
         if node.is(Role::Master) {
-            local.master(cluster, facts);
-            local.lacks_newest = lacks_newest(node, facts);
-            local.closed_ports = closed_ports(cluster, node, facts);
-            local.earlier_addresses = address::left_over(cluster, node, facts);
-            local.answering_witnesses = facts.takeover.witnesses;
-            local.majority_in_doubt = facts.takeover.majority_in_doubt;
-            // What is noted of earlier receivers stays until the next boot.
-            let notify = &cluster.notify;
-            let told = |way: &&String| notify.to.contains(*way) || (*way == "webhook" && notify.webhook.is_some());
-            local.unsent = facts.takeover.unsent.iter().filter(told).cloned().collect();
-            let sender = facts.units.get(layout::alerts::PATH_UNIT);
-            local.alerts_stopped = !notify.is_empty() && sender.exists() && !sender.is_active();
-            local.lost_address = lost_address(node, facts);
-            local.tried = facts.takeover.tried.clone();
-            local.accounts = facts.takeover.accounts.clone();
-            local.other_vip = known_vip(facts).filter(|_| !brings(facts, cluster.vip.address));
+            local.master(cluster, node, facts);
         }
         if node.is(Role::Chunkserver) {
             local.chunkserver(cluster, node, facts);
         }
-        if ha::is_witness(cluster, node) {
-            let socket = facts.units.get(ha::WITNESS_SOCKET);
-            local.witness_stopped = socket.exists() && !socket.is_active();
-        }
         local
     }
 
-    fn master(&mut self, cluster: &Cluster, facts: &HostFacts) {
+    fn master(&mut self, cluster: &Cluster, node: &Node, facts: &HostFacts) {
         let data = &facts.moosefs.data;
         if facts.mounts.at(&cluster.mount_point).is_none() {
             self.stale_metadata = data.metadata().map(str::to_owned).collect();
@@ -252,28 +145,16 @@ impl Local {
             is_set_up && fact.exists() && !fact.is_active() && facts.moosefs.in_the_way(unit, &fact).is_none()
         };
         self.stopped_units = [ha::HA_AGENT_UNIT, ha::HA_UNIT, ha::KEEPALIVED_UNIT].into_iter().filter(stopped).map(str::to_owned).collect();
-        let sum = |path: &&str| {
-            let mut hasher = DefaultHasher::new();
-            facts.files.content(path)?.hash(&mut hasher);
-            Some(((*path).to_owned(), hasher.finish()))
-        };
-        self.master_files = [mfs::MASTER_CFG, mfs::EXPORTS_CFG, mfs::TOPOLOGY_CFG].iter().filter_map(sum).collect();
-        self.memory = facts.system.memory;
-        self.metadata_id = facts.mounts.at(&cluster.mount_point).and_then(|_| data.id());
-        self.copy_id = facts.moosefs.metalogger.headers.get("metadata_ml.mfs.back").and_then(Header::id);
+        self.earlier_addresses = address::left_over(cluster, node, facts);
         self.template = data.files.contains_key("metadata.mfs.empty");
         let saved = |(path, header): (&String, &Header)| matches!(header, Header::Saved { .. }).then(|| path.clone());
         self.elsewhere = facts.moosefs.elsewhere.iter().filter_map(saved).collect();
         self.volume_bytes = facts.drbd.bytes;
         self.drbd_version = facts.drbd.status.version.clone();
-        self.drbd_installed = facts.drbd.available.clone();
-        self.next_without_drbd = facts.drbd.next_without.as_ref().map(|kernel| (kernel.clone(), module_for(kernel, facts)));
-        self.drbd_due = drbd_due(facts);
         let resource = facts.files.content(&ha::drbd_resource(cluster));
         self.drbd_secret_matches = resource.and_then(shared_secret).map(|found| found == cluster.drbd.secret.expose());
         let config = facts.files.content(mfs::MASTER_CFG);
         self.changelog_mode = config.map(|text| setting(text, "CHANGELOG_SAVE_MODE").unwrap_or_default().to_owned());
-        self.auth_not_asked = config.is_some_and(|text| setting(text, "AUTH_CODE").is_none());
         let lack = facts.lack(&capability::SYNCED_CHANGES);
         self.unsynced = lack.map(|lack| format!("{lack}: {}", lack.capability.without));
         let version = facts.version_of(capability::Program::Master);
@@ -284,24 +165,21 @@ impl Local {
     fn chunkserver(&mut self, cluster: &Cluster, node: &Node, facts: &HostFacts) {
         let config = facts.files.content(mfs::CHUNKSERVER_CFG);
         self.auth_matches = config.map(|text| setting(text, "AUTH_CODE") == Some(cluster.moosefs.auth.expose()));
-        let lines = |text| str::lines(text).map(str::trim).filter(|l| !l.is_empty() && !l.starts_with('#'));
-        let hdd = facts.files.content(mfs::HDD_CFG);
-        self.directories = hdd.map(|text| lines(text).count());
-        self.named_disks = hdd.into_iter().flat_map(lines).filter_map(named_disk).map(str::to_owned).collect();
-        self.needs_all_disks = node.disks.len() > 1 && !facts.can(&capability::INVALID_DISKS);
+        self.directories = facts.files.content(mfs::HDD_CFG).map(|text| entries(text).count());
         if self.directories.is_some() {
             self.unmounted_disks = unmounted_disks(node, facts);
         }
     }
 }
 
-/// What of a master's ports its firewall keeps out; not the web monitor's, on which no file depends. What a node
-/// needs for other roles is no difference between two masters.
-fn closed_ports(cluster: &Cluster, node: &Node, facts: &HostFacts) -> BTreeSet<String> {
-    let master = Node { roles: BTreeSet::from([Role::Master]), ..node.clone() };
-    let closed = firewall::closed(cluster, &master, &facts.firewall).filter(|_| cluster.firewall).map(|(_, closed)| closed);
-    let needed = closed.into_iter().flatten().filter(|opening| opening.port != Some(cluster.moosefs.cgi_port));
-    needed.map(|opening| Opening { from: None, ..opening }.to_string()).collect()
+/// Lines of mfshdd.cfg that count.
+fn entries(hdd: &str) -> impl Iterator<Item = &str> {
+    hdd.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'))
+}
+
+/// The directories that a chunkserver's mfshdd.cfg names.
+pub fn named_disks(facts: &HostFacts) -> impl Iterator<Item = &str> {
+    entries(facts.files.content(mfs::HDD_CFG).unwrap_or_default()).filter_map(named_disk)
 }
 
 /// The secret in a DRBD resource's file.
@@ -330,28 +208,6 @@ fn free(facts: &HostFacts) -> BTreeMap<String, u64> {
 fn read_only(facts: &HostFacts) -> Vec<String> {
     let refuses = |path: &&str| facts.mounts.at(path).is_some_and(Mounted::is_read_only);
     ["/", "/var"].into_iter().filter(refuses).map(str::to_owned).collect()
-}
-
-/// DRBD 9 that was installed beside a running 8.4, or whose new copy nobody has compared yet.
-fn drbd_due(facts: &HostFacts) -> Option<String> {
-    if facts.pending.contains(ha::MARK_COMPARE) {
-        return Some("the change to DRBD 9 was begun, and is not finished".to_owned());
-    }
-    let (runs, installed) = (facts.drbd.status.version.as_ref()?, facts.drbd.installed()?);
-    (runs.starts_with("8.") && installed.starts_with("9.")).then(|| format!("DRBD {installed} is installed, and {runs} runs"))
-}
-
-/// How a kernel that has no module of DRBD gets one before it is started.
-fn module_for(kernel: &str, facts: &HostFacts) -> String {
-    let os = &facts.system.os;
-    match os.family() {
-        Some(Family::Apt) if facts.drbd.is_nine() == Some(true) => {
-            format!("`apt-get install linux-headers-{kernel} && dkms autoinstall -k {kernel}` there, before it boots")
-        }
-        Some(Family::Apt) if os.id == "ubuntu" => format!("`apt-get install linux-modules-extra-{kernel}` there, before it boots"),
-        Some(Family::Apt) | None => pair::DRBD_NEXT_BOOT.fix.to_owned(),
-        Some(Family::Yum | Family::Dnf) => NEWER_MODULE.to_owned(),
-    }
 }
 
 fn strays(cluster: &Cluster, node: &Node, facts: &HostFacts) -> Vec<Stray> {
@@ -400,21 +256,6 @@ fn master_hosts(cluster: &Cluster, node: &Node, facts: &HostFacts) -> BTreeMap<S
         }
     }
     wrong
-}
-
-fn misnamed(cluster: &Cluster, facts: &HostFacts) -> Option<Vec<Ipv4Addr>> {
-    let vip = &cluster.vip;
-    let by_name = |path| facts.files.content(path).is_some_and(|text| setting(text, "MASTER_HOST").unwrap_or("mfsmaster") == vip.name);
-    if ![mfs::CHUNKSERVER_CFG, mfs::METALOGGER_CFG].into_iter().any(by_name) {
-        return None;
-    }
-    let address = |line: &str| {
-        let mut words = line.split('#').next()?.split_whitespace();
-        let address: Ipv4Addr = words.next()?.parse().ok()?;
-        words.any(|name| name.eq_ignore_ascii_case(&vip.name)).then_some(address)
-    };
-    let found: Vec<Ipv4Addr> = facts.files.content(HOSTS)?.lines().filter_map(address).collect();
-    (!found.contains(&vip.address)).then_some(found)
 }
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 use super::*;
-use crate::fact::drbd::Backing;
 use crate::fact::file::Meta;
 use crate::fact::moosefs::MetaFile;
+use crate::health::NodeView;
 use crate::step::testing::World;
 
 fn write(world: &mut World, node: &str, path: &str, mode: u32, content: &str) {
@@ -18,40 +18,9 @@ fn of(world: &World, name: &str) -> Local {
 fn a_bare_node_has_nothing_wrong_of_its_own() {
     let world = World::new();
     for name in ["node1", "node3", "node6"] {
-        let Local { free, memory, .. } = of(&world, name);
-        assert_eq!(of(&world, name), Local { free, memory, ..Local::default() }, "{name}");
+        let Local { free, .. } = of(&world, name);
+        assert_eq!(of(&world, name), Local { free, ..Local::default() }, "{name}");
     }
-}
-
-#[test]
-fn a_restore_that_was_not_finished_is_seen() {
-    let mut world = World::new();
-    write(&mut world, "node2", mfs::RESTORE_UNDER_WAY, 0o600, "20261222T061200\n");
-    assert_eq!(["node1", "node2"].map(|node| of(&world, node).restoring), [false, true]);
-}
-
-/// `provision` refuses a new disk there, which the findings of DRBD would advise.
-#[test]
-fn a_master_knows_that_the_disk_with_the_newest_metadata_is_gone() {
-    let mut world = World::new();
-    let lacks = |world: &World| ["node1", "node2"].map(|node| of(world, node).lacks_newest);
-    world.facts("node1").takeover.newest = true;
-    world.facts("node2").takeover.holding = true;
-    assert_eq!(lacks(&world), [true, true]);
-    world.facts("node1").drbd.backing = Backing::Drbd;
-    assert_eq!(lacks(&world), [false, true], "its disk is there");
-}
-
-#[test]
-fn closed_ports_are_those_that_files_depend_on() {
-    let mut world = World::new();
-    world.facts("node2").firewall.keeper = crate::fact::firewall::Keeper::Ufw;
-    world.node("node2").roles.insert(Role::Chunkserver);
-    let closed = of(&world, "node2").closed_ports;
-    assert!(closed.contains("9421/tcp") && closed.contains("vrrp"), "{closed:?}");
-    assert!(!closed.contains("9425/tcp") && !closed.contains("9422/tcp"), "{closed:?}");
-    world.cluster.firewall = false;
-    assert!(of(&world, "node2").closed_ports.is_empty());
 }
 
 #[test]
@@ -88,7 +57,7 @@ fn a_root_that_takes_no_writes_and_the_room_of_run_are_seen() {
 }
 
 #[test]
-fn settings_are_held_against_the_inventory_and_no_secret_is_kept() {
+fn settings_are_held_against_the_inventory_and_no_secret_is_shown() {
     let mut world = World::new();
     write(&mut world, "node1", "/etc/drbd.d/mfs.res", 0o600, "net {\n  shared-secret \"drbd-secret\";\n}\n");
     write(&mut world, "node2", "/etc/drbd.d/mfs.res", 0o644, "net {\n  shared-secret \"other-secret\";\n}\n");
@@ -96,17 +65,16 @@ fn settings_are_held_against_the_inventory_and_no_secret_is_kept() {
     write(&mut world, "node3", mfs::CHUNKSERVER_CFG, 0o640, "MASTER_HOST = node1\nAUTH_CODE = wrong-code\n");
     write(&mut world, "node4", mfs::CHUNKSERVER_CFG, 0o640, "MASTER_HOST = mfsmaster\nAUTH_CODE = auth-code\n");
     write(&mut world, "node4", mfs::HDD_CFG, 0o640, "# only a comment\n\n");
-    write(&mut world, "node2", mfs::MASTER_CFG, 0o640, "CHANGELOG_SAVE_MODE = 2\n");
     let (one, two, three, four) = (of(&world, "node1"), of(&world, "node2"), of(&world, "node3"), of(&world, "node4"));
     assert_eq!((one.drbd_secret_matches, two.drbd_secret_matches), (Some(true), Some(false)));
     assert_eq!((one.changelog_mode.as_deref(), one.exports_missing), (Some("2"), true));
-    assert_ne!(one.master_files[mfs::MASTER_CFG], two.master_files[mfs::MASTER_CFG]);
     assert_eq!(two.readable_secrets, ["/etc/drbd.d/mfs.res"]);
     assert_eq!((three.auth_matches, four.auth_matches), (Some(false), Some(true)));
     assert_eq!(three.master_hosts[mfs::CHUNKSERVER_CFG], "node1");
     assert_eq!((four.directories, four.unmounted_disks), (Some(0), vec!["/mnt/mfs1".to_owned()]));
-    for local in [one, two, three] {
-        let text = serde_json::to_string(&local).unwrap();
+    for name in ["node1", "node2", "node3"] {
+        let view = NodeView::from_facts(&world.cluster, world.cluster.node(name).unwrap(), world.state[name].as_ref().unwrap(), 0.0, 0.0);
+        let text = serde_json::to_string(&view).unwrap();
         assert!(!text.contains("-secret\"") && !text.contains("wrong-code"), "{text}");
     }
 }
@@ -126,47 +94,6 @@ fn a_keepalived_that_does_not_run_is_among_the_stopped_units() {
     // Somebody started it by hand, which has a finding of its own.
     world.runs("node1", "keepalived");
     assert!(of(&world, "node1").stopped_units.is_empty());
-}
-
-#[test]
-fn a_witness_counts_as_stopped_where_its_vote_service_is_installed() {
-    let mut world = World::new();
-    for (node, active) in [("node3", "failed"), ("node4", "active"), ("node6", "inactive")] {
-        world.unit(node, ha::WITNESS_SOCKET, active, "");
-    }
-    let stopped = ["node3", "node4", "node5", "node6"].map(|name| of(&world, name).witness_stopped);
-    assert_eq!(stopped, [true, false, false, false], "node5 has none yet, node6 is no witness");
-}
-
-#[test]
-fn alerts_count_as_unsent_where_the_inventory_names_the_receiver() {
-    let mut world = World::new();
-    world.cluster.notify.to = vec!["ops@example.com".into()];
-    world.facts("node1").takeover.unsent = ["gone@example.com", "ops@example.com", "webhook"].map(str::to_owned).to_vec();
-    assert_eq!(of(&world, "node1").unsent, ["ops@example.com"]);
-}
-
-/// They pile up on the node, and nothing has failed.
-#[test]
-fn alerts_that_nobody_sends_are_seen() {
-    let mut world = World::new();
-    world.unit("node1", layout::alerts::PATH_UNIT, "failed", "enabled");
-    world.unit("node2", layout::alerts::PATH_UNIT, "active", "enabled");
-    let stopped = |world: &World| ["node1", "node2"].map(|name| of(world, name).alerts_stopped);
-    assert_eq!(stopped(&world), [false, false], "nobody is to be told");
-    world.cluster.notify.to = vec!["ops@example.com".into()];
-    assert_eq!(stopped(&world), [true, false]);
-}
-
-#[test]
-fn the_virtual_address_of_a_takeover_counts_where_it_is_not_the_inventorys() {
-    let mut world = World::new();
-    write(&mut world, "node1", ha::HA_CONF, 0o600, "VIP=172.16.0.47\n");
-    write(&mut world, "node2", ha::HA_CONF, 0o600, "VIP=172.16.0.46\n");
-    assert_eq!(["node1", "node2"].map(|name| of(&world, name).other_vip.is_some()), [false, true]);
-    // Its change was cut off.
-    write(&mut world, "node2", ha::HA_CONF, 0o600, "VIP=172.16.0.46\nNEXT_VIP=172.16.0.47/24\n");
-    assert_eq!(of(&world, "node2").other_vip, None, "it would bring both");
 }
 
 #[test]
@@ -196,32 +123,4 @@ fn packages_and_scripts() {
         let local = of(&world, "node1");
         assert_eq!((local.old_scripts.len(), local.newer_scripts.len()), (usize::from(!newer), usize::from(newer)), "{text}");
     }
-}
-
-#[test]
-fn the_masters_name_counts_where_daemons_use_it() {
-    let mut world = World::new();
-    let mut named = |hosts: &str, config: &str| {
-        write(&mut world, "node3", "/etc/hosts", 0o644, hosts);
-        write(&mut world, "node3", mfs::CHUNKSERVER_CFG, 0o640, config);
-        of(&world, "node3").misnamed
-    };
-    let ours = "MASTER_HOST = mfsmaster\n";
-    assert_eq!(named("127.0.0.1 localhost\n172.16.0.47 mfsmaster\n", ours), None);
-    assert_eq!(named("127.0.0.1 localhost\n#172.16.0.47 mfsmaster\n", ours), Some(Vec::new()));
-    assert_eq!(named("10.0.0.1 a MFSmaster # old\n", ours), Some(vec![Ipv4Addr::new(10, 0, 0, 1)]));
-    assert_eq!(named("127.0.0.1 localhost\n", "MASTER_HOST = 172.16.0.47\n"), None);
-}
-
-#[test]
-fn a_kernel_without_drbd_is_told_before_it_is_started() {
-    let mut world = World::new();
-    world.facts("node2").drbd.next_without = Some("6.1.0-40-amd64".to_owned());
-    let (kernel, fix) = of(&world, "node2").next_without_drbd.unwrap();
-    assert!(kernel == "6.1.0-40-amd64" && fix.contains("before the master boots"), "{fix}");
-    world.facts("node2").system.os.id = "ubuntu".to_owned();
-    assert!(of(&world, "node2").next_without_drbd.unwrap().1.contains("linux-modules-extra-6.1.0-40-amd64"));
-    world.facts("node2").drbd.status.version = Some("9.2.8".to_owned());
-    assert!(of(&world, "node2").next_without_drbd.unwrap().1.contains("`apt-get install linux-headers-6.1.0-40-amd64 && dkms "));
-    assert_eq!(of(&world, "node1").next_without_drbd, None);
 }

@@ -4,7 +4,7 @@ use super::catalogue::{Entry, pair};
 use super::view::HOLDS_VOTES;
 use super::{ClusterReport, NodeView};
 use crate::inventory::model::Role;
-use crate::step::storage::drbd::FIND_DISK;
+use crate::step::storage::drbd::{FIND_DISK, lacks_newest};
 
 /// What the agent says of a master whose data may be older than those on the disk that the other one lost.
 const DISK_MISSING: &str = "which has no disk now";
@@ -36,7 +36,7 @@ pub fn would_count(entry: &Entry, report: &ClusterReport, node: &NodeView) -> bo
         pair::DRBD_DISKLESS | pair::DRBD_DISK_FAILED | pair::DRBD_DOWN | pair::DRBD_UNCONFIGURED if has_votes(node) => true,
         // As after a boot. `provision` refuses a new disk then.
         pair::DRBD_DOWN | pair::DRBD_STANDALONE | pair::DRBD_UNCONFIGURED | pair::DRBD_DISKLESS => {
-            node.local.as_ref().is_some_and(|local| local.lacks_newest)
+            report.wanted(node).is_some_and(|master| lacks_newest(master, &node.facts))
         }
         _ => false,
     };

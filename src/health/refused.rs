@@ -11,14 +11,13 @@ pub type Accounts = BTreeMap<String, (u32, u32)>;
 
 /// Both masters: the next start may be on either.
 pub(super) fn judge(report: &ClusterReport, found: &mut Found) {
-    let masters: Vec<_> = report.with_role(Role::Master).filter_map(|n| Some((&n.name, n.local.as_ref()?))).collect();
-    for (name, local) in &masters {
-        let Some(tried) = &local.tried else { continue };
+    for master in report.with_role(Role::Master) {
+        let (name, Some(tried), Some(local)) = (&master.name, &master.facts.takeover.tried, &master.local) else { continue };
         let wanted = "mfsmaster starts with it, and uses all of it";
         if let Some(why) = &tried.untried {
             found.say(&takeover::CONFIGURATION_UNTRIED, name, format!("its configuration could not be tried: {why}"), wanted);
         }
-        let other = masters.iter().find(|(other, _)| other != name).map(|(_, local)| &local.accounts);
+        let other = report.with_role(Role::Master).find(|other| other.name != *name).map(|other| &other.facts.takeover.accounts);
         // That the exports are missing is told as such.
         for refused in tried.refused.iter().filter(|_| !local.exports_missing) {
             let fix = fix(refused, name, other);
@@ -65,8 +64,8 @@ mod tests {
     fn judged(refused: &[&str], untried: Option<&str>) -> Vec<Finding> {
         let mut report = testing::healthy();
         let refused = refused.iter().map(|text| (*text).to_owned()).collect();
-        report.node_mut("node2").local.as_mut().unwrap().tried = Some(Tried { untried: untried.map(str::to_owned), refused });
-        report.node_mut("node1").local.as_mut().unwrap().accounts.insert("shop".to_owned(), (1005, 1006));
+        report.facts_mut("node2").takeover.tried = Some(Tried { untried: untried.map(str::to_owned), refused });
+        report.facts_mut("node1").takeover.accounts.insert("shop".to_owned(), (1005, 1006));
         let mut found = Found { rule: "configuration", findings: Vec::new() };
         judge(&report, &mut found);
         found.findings.into_iter().filter(|f| f.subject == "node2").collect()

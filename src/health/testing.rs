@@ -1,11 +1,15 @@
 //! The reference cluster in good health: what tests of rules and of their display start from.
 
 use std::net::Ipv4Addr;
+use std::sync::Arc;
 
 use super::local::Local;
 use super::{AgentView, ClusterReport, CopyView, MasterAnswer, NodeView};
-use crate::fact::drbd_status;
+use crate::fact::file::{FileFact, Meta};
+use crate::fact::firewall::{Firewall, Keeper};
 use crate::fact::ha_report::{self, HaReport, Space, SpaceState, Tried};
+use crate::fact::unit::Unit;
+use crate::fact::{HostFacts, drbd_status};
 use crate::inventory::model::Role;
 use crate::protocol::*;
 use crate::step::testing::{self, World};
@@ -59,7 +63,6 @@ fn local(master: bool) -> Local {
         drbd_version: Some("8.4.11".to_owned()),
         drbd_secret_matches: Some(true),
         changelog_mode: Some("2".to_owned()),
-        tried: Some(Tried::default()),
         ..Local::default()
     }
 }
@@ -195,6 +198,7 @@ pub fn healthy() -> ClusterReport {
         };
         if node.is(Role::Master) {
             view = master(view, at == 0);
+            Arc::make_mut(&mut view.facts).takeover.tried = Some(Tried::default());
         }
         if node.is(Role::Chunkserver) {
             view.chunkserver_running = Some(true);
@@ -241,6 +245,28 @@ impl ClusterReport {
     /// A node to change.
     pub fn node_mut(&mut self, name: &str) -> &mut NodeView {
         self.nodes.iter_mut().find(|n| n.name == name).unwrap()
+    }
+
+    /// A node's facts to change. What its view shows stays as it is.
+    pub fn facts_mut(&mut self, name: &str) -> &mut HostFacts {
+        Arc::make_mut(&mut self.node_mut(name).facts)
+    }
+
+    /// Has a file among a node's facts.
+    pub fn file(&mut self, name: &str, path: &str, content: &str) {
+        let meta = Meta { mode: 0o600, owner: "root".into(), group: "root".into() };
+        self.facts_mut(name).files.insert(path, FileFact::Regular { content: content.to_owned(), meta });
+    }
+
+    /// Has an installed unit among a node's facts, in systemd's word: `active`, `failed`.
+    pub fn unit(&mut self, name: &str, unit: &str, active: &str) {
+        self.facts_mut(name).units.0.insert(unit.to_owned(), Unit { load: "loaded".into(), active: active.into(), ..Unit::default() });
+    }
+
+    /// Has a master's firewall let in all that it needs but the clients.
+    pub fn shut_out_clients(&mut self, name: &str) {
+        let now = ["9419:9420/tcp ALLOW Anywhere", "Anywhere ALLOW 172.16.0.41", "Anywhere ALLOW 172.16.0.42"].map(str::to_owned).into();
+        self.facts_mut(name).firewall = Firewall { keeper: Keeper::Ufw, now, kept: Vec::new() };
     }
 
     /// The master's answer to change.

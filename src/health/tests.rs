@@ -3,8 +3,14 @@ use std::net::Ipv4Addr;
 use super::local::Local;
 use super::testing::{chunkserver, disk, drbd, healthy};
 use super::*;
+use crate::fact::drbd::Backing;
 use crate::fact::ha_report::{Lack, Pause, Space, SpaceState};
 use crate::fact::identity::Identity;
+use crate::fact::moosefs::{self, Header};
+use crate::fact::mount::Mounted;
+use crate::inventory::layout::alerts::PATH_UNIT;
+use crate::inventory::layout::moosefs::{CHUNKSERVER_CFG, EXPORTS_CFG, HDD_CFG, MASTER_CFG, RESTORE_UNDER_WAY};
+use crate::inventory::layout::takeover::{HA_CONF, WITNESS_SOCKET};
 use crate::protocol::{ChunkLoop, Chunkserver, Disk, DiskError, Load, Maintenance, MasterReport, Reads, Version};
 
 /// What is not ok, one line each: severity, subject, rule.
@@ -171,6 +177,18 @@ fn own<'a>(report: &'a mut ClusterReport, node: &str) -> &'a mut Local {
     report.node_mut(node).local.as_mut().unwrap()
 }
 
+/// Has a chunkserver look for the master by its name, with that /etc/hosts.
+fn hosts(report: &mut ClusterReport, node: &str, text: &str) {
+    report.file(node, CHUNKSERVER_CFG, "MASTER_HOST = mfsmaster\n");
+    report.file(node, "/etc/hosts", text);
+}
+
+/// Has the same file on the active master and on the standby.
+fn on_masters(report: &mut ClusterReport, path: &str, active: &str, standby: &str) {
+    report.file("node1", path, active);
+    report.file("node2", path, standby);
+}
+
 fn local_cases() -> Vec<Case> {
     let words = |list: &[&str]| list.iter().map(|w| (*w).to_owned()).collect::<Vec<_>>();
     vec![
@@ -192,31 +210,24 @@ fn local_cases() -> Vec<Case> {
         case("changelogs that grow without end", &["warning node1 settings"], |r| {
             own(r, "node1").never_rotates = Some("4.57.0".to_owned());
         }),
-        case("a standby with other exports", &["warning node2 settings"], |r| {
-            for (node, sum) in [("node1", 1), ("node2", 2)] {
-                own(r, node).master_files.insert("/etc/mfs/mfsexports.cfg".to_owned(), sum);
-            }
-        }),
+        case("a standby with other exports", &["warning node2 settings"], |r| on_masters(r, EXPORTS_CFG, "* / rw\n", "* / ro\n")),
+        case("a standby with other settings", &["warning node2 settings"], |r| on_masters(r, MASTER_CFG, "AUTH_CODE = x", "AUTH_CODE = y")),
         case("a standby that would bring an earlier virtual address", &["warning node2 settings"], |r| {
-            own(r, "node2").other_vip = Some(Ipv4Addr::new(172, 16, 0, 46));
+            on_masters(r, HA_CONF, "VIP=172.16.0.47\n", "VIP=172.16.0.46\n");
         }),
-        case("an inventory with an earlier virtual address that is still there", &[], |r| {
-            for node in ["node1", "node2"] {
-                own(r, node).other_vip = Some(Ipv4Addr::new(172, 16, 0, 48));
-            }
+        case("one that would bring both: the change was cut off", &[], |r| {
+            r.file("node2", HA_CONF, "VIP=172.16.0.46\nNEXT_VIP=172.16.0.47/24")
         }),
-        case("a standby that nobody could reach", &["warning node2 settings"], |r| {
-            own(r, "node2").closed_ports.insert("9421/tcp".to_owned());
-        }),
-        case("firewalls with rules made by hand", &[], |r| {
-            for node in ["node1", "node2"] {
-                own(r, node).closed_ports.insert("9421/tcp".to_owned());
-            }
-        }),
-        case("a standby too small", &["warning node2 settings"], |r| own(r, "node2").memory = 100 << 20),
+        case("an inventory with an earlier virtual address", &[], |r| on_masters(r, HA_CONF, "VIP=172.16.0.48\n", "VIP=172.16.0.48\n")),
+        case("a standby that nobody could reach", &["warning node2 settings"], |r| r.shut_out_clients("node2")),
+        case("firewalls with rules made by hand", &[], |r| ["node1", "node2"].map(|node| r.shut_out_clients(node))),
+        case("a standby too small", &["warning node2 settings"], |r| r.facts_mut("node2").system.memory = 100 << 20),
         case("a standby's metalogger of another cluster", &["warning node2 settings"], |r| {
-            own(r, "node1").metadata_id = Some(7);
-            own(r, "node2").copy_id = Some(8);
+            let saved = |id| Header::Saved { format: "MFSM 2.0".into(), version: 1, id };
+            let volume = Mounted { source: "/dev/drbd0".into(), target: "/data/drbd".into(), fs: "xfs".into(), options: Vec::new() };
+            r.facts_mut("node1").mounts.mounted.push(volume);
+            r.facts_mut("node1").moosefs.data.headers.insert("metadata.mfs.back".into(), saved(7));
+            r.facts_mut("node2").moosefs.metalogger.headers.insert("metadata_ml.mfs.back".into(), saved(8));
         }),
         case("no exports", &["critical node1 settings"], |r| own(r, "node1").exports_missing = true),
         case("another AUTH_CODE, refused", &["critical node4 settings", "critical node4 chunkserver-connected"], |r| {
@@ -224,7 +235,9 @@ fn local_cases() -> Vec<Case> {
             r.master_report_mut().chunkservers[1].connected = false;
             r.master_report_mut().chunkservers[1].version = None;
         }),
-        case("a change of the AUTH_CODE was interrupted", &["warning node2 settings"], |r| own(r, "node2").auth_not_asked = true),
+        case("a change of the AUTH_CODE was interrupted", &["warning node2 settings"], |r| {
+            r.file("node2", MASTER_CFG, "# AUTH_CODE = x\n")
+        }),
         case("another AUTH_CODE, not read yet", &["warning node4 settings"], |r| own(r, "node4").auth_matches = Some(false)),
         case("another master", &["warning node4 settings"], |r| {
             own(r, "node4").master_hosts.insert("/etc/mfs/mfschunkserver.cfg".to_owned(), "node1".to_owned());
@@ -237,20 +250,30 @@ fn local_cases() -> Vec<Case> {
         case("a /run nearly full", &["warning node2 node-space"], |r| own(r, "node2").free.insert("/run".to_owned(), 2 << 20)),
         case("a /run as small as it is", &[], |r| own(r, "node1").free.insert("/run".to_owned(), 40 << 20)),
         case("a system disk that became read-only", &["critical node1 node-space"], |r| own(r, "node1").read_only = words(&["/"])),
-        case("a master whose memory is nearly used up", &["warning node1 node-space"], |r| own(r, "node1").memory = 220 << 20),
+        case("a master whose memory is nearly used up", &["warning node1 node-space"], |r| r.facts_mut("node1").system.memory = 220 << 20),
+        case("a client with as little", &[], |r| r.facts_mut("node6").system.memory = 220 << 20),
         case("a readable secret", &["warning node1 secret-files"], |r| own(r, "node1").readable_secrets = words(&["/etc/mfs-ha.conf"])),
         case("a password in fstab", &["warning node6 secret-files"], |r| own(r, "node6").fstab_passwords = vec![7]),
         case("not at boot", &["warning node1 boot"], |r| own(r, "node1").not_at_boot = words(&["keepalived.service"])),
         case("/etc/hosts was rewritten", &["critical node3 settings", "notice node4 settings"], |r| {
-            own(r, "node3").misnamed = Some(vec![std::net::Ipv4Addr::new(10, 0, 0, 1)]);
-            own(r, "node4").misnamed = Some(Vec::new());
+            hosts(r, "node3", "10.0.0.1 a MFSmaster # old\n");
+            hosts(r, "node4", "127.0.0.1 localhost\n#172.16.0.47 mfsmaster\n");
+        }),
+        case("/etc/hosts names the master, or need not", &[], |r| {
+            hosts(r, "node3", "127.0.0.1 localhost\n172.16.0.47 mfsmaster\n");
+            hosts(r, "node4", "127.0.0.1 localhost\n");
+            r.file("node4", CHUNKSERVER_CFG, "MASTER_HOST = 172.16.0.47\n");
         }),
         case("the worker was stopped", &["warning node1 takeover-agent"], |r| own(r, "node1").stopped_units = words(&["mfs-ha.service"])),
-        case("a witness without its vote service", &["warning node3 witnesses"], |r| own(r, "node3").witness_stopped = true),
-        case("a kernel without DRBD", &["warning node2 boot"], |r| {
-            own(r, "node2").next_without_drbd = Some(("6.1.0-40-amd64".to_owned(), "install it".to_owned()));
+        case("a witness without its vote service; node5 has none yet, node6 is no witness", &["warning node3 witnesses"], |r| {
+            [("node3", "failed"), ("node4", "active"), ("node6", "inactive")].map(|(node, active)| r.unit(node, WITNESS_SOCKET, active))
         }),
-        case("DRBD 9 beside a running 8.4", &["warning node2 boot"], |r| own(r, "node2").drbd_due = Some("9 is installed".to_owned())),
+        case("a restore that is not finished", &["warning node2 metalogger-connected"], restores),
+        case("a kernel without DRBD", &["warning node2 boot"], |r| _ = new_kernel(r)),
+        case("DRBD 9 beside a running 8.4", &["warning node2 boot"], |r| {
+            let drbd = &mut r.facts_mut("node2").drbd;
+            (drbd.status.version, drbd.available) = (Some("8.4.11".to_owned()), Some("9.2.16".to_owned()));
+        }),
         case("units not read", &["notice node1 boot"], |r| own(r, "node1").stale_units = words(&["keepalived.service"])),
         case("work begun", &["notice node1 boot"], |r| own(r, "node1").pending.extend(words(&["drbd:adjust"]))),
         case("a temporary file", &["notice node1 boot"], |r| own(r, "node1").leftovers.extend(words(&["/etc/mfs/.mfsctl.aB3xYz"]))),
@@ -272,6 +295,17 @@ fn local_cases() -> Vec<Case> {
             own(r, "node3").installed.insert("moosefs-chunkserver".to_owned(), "3.0.118-1".to_owned());
         }),
     ]
+}
+
+fn restores(report: &mut ClusterReport) {
+    report.file("node2", RESTORE_UNDER_WAY, "20261222T061200\n");
+}
+
+/// The standby's next kernel has no module of DRBD; gives its facts.
+fn new_kernel(report: &mut ClusterReport) -> &mut crate::fact::HostFacts {
+    let facts = report.facts_mut("node2");
+    (facts.system.os.id, facts.drbd.next_without) = ("debian".to_owned(), Some("6.1.0-40-amd64".to_owned()));
+    facts
 }
 
 /// What is told under that id.
@@ -312,13 +346,13 @@ fn advice_fits_the_circumstances() {
     }
     fn unused_disk(report: &mut ClusterReport) {
         report.node_mut("node3").disks_wanted.push("/mnt/mfs2".to_owned());
-        own(report, "node3").named_disks.insert("/mnt/mfs2".to_owned());
+        report.file("node3", HDD_CFG, "/mnt/mfs1\n/mnt/mfs2\n");
     }
     fn moves(report: &mut ClusterReport) {
         let earlier = Ipv4Addr::new(172, 16, 0, 46);
         report.node_mut("node1").vip_present = Some(false);
         own(report, "node1").earlier_addresses = vec![earlier];
-        own(report, "node3").misnamed = Some(vec![earlier]);
+        hosts(report, "node3", "172.16.0.46 mfsmaster\n");
     }
     /// The active master is gone, and nobody serves; gives the agent of the other one.
     fn alone(report: &mut ClusterReport) -> &mut AgentView {
@@ -348,7 +382,7 @@ fn advice_fits_the_circumstances() {
     fn booted_without_newest(report: &mut ClusterReport) {
         let node = report.node_mut("node1");
         (node.drbd, node.volume_mounted, node.master_running) = (Some(drbd("cs:Unconfigured")), Some(false), Some(false));
-        own(report, "node1").lacks_newest = true;
+        report.facts_mut("node1").takeover.newest = true;
     }
     /// Packages of the active master and of the standby.
     fn masters_have(report: &mut ClusterReport, active: &str, standby: &str) {
@@ -411,6 +445,22 @@ fn advice_fits_the_circumstances() {
         }),
         ("drbd-unconfigured", "`mfsctl restore-meta --list`", "provision", booted_without_newest),
         ("drbd-diskless", "`mfsctl restore-meta --list`", "provision", booted_without_newest),
+        ("drbd-diskless", "`mfsctl restore-meta --list`", "provision", |r| {
+            booted_without_newest(r);
+            let takeover = &mut r.facts_mut("node1").takeover;
+            (takeover.newest, takeover.holding) = (false, true);
+        }),
+        // Its disk is there.
+        ("drbd-diskless", "`mfsctl provision --limit node1", "restore-meta", |r| {
+            booted_without_newest(r);
+            r.facts_mut("node1").drbd.backing = Backing::Drbd;
+        }),
+        ("drbd-next-boot", "before the master boots", "apt-get", |r| _ = new_kernel(r)),
+        ("drbd-next-boot", "linux-modules-extra-6.1.0-40-amd64", "dkms", |r| new_kernel(r).system.os.id = "ubuntu".to_owned()),
+        ("drbd-next-boot", "`apt-get install linux-headers-6.1.0-40-amd64 && dkms ", "extra", |r| {
+            let facts = new_kernel(r);
+            (facts.system.os.id, facts.drbd.status.version) = ("ubuntu".to_owned(), Some("9.2.8".to_owned()));
+        }),
         ("drbd-down", "`mfsctl restore-meta --list`", "provision", |r| {
             booted_without_newest(r);
             r.node_mut("node1").drbd = None;
@@ -446,13 +496,14 @@ fn advice_fits_the_circumstances() {
         ("disk-damaged", "replace the disk", "does not start", |r| disk_of(r, "node3").damaged = true),
         ("disk-damaged", "does not start", "its size", |r| {
             disk_of(r, "node3").damaged = true;
-            own(r, "node3").needs_all_disks = true;
+            r.inventory.nodes[2].disks.extend_from_within(..);
+            r.facts_mut("node3").packages.installed.insert("moosefs-chunkserver".to_owned(), "3.0.97-1".to_owned());
         }),
         ("disk-damaged", "only its size changed: run `systemctl restart moosefs-chunkserver` there", "replace", |r| {
             let disk = disk_of(r, "node3");
             disk.damaged = true;
             let (path, size) = (disk.path.trim_end_matches('/').to_owned(), disk.total * 2);
-            r.node_mut("node3").disk_space.insert(path, size);
+            r.facts_mut("node3").moosefs.disks.entry(path).or_default().space = Some(moosefs::Space { total: size, available: 0 });
         }),
         ("disk-error", "clears the error", "endangered", |r| disk_of(r, "node3").last_error = Some(DiskError { chunk: 5, time: 1 })),
         // Another chunkserver is dead: the last copies would go, too.
@@ -501,14 +552,14 @@ fn advice_fits_the_circumstances() {
         ("metalogger-away", "run `mfsctl restore-meta` again", "provision", |r| {
             r.master_report_mut().metaloggers.pop();
             r.node_mut("node2").metalogger_running = Some(false);
-            own(r, "node2").restoring = true;
+            restores(r);
         }),
         // No command reaches a machine that is off.
         ("metalogger-away", "bring the node back", "provision", |r| {
             r.master_report_mut().metaloggers.pop();
             r.lose("node2");
         }),
-        ("metalogger-behind", "run `mfsctl restore-meta` again", "systemctl", |r| own(r, "node2").restoring = true),
+        ("metalogger-behind", "run `mfsctl restore-meta` again", "systemctl", restores),
         ("takeover-hold", "run `mfsctl restore-meta` again", "ha release", |r| {
             r.node_mut("node1").agent.as_mut().unwrap().hold = paused("restore-meta");
         }),
@@ -529,7 +580,7 @@ fn advice_fits_the_circumstances() {
             moves(r);
             r.node_mut("node1").vip_present = Some(true);
         }),
-        ("witness-silent", "`mfsctl provision --limit node3 --only witnesses`", "firewalls", |r| own(r, "node3").witness_stopped = true),
+        ("witness-silent", "`mfsctl provision --limit node3 --only witnesses`", "firewalls", |r| r.unit("node3", WITNESS_SOCKET, "failed")),
         ("scripts-old", "`mfsctl provision --limit node3 --only witnesses,", "NODE", |r| {
             own(r, "node3").old_scripts = vec!["/usr/local/sbin/mfs-witness".to_owned()];
         }),
@@ -624,7 +675,7 @@ fn a_virtual_address_that_is_to_be_moved_is_no_outage() {
 #[test]
 fn a_chunkserver_that_was_removed_is_not_missed() {
     let mut report = healthy();
-    own(&mut report, "node5").left = true;
+    report.node_mut("node5").left = true;
     report.master_report_mut().chunkservers[2].connected = false;
     let cut_off = finding(&report, "chunkserver-strange").fix;
     assert!(cut_off.starts_with("`mfsctl node remove node5`"), "{cut_off}");
@@ -694,9 +745,9 @@ fn a_module_that_would_be_refused_is_told_before_the_boot_that_loads_it() {
     for node in ["node1", "node2"] {
         own(&mut report, node).drbd_version = Some("9.2.2".to_owned());
     }
-    own(&mut report, "node2").drbd_installed = Some("9.2.16".to_owned());
+    report.facts_mut("node2").drbd.available = Some("9.2.16".to_owned());
     assert_eq!(faults(&report), [] as [&str; 0]);
-    own(&mut report, "node2").drbd_installed = Some("9.3.3".to_owned());
+    report.facts_mut("node2").drbd.available = Some("9.3.3".to_owned());
     assert_eq!(faults(&report), ["warning cluster packages"]);
     assert!(finding(&report, "drbd-versions-refuse").message.starts_with("DRBD 9.2.2 on node1 and 9.3.3 on node2 do not"));
 }
@@ -705,12 +756,16 @@ fn a_module_that_would_be_refused_is_told_before_the_boot_that_loads_it() {
 #[test]
 fn a_master_that_cannot_send_alerts_is_told() {
     let mut report = healthy();
-    own(&mut report, "node2").unsent = vec!["ops@example.com".to_owned()];
-    let finding = finding(&report, "alerts-unsent");
-    assert!(finding.message.contains("ops@example.com") && finding.fix.contains("`mfsctl notify test`"), "{finding:?}");
-    own(&mut report, "node2").alerts_stopped = true;
+    report.facts_mut("node2").takeover.unsent = ["gone@example.com", "ops@example.com", "webhook"].map(str::to_owned).to_vec();
+    report.unit("node1", PATH_UNIT, "active");
+    report.unit("node2", PATH_UNIT, "failed");
+    assert_eq!(faults(&report), [] as [&str; 0], "nobody is to be told");
+    report.inventory.notify.to = vec!["ops@example.com".into()];
     let fixes: Vec<String> = judge(&report).into_iter().filter(|f| f.id == Some("alerts-unsent")).map(|f| f.fix).collect();
     assert!(fixes.len() == 1 && fixes[0].starts_with("`systemctl start mfs-alert.path` there"), "{fixes:?}");
+    report.unit("node2", PATH_UNIT, "active");
+    let finding = finding(&report, "alerts-unsent");
+    assert!(finding.message == "it cannot send alerts to ops@example.com" && finding.fix.contains("`mfsctl notify test`"), "{finding:?}");
 }
 
 /// Without a split brain: DRBD gives up where it cannot bind to its address.
@@ -719,7 +774,7 @@ fn masters_with_other_addresses_are_to_be_told_them() {
     let mut report = healthy();
     for (node, last) in [("node1", 41), ("node2", 42)] {
         report.node_mut(node).drbd = Some(drbd("cs:StandAlone ro:Secondary/Unknown ds:UpToDate/DUnknown   r-----"));
-        own(&mut report, node).lost_address = Some(std::net::Ipv4Addr::new(10, 9, 0, last));
+        report.file(node, HA_CONF, &format!("ADDRESS=10.9.0.{last}\n"));
     }
     let findings: Vec<Finding> = judge(&report).into_iter().filter(|f| f.rule == "drbd-connection").collect();
     assert!(findings.len() == 2 && findings.iter().all(|f| f.id == Some("drbd-standalone")), "{findings:?}");
@@ -731,10 +786,10 @@ fn masters_with_other_addresses_are_to_be_told_them() {
 fn an_active_master_without_a_majority_of_the_witnesses_is_told() {
     for (node, answering, told) in [("node1", 1, true), ("node1", 2, false), ("node2", 1, false)] {
         let mut report = healthy();
-        own(&mut report, node).answering_witnesses = Some((answering, 3));
+        report.facts_mut(node).takeover.witnesses = Some((answering, 3));
         assert_eq!(ids(&report).contains(&"witness-majority-lost"), told, "{node} {answering}");
         // One answer that is late is no loss.
-        own(&mut report, node).majority_in_doubt = true;
+        report.facts_mut(node).takeover.majority_in_doubt = true;
         let ids = ids(&report);
         assert!(!ids.contains(&"witness-majority-lost") && ids.contains(&"witness-silent") == told, "{node} {answering}");
     }
@@ -805,7 +860,7 @@ fn moosefs_cases() -> Vec<Case> {
         case("cloned, and of another cluster", &["critical node3 chunkserver-connected", "critical node4 chunkserver-connected"], |r| {
             for (name, server, metadata) in [("node3", 2, 7), ("node4", 1, 8), ("node5", 2, 7)] {
                 let identity = Identity { server: Some(server), metadata: Some(metadata), ..Identity::default() };
-                r.node_mut(name).identity = identity;
+                r.facts_mut(name).identity = identity;
             }
             for server in &mut r.master_report_mut().chunkservers[..2] {
                 server.connected = false;

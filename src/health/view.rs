@@ -1,7 +1,10 @@
-//! From a host's facts to what the rules want to know of it.
+//! From a host's facts to what is shown of it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use super::local::Local;
-use super::{AgentView, CopyView, MountView, NodeView};
+use super::{AgentView, ClusterReport, CopyView, MountView, NodeView};
 use crate::fact::HostFacts;
 use crate::fact::ha_report::{Lack, REFUSED};
 use crate::fact::moosefs::Header;
@@ -12,6 +15,7 @@ use crate::inventory::model::{Cluster, Node, Role};
 use crate::metadata::Kind;
 use crate::step::moosefs::client::is_served;
 use crate::step::moosefs::leaving::{self, Stage};
+use crate::step::os::firewall::{self, Opening};
 
 /// What the agent's words have on a master that holds the votes.
 pub const HOLDS_VOTES: &str = ", holds the votes";
@@ -20,15 +24,16 @@ impl NodeView {
     /// A node as its facts show it. `sent` and `received` are the operator's clock around the survey, seconds since 1970.
     pub fn from_facts(cluster: &Cluster, node: &Node, facts: &HostFacts, sent: f64, received: f64) -> Self {
         let mut view = Self::new(node);
+        let departure = leaving::noted(facts);
+        view.facts = Arc::new(facts.clone());
+        view.left = departure.stage(None) == Some(Stage::Left);
         view.uname = Some(facts.system.hostname.clone());
         view.clock_offset_ms = Some(offset_ms(facts.system.epoch, sent, received));
         if node.is(Role::Master) {
             view.drbd = facts.drbd.resource(cluster).cloned();
             view.drbd_log = facts.drbd.kernel_log.last().cloned();
             view.agent = Some(agent(&facts.takeover, lacks(facts, view.is_primary())));
-            let vip = facts.network.addresses.iter().find(|a| a.address == cluster.vip.address);
-            view.vip_present = Some(vip.is_some());
-            view.vip_at = vip.map(|a| format!("{}/{} dev {}", a.address, a.prefix, a.interface));
+            view.vip_present = Some(facts.network.has(cluster.vip.address));
             view.volume_mounted = Some(facts.mounts.at(&cluster.mount_point).is_some_and(|m| m.source == cluster.drbd.device));
             view.master_running = Some(facts.moosefs.runs("mfsmaster"));
             view.limits = facts.maintenance.clone();
@@ -42,10 +47,6 @@ impl NodeView {
         }
         if node.is(Role::Chunkserver) {
             view.chunkserver_running = Some(facts.moosefs.runs("mfschunkserver"));
-            view.identity = facts.identity.clone();
-            let sizes = facts.moosefs.disks.iter().filter_map(|(path, dir)| Some((path.clone(), dir.space?.total)));
-            view.disk_space = sizes.collect();
-            let departure = leaving::noted(facts);
             view.disks_wanted.retain(|path| departure.stage(Some(path)) != Some(Stage::Left));
         }
         view.local = Some(Local::of(cluster, node, facts));
@@ -93,11 +94,20 @@ fn lacks(facts: &HostFacts, primary: Option<bool>) -> Vec<Lack> {
 
 /// What the standby's firewall would keep out when it serves: nothing listens there, so only the rules show it. Not all rules that
 /// people make are understood; as those of the active master are read in the same way, only a difference counts.
-pub fn shut_in(active: &NodeView, standby: &NodeView) -> Option<Lack> {
-    let (open, closed) = (&active.local.as_ref()?.closed_ports, &standby.local.as_ref()?.closed_ports);
-    let shut: Vec<&str> = closed.difference(open).map(String::as_str).collect();
+pub fn shut_in(report: &ClusterReport, active: &NodeView, standby: &NodeView) -> Option<Lack> {
+    let closed = |view: &NodeView| Some(closed_ports(&report.inventory, view.local.as_ref().and(report.wanted(view))?, &view.facts));
+    let shut: Vec<String> = closed(standby)?.difference(&closed(active)?).cloned().collect();
     let why = format!("its firewall blocks {}, that of {} does not", shut.join(", "), active.name);
     (!shut.is_empty()).then(|| Lack { kind: "firewall".to_owned(), why })
+}
+
+/// What of a master's ports its firewall keeps out; not the web monitor's, on which no file depends. What a node
+/// needs for other roles is no difference between two masters.
+fn closed_ports(cluster: &Cluster, node: &Node, facts: &HostFacts) -> BTreeSet<String> {
+    let master = Node { roles: BTreeSet::from([Role::Master]), ..node.clone() };
+    let closed = firewall::closed(cluster, &master, &facts.firewall).filter(|_| cluster.firewall).map(|(_, closed)| closed);
+    let needed = closed.into_iter().flatten().filter(|opening| opening.port != Some(cluster.moosefs.cgi_port));
+    needed.map(|opening| Opening { from: None, ..opening }.to_string()).collect()
 }
 
 fn agent(takeover: &Takeover, lacks: Vec<Lack>) -> AgentView {
@@ -220,6 +230,19 @@ mod tests {
         assert_eq!((view.chunkserver_running, view.clock_offset_ms), (None, Some(0)));
         facts.mounts.mounted[0].source = "/dev/sdb1".into();
         assert_eq!(NodeView::from_facts(&cluster, &cluster.nodes[0], &facts, 99.0, 101.0).volume_mounted, Some(false));
+    }
+
+    #[test]
+    fn closed_ports_are_those_that_files_depend_on() {
+        let mut cluster = crate::step::testing::cluster();
+        cluster.nodes[1].roles.insert(Role::Chunkserver);
+        let mut facts = HostFacts::default();
+        facts.firewall.keeper = crate::fact::firewall::Keeper::Ufw;
+        let closed = closed_ports(&cluster, &cluster.nodes[1], &facts);
+        assert!(closed.contains("9421/tcp") && closed.contains("vrrp"), "{closed:?}");
+        assert!(!closed.contains("9425/tcp") && !closed.contains("9422/tcp"), "{closed:?}");
+        cluster.firewall = false;
+        assert!(closed_ports(&cluster, &cluster.nodes[1], &facts).is_empty());
     }
 
     #[test]

@@ -4,6 +4,7 @@ use super::super::catalogue::{node, takeover};
 use super::super::{CLUSTER, Found};
 use super::DoctorContext;
 use crate::health::rules::local::MOST_MEMORY;
+use crate::inventory::model::Role;
 
 /// Days: time to buy memory, and to plan the work.
 const SOON: u64 = 90;
@@ -11,8 +12,8 @@ const SOON: u64 = 90;
 pub fn ends(seen: &DoctorContext, found: &mut Found) {
     let Some((growth, told)) = seen.memory_growth.filter(|growth| *growth > 0).zip(seen.report.master_report()) else { return };
     let (used, wanted) = (told.info.memory.max(1), "enough for three months");
-    for view in &seen.report.nodes {
-        let memory = view.local.as_ref().map_or(0, |local| local.memory);
+    for view in seen.report.nodes.iter().filter(|view| view.is(Role::Master)) {
+        let memory = view.facts.system.memory;
         let days = (memory / 100 * MOST_MEMORY).checked_sub(used).map(|left| left / growth);
         if let Some(days) = days.filter(|days| *days < SOON) {
             let grown = (growth * 30) >> 20;

@@ -82,7 +82,7 @@ fn masters_that_will_be_too_small_are_told_in_time() {
             case.growth = Some(growth_mib << 20);
             case.report.master_report_mut().info.memory = 800 << 20;
             for name in ["node1", "node2"] {
-                case.report.node_mut(name).local.as_mut().unwrap().memory = 2048 << 20;
+                case.report.facts_mut(name).system.memory = 2048 << 20;
             }
             let space = Space { state: SpaceState::Ok, free_mib, total_mib: 3000, reserve_mib: 0, needed_mib: None };
             case.report.node_mut("node1").agent.as_mut().unwrap().space = Some(space);

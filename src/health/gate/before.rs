@@ -85,7 +85,7 @@ fn standby_ready(context: &GateContext) -> Answer {
         Some(view) => {
             let healthy = view.agent.as_ref().is_some_and(|a| a.healthy);
             let mut lacks: Vec<_> = view.agent.iter().flat_map(|a| &a.lacks).filter(|l| l.hinders_a_planned_move()).cloned().collect();
-            lacks.extend(context.view(context.from).and_then(|from| shut_in(from, view)));
+            lacks.extend(context.view(context.from).and_then(|from| shut_in(context.report, from, view)));
             if healthy && !lacks.is_empty() {
                 let fix = made_ready(&context.to.name, &lacks);
                 return Answer::when(false, format!("{} could not take over: {}", context.to.name, whys(&lacks)), wanted, fix);

@@ -3,13 +3,13 @@
 use super::{Answer, classes};
 use crate::fact::HostFacts;
 use crate::health::copies::{self, Loss};
+use crate::health::local::named_disks;
 use crate::health::repair::way_to_whole;
 use crate::health::{ClusterReport, NodeView};
-use crate::inventory::layout::moosefs::{CHUNKSERVER_UNIT, HDD_CFG};
+use crate::inventory::layout::moosefs::CHUNKSERVER_UNIT;
 use crate::inventory::model::{Cluster, Node, Role};
 use crate::protocol::{Chunkserver, Maintenance, MasterReport};
 use crate::step::config::fstab::same_path;
-use crate::step::moosefs::chunk_disk::named_disk;
 use crate::step::moosefs::leaving;
 use crate::step::storage::disk::human;
 use crate::step::{self, ClusterState};
@@ -217,8 +217,7 @@ fn chunks_whole(leaver: &LeaveContext) -> Answer {
 /// The marks rewrite the whole list of directories: one that the inventory lacks would be gone from it, and its chunks away at once.
 fn all_listed(leaver: &LeaveContext) -> Answer {
     let (node, facts) = (leaver.node, step::facts_of(leaver.state, &leaver.node.name));
-    let lines = facts.and_then(|facts| facts.files.content(HDD_CFG)).unwrap_or_default().lines();
-    let used = lines.filter(|line| !line.trim_start().starts_with('#')).filter_map(named_disk);
+    let used = facts.into_iter().flat_map(named_disks);
     let unknown: Vec<&str> = used.filter(|path| !node.disks.iter().any(|disk| same_path(&disk.path, path))).collect();
     let fix = format!("get the latest inventory, or add them to the disks of {}", node.name);
     Answer::unless("not in the inventory", &unknown, "all are", "all directories that it uses are in the inventory", fix)

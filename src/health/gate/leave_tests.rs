@@ -1,6 +1,6 @@
 use super::*;
 use crate::health::testing;
-use crate::inventory::layout::moosefs::LEAVING_FILE;
+use crate::inventory::layout::moosefs::{HDD_CFG, LEAVING_FILE};
 use crate::inventory::model::ChunkDisk;
 use crate::protocol::{Disk, Maintenance, Mode, Places, Removal};
 use crate::step::testing::World;

@@ -105,9 +105,7 @@ fn each_gate_closes_for_its_own_reason() {
                 .lacks
                 .extend(crate::fact::ha_report::Lack::read("account there is no user mfs"));
         }),
-        (&["standby-ready"], "its firewall blocks 9421/tcp, that of node1 does not", |s| {
-            s.report.node_mut("node2").local.as_mut().unwrap().closed_ports.insert("9421/tcp".to_owned());
-        }),
+        (&["standby-ready"], "its firewall blocks 9421/tcp, that of node1 does not", |s| s.report.shut_out_clients("node2")),
         (&["takeover-runs"], "keepalived.service on node2", |s| {
             s.world.facts("node2").units.0.remove(at::KEEPALIVED_UNIT);
         }),

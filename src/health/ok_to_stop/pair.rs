@@ -4,6 +4,7 @@ use serde::Serialize;
 
 use super::{Answer, Impact, StopRequest, list};
 use crate::fact::drbd_status::Disk;
+use crate::health::rules::takeover::stopped_voting;
 use crate::health::{AgentView, ClusterReport, NodeView};
 use crate::inventory::model::{Cluster, Role};
 
@@ -33,7 +34,7 @@ pub(super) fn judge(cluster: &Cluster, report: &ClusterReport, request: &StopReq
 }
 
 fn votes(cluster: &Cluster, report: &ClusterReport, request: &StopRequest) -> Votes {
-    let can_vote = |n: &NodeView| n.reachable && !n.local.as_ref().is_some_and(|l| l.witness_stopped);
+    let can_vote = |n: &NodeView| n.reachable && !stopped_voting(n);
     let there = |name: &&String| !request.machine(name) && report.node(name).is_some_and(can_vote);
     let total = cluster.ha.witnesses.len();
     Votes { left: cluster.ha.witnesses.iter().filter(there).count(), needed: if total == 0 { 0 } else { total / 2 + 1 }, total }

@@ -1,7 +1,7 @@
 use super::*;
 use crate::fact::maintenance::Limit;
-use crate::health::local::Local;
 use crate::health::testing::{drbd, healthy};
+use crate::inventory::layout::takeover::WITNESS_SOCKET;
 use crate::protocol::{Maintenance, Removal, Version};
 use crate::step::testing;
 
@@ -179,7 +179,7 @@ fn the_one_that_serves_moves_first_and_the_standby_only_with_data_elsewhere() {
 #[test]
 fn a_witness_whose_vote_service_does_not_run_is_no_vote() {
     let mut report = seen(&[(2, 2, 30)], [20, 20, 20]);
-    report.node_mut("node4").local = Some(Local { witness_stopped: true, ..Local::default() });
+    report.unit("node4", WITNESS_SOCKET, "failed");
     let judgement = asked(&report, &["node3"]);
     assert_eq!((against(&judgement), judgement.suffers.votes.left), (vec!["witnesses"], 1));
 }

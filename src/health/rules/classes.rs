@@ -2,6 +2,7 @@
 
 use super::super::catalogue::moosefs;
 use super::super::{CLUSTER, ClusterReport, Found, Severity, copies};
+use crate::inventory::daemon;
 use crate::protocol::{Chunkserver, StorageClass};
 
 /// Labels of one that is away and not in the inventory: the master tells those of connected ones alone.
@@ -33,9 +34,11 @@ pub fn fulfilled(report: &ClusterReport, found: &mut Found) {
 fn back(report: &ClusterReport, planned: bool) -> Vec<Chunkserver> {
     let told = report.master_report().map(|told| told.chunkservers.as_slice()).unwrap_or_default();
     let ready = |server: &Chunkserver| {
-        let node = report.node(&report.name_of(server.address));
+        let node = report.inventory.node(&report.name_of(server.address));
         let labels = match node {
-            Some(node) if planned || !server.connected => node.labels.clone(),
+            Some(node) if planned || !server.connected => {
+                node.chunkserver.get("LABELS").map(|value| daemon::labels(value)).unwrap_or_default()
+            }
             None if !server.connected => ANY.to_owned(),
             _ => server.labels.clone(),
         };
@@ -75,8 +78,8 @@ mod tests {
         assert_eq!(message, "storage class 2: 1 instead of 2 copies on chunkservers with its labels, missing: S (1900 files)");
         assert!(fix.starts_with("give chunkservers these labels"), "{fix}");
         // The inventory gives them already.
-        for node in ["node3", "node4", "node5"] {
-            report.node_mut(node).labels = if node == "node5" { "S" } else { "A" }.to_owned();
+        for (node, label) in report.inventory.nodes[2..].iter_mut().zip(["A", "A", "S"]) {
+            node.chunkserver.insert("LABELS".into(), label.into());
         }
         assert!(faults(&report).2.starts_with("`mfsctl provision --only chunkservers`"));
         report.master_report_mut().chunkservers[2].labels = "S".to_owned();

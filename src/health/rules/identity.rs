@@ -7,15 +7,15 @@ use crate::inventory::model::Role;
 /// What is wrong with a chunkserver that is not connected: the finding, and its message.
 pub fn explain(report: &ClusterReport, node: &NodeView) -> Option<(&'static Entry, String)> {
     let connected: Vec<&NodeView> = report.with_role(Role::Chunkserver).filter(|node| report.serves_chunks(node)).collect();
-    let ours = connected.iter().find_map(|node| node.identity.metadata)?;
-    let own = &node.identity;
+    let ours = connected.iter().find_map(|node| node.facts.identity.metadata)?;
+    let own = &node.facts.identity;
     let foreign = own.disks.iter().find(|(_, id)| **id != ours).map(|(path, id)| (path.as_str(), *id));
     let served = own.metadata.filter(|id| *id != ours).map(|id| ("the chunkserver's own file", id));
     if let Some((place, theirs)) = foreign.or(served) {
         let message = format!("{place} belongs to another MooseFS (metadata id {theirs:016X}, this cluster has {ours:016X})");
         return Some((&moosefs::CHUNKS_OF_ANOTHER, message));
     }
-    let twin = connected.iter().find(|other| own.server.is_some() && other.identity.server == own.server)?;
+    let twin = connected.iter().find(|other| own.server.is_some() && other.facts.identity.server == own.server)?;
     let message = format!("it was cloned from {}: both have the server id {}", twin.name, own.server.unwrap_or_default());
     Some((&moosefs::CHUNKSERVER_CLONED, message))
 }

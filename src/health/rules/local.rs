@@ -1,19 +1,28 @@
 //! Rules about a node's own files, units, packages and disks.
 
 use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
 
 use super::super::catalogue::{moosefs, node, pair, takeover};
 use super::super::local::Local;
 use super::super::view::shut_in;
 use super::super::{CLUSTER, ClusterReport, Found, NodeView, Severity, drbd};
+use crate::fact::HostFacts;
 use crate::fact::capability::{self, version_of_package};
 use crate::fact::drbd_versions::{BRIDGE, apart};
+use crate::fact::moosefs::Header;
 use crate::fact::release::{order, upstream};
+use crate::fact::system::Family;
+use crate::fact::takeover::{brings, known_vip};
 use crate::inventory::layout::alerts::PATH_UNIT;
-use crate::inventory::model::Role;
+use crate::inventory::layout::moosefs as mfs;
+use crate::inventory::layout::storage::HOSTS;
+use crate::inventory::layout::takeover::MARK_COMPARE;
+use crate::inventory::model::{Cluster, Role};
 use crate::metadata::restart_seconds;
 use crate::protocol::Version;
 use crate::step::lifecycle::doctor;
+use crate::step::moosefs::mfs_keys::setting;
 use crate::step::storage::lvm::size_word;
 
 /// Below that much free space of a system disk packages and logs no longer fit, bytes.
@@ -25,6 +34,9 @@ const RUN_LOW: u64 = 4 << 20;
 const RUN_FULL: u64 = 1 << 20;
 /// Percent of a master's memory that mfsmaster may need. Each hour a copy of it stores the metadata, and what changes meanwhile takes more.
 pub const MOST_MEMORY: u64 = 85;
+/// ELRepo builds DRBD's module for each minor release of Enterprise Linux, some time after that.
+const NEWER_MODULE: &str = "`yum update 'kmod-drbd*'` there, before it boots; if that brings none for this kernel, let the running one \
+                            start: `grubby --set-default /boot/vmlinuz-$(uname -r)`";
 
 fn each(report: &ClusterReport) -> impl Iterator<Item = (&NodeView, &Local)> {
     report.nodes.iter().filter_map(|n| n.local.as_ref().map(|local| (n, local)))
@@ -49,7 +61,7 @@ pub fn under_the_volume(report: &ClusterReport, found: &mut Found) {
             found.tell(&pair::MOUNT_POINT_NOT_EMPTY, name, message, "an empty directory under the volume", aside);
         }
         if local.template {
-            let fix = format!("run `rm {}/metadata.mfs.empty` there", report.data_path);
+            let fix = format!("run `rm {}/metadata.mfs.empty` there", report.inventory.data_path());
             found.tell(&pair::METADATA_TEMPLATE, name, "metadata.mfs.empty is in the DATA_PATH", "no metadata.mfs.empty", fix);
         }
         if !local.elsewhere.is_empty() {
@@ -79,32 +91,35 @@ pub fn volume_sizes(report: &ClusterReport, found: &mut Found) {
 
 /// What only the comparison of both masters shows: whether the standby would serve as the active one does.
 fn would_serve_alike(report: &ClusterReport, found: &mut Found) {
-    let both: Vec<(&NodeView, &Local)> = masters(report).collect();
-    let ((from, active), (to, standby)) = match both[..] {
-        [a, b] if a.0.is_primary() == Some(true) => (a, b),
-        [a, b] if b.0.is_primary() == Some(true) => (b, a),
+    let both: Vec<&NodeView> = masters(report).map(|(view, _)| view).collect();
+    let (from, to) = match both[..] {
+        [a, b] if a.is_primary() == Some(true) => (a, b),
+        [a, b] if b.is_primary() == Some(true) => (b, a),
         _ => return,
     };
+    let (active, standby) = (&*from.facts, &*to.facts);
     let (mut wrong, mut fixes) = (Vec::new(), Vec::new());
-    let differs = |(path, sum): &(&String, &u64)| standby.master_files.get(*path) != Some(*sum);
-    let files: Vec<&str> = active.master_files.iter().filter(differs).map(|(path, _)| path.as_str()).collect();
+    let differs = |path: &&str| active.files.content(path).is_some_and(|text| standby.files.content(path) != Some(text));
+    let files: Vec<&str> = [mfs::EXPORTS_CFG, mfs::MASTER_CFG, mfs::TOPOLOGY_CFG].into_iter().filter(differs).collect();
     if !files.is_empty() {
         wrong.push(format!("{} differs from that of {}", files.join(", "), from.name));
         fixes.push("run `mfsctl provision --limit masters --only master-config,serving`".to_owned());
     }
+    let other_vip = |facts: &HostFacts| known_vip(facts).filter(|_| !brings(facts, report.vip));
     // It was away when that changed, or the run was cut off. Where both masters have another one, the inventory is behind.
-    if let (Some(other), None) = (standby.other_vip, active.other_vip)
+    if let (Some(other), None) = (other_vip(standby), other_vip(active))
         && from.vip_present == Some(true)
     {
         wrong.push(format!("it would bring the virtual address {other}, not {}", report.vip));
         fixes.push("run `mfsctl provision`".to_owned());
     }
-    let used = report.master_report().map_or(0, |told| told.info.memory);
-    if standby.memory > 0 && standby.memory < used {
-        wrong.push(format!("it has {} MiB of memory, mfsmaster uses {} MiB", standby.memory >> 20, used >> 20));
+    let (memory, used) = (standby.system.memory, report.master_report().map_or(0, |told| told.info.memory));
+    if memory > 0 && memory < used {
+        wrong.push(format!("it has {} MiB of memory, mfsmaster uses {} MiB", memory >> 20, used >> 20));
         fixes.push("give it as much memory as the active master has".to_owned());
     }
-    if let (Some(id), Some(kept)) = (active.metadata_id, standby.copy_id)
+    if let Some(id) = active.mounts.at(&report.mount_point).and(active.moosefs.data.id())
+        && let Some(kept) = standby.moosefs.metalogger.headers.get("metadata_ml.mfs.back").and_then(Header::id)
         && id != kept
     {
         wrong.push(format!("its metalogger keeps another file system ({kept:016X})"));
@@ -115,7 +130,7 @@ fn would_serve_alike(report: &ClusterReport, found: &mut Found) {
             from.name
         ));
     }
-    if let Some(lack) = shut_in(from, to) {
+    if let Some(lack) = shut_in(report, from, to) {
         fixes.push(format!("run `mfsctl provision --limit {} --only firewall`", to.name));
         wrong.push(lack.why);
     }
@@ -158,7 +173,7 @@ pub fn settings(report: &ClusterReport, found: &mut Found) {
         if local.exports_missing {
             found.say(&pair::EXPORTS_MISSING, name, "mfsexports.cfg is missing", "mfsexports.cfg beside mfsmaster.cfg");
         }
-        if local.auth_not_asked {
+        if view.is(Role::Master) && view.facts.files.content(mfs::MASTER_CFG).is_some_and(|text| setting(text, "AUTH_CODE").is_none()) {
             let message = "its mfsmaster.cfg has no AUTH_CODE: any chunkserver can connect";
             found.say(&moosefs::AUTH_CODE_NOT_ASKED, name, message, "the inventory's moosefs.auth in mfsmaster.cfg");
         }
@@ -176,7 +191,7 @@ pub fn settings(report: &ClusterReport, found: &mut Found) {
                 found.say(&moosefs::AUTH_CODE_DIFFERS, name, message, wanted);
             }
         }
-        if let Some(addresses) = &local.misnamed {
+        if let Some(addresses) = misnamed(&report.inventory, &view.facts) {
             let wanted = format!("{} for the master's name", report.vip);
             if let Some(other) = addresses.first() {
                 let message = format!("/etc/hosts says that the master is {other}");
@@ -197,16 +212,39 @@ pub fn settings(report: &ClusterReport, found: &mut Found) {
             let wanted = format!("the virtual address {} by its name", report.vip);
             found.say(&node::MASTER_HOST_DIFFERS, name, format!("{path}: MASTER_HOST is {host}"), wanted);
         }
-        let wanted = "alerts reach everybody in `notify`";
-        if local.alerts_stopped {
-            let message = format!("it sends no alerts: {PATH_UNIT} does not run");
-            let fix = format!("`systemctl start {PATH_UNIT}` there, and find out why it stopped");
-            found.tell(&takeover::ALERTS_UNSENT, name, message, wanted, fix);
-        } else if !local.unsent.is_empty() {
-            let message = format!("it cannot send alerts to {}", local.unsent.join(", "));
-            found.say(&takeover::ALERTS_UNSENT, name, message, wanted);
+        if view.is(Role::Master) {
+            alerts(&report.inventory, view, found);
         }
         found.else_ok(name, "its settings match the cluster's", "secrets, masters and modes of the inventory");
+    }
+}
+
+/// Where daemons know the master by its name: the addresses that /etc/hosts gives it, if the virtual one is not among them.
+fn misnamed(cluster: &Cluster, facts: &HostFacts) -> Option<Vec<Ipv4Addr>> {
+    let vip = &cluster.vip;
+    let by_name = |path| facts.files.content(path).is_some_and(|text| setting(text, "MASTER_HOST").unwrap_or("mfsmaster") == vip.name);
+    if ![mfs::CHUNKSERVER_CFG, mfs::METALOGGER_CFG].into_iter().any(by_name) {
+        return None;
+    }
+    let address = |line: &str| {
+        let mut words = line.split('#').next()?.split_whitespace();
+        let address: Ipv4Addr = words.next()?.parse().ok()?;
+        words.any(|name| name.eq_ignore_ascii_case(&vip.name)).then_some(address)
+    };
+    let found: Vec<Ipv4Addr> = facts.files.content(HOSTS)?.lines().filter_map(address).collect();
+    (!found.contains(&vip.address)).then_some(found)
+}
+
+fn alerts(cluster: &Cluster, master: &NodeView, found: &mut Found) {
+    let (notify, sender, wanted) = (&cluster.notify, master.facts.units.get(PATH_UNIT), "alerts reach everybody in `notify`");
+    // What is noted of earlier receivers stays until the next boot.
+    let is_wanted = |way: &&String| notify.to.contains(*way) || (*way == "webhook" && notify.webhook.is_some());
+    let unsent: Vec<String> = master.facts.takeover.unsent.iter().filter(is_wanted).cloned().collect();
+    if !notify.is_empty() && sender.exists() && !sender.is_active() {
+        let fix = format!("`systemctl start {PATH_UNIT}` there, and find out why it stopped");
+        found.tell(&takeover::ALERTS_UNSENT, &master.name, format!("it sends no alerts: {PATH_UNIT} does not run"), wanted, fix);
+    } else if !unsent.is_empty() {
+        found.say(&takeover::ALERTS_UNSENT, &master.name, format!("it cannot send alerts to {}", unsent.join(", ")), wanted);
     }
 }
 
@@ -218,7 +256,7 @@ pub fn chunk_disks(report: &ClusterReport, found: &mut Found) {
         }
         for path in &local.unmounted_disks {
             let mut fix = moosefs::DISK_NOT_MOUNTED.fix_on(name);
-            if local.needs_all_disks {
+            if super::moosefs::needs_all_disks(report, view) {
                 fix += &format!(
                     "; if the disk is dead, this version does not start: `mfsctl doctor --fix` puts a # before {path} in mfshdd.cfg and \
                      starts it with the others"
@@ -233,10 +271,10 @@ pub fn chunk_disks(report: &ClusterReport, found: &mut Found) {
 pub fn node_space(report: &ClusterReport, found: &mut Found) {
     let needed = report.master_report().map_or(0, |told| told.info.memory);
     for (view, local) in each(report) {
-        let name = &view.name;
+        let (name, memory) = (&view.name, view.facts.system.memory);
         // A standby with less than that is told by `would_serve_alike`.
-        if needed <= local.memory && needed * 100 > local.memory * MOST_MEMORY {
-            let message = format!("it has {} MiB of memory, mfsmaster needs {} MiB", local.memory >> 20, needed >> 20);
+        if view.is(Role::Master) && needed <= memory && needed * 100 > memory * MOST_MEMORY {
+            let message = format!("it has {} MiB of memory, mfsmaster needs {} MiB", memory >> 20, needed >> 20);
             found.say(&node::MEMORY_LOW, name, message, format!("at most {MOST_MEMORY} % of it"));
         }
         for path in &local.read_only {
@@ -291,13 +329,13 @@ pub fn boot(report: &ClusterReport, found: &mut Found) {
             let message = format!("changed, but not read by systemd: {}", local.stale_units.join(", "));
             found.say(&node::UNITS_STALE, name, message, "systemd uses the files on disk");
         }
-        if let Some((kernel, fix)) = &local.next_without_drbd {
+        if let Some(kernel) = &view.facts.drbd.next_without {
             let nine = local.drbd_version.as_ref().is_some_and(|version| !version.starts_with("8."));
             let message = format!("kernel {kernel}, which the next boot starts, has no module of DRBD{}", if nine { " 9" } else { "" });
-            found.tell(&pair::DRBD_NEXT_BOOT, name, message, "every installed kernel has one", fix.as_str());
+            found.tell(&pair::DRBD_NEXT_BOOT, name, message, "every installed kernel has one", module_for(kernel, &view.facts));
         }
-        if let Some(due) = &local.drbd_due {
-            found.say(&pair::DRBD_UPGRADE_DUE, name, due.as_str(), "the installed module runs");
+        if let Some(due) = drbd_due(&view.facts).filter(|_| view.is(Role::Master)) {
+            found.say(&pair::DRBD_UPGRADE_DUE, name, due, "the installed module runs");
         }
         if !local.pending.is_empty() {
             let marks: Vec<&str> = local.pending.iter().map(String::as_str).collect();
@@ -308,6 +346,28 @@ pub fn boot(report: &ClusterReport, found: &mut Found) {
             found.tell(&node::LEFTOVERS, name, format!("{path} was left by an interrupted run"), "no such file", fix);
         }
         found.else_ok(name, "everything that runs starts at boot, nothing is unfinished", "enabled, nothing unfinished");
+    }
+}
+
+/// DRBD 9 that was installed beside a running 8.4, or whose new copy nobody has compared yet.
+fn drbd_due(facts: &HostFacts) -> Option<String> {
+    if facts.pending.contains(MARK_COMPARE) {
+        return Some("the change to DRBD 9 was begun, and is not finished".to_owned());
+    }
+    let (runs, installed) = (facts.drbd.status.version.as_ref()?, facts.drbd.installed()?);
+    (runs.starts_with("8.") && installed.starts_with("9.")).then(|| format!("DRBD {installed} is installed, and {runs} runs"))
+}
+
+/// How a kernel that has no module of DRBD gets one before it is started.
+fn module_for(kernel: &str, facts: &HostFacts) -> String {
+    let os = &facts.system.os;
+    match os.family() {
+        Some(Family::Apt) if facts.drbd.is_nine() == Some(true) => {
+            format!("`apt-get install linux-headers-{kernel} && dkms autoinstall -k {kernel}` there, before it boots")
+        }
+        Some(Family::Apt) if os.id == "ubuntu" => format!("`apt-get install linux-modules-extra-{kernel}` there, before it boots"),
+        Some(Family::Apt) | None => pair::DRBD_NEXT_BOOT.fix.to_owned(),
+        Some(Family::Yum | Family::Dnf) => NEWER_MODULE.to_owned(),
     }
 }
 
@@ -350,7 +410,9 @@ pub fn scripts(report: &ClusterReport, found: &mut Found) {
 
 /// Modules of DRBD that refuse each other, in words: of those that run, or also of those that the next boot loads.
 pub(super) fn modules_apart(report: &ClusterReport, at_boot: bool) -> Option<String> {
-    apart(masters(report).map(|(n, l)| (n.name.as_str(), [l.drbd_version.as_deref(), l.drbd_installed.as_deref().filter(|_| at_boot)])))
+    apart(
+        masters(report).map(|(n, l)| (n.name.as_str(), [l.drbd_version.as_deref(), n.facts.drbd.available.as_deref().filter(|_| at_boot)])),
+    )
 }
 
 pub fn packages(report: &ClusterReport, found: &mut Found) {

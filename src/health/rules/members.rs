@@ -3,6 +3,7 @@
 use super::super::catalogue::moosefs;
 use super::super::{ClusterReport, Found};
 use crate::files::path;
+use crate::inventory::layout::moosefs::RESTORE_UNDER_WAY;
 use crate::inventory::model::Role;
 use crate::protocol::Session;
 
@@ -14,7 +15,7 @@ pub fn metaloggers(report: &ClusterReport, found: &mut Found) {
     let finish =
         "if nobody works on that any more, run `mfsctl restore-meta` again: it does the remaining steps, and starts the metalogger";
     for node in report.with_role(Role::Metalogger) {
-        let restoring = node.local.as_ref().is_some_and(|local| local.restoring);
+        let restoring = node.facts.files.content(RESTORE_UNDER_WAY).is_some();
         if let Some(logger) = report.metalogger(node) {
             if restoring {
                 // As a boot starts it. Or `provision` did, with a new copy: then only the mark is left.

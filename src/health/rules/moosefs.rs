@@ -1,8 +1,10 @@
 //! Rules about what the MooseFS master tells: itself, its chunkservers, their disks, the chunks.
 
 use super::super::catalogue::moosefs;
-use super::super::{CLUSTER, ClusterReport, Found, MasterAnswer};
+use super::super::local::named_disks;
+use super::super::{CLUSTER, ClusterReport, Found, MasterAnswer, NodeView};
 use super::{identity, takeover};
+use crate::fact::capability::INVALID_DISKS;
 use crate::inventory::model::{Role, VersionLine};
 use crate::protocol::{ChunkLoop, Chunkserver, Disk, Load, Maintenance, MasterReport};
 
@@ -225,6 +227,11 @@ pub fn not_yet(report: &ClusterReport) -> &'static str {
     if endangered { "; not while chunks are endangered: their last copies may be there" } else { "" }
 }
 
+/// Whether a chunkserver's version does not start when one of its several disks is missing.
+pub fn needs_all_disks(report: &ClusterReport, node: &NodeView) -> bool {
+    !node.facts.can(&INVALID_DISKS) && report.wanted(node).is_some_and(|node| node.disks.len() > 1)
+}
+
 pub fn disks(report: &ClusterReport, found: &mut Found) {
     let wanted = "every disk ok";
     let slow = slow_disk(report);
@@ -238,10 +245,10 @@ pub fn disks(report: &ClusterReport, found: &mut Found) {
         for disk in disks {
             let message = format!("disk {} is {}", disk.path, disk.state());
             if disk.invalid || disk.damaged {
-                let now = node.disk_space.get(disk.path.trim_end_matches('/')).copied();
+                let now = node.facts.moosefs.disks.get(disk.path.trim_end_matches('/')).and_then(|dir| Some(dir.space?.total));
                 let fix = if identity::was_resized(disk.total, now) {
                     "only its size changed: run `systemctl restart moosefs-chunkserver` there"
-                } else if node.local.as_ref().is_some_and(|l| l.needs_all_disks) {
+                } else if needs_all_disks(report, node) {
                     "see the chunkserver's log; replace the disk, or repair it and restart the chunkserver: this version does not start \
                      while a disk cannot be used, unless a # stands before it in mfshdd.cfg"
                 } else {
@@ -276,7 +283,8 @@ pub fn disks(report: &ClusterReport, found: &mut Found) {
         }
         for path in &node.disks_wanted {
             if !disks.iter().any(|d| d.is_at(path)) {
-                let knows = node.local.as_ref().is_some_and(|l| l.named_disks.contains(path) && !l.unmounted_disks.contains(path));
+                let knows = named_disks(&node.facts).any(|named| named == path)
+                    && node.local.as_ref().is_some_and(|l| !l.unmounted_disks.contains(path));
                 // Before 3.0.104 a reload would delete the chunks of such a disk (`capability::SPARING_RELOAD`).
                 let flagged = disks.iter().find(|d| d.damaged && d.chunks > 0);
                 let fix = match (knows, flagged) {

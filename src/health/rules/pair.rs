@@ -5,10 +5,17 @@ use super::super::{CLUSTER, ClusterReport, Found, NodeView, Severity, drbd};
 use super::local::modules_apart;
 use super::takeover::{masters, names, way_back};
 use crate::fact::drbd_status::{Connection, Disk, DrbdResource, DrbdRole, Freeze, Pause};
+use crate::fact::takeover::lost_address;
 use crate::inventory::model::Role;
 
 fn unseen(report: &ClusterReport) -> bool {
     report.with_role(Role::Master).any(|n| !n.reachable)
+}
+
+/// The virtual address as `ip address` names it on a master: `172.16.0.47/24 dev eth0`.
+fn vip_at(report: &ClusterReport, node: &NodeView) -> Option<String> {
+    let vip = node.facts.network.addresses.iter().find(|a| a.address == report.vip)?;
+    Some(format!("{}/{} dev {}", vip.address, vip.prefix, vip.interface))
 }
 
 pub fn vip_holder(report: &ClusterReport, found: &mut Found) {
@@ -31,7 +38,7 @@ pub fn vip_holder(report: &ClusterReport, found: &mut Found) {
         }
         many => {
             let spare = many.iter().find(|n| n.is_primary() == Some(false)).filter(|_| many.iter().any(|n| n.is_primary() == Some(true)));
-            let fix = match spare.and_then(|n| Some((&n.name, n.vip_at.as_ref()?))) {
+            let fix = match spare.and_then(|n| Some((&n.name, vip_at(report, n)?))) {
                 Some((name, place)) => format!("{name} does not serve: run `mfsctl exec {name} -- ip address del {place}`"),
                 None => "find out which one serves, and remove the address from the other one".to_owned(),
             };
@@ -91,7 +98,7 @@ pub fn connection(report: &ClusterReport, found: &mut Found) {
         };
         let told = drbd::connection(&drbd.connection);
         let mut message = format!("DRBD is {}: {}", drbd::state(drbd), told.meaning);
-        let lost = node.local.as_ref().and_then(|local| local.lost_address);
+        let lost = report.wanted(node).and_then(|wanted| lost_address(wanted, &node.facts));
         if let Some(lost) = lost.filter(|_| drbd.connection == Connection::StandAlone) {
             message += &format!("; it still uses the address {lost}, which this machine no longer has");
             let fix = "run `mfsctl provision`: it gives replication and takeover the new addresses";
@@ -251,7 +258,7 @@ pub fn vip_on_primary(report: &ClusterReport, found: &mut Found) {
                 &node.name,
                 format!("holds {}, but is not Primary: clients connect to the wrong node", report.vip),
                 wanted,
-                match &node.vip_at {
+                match vip_at(report, node) {
                     Some(place) => format!("if no takeover is in progress (`mfsctl ha status`), run `ip address del {place}` there"),
                     None => "see `mfsctl logs masters --unit ha`: a takeover is in progress or has failed".to_owned(),
                 },

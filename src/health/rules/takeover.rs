@@ -7,7 +7,7 @@ use super::super::view::whys;
 use super::super::{CLUSTER, ClusterReport, Found, NodeView, older_data, refused};
 use crate::fact::drbd_status::{DrbdResource, DrbdRole};
 use crate::fact::ha_report::{Lack, Pause, REFUSED, Space, SpaceState};
-use crate::inventory::layout::takeover::KEEPALIVED_UNIT;
+use crate::inventory::layout::takeover::{KEEPALIVED_UNIT, WITNESS_SOCKET};
 use crate::inventory::model::Role;
 use crate::step::lifecycle::restore;
 use crate::step::takeover::split_brain;
@@ -254,17 +254,22 @@ fn end_of(hold: &Pause) -> Option<&'static str> {
     }
 }
 
+/// Whether a witness's vote service is installed and does not run.
+pub fn stopped_voting(witness: &NodeView) -> bool {
+    let socket = witness.facts.units.get(WITNESS_SOCKET);
+    socket.exists() && !socket.is_active()
+}
+
 pub fn witnesses(report: &ClusterReport, found: &mut Found) {
-    for node in report.nodes.iter().filter(|n| n.local.as_ref().is_some_and(|l| l.witness_stopped)) {
+    for node in report.nodes.iter().filter(|n| report.inventory.ha.witnesses.contains(&n.name) && stopped_voting(n)) {
         let message = "its vote service (mfs-witness.socket) does not run";
         let fix = format!("run `mfsctl provision --limit {} --only witnesses`", node.name);
         found.tell(&takeover::WITNESS_SILENT, &node.name, message, "it runs on every witness", fix);
     }
     // What a standby does not reach is among what it lacks.
     for node in masters(report).filter(|n| n.is_primary() == Some(true)) {
-        let Some(local) = &node.local else { continue };
-        let Some((answering, all)) = local.answering_witnesses else { continue };
-        if answering * 2 <= all && local.majority_in_doubt {
+        let Some((answering, all)) = node.facts.takeover.witnesses else { continue };
+        if answering * 2 <= all && node.facts.takeover.majority_in_doubt {
             let message = format!("{answering} of {all} witnesses answered it in time");
             let fix = "look again in two minutes: it asks them again by then";
             found.tell(&takeover::WITNESS_SILENT, &node.name, message, "all answer", fix);
