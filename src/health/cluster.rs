@@ -344,6 +344,11 @@ impl ClusterReport {
         self.chunkserver(node).is_some_and(|s| s.connected)
     }
 
+    /// Chunkservers of the inventory that the master does not see connected.
+    pub fn away_chunkservers(&self) -> impl Iterator<Item = &NodeView> {
+        self.with_role(Role::Chunkserver).filter(|node| !self.serves_chunks(node))
+    }
+
     /// Chunkservers that the master knows and the inventory does not.
     pub fn unknown_chunkservers(&self) -> impl Iterator<Item = &Chunkserver> {
         let all = self.master_report().into_iter().flat_map(|told| told.chunkservers.iter());

@@ -8,13 +8,15 @@ pub mod leave;
 mod restore;
 mod stop;
 
+use std::borrow::Borrow;
+
 pub use before::{can_take_over, no_way_back, other_versions};
 use serde::Serialize;
 
 use super::{ClusterReport, MasterAnswer, NodeView};
 use crate::fact::HostFacts;
 use crate::inventory::model::{Cluster, Node};
-use crate::protocol::MasterReport;
+use crate::protocol::{Chunkserver, Maintenance, MasterReport};
 use crate::step::{self, ClusterState};
 
 /// What was seen of the cluster at one moment, and which way the service is to move.
@@ -58,9 +60,32 @@ impl Answer {
     }
 
     /// One that passes when nothing is `wrong`; `word` says what that is.
-    pub(super) fn unless(word: &str, wrong: &[&str], fine: impl Into<String>, wanted: impl Into<String>, fix: impl Into<String>) -> Self {
+    pub(super) fn unless(
+        word: &str,
+        wrong: &[impl Borrow<str>],
+        fine: impl Into<String>,
+        wanted: impl Into<String>,
+        fix: impl Into<String>,
+    ) -> Self {
         let measured = if wrong.is_empty() { fine.into() } else { format!("{word}: {}", wrong.join(", ")) };
         Self::when(wrong.is_empty(), measured, wanted, fix)
+    }
+
+    /// One that passes without faults; each is a sentence of its own.
+    pub(super) fn faultless(faults: &[String], fine: impl Into<String>, wanted: impl Into<String>, fix: impl Into<String>) -> Self {
+        Self::when(faults.is_empty(), if faults.is_empty() { fine.into() } else { faults.join("; ") }, wanted, fix)
+    }
+
+    /// That none of these chunkservers was put into maintenance.
+    pub(super) fn no_maintenance<'a>(report: &ClusterReport, others: impl Iterator<Item = &'a Chunkserver>) -> Self {
+        let kept: Vec<String> = others.filter(|s| s.maintenance == Maintenance::On).map(|s| report.kept(s)).collect();
+        let fix = "wait until that work is done, then `mfsctl maintenance off NODE`";
+        Self::when(kept.is_empty(), list(&kept), "no other chunkserver in maintenance", fix)
+    }
+
+    /// Of a node that could not be asked.
+    fn unreached(name: &str, wanted: &str) -> Self {
+        Self::unknown(name, wanted, "fix the connection to it first")
     }
 
     fn unknown(what: &str, wanted: impl Into<String>, fix: impl Into<String>) -> Self {
@@ -70,6 +95,11 @@ impl Answer {
     pub(super) fn named(self, name: &'static str) -> Self {
         Self { name, ..self }
     }
+}
+
+/// Names for people.
+pub(super) fn list(names: &[impl Borrow<str>]) -> String {
+    if names.is_empty() { "none".to_owned() } else { names.join(", ") }
 }
 
 /// A gate: its name in playbooks, and what it asks.
@@ -110,14 +140,6 @@ impl GateContext<'_> {
 
     fn master_report(&self) -> Option<&MasterReport> {
         self.report.master_report()
-    }
-
-    /// Why an answer of the master is missing.
-    fn silence(&self) -> &str {
-        match &self.report.master {
-            MasterAnswer::Silent { reason } => reason,
-            MasterAnswer::Answered { .. } => "",
-        }
     }
 
     /// Id of the file system: an answer of the master (4.x), else the header of its metadata on the mounted volume.

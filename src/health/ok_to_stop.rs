@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 use serde::{Serialize, Serializer};
 use serde_json::json;
 
-use super::gate::Answer;
+use super::gate::{Answer, list};
 use super::{ClusterReport, NodeView};
 use crate::inventory::model::{Cluster, Role};
 
@@ -128,10 +128,11 @@ fn with_verdicts<S: Serializer>(reasons: &[Answer], to: S) -> Result<S::Ok, S::E
 
 /// Judges whether all that is to stop may stop, together and now.
 pub fn judge(cluster: &Cluster, report: &ClusterReport, request: &StopRequest) -> Judgement {
-    let (mut reasons, mut impact) = (Vec::new(), Impact::default());
-    chunks::judge(report, request, &mut reasons, &mut impact);
-    pair::judge(cluster, report, request, &mut reasons, &mut impact);
-    members::judge(report, request, &mut reasons, &mut impact);
+    let mut impact = Impact::default();
+    let mut reasons = chunks::judge(report, request, &mut impact);
+    reasons.extend(pair::judge(cluster, report, request, &mut impact));
+    reasons.extend(members::metaloggers(report, request, &mut impact).map(|reason| reason.named("metaloggers-left")));
+    reasons.extend(members::clients(report, request, &mut impact).map(|reason| reason.named("clients")));
     let verdict = worst(&reasons);
     let nodes = report.nodes.iter().filter(|n| request.nodes.contains(&n.name)).map(|n| n.name.clone()).collect();
     Judgement { nodes, verdict, reasons, suffers: impact }
@@ -139,11 +140,6 @@ pub fn judge(cluster: &Cluster, report: &ClusterReport, request: &StopRequest) -
 
 fn worst(reasons: &[Answer]) -> Verdict {
     reasons.iter().map(Verdict::of).max().unwrap_or(Verdict::Safe)
-}
-
-/// Names for people.
-fn list(names: &[&str]) -> String {
-    if names.is_empty() { "none".to_owned() } else { names.join(", ") }
 }
 
 #[cfg(test)]

@@ -68,16 +68,13 @@ fn machine(cluster: &Cluster, usage: &NodeUsage, found: &mut Found) {
 
 /// A bad link is seen at both of its ends, and so by all who speak with that node: where several see what one does, it is that one's.
 fn network(usage: &Usage, found: &mut Found) {
-    let losing = |lost: fn(&NodeUsage) -> f64| -> Vec<&NodeUsage> { usage.nodes.iter().filter(|node| lost(node) >= LOSES).collect() };
-    let (from, to) = (losing(|node| node.lost_out_percent), losing(|node| node.lost_in_percent));
-    let (way, nodes, lost): (_, _, fn(&NodeUsage) -> f64) = match (from.len(), to.len()) {
-        (0, _) => ("to", to, |node| node.lost_in_percent),
-        (_, 0) => ("from", from, |node| node.lost_out_percent),
-        (senders, receivers) if receivers < senders => ("to", to, |node| node.lost_in_percent),
-        _ => ("from", from, |node| node.lost_out_percent),
+    let losing = |lost: fn(&NodeUsage) -> f64| -> Vec<(&String, f64)> {
+        usage.nodes.iter().map(|node| (&node.node, lost(node))).filter(|(_, lost)| *lost >= LOSES).collect()
     };
-    for node in nodes {
-        found.say(&slow::SLOW_NETWORK, &node.node, format!("{:.0} % of the packets {way} it are lost", lost(node)), "fewer than 1 %");
+    let (from, to) = (losing(|node| node.lost_out_percent), losing(|node| node.lost_in_percent));
+    let (way, nodes) = if from.is_empty() || (!to.is_empty() && to.len() < from.len()) { ("to", to) } else { ("from", from) };
+    for (node, lost) in nodes {
+        found.say(&slow::SLOW_NETWORK, node, format!("{lost:.0} % of the packets {way} it are lost"), "fewer than 1 %");
     }
 }
 

@@ -189,17 +189,12 @@ fn roles(known: &[&HaReport], all: bool, found: &mut Found) {
     if primaries.is_empty() && all && !known.iter().any(|r| r.busy) {
         found.say(&pair::DRBD_NO_PRIMARY, CLUSTER, "neither master is Primary: nobody serves", "one Primary");
     }
-    if let [a, b] = known {
-        for (here, there) in [(a, b), (b, a)] {
-            if here.connection == "Connected"
-                && there.connection == "Connected"
-                && here.peer_role != there.role
-                && !here.busy
-                && !there.busy
-            {
-                let message = format!("it sees {} as {}, but that node reports {}", there.node, here.peer_role, there.role);
-                found.say(&takeover::PEER_VIEW_DIFFERS, &here.node, message, "the same on both");
-            }
+    if let [a, b] = known
+        && known.iter().all(|r| r.connection == "Connected" && !r.busy)
+    {
+        for (here, there) in [(a, b), (b, a)].into_iter().filter(|(here, there)| here.peer_role != there.role) {
+            let message = format!("it sees {} as {}, but that node reports {}", there.node, here.peer_role, there.role);
+            found.say(&takeover::PEER_VIEW_DIFFERS, &here.node, message, "the same on both");
         }
     }
 }

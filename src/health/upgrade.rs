@@ -48,7 +48,12 @@ impl Part {
         self.row().2
     }
 
-    /// Packages it upgrades where they are installed; the first is the one that names its version.
+    /// The package that names its version.
+    fn package(self) -> &'static str {
+        self.packages()[0]
+    }
+
+    /// Packages it upgrades where they are installed.
     pub fn packages(self) -> &'static [&'static str] {
         self.row().3
     }
@@ -62,7 +67,7 @@ impl Part {
 
     /// A version of the part as that host's packages write it.
     pub fn spelled<'a>(self, releases: &'a Releases, version: &'a str) -> &'a str {
-        releases.spelled(self.packages()[0], version)
+        releases.spelled(self.package(), version)
     }
 
     /// Whether a node runs the program installed; `None` when it runs none. Of a client the inventory's mounts count.
@@ -97,6 +102,21 @@ pub struct Look<'a> {
     pub under_way: Option<&'a str>,
 }
 
+/// The nodes of a part that could be asked, with what they said.
+fn known<'c, 'r>(cluster: &'c Cluster, part: Part, releases: &'r AllReleases) -> impl Iterator<Item = (&'c Node, &'r Releases)> {
+    cluster.with_role(part.role()).filter_map(|node| Some((node, releases.get(&node.name)?.as_ref().ok()?)))
+}
+
+/// The versions that they have.
+fn installed<'r>(cluster: &Cluster, part: Part, releases: &'r AllReleases) -> impl Iterator<Item = &'r str> {
+    known(cluster, part, releases).filter_map(move |(_, releases)| releases.installed.get(part.package())).map(String::as_str)
+}
+
+/// The versions of a part that a node has or is offered.
+fn available(releases: &Releases, part: Part) -> impl Iterator<Item = &str> {
+    releases.offers.get(part.package()).into_iter().flatten().chain(releases.installed.get(part.package())).map(String::as_str)
+}
+
 /// Packages of the part that a node has in another version, by the names they have in that one.
 pub fn missing(node: &Node, releases: &Releases, part: Part, version: &str) -> Vec<String> {
     let version = part.spelled(releases, version);
@@ -129,7 +149,7 @@ pub fn behind<'a>(cluster: &'a Cluster, releases: &AllReleases, wanted: VersionL
     let is_behind = |node: &&Node| match releases.get(&node.name) {
         Some(Ok(releases)) => {
             let parts = Part::ALL.into_iter().filter(|part| node.is(part.role()));
-            parts.filter_map(|part| releases.installed.get(part.packages()[0])).any(|version| line(version) != Some(wanted))
+            parts.filter_map(|part| releases.installed.get(part.package())).any(|version| line(version) != Some(wanted))
         }
         _ => true,
     };
@@ -140,9 +160,8 @@ pub fn behind<'a>(cluster: &'a Cluster, releases: &AllReleases, wanted: VersionL
 /// which there is no way back, or `takes_over`, without which it is no standby.
 pub fn too_old<'a>(can: fn(Version, Version) -> bool, cluster: &Cluster, releases: &'a AllReleases, version: &str) -> Option<&'a str> {
     let later = version_of_package(version)?;
-    let installed = |n: &Node| releases.get(&n.name)?.as_ref().ok()?.installed.get("moosefs-master");
-    let cannot = |there: &&String| version_of_package(there).is_some_and(|own| !can(own, later));
-    cluster.with_role(Role::Master).filter_map(installed).find(cannot).map(|there| release::upstream(there))
+    let cannot = |there: &&str| version_of_package(there).is_some_and(|own| !can(own, later));
+    installed(cluster, Part::Masters, releases).find(cannot).map(release::upstream)
 }
 
 /// Whether one is of a newer release; what a distribution adds to it does not count.
@@ -152,25 +171,19 @@ fn is_newer(left: &str, right: &str) -> bool {
 
 /// Whether a node of the part has a newer one already.
 fn goes_back(cluster: &Cluster, part: Part, releases: &AllReleases, version: &str) -> bool {
-    let installed = |n: &Node| releases.get(&n.name)?.as_ref().ok()?.installed.get(part.packages()[0]);
-    cluster.with_role(part.role()).filter_map(installed).any(|there| is_newer(there, version))
+    installed(cluster, part, releases).any(|there| is_newer(there, version))
 }
 
 /// The version to upgrade to: the newest that fits what was asked for (`3.0.118`, `4`, or a package's whole version), else the newest
 /// that all repositories offer in the inventory's line. Where the parts before are offered less, it is no newer than theirs. Clients that
 /// are all switched off are to get the masters' release.
 pub fn target(cluster: &Cluster, part: Part, releases: &AllReleases, to: Option<&str>) -> Result<String, String> {
-    let package = part.packages()[0];
-    let known: Vec<(&Node, &Releases)> =
-        cluster.with_role(part.role()).filter_map(|n| releases.get(&n.name).and_then(|r| r.as_ref().ok()).map(|r| (n, r))).collect();
+    let package = part.package();
+    let known: Vec<(&Node, &Releases)> = known(cluster, part, releases).collect();
     if known.is_empty() && part == Part::Clients {
         return target(cluster, Part::Masters, releases, to).map(|version| release::upstream(&version).to_owned());
     }
-    let mut all: Vec<&str> = known
-        .iter()
-        .flat_map(|(_, r)| r.offers.get(package).into_iter().flatten().chain(r.installed.get(package)))
-        .map(String::as_str)
-        .collect();
+    let mut all: Vec<&str> = known.iter().flat_map(|(_, r)| available(r, part)).collect();
     all.sort_by(|l, r| release::order(l, r));
     all.dedup();
     // The one host that spells it this way may be away just now.
@@ -211,9 +224,7 @@ pub fn lacking<'a>(cluster: &'a Cluster, last: Part, releases: &'a AllReleases) 
     for node in &cluster.nodes {
         let Some(Ok(told)) = releases.get(&node.name) else { continue };
         for part in Part::ALL.into_iter().filter(|part| *part <= last && node.is(part.role())) {
-            let package = part.packages()[0];
-            let all = told.offers.get(package).into_iter().flatten().chain(told.installed.get(package));
-            known.push((node.name.as_str(), all.map(String::as_str).collect()));
+            known.push((node.name.as_str(), available(told, part).collect()));
         }
     }
     let fits = |version: &&str| line(version) == Some(cluster.moosefs.version);

@@ -233,8 +233,8 @@ fn clients(cluster: &Cluster, before: &Sample, now: &Sample) -> Vec<ClientUsage>
         // One that came meanwhile had asked for nothing; counters that fit nothing say nothing.
         let grown = operations.since(known.get(&session.id).copied().unwrap_or(&none)).unwrap_or_default();
         let operations: BTreeMap<String, f64> = grown.into_iter().map(|(kind, count)| (kind.to_owned(), count as f64 / seconds)).collect();
-        let (client, node) = client(cluster, now, session.address);
-        let mounts = node.and_then(|node| Some((before.loads.get(&node)?, now.loads.get(&node)?)));
+        let node = node_at(cluster, now, session.address);
+        let mounts = node.and_then(|node| Some((before.loads.get(node)?, now.loads.get(node)?)));
         let mount = mounts.and_then(|(b, n)| Some((b.mounts.get(&session.mount_point)?, n.mounts.get(&session.mount_point)?, span(b, n)?)));
         let rate = |count: fn(&MountLoad) -> Option<u64>| {
             let (before, now, seconds) = mount?;
@@ -248,7 +248,7 @@ fn clients(cluster: &Cluster, before: &Sample, now: &Sample) -> Vec<ClientUsage>
         let operations_per_second = total(operations.values());
         let work = operations_per_second + rate(|m| m.from_master).unwrap_or(0.0) / BYTES_OF_OPERATION;
         let usage = ClientUsage {
-            client,
+            client: node.cloned().unwrap_or_else(|| session.address.to_string()),
             mount: session.mount_point.clone(),
             folder: session.folder.clone(),
             tenant: tenant(cluster, session),
@@ -268,13 +268,10 @@ fn clients(cluster: &Cluster, before: &Sample, now: &Sample) -> Vec<ClientUsage>
     all.into_iter().map(share).collect()
 }
 
-/// Who has an address: its name for people, and its node.
-fn client(cluster: &Cluster, now: &Sample, address: Ipv4Addr) -> (String, Option<String>) {
+/// The name of the node that has an address.
+fn node_at<'a>(cluster: &'a Cluster, now: &Sample, address: Ipv4Addr) -> Option<&'a String> {
     let is_primary = |name: &str| now.drbd.get(name).is_some_and(|drbd| drbd.role == DrbdRole::Primary);
-    let here =
-        |node: &&crate::inventory::model::Node| node.address == address || (address == cluster.vip.address && is_primary(&node.name));
-    let node = cluster.nodes.iter().find(here).map(|node| node.name.clone());
-    (node.clone().unwrap_or_else(|| address.to_string()), node)
+    cluster.nodes.iter().find(|n| n.address == address || (address == cluster.vip.address && is_primary(&n.name))).map(|n| &n.name)
 }
 
 /// The tenant whose folder a session has mounted.

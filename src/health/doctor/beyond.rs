@@ -1,6 +1,6 @@
 //! Rules about what only `doctor` asks.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use super::super::catalogue::{moosefs, node as on_node, pair};
 use super::super::{CLUSTER, Found, Severity};
@@ -170,7 +170,6 @@ pub fn exposed(seen: &DoctorContext, found: &mut Found) {
 
 /// What provision would still do.
 pub fn drift(seen: &DoctorContext, found: &mut Found) {
-    let mut clean = BTreeSet::new();
     for drift in seen.drift {
         let name = &drift.node;
         if let Some(refusal) = &drift.refused {
@@ -183,11 +182,9 @@ pub fn drift(seen: &DoctorContext, found: &mut Found) {
             let command = format!("mfsctl provision --limit {name} --only {}", stages.join(","));
             let fix = format!("`{command} --dry-run --diff` shows the differences, `{command}` corrects them");
             found.tell(&on_node::DRIFT, name, format!("it differs from the inventory ({})", told.join("; ")), "nothing left to do", fix);
-        } else if drift.refused.is_none() {
-            clean.insert(name.as_str());
         }
     }
-    if !clean.is_empty() && clean.len() == seen.drift.len() {
-        found.ok(CLUSTER, format!("all {} nodes are as the inventory says", clean.len()), "nothing left to do");
+    if !seen.drift.is_empty() && seen.drift.iter().all(|drift| drift.stages.is_empty() && drift.refused.is_none()) {
+        found.ok(CLUSTER, format!("all {} nodes are as the inventory says", seen.drift.len()), "nothing left to do");
     }
 }

@@ -1,7 +1,7 @@
 //! The checks after a switchover: compared with what was seen before it.
 
 use super::{Answer, Check, GateContext, NodeView};
-use crate::fact::drbd_status::{Connection, Disk};
+use crate::fact::drbd_status::Connection;
 use crate::inventory::model::Role;
 
 pub const CHECKS: &[Check] = &[
@@ -111,6 +111,6 @@ fn chunks(before: &GateContext, now: &GateContext) -> Answer {
 fn in_sync(_: &GateContext, now: &GateContext) -> Answer {
     let wanted = "Connected, UpToDate on both";
     let Some(drbd) = now.view(now.to).and_then(|v| v.drbd.as_ref()) else { return Answer::unknown("replication", wanted, SEE) };
-    let passed = drbd.connection == Connection::Connected && drbd.disk == Disk::UpToDate && drbd.peer_disk == Disk::UpToDate;
+    let passed = drbd.connection == Connection::Connected && drbd.in_sync();
     Answer::when(passed, format!("{} {}/{}", drbd.connection, drbd.disk, drbd.peer_disk), wanted, "see `mfsctl docs drbd states`")
 }

@@ -3,10 +3,10 @@
 use super::super::refused;
 use super::super::rules::takeover::{made_ready, way_back};
 use super::super::view::{shut_in, whys};
-use super::{Answer, Gate, GateContext};
+use super::{Answer, Gate, GateContext, MasterAnswer, NodeView};
+use crate::fact::HostFacts;
 use crate::fact::capability::{reads_metadata, takes_over, version_of_package};
-use crate::fact::drbd_status::{Connection, Disk};
-use crate::fact::file::FileFact;
+use crate::fact::drbd_status::Connection;
 use crate::fact::ha_report::{SpaceState, Tried};
 use crate::fact::moosefs::Header;
 use crate::fact::package::Packages;
@@ -42,23 +42,21 @@ const PACKAGES: &[&str] =
 
 fn master_answers(context: &GateContext) -> Answer {
     let wanted = "an answer";
-    match context.master_report() {
-        Some(report) => {
+    match &context.report.master {
+        MasterAnswer::Answered { report, .. } => {
             Answer::when(true, format!("MooseFS {}, metadata version {}", report.version_text, report.info.metadata_version), wanted, "")
         }
-        None => Answer::when(
-            false,
-            format!("no answer: {}", context.silence()),
-            wanted,
-            way_back(context.report).unwrap_or_else(|| "see `mfsctl status`".to_owned()),
-        ),
+        MasterAnswer::Silent { reason } => {
+            let fix = way_back(context.report).unwrap_or_else(|| "see `mfsctl status`".to_owned());
+            Answer::when(false, format!("no answer: {reason}"), wanted, fix)
+        }
     }
 }
 
 fn one_active(context: &GateContext) -> Answer {
     let wanted = format!("{} alone is Primary, holds {} and serves", context.from.name, context.report.vip);
     let masters: Vec<_> = context.report.with_role(Role::Master).collect();
-    let named = |test: &dyn Fn(&&&super::NodeView) -> bool| -> Vec<&str> { masters.iter().filter(test).map(|n| n.name.as_str()).collect() };
+    let named = |test: &dyn Fn(&&&NodeView) -> bool| -> Vec<&str> { masters.iter().filter(test).map(|n| n.name.as_str()).collect() };
     let primary = named(&|n| n.is_primary() == Some(true));
     let vip = named(&|n| n.vip_present == Some(true));
     let running = named(&|n| n.master_running == Some(true));
@@ -74,43 +72,28 @@ fn list(names: &[&str]) -> String {
 }
 
 fn standby_ready(context: &GateContext) -> Answer {
-    let wanted = "ready to take over";
-    match context.view(context.to) {
-        Some(view) if !view.reachable => Answer::when(
-            false,
-            format!("{} cannot be reached: {}", context.to.name, view.unreachable_reason.as_deref().unwrap_or_default()),
-            wanted,
-            "fix the connection to it first",
-        ),
-        Some(view) => {
-            let healthy = view.agent.as_ref().is_some_and(|a| a.healthy);
-            let mut lacks: Vec<_> = view.agent.iter().flat_map(|a| &a.lacks).filter(|l| l.hinders_a_planned_move()).cloned().collect();
-            lacks.extend(context.view(context.from).and_then(|from| shut_in(context.report, from, view)));
-            if healthy && !lacks.is_empty() {
-                let fix = made_ready(&context.to.name, &lacks);
-                return Answer::when(false, format!("{} could not take over: {}", context.to.name, whys(&lacks)), wanted, fix);
-            }
-            let note = view.agent.as_ref().map_or("no agent", |a| a.note.as_str());
-            Answer::when(
-                healthy,
-                format!("{}: {note}", context.to.name),
-                wanted,
-                format!("a fault ends by itself within minutes; `mfs-ha status` on {} shows details", context.to.name),
-            )
-        }
-        None => Answer::unknown(&context.to.name, wanted, "see `mfsctl status`"),
+    let (name, wanted) = (&context.to.name, "ready to take over");
+    let Some(view) = context.view(context.to) else { return Answer::unknown(name, wanted, "see `mfsctl status`") };
+    if !view.reachable {
+        let reason = view.unreachable_reason.as_deref().unwrap_or_default();
+        return Answer::when(false, format!("{name} cannot be reached: {reason}"), wanted, "fix the connection to it first");
     }
+    let healthy = view.agent.as_ref().is_some_and(|a| a.healthy);
+    let mut lacks: Vec<_> = view.agent.iter().flat_map(|a| &a.lacks).filter(|l| l.hinders_a_planned_move()).cloned().collect();
+    lacks.extend(context.view(context.from).and_then(|from| shut_in(context.report, from, view)));
+    if healthy && !lacks.is_empty() {
+        return Answer::when(false, format!("{name} could not take over: {}", whys(&lacks)), wanted, made_ready(name, &lacks));
+    }
+    let note = view.agent.as_ref().map_or("no agent", |a| a.note.as_str());
+    let fix = format!("a fault ends by itself within minutes; `mfs-ha status` on {name} shows details");
+    Answer::when(healthy, format!("{name}: {note}"), wanted, fix)
 }
 
 fn in_sync(context: &GateContext) -> Answer {
     let wanted = "Connected, UpToDate on both, no resync";
     let words = |node: &Node| {
         let drbd = context.view(node)?.drbd.as_ref()?;
-        let well = drbd.connection == Connection::Connected
-            && drbd.disk == Disk::UpToDate
-            && drbd.peer_disk == Disk::UpToDate
-            && drbd.sync.is_none()
-            && !drbd.suspended;
+        let well = drbd.connection == Connection::Connected && drbd.in_sync() && drbd.sync.is_none() && !drbd.suspended;
         let sync = drbd.sync.as_ref().map(|s| format!(", resync at {:.0} %", s.percent)).unwrap_or_default();
         Some((well, format!("{}: {} {}/{}{sync}", node.name, drbd.connection, drbd.disk, drbd.peer_disk)))
     };
@@ -129,7 +112,7 @@ fn takeover_runs(context: &GateContext) -> Answer {
     let wanted = "running on both, not paused";
     let mut missing = Vec::new();
     for node in [context.from, context.to] {
-        let Some(facts) = context.facts(node) else { return Answer::unknown(&node.name, wanted, "fix the connection to it first") };
+        let Some(facts) = context.facts(node) else { return Answer::unreached(&node.name, wanted) };
         // A keepalived that was started by hand elects as the unit's does, and only a move makes it possible to replace it.
         let runs =
             |unit: &str, fact: &Unit| fact.is_active() || (unit == at::KEEPALIVED_UNIT && facts.moosefs.in_the_way(unit, fact).is_some());
@@ -144,13 +127,18 @@ fn takeover_runs(context: &GateContext) -> Answer {
             );
         }
     }
-    let measured = if missing.is_empty() { "all running".to_owned() } else { format!("not running: {}", missing.join(", ")) };
-    Answer::when(missing.is_empty(), measured, wanted, "`mfsctl provision` starts them; journalctl -u UNIT shows why they stopped")
+    Answer::unless(
+        "not running",
+        &missing,
+        "all running",
+        wanted,
+        "`mfsctl provision` starts them; journalctl -u UNIT shows why they stopped",
+    )
 }
 
 fn standby_clean(context: &GateContext) -> Answer {
     let wanted = "an empty directory, nothing mounted";
-    let Some(facts) = context.facts(context.to) else { return Answer::unknown(&context.to.name, wanted, "fix the connection to it first") };
+    let Some(facts) = context.facts(context.to) else { return Answer::unreached(&context.to.name, wanted) };
     let point = &context.cluster.mount_point;
     if let Some(mount) = facts.mounts.at(point) {
         return Answer::when(false, format!("{} is mounted at {point} of {}", mount.source, context.to.name), wanted, "unmount it there");
@@ -190,7 +178,7 @@ pub fn can_take_over(context: &GateContext) -> bool {
 fn same_versions(context: &GateContext) -> Answer {
     let wanted = "the same on both";
     let (Some(from), Some(to)) = (context.facts(context.from), context.facts(context.to)) else {
-        return Answer::unknown("a master", wanted, "fix the connection to it first");
+        return Answer::unreached("a master", wanted);
     };
     let (one, two) = (&from.packages, &to.packages);
     let differ = other_versions(one, two);
@@ -250,15 +238,13 @@ fn for_ours(common: &str) -> String {
 fn same_configuration(context: &GateContext) -> Answer {
     let wanted = "the same on both";
     let (Some(from), Some(to)) = (context.facts(context.from), context.facts(context.to)) else {
-        return Answer::unknown("a master", wanted, "fix the connection to it first");
+        return Answer::unreached("a master", wanted);
     };
     let resource = at::drbd_resource(context.cluster);
     // What a master has as a chunkserver or metalogger is its own.
     let shared = [layout::MASTER_CFG, layout::EXPORTS_CFG, layout::TOPOLOGY_CFG, at::DRBD_COMMON, at::HA_SCRIPT, resource.as_str()];
-    let content = |facts: &crate::fact::HostFacts, path: &str| match facts.files.get(path) {
-        Some(FileFact::Regular { content, .. }) if path == at::DRBD_COMMON => Some(for_ours(content)),
-        Some(FileFact::Regular { content, .. }) => Some(content.clone()),
-        _ => None,
+    let content = |facts: &HostFacts, path: &str| {
+        facts.files.content(path).map(|text| if path == at::DRBD_COMMON { for_ours(text) } else { text.to_owned() })
     };
     // Where `provision` has renewed one master and not yet the other, each takes over from the other all the same.
     let versions = content(from, at::HA_SCRIPT).zip(content(to, at::HA_SCRIPT));
@@ -277,7 +263,7 @@ fn same_configuration(context: &GateContext) -> Answer {
 
 fn configuration_tried(context: &GateContext) -> Answer {
     let wanted = "mfsmaster starts with it, and uses all of it";
-    let Some(to) = context.facts(context.to) else { return Answer::unknown(&context.to.name, wanted, "fix the connection to it first") };
+    let Some(to) = context.facts(context.to) else { return Answer::unreached(&context.to.name, wanted) };
     let name = &context.to.name;
     match &to.takeover.tried {
         Some(tried) if !tried.refused.is_empty() => {
@@ -294,7 +280,7 @@ fn configuration_tried(context: &GateContext) -> Answer {
 
 fn volume_space(context: &GateContext) -> Answer {
     let Some(facts) = context.facts(context.from) else {
-        return Answer::unknown(&context.from.name, "twice the size of the metadata", "fix the connection to it first");
+        return Answer::unreached(&context.from.name, "twice the size of the metadata");
     };
     // The next master writes a whole new file while it keeps the old one.
     let files = &facts.moosefs.data.files;
@@ -342,9 +328,9 @@ fn chunkservers(context: &GateContext) -> Answer {
     if context.master_report().is_none() {
         return Answer::unknown("the chunkservers' state", wanted, "see master-answers");
     }
-    let all: Vec<_> = context.report.with_role(Role::Chunkserver).collect();
-    let away: Vec<&str> = all.iter().filter(|n| !context.report.serves_chunks(n)).map(|n| n.name.as_str()).collect();
-    Answer::unless("not connected", &away, format!("{0} of {0}", all.len()), wanted, "bring them back first")
+    let count = context.report.with_role(Role::Chunkserver).count();
+    let away: Vec<&str> = context.report.away_chunkservers().map(|n| n.name.as_str()).collect();
+    Answer::unless("not connected", &away, format!("{count} of {count}"), wanted, "bring them back first")
 }
 
 fn metaloggers(context: &GateContext) -> Answer {
@@ -354,9 +340,7 @@ fn metaloggers(context: &GateContext) -> Answer {
     }
     let id = context.metadata_id(context.from);
     let mut faults = Vec::new();
-    let mut count = 0;
     for view in context.report.with_role(Role::Metalogger) {
-        count += 1;
         if context.report.metalogger(view).is_none() {
             faults.push(format!("{} is not connected", view.name));
         }
@@ -369,11 +353,7 @@ fn metaloggers(context: &GateContext) -> Answer {
             _ => faults.push(format!("{} has no full copy yet", view.name)),
         }
     }
-    let measured = if faults.is_empty() { format!("{count} of {count}") } else { faults.join("; ") };
-    Answer::when(
-        faults.is_empty(),
-        measured,
-        wanted,
-        "restart the metalogger (`systemctl restart moosefs-metalogger`): it downloads a full copy when it starts",
-    )
+    let count = context.report.with_role(Role::Metalogger).count();
+    let fix = "restart the metalogger (`systemctl restart moosefs-metalogger`): it downloads a full copy when it starts";
+    Answer::faultless(&faults, format!("{count} of {count}"), wanted, fix)
 }

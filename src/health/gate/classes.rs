@@ -10,9 +10,8 @@ pub const GATE: &str = "storage-classes";
 /// The pre-check: no file loses a copy unless that is meant.
 pub fn answer(losses: &[Loss]) -> Answer {
     let lines: Vec<String> = losses.iter().map(ToString::to_string).collect();
-    let measured = if lines.is_empty() { "no file has fewer copies then".to_owned() } else { lines.join("; ") };
     let fix = format!("{}; if it is meant: --accept {GATE}", copies::cure(losses));
-    Answer::when(losses.is_empty(), measured, "no file with fewer copies than now", fix).named(GATE)
+    Answer::faultless(&lines, "no file has fewer copies then", "no file with fewer copies than now", fix).named(GATE)
 }
 
 /// The pre-check of a new class: its labels are there, and no word was taken for one of them.

@@ -1,6 +1,6 @@
 //! The gates of leaving the cluster, and how far a chunkserver's data have gone elsewhere.
 
-use super::{Answer, classes};
+use super::{Answer, classes, list};
 use crate::fact::HostFacts;
 use crate::health::copies::{self, Loss};
 use crate::health::local::named_disks;
@@ -8,7 +8,7 @@ use crate::health::repair::way_to_whole;
 use crate::health::{ClusterReport, NodeView};
 use crate::inventory::layout::moosefs::CHUNKSERVER_UNIT;
 use crate::inventory::model::{Cluster, Node, Role};
-use crate::protocol::{Chunkserver, Maintenance, MasterReport};
+use crate::protocol::{Chunkserver, MasterReport};
 use crate::step::config::fstab::same_path;
 use crate::step::moosefs::leaving;
 use crate::step::storage::disk::human;
@@ -43,35 +43,26 @@ pub enum Drain {
 
 /// Asks every gate that matters to what leaves.
 pub fn ask(leaver: &LeaveContext) -> Vec<Answer> {
-    let mut answers = Vec::new();
-    if leaver.node.is(Role::Chunkserver) {
-        answers.push(others_connected(leaver).named("chunkservers-connected"));
-        answers.push(chunks_whole(leaver).named("chunks-whole"));
-        if !leaver.is_away() {
-            answers.push(all_listed(leaver).named("disks-listed"));
-        }
-        // A dead or empty disk has nothing that others must take.
-        if leaver.disk.is_none() || leaver.bytes() != Some(0) {
-            if !leaver.is_away() {
-                answers.push(no_maintenance(leaver).named("no-maintenance"));
-            }
-            answers.push(enough_servers(leaver).named("enough-chunkservers"));
-        }
-        if leaver.disk.is_none() {
-            answers.push(labels(leaver).named(classes::GATE));
-        }
-        answers.push(space(leaver).named("space-elsewhere"));
-        if leaver.disk.is_some() {
-            answers.push(other_disk(leaver).named("another-disk"));
-        }
-    }
-    if leaver.disk.is_none() && leaver.cluster.ha.witnesses.contains(&leaver.node.name) {
-        answers.push(witnesses(leaver).named("witnesses"));
-    }
-    if leaver.disk.is_none() && leaver.node.is(Role::Metalogger) {
-        answers.push(metaloggers(leaver).named("metaloggers-left"));
-    }
-    answers
+    let silent = || Answer::unknown("an answer of the master", "an answer", "see `mfsctl status`: the master must serve");
+    let by_master =
+        |gate: fn(&LeaveContext, &MasterReport) -> Answer| leaver.master_report().map_or_else(silent, |told| gate(leaver, told));
+    let (node, whole) = (leaver.node, leaver.disk.is_none());
+    let stores = node.is(Role::Chunkserver);
+    // A dead or empty disk has nothing that others must take.
+    let moves = stores && (whole || leaver.bytes() != Some(0));
+    let gates = [
+        ("chunkservers-connected", stores, by_master(others_connected)),
+        ("chunks-whole", stores, by_master(chunks_whole)),
+        ("disks-listed", stores && !leaver.is_away(), all_listed(leaver)),
+        ("no-maintenance", moves && !leaver.is_away(), by_master(no_maintenance)),
+        ("enough-chunkservers", moves, by_master(enough_servers)),
+        (classes::GATE, stores && whole, by_master(labels)),
+        ("space-elsewhere", stores, by_master(space)),
+        ("another-disk", stores && !whole, other_disk(leaver)),
+        ("witnesses", whole && leaver.cluster.ha.witnesses.contains(&node.name), witnesses(leaver)),
+        ("metaloggers-left", whole && node.is(Role::Metalogger), by_master(metaloggers)),
+    ];
+    gates.into_iter().filter(|(_, matters, _)| *matters).map(|(name, _, answer)| answer.named(name)).collect()
 }
 
 /// Gates that a person may answer with "I know": no chunk has fewer copies for it.
@@ -105,18 +96,15 @@ impl<'a> LeaveContext<'a> {
         }
     }
 
-    /// Connected chunkservers that stay and take chunks.
-    fn others(&self) -> Vec<&'a Chunkserver> {
+    /// All other chunkservers that the master knows.
+    fn others(&self, told: &'a MasterReport) -> impl Iterator<Item = &'a Chunkserver> + use<'a> {
         let own = self.server().map(|s| (s.address, s.port));
-        let stays = |s: &&Chunkserver| s.takes_copies() && Some((s.address, s.port)) != own;
-        self.master_report().map(|t| t.chunkservers.iter().filter(stays).collect()).unwrap_or_default()
+        told.chunkservers.iter().filter(move |s| Some((s.address, s.port)) != own)
     }
 
     /// What classes lose when it is gone.
-    fn lost(&self) -> Vec<Loss> {
-        let Some(told) = self.master_report() else { return Vec::new() };
-        let own = self.server().map(|s| (s.address, s.port));
-        let stay: Vec<Chunkserver> = told.chunkservers.iter().filter(|s| Some((s.address, s.port)) != own).cloned().collect();
+    fn lost(&self, told: &'a MasterReport) -> Vec<Loss> {
+        let stay: Vec<Chunkserver> = self.others(told).cloned().collect();
         copies::by_servers(told.further.classes.as_deref().unwrap_or_default(), &told.chunkservers, &stay)
     }
 
@@ -134,8 +122,7 @@ impl<'a> LeaveContext<'a> {
 
     /// Bytes that need room elsewhere, for this and all other removals. Copies stay on a marked disk (mfsmaster/chunks.c, `chunk_do_jobs`):
     /// only the number of chunks that lack others tells how much of it is still to move.
-    fn room_needed(&self) -> Option<u64> {
-        let told = self.master_report()?;
+    fn room_needed(&self, told: &MasterReport) -> Option<u64> {
         let unmarked = match self.disk {
             None => self.server().map_or(0, |s| s.used),
             Some(path) => {
@@ -174,39 +161,21 @@ impl<'a> LeaveContext<'a> {
     }
 }
 
-fn silent() -> Answer {
-    Answer::unknown("an answer of the master", "an answer", "see `mfsctl status`: the master must serve")
-}
-
-fn others_connected(leaver: &LeaveContext) -> Answer {
-    if leaver.master_report().is_none() {
-        return silent();
-    }
-    let (mut count, mut away) = (0, Vec::new());
-    for node in leaver.report.with_role(Role::Chunkserver).filter(|n| n.name != leaver.node.name) {
-        count += 1;
-        if !leaver.report.serves_chunks(node) {
-            away.push(node.name.as_str());
-        }
-    }
+fn others_connected(leaver: &LeaveContext, _: &MasterReport) -> Answer {
+    let is_other = |n: &&NodeView| n.name != leaver.node.name;
+    let count = leaver.report.with_role(Role::Chunkserver).filter(is_other).count();
+    let away: Vec<&str> = leaver.report.away_chunkservers().filter(is_other).map(|n| n.name.as_str()).collect();
     let fine = format!("all {count} others connected");
     Answer::unless("not connected", &away, fine, "every other chunkserver connected", "bring it back first: copies may be only there")
 }
 
 /// One in maintenance gets no copies from marked disks, even while it is connected (mfsmaster/matocsserv.c,
 /// `matocsserv_get_server_groups`), and while it is away none are made anywhere.
-fn no_maintenance(leaver: &LeaveContext) -> Answer {
-    let Some(told) = leaver.master_report() else { return silent() };
-    let own = leaver.server().map(|s| (s.address, s.port));
-    let others = told.chunkservers.iter().filter(|s| s.maintenance == Maintenance::On && Some((s.address, s.port)) != own);
-    let kept: Vec<String> = others.map(|s| leaver.report.kept(s)).collect();
-    let measured = if kept.is_empty() { "none".to_owned() } else { kept.join(", ") };
-    let fix = "wait until that work is done, then `mfsctl maintenance off NODE`";
-    Answer::when(kept.is_empty(), measured, "no other chunkserver in maintenance", fix)
+fn no_maintenance(leaver: &LeaveContext, told: &MasterReport) -> Answer {
+    Answer::no_maintenance(leaver.report, leaver.others(told))
 }
 
-fn chunks_whole(leaver: &LeaveContext) -> Answer {
-    let Some(told) = leaver.master_report() else { return silent() };
+fn chunks_whole(_: &LeaveContext, told: &MasterReport) -> Answer {
     let (all, settled) = (&told.chunks.all, told.chunks.progress.is_settled());
     let measured = format!("missing {}, endangered {}, under goal {}", all.missing, all.endangered, all.undergoal);
     let measured = if settled { measured } else { format!("{measured}, still counting") };
@@ -226,15 +195,14 @@ fn all_listed(leaver: &LeaveContext) -> Answer {
 /// With fewer servers than parts mfsmaster makes whole copies of erasure-coded chunks again, which may fill all disks
 /// (mfsmaster/chunks.c, `chunk_check_forcekeep_condidiotns_for_ec`); parts on one marked disk would stay there. So would copies of a strict
 /// class, which are made nowhere else; new files of it could not even be written (`chunk_creation_servers`).
-fn enough_servers(leaver: &LeaveContext) -> Answer {
-    let Some(told) = leaver.master_report() else { return silent() };
+fn enough_servers(leaver: &LeaveContext, told: &MasterReport) -> Answer {
     let (goal, parts) = (told.chunks.highest_goal().max(1), told.chunks.parts);
     let (needed, what, or) = match parts > goal {
         true => (parts, "the parts of erasure-coded chunks", "give these files a class without erasure coding"),
         false => (goal, "the highest goal in use", "lower the goal"),
     };
-    let others = leaver.others().len();
-    let lost: Vec<Loss> = leaver.lost().into_iter().filter(|loss| leaver.disk.is_none() && loss.is_of_copies()).collect();
+    let others = leaver.others(told).filter(|s| s.takes_copies()).count();
+    let lost: Vec<Loss> = leaver.lost(told).into_iter().filter(|loss| leaver.disk.is_none() && loss.is_of_copies()).collect();
     if others >= needed && !lost.is_empty() {
         return Answer { fix: copies::cure(&lost).to_owned(), ..classes::answer(&lost) };
     }
@@ -243,24 +211,18 @@ fn enough_servers(leaver: &LeaveContext) -> Answer {
 }
 
 /// Copies that would lie elsewhere than their class says may do so.
-fn labels(leaver: &LeaveContext) -> Answer {
-    if leaver.master_report().is_none() {
-        return silent();
-    }
-    let lost: Vec<Loss> = leaver.lost().into_iter().filter(|loss| !loss.is_of_copies()).collect();
+fn labels(leaver: &LeaveContext, told: &MasterReport) -> Answer {
+    let lost: Vec<Loss> = leaver.lost(told).into_iter().filter(|loss| !loss.is_of_copies()).collect();
     classes::answer(&lost)
 }
 
-fn space(leaver: &LeaveContext) -> Answer {
-    if leaver.master_report().is_none() {
-        return silent();
-    }
-    let Some(need) = leaver.room_needed() else {
+fn space(leaver: &LeaveContext, told: &MasterReport) -> Answer {
+    let Some(need) = leaver.room_needed(told) else {
         let name = &leaver.node.name;
         let fix = format!("start it: `mfsctl start {name}`; if a dead disk prevents that: `mfsctl doctor --fix`");
         return Answer::unknown(&format!("what is on the disks of {name}"), "an answer of its chunkserver", fix);
     };
-    let free: u64 = leaver.others().iter().map(|s| s.total.saturating_sub(s.used)).sum();
+    let free: u64 = leaver.others(told).filter(|s| s.takes_copies()).map(|s| s.total.saturating_sub(s.used)).sum();
     // A tenth stays free: chunks are not of one size, and copies must lie on different servers.
     let usable = free / 10 * 9;
     Answer::when(
@@ -275,9 +237,8 @@ fn other_disk(leaver: &LeaveContext) -> Answer {
     let departure = step::facts_of(leaver.state, &leaver.node.name).map(leaving::noted).unwrap_or_default();
     let stays = |path: &str| Some(path) != leaver.disk && departure.stage(Some(path)).is_none();
     let others: Vec<&str> = leaver.node.disks.iter().map(|d| d.path.as_str()).filter(|p| stays(p)).collect();
-    let measured = if others.is_empty() { "none".to_owned() } else { others.join(", ") };
     let fix = format!("to take the whole chunkserver out: mfsctl node remove {}", leaver.node.name);
-    Answer::when(!others.is_empty(), measured, "another data directory that stays", fix)
+    Answer::when(!others.is_empty(), list(&others), "another data directory that stays", fix)
 }
 
 fn witnesses(leaver: &LeaveContext) -> Answer {
@@ -291,10 +252,7 @@ fn witnesses(leaver: &LeaveContext) -> Answer {
     )
 }
 
-fn metaloggers(leaver: &LeaveContext) -> Answer {
-    if leaver.master_report().is_none() {
-        return silent();
-    }
+fn metaloggers(leaver: &LeaveContext, _: &MasterReport) -> Answer {
     let others = leaver.report.with_role(Role::Metalogger).filter(|n| n.name != leaver.node.name && !leaver.goes_too(&n.name));
     let count = others.filter(|n| n.metalogger_running == Some(true)).count();
     let fix = "start another metalogger first; or --accept metaloggers-left: then there is no second copy of the metadata";

@@ -34,7 +34,7 @@ fn one_history(context: &GateContext) -> Answer {
 
 fn takeover(context: &GateContext) -> Answer {
     let wanted = "running, so that the takeover can start the restored master";
-    let Some(facts) = context.facts(context.to) else { return Answer::unknown(&context.to.name, wanted, "fix the connection to it first") };
+    let Some(facts) = context.facts(context.to) else { return Answer::unreached(&context.to.name, wanted) };
     if let Some((_, why)) = &facts.takeover.down {
         let measured = format!("{} is stopped on purpose: {why}", context.to.name);
         return Answer::when(false, measured, wanted, "run `mfsctl start` first: otherwise nobody would serve the restored metadata");
@@ -46,27 +46,22 @@ fn takeover(context: &GateContext) -> Answer {
 }
 
 fn chunkservers(_: &GateContext, now: &GateContext) -> Answer {
-    let reachable: Vec<_> = now.report.with_role(Role::Chunkserver).filter(|n| n.reachable).collect();
-    let away: Vec<&str> = reachable.iter().filter(|n| !now.report.serves_chunks(n)).map(|n| n.name.as_str()).collect();
+    let count = now.report.with_role(Role::Chunkserver).filter(|n| n.reachable).count();
+    let away: Vec<&str> = now.report.away_chunkservers().filter(|n| n.reachable).map(|n| n.name.as_str()).collect();
     let fix =
         "a chunkserver stops when it connects to another file system: run `systemctl start moosefs-chunkserver` there, and see its journal";
-    let count = reachable.len();
     Answer::unless("not connected", &away, format!("{count} connected"), format!("the {count} reachable ones"), fix)
 }
 
 fn chunks(_: &GateContext, now: &GateContext) -> Answer {
     let wanted = "none";
-    match now.master_report().map(|t| t.chunks.all.missing) {
-        Some(missing) => {
-            let away: Vec<&str> =
-                now.report.with_role(Role::Chunkserver).filter(|n| !now.report.serves_chunks(n)).map(|n| n.name.as_str()).collect();
-            let fix = match away.as_slice() {
-                [] => "`mfsctl file check` lists the files; an older copy of the metadata may still fit the chunks (`mfsctl docs backup`)"
-                    .to_owned(),
-                away => format!("bring {} back: before that, repair and delete no file, and restore no other metadata", away.join(", ")),
-            };
-            Answer::when(missing == 0, format!("{missing} missing"), wanted, fix)
+    let Some(told) = now.master_report() else { return Answer::unknown("the chunks' state", wanted, "see `mfsctl status`") };
+    let away: Vec<&str> = now.report.away_chunkservers().map(|n| n.name.as_str()).collect();
+    let fix = match away.as_slice() {
+        [] => {
+            "`mfsctl file check` lists the files; an older copy of the metadata may still fit the chunks (`mfsctl docs backup`)".to_owned()
         }
-        None => Answer::unknown("the chunks' state", wanted, "see `mfsctl status`"),
-    }
+        away => format!("bring {} back: before that, repair and delete no file, and restore no other metadata", away.join(", ")),
+    };
+    Answer::when(told.chunks.all.missing == 0, format!("{} missing", told.chunks.all.missing), wanted, fix)
 }

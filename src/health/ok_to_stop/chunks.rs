@@ -36,79 +36,66 @@ pub struct AtRisk {
     pub undergoal_most: u64,
 }
 
-pub(super) fn judge(report: &ClusterReport, request: &StopRequest, reasons: &mut Vec<Answer>, impact: &mut Impact) {
+pub(super) fn judge(report: &ClusterReport, request: &StopRequest, impact: &mut Impact) -> Vec<Answer> {
     let ending: Vec<&NodeView> = report.nodes.iter().filter(|n| request.ends(n, Role::Chunkserver)).collect();
     let Some(told) = report.master_report() else {
-        if !ending.is_empty() {
-            let fix = "see `mfsctl status`: while the master does not answer, it is not known which chunks the chunkservers have";
-            reasons.push(Answer::unsure("the MooseFS master does not answer", "0 missing, endangered or under goal", fix).named("chunks"));
-        }
-        return;
+        let fix = "see `mfsctl status`: while the master does not answer, it is not known which chunks the chunkservers have";
+        let silent = Answer::unsure("the MooseFS master does not answer", "0 missing, endangered or under goal", fix).named("chunks");
+        return if ending.is_empty() { Vec::new() } else { vec![silent] };
     };
-    let ends = |server: &&Chunkserver| ending.iter().any(|n| report.comes_from(n, server.address));
-    let connected = || told.chunkservers.iter().filter(|s| s.connected);
-    impact.chunkservers_left = connected().filter(|s| !ends(s)).count();
+    let ends = |server: &Chunkserver| ending.iter().any(|n| report.comes_from(n, server.address));
+    let (going, staying): (Vec<Chunkserver>, Vec<Chunkserver>) = told.chunkservers.iter().cloned().partition(ends);
+    impact.chunkservers_left = staying.iter().filter(|s| s.connected).count();
     if ending.is_empty() {
-        return;
+        return Vec::new();
     }
+    let stopping: Vec<&Chunkserver> = going.iter().filter(|s| s.connected).collect();
     // One that does not run has taken its copies along already.
-    let is_down = ending.iter().all(|n| n.chunkserver_running == Some(false)) && !connected().any(|s| ends(&s));
-    now(told, is_down, reasons);
-    others(report, &ending, reasons);
-    maintenance(report, told, &ends, reasons);
-    let stopping: Vec<&Chunkserver> = connected().filter(ends).collect();
+    let is_down = ending.iter().all(|n| n.chunkserver_running == Some(false)) && stopping.is_empty();
     let risk = at_risk(told, &stopping);
     impact.chunks = Some(risk);
-    lost(told, risk, reasons);
-    left(told, &ends, reasons);
-    removal(report, told, reasons);
     // Replication is held back while every server that is away is in maintenance (`csdb_replicate_undergoals`). A clean stop begins one.
-    let loose = told.chunkservers.iter().any(|s| !s.connected && !ends(&s) && s.maintenance == Maintenance::Off);
+    let loose = staying.iter().any(|s| !s.connected && s.maintenance == Maintenance::Off);
     impact.replication_held_seconds = (!loose && told.version >= HOLDS).then_some(HELD_AFTER_CLEAN_STOP);
-    let kept = told.chunkservers.iter().filter(ends).all(|s| s.maintenance == Maintenance::On);
-    impact.in_maintenance = !loose && kept && !stopping.is_empty();
+    impact.in_maintenance = !loose && going.iter().all(|s| s.maintenance == Maintenance::On) && !stopping.is_empty();
+
+    let mut reasons = vec![now(told, is_down).named("chunks"), others(report, request).named("other-chunkservers")];
+    // One that somebody has put into maintenance may go at any moment.
+    let kept = Answer::no_maintenance(report, staying.iter().filter(|s| s.connected)).named("maintenance");
+    reasons.extend((!kept.passed).then_some(kept));
+    reasons.push(lost(told, risk).named("chunks-lost"));
+    reasons.push(left(told, &staying).named("chunkservers-left"));
+    reasons.push(removal(report, told).named("removal"));
+    reasons
 }
 
 /// How the chunks are before anything stops. Where nothing stops that serves chunks, only those count that cannot be read without it.
-fn now(told: &MasterReport, is_down: bool, reasons: &mut Vec<Answer>) {
+fn now(told: &MasterReport, is_down: bool) -> Answer {
     let (sum, wanted) = (&told.chunks.all, "0 missing, endangered or under goal");
     if !told.chunks.progress.is_settled() {
         let fix = "ask again in some seconds: a chunkserver is connecting or disconnecting";
-        reasons.push(Answer::unsure("the master is still counting chunks", wanted, fix).named("chunks"));
-        return;
+        return Answer::unsure("the master is still counting chunks", wanted, fix);
     }
     let measured = format!("{} missing, {} endangered, {} under goal", sum.missing, sum.endangered, sum.undergoal);
     if is_down && sum.missing == 0 {
-        reasons.push(Answer::when(true, format!("{measured}; its chunkserver does not run"), "0 missing", "").named("chunks"));
-        return;
+        return Answer::when(true, format!("{measured}; its chunkserver does not run"), "0 missing", "");
     }
-    reasons.push(Answer::when(sum.lacking() == 0, measured, wanted, way_to_whole(&told.chunks)).named("chunks"));
+    Answer::when(sum.lacking() == 0, measured, wanted, way_to_whole(&told.chunks))
 }
 
 /// Chunkservers besides these must all be there.
-fn others(report: &ClusterReport, ending: &[&NodeView], reasons: &mut Vec<Answer>) {
-    let apart = |n: &&NodeView| !ending.iter().any(|e| e.name == n.name);
-    let wanted: Vec<&NodeView> = report.with_role(Role::Chunkserver).filter(apart).collect();
-    let mut away: Vec<String> = wanted.iter().filter(|n| !report.serves_chunks(n)).map(|n| n.name.clone()).collect();
+fn others(report: &ClusterReport, request: &StopRequest) -> Answer {
+    let stays = |n: &&NodeView| !request.ends(n, Role::Chunkserver);
+    let count = report.with_role(Role::Chunkserver).filter(stays).count();
+    let mut away: Vec<String> = report.away_chunkservers().filter(stays).map(|n| n.name.clone()).collect();
     // Ones that only the master knows count too: their chunks are away.
     away.extend(report.unknown_chunkservers().filter(|s| !s.connected).map(|s| s.address.to_string()));
-    let measured = if away.is_empty() { format!("all {} others", wanted.len()) } else { format!("not connected: {}", away.join(", ")) };
     let fix = "bring it back first (`mfsctl start NODE`); if it is dead for good, remove it (`mfsctl node remove NODE`)";
-    reasons.push(Answer::when(away.is_empty(), measured, "every other chunkserver connected", fix).named("other-chunkservers"));
-}
-
-/// One that somebody has put into maintenance may go at any moment.
-fn maintenance(report: &ClusterReport, told: &MasterReport, ends: &dyn Fn(&&Chunkserver) -> bool, reasons: &mut Vec<Answer>) {
-    let others = told.chunkservers.iter().filter(|s| s.connected && s.maintenance == Maintenance::On && !ends(s));
-    let kept: Vec<String> = others.map(|s| report.kept(s)).collect();
-    if !kept.is_empty() {
-        let fix = "wait until that work is done, then `mfsctl maintenance off NODE`";
-        reasons.push(Answer::when(false, kept.join(", "), "no other chunkserver in maintenance", fix).named("maintenance"));
-    }
+    Answer::unless("not connected", &away, format!("all {count} others"), "every other chunkserver connected", fix)
 }
 
 /// Chunks that could not be read meanwhile.
-fn lost(told: &MasterReport, risk: AtRisk, reasons: &mut Vec<Answer>) {
+fn lost(told: &MasterReport, risk: AtRisk) -> Answer {
     let single = told.chunks.all.single_copy;
     let words = |b: Between| if b.least == b.most { b.most.to_string() } else { format!("{} to {}", b.least, b.most) };
     let measured = match (risk.missing.most, risk.single_copy.most) {
@@ -126,47 +113,41 @@ fn lost(told: &MasterReport, risk: AtRisk, reasons: &mut Vec<Answer>) {
     } else {
         "stop fewer chunkservers at once"
     };
-    reasons.push(Answer::when(risk.missing.most == 0, measured, "every chunk has a copy elsewhere", fix).named("chunks-lost"));
+    Answer::when(risk.missing.most == 0, measured, "every chunk has a copy elsewhere", fix)
 }
 
 /// Some must stay to write to, with the labels that new files need where these are strict.
-fn left(told: &MasterReport, ends: &dyn Fn(&&Chunkserver) -> bool, reasons: &mut Vec<Answer>) {
-    let stay: Vec<Chunkserver> = told.chunkservers.iter().filter(|s| !ends(s)).cloned().collect();
+fn left(told: &MasterReport, stay: &[Chunkserver]) -> Answer {
     let count = stay.iter().filter(|s| s.connected).count();
-    let lost = copies::by_servers(told.further.classes.as_deref().unwrap_or_default(), &told.chunkservers, &stay);
+    let lost = copies::by_servers(told.further.classes.as_deref().unwrap_or_default(), &told.chunkservers, stay);
     let first = lost.iter().find(|loss| loss.is_of_all()).or(lost.first());
     let measured = match first {
         _ if count == 0 => "no chunkserver would be left".to_owned(),
         Some(loss) => format!("{count} are left: until the others are back new chunks get fewer copies: {loss}"),
         None => format!("{count} stay"),
     };
-    reasons.push(
-        Answer::when(
-            count > 0 && !first.is_some_and(Loss::is_of_all),
-            measured,
-            "at least 1 for each storage class, so that clients can write",
-            "leave one running, or stop the whole cluster with `mfsctl stop`",
-        )
-        .named("chunkservers-left"),
-    );
+    Answer::when(
+        count > 0 && !first.is_some_and(Loss::is_of_all),
+        measured,
+        "at least 1 for each storage class, so that clients can write",
+        "leave one running, or stop the whole cluster with `mfsctl stop`",
+    )
 }
 
 /// What is being emptied must be empty first.
-fn removal(report: &ClusterReport, told: &MasterReport, reasons: &mut Vec<Answer>) {
+fn removal(report: &ClusterReport, told: &MasterReport) -> Answer {
     let marked: Vec<String> = told
         .chunkservers
         .iter()
         .filter(|s| told.is_being_emptied(s))
         .map(|s| format!("{} ({} chunks)", report.name_of(s.address), s.removal_chunks))
         .collect();
-    let names: Vec<&str> = marked.iter().map(String::as_str).collect();
     let fix = "wait until its marked disks are empty (`mfsctl status`), or cancel the removal (`mfsctl disk add`, `mfsctl node add`)";
-    reasons
-        .push(Answer::when(marked.is_empty(), format!("being emptied: {}", list(&names)), "no disk being emptied", fix).named("removal"));
+    Answer::when(marked.is_empty(), format!("being emptied: {}", list(&marked)), "no disk being emptied", fix)
 }
 
 /// Bounds of what happens when these connected servers go. A chunk has its copies on different servers.
-pub(super) fn at_risk(told: &MasterReport, stopping: &[&Chunkserver]) -> AtRisk {
+fn at_risk(told: &MasterReport, stopping: &[&Chunkserver]) -> AtRisk {
     let table = &told.chunks.table;
     let gone = stopping.len();
     let copies: u64 = stopping.iter().map(|s| u64::from(s.chunks)).sum();

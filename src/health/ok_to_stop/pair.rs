@@ -19,18 +19,13 @@ pub struct Votes {
     pub total: usize,
 }
 
-pub(super) fn judge(cluster: &Cluster, report: &ClusterReport, request: &StopRequest, reasons: &mut Vec<Answer>, impact: &mut Impact) {
+pub(super) fn judge(cluster: &Cluster, report: &ClusterReport, request: &StopRequest, impact: &mut Impact) -> Vec<Answer> {
     impact.votes = votes(cluster, report, request);
-    let masters: Vec<&NodeView> = report.with_role(Role::Master).collect();
-    let ending: Vec<&NodeView> = masters.iter().filter(|n| request.ends(n, Role::Master)).copied().collect();
-    let staying: Vec<&NodeView> = masters.iter().filter(|n| !request.ends(n, Role::Master)).copied().collect();
+    let (ending, staying): (Vec<&NodeView>, Vec<&NodeView>) = report.with_role(Role::Master).partition(|n| request.ends(n, Role::Master));
     let witness_goes = cluster.ha.witnesses.iter().any(|w| request.machine(w));
-    if !ending.is_empty() {
-        who_serves(&ending, &staying, reasons);
-    }
-    if witness_goes || (!ending.is_empty() && !staying.is_empty()) {
-        quorum(impact.votes, ending.is_empty(), reasons);
-    }
+    let needs_votes = witness_goes || (!ending.is_empty() && !staying.is_empty());
+    let master = (!ending.is_empty()).then(|| who_serves(&ending, &staying).named("master"));
+    master.into_iter().chain(needs_votes.then(|| quorum(impact.votes, ending.is_empty()).named("witnesses"))).collect()
 }
 
 fn votes(cluster: &Cluster, report: &ClusterReport, request: &StopRequest) -> Votes {
@@ -41,14 +36,12 @@ fn votes(cluster: &Cluster, report: &ClusterReport, request: &StopRequest) -> Vo
 }
 
 /// The one that serves must stay; the one that stays must have the data.
-fn who_serves(ending: &[&NodeView], staying: &[&NodeView], reasons: &mut Vec<Answer>) {
+fn who_serves(ending: &[&NodeView], staying: &[&NodeView]) -> Answer {
     let wanted = "the active master keeps running, with its data up to date";
-    let name = "master";
     let Some(stays) = staying.first() else {
         let names: Vec<&str> = ending.iter().map(|n| n.name.as_str()).collect();
         let fix = "leave one master running, or stop the whole cluster with `mfsctl stop`";
-        reasons.push(Answer::when(false, format!("no master would be left ({})", list(&names)), wanted, fix).named(name));
-        return;
+        return Answer::when(false, format!("no master would be left ({})", list(&names)), wanted, fix);
     };
     let serves = |n: &NodeView| n.is_primary() == Some(true) || n.vip_present == Some(true) || n.master_running == Some(true);
     if let Some(active) = ending.iter().find(|n| serves(n)) {
@@ -59,15 +52,11 @@ fn who_serves(ending: &[&NodeView], staying: &[&NodeView], reasons: &mut Vec<Ans
             (false, _) => format!("{} serves, but {} cannot be reached", active.name, stays.name),
         };
         let fix = format!("move the service first: `mfsctl failover --to {}`", stays.name);
-        reasons.push(Answer::when(false, measured, wanted, fix).named(name));
-        return;
+        return Answer::when(false, measured, wanted, fix);
     }
     if !stays.reachable {
         let reason = stays.unreachable_reason.as_deref().unwrap_or_default();
-        reasons.push(
-            Answer::unsure(format!("{} cannot be reached: {reason}", stays.name), wanted, "fix the connection to it first").named(name),
-        );
-        return;
+        return Answer::unsure(format!("{} cannot be reached: {reason}", stays.name), wanted, "fix the connection to it first");
     }
     let disk = stays.drbd.as_ref().map(|d| &d.disk);
     let safe = serves(stays) && disk == Some(&Disk::UpToDate);
@@ -76,25 +65,21 @@ fn who_serves(ending: &[&NodeView], staying: &[&NodeView], reasons: &mut Vec<Ans
         true => format!("{} serves, {disk}; nobody can take over from it meanwhile", stays.name),
         false => format!("{} does not serve, {disk}", stays.name),
     };
-    reasons.push(
-        Answer::when(safe, measured, wanted, "see `mfsctl status`: wait for the resync, or bring the volume up there first").named(name),
-    );
+    Answer::when(safe, measured, wanted, "see `mfsctl status`: wait for the resync, or bring the volume up there first")
 }
 
 /// Without its peer a master goes on only with a majority of the votes; with it, they are what stands between it and a standstill.
-fn quorum(votes: Votes, peer_stays: bool, reasons: &mut Vec<Answer>) {
+fn quorum(votes: Votes, peer_stays: bool) -> Answer {
     let Votes { left, needed, total } = votes;
     let wanted = format!("{needed} of {total}");
     if total == 0 {
         let measured = "no witnesses: an active master continues alone, a standby never takes over alone";
-        reasons.push(Answer::when(true, measured, "3 witnesses", "").named("witnesses"));
-        return;
+        return Answer::when(true, measured, "3 witnesses", "");
     }
     let measured = match (left >= needed, peer_stays) {
         (true, _) => format!("{left} of {total} reachable ones are left"),
         (false, true) => format!("{left} of {total} are left: a master that loses its peer then would reboot itself"),
         (false, false) => format!("{left} of {total} are left: the remaining master would reboot itself"),
     };
-    reasons
-        .push(Answer::when(left >= needed, measured, wanted, "stop fewer at once, or bring other witnesses back first").named("witnesses"));
+    Answer::when(left >= needed, measured, wanted, "stop fewer at once, or bring other witnesses back first")
 }

@@ -180,16 +180,14 @@ pub fn settings(report: &ClusterReport, found: &mut Found) {
         if local.auth_matches == Some(false) {
             let wanted = "the inventory's moosefs.auth in mfschunkserver.cfg";
             let master = report.master_report();
-            if master.is_some_and(|told| !capability::ASKED_CODE.is_in(told.version)) {
-                let message = "its file has another AUTH_CODE, for which the master asks from MooseFS 3.0.65 on";
-                found.say(&moosefs::AUTH_CODE_UNREAD, name, message, wanted);
+            let (entry, message) = if master.is_some_and(|told| !capability::ASKED_CODE.is_in(told.version)) {
+                (&moosefs::AUTH_CODE_UNREAD, "its file has another AUTH_CODE, for which the master asks from MooseFS 3.0.65 on")
             } else if report.serves_chunks(view) || master.is_none() {
-                let message = "its file has another AUTH_CODE, which the daemon has not read yet";
-                found.say(&moosefs::AUTH_CODE_UNREAD, name, message, wanted);
+                (&moosefs::AUTH_CODE_UNREAD, "its file has another AUTH_CODE, which the daemon has not read yet")
             } else {
-                let message = "its AUTH_CODE is not the cluster's, and it is not connected to the master";
-                found.say(&moosefs::AUTH_CODE_DIFFERS, name, message, wanted);
-            }
+                (&moosefs::AUTH_CODE_DIFFERS, "its AUTH_CODE is not the cluster's, and it is not connected to the master")
+            };
+            found.say(entry, name, message, wanted);
         }
         if let Some(addresses) = misnamed(&report.inventory, &view.facts) {
             let wanted = format!("{} for the master's name", report.vip);

@@ -180,11 +180,7 @@ pub fn disk(report: &ClusterReport, found: &mut Found) {
             }
         }
         // The cure ends the connection, and with it a verification that still runs.
-        if drbd.connection == Connection::Connected
-            && drbd.disk == Disk::UpToDate
-            && drbd.peer_disk == Disk::UpToDate
-            && drbd.out_of_sync_kib > 0
-        {
+        if drbd.connection == Connection::Connected && drbd.in_sync() && drbd.out_of_sync_kib > 0 {
             found.tell(
                 &pair::DRBD_VERIFY_DIFFERS,
                 &node.name,

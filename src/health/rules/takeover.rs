@@ -230,11 +230,8 @@ pub fn hold(report: &ClusterReport, found: &mut Found) {
 
 /// A pause in force.
 pub fn judge_hold(found: &mut Found, node: &str, message: String, hold: &Pause) {
-    let wanted = "no hold";
-    match end_of(hold) {
-        Some(fix) => found.tell(&takeover::TAKEOVER_HOLD, node, message, wanted, fix),
-        None => found.say(&takeover::TAKEOVER_HOLD, node, message, wanted),
-    }
+    let fix = end_of(hold).map_or_else(|| takeover::TAKEOVER_HOLD.fix_on(node), str::to_owned);
+    found.tell(&takeover::TAKEOVER_HOLD, node, message, "no hold", fix);
 }
 
 /// What ends a pause that is not over with somebody's word: the metadata may be half-way, or a second master would serve again.

@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use super::{Look, Part, goes_back, is_newer, missing};
+use super::{Look, Part, goes_back, installed, is_newer, known, missing};
 use crate::fact::release::{self, Releases};
 use crate::fact::system::Os;
 use crate::health::gate::Answer;
@@ -24,8 +24,7 @@ pub fn gates(look: &Look) -> Vec<Answer> {
 }
 
 fn answer(name: &'static str, wrong: Vec<String>, fine: impl Into<String>, wanted: impl Into<String>, fix: impl Into<String>) -> Answer {
-    let measured = if wrong.is_empty() { fine.into() } else { wrong.join("; ") };
-    Answer::when(wrong.is_empty(), measured, wanted, fix).named(name)
+    Answer::faultless(&wrong, fine, wanted, fix).named(name)
 }
 
 impl<'a> Look<'a> {
@@ -33,14 +32,8 @@ impl<'a> Look<'a> {
         self.cluster.with_role(self.part.role())
     }
 
-    fn of(&self, node: &Node) -> Option<&'a Releases> {
-        self.releases.get(&node.name).and_then(|r| r.as_ref().ok())
-    }
-
-    /// The versions that the nodes of a part have.
-    fn installed(&self, part: Part) -> Vec<&'a str> {
-        let nodes = self.cluster.with_role(part.role()).filter_map(|node| self.of(node));
-        nodes.filter_map(|releases| releases.installed.get(part.packages()[0])).map(String::as_str).collect()
+    fn known(&self) -> impl Iterator<Item = (&'a Node, &'a Releases)> {
+        known(self.cluster, self.part, self.releases)
     }
 
     fn master_report(&self) -> Option<&'a MasterReport> {
@@ -48,9 +41,7 @@ impl<'a> Look<'a> {
     }
 
     fn servers(&self) -> impl Iterator<Item = (String, &'a Chunkserver)> {
-        let named = |s: &'a Chunkserver| (self.report.name_of(s.address), s);
-        let servers: Vec<_> = self.master_report().into_iter().flat_map(|t| t.chunkservers.iter()).map(named).collect();
-        servers.into_iter()
+        self.master_report().into_iter().flat_map(|told| &told.chunkservers).map(|s| (self.report.name_of(s.address), s))
     }
 
     fn is_under_way(&self, name: &str) -> bool {
@@ -82,14 +73,13 @@ fn master_answers(look: &Look) -> Answer {
 }
 
 fn not_older(look: &Look) -> Answer {
-    let package = look.part.packages()[0];
-    let newer = |n: &Node| {
-        let releases = look.of(n)?;
+    let package = look.part.package();
+    let newer = |(n, releases): (&Node, &Releases)| {
         let installed = releases.installed.get(package)?;
         (release::order(look.part.spelled(releases, look.version), installed) == Ordering::Less)
             .then(|| format!("{} has {installed}", n.name))
     };
-    let wrong: Vec<String> = look.nodes().filter_map(newer).collect();
+    let wrong: Vec<String> = look.known().filter_map(newer).collect();
     let four = look.master_report().is_some_and(|t| t.version.major >= 4)
         && release::upstream(look.version).split('.').next().is_some_and(|m| m < "4");
     let fix = if look.part == Part::Masters && four {
@@ -103,19 +93,17 @@ fn not_older(look: &Look) -> Answer {
 }
 
 fn offered(look: &Look) -> Answer {
-    let lacks = |n: &Node| {
-        let releases = look.of(n)?;
+    let lacks = |(n, releases): (&Node, &Releases)| {
+        if !releases.installed.contains_key(look.part.package()) {
+            return Some(format!("{}: {} is not installed", n.name, look.part.package()));
+        }
         let version = look.part.spelled(releases, look.version);
         let package = missing(n, releases, look.part, version).into_iter().find(|p| !releases.reaches(p, version))?;
         let offers = releases.offers.get(&package).map(|o| o.iter().map(String::as_str).collect::<Vec<_>>().join(", "));
         let trouble = releases.trouble.first().map(|t| format!(" ({t})")).unwrap_or_default();
         Some(format!("{}: {package} is offered in {}{trouble}", n.name, offers.unwrap_or_else(|| "no version".to_owned())))
     };
-    let none = |n: &Node| {
-        let package = look.part.packages()[0];
-        look.of(n).filter(|r| !r.installed.contains_key(package)).map(|_| format!("{}: {package} is not installed", n.name))
-    };
-    let wrong: Vec<String> = look.nodes().filter_map(|n| none(n).or_else(|| lacks(n))).collect();
+    let wrong: Vec<String> = look.known().filter_map(lacks).collect();
     let line = release::upstream(look.version).split('.').next().unwrap_or_default();
     let mut fix = format!(
         "set up a repository with that version on every node (repositories in the inventory, then `mfsctl provision`); where they have a \
@@ -138,24 +126,23 @@ fn earlier_system<'a>(look: &Look<'a>) -> Option<&'a str> {
 }
 
 fn not_held(look: &Look) -> Answer {
-    let held = |n: &Node| {
-        let releases = look.of(n)?;
+    let held = |(n, releases): (&Node, &Releases)| {
         let held: Vec<String> = missing(n, releases, look.part, look.version).into_iter().filter(|p| releases.held.contains(p)).collect();
         (!held.is_empty()).then(|| format!("{}: {}", n.name, held.join(", ")))
     };
     let fix = "release them: `apt-mark unhold PACKAGE`, or `dnf versionlock delete PACKAGE` (`yum` on Enterprise Linux 7); or take them \
                out of `exclude` in /etc/dnf/dnf.conf (/etc/yum.conf there)";
-    answer("packages-not-held", look.nodes().filter_map(held).collect(), "none is held back", "none held back", fix)
+    answer("packages-not-held", look.known().filter_map(held).collect(), "none is held back", "none held back", fix)
 }
 
 fn space(look: &Look) -> Answer {
-    let full = |n: &Node| {
+    let full = |(n, releases): (&Node, &Releases)| {
         let system = &step::facts_of(look.state, &n.name)?.system;
         let free = system.free_root.min(system.free_var);
-        let needs = look.of(n).is_some_and(|r| !missing(n, r, look.part, look.version).is_empty());
+        let needs = !missing(n, releases, look.part, look.version).is_empty();
         (needs && free < NEEDED).then(|| format!("{} has {} MiB", n.name, free >> 20))
     };
-    let wrong = look.nodes().filter_map(full).collect();
+    let wrong = look.known().filter_map(full).collect();
     answer("disk-space", wrong, "enough", format!("{} MiB free under / and /var", NEEDED >> 20), "free space there")
 }
 
@@ -163,11 +150,10 @@ fn space(look: &Look) -> Answer {
 fn order(look: &Look) -> Answer {
     let mut wrong = Vec::new();
     for part in Part::ALL.into_iter().filter(|p| *p < look.part && !look.in_order) {
-        for node in look.cluster.with_role(part.role()) {
-            let Some(releases) = look.of(node) else { continue };
-            let installed = releases.installed.get(part.packages()[0]).map_or("none", String::as_str);
+        for (node, releases) in known(look.cluster, part, look.releases) {
+            let installed = releases.installed.get(part.package()).map_or("none", String::as_str);
             if is_newer(look.version, installed) {
-                wrong.push(format!("{} has {} {installed}", node.name, part.packages()[0]));
+                wrong.push(format!("{} has {} {installed}", node.name, part.package()));
             } else if releases.current(part.program()) == Some(false) {
                 wrong.push(format!("{} on {} still runs the old version", part.program(), node.name));
             }
@@ -184,12 +170,12 @@ fn order(look: &Look) -> Answer {
 
 /// The release of the parts before, where it is an earlier one that this part still lacks: another came out meanwhile.
 fn theirs<'a>(look: &Look<'a>) -> Option<&'a str> {
-    let before = Part::ALL.into_iter().filter(|part| *part < look.part).flat_map(|part| look.installed(part));
+    let before = Part::ALL.into_iter().filter(|part| *part < look.part).flat_map(|part| installed(look.cluster, part, look.releases));
     let version = before.min_by(|l, r| release::order(l, r))?;
-    let reaches = |releases: &Releases| releases.reaches(look.part.packages()[0], look.part.spelled(releases, version));
-    let is_between = is_newer(look.version, version) && look.installed(look.part).into_iter().any(|own| is_newer(version, own));
+    let reaches = |(_, releases): (&Node, &Releases)| releases.reaches(look.part.package(), look.part.spelled(releases, version));
+    let is_between = is_newer(look.version, version) && installed(look.cluster, look.part, look.releases).any(|own| is_newer(version, own));
     let is_open = is_between && !goes_back(look.cluster, look.part, look.releases, version);
-    (is_open && look.nodes().filter_map(|node| look.of(node)).all(reaches)).then(|| release::upstream(version))
+    (is_open && look.known().all(reaches)).then(|| release::upstream(version))
 }
 
 fn connected(look: &Look) -> Answer {
