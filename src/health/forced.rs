@@ -125,8 +125,9 @@ mod tests {
 
     const LOST: &str = "cs:WFConnection ro:Secondary/Unknown ds:UpToDate/DUnknown C r-----";
 
-    fn votes(text: &str) -> Votes {
-        Votes::parse(text, "node2")
+    fn votes(holders: &str) -> Votes {
+        let line = |(holder, n): (&str, u8)| format!("node{n}: {}\n", holder.replace('-', "no answer"));
+        Votes::parse(&holders.split_whitespace().zip(3..).map(line).collect::<String>(), "node2")
     }
 
     fn of(words: &str, votes: &Votes) -> Result<Forced, (String, String)> {
@@ -134,36 +135,42 @@ mod tests {
     }
 
     #[test]
-    fn free_votes_prove_that_nothing_is_lost() {
-        let forced = of(LOST, &votes("node3: nobody\nnode4: node2\nnode5: no answer\n")).unwrap();
-        assert_eq!((forced.means, forced.older_data), (Means::Claim, false));
-        assert!(forced.loss.contains("nothing that was acknowledged"));
-    }
-
-    #[test]
-    fn a_standby_that_is_connected_holds_the_same_data_and_needs_no_votes() {
-        let together = "cs:Connected ro:Secondary/Secondary ds:UpToDate/UpToDate C r-----";
-        for said in ["node3: no answer\nnode4: no answer\n", "node3: node1\nnode4: node1\n", ""] {
-            let forced = of(together, &votes(said)).unwrap();
-            assert_eq!((forced.means, forced.older_data), (Means::Claim, false), "{said}");
-            assert!(forced.loss.starts_with("nothing") && forced.unknown.is_empty(), "{forced:?}");
+    fn the_votes_and_the_disks_tell_what_must_be_taken_and_what_is_lost() {
+        const DISKLESS: &str = "cs:Connected ro:Secondary/Secondary ds:UpToDate/Diskless C r-----";
+        const TOGETHER: &str = "cs:Connected ro:Secondary/Secondary ds:UpToDate/UpToDate C r-----";
+        const ALL: &str = "all changes that node1 made alone";
+        // DRBD's state, whether the peer's disk went on without this one, and whom the witnesses name; `-` does not answer.
+        for (state, went_on, holders, means, loss) in [
+            (LOST, false, "nobody node2 -", Means::Claim, "nothing that was acknowledged"),
+            (LOST, false, "node1 node1 nobody", Means::Seize, ALL),
+            // The peer's machine was replaced by one of another name.
+            (LOST, false, "node0 node0 nobody", Means::Seize, ALL),
+            // Without a majority only a person can tell.
+            (LOST, false, "", Means::Alone, "nothing, if node1 died"),
+            (LOST, false, "- - nobody", Means::Alone, "nothing, if node1 died"),
+            (LOST, false, "nobody -", Means::Alone, "nothing, if node1 died"),
+            // A standby that is connected needs no votes.
+            (TOGETHER, false, "- -", Means::Claim, "nothing"),
+            (TOGETHER, false, "node1 node1", Means::Claim, "nothing"),
+            (TOGETHER, false, "", Means::Claim, "nothing"),
+            // Data beside a peer without a disk may be old, unless it lost that while both were in sync.
+            (DISKLESS, false, "node1 node1 nobody", Means::Seize, ALL),
+            (DISKLESS, false, "nobody - -", Means::Alone, "nothing, if node1 died"),
+            (DISKLESS, false, "nobody node2 node2", Means::Claim, "nothing"),
+            // These data are older, whoever has the votes.
+            (LOST, true, "nobody nobody nobody", Means::Seize, ALL),
+            (DISKLESS, true, "nobody nobody nobody", Means::Seize, ALL),
+            (LOST, true, "-", Means::Alone, ALL),
+        ] {
+            let forced = judge("node2", "node1", Some(&drbd(state)), went_on, &votes(holders)).unwrap();
+            assert_eq!((forced.means, forced.older_data, forced.unknown.is_empty()), (means, false, state != LOST), "{state}: {holders}");
+            assert!(forced.loss.starts_with(loss), "{state}: {holders}: {forced:?}");
         }
     }
 
     #[test]
-    fn data_beside_a_peer_without_a_disk_may_be_old() {
-        let words = "cs:Connected ro:Secondary/Secondary ds:UpToDate/Diskless C r-----";
-        let forced = of(words, &votes("node3: node1\nnode4: node1\nnode5: nobody\n")).unwrap();
-        assert_eq!(forced.means, Means::Seize);
-        assert!(forced.loss.contains("all changes that node1 made alone"), "{forced:?}");
-        assert_eq!(of(words, &votes("node3: nobody\nnode4: no answer\nnode5: no answer\n")).unwrap().means, Means::Alone);
-        // It lost its disk while both were in sync.
-        assert_eq!(of(words, &votes("node3: nobody\nnode4: node2\nnode5: node2\n")).unwrap().means, Means::Claim);
-    }
-
-    #[test]
     fn a_connected_primary_is_alive_and_one_with_the_only_good_data_stays_on() {
-        let free = votes("node3: nobody\nnode4: nobody\n");
+        let free = votes("nobody nobody");
         let refused = |words: &str| of(&format!("{words} C r-----"), &free).unwrap_err();
         for (link, peers) in [("Connected", "UpToDate"), ("SyncSource", "Inconsistent"), ("VerifyT", "UpToDate")] {
             let (why, fix) = refused(&format!("cs:{link} ro:Secondary/Primary ds:UpToDate/{peers}"));
@@ -175,40 +182,8 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_that_holds_votes_went_on_alone() {
-        let forced = of(LOST, &votes("node3: node1\nnode4: node1\nnode5: nobody\n")).unwrap();
-        assert_eq!(forced.means, Means::Seize);
-        assert!(forced.loss.contains("all changes that node1 made alone"));
-        let renamed = of(LOST, &votes("node3: node0\nnode4: node0\nnode5: nobody\n")).unwrap();
-        assert_eq!(renamed.means, Means::Seize, "its machine was replaced by one of another name");
-    }
-
-    #[test]
-    fn a_disk_without_which_the_peer_went_on_has_older_data_whoever_has_the_votes() {
-        let free = votes("node3: nobody\nnode4: nobody\nnode5: nobody\n");
-        for (words, votes, means) in [
-            (LOST, &free, Means::Seize),
-            ("cs:Connected ro:Secondary/Secondary ds:UpToDate/Diskless C r-----", &free, Means::Seize),
-            (LOST, &votes("node3: no answer\n"), Means::Alone),
-        ] {
-            let forced = judge("node2", "node1", Some(&drbd(words)), true, votes).unwrap();
-            assert_eq!((forced.means, forced.older_data), (means, false), "{words}");
-            assert!(forced.loss.contains("all changes that node1 made alone"), "{forced:?}");
-        }
-    }
-
-    #[test]
-    fn without_a_majority_only_a_person_can_tell() {
-        for text in ["", "node3: no answer\nnode4: no answer\nnode5: nobody\n", "node3: nobody\nnode4: no answer\n"] {
-            let forced = of(LOST, &votes(text)).unwrap();
-            assert_eq!(forced.means, Means::Alone, "{text}");
-            assert!(!forced.unknown.is_empty());
-        }
-    }
-
-    #[test]
     fn older_data_is_called_older() {
-        let free = votes("node3: nobody\nnode4: nobody\nnode5: nobody\n");
+        let free = votes("nobody nobody nobody");
         for disk in ["Outdated", "Inconsistent"] {
             assert!(of(&format!("cs:WFConnection ro:Secondary/Unknown ds:{disk}/DUnknown C r-----"), &free).unwrap().older_data);
         }

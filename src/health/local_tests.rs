@@ -1,13 +1,7 @@
 use super::*;
-use crate::fact::file::Meta;
 use crate::fact::moosefs::MetaFile;
 use crate::health::NodeView;
 use crate::step::testing::World;
-
-fn write(world: &mut World, node: &str, path: &str, mode: u32, content: &str) {
-    let meta = Meta { mode, owner: "root".into(), group: "mfs".into() };
-    world.facts(node).files.insert(path, FileFact::Regular { content: content.to_owned(), meta });
-}
 
 fn of(world: &World, name: &str) -> Local {
     let node = world.cluster.node(name).unwrap();
@@ -59,12 +53,12 @@ fn a_root_that_takes_no_writes_and_the_room_of_run_are_seen() {
 #[test]
 fn settings_are_held_against_the_inventory_and_no_secret_is_shown() {
     let mut world = World::new();
-    write(&mut world, "node1", "/etc/drbd.d/mfs.res", 0o600, "net {\n  shared-secret \"drbd-secret\";\n}\n");
-    write(&mut world, "node2", "/etc/drbd.d/mfs.res", 0o644, "net {\n  shared-secret \"other-secret\";\n}\n");
-    write(&mut world, "node1", mfs::MASTER_CFG, 0o640, "# CHANGELOG_SAVE_MODE = 2\nCHANGELOG_SAVE_MODE = 1\nCHANGELOG_SAVE_MODE = 2\n");
-    write(&mut world, "node3", mfs::CHUNKSERVER_CFG, 0o640, "MASTER_HOST = node1\nAUTH_CODE = wrong-code\n");
-    write(&mut world, "node4", mfs::CHUNKSERVER_CFG, 0o640, "MASTER_HOST = mfsmaster\nAUTH_CODE = auth-code\n");
-    write(&mut world, "node4", mfs::HDD_CFG, 0o640, "# only a comment\n\n");
+    world.file("node1", "/etc/drbd.d/mfs.res", "net {\n  shared-secret \"drbd-secret\";\n}\n", 0o600);
+    world.file("node2", "/etc/drbd.d/mfs.res", "net {\n  shared-secret \"other-secret\";\n}\n", 0o644);
+    world.file("node1", mfs::MASTER_CFG, "# CHANGELOG_SAVE_MODE = 2\nCHANGELOG_SAVE_MODE = 1\nCHANGELOG_SAVE_MODE = 2\n", 0o640);
+    world.file("node3", mfs::CHUNKSERVER_CFG, "MASTER_HOST = node1\nAUTH_CODE = wrong-code\n", 0o640);
+    world.file("node4", mfs::CHUNKSERVER_CFG, "MASTER_HOST = mfsmaster\nAUTH_CODE = auth-code\n", 0o640);
+    world.file("node4", mfs::HDD_CFG, "# only a comment\n\n", 0o640);
     let (one, two, three, four) = (of(&world, "node1"), of(&world, "node2"), of(&world, "node3"), of(&world, "node4"));
     assert_eq!((one.drbd_secret_matches, two.drbd_secret_matches), (Some(true), Some(false)));
     assert_eq!((one.changelog_mode.as_deref(), one.exports_missing), (Some("2"), true));
@@ -108,8 +102,8 @@ fn packages_and_scripts() {
     let mut world = World::new();
     world.installed("node3", "moosefs-chunkserver", "3.0.117-1");
     world.installed("node3", "lvm2", "2.03");
-    write(&mut world, "node3", ha::WITNESS_SCRIPT, 0o755, "#!/bin/sh\n# of old\n");
-    write(&mut world, "node1", ha::HA_SCRIPT, 0o755, SCRIPT);
+    world.file("node3", ha::WITNESS_SCRIPT, "#!/bin/sh\n# of old\n", 0o755);
+    world.file("node1", ha::HA_SCRIPT, SCRIPT, 0o755);
     assert_eq!(of(&world, "node1").old_scripts, [ha::HA_PROGRAM]);
     world.facts("node1").program.version = Some(program::VERSION.to_owned());
     let local = of(&world, "node3");
@@ -119,7 +113,7 @@ fn packages_and_scripts() {
     for (text, newer) in
         [(format!("{SCRIPT}# mine\n"), false), ("#!/bin/sh\n# Generation of these scripts: 999\n# mine\n".to_owned(), true)]
     {
-        write(&mut world, "node1", ha::HA_SCRIPT, 0o755, &text);
+        world.file("node1", ha::HA_SCRIPT, &text, 0o755);
         let local = of(&world, "node1");
         assert_eq!((local.old_scripts.len(), local.newer_scripts.len()), (usize::from(!newer), usize::from(newer)), "{text}");
     }

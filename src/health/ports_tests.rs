@@ -1,5 +1,5 @@
 use super::*;
-use crate::health::testing::{drbd, healthy};
+use crate::health::testing::healthy;
 use crate::step::testing;
 
 fn tried(report: &ClusterReport, found: impl Fn(&Attempt) -> Reach) -> Vec<Attempt> {
@@ -90,13 +90,13 @@ fn what_is_down_for_another_reason_is_no_finding_of_ports() {
 fn replication_is_tried_only_while_it_is_not_connected() {
     let mut report = healthy();
     for node in ["node1", "node2"] {
-        report.node_mut(node).drbd = Some(drbd("cs:WFConnection ro:Primary/Unknown ds:UpToDate/DUnknown C r-----"));
+        report.drbd_is(node, "cs:WFConnection ro:Primary/Unknown ds:UpToDate/DUnknown C r-----");
     }
     let all = tried(&report, |a| if a.port == 7788 { Reach::Timeout } else { as_it_should(a) });
     let told = told(&report, &all);
     assert_eq!(told.len(), 2, "{told:#?}");
     assert!(told[0].contains("172.16.0.41:7788 (replication)") || told[1].contains("172.16.0.41:7788 (replication)"), "{told:#?}");
-    report.node_mut("node2").drbd = Some(drbd("cs:StandAlone ro:Secondary/Unknown ds:UpToDate/DUnknown   r-----"));
+    report.drbd_is("node2", "cs:StandAlone ro:Secondary/Unknown ds:UpToDate/DUnknown   r-----");
     let expected = wanted(&testing::cluster(), &report).into_iter().find(|a| a.from == "node1" && a.port == 7788).unwrap().expected;
     assert!(matches!(expected, Expect::Closed(why) if why.contains("StandAlone")));
 }

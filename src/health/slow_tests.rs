@@ -42,12 +42,12 @@ fn node<'a>(usage: &'a mut Usage, name: &str) -> &'a mut NodeUsage {
 }
 
 /// What is found first, and about whom.
-fn first(change: impl Fn(&mut Usage)) -> (&'static str, String, String) {
+fn first(change: impl Fn(&mut Usage)) -> String {
     let mut usage = quiet();
     change(&mut usage);
     let found = judge(&cluster(), &usage);
     let first = found.first().unwrap_or_else(|| panic!("nothing found: {usage:?}"));
-    (first.id.unwrap(), first.subject.clone(), first.message.clone())
+    format!("{} {}: {}", first.id.unwrap(), first.subject, first.message)
 }
 
 #[test]
@@ -58,25 +58,19 @@ fn a_quiet_cluster_has_no_cause() {
 
 #[test]
 fn faults_of_a_machine_come_first() {
-    let busy = |usage: &mut Usage| {
-        usage.clients[0] = client("node6", &[("lookup", 4000.0)], 95.0, 5e7);
-        usage.master.as_mut().unwrap().processor_percent = 99.0;
+    let under_load = |fault: &dyn Fn(&mut Usage)| {
+        first(|usage| {
+            usage.clients[0] = client("node6", &[("lookup", 4000.0)], 95.0, 5e7);
+            usage.master.as_mut().unwrap().processor_percent = 99.0;
+            fault(usage);
+        })
     };
-    let swaps = first(|usage| {
-        busy(usage);
-        node(usage, "node4").swapped_pages_per_second = 512.0;
-    });
-    assert_eq!(swaps, ("slow-swap", "node4".to_owned(), "it moves 2.0 MiB a second between memory and swap space".to_owned()));
-    let loses = first(|usage| {
-        busy(usage);
-        node(usage, "node7").lost_in_percent = 6.0;
-    });
-    assert_eq!(loses, ("slow-network", "node7".to_owned(), "6 % of the packets to it are lost".to_owned()));
-    let disk = first(|usage| {
-        busy(usage);
-        usage.disks[1].slower = Some(Slower { operation: "fsync".to_owned(), times: 75.0, milliseconds: 900.0, others_milliseconds: 12.0 });
-    });
-    assert_eq!(disk, ("disk-slow", "node4".to_owned(), "/mnt/mfs1 takes 900 ms for a fsync, the other disks 12 ms".to_owned()));
+    let swaps = under_load(&|usage| node(usage, "node4").swapped_pages_per_second = 512.0);
+    assert_eq!(swaps, "slow-swap node4: it moves 2.0 MiB a second between memory and swap space");
+    assert_eq!(under_load(&|usage| node(usage, "node7").lost_in_percent = 6.0), "slow-network node7: 6 % of the packets to it are lost");
+    let slower = Slower { operation: "fsync".to_owned(), times: 75.0, milliseconds: 900.0, others_milliseconds: 12.0 };
+    let disk = under_load(&|usage| usage.disks[1].slower = Some(slower.clone()));
+    assert_eq!(disk, "disk-slow node4: /mnt/mfs1 takes 900 ms for a fsync, the other disks 12 ms");
 }
 
 #[test]
@@ -87,9 +81,7 @@ fn a_full_processor_counts_where_it_is_somebody_elses_and_a_server_s() {
             (node.busy_percent, node.process) = (99.0, Some((process.to_owned(), 97.0)));
         }
     };
-    let (id, subject, message) = first(full("node3", "sha256sum"));
-    assert_eq!((id, subject.as_str()), ("slow-processor", "node3"));
-    assert_eq!(message, "its processors are 99 % busy, sha256sum takes 97 % of one");
+    assert_eq!(first(full("node3", "sha256sum")), "slow-processor node3: its processors are 99 % busy, sha256sum takes 97 % of one");
     for (name, process) in [("node3", "mfschunkserver"), ("node1", "drbd_r_mfs"), ("node6", "sha256sum")] {
         let mut usage = quiet();
         full(name, process)(&mut usage);
@@ -103,10 +95,12 @@ fn work_in_the_background() {
         usage.resync =
             Some(Resync { from: "node1".to_owned(), done_percent: 34.0, bytes_per_second: 41.0 * 1_048_576.0, network_percent: 80.0 });
     });
-    assert_eq!((resync.0, resync.1.as_str()), ("slow-resync", "node1"));
-    assert!(resync.2.contains("41.0 MiB a second, 80 % of the network between the masters"), "{}", resync.2);
-    assert_eq!(first(|usage| usage.master.as_mut().unwrap().snapshot_files_last_minute = Some(240_000)).0, "slow-snapshot");
-    assert_eq!(first(|usage| usage.master.as_mut().unwrap().copied_last_minute = Some(500)).0, "slow-copies");
+    assert!(
+        resync.starts_with("slow-resync node1: a resync copies 41.0 MiB a second, 80 % of the network between the masters"),
+        "{resync}"
+    );
+    assert!(first(|usage| usage.master.as_mut().unwrap().snapshot_files_last_minute = Some(240_000)).starts_with("slow-snapshot "));
+    assert!(first(|usage| usage.master.as_mut().unwrap().copied_last_minute = Some(500)).starts_with("slow-copies "));
 }
 
 #[test]
@@ -117,25 +111,22 @@ fn the_program_behind_a_load() {
         usage.clients[0] = ClientUsage { programs: vec![program], ..client("node6", operations, 71.0, bytes) };
     };
     let told = |operations: &[(&str, f64)], bytes: f64| first(|usage| with(usage, operations, bytes));
-    let (id, subject, message) = told(&[("lookup", 3000.0), ("readdir", 1000.0)], 0.0);
-    assert_eq!((id, subject.as_str()), ("slow-client", "node6"));
-    let wanted = "backup (user www) in /shop/cache: 4000 questions about files a second, 71 % of the master's work";
-    assert_eq!(message, wanted);
-    assert!(told(&[("lookup", 300.0), ("unlink", 150.0)], 0.0).2.contains(": 150 files deleted a second, "));
-    assert!(told(&[("lookup", 30.0), ("mknod", 5.0)], 0.0).2.contains(": 5 files created a second, "), "each change is written to disks");
-    assert!(told(&[("lookup", 300.0), ("mknod", 150.0), ("setattr", 150.0)], 0.0).2.contains(": 150 files created a second, "));
-    let (id, _, message) = told(&[("writechunk", 2.0)], 5e7);
-    assert_eq!(id, "slow-transfer");
-    assert_eq!(message, "backup (user www) in /shop/cache: 50 MB a second, 100 % of all data");
+    let wanted = "slow-client node6: backup (user www) in /shop/cache: 4000 questions about files a second, 71 % of the master's work";
+    assert_eq!(told(&[("lookup", 3000.0), ("readdir", 1000.0)], 0.0), wanted);
+    assert!(told(&[("lookup", 300.0), ("unlink", 150.0)], 0.0).contains(": 150 files deleted a second, "));
+    assert!(told(&[("lookup", 30.0), ("mknod", 5.0)], 0.0).contains(": 5 files created a second, "), "each change is written to disks");
+    assert!(told(&[("lookup", 300.0), ("mknod", 150.0), ("setattr", 150.0)], 0.0).contains(": 150 files created a second, "));
+    let moves = told(&[("writechunk", 2.0)], 5e7);
+    assert_eq!(moves, "slow-transfer node6: backup (user www) in /shop/cache: 50 MB a second, 100 % of all data");
 }
 
 /// The lists of a large folder are few operations for a slow machine.
 #[test]
 fn a_client_that_is_full_by_itself() {
-    let (id, subject, message) = first(|usage| {
+    let message = first(|usage| {
         usage.clients[1] = ClientUsage { processor_percent: Some(73.0), ..client("node7", &[("readdir", 3.0)], 80.0, 5e5) };
     });
-    assert_eq!((id, subject.as_str()), ("slow-client", "node7"));
+    assert!(message.starts_with("slow-client node7: "), "{message}");
     assert!(message.ends_with("3 questions about files a second, 80 % of the master's work; mfsmount there takes 73 % of a processor"));
 }
 
@@ -143,14 +134,14 @@ fn a_client_that_is_full_by_itself() {
 #[test]
 fn a_bad_link_is_the_fault_of_the_node_that_all_see_it_with() {
     for (out, by) in [(true, "from"), (false, "to")] {
-        let (_, subject, message) = first(|usage| {
+        let message = first(|usage| {
             for (name, percent) in [("node7", 10.0), ("node3", 10.0), ("node4", 3.0)] {
                 let node = node(usage, name);
                 let (sent, received) = (&mut node.lost_out_percent, &mut node.lost_in_percent);
                 *(if out == (name == "node7") { sent } else { received }) = percent;
             }
         });
-        assert_eq!((subject.as_str(), message), ("node7", format!("10 % of the packets {by} it are lost")));
+        assert_eq!(message, format!("slow-network node7: 10 % of the packets {by} it are lost"));
     }
 }
 

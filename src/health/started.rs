@@ -51,9 +51,7 @@ mod tests {
         report.master_report_mut().chunkservers[1].connected = false;
         report.master_report_mut().metaloggers.pop();
         report.node_mut("node7").mounts[0].mounted = Some(false);
-        if let Some(agent) = report.node_mut("node2").agent.as_mut() {
-            agent.healthy = false;
-        }
+        report.agent_mut("node2").healthy = false;
         let said: Vec<String> = judge(&report, &nodes, &roles).into_iter().map(|a| a.measured).collect();
         assert_eq!(said, ["not: node2", "not: node4", "not: node2", "not: node7"]);
         report.lose("node4");

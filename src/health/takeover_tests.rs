@@ -1,11 +1,7 @@
 use super::*;
-use crate::fact::ha_report::Pause;
+use crate::fact::ha_report::{Pause, Space};
 use crate::health::is_healthy;
 use crate::health::testing::reports;
-
-fn pair() -> (HaReport, HaReport) {
-    reports("m1", "m2")
-}
 
 /// From one witness to three, of which one is silent.
 fn change_of_witnesses(report: &mut HaReport, silent: &str) {
@@ -15,21 +11,15 @@ fn change_of_witnesses(report: &mut HaReport, silent: &str) {
     report.witness_lists = vec![["1", "2", "3"].map(address).into(), vec![address("1")]];
 }
 
-fn told(change: impl Fn(&mut HaReport, &mut HaReport)) -> String {
-    let (mut active, mut standby) = pair();
+/// A healthy pair, m1 active, with a change.
+fn layers(change: impl Fn(&mut HaReport, &mut HaReport)) -> [Layers; 2] {
+    let (mut active, mut standby) = reports("m1", "m2");
     change(&mut active, &mut standby);
-    let layers = [("m1".to_owned(), Ok(active)), ("m2".to_owned(), Ok(standby))];
-    judge(&layers).iter().map(|f| format!("{} {}: {}\n", f.severity.word(), f.subject, f.message)).collect()
+    [("m1".to_owned(), Ok(active)), ("m2".to_owned(), Ok(standby))]
 }
 
-#[test]
-fn a_healthy_pair_has_nothing_to_say() {
-    assert_eq!(told(|_, _| ()), "");
-}
-
-#[test]
-fn an_online_verification_is_no_fault() {
-    assert_eq!(told(|a, b| (a.connection, b.connection) = ("VerifyS".into(), "VerifyT".into())), "");
+fn told(change: impl Fn(&mut HaReport, &mut HaReport)) -> String {
+    judge(&layers(change)).iter().map(|f| format!("{} {}: {}\n", f.severity.word(), f.subject, f.message)).collect()
 }
 
 #[test]
@@ -66,21 +56,19 @@ fn every_contradiction_is_named() {
         ("warning m2: a majority of the old witnesses is needed too", |_, b| b.witnesses_change = true),
         ("warning m1: it sees m2 as Primary, but that node reports Secondary", |a, _| a.peer_role = "Primary".into()),
         ("warning m1: the metadata volume is nearly full: 20 of 505 MiB free, 25 MiB in reserve", |a, _| {
-            a.space = crate::fact::ha_report::Space::parse("low 20 505 25")
+            a.space = Space::parse("low 20 505 25")
         }),
-        ("critical m1: the metadata volume is FULL: 3 of 505 MiB free, no reserve", |a, _| {
-            a.space = crate::fact::ha_report::Space::parse("full 3 505 0")
-        }),
+        ("critical m1: the metadata volume is FULL: 3 of 505 MiB free, no reserve", |a, _| a.space = Space::parse("full 3 505 0")),
         ("warning m2: not healthy: the disk is Diskless", |_, b| (b.healthy, b.why) = (Some(false), "the disk is Diskless".into())),
     ];
     for (expected, harm) in cases {
         let text = told(harm);
         assert!(text.contains(expected), "{expected:?} is not in:\n{text}");
     }
-    let lost = judge(&[("m1".into(), Ok(pair().0)), ("m2".into(), Err("unreachable".into()))]);
+    let lost = judge(&[("m1".into(), Ok(reports("m1", "m2").0)), ("m2".into(), Err("unreachable".into()))]);
     assert!(lost[0].message.contains("could not be reached: unreachable") && !is_healthy(&lost));
     assert!(lost[0].fix.contains("at its console") && !lost[0].fix.contains("provision"), "{}", lost[0].fix);
-    let old = judge(&[("m1".into(), Ok(pair().0)), ("m2".into(), Err("its takeover script is missing or too old".into()))]);
+    let old = judge(&[("m1".into(), Ok(reports("m1", "m2").0)), ("m2".into(), Err("its takeover script is missing or too old".into()))]);
     assert_eq!(old[0].fix, "run `mfsctl provision --limit m2 --only takeover,serving,standby`");
     assert!(!told(|_, b| change_of_witnesses(b, "2")).contains("without a majority"));
 }
@@ -88,8 +76,7 @@ fn every_contradiction_is_named() {
 #[test]
 fn of_two_primaries_one_steps_down_first() {
     let fix = |vip: bool| {
-        let (active, standby) = pair();
-        let findings = judge(&[("m1".into(), Ok(active)), ("m2".into(), Ok(HaReport { role: "Primary".into(), vip, ..standby }))]);
+        let findings = judge(&layers(|_, b| (b.role, b.vip) = ("Primary".into(), vip)));
         findings.into_iter().find(|f| f.id == Some("drbd-two-primaries")).unwrap().fix
     };
     assert_eq!([fix(false), fix(true)], [1, 2].map(crate::health::rules::pair::step_down));
@@ -99,9 +86,7 @@ fn of_two_primaries_one_steps_down_first() {
 #[test]
 fn the_second_of_two_masters_stays_paused() {
     let advice = |why: &str| {
-        let (active, mut standby) = pair();
-        standby.hold = Some(Pause { left: 90, why: why.into(), by: "root@m2".into() });
-        let findings = judge(&[("m1".into(), Ok(active)), ("m2".into(), Ok(standby))]);
+        let findings = judge(&layers(|_, b| b.hold = Some(Pause { left: 90, why: why.into(), by: "root@m2".into() })));
         findings.into_iter().map(|f| f.fix).collect::<Vec<_>>().join("; ")
     };
     assert!(advice("new switch").contains("`mfsctl ha release`"));
@@ -109,7 +94,9 @@ fn the_second_of_two_masters_stays_paused() {
 }
 
 #[test]
-fn a_change_under_way_is_no_fault() {
+fn a_healthy_pair_a_verification_and_a_change_under_way_are_no_faults() {
+    assert_eq!(told(|_, _| ()), "");
+    assert_eq!(told(|a, b| (a.connection, b.connection) = ("VerifyS".into(), "VerifyT".into())), "");
     let text = told(|a, _| (a.busy, a.mounted, a.listening) = (true, false, false));
     assert_eq!(text, "notice m1: a promotion or demotion is in progress\n");
     let text = told(|a, _| (a.healthy, a.why, a.wish) = (Some(false), "planned switchover to m2 (mfsctl)".into(), "fault".into()));
@@ -118,13 +105,9 @@ fn a_change_under_way_is_no_fault() {
 
 #[test]
 fn what_a_release_sets_off() {
-    let (mut active, mut standby) = pair();
-    assert!(after_release(&[("m1".into(), Ok(active.clone())), ("m2".into(), Ok(standby.clone()))]).is_empty());
-    (active.wish, standby.wish) = ("undecided".into(), "master".into());
-    let words = after_release(&[("m1".into(), Ok(active)), ("m2".into(), Ok(standby))]);
+    assert!(after_release(&layers(|_, _| ())).is_empty());
+    let words = after_release(&layers(|a, b| (a.wish, b.wish) = ("undecided".into(), "master".into())));
     assert!(words[0].contains("keepalived was restarted") && words[1].contains("m2 becomes active"), "{words:?}");
-    let (mut active, standby) = pair();
-    active.disk = "Diskless".into();
-    let words = after_release(&[("m1".into(), Ok(active)), ("m2".into(), Ok(standby))]);
+    let words = after_release(&layers(|a, _| a.disk = "Diskless".into()));
     assert!(words.len() == 1 && words[0].contains("m1 stops mfsmaster and releases the volume: it has no disk"), "{words:?}");
 }

@@ -168,21 +168,25 @@ mod tests {
         }
     }
 
+    /// The session of a client's mount of a folder.
+    fn mount(last: u8, id: u32, path: &str, folder: &str) -> Session {
+        Session { mount_point: path.into(), folder: folder.into(), ..session(Ipv4Addr::new(172, 16, 0, last), id) }
+    }
+
+    /// The cluster where the master tells of these sessions and of no export, and its mounts.
+    fn seen(world: &World, sessions: Vec<Session>) -> (ClusterReport, Vec<Row>) {
+        let report = heard(world, Some(MasterReport { sessions, exports: Some(Vec::new()), ..master_report() }));
+        let rows = clients::rows(&world.cluster, &report, &world.state);
+        (report, rows)
+    }
+
     #[test]
     fn whom_a_password_would_cut_off() {
         let mut world = World::new();
         world.cluster.tenants.push(tenant());
-        let mut report = master_report();
-        let of = |last, id, path: &str, folder: &str| crate::protocol::Session {
-            mount_point: path.into(),
-            folder: folder.into(),
-            ..session(Ipv4Addr::new(172, 16, 0, last), id)
-        };
-        report.exports = Some(Vec::new());
-        report.sessions =
-            vec![of(12, 1, "/mnt/t", "/t"), of(13, 2, "/mnt/x", "/t/sub"), of(11, 3, "/mnt/mfs", "/"), of(13, 4, "/y", "/tt")];
-        let report = heard(&world, Some(report));
-        let rows = clients::rows(&world.cluster, &report, &world.state);
+        let sessions =
+            vec![mount(12, 1, "/mnt/t", "/t"), mount(13, 2, "/mnt/x", "/t/sub"), mount(11, 3, "/mnt/mfs", "/"), mount(13, 4, "/y", "/tt")];
+        let (report, rows) = seen(&world, sessions);
         assert_eq!(users(&tenant(), &rows, true), ["node7: /mnt/t", "node8: /mnt/x"]);
         assert_eq!(users(&tenant(), &rows, false), ["node8: /mnt/x"]);
         let standing = &standings(&world.cluster, &report, &world.state, &rows)[0];
@@ -193,11 +197,7 @@ mod tests {
     #[test]
     fn a_new_tenant_cuts_nobody_off_whose_export_stays() {
         let mut world = World::new();
-        let mut report = master_report();
-        let at = Ipv4Addr::new(172, 16, 0, 13);
-        report.sessions = vec![Session { mount_point: "/mnt/x".into(), folder: "/t".into(), ..session(at, 1) }];
-        let report = heard(&world, Some(report));
-        let rows = clients::rows(&world.cluster, &report, &world.state);
+        let (_, rows) = seen(&world, vec![mount(13, 1, "/mnt/x", "/t")]);
         let own = Export { network: "*".into(), path: "/t".into(), options: vec!["rw".into()], password: Some(Secret::new("new")) };
         world.cluster.exports.push(own.clone());
         let general = "172.16.0.0/24 / rw,alldirs,maproot=0,password=export-password\n";
@@ -222,14 +222,7 @@ mod tests {
         let own = Export { network: "172.16.0.12".into(), path: "/t".into(), options: vec!["rw".into()], password: None };
         world.cluster.exports.push(own);
         world.cluster.tenants.push(tenant());
-        let of = |last: u8, path: &str| Session {
-            mount_point: path.into(),
-            folder: "/t".into(),
-            ..session(Ipv4Addr::new(172, 16, 0, last), last.into())
-        };
-        let sessions = vec![of(12, "/mnt/t"), of(12, "/mnt/x"), of(13, "/mnt/x")];
-        let report = heard(&world, Some(MasterReport { sessions, ..master_report() }));
-        let rows = clients::rows(&world.cluster, &report, &world.state);
+        let (_, rows) = seen(&world, vec![mount(12, 12, "/mnt/t", "/t"), mount(12, 12, "/mnt/x", "/t"), mount(13, 13, "/mnt/x", "/t")]);
         let general = "172.16.0.0/24 / rw,alldirs,maproot=0,password=export-password\n";
         world.file("node1", EXPORTS_CFG, &format!("{general}172.16.0.12 /t rw\n"), 0o640);
         let rest = world.cluster.without(&tenant(), true);
@@ -242,11 +235,7 @@ mod tests {
         let mut world = World::new();
         world.cluster.tenants.push(tenant());
         world.mounted("node7", "mfs#mfsmaster:9421", "/mnt/t", "fuse");
-        let of = |id, folder: &str| Session {
-            mount_point: "/mnt/t".into(),
-            folder: folder.into(),
-            ..session(Ipv4Addr::new(172, 16, 0, 12), id)
-        };
+        let of = |id, folder: &str| mount(12, id, "/mnt/t", folder);
         let told = |world: &World, sessions: &[Session]| {
             renamed(&world.cluster, &world.state, sessions).map(|(tenant, node, there)| format!("{} {} {there}", tenant.name, node.name))
         };
@@ -308,8 +297,7 @@ mod tests {
     fn what_could_not_be_asked_is_not_known_and_not_ill() {
         let mut world = World::new();
         world.cluster.tenants.push(tenant());
-        let node = world.cluster.nodes.iter_mut().find(|n| n.name == "node7").unwrap();
-        node.mounts[0].path = "/mnt/t".into();
+        world.node("node7").mounts[0].path = "/mnt/t".into();
         world.state.insert("node7".into(), Err("no route".into()));
         let report = heard(&world, None);
         let rows = clients::rows(&world.cluster, &report, &world.state);

@@ -8,6 +8,7 @@ use super::{AgentView, ClusterReport, CopyView, MasterAnswer, NodeView};
 use crate::fact::file::{FileFact, Meta};
 use crate::fact::firewall::{Firewall, Keeper};
 use crate::fact::ha_report::{self, HaReport, Space, SpaceState, Tried};
+use crate::fact::moosefs::Header;
 use crate::fact::unit::Unit;
 use crate::fact::{HostFacts, drbd_status};
 use crate::inventory::model::Role;
@@ -19,16 +20,17 @@ pub fn drbd(words: &str) -> drbd_status::DrbdResource {
     drbd_status::parse(&format!("version: 8.4.11\n 0: {words}\n    oos:0\n"), "").unwrap().resources.remove(0)
 }
 
+/// The header of a file system's saved metadata.
+pub fn saved(id: u64) -> Header {
+    Header::Saved { format: "MFSM 2.0".to_owned(), version: 1, id }
+}
+
 /// A master's view in good health.
 fn master(view: NodeView, active: bool) -> NodeView {
-    let words = if active {
-        "cs:Connected ro:Primary/Secondary ds:UpToDate/UpToDate C r-----"
-    } else {
-        "cs:Connected ro:Secondary/Primary ds:UpToDate/UpToDate C r-----"
-    };
+    let roles = if active { "Primary/Secondary" } else { "Secondary/Primary" };
     NodeView {
         vip_present: Some(active),
-        drbd: Some(drbd(words)),
+        drbd: Some(drbd(&format!("cs:Connected ro:{roles} ds:UpToDate/UpToDate C r-----"))),
         volume_mounted: Some(active),
         master_running: Some(active),
         master_enabled: Some(false),
@@ -267,6 +269,16 @@ impl ClusterReport {
     pub fn shut_out_clients(&mut self, name: &str) {
         let now = ["9419:9420/tcp ALLOW Anywhere", "Anywhere ALLOW 172.16.0.41", "Anywhere ALLOW 172.16.0.42"].map(str::to_owned).into();
         self.facts_mut(name).firewall = Firewall { keeper: Keeper::Ufw, now, kept: Vec::new() };
+    }
+
+    /// Has DRBD on a master in this state: see [`drbd`].
+    pub fn drbd_is(&mut self, name: &str, words: &str) {
+        self.node_mut(name).drbd = Some(drbd(words));
+    }
+
+    /// What a master's agent says, to change.
+    pub fn agent_mut(&mut self, name: &str) -> &mut AgentView {
+        self.node_mut(name).agent.as_mut().unwrap()
     }
 
     /// The master's answer to change.

@@ -1,17 +1,23 @@
 use std::net::Ipv4Addr;
 
 use super::local::Local;
-use super::testing::{chunkserver, disk, drbd, healthy};
+use super::testing::{chunkserver, disk, drbd, healthy, saved};
 use super::*;
 use crate::fact::drbd::Backing;
 use crate::fact::ha_report::{Lack, Pause, Space, SpaceState};
 use crate::fact::identity::Identity;
-use crate::fact::moosefs::{self, Header};
+use crate::fact::moosefs;
 use crate::fact::mount::Mounted;
 use crate::inventory::layout::alerts::PATH_UNIT;
 use crate::inventory::layout::moosefs::{CHUNKSERVER_CFG, EXPORTS_CFG, HDD_CFG, MASTER_CFG, RESTORE_UNDER_WAY};
 use crate::inventory::layout::takeover::{HA_CONF, WITNESS_SOCKET};
 use crate::protocol::{ChunkLoop, Chunkserver, Disk, DiskError, Load, Maintenance, MasterReport, Reads, Version};
+
+/// States of DRBD that several cases have.
+const ALONE: &str = "cs:StandAlone ro:Primary/Unknown ds:UpToDate/DUnknown   r-----";
+const ALONE_STANDBY: &str = "cs:StandAlone ro:Secondary/Unknown ds:UpToDate/DUnknown   r-----";
+const DISKLESS: &str = "cs:Connected ro:Primary/Secondary ds:Diskless/UpToDate C r-----";
+const RESTING: &str = "cs:Connected ro:Secondary/Secondary ds:UpToDate/UpToDate C r-----";
 
 /// What is not ok, one line each: severity, subject, rule.
 fn faults(report: &ClusterReport) -> Vec<String> {
@@ -27,37 +33,16 @@ fn the_reference_cluster_is_healthy_by_every_rule() {
     for (rule, _) in RULES.iter().filter(|(rule, _)| *rule != "chunkserver-maintenance") {
         assert!(findings.iter().any(|f| f.rule == *rule), "{rule} says nothing");
     }
+    assert!(RULES.iter().all(|(rule, _)| RULES.iter().filter(|(other, _)| other == rule).count() == 1), "a name stands twice");
 }
 
-#[test]
-fn every_fault_tells_what_to_do() {
-    let mut all = Vec::new();
-    for (_, _, report) in cases() {
-        all.extend(judge(&report));
-    }
-    for f in all {
-        assert_eq!(f.fix.is_empty(), f.severity == Severity::Ok, "{f:?}");
-        assert!(!["NODE", "UNIT", "FILE", "PACKAGE"].iter().any(|word| f.fix.contains(word)), "the rule knows it: {f:?}");
-        assert!(!f.message.is_empty() && !f.wanted.is_empty(), "{f:?}");
-        let entry = f.id.map(|id| catalogue::find(id).unwrap());
-        assert!(entry.map_or(f.severity == Severity::Ok, |e| f.severity > Severity::Ok && f.severity <= e.severity), "{f:?}");
-    }
-}
-
+/// A fault, what the rules must say of it, and the cluster that has it.
 type Case = (&'static str, Vec<&'static str>, ClusterReport);
 
 fn case<R>(name: &'static str, expected: &[&'static str], change: impl FnOnce(&mut ClusterReport) -> R) -> Case {
     let mut report = healthy();
     change(&mut report);
     (name, expected.to_vec(), report)
-}
-
-/// Faults, and what the rules must say of them.
-fn cases() -> Vec<Case> {
-    let mut cases = pair_cases();
-    cases.extend(moosefs_cases());
-    cases.extend(local_cases());
-    cases
 }
 
 fn pair_cases() -> Vec<Case> {
@@ -69,7 +54,7 @@ fn pair_cases() -> Vec<Case> {
             |r| {
                 r.lose("node2");
                 r.master_report_mut().metaloggers.remove(1);
-                r.node_mut("node1").drbd = Some(drbd("cs:WFConnection ro:Primary/Unknown ds:UpToDate/DUnknown C r-----"));
+                r.drbd_is("node1", "cs:WFConnection ro:Primary/Unknown ds:UpToDate/DUnknown C r-----");
             },
         ),
         case(
@@ -103,11 +88,7 @@ fn pair_cases() -> Vec<Case> {
                 "critical node2 volume-mounted",
                 "critical node2 master-running",
             ],
-            |r| {
-                for node in ["node1", "node2"] {
-                    r.node_mut(node).drbd = Some(drbd("cs:StandAlone ro:Primary/Unknown ds:UpToDate/DUnknown   r-----"));
-                }
-            },
+            |r| both(r, ALONE),
         ),
         case(
             "neither is primary",
@@ -117,19 +98,13 @@ fn pair_cases() -> Vec<Case> {
                 "critical node1 vip-on-primary",
                 "critical node1 master-running",
             ],
-            |r| {
-                for node in ["node1", "node2"] {
-                    r.node_mut(node).drbd = Some(drbd("cs:Connected ro:Secondary/Secondary ds:UpToDate/UpToDate C r-----"));
-                }
-            },
+            |r| both(r, RESTING),
         ),
         case("a resync runs", &["warning node1 drbd-connection", "warning node2 drbd-connection", "warning node2 drbd-disk"], |r| {
-            r.node_mut("node1").drbd = Some(drbd("cs:SyncSource ro:Primary/Secondary ds:UpToDate/Inconsistent C r-----"));
-            r.node_mut("node2").drbd = Some(drbd("cs:SyncTarget ro:Secondary/Primary ds:Inconsistent/UpToDate C r-----"));
+            r.drbd_is("node1", "cs:SyncSource ro:Primary/Secondary ds:UpToDate/Inconsistent C r-----");
+            r.drbd_is("node2", "cs:SyncTarget ro:Secondary/Primary ds:Inconsistent/UpToDate C r-----");
         }),
-        case("the active lost its disk", &["critical node1 drbd-disk"], |r| {
-            r.node_mut("node1").drbd = Some(drbd("cs:Connected ro:Primary/Secondary ds:Diskless/UpToDate C r-----"));
-        }),
+        case("the active lost its disk", &["critical node1 drbd-disk"], |r| r.drbd_is("node1", DISKLESS)),
         case("verification found a difference", &["warning node1 drbd-disk"], |r| {
             r.node_mut("node1").drbd.as_mut().unwrap().out_of_sync_kib = 8;
         }),
@@ -142,7 +117,7 @@ fn pair_cases() -> Vec<Case> {
         // What else would be advised ends the service: to demote the node, or to unmount the volume.
         case("DRBD does not answer on the active master", &["warning node1 drbd-connection"], |r| r.node_mut("node1").drbd = None),
         case("frozen", &["critical node1 drbd-io"], |r| {
-            r.node_mut("node1").drbd = Some(drbd("cs:Connected ro:Primary/Secondary ds:UpToDate/UpToDate C s-----"));
+            r.drbd_is("node1", "cs:Connected ro:Primary/Secondary ds:UpToDate/UpToDate C s-----")
         }),
         case("no quorum", &["critical node1 drbd-io"], |r| r.node_mut("node1").drbd.as_mut().unwrap().quorum = Some(false)),
         case("something is mounted on the standby", &["critical node2 volume-mounted"], |r| {
@@ -151,10 +126,9 @@ fn pair_cases() -> Vec<Case> {
         case("the volume is not mounted", &["critical node1 volume-mounted"], |r| r.node_mut("node1").volume_mounted = Some(false)),
         case("a master runs on the standby", &["critical node2 master-running"], |r| r.node_mut("node2").master_running = Some(true)),
         case("the master starts at boot", &["warning node2 master-at-boot"], |r| r.node_mut("node2").master_enabled = Some(true)),
-        case("an agent's fault", &["warning node2 takeover-agent"], |r| r.node_mut("node2").agent.as_mut().unwrap().healthy = false),
+        case("an agent's fault", &["warning node2 takeover-agent"], |r| r.agent_mut("node2").healthy = false),
         case("a planned switchover has begun", &["notice node1 takeover-agent"], |r| {
-            let agent = r.node_mut("node1").agent.as_mut().unwrap();
-            (agent.healthy, agent.note) = (false, "NOT healthy: planned switchover to node2 (mfsctl), requested role fault".to_owned());
+            says(r.agent_mut("node1"), "NOT healthy: planned switchover to node2 (mfsctl), requested role fault")
         }),
         case("a volume nearly full", &["warning node1 volume-space"], |r| space_is(r, SpaceState::Low)),
         case("a full volume", &["critical node1 volume-space"], |r| space_is(r, SpaceState::Full)),
@@ -163,14 +137,35 @@ fn pair_cases() -> Vec<Case> {
     ]
 }
 
+/// Has DRBD in the same state on both masters.
+fn both(report: &mut ClusterReport, words: &str) {
+    ["node1", "node2"].iter().for_each(|node| report.drbd_is(node, words));
+}
+
+/// Has an agent say this of its master.
+fn says(agent: &mut AgentView, note: &str) {
+    (agent.healthy, agent.note) = (note.starts_with("healthy"), note.to_owned());
+}
+
+/// Has a package installed on a node.
+fn has(report: &mut ClusterReport, node: &str, package: &str, version: &str) {
+    own(report, node).installed.insert(format!("moosefs-{package}"), version.to_owned());
+}
+
+/// Packages of the active master and of the standby.
+fn masters_have(report: &mut ClusterReport, active: &str, standby: &str) {
+    has(report, "node1", "master", active);
+    has(report, "node2", "master", standby);
+}
+
 fn space_is(report: &mut ClusterReport, state: SpaceState) {
     let space = Space { state, free_mib: 12, total_mib: 505, reserve_mib: 0, needed_mib: None };
-    report.node_mut("node1").agent.as_mut().unwrap().space = Some(space);
+    report.agent_mut("node1").space = Some(space);
 }
 
 fn next_metadata_finds_no_room(report: &mut ClusterReport) {
     space_is(report, SpaceState::Low);
-    report.node_mut("node1").agent.as_mut().unwrap().space.as_mut().unwrap().needed_mib = Some(20);
+    report.agent_mut("node1").space.as_mut().unwrap().needed_mib = Some(20);
 }
 
 fn own<'a>(report: &'a mut ClusterReport, node: &str) -> &'a mut Local {
@@ -223,7 +218,6 @@ fn local_cases() -> Vec<Case> {
         case("firewalls with rules made by hand", &[], |r| ["node1", "node2"].map(|node| r.shut_out_clients(node))),
         case("a standby too small", &["warning node2 settings"], |r| r.facts_mut("node2").system.memory = 100 << 20),
         case("a standby's metalogger of another cluster", &["warning node2 settings"], |r| {
-            let saved = |id| Header::Saved { format: "MFSM 2.0".into(), version: 1, id };
             let volume = Mounted { source: "/dev/drbd0".into(), target: "/data/drbd".into(), fs: "xfs".into(), options: Vec::new() };
             r.facts_mut("node1").mounts.mounted.push(volume);
             r.facts_mut("node1").moosefs.data.headers.insert("metadata.mfs.back".into(), saved(7));
@@ -281,19 +275,13 @@ fn local_cases() -> Vec<Case> {
         case("scripts of a newer mfsctl", &["warning node3 scripts"], |r| {
             own(r, "node3").newer_scripts = words(&["/usr/local/sbin/mfs-witness"]);
         }),
-        case("masters of two versions", &["warning cluster packages"], |r| {
-            own(r, "node1").installed.insert("moosefs-master".to_owned(), "3.0.117-1".to_owned());
-            own(r, "node2").installed.insert("moosefs-master".to_owned(), "3.0.116-1".to_owned());
-        }),
+        case("masters of two versions", &["warning cluster packages"], |r| masters_have(r, "3.0.117-1", "3.0.116-1")),
         case("the same version as two systems have it", &[], |r| {
-            own(r, "node1").installed.insert("moosefs-master".to_owned(), "3.0.117-1".to_owned());
-            own(r, "node2").installed.insert("moosefs-master".to_owned(), "3.0.117-1build2".to_owned());
+            masters_have(r, "3.0.117-1", "3.0.117-1build2");
             own(r, "node2").drbd_version = Some("8.4.11-1".to_owned());
         }),
         case("two modules", &["warning cluster packages"], |r| own(r, "node2").drbd_version = Some("9.2.16".to_owned())),
-        case("an old process", &["warning node3 packages"], |r| {
-            own(r, "node3").installed.insert("moosefs-chunkserver".to_owned(), "3.0.118-1".to_owned());
-        }),
+        case("an old process", &["warning node3 packages"], |r| has(r, "node3", "chunkserver", "3.0.118-1")),
     ]
 }
 
@@ -330,10 +318,11 @@ fn disk_of<'a>(report: &'a mut ClusterReport, node: &str) -> &'a mut Disk {
     &mut report.node_mut(node).disks.as_mut().unwrap()[0]
 }
 
+type Harm = fn(&mut ClusterReport);
+
 /// What to do depends on what else is so: an id, what its fix says, and what it does not say.
 #[test]
 fn advice_fits_the_circumstances() {
-    type Harm = fn(&mut ClusterReport);
     fn under_goal(report: &mut ClusterReport) -> &mut MasterReport {
         let told = report.master_report_mut();
         told.chunks.all.undergoal = 9;
@@ -358,25 +347,22 @@ fn advice_fits_the_circumstances() {
     fn alone(report: &mut ClusterReport) -> &mut AgentView {
         report.lose("node1");
         report.master = MasterAnswer::Silent { reason: "no route to host".to_owned() };
-        report.node_mut("node2").agent.as_mut().unwrap()
+        report.agent_mut("node2")
     }
     /// The active master was restarted while the takeover is paused.
     fn nobody_active(report: &mut ClusterReport) {
         let node = report.node_mut("node1");
         (node.vip_present, node.volume_mounted, node.master_running) = (Some(false), Some(false), Some(false));
-        for node in ["node1", "node2"] {
-            report.node_mut(node).drbd = Some(drbd("cs:Connected ro:Secondary/Secondary ds:UpToDate/UpToDate C r-----"));
-        }
-        report.node_mut("node2").agent.as_mut().unwrap().hold = paused("new switch");
+        both(report, RESTING);
+        report.agent_mut("node2").hold = paused("new switch");
     }
     /// The master that served alone lost its disk, and the other one has older data.
     fn without_newest(report: &mut ClusterReport) {
         let node = report.node_mut("node1");
         node.drbd = Some(drbd("cs:Connected ro:Secondary/Secondary ds:Diskless/UpToDate C r-----"));
         node.agent.as_mut().unwrap().note = "NOT healthy: the disk is Diskless, requested role fault, holds the votes".to_owned();
-        let agent = report.node_mut("node2").agent.as_mut().unwrap();
         let note = "NOT healthy: fault: promotion failed: the witnesses name node1, which has no disk now: the data here may be older";
-        (agent.healthy, agent.note) = (false, note.to_owned());
+        says(report.agent_mut("node2"), note);
     }
     /// It booted without that disk.
     fn booted_without_newest(report: &mut ClusterReport) {
@@ -384,19 +370,11 @@ fn advice_fits_the_circumstances() {
         (node.drbd, node.volume_mounted, node.master_running) = (Some(drbd("cs:Unconfigured")), Some(false), Some(false));
         report.facts_mut("node1").takeover.newest = true;
     }
-    /// Packages of the active master and of the standby.
-    fn masters_have(report: &mut ClusterReport, active: &str, standby: &str) {
-        for (node, version) in [("node1", active), ("node2", standby)] {
-            own(report, node).installed.insert("moosefs-master".to_owned(), version.to_owned());
-        }
-    }
     fn paused(why: &str) -> Option<Pause> {
         Some(Pause { left: 3000, why: why.to_owned(), by: "ann@desk".to_owned() })
     }
     let cases: &[(&str, &str, &str, Harm)] = &[
-        ("master-silent", "`mfsctl failover --force --dry-run`", "release", |r| {
-            alone(r);
-        }),
+        ("master-silent", "`mfsctl failover --force --dry-run`", "release", |r| _ = alone(r)),
         ("master-silent", "paused on node2, so nobody takes over: `mfsctl ha release`", "--force", |r| {
             alone(r).hold = paused("new switch")
         }),
@@ -404,18 +382,15 @@ fn advice_fits_the_circumstances() {
         ("drbd-no-primary", "paused on node2, so nobody takes over: `mfsctl ha release`", "logs", nobody_active),
         ("master-silent", "run `mfsctl restore-meta` again", "release", |r| alone(r).hold = paused("restore-meta")),
         ("master-silent", "bring node1 back, or see what `mfsctl failover --force", "resolve", |r| alone(r).hold = paused("two-masters")),
-        ("master-silent", "run `mfsctl start node2`", "--force", |r| {
-            let agent = alone(r);
-            (agent.healthy, agent.note) = (false, "NOT healthy: stopped on purpose since 2026".to_owned());
-        }),
+        ("master-silent", "run `mfsctl start node2`", "--force", |r| says(alone(r), "NOT healthy: stopped on purpose since 2026")),
         ("drbd-no-primary", "run `mfsctl start node2`", "logs", |r| {
             nobody_active(r);
-            let agent = r.node_mut("node2").agent.as_mut().unwrap();
+            let agent = r.agent_mut("node2");
             (agent.healthy, agent.hold, agent.note) = (false, None, "NOT healthy: stopped on purpose since 2026".to_owned());
         }),
         ("master-silent", "it loads the metadata", "release", |r| {
             r.master = MasterAnswer::Silent { reason: "refused".to_owned() };
-            r.node_mut("node1").agent.as_mut().unwrap().hold = paused("new switch");
+            r.agent_mut("node1").hold = paused("new switch");
         }),
         ("drbd-secret-differs", "--only drbd`", "new ones", |r| own(r, "node2").drbd_secret_matches = Some(false)),
         // The advice would bring old secrets back.
@@ -425,23 +400,18 @@ fn advice_fits_the_circumstances() {
         // The standby's system may have brought it another line than the inventory's, in which an upgrade without a version stays.
         ("master-packages-differ", "`mfsctl upgrade masters --to 4.57.6`", "3.0", |r| masters_have(r, "3.0.117-1", "4.57.6-1")),
         ("agent-unfit", "protocol 112", "NODE", |r| {
-            let agent = r.node_mut("node2").agent.as_mut().unwrap();
-            (agent.healthy, agent.note) = (false, "NOT healthy: fault: promotion failed: the peer stays primary".to_owned());
+            says(r.agent_mut("node2"), "NOT healthy: fault: promotion failed: the peer stays primary")
         }),
         ("agent-unfit", "`mfsctl restore-meta --list`", "the reason", without_newest),
         // Its disk failed while the other one's went on, and that master is off.
         ("master-silent", "bring back the other master with its disk", "by itself", |r| {
-            let agent = alone(r);
-            (agent.healthy, agent.note) = (false, "NOT healthy: the disk of node1 has newer data than this one".to_owned());
+            says(alone(r), "NOT healthy: the disk of node1 has newer data than this one")
         }),
-        ("drbd-diskless", "even if the other master cannot take over", "is ready", |r| {
-            r.node_mut("node1").drbd = Some(drbd("cs:Connected ro:Primary/Secondary ds:Diskless/UpToDate C r-----"));
-        }),
+        ("drbd-diskless", "even if the other master cannot take over", "is ready", |r| r.drbd_is("node1", DISKLESS)),
         // What is newest would be overwritten by the older data, also while the other master is about to be refused again.
         ("drbd-diskless", "`mfsctl restore-meta --list`", "provision", |r| {
             without_newest(r);
-            let agent = r.node_mut("node2").agent.as_mut().unwrap();
-            (agent.healthy, agent.note) = (true, "healthy".to_owned());
+            says(r.agent_mut("node2"), "healthy");
         }),
         ("drbd-unconfigured", "`mfsctl restore-meta --list`", "provision", booted_without_newest),
         ("drbd-diskless", "`mfsctl restore-meta --list`", "provision", booted_without_newest),
@@ -475,23 +445,20 @@ fn advice_fits_the_circumstances() {
         // The metadata were restored on the other one. Until both are in sync the votes of before are noted here.
         ("drbd-diskless", "`mfsctl provision --limit node1 --only storage,drbd`", "restore-meta", |r| {
             without_newest(r);
-            let agent = r.node_mut("node2").agent.as_mut().unwrap();
-            (agent.healthy, agent.note) = (true, "healthy, requested role master, holds the votes".to_owned());
+            says(r.agent_mut("node2"), "healthy, requested role master, holds the votes");
         }),
         ("agent-unfit", "`mfsctl provision --only witnesses`", "the reason", |r| {
-            let agent = alone(r);
-            (agent.healthy, agent.note) =
-                (false, "NOT healthy: neither the peer nor a majority of the witnesses can be reached".to_owned());
+            says(alone(r), "NOT healthy: neither the peer nor a majority of the witnesses can be reached")
         }),
         ("standby-unready", "`mfsctl provision --only witnesses`", "fix that", |r| {
             let why = "1 of 3 witnesses answer, no majority: without its peer it could not continue".to_owned();
-            r.node_mut("node2").agent.as_mut().unwrap().lacks = vec![Lack { kind: "votes".to_owned(), why }];
+            r.agent_mut("node2").lacks = vec![Lack { kind: "votes".to_owned(), why }];
         }),
         ("volume-full", "`mfsctl grow --size all`", "in sync", |r| space_is(r, SpaceState::Full)),
         ("volume-full", "do not stop or kill mfsmaster", "in sync", next_metadata_finds_no_room),
         ("volume-full", "delete old directories", "`mfsctl grow", |r| {
             space_is(r, SpaceState::Full);
-            r.node_mut("node1").drbd = Some(drbd("cs:WFConnection ro:Primary/Unknown ds:UpToDate/DUnknown C r-----"));
+            r.drbd_is("node1", "cs:WFConnection ro:Primary/Unknown ds:UpToDate/DUnknown C r-----");
         }),
         ("disk-damaged", "replace the disk", "does not start", |r| disk_of(r, "node3").damaged = true),
         ("disk-damaged", "does not start", "its size", |r| {
@@ -517,17 +484,15 @@ fn advice_fits_the_circumstances() {
         ("old-process", "`mfsctl upgrade masters --to 4.57.6`", "failover", |r| masters_have(r, "4.57.6-1", "4.57.6-1")),
         // Nothing keeps a takeover from doing the same.
         ("old-process", "after a crash 4.57.6 starts without that backup", "failover", |r| masters_have(r, "4.57.6-1", "4.57.6-1")),
-        ("old-process", "`mfsctl upgrade all --to 3.0.118`", "restart", |r| {
-            own(r, "node3").installed.insert("moosefs-chunkserver".to_owned(), "3.0.118-1".to_owned());
-        }),
+        ("old-process", "`mfsctl upgrade all --to 3.0.118`", "restart", |r| has(r, "node3", "chunkserver", "3.0.118-1")),
         ("old-process", "`mfsctl upgrade chunkservers --to 4.57.6`", "first", |r| {
             r.master_report_mut().version = Version::new(4, 57, 6);
-            own(r, "node3").installed.insert("moosefs-chunkserver".to_owned(), "4.57.6-1".to_owned());
+            has(r, "node3", "chunkserver", "4.57.6-1");
         }),
         ("old-process", "not while chunks are endangered", "NODE", |r| {
             r.master_report_mut().version = Version::new(3, 0, 118);
             r.master_report_mut().chunks.all.endangered = 4;
-            own(r, "node3").installed.insert("moosefs-chunkserver".to_owned(), "3.0.118-1".to_owned());
+            has(r, "node3", "chunkserver", "3.0.118-1");
         }),
         ("disk-busy", "`mfsctl node remove node3` finishes", "mfsctl disk", |r| disk_of(r, "node3").marked_for_removal = true),
         ("disk-busy", "`mfsctl disk remove node3 /mnt/mfs1` finishes", "mfsctl node", |r| {
@@ -547,7 +512,7 @@ fn advice_fits_the_circumstances() {
         ("volume-sizes-differ", "run `mfsctl grow --size 8GiB`", "docs", |r| own(r, "node2").volume_bytes = Some(4 << 30)),
         ("volume-sizes-differ", "see `mfsctl docs volumes differ`", "--size", |r| {
             own(r, "node2").volume_bytes = Some(4 << 30);
-            r.node_mut("node2").drbd = Some(drbd("cs:StandAlone ro:Secondary/Unknown ds:UpToDate/DUnknown   r-----"));
+            r.drbd_is("node2", ALONE_STANDBY);
         }),
         ("metalogger-away", "run `mfsctl restore-meta` again", "provision", |r| {
             r.master_report_mut().metaloggers.pop();
@@ -561,11 +526,11 @@ fn advice_fits_the_circumstances() {
         }),
         ("metalogger-behind", "run `mfsctl restore-meta` again", "systemctl", restores),
         ("takeover-hold", "run `mfsctl restore-meta` again", "ha release", |r| {
-            r.node_mut("node1").agent.as_mut().unwrap().hold = paused("restore-meta");
+            r.agent_mut("node1").hold = paused("restore-meta");
         }),
         // It would serve beside the other one again.
         ("takeover-hold", "`mfsctl split-brain resolve --keep MASTER`", "ha release", |r| {
-            r.node_mut("node2").agent.as_mut().unwrap().hold = paused("two-masters");
+            r.agent_mut("node2").hold = paused("two-masters");
         }),
         // `vip` was changed in the inventory, and nobody has provisioned yet, or somebody with another copy of it has.
         ("vip-nowhere", "172.16.0.46 is still in use: if `vip` was changed in the inventory, run `mfsctl provision`", "logs", moves),
@@ -625,11 +590,11 @@ fn advice_fits_the_circumstances() {
             under_goal(r).chunks.table[4][3] = 9
         }),
     ];
-    for (id, says, lacks, harm) in cases {
+    for (id, words, lacks, harm) in cases {
         let mut report = healthy();
         harm(&mut report);
         let fix = finding(&report, id).fix;
-        assert!(fix.contains(says) && !fix.contains(lacks), "{id}: {says:?}, not {lacks:?}: {fix}");
+        assert!(fix.contains(words) && !fix.contains(lacks), "{id}: {words:?}, not {lacks:?}: {fix}");
     }
 }
 
@@ -639,27 +604,36 @@ fn ids(report: &ClusterReport) -> Vec<&'static str> {
 }
 
 #[test]
-fn the_truth_table_of_address_role_and_master_has_a_name_for_each_contradiction() {
-    let told = |change: &dyn Fn(&mut ClusterReport)| {
+fn each_contradiction_and_each_reason_has_its_name() {
+    fn refused(report: &mut ClusterReport, log: &str) {
+        report.drbd_is("node1", ALONE);
+        report.node_mut("node1").drbd_log = Some(log.to_owned());
+    }
+    let cases: &[(&[&str], Harm)] = &[
+        (&["vip-nowhere", "master-without-vip"], |r| r.node_mut("node1").vip_present = Some(false)),
+        (&["vip-without-master", "master-not-running"], |r| r.node_mut("node1").master_running = Some(false)),
+        (&["vip-two", "vip-not-on-primary"], |r| r.node_mut("node2").vip_present = Some(true)),
+        (&["vip-not-on-primary", "master-without-vip"], |r| {
+            r.node_mut("node1").vip_present = Some(false);
+            r.node_mut("node2").vip_present = Some(true);
+        }),
+        (&["drbd-diskless"], |r| r.drbd_is("node1", DISKLESS)),
+        (&["drbd-standalone"], |r| r.drbd_is("node1", ALONE)),
+        (&["drbd-secret-differs"], |r| refused(r, "drbd mfs: Authentication of peer failed")),
+        (&["drbd-peer-too-small"], |r| refused(r, "block drbd0: The peer's disk size is too small!")),
+        (&["drbd-versions-refuse"], |r| {
+            refused(r, "drbd mfs node2: incompatible DRBD 9 dialects: I support 118-124, peer supports 86-117")
+        }),
+        (&["split-brain"], |r| refused(r, "block drbd0: Split-Brain detected but unresolved, dropping connection!")),
+        // Beside 8.4.11.
+        (&["drbd-versions-refuse"], |r| own(r, "node2").drbd_version = Some("9.1.7".to_owned())),
+        (&["drbd-versions-differ"], |r| own(r, "node2").drbd_version = Some("9.3.3".to_owned())),
+    ];
+    for (wanted, harm) in cases {
         let mut report = healthy();
-        change(&mut report);
-        ids(&report)
-    };
-    let without_vip = told(&|r| r.node_mut("node1").vip_present = Some(false));
-    assert!(without_vip.contains(&"vip-nowhere") && without_vip.contains(&"master-without-vip"), "{without_vip:?}");
-    let without_master = told(&|r| r.node_mut("node1").master_running = Some(false));
-    assert!(without_master.contains(&"vip-without-master") && without_master.contains(&"master-not-running"), "{without_master:?}");
-    let two = told(&|r| r.node_mut("node2").vip_present = Some(true));
-    assert!(two.contains(&"vip-two") && two.contains(&"vip-not-on-primary"), "{two:?}");
-    let moved = told(&|r| {
-        r.node_mut("node1").vip_present = Some(false);
-        r.node_mut("node2").vip_present = Some(true);
-    });
-    assert!(moved.contains(&"vip-not-on-primary") && moved.contains(&"master-without-vip"), "{moved:?}");
-    let diskless = told(&|r| {
-        r.node_mut("node1").drbd = Some(drbd("cs:Connected ro:Primary/Secondary ds:Diskless/UpToDate C r-----"));
-    });
-    assert!(diskless.contains(&"drbd-diskless"), "{diskless:?}");
+        harm(&mut report);
+        assert!(wanted.iter().all(|id| ids(&report).contains(id)), "{wanted:?}: {:?}", ids(&report));
+    }
 }
 
 /// Clients find the master at the other one.
@@ -688,9 +662,7 @@ fn a_chunkserver_that_was_removed_is_not_missed() {
 #[test]
 fn of_two_primaries_one_is_paused_before_it_steps_down() {
     let mut report = healthy();
-    for node in ["node1", "node2"] {
-        report.node_mut(node).drbd = Some(drbd("cs:StandAlone ro:Primary/Unknown ds:UpToDate/DUnknown   r-----"));
-    }
+    both(&mut report, ALONE);
     let one = finding(&report, "drbd-two-primaries").fix;
     assert!(one.contains("the one without") && one.find("mfs-ha hold").unwrap() < one.find("mfs-ha demote").unwrap(), "{one}");
     // `split-brain resolve` ends a pause with this reason.
@@ -702,41 +674,13 @@ fn of_two_primaries_one_is_paused_before_it_steps_down() {
     assert!(one.contains(&advised) && both.contains(&advised));
 }
 
-#[test]
-fn the_kernels_word_tells_why_nothing_is_connected() {
-    let alone = |log: &str| {
-        let mut report = healthy();
-        let node = report.node_mut("node1");
-        node.drbd = Some(drbd("cs:StandAlone ro:Primary/Unknown ds:UpToDate/DUnknown   r-----"));
-        node.drbd_log = (!log.is_empty()).then(|| log.to_owned());
-        ids(&report)
-    };
-    assert!(alone("").contains(&"drbd-standalone"));
-    assert!(alone("drbd mfs: Authentication of peer failed").contains(&"drbd-secret-differs"));
-    assert!(alone("block drbd0: The peer's disk size is too small!").contains(&"drbd-peer-too-small"));
-    assert!(
-        alone("drbd mfs node2: incompatible DRBD 9 dialects: I support 118-124, peer supports 86-117").contains(&"drbd-versions-refuse")
-    );
-    assert!(alone("block drbd0: Split-Brain detected but unresolved, dropping connection!").contains(&"split-brain"));
-}
-
 /// DRBD 9 leaves one side waiting after a split brain: no firewall is in the way.
 #[test]
 fn who_waits_for_a_master_that_refuses_is_sent_there() {
     let mut report = healthy();
-    report.node_mut("node1").drbd = Some(drbd("cs:StandAlone ro:Primary/Unknown ds:UpToDate/DUnknown   r-----"));
-    report.node_mut("node2").drbd = Some(drbd("cs:WFConnection ro:Secondary/Unknown ds:UpToDate/DUnknown C r-----"));
+    report.drbd_is("node1", ALONE);
+    report.drbd_is("node2", "cs:WFConnection ro:Secondary/Unknown ds:UpToDate/DUnknown C r-----");
     assert_eq!(finding(&report, "drbd-waiting").fix, "see the finding about node1");
-}
-
-#[test]
-fn modules_that_refuse_each_other_are_no_mere_difference() {
-    for (other, id) in [("9.1.7", "drbd-versions-refuse"), ("9.3.3", "drbd-versions-differ")] {
-        let mut report = healthy();
-        own(&mut report, "node1").drbd_version = Some("8.4.11".to_owned());
-        own(&mut report, "node2").drbd_version = Some(other.to_owned());
-        assert!(ids(&report).contains(&id), "{other}");
-    }
 }
 
 #[test]
@@ -773,7 +717,7 @@ fn a_master_that_cannot_send_alerts_is_told() {
 fn masters_with_other_addresses_are_to_be_told_them() {
     let mut report = healthy();
     for (node, last) in [("node1", 41), ("node2", 42)] {
-        report.node_mut(node).drbd = Some(drbd("cs:StandAlone ro:Secondary/Unknown ds:UpToDate/DUnknown   r-----"));
+        report.drbd_is(node, ALONE_STANDBY);
         report.file(node, HA_CONF, &format!("ADDRESS=10.9.0.{last}\n"));
     }
     let findings: Vec<Finding> = judge(&report).into_iter().filter(|f| f.rule == "drbd-connection").collect();
@@ -935,12 +879,19 @@ fn full_copy_is_old(report: &mut ClusterReport, hours: i64) {
 }
 
 #[test]
-fn faults_are_found_and_nothing_else() {
-    for (name, mut expected, report) in cases() {
+fn faults_are_found_and_nothing_else_and_each_tells_what_to_do() {
+    for (name, mut expected, report) in [pair_cases(), moosefs_cases(), local_cases()].into_iter().flatten() {
         let mut found = faults(&report);
         found.sort();
         expected.sort_unstable();
         assert_eq!(found, expected, "{name}");
+        for f in judge(&report) {
+            assert_eq!(f.fix.is_empty(), f.severity == Severity::Ok, "{f:?}");
+            assert!(!["NODE", "UNIT", "FILE", "PACKAGE"].iter().any(|word| f.fix.contains(word)), "the rule knows it: {f:?}");
+            assert!(!f.message.is_empty() && !f.wanted.is_empty(), "{f:?}");
+            let entry = f.id.map(|id| catalogue::find(id).unwrap());
+            assert!(entry.map_or(f.severity == Severity::Ok, |e| f.severity > Severity::Ok && f.severity <= e.severity), "{f:?}");
+        }
     }
 }
 
@@ -984,26 +935,16 @@ fn a_resync_is_told_with_its_progress() {
     assert!(finding.message.ends_with("; 282124 KiB differ"), "{}", finding.message);
 }
 
-/// `provision` refuses a mount point that is in use.
 #[test]
-fn what_is_mounted_on_a_standby_is_unmounted_first() {
-    let lack = |why: &str| Lack { kind: "volume".into(), why: why.into() };
-    assert!(rules::takeover::made_ready("m2", &[lack("tmpfs is mounted at /data/drbd")]).starts_with("run `mfs-ha demote` on m2"));
-    assert!(rules::takeover::made_ready("m2", &[lack("Diskless")]).starts_with("run `mfsctl provision --limit m2 --only drbd,filesystem`"));
-}
-
-#[test]
-fn a_standby_whose_disk_cannot_be_read_needs_another_one() {
-    let why = "no file system can be read on /dev/vgdrbr/mfs, the disk under DRBD".to_owned();
-    let fix = rules::takeover::made_ready("m2", &[Lack { kind: "volume".into(), why }]);
-    assert!(fix.starts_with("if `dmesg` on m2 shows errors of its disk, replace that") && !fix.contains("provision"), "{fix}");
-}
-
-/// As after a boot that renamed the interfaces of both. A standby may be the preferred master.
-#[test]
-fn a_keepalived_that_elects_nobody_reads_its_new_configuration_on_either_master() {
-    let lack = Lack { kind: "keepalived".into(), why: "keepalived would not elect this node".into() };
-    assert!(rules::takeover::made_ready("m1", &[lack]).contains(" --limit m1 --only election,serving,standby,takeover`"));
+fn a_standby_gets_what_it_lacks() {
+    let fix = |kind: &str, why: &str| rules::takeover::made_ready("m2", &[Lack { kind: kind.into(), why: why.into() }]);
+    // `provision` refuses a mount point that is in use.
+    assert!(fix("volume", "tmpfs is mounted at /data/drbd").starts_with("run `mfs-ha demote` on m2"));
+    assert!(fix("volume", "Diskless").starts_with("run `mfsctl provision --limit m2 --only drbd,filesystem`"));
+    let disk = fix("volume", "no file system can be read on /dev/vgdrbr/mfs, the disk under DRBD");
+    assert!(disk.starts_with("if `dmesg` on m2 shows errors of its disk, replace that") && !disk.contains("provision"), "{disk}");
+    // As after a boot that renamed the interfaces of both. A standby may be the preferred master.
+    assert!(fix("keepalived", "keepalived would not elect this node").contains(" --limit m2 --only election,serving,standby,takeover`"));
 }
 
 #[test]
@@ -1011,7 +952,7 @@ fn a_standby_that_looks_no_more_because_its_agent_was_stopped_is_told_so() {
     let mut report = healthy();
     own(&mut report, "node2").stopped_units = vec!["mfs-ha-agent.service".to_owned()];
     let look = Lack { kind: "look".into(), why: "it has not checked for 7 min whether it could take over".into() };
-    report.node_mut("node2").agent.as_mut().unwrap().lacks = vec![look];
+    report.agent_mut("node2").lacks = vec![look];
     let findings: Vec<Finding> = judge(&report).into_iter().filter(|f| f.rule == "takeover-agent" && f.id.is_some()).collect();
     assert_eq!(findings.iter().filter_map(|f| f.id).collect::<Vec<_>>(), ["takeover-unit-down", "standby-unready"]);
     assert!(findings.iter().all(|f| f.fix.contains("mfs-ha-agent") && !f.fix.contains("prove")), "{findings:?}");
@@ -1047,12 +988,4 @@ fn the_maintenance_of_a_chunkserver_that_the_inventory_does_not_have_can_be_ende
     let advised: Vec<Finding> = judge(&report).into_iter().filter(|f| f.fix.contains("-CM0/")).collect();
     assert_eq!(advised.iter().filter_map(|f| f.id).collect::<Vec<_>>(), ["chunks-undergoal", "chunkserver-maintenance"]);
     assert!(advised.iter().all(|f| f.fix.contains("`mfscli -H 172.16.0.47 -CM0/172.16.0.99/9422` on a master")), "{advised:?}");
-}
-
-#[test]
-fn names_of_rules_are_unique() {
-    let mut names: Vec<&str> = RULES.iter().map(|(name, _)| *name).collect();
-    names.sort_unstable();
-    names.dedup();
-    assert_eq!(names.len(), RULES.len());
 }

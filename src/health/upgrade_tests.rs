@@ -46,14 +46,24 @@ impl Fixture {
             let system = &mut world.facts(&node.name).system;
             (system.free_root, system.free_var) = (1 << 30, 1 << 30);
         }
-        let mut report = testing::healthy();
-        let sums = &mut report.master_report_mut().chunks;
-        (sums.all.missing, sums.all.endangered, sums.all.undergoal, sums.all.single_copy) = (0, 0, 0, 0);
-        Self { world, report, releases: all, version: "3.0.118-1".to_owned(), under_way: None, accept: false }
+        Self { world, report: testing::healthy(), releases: all, version: "3.0.118-1".to_owned(), under_way: None, accept: false }
     }
 
     fn of(&mut self, node: &str) -> &mut Releases {
         self.releases.get_mut(node).unwrap().as_mut().unwrap()
+    }
+
+    fn installs(&mut self, node: &str, package: &str, version: &str) {
+        self.of(node).installed.insert(format!("moosefs-{package}"), version.to_owned());
+    }
+
+    /// Has all packages of a node in this version.
+    fn has(&mut self, node: &str, version: &str) {
+        self.of(node).installed.values_mut().for_each(|own| *own = version.to_owned());
+    }
+
+    fn lose(&mut self, node: &str) {
+        self.releases.insert(node.to_owned(), Err("no route".into()));
     }
 
     fn closed(&self, part: Part) -> (Vec<&'static str>, String) {
@@ -86,31 +96,19 @@ fn a_healthy_cluster_passes_every_gate() {
 fn each_gate_closes_for_its_own_reason() {
     type Harm = fn(&mut Fixture);
     let cases: &[(&str, &str, Harm)] = &[
-        ("nodes-reachable", "node4: no route", |s| {
-            let _ = s.releases.insert("node4".into(), Err("no route".into()));
-        }),
-        ("not-older", "node3 has 3.0.119-1", |s| {
-            let _ = s.of("node3").installed.insert("moosefs-chunkserver".into(), "3.0.119-1".into());
-        }),
+        ("nodes-reachable", "node4: no route", |s| s.lose("node4")),
+        ("not-older", "node3 has 3.0.119-1", |s| s.installs("node3", "chunkserver", "3.0.119-1")),
         ("packages-offered", "node5: moosefs-chunkserver is offered in 3.0.117-1", |s| {
             s.of("node5").offers.get_mut("moosefs-chunkserver").unwrap().remove("3.0.118-1");
         }),
         ("packages-offered", "`mfsctl upgrade all --to 3` goes on to that", |s| s.of("node5").offers.clear()),
-        ("packages-offered", "moosefs-chunkserver is not installed", |s| {
-            let _ = s.of("node5").installed.remove("moosefs-chunkserver");
-        }),
-        ("packages-not-held", "node4: moosefs-chunkserver", |s| {
-            let _ = s.of("node4").held.insert("moosefs-chunkserver".into());
-        }),
+        ("packages-offered", "moosefs-chunkserver is not installed", |s| _ = s.of("node5").installed.remove("moosefs-chunkserver")),
+        ("packages-not-held", "node4: moosefs-chunkserver", |s| _ = s.of("node4").held.insert("moosefs-chunkserver".into())),
         ("disk-space", "node3 has 10 MiB", |s| s.world.facts("node3").system.free_var = 10 << 20),
-        ("order", "node1 has moosefs-master 3.0.117-1", |s| {
-            drop(s.of("node1").installed.insert("moosefs-master".into(), "3.0.117-1".into()))
-        }),
+        ("order", "node1 has moosefs-master 3.0.117-1", |s| s.installs("node1", "master", "3.0.117-1")),
         ("order", "mfsmetalogger on node2 still runs the old version", |s| s.of("node2").processes[1].current = false),
         ("chunkservers-connected", "node4 is away", |s| s.report.master_report_mut().chunkservers[1].connected = false),
-        ("chunkservers-connected", "does not know node5", |s| {
-            let _ = s.report.master_report_mut().chunkservers.pop();
-        }),
+        ("chunkservers-connected", "does not know node5", |s| _ = s.report.master_report_mut().chunkservers.pop()),
         ("no-maintenance", "node3", |s| s.report.master_report_mut().chunkservers[0].maintenance = Maintenance::On),
         ("chunks-safe", "2 under goal", |s| s.report.master_report_mut().chunks.all.undergoal = 2),
         ("chunks-safe", "1 endangered", |s| s.report.master_report_mut().chunks.all.endangered = 1),
@@ -135,7 +133,7 @@ fn each_gate_closes_for_its_own_reason() {
 #[test]
 fn a_master_that_waits_for_its_new_system_is_sent_there() {
     let mut seen = Fixture::healthy();
-    seen.of("node2").installed.values_mut().for_each(|version| *version = "4.57.6-1".to_owned());
+    seen.has("node2", "4.57.6-1");
     seen.version = "4.57.6-1".to_owned();
     let fix = "`mfsctl docs new release of the system` says how node1 gets the newer release of the system";
     assert!(!seen.closed(Part::Masters).1.contains(fix));
@@ -156,10 +154,10 @@ fn a_release_that_came_out_between_the_parts_sends_nobody_back_to_the_masters() 
     seen.version = "3.0.119-1".to_owned();
     let (closed, said) = seen.closed(Part::Chunkservers);
     assert!(closed == ["order"] && said.contains("`mfsctl upgrade chunkservers --to 3.0.118`"), "{said}");
-    seen.of("node3").installed.insert("moosefs-chunkserver".to_owned(), "3.0.119-1".to_owned());
+    seen.installs("node3", "chunkserver", "3.0.119-1");
     assert!(!seen.closed(Part::Chunkservers).1.contains("--to 3.0.11"), "one would have to go back");
-    seen.of("node3").installed.insert("moosefs-chunkserver".to_owned(), "3.0.117-1".to_owned());
-    seen.of("node2").installed.insert("moosefs-metalogger".to_owned(), "3.0.117-1".to_owned());
+    seen.installs("node3", "chunkserver", "3.0.117-1");
+    seen.installs("node2", "metalogger", "3.0.117-1");
     assert!(!seen.closed(Part::Chunkservers).1.contains("--to 3.0.11"), "the chunkservers have that already");
 }
 
@@ -185,7 +183,7 @@ fn goal_1_may_be_accepted_and_a_4_master_does_not_go_back() {
     assert_eq!(seen.closed(Part::Chunkservers).0, Vec::<&str>::new());
     let told = seen.report.master_report_mut();
     told.version = crate::protocol::Version::new(4, 59, 2);
-    seen.of("node1").installed.insert("moosefs-master".into(), "4.59.2-1".into());
+    seen.installs("node1", "master", "4.59.2-1");
     let (closed, said) = seen.closed(Part::Masters);
     assert!(closed.contains(&"not-older") && said.contains("MooseFS 3 cannot read metadata that MooseFS 4 has stored"), "{said}");
 }
@@ -194,18 +192,18 @@ fn goal_1_may_be_accepted_and_a_4_master_does_not_go_back() {
 fn a_client_that_is_switched_off_keeps_no_other_from_its_upgrade() {
     let mut seen = Fixture::healthy();
     for node in ["node3", "node4", "node5"] {
-        seen.of(node).installed.values_mut().for_each(|version| *version = "3.0.118-1".to_owned());
+        seen.has(node, "3.0.118-1");
     }
-    seen.releases.insert("node7".into(), Err("no route".into()));
+    seen.lose("node7");
     assert_eq!(seen.closed(Part::Clients), (Vec::new(), String::new()));
-    seen.releases.insert("node2".into(), Err("no route".into()));
+    seen.lose("node2");
     assert_eq!(seen.closed(Part::Clients).0, ["nodes-reachable"], "the masters are asked for all that follows");
 }
 
 #[test]
 fn a_master_that_cannot_read_the_new_metadata_is_told() {
     let mut seen = Fixture::healthy();
-    seen.of("node2").installed.insert("moosefs-master".into(), "3.0.97-1.rhsystemd".into());
+    seen.installs("node2", "master", "3.0.97-1.rhsystemd");
     let old = |version| too_old(capability::reads_metadata, &seen.world.cluster, &seen.releases, version);
     assert_eq!((old("3.0.97-1"), old("3.0.118-1"), old("4.59.2-1")), (None, Some("3.0.97"), Some("3.0.118")));
 }
@@ -217,10 +215,10 @@ fn nodes_are_behind_by_the_packages_of_their_roles_alone() {
         releases.installed.values_mut().for_each(|version| *version = "4.57.5-1".to_owned());
     }
     let cluster = seen.world.cluster.clone();
-    seen.of("node3").installed.insert("moosefs-client".into(), "3.0.117-1".into());
+    seen.installs("node3", "client", "3.0.117-1");
     assert_eq!(behind(&cluster, &seen.releases, VersionLine::V4), Vec::<&str>::new());
-    seen.of("node4").installed.insert("moosefs-chunkserver".into(), "3.0.117-1".into());
-    seen.releases.insert("node6".into(), Err("no route".into()));
+    seen.installs("node4", "chunkserver", "3.0.117-1");
+    seen.lose("node6");
     assert_eq!(behind(&cluster, &seen.releases, VersionLine::V4), ["node4", "node6"]);
 }
 
@@ -247,12 +245,11 @@ fn no_part_goes_further_than_those_before_it_can() {
     let cluster = seen.world.cluster.clone();
     let of = |seen: &Fixture, to| target(&cluster, Part::Chunkservers, &seen.releases, to).unwrap();
     for node in ["node1", "node2"] {
-        let master = seen.of(node);
-        master.installed.values_mut().for_each(|version| *version = "3.0.117-1".to_owned());
-        master.offers.clear();
+        seen.has(node, "3.0.117-1");
+        seen.of(node).offers.clear();
     }
     assert_eq!((of(&seen, None), of(&seen, Some("3"))), ("3.0.117-1".to_owned(), "3.0.117-1".to_owned()));
-    seen.of("node3").installed.insert("moosefs-chunkserver".into(), "3.0.118-1".into());
+    seen.installs("node3", "chunkserver", "3.0.118-1");
     assert_eq!(of(&seen, None), "3.0.118-1", "nothing is to go back; the order then refuses it");
 }
 

@@ -211,19 +211,13 @@ mod tests {
 
     #[test]
     fn a_master_of_the_reference_cluster() {
-        let cluster = crate::step::testing::cluster();
-        let mut facts = HostFacts::default();
+        let mut world = crate::step::testing::World::new();
+        world.mounted("node1", "/dev/drbd0", "/data/drbd", "xfs");
+        let (mut facts, cluster) = (world.facts("node1").clone(), world.cluster);
         facts.system.epoch = 100.0;
-        facts.system.hostname = "node1".into();
         facts.drbd.status =
             crate::fact::drbd_status::parse(include_str!("../../tests/fixtures/drbd/proc/connected-primary-secondary.node1.txt"), "")
                 .unwrap();
-        facts.mounts.mounted.push(crate::fact::mount::Mounted {
-            source: "/dev/drbd0".into(),
-            target: "/data/drbd".into(),
-            fs: "xfs".into(),
-            options: Vec::new(),
-        });
         let view = NodeView::from_facts(&cluster, &cluster.nodes[0], &facts, 99.0, 101.0);
         assert_eq!((view.is_primary(), view.volume_mounted, view.vip_present), (Some(true), Some(true), Some(false)));
         assert_eq!((view.master_running, view.master_enabled, view.metalogger_running), (Some(false), Some(false), Some(false)));

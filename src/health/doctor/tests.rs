@@ -1,7 +1,7 @@
 use super::guards::filters_vrrp;
 use super::*;
 use crate::fact::ha_report::{Space, SpaceState};
-use crate::health::testing::{drbd, healthy, reports};
+use crate::health::testing::{healthy, reports};
 use crate::inventory::layout::takeover::{MASTER_DROP_IN, MASTER_UNIT};
 use crate::step::testing::World;
 
@@ -85,7 +85,7 @@ fn masters_that_will_be_too_small_are_told_in_time() {
                 case.report.facts_mut(name).system.memory = 2048 << 20;
             }
             let space = Space { state: SpaceState::Ok, free_mib, total_mib: 3000, reserve_mib: 0, needed_mib: None };
-            case.report.node_mut("node1").agent.as_mut().unwrap().space = Some(space);
+            case.report.agent_mut("node1").space = Some(space);
         })
     };
     assert_eq!(soon(5, 2000), [] as [&str; 0]);
@@ -110,8 +110,7 @@ fn nothing_is_told_twice() {
     assert_eq!(two.iter().filter(|t| *t == "vip-two cluster").count(), 1, "{two:?}");
     assert_eq!(two.iter().filter(|t| *t == "vip-not-on-primary node2").count(), 1, "{two:?}");
     let alone = told(|c| {
-        let words = "cs:StandAlone ro:Primary/Unknown ds:UpToDate/DUnknown   r-----";
-        c.report.node_mut("node1").drbd = Some(drbd(words));
+        c.report.drbd_is("node1", "cs:StandAlone ro:Primary/Unknown ds:UpToDate/DUnknown   r-----");
         c.report.node_mut("node1").drbd_log = Some("Split-Brain detected but unresolved".into());
         c.layer(0).connection = "StandAlone".into();
     });
@@ -128,7 +127,7 @@ fn nothing_is_told_twice() {
     let tight = told(|c| {
         let space = Space::parse("low 800 2000 100");
         c.layer(0).space = space.clone();
-        let agent = c.report.node_mut("node1").agent.as_mut().unwrap();
+        let agent = c.report.agent_mut("node1");
         agent.space = space.map(|space| Space { needed_mib: Some(900), ..space });
     });
     assert_eq!(tight, ["volume-full node1"]);
@@ -155,21 +154,15 @@ fn each_thing_examined_has_its_finding() {
         }),
         ("master-at-boot-otherwise node2", |c| c.checkup("node2").starters.push("rc /etc/rc3.d/S20mfsmaster".into())),
         ("master-at-boot-otherwise node2", |c| c.checkup("node2").starters.push("line /etc/rc.local".into())),
-        ("unit-packaged node1", |c| {
-            c.checkup("node1").master_unit.insert("Type".into(), "forking".into());
-        }),
-        ("unit-timeouts node1", |c| {
-            c.checkup("node1").master_unit.insert("TimeoutStopUSec".into(), "30min".into());
-        }),
+        ("unit-packaged node1", |c| _ = c.checkup("node1").master_unit.insert("Type".into(), "forking".into())),
+        ("unit-timeouts node1", |c| _ = c.checkup("node1").master_unit.insert("TimeoutStopUSec".into(), "30min".into())),
         ("master-unguarded node1", |c| {
             c.world.facts("node1").files.insert(MASTER_DROP_IN, crate::fact::file::FileFact::Missing);
         }),
         ("vrrp-filtered node1", |c| c.checkup("node1").firewall = vec!["-P INPUT DROP".into(), "-A INPUT -i lo -j ACCEPT".into()]),
         ("firewall-closed node3", |c| c.world.facts("node3").firewall.keeper = crate::fact::firewall::Keeper::Ufw),
         ("selinux-denies node2", |c| c.checkup("node2").denials = vec!["{ read } for comm=\"keepalived\" name=\"health\"".into()]),
-        ("not-examined node4", |c| {
-            c.examined.insert("node4".into(), Err("timed out".into()));
-        }),
+        ("not-examined node4", |c| _ = c.examined.insert("node4".into(), Err("timed out".into()))),
         ("drift node3", |c| c.drift[2].stages.push(("chunkservers".into(), vec!["change /etc/mfs/mfshdd.cfg".into()]))),
         ("provision-refuses node1", |c| c.drift[0].refused = Some(Refusal { found: "/dev/sdb holds xfs".into(), fix: "look".into() })),
         ("gui-open cluster", |c| c.world.cluster.moosefs.version = crate::inventory::model::VersionLine::V4),

@@ -17,6 +17,17 @@ impl Fixture {
         Self { world: World::new(), report }
     }
 
+    fn without_witnesses() -> Self {
+        let mut seen = Self::new();
+        seen.world.cluster.ha.witnesses.clear();
+        seen
+    }
+
+    fn second_disk(&mut self) {
+        let second = ChunkDisk { path: "/mnt/mfs2".into(), limit: None, mark: None, device: None, lvm: None, fs: "xfs".into() };
+        self.world.node("node3").disks.push(second);
+    }
+
     fn leaver<'a>(&'a self, node: &str, disk: Option<&'a str>) -> LeaveContext<'a> {
         let node = self.world.cluster.node(node).unwrap();
         LeaveContext { cluster: &self.world.cluster, report: &self.report, state: &self.world.state, node, disk }
@@ -52,8 +63,7 @@ fn a_node_that_is_being_removed_does_not_count_any_more() {
 
 #[test]
 fn marks_take_no_directory_away_that_only_the_node_knows() {
-    let mut seen = Fixture::new();
-    seen.world.cluster.ha.witnesses.clear();
+    let mut seen = Fixture::without_witnesses();
     for (lines, closed) in [("# /mnt/mfs9\n/mnt/mfs1/ -5GiB\n", vec![]), ("*/mnt/mfs1\n\n/mnt/mfs2\n", vec!["disks-listed"])] {
         seen.world.file("node3", HDD_CFG, lines, 0o640);
         assert_eq!(seen.closed("node3", None), closed);
@@ -64,8 +74,7 @@ fn marks_take_no_directory_away_that_only_the_node_knows() {
 
 #[test]
 fn chunkservers_chunks_goals_and_space_are_asked() {
-    let mut seen = Fixture::new();
-    seen.world.cluster.ha.witnesses.clear();
+    let mut seen = Fixture::without_witnesses();
     seen.report.master_report_mut().chunks.table[3][3] = 1;
     assert_eq!(seen.closed("node3", None), ["enough-chunkservers"], "two stay, one chunk wants three");
     seen.report.master_report_mut().chunks.table[3][3] = 0;
@@ -90,10 +99,8 @@ fn chunkservers_chunks_goals_and_space_are_asked() {
 /// Two removals at the same time would fill all disks.
 #[test]
 fn what_other_removals_move_needs_room_too() {
-    let mut seen = Fixture::new();
-    seen.world.cluster.ha.witnesses.clear();
-    let second = ChunkDisk { path: "/mnt/mfs2".into(), limit: None, mark: None, device: None, lvm: None, fs: "xfs".into() };
-    seen.world.node("node3").disks.push(second);
+    let mut seen = Fixture::without_witnesses();
+    seen.second_disk();
     let told = seen.report.master_report_mut();
     told.chunks.regular.undergoal = 9;
     let other = &mut told.chunkservers[1];
@@ -114,8 +121,7 @@ fn what_other_removals_move_needs_room_too() {
 /// What was moved fills the others, and is still on the marked disks.
 #[test]
 fn a_removal_that_goes_on_needs_room_for_the_rest_alone() {
-    let mut seen = Fixture::new();
-    seen.world.cluster.ha.witnesses.clear();
+    let mut seen = Fixture::without_witnesses();
     let server = &mut seen.report.master_report_mut().chunkservers[0];
     (server.removal, server.removal_used, server.removal_chunks, server.used) = (Removal::InProgress, 1_200_000_000, 1000, 0);
     for (left, closed) in [(1000, vec!["space-elsewhere"]), (9, vec![])] {
@@ -126,8 +132,7 @@ fn a_removal_that_goes_on_needs_room_for_the_rest_alone() {
 
 #[test]
 fn others_must_take_copies() {
-    let mut seen = Fixture::new();
-    seen.world.cluster.ha.witnesses.clear();
+    let mut seen = Fixture::without_witnesses();
     seen.report.master_report_mut().chunkservers[0].maintenance = Maintenance::On;
     assert!(seen.closed("node3", None).is_empty(), "its own matters to nobody");
     assert_eq!(seen.closed("node4", None), ["no-maintenance"]);
@@ -141,8 +146,7 @@ fn others_must_take_copies() {
 
 #[test]
 fn the_last_server_with_a_label_goes_only_when_its_copies_may_lie_elsewhere() {
-    let mut seen = Fixture::new();
-    seen.world.cluster.ha.witnesses.clear();
+    let mut seen = Fixture::without_witnesses();
     let told = seen.report.master_report_mut();
     told.chunkservers[0].labels = "AS".to_owned();
     told.further.classes.as_mut().unwrap()[0].keep_on = Places::parse("A,S").unwrap();
@@ -157,8 +161,7 @@ fn the_last_server_with_a_label_goes_only_when_its_copies_may_lie_elsewhere() {
 
 #[test]
 fn a_silent_master_closes_gates_that_have_names() {
-    let mut seen = Fixture::new();
-    seen.world.cluster.ha.witnesses.clear();
+    let mut seen = Fixture::without_witnesses();
     seen.report.master = crate::health::MasterAnswer::Silent { reason: "refused".to_owned() };
     let closed = ["chunkservers-connected", "chunks-whole", "no-maintenance", "enough-chunkservers", "storage-classes", "space-elsewhere"];
     assert_eq!(seen.closed("node3", None), closed);
@@ -168,8 +171,7 @@ fn a_silent_master_closes_gates_that_have_names() {
 fn the_only_disk_is_not_taken_alone() {
     let mut seen = Fixture::new();
     assert_eq!(seen.closed("node3", Some("/mnt/mfs1")), ["another-disk"]);
-    let second = ChunkDisk { path: "/mnt/mfs2".into(), limit: None, mark: None, device: None, lvm: None, fs: "xfs".into() };
-    seen.world.node("node3").disks.push(second);
+    seen.second_disk();
     assert!(seen.closed("node3", Some("/mnt/mfs1")).is_empty());
     assert_eq!(seen.leaver("node3", Some("/mnt/mfs1")).bytes(), Some(18_841_600));
 }
@@ -220,8 +222,7 @@ fn draining_ends_when_all_copies_are_elsewhere() {
 #[test]
 fn a_dead_disk_is_not_waited_for() {
     let mut seen = Fixture::new();
-    let second = ChunkDisk { path: "/mnt/mfs2".into(), limit: None, mark: None, device: None, lvm: None, fs: "xfs".into() };
-    seen.world.node("node3").disks.push(second);
+    seen.second_disk();
     let drain = |seen: &Fixture| seen.leaver("node3", Some("/mnt/mfs2")).drain();
     let damaged = Disk { damaged: true, chunks: 0, ..testing::disk("/mnt/mfs2/") };
     seen.report.node_mut("node3").disks.as_mut().unwrap().push(damaged);
@@ -244,8 +245,7 @@ fn a_dead_disk_is_not_waited_for() {
 
 #[test]
 fn a_chunkserver_that_does_not_run_has_no_copies_that_count() {
-    let mut seen = Fixture::new();
-    seen.world.cluster.ha.witnesses.clear();
+    let mut seen = Fixture::without_witnesses();
     assert!(!seen.leaver("node3", None).is_away());
     seen.report.master_report_mut().chunkservers[0].connected = false;
     assert!(seen.leaver("node3", None).is_away() && !seen.leaver("node3", Some("/mnt/mfs1")).is_away());

@@ -1,9 +1,9 @@
 //! Each gate and check, passed and not.
 
 use super::*;
-use crate::fact::moosefs::{Header, MetaFile};
-use crate::fact::unit::Unit;
-use crate::health::testing;
+use crate::fact::ha_report::{Lack, Pause, Space, Tried};
+use crate::fact::moosefs::MetaFile;
+use crate::health::testing::{self, saved};
 use crate::inventory::layout::takeover as at;
 use crate::protocol::StoreStatus;
 use crate::step::testing::World;
@@ -20,32 +20,26 @@ impl Fixture {
     fn healthy() -> Self {
         let mut world = World::new();
         for node in ["node1", "node2"] {
-            let facts = world.facts(node);
             for unit in [at::KEEPALIVED_UNIT, at::HA_AGENT_UNIT, at::HA_UNIT] {
-                facts.units.0.insert(unit.to_owned(), Unit { active: "active".to_owned(), ..Unit::default() });
+                world.unit(node, unit, "active", "");
             }
-            let header = Header::Saved { format: "MFSM 2.0".to_owned(), version: 10_000, id: ID };
-            facts.moosefs.metalogger.headers.insert("metadata_ml.mfs.back".to_owned(), header.clone());
-            if node == "node1" {
-                facts.moosefs.data.headers.insert("metadata.mfs.back".to_owned(), header);
-                facts.moosefs.data.files.insert("metadata.mfs.back".to_owned(), MetaFile { size: 100 << 20, ..MetaFile::default() });
-                facts.system.free.insert("/data/drbd".to_owned(), 300 << 20);
-            }
+            world.facts(node).moosefs.metalogger.headers.insert("metadata_ml.mfs.back".to_owned(), saved(ID));
             world.file(node, "/etc/mfs/mfsmaster.cfg", "AUTH_CODE = x\n", 0o640);
         }
+        let active = world.facts("node1");
+        active.moosefs.data.headers.insert("metadata.mfs.back".to_owned(), saved(ID));
+        active.moosefs.data.files.insert("metadata.mfs.back".to_owned(), MetaFile { size: 100 << 20, ..MetaFile::default() });
+        active.system.free.insert("/data/drbd".to_owned(), 300 << 20);
         Self { world, report: testing::healthy() }
     }
 
     /// The same after a switchover to node2.
     fn moved() -> Self {
         let mut seen = Self::healthy();
-        let (one, two) = (seen.report.node_mut("node1").clone(), seen.report.node_mut("node2").clone());
-        let swap = |into: &mut NodeView, of: NodeView| {
-            let (name, address) = (into.name.clone(), into.address);
-            *into = NodeView { name, address, ..of };
-        };
-        swap(seen.report.node_mut("node1"), two);
-        swap(seen.report.node_mut("node2"), one);
+        let [one, two, ..] = &mut seen.report.nodes[..] else { panic!("two masters") };
+        std::mem::swap(one, two);
+        std::mem::swap(&mut one.name, &mut two.name);
+        std::mem::swap(&mut one.address, &mut two.address);
         let data = std::mem::take(&mut seen.world.facts("node1").moosefs.data);
         seen.world.facts("node2").moosefs.data = data;
         seen
@@ -56,16 +50,23 @@ impl Fixture {
         GateContext { cluster: &self.world.cluster, report: &self.report, state: &self.world.state, from: node("node1"), to: node("node2") }
     }
 
+    fn gate(&self, name: &str) -> Answer {
+        ask(&[name.to_owned()], &self.context()).remove(0)
+    }
+
+    /// A check, where the cluster was healthy before.
+    fn check(&self, name: &str) -> Answer {
+        verify(&[name.to_owned()], &Fixture::healthy().context(), &self.context()).remove(0)
+    }
+
     /// Names of the gates that do not pass, and all they said.
     fn closed(&self) -> (Vec<&'static str>, String) {
-        let names: Vec<String> = before::GATES.iter().map(|(name, _)| (*name).to_owned()).collect();
-        closed(ask(&names, &self.context()))
+        closed(before::GATES.iter().map(|(name, _)| self.gate(name)).collect())
     }
 
     /// The same of the checks after a switchover from a healthy cluster.
     fn failed(&self) -> (Vec<&'static str>, String) {
-        let names: Vec<String> = after::CHECKS.iter().map(|(name, _)| (*name).to_owned()).collect();
-        closed(verify(&names, &Fixture::healthy().context(), &self.context()))
+        closed(after::CHECKS.iter().map(|(name, _)| self.check(name)).collect())
     }
 }
 
@@ -75,43 +76,42 @@ fn closed(answers: Vec<Answer>) -> (Vec<&'static str>, String) {
     (closed.iter().map(|a| a.name).collect(), closed.iter().map(|a| format!("{}\n", a.measured)).collect())
 }
 
-#[test]
-fn a_healthy_pair_passes_every_gate() {
-    assert_eq!(Fixture::healthy().closed(), (Vec::new(), String::new()));
+/// What does not pass, a part of what it says, and what was changed for that.
+type Case = (&'static [&'static str], &'static str, fn(&mut Fixture));
+
+fn try_all(cases: &[Case], start: fn() -> Fixture, asked: fn(&Fixture) -> (Vec<&'static str>, String)) {
+    for (names, words, harm) in cases {
+        let mut seen = start();
+        harm(&mut seen);
+        let (closed, said) = asked(&seen);
+        assert!(closed == *names && said.contains(words), "{names:?}, {words:?}: {closed:?}, {said}");
+    }
 }
 
 #[test]
 fn each_gate_closes_for_its_own_reason() {
-    type Break = fn(&mut Fixture);
-    let cases: &[(&[&str], &str, Break)] = &[
+    let cases: &[Case] = &[
+        (&[], "", |_| {}),
         (&["replication-in-sync"], "SyncSource", |s| {
-            s.report.node_mut("node1").drbd = Some(testing::drbd("cs:SyncSource ro:Primary/Secondary ds:UpToDate/Inconsistent C r-----"));
+            s.report.drbd_is("node1", "cs:SyncSource ro:Primary/Secondary ds:UpToDate/Inconsistent C r-----")
         }),
         (&["one-active"], "address: node1 and node2", |s| s.report.node_mut("node2").vip_present = Some(true)),
         (&["one-active"], "Primary: nobody", |s| {
-            s.report.node_mut("node1").drbd = Some(testing::drbd("cs:Connected ro:Secondary/Secondary ds:UpToDate/UpToDate C r-----"));
+            s.report.drbd_is("node1", "cs:Connected ro:Secondary/Secondary ds:UpToDate/UpToDate C r-----")
         }),
         (&["standby-ready"], "neither the peer", |s| {
-            let note = "neither the peer nor a majority of the witnesses can be reached".to_owned();
-            s.report.node_mut("node2").agent =
-                Some(crate::health::AgentView { healthy: false, note, hold: None, space: None, lacks: Vec::new() });
+            let agent = s.report.agent_mut("node2");
+            (agent.healthy, agent.note) = (false, "neither the peer nor a majority of the witnesses can be reached".to_owned());
         }),
         (&["standby-ready"], "node2 could not take over: there is no user mfs", |s| {
-            s.report
-                .node_mut("node2")
-                .agent
-                .as_mut()
-                .unwrap()
-                .lacks
-                .extend(crate::fact::ha_report::Lack::read("account there is no user mfs"));
+            s.report.agent_mut("node2").lacks.extend(Lack::read("account there is no user mfs"));
         }),
         (&["standby-ready"], "its firewall blocks 9421/tcp, that of node1 does not", |s| s.report.shut_out_clients("node2")),
         (&["takeover-runs"], "keepalived.service on node2", |s| {
             s.world.facts("node2").units.0.remove(at::KEEPALIVED_UNIT);
         }),
         (&["takeover-runs"], "the takeover on node1 is paused for another 90 s (patching)", |s| {
-            s.world.facts("node1").takeover.hold =
-                Some(crate::fact::ha_report::Pause { left: 90, why: "patching".to_owned(), by: String::new() });
+            s.world.facts("node1").takeover.hold = Some(Pause { left: 90, why: "patching".to_owned(), by: String::new() });
         }),
         (&["standby-clean"], "metadata.mfs", |s| {
             s.world.facts("node2").mounts.listed.insert("/data/drbd".to_owned(), vec!["metadata.mfs".to_owned()]);
@@ -124,13 +124,13 @@ fn each_gate_closes_for_its_own_reason() {
         }),
         (&["configuration-tried"], "node2: mfsmaster would not start: no exports defined !!!", |s| {
             let refused = vec!["mfsmaster would not start: no exports defined !!!".to_owned()];
-            s.world.facts("node2").takeover.tried = Some(crate::fact::ha_report::Tried { untried: None, refused });
+            s.world.facts("node2").takeover.tried = Some(Tried { untried: None, refused });
         }),
         (&["volume-space"], "199.0 MiB free", |s| {
             s.world.facts("node1").system.free.insert("/data/drbd".to_owned(), 199 << 20);
         }),
         (&["volume-space"], "the volume is full: 20 of 505 MiB free, no reserve", |s| {
-            s.world.facts("node1").takeover.space = crate::fact::ha_report::Space::parse("full 20 505 0");
+            s.world.facts("node1").takeover.space = Space::parse("full 20 505 0");
         }),
         (&["volume-space"], "not known", |s| {
             s.world.facts("node1").system.free.clear();
@@ -141,18 +141,11 @@ fn each_gate_closes_for_its_own_reason() {
             s.report.master_report_mut().metaloggers.pop();
         }),
         (&["metaloggers-current"], "another file system", |s| {
-            let header = Header::Saved { format: "MFSM 2.0".to_owned(), version: 1, id: 7 };
-            s.world.facts("node2").moosefs.metalogger.headers.insert("metadata_ml.mfs.back".to_owned(), header);
+            s.world.facts("node2").moosefs.metalogger.headers.insert("metadata_ml.mfs.back".to_owned(), saved(7));
         }),
         (&["metaloggers-current"], "no full copy", |s| s.world.facts("node1").moosefs.metalogger.headers.clear()),
     ];
-    for (names, words, harm) in cases {
-        let mut seen = Fixture::healthy();
-        harm(&mut seen);
-        let (closed, said) = seen.closed();
-        assert_eq!(&closed, names, "{words}: {said}");
-        assert!(said.contains(words), "{words}: {said}");
-    }
+    try_all(cases, Fixture::healthy, Fixture::closed);
 }
 
 /// That takes a quarter of each hour with hundreds of millions of files.
@@ -164,7 +157,7 @@ fn metadata_that_is_being_stored_does_not_hinder_a_move() {
     facts.moosefs.data.files.insert("metadata.mfs.back.tmp".to_owned(), MetaFile { size: 60 << 20, ..MetaFile::default() });
     assert_eq!(seen.closed(), (Vec::new(), String::new()));
     seen.world.facts("node1").moosefs.data.files.remove("metadata.mfs.back.tmp");
-    let answer = ask(&["volume-space".to_owned()], &seen.context()).remove(0);
+    let answer = seen.gate("volume-space");
     assert!(!answer.passed && answer.fix.contains("/data/drbd/.mfsctl-restore/RUN and /data/drbd/.mfs-ha/TIME"), "{}", answer.fix);
 }
 
@@ -186,9 +179,9 @@ fn masters_may_differ_as_long_as_each_can_take_over() {
     assert_eq!(seen(four, old).closed().0, ["same-versions"]);
     assert!(can_take_over(&seen(old, four).context()) && !can_take_over(&seen(four, old).context()), "nobody can accept that");
     assert!(!can_take_over(&Fixture::healthy().context()), "without a version nothing is known");
-    let fix = ask(&["same-versions".to_owned()], &seen(old, four).context()).remove(0).fix;
+    let fix = seen(old, four).gate("same-versions").fix;
     assert!(fix.starts_with("`mfsctl upgrade masters --to 4.57.6` moves") && fix.contains("node1 too: it cannot read what node2"), "{fix}");
-    let fix = ask(&["same-versions".to_owned()], &seen(four, old).context()).remove(0).fix;
+    let fix = seen(four, old).gate("same-versions").fix;
     assert!(fix.starts_with("`mfsctl upgrade masters --to 4.57.6` upgrades node2 first"), "{fix}");
 }
 
@@ -210,7 +203,7 @@ fn a_move_to_a_release_without_a_way_back_is_for_a_person_to_accept() {
     // Masters that were built by hand may have run so for years, and could not be upgraded before they are adopted.
     let adoption = crate::playbook::embedded("adopt").unwrap().gates;
     assert_eq!(closed(ask(&adoption, &seen.context())).0, Vec::<&str>::new());
-    let fix = ask(&["same-versions".to_owned()], &seen.context()).remove(0).fix;
+    let fix = seen.gate("same-versions").fix;
     assert!(fix.starts_with("`mfsctl upgrade masters --to 4.57.6` backs up") && fix.contains("MooseFS 3.0.117 cannot read"), "{fix}");
     seen.report.master_report_mut().version = crate::protocol::Version::new(4, 57, 6);
     assert_eq!(seen.closed().0, Vec::<&str>::new(), "it runs already");
@@ -269,8 +262,8 @@ fn a_changed_virtual_address_is_told_with_its_cure() {
     let active = seen.report.node_mut("node1");
     active.vip_present = Some(false);
     active.local.as_mut().unwrap().earlier_addresses = vec![std::net::Ipv4Addr::new(172, 16, 0, 46)];
-    let answers = ask(&["one-active".to_owned()], &seen.context());
-    assert!(answers[0].fix.starts_with("172.16.0.46 is still in use") && answers[0].fix.contains("run `mfsctl provision`"), "{answers:?}");
+    let fix = seen.gate("one-active").fix;
+    assert!(fix.starts_with("172.16.0.46 is still in use") && fix.contains("run `mfsctl provision`"), "{fix}");
 }
 
 #[test]
@@ -291,64 +284,41 @@ fn what_is_not_known_closes_gates_instead_of_passing() {
 }
 
 #[test]
-fn a_good_switchover_passes_every_check() {
-    assert_eq!(Fixture::moved().failed(), (Vec::new(), String::new()));
-}
-
-#[test]
 fn each_check_fails_for_its_own_reason() {
-    type Break = fn(&mut Fixture);
-    let cases: &[(&[&str], &str, Break)] = &[
+    let cases: &[Case] = &[
+        (&[], "", |_| {}),
+        (&["target-is-active", "old-master-inactive", "metadata-id-same"], "", |s| *s = Fixture::healthy()),
         (&["old-master-inactive"], "still: mounted", |s| s.report.node_mut("node1").volume_mounted = Some(true)),
         (&["target-is-active"], "not: address", |s| s.report.node_mut("node2").vip_present = Some(false)),
         (&["metadata-id-same"], "0000000000000007", |s| {
-            let header = Header::Saved { format: "MFSM 2.0".to_owned(), version: 1, id: 7 };
-            s.world.facts("node2").moosefs.data.headers.insert("metadata.mfs.back".to_owned(), header);
+            s.world.facts("node2").moosefs.data.headers.insert("metadata.mfs.back".to_owned(), saved(7));
         }),
         (&["metadata-version-not-lower"], "10412", |s| s.report.master_report_mut().info.metadata_version = 10_412),
         (&["chunkservers-back"], "node3", |s| s.report.master_report_mut().chunkservers[0].connected = false),
         (&["sessions-back"], "/mnt/mfs on node7", |s| s.report.master_report_mut().sessions[1].connections = 0),
         (&["chunks-not-worse"], "5 missing", |s| s.report.master_report_mut().chunks.all.missing = 5),
         (&["replication-in-sync-again"], "WFConnection", |s| {
-            s.report.node_mut("node2").drbd = Some(testing::drbd("cs:WFConnection ro:Primary/Unknown ds:UpToDate/DUnknown C r-----"));
+            s.report.drbd_is("node2", "cs:WFConnection ro:Primary/Unknown ds:UpToDate/DUnknown C r-----")
         }),
     ];
-    for (names, words, harm) in cases {
-        let mut seen = Fixture::moved();
-        harm(&mut seen);
-        let (failed, said) = seen.failed();
-        assert_eq!(&failed, names, "{words}: {said}");
-        assert!(said.contains(words), "{words}: {said}");
-    }
-}
-
-#[test]
-fn a_cluster_that_did_not_move_fails_the_checks() {
-    let (failed, said) = Fixture::healthy().failed();
-    assert_eq!(failed, ["target-is-active", "old-master-inactive", "metadata-id-same"], "{said}");
+    try_all(cases, Fixture::moved, Fixture::failed);
 }
 
 /// "Another file system" is what makes people stop everything: it is said only when it was seen.
 #[test]
 fn an_id_that_could_not_be_read_is_no_other_file_system() {
-    let fix = |change: fn(&mut Fixture)| {
-        let mut now = Fixture::moved();
-        change(&mut now);
-        verify(&["metadata-id-same".to_owned()], &Fixture::healthy().context(), &now.context()).remove(0).fix
-    };
-    assert!(!fix(|s| s.world.facts("node2").moosefs.data.headers.clear()).contains("another file system"));
-    let other = |s: &mut Fixture| {
-        let header = Header::Saved { format: "MFSM 2.0".to_owned(), version: 1, id: 7 };
-        s.world.facts("node2").moosefs.data.headers.insert("metadata.mfs.back".to_owned(), header);
-    };
-    assert!(fix(other).starts_with("STOP: this is another file system"));
+    let mut now = Fixture::moved();
+    now.world.facts("node2").moosefs.data.headers.clear();
+    assert!(!now.check("metadata-id-same").fix.contains("another file system"));
+    now.world.facts("node2").moosefs.data.headers.insert("metadata.mfs.back".to_owned(), saved(7));
+    assert!(now.check("metadata-id-same").fix.starts_with("STOP: this is another file system"));
 }
 
 #[test]
 fn older_metadata_is_advised_only_when_every_chunkserver_is_there() {
     let mut now = Fixture::healthy();
     now.report.master_report_mut().chunks.all.missing = 5;
-    let fix = |now: &Fixture| verify(&["no-chunk-missing".to_owned()], &Fixture::healthy().context(), &now.context()).remove(0).fix;
+    let fix = |now: &Fixture| now.check("no-chunk-missing").fix;
     assert!(fix(&now).contains("an older copy of the metadata"));
     now.report.master_report_mut().chunkservers[0].connected = false;
     assert!(fix(&now).starts_with("bring node3 back"), "{}", fix(&now));
@@ -356,11 +326,10 @@ fn older_metadata_is_advised_only_when_every_chunkserver_is_there() {
 
 #[test]
 fn a_stopped_master_must_have_stored_all_it_told() {
-    let before = Fixture::healthy();
     let said = |stored: Option<&str>| {
         let mut now = Fixture::healthy();
         now.world.facts("node1").takeover.stored = stored.map(str::to_owned);
-        closed(verify(&["metadata-stored-whole".to_owned()], &before.context(), &now.context())).1
+        closed(vec![now.check("metadata-stored-whole")]).1
     };
     let whole = format!("whole 10413 {ID:016x}");
     assert_eq!(said(Some(&whole)), "");

@@ -1,6 +1,6 @@
 use super::*;
 use crate::fact::maintenance::Limit;
-use crate::health::testing::{drbd, healthy};
+use crate::health::testing::healthy;
 use crate::inventory::layout::takeover::WITNESS_SOCKET;
 use crate::protocol::{Maintenance, Removal, Version};
 use crate::step::testing;
@@ -28,6 +28,11 @@ fn seen(chunks: &[(usize, usize, u32)], copies: [u32; 3]) -> ClusterReport {
 
 fn asked(report: &ClusterReport, nodes: &[&str]) -> Judgement {
     judge(&testing::cluster(), report, &StopRequest::machines(&names(nodes)))
+}
+
+/// The same of one service on these nodes.
+fn service(report: &ClusterReport, nodes: &[&str], role: Role) -> Judgement {
+    judge(&testing::cluster(), report, &StopRequest::services(&names(nodes), [role]))
 }
 
 fn against(judgement: &Judgement) -> Vec<&'static str> {
@@ -60,11 +65,7 @@ fn two_of_three_would_take_chunks_and_the_votes_along() {
     assert_eq!(against(&judgement), ["chunks-lost", "witnesses"]);
     let chunks = judgement.suffers.chunks.unwrap_or_default();
     assert_eq!((chunks.missing.least, chunks.missing.most), (0, 20), "40 copies make 20 chunks of two");
-    let services = judge(
-        &testing::cluster(),
-        &seen(&[(3, 3, 7)], [7, 7, 7]),
-        &StopRequest::services(&names(&["node3", "node4"]), [Role::Chunkserver]),
-    );
+    let services = service(&seen(&[(3, 3, 7)], [7, 7, 7]), &["node3", "node4"], Role::Chunkserver);
     assert_eq!(against(&services), Vec::<&str>::new(), "a service that stops leaves the machine its vote");
 }
 
@@ -165,7 +166,7 @@ fn the_one_that_serves_moves_first_and_the_standby_only_with_data_elsewhere() {
     assert_eq!(asked(&report, &["node2"]).verdict, Verdict::Safe);
     assert!(against(&asked(&report, &["node1", "node2"])).contains(&"master"));
     let mut syncing = report.clone();
-    syncing.node_mut("node1").drbd = Some(drbd("cs:SyncTarget ro:Primary/Secondary ds:Inconsistent/UpToDate C r-----"));
+    syncing.drbd_is("node1", "cs:SyncTarget ro:Primary/Secondary ds:Inconsistent/UpToDate C r-----");
     assert_eq!(against(&asked(&syncing, &["node2"])), ["master"]);
     let mut lost = report.clone();
     lost.lose("node1");
@@ -187,9 +188,8 @@ fn a_witness_whose_vote_service_does_not_run_is_no_vote() {
 #[test]
 fn metaloggers_and_open_files() {
     let mut report = seen(&[], [0, 0, 0]);
-    let both = judge(&testing::cluster(), &report, &StopRequest::services(&names(&["node1", "node2"]), [Role::Metalogger]));
-    assert_eq!(against(&both), ["metaloggers-left"]);
-    let one = judge(&testing::cluster(), &report, &StopRequest::services(&names(&["node2"]), [Role::Metalogger]));
+    assert_eq!(against(&service(&report, &["node1", "node2"], Role::Metalogger)), ["metaloggers-left"]);
+    let one = service(&report, &["node2"], Role::Metalogger);
     assert_eq!((one.verdict, one.suffers.metaloggers_left), (Verdict::Safe, 1));
     assert_eq!(asked(&report, &["node6"]).suffers.mounts, ["node6:/mnt/mfs"]);
     report.master_report_mut().sessions[0].open_files = 2;
