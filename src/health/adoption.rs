@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 use super::gate::other_versions;
-use crate::fact::HostFacts;
 use crate::fact::adoption::{Stage, is_by_hand, stage};
 use crate::fact::drbd_status::DrbdResource;
 use crate::fact::handmade::block::besides;
@@ -62,7 +61,8 @@ pub fn against(cluster: &Cluster, state: &ClusterState, from: &Node) -> Vec<Refu
     }
     wrong.extend(out_of_sync(&facts.drbd.resource(cluster).cloned().unwrap_or_default()));
     wrong.extend(not_xfs(&facts.mounts, &cluster.mount_point));
-    if !has_metadata(facts) {
+    // Those in the mount point itself are moved to where the inventory says.
+    if !facts.moosefs.in_mount_point() && facts.moosefs.data.metadata().next().is_none() {
         wrong.push(Refusal {
             found: format!("{} has no metadata on {}", cluster.data_path(), from.name),
             fix: "correct masters.mount_point and moosefs.data_dir: together they are the DATA_PATH of mfsmaster.cfg there".to_owned(),
@@ -168,11 +168,6 @@ pub fn does_more(keepalived: &str, vip: Ipv4Addr) -> Option<Refusal> {
         "that would end: let keepalived on other machines do it, take it out of /etc/keepalived/keepalived.conf, and reload keepalived";
     let found = format!("keepalived does more than hold {vip}: {}", more.join(", "));
     (!more.is_empty()).then(|| Refusal { found, fix: fix.to_owned() })
-}
-
-/// Whether they lie where the inventory says, or in the mount point itself, from where they are moved.
-fn has_metadata(facts: &HostFacts) -> bool {
-    facts.moosefs.in_mount_point() || facts.moosefs.data.metadata().next().is_some()
 }
 
 #[cfg(test)]

@@ -190,10 +190,8 @@ pub struct MountView {
     pub path: String,
     /// Folder of the file system.
     pub folder: String,
+    /// Whether it is mounted, or systemd mounts it as soon as somebody looks: the master has no session of it then.
     pub mounted: Option<bool>,
-    /// Whether systemd mounts it as soon as somebody looks: the master has no session of it then.
-    #[serde(skip)]
-    pub waits: bool,
     /// Whether it answered within the survey's time limit.
     pub answers: Option<bool>,
     /// Whether the master surely serves it, though it may see the client at another address than the inventory's.

@@ -32,10 +32,6 @@ pub struct Forced {
 }
 
 impl Votes {
-    fn majority(&self) -> bool {
-        self.answered * 2 > self.total
-    }
-
     /// Reads `WITNESS: HOLDER` lines of `mfs-ha votes`; `nobody` and `no answer` are no holders.
     pub fn parse(text: &str, node: &str) -> Self {
         let mut votes = Self::default();
@@ -78,7 +74,8 @@ pub fn judge(node: &str, peer: &str, drbd: Option<&DrbdResource>, went_on: bool,
     let perhaps_older = went_on || lost_its_disk && votes.total > 0 && (votes.answered - votes.peers) * 2 <= votes.total;
     // Connected, both hold the same data, and DRBD lets one of them be Primary: no vote is asked for that.
     let together = drbd.connection == Connection::Connected && drbd.disk == Disk::UpToDate && !perhaps_older;
-    let means = match (votes.total > 0 && votes.majority(), votes.peers) {
+    let majority = votes.total > 0 && votes.answered * 2 > votes.total;
+    let means = match (majority, votes.peers) {
         _ if together => Means::Claim,
         // The takeover does not use older data by itself.
         (true, 0) if !went_on => Means::Claim,

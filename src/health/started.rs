@@ -16,7 +16,9 @@ pub fn judge(report: &ClusterReport, nodes: &BTreeSet<String>, roles: &BTreeSet<
     let fit = |n: &NodeView| serves(n) || n.agent.as_ref().is_some_and(|a| a.healthy);
     let logs = |n: &NodeView| report.metalogger(n).is_some();
     // One that the master refuses answers too. The lack of a session alone proves nothing: the master may see another address than ours.
-    let refused = |n: &NodeView, m: &MountView| !m.waits && !m.served && report.session(n, &m.path).is_none_or(|s| s.connections == 0);
+    let refused = |n: &NodeView, m: &MountView| {
+        !n.facts.mounts.waits_at(&m.path) && !m.served && report.session(n, &m.path).is_none_or(|s| s.connections == 0)
+    };
     let answers = |n: &NodeView| n.mounts.iter().all(|m| m.mounted == Some(true) && m.answers != Some(false) && !refused(n, m));
     let seen = |n: &NodeView| report.serves_chunks(n);
     let rows = [

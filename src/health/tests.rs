@@ -218,8 +218,7 @@ fn local_cases() -> Vec<Case> {
         case("firewalls with rules made by hand", &[], |r| ["node1", "node2"].map(|node| r.shut_out_clients(node))),
         case("a standby too small", &["warning node2 settings"], |r| r.facts_mut("node2").system.memory = 100 << 20),
         case("a standby's metalogger of another cluster", &["warning node2 settings"], |r| {
-            let volume = Mounted { source: "/dev/drbd0".into(), target: "/data/drbd".into(), fs: "xfs".into(), options: Vec::new() };
-            r.facts_mut("node1").mounts.mounted.push(volume);
+            mounted(r, "node1", "/dev/drbd0", "/data/drbd", "xfs");
             r.facts_mut("node1").moosefs.data.headers.insert("metadata.mfs.back".into(), saved(7));
             r.facts_mut("node2").moosefs.metalogger.headers.insert("metadata_ml.mfs.back".into(), saved(8));
         }),
@@ -283,6 +282,11 @@ fn local_cases() -> Vec<Case> {
         case("two modules", &["warning cluster packages"], |r| own(r, "node2").drbd_version = Some("9.2.16".to_owned())),
         case("an old process", &["warning node3 packages"], |r| has(r, "node3", "chunkserver", "3.0.118-1")),
     ]
+}
+
+fn mounted(report: &mut ClusterReport, node: &str, source: &str, target: &str, fs: &str) {
+    let mounted = Mounted { source: source.into(), target: target.into(), fs: fs.into(), options: Vec::new() };
+    report.facts_mut(node).mounts.mounted.push(mounted);
 }
 
 fn restores(report: &mut ClusterReport) {
@@ -859,7 +863,8 @@ fn moosefs_cases() -> Vec<Case> {
         }),
         case("mounted as soon as somebody looks", &[], |r| {
             r.master_report_mut().sessions.remove(0);
-            (r.node_mut("node6").mounts[0].waits, r.node_mut("node6").mounts[0].answers) = (true, None);
+            r.node_mut("node6").mounts[0].answers = None;
+            mounted(r, "node6", "systemd-1", "/mnt/mfs", "autofs");
         }),
         case("mounted, its client hangs", &["warning node6 client-mounts"], |r| r.master_report_mut().sessions[0].connections = 0),
         case("the client cannot be asked, its session lives", &["warning node6 node-reachable"], |r| r.lose("node6")),

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::local::Local;
-use super::{AgentView, ClusterReport, CopyView, MountView, NodeView};
+use super::{AgentView, ClusterReport, CopyView, NodeView};
 use crate::fact::HostFacts;
 use crate::fact::ha_report::{Lack, REFUSED};
 use crate::fact::moosefs::Header;
@@ -51,7 +51,9 @@ impl NodeView {
         }
         view.local = Some(Local::of(cluster, node, facts));
         for mount in &mut view.mounts {
-            look_at(mount, facts);
+            let mounted = facts.client_mount(&mount.path).is_some();
+            mount.mounted = Some(mounted || facts.mounts.waits_at(&mount.path));
+            mount.answers = facts.moosefs.answers.get(&mount.path).filter(|_| mounted).map(Option::is_some);
             mount.served = node.mounts.iter().any(|wanted| wanted.path == mount.path && is_served(cluster, wanted, facts));
         }
         view
@@ -146,13 +148,6 @@ fn copy(facts: &HostFacts) -> CopyView {
         saved_age: saved_version.and_then(|_| age("metadata_ml.mfs.back")),
         oldest_age: finished.filter_map(|name| age(name)).max(),
     }
-}
-
-fn look_at(mount: &mut MountView, facts: &HostFacts) {
-    let mounted = facts.client_mount(&mount.path).is_some();
-    mount.waits = facts.mounts.waits_at(&mount.path);
-    mount.mounted = Some(mounted || mount.waits);
-    mount.answers = facts.moosefs.answers.get(&mount.path).filter(|_| mounted).map(Option::is_some);
 }
 
 /// How far a clock read at some moment between `sent` and `received` is surely off, milliseconds.

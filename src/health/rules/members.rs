@@ -89,7 +89,7 @@ pub fn clients(report: &ClusterReport, found: &mut Found) {
     for node in report.with_role(Role::Client) {
         for mount in &node.mounts {
             let path = &mount.path;
-            if mount.waits {
+            if node.facts.mounts.waits_at(path) {
                 found.ok(&node.name, format!("{path} is mounted as soon as somebody looks"), "mounted, with a session");
                 continue;
             }
