@@ -23,4 +23,4 @@ mod transport;
 
 pub use self::host::{Call, FakeHost};
 pub use self::reply::{Reply, output};
-pub use self::transport::{FakeConnector, FakeTransport};
+pub use self::transport::FakeConnector;

@@ -79,6 +79,12 @@ impl Request {
         self.deadline = deadline;
         self
     }
+
+    /// The error when its deadline has passed.
+    fn late(&self, node: &str, printed: Vec<u8>) -> RemoteError {
+        let (node, command) = (node.to_owned(), shell::join(&self.argv));
+        RemoteError::Timeout { node, command, deadline: self.deadline, printed: Printed(printed) }
+    }
 }
 
 /// How a command ended.

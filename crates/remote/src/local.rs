@@ -2,21 +2,21 @@
 
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::os::unix::process::{CommandExt, ExitStatusExt};
-use std::process::{Child, ChildStdin, Command, ExitStatus, Stdio};
+use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process_group};
 
-use super::{BEAT, Exit, Output, Printed, RemoteError, Request, STOP_TIME, Streamed, Take, Transport, shell};
+use super::{BEAT, Exit, Output, RemoteError, Request, STOP_TIME, Streamed, Take, Transport};
 
 /// Runs commands on this machine as the current user. Each runs in a process group of its own,
 /// which is killed when its deadline passes.
 #[derive(Debug)]
 pub struct LocalTransport {
     node: String,
-    held: Option<(Child, Option<ChildStdin>)>,
+    held: Option<Child>,
 }
 
 impl LocalTransport {
@@ -76,15 +76,10 @@ impl LocalTransport {
         let stderr = stderr.recv_timeout(until.saturating_duration_since(Instant::now()).max(Duration::from_millis(100)));
         let (true, Some(status), Ok(stderr)) = (is_whole, status, stderr) else {
             kill_group(&mut child);
-            return if is_stopped { Ok(None) } else { Err(self.timeout(request, stdout)) };
+            return if is_stopped { Ok(None) } else { Err(request.late(&self.node, stdout)) };
         };
         let output = Output { exit: exit_of(status), stdout, stderr, elapsed: started.elapsed() };
         Ok((!is_stopped).then_some(output))
-    }
-
-    fn timeout(&self, request: &Request, printed: Vec<u8>) -> RemoteError {
-        let (node, command) = (self.node.clone(), shell::join(&request.argv));
-        RemoteError::Timeout { node, command, deadline: request.deadline, printed: Printed(printed) }
     }
 
     fn lost(&self, reason: impl ToString) -> RemoteError {
@@ -94,7 +89,7 @@ impl LocalTransport {
 
 impl Transport for LocalTransport {
     fn run(&mut self, request: &Request) -> Result<Output, RemoteError> {
-        self.follow(request, None)?.ok_or_else(|| self.timeout(request, Vec::new()))
+        self.follow(request, None)?.ok_or_else(|| request.late(&self.node, Vec::new()))
     }
 
     fn stream(&mut self, request: &Request, take: Take) -> Result<Streamed, RemoteError> {
@@ -103,8 +98,7 @@ impl Transport for LocalTransport {
 
     fn hold(&mut self, request: &Request) -> Result<String, RemoteError> {
         let mut child = self.spawn(request, Stdio::null())?;
-        let mut stdin = child.stdin.take();
-        if let Some(stdin) = &mut stdin {
+        if let Some(stdin) = &mut child.stdin {
             stdin.write_all(&request.stdin).and_then(|()| stdin.flush()).map_err(|e| self.lost(e))?;
         }
         let (send, receive) = mpsc::channel();
@@ -117,31 +111,28 @@ impl Transport for LocalTransport {
                 io::copy(&mut lines, &mut io::sink())
             });
         }
-        let line = match receive.recv_timeout(request.deadline) {
-            Ok(Ok(line)) if !line.is_empty() => line.trim_end_matches('\n').to_owned(),
-            Err(mpsc::RecvTimeoutError::Timeout) => {
-                kill_group(&mut child);
-                return Err(self.timeout(request, Vec::new()));
+        let error = match receive.recv_timeout(request.deadline) {
+            Ok(Ok(line)) if !line.is_empty() => {
+                self.held = Some(child);
+                return Ok(line.trim_end_matches('\n').to_owned());
             }
-            _ => {
-                kill_group(&mut child);
-                return Err(self.lost("the held command ended without a line"));
-            }
+            Err(mpsc::RecvTimeoutError::Timeout) => request.late(&self.node, Vec::new()),
+            _ => self.lost("the held command ended without a line"),
         };
-        self.held = Some((child, stdin));
-        Ok(line)
+        kill_group(&mut child);
+        Err(error)
     }
 
     fn send_line(&mut self, line: &str) -> Result<(), RemoteError> {
         self.keep_alive()?;
         let gone = self.lost("no held command");
-        let stdin = self.held.as_mut().and_then(|(_, stdin)| stdin.as_mut()).ok_or(gone)?;
+        let stdin = self.held.as_mut().and_then(|child| child.stdin.as_mut()).ok_or(gone)?;
         let sent = writeln!(stdin, "{line}").and_then(|()| stdin.flush());
         sent.map_err(|e| self.lost(format!("the held command is gone: {e}")))
     }
 
     fn keep_alive(&mut self) -> Result<(), RemoteError> {
-        let ended = self.held.as_mut().and_then(|(child, _)| child.try_wait().ok().flatten());
+        let ended = self.held.as_mut().and_then(|child| child.try_wait().ok().flatten());
         match ended {
             Some(status) => Err(self.lost(format!("the held command ended ({status})"))),
             None => Ok(()),
@@ -151,8 +142,8 @@ impl Transport for LocalTransport {
 
 impl Drop for LocalTransport {
     fn drop(&mut self) {
-        if let Some((mut child, stdin)) = self.held.take() {
-            drop(stdin);
+        if let Some(mut child) = self.held.take() {
+            drop(child.stdin.take());
             if ended(&mut child, Instant::now() + Duration::from_secs(1)).is_none() {
                 kill_group(&mut child);
             }
@@ -205,10 +196,9 @@ fn kill_group(child: &mut Child) {
 }
 
 fn exit_of(status: ExitStatus) -> Exit {
-    match (status.code(), status.signal()) {
-        (Some(code), _) => Exit::Code(code),
-        (None, signal) => Exit::Signal(signal_name(signal.unwrap_or(0))),
-    }
+    let signal = status.signal().unwrap_or(0);
+    let name = || known_signal(signal).map_or_else(|| signal.to_string(), str::to_owned);
+    status.code().map_or_else(|| Exit::Signal(name()), Exit::Code)
 }
 
 /// Name of a Linux signal without `SIG` (signal(7)), if it is one that ends programs.
@@ -216,11 +206,6 @@ pub(super) fn known_signal(number: i32) -> Option<&'static str> {
     let names = [(1, "HUP"), (2, "INT"), (3, "QUIT"), (4, "ILL"), (6, "ABRT"), (7, "BUS"), (8, "FPE"), (9, "KILL")];
     let more = [(10, "USR1"), (11, "SEGV"), (12, "USR2"), (13, "PIPE"), (14, "ALRM"), (15, "TERM")];
     names.iter().chain(&more).find(|(n, _)| *n == number).map(|(_, name)| *name)
-}
-
-/// Its name, the number itself for a rare one.
-fn signal_name(number: i32) -> String {
-    known_signal(number).map_or_else(|| number.to_string(), str::to_owned)
 }
 
 #[cfg(test)]

@@ -4,6 +4,8 @@ use std::convert::Infallible;
 use std::sync::{Condvar, Mutex, PoisonError};
 use std::time::Duration;
 
+use crate::lock;
+
 /// How often a connection is seen to while its host waits for room: the operator lock is lost after half a minute without a sign of life.
 const MEANWHILE: Duration = Duration::from_secs(1);
 
@@ -18,7 +20,7 @@ pub struct Permit<'a>(&'a Semaphore);
 
 impl Drop for Permit<'_> {
     fn drop(&mut self) {
-        *self.0.free.lock().unwrap_or_else(PoisonError::into_inner) += 1;
+        *lock(&self.0.free) += 1;
         self.0.freed.notify_one();
     }
 }
@@ -43,14 +45,14 @@ impl Semaphore {
 
     /// Waits for room, and calls `meanwhile` every second until there is some; gives up with its error.
     pub fn enter<E>(&self, mut meanwhile: impl FnMut() -> Result<(), E>) -> Result<Permit<'_>, E> {
-        let mut free = self.free.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut free = lock(&self.free);
         while *free == 0 {
             let waited = self.freed.wait_timeout(free, MEANWHILE).unwrap_or_else(PoisonError::into_inner);
             free = waited.0;
             if waited.1.timed_out() {
                 drop(free);
                 meanwhile()?;
-                free = self.free.lock().unwrap_or_else(PoisonError::into_inner);
+                free = lock(&self.free);
             }
         }
         *free -= 1;

@@ -18,6 +18,8 @@ mod revoked;
 mod settings;
 mod sudo;
 mod terminal;
+#[cfg(test)]
+mod testing;
 mod transport;
 
 use std::collections::HashMap;
@@ -32,7 +34,7 @@ use ssh2::{MethodType, Session};
 
 use self::auth::LoginError;
 use self::code::{disagree, disconnected, timed_out, words};
-use self::link::{KeepAlive, Link};
+use self::link::Link;
 use self::prompt::{Asked, Asker};
 use self::proxy::Proxy;
 use self::settings::Settings;
@@ -186,8 +188,7 @@ impl SshConnector {
     /// A session that is logged in, through jump hosts where there are any.
     fn open(&self, settings: &Settings, target: &Target, hops: usize) -> Result<Link, RemoteError> {
         if hops > MOST_HOPS {
-            let reason = format!("more than {MOST_HOPS} jump hosts in a row: is there a loop?");
-            return Err(RemoteError::Settings { node: settings.node.clone(), reason });
+            return Err(wrong(settings, format!("more than {MOST_HOPS} jump hosts in a row: is there a loop?")));
         }
         if let Some(error) = self.refusal(settings) {
             return Err(error);
@@ -275,7 +276,7 @@ impl SshConnector {
                     "{address} ended the key exchange: its sshd and mfsctl probably have no algorithm in common; `mfsctl docs inventory` lists \
                      those of mfsctl"
                 );
-                return Attempt::Failed(RemoteError::Settings { node: settings.node.clone(), reason });
+                return Attempt::Failed(wrong(settings, reason));
             }
             let why = if timed_out(&e) { "no ssh greeting in time".to_owned() } else { format!("ssh handshake failed: {}", words(&e)) };
             Attempt::Failed(unreachable(settings, format!("{address}: {why}")))
@@ -307,8 +308,7 @@ impl SshConnector {
         }
         *alone.unwrap_or_else(is_open) = !is_refused;
         outcome?;
-        let keepalive = KeepAlive { interval: options.keepalive, silence: options.silence };
-        Ok(Link::new(&settings.node, session, socket, keepalive))
+        Ok(Link::new(&settings.node, session, socket, options))
     }
 
     /// Finds out how commands become root's.
@@ -339,9 +339,9 @@ impl SshConnector {
             }
             Ok(None)
         };
-        let wrong = || denied("wrong sudo password".to_owned());
+        let mistyped = || denied("wrong sudo password".to_owned());
         if let Some(password) = &settings.sudo_password {
-            return attempt(password)?.ok_or_else(wrong);
+            return attempt(password)?.ok_or_else(mistyped);
         }
         // Mostly it is that of the login.
         if let Some(password) = &settings.password
@@ -351,7 +351,7 @@ impl SshConnector {
         }
         match self.asker.ask(&format!("sudo password of {}", settings.user), &settings.node, attempt)? {
             Asked::Right(root) => Ok(root),
-            Asked::Wrong => Err(wrong()),
+            Asked::Wrong => Err(mistyped()),
             Asked::Nobody => Err(denied("sudo requires a password; no right one is known, and there is no terminal to ask on".to_owned())),
         }
     }
@@ -366,11 +366,19 @@ fn unreachable(settings: &Settings, reason: String) -> RemoteError {
     RemoteError::Unreachable { node: settings.node.clone(), reason }
 }
 
+fn wrong(settings: &Settings, reason: String) -> RemoteError {
+    RemoteError::Settings { node: settings.node.clone(), reason }
+}
+
+fn no_answer(node: &str, address: &str, within: Duration) -> RemoteError {
+    RemoteError::Unreachable { node: node.to_owned(), reason: format!("no answer from {address} within {} s", within.as_secs_f32()) }
+}
+
 impl Connect for SshConnector {
     fn connect(&self, target: &Target) -> Result<Box<dyn Transport>, RemoteError> {
         let settings = Settings::resolve(target, &self.options)?;
         let link = self.open(&settings, target, 0)?;
-        let mut node = SshTransport::new(link, Root::Login, self.options.output_limit);
+        let mut node = SshTransport::new(link, self.options.output_limit);
         let root = self.root(&mut node, &settings)?;
         node.become_root(root, &settings.user);
         Ok(Box::new(node))
@@ -379,6 +387,6 @@ impl Connect for SshConnector {
     fn log_in(&self, target: &Target) -> Result<Box<dyn Transport>, RemoteError> {
         let patient = Self::new(SshOptions { silence: self.options.silence.max(SHELL_SILENCE), ..self.options.clone() });
         let link = patient.open(&Settings::resolve(target, &patient.options)?, target, 0)?;
-        Ok(Box::new(SshTransport::new(link, Root::Login, self.options.output_limit)))
+        Ok(Box::new(SshTransport::new(link, self.options.output_limit)))
     }
 }

@@ -28,33 +28,19 @@ pub enum Call {
 struct Rule {
     matches: Predicate,
     reply: Reply,
-    left: Option<usize>,
+    left: usize,
 }
 
+#[derive(Default)]
 pub(super) struct State {
     rules: Vec<Rule>,
-    otherwise: Reply,
+    otherwise: Option<Reply>,
     pub(super) down: Option<RemoteError>,
-    pub(super) hold: Result<String, RemoteError>,
+    pub(super) hold: Option<Result<String, RemoteError>>,
     pub(super) holder_dead: bool,
     pub(super) services: BTreeMap<u16, Service>,
     pub(super) breaths: usize,
     history: Vec<Call>,
-}
-
-impl Default for State {
-    fn default() -> Self {
-        Self {
-            rules: Vec::new(),
-            otherwise: Reply::ok(""),
-            down: None,
-            hold: Ok("locked".to_owned()),
-            holder_dead: false,
-            services: BTreeMap::new(),
-            breaths: 0,
-            history: Vec::new(),
-        }
-    }
 }
 
 /// A handle on one fake node; says what it answers and what was done to it.
@@ -68,12 +54,13 @@ impl FakeHost {
     /// Answers every command that `matches`; the rule added last is asked first, so that a test can
     /// override a general script with a special case.
     pub fn on(&self, matches: impl Fn(&Request) -> bool + Send + Sync + 'static, reply: Reply) -> &Self {
-        self.rule(matches, reply, None)
+        self.on_times(usize::MAX, matches, reply)
     }
 
     /// Like [`FakeHost::on`], for the next `times` matching commands only.
     pub fn on_times(&self, times: usize, matches: impl Fn(&Request) -> bool + Send + Sync + 'static, reply: Reply) -> &Self {
-        self.rule(matches, reply, Some(times))
+        lock(&self.state).rules.push(Rule { matches: Arc::new(matches), reply, left: times });
+        self
     }
 
     /// Answers commands whose argv, joined as a shell would read it, contains `part`.
@@ -82,14 +69,9 @@ impl FakeHost {
         self.on(move |r| shell::join(&r.argv).contains(&part), reply)
     }
 
-    fn rule(&self, matches: impl Fn(&Request) -> bool + Send + Sync + 'static, reply: Reply, left: Option<usize>) -> &Self {
-        lock(&self.state).rules.push(Rule { matches: Arc::new(matches), reply, left });
-        self
-    }
-
     /// What a command gets that no rule matches; at first exit 0 and no output.
     pub fn otherwise(&self, reply: Reply) -> &Self {
-        lock(&self.state).otherwise = reply;
+        lock(&self.state).otherwise = Some(reply);
         self
     }
 
@@ -101,7 +83,7 @@ impl FakeHost {
 
     /// The first line a held command prints (at first `locked`), or why it could not be started.
     pub fn hold_answers(&self, answer: Result<String, RemoteError>) -> &Self {
-        lock(&self.state).hold = answer;
+        lock(&self.state).hold = Some(answer);
         self
     }
 
@@ -119,8 +101,7 @@ impl FakeHost {
 
     /// The commands run on this node, in order, each joined as a shell would read it.
     pub fn commands(&self) -> Vec<String> {
-        let run = |call: &Call| if let Call::Run(request) = call { Some(shell::join(&request.argv)) } else { None };
-        lock(&self.state).history.iter().filter_map(run).collect()
+        self.requests().iter().map(|request| shell::join(&request.argv)).collect()
     }
 
     /// The requests run on this node, in order, with their input and deadline.
@@ -145,9 +126,9 @@ impl FakeHost {
 
     pub(super) fn next_reply(&self, request: &Request) -> Reply {
         let mut state = lock(&self.state);
-        let found = state.rules.iter().rposition(|rule| rule.left != Some(0) && (rule.matches)(request));
-        let Some(rule) = found.and_then(|index| state.rules.get_mut(index)) else { return state.otherwise.clone() };
-        rule.left = rule.left.map(|left| left - 1);
+        let found = state.rules.iter_mut().rfind(|rule| rule.left > 0 && (rule.matches)(request));
+        let Some(rule) = found else { return state.otherwise.clone().unwrap_or_else(|| Reply::ok("")) };
+        rule.left -= 1;
         rule.reply.clone()
     }
 }

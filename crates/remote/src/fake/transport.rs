@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use super::host::Service;
 use super::reply::{Reply, ReplyKind};
 use super::{Call, FakeHost, output};
-use crate::{BEAT, Connect, Exit, Output, Printed, RemoteError, Request, Stream, Streamed, Take, Target, Transport, lock, shell};
+use crate::{BEAT, Connect, Exit, Output, RemoteError, Request, Stream, Streamed, Take, Target, Transport, lock};
 
 /// Connects to fake nodes. Clones share the nodes.
 #[derive(Clone, Default)]
@@ -41,7 +41,7 @@ impl Connect for FakeConnector {
     }
 }
 
-pub struct FakeTransport {
+struct FakeTransport {
     host: FakeHost,
     lost: Option<String>,
     held: bool,
@@ -75,7 +75,7 @@ impl FakeTransport {
             // A command that goes on for ever has no end to run to.
             ReplyKind::Flow(_) => {
                 thread::sleep(request.deadline.saturating_sub(started.elapsed()));
-                return Err(timeout(&self.host.name, request));
+                return Err(request.late(&self.host.name, Vec::new()));
             }
             ReplyKind::Lose => {
                 self.lost = Some("connection reset by peer".to_owned());
@@ -121,7 +121,7 @@ impl Transport for FakeTransport {
                 return Ok(Streamed::Stopped);
             }
             if now >= until {
-                return Err(timeout(&self.host.name, request));
+                return Err(request.late(&self.host.name, Vec::new()));
             }
             thread::sleep(BEAT / 50);
         }
@@ -131,7 +131,7 @@ impl Transport for FakeTransport {
         self.host.record(Call::Hold(request.clone()));
         self.alive()?;
         let mut state = lock(&self.host.state);
-        let line = state.hold.clone()?;
+        let line = state.hold.clone().unwrap_or_else(|| Ok("locked".to_owned()))?;
         state.holder_dead = false;
         drop(state);
         self.held = true;
@@ -167,11 +167,6 @@ impl Drop for FakeTransport {
     fn drop(&mut self) {
         self.host.record(Call::Close);
     }
-}
-
-fn timeout(node: &str, request: &Request) -> RemoteError {
-    let (node, command) = (node.to_owned(), shell::join(&request.argv));
-    RemoteError::Timeout { node, command, deadline: request.deadline, printed: Printed::default() }
 }
 
 struct FakeStream {

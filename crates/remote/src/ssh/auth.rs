@@ -3,7 +3,6 @@
 //! Agent identities are walked one by one (libssh2's own agent login tries only the first).
 //! Those that belong to a configured key go first, because sshd gives up after six attempts.
 
-use std::borrow::Cow;
 use std::fs;
 use std::os::fd::BorrowedFd;
 use std::os::unix::fs::MetadataExt;
@@ -16,11 +15,11 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::getuid;
 use ssh2::{Error, Session};
 
-use super::PERSON_TIME;
 use super::code::{bad_key, disconnected, known_key, refused, timed_out, unanswered, words};
 use super::dialog::Dialog;
 use super::prompt::{Asked, Asker};
 use super::settings::Settings;
+use super::{PERSON_TIME, unreachable};
 use crate::RemoteError;
 
 /// How long after its last word a server may take to close the connection.
@@ -43,8 +42,8 @@ impl From<RemoteError> for LoginError {
 
 /// Logs in, or says everything that was tried.
 pub(super) fn login(session: &Session, socket: BorrowedFd<'_>, settings: &Settings, asker: &Asker) -> Result<(), LoginError> {
-    let mut login = Login { session, socket, settings, asker, tried: Vec::new(), methods: Vec::new(), configured: Vec::new() };
-    login.configured = settings.identities.iter().filter_map(|path| public_key(path)).collect();
+    let configured = settings.identities.iter().filter_map(|path| public_key(path)).collect();
+    let mut login = Login { session, socket, settings, asker, tried: Vec::new(), methods: Vec::new(), configured };
     let done = login.ask_methods()? || login.all()?;
     if done { Ok(()) } else { Err(LoginError::Failed(login.refusal(None))) }
 }
@@ -63,33 +62,26 @@ struct Login<'a> {
 impl Login<'_> {
     fn all(&mut self) -> Result<bool, LoginError> {
         let keys = if self.offers("publickey") { self.keys() } else { Vec::new() };
-        if self.offers("publickey") && self.agent(true)? {
-            return Ok(true);
-        }
+        let (chosen, given) = (self.settings.chosen, self.settings.password.is_some());
         // Keys somebody named go before the rest of the agent's, which may use up the server's patience.
-        let agent_first = !self.settings.chosen;
-        if agent_first && self.offers("publickey") && self.agent(false)? {
+        if self.agent(true)? || (!chosen && self.agent(false)?) {
             return Ok(true);
         }
         let (locked, open): (Vec<Key>, Vec<Key>) = keys.into_iter().partition(|k| k.encrypted && !self.asker.knows(&k.question()));
-        for key in &open {
-            if self.key(key)? {
+        Ok(self.any_key(&open)?
+            || (chosen && self.agent(false)?)
+            || (given && self.password()?)
+            || self.any_key(&locked)?
+            || (!given && self.password()?))
+    }
+
+    fn any_key(&mut self, keys: &[Key]) -> Result<bool, LoginError> {
+        for key in keys {
+            if self.offers("publickey") && self.key(key)? {
                 return Ok(true);
             }
         }
-        if !agent_first && self.offers("publickey") && self.agent(false)? {
-            return Ok(true);
-        }
-        let given = self.settings.password.is_some();
-        if given && self.password()? {
-            return Ok(true);
-        }
-        for key in &locked {
-            if self.key(key)? {
-                return Ok(true);
-            }
-        }
-        if given { Ok(false) } else { self.password() }
+        Ok(false)
     }
 
     /// Asks which methods the server takes now; whether it wants none.
@@ -99,10 +91,7 @@ impl Login<'_> {
         if self.session.authenticated() {
             return Ok(true);
         }
-        match methods {
-            Ok(methods) => self.methods = methods.split(',').map(str::to_owned).collect(),
-            Err(e) => return Err(self.broken(&e)),
-        }
+        self.methods = methods.map_err(|e| self.broken(&e))?.split(',').map(str::to_owned).collect();
         Ok(false)
     }
 
@@ -112,11 +101,7 @@ impl Login<'_> {
 
     fn refusal(&self, note: Option<&str>) -> RemoteError {
         let mut tried = if self.tried.is_empty() { "nothing: no key, no agent, no password".to_owned() } else { self.tried.join(", ") };
-        if let Some(note) = note {
-            tried = format!("{tried}; {note}");
-        } else {
-            tried = format!("{tried}; the server takes {}", self.methods.join(", "));
-        }
+        tried += &note.map_or_else(|| format!("; the server takes {}", self.methods.join(", ")), |note| format!("; {note}"));
         if !self.settings.skipped.is_empty() {
             tried = format!("{tried}; unknown settings in ssh's configuration: {}", self.settings.skipped.join(", "));
         }
@@ -133,8 +118,7 @@ impl Login<'_> {
             })));
         }
         if timed_out(error) || unanswered(error) {
-            let reason = "no answer while logging in".to_owned();
-            return LoginError::Failed(RemoteError::Unreachable { node: self.settings.node.clone(), reason });
+            return LoginError::Failed(unreachable(self.settings, "no answer while logging in".to_owned()));
         }
         LoginError::Failed(self.refusal(Some(&words(error))))
     }
@@ -160,7 +144,7 @@ impl Login<'_> {
 
     /// Walks the agent's identities: those of configured keys, or all others.
     fn agent(&mut self, configured: bool) -> Result<bool, LoginError> {
-        if !configured && self.settings.identities_only {
+        if !self.offers("publickey") || (!configured && self.settings.identities_only) {
             return Ok(false);
         }
         let Some(socket) = self.settings.agent.clone() else { return Ok(false) };
@@ -212,9 +196,6 @@ impl Login<'_> {
     }
 
     fn key(&mut self, key: &Key) -> Result<bool, LoginError> {
-        if !self.offers("publickey") {
-            return Ok(false);
-        }
         let name = key.path.display().to_string();
         let plain = |passphrase: Option<&str>| self.session.userauth_pubkey_memory(&self.settings.user, None, &key.text, passphrase);
         let attempt = |passphrase: Option<&str>| {
@@ -237,20 +218,16 @@ impl Login<'_> {
             // Only libssh2's own reading of the key fails this way; any word from the server means the key was opened.
             Ok(if outcome.as_ref().is_err_and(bad_key) { None } else { Some(outcome) })
         })?;
-        match asked {
+        let why = match asked {
             Asked::Right(outcome) => {
                 self.tried.push(name);
-                self.settle(outcome)
+                return self.settle(outcome);
             }
-            Asked::Wrong => {
-                self.tried.push(format!("{name} (wrong passphrase)"));
-                Ok(false)
-            }
-            Asked::Nobody => {
-                self.tried.push(format!("{name} (encrypted; no terminal to ask for the passphrase)"));
-                Ok(false)
-            }
-        }
+            Asked::Wrong => "wrong passphrase",
+            Asked::Nobody => "encrypted; no terminal to ask for the passphrase",
+        };
+        self.tried.push(format!("{name} ({why})"));
+        Ok(false)
     }
 
     /// Logs in with the password, and with what else the server asks for.
@@ -391,7 +368,7 @@ fn is_security_key(public: &[u8]) -> bool {
 }
 
 impl Key {
-    fn read(path: &Path) -> Result<Self, Cow<'static, str>> {
+    fn read(path: &Path) -> Result<Self, String> {
         let metadata = fs::metadata(path).map_err(|e| e.to_string())?;
         let text = fs::read_to_string(path).map_err(|e| e.to_string())?;
         if !text.contains("PRIVATE KEY-----") || text.contains('\0') {
@@ -399,7 +376,7 @@ impl Key {
         }
         // As in ssh, whoever owns a key that is shared decides who may read it.
         if metadata.uid() == getuid().as_raw() && metadata.mode() & 0o077 != 0 {
-            return Err(format!("mode {:04o} lets others read it; chmod 600", metadata.mode() & 0o7777).into());
+            return Err(format!("mode {:04o} lets others read it; chmod 600", metadata.mode() & 0o7777));
         }
         Ok(Self { path: path.to_owned(), encrypted: is_encrypted(&text), text, certificate: None })
     }
@@ -434,6 +411,7 @@ fn openssh_body(text: &str) -> Option<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ssh::testing::blob;
 
     #[test]
     fn encryption_is_read_from_the_key_itself() {
@@ -452,15 +430,9 @@ mod tests {
 
     #[test]
     fn fido_keys_are_told_by_their_type() {
-        let public = |kind: &str| {
-            let mut key = u32::try_from(kind.len()).unwrap().to_be_bytes().to_vec();
-            key.extend(kind.bytes());
-            key.extend([0; 36]);
-            key
-        };
         for kind in ["sk-ssh-ed25519@openssh.com", "sk-ecdsa-sha2-nistp256@openssh.com", "sk-ssh-ed25519-cert-v01@openssh.com"] {
-            assert!(is_security_key(&public(kind)), "{kind}");
+            assert!(is_security_key(&blob(kind, 0)), "{kind}");
         }
-        assert!(!is_security_key(&public("ssh-ed25519")) && !is_security_key(b"sk-"));
+        assert!(!is_security_key(&blob("ssh-ed25519", 0)) && !is_security_key(b"sk-"));
     }
 }

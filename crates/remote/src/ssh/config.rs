@@ -28,9 +28,9 @@ pub(super) struct HostConfig {
 /// Reads `~/.ssh/config`, then `SYSTEM/ssh_config`. Missing files are no error; wrong values are, as `file:line: what`.
 pub(super) fn read(alias: &str, home: &Path, system: &Path) -> Result<HostConfig, String> {
     let mut reader = Reader { alias, home, found: HostConfig::default() };
-    reader.file(&home.join(".ssh/config"), &home.join(".ssh"), true, 0)?;
+    reader.file(&home.join(".ssh/config"), &home.join(".ssh"), 0)?;
     let own = system.join("ssh_config");
-    reader.file(&own, system, true, 0)?;
+    reader.file(&own, system, 0)?;
     // Some systems have theirs in /usr/etc.
     reader.found.doubtful |= !own.exists();
     Ok(reader.found)
@@ -74,14 +74,14 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    fn file(&mut self, path: &Path, base: &Path, allowed: bool, depth: usize) -> Result<(), String> {
+    fn file(&mut self, path: &Path, base: &Path, depth: usize) -> Result<(), String> {
         let text = match fs::read(path) {
             Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
             // A folder among included files is passed over, as ssh does.
             Err(e) if matches!(e.kind(), ErrorKind::NotFound | ErrorKind::IsADirectory | ErrorKind::NotADirectory) => return Ok(()),
             Err(e) => return Err(format!("cannot read {}: {e}", path.display())),
         };
-        let mut active = allowed;
+        let mut active = true;
         for (index, line) in text.lines().enumerate() {
             let place = format!("{}:{}", path.display(), index + 1);
             let words = split(line).map_err(|what| format!("{place}: {what}"))?;
@@ -93,14 +93,14 @@ impl Reader<'_> {
                 return Err(format!("{place}: {keyword} needs a value"));
             }
             match keyword.as_str() {
-                "host" => active = allowed && listed(self.alias, values.iter().map(String::as_str)),
+                "host" => active = listed(self.alias, values.iter().map(String::as_str)),
                 "match" => {
                     let all = values.len() == 1 && values.first().is_some_and(|v| v.eq_ignore_ascii_case("all"));
                     if !all {
                         self.found.skipped.push(place);
                         self.found.doubtful = true;
                     }
-                    active = allowed && all;
+                    active = all;
                 }
                 "include" if active => {
                     // Classes of characters, tokens, variables, and homes of other accounts.
@@ -110,7 +110,7 @@ impl Reader<'_> {
                         return Err(format!("{place}: Include forms a loop"));
                     }
                     for included in values.iter().flat_map(|v| expand_glob(&base.join(tilde(v, self.home)))) {
-                        self.file(&included, base, active, depth + 1)?;
+                        self.file(&included, base, depth + 1)?;
                     }
                 }
                 _ if active => self.found.set(&keyword, values).map_err(|what| format!("{place}: {what}"))?,
@@ -243,13 +243,10 @@ impl Tokens<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ssh::testing::home;
 
     fn config(files: &[(&str, &str)], alias: &str) -> Result<HostConfig, String> {
-        let home = tempfile::tempdir().unwrap();
-        fs::create_dir_all(home.path().join(".ssh/config.d")).unwrap();
-        for (name, text) in files {
-            fs::write(home.path().join(name), text).unwrap();
-        }
+        let (home, _) = home(files);
         read(alias, home.path(), home.path())
     }
 

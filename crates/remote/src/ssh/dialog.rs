@@ -69,19 +69,7 @@ fn wants_code(question: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ssh::Prompt;
-    use std::sync::{Arc, Mutex, PoisonError};
-
-    /// Answers with the number of the question.
-    #[derive(Default)]
-    struct Counting(Mutex<Vec<String>>);
-    impl Prompt for Counting {
-        fn secret(&self, question: &str) -> Option<String> {
-            let mut asked = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-            asked.push(question.to_owned());
-            Some(asked.len().to_string())
-        }
-    }
+    use crate::ssh::testing::asker;
 
     fn question(text: &'static str) -> ssh2::Prompt<'static> {
         ssh2::Prompt { text: text.into(), echo: false }
@@ -89,8 +77,7 @@ mod tests {
 
     #[test]
     fn the_password_is_kept_and_a_code_is_asked_for_each_time() {
-        let prompts = Arc::new(Counting::default());
-        let asker = Asker::new(Arc::<Counting>::clone(&prompts));
+        let (asker, prompts) = asker(&["1", "2", "3", "4"]);
         let slot = asker.slot("password");
         for (node, code) in [("n1", "1"), ("n2", "3"), ("n2", "4")] {
             let mut dialog = Dialog::new(&asker, node, asker.search(&slot, "password", node, None));
@@ -98,7 +85,7 @@ mod tests {
             assert_eq!(dialog.prompt("root", "", &[question("Welcome, your code is needed\nPassword: ")]), ["2"]);
             dialog.password.right();
         }
-        let asked = prompts.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let asked = crate::lock(&prompts.1).clone();
         assert_eq!(asked, ["n1 asks: ?Verification code", "password", "n2 asks: ?Verification code", "n2 asks: ?Verification code"]);
     }
 

@@ -17,6 +17,7 @@ use ssh2::{BlockDirections, Channel, Session};
 use super::code::{channel_refused, words};
 use super::link::{Fault, Link};
 use super::settings::Settings;
+use super::{unreachable, wrong};
 use crate::{RemoteError, Target};
 
 /// Bytes carried at once in each direction.
@@ -43,14 +44,8 @@ pub fn destination(text: &str) -> Option<Target> {
 /// It is offered the target's keys, which gives nothing away, but never its passwords.
 pub(super) fn last_hop(settings: &Settings, target: &Target) -> Result<Option<Target>, RemoteError> {
     let Some(chain) = &settings.jump else { return Ok(None) };
-    let (before, last) = match chain.rsplit_once(',') {
-        Some((before, last)) => (Some(before), last),
-        None => (None, chain.as_str()),
-    };
-    let hop = destination(last.trim()).ok_or_else(|| RemoteError::Settings {
-        node: settings.node.clone(),
-        reason: format!("`{last}` is not a jump host; write [user@]host[:port]"),
-    })?;
+    let (before, last) = chain.rsplit_once(',').map_or((None, chain.as_str()), |(before, last)| (Some(before), last));
+    let hop = destination(last.trim()).ok_or_else(|| wrong(settings, format!("`{last}` is not a jump host; write [user@]host[:port]")))?;
     Ok(Some(Target {
         name: format!("{} (jump host {})", base_name(&settings.node), hop.host),
         identities: target.identities.clone(),
@@ -67,23 +62,18 @@ fn base_name(node: &str) -> &str {
 
 /// Connects from the jump host to the target and gives this machine's end of it.
 pub(super) fn through(mut jump: Link, settings: &Settings, timeout: Duration) -> Result<OwnedFd, RemoteError> {
-    let node = settings.node.clone();
     let opened = jump.drive(Instant::now() + timeout, |session| session.channel_direct_tcpip(&settings.host, settings.port, None));
+    let (gate, address) = (&jump.node, settings.address());
     let channel = opened.map_err(|fault| match fault {
         Fault::Lost(error) => error,
-        Fault::Late => {
-            RemoteError::Unreachable { node: node.clone(), reason: format!("{} cannot reach {} in time", jump.node, settings.address()) }
+        Fault::Late => unreachable(settings, format!("{gate} cannot reach {address} in time")),
+        Fault::Ssh(e) if words(&e).contains("prohibited") => {
+            wrong(settings, format!("{gate} forbids forwarding (AllowTcpForwarding in its sshd_config)"))
         }
-        Fault::Ssh(e) if words(&e).contains("prohibited") => RemoteError::Settings {
-            node: node.clone(),
-            reason: format!("{} forbids forwarding (AllowTcpForwarding in its sshd_config)", jump.node),
-        },
-        Fault::Ssh(e) if channel_refused(&e) => {
-            RemoteError::Unreachable { node: node.clone(), reason: format!("{} cannot connect to {}", jump.node, settings.address()) }
-        }
-        Fault::Ssh(e) => RemoteError::Unreachable { node: node.clone(), reason: format!("{}: {}", jump.node, words(&e)) },
+        Fault::Ssh(e) if channel_refused(&e) => unreachable(settings, format!("{gate} cannot connect to {address}")),
+        Fault::Ssh(e) => unreachable(settings, format!("{gate}: {}", words(&e))),
     })?;
-    let failed = |e: io::Error| RemoteError::Unreachable { node: node.clone(), reason: format!("no bridge to the jump host: {e}") };
+    let failed = |e: io::Error| unreachable(settings, format!("no bridge to the jump host: {e}"));
     let (near, far) = UnixStream::pair().map_err(failed)?;
     far.set_nonblocking(true).map_err(failed)?;
     let (session, socket) = jump.into_parts();
@@ -175,11 +165,10 @@ fn step(outcome: io::Result<usize>) -> io::Result<Option<usize>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ssh::SshOptions;
+    use crate::ssh::testing::home;
 
     fn hop(jump: &str) -> Result<Target, RemoteError> {
-        let home = tempfile::tempdir().unwrap();
-        let options = SshOptions { home: Some(home.path().into()), system_dir: home.path().into(), ..SshOptions::default() };
+        let (_home, options) = home(&[]);
         let password = Some("geheim".to_owned());
         let target = Target { name: "n1".into(), host: "n1".into(), jump: Some(jump.into()), password, ..Target::default() };
         last_hop(&Settings::resolve(&target, &options)?, &target).map(Option::unwrap)

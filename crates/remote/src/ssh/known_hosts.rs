@@ -18,8 +18,8 @@ use ssh2::{CheckResult, HashType, KnownHostFileKind, MethodType, Session};
 use super::auth::counted;
 use super::code::words;
 use super::config::listed;
-use super::revoked;
 use super::settings::Settings;
+use super::{revoked, wrong};
 use crate::{RemoteError, lock};
 
 /// One line of a known_hosts file (sshd(8), SSH_KNOWN_HOSTS FILE FORMAT).
@@ -39,10 +39,6 @@ enum Verdict {
     Revoked(PathBuf),
     /// The server is known by keys of another type, which it did not show though it was asked to.
     OtherType(PathBuf, String),
-}
-
-fn wrong(settings: &Settings, reason: String) -> RemoteError {
-    RemoteError::Settings { node: settings.node.clone(), reason }
 }
 
 /// The name a key is looked up by, and at ports other than 22 a second one, which only ever confirms.
@@ -69,11 +65,9 @@ pub(super) fn prefer_known_types(session: &Session, settings: &Settings) -> Resu
     let supported = session.supported_algs(MethodType::HostKey).map_err(failed)?;
     let known = |algorithm: &str| entries.iter().any(|e| !e.revoked && key_type_of(algorithm) == e.key_type);
     // A certificate would be taken for the key, and is another one after each renewal.
-    let keys = supported.iter().copied().filter(|a| !a.contains("-cert-"));
+    let mut preferred: Vec<&str> = supported.iter().copied().filter(|a| !a.contains("-cert-")).collect();
     // Signatures with SHA-1 are for servers that know nothing better.
-    let (old, good): (Vec<&str>, Vec<&str>) = keys.partition(|a| a.starts_with("ssh-rsa"));
-    let (mut preferred, rest): (Vec<&str>, Vec<&str>) = good.into_iter().chain(old).partition(|a| known(a));
-    preferred.extend(rest);
+    preferred.sort_by_key(|a| (!known(a), a.starts_with("ssh-rsa")));
     session.method_pref(MethodType::HostKey, &preferred.join(",")).map_err(failed)
 }
 
@@ -157,17 +151,10 @@ fn entries_for(session: &Session, settings: &Settings, name: &str) -> Result<Vec
 /// The line's key if the line speaks of `name`. Lines that make no sense are passed over, as ssh does.
 fn entry(session: &Session, file: &Path, line: &str, name: &str) -> Option<Entry> {
     let line = line.trim();
-    let mut words = line.split_ascii_whitespace();
-    let mut hosts = words.next().filter(|w| !w.starts_with('#'))?;
-    let mut revoked = false;
-    if hosts.starts_with('@') {
-        // A certificate authority's line says nothing about a plain key.
-        revoked = hosts == "@revoked";
-        if !revoked {
-            return None;
-        }
-        hosts = words.next()?;
-    }
+    let mut words = line.split_ascii_whitespace().peekable();
+    let revoked = words.next_if_eq(&"@revoked").is_some();
+    // A certificate authority's line says nothing about a plain key.
+    let hosts = words.next().filter(|hosts| revoked || !hosts.starts_with(['#', '@']))?;
     let key_type = words.next()?.to_owned();
     let text = words.next()?;
     let key = STANDARD.decode(text).ok()?;
@@ -228,25 +215,15 @@ fn key_type_in(key: &[u8]) -> Option<&str> {
 mod tests {
     use super::*;
     use crate::Target;
-    use crate::ssh::SshOptions;
-
-    fn blob(kind: &str, body: u8) -> Vec<u8> {
-        let mut key = u32::try_from(kind.len()).unwrap().to_be_bytes().to_vec();
-        key.extend(kind.bytes());
-        key.extend([body; 32]);
-        key
-    }
+    use crate::ssh::testing::{blob, home};
 
     fn line(hosts: &str, kind: &str, body: u8) -> String {
         format!("{hosts} {kind} {}\n", STANDARD.encode(blob(kind, body)))
     }
 
     fn judged(text: &str, port: u16, key: &[u8]) -> Verdict {
-        let home = tempfile::tempdir().unwrap();
-        let file = home.path().join("kh");
-        fs::write(&file, text).unwrap();
-        let target = Target { host: "Node1".into(), port: Some(port), known_hosts: Some(file), ..Target::default() };
-        let options = SshOptions { home: Some(home.path().into()), system_dir: home.path().into(), ..SshOptions::default() };
+        let (home, options) = home(&[("kh", text)]);
+        let target = Target { host: "Node1".into(), port: Some(port), known_hosts: Some(home.path().join("kh")), ..Target::default() };
         let settings = Settings::resolve(&target, &options).unwrap();
         match judge(&Session::new().unwrap(), &settings, key).unwrap() {
             Verdict::Changed(_) => Verdict::Changed(PathBuf::new()),

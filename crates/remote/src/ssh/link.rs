@@ -15,6 +15,7 @@ use std::time::{Duration, Instant};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use ssh2::{BlockDirections, Channel, Session};
 
+use super::SshOptions;
 use super::code::{again, channel_refused, disconnected, words};
 use crate::{Exit, RemoteError};
 
@@ -33,15 +34,6 @@ const LIBRARY_INTERVAL: u32 = 2;
 /// Bytes of the held command's output kept to explain its end.
 const HELD_TAIL: usize = 2048;
 
-/// How often the peer is spoken to, and how long it may be silent.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct KeepAlive {
-    /// Time between keepalives (two seconds at least), and between `alive` lines.
-    pub interval: Duration,
-    /// Time without any answer to a keepalive after which the peer is taken for lost.
-    pub silence: Duration,
-}
-
 /// Why an operation did not end well.
 pub(super) enum Fault {
     /// Its time is over; the operation may be half done.
@@ -56,7 +48,10 @@ pub(super) struct Link {
     pub node: String,
     session: Session,
     socket: Arc<OwnedFd>,
-    keepalive: KeepAlive,
+    /// [`SshOptions::keepalive`].
+    interval: Duration,
+    /// [`SshOptions::silence`].
+    silence: Duration,
     last_keepalive: Instant,
     unanswered: Option<Instant>,
     /// Whether the peer has said anything since the login.
@@ -75,13 +70,13 @@ struct Held {
 
 impl Link {
     /// Takes over a session that is logged in; `socket` is the one it uses.
-    pub fn new(node: &str, session: Session, socket: Arc<OwnedFd>, keepalive: KeepAlive) -> Self {
+    pub fn new(node: &str, session: Session, socket: Arc<OwnedFd>, options: &SshOptions) -> Self {
         session.set_blocking(false);
         // libssh2 is asked only when a keepalive is due here.
         session.set_keepalive(true, LIBRARY_INTERVAL);
         let last_keepalive = Instant::now();
-        let node = node.to_owned();
-        Self { node, session, socket, keepalive, last_keepalive, unanswered: None, has_answered: false, held: None, lost: None }
+        let (node, interval, silence) = (node.to_owned(), options.keepalive, options.silence);
+        Self { node, session, socket, interval, silence, last_keepalive, unanswered: None, has_answered: false, held: None, lost: None }
     }
 
     /// The parts, for a pump thread that goes on with them alone.
@@ -185,7 +180,7 @@ impl Link {
         if self.outbound_blocked() {
             flags |= PollFlags::OUT;
         }
-        let time = until.saturating_duration_since(Instant::now()).min(TICK).min(self.keepalive.interval);
+        let time = until.saturating_duration_since(Instant::now()).min(TICK).min(self.interval);
         if self.look(flags, time)?.contains(PollFlags::OUT) {
             // The peer took something, be it slowly: its silence counts again.
             self.unanswered = self.unanswered.map(|_| Instant::now());
@@ -204,7 +199,7 @@ impl Link {
 
     /// How long an answer is waited for that usually takes `usual` at most.
     fn patience(&self, usual: Duration) -> Duration {
-        if self.has_answered { usual } else { usual.max(FIRST_ANSWER).max(self.keepalive.silence) }
+        if self.has_answered { usual } else { usual.max(FIRST_ANSWER).max(self.silence) }
     }
 
     fn outbound_blocked(&self) -> bool {
@@ -235,7 +230,7 @@ impl Link {
     fn tend(&mut self) -> Result<(), RemoteError> {
         self.tend_held()?;
         let now = Instant::now();
-        if now.duration_since(self.last_keepalive) >= self.keepalive.interval && !self.outbound_blocked() {
+        if now.duration_since(self.last_keepalive) >= self.interval && !self.outbound_blocked() {
             // Sent only where it surely fits: libssh2 never finishes a half-sent keepalive.
             if self.look(PollFlags::OUT, Duration::ZERO)?.contains(PollFlags::OUT) {
                 match self.session.keepalive_send() {
@@ -253,7 +248,7 @@ impl Link {
             // Nothing can be sent, not even a question: the silence counts from here.
             self.unanswered.get_or_insert(now);
         }
-        let silence = self.patience(self.keepalive.silence);
+        let silence = self.patience(self.silence);
         match self.unanswered {
             Some(since) if now.duration_since(since) >= silence => Err(self.lose(format!("no answer for {} s", silence.as_secs()))),
             _ => Ok(()),
@@ -297,10 +292,8 @@ impl Link {
 
     /// Writes what the held command is to hear and reads what it says.
     fn tend_held(&mut self) -> Result<(), RemoteError> {
-        let Some(mut held) = self.held.take() else { return Ok(()) };
-        let outcome = held.tend(self.keepalive.interval);
-        self.held = Some(held);
-        outcome.map_err(|e| self.lose(e.to_string()))
+        let Some(held) = &mut self.held else { return Ok(()) };
+        held.tend(self.interval).map_err(|e| self.lose(e.to_string()))
     }
 }
 

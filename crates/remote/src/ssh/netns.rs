@@ -17,7 +17,7 @@ use rustix::net::{self, AddressFamily, SocketFlags, SocketType, sockopt};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 use super::settings::{Settings, Source};
-use super::unreachable;
+use super::{no_answer, unreachable, wrong};
 use crate::local::LocalTransport;
 use crate::{RemoteError, Request, Transport};
 
@@ -103,7 +103,7 @@ pub(super) fn dial(settings: &Settings, timeout: Duration, silence: Duration) ->
     spawned.map_err(|e| unreachable(settings, format!("no thread to connect with: {e}")))?;
     // The helper keeps the timeout itself, except while the resolver is silent.
     let outcome = receive.recv_timeout(timeout + Duration::from_millis(500));
-    let stream = outcome.unwrap_or_else(|_| Err(no_answer(settings, &settings.address(), timeout)))?;
+    let stream = outcome.unwrap_or_else(|_| Err(no_answer(&settings.node, &settings.address(), timeout)))?;
     let millis = u32::try_from(silence.as_millis()).unwrap_or(u32::MAX);
     let set = sockopt::set_tcp_nodelay(stream.as_fd(), true)
         .and_then(|()| sockopt::set_tcp_user_timeout(stream.as_fd(), millis))
@@ -113,19 +113,14 @@ pub(super) fn dial(settings: &Settings, timeout: Duration, silence: Duration) ->
     Ok(stream)
 }
 
-fn no_answer(settings: &Settings, address: &str, timeout: Duration) -> RemoteError {
-    unreachable(settings, format!("no answer from {address} within {} s", timeout.as_secs_f32()))
-}
-
 fn connect(settings: &Settings, timeout: Duration) -> Result<TcpStream, RemoteError> {
     let end = Instant::now() + timeout;
-    let wrong = |reason: String| RemoteError::Settings { node: settings.node.clone(), reason };
     if let Some(path) = &settings.netns {
         let enter = || -> io::Result<()> {
             let namespace = File::open(path)?;
             Ok(move_into_link_name_space(namespace.as_fd(), Some(LinkNameSpaceType::Network))?)
         };
-        enter().map_err(|e| wrong(format!("cannot enter network namespace {}: {e}", path.display())))?;
+        enter().map_err(|e| wrong(settings, format!("cannot enter network namespace {}: {e}", path.display())))?;
     }
     let unknown = |e: io::Error| unreachable(settings, format!("cannot find the address of {}: {e}", settings.host));
     let addresses: Vec<_> = (settings.host.as_str(), settings.port).to_socket_addrs().map_err(unknown)?.collect();
@@ -140,7 +135,7 @@ fn connect(settings: &Settings, timeout: Duration) -> Result<TcpStream, RemoteEr
             Some((source, Err(e))) => {
                 // What an address that can be tried says counts more.
                 if !tried {
-                    failure = wrong(format!("{}: {e}", source.setting()));
+                    failure = wrong(settings, format!("{}: {e}", source.setting()));
                 }
                 continue;
             }
@@ -151,7 +146,7 @@ fn connect(settings: &Settings, timeout: Duration) -> Result<TcpStream, RemoteEr
             Err(e) if e.kind() == io::ErrorKind::ConnectionRefused => {
                 RemoteError::Refused { node: settings.node.clone(), address: address.to_string() }
             }
-            Err(e) if e.kind() == io::ErrorKind::TimedOut => no_answer(settings, &address.to_string(), timeout),
+            Err(e) if e.kind() == io::ErrorKind::TimedOut => no_answer(&settings.node, &address.to_string(), timeout),
             Err(e) => unreachable(settings, format!("{address}: {e}")),
         };
     }

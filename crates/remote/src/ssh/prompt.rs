@@ -278,20 +278,7 @@ impl Search<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    /// The answers left, the last one first, and the questions so far.
-    struct Scripted(Mutex<Vec<&'static str>>, Mutex<Vec<String>>);
-    impl Prompt for Scripted {
-        fn secret(&self, question: &str) -> Option<String> {
-            lock(&self.1).push(question.to_owned());
-            lock(&self.0).pop().map(str::to_owned)
-        }
-    }
-
-    fn asker(answers: &[&'static str]) -> (Asker, Arc<Scripted>) {
-        let prompt = Arc::new(Scripted(Mutex::new(answers.iter().rev().copied().collect()), Mutex::default()));
-        (Asker::new(Arc::clone(&prompt) as Arc<dyn Prompt>), prompt)
-    }
+    use crate::ssh::testing::asker;
 
     fn attempt(secret: &str) -> Result<Option<()>, RemoteError> {
         Ok((secret == "right").then_some(()))

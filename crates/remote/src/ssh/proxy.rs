@@ -11,6 +11,7 @@ use std::thread;
 use std::time::Duration;
 
 use super::settings::Settings;
+use super::wrong;
 use crate::RemoteError;
 
 /// What a program that failed gets to say why.
@@ -22,7 +23,7 @@ pub(super) struct Proxy(mpsc::Receiver<String>);
 impl Proxy {
     /// Starts it, and gives this machine's end of the connection. It ends when that closes.
     pub fn start(settings: &Settings, line: &str) -> Result<(Self, OwnedFd), RemoteError> {
-        let failed = |e: io::Error| RemoteError::Settings { node: settings.node.clone(), reason: format!("ProxyCommand {line}: {e}") };
+        let failed = |e: io::Error| wrong(settings, format!("ProxyCommand {line}: {e}"));
         let (near, far) = UnixStream::pair().map_err(failed)?;
         let shell = std::env::var_os("SHELL").filter(|shell| !shell.is_empty()).unwrap_or_else(|| "/bin/sh".into());
         // Apart from our group, Ctrl-C reaches only us: what was begun is brought to its end. Apart from our session too, a program

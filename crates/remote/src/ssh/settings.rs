@@ -200,12 +200,10 @@ fn account() -> Option<(String, PathBuf)> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ssh::testing::home;
 
     fn resolve(config: &str, target: &Target) -> Settings {
-        let home = tempfile::tempdir().unwrap();
-        fs::create_dir(home.path().join(".ssh")).unwrap();
-        fs::write(home.path().join(".ssh/config"), config).unwrap();
-        let options = SshOptions { home: Some(home.path().into()), system_dir: home.path().into(), ..SshOptions::default() };
+        let (_home, options) = home(&[(".ssh/config", config)]);
         Settings::resolve(target, &options).unwrap()
     }
 
@@ -233,13 +231,11 @@ mod tests {
     /// What is read here without asking `ssh` comes to the same.
     #[test]
     fn ssh_reads_the_same_in_what_is_not_doubtful() {
-        let home = tempfile::tempdir().unwrap();
+        let (home, _) = home(&[(".ssh/config", ""), ("ssh_config", "")]);
         let options = SshOptions::default();
         // ssh fills in that one.
         let own = account().unwrap().1;
         let file = home.path().join(".ssh/config");
-        fs::create_dir(home.path().join(".ssh")).unwrap();
-        fs::write(home.path().join("ssh_config"), "").unwrap();
         let target = Target { name: "n1".into(), host: "n1".into(), ..Target::default() };
         for text in [
             "",
@@ -283,18 +279,13 @@ mod tests {
 
     #[test]
     fn a_jump_host_has_keys_of_its_own() {
-        let home = tempfile::tempdir().unwrap();
-        let ssh = home.path().join(".ssh");
-        fs::create_dir(&ssh).unwrap();
-        fs::write(ssh.join("config"), "Host gate\nIdentityFile /gate\nIdentityFile /node\n").unwrap();
-        fs::write(ssh.join("id_rsa"), "").unwrap();
-        let options = SshOptions { home: Some(home.path().into()), system_dir: home.path().into(), ..SshOptions::default() };
+        let (home, options) = home(&[(".ssh/config", "Host gate\nIdentityFile /gate\nIdentityFile /node\n"), (".ssh/id_rsa", "")]);
         let keys = |host: &str, identities: &[&str]| {
             let identities = identities.iter().map(PathBuf::from).collect();
             Settings::of_hop(&Target { host: host.into(), identities, ..Target::default() }, &options).unwrap().identities
         };
         assert_eq!(keys("gate", &["/node"]), ["/node", "/gate"].map(PathBuf::from));
-        assert_eq!(keys("other", &["/node"]), [PathBuf::from("/node"), ssh.join("id_rsa")]);
+        assert_eq!(keys("other", &["/node"]), [PathBuf::from("/node"), home.path().join(".ssh/id_rsa")]);
         assert_eq!(keys("gate", &[]), ["/gate", "/node"].map(PathBuf::from));
     }
 

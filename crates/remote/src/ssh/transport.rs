@@ -8,6 +8,7 @@ use ssh2::{Channel, Session};
 use super::answer::{Marks, OutputReader};
 use super::code::{channel_refused, words};
 use super::link::{CHANNEL_TIME, Fault, Link};
+use super::no_answer;
 use super::sudo::Root;
 use crate::{BEAT, Exit, Output, Printed, RemoteError, Request, STOP_TIME, Stream, Streamed, Take, Transport, shell};
 
@@ -57,8 +58,8 @@ fn shorten(argv: &[String]) -> String {
 }
 
 impl SshTransport {
-    pub fn new(link: Link, root: Root, output_limit: usize) -> Self {
-        Self { link, root, user: String::new(), marks: Marks::new(), output_limit, begun: None }
+    pub fn new(link: Link, output_limit: usize) -> Self {
+        Self { link, root: Root::Login, user: String::new(), marks: Marks::new(), output_limit, begun: None }
     }
 
     /// Commands of this login become root's this way from now on.
@@ -203,7 +204,7 @@ impl SshTransport {
         let carried = Root::Login.carry(&self.marks, &request.argv, None, &[]);
         let (channel, line, rest) = match self.stay(&request, carried) {
             Err(RemoteError::Lost { .. }) if self.link.check().is_ok() && begin.elapsed() >= deadline => {
-                return Err(no_answer(node, &address, deadline));
+                return Err(no_answer(&node, &address, deadline));
             }
             Err(RemoteError::Lost { reason, .. }) if self.link.check().is_ok() => {
                 let reason =
@@ -242,10 +243,6 @@ impl SshTransport {
         }
         Ok(output)
     }
-}
-
-fn no_answer(node: String, address: &str, deadline: Duration) -> RemoteError {
-    RemoteError::Unreachable { node, reason: format!("no answer from {address} within {} s", deadline.as_secs_f32()) }
 }
 
 /// Whole seconds for `timeout`, which on some nodes takes no fractions.
@@ -329,7 +326,7 @@ impl Transport for SshTransport {
             Err(Fault::Late) => {
                 // A channel left half open would be handed to the next one who asks.
                 self.link.lose(format!("no answer while connecting to {address}"));
-                Err(no_answer(node, &address, deadline))
+                Err(no_answer(&node, &address, deadline))
             }
             // `AllowTcpForwarding no`. sshd 7.4 says it also where there is no route.
             Err(Fault::Ssh(e)) if words(&e).contains("prohibited") => self.relay(host, port, deadline),
