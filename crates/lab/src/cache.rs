@@ -131,9 +131,8 @@ fn remove(path: &Path) -> Result<()> {
         return Ok(());
     }
     let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
-    let inside = |line: &str| line.split(' ').nth(4).is_some_and(|m| Path::new(m).starts_with(path));
-    if let Some(line) = mounts.lines().find(|l| inside(l)) {
-        let reason = format!("{} is mounted in it: unmount that first", line.split(' ').nth(4).unwrap_or_default());
+    if let Some(point) = mounts.lines().filter_map(|line| line.split(' ').nth(4)).find(|point| Path::new(point).starts_with(path)) {
+        let reason = format!("{point} is mounted in it: unmount that first");
         return Err(LabError::Broken { path: path.to_owned(), reason });
     }
     fs::remove_dir_all(path).map_err(LabError::io(path))

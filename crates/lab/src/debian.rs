@@ -3,13 +3,14 @@
 use std::path::Path;
 use std::{fmt, fs};
 
+use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 
 use super::error::{LabError, Result};
 use super::tool::Tool;
 
 /// A Debian release the nodes can run, with its own MooseFS, keepalived, systemd and OpenSSH.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "lowercase")]
 pub enum Suite {
     /// Debian 12, with MooseFS 3.0
@@ -37,10 +38,6 @@ impl Suite {
             Self::Forky => "moosefs-gui",
         }
     }
-
-    fn of(word: &str) -> Option<Self> {
-        [Self::Bookworm, Self::Trixie, Self::Forky].into_iter().find(|s| s.name() == word)
-    }
 }
 
 impl fmt::Display for Suite {
@@ -65,7 +62,7 @@ fn mirror_in(files: &str) -> Option<String> {
     files.lines().find_map(|line| {
         let (mirror, file) = line.strip_prefix('\'')?.split_once("/dists/")?;
         let (suite, file) = file.split_once('/')?;
-        (mirror.starts_with("http") && Suite::of(suite).is_some() && file.starts_with("main/")).then(|| mirror.to_owned())
+        (mirror.starts_with("http") && Suite::from_str(suite, false).is_ok() && file.starts_with("main/")).then(|| mirror.to_owned())
     })
 }
 

@@ -26,7 +26,7 @@ sync -f "$file"
 "#;
 
 impl Lab {
-    pub fn cuts(&self) -> Cuts {
+    pub(super) fn cuts(&self) -> Cuts {
         fs::read(self.dir.join("cuts.json")).ok().and_then(|t| serde_json::from_slice(&t).ok()).unwrap_or_default()
     }
 

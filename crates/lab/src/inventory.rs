@@ -38,7 +38,7 @@ pub(super) fn real(dir: &Path) -> PathBuf {
 }
 
 /// The top-level keys that lead into the lab: how to log in, and where packages come from.
-pub fn overlay(lab: &Lab) -> String {
+fn overlay(lab: &Lab) -> String {
     let dir = lab.dir.display();
     format!(
         "ssh:\n  user: root\n  identities: [{key}]\n  known_hosts: {known}\n  netns: {netns}\n\

@@ -44,8 +44,7 @@ pub use down::down;
 pub use enterprise::rpm_repository;
 pub use error::{LabError, Result};
 pub use faults::parse_shift;
-pub use inventory::{Source, inventory_path, overlay, overlay_path};
-pub use network::Cuts;
+pub use inventory::{Source, inventory_path, overlay_path};
 pub use progress::{Event, Progress, silent, step};
 pub use server::{PORT, serve};
 pub use spec::{
@@ -56,8 +55,6 @@ pub use tool::Output;
 pub use up::{Up, UpOptions, up};
 
 use machine::{BOOT_DEADLINE, Machine};
-use process::Identity;
-use ssh::Login;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Dirs {
@@ -166,26 +163,13 @@ impl Lab {
         &self.dir
     }
 
-    /// The inventory it is a twin of; [`overlay`] belongs over it.
+    /// The inventory it is a twin of; [`overlay_path`] has what belongs over it.
     pub fn inventory(&self) -> PathBuf {
         inventory::real(&self.dir)
     }
 
-    /// Private key for root, `admin` and `operator` (whose sudo asks for the password `operator`) on every node.
-    pub fn key(&self) -> PathBuf {
-        self.login().key
-    }
-
-    pub fn known_hosts(&self) -> PathBuf {
-        self.login().known_hosts
-    }
-
     pub fn namespace(&self) -> PathBuf {
         namespace::path(&self.record.spec.name)
-    }
-
-    fn login(&self) -> Login {
-        ssh::login(&self.record.spec.name, &self.dir)
     }
 
     fn node(&self, name: &str) -> Result<&NodeSpec> {
@@ -206,7 +190,7 @@ impl Lab {
             name: node.name.clone(),
             address: node.address,
             memory_mb: node.memory_mb,
-            pid: self.machine(node).running().map(|i: Identity| i.pid),
+            pid: self.machine(node).running().map(|leader| leader.pid),
             cut: cuts.nodes.contains(&node.name),
             cut_from: cuts
                 .pairs
@@ -216,25 +200,6 @@ impl Lab {
                 .collect(),
         };
         self.record.spec.nodes.iter().map(state).collect()
-    }
-
-    /// Runs a command as root on a node and collects its output; that of a failed login has code 255.
-    pub fn exec(&self, node: &str, argv: &[&str], deadline: Duration) -> Result<Output> {
-        self.exec_as("root", node, argv, b"", deadline)
-    }
-
-    /// Runs a command on a node as another user, with input.
-    pub fn exec_as(&self, user: &str, node: &str, argv: &[&str], input: &[u8], deadline: Duration) -> Result<Output> {
-        self.login().exec(user, self.node(node)?.address, argv, input, deadline)
-    }
-
-    /// Runs ssh to a node on the caller's terminal; gives its exit code, 124 past the deadline.
-    pub fn attach(&self, user: &str, node: &str, argv: &[&str], deadline: Option<Duration>) -> Result<i32> {
-        self.login().attach(user, self.node(node)?.address, argv, deadline)
-    }
-
-    pub fn wait_ssh(&self, node: &str, limit: Duration) -> Result<()> {
-        self.login().wait(node, self.node(node)?.address, limit)
     }
 
     /// File with all a node said on its console since it was powered on.
@@ -258,7 +223,7 @@ impl Lab {
         if !network::exists(&self.record.spec.name) {
             return Err(LabError::NotRunning { name: self.record.spec.name.clone() });
         }
-        machine.start(&self.record.kernel, &self.record.image, &self.login().ensure_key()?)?;
+        machine.start(&self.record.kernel, &self.record.image, &self.ensure_key()?)?;
         machine.wait_ready(1, Instant::now() + BOOT_DEADLINE)?;
         Ok(true)
     }

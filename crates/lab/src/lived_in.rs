@@ -63,23 +63,16 @@ fn habits(spec: &LabSpec, node: &NodeSpec) -> Vec<String> {
     let place = of_kind.iter().position(|n| *n == node.name).unwrap_or_default();
     let (last, diskless) = (place + 1 == of_kind.len(), node.disks.is_empty());
     let mapped = node.disks.iter().zip('b'..).find_map(|(d, c)| Some(format!("mapper=ubd{c}:{}", d.device.strip_prefix(MAPPER)?)));
-    let mut habits = Vec::new();
-    let mut add = |when: bool, habit: &str| {
-        if when {
-            habits.push(habit.to_owned())
-        }
-    };
-    add(!diskless && mapped.is_none(), "leftovers");
-    if node.is_master() {
-        add(place == 1, "shell=fish");
-    } else {
-        add(true, "full-name");
-        add(place == 0, "shell=tcsh");
-        add(place == 1, "cloud-init");
-        add(diskless && last, "neighbour");
-    }
-    habits.extend(mapped);
-    habits
+    let master = node.is_master();
+    let habits = [
+        ("leftovers", !diskless && mapped.is_none()),
+        ("shell=fish", master && place == 1),
+        ("full-name", !master),
+        ("shell=tcsh", !master && place == 0),
+        ("cloud-init", !master && place == 1),
+        ("neighbour", !master && diskless && last),
+    ];
+    habits.into_iter().filter(|(_, has)| *has).map(|(habit, _)| habit.to_owned()).chain(mapped).collect()
 }
 
 #[cfg(test)]

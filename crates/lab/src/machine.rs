@@ -67,7 +67,7 @@ impl<'a> Machine<'a> {
             let reason = format!("the {what} of this lab was deleted: run `mfsctl lab down`, then `mfsctl lab up`");
             fs::metadata(path).map_err(|_| LabError::Broken { path: path.to_owned(), reason })?;
         }
-        process::end(&self.node.name, &self.mark())?;
+        self.cut_power()?;
         fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.dir).map_err(LabError::io(&self.dir))?;
         if self.host_key().is_none() {
             let _ = fs::remove_file(self.cow());
@@ -79,7 +79,7 @@ impl<'a> Machine<'a> {
         let errors = console.try_clone().map_err(LabError::io(&self.console()))?;
         let words = self.command_line(image, &disks, public_key);
         let button = self.button()?;
-        let child = namespace::within(&namespace::path(&self.lab.name), || {
+        let mut child = namespace::within(&namespace::path(&self.lab.name), || {
             pin(self.lab.nodes.iter().position(|n| n.name == self.node.name).unwrap_or(0));
             // A session of its own, so that all its processes can be found and no terminal's end takes it along.
             let mut command = Command::new("setsid");
@@ -92,10 +92,7 @@ impl<'a> Machine<'a> {
             return Err(self.died());
         };
         // The child outlives this process; collecting it is a thread's work while we are here.
-        std::thread::spawn(move || {
-            let mut child = child;
-            child.wait()
-        });
+        std::thread::spawn(move || child.wait());
         write_json(&self.dir.join("machine.json"), &identity)
     }
 

@@ -78,10 +78,6 @@ impl Cuts {
         self.nodes.remove(node);
         self.pairs.retain(|(a, b)| a != node && b != node);
     }
-
-    pub fn is_empty(&self) -> bool {
-        self.nodes.is_empty() && self.pairs.is_empty()
-    }
 }
 
 /// Makes the network as the cuts say: taps on or off the bridge, rules replaced in one transaction.
@@ -151,7 +147,7 @@ mod tests {
         cuts.heal("a");
         assert_eq!(cuts.pairs.len(), 1);
         cuts.heal("b");
-        assert!(cuts.is_empty());
+        assert_eq!(cuts, Cuts::default());
         assert_eq!(ruleset(&LabSpec::reference("lab"), &cuts).lines().count(), 2);
     }
 }

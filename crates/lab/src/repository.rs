@@ -38,47 +38,38 @@ const SETS: &[&str] = &[
     "python3",
 ];
 
-#[derive(Debug, Clone)]
-pub struct Repository {
-    /// What the server shows: `debian/dists/…`, `debian/pool/…`, `key.asc`.
-    pub root: PathBuf,
-    pub key: PathBuf,
-}
+/// The directory of a cache's entry that the server shows: `debian/dists/…`, `debian/pool/…`, and the key.
+const PUBLIC: &str = "public";
+pub const KEY: &str = "key.asc";
 
 /// The cached repository for an image of a release, made when there is none.
-pub fn ensure(cache: &Cache, suite: Suite, image: &Image, progress: Progress<'_>) -> Result<Repository> {
+pub fn ensure(cache: &Cache, suite: Suite, image: &Image, progress: Progress<'_>) -> Result<PathBuf> {
     let sets = SETS.join("\n").replace("WEB", suite.web_interface());
     let installed = fs::read_to_string(&image.status).map_err(LabError::io(&image.status))?;
     let dir = cache.entry("packages", &[VERSION, &installed, &sets], progress, |dir| build(dir, suite, &sets, image, progress))?;
-    Ok(Repository::at(&dir))
+    Ok(dir.join(PUBLIC))
 }
 
 /// The cached repository that has a directory's packages as well, in a component of their own.
-pub fn extend(cache: &Cache, suite: Suite, base: &Repository, more: &Packages, progress: Progress<'_>) -> Result<Repository> {
-    let definition = [VERSION, &base.root.to_string_lossy(), &more.digest];
+pub fn extend(cache: &Cache, suite: Suite, base: &Path, more: &Packages, progress: Progress<'_>) -> Result<PathBuf> {
+    let definition = [VERSION, &base.to_string_lossy(), &more.digest];
     let dir = cache.entry("more-packages", &definition, progress, |dir| {
         step(progress, "packages: further ones", || {
-            let root = dir.join("public/debian");
+            let root = dir.join(PUBLIC).join("debian");
             fs::create_dir_all(&root).map_err(LabError::io(&root))?;
             for (_, pool) in COMPONENTS {
                 // As links: both are in the cache.
-                Tool::new("cp").arg("-al").arg(base.root.join("debian").join(pool)).arg(&root).run()?;
+                Tool::new("cp").arg("-al").arg(base.join("debian").join(pool)).arg(&root).run()?;
             }
             more.copy_to(&root.join(EXTRA))?;
             publish(dir, &root, suite, &[COMPONENTS.as_slice(), &[(EXTRA, EXTRA)]].concat())
         })
     })?;
-    Ok(Repository::at(&dir))
-}
-
-impl Repository {
-    fn at(dir: &Path) -> Self {
-        Self { root: dir.join("public"), key: dir.join("public/key.asc") }
-    }
+    Ok(dir.join(PUBLIC))
 }
 
 fn build(dir: &Path, suite: Suite, sets: &str, image: &Image, progress: Progress<'_>) -> Result<()> {
-    let (work, debian_root) = (dir.join("work"), dir.join("public/debian"));
+    let (work, debian_root) = (dir.join("work"), dir.join(PUBLIC).join("debian"));
     let pool = debian_root.join("pool");
     fs::create_dir_all(&pool).map_err(LabError::io(&pool))?;
     let config = debian::private_apt(&work, &image.status, suite)?;
@@ -201,7 +192,7 @@ fn sign(dir: &Path, dist: &Path) -> Result<()> {
         gpg(&["--clear-sign", "--output", "InRelease", "Release"])?;
         gpg(&["--armor", "--export"])
     })?;
-    let key = dir.join("public/key.asc");
+    let key = dir.join(PUBLIC).join(KEY);
     fs::write(&key, exported.stdout).map_err(LabError::io(&key))
 }
 

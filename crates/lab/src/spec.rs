@@ -52,10 +52,7 @@ impl LabSpec {
 
     /// Finds every fault at once that a good inventory can lead to.
     pub fn check(&self) -> Result<()> {
-        let mut faults = Vec::new();
-        if let Err(fault) = check_name(&self.name) {
-            faults.push(fault);
-        }
+        let mut faults = Vec::from_iter(check_name(&self.name).err());
         if !(8..=30).contains(&self.prefix) {
             faults.push(format!("prefix /{} is not between /8 and /30", self.prefix));
         }

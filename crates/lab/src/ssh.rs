@@ -8,62 +8,51 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use super::error::{LabError, Result};
-use super::namespace;
 use super::tool::{Output, Tool};
+use super::{Lab, namespace};
 
-#[derive(Debug, Clone)]
-pub struct Login {
-    pub namespace: PathBuf,
-    /// Private key of root, `admin` and `operator` on every node.
-    pub key: PathBuf,
-    pub known_hosts: PathBuf,
-}
+const KEY: &str = "key";
+const KNOWN_HOSTS: &str = "known_hosts";
 
-impl Login {
+impl Lab {
+    /// Private key for root, `admin` and `operator` (whose sudo asks for the password `operator`) on every node.
+    pub fn key(&self) -> PathBuf {
+        self.dir.join(KEY)
+    }
+
+    pub fn known_hosts(&self) -> PathBuf {
+        self.dir.join(KNOWN_HOSTS)
+    }
+
     /// Makes the key pair when there is none; gives the public key.
-    pub fn ensure_key(&self) -> Result<String> {
-        let public = self.key.with_extension("pub");
+    pub(super) fn ensure_key(&self) -> Result<String> {
+        let public = self.key().with_extension("pub");
         if !public.exists() {
-            let _ = fs::remove_file(&self.key);
-            Tool::new("ssh-keygen").args(["-q", "-t", "ed25519", "-N", "", "-C", "mfsctl-lab", "-f"]).arg(&self.key).run()?;
+            let _ = fs::remove_file(self.key());
+            Tool::new("ssh-keygen").args(["-q", "-t", "ed25519", "-N", "", "-C", "mfsctl-lab", "-f"]).arg(self.key()).run()?;
         }
         fs::read_to_string(&public).map_err(LabError::io(&public))
     }
 
-    fn arguments(&self, user: &str, address: Ipv4Addr) -> Vec<String> {
-        let options = [
-            "BatchMode=yes".to_owned(),
-            "IdentitiesOnly=yes".into(),
-            "StrictHostKeyChecking=yes".into(),
-            format!("UserKnownHostsFile={}", self.known_hosts.display()),
-            "GlobalKnownHostsFile=/dev/null".into(),
-            "HostKeyAlgorithms=ssh-ed25519".into(),
-            "ConnectTimeout=10".into(),
-            "ServerAliveInterval=5".into(),
-            "ServerAliveCountMax=3".into(),
-            "LogLevel=ERROR".into(),
-        ];
-        let mut words: Vec<String> = ["-F", "none", "-i"].map(str::to_owned).into();
-        words.push(self.key.display().to_string());
-        words.extend(options.into_iter().flat_map(|o| ["-o".to_owned(), o]));
-        words.push(format!("{user}@{address}"));
-        words
+    /// Runs a command as root on a node and collects its output; that of a failed login has code 255.
+    pub fn exec(&self, node: &str, argv: &[&str], deadline: Duration) -> Result<Output> {
+        self.exec_as("root", node, argv, b"", deadline)
     }
 
-    /// Runs a command on a node and collects its output; that of a failed login has code 255.
-    pub fn exec(&self, user: &str, address: Ipv4Addr, argv: &[&str], input: &[u8], deadline: Duration) -> Result<Output> {
-        let tool = Tool::new("ssh").args(self.arguments(user, address)).arg("--").arg(line(argv)).input(input).within(deadline);
-        namespace::within(&self.namespace, || tool.output())
+    /// Runs a command on a node as another user, with input.
+    pub fn exec_as(&self, user: &str, node: &str, argv: &[&str], input: &[u8], deadline: Duration) -> Result<Output> {
+        let tool = Tool::new("ssh").args(arguments(&self.dir, user, self.node(node)?.address)).arg("--").arg(line(argv));
+        namespace::within(&self.namespace(), || tool.input(input).within(deadline).output())
     }
 
     /// Runs ssh on the caller's own terminal; without a command it is a login. Gives the exit code, 124 past the deadline.
-    pub fn attach(&self, user: &str, address: Ipv4Addr, argv: &[&str], deadline: Option<Duration>) -> Result<i32> {
+    pub fn attach(&self, user: &str, node: &str, argv: &[&str], deadline: Option<Duration>) -> Result<i32> {
         let mut command = Command::new("ssh");
-        command.args(self.arguments(user, address));
+        command.args(arguments(&self.dir, user, self.node(node)?.address));
         if !argv.is_empty() {
             command.arg("--").arg(line(argv));
         }
-        let mut child = namespace::within(&self.namespace, || command.spawn().map_err(LabError::act("start ssh")))?;
+        let mut child = namespace::within(&self.namespace(), || command.spawn().map_err(LabError::act("start ssh")))?;
         let begun = Instant::now();
         loop {
             if let Some(status) = child.try_wait().map_err(LabError::act("wait for ssh"))? {
@@ -78,22 +67,40 @@ impl Login {
         }
     }
 
-    pub fn wait(&self, name: &str, address: Ipv4Addr, limit: Duration) -> Result<()> {
-        let begun = Instant::now();
-        namespace::within(&self.namespace, || {
+    pub fn wait_ssh(&self, node: &str, limit: Duration) -> Result<()> {
+        let (address, begun) = (self.node(node)?.address, Instant::now());
+        namespace::within(&self.namespace(), || {
             loop {
-                let reason = match greeting(address, Duration::from_secs(5)) {
-                    Ok(()) => return Ok(()),
-                    Err(reason) => reason,
-                };
+                let Err(reason) = greeting(address, Duration::from_secs(5)) else { return Ok(()) };
                 if begun.elapsed() > limit {
-                    let what = format!("{name}: ssh at {address}");
+                    let what = format!("{node}: ssh at {address}");
                     return Err(LabError::Timeout { what, seconds: limit.as_secs(), detail: reason.to_string() });
                 }
                 std::thread::sleep(Duration::from_millis(200));
             }
         })
     }
+}
+
+/// ssh's words for a login to a node of the lab in `dir`.
+fn arguments(dir: &Path, user: &str, address: Ipv4Addr) -> Vec<String> {
+    let options = [
+        "BatchMode=yes",
+        "IdentitiesOnly=yes",
+        "StrictHostKeyChecking=yes",
+        &format!("UserKnownHostsFile={}", dir.join(KNOWN_HOSTS).display()),
+        "GlobalKnownHostsFile=/dev/null",
+        "HostKeyAlgorithms=ssh-ed25519",
+        "ConnectTimeout=10",
+        "ServerAliveInterval=5",
+        "ServerAliveCountMax=3",
+        "LogLevel=ERROR",
+    ];
+    let mut words: Vec<String> = ["-F", "none", "-i"].map(str::to_owned).into();
+    words.push(dir.join(KEY).display().to_string());
+    words.extend(options.into_iter().flat_map(|option| ["-o", option]).map(str::to_owned));
+    words.push(format!("{user}@{address}"));
+    words
 }
 
 fn greeting(address: Ipv4Addr, limit: Duration) -> std::io::Result<()> {
@@ -119,10 +126,6 @@ pub fn known_hosts<'a>(nodes: impl Iterator<Item = (&'a str, Ipv4Addr, String)>)
         .collect()
 }
 
-pub fn login(lab: &str, dir: &Path) -> Login {
-    Login { namespace: namespace::path(lab), key: dir.join("key"), known_hosts: dir.join("known_hosts") }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -142,7 +145,7 @@ mod tests {
 
     #[test]
     fn host_keys_are_always_checked() {
-        let words = login("lab", Path::new("/s")).arguments("root", Ipv4Addr::new(10, 0, 0, 1));
+        let words = arguments(Path::new("/s"), "root", Ipv4Addr::new(10, 0, 0, 1));
         assert!(words.contains(&"StrictHostKeyChecking=yes".to_owned()) && words.contains(&"UserKnownHostsFile=/s/known_hosts".to_owned()));
         assert_eq!(words.last().unwrap(), "root@10.0.0.1");
     }

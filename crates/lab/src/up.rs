@@ -97,9 +97,9 @@ fn make(dirs: &Dirs, options: &UpOptions<'_>, packages: Option<&Packages>) -> Re
         DirBuilder::new().recursive(true).mode(0o700).create(&path).map_err(LabError::io(&path))?;
     }
     let key = dir.join(inventory::KEY);
-    fs::copy(&repository.key, &key).map_err(LabError::io(&key))?;
+    fs::copy(repository.join(repository::KEY), &key).map_err(LabError::io(&key))?;
     let packages = packages.map(|p| p.digest.clone());
-    let record = Record { spec, image: image.disk, kernel: kernel.program, repository: repository.root, suite, packages, lived_in };
+    let record = Record { spec, image: image.disk, kernel: kernel.program, repository, suite, packages, lived_in };
     Ok(Lab { dirs: dirs.clone(), dir, record })
 }
 
@@ -137,7 +137,7 @@ fn boot(lab: &Lab, progress: Progress<'_>) -> Result<Vec<String>> {
     }
     let title = if dead.len() == 1 { format!("boot {}", dead[0].name) } else { format!("boot {} nodes", dead.len()) };
     step(progress, &title, || {
-        let key = lab.login().ensure_key()?;
+        let key = lab.ensure_key()?;
         dead.iter().try_for_each(|node| lab.machine(node).start(&lab.record.kernel, &lab.record.image, &key))?;
         let deadline = Instant::now() + BOOT_DEADLINE;
         for (done, node) in dead.iter().enumerate() {
@@ -161,14 +161,9 @@ mod tests {
 
     #[test]
     fn further_nodes_are_no_difference_and_changed_ones_are() {
-        let have = LabSpec::reference("lab");
-        let mut want = have.clone();
-        want.nodes.push(NodeSpec {
-            name: "node9".into(),
-            address: std::net::Ipv4Addr::new(172, 16, 0, 49),
-            memory_mb: 320,
-            disks: Vec::new(),
-        });
+        let mut want = LabSpec::reference("lab");
+        let have = want.clone();
+        want.nodes.push(NodeSpec { name: "node9".into(), address: [172, 16, 0, 49].into(), memory_mb: 320, disks: Vec::new() });
         assert_eq!(difference(&have, &want), None);
         assert_eq!(difference(&want, &have).as_deref(), Some("it has a node node9"));
         want.nodes[0].memory_mb = 2048;
