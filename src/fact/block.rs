@@ -360,11 +360,11 @@ fn probes(body: &str) -> Option<Probe> {
     let mut whole: Option<Probe> = None;
     let mut reading_tags = false;
     for line in body.lines() {
-        let start = ["disk ", "volume ", "part "].iter().find_map(|w| line.strip_prefix(w).map(|path| (*w, path)));
-        if let Some((kind, path)) = start {
+        let pair = line.split_once(' ');
+        if let Some((kind @ ("disk" | "volume" | "part"), path)) = pair {
             let probe = Probe { path: path.to_owned(), ..Probe::default() };
             match &mut whole {
-                Some(disk) if kind == "part " => disk.partitions.push(probe),
+                Some(disk) if kind == "part" => disk.partitions.push(probe),
                 None => whole = Some(probe),
                 Some(_) => return None,
             }
@@ -373,35 +373,30 @@ fn probes(body: &str) -> Option<Probe> {
         }
         let disk = whole.as_mut()?;
         let probe = if disk.partitions.is_empty() { disk } else { disk.partitions.last_mut()? };
-        if let Some(status) = line.strip_prefix("status ") {
-            probe.ambivalent = status == "8";
-            reading_tags = false;
-        } else if let Some(kind) = line.strip_prefix("buried ") {
-            probe.buried = Some(kind.to_owned());
-        } else if let Some(name) = line.strip_prefix("name ") {
+        match pair {
+            Some(("status", status)) => (probe.ambivalent, reading_tags) = (status == "8", false),
+            Some(("buried", kind)) => probe.buried = Some(kind.to_owned()),
             // The kernel's own word: blkid before 2.24 prints nothing for an empty partition.
-            probe.tags.entry("PART_ENTRY_NAME".to_owned()).or_insert_with(|| name.to_owned());
-        } else if let Some(place) = line.strip_prefix("place ") {
-            let (start, sectors) = place.split_once(' ')?;
-            (probe.start, probe.sectors) = (start.parse().ok()?, sectors.parse().ok()?);
-        } else if let Some(wwid) = line.strip_prefix("wwid ") {
-            probe.wwid = Some(wwid.to_owned());
-        } else if let Some(bytes) = line.strip_prefix("sector ") {
-            probe.sector = bytes.parse().ok()?;
-        } else if let Some(message) = line.strip_prefix("blkid: ").or_else(|| line.strip_prefix("error: ")) {
+            Some(("name", name)) => {
+                probe.tags.entry("PART_ENTRY_NAME".to_owned()).or_insert_with(|| name.to_owned());
+            }
+            Some(("place", place)) => {
+                let (start, sectors) = place.split_once(' ')?;
+                (probe.start, probe.sectors) = (start.parse().ok()?, sectors.parse().ok()?);
+            }
+            Some(("wwid", wwid)) => probe.wwid = Some(wwid.to_owned()),
+            Some(("sector", bytes)) => probe.sector = bytes.parse().ok()?,
             // That of Enterprise Linux 7 does not name itself.
             // "ambivalent result" is told by the status; everything else is a device that cannot be read.
-            if !message.contains("ambivalent") {
-                // The first one is blkid's own, and says more than that there are errors.
+            Some(("blkid:" | "error:", message)) if message.contains("ambivalent") => {}
+            // The first one is blkid's own, and says more than that there are errors.
+            Some(("blkid:" | "error:", message)) => {
                 probe.unreadable.get_or_insert_with(|| message.trim_start_matches("error: ").to_owned());
             }
-        } else if reading_tags {
-            if let Some((key, value)) = line.split_once('=') {
-                probe.tags.insert(key.to_owned(), value.replace("\\ ", " "));
-            }
-        } else if !line.starts_with('#') && !line.is_empty() {
+            _ if reading_tags => probe.tags.extend(line.split_once('=').map(|(key, value)| (key.to_owned(), value.replace("\\ ", " ")))),
+            _ if line.starts_with('#') || line.is_empty() => {}
             // wipefs -p: offset,uuid,label,type
-            probe.signatures.extend(line.rsplit(',').next().map(str::to_owned));
+            _ => probe.signatures.extend(line.rsplit(',').next().map(str::to_owned)),
         }
     }
     whole
@@ -443,7 +438,7 @@ fn volume(blocks: &mut Blocks, vg: &str, name: &str, size: u64, attributes: &str
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fact::testing::{printed, program};
+    use crate::fact::testing::{Folder, printed, printed_soon};
 
     fn of(text: &str) -> Blocks {
         parse(text).unwrap()
@@ -572,33 +567,26 @@ mod tests {
         assert_eq!(ask(&[], false).script, ":\n");
     }
 
-    /// The question about a plain file `disk` in that directory, which stands in for a device, and a blkid that does this.
-    fn of_a_file(dir: &std::path::Path, blkid: &str) -> String {
-        for (name, body) in [("lsblk", ":"), ("blkid", blkid), ("wipefs", ":")] {
-            program(dir, name, body);
-        }
-        let script = ask(&[dir.join("disk").display().to_string()], false).script.replace("[ -b ", "[ -f ");
-        format!("PATH={}:$PATH\n{script}", dir.display())
+    /// A plain file `disk`, which stands in for a device, and the question about it with a blkid that does this.
+    fn of_a_file(blkid: &str) -> (Folder, String) {
+        let dir = Folder::with_programs(&[("lsblk", ":"), ("blkid", blkid), ("wipefs", ":")]);
+        dir.put("disk", [0; 1024]);
+        let script = format!("PATH={dir}:$PATH\n{}", ask(&[dir.at("disk")], false).script.replace("[ -b ", "[ -f "));
+        (dir, script)
     }
 
     #[test]
     fn a_disk_that_hangs_holds_no_survey_up() {
-        let dir = tempfile::tempdir().unwrap();
-        std::fs::write(dir.path().join("disk"), "").unwrap();
         // A child outside the killed group keeps the output, as a process in the kernel does.
-        let script = of_a_file(dir.path(), "echo TYPE=xfs; setsid sleep 60 & sleep 60");
-        let begin = std::time::Instant::now();
-        let blocks = of(&printed(&script.replace("bounded 40", "bounded 1")));
-        assert!(begin.elapsed().as_secs() < 30, "{:?}", begin.elapsed());
-        assert_eq!(blocks, Blocks { hangs: true, ..Blocks::default() });
+        let (_dir, script) = of_a_file("echo TYPE=xfs; setsid sleep 60 & sleep 60");
+        assert_eq!(of(&printed_soon(&script.replace("bounded 40", "bounded 1"))), Blocks { hangs: true, ..Blocks::default() });
     }
 
     #[test]
     fn a_disk_of_ceph_is_not_empty_to_an_old_blkid() {
-        let dir = tempfile::tempdir().unwrap();
-        let script = of_a_file(dir.path(), "exit 2");
+        let (dir, script) = of_a_file("exit 2");
         let holds = |content: &[u8]| {
-            std::fs::write(dir.path().join("disk"), content).unwrap();
+            dir.put("disk", content);
             printed(&script).lines().any(|line| line == "0x0,,,ceph_bluestore")
         };
         assert!(holds(b"bluestore block device\n0a1b\0") && !holds(&[0; 1024]) && !holds(b"a bluestore block device"));
@@ -608,12 +596,9 @@ mod tests {
 
     #[test]
     fn a_disk_with_read_errors_is_not_empty() {
-        let dir = tempfile::tempdir().unwrap();
-        let disk = dir.path().join("disk").display().to_string();
-        std::fs::write(&disk, [0; 1024]).unwrap();
         let probe = |blkid: &str, dd: &str| {
-            let script = of_a_file(dir.path(), blkid).replace("blockdev --getsize64", "stat -c %s").replace("dd if=", dd);
-            of(&printed(&script)).probes[&disk].clone()
+            let (dir, script) = of_a_file(blkid);
+            of(&printed(&script.replace("blockdev --getsize64", "stat -c %s").replace("dd if=", dd))).probes[&dir.at("disk")].clone()
         };
         assert!(probe("exit 2", "dd if=").is_empty() && !probe("exit 2", "false if=").is_empty());
         let without_card = probe("echo 'blkid: error: /dev/sdc: No medium found' >&2; exit 2", "false if=");
@@ -622,17 +607,10 @@ mod tests {
 
     #[test]
     fn a_disk_of_a_storage_system_tells_its_wwid() {
-        let dir = tempfile::tempdir().unwrap();
-        let (disk, class) = (dir.path().join("disk").display().to_string(), dir.path().join("class"));
-        std::fs::write(&disk, "").unwrap();
-        let script = of_a_file(dir.path(), "exit 2").replace("/sys/class/block", &class.display().to_string());
         let wwid = |file: &str, text: &str| {
-            let path = class.join("disk").join(file);
-            std::fs::create_dir_all(path.parent().unwrap()).unwrap();
-            std::fs::write(&path, text).unwrap();
-            let blocks = of(&printed(&script));
-            std::fs::remove_file(path).unwrap();
-            blocks.probes[&disk].wwid.clone()
+            let (dir, script) = of_a_file("exit 2");
+            dir.put(&format!("class/disk/{file}"), text);
+            of(&printed(&script.replace("/sys/class/block", &dir.at("class")))).probes[&dir.at("disk")].wwid.clone()
         };
         let known = Some("naa.600a098038303634".to_owned());
         assert_eq!(wwid("device/wwid", "naa.600a098038303634\n"), known);

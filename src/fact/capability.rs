@@ -302,29 +302,19 @@ mod tests {
     }
 
     #[test]
-    fn masters_whose_changelogs_grow_without_end() {
-        let all = [(3, 0, 118), (4, 56, 5), (4, 57, 4), (4, 57, 5)].map(|(major, minor, patch)| Version::new(major, minor, patch));
-        assert_eq!(all.map(never_rotates), [false, true, true, false]);
+    fn releases_of_moosefs_that_neglect_changelogs_or_chunks() {
+        let of = |all: [&str; 4], fault: fn(Version) -> bool| all.map(|text| fault(version_of_package(text).unwrap()));
+        assert_eq!(of(["3.0.118", "4.56.5", "4.57.4", "4.57.5"], never_rotates), [false, true, true, false]);
+        assert_eq!(of(["3.0.118", "4.56.5", "4.59.1", "4.59.2"], never_tests), [false, true, true, false]);
     }
 
     #[test]
-    fn chunkservers_that_test_no_chunk_by_themselves() {
-        let all = [(3, 0, 118), (4, 56, 5), (4, 59, 1), (4, 59, 2)].map(|(major, minor, patch)| Version::new(major, minor, patch));
-        assert_eq!(all.map(never_tests), [false, true, true, false]);
-    }
-
-    #[test]
-    fn releases_of_drbd_that_lose_their_activity_log() {
+    fn releases_of_drbd_that_fail_in_a_resize() {
+        let of = |all: [&'static str; 9], fault: fn(&str) -> bool| all.into_iter().filter(|version| fault(version)).collect::<Vec<_>>();
         let all = ["8.4.11", "9.1.18", "9.1.19", "9.1.23", "9.2.7", "9.2.8", "9.2.14", "9.2.15", "9.3.0"];
-        let wrong: Vec<&str> = all.into_iter().filter(|version| loses_log(version)).collect();
-        assert_eq!(wrong, ["9.1.19", "9.1.23", "9.2.8", "9.2.14"]);
-    }
-
-    #[test]
-    fn releases_of_drbd_that_may_hang_in_a_resize() {
+        assert_eq!(of(all, loses_log), ["9.1.19", "9.1.23", "9.2.8", "9.2.14"]);
         let all = ["8.4.11", "9.1.23", "9.2.15", "9.2.16", "9.2.18", "9.2.19", "9.3.0", "9.3.2", "9.3.3"];
-        let wrong: Vec<&str> = all.into_iter().filter(|version| may_hang(version)).collect();
-        assert_eq!(wrong, ["9.2.16", "9.2.18", "9.3.0", "9.3.2"]);
+        assert_eq!(of(all, may_hang), ["9.2.16", "9.2.18", "9.3.0", "9.3.2"]);
         assert!(!loses_log("9.2.19") && !may_hang("9.2.19"), "the release that is advised");
     }
 }

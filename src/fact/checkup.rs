@@ -123,11 +123,10 @@ pub fn parse(answer: &str) -> Result<Checkup, FactError> {
             ("mtu", [interface, mtu]) => found.mtu = Some(((*interface).to_owned(), mtu.parse().map_err(|_| wrong("an MTU"))?)),
             ("ping", [small, full]) => found.pings = Some((*small == "ok", *full == "ok")),
             ("name", [address]) => found.vip_name = Some(address.parse().map_err(|_| wrong("an address"))?),
-            ("file", [mode, ..]) => {
+            ("file", [mode, path @ ..]) => {
                 let mode = u32::from_str_radix(mode, 8).map_err(|_| wrong("an octal mode"))?;
-                let path = value.split_once(' ').map(|(_, path)| path).unwrap_or_default();
                 if mode & 0o004 != 0 {
-                    found.readable.push(path.to_owned());
+                    found.readable.push(path.join(" "));
                 }
             }
             ("unit", _) => {

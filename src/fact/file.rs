@@ -108,29 +108,22 @@ pub fn parse(paths: &[String], answer: &str) -> Result<Files, FactError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    fn read(dir: &std::path::Path, names: &[&str]) -> Files {
-        let paths: Vec<String> = names.iter().map(|n| dir.join(n).display().to_string()).collect();
-        let out = std::process::Command::new("sh").arg("-c").arg(ask(&paths).script).output().unwrap();
-        parse(&paths, &out.stdout.iter().map(|b| char::from(*b)).collect::<String>()).unwrap()
-    }
+    use crate::fact::testing::Folder;
 
     #[test]
     fn real_files_come_back_byte_for_byte() {
-        let dir = tempfile::tempdir().unwrap();
-        std::fs::write(dir.path().join("a b'c"), "one\ntwo\n\n").unwrap();
-        std::fs::write(dir.path().join("empty"), "").unwrap();
-        std::fs::write(dir.path().join("no newline"), "x---\ny").unwrap();
-        std::fs::write(dir.path().join("bytes"), b"\xff\0Z\xc3\xbc").unwrap();
-        std::fs::create_dir(dir.path().join("dir")).unwrap();
-        let files = read(dir.path(), &["missing", "a b'c", "dir", "bytes", "empty", "no newline"]);
-        let content = |n: &str| files.content(&dir.path().join(n).display().to_string()).map(str::to_owned);
+        let dir = Folder::with(&[("a b'c", "one\ntwo\n\n"), ("empty", ""), ("no newline", "x---\ny"), ("dir/file", "")]);
+        dir.put("bytes", b"\xff\0Z\xc3\xbc");
+        let paths = ["missing", "a b'c", "dir", "bytes", "empty", "no newline"].map(|name| dir.at(name));
+        let out = std::process::Command::new("sh").arg("-c").arg(ask(&paths).script).output().unwrap();
+        let files = parse(&paths, &out.stdout.iter().map(|b| char::from(*b)).collect::<String>()).unwrap();
+        let content = |name: &str| files.content(&dir.at(name)).map(str::to_owned);
         assert_eq!(content("a b'c").as_deref(), Some("one\ntwo\n\n"));
         assert_eq!(content("empty").as_deref(), Some(""));
         assert_eq!(content("bytes").as_deref(), Some(super::super::text(b"\xff\0Z\xc3\xbc").as_str()), "sizes count bytes");
         assert_eq!(content("no newline").as_deref(), Some("x---\ny"));
-        assert_eq!(files.get(&dir.path().join("missing").display().to_string()), Some(&FileFact::Missing));
-        assert!(matches!(files.get(&dir.path().join("dir").display().to_string()), Some(FileFact::Directory(_))));
+        assert_eq!(files.get(&dir.at("missing")), Some(&FileFact::Missing));
+        assert!(matches!(files.get(&dir.at("dir")), Some(FileFact::Directory(_))));
     }
 
     #[test]

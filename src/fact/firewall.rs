@@ -112,24 +112,21 @@ pub fn parse(answer: &str) -> Result<Firewall, FactError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fact::testing::{printed, program};
+    use crate::fact::testing::{Folder, printed};
 
-    fn of(text: &str) -> Firewall {
-        parse(text).unwrap()
+    /// What the question finds with these programs, and with `ufw.conf` and `names` (of iptables' tables) beside them.
+    fn asked(dir: &Folder) -> Firewall {
+        let script = ask("10.0.0.1".parse().unwrap()).script.replace("/etc/ufw/ufw.conf", &dir.at("ufw.conf"));
+        let script = script.replace("/proc/net/ip_tables_names", &dir.at("names"));
+        parse(&printed(&format!("PATH={dir}:/usr/bin:/bin\n{script}"))).unwrap()
     }
 
     /// What the question makes of a ruleset, told by a stand-in for nft.
     fn ruleset(nft: &str, iptables: &str) -> Firewall {
-        let dir = tempfile::tempdir().unwrap();
-        for (name, text) in [("nft", nft), ("iptables", iptables), ("iptables-legacy", iptables)] {
-            let body = if text.is_empty() { "exit 1".to_owned() } else { format!("cat <<'END'\n{text}\nEND") };
-            program(dir.path(), name, &body);
-        }
-        let names = dir.path().join("names");
-        std::fs::write(&names, if iptables.is_empty() { "" } else { "filter\n" }).unwrap();
-        let script = ask("10.0.0.1".parse().unwrap()).script.replace("/etc/ufw/ufw.conf", "/nowhere");
-        let script = script.replace("/proc/net/ip_tables_names", names.to_str().unwrap());
-        of(&printed(&format!("PATH={}:/usr/bin:/bin\n{script}", dir.path().display())))
+        let says = |text: &str| if text.is_empty() { "exit 1".to_owned() } else { format!("cat <<'END'\n{text}\nEND") };
+        let dir = Folder::with_programs(&[("nft", &says(nft)), ("iptables", &says(iptables)), ("iptables-legacy", &says(iptables))]);
+        dir.put("names", if iptables.is_empty() { "" } else { "filter\n" });
+        asked(&dir)
     }
 
     #[test]
@@ -170,7 +167,6 @@ mod tests {
 
     #[test]
     fn sets_of_addresses_are_told_with_the_zones() {
-        let dir = tempfile::tempdir().unwrap();
         let programs = [
             ("systemctl", "exit 0"),
             ("ip", "echo '2: eth0 inet 10.0.0.1/24 brd 10.0.0.255'"),
@@ -183,11 +179,7 @@ mod tests {
                  printf 'public (active)\\n  interfaces: eth1 eth0\\n' ;;\nesac",
             ),
         ];
-        for (name, body) in programs {
-            program(dir.path(), name, body);
-        }
-        let script = ask("10.0.0.1".parse().unwrap()).script;
-        let found = of(&printed(&format!("PATH={}:/usr/bin:/bin\n{script}", dir.path().display())));
+        let found = asked(&Folder::with_programs(&programs));
         assert_eq!(found.keeper, Keeper::Firewalld("public".into()));
         let internal = ["internal (active)", "  sources: 10.1.0.0/16 ipset:nodes", "  sources: 10.0.0.1 10.0.0.2 ", "  ports: "];
         assert_eq!(found.now, [&internal[..], &["public (active)", "  interfaces: eth1 eth0"]].concat());
@@ -197,17 +189,15 @@ mod tests {
     /// Servers on the internet often have a second interface for their own network, and let in everything there.
     #[test]
     fn what_comes_through_the_nodes_interface_is_let_in_from_everywhere() {
-        let dir = tempfile::tempdir().unwrap();
-        program(dir.path(), "ip", "echo '3: eth1 inet 10.0.0.1/24 brd 10.0.0.255'");
-        program(dir.path(), "ufw", "printf 'Anywhere on eth1           ALLOW       Anywhere\\n22/tcp on eth0 ALLOW Anywhere\\n'");
         let chain = "type filter hook input priority 0; policy drop;\niifname \"eth0\" accept\niifname \"eth1\" tcp dport 9421 accept";
-        program(dir.path(), "nft", &format!("cat <<'END'\ntable inet filter {{\nchain input {{\n{chain}\n}}\n}}\nEND"));
+        let dir = Folder::with_programs(&[
+            ("ip", "echo '3: eth1 inet 10.0.0.1/24 brd 10.0.0.255'"),
+            ("ufw", "printf 'Anywhere on eth1           ALLOW       Anywhere\\n22/tcp on eth0 ALLOW Anywhere\\n'"),
+            ("nft", &format!("cat <<'END'\ntable inet filter {{\nchain input {{\n{chain}\n}}\n}}\nEND")),
+        ]);
         let rules = |ufw: &str| {
-            let conf = dir.path().join("ufw.conf");
-            std::fs::write(&conf, format!("ENABLED={ufw}\n")).unwrap();
-            let script = ask("10.0.0.1".parse().unwrap()).script.replace("/etc/ufw/ufw.conf", conf.to_str().unwrap());
-            let script = script.replace("/proc/net/ip_tables_names", "/nowhere");
-            of(&printed(&format!("PATH={}:/usr/bin:/bin\n{script}", dir.path().display()))).now
+            dir.put("ufw.conf", format!("ENABLED={ufw}\n"));
+            asked(&dir).now
         };
         assert_eq!(rules("yes"), ["Anywhere ALLOW 0.0.0.0/0", "22/tcp on eth0 ALLOW Anywhere"]);
         assert_eq!(rules("no"), ["ip saddr 0.0.0.0/0 tcp dport 9421 accept"]);
@@ -215,7 +205,7 @@ mod tests {
 
     #[test]
     fn what_firewalld_says() {
-        let found = of("firewalld public\nnow public (active)\nnow   ports: 22/tcp\nkept   ports: \n");
+        let found = parse("firewalld public\nnow public (active)\nnow   ports: 22/tcp\nkept   ports: \n").unwrap();
         assert_eq!(found.keeper, Keeper::Firewalld("public".into()));
         assert_eq!((found.now.len(), found.kept), (2, vec!["  ports: ".to_owned()]));
         assert!(parse("surprise\n").is_err());

@@ -171,7 +171,7 @@ pub fn parse(answer: &str) -> Result<Layers, FactError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fact::testing::printed;
+    use crate::fact::testing::{Folder, printed};
 
     #[test]
     fn layers_are_read_as_far_as_they_are_there() {
@@ -184,14 +184,7 @@ mod tests {
     /// The kernel's files stand in a directory, and shell functions for the programs.
     #[test]
     fn what_lies_below_is_told_after_the_disk_was_asked() {
-        let dir = tempfile::tempdir().unwrap();
-        let root = dir.path();
-        let write = |path: &str, text: &str| {
-            let path = root.join(path);
-            std::fs::create_dir_all(path.parent().unwrap()).unwrap();
-            std::fs::write(path, text).unwrap();
-        };
-        for (path, text) in [
+        let dir = Folder::with(&[
             ("sdx/size", "6291456\n"),
             ("sdx/queue/logical_block_size", "512\n"),
             ("sdx/device/rescan", ""),
@@ -200,13 +193,9 @@ mod tests {
             ("sdx/sdx1/size", "2093056\n"),
             ("vdx/size", "4194304\n"),
             ("vdx/slaves/sdy/device/rescan", ""),
-        ] {
-            write(path, text);
-        }
-        let class = root.join("class");
-        std::fs::create_dir(&class).unwrap();
-        for (name, target) in [("sdx", "sdx"), ("sdx1", "sdx/sdx1"), ("vdx", "vdx")] {
-            std::os::unix::fs::symlink(root.join(target), class.join(name)).unwrap();
+        ]);
+        for (name, target) in [("class/sdx", "sdx"), ("class/sdx1", "sdx/sdx1"), ("class/vdx", "vdx")] {
+            dir.link(name, &dir.at(target));
         }
         let programs = r#"pvs() {
   printf '  %s\n' 'vg|1|/dev/sdx1|1069547520|1048576' 'vg|1|/dev/vdx|2143289344|1048576' 'vg|2|/dev/vdx|4194304|1048576' \
@@ -216,7 +205,7 @@ partx() { echo e6d6d379-f507-44c2-a23c-238f2a3df928; }
 tool=parted
 set -- /dev/vg/no /dev/no /no vg
 "#;
-        let script = format!("{programs}{}", SCRIPT.replace("/sys/class/block", &class.display().to_string()));
+        let script = format!("{programs}{}", SCRIPT.replace("/sys/class/block", &dir.at("class")));
         let layers = parse(&printed(&script)).unwrap();
         let partition = Partition {
             disk: "/dev/sdx".into(),
@@ -232,7 +221,7 @@ set -- /dev/vg/no /dev/no /no vg
         let second = Below { path: "/dev/vdx".into(), extents: 2044 << 20, first: 1 << 20, device: 2 << 30, partition: None };
         assert_eq!(layers.below, [first, second]);
         for asked in ["sdx", "vdx/slaves/sdy"] {
-            assert_eq!(std::fs::read_to_string(root.join(asked).join("device/rescan")).unwrap(), "1\n", "{asked}");
+            assert_eq!(std::fs::read_to_string(format!("{dir}/{asked}/device/rescan")).unwrap(), "1\n", "{asked}");
         }
         assert!(parse("disk /dev/sdx 1 512 0 0 1 sfdisk\n").is_err(), "of no volume");
     }
@@ -257,11 +246,7 @@ set -- /dev/vg/no /dev/no /no vg
             data     =                       bsize=4096   blocks=131063, imaxpct=25\n\
             log      =internal log           bsize=4096   blocks=16384, version=2\n";
         let expression = SCRIPT.split("sed -n '").nth(1).unwrap().split('\'').next().unwrap();
-        let mut sed = std::process::Command::new("sed");
-        sed.args(["-n", expression]).stdin(std::process::Stdio::piped()).stdout(std::process::Stdio::piped());
-        let mut child = sed.spawn().unwrap();
-        std::io::Write::write_all(&mut child.stdin.take().unwrap(), text.as_bytes()).unwrap();
-        let said = String::from_utf8(child.wait_with_output().unwrap().stdout).unwrap();
+        let said = printed(&format!("printf %s '{text}' | sed -n '{expression}'"));
         assert_eq!(said, "filesystem 4096 131063\n");
     }
 }

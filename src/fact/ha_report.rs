@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
-use super::FactError;
+use super::{FactError, variant};
 
 const NAME: &str = "mfs-ha report";
 
@@ -111,7 +111,7 @@ pub struct Space {
     pub needed_mib: Option<u64>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum SpaceState {
     /// Enough.
@@ -126,12 +126,7 @@ impl Space {
     /// Reads the agent's line; `None` when it is empty or of another form.
     pub fn parse(line: &str) -> Option<Self> {
         let mut words = line.split(' ');
-        let state = match words.next()? {
-            "ok" => SpaceState::Ok,
-            "low" => SpaceState::Low,
-            "full" => SpaceState::Full,
-            _ => return None,
-        };
+        let state = variant(words.next()?)?;
         let mut number = || words.next()?.parse().ok();
         Some(Self { state, free_mib: number()?, total_mib: number()?, reserve_mib: number()?, needed_mib: None })
     }

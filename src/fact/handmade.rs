@@ -222,11 +222,10 @@ pub fn parse(answer: &str) -> Result<Running, FactError> {
     let name = |line: &str| line.split_once(' ').and_then(|(name, address)| Some((name.to_owned(), address.parse().ok()?)));
     running.names = names.lines().filter_map(name).collect();
     // A configuration of somebody's own place.
-    let own = running.daemons.iter().flat_map(|d| d.arguments.windows(2)).filter(|pair| pair[0] == "-c").map(|pair| pair[1].clone());
+    let own = running.daemons.iter().flat_map(|d| d.arguments.windows(2)).filter(|pair| pair[0] == "-c").map(|pair| pair[1].as_str());
     let options = running.daemons.iter().flat_map(|d| &d.arguments).flat_map(|argument| argument.split(','));
-    let own = own.chain(options.filter_map(|option| option.strip_prefix("mfscfgfile=")).map(str::to_owned));
-    let own: Vec<String> = own.filter(|path| path.starts_with('/') && !running.paths.contains(path)).collect();
-    running.paths.extend(own);
+    let own = own.chain(options.filter_map(|option| option.strip_prefix("mfscfgfile=")));
+    running.paths.extend(own.filter(|path| path.starts_with('/')).map(str::to_owned));
     running.paths.sort_unstable();
     running.paths.dedup();
     Ok(running)

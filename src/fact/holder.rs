@@ -129,51 +129,34 @@ pub fn parse(paths: &[String], answer: &str) -> Result<Holders, FactError> {
         }
     }
     let lines = |name: &str| sections.get(name).map(Vec::as_slice).unwrap_or_default();
-    let owner = |path: &str| -> Option<String> {
-        // The innermost mount asked about is the one that is held.
-        let over = paths.iter().filter(|p| path == p.as_str() || is_below(path, p));
-        over.max_by_key(|p| p.len()).cloned()
-    };
     let names = names(lines("processes"), lines("users"));
-    let mut seen: BTreeSet<(u32, How, String)> = BTreeSet::new();
-    for (pid, how, path) in lines("links").iter().filter_map(|l| link(l)) {
-        if let Some(mount) = owner(&path)
-            && seen.insert((pid, how, path.clone()))
-        {
-            let [process, user] = names.get(&pid).copied().unwrap_or(["?"; 2]).map(str::to_owned);
-            holders.entry(mount).or_default().push(Holder { pid, process, user, how, path });
-        }
-    }
-    for path in lines("exports").iter().filter_map(|l| l.split_whitespace().next()).map(unescape) {
-        // Each of its clients has a line.
-        if let Some(mount) = owner(&path)
-            && seen.insert((0, How::Export, path.clone()))
-        {
-            let holder = Holder { pid: 0, process: "nfsd".to_owned(), user: "kernel".to_owned(), how: How::Export, path };
-            holders.entry(mount).or_default().push(holder);
-        }
-    }
-    let mut kernel = |process: &str, how, path: String| {
-        if let Some(mount) = paths.iter().filter(|p| is_below(&path, p)).max_by_key(|p| p.len()).cloned() {
-            let holder = Holder { pid: 0, process: process.to_owned(), user: "kernel".to_owned(), how, path };
-            holders.entry(mount).or_default().push(holder);
-        }
+    let running = |(pid, how, path): (u32, How, String)| {
+        let [process, user] = names.get(&pid).copied().unwrap_or(["?"; 2]).map(str::to_owned);
+        Holder { pid, process, user, how, path }
     };
-    for line in lines("loops") {
-        let device = line.strip_prefix("/sys/block/").and_then(|rest| rest.split_once("/loop/backing_file:"));
-        if let Some((device, file)) = device {
-            kernel(&format!("/dev/{device}"), How::Loop, file.to_owned());
-        }
-    }
-    for file in lines("swaps").iter().filter_map(|l| l.split_whitespace().next()) {
-        kernel("swap", How::Swap, unescape(file));
-    }
+    let kernel = |process: &str, how, path| Holder { pid: 0, process: process.to_owned(), user: "kernel".to_owned(), how, path };
+    let first_words = |section: &str| lines(section).iter().filter_map(|l| l.split_whitespace().next()).map(unescape);
+    // A file may be open several times, and each client of an export has a line.
+    let mut once: BTreeSet<Holder> = lines("links").iter().filter_map(|l| link(l)).map(running).collect();
+    once.extend(first_words("exports").map(|path| kernel("nfsd", How::Export, path)));
+    let mut all = Vec::from_iter(once);
+    all.extend(first_words("swaps").map(|file| kernel("swap", How::Swap, file)));
+    let loops = lines("loops").iter().filter_map(|l| l.strip_prefix("/sys/block/")?.split_once("/loop/backing_file:"));
+    all.extend(loops.map(|(device, file)| kernel(&format!("/dev/{device}"), How::Loop, file.to_owned())));
     for line in lines("mounts") {
         if let [source, target, ..] = line.split(' ').collect::<Vec<_>>()[..] {
-            kernel(&unescape(source), How::Mount, unescape(target));
+            all.push(kernel(&unescape(source), How::Mount, unescape(target)));
         }
     }
-    holders.values_mut().for_each(|list| list.sort());
+    all.sort();
+    for holder in all {
+        let only_below = matches!(holder.how, How::Loop | How::Swap | How::Mount);
+        let over = paths.iter().filter(|p| is_below(&holder.path, p) || (holder.path == **p && !only_below));
+        // The innermost mount asked about is the one that is held.
+        if let Some(mount) = over.max_by_key(|p| p.len()) {
+            holders.entry(mount.clone()).or_default().push(holder);
+        }
+    }
     Ok(holders)
 }
 

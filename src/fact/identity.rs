@@ -55,28 +55,19 @@ pub fn parse(answer: &str) -> Result<Identity, FactError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fact::testing::printed;
+    use crate::fact::testing::{Folder, printed};
 
     #[test]
     fn ids_are_read_from_real_files() {
-        let dir = tempfile::tempdir().unwrap();
-        let path = |name: &str| dir.path().join(name).display().to_string();
-        for (disk, id) in [("a b", Some(7_u64)), ("new", None), ("c", Some(u64::MAX))] {
-            std::fs::create_dir(path(disk)).unwrap();
-            if let Some(id) = id {
-                std::fs::write(path(disk) + "/.metaid", id.to_be_bytes()).unwrap();
-            }
-        }
-        let read = || {
-            let (a, new, c) = (path("a b"), path("new"), path("c"));
-            let script = ask(&path("id"), &[&a, &new, &c]).script;
-            parse(&printed(&script)).unwrap()
-        };
-        let disks = BTreeMap::from([(path("a b"), 7), (path("c"), u64::MAX)]);
+        let dir = Folder::with(&[("new/other", "")]);
+        dir.put("a b/.metaid", 7_u64.to_be_bytes());
+        dir.put("c/.metaid", u64::MAX.to_be_bytes());
+        let read = || parse(&printed(&ask(&dir.at("id"), &[&dir.at("a b"), &dir.at("new"), &dir.at("c")]).script)).unwrap();
+        let disks = BTreeMap::from([(dir.at("a b"), 7), (dir.at("c"), u64::MAX)]);
         assert_eq!(read(), Identity { server: None, metadata: None, disks: disks.clone() });
-        std::fs::write(path("id"), [&[0, 3][..], &9_u64.to_be_bytes()].concat()).unwrap();
+        dir.put("id", [&[0, 3][..], &9_u64.to_be_bytes()].concat());
         assert_eq!(read(), Identity { server: Some(3), metadata: Some(9), disks });
-        std::fs::write(path("c") + "/.metaid", "torn").unwrap();
+        dir.put("c/.metaid", "torn");
         assert_eq!(read().server, Some(3));
     }
 }

@@ -219,6 +219,7 @@ pub fn parse(answer: &str) -> Option<Switchover> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::fact::testing::{Folder, printed};
 
     const LINE: &str = r#"{"event":"end","run":"20261122T131000-1a2b","time":"2026-11-22T13:10:19Z","result":"done","seconds":19,"hosts":{},"receipt":{"from":"node1","to":"node2","total_ms":17300,"gap_ms":5200,"phases":[{"node":"node1","step":"yield","at_ms":0}]}}"#;
 
@@ -265,15 +266,11 @@ mod tests {
             let begin = Begin { run, time, operator, cluster: text("c"), command: text(command), version: text("0") };
             serde_json::to_string(&Entry::Begin(begin)).unwrap()
         };
-        let dir = tempfile::tempdir().unwrap();
-        let journal = dir.path().join("history.jsonl");
         let others = ["mfsctl failover --yes", "mfsctl -i a.yaml ha hold --reason 'new disk in node 4'", "mfsctl exec node3 -- node x"];
         for command in ["mfsctl provision", "/usr/bin/mfsctl -v -i a.yaml tenant add b", "mfsctl --inventory=a.yaml node remove n5"] {
             let lines: Vec<String> = std::iter::once(command).chain(others).map(begin).chain([LINE.to_owned()]).collect();
-            std::fs::write(&journal, lines.join("\n") + "\n").unwrap();
-            let script = ask().script.replace(JOURNAL_FILE, &journal.display().to_string());
-            let output = std::process::Command::new("sh").args(["-c", &script]).output().unwrap();
-            let answer = String::from_utf8(output.stdout).unwrap();
+            let dir = Folder::with(&[("history.jsonl", &(lines.join("\n") + "\n"))]);
+            let answer = printed(&ask().script.replace(JOURNAL_FILE, &dir.at("history.jsonl")));
             assert_eq!(parse_applied(&answer).unwrap().command, command, "{answer}");
             assert_eq!((parse(&answer).unwrap().to, parse_drill(&answer)), ("node2".to_owned(), None));
         }

@@ -70,18 +70,11 @@ pub struct HostLog {
     pub odd: usize,
 }
 
-/// `_SYSTEMD_UNIT=… + UNIT=… + SYSLOG_IDENTIFIER=…`: what a program prints, what systemd says of it, what it tells syslog.
+/// Matches for journalctl, quoted for the shell: what a program prints, what systemd says of it, what it tells syslog.
 fn matches(sources: &[Source]) -> Vec<String> {
     let units = sources.iter().flat_map(|s| &s.units).flat_map(|u| [format!("_SYSTEMD_UNIT={u}"), format!("UNIT={u}")]);
     let names = sources.iter().flat_map(|s| &s.identifiers).map(|i| format!("SYSLOG_IDENTIFIER={i}"));
-    let mut words = Vec::new();
-    for one in units.chain(names) {
-        if !words.is_empty() {
-            words.push("+".to_owned());
-        }
-        words.push(one);
-    }
-    words
+    units.chain(names).map(|one| shell::quote(&one)).collect()
 }
 
 /// The word in kernel messages that is of interest, if any is.
@@ -128,7 +121,7 @@ pub fn ask(wanted: &Wanted) -> Question {
     // Not -n: before systemd 254 that gives the first lines after --since, and none before an --until of long ago.
     let (lines, own) = (wanted.lines, matches(wanted.sources));
     if !own.is_empty() {
-        let _ = writeln!(script, "journalctl \"$@\" -r {} | head -n {lines} | tac | tail -c {LARGEST}", shell::join(&own));
+        let _ = writeln!(script, "journalctl \"$@\" -r {} | head -n {lines} | tac | tail -c {LARGEST}", own.join(" + "));
     }
     script.push_str("printf '\\n@kernel\\n'\n");
     if let Some(word) = kernel(wanted.sources) {
@@ -208,17 +201,14 @@ pub fn follow(sources: &[Source], from: &From) -> Vec<String> {
         From::Cursor(cursor) => format!("--after-cursor={cursor}"),
     });
     let mut own = matches(sources);
-    if kernel(sources).is_some() {
-        own.extend((!own.is_empty()).then(|| "+".to_owned()));
-        own.push("_TRANSPORT=kernel".to_owned());
-    }
+    own.extend(kernel(sources).map(|_| "_TRANSPORT=kernel".to_owned()));
     let script = format!(
         "exec 3<&0 </dev/null\n{CLOCK}if {HAS_JOURNAL}; then\necho journal\njournalctl {} {} &\n\
          else\necho files\nset --\nfor f in /var/log/messages /var/log/syslog; do [ ! -f \"$f\" ] || set -- \"$@\" \"$f\"; done\n\
          [ $# -gt 0 ] || exit 3\ntail -q -n 0 -F -- \"$@\" 2>/dev/null &\nfi\n\
          log=$!\n(while IFS= read -r _; do :; done; kill \"$log\") <&3 >/dev/null 2>&1 &\nwait \"$log\"\nstatus=$?\nkill $! 2>/dev/null\nexit $status\n",
         shell::join(&words),
-        shell::join(&own),
+        own.join(" + "),
     );
     ["sh", "-c", &script, "mfsctl-logs"].map(str::to_owned).to_vec()
 }
@@ -269,8 +259,8 @@ impl Follower {
             (Some(true), _) => return journal::line(text).filter(|l| self.wanted_of_kernel(l)),
             (Some(false), _) => {
                 let line = self.place.as_ref()?.line(text)?;
-                let ours = self.names.contains(&line.name);
-                return if line.name == "kernel" { Some(line).filter(|l| self.wanted_of_kernel(l)) } else { Some(line).filter(|_| ours) };
+                let ours = line.name == "kernel" || self.names.contains(&line.name);
+                return (ours && self.wanted_of_kernel(&line)).then_some(line);
             }
         }
         None

@@ -136,6 +136,11 @@ fn parts<'a, const N: usize>(question: &str, answer: &'a str) -> Result<[&'a str
     Ok(parts)
 }
 
+/// The variant that has this word in JSON.
+fn variant<T: serde::de::DeserializeOwned>(word: &str) -> Option<T> {
+    serde_json::from_value(word.into()).ok()
+}
+
 /// An answer that could not be understood.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{question}: cannot read {what}: {found:?}")]

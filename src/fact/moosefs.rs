@@ -174,26 +174,29 @@ mod tests {
     use std::path::Path;
 
     use super::*;
-    use crate::fact::testing::printed;
+    use crate::fact::testing::{Folder, printed};
     use crate::inventory::model::{Cluster, Node, Role};
     use crate::inventory::{LoadOptions, load};
 
     const FIXTURES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/moosefs");
 
-    fn cluster(root: &Path) -> Cluster {
+    /// The reference cluster, with its volume and its chunks in a folder.
+    fn cluster() -> (Folder, Cluster) {
+        let root = Folder::with(&[]);
         let options = LoadOptions { without_secrets: true, ..LoadOptions::default() };
         let mut cluster = load(Path::new("inventory/reference.yaml"), &options).unwrap().cluster;
-        cluster.mount_point = root.display().to_string();
+        cluster.mount_point = root.to_string();
         for node in &mut cluster.nodes {
             node.metalogger.insert("DATA_PATH".into(), format!("{FIXTURES}/metalogger"));
             for disk in &mut node.disks {
-                disk.path = root.join("disk").display().to_string();
+                disk.path = root.at("disk");
             }
         }
-        cluster
+        (root, cluster)
     }
 
-    fn observe(cluster: &Cluster, node: &Node) -> MooseFs {
+    fn observe(cluster: &Cluster, role: Role) -> MooseFs {
+        let node = cluster.with_role(role).next().unwrap();
         answer(cluster, node, &ask(cluster, node).script)
     }
 
@@ -203,20 +206,19 @@ mod tests {
         parse(cluster, node, &String::from_utf8(out.stdout).unwrap()).unwrap()
     }
 
-    fn copy(from: &str, to: &Path) {
+    fn copy(from: &str, to: &str) {
         std::fs::create_dir_all(to).unwrap();
         for entry in std::fs::read_dir(format!("{FIXTURES}/{from}")).unwrap() {
             let entry = entry.unwrap();
-            std::fs::copy(entry.path(), to.join(entry.file_name())).unwrap();
+            std::fs::copy(entry.path(), Path::new(to).join(entry.file_name())).unwrap();
         }
     }
 
     #[test]
     fn a_master_after_a_clean_stop_and_its_metalogger() {
-        let root = tempfile::tempdir().unwrap();
-        let mut cluster = cluster(root.path());
-        copy("clean", Path::new(&cluster.data_path()));
-        let facts = observe(&cluster, cluster.with_role(Role::Master).next().unwrap());
+        let (root, mut cluster) = cluster();
+        copy("clean", &cluster.data_path());
+        let facts = observe(&cluster, Role::Master);
         let saved = Header::Saved { format: "MFSM 2.0".into(), version: 125, id: 7_710_936_759_315_720_988 };
         assert_eq!(facts.data.headers, BTreeMap::from([("metadata.mfs".to_owned(), saved.clone())]));
         assert_eq!(facts.data.files["changelog.0.mfs"].size, 5253);
@@ -227,40 +229,32 @@ mod tests {
         assert_eq!(facts.metalogger_last, Some(last));
         assert!(facts.data.id().is_some() && facts.elsewhere.is_empty());
         // Two changes were made before it came back to the master: it has them as a part of what it downloaded.
-        let logger = root.path().join("logger");
-        copy("metalogger", &logger);
+        copy("metalogger", &root.at("logger"));
         for node in &mut cluster.nodes {
-            node.metalogger.insert("DATA_PATH".into(), logger.display().to_string());
+            node.metalogger.insert("DATA_PATH".into(), root.at("logger"));
         }
-        std::fs::write(
-            logger.join("changelog_ml_back.0.mfs"),
-            format!("{}: 1700000000|SESDISCONNECTED(1)\n{}: 1700000000|SESDISCONNECTED(2)\n", last + 1, last + 2),
-        )
-        .unwrap();
-        let facts = observe(&cluster, cluster.with_role(Role::Master).next().unwrap());
-        assert_eq!(facts.metalogger_last, Some(last + 2));
+        let downloaded = format!("{}: 1700000000|SESDISCONNECTED(1)\n{}: 1700000000|SESDISCONNECTED(2)\n", last + 1, last + 2);
+        root.put("logger/changelog_ml_back.0.mfs", downloaded);
+        assert_eq!(observe(&cluster, Role::Master).metalogger_last, Some(last + 2));
         // Its disk was full in the middle of a line, then it was restarted and downloaded all: the incomplete last line hides nothing.
-        std::fs::write(logger.join("changelog_ml.0.mfs"), "97: 1700000000|CREATE(2,30,1").unwrap();
-        let facts = observe(&cluster, cluster.with_role(Role::Master).next().unwrap());
-        assert_eq!(facts.metalogger_last, Some(last + 2));
+        root.put("logger/changelog_ml.0.mfs", "97: 1700000000|CREATE(2,30,1");
+        assert_eq!(observe(&cluster, Role::Master).metalogger_last, Some(last + 2));
     }
 
     #[test]
     fn a_crashed_master_a_fresh_one_and_none() {
-        let root = tempfile::tempdir().unwrap();
-        let cluster = cluster(root.path());
-        let node = cluster.with_role(Role::Master).next().unwrap();
-        let none = observe(&cluster, node);
+        let (_root, cluster) = cluster();
+        let none = observe(&cluster, Role::Master);
         assert_eq!((none.data, none.under_mount_point), (Directory::default(), Vec::new()));
         let data = cluster.data_path();
-        copy("crash", Path::new(&data));
-        let facts = observe(&cluster, node);
+        copy("crash", &data);
+        let facts = observe(&cluster, Role::Master);
         assert!(facts.data.id().is_some());
         assert_eq!(facts.data.metadata().collect::<Vec<_>>(), ["changelog.0.mfs", "metadata.mfs.back", "metadata.mfs.back.1"]);
         std::fs::write(format!("{data}/metadata.mfs.back"), "MFSM NEW").unwrap();
         std::fs::write(format!("{data}/metadata.mfs"), "").unwrap();
         std::fs::write(format!("{data}/.mfsctl-first-metadata"), "").unwrap();
-        let facts = observe(&cluster, node);
+        let facts = observe(&cluster, Role::Master);
         assert_eq!(facts.data.headers["metadata.mfs.back"], Header::Fresh);
         assert_eq!(facts.data.headers["metadata.mfs"], Header::Foreign(String::new()));
         assert!(facts.data.files.contains_key(".mfsctl-first-metadata"));
@@ -269,116 +263,99 @@ mod tests {
 
     #[test]
     fn a_chunkserver_whose_program_was_replaced_is_told() {
-        let root = tempfile::tempdir().unwrap();
-        let installed = root.path().join("installed");
-        for (pid, program) in [("7", "installed"), ("8", "before")] {
-            std::fs::write(root.path().join(program), "").unwrap();
-            std::fs::create_dir(root.path().join(pid)).unwrap();
-            std::os::unix::fs::symlink(root.path().join(program), root.path().join(pid).join("exe")).unwrap();
+        let (root, cluster) = cluster();
+        for (exe, program) in [("7/exe", "installed"), ("8/exe", "before")] {
+            root.put(program, "");
+            root.link(exe, &root.at(program));
         }
-        let question = super::ask::REPLACED.replace("/usr/sbin/mfschunkserver", &installed.display().to_string());
-        let question = question.replace("/proc/", &format!("{}/", root.path().display()));
+        let question = super::ask::REPLACED.replace("/usr/sbin/mfschunkserver", &root.at("installed")).replace("/proc/", &root.at(""));
         for (kernel, told) in [("7 (mfschunkserver) S 1", ""), ("8 (mfschunkserver) S 1", "8\n"), ("8 (mfsmaster) S 1", "")] {
             let script = format!("section() {{ :; }}\nkernel='{kernel}'\n{question}");
             assert_eq!(printed(&script), told, "{kernel}");
         }
-        let cluster = cluster(root.path());
         let read = |text: &str| parse(&cluster, &cluster.nodes[0], text).unwrap().replaced;
         assert!(read("== replaced\n8\n") && !read("== replaced\n"));
     }
 
     #[test]
     fn disks_used_foreign_empty_and_missing() {
-        let root = tempfile::tempdir().unwrap();
-        let cluster = cluster(root.path());
-        let node = cluster.with_role(Role::Chunkserver).next().unwrap();
-        let disk = root.path().join("disk");
-        let path = disk.display().to_string();
-        assert!(observe(&cluster, node).disks.is_empty());
-        std::fs::create_dir(&disk).unwrap();
-        let facts = observe(&cluster, node);
-        assert!(!facts.disks[&path].used && facts.disks[&path].foreign.is_empty());
-        assert!(facts.disks[&path].space.unwrap().total > 0);
+        let (root, cluster) = cluster();
+        let disk = || observe(&cluster, Role::Chunkserver).disks.remove(&root.at("disk")).unwrap();
+        assert!(observe(&cluster, Role::Chunkserver).disks.is_empty());
+        std::fs::create_dir(root.at("disk")).unwrap();
+        let empty = disk();
+        assert!(!empty.used && empty.foreign.is_empty() && empty.space.unwrap().total > 0);
         for name in ["00", "FF", "lost+found", "a file", "b", "c", "d"] {
-            std::fs::create_dir(disk.join(name)).unwrap();
+            std::fs::create_dir(format!("{root}/disk/{name}")).unwrap();
         }
-        assert_eq!(observe(&cluster, node).disks[&path].foreign, ["a file", "b", "c"]);
-        std::fs::write(disk.join(".metaid"), "12345678").unwrap();
-        let facts = observe(&cluster, node);
-        assert!(facts.disks[&path].used && facts.disks[&path].foreign.is_empty());
+        assert_eq!(disk().foreign, ["a file", "b", "c"]);
+        root.put("disk/.metaid", "12345678");
+        let taken = disk();
+        assert!(taken.used && taken.foreign.is_empty());
     }
 
     #[test]
     fn a_name_with_a_line_feed_is_one_name() {
-        let root = tempfile::tempdir().unwrap();
-        let cluster = cluster(root.path());
-        let disk = root.path().join("disk");
-        std::fs::create_dir(&disk).unwrap();
-        for dir in [root.path(), disk.as_path()] {
-            std::fs::write(dir.join("a\nb\\new"), "").unwrap();
-        }
-        let master = observe(&cluster, cluster.with_role(Role::Master).next().unwrap());
+        let (root, cluster) = cluster();
+        root.put("a\nb\\new", "");
+        root.put("disk/a\nb\\new", "");
+        let master = observe(&cluster, Role::Master);
         assert_eq!(master.under_mount_point, ["a?b\\new", "disk"]);
-        let server = observe(&cluster, cluster.with_role(Role::Chunkserver).next().unwrap());
-        assert_eq!(server.disks[&disk.display().to_string()].foreign, ["a?b\\new"]);
+        let server = observe(&cluster, Role::Chunkserver);
+        assert_eq!(server.disks[&root.at("disk")].foreign, ["a?b\\new"]);
     }
 
     #[test]
     fn a_node_that_is_no_master_tells_whether_it_has_the_virtual_address() {
-        let mut cluster = cluster(Path::new("/nowhere"));
-        let client = cluster.with_role(Role::Client).next().unwrap().clone();
-        assert!(!observe(&cluster, &client).has_vip);
+        let (_root, mut cluster) = cluster();
+        assert!(!observe(&cluster, Role::Client).has_vip);
         cluster.vip.address = Ipv4Addr::LOCALHOST;
-        assert!(observe(&cluster, &client).has_vip);
+        assert!(observe(&cluster, Role::Client).has_vip);
     }
 
     #[test]
     fn a_node_that_is_no_master_tells_which_masters_it_uses() {
-        let root = tempfile::tempdir().unwrap();
-        let (cluster, table) = (cluster(root.path()), root.path().join("tcp"));
+        let (root, cluster) = cluster();
         let client = cluster.with_role(Role::Client).next().unwrap();
-        let script = ask(&cluster, client).script.replace("/proc/net/tcp", &table.display().to_string());
+        let script = ask(&cluster, client).script.replace("/proc/net/tcp", &root.at("tcp"));
         let line = |at: u8, remote: &str, state: &str| format!("   {at}: 0B0010AC:C3F2 {remote} {state} 0:0 0:0 0 0 0 1 1\n");
         let (used, ended, other) = (line(0, "0900000A:24CD", "01"), line(1, "0800000A:24CD", "06"), line(2, "0700000A:0016", "01"));
-        std::fs::write(&table, format!("  sl  local_address rem_address   st\n{used}{ended}{other}")).unwrap();
+        root.put("tcp", format!("  sl  local_address rem_address   st\n{used}{ended}{other}"));
         let masters = answer(&cluster, client, &script).masters;
         assert_eq!(masters, BTreeMap::from([(9421, BTreeSet::from([Ipv4Addr::new(10, 0, 0, 9)]))]));
     }
 
     #[test]
     fn a_client_without_a_mount_is_quick_and_says_nothing() {
-        let root = tempfile::tempdir().unwrap();
-        let mut cluster = cluster(root.path());
+        let (_root, mut cluster) = cluster();
         cluster.tenants.push(crate::inventory::model::Tenant { name: "t".into(), folder: "/t".into(), mode: 0o770, ..Default::default() });
-        let facts = observe(&cluster, cluster.with_role(Role::Client).next().unwrap());
+        let facts = observe(&cluster, Role::Client);
         assert!(facts.answers.is_empty() && facts.tenants.is_none());
     }
 
     #[test]
     fn a_mount_is_asked_however_its_source_is_written() {
-        let root = tempfile::tempdir().unwrap();
-        let mut cluster = cluster(root.path());
-        let (path, table) = (root.path().display().to_string(), root.path().join("mounts"));
+        let (root, mut cluster) = cluster();
+        let path = root.to_string();
         let client = cluster.nodes.iter().position(|n| n.is(Role::Client)).unwrap();
         cluster.nodes[client].mounts.truncate(1);
         cluster.nodes[client].mounts[0].path.clone_from(&path);
         let node = &cluster.nodes[client];
-        let script = ask(&cluster, node).script.replace("/proc/mounts", &table.display().to_string());
+        let script = ask(&cluster, node).script.replace("/proc/mounts", &root.at("mounts"));
         for (line, asked) in [
             (r"mfs#mfsmaster:9421 PATH fuse rw 0 0", true),
             (r"mfs\043mfsmaster:9421 PATH fuse rw 0 0", true),
             (r"mfsmaster:9421 PATH fuse.mfs rw 0 0", true),
             (r"other PATH fuse rw 0 0", false),
         ] {
-            std::fs::write(&table, line.replace("PATH", &path) + "\n").unwrap();
+            root.put("mounts", line.replace("PATH", &path) + "\n");
             assert_eq!(answer(&cluster, node, &script).answers.contains_key(&path), asked, "{line}");
         }
     }
 
     #[test]
     fn processes_peers_mounts_and_tenants_are_read() {
-        let root = tempfile::tempdir().unwrap();
-        let mut cluster = cluster(root.path());
+        let (_root, mut cluster) = cluster();
         let text = "== uptime\n1000.50\n== kernel\n\
             321 (mfsmaster) S 1 321 321 0 -1 4194624 1 0 0 0 5 3 0 0 20 0 1 0 90050 1 2 3\n\
                3: 2F0010AC:24CC 2B0010AC:C3F2 01 00000000:00000000 00:00000000 00000000   420        0 1 1\n   \
@@ -417,7 +394,7 @@ mod tests {
 
     #[test]
     fn nonsense_is_an_error() {
-        let cluster = cluster(Path::new("/nowhere"));
+        let (_root, cluster) = cluster();
         for text in ["loose line\n", "== kernel\nx\n", "== kernel\n1 (mfsmaster\n", "== stat\na|b\n", "== headers\n00\n"] {
             assert!(parse(&cluster, &cluster.nodes[0], text).is_err(), "{text}");
         }

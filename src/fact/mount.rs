@@ -198,17 +198,13 @@ pub fn unescape(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fact::testing::printed;
+    use crate::fact::testing::{Folder, printed, printed_soon};
 
     #[test]
     fn what_cannot_be_killed_holds_no_answer_up() {
         // A child outside the killed group keeps the output, as a process in the kernel does.
         let script = format!("{BOUNDED}bounded 3 sh -c 'setsid sleep 60 & echo said; sleep 60'; echo $?; bounded 30 echo well; echo $?");
-        let begin = std::time::Instant::now();
-        let ran = std::process::Command::new("sh").args(["-c", &script]).output().unwrap();
-        let text = String::from_utf8_lossy(&ran.stdout);
-        assert!(begin.elapsed().as_secs() < 30, "{:?}", begin.elapsed());
-        assert_eq!(text, "said\n124\nwell\n0\n");
+        assert_eq!(printed_soon(&script), "said\n124\nwell\n0\n");
     }
 
     #[test]
@@ -251,26 +247,21 @@ mod tests {
 
     #[test]
     fn the_question_works_here() {
-        let dir = tempfile::tempdir().unwrap();
-        std::fs::write(dir.path().join(".a b"), "").unwrap();
-        let dirs = [dir.path().display().to_string(), "/no/such/dir".to_owned()];
-        for dirs in [&dirs[..], &[]] {
+        let dir = Folder::with(&[(".a b", "")]);
+        let listed = |dirs: &[String]| {
             let mounts = parse(&printed(&ask(dirs, &[]).script)).unwrap();
             assert!(mounts.at("/").is_some());
-            assert_eq!(
-                mounts.listed.values().cloned().collect::<Vec<_>>(),
-                dirs.first().map(|_| vec![".a b".to_owned()]).into_iter().collect::<Vec<_>>()
-            );
-        }
+            mounts.listed.into_values().collect::<Vec<_>>()
+        };
+        assert_eq!(listed(&[dir.to_string(), "/no/such/dir".to_owned()]), [[".a b"]]);
+        assert!(listed(&[]).is_empty());
     }
 
     #[test]
     fn exported_directories_are_told_whether_or_not_they_exist() {
-        let dir = tempfile::tempdir().unwrap();
-        let at = dir.path().join("exports").display().to_string();
-        std::fs::create_dir(dir.path().join("exports.d")).unwrap();
-        std::fs::write(&at, "# /srv/a x\n\n/srv/a/b *(ro)\n\"/srv/a\" 10.0.0.0/8(rw) \\\n  10.1.1.1(ro)\n").unwrap();
-        std::fs::write(dir.path().join("exports.d/more.exports"), "/no/such/ *(rw)\n").unwrap();
+        let dir = Folder::with(&[("exports.d/more.exports", "/no/such/ *(rw)\n")]);
+        dir.put("exports", "# /srv/a x\n\n/srv/a/b *(ro)\n\"/srv/a\" 10.0.0.0/8(rw) \\\n  10.1.1.1(ro)\n");
+        let at = dir.at("exports");
         let question = |dirs: &[String]| ask(dirs, &[]).script.replace("/etc/exports", &at);
         let exported = |dirs: &[&str]| {
             let dirs: Vec<String> = dirs.iter().map(|d| (*d).to_owned()).collect();

@@ -109,7 +109,7 @@ pub fn parse(answer: &str) -> Result<Packages, FactError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fact::testing::printed;
+    use crate::fact::testing::{Folder, printed};
 
     fn of(text: &str) -> Packages {
         parse(text).unwrap()
@@ -150,17 +150,13 @@ mod tests {
 
     #[test]
     fn the_sources_of_others_are_told_without_their_logins() {
-        let dir = tempfile::tempdir().unwrap();
-        std::fs::create_dir(dir.path().join("sources.list.d")).unwrap();
-        for (name, text) in [
-            ("a.list", "# deb http://old/ x main\ndeb [arch=amd64] https://me:secret@mirror/debian bookworm main # ours\n"),
-            ("b.sources", "Types: deb\nSuites: trixie\nURIs: http://other/\n"),
-            ("b.list.save", "deb http://old/ x main\n"),
-            ("mfsctl-moosefs.list", "deb http://ours/ x main\n"),
-        ] {
-            std::fs::write(dir.path().join("sources.list.d").join(name), text).unwrap();
-        }
-        let packages = parse(&crate::fact::testing::printed(&SOURCES.replace("/etc/apt", dir.path().to_str().unwrap()))).unwrap();
+        let dir = Folder::with(&[
+            ("sources.list.d/a.list", "# deb http://old/ x main\ndeb [arch=amd64] https://me:secret@mirror/debian bookworm main # ours\n"),
+            ("sources.list.d/b.sources", "Types: deb\nSuites: trixie\nURIs: http://other/\n"),
+            ("sources.list.d/b.list.save", "deb http://old/ x main\n"),
+            ("sources.list.d/mfsctl-moosefs.list", "deb http://ours/ x main\n"),
+        ]);
+        let packages = of(&printed(&SOURCES.replace("/etc/apt", &dir.to_string())));
         let told: Vec<String> = packages.sources.values().map(|words| words.join(" ")).collect();
         assert_eq!(told, ["deb [arch=amd64] https://mirror/debian bookworm main", "Suites: trixie URIs: http://other/"]);
     }

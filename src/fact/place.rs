@@ -57,7 +57,7 @@ pub fn parse(answer: &str) -> Result<Place, FactError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fact::testing::printed;
+    use crate::fact::testing::{Folder, printed};
 
     #[test]
     fn the_address_of_a_login_is_found_behind_sudo_too() {
@@ -70,19 +70,17 @@ mod tests {
 
     #[test]
     fn a_bridge_leads_out_by_a_port_that_is_a_device_or_built_on_one() {
-        let at = tempfile::tempdir().unwrap();
+        let dir = Folder::with(&[]);
         let port = |bridge: &str, port: &str, file: &str, text: &str| {
-            let [ports, own] = [format!("{bridge}/brif/{port}"), port.to_owned()].map(|path| at.path().join(path));
-            std::fs::create_dir_all(ports).unwrap();
-            std::fs::create_dir_all(&own).unwrap();
-            std::fs::write(own.join(file), text).unwrap();
+            std::fs::create_dir_all(format!("{dir}/{bridge}/brif/{port}")).unwrap();
+            dir.put(&format!("{port}/{file}"), text);
         };
-        std::fs::create_dir_all(at.path().join("docker0/brif")).unwrap();
+        std::fs::create_dir_all(dir.at("docker0/brif")).unwrap();
         port("virbr0", "vnet0", "uevent", "INTERFACE=vnet0\n");
         port("br0", "vnet1", "uevent", "INTERFACE=vnet1\n");
         port("br0", "eth0", "device", "");
         port("br1", "bond0", "uevent", "DEVTYPE=bond\n");
-        let place = parse(&printed(&SCRIPT.replace("/sys/class/net", at.path().to_str().unwrap()))).unwrap();
+        let place = parse(&printed(&SCRIPT.replace("/sys/class/net", &dir.to_string()))).unwrap();
         assert_eq!(place.inner.iter().map(String::as_str).collect::<Vec<_>>(), ["docker0", "virbr0"]);
     }
 }

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
-use super::{FactError, Question};
+use super::{FactError, Question, variant};
 use crate::remote::shell;
 
 const NAME: &str = "reach";
@@ -16,7 +16,7 @@ const LIMIT: u64 = 4;
 const AT_ONCE: usize = 32;
 
 /// How an attempt to connect ended.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Reach {
     /// Somebody accepted it; it was closed again without a byte.
@@ -87,14 +87,7 @@ pub fn parse(answer: &str) -> Result<Reached, FactError> {
     for line in answer.lines().filter(|l| !l.is_empty() && *l != "no tool") {
         let wrong = || FactError::new(NAME, "a result, an address and a port", line);
         let [result, address, port] = line.split(' ').collect::<Vec<_>>()[..] else { return Err(wrong()) };
-        let reach = match result {
-            "open" => Reach::Open,
-            "refused" => Reach::Refused,
-            "timeout" => Reach::Timeout,
-            "unreachable" => Reach::Unreachable,
-            "unknown" => Reach::Unknown,
-            _ => return Err(wrong()),
-        };
+        let reach = variant(result).ok_or_else(wrong)?;
         reached.insert((address.parse().map_err(|_| wrong())?, port.parse().map_err(|_| wrong())?), reach);
     }
     Ok(reached)

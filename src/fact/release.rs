@@ -44,15 +44,13 @@ pub struct Process {
 impl Releases {
     /// Whether every process of that name runs the program installed; `None` when none runs.
     pub fn current(&self, name: &str) -> Option<bool> {
-        let mut all = self.processes.iter().filter(|p| p.name == name).map(|p| p.current).peekable();
-        all.peek().is_some().then(|| all.all(|current| current))
+        self.processes.iter().filter(|p| p.name == name).map(|p| p.current).reduce(|all, one| all && one)
     }
 
     /// The same of the mounts at these places alone: a client may have others, by hand or of another cluster.
     pub fn mounts_current(&self, places: &[&str]) -> Option<bool> {
         let ours = |p: &&Process| p.paths.iter().any(|path| places.contains(&path.as_str()));
-        let mut all = self.processes.iter().filter(|p| p.name == "mfsmount").filter(ours).map(|p| p.current).peekable();
-        all.peek().is_some().then(|| all.all(|current| current))
+        self.processes.iter().filter(|p| p.name == "mfsmount").filter(ours).map(|p| p.current).reduce(|all, one| all && one)
     }
 
     /// Why repositories could not be read again, so that newer versions may be missing here; apt's warnings are no reason.
@@ -155,15 +153,8 @@ fn piece_order(left: &str, right: &str) -> Ordering {
 /// Runs of digits and of everything else; the epoch is the first number.
 fn pieces(version: &str) -> Vec<&str> {
     let version = version.strip_prefix("0:").unwrap_or(version);
-    let mut pieces = Vec::new();
-    let mut rest = version;
-    while let Some(first) = rest.chars().next() {
-        let digits = first.is_ascii_digit();
-        let end = rest.find(|c: char| c.is_ascii_digit() != digits).unwrap_or(rest.len());
-        pieces.push(&rest[..end]);
-        rest = &rest[end..];
-    }
-    pieces
+    let runs = version.as_bytes().chunk_by(|a, b| a.is_ascii_digit() == b.is_ascii_digit());
+    runs.filter_map(|run| std::str::from_utf8(run).ok()).collect()
 }
 
 #[cfg(test)]

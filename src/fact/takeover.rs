@@ -166,6 +166,7 @@ pub fn parse(answer: &str) -> Result<Takeover, FactError> {
     let mut asked = 0;
     for line in answer.lines().filter(|l| !l.is_empty()) {
         let (key, value) = line.split_once(' ').unwrap_or((line, ""));
+        let (first, rest) = value.split_once(' ').unwrap_or((value, ""));
         let wrong = |what: &str| FactError::new(NAME, what, line);
         match key {
             "wish" => takeover.wish = Some(value.to_owned()),
@@ -195,8 +196,7 @@ pub fn parse(answer: &str) -> Result<Takeover, FactError> {
             }
             "connected" => {
                 let address = |word: &str| u32::from_str_radix(word, 16).ok().map(|bits| Ipv4Addr::from(bits.swap_bytes()));
-                let pair = value.split_once(' ').and_then(|(own, other)| Some((address(own)?, address(other)?)));
-                takeover.connected.push(pair.ok_or_else(|| wrong("two addresses in hex"))?);
+                takeover.connected.push(address(first).zip(address(rest)).ok_or_else(|| wrong("two addresses in hex"))?);
             }
             "ready" => {
                 let age = value.parse().map_err(|_| wrong("the age of a look, in seconds"))?;
@@ -212,20 +212,12 @@ pub fn parse(answer: &str) -> Result<Takeover, FactError> {
             }
             "lacks" => takeover.ready.get_or_insert_default().lacks.extend(Lack::read(value)),
             "stored" => takeover.stored = Some(value.to_owned()),
-            "release" => {
-                let (version, since) = value.split_once(' ').unwrap_or((value, ""));
-                takeover.release = version_of_package(version).zip(since.parse().ok());
-            }
+            "release" => takeover.release = version_of_package(first).zip(rest.parse().ok()),
             "unsent" => takeover.unsent.push(value.to_owned()),
-            "down" => {
-                let (since, why) = value.split_once(' ').unwrap_or((value, ""));
-                let since = since.parse().map_err(|_| wrong("seconds since 1970"))?;
-                takeover.down = Some((since, why.to_owned()));
-            }
+            "down" => takeover.down = Some((first.parse().map_err(|_| wrong("seconds since 1970"))?, rest.to_owned())),
             "hold" => {
-                let (left, why) = value.split_once(' ').unwrap_or((value, ""));
-                let left = left.parse().map_err(|_| wrong("seconds left of a hold"))?;
-                takeover.hold = Some(Pause { left, why: why.to_owned(), by: String::new() });
+                let left = first.parse().map_err(|_| wrong("seconds left of a hold"))?;
+                takeover.hold = Some(Pause { left, why: rest.to_owned(), by: String::new() });
             }
             "hold-by" => {
                 if let Some(hold) = &mut takeover.hold {

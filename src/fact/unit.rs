@@ -95,7 +95,7 @@ pub fn parse(answer: &str) -> Result<Units, FactError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fact::testing::printed;
+    use crate::fact::testing::{Folder, printed};
 
     #[test]
     fn blocks_become_units() {
@@ -111,13 +111,11 @@ mod tests {
     #[test]
     fn an_instance_is_enabled_by_its_own_link() {
         let names = ["drbd@mfs.target", "drbd@other.target", "a.service"].map(str::to_owned);
-        let dir = tempfile::tempdir().unwrap();
-        let wants = dir.path().join("multi-user.target.wants");
-        std::fs::create_dir(&wants).unwrap();
-        std::os::unix::fs::symlink("/usr/lib/systemd/system/drbd@.target", wants.join("drbd@other.target")).unwrap();
+        let dir = Folder::with(&[]);
+        dir.link("multi-user.target.wants/drbd@other.target", "/usr/lib/systemd/system/drbd@.target");
         let tell =
             r#"systemctl() { for u do case $u in *.*) printf 'Id=%s\nLoadState=loaded\nUnitFileState=enabled\n\n' "$u" ;; esac; done; }"#;
-        let script = ask(&names).script.replace("/etc/systemd/system", dir.path().to_str().unwrap());
+        let script = ask(&names).script.replace("/etc/systemd/system", &dir.to_string());
         let units = parse(&printed(&format!("{tell}\n{script}"))).unwrap();
         let enabled: Vec<&str> = units.0.iter().filter(|(_, unit)| unit.is_enabled()).map(|(name, _)| name.as_str()).collect();
         assert_eq!((units.0.len(), enabled), (3, vec!["a.service", "drbd@other.target"]));

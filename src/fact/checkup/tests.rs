@@ -1,5 +1,5 @@
 use super::*;
-use crate::fact::testing::{printed, program};
+use crate::fact::testing::{Folder, printed};
 
 #[test]
 fn every_line_is_read() {
@@ -38,9 +38,7 @@ fn spans_of_systemd() {
 
 #[test]
 fn the_question_runs_here_on_files_of_its_own() {
-    let dir = tempfile::tempdir().unwrap();
-    let at = |name: &str| dir.path().join(name).display().to_string();
-    for (name, text) in [
+    let dir = Folder::with(&[
         ("changelog.1.mfs", "1: 1|A()\n"),
         ("changelog.2.mfs", "2: 1|A()\n3: 1|B("),
         ("changelog_ml.0.mfs", "43: 1|A()\n\0\0\0 1|A()\n46: 1|A()\n47: 1|A(48: 1|A()\n49: 1|A()\n50: 1|A()\n"),
@@ -49,11 +47,9 @@ fn the_question_runs_here_on_files_of_its_own() {
         ("changelog_ml.2.mfs", "1: 1|A()\n"),
         (".mfsmaster_info.txt", "AUTH_CODE = x\n"),
         ("packaged.mfsctl-previous", "# AUTH_CODE = x\n"),
-    ] {
-        std::fs::write(at(name), text).unwrap();
-    }
-    std::os::unix::fs::symlink("/nowhere", at("lost")).unwrap();
-    let words = ["127.0.0.1", "localhost", "", "", &at(""), &at(""), "/no/such/secret", &at("packaged")].map(str::to_owned);
+    ]);
+    dir.link("lost", "/nowhere");
+    let words = ["127.0.0.1", "localhost", "", "", &dir.at(""), &dir.at(""), "/no/such/secret", &dir.at("packaged")].map(str::to_owned);
     let script = format!("q() {{\nset -- {}\n{SCRIPT}\n}}\nq </dev/null\n", shell::join(&words));
     let out = std::process::Command::new("sh").arg("-c").arg(script).output().unwrap();
     let found = parse(&String::from_utf8(out.stdout).unwrap()).unwrap();
@@ -66,14 +62,13 @@ fn the_question_runs_here_on_files_of_its_own() {
 
 #[test]
 fn denials_are_told_but_not_those_of_keepalived_that_do_no_harm() {
-    let dir = tempfile::tempdir().unwrap();
     let denied =
         |what: &str, whom: &str| format!("type=AVC msg=audit(1.0:1): avc:  denied  {{ {what} }} for  pid=7 comm=\"{whom}\" tclass=x\n");
     let log = [("sys_nice", "keepalived"), ("getpgid", "keepalived"), ("write", "keepalived"), ("read", "sshd")];
     let log: String = log.into_iter().map(|(what, whom)| denied(what, whom)).collect();
-    program(dir.path(), "ausearch", &format!("cat <<'END'\n{log}END"));
+    let dir = Folder::with_programs(&[("ausearch", &format!("cat <<'END'\n{log}END"))]);
     let script = SCRIPT.replace("/sys/fs/selinux/enforce", "/dev/null");
-    let said = printed(&format!("PATH={}:$PATH\nset -- '' '' '' '' '' ''\n{script}", dir.path().display()));
+    let said = printed(&format!("PATH={dir}:$PATH\nset -- '' '' '' '' '' ''\n{script}"));
     assert_eq!(parse(&said).unwrap().denials, [r#"{ write } for comm="keepalived" tclass=x"#]);
 }
 

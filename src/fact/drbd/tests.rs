@@ -2,11 +2,17 @@
 
 use super::*;
 use crate::fact::drbd_status::{Connection, Disk};
-use crate::fact::testing::{printed, program};
+use crate::fact::testing::{Folder, printed, printed_soon};
 use crate::step::testing;
 
 fn read(text: &str) -> Drbd {
     parse(text).unwrap()
+}
+
+/// The question to the first master.
+fn question() -> String {
+    let cluster = testing::cluster();
+    ask(&cluster, &cluster.nodes[0]).unwrap().script
 }
 
 fn captured(state: &str) -> String {
@@ -94,14 +100,10 @@ fn an_answer_of_another_form_is_an_error() {
 
 #[test]
 fn resources_of_others_are_read_without_their_secrets_until_ours_has_its_file() {
-    let dir = tempfile::tempdir().unwrap();
-    let put = |name: &str| {
-        let net = "net { cram-hmac-alg sha1; shared-secret \"a;b\"; }\n net { shared-secret plain; }";
-        let text = format!("resource web {{\n {net}\n device /dev/drbd0;\n}}\n");
-        std::fs::write(dir.path().join(name), text).unwrap();
-    };
-    let cluster = testing::cluster();
-    let question = ask(&cluster, &cluster.nodes[0]).unwrap().script.replace("/etc/drbd.d/", &format!("{}/", dir.path().display()));
+    let dir = Folder::with(&[]);
+    let net = "net { cram-hmac-alg sha1; shared-secret \"a;b\"; }\n net { shared-secret plain; }";
+    let put = |name: &str| dir.put(name, format!("resource web {{\n {net}\n device /dev/drbd0;\n}}\n"));
+    let question = question().replace("/etc/drbd.d/", &dir.at(""));
     let defined = || read(&printed(&question)).defined;
     assert_eq!(defined(), "");
     put("web.res");
@@ -113,15 +115,14 @@ fn resources_of_others_are_read_without_their_secrets_until_ours_has_its_file() 
 
 #[test]
 fn metadata_of_nine_are_known_without_blkid() {
-    let dir = tempfile::tempdir().unwrap();
-    let volume = dir.path().join("volume");
+    let dir = Folder::with(&[]);
     let known = |magic: [u8; 4]| {
         let mut bytes = vec![0_u8; 1 << 17];
         let at = bytes.len() - 4096 + 60;
         bytes[at..at + 4].copy_from_slice(&magic);
-        std::fs::write(&volume, bytes).unwrap();
+        dir.put("volume", bytes);
         let script = format!("blockdev() {{ echo 256; }}\n{IS_NINE}is_nine \"$1\"");
-        std::process::Command::new("sh").args(["-c", &script, "sh"]).arg(&volume).status().unwrap().success()
+        std::process::Command::new("sh").args(["-c", &script, "sh"]).arg(dir.at("volume")).status().unwrap().success()
     };
     assert!(known([0x83, 0x74, 0x02, 0x6d]));
     assert!(!known([0x83, 0x74, 0x02, 0x6b]) && !known([0; 4]), "that of 8.4, which blkid knows, and none");
@@ -130,8 +131,7 @@ fn metadata_of_nine_are_known_without_blkid() {
 #[test]
 fn the_question_runs_where_there_is_no_drbd() {
     let cluster = testing::cluster();
-    let question = ask(&cluster, &cluster.nodes[0]).unwrap();
-    let facts = read(&printed(&question.script));
+    let facts = read(&printed(&question()));
     assert_eq!(facts.status.resources.len(), 0, "a machine that tests has no DRBD");
     assert!(ask(&cluster, &cluster.nodes[2]).is_none());
 }
@@ -139,17 +139,14 @@ fn the_question_runs_where_there_is_no_drbd() {
 /// A month may pass between the update that brings the kernel and the boot that starts it.
 #[test]
 fn a_kernel_for_the_next_boot_that_has_no_drbd_is_told() {
-    let dir = tempfile::tempdir().unwrap();
-    let at = dir.path().display().to_string();
-    let cluster = testing::cluster();
-    let question = ask(&cluster, &cluster.nodes[0]).unwrap().script;
-    let question = question.replace("/boot/", &format!("{at}/")).replace("/proc/sys/kernel/osrelease", &format!("{at}/release"));
+    let dir = Folder::with(&[]);
+    let question = question().replace("/boot/", &dir.at("")).replace("/proc/sys/kernel/osrelease", &dir.at("release"));
     let told_by = |running: &str, with_drbd: &str, chosen: &str| {
-        std::fs::write(dir.path().join("release"), format!("{running}\n")).unwrap();
+        dir.put("release", format!("{running}\n"));
         let images = "touch -d 2025-01-01 vmlinuz-6.1.0-9-amd64; touch -d 2025-02-01 vmlinuz-6.1.0-10-amd64";
-        let made = format!("{images}; grubby() {{ echo '{at}/vmlinuz-{chosen}'; }}");
+        let made = format!("{images}; grubby() {{ echo '{dir}/vmlinuz-{chosen}'; }}");
         let modinfo = format!("modinfo() {{ case '{with_drbd}' in *\" $2 \"*) ;; *\" $2=9 \"*) echo 9.2.8 ;; *) return 1 ;; esac; }}");
-        let script = format!("cd '{at}'; {made}\n{modinfo}\n{question}");
+        let script = format!("cd '{dir}'; {made}\n{modinfo}\n{question}");
         read(&printed(&script)).next_without
     };
     let told = |running: &str, with_drbd: &str| told_by(running, with_drbd, "6.1.0-10-amd64");
@@ -164,17 +161,12 @@ fn a_kernel_for_the_next_boot_that_has_no_drbd_is_told() {
 
 /// What the question finds where programs of DRBD 9 and the kernel say this.
 fn nine(json: &str, status: &str, dmesg: &str) -> Drbd {
-    let dir = tempfile::tempdir().unwrap();
+    let dir = Folder::with(&[("proc", "version: 9.1.23 (api:2/proto:86-121)\n"), ("status", status), ("dmesg", dmesg)]);
     let fixture = format!("{}/tests/fixtures/drbd/json/{json}.json", env!("CARGO_MANIFEST_DIR"));
-    std::fs::write(dir.path().join("proc"), "version: 9.1.23 (api:2/proto:86-121)\n").unwrap();
-    std::fs::write(dir.path().join("status"), status).unwrap();
-    std::fs::write(dir.path().join("dmesg"), dmesg).unwrap();
-    let cluster = testing::cluster();
-    let question = ask(&cluster, &cluster.nodes[0]).unwrap().script.replace("/proc/drbd", "$dir/proc");
+    let question = question().replace("/proc/drbd", "$dir/proc");
     let script = format!(
-        "dir='{}' json='{fixture}'\ntimeout() {{ until [ $1 = drbdsetup ]; do shift; done; \"$@\"; }}\ndmesg() {{ cat \"$dir/dmesg\"; }}\n\
-         drbdsetup() {{ case $* in *--json*) cat \"$json\" ;; *) cat \"$dir/status\" ;; esac; }}\n{question}",
-        dir.path().display()
+        "dir='{dir}' json='{fixture}'\ntimeout() {{ until [ $1 = drbdsetup ]; do shift; done; \"$@\"; }}\ndmesg() {{ cat \"$dir/dmesg\"; }}\n\
+         drbdsetup() {{ case $* in *--json*) cat \"$json\" ;; *) cat \"$dir/status\" ;; esac; }}\n{question}"
     );
     read(&printed(&script))
 }
@@ -199,32 +191,20 @@ fn what_the_kernel_says_of_other_resources_does_not_count() {
 /// As with 9.1.12 when another command of DRBD is stuck in the kernel.
 #[test]
 fn a_drbd_that_does_not_answer_holds_no_survey_up() {
-    let dir = tempfile::tempdir().unwrap();
-    let at = dir.path().display().to_string();
-    std::fs::write(dir.path().join("proc"), "version: 9.1.12 (api:2/proto:86-121)\n").unwrap();
     // A child outside the killed group keeps the output, as a process in the kernel does.
-    program(dir.path(), "drbdsetup", "echo '['; setsid sleep 60 & sleep 60");
-    let cluster = testing::cluster();
-    let question = ask(&cluster, &cluster.nodes[0]).unwrap().script.replace("/proc/drbd", &format!("{at}/proc"));
-    let begin = std::time::Instant::now();
-    let facts = read(&printed(&format!("PATH={at}:$PATH\n{}", question.replace("bounded 5", "bounded 1"))));
-    assert!(begin.elapsed().as_secs() < 30, "{:?}", begin.elapsed());
-    assert_eq!((facts.is_nine(), facts.resource(&cluster)), (Some(true), None));
+    let dir = Folder::with_programs(&[("drbdsetup", "echo '['; setsid sleep 60 & sleep 60")]);
+    dir.put("proc", "version: 9.1.12 (api:2/proto:86-121)\n");
+    let question = question().replace("/proc/drbd", &dir.at("proc")).replace("bounded 5", "bounded 1");
+    let facts = read(&printed_soon(&format!("PATH={dir}:$PATH\n{question}")));
+    assert_eq!((facts.is_nine(), facts.resource(&testing::cluster())), (Some(true), None));
 }
 
 /// DRBD has let go of it, and a master without its disk is to be seen.
 #[test]
 fn a_disk_below_that_hangs_holds_no_survey_up_and_is_not_blank() {
-    let dir = tempfile::tempdir().unwrap();
-    let at = dir.path().display().to_string();
-    program(dir.path(), "blkid", "setsid sleep 60 & sleep 60");
-    // It reads the disk too, where DRBD has none.
-    program(dir.path(), "drbdadm", "echo 0000000000000004:0000000000000000:0:0");
-    let cluster = testing::cluster();
-    let question = ask(&cluster, &cluster.nodes[0]).unwrap().script.replace("if [ -b \"$device\" ]", "if true");
-    let question = question.replace("[ -e \"/etc/drbd.d/$1.res\" ]", "true");
-    let begin = std::time::Instant::now();
-    let facts = read(&printed(&format!("PATH={at}:$PATH\n{}", question.replace("bounded 10", "bounded 1"))));
-    assert!(begin.elapsed().as_secs() < 30, "{:?}", begin.elapsed());
+    // drbdadm reads the disk too, where DRBD has none.
+    let dir = Folder::with_programs(&[("blkid", "setsid sleep 60 & sleep 60"), ("drbdadm", "echo 0000000000000004:0000000000000000:0:0")]);
+    let question = question().replace("if [ -b \"$device\" ]", "if true").replace("[ -e \"/etc/drbd.d/$1.res\" ]", "true");
+    let facts = read(&printed_soon(&format!("PATH={dir}:$PATH\n{}", question.replace("bounded 10", "bounded 1"))));
     assert!(facts.backing == Backing::Other(NO_ANSWER.to_owned()) && !facts.is_fresh(), "{:?}", facts.backing);
 }

@@ -33,12 +33,19 @@ enum Syntax {
 }
 
 fn parse(text: &str, syntax: Syntax) -> Vec<Statement> {
-    let mut open: Vec<Vec<Statement>> = vec![Vec::new()];
+    // The blocks that are open; the first one is the whole text.
+    let mut open = vec![Statement::default()];
     let mut words: Vec<String> = Vec::new();
-    let mut heads: Vec<Vec<String>> = Vec::new();
-    let end = |words: &mut Vec<String>, open: &mut Vec<Vec<Statement>>| {
+    let end = |words: &mut Vec<String>, open: &mut Vec<Statement>| {
         if let Some(block) = open.last_mut().filter(|_| !words.is_empty()) {
-            block.push(Statement { words: std::mem::take(words), body: Vec::new() });
+            block.body.push(Statement { words: std::mem::take(words), body: Vec::new() });
+        }
+    };
+    // One brace too many is passed over, as one too few is.
+    let close = |open: &mut Vec<Statement>| {
+        if let [.., outer, inner] = open.as_mut_slice() {
+            outer.body.push(std::mem::take(inner));
+            open.pop();
         }
     };
     for line in text.lines() {
@@ -48,17 +55,12 @@ fn parse(text: &str, syntax: Syntax) -> Vec<Statement> {
                 '#' => break,
                 '!' if syntax == Syntax::Lines => break,
                 '{' => {
-                    heads.push(std::mem::take(&mut words));
-                    open.push(Vec::new());
+                    open.push(Statement { words: std::mem::take(&mut words), body: Vec::new() });
                     1
                 }
                 '}' => {
                     end(&mut words, &mut open);
-                    // One too many is passed over, as one too few is.
-                    if open.len() > 1 {
-                        let (body, words) = (open.pop().unwrap_or_default(), heads.pop().unwrap_or_default());
-                        open.last_mut().unwrap_or(&mut Vec::new()).push(Statement { words, body });
-                    }
+                    close(&mut open);
                     1
                 }
                 ';' if syntax == Syntax::Semicolons => {
@@ -91,10 +93,9 @@ fn parse(text: &str, syntax: Syntax) -> Vec<Statement> {
     }
     end(&mut words, &mut open);
     while open.len() > 1 {
-        let (body, words) = (open.pop().unwrap_or_default(), heads.pop().unwrap_or_default());
-        open.last_mut().unwrap_or(&mut Vec::new()).push(Statement { words, body });
+        close(&mut open);
     }
-    open.pop().unwrap_or_default()
+    open.pop().unwrap_or_default().body
 }
 
 /// A resource of DRBD.

@@ -12,6 +12,22 @@ fn bare(line: &str) -> &str {
     line.split('#').next().unwrap_or_default().trim()
 }
 
+/// What `read` makes of lines, and those that it makes nothing of.
+fn understood<'a, T>(lines: impl Iterator<Item = &'a str>, read: impl Fn(&str) -> Option<T>) -> (Vec<T>, Vec<Strange>) {
+    let (mut found, mut strange) = (Vec::new(), Vec::new());
+    for line in lines.filter(|line| !line.is_empty()) {
+        match read(line) {
+            Some(one) => found.push(one),
+            None => strange.push(line.to_owned()),
+        }
+    }
+    (found, strange)
+}
+
+fn without_final_slash(path: &str) -> String {
+    if path.len() > 1 { path.trim_end_matches('/') } else { path }.to_owned()
+}
+
 /// `KEY = value` of a daemon's `.cfg`, in order, the last one of a key winning; and lines that are none. Without a value a key is not set.
 /// For the daemon a value has the rest of the line (`cfg_reload` in cfg.c): numbers end before a comment, a secret has it.
 pub fn settings(text: &str) -> (Vec<(String, String)>, Vec<Strange>) {
@@ -50,62 +66,40 @@ pub struct Directory {
 
 /// The data directories of a chunkserver.
 pub fn directories(text: &str) -> (Vec<Directory>, Vec<Strange>) {
-    let (mut found, mut strange) = (Vec::new(), Vec::new());
-    for line in text.lines().map(bare).filter(|line| !line.is_empty()) {
+    understood(text.lines().map(bare), |line| {
         // Several marks may stand there (`hdd_parseline` in hddspacemgr.c).
         let rest = line.trim_start_matches(MARKS);
         let mark = MARKS.into_iter().find(|mark| line[..line.len() - rest.len()].contains(*mark));
         let mut words = rest.split_whitespace();
         // Any other word belongs to the path.
         let is_limit = |word: &str| word.starts_with(|c: char| c.is_ascii_digit() || ".-=".contains(c));
-        match (words.next(), words.next(), words.next()) {
-            (Some(path), limit, None) if path.starts_with('/') && limit.is_none_or(is_limit) => {
-                let path = if path == "/" { path } else { path.trim_end_matches('/') };
-                found.push(Directory { mark, path: path.to_owned(), limit: limit.map(str::to_owned) });
-            }
-            _ => strange.push(line.to_owned()),
-        }
-    }
-    (found, strange)
+        let (path, limit) = (words.next()?, words.next());
+        let whole = path.starts_with('/') && limit.is_none_or(is_limit) && words.next().is_none();
+        whole.then(|| Directory { mark, path: without_final_slash(path), limit: limit.map(str::to_owned) })
+    })
 }
 
 /// Lines of mfsexports.cfg: `NETWORK PATH options`. Those with a digest of a password are strange: nobody can write its password. A comment
 /// has a line of its own (`exports_parseline` in exports.c): behind options it would belong to the last of them, as `#` does in a password.
 pub fn exports(text: &str) -> (Vec<Export>, Vec<Strange>) {
-    let (mut found, mut strange) = (Vec::new(), Vec::new());
-    for line in text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')) {
-        let words: Vec<&str> = line.split_whitespace().collect();
-        let (network, path, options) = match words.as_slice() {
-            [network, path] => (*network, *path, ""),
-            [network, path, options] => (*network, *path, *options),
-            _ => {
-                strange.push(line.to_owned());
-                continue;
-            }
-        };
-        if options.contains("md5pass=") || !(path == "." || path.starts_with('/')) {
-            strange.push(line.to_owned());
-            continue;
+    understood(text.lines().map(str::trim).filter(|line| !line.starts_with('#')), |line| {
+        let mut words = line.split_whitespace();
+        let (network, path, options) = (words.next()?, words.next()?, words.next().unwrap_or_default());
+        if words.next().is_some() || options.contains("md5pass=") || !(path == "." || path.starts_with('/')) {
+            return None;
         }
         let password = options.split(',').find_map(|o| o.strip_prefix("password=")).filter(|p| !p.is_empty()).map(Secret::new);
         let options = options.split(',').filter(|o| !o.is_empty() && !o.starts_with("password=")).map(str::to_owned).collect();
-        let path = if path.len() > 1 { path.trim_end_matches('/') } else { path };
-        found.push(Export { network: network.to_owned(), path: path.to_owned(), options, password });
-    }
-    (found, strange)
+        Some(Export { network: network.to_owned(), path: without_final_slash(path), options, password })
+    })
 }
 
 /// Lines of mfstopology.cfg.
 pub fn topology(text: &str) -> (Vec<Topology>, Vec<Strange>) {
-    let (mut found, mut strange) = (Vec::new(), Vec::new());
-    for line in text.lines().map(bare).filter(|line| !line.is_empty()) {
-        let pair = line.split_once(char::is_whitespace).and_then(|(network, switch)| Some((network, switch.trim().parse().ok()?)));
-        match pair {
-            Some((network, switch)) => found.push(Topology { network: network.to_owned(), switch }),
-            None => strange.push(line.to_owned()),
-        }
-    }
-    (found, strange)
+    understood(text.lines().map(bare), |line| {
+        let (network, switch) = line.split_once(char::is_whitespace)?;
+        Some(Topology { network: network.to_owned(), switch: switch.trim().parse().ok()? })
+    })
 }
 
 /// A mount, and the host that it names as the master.
@@ -121,8 +115,7 @@ pub struct Found {
 pub const USUAL_MASTER: &str = "mfsmaster";
 
 fn plain(path: &str) -> Found {
-    let path = if path.len() > 1 { path.trim_end_matches('/') } else { path };
-    Found { mount: Mount::plain(path.to_owned()), master: USUAL_MASTER.to_owned() }
+    Found { mount: Mount::plain(without_final_slash(path)), master: USUAL_MASTER.to_owned() }
 }
 
 /// Takes options of mfsmount over; those that mfsctl writes itself are not listed.
@@ -220,7 +213,7 @@ pub fn command(words: &[&str]) -> Option<Found> {
                     _ => options(&mut found, value),
                 }
             }
-            _ if word.starts_with('/') && found.mount.path.is_empty() => found.mount.path = plain(word).mount.path,
+            _ if word.starts_with('/') && found.mount.path.is_empty() => found.mount.path = without_final_slash(word),
             _ => {}
         }
     }

@@ -30,8 +30,6 @@ pub struct Draft {
     /// Directory of the metadata below that.
     pub data_dir: String,
     pub resource: Resource,
-    /// Port of replication.
-    pub port: u16,
     pub version: VersionLine,
     /// AUTH_CODE.
     pub auth: Secret,
@@ -124,7 +122,6 @@ pub fn draft(machines: &[Machine], name: &str, remarks: &mut Remarks) -> Result<
     let topology = config::topology(serving.text(value(&found, "TOPOLOGY_FILENAME").unwrap_or(layout::TOPOLOGY_CFG)));
     note_unknown_lines(remarks, serving, layout::TOPOLOGY_CFG, &topology.1);
     let master = kept(Daemon::Master, version, serving, &found, remarks);
-    let (vg, lv) = pair.volume.clone();
     let names = roles::names(machines);
     let master_name = roles::master_name(machines, vip);
     let mut nodes = Vec::new();
@@ -157,7 +154,7 @@ pub fn draft(machines: &[Machine], name: &str, remarks: &mut Remarks) -> Result<
             address,
             roles,
             ssh: machine.ssh.iter().filter(|key| **key != format!("host: {address}")).cloned().collect(),
-            storage: if is_master { roles::storage(machine, &vg) } else { Vec::new() },
+            storage: if is_master { roles::storage(machine, &pair.volume.0) } else { Vec::new() },
             disks: Vec::new(),
             mounts: Vec::new(),
             chunkserver: Settings::new(),
@@ -179,15 +176,13 @@ pub fn draft(machines: &[Machine], name: &str, remarks: &mut Remarks) -> Result<
     // The one that serves is the preferred one.
     nodes.sort_by_key(|part| (part.name != serving.name(), !part.roles.contains(&Role::Master), !part.roles.contains(&Role::Chunkserver)));
     replaced(&[serving, standby], vip, remarks);
-    let port = pair.resource.hosts.iter().find_map(|h| h.address).map_or(7788, |(_, port)| port);
     Ok(Draft {
         name: name.to_owned(),
         vip: (vip, prefix, master_name),
-        volume: (vg, lv),
+        volume: pair.volume,
         mount_point: data.mount_point,
         data_dir: data.directory,
-        resource: Resource { device: Some(pair.device), ..pair.resource.clone() },
-        port,
+        resource: pair.resource,
         version,
         auth: Secret::new(auth),
         cgi_port: [serving, standby].into_iter().find_map(monitor_port),

@@ -6,11 +6,10 @@ use super::Machine;
 use super::config::{self, Found};
 use super::remark::{Remarks, Weight};
 use crate::inventory::layout::moosefs::MOUNT_CFG;
+use crate::inventory::layout::storage::FSTAB;
 use crate::inventory::model::{Export, Mount};
 use crate::inventory::secret::Secret;
 use crate::inventory::{export, mount_option, rule};
-
-const FSTAB: &str = "/etc/fstab";
 
 /// Mounts of this cluster: those of fstab, then those of rc.local, then what else is mounted. The exports tell which of them the master
 /// refuses to the machine's address.

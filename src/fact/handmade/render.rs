@@ -108,7 +108,8 @@ fn common<'a>(nodes: &'a [Part], role: Role, of: fn(&'a Part) -> &'a Settings, n
 
 /// The text of the inventory; the secrets are fresh ones, for DRBD where it has none yet and for the witnesses.
 pub fn inventory(draft: &Draft, [drbd, witness]: [&str; 2]) -> String {
-    let Draft { name, vip, volume, mount_point, data_dir, resource, port, .. } = draft;
+    let Draft { name, vip, volume, mount_point, data_dir, resource, .. } = draft;
+    let port = resource.hosts.iter().find_map(|h| h.address).map_or(7788, |(_, port)| port);
     let none = Settings::new();
     let chunkserver = common(&draft.nodes, Role::Chunkserver, |n| &n.chunkserver, &none);
     let metalogger = common(&draft.nodes, Role::Metalogger, |n| &n.metalogger, &none);

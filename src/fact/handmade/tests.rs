@@ -8,7 +8,7 @@ use crate::fact::block::{Device, Pv};
 use crate::fact::file::{FileFact, Meta};
 use crate::fact::mount::Mounted;
 use crate::fact::network::Address;
-use crate::fact::testing::printed;
+use crate::fact::testing::{Folder, printed};
 use crate::fact::unit::Unit;
 use crate::inventory::model::{Cluster, MountForm, Role};
 use crate::inventory::parse_text;
@@ -106,6 +106,13 @@ fn cluster() -> Vec<Machine> {
     let servers = [("node3", 43), ("node4", 44), ("node5", 45)].map(chunkserver);
     // In whatever order they are named.
     [node6, node2].into_iter().chain(servers).chain([node1]).collect()
+}
+
+/// The same with another file on one machine.
+fn cluster_with(at: usize, path: &str, content: &str) -> Vec<Machine> {
+    let mut machines = cluster();
+    file(&mut machines[at], path, content);
+    machines
 }
 
 fn found(machines: &[Machine]) -> (Draft, Cluster, Remarks) {
@@ -305,8 +312,7 @@ fn mounts_of_other_clusters_are_left_alone() {
 
 #[test]
 fn a_mount_that_the_master_refuses_is_left_alone() {
-    let mut machines = cluster();
-    file(&mut machines[0], "/etc/rc.local", "/usr/bin/mfsmount /mnt1 -H mfsmaster -S /backup/db\n");
+    let mut machines = cluster_with(0, "/etc/rc.local", "/usr/bin/mfsmount /mnt1 -H mfsmaster -S /backup/db\n");
     let mounts = |machines: &[Machine]| found(machines).1.node("node6").unwrap().mounts.len();
     assert_eq!(mounts(&machines), 1);
     assert!(weighs(&found(&machines).2, Weight::Change).iter().any(|r| r.contains("/etc/rc.local has /mnt1, which the master refuses")));
@@ -322,8 +328,7 @@ fn a_mount_that_the_master_refuses_is_left_alone() {
 
 #[test]
 fn a_mount_with_a_hidden_password_keeps_the_rights_that_it_gives() {
-    let mut machines = cluster();
-    file(&mut machines[0], "/etc/rc.local", "/usr/bin/mfsmount /mnt1 -H mfsmaster -o mfsmd5pass=00ff\n");
+    let mut machines = cluster_with(0, "/etc/rc.local", "/usr/bin/mfsmount /mnt1 -H mfsmaster -o mfsmd5pass=00ff\n");
     let mounted = Mounted { source: "mfsmaster:9421".into(), target: "/mnt1".into(), fs: "fuse.mfs".into(), options: vec![] };
     machines[0].mounts.mounted.push(mounted);
     file(&mut machines[5], "/etc/mfs/mfsexports.cfg", "* / ro,alldirs\n172.16.0.0/24 / rw,alldirs,password=9WpV9odJ\n* . rw\n");
@@ -367,11 +372,15 @@ fn options_that_stand_in_a_file_belong_to_the_mount() {
 }
 
 #[test]
-fn a_replication_link_that_is_given_up_is_named() {
-    let mut machines = cluster();
-    file(&mut machines[5], "/etc/drbd.d/mfs.res", &runbook!("mfs.res").replace("172.16.0.4", "10.0.0.4"));
-    let changes = weighs(&found(&machines).2, Weight::Change);
-    assert!(changes.contains(&"node1: DRBD replicates over 10.0.0.41".to_owned()), "{changes:?}");
+fn a_replication_link_and_mails_that_are_given_up_are_named() {
+    let apart = runbook!("mfs.res").replace("172.16.0.4", "10.0.0.4");
+    for (path, text, named) in [
+        ("/etc/drbd.d/mfs.res", apart.as_str(), "node1: DRBD replicates over 10.0.0.41"),
+        ("/etc/keepalived/script/mail_notify.py", "import smtplib\n", "node1: /etc/keepalived/script/mail_notify.py sends mail"),
+    ] {
+        let changes = weighs(&found(&cluster_with(5, path, text)).2, Weight::Change);
+        assert!(changes.contains(&named.to_owned()), "{changes:?}");
+    }
 }
 
 #[test]
@@ -400,20 +409,10 @@ fn a_master_whose_name_no_inventory_can_have_is_named() {
 
 #[test]
 fn the_rate_of_synchronisation_is_kept() {
-    let mut machines = cluster();
     let text = runbook!("global_common.conf").replace("on-io-error detach;", "on-io-error detach;\n resync-rate 40M;");
-    file(&mut machines[5], "/etc/drbd.d/global_common.conf", &text);
-    let (_, cluster, remarks) = found(&machines);
+    let (_, cluster, remarks) = found(&cluster_with(5, "/etc/drbd.d/global_common.conf", &text));
     assert_eq!(cluster.drbd.resync_rate, "40M");
     assert!(!weighs(&remarks, Weight::Change).iter().any(|found| found.contains("resync-rate")));
-}
-
-#[test]
-fn a_script_whose_mails_would_end_is_named() {
-    let mut machines = cluster();
-    file(&mut machines[5], "/etc/keepalived/script/mail_notify.py", "import smtplib\n");
-    let changes = weighs(&found(&machines).2, Weight::Change);
-    assert!(changes.contains(&"node1: /etc/keepalived/script/mail_notify.py sends mail".to_owned()), "{changes:?}");
 }
 
 #[test]
@@ -433,21 +432,14 @@ fn what_is_no_such_cluster_is_said() {
         m[5].running.daemons.iter_mut().for_each(|d| d.directory = "/var/lib/mfs".into());
     };
     assert!(wrong(over_the_copies).contains("set DATA_PATH = /data/drbd on both masters"));
-    let direct = |m: &mut Vec<Machine>| {
-        let text = runbook!("mfs.res").replace("/dev/vgdrbr/mfs", "/dev/vdb1");
-        file(&mut m[5], "/etc/drbd.d/mfs.res", &text);
-    };
-    assert!(wrong(direct).contains("logical volume"));
-    let three = |m: &mut Vec<Machine>| {
-        let text = runbook!("mfs.res").replace("on node1{", "on node9 { address 172.16.0.49:7788; }\n on node1{");
-        file(&mut m[5], "/etc/drbd.d/mfs.res", &text);
-    };
-    assert!(wrong(three).contains("has 3 machines (node9, node1, node2)"));
-    let outside = |m: &mut Vec<Machine>| {
-        let text = runbook!("mfs.res").replace("meta-disk internal", "meta-disk /dev/vdc1[0]");
-        file(&mut m[5], "/etc/drbd.d/mfs.res", &text);
-    };
-    assert!(wrong(outside).contains("metadata on /dev/vdc1[0]"));
+    for (text, instead, said) in [
+        ("/dev/vgdrbr/mfs", "/dev/vdb1", "logical volume"),
+        ("on node1{", "on node9 { address 172.16.0.49:7788; }\n on node1{", "has 3 machines (node9, node1, node2)"),
+        ("meta-disk internal", "meta-disk /dev/vdc1[0]", "metadata on /dev/vdc1[0]"),
+    ] {
+        let machines = cluster_with(5, "/etc/drbd.d/mfs.res", &runbook!("mfs.res").replace(text, instead));
+        assert!(draft(&machines, "mfs", &mut Remarks::default()).unwrap_err().contains(said), "{said}");
+    }
 }
 
 #[test]
@@ -484,8 +476,7 @@ fn settings_as_people_leave_them() {
 /// What is not in the inventory goes out of mfshdd.cfg, and its chunks with it.
 #[test]
 fn no_directory_with_chunks_is_forgotten() {
-    let mut machines = cluster();
-    file(&mut machines[2], "/etc/mfs/mfshdd.cfg", "~*/data/a 90%\n~/data/b\r\n</data/c\t-5GiB\n/data/d e\n*/data/f 1 TiB\n");
+    let machines = cluster_with(2, "/etc/mfs/mfshdd.cfg", "~*/data/a 90%\n~/data/b\r\n</data/c\t-5GiB\n/data/d e\n*/data/f 1 TiB\n");
     let (_, cluster, remarks) = found(&machines);
     let disks = cluster.node("node3").unwrap().disks.iter().map(|d| (d.path.as_str(), d.mark, d.limit.as_deref()));
     assert_eq!(disks.collect::<Vec<_>>(), [("/data/a", Some('*'), None), ("/data/b", None, None), ("/data/c", Some('<'), Some("-5GiB"))]);
@@ -538,19 +529,12 @@ fn what_runs_is_read() {
 
 #[test]
 fn files_that_a_configuration_names_are_read_too() {
-    let dir = tempfile::tempdir().unwrap();
-    let at = |name: &str| dir.path().join(name).display().to_string();
-    std::fs::write(at("exports"), "").unwrap();
-    std::fs::write(at("mfsmaster.cfg"), format!("# TOPOLOGY_FILENAME = {0}x\n EXPORTS_FILENAME={0} # ours\n", at("exports"))).unwrap();
-    let paths = SCRIPT.split("echo ---\n").nth(1).unwrap().replace("/etc/mfs/", &format!("{}/", dir.path().display()));
-    let text = printed(&paths);
-    assert!([at("exports"), at("mfsmaster.cfg")].iter().all(|path| text.lines().any(|line| line == path)), "{text}");
-    let mut machines = cluster();
-    file(
-        &mut machines[5],
-        "/etc/mfs/mfsmaster.cfg",
-        "AUTH_CODE = mfspassword\nDATA_PATH = /data/drbd/mfs\nEXPORTS_FILENAME = /data/drbd/exports\n",
-    );
+    let dir = Folder::with(&[("exports", "")]);
+    dir.put("mfsmaster.cfg", format!("# TOPOLOGY_FILENAME = {dir}/exportsx\n EXPORTS_FILENAME={dir}/exports # ours\n"));
+    let text = printed(&SCRIPT.split("echo ---\n").nth(1).unwrap().replace("/etc/mfs/", &dir.at("")));
+    assert!([dir.at("exports"), dir.at("mfsmaster.cfg")].iter().all(|path| text.lines().any(|line| line == path)), "{text}");
+    let settings = "AUTH_CODE = mfspassword\nDATA_PATH = /data/drbd/mfs\nEXPORTS_FILENAME = /data/drbd/exports\n";
+    let mut machines = cluster_with(5, "/etc/mfs/mfsmaster.cfg", settings);
     assert_eq!(weighs(&found(&machines).2, Weight::Stops), ["node1: /data/drbd/exports has no exports"]);
     file(&mut machines[5], "/data/drbd/exports", "* / ro,password=x\n");
     assert_eq!(found(&machines).0.exports.len(), 1);
@@ -559,29 +543,18 @@ fn files_that_a_configuration_names_are_read_too() {
 /// In whichever directory they lie, whatever the comments beside them are written in.
 #[test]
 fn scripts_that_keepalived_and_cron_call_are_read_too() {
-    let dir = tempfile::tempdir().unwrap();
-    let at = |name: &str| dir.path().join(name).display().to_string();
-    std::fs::create_dir(at("keepalived")).unwrap();
-    std::fs::create_dir(at("cron.hourly")).unwrap();
-    std::fs::create_dir(at("default")).unwrap();
-    std::fs::write(at("default/keepalived"), "").unwrap();
+    let dir = Folder::with(&[("default/keepalived", ""), ("plain.sh", "date\n"), ("program", "\x7fELF")]);
     for name in ["check", "cron.hourly/mfs", "notify", "old"] {
-        std::fs::write(at(name), "#!/bin/sh\n").unwrap();
+        dir.put(name, "#!/bin/sh\n");
     }
-    std::fs::write(at("plain.sh"), "date\n").unwrap();
-    std::fs::write(at("program"), "\x7fELF").unwrap();
-    std::fs::write(
-        at("crontab"),
-        format!("*/5 * * * * root sh {} >/dev/null\n# {}\n* * * * * {}; sh {}\n", at("check"), at("old"), at("program"), at("plain.sh")),
-    )
-    .unwrap();
-    let conf = [&b"! \xd6\xd0\xce\xc4\n\xce\xc4 notify_master \""[..], at("notify").as_bytes(), b" MASTER\"\r\n"].concat();
-    std::fs::write(at("keepalived/keepalived.conf"), conf).unwrap();
-    let paths = SCRIPT.split("echo ---\n").nth(1).unwrap().replace("/etc/", &format!("{}/", dir.path().display()));
+    dir.put("crontab", format!("*/5 * * * * root sh {dir}/check >/dev/null\n# {dir}/old\n* * * * * {dir}/program; sh {dir}/plain.sh\n"));
+    let conf = [&b"! \xd6\xd0\xce\xc4\n\xce\xc4 notify_master \""[..], dir.at("notify").as_bytes(), b" MASTER\"\r\n"].concat();
+    dir.put("keepalived/keepalived.conf", conf);
+    let paths = SCRIPT.split("echo ---\n").nth(1).unwrap().replace("/etc/", &dir.at(""));
     let text = printed(&format!("{BOUNDED}{paths}"));
     let names = ["default/keepalived", "mfs", "check", "notify", "old", "plain.sh", "program"];
     let found: Vec<&str> = text.lines().filter(|line| names.iter().any(|name| line.ends_with(name))).collect();
-    assert_eq!(found, [at("default/keepalived"), at("cron.hourly/mfs"), at("check"), at("notify"), at("plain.sh")], "{text}");
+    assert_eq!(found, ["default/keepalived", "cron.hourly/mfs", "check", "notify", "plain.sh"].map(|name| dir.at(name)), "{text}");
 }
 
 #[test]
@@ -599,13 +572,10 @@ fn the_master_of_a_mount_has_an_address_however_the_kernel_writes_it() {
 
 #[test]
 fn a_mount_that_hides_its_arguments_tells_them_in_a_file() {
-    let (proc, mount) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let point = mount.path().to_str().unwrap();
-    let dir = proc.path().join("5");
-    std::fs::create_dir(&dir).unwrap();
-    std::fs::write(dir.join("comm"), "mfsmount\n").unwrap();
-    std::fs::write(dir.join("cmdline"), format!("mfsmount (mounted on: {point})\0\0\0")).unwrap();
-    let processes = SCRIPT.split("echo ---").next().unwrap().replace("/proc/", &format!("{}/", proc.path().display()));
+    let mount = Folder::with(&[]);
+    let point = mount.to_string();
+    let proc = Folder::with(&[("5/comm", "mfsmount\n"), ("5/cmdline", &format!("mfsmount (mounted on: {point})\0\0\0"))]);
+    let processes = SCRIPT.split("echo ---").next().unwrap().replace("/proc/", &proc.at(""));
     let look = || {
         let text = format!("{}---\n---\n", printed(&format!("{BOUNDED}{processes}")));
         let running = parse(&text).unwrap();
@@ -614,27 +584,25 @@ fn a_mount_that_hides_its_arguments_tells_them_in_a_file() {
     assert_eq!(look(), None, "it does not answer");
     let params = "mfsmaster: 10.0.0.1\nmfsport: 9500\nmfsbind: (not defined)\nmfssubfolder: /a\nmfspassword: \nmfsioretries: 30\n\
                   mfsdebug: (defined)\nmfsdelayedinit: (defined)\nmfsnoxattrs: (defined)\nmfscachemode: NEVER\nmaster_sesflags: 0\n";
-    std::fs::write(mount.path().join(".params"), params).unwrap();
+    mount.put(".params", params);
     let found = look().unwrap();
     assert_eq!((found.master.as_str(), found.mount.port, found.mount.folder.as_str()), ("10.0.0.1", 9500, "/a"));
-    assert_eq!((found.mount.path.as_str(), found.mount.options.join(",").as_str()), (point, "mfsmd5pass=,mfsnoxattrs,mfscachemode=NEVER"));
+    assert_eq!((found.mount.path, found.mount.options.join(",").as_str()), (point, "mfsmd5pass=,mfsnoxattrs,mfscachemode=NEVER"));
 }
 
 #[test]
 fn a_daemon_belongs_to_the_unit_that_systemd_has_it_in() {
-    let proc = tempfile::tempdir().unwrap();
+    let proc = Folder::with(&[]);
     for (pid, cgroup) in [
         ("5", "0::/system.slice/moosefs-master.service\n"),
         ("7", "9:pids:/system.slice/keepalived.service\n1:name=systemd:/\n"),
         ("8", "9:pids:/\n1:name=systemd:/system.slice/keepalived.service\n"),
     ] {
-        let dir = proc.path().join(pid);
-        std::fs::create_dir(&dir).unwrap();
         for (name, text) in [("comm", "mfsmaster\n"), ("cgroup", cgroup), ("cmdline", "mfsmaster\0")] {
-            std::fs::write(dir.join(name), text).unwrap();
+            proc.put(&format!("{pid}/{name}"), text);
         }
     }
-    let processes = SCRIPT.split("echo ---").next().unwrap().replace("/proc/", &format!("{}/", proc.path().display()));
+    let processes = SCRIPT.split("echo ---").next().unwrap().replace("/proc/", &proc.at(""));
     let text = printed(&processes);
     let units: Vec<&str> = text.lines().filter(|line| line.starts_with('@')).map(|line| line.split('|').nth(2).unwrap()).collect();
     assert_eq!(units, ["moosefs-master.service", "", "keepalived.service"], "{text}");

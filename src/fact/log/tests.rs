@@ -1,5 +1,7 @@
+use jiff::Timestamp;
+
 use super::*;
-use crate::fact::testing::program;
+use crate::fact::testing::Folder;
 use crate::inventory::layout::logs::sources;
 use crate::remote::local::LocalTransport;
 use crate::remote::{Request, Transport};
@@ -79,8 +81,6 @@ fn lines_of_files_keep_their_hour_when_clocks_are_set_back() {
     assert_eq!(at("2026-10-25T01:30:00Z", "+0100", berlin, "02:29:58"), "2026-10-25T01:29:58Z");
 }
 
-use jiff::Timestamp;
-
 #[test]
 fn an_answer_of_both_parts_in_order_of_time() {
     let sources = masters();
@@ -99,11 +99,10 @@ fn an_answer_of_both_parts_in_order_of_time() {
 }
 
 /// A directory with a stand-in for journalctl, and the script that uses it.
-fn stand_in(script: &str, body: &str) -> (tempfile::TempDir, String) {
-    let dir = tempfile::tempdir().unwrap();
-    program(dir.path(), "journalctl", &format!("echo \"$@\" >>{}/asked\n{body}", dir.path().display()));
-    let there = script.replace(HAS_JOURNAL, "true").replace("/var/log/messages", "/no/messages");
-    let there = there.replace("journalctl", &format!("{}/journalctl", dir.path().display()));
+fn stand_in(script: &str, body: &str) -> (Folder, String) {
+    let dir = Folder::with_programs(&[("journalctl", &format!("echo \"$@\" >>\"${{0%/*}}/asked\"\n{body}"))]);
+    let there =
+        script.replace(HAS_JOURNAL, "true").replace("/var/log/messages", "/no/messages").replace("journalctl", &dir.at("journalctl"));
     (dir, there)
 }
 
@@ -119,7 +118,7 @@ fn the_question_asks_the_journal_for_units_names_and_the_kernel_apart() {
     let output = LocalTransport::new("n").run(&Request::script(&script)).unwrap();
     let log = parse(&wanted, &output.text()).unwrap_or_else(|e| unreachable!("{e}: {} {}", output.text(), output.error_text()));
     assert_eq!(log.lines.len(), 1, "{}", output.text());
-    let asked = std::fs::read_to_string(dir.path().join("asked")).unwrap();
+    let asked = std::fs::read_to_string(dir.at("asked")).unwrap();
     for part in [
         "--since=@1000",
         "--until=@2000",
@@ -152,11 +151,9 @@ fn the_last_lines_are_kept_in_their_order() {
 
 #[test]
 fn where_there_is_no_journal_files_are_read() {
-    let dir = tempfile::tempdir().unwrap();
-    let log = dir.path().join("messages");
-    std::fs::write(&log, MESSAGES).unwrap();
+    let dir = Folder::with(&[("messages", MESSAGES)]);
     let sources = masters();
-    let script = ask(&wanted(&sources)).script.replace(HAS_JOURNAL, "false").replace("/var/log/", &format!("{}/", dir.path().display()));
+    let script = ask(&wanted(&sources)).script.replace(HAS_JOURNAL, "false").replace("/var/log/", &dir.at(""));
     let output = LocalTransport::new("n").run(&Request::script(&script)).unwrap();
     let log = parse(&wanted(&sources), &output.text()).unwrap();
     assert!(log.from_files && log.lines.len() == 4, "{log:?} {}", output.error_text());
@@ -173,12 +170,11 @@ fn lines_before_the_time_wanted_are_not_missed() {
 
 #[test]
 fn what_was_before_the_boot_is_in_files_where_the_journal_is_in_memory() {
-    let dir = tempfile::tempdir().unwrap();
-    std::fs::write(dir.path().join("messages"), MESSAGES).unwrap();
+    let dir = Folder::with(&[("messages", MESSAGES)]);
     let sources = masters();
     let from_files = |since: Option<i64>, now: &str| {
         let wanted = Wanted { since, ..wanted(&sources) };
-        let script = ask(&wanted).script.replace(HAS_JOURNAL, "true").replace("/var/log/", &format!("{}/", dir.path().display()));
+        let script = ask(&wanted).script.replace(HAS_JOURNAL, "true").replace("/var/log/", &dir.at(""));
         let script = script.replace("$(date +%s)", now);
         let script = format!("journalctl() {{ :; }}\n{script}");
         let output = LocalTransport::new("n").run(&Request::script(&script)).unwrap();
@@ -186,7 +182,7 @@ fn what_was_before_the_boot_is_in_files_where_the_journal_is_in_memory() {
     };
     assert!(from_files(Some(1000), "") && !from_files(Some(i64::from(u32::MAX)), ""));
     assert!(from_files(None, "100000") && !from_files(None, "9999999999"), "for a day");
-    std::fs::create_dir(dir.path().join("journal")).unwrap();
+    std::fs::create_dir(dir.at("journal")).unwrap();
     assert!(!from_files(Some(1000), ""), "it is kept");
 }
 
@@ -217,7 +213,7 @@ fn following_ends_with_its_input_and_its_lines_come_whole() {
     let took = enough.unwrap().elapsed();
     assert!(took < std::time::Duration::from_secs(10), "it did not end by itself: {took:?}");
     assert_eq!(seen.iter().map(|l| l.name.as_str()).collect::<Vec<_>>(), ["kernel", "mfsmaster"]);
-    let asked = std::fs::read_to_string(dir.path().join("asked")).unwrap();
+    let asked = std::fs::read_to_string(dir.at("asked")).unwrap();
     assert!(asked.contains("-f --no-tail --since=@1000") && asked.contains("+ _TRANSPORT=kernel"), "{asked}");
     assert!(follow(&sources, &From::Cursor("s=1;i=2".to_owned()))[2].contains("'--after-cursor=s=1;i=2'"));
 }

@@ -108,7 +108,7 @@ impl MooseFs {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fact::testing::printed;
+    use crate::fact::testing::{Folder, printed};
 
     fn process(pid: u32, name: &str) -> Process {
         Process { pid, name: name.to_owned(), age: 5.0 }
@@ -151,20 +151,18 @@ mod tests {
 
     #[test]
     fn the_kernel_is_asked_where_each_daemon_runs() {
-        let proc = tempfile::tempdir().unwrap();
+        let proc = Folder::with(&[]);
         let put = |pid: u32, cgroup: &str, command: &str| {
-            let dir = proc.path().join(pid.to_string());
-            std::fs::create_dir(&dir).unwrap();
-            std::fs::write(dir.join("cgroup"), cgroup).unwrap();
-            std::fs::write(dir.join("status"), format!("Name:\tx\nNSpid:\t{pid}\n")).unwrap();
-            std::fs::write(dir.join("cmdline"), command.replace(' ', "\0")).unwrap();
+            proc.put(&format!("{pid}/cgroup"), cgroup);
+            proc.put(&format!("{pid}/status"), format!("Name:\tx\nNSpid:\t{pid}\n"));
+            proc.put(&format!("{pid}/cmdline"), command.replace(' ', "\0"));
         };
         put(5, "0::/system.slice/moosefs-chunkserver.service\n", "mfschunkserver start ");
         put(7, "2:cpu:/\n1:name=systemd:/user.slice/session-3.scope\n0::/\n", "mfschunkserver -c /a b ");
         put(8, "0::/system.slice/moosefs-master.service\n", "mfschunkserver start ");
         put(9, "1:name=systemd:/\n0::/\n", "mfsmaster start ");
         let kernel = "5 (mfschunkserver) S 1\n7 (mfschunkserver) S 1\n8 (mfschunkserver) S 1\n9 (mfsmaster) S 1\n3 (mfsmetalogger) S 1\n  4: 0A00 01";
-        let ask = ask().replace("/proc/", &format!("{}/", proc.path().display()));
+        let ask = ask().replace("/proc/", &proc.at(""));
         let script = format!("section() {{ echo \"== $1\"; }}\nkernel='{kernel}'\n{ask}");
         for shell in ["dash", "bash"] {
             let out = std::process::Command::new(shell).args(["-c", &script]).output().unwrap();
@@ -177,16 +175,14 @@ mod tests {
 
     #[test]
     fn a_container_is_known_where_the_kernel_has_no_nspid() {
-        let proc = tempfile::tempdir().unwrap();
+        let proc = Folder::with(&[]);
         for (pid, namespace) in [("1", "pid:[1]"), ("7", "pid:[1]"), ("8", "pid:[2]")] {
-            let dir = proc.path().join(pid);
-            std::fs::create_dir_all(dir.join("ns")).unwrap();
-            std::os::unix::fs::symlink(namespace, dir.join("ns/pid")).unwrap();
+            proc.link(&format!("{pid}/ns/pid"), namespace);
             for (name, text) in [("cgroup", "1:name=systemd:/x\n"), ("status", "Name:\tx\n"), ("cmdline", "mfsmaster")] {
-                std::fs::write(dir.join(name), text).unwrap();
+                proc.put(&format!("{pid}/{name}"), text);
             }
         }
-        let ask = ask().replace("/proc/", &format!("{}/", proc.path().display()));
+        let ask = ask().replace("/proc/", &proc.at(""));
         let script = format!("section() {{ :; }}\nkernel='7 (mfsmaster) S 1\n8 (mfsmaster) S 1'\n{ask}");
         assert_eq!(printed(&script), "7|/x||mfsmaster\n8|/x|8 ?|mfsmaster\n");
     }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
-use super::{Directory, Header, MetaFile, MooseFs, Process, Space, TenantDir, error, outside};
+use super::{Header, MetaFile, MooseFs, Process, Space, TenantDir, error, outside};
 use crate::fact::{FactError, sections};
 use crate::inventory::layout::moosefs as layout;
 use crate::inventory::model::{Cluster, Node, Role};
@@ -132,13 +132,10 @@ fn stats(cluster: &Cluster, node: &Node, lines: &[&str], facts: &mut MooseFs) ->
             size: size.parse().map_err(|_| error("a size", line))?,
             modified: modified.parse().map_err(|_| error("a time", line))?,
         };
-        let copy = name.contains("_ml") && dir == layout::metalogger_dir(node);
-        let holder: Option<&mut Directory> = match copy {
-            true => Some(&mut facts.metalogger),
-            false => (dir == data).then_some(&mut facts.data),
-        };
-        if let Some(holder) = holder {
-            holder.files.insert(name.to_owned(), file);
+        if name.contains("_ml") && dir == layout::metalogger_dir(node) {
+            facts.metalogger.files.insert(name.to_owned(), file);
+        } else if dir == data {
+            facts.data.files.insert(name.to_owned(), file);
         }
     }
     Ok(())
