@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::{Playbook, Stage};
 use crate::error::{Error, Result, word};
 use crate::inventory::model::{Cluster, Node, Role, Tenant};
-use crate::step::{self, Action, ActionKind, ClusterState, Outcome, Refusal, Run, RunOptions, View};
+use crate::step::{self, Action, ClusterState, Outcome, Refusal, Run, RunOptions, View};
 
 /// Longest time a site's own command may take.
 const SITE_COMMAND: Duration = Duration::from_secs(600);
@@ -75,22 +75,20 @@ pub struct PlannedStep {
 
 impl HostPlan {
     pub fn actions(&self) -> impl Iterator<Item = &Action> {
-        self.stages.iter().flat_map(|s| &s.steps).flat_map(|s| match &s.outcome {
-            Outcome::Do(actions) => actions.as_slice(),
-            _ => &[],
-        })
+        self.stages.iter().flat_map(|s| &s.steps).flat_map(|s| s.outcome.actions())
+    }
+
+    fn outcomes_in(&self, stage: &str) -> impl Iterator<Item = &Outcome> {
+        self.stages.iter().filter(move |s| s.id == stage).flat_map(|s| &s.steps).map(|step| &step.outcome)
     }
 
     pub fn acts_in(&self, stage: &str) -> bool {
-        let mut steps = self.stages.iter().filter(|s| s.id == stage).flat_map(|s| &s.steps);
-        steps.any(|step| matches!(step.outcome, Outcome::Do(_)))
+        self.outcomes_in(stage).any(|outcome| matches!(outcome, Outcome::Do(_)))
     }
 
     /// What it has to do in that stage that must not run on several hosts at the same time.
     pub fn turns_in(&self, stage: &str) -> impl Iterator<Item = &Run> {
-        let steps = self.stages.iter().filter(move |s| s.id == stage).flat_map(|s| &s.steps);
-        let actions = steps.flat_map(|step| if let Outcome::Do(actions) = &step.outcome { actions.as_slice() } else { &[] });
-        actions.filter_map(|action| if let ActionKind::Run(run) = &action.kind { Some(run) } else { None }).filter(|run| run.in_turn)
+        self.outcomes_in(stage).flat_map(Outcome::actions).filter_map(Action::command).filter(|run| run.in_turn)
     }
 
     pub fn takes_turns_in(&self, stage: &str) -> bool {
@@ -165,7 +163,7 @@ fn host_plan(stages: &[Stage], cluster: &Cluster, state: &ClusterState, options:
     };
     let mut pending = facts.pending.clone();
     let mut refused = false;
-    let mut plan_stage = |stage: &Stage| {
+    let plan_stage = |stage: &Stage| {
         let mut steps = Vec::new();
         for definition in stage.steps.iter().filter_map(|name| step::find(name)) {
             if refused {
@@ -173,9 +171,7 @@ fn host_plan(stages: &[Stage], cluster: &Cluster, state: &ClusterState, options:
             }
             let outcome = step::plan(definition, &View { cluster, node, facts, state, pending: &pending, options });
             refused = matches!(outcome, Outcome::Refused(_));
-            if let Outcome::Do(actions) = &outcome {
-                carry_marks(actions, &mut pending);
-            }
+            carry_marks(outcome.actions(), &mut pending);
             steps.push(PlannedStep { name: definition.name, outcome });
         }
         if !stage.run.is_empty() && !refused {
@@ -189,16 +185,14 @@ fn host_plan(stages: &[Stage], cluster: &Cluster, state: &ClusterState, options:
         let undo = stage.undo.iter().filter_map(|name| step::find(name)).map(undo).collect();
         HostStage { id: stage.id.clone(), steps, undo }
     };
-    let stages = mine.map(&mut plan_stage).collect();
+    let stages = mine.map(plan_stage).collect();
     HostPlan { node: node.name.clone(), unknown: None, stages }
 }
 
 /// Marks that planned writes will set, and planned commands will clear, as later steps must see them.
 fn carry_marks(actions: &[Action], pending: &mut BTreeSet<String>) {
     for action in actions {
-        if let ActionKind::Write(write) = &action.kind {
-            pending.extend(write.marks.iter().cloned());
-        }
+        pending.extend(action.file().into_iter().flat_map(|file| file.marks.iter().cloned()));
         for mark in &action.clears {
             pending.remove(mark);
         }

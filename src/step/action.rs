@@ -27,7 +27,7 @@ pub enum ActionKind {
     Write(ManagedFile),
 }
 
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, Default, PartialEq)]
 pub struct Run {
     /// Program and arguments.
     pub argv: Vec<String>,
@@ -96,18 +96,7 @@ impl Action {
     /// A plain command with a deadline of two minutes.
     pub fn run<S: Into<String>>(title: impl Into<String>, argv: impl IntoIterator<Item = S>) -> Self {
         let argv = argv.into_iter().map(Into::into).collect();
-        let run = Run {
-            argv,
-            stdin: Vec::new(),
-            deadline: Duration::from_secs(120),
-            ok: vec![0],
-            every: None,
-            hopeless: BTreeMap::new(),
-            tells: false,
-            shows_resync: false,
-            in_turn: false,
-            despite: Vec::new(),
-        };
+        let run = Run { argv, deadline: Duration::from_secs(120), ok: vec![0], ..Run::default() };
         Self { title: title.into(), kind: ActionKind::Run(run), guard: None, clears: Vec::new() }
     }
 
@@ -167,13 +156,17 @@ impl Action {
 
     /// Whether it must not run on several hosts at the same time.
     pub fn takes_turns(&self) -> bool {
-        matches!(&self.kind, ActionKind::Run(run) if run.in_turn)
+        self.command().is_some_and(|run| run.in_turn)
     }
 
     /// Whether its command or its guard is a [`program::call`].
     pub fn calls_program(&self) -> bool {
-        matches!(&self.kind, ActionKind::Run(run) if program::is_call(&run.argv))
-            || self.guard.as_ref().is_some_and(|guard| program::is_call(&guard.argv))
+        self.command().is_some_and(|run| program::is_call(&run.argv)) || self.guard.as_ref().is_some_and(|g| program::is_call(&g.argv))
+    }
+
+    /// The command that it runs; none for a file.
+    pub fn command(&self) -> Option<&Run> {
+        if let ActionKind::Run(run) = &self.kind { Some(run) } else { None }
     }
 
     /// The file that it writes; none for a command.

@@ -113,14 +113,16 @@ impl Outcome {
 
     /// What was planned, or why nothing is.
     pub fn planned(actions: Result<impl IntoIterator<Item = Action>, Refusal>, unchanged: impl Into<String>) -> Self {
-        match actions {
-            Ok(actions) => Self::from_actions(actions.into_iter().collect(), unchanged),
-            Err(refusal) => Self::Refused(refusal),
-        }
+        actions.map(|actions| Self::from_actions(actions.into_iter().collect(), unchanged)).into()
     }
 
     pub fn refused(found: impl Into<String>, fix: impl Into<String>) -> Self {
         Self::Refused(Refusal { found: found.into(), fix: fix.into() })
+    }
+
+    /// None where nothing is to be done, or nothing may be.
+    pub fn actions(&self) -> &[Action] {
+        if let Self::Do(actions) = self { actions } else { &[] }
     }
 }
 
@@ -202,7 +204,7 @@ pub fn plan(step: &StepDef, view: &View) -> Outcome {
 /// What calls the program is refused in the plan where there is none for the node, not in the middle of a run.
 fn with_program(outcome: Outcome, view: &View) -> Outcome {
     use takeover::ha::program::{carried, is_installed};
-    let calls = matches!(&outcome, Outcome::Do(actions) if actions.iter().any(Action::calls_program));
+    let calls = outcome.actions().iter().any(Action::calls_program);
     let needs_it = calls && !view.facts.program.machine.is_empty() && !is_installed(view);
     if needs_it && let Err(refusal) = carried(view) {
         return Outcome::Refused(refusal);
@@ -210,15 +212,25 @@ fn with_program(outcome: Outcome, view: &View) -> Outcome {
     outcome
 }
 
-impl View<'_> {
+impl<'a> View<'a> {
     /// See [`active_master`].
-    pub fn active(&self) -> &Node {
+    pub fn active(&self) -> &'a Node {
         active_master(self.cluster, self.state)
     }
 
     /// Whether this node is that one.
     pub fn is_active(&self) -> bool {
         self.active().name == self.node.name
+    }
+
+    /// Facts of the other master, where it could be asked.
+    pub fn peer_facts(&self) -> Option<&'a HostFacts> {
+        facts_of(self.state, &self.cluster.peer(self.node).name)
+    }
+
+    /// Facts of the masters that could be asked, in inventory order.
+    pub fn master_facts(&self) -> impl Iterator<Item = &'a HostFacts> {
+        self.cluster.with_role(Role::Master).filter_map(|node| facts_of(self.state, &node.name))
     }
 }
 

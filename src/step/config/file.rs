@@ -1,5 +1,6 @@
 //! Files a step manages: compared with what stands there, written only when they differ.
 
+use crate::fact::HostFacts;
 use crate::fact::file::FileFact;
 use crate::inventory::secret::Secret;
 use crate::step::{Action, ActionKind, Refusal, View};
@@ -115,6 +116,16 @@ pub fn set_packaged_aside(view: &View, path: &str) -> Option<Action> {
     }
     let action = Action::run(format!("rename the package's own {path}"), ["mv", "-f", path, &format!("{path}.packaged")]);
     Some(action.only_if(format!("{path} came with the package"), ["test", "-e", path]))
+}
+
+/// Whether anything stands at a path.
+pub fn stands(facts: &HostFacts, path: &str) -> bool {
+    !matches!(facts.files.get(path), None | Some(FileFact::Missing))
+}
+
+/// What the first line that begins with `key` (`NODE=`) assigns in one of our settings files, without its quotes.
+pub fn assigned<'a>(text: &'a str, key: &str) -> Option<&'a str> {
+    text.lines().find_map(|line| line.strip_prefix(key)).map(|value| value.trim_matches('\''))
 }
 
 /// Actions that make several files so.

@@ -38,6 +38,12 @@ impl Block {
     pub fn mark(self) -> String {
         format!("fstab:{}", self.name())
     }
+
+    /// The text of /etc/fstab with exactly these entries in the block; without the block where there are none.
+    pub fn put(self, text: &str, entries: &[Entry]) -> Result<String, Refusal> {
+        let lines: Vec<String> = entries.iter().map(Entry::line).collect();
+        managed::with_block(FSTAB, text, self.name(), &lines)
+    }
 }
 
 impl Entry {
@@ -82,12 +88,8 @@ fn fields((at, line): (usize, &str)) -> Option<(usize, String, String)> {
 /// (its mark is pending), the mounts' block is planned on top of it: `chunk_disks` are its lines.
 pub fn ensure(view: &View, block: Block, entries: &[Entry], chunk_disks: &[Entry]) -> Result<Option<Action>, Refusal> {
     let mut text = view.facts.files.content(FSTAB).unwrap_or_default().to_owned();
-    let edit = |text: &str, block: Block, entries: &[Entry]| {
-        let lines: Vec<String> = entries.iter().map(Entry::line).collect();
-        managed::with_block(text, block.name(), &lines).map_err(|line| managed::broken(FSTAB, block.name(), line))
-    };
     if block == Block::Mounts && view.pending.contains(&Block::ChunkDisks.mark()) {
-        text = edit(&text, Block::ChunkDisks, chunk_disks)?;
+        text = Block::ChunkDisks.put(&text, chunk_disks)?;
     }
     for (line, source, target) in foreign(&text) {
         if entries.iter().any(|e| same_path(&e.target, &target)) {
@@ -95,7 +97,7 @@ pub fn ensure(view: &View, block: Block, entries: &[Entry], chunk_disks: &[Entry
             return Err(Refusal { found, fix: format!("remove that line from {FSTAB}, or {target} from the inventory") });
         }
     }
-    let edited = edit(&text, block, entries)?;
+    let edited = block.put(&text, entries)?;
     managed::edit(view, FSTAB, &text, edited, Some(&block.mark()))
 }
 

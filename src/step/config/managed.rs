@@ -15,9 +15,13 @@ pub fn end(name: &str) -> String {
 }
 
 /// The text with the block of that name holding exactly these lines: replaced where it stands,
-/// appended when there is none, taken out when there are no lines.
-pub fn with_block(text: &str, name: &str, lines: &[String]) -> Result<String, usize> {
+/// appended when there is none, taken out when there are no lines. A marker without its counterpart is refused.
+pub fn with_block(path: &str, text: &str, name: &str, lines: &[String]) -> Result<String, Refusal> {
     let (begin, end) = (begin(name), end(name));
+    let broken = |line: usize| Refusal {
+        found: format!("{path}: line {line} is the begin or end marker of mfsctl's block, but the other one is missing"),
+        fix: format!("add the missing marker ({begin:?} … {end:?}), or remove this one"),
+    };
     let mut before = String::new();
     let mut after = String::new();
     let mut began = None;
@@ -26,12 +30,12 @@ pub fn with_block(text: &str, name: &str, lines: &[String]) -> Result<String, us
         let bare = line.trim_end();
         if bare == begin {
             if began.is_some() {
-                return Err(at + 1);
+                return Err(broken(at + 1));
             }
             began = Some(at + 1);
         } else if bare == end {
             if began.is_none() || ended {
-                return Err(at + 1);
+                return Err(broken(at + 1));
             }
             ended = true;
         } else if ended {
@@ -41,7 +45,7 @@ pub fn with_block(text: &str, name: &str, lines: &[String]) -> Result<String, us
         }
     }
     if let (Some(at), false) = (began, ended) {
-        return Err(at);
+        return Err(broken(at));
     }
     if lines.is_empty() {
         return Ok(before + &after);
@@ -81,18 +85,8 @@ pub fn edit(view: &View, path: &str, planned: &str, edited: String, mark: Option
     if let Some(FileFact::Regular { meta, .. }) = view.facts.files.get(path) {
         wanted = wanted.mode(meta.mode).owned(&meta.owner, &meta.group);
     }
-    if let Some(mark) = mark {
-        wanted = wanted.marks(mark);
-    }
+    wanted.marks.extend(mark.map(str::to_owned));
     file::ensure(view, wanted)
-}
-
-/// The refusal for a marker without its counterpart.
-pub fn broken(path: &str, name: &str, line: usize) -> Refusal {
-    Refusal {
-        found: format!("{path}: line {line} is the begin or end marker of mfsctl's block, but the other one is missing"),
-        fix: format!("add the missing marker ({:?} … {:?}), or remove this one", begin(name), end(name)),
-    }
 }
 
 #[cfg(test)]
@@ -106,19 +100,19 @@ mod tests {
     #[test]
     fn a_block_is_appended_replaced_and_removed() {
         let foreign = "a\n\tb  \n# c";
-        let once = with_block(foreign, "x", &lines("1\n2")).unwrap();
+        let once = with_block("file", foreign, "x", &lines("1\n2")).unwrap();
         assert_eq!(once, "a\n\tb  \n# c\n# mfsctl begin x\n1\n2\n# mfsctl end x\n");
-        assert_eq!(with_block(&once, "x", &lines("1\n2")).unwrap(), once);
+        assert_eq!(with_block("file", &once, "x", &lines("1\n2")).unwrap(), once);
         let more = format!("{once}tail\n");
-        assert_eq!(with_block(&more, "x", &lines("3")).unwrap(), "a\n\tb  \n# c\n# mfsctl begin x\n3\n# mfsctl end x\ntail\n");
-        assert_eq!(with_block(&more, "x", &[]).unwrap(), "a\n\tb  \n# c\ntail\n");
-        assert_eq!(with_block("", "", &lines("1")).unwrap(), "# mfsctl begin\n1\n# mfsctl end\n");
+        assert_eq!(with_block("file", &more, "x", &lines("3")).unwrap(), "a\n\tb  \n# c\n# mfsctl begin x\n3\n# mfsctl end x\ntail\n");
+        assert_eq!(with_block("file", &more, "x", &[]).unwrap(), "a\n\tb  \n# c\ntail\n");
+        assert_eq!(with_block("file", "", "", &lines("1")).unwrap(), "# mfsctl begin\n1\n# mfsctl end\n");
     }
 
     #[test]
     fn blocks_of_other_names_are_left_alone() {
-        let text = with_block(&with_block("f\n", "a", &lines("1")).unwrap(), "b", &lines("2")).unwrap();
-        assert_eq!(with_block(&text, "a", &[]).unwrap(), "f\n# mfsctl begin b\n2\n# mfsctl end b\n");
+        let text = with_block("file", &with_block("file", "f\n", "a", &lines("1")).unwrap(), "b", &lines("2")).unwrap();
+        assert_eq!(with_block("file", &text, "a", &[]).unwrap(), "f\n# mfsctl begin b\n2\n# mfsctl end b\n");
         assert_eq!(foreign_lines(&text).collect::<Vec<_>>(), [(1, "f")]);
     }
 
@@ -130,15 +124,15 @@ mod tests {
             ("# mfsctl begin\n# mfsctl begin\n# mfsctl end\n", 2),
             ("# mfsctl begin\n# mfsctl end\n# mfsctl end\n", 3),
         ] {
-            assert_eq!(with_block(text, "", &[]), Err(line), "{text}");
+            assert!(with_block("file", text, "", &[]).unwrap_err().found.starts_with(&format!("file: line {line} is ")), "{text}");
         }
     }
 
     proptest::proptest! {
         #[test]
         fn foreign_text_survives(text in "([a-z #\t]{0,8}\n){0,6}") {
-            let with = with_block(&text, "n", &lines("1")).unwrap();
-            proptest::prop_assert_eq!(with_block(&with, "n", &[]).unwrap(), text);
+            let with = with_block("file", &text, "n", &lines("1")).unwrap();
+            proptest::prop_assert_eq!(with_block("file", &with, "n", &[]).unwrap(), text);
         }
     }
 }

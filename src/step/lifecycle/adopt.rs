@@ -112,7 +112,7 @@ fn volume(view: &View) -> Outcome {
 /// running mfsmaster is found, and stopped, by its old configuration.
 fn config(view: &View) -> Result<Outcome, Refusal> {
     let Some(from) = master::in_mount_point(view.cluster, view.state) else { return master::config(view) };
-    let mut actions = if let Outcome::Do(actions) = master::config(view)? { actions } else { Vec::new() };
+    let mut actions = master::config(view)?.actions().to_vec();
     let is_cfg = |action: &&mut Action| action.file().is_some_and(|file| file.path == layout::MASTER_CFG);
     if let Some(action) = actions.iter_mut().find(is_cfg).filter(|_| view.facts.moosefs.runs("mfsmaster"))
         && let Some(content) = action.file().map(|file| file.content.clone())
@@ -213,8 +213,7 @@ fn taken_over(view: &View) -> Result<Vec<Action>, Refusal> {
     // First, so that a run that is cut off here comes back to it.
     let mut actions = vec![act("let /etc/rc.local make the same mounts by /etc/fstab, if it has them", &words)];
     actions.extend(client::options_files(view)?);
-    let lines: Vec<String> = entries.iter().map(fstab::Entry::line).collect();
-    let edited = managed::with_block(&left, name, &lines).map_err(|line| managed::broken(FSTAB, name, line))?;
+    let edited = fstab::Block::Mounts.put(&left, &entries)?;
     actions.extend(managed::edit(view, FSTAB, text, edited, Some(&fstab::Block::Mounts.mark()))?);
     for action in &mut actions {
         if let ActionKind::Write(write) = &mut action.kind {

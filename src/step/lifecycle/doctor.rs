@@ -41,10 +41,7 @@ pub fn stale_units(facts: &HostFacts) -> Vec<String> {
 }
 
 pub fn readable_secrets(cluster: &Cluster, node: &Node, facts: &HostFacts) -> Vec<String> {
-    let readable = |path: &String| match facts.files.get(path) {
-        Some(FileFact::Regular { meta, .. }) => meta.mode & 0o004 != 0,
-        _ => false,
-    };
+    let readable = |path: &String| matches!(facts.files.get(path), Some(FileFact::Regular { meta, .. }) if meta.mode & 0o004 != 0);
     layout::secrets(cluster, node).into_iter().filter(readable).collect()
 }
 

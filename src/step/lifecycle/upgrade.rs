@@ -9,25 +9,22 @@ use crate::fact::system::{Family, Init};
 use crate::inventory::daemon::Daemon;
 use crate::inventory::layout::PENDING_DIR;
 use crate::inventory::layout::moosefs as layout;
-use crate::inventory::layout::storage::{APT_LIST, moosefs_mirror};
-use crate::inventory::model::{Cluster, MooseFsSource};
-use crate::step::moosefs::cgi;
-use crate::step::moosefs::client::{MOUNT, lost, upgrade_mark};
-use crate::step::moosefs::daemon::{self, mount_unit, script};
-use crate::step::moosefs::metalogger;
+use crate::inventory::model::MooseFsSource;
+use crate::step::moosefs::client::{lost, mounting, upgrade_mark};
+use crate::step::moosefs::daemon::{self, script};
+use crate::step::moosefs::{cgi, metalogger};
 use crate::step::os::package;
-use crate::step::os::repository::{self, family, tool};
+pub use crate::step::os::package::sources;
+use crate::step::os::repository::{self, family};
 use crate::step::{Action, Outcome, Refusal, StepDef, View};
 
 const STOP: &str = include_str!("../../../playbooks/files/mfs-stop.sh");
-const INSTALLING: Duration = Duration::from_secs(1800);
 /// Adds the setting without which some releases look for no rotten chunk, unless there is one already; `provision` writes the same.
 const TESTS: &str = r#"[ -f "$1" ] && ! grep -Eq '^[[:blank:]]*HDD_MIN_TEST_INTERVAL[[:blank:]]*=' "$1" || exit 0
 [ -z "$(tail -c 1 "$1")" ] || echo >>"$1"
 echo 'HDD_MIN_TEST_INTERVAL = 0' >>"$1""#;
 /// What the stop script may take beyond the time the daemon is given: TERM, KILL, and systemd's own view of it.
 const KILLING: Duration = Duration::from_secs(120);
-const MOUNTING: Duration = Duration::from_secs(60);
 
 /// The release to upgrade to, and what of it is missing where.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -75,11 +72,6 @@ fn upgrading<'a>(view: &'a View) -> Result<&'a Upgrading, Refusal> {
     view.options.upgrade.as_ref().ok_or_else(refusal)
 }
 
-/// The only list of sources apt may use on this cluster's nodes, or `-`.
-pub fn sources(cluster: &Cluster) -> &'static str {
-    if moosefs_mirror(cluster).is_some_and(|mirror| mirror.exclusive) { APT_LIST } else { "-" }
-}
-
 /// What installs the node's new packages, or with the script's `--download-only` leaves them in the package tool's cache.
 fn fetch(view: &View, only: Option<&str>) -> Result<Vec<Action>, Refusal> {
     let (upgrading, family, mut actions) = (upgrading(view)?, family(view)?, Vec::new());
@@ -93,15 +85,10 @@ fn fetch(view: &View, only: Option<&str>) -> Result<Vec<Action>, Refusal> {
     if view.cluster.repositories.moosefs == MooseFsSource::Official {
         actions.extend(repository::actions(view)?);
     }
-    let (script, second) = match family {
-        Family::Apt => (package::APT, sources(view.cluster)),
-        Family::Yum | Family::Dnf => (package::RPM, tool(family)),
-    };
     // Each has its whole version, so that the line of versions says nothing more.
-    let line = repository::prefix(view.cluster.moosefs.version);
-    let argv = ["sh", "-s", "--", line, second].into_iter().chain(only).chain(mine.iter().map(String::as_str));
-    let word = if only.is_some() { "download" } else { "install" };
-    actions.push(Action::run(format!("{word} {}", mine.join(", ")), argv).input(script).within(INSTALLING));
+    let words: Vec<&str> = only.into_iter().chain(mine.iter().map(String::as_str)).collect();
+    let verb = if only.is_some() { "download" } else { "install" };
+    actions.push(package::install(view, family, format!("{verb} {}", mine.join(", ")), &words));
     Ok(actions)
 }
 
@@ -119,7 +106,7 @@ fn packages(view: &View) -> Result<Outcome, Refusal> {
         let title = format!("remove {}, which {} no longer has, unless it is needed", dropped.join(", "), upgrading.version);
         // dpkg refuses as long as another package needs one of them.
         let remove = script("for name do dpkg --remove \"$name\" 2>/dev/null || :; done", dropped);
-        actions.push(Action::run(title, remove).within(INSTALLING));
+        actions.push(Action::run(title, remove).within(package::INSTALLING));
     }
     Ok(Outcome::from_actions(actions, "the new packages are installed"))
 }
@@ -172,11 +159,9 @@ fn start(view: &View, daemon: Daemon) -> Result<Outcome, Refusal> {
 /// none in use keeps them from being mounted.
 fn remount(view: &View) -> Result<Outcome, Refusal> {
     let all = stale(view, "mfsmount")? || stale(view, "mfsclient")?;
-    let seconds = MOUNTING.as_secs().to_string();
     let mount_again = |path: &str| {
         let mark = upgrade_mark(path);
-        let words = [path, &mount_unit(path), &seconds, &format!("{PENDING_DIR}/{mark}")];
-        Action::run(format!("mount {path} again"), script(MOUNT, &words)).within(MOUNTING * 3).clears(mark)
+        mounting(format!("mount {path} again"), path, &mark, Some(&format!("{PENDING_DIR}/{mark}")))
     };
     let lost = lost(view.node, view.facts);
     let others = view.node.mounts.iter().filter(|m| all && m.present).map(|m| m.path.as_str()).filter(|path| !lost.contains(path));

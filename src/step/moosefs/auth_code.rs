@@ -11,7 +11,7 @@ use crate::inventory::layout::moosefs as layout;
 use crate::inventory::layout::takeover::{MARK_MASTER_RELOAD, MARK_MASTER_RESTART};
 use crate::inventory::model::{Node, Role};
 use crate::step::moosefs::mfs_keys;
-use crate::step::{Refusal, View, active_master, facts_of};
+use crate::step::{Refusal, View, facts_of};
 
 /// Marks of a chunkserver that has not read its settings yet.
 pub const UNREAD: [&str; 3] = ["moosefs-chunkserver:reload", "moosefs-chunkserver:restart", mfs_keys::RECONNECT];
@@ -21,7 +21,7 @@ fn found<'a>(facts: &'a HostFacts, path: &str) -> Option<&'a str> {
 }
 
 fn serving<'a>(view: &View<'a>) -> Option<&'a HostFacts> {
-    facts_of(view.state, &active_master(view.cluster, view.state).name).filter(|facts| facts.moosefs.runs("mfsmaster"))
+    facts_of(view.state, &view.active().name).filter(|facts| facts.moosefs.runs("mfsmaster"))
 }
 
 pub fn is_served(view: &View) -> bool {
@@ -31,7 +31,7 @@ pub fn is_served(view: &View) -> bool {
 /// Whether a chunkserver is connected to the master that serves. One beside that master may speak to it from the virtual address.
 pub fn is_connected(view: &View, node: &Node) -> bool {
     let port = layout::port_for_chunkservers(view.cluster);
-    let is_beside = active_master(view.cluster, view.state).name == node.name;
+    let is_beside = view.active().name == node.name;
     let is_its = |peer: &Ipv4Addr| *peer == node.address || (is_beside && *peer == view.cluster.vip.address);
     serving(view).and_then(|facts| facts.moosefs.peers.get(&port)).is_some_and(|peers| peers.iter().any(is_its))
 }

@@ -7,7 +7,6 @@ use std::time::Duration;
 use serde_json::json;
 
 use crate::fact::capability::{self, Program};
-use crate::fact::file::FileFact;
 use crate::fact::program;
 use crate::fact::system::Family;
 use crate::fact::takeover::master_port;
@@ -57,7 +56,7 @@ fn files(view: &View) -> Result<Vec<Action>, Refusal> {
     file::actions(view, files)
 }
 
-pub(in crate::step) fn cfg(view: &View, auth: Option<&str>) -> Result<ManagedFile, Refusal> {
+fn cfg(view: &View, auth: Option<&str>) -> Result<ManagedFile, Refusal> {
     let port = layout::port_for_chunkservers(view.cluster).to_string();
     let own = view.node.address.to_string();
     // Chunks cannot be served while the chunkserver waits to try again: that delay is part of every takeover.
@@ -148,7 +147,7 @@ fn drop_in(view: &View) -> Result<Option<ManagedFile>, Refusal> {
     let lines = chunk_entries(view);
     let is_mounted = |disk: &&ChunkDisk| disk.device.is_some() || lines.iter().any(|line| same_path(&line.target, &disk.path));
     let mounts: Vec<String> = view.node.disks.iter().filter(is_mounted).map(|d| mount_unit(&d.path)).collect();
-    let there = matches!(view.facts.files.get(layout::CHUNKSERVER_DROP_IN), Some(FileFact::Regular { .. }));
+    let there = view.facts.files.content(layout::CHUNKSERVER_DROP_IN).is_some();
     // The units of the project's own packages leave it systemd's minute and a half; from 4.57.8 on ten minutes, which this must not
     // shorten. Only Debian's and Ubuntu's own packages have more.
     let short = matches!(view.facts.system.os.family(), Some(Family::Yum | Family::Dnf))
@@ -216,7 +215,7 @@ pub(in crate::step) fn unless_it_deletes(view: &View, reload: Action) -> Action 
 /// Has a chunkserver that is connected reload or restart, and waits until the master has it with all its chunks. The marks are cleared
 /// once it is connected again: one that needs long for its chunks is not to be restarted once more. One whose program was replaced is
 /// never reloaded.
-pub(in crate::step) fn rejoin(view: &View, title: &str, how: &str, marks: &[&str]) -> Action {
+fn rejoin(view: &View, title: &str, how: &str, marks: &[&str]) -> Action {
     let how = if view.facts.moosefs.replaced { "restart" } else { how };
     // It may wait for another one first, so the condition is no guard.
     let condition = if how == "reload" && !view.facts.can(&capability::SPARING_RELOAD) { "spared" } else { "" };

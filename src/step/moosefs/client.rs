@@ -9,8 +9,8 @@ mod mount;
 mod state;
 
 pub(in crate::step) use entry::{entries, options_files};
-pub(in crate::step) use mount::mounts_now;
-pub use mount::{MOUNT, SERVED};
+pub use mount::SERVED;
+pub(in crate::step) use mount::{mounting, mounts_now};
 pub(in crate::step) use state::is_settled;
 pub use state::{is_served, lost, was_mounted_with};
 

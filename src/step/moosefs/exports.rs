@@ -128,9 +128,7 @@ pub(in crate::step) fn forget_marks(view: &View, actions: &mut Vec<Action>) {
         return;
     }
     let set = actions.iter().filter_map(Action::file).flat_map(|file| &file.marks);
-    let mut marks: Vec<String> = set.chain(view.pending.iter()).filter(|m| MARKS.contains(&m.as_str())).cloned().collect();
-    marks.sort();
-    marks.dedup();
+    let marks: BTreeSet<String> = set.chain(view.pending.iter()).filter(|m| MARKS.contains(&m.as_str())).cloned().collect();
     if marks.is_empty() {
         return;
     }

@@ -1,5 +1,6 @@
 //! Machines, chunkservers and disks that belong to another cluster, and chunkservers cloned from one another.
 
+use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 use crate::fact::HostFacts;
@@ -17,18 +18,15 @@ use crate::step::{Action, Refusal, View, facts_of};
 const RENUMBER: &str = r#"rm -f -- "$1" && systemctl try-restart "$2""#;
 
 /// Id of the file system that this cluster serves: from saved metadata, else from chunkservers that are connected to the master.
-pub fn of_cluster(view: &View) -> Option<u64> {
+fn of_cluster(view: &View) -> Option<u64> {
     let facts = |node: &Node| facts_of(view.state, &node.name);
-    let masters = view.cluster.with_role(Role::Master).filter_map(facts);
-    let mut ids: Vec<u64> = masters.flat_map(|f| f.moosefs.data.headers.values().filter_map(Header::id)).collect();
+    let mut ids: BTreeSet<u64> = view.master_facts().flat_map(|f| f.moosefs.data.headers.values().filter_map(Header::id)).collect();
     if ids.is_empty() {
         let connected = view.cluster.with_role(Role::Chunkserver).filter(|node| is_connected(view, node));
         ids = connected.filter_map(facts).filter_map(|f| f.identity.metadata).collect();
     }
-    ids.sort_unstable();
-    ids.dedup();
     // Several: nothing is known for sure.
-    if let [id] = ids[..] { Some(id) } else { None }
+    ids.first().copied().filter(|_| ids.len() == 1)
 }
 
 /// A chunkserver with data of another MooseFS ends by itself with status 0, and says why only in the system's log.

@@ -64,22 +64,21 @@ pub fn notes(cluster: &Cluster, state: &ClusterState) -> Vec<String> {
     let mut notes: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for node in &cluster.nodes {
         let Some(Ok(facts)) = state.get(&node.name) else { continue };
+        let mut note = |text: String| notes.entry(text).or_default().push(&node.name);
         let concerned = |capability: &&'static Capability| match capability.program {
             capability::Program::Master => node.is(Role::Master),
             _ => node.disks.len() > 1,
         };
         for lack in COSTLY.iter().copied().filter(concerned).filter_map(|capability| facts.lack(capability)) {
             let upgrade = capability::upgrade(cluster.moosefs.version);
-            let text = format!("{lack}; without it {}. `{upgrade}` fixes this", lack.capability.without);
-            notes.entry(text).or_default().push(&node.name);
+            note(format!("{lack}; without it {}. `{upgrade}` fixes this", lack.capability.without));
         }
         let peer = cluster.peer(node);
         let theirs = facts_of(state, &peer.name).and_then(|facts| facts.version_of(Program::Master));
         let both = facts.version_of(Program::Master).zip(theirs).filter(|_| node.is(Role::Master));
         if let Some((own, later)) = both.filter(|(own, later)| !capability::takes_over(*own, *later)) {
             let fix = format!("`mfsctl upgrade masters --to {later}` fixes this");
-            let text = format!("MooseFS {own} cannot take over from {later} on {}. {fix}", peer.name);
-            notes.entry(text).or_default().push(&node.name);
+            note(format!("MooseFS {own} cannot take over from {later} on {}. {fix}", peer.name));
         }
         let daemons = [
             (Role::Master, Daemon::Master, Program::Master, &cluster.moosefs.master),
@@ -90,15 +89,13 @@ pub fn notes(cluster: &Cluster, state: &ClusterState) -> Vec<String> {
             let Some(version) = facts.version_of(program) else { continue };
             let disables = cluster.exports.iter().any(|e| e.options.iter().any(|o| o.starts_with("disable=")));
             if program == Program::Master && disables && !switches_off(version) {
-                let text = format!("mfsmaster {version} ignores disable= in exports: clients may do what it forbids");
-                notes.entry(text).or_default().push(&node.name);
+                note(format!("mfsmaster {version} ignores disable= in exports: clients may do what it forbids"));
             }
             if capability::never_tests(version) && is_some_time(settings.get("HDD_MIN_TEST_INTERVAL")) {
-                let text = format!("mfschunkserver {version} with HDD_MIN_TEST_INTERVAL never looks for rotten chunks: leave it out");
-                notes.entry(text).or_default().push(&node.name);
+                note(format!("mfschunkserver {version} with HDD_MIN_TEST_INTERVAL never looks for rotten chunks: leave it out"));
             }
             for ignored in ignored(version, settings) {
-                notes.entry(format!("{} {version} {ignored}", daemon.program())).or_default().push(&node.name);
+                note(format!("{} {version} {ignored}", daemon.program()));
             }
         }
     }

@@ -170,8 +170,7 @@ fn restored(view: &View) -> String {
 /// How metadata comes back. A restore needs volume and takeover, which bare masters get first, without new metadata, and without waiting for
 /// one that serves.
 fn restore(view: &View) -> String {
-    let ready = |n: &Node| facts_of(view.state, &n.name).is_some_and(|f| f.files.content(HA_SCRIPT).is_some());
-    let first = match view.cluster.with_role(Role::Master).any(ready) {
+    let first = match view.master_facts().any(|facts| facts.files.content(HA_SCRIPT).is_some()) {
         true => String::new(),
         false => "run `mfsctl provision --limit masters --skip metadata,serving,standby,metaloggers,joined,in-sync`, then ".to_owned(),
     };

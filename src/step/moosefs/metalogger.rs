@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use crate::fact::file::FileFact;
 use crate::fact::moosefs::Header;
 use crate::fact::program;
 use crate::inventory::layout::moosefs as layout;
@@ -94,10 +93,7 @@ fn running(view: &View) -> Outcome {
 /// restore refuses such a copy, or takes the older history, which reaches further. The mark may be that of a restore that has ended without
 /// this node, or changed nothing. Then a new copy is as good, so the mark is no reason to refuse the start.
 pub fn start_over(view: &View) -> Option<Action> {
-    let run = match view.facts.files.get(layout::RESTORE_UNDER_WAY) {
-        Some(FileFact::Regular { content, .. }) if !content.trim().is_empty() => content.trim(),
-        _ => return None,
-    };
+    let run = view.facts.files.content(layout::RESTORE_UNDER_WAY).map(str::trim).filter(|run| !run.is_empty())?;
     let work = format!("{}/{run}", layout::RESTORE_DIR);
     let argv = program::call(["metadata", "afresh", &work, layout::METALOGGER_UNIT, layout::metalogger_dir(view.node)]);
     let (vip, port) = (view.cluster.vip.address.to_string(), layout::port_for_metaloggers(view.cluster).to_string());

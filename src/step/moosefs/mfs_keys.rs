@@ -31,9 +31,8 @@ impl Daemon {
     /// The mark a change of its file sets: `UNIT:restart` when a key changed that a reload does not take up, [`RECONNECT`] when a
     /// chunkserver leaves the master for it.
     pub fn mark(self, before: Option<&str>, after: &str) -> String {
-        let (old, new) = (pairs(before.unwrap_or_default()), pairs(after));
         let default = |key: &str| before.and_then(|_| packaged(self, key));
-        let changed = |key: &str| value(&old, key).or(default(key)) != value(&new, key).or(default(key));
+        let changed = |key: &str| setting(before.unwrap_or_default(), key).or(default(key)) != setting(after, key).or(default(key));
         let restart = RUNTIME.split_whitespace().any(changed);
         if !restart && self == Self::Chunkserver && CONNECTION.split_whitespace().any(changed) {
             return RECONNECT.to_owned();
@@ -58,18 +57,10 @@ fn packaged(daemon: Daemon, key: &str) -> Option<&'static str> {
     }
 }
 
-fn pairs(text: &str) -> Vec<(&str, &str)> {
-    let lines = text.lines().filter(|l| !l.trim_start().starts_with('#'));
-    lines.filter_map(|l| l.split_once('=')).map(|(k, v)| (k.trim(), v.trim())).collect()
-}
-
 /// What a daemon's file gives a key: the last line counts.
 pub fn setting<'a>(text: &'a str, key: &str) -> Option<&'a str> {
-    value(&pairs(text), key)
-}
-
-fn value<'a>(pairs: &[(&'a str, &'a str)], key: &str) -> Option<&'a str> {
-    pairs.iter().rev().find(|(k, _)| *k == key).map(|(_, v)| *v)
+    let lines = text.lines().filter(|l| !l.trim_start().starts_with('#'));
+    lines.filter_map(|l| l.split_once('=')).rfind(|(k, _)| k.trim() == key).map(|(_, v)| v.trim())
 }
 
 /// A daemon's `.cfg`, with the mark of its change: the typed settings, each overridden by a free one of the same key, then the others.

@@ -9,6 +9,8 @@ use std::fmt;
 use std::net::Ipv4Addr;
 use std::ops::RangeInclusive;
 
+use indexmap::IndexSet;
+
 use crate::fact::firewall::{Firewall, Keeper};
 use crate::fact::takeover::master_port;
 use crate::inventory::layout::moosefs as mfs;
@@ -47,7 +49,7 @@ impl fmt::Display for Opening {
 
 /// Everything that must reach a node.
 pub fn openings(cluster: &Cluster, node: &Node) -> Vec<Opening> {
-    let mut all = Vec::new();
+    let mut all = BTreeSet::new();
     let others = |role: Role| cluster.with_role(role).filter(|n| n.name != node.name).map(|n| Some(n.address));
     if node.is(Role::Master) {
         all.extend([mfs::port_for_chunkservers(cluster), master_port(cluster)].map(|port| Opening { port: Some(port), from: None }));
@@ -59,14 +61,12 @@ pub fn openings(cluster: &Cluster, node: &Node) -> Vec<Opening> {
         }
     }
     if node.is(Role::Chunkserver) {
-        all.push(Opening { port: Some(mfs::chunkserver_port(node)), from: None });
+        all.insert(Opening { port: Some(mfs::chunkserver_port(node)), from: None });
     }
     if is_witness(cluster, node) {
         all.extend(others(Role::Master).map(|from| Opening { port: Some(cluster.ha.witness_port), from }));
     }
-    all.sort_unstable();
-    all.dedup();
-    all
+    all.into_iter().collect()
 }
 
 /// Who keeps a node's rules, and what they do not let in now; `None` where there is nobody that this program knows how to ask.
@@ -139,12 +139,7 @@ pub(in crate::step) fn zones<'a>(cluster: &Cluster, found: &'a Firewall, own: &'
             holders.contains(&zone) || (holders.is_empty() && zone == own)
         })
     };
-    let mut names = vec![own];
-    for (zone, _) in &bound {
-        if !names.contains(zone) {
-            names.push(*zone);
-        }
-    }
+    let names: IndexSet<&str> = [own].into_iter().chain(bound.iter().map(|(zone, _)| *zone)).collect();
     let here = |zone: &'a str| (zone, wanted.iter().filter(|opening| is_for(zone, opening)).copied().collect::<Vec<Opening>>());
     names.into_iter().map(here).filter(|(zone, openings)| *zone == own || !openings.is_empty()).collect()
 }
@@ -214,7 +209,7 @@ fn actions(view: &View, wanted: &[Opening], keeper: &str, closed: &[Opening]) ->
             }
             actions
         }
-        Keeper::Ufw => closed.iter().map(|opening| Action::run(format!("open in ufw: {opening}"), ufw(opening))).collect(),
+        Keeper::Ufw => closed.iter().map(|o| Action::run(format!("open in ufw: {o}"), format!("ufw {}", ufw_rule(o)).split(' '))).collect(),
         Keeper::Nftables(chain) => {
             let file = nftables_file(view, chain);
             let mut actions = Vec::new();
@@ -226,7 +221,7 @@ fn actions(view: &View, wanted: &[Opening], keeper: &str, closed: &[Opening]) ->
             if let Some((path, text)) = file {
                 let needed = wanted.iter().filter(|o| closed.contains(o) || has_own(&found.now, o));
                 let rules: Vec<String> = needed.map(|o| nft(chain, o)).collect();
-                let edited = managed::with_block(text, BLOCK, &rules).map_err(|line| managed::broken(path, BLOCK, line))?;
+                let edited = managed::with_block(path, text, BLOCK, &rules)?;
                 actions.extend(managed::edit(view, path, text, edited, None)?);
             }
             actions
@@ -282,8 +277,7 @@ fn is_among(port: u16, list: &str) -> bool {
 
 /// Deletes an opening of a port from ufw.
 pub(in crate::step) fn close_ufw(opening: &Opening) -> Action {
-    let argv = ["ufw", "delete"].map(str::to_owned).into_iter().chain(ufw(opening).into_iter().skip(1));
-    Action::run(format!("close in ufw: {opening}"), argv)
+    Action::run(format!("close in ufw: {opening}"), format!("ufw delete {}", ufw_rule(opening)).split(' '))
 }
 
 /// Whether ufw has an opening of just this port; what lets in all of another node may be somebody's own.
@@ -330,14 +324,13 @@ fn accepted(rule: &str, port: Option<u16>) -> Option<&str> {
 }
 
 /// ufw knows no VRRP in older versions: everything is let in from that address then.
-fn ufw(opening: &Opening) -> Vec<String> {
-    let words = match (opening.port, opening.from) {
-        (Some(port), None) => format!("ufw allow {port}/tcp"),
-        (Some(port), Some(from)) => format!("ufw allow proto tcp from {from} to any port {port}"),
-        (None, Some(from)) => format!("ufw allow from {from}"),
-        (None, None) => "ufw allow to 224.0.0.18".to_owned(),
-    };
-    words.split(' ').map(str::to_owned).collect()
+fn ufw_rule(opening: &Opening) -> String {
+    match (opening.port, opening.from) {
+        (Some(port), None) => format!("allow {port}/tcp"),
+        (Some(port), Some(from)) => format!("allow proto tcp from {from} to any port {port}"),
+        (None, Some(from)) => format!("allow from {from}"),
+        (None, None) => "allow to 224.0.0.18".to_owned(),
+    }
 }
 
 fn in_ufw(others: &[Ipv4Addr], lines: &[String], opening: &Opening) -> bool {

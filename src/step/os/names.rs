@@ -8,6 +8,7 @@ use crate::inventory::layout::storage::{HOSTS, HOSTS_TEMPLATES};
 use crate::inventory::layout::takeover::HA_CONF;
 use crate::inventory::model::{Node, Role};
 use crate::inventory::rule;
+use crate::step::config::file::assigned;
 use crate::step::config::managed::{self, foreign_lines, with_block};
 use crate::step::moosefs::identity;
 use crate::step::moosefs::mfs_keys::{self, Daemon};
@@ -61,11 +62,10 @@ fn hostname(view: &View) -> Outcome {
 
 /// The earlier name or address of a master that serves: witnesses would not know it in the middle of the change, and a peer that
 /// fails just then would end the service.
-fn serves_as(view: &View) -> Option<String> {
+fn serves_as<'a>(view: &View<'a>) -> Option<&'a str> {
     let text = view.facts.files.content(HA_CONF)?;
-    let value = |key: &str| text.lines().find_map(|l| l.strip_prefix(key)).map(|v| v.trim_matches('\'').to_owned());
-    let earlier = [(value("NODE="), view.node.name.clone()), (value("ADDRESS="), view.node.address.to_string())];
-    let earlier = earlier.into_iter().find_map(|(found, wanted)| found.filter(|found| *found != wanted))?;
+    let present = [("NODE=", view.node.name.clone()), ("ADDRESS=", view.node.address.to_string())];
+    let earlier = present.into_iter().find_map(|(key, wanted)| assigned(text, key).filter(|found| *found != wanted))?;
     crate::step::is_primary(view.cluster, view.state, &view.node.name).then_some(earlier)
 }
 
@@ -109,10 +109,7 @@ fn plan(view: &View) -> Result<Vec<Action>, Refusal> {
     let known = |address: Ipv4Addr| if address == vip { served } else { address };
     let mut lines: Vec<String> = names.iter().map(|(address, name)| format!("{} {name}", known(*address))).collect();
     lines.extend(names_in_use(view, text, &names).into_iter().map(|name| format!("{served} {name}")));
-    let edit = |path: &str, text: &str, rest: &str| {
-        let edited = with_block(rest, "", &lines).map_err(|line| managed::broken(path, "", line))?;
-        managed::edit(view, path, text, edited, None)
-    };
+    let edit = |path: &str, text: &str, rest: &str| managed::edit(view, path, text, with_block(path, rest, "", &lines)?, None);
     let mut actions: Vec<Action> = edit(HOSTS, text, &rest)?.into_iter().collect();
     for path in HOSTS_TEMPLATES {
         let Some(template) = view.facts.files.content(path) else { continue };

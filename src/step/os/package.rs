@@ -1,6 +1,7 @@
 //! Packages: one installation a host, of everything its roles need and lack.
 
 use std::cmp::Ordering;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::fact::HostFacts;
@@ -9,7 +10,7 @@ use crate::fact::package::Policy;
 use crate::fact::release;
 use crate::fact::system::{Family, Init};
 use crate::inventory::layout::storage::{APT_LIST, NEEDRESTART_CONF, moosefs_mirror};
-use crate::inventory::model::{Layout, Node, Role, VersionLine};
+use crate::inventory::model::{Cluster, Layout, Node, Role, VersionLine};
 use crate::step::config::file::{self, ManagedFile};
 use crate::step::os::repository::{family, prefix, tool};
 use crate::step::storage::disk;
@@ -38,7 +39,7 @@ while [ -n "$offered" ] && [ $# -gt 0 ]; do
   shift 2
 done"#;
 /// Slow nodes install the masters' set in minutes; a mirror over a slow line adds to it.
-const INSTALLING: Duration = Duration::from_secs(1800);
+pub const INSTALLING: Duration = Duration::from_secs(1800);
 /// Bytes that must be free under `/` and `/var`: the masters' set takes some 60 MB, twice that while it is unpacked.
 const NEEDED: u64 = 200 << 20;
 
@@ -88,9 +89,7 @@ fn plan(view: &View) -> Result<Vec<Action>, Refusal> {
         }
         return Ok(Vec::new());
     }
-    if let Some(refusal) = apart(view).filter(|_| view.node.is(Role::Master)) {
-        return Err(refusal);
-    }
+    apart(view).filter(|_| view.node.is(Role::Master)).map_or(Ok(()), Err)?;
     if let Some(held) = facts.held.iter().find(|name| missing.contains(name)) {
         return Err(Refusal {
             found: format!("package {held} is needed on {}, but held back", view.node.name),
@@ -111,26 +110,36 @@ fn plan(view: &View) -> Result<Vec<Action>, Refusal> {
             });
         }
     }
-    let exclusive = moosefs_mirror(view.cluster).is_some_and(|mirror| mirror.exclusive);
-    let (script, second) = match family {
-        Family::Apt => (APT, if exclusive { APT_LIST } else { "-" }),
-        Family::Yum | Family::Dnf => (RPM, tool(family)),
-    };
     let mut title = format!("install {}", missing.join(", ").replace('|', " or "));
-    let mut argv = vec!["sh", "-s", "--", prefix(view.cluster.moosefs.version), second];
+    let mut words = Vec::new();
     if let Some((master, release)) = masters_release(view).filter(|_| missing.iter().any(|name| name.starts_with("moosefs-"))) {
         title += &format!(" (MooseFS {release} as on {master}, or the newest if that is not offered)");
-        argv.extend(["--like", release]);
+        words.extend(["--like", release]);
     }
-    argv.extend(missing.iter().map(String::as_str));
-    Ok(replicates(view, family, &missing).into_iter().chain([Action::run(title, argv).input(script).within(INSTALLING)]).collect())
+    words.extend(missing.iter().map(String::as_str));
+    Ok(replicates(view, family, &missing).into_iter().chain([install(view, family, title, &words)]).collect())
+}
+
+/// Runs the family's script for installing; `words` are its options and the packages.
+pub fn install(view: &View, family: Family, title: String, words: &[&str]) -> Action {
+    let (script, second) = match family {
+        Family::Apt => (APT, sources(view.cluster)),
+        Family::Yum | Family::Dnf => (RPM, tool(family)),
+    };
+    let argv = [&["sh", "-s", "--", prefix(view.cluster.moosefs.version), second], words].concat();
+    Action::run(title, argv).input(script).within(INSTALLING)
+}
+
+/// The only list of sources apt may use on this cluster's nodes, or `-`.
+pub fn sources(cluster: &Cluster) -> &'static str {
+    if moosefs_mirror(cluster).is_some_and(|mirror| mirror.exclusive) { APT_LIST } else { "-" }
 }
 
 /// Holds a module of DRBD that is to be installed against the other master's. Its release is known only when the repositories are there.
 fn replicates(view: &View, family: Family, missing: &[String]) -> Option<Action> {
     let package = missing.iter().find(|name| name.starts_with("kmod-drbd"))?;
     let peer = &view.cluster.peer(view.node).name;
-    let theirs = facts_of(view.state, peer)?.drbd.module()?;
+    let theirs = view.peer_facts()?.drbd.module()?;
     let refusal = format!("is offered, which does not replicate with DRBD {theirs} on {peer}: {BRIDGE}");
     let mut argv = vec!["sh", "-s", "--", tool(family), package, &refusal];
     refused_by(theirs).for_each(|releases| argv.extend(releases));
@@ -196,54 +205,52 @@ fn may_stay(view: &View, prefix: &str, version: &str) -> bool {
 
 /// Packages this node's roles need, by the names of its family; `ONE|OTHER` is the first of them that is offered.
 pub fn wanted(view: &View, family: Family) -> Vec<String> {
-    let mut names: Vec<&str> = Vec::new();
+    let mut names: BTreeSet<&str> = BTreeSet::new();
     let node = view.node;
     if node.is(Role::Master) {
         names.extend(["moosefs-master", "moosefs-cli"]);
         names.extend(monitor(view));
         // A master that falls back to standby keeps its copies as a metalogger.
-        names.push("moosefs-metalogger");
+        names.insert("moosefs-metalogger");
         names.extend(["keepalived", "lvm2", "xfsprogs"]);
         names.extend(drbd(view, family));
-        names.push(if family == Family::Apt { "iputils-arping" } else { "iputils" });
+        names.insert(if family == Family::Apt { "iputils-arping" } else { "iputils" });
         if node.storage.as_ref().is_some_and(|s| s.layout == Layout::Partition) {
-            match family {
-                Family::Apt => names.push("fdisk"),
-                Family::Yum => names.push("parted"),
-                Family::Dnf => {}
-            }
+            names.extend(match family {
+                Family::Apt => Some("fdisk"),
+                Family::Yum => Some("parted"),
+                Family::Dnf => None,
+            });
         }
         let notify = &view.cluster.notify;
         if !notify.is_empty() {
             // The small one of Enterprise Linux is in conflict with the other.
-            names.push(if view.facts.packages.has("curl-minimal") { "curl-minimal" } else { "curl" });
+            names.insert(if view.facts.packages.has("curl-minimal") { "curl-minimal" } else { "curl" });
             // Where certificates of one's own are given, the system's may be missing.
             if notify.uses_tls() && notify.ca.is_none() {
-                names.push("ca-certificates");
+                names.insert("ca-certificates");
             }
         }
     }
     if node.is(Role::Metalogger) {
-        names.push("moosefs-metalogger");
+        names.insert("moosefs-metalogger");
     }
     if node.is(Role::Chunkserver) {
-        names.push("moosefs-chunkserver");
+        names.insert("moosefs-chunkserver");
         for disk in node.disks.iter().filter(|d| d.device.is_some()) {
-            names.push(if disk.fs == "ext4" { "e2fsprogs" } else { "xfsprogs" });
+            names.insert(if disk.fs == "ext4" { "e2fsprogs" } else { "xfsprogs" });
             if disk.lvm.is_some() {
-                names.push("lvm2");
+                names.insert("lvm2");
             }
         }
     }
     if node.is(Role::Client) {
-        names.push("moosefs-client");
+        names.insert("moosefs-client");
         names.extend(fuse(view, family));
     }
     if view.cluster.repositories.fastestmirror && family == Family::Yum {
-        names.push("yum-plugin-fastestmirror");
+        names.insert("yum-plugin-fastestmirror");
     }
-    names.sort_unstable();
-    names.dedup();
     names.into_iter().map(str::to_owned).collect()
 }
 

@@ -4,7 +4,6 @@ use std::cmp::Ordering;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use crate::fact::file::FileFact;
 use crate::fact::release;
 use crate::fact::system::Family;
 use crate::inventory::layout::storage::{
@@ -102,11 +101,7 @@ fn apt(view: &View) -> Result<Vec<Action>, Refusal> {
     let os = &view.facts.system.os;
     let mut actions = Vec::new();
     let line = match &view.cluster.repositories.moosefs {
-        MooseFsSource::Distribution => {
-            actions.extend(remove(view, APT_LIST));
-            actions.extend(remove(view, APT_KEY));
-            return Ok(actions);
-        }
+        MooseFsSource::Distribution => return Ok([APT_LIST, APT_KEY].into_iter().filter_map(|path| remove(view, path)).collect()),
         MooseFsSource::Official => {
             actions.extend(fetch_key(view, APT_KEY, OFFICIAL_APT_KEY));
             format!("deb [signed-by={APT_KEY}] {} {} main\n", official_apt(view)?, os.codename)
@@ -186,8 +181,7 @@ fn rpm(view: &View, family: Family) -> Result<Vec<Action>, Refusal> {
         }
         MooseFsSource::Mirror(mirror) => {
             actions.extend(remove_fetched(view));
-            actions.extend(given_and_imported(view, mirror, YUM_KEY)?);
-            actions.extend(file::ensure(view, repo_file(YUM_REPO, "mfsctl-moosefs", "MooseFS", mirror, YUM_KEY))?);
+            actions.extend(mirrored(view, mirror, "mfsctl-moosefs", "MooseFS", YUM_REPO, YUM_KEY)?);
         }
     }
     // LINBIT's module comes from a repository of its own.
@@ -260,9 +254,7 @@ fn is_of_another_release(view: &View, text: &str, before: &str) -> bool {
 /// DRBD for Enterprise Linux, whose kernels come without it.
 fn elrepo(view: &View, family: Family) -> Result<Vec<Action>, Refusal> {
     if let Some(mirror) = &view.cluster.repositories.elrepo_mirror {
-        let mut actions = given_and_imported(view, mirror, ELREPO_KEY)?;
-        actions.extend(file::ensure(view, repo_file(ELREPO_REPO, "mfsctl-elrepo", "ELRepo", mirror, ELREPO_KEY))?);
-        return Ok(actions);
+        return mirrored(view, mirror, "mfsctl-elrepo", "ELRepo", ELREPO_REPO, ELREPO_KEY);
     }
     let major = view.facts.system.os.major();
     if !RELEASES.contains(&major) {
@@ -281,25 +273,22 @@ fn elrepo(view: &View, family: Family) -> Result<Vec<Action>, Refusal> {
     Ok(actions)
 }
 
-/// Enterprise Linux 8 and later skip repositories that cannot be reached, silently: not this one.
-fn repo_file(path: &str, id: &str, name: &str, mirror: &Mirror, key: &str) -> ManagedFile {
-    let key = if mirror.key.is_some() { format!("gpgkey=file://{key}\n") } else { String::new() };
-    let text = format!(
-        "# written by mfsctl\n[{id}]\nname={name} (mirror)\nbaseurl={}\nenabled=1\ngpgcheck=1\nskip_if_unavailable=0\n{key}",
-        mirror.url
-    );
-    ManagedFile::new(path, text).marks(YUM_MARK)
+/// Sets a mirror up for yum or dnf. Enterprise Linux 8 and later skip repositories that cannot be reached, silently: not this one.
+fn mirrored(view: &View, mirror: &Mirror, id: &str, name: &str, path: &str, key_path: &str) -> Result<Vec<Action>, Refusal> {
+    let (url, mut actions) = (&mirror.url, Vec::new());
+    let mut text =
+        format!("# written by mfsctl\n[{id}]\nname={name} (mirror)\nbaseurl={url}\nenabled=1\ngpgcheck=1\nskip_if_unavailable=0\n");
+    if let Some(key) = given_key(mirror, key_path) {
+        actions = imported(view, file::ensure(view, key.clone().marks(import_mark(key_path)))?, &key.content, key_path);
+        text += &format!("gpgkey=file://{key_path}\n");
+    }
+    actions.extend(file::ensure(view, ManagedFile::new(path, text).marks(YUM_MARK))?);
+    Ok(actions)
 }
 
 /// The mirror's key as a file, when the inventory gives one.
 fn given_key(mirror: &Mirror, path: &str) -> Option<ManagedFile> {
     mirror.key.as_ref().map(|key| ManagedFile::new(path, format!("{}\n", key.trim_end())))
-}
-
-fn given_and_imported(view: &View, mirror: &Mirror, path: &str) -> Result<Vec<Action>, Refusal> {
-    let Some(key) = given_key(mirror, path) else { return Ok(Vec::new()) };
-    let text = key.content.clone();
-    Ok(imported(view, file::ensure(view, key.marks(import_mark(path)))?, &text, path))
 }
 
 fn fetched_and_imported(view: &View, path: &str, url: &str) -> Vec<Action> {
@@ -339,16 +328,14 @@ fn remove_fetched(view: &View) -> Option<Action> {
 
 /// Takes away what an earlier choice of repository left.
 fn remove(view: &View, path: &str) -> Option<Action> {
-    matches!(view.facts.files.get(path), Some(FileFact::Regular { .. }))
-        .then(|| Action::run(format!("remove {path}"), ["rm", "-f", "--", path]))
+    view.facts.files.content(path).map(|_| Action::run(format!("remove {path}"), ["rm", "-f", "--", path]))
 }
 
 /// A URL without the login it may carry.
 pub fn shown(url: &str) -> String {
     let Some((scheme, rest)) = url.split_once("://") else { return url.to_owned() };
-    let (host, path) = rest.split_once('/').map_or((rest, None), |(host, path)| (host, Some(path)));
-    let host = host.rsplit('@').next().unwrap_or(host);
-    path.map_or_else(|| format!("{scheme}://{host}"), |path| format!("{scheme}://{host}/{path}"))
+    let (host, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
+    format!("{scheme}://{}{path}", host.rsplit('@').next().unwrap_or(host))
 }
 
 #[cfg(test)]

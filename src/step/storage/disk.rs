@@ -247,16 +247,13 @@ pub fn make_way(view: &View, device: &str, probe: &Probe) -> Result<Vec<Action>,
             fix: format!("first remove it from {spread} yourself (pvmove, vgreduce), or use another disk"),
         });
     }
-    let wipe = |path: &str| {
-        Action::run(format!("ERASE all signatures on {path}"), ["wipefs", "-a", path])
-            .require(format!("{device} is what was found, and not in use"), same_guard(probe))
-    };
+    let if_same = |action: Action| action.require(format!("{device} is what was found, and not in use"), same_guard(probe));
+    let wipe = |path: &str| if_same(Action::run(format!("ERASE all signatures on {path}"), ["wipefs", "-a", path]));
     let mut actions: Vec<Action> = probe.partitions.iter().map(|p| wipe(&p.path)).collect();
     let mapped: Vec<&str> = mapped_partitions(view, probe).into_iter().map(|device| device.name.as_str()).collect();
     if !mapped.is_empty() {
-        let release =
-            Action::run(format!("release {device} from its partitions"), [&["dmsetup", "remove", "--retry"], &mapped[..]].concat());
-        actions.push(release.require(format!("{device} is what was found, and not in use"), same_guard(probe)));
+        let release = [&["dmsetup", "remove", "--retry"], &mapped[..]].concat();
+        actions.push(if_same(Action::run(format!("release {device} from its partitions"), release)));
     }
     // The name may be another disk's since the operator allowed this: the question that follows says what is lost.
     let mut whole = wipe(&probe.path);
@@ -277,11 +274,14 @@ pub fn partition(disk: &str, number: u32) -> String {
 
 /// Bytes for people: `3.0 GiB`.
 pub fn human(bytes: u64) -> String {
-    let (unit, name) = [(1_u64 << 40, "TiB"), (1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")]
-        .into_iter()
-        .find(|(unit, _)| bytes >= *unit)
-        .unwrap_or((1, "bytes"));
-    if unit == 1 { format!("{bytes} bytes") } else { format!("{:.1} {name}", bytes as f64 / unit as f64) }
+    let units = [(1_u64 << 40, "TiB"), (1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")];
+    let Some((unit, name)) = units.into_iter().find(|(unit, _)| bytes >= *unit) else { return format!("{bytes} bytes") };
+    format!("{:.1} {name}", bytes as f64 / unit as f64)
+}
+
+/// The same for sizes that may differ by little: `3.0 GiB (3221225472 bytes)`.
+pub(super) fn exact(bytes: u64) -> String {
+    format!("{} ({bytes} bytes)", human(bytes))
 }
 
 #[cfg(test)]

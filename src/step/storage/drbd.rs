@@ -29,7 +29,7 @@ use crate::step::{Action, Outcome, Refusal, StepDef, View, facts_of};
 
 pub const STEPS: &[StepDef] = &[
     StepDef { name: "drbd-module", about: "DRBD's kernel module is loaded, now and at boot", plan: module },
-    StepDef { name: "drbd-config", about: "DRBD's configuration, the same on both masters", plan: config },
+    StepDef { name: "drbd-config", about: "DRBD's configuration, the same on both masters", plan: |view| config(view).into() },
     StepDef { name: "drbd-metadata", about: "DRBD's metadata on an empty volume", plan: volume::metadata },
     StepDef { name: "drbd-up", about: "The resource is up and connected to its peer", plan: volume::up },
     StepDef { name: "drbd-connected", about: "Both sides are up and connected", plan: volume::connected },
@@ -66,6 +66,12 @@ state() {
 pub(in crate::step) fn with_state(cluster: &Cluster, body: &str) -> Vec<String> {
     let drbd = &cluster.drbd;
     vec!["sh".into(), "-c".into(), format!("{STATE}{body}"), "mfsctl".into(), drbd.minor().to_string(), drbd.resource.clone()]
+}
+
+/// Takes the resource down, and stops the host where this side is Primary.
+fn take_down(cluster: &Cluster, program: &str) -> Action {
+    let (name, not_primary) = (&cluster.drbd.resource, r#"case $(state "$1" "$2") in *ro:Primary*) exit 1 ;; esac"#);
+    Action::run(format!("take resource {name} down"), [program, "down", name]).require("not primary", with_state(cluster, not_primary))
 }
 
 /// Whether the peers run DRBD 9: by the module found, else by what the distribution offers
@@ -125,11 +131,7 @@ pub fn apart(view: &View) -> Option<Refusal> {
     Some(Refusal { found, fix: BRIDGE.to_owned() })
 }
 
-fn config(view: &View) -> Outcome {
-    Outcome::planned(configure(view), "up to date, the same on both masters")
-}
-
-fn configure(view: &View) -> Result<Vec<Action>, Refusal> {
+fn config(view: &View) -> Result<Outcome, Refusal> {
     let (name, hostname, port) = (&view.node.name, &view.facts.system.hostname, view.cluster.drbd.port);
     if hostname != name {
         return Err(Refusal {
@@ -145,9 +147,7 @@ fn configure(view: &View) -> Result<Vec<Action>, Refusal> {
             fix: "stop that process, or set another drbd.port in the inventory".to_owned(),
         });
     }
-    if let Some(refusal) = replaced(view).or_else(|| in_common(view)).or_else(|| taken(view)).or_else(|| moved(view)) {
-        return Err(refusal);
-    }
+    replaced(view).or_else(|| in_common(view)).or_else(|| taken(view)).or_else(|| moved(view)).map_or(Ok(()), Err)?;
     let mut actions = file::actions(view, files(view)?)?;
     if !actions.is_empty() {
         let packaged = [at::DRBD_CONF, at::DRBD_COMMON].into_iter().filter_map(|path| file::set_packaged_aside(view, path));
@@ -157,7 +157,7 @@ fn configure(view: &View) -> Result<Vec<Action>, Refusal> {
         actions.push(check);
     }
     actions.extend(without_multipath(view)?);
-    Ok(actions)
+    Ok(Outcome::from_actions(actions, "up to date, the same on both masters"))
 }
 
 /// Makes multipathd, where it is installed, leave DRBD's devices alone: a master that cannot become secondary fences itself.
@@ -226,8 +226,7 @@ fn taken(view: &View) -> Option<Refusal> {
 
 /// The name that the takeover here knows the cluster's resource by, where that still has its file and the inventory another name.
 fn renamed<'a>(view: &View<'a>) -> Option<&'a str> {
-    let settings = view.facts.files.content(at::HA_CONF)?;
-    let before = settings.lines().find_map(|line| line.strip_prefix("RESOURCE="))?.trim_matches('\'');
+    let before = file::assigned(view.facts.files.content(at::HA_CONF)?, "RESOURCE=")?;
     let is_there = || block::drbd(&view.facts.drbd.defined).iter().any(|resource| resource.name == before);
     (before != view.cluster.drbd.resource && is_there()).then_some(before)
 }

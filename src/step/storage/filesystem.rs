@@ -10,10 +10,11 @@ use crate::inventory::layout::storage::{FSTAB, collides};
 use crate::inventory::layout::takeover::HA_CONF;
 use crate::inventory::model::{ChunkDisk, Layout, MasterStorage, Node};
 use crate::metadata::checksum;
+use crate::step::config::file::assigned;
 use crate::step::config::fstab::{self, Block, Entry};
 use crate::step::storage::disk::RENAMED;
 use crate::step::storage::{disk, lvm};
-use crate::step::{Action, Outcome, Refusal, StepDef, View, facts_of};
+use crate::step::{Action, Outcome, Refusal, StepDef, View};
 
 pub const STEPS: &[StepDef] = &[
     StepDef { name: "mount-point", about: "An empty directory where the metadata volume is mounted", plan: mount_point },
@@ -64,8 +65,8 @@ fn mount_point(view: &View) -> Outcome {
         if mounted.source == view.cluster.drbd.device {
             return Outcome::Unchanged(format!("{} is mounted there", mounted.source));
         }
-        let known = view.facts.files.content(HA_CONF).unwrap_or_default().lines().find_map(|line| line.strip_prefix("DEVICE="));
-        let fix = if known.is_some_and(|device| device.trim_matches('\'') == mounted.source) {
+        let known = view.facts.files.content(HA_CONF).and_then(|settings| assigned(settings, "DEVICE="));
+        let fix = if known == Some(mounted.source.as_str()) {
             format!("set drbd.device to {} in the inventory: the metadata are there, and a device in use keeps its name", mounted.source)
         } else {
             format!("unmount it, or choose another mount_point than {path}")
@@ -167,8 +168,7 @@ fn filesystem(view: &View) -> Outcome {
 /// Whether the masters run different systems: the kernel of the older one may not know what the newer one's `mkfs.xfs` uses.
 fn systems_differ(view: &View) -> bool {
     let os = &view.facts.system.os;
-    let peer = facts_of(view.state, &view.cluster.peer(view.node).name).map(|facts| &facts.system.os);
-    peer.is_some_and(|peer| peer.id != os.id || peer.version != os.version)
+    view.peer_facts().is_some_and(|peer| peer.system.os.id != os.id || peer.system.os.version != os.version)
 }
 
 /// Everything this chunkserver's data directories need before they are used: volumes, file systems, mount points,

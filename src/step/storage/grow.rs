@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use crate::fact::growth::Layers;
 use crate::inventory::model::{Cluster, MasterStorage};
-use crate::step::storage::disk::human;
+use crate::step::storage::disk::{exact, human, probe};
 use crate::step::storage::drbd::{wait_in_sync, with_state};
 use crate::step::storage::enlarge::{self, AS_LARGE, SMALLER};
 use crate::step::storage::lvm::{self, size_word};
@@ -87,7 +87,6 @@ pub fn target(views: &[View], request: &GrowRequest, layers: &BTreeMap<String, L
         wanted = wanted.max(storage.size);
         rooms.push((&view.node.name, volume, room + gain));
     }
-    let exact = |bytes: u64| format!("{} ({bytes} bytes)", human(bytes));
     let smallest_room = rooms.iter().map(|r| r.2).min().unwrap_or(0);
     let all = smallest_room / step * step;
     let inventory = wanted.map(|bytes| bytes.next_multiple_of(step));
@@ -129,12 +128,8 @@ fn room<'a>(view: &View<'a>, disks: &BTreeMap<String, String>) -> Result<(&'a Ma
     let blocks = &view.facts.blocks;
     let group = blocks.vg(&storage.vg).ok_or_else(|| missing(format!("there is no volume group {}", storage.vg)))?;
     let volume = blocks.lv(&storage.vg, &storage.lv).ok_or_else(|| missing(format!("there is no volume {}", storage.lv_path())))?;
-    let more = match disks.get(node) {
-        Some(disk) => {
-            lvm::room_of(view, storage, disk).map_or_else(|| crate::step::storage::disk::probe(view, disk, "--disk").map(|_| 0), Ok)?
-        }
-        None => 0,
-    };
+    let room_of = |disk: &String| lvm::room_of(view, storage, disk).map_or_else(|| probe(view, disk, "--disk").map(|_| 0), Ok);
+    let more = disks.get(node).map_or(Ok(0), room_of)?;
     Ok((storage, volume.size, volume.size + group.free + more))
 }
 

@@ -8,8 +8,8 @@ use crate::fact::system::Family;
 use crate::inventory::layout::storage::SMALLEST_VOLUME;
 use crate::inventory::layout::takeover::drbd_resource;
 use crate::inventory::model::{Layout, MasterStorage};
-use crate::step::storage::disk::{self, RENAMED, human};
-use crate::step::{Action, Outcome, Refusal, StepDef, View, facts_of};
+use crate::step::storage::disk::{self, RENAMED, exact, human};
+use crate::step::{Action, Outcome, Refusal, StepDef, View};
 
 pub const STEPS: &[StepDef] =
     &[StepDef { name: "lvm", about: "A logical volume for the metadata, the same size on both masters", plan: step }];
@@ -41,7 +41,7 @@ fn plan(view: &View, storage: &MasterStorage) -> Result<Vec<Action>, Refusal> {
 /// no kernel mounts it. An older blkid does not tell the file system's: then the standby itself notices.
 fn sectors_fit(view: &View, storage: &MasterStorage) -> Result<(), Refusal> {
     let (blocks, peer) = (&view.facts.blocks, &view.cluster.peer(view.node).name);
-    let other = facts_of(view.state, peer).and_then(|facts| facts.blocks.probes.get(&view.cluster.drbd.device));
+    let other = view.peer_facts().and_then(|facts| facts.blocks.probes.get(&view.cluster.drbd.device));
     let theirs = other.filter(|probe| probe.fs() == Some("xfs")).and_then(|probe| probe.tags.get("BLOCK_SIZE")?.parse::<u64>().ok());
     match blocks.probes.get(&storage.disk).map(|probe| probe.sector).zip(theirs) {
         Some((own, theirs)) if own > theirs && blocks.lv(&storage.vg, &storage.lv).is_none() => Err(Refusal {
@@ -177,17 +177,14 @@ fn group(view: &View, storage: &MasterStorage, setting: &str) -> Result<Vec<Acti
             fix: format!("give the whole disk as {setting}, or layout: whole-disk to use the partition as it is"),
         });
     }
-    let target = match storage.layout {
-        Layout::Partition => disk::partition(&probe.path, 1),
-        Layout::WholeDisk | Layout::ExistingVg => probe.path.clone(),
-    };
+    let parts = storage.layout == Layout::Partition;
+    let target = if parts { disk::partition(&probe.path, 1) } else { probe.path.clone() };
     let idle = disk::users(view, &probe.path).is_empty();
     let place = place(storage, probe).filter(|_| idle);
     if place.is_some_and(|place| view.facts.blocks.is_orphan(place)) {
         return Ok(vec![join(view, &storage.vg, &target, true)]);
     }
     let mut actions = Vec::new();
-    let parts = storage.layout == Layout::Partition;
     if let Some(place) = place.filter(|place| place.is_empty()) {
         if parts && !place.tags.get("PART_ENTRY_TYPE").is_some_and(|t| t.eq_ignore_ascii_case(GPT_LVM)) {
             let argv = ["parted", "-s", &probe.path, "set", "1", "lvm", "on"];
@@ -257,10 +254,7 @@ fn usable_group(view: &View, storage: &MasterStorage, group: &Vg, setting: &str)
             fix: "bring the disk back; if it is dead, see `mfsctl docs replace master disk`".to_owned(),
         });
     }
-    if storage.layout == Layout::ExistingVg {
-        return Ok(());
-    }
-    if blocks.probes.get(&storage.disk).is_some_and(|probe| is_in(view, vg, probe)) {
+    if storage.layout == Layout::ExistingVg || blocks.probes.get(&storage.disk).is_some_and(|probe| is_in(view, vg, probe)) {
         return Ok(());
     }
     let paths: Vec<&str> = blocks.pvs.iter().filter(|p| p.vg == *vg).map(|p| p.path.as_str()).collect();
@@ -306,8 +300,7 @@ fn agreed_size(view: &View, storage: &MasterStorage) -> Result<Option<u64>, Refu
     let node = &view.node.name;
     let Some(own) = own_size(view.facts, storage) else { return Ok(None) };
     let peer = view.cluster.peer(view.node);
-    let other = facts_of(view.state, &peer.name).zip(peer.storage.as_ref()).and_then(|(facts, theirs)| own_size(facts, theirs));
-    let exact = |bytes: u64| format!("{} ({bytes} bytes)", human(bytes));
+    let other = view.peer_facts().zip(peer.storage.as_ref()).and_then(|(facts, theirs)| own_size(facts, theirs));
     if own.exists {
         if let Some(size) = wanted(view.facts, storage).filter(|size| *size != own.bytes) {
             let fix = if size > own.bytes {

@@ -5,7 +5,6 @@ mod tests;
 
 use serde_json::json;
 
-use crate::fact::file::FileFact;
 use crate::inventory::layout::alerts as at;
 use crate::inventory::layout::takeover::HA_PROGRAM;
 use crate::inventory::secret::Secret;
@@ -33,12 +32,12 @@ fn plan(view: &View) -> Result<Outcome, Refusal> {
     }
     let mut actions = file::actions(view, files(view)?)?;
     // The program that the command calls comes with the takeover's files, which `--only` may leave out.
-    if view.facts.program.version.as_deref() != Some(program::VERSION) {
+    if !program::is_installed(view) {
         let has_it = ["sh", "-c", r#"[ "$("$1" version)" = "$2" ]"#, "mfsctl", HA_PROGRAM, program::VERSION];
         let guard = |action: Action| action.require("this mfsctl's program is on the node (`mfsctl provision` writes it)", has_it);
         actions = actions.into_iter().map(|action| if action.title.ends_with(at::SCRIPT) { guard(action) } else { action }).collect();
     }
-    if view.cluster.notify.ca.is_none() && stands(view, at::CA) {
+    if view.cluster.notify.ca.is_none() && file::stands(view.facts, at::CA) {
         actions.push(Action::run("remove certificates that are no longer wanted", ["rm", "-f", "--", at::CA]));
     }
     let path = view.facts.units.get(at::PATH_UNIT);
@@ -108,14 +107,10 @@ fn files(view: &View) -> Result<Vec<ManagedFile>, Refusal> {
     Ok(files)
 }
 
-fn stands(view: &View, path: &str) -> bool {
-    !matches!(view.facts.files.get(path), None | Some(FileFact::Missing))
-}
-
 /// Takes everything away, the unit first, so that nothing is dropped where nobody looks.
 fn remove(view: &View) -> Outcome {
     let path = view.facts.units.get(at::PATH_UNIT);
-    let there: Vec<&str> = at::FILES.into_iter().filter(|file| stands(view, file)).collect();
+    let there: Vec<&str> = at::FILES.into_iter().filter(|file| file::stands(view.facts, file)).collect();
     if there.is_empty() && !path.is_active() && !path.is_enabled() {
         return Outcome::Unchanged("the inventory has no `notify`".to_owned());
     }

@@ -32,7 +32,7 @@ pub const STEPS: &[StepDef] = &[
     StepDef { name: "ha-units", about: "The takeover runs, now and at boot", plan: |view| units::plan(view).into() },
     StepDef { name: "configuration-tried", about: "mfsmaster would start with its configuration", plan: |view| tried::plan(view).into() },
     StepDef { name: "standby-ready", about: "The standby has all data and could take over", plan: units::ready },
-    StepDef { name: "master-serving", about: "The active master serves at the virtual address", plan: serving::plan },
+    StepDef { name: "master-serving", about: "The active master serves at the virtual address", plan: |view| serving::plan(view).into() },
     StepDef { name: "old-address", about: "No earlier virtual address is left", plan: address::plan },
 ];
 

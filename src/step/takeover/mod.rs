@@ -10,9 +10,9 @@ use std::time::Duration;
 use crate::fact::capability::{reads_metadata, version_of_package};
 use crate::fact::release::upstream;
 use crate::inventory::layout::takeover as at;
-use crate::inventory::model::{Cluster, Role};
+use crate::inventory::model::Cluster;
 use crate::step::moosefs::daemon::script;
-use crate::step::{Action, Refusal, View, facts_of, is_primary};
+use crate::step::{Action, Refusal, View, is_primary};
 
 const SERVING: &str = include_str!("../../../playbooks/files/mfs-serving.sh");
 /// The exit status of that script, and of `mfs-ha await`, that means "not this master".
@@ -33,8 +33,7 @@ pub const RESTARTED_WITHIN: Duration = Duration::from_secs(2 * 3600);
 /// Refuses to start a mfsmaster here that would store metadata which the one that served last cannot read: that is an upgrade, and nobody
 /// asked for it. `goes_on` is the command that does it nevertheless.
 pub(in crate::step) fn same_release(view: &View, goes_on: impl FnOnce(&str) -> String) -> Result<(), Refusal> {
-    let masters = view.cluster.with_role(Role::Master).filter_map(|node| facts_of(view.state, &node.name));
-    let served = masters.filter_map(|facts| facts.takeover.release).max_by_key(|(_, since)| *since);
+    let served = view.master_facts().filter_map(|facts| facts.takeover.release).max_by_key(|(_, since)| *since);
     let installed = view.facts.packages.version("moosefs-master");
     let Some(((served, _), installed)) = served.zip(installed).filter(|_| !view.options.new_release) else { return Ok(()) };
     if version_of_package(installed).is_none_or(|new| reads_metadata(served, new)) {

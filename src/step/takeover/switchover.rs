@@ -11,7 +11,7 @@ use crate::inventory::model::Cluster;
 use crate::step::storage::drbd::with_state;
 use crate::step::takeover::ha::settle;
 use crate::step::takeover::{NEVER, until_serving, until_state};
-use crate::step::{Action, Outcome, StepDef, View, facts_of};
+use crate::step::{Action, Outcome, StepDef, View};
 
 pub const STEPS: &[StepDef] = &[
     StepDef { name: "takeover-yield", about: "The active node allows the election of its peer, and keeps serving", plan: give },
@@ -47,7 +47,7 @@ fn await_serving(cluster: &Cluster, again: &str) -> Action {
 fn give(view: &View) -> Outcome {
     let peer = view.cluster.peer(view.node);
     let installed = |facts: &HostFacts| facts.packages.version("moosefs-master").map(str::to_owned);
-    let same = facts_of(view.state, &peer.name).is_some_and(|facts| installed(facts) == installed(view.facts));
+    let same = view.peer_facts().is_some_and(|facts| installed(facts) == installed(view.facts));
     let seconds = (2 * elected_within(view.cluster)).to_string();
     let argv = [at::HA_SCRIPT, "yield", &seconds, "mfsctl"].into_iter().chain((!same).then_some("store"));
     Outcome::Do(vec![Action::run(format!("allow the election of {}", peer.name), argv)])
@@ -93,16 +93,12 @@ pub fn forced(cluster: &Cluster, means: Means, older_data: bool) -> (Vec<Action>
     ];
     match means {
         // The promotion itself claims them.
-        Means::Claim => {}
+        Means::Claim if !older_data => {}
+        Means::Claim => actions.push(Action::run("take the votes", ha(&["seize", "THE-PEER-IS-DEAD"]))),
         Means::Seize => actions.push(Action::run("take the votes from the dead peer", ha(&["seize", "THE-PEER-IS-DEAD"]))),
-        Means::Alone => {
-            actions.push(Action::run("continue without witnesses", ha(&["seize", "THE-PEER-IS-DEAD", "WITHOUT-WITNESSES"])));
-        }
+        Means::Alone => actions.push(Action::run("continue without witnesses", ha(&["seize", "THE-PEER-IS-DEAD", "WITHOUT-WITNESSES"]))),
     }
     if older_data {
-        if means == Means::Claim {
-            actions.push(Action::run("take the votes", ha(&["seize", "THE-PEER-IS-DEAD"])));
-        }
         actions.push(Action::run("make this side's older data the valid data", ha(&["force-primary", "I-ACCEPT-THE-LOSS"])));
     }
     actions.push(Action::run("end the pause: the takeover continues", ha(&["unhold"])));

@@ -60,7 +60,7 @@ rm -rf /var/lib/mfsctl/pending /var/lib/mfsctl/program /usr/local/lib/mfsctl /de
 pub fn plan(view: &View) -> Outcome {
     let (cluster, facts) = (view.cluster, view.facts);
     let all: Vec<String> = layout::files(cluster, view.node).into_iter().filter(|path| !SHARED.contains(&path.as_str())).collect();
-    let is_file = |path: &str| matches!(facts.files.get(path), Some(FileFact::Regular { .. }));
+    let is_file = |path: &str| facts.files.content(path).is_some();
     let signed = |path: &&String| *path != storage::YUM_BASE && facts.files.content(path).is_some_and(|text| text.contains(SIGNATURE));
     let signed: Vec<&String> = all.iter().filter(signed).collect();
     let named: Vec<&String> = all.iter().filter(|p| is_file(p) && !signed.contains(p) && is_ours_by_name(cluster, facts, p)).collect();

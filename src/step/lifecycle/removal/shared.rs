@@ -19,10 +19,6 @@ pub const SHARED: [&str; 7] = [HOSTS, HOSTS_TEMPLATES[0], HOSTS_TEMPLATES[1], HO
 const DELETE_RULES: &str = r#"nft -a list chain "$@" | sed -n 's/.*comment "mfsctl: .*# handle \([0-9]*\)$/\1/p' |
 while read -r handle; do nft delete rule "$@" handle "$handle" || exit; done"#;
 
-fn without(path: &str, text: &str, block: &str) -> Result<String, Refusal> {
-    with_block(text, block, &[]).map_err(|line| managed::broken(path, block, line))
-}
-
 /// Plans `removal-mounts`; what is mounted, an earlier step unmounts.
 pub fn mounts(view: &View) -> Outcome {
     if view.facts.files.content(FSTAB).is_none() {
@@ -38,8 +34,8 @@ pub fn mounts(view: &View) -> Outcome {
 /// The lines of chunkservers' disks leave /etc/fstab, after those of mounts where the node had such.
 pub fn chunk_disks(view: &View) -> Result<Vec<Action>, Refusal> {
     let Some(text) = view.facts.files.content(FSTAB) else { return Ok(Vec::new()) };
-    let planned = if view.node.is(Role::Client) { without(FSTAB, text, Block::Mounts.name())? } else { text.to_owned() };
-    let edited = without(FSTAB, &planned, Block::ChunkDisks.name())?;
+    let planned = if view.node.is(Role::Client) { Block::Mounts.put(text, &[])? } else { text.to_owned() };
+    let edited = Block::ChunkDisks.put(&planned, &[])?;
     let change = managed::edit(view, FSTAB, &planned, edited, None)?;
     let reread = change.is_some().then(|| Action::run("make systemd read the new /etc/fstab", ["systemctl", "daemon-reload"]));
     Ok(change.into_iter().chain(reread).collect())
@@ -48,7 +44,7 @@ pub fn chunk_disks(view: &View) -> Result<Vec<Action>, Refusal> {
 pub fn names(view: &View) -> Outcome {
     let edit = |path: &&str| -> Option<Result<Action, Refusal>> {
         let text = view.facts.files.content(path).filter(|text| text.contains(&managed::begin("")))?;
-        let edited = without(path, text, "").map(|rest| names::with_own_loopback(view, &rest));
+        let edited = with_block(path, text, "", &[]).map(|rest| names::with_own_loopback(view, &rest));
         edited.and_then(|edited| managed::edit(view, path, text, edited, None)).transpose()
     };
     let edits: Result<Vec<Action>, Refusal> = [HOSTS].iter().chain(&HOSTS_TEMPLATES).filter_map(edit).collect();
@@ -85,7 +81,7 @@ pub fn firewall(view: &View) -> Result<Outcome, Refusal> {
     };
     for path in [NFTABLES_CONF_EL, NFTABLES_CONF] {
         let Some(text) = view.facts.files.content(path) else { continue };
-        actions.extend(managed::edit(view, path, text, without(path, text, rules::BLOCK)?, None)?);
+        actions.extend(managed::edit(view, path, text, with_block(path, text, rules::BLOCK, &[])?, None)?);
     }
     Ok(Outcome::from_actions(actions, "no firewall has openings of mfsctl's"))
 }

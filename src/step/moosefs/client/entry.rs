@@ -2,7 +2,6 @@
 
 use super::mark;
 use crate::fact::capability;
-use crate::fact::file::FileFact;
 use crate::fact::system::{Family, Init, Os};
 use crate::inventory::layout::moosefs as layout;
 use crate::inventory::model::{Mount, MountForm};
@@ -86,7 +85,7 @@ fn options_file(view: &View, mount: &Mount) -> Result<Option<Action>, Refusal> {
             file::ensure(view, file.mode(0o600).secret(password).marks(mark(&mount.path)))
         }
         _ => {
-            let there = view.facts.files.get(&path).is_some_and(|f| !matches!(f, FileFact::Missing));
+            let there = file::stands(view.facts, &path);
             Ok(there.then(|| Action::run(format!("remove {path}"), ["rm", "-f", "--", &path, &format!("{path}.mfsctl-previous")])))
         }
     }

@@ -10,7 +10,7 @@ use crate::step::moosefs::daemon::{mount_unit, script};
 use crate::step::{Action, View};
 
 /// Mounts a mount point again and sees it answer; arguments: mount point, its unit, seconds, and a mark that is there while it is gone.
-pub const MOUNT: &str =
+const MOUNT: &str =
     concat!(include_str!("../../../../playbooks/files/mfs-mounted.sh"), include_str!("../../../../playbooks/files/mfs-mount.sh"));
 /// Whether a mount point is mounted and answers; argument: mount point.
 pub const SERVED: &str =
@@ -48,9 +48,11 @@ fn if_silent(action: Action, mount: &Mount) -> Action {
     action.only_if("it still does not answer", script(&format!("! (\n{SERVED})"), &[&mount.path]))
 }
 
-fn mounting(title: String, mount: &Mount) -> Action {
-    let words = [mount.path.as_str(), &mount_unit(&mount.path), &WAIT.as_secs().to_string()];
-    Action::run(title, script(MOUNT, &words)).within(WAIT * 3).clears(mark(&mount.path))
+/// Runs [`MOUNT`], and clears the mark once the mount answers. `note` is the file that is there while the mount is gone.
+pub(in crate::step) fn mounting(title: String, path: &str, mark: &str, note: Option<&str>) -> Action {
+    let (unit, seconds) = (mount_unit(path), WAIT.as_secs().to_string());
+    let words: Vec<&str> = [path, &unit, &seconds].into_iter().chain(note).collect();
+    Action::run(title, script(MOUNT, &words)).within(WAIT * 3).clears(mark)
 }
 
 /// The action that mounts, or mounts again; none when it is mounted as it should be and answers.
@@ -66,11 +68,11 @@ pub(super) fn mount_now(view: &View, mount: &Mount, set: &[String]) -> Option<Ac
         }
         Some(_) if stale => format!("mount {} again, with its new options", mount.path),
         Some(_) if matches!(view.facts.moosefs.answers.get(&mount.path), Some(None)) => {
-            return Some(if_silent(mounting(format!("mount {} again: it does not answer", mount.path), mount), mount));
+            return Some(if_silent(mounting(format!("mount {} again: it does not answer", mount.path), &mount.path, &mark, None), mount));
         }
         Some(_) => return None,
     };
-    let action = mounting(title, mount);
+    let action = mounting(title, &mount.path, &mark, None);
     // With an old password it would be cut off as soon as the master forgets that.
     if stale && mount.password.is_some() {
         let unit = format!("/etc/systemd/system/{}", mount_unit(&mount.path));

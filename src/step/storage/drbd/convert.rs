@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::take_down;
 use super::volume::attached;
 use crate::fact::HostFacts;
 use crate::fact::drbd::{Backing, IS_NINE};
@@ -9,9 +10,7 @@ use crate::fact::drbd_status::{Connection, Disk, DrbdRole};
 use crate::inventory::layout::PENDING_DIR;
 use crate::inventory::layout::takeover as at;
 use crate::inventory::model::Cluster;
-use crate::step::{Action, Outcome, View, facts_of};
-
-use super::with_state;
+use crate::step::{Action, Outcome, View};
 
 /// Sets the mark `$1`, also for whoever looks after a power cut.
 const NOTE: &str = r#"mkdir -p "${1%/*}" && : >"$1" && sync"#;
@@ -48,7 +47,7 @@ pub fn release(view: &View) -> Outcome {
         return Outcome::Unchanged("the module that is installed has a volume of its own, or none yet".to_owned());
     };
     let peer = &cluster.peer(view.node).name;
-    let theirs = facts_of(view.state, peer).and_then(|facts| facts.drbd.resource(cluster));
+    let theirs = view.peer_facts().and_then(|facts| facts.drbd.resource(cluster));
     if !theirs.is_some_and(|r| r.role == DrbdRole::Primary && r.disk == Disk::UpToDate) {
         return Outcome::refused(
             format!("{peer} is not Primary with the newest data: those of {name} may be needed"),
@@ -59,14 +58,12 @@ pub fn release(view: &View) -> Outcome {
     if others.any(|r| r.connection != Connection::Unconfigured) {
         return Outcome::refused(format!("{name} has other DRBD resources, which use the same module"), "take them down there first");
     }
-    let (resource, lv, vg_lv) = (&cluster.drbd.resource, storage.lv_path(), format!("{}/{}", storage.vg, storage.lv));
+    let (lv, vg_lv) = (storage.lv_path(), format!("{}/{}", storage.vg, storage.lv));
     let mark = format!("{PENDING_DIR}/{}", at::MARK_COMPARE);
-    // drbdadm of DRBD 9 refuses the configuration of 8.4.
-    let down = Action::run(format!("take resource {resource} down"), ["drbdsetup", "down", resource]);
-    let not_primary = with_state(cluster, r#"case $(state "$1" "$2") in *ro:Primary*) exit 1 ;; esac"#);
     let remove = Action::run(format!("remove {vg_lv}: DRBD 9 gets a new copy from {peer}"), ["lvremove", "-q", "-f", &vg_lv]);
     let mut actions = vec![Action::run("note that the new copy is to be compared", ["sh", "-c", NOTE, "mfsctl", &mark])];
-    actions.extend(facts.drbd.resource(cluster).map(|_| down.require("not primary", not_primary)));
+    // drbdadm of DRBD 9 refuses the configuration of 8.4.
+    actions.extend(facts.drbd.resource(cluster).map(|_| take_down(cluster, "drbdsetup")));
     actions.push(remove.only_if("DRBD 9 did not make its metadata", ["sh", "-c", &format!("{IS_NINE}{IS_OLD}"), "mfsctl", &lv]));
     if let Some(version) = facts.drbd.status.version.as_deref().filter(|_| facts.drbd.is_nine() == Some(false)) {
         actions.push(Action::run(format!("unload DRBD {version}"), ["rmmod", "drbd"]));

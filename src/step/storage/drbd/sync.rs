@@ -8,7 +8,7 @@ use super::{unequal, with_state};
 use crate::fact::drbd_status::{Disk, DrbdRole};
 use crate::fact::takeover;
 use crate::inventory::model::Cluster;
-use crate::step::{Action, Outcome, Refusal, View, facts_of};
+use crate::step::{Action, Outcome, Refusal, View};
 
 /// 0 when both sides are empty, connected, and this side's metadata was just made.
 pub(super) const BOTH_EMPTY: &str = r#"
@@ -51,7 +51,7 @@ exit 1"#;
 /// newer ones may exist.
 pub(super) fn unseen_peer(view: &View) -> Option<Refusal> {
     let peer = &view.cluster.peer(view.node).name;
-    facts_of(view.state, peer).is_none().then(|| Refusal {
+    view.peer_facts().is_none().then(|| Refusal {
         found: format!("the state of {peer} is not known: it may have data"),
         fix: format!("make {peer} reachable, then run again; until then `mfsctl provision --limit NODE` sets up a node that is no master"),
     })
@@ -67,34 +67,22 @@ pub fn first(view: &View) -> Outcome {
     if resource.is_some_and(|r| r.connection.is_connected() && r.disk == Disk::UpToDate) {
         return primary(view);
     }
-    let peer = view.cluster.peer(view.node);
     if let Some(refusal) = unseen_peer(view) {
         return Outcome::Refused(refusal);
     }
-    let is_theirs_fresh = facts_of(view.state, &peer.name).is_some_and(|facts| facts.drbd.is_fresh());
-    let stuck = resource.is_some_and(|r| r.connection.is_connected() && r.disk == Disk::Inconsistent && r.peer_disk == Disk::Inconsistent);
-    let name = &view.cluster.drbd.resource;
-    let mut actions = Vec::new();
-    match (view.facts.drbd.is_fresh(), is_theirs_fresh) {
-        (true, true) => {
-            let force = Action::run(
-                format!("make {} the source of the first synchronisation", view.node.name),
-                ["drbdadm", "primary", "--force", name],
-            );
-            actions.push(force.only_if("both sides are connected and never had data", with_state(view.cluster, BOTH_EMPTY)));
-        }
-        _ if stuck => {
-            return Outcome::refused(
-                "both sides are Inconsistent, although one of them had data: a resync was interrupted and its source is gone",
-                "mfsctl does not overwrite anything here: bring the newer side back; if it is lost, `mfsctl docs lost disk` has the steps",
-            );
-        }
-        _ => {
-            actions.push(wait(view.cluster, "wait until this side has the newest data", HAS_DATA));
-        }
+    if view.facts.drbd.is_fresh() && view.peer_facts().is_some_and(|facts| facts.drbd.is_fresh()) {
+        let title = format!("make {} the source of the first synchronisation", view.node.name);
+        let force = Action::run(title, ["drbdadm", "primary", "--force", &view.cluster.drbd.resource]);
+        let force = force.only_if("both sides are connected and never had data", with_state(view.cluster, BOTH_EMPTY));
+        return Outcome::Do(vec![force, promote(view)]);
     }
-    actions.push(promote(view));
-    Outcome::Do(actions)
+    if resource.is_some_and(|r| r.connection.is_connected() && r.disk == Disk::Inconsistent && r.peer_disk == Disk::Inconsistent) {
+        return Outcome::refused(
+            "both sides are Inconsistent, although one of them had data: a resync was interrupted and its source is gone",
+            "mfsctl does not overwrite anything here: bring the newer side back; if it is lost, `mfsctl docs lost disk` has the steps",
+        );
+    }
+    Outcome::Do(vec![wait(view.cluster, "wait until this side has the newest data", HAS_DATA), promote(view)])
 }
 
 /// Waits, with its progress, until both sides hold the same.
@@ -113,13 +101,10 @@ pub(super) fn until(wanted: &str) -> String {
     UNTIL.replace("WANTED", wanted)
 }
 
-/// Waits on the standby until it has what the active master has.
-pub fn received(view: &View) -> Outcome {
-    if view.facts.drbd.resource(view.cluster).is_some_and(|r| r.in_sync()) {
-        return Outcome::Unchanged("it has all data".to_owned());
-    }
-    let title = "wait until this standby has all data: before that it cannot take over";
-    Outcome::Do(vec![wait(view.cluster, title, RECEIVED)])
+/// Waits on the standby until it has what the active master has; none where it has that.
+pub fn received(view: &View) -> Option<Action> {
+    let has_all = view.facts.drbd.resource(view.cluster).is_some_and(|r| r.in_sync());
+    (!has_all).then(|| wait(view.cluster, "wait until this standby has all data: before that it cannot take over", RECEIVED))
 }
 
 /// Plans `drbd-primary`: somebody must be able to make the file system before the takeover runs.
@@ -127,14 +112,11 @@ pub fn primary(view: &View) -> Outcome {
     let Some(resource) = view.facts.drbd.resource(view.cluster) else { return Outcome::Do(vec![promote(view)]) };
     let equal = format!("{}, {}/{}", resource.connection, resource.disk, resource.peer_disk);
     match (&resource.role, &resource.peer_role) {
-        (DrbdRole::Primary, _) => return Outcome::Unchanged(format!("{equal}, this side is primary")),
-        (_, DrbdRole::Primary) => return Outcome::Unchanged(format!("{equal}, the other side is primary")),
-        _ => {}
+        (DrbdRole::Primary, _) => Outcome::Unchanged(format!("{equal}, this side is primary")),
+        (_, DrbdRole::Primary) => Outcome::Unchanged(format!("{equal}, the other side is primary")),
+        _ if takeover::decides(view.facts) => Outcome::Unchanged(format!("{equal}; the takeover decides who is primary")),
+        _ => Outcome::Do(vec![promote(view)]),
     }
-    if takeover::decides(view.facts) {
-        return Outcome::Unchanged(format!("{equal}; the takeover decides who is primary"));
-    }
-    Outcome::Do(vec![promote(view)])
 }
 
 fn promote(view: &View) -> Action {

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use super::{MAKE_EQUAL, unequal, with_state};
+use super::{MAKE_EQUAL, take_down, unequal, with_state};
 use crate::fact::HostFacts;
 use crate::fact::drbd::{Backing, IS_NINE, NO_ANSWER};
 use crate::fact::drbd_status::{Connection, Disk, DrbdRole};
 use crate::inventory::layout::takeover as at;
-use crate::inventory::model::{Cluster, Node};
+use crate::inventory::model::{Cluster, MasterStorage, Node};
 use crate::step::storage::lvm::NEW_VOLUME;
-use crate::step::{Action, Outcome, View, facts_of, is_primary};
+use crate::step::{Action, Outcome, View, is_primary};
 
 /// What to do where the disk with the newest metadata is gone: on a new one the other master's older data would be copied, and served.
 pub const FIND_DISK: &str = "bring back the disk that is missing, then reboot its machine: that disk has the newest metadata; if it is \
@@ -77,14 +77,18 @@ pub fn metadata(view: &View) -> Outcome {
     if let Some(refusal) = super::sync::unseen_peer(view).or_else(|| unequal(view)) {
         return Outcome::Refused(refusal);
     }
-    let vg_lv = format!("{}/{}", storage.vg, storage.lv);
     let (foreign, blank) = (format!("{IS_NINE}{NOTHING_FOREIGN}"), format!("{IS_NINE}{BLANK}"));
     Outcome::Do(vec![
-        Action::run(format!("activate {vg_lv}"), ["lvchange", "-ay", &vg_lv]).only_if("it is inactive", ["test", "!", "-b", &lv]),
+        activate(storage),
         Action::run(format!("check that {lv} has no other data"), ["sh", "-c", &foreign, "mfsctl", &lv, NEW_VOLUME]),
         Action::run(format!("make DRBD metadata on {lv}"), ["sh", "-c", MAKE, "mfsctl", resource, &lv, NEW_VOLUME])
             .only_if(format!("{lv} is empty"), ["sh", "-c", &blank, "mfsctl", &lv]),
     ])
+}
+
+fn activate(storage: &MasterStorage) -> Action {
+    let (lv, vg_lv) = (storage.lv_path(), format!("{}/{}", storage.vg, storage.lv));
+    Action::run(format!("activate {vg_lv}"), ["lvchange", "-ay", &vg_lv]).only_if("it is inactive", ["test", "!", "-b", &lv])
 }
 
 /// Whether a master's volume is there, and only not active yet.
@@ -109,7 +113,7 @@ pub fn lacks_newest(master: &Node, facts: &HostFacts) -> bool {
 fn has_lost_newest(view: &View) -> bool {
     let peer = view.cluster.peer(view.node);
     let serves = |facts: &HostFacts| is_primary(view.cluster, view.state, &peer.name) && facts.moosefs.runs("mfsmaster");
-    let is_over = facts_of(view.state, &peer.name).is_some_and(|facts| facts.takeover.holding || serves(facts) || !has_data(peer, facts));
+    let is_over = view.peer_facts().is_some_and(|facts| facts.takeover.holding || serves(facts) || !has_data(peer, facts));
     lacks_newest(view.node, view.facts) && !is_over
 }
 
@@ -157,17 +161,10 @@ pub fn up(view: &View) -> Outcome {
         }
         // An attempt without metadata leaves it configured but empty, and `adjust` alone does not fix that.
         if alone && resource.disk == Disk::Diskless {
-            let guard = with_state(view.cluster, r#"case $(state "$1" "$2") in *ro:Primary*) exit 1 ;; esac"#);
-            actions.push(Action::run(format!("take resource {name} down"), ["drbdadm", "down", name]).require("not primary", guard));
+            actions.push(take_down(view.cluster, "drbdadm"));
         }
     }
-    if let Some(storage) = &view.node.storage
-        && view.facts.drbd.backing == Backing::Absent
-    {
-        let (lv, vg_lv) = (storage.lv_path(), format!("{}/{}", storage.vg, storage.lv));
-        let activate = Action::run(format!("activate {vg_lv}"), ["lvchange", "-ay", &vg_lv]);
-        actions.push(activate.only_if("it is inactive", ["test", "!", "-b", &lv]));
-    }
+    actions.extend(view.node.storage.as_ref().filter(|_| view.facts.drbd.backing == Backing::Absent).map(activate));
     actions.push(Action::run(format!("bring up resource {name}"), ["drbdadm", "adjust", name]).clears(at::MARK_ADJUST));
     Outcome::Do(actions)
 }
@@ -178,7 +175,7 @@ pub fn connected(view: &View) -> Outcome {
     if let Some(resource) = view.facts.drbd.resource(view.cluster).filter(|r| r.connection.is_connected()) {
         return Outcome::Unchanged(resource.connection.to_string());
     }
-    if facts_of(view.state, &view.cluster.peer(view.node).name).is_none() {
+    if view.peer_facts().is_none() {
         return Outcome::Unchanged("the state of the other master is not known: not waiting for it".to_owned());
     }
     let wait = with_state(view.cluster, CONNECTED);
@@ -188,7 +185,7 @@ pub fn connected(view: &View) -> Outcome {
 /// What the kernel's log says of a connection it gave up. Different secrets are no reason: both sides get the same one in this run.
 fn refused_by_kernel(view: &View) -> Option<Outcome> {
     let last = view.facts.drbd.kernel_log.last()?;
-    let peer = facts_of(view.state, &view.cluster.peer(view.node).name);
+    let peer = view.peer_facts();
     // A volume that is new since, or has new metadata, is never refused: DRBD gives it everything from the other side. If a volume with data
     // only looks new, because it is not active yet, DRBD itself refuses it again.
     if view.facts.drbd.is_fresh() || peer.is_some_and(|facts| facts.drbd.is_fresh()) {

@@ -1,6 +1,7 @@
 //! What the step plans: files, restarts, removal; and that no secret is shown.
 
 use super::*;
+use crate::fact::file::FileFact;
 use crate::inventory::model::{Smtp, Webhook};
 use crate::step::takeover::ha;
 use crate::step::testing::{World, actions, show};

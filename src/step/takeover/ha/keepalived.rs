@@ -11,10 +11,10 @@ use crate::fact::system::Family;
 use crate::fact::takeover::known_vip;
 use crate::fact::{HostFacts, adoption, capability};
 use crate::inventory::layout::takeover as at;
-use crate::inventory::model::{Cluster, Role};
+use crate::inventory::model::Cluster;
 use crate::step::config::file::{self, ManagedFile};
 use crate::step::config::template;
-use crate::step::{self, Action, Outcome, Refusal, View};
+use crate::step::{Action, Outcome, Refusal, View};
 
 const CONF: &str = include_str!("../../../../playbooks/files/keepalived.conf");
 
@@ -36,9 +36,7 @@ pub fn are_apart(one: &str, other: &str) -> bool {
 }
 
 pub fn plan(view: &View) -> Result<Outcome, Refusal> {
-    if let Some(refusal) = of_others(view) {
-        return Err(refusal);
-    }
+    of_others(view).map_or(Ok(()), Err)?;
     let Some(write) = file::ensure(view, render(view)?)? else { return Ok(Outcome::Unchanged("up to date".to_owned())) };
     let prepare = Action::run("create the takeover's directories", [at::HA_SCRIPT, "prepare"]);
     let check = Action::run("check keepalived's configuration", ["keepalived", "--config-test", "-f", at::KEEPALIVED_CONF]);
@@ -100,7 +98,7 @@ fn render(view: &View) -> Result<ManagedFile, Refusal> {
     let dummy_device = if view.facts.can(&capability::LOOPBACK_ADDRESS) { "lo" } else { interface.as_str() };
     // Both speak what the older one can: they must hear each other while one of them is upgraded, too.
     let able = |facts: &HostFacts| facts.can(&capability::SHORT_ADVERTS) && !facts.garbles_adverts();
-    let theirs = step::facts_of(view.state, &peer.name);
+    let theirs = view.peer_facts();
     // One that cannot be seen has what both had, and comes back with it.
     let had = view.facts.files.content(at::KEEPALIVED_CONF).filter(|_| theirs.is_none()).unwrap_or_default();
     let short = had.contains(" version 3\n") || (!had.contains(" version 2\n") && able(view.facts) && theirs.is_none_or(able));
@@ -124,12 +122,10 @@ fn render(view: &View) -> Result<ManagedFile, Refusal> {
 /// behind a router. A cluster that serves so already is left alone: its routers know the way.
 fn beside_others(view: &View, interface: &str) -> Result<(), Refusal> {
     let (name, vip) = (&view.node.name, view.cluster.vip.address);
-    let masters = view.cluster.with_role(Role::Master).filter_map(|master| step::facts_of(view.state, &master.name));
-    let masters: Vec<&HostFacts> = masters.collect();
-    if view.options.adopting || masters.iter().any(|facts| facts.network.has(vip)) {
+    if view.options.adopting || view.master_facts().any(|facts| facts.network.has(vip)) {
         return Ok(());
     }
-    let known: Vec<Ipv4Addr> = masters.iter().filter_map(|facts| known_vip(facts)).collect();
+    let known: Vec<Ipv4Addr> = view.master_facts().filter_map(known_vip).collect();
     // One of 31 or 32 has no room for it. Where hosts take part in the routing, it is on the loopback interface.
     let makes_one = |found: &&Address| found.prefix < 31 && !found.address.is_loopback() && !known.contains(&found.address);
     let mut networks: Vec<(&str, Ipv4Net)> = Vec::new();

@@ -5,8 +5,7 @@ use std::collections::BTreeSet;
 use super::seal::{masters_use, value, witnesses_have};
 use crate::fact::HostFacts;
 use crate::inventory::layout::takeover as at;
-use crate::inventory::model::Role;
-use crate::step::{View, facts_of};
+use crate::step::View;
 
 /// Where a witness listens, by its socket's unit.
 fn listened(facts: &HostFacts) -> impl Iterator<Item = u16> {
@@ -30,7 +29,7 @@ pub fn of_master(view: &View, others: bool) -> u16 {
 /// Where its socket does not run it leaves the old one at once: another program may have that.
 pub fn of_witness(view: &View) -> BTreeSet<u16> {
     let wanted = view.cluster.ha.witness_port;
-    let masters = view.cluster.with_role(Role::Master).filter_map(|node| asked(facts_of(view.state, &node.name)?));
+    let masters = view.master_facts().filter_map(asked);
     let is_new = view.facts.files.content(at::WITNESS_SOCKET_FILE).is_none();
     let stays = is_new || view.facts.units.get(at::WITNESS_SOCKET).is_active();
     let old = listened(view.facts).chain(masters.filter(|_| is_new));

@@ -1,6 +1,8 @@
 //! The secret that authenticates questions to the witnesses. It changes so that every question is heard: the witnesses take the new one beside
 //! the old, then the masters use it, then the witnesses forget the old.
 
+use std::collections::BTreeSet;
+
 use super::voters::voters;
 use crate::fact::HostFacts;
 use crate::inventory::layout::takeover as at;
@@ -43,12 +45,9 @@ pub fn earlier(view: &View) -> Vec<Secret> {
     if masters_use(view, "WITNESS_SECRET", wanted) {
         return Vec::new();
     }
-    let masters = view.cluster.with_role(Role::Master).filter_map(|node| facts_of(view.state, &node.name));
-    let used = masters.filter_map(|facts| value(facts, at::HA_CONF, "WITNESS_SECRET"));
+    let used = view.master_facts().filter_map(|facts| value(facts, at::HA_CONF, "WITNESS_SECRET"));
     let own = |key| value(view.facts, at::WITNESS_CONF, key).unwrap_or_default();
-    let mut found: Vec<String> = own("EARLIER_SECRETS").split(' ').map(str::to_owned).chain([own("SECRET")]).chain(used).collect();
+    let mut found: BTreeSet<String> = own("EARLIER_SECRETS").split(' ').map(str::to_owned).chain([own("SECRET")]).chain(used).collect();
     found.retain(|secret| secret != wanted && rule::witness_secret(secret).is_ok());
-    found.sort();
-    found.dedup();
     found.into_iter().map(Secret::new).collect()
 }

@@ -7,7 +7,7 @@ use crate::inventory::layout::takeover as at;
 use crate::metadata::restart_seconds;
 use crate::step::moosefs::daemon::script;
 use crate::step::takeover::{RESTARTED_WITHIN, same_release, wait_serving};
-use crate::step::{Action, Outcome, View};
+use crate::step::{Action, Outcome, Refusal, View};
 
 const RELOAD_EXPORTS: &str =
     concat!(include_str!("../../../../playbooks/files/replace.sh"), include_str!("../../../../playbooks/files/mfs-reload-exports.sh"));
@@ -17,7 +17,7 @@ const MARKED: &str = r#"
 while read -r until _ 2>/dev/null </run/mfs-ha/restarting && read -r now _ </proc/uptime && [ "${now%.*}" -lt "$until" ]; do sleep 2; done
 [ -e "$1" ]"#;
 
-pub fn plan(view: &View) -> Outcome {
+pub fn plan(view: &View) -> Result<Outcome, Refusal> {
     let (facts, vip) = (view.facts, view.cluster.vip.address);
     if let Some((_, why)) = &facts.takeover.down {
         let fix = if why == at::BEING_REMOVED {
@@ -25,7 +25,7 @@ pub fn plan(view: &View) -> Outcome {
         } else {
             "run `mfsctl start` first: until then no master serves"
         };
-        return Outcome::refused(format!("this master is stopped on purpose: {why}"), fix);
+        return Err(Refusal { found: format!("this master is stopped on purpose: {why}"), fix: fix.to_owned() });
     }
     let here = facts.network.has(vip);
     let running = facts.units.get(at::MASTER_UNIT).is_active();
@@ -41,14 +41,12 @@ pub fn plan(view: &View) -> Outcome {
         // Not running at the survey, it is started in this run, after its settings were written.
         if !running {
             let wait = wait.clears(at::MARK_MASTER_RESTART).clears(at::MARK_MASTER_RELOAD);
-            return Outcome::Do(std::iter::once(wait).chain(into_its_unit(view)).collect());
+            return Ok(Outcome::Do(std::iter::once(wait).chain(into_its_unit(view)).collect()));
         }
         actions.push(wait);
     }
     if restart {
-        if let Err(refusal) = same_release(view, |new| format!("`mfsctl upgrade masters --to {new}` backs up the metadata and goes on")) {
-            return Err(refusal).into();
-        }
+        same_release(view, |new| format!("`mfsctl upgrade masters --to {new}` backs up the metadata and goes on"))?;
         let title = format!("restart mfsmaster in place: clients wait about {} s", gap(view));
         let action = Action::run(title, [at::HA_SCRIPT, "restart-master"]).within(RESTARTED_WITHIN);
         let marked = script(MARKED, &[format!("{PENDING_DIR}/{}", at::MARK_MASTER_RESTART)]);
@@ -73,7 +71,7 @@ pub fn plan(view: &View) -> Outcome {
             actions.rotate_left(1);
         }
     }
-    Outcome::from_actions(actions, format!("serves at {vip}"))
+    Ok(Outcome::from_actions(actions, format!("serves at {vip}")))
 }
 
 /// Seconds that clients wait for a restart, by the size of the metadata: they have about a hundred bytes for each inode.

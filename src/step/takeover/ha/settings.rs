@@ -15,7 +15,7 @@ use crate::fact::takeover::master_port;
 use crate::inventory::layout::takeover as at;
 use crate::inventory::model::{Cluster, Node, Role};
 use crate::remote::shell::quote;
-use crate::step::config::file::ManagedFile;
+use crate::step::config::file::{ManagedFile, assigned};
 use crate::step::config::template;
 use crate::step::{self, Refusal, View};
 
@@ -42,9 +42,8 @@ impl Asked {
 
     /// `None` where the text names no witnesses, not even none.
     fn read(text: &str) -> Option<Self> {
-        let value = |key: &str| text.lines().find_map(|l| l.strip_prefix(key)).map(|v| v.trim_matches('\''));
-        let lists = value("EARLIER=").unwrap_or_default().split(';').map(str::trim).filter(|l| !l.is_empty());
-        Some(Self { witnesses: list(value("WITNESSES=")?), earlier: lists.map(list).collect() })
+        let lists = assigned(text, "EARLIER=").unwrap_or_default().split(';').map(str::trim).filter(|l| !l.is_empty());
+        Some(Self { witnesses: list(assigned(text, "WITNESSES=")?), earlier: lists.map(list).collect() })
     }
 }
 
@@ -96,7 +95,7 @@ fn only_moved(view: &View, found: &List) -> bool {
 
 /// Whether the other master asks those witnesses, and all of it that runs there knows.
 fn peer_asks(view: &View, wanted: &List) -> bool {
-    let peer = step::facts_of(view.state, &view.cluster.peer(view.node).name);
+    let peer = view.peer_facts();
     peer.is_some_and(|facts| !facts.pending.contains(at::MARK_HA) && Asked::found(facts).is_some_and(|asked| asked.witnesses == *wanted))
 }
 

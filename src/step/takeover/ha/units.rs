@@ -51,9 +51,7 @@ const SERVES_WITHIN: Duration = Duration::from_secs(60);
 
 pub fn plan(view: &View) -> Result<Outcome, Refusal> {
     let (facts, cluster) = (view.facts, view.cluster);
-    if let Some(refusal) = daemon::masked(view, at::KEEPALIVED_UNIT) {
-        return Err(refusal);
-    }
+    daemon::masked(view, at::KEEPALIVED_UNIT).map_or(Ok(()), Err)?;
     // An earlier step of an adoption ends a keepalived of before, whoever started it.
     let ended = view.options.adopting && adoption::is_by_hand(view.facts);
     let stray = if ended { None } else { stray_keepalived(view)? };
@@ -168,11 +166,6 @@ fn wait_healthy(but: &str) -> Action {
 }
 
 pub fn ready(view: &View) -> Outcome {
-    match drbd::received(view) {
-        Outcome::Do(mut actions) => {
-            actions.push(wait_healthy(""));
-            Outcome::Do(actions)
-        }
-        other => other,
-    }
+    let waits = drbd::received(view).map(|received| vec![received, wait_healthy("")]);
+    Outcome::from_actions(waits.unwrap_or_default(), "it has all data")
 }

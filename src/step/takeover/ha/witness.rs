@@ -31,7 +31,7 @@ const FILES: [&str; 6] =
 
 /// Whether a node has the vote service, and the secret with it.
 pub fn is_installed(facts: &HostFacts) -> bool {
-    FILES.iter().any(|path| !matches!(facts.files.get(path), None | Some(FileFact::Missing)))
+    FILES.iter().any(|path| file::stands(facts, path))
 }
 
 /// The vote service of a node that was removed ends when the masters do not need its vote any more.
