@@ -202,22 +202,17 @@ fn carry_marks(actions: &[Action], pending: &mut BTreeSet<String>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fact::moosefs::{Process, Space};
-    use crate::fact::unit::Unit;
+    use crate::fact::moosefs::Space;
     use crate::step::testing::World;
 
     /// The plan of `start` for chunkservers that run, are in use, and have to restart.
     fn restart_of(world: &mut World, names: &[&str]) -> Plan {
-        world.facts("node1").moosefs.processes.push(Process { pid: 1, name: "mfsmaster".into(), age: 1.0 });
+        world.joined(names);
         for name in names {
-            let address = world.cluster.node(name).unwrap().address;
-            world.facts("node1").moosefs.peers.entry(9420).or_default().insert(address);
-            let unit = Unit { load: "loaded".into(), active: "active".into(), enabled: "enabled".into(), ..Unit::default() };
-            world.facts(name).units.0.insert("moosefs-chunkserver.service".into(), unit);
+            world.unit(name, "moosefs-chunkserver.service", "active", "enabled");
             world.facts(name).pending.insert("moosefs-chunkserver:restart".to_owned());
         }
-        let scope = Scope { only: vec!["chunkservers".to_owned()], ..Scope::default() };
-        plan(&crate::playbook::embedded("start").unwrap(), &world.cluster, &world.state, &scope, &RunOptions::default()).unwrap()
+        world.playbook("start", &Scope::only(&["chunkservers"]))
     }
 
     #[test]
@@ -243,10 +238,8 @@ mod tests {
     #[test]
     fn a_start_without_the_preferred_master_waits_for_the_other_one() {
         let mut world = World::new();
-        let playbook = crate::playbook::embedded("start").unwrap();
         let waits = |world: &World, hosts: &[&str]| {
-            let scope = Scope { hosts: Some(hosts.iter().map(|name| (*name).to_owned()).collect()), ..Scope::default() };
-            let plan = plan(&playbook, &world.cluster, &world.state, &scope, &RunOptions::default()).unwrap();
+            let plan = world.playbook("start", &Scope::of(hosts.iter().map(|name| (*name).to_owned()), &[]));
             plan.host("node2").is_some_and(|host| host.acts_in("serving") && host.acts_in("connected"))
         };
         assert!(!waits(&world, &["node1", "node2"]), "node1 waits");
@@ -258,9 +251,8 @@ mod tests {
     #[test]
     fn clients_wait_for_the_first_one_only_for_folders_of_tenants() {
         let mut world = World::new();
-        let playbook = crate::playbook::embedded("provision").unwrap();
         let waits = |world: &World| {
-            let plan = plan(&playbook, &world.cluster, &world.state, &Scope::default(), &RunOptions::default()).unwrap();
+            let plan = world.playbook("provision", &Scope::default());
             let clients = plan.stages.iter().find(|stage| stage.id == "clients").unwrap();
             assert!(clients.after.iter().any(|id| id == "serving"));
             clients.after.iter().any(|id| id == TENANTS)
@@ -277,12 +269,11 @@ mod tests {
     /// Nobody serves before a restore: what waits for that would fail.
     #[test]
     fn bare_masters_are_made_ready_for_a_restore_without_a_master_that_serves() {
-        let (world, playbook) = (World::new(), crate::playbook::embedded("provision").unwrap());
         let manual = include_str!("../../docs/disasters.md");
         let skipped = manual.split_once("--limit masters --skip ").unwrap().1.lines().next().unwrap();
         let hosts = Some(["node1".to_owned(), "node2".to_owned()].into());
         let scope = Scope { hosts, skip: skipped.split(',').map(str::to_owned).collect(), ..Scope::default() };
-        let plan = plan(&playbook, &world.cluster, &world.state, &scope, &RunOptions::default()).unwrap();
+        let plan = World::new().playbook("provision", &scope);
         let waits = |stage: &&Stage| stage.after.iter().any(|id| id == "serving" || id == "standby");
         let acts = |stage: &&Stage| plan.hosts.iter().any(|host| host.acts_in(&stage.id));
         let wrong: Vec<&str> = plan.stages.iter().filter(waits).filter(acts).map(|stage| stage.id.as_str()).collect();

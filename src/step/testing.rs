@@ -3,11 +3,13 @@
 #![allow(clippy::unwrap_used, clippy::panic, dead_code)]
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::process::{Command, Output};
 
 use crate::fact::HostFacts;
-use crate::fact::block::{Device, Probe};
+use crate::fact::block::{Device, Lv, Probe};
 use crate::fact::file::{FileFact, Meta};
-use crate::fact::moosefs::Process;
+use crate::fact::moosefs::{Header, Process};
 use crate::fact::mount::Mounted;
 use crate::fact::network::{Address, Listener};
 use crate::fact::system::{Os, System};
@@ -15,6 +17,7 @@ use crate::fact::unit::Unit;
 use crate::inventory::layout::takeover::HA_PROGRAM;
 use crate::inventory::model::{Cluster, Node};
 use crate::inventory::{layout, parse_text};
+use crate::playbook::plan::{self, Plan, Scope};
 use crate::step::storage::{disk, drbd};
 use crate::step::takeover::ha::program;
 use crate::step::{Action, ActionKind, ClusterState, Otherwise, Outcome, Refusal, RunOptions, View};
@@ -77,10 +80,8 @@ pub fn bare(cluster: &Cluster, node: &Node) -> HostFacts {
     facts.blocks.lvm = true;
     facts.blocks.devices.push(disk("ubda", 4 << 30, "/"));
     facts.blocks.devices.push(disk("ubdb", 3 << 30, ""));
-    for path in layout::storage::devices(cluster, node) {
-        if path == "/dev/ubdb" {
-            facts.blocks.probes.insert(path.clone(), Probe { path, sectors: (3 << 30) / 512, ..Probe::default() });
-        }
+    if layout::storage::devices(cluster, node).iter().any(|path| path == "/dev/ubdb") {
+        facts.blocks.probes.insert("/dev/ubdb".into(), Probe { path: "/dev/ubdb".into(), sectors: (3 << 30) / 512, ..Probe::default() });
     }
     facts
 }
@@ -174,8 +175,22 @@ impl World {
 
     /// Has a disk of a node hold what these words of blkid(8) say, and nothing else.
     pub fn holds(&mut self, node: &str, disk: &str, tags: &[(&str, &str)]) {
-        let tags = tags.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
-        self.facts(node).blocks.probes.get_mut(disk).unwrap().tags = tags;
+        self.probe(node, disk).tags = tags.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
+    }
+
+    /// A device of a node, to change; an empty one is attached where there is none.
+    pub fn probe(&mut self, node: &str, path: &str) -> &mut Probe {
+        self.facts(node).blocks.probes.entry(path.to_owned()).or_insert_with(|| Probe { path: path.to_owned(), ..Probe::default() })
+    }
+
+    /// Has the volume for the metadata on a master, with the attributes that lvs(8) shows.
+    pub fn volume(&mut self, node: &str, size: u64, attributes: &str) {
+        self.facts(node).blocks.lvs.push(Lv { name: "mfs".into(), vg: "vgdrbr".into(), size, attributes: attributes.into() });
+    }
+
+    /// Has this text in /proc/drbd of a node.
+    pub fn replicates(&mut self, node: &str, proc: &str) {
+        self.facts(node).drbd.status = crate::fact::drbd_status::parse(proc, "").unwrap();
     }
 
     pub fn has_vip(&mut self, node: &str) {
@@ -227,6 +242,20 @@ impl World {
         outcome
     }
 
+    /// The same, and sees that nothing is left to do then.
+    #[track_caller]
+    pub fn settle<R: Into<Outcome>>(&mut self, node: &str, step: impl Fn(&View) -> R) -> Outcome {
+        let outcome = self.act(node, &step);
+        let again = self.plan(node, &step);
+        assert!(matches!(again, Outcome::Unchanged(_)), "{node}: {}", show(&again));
+        outcome
+    }
+
+    /// The plan of a playbook of mfsctl's.
+    pub fn playbook(&self, name: &str, scope: &Scope) -> Plan {
+        plan::plan(&crate::playbook::embedded(name).unwrap(), &self.cluster, &self.state, scope, &self.options).unwrap()
+    }
+
     /// Takes the files an outcome writes as written, so that the next plan sees them.
     pub fn apply_writes(&mut self, node: &str, outcome: &Outcome) {
         for action in actions(outcome) {
@@ -248,7 +277,7 @@ pub fn step(name: &str) -> fn(&View) -> Outcome {
 
 /// The actions of an outcome; none when it is another kind of outcome.
 pub fn actions(outcome: &Outcome) -> &[Action] {
-    if let Outcome::Do(actions) = outcome { actions } else { &[] }
+    outcome.actions()
 }
 
 pub fn titles(outcome: &Outcome) -> Vec<&str> {
@@ -263,8 +292,7 @@ pub fn refused(outcome: &Outcome) -> &Refusal {
 
 /// The words of the command that an action runs.
 pub fn argv(action: &Action) -> &[String] {
-    let ActionKind::Run(run) = &action.kind else { panic!("no command: {action:?}") };
-    &run.argv
+    &action.command().unwrap_or_else(|| panic!("no command: {action:?}")).argv
 }
 
 /// Sees that actions with these words in their titles come in this order.
@@ -275,8 +303,19 @@ pub fn in_order(titles: &[impl AsRef<str> + std::fmt::Debug], words: &[&str]) {
 }
 
 /// Runs a planned command here.
-pub fn run(argv: &[String]) -> std::process::Output {
-    std::process::Command::new(&argv[0]).args(&argv[1..]).output().unwrap()
+pub fn run(argv: &[String]) -> Output {
+    Command::new(&argv[0]).args(&argv[1..]).output().unwrap()
+}
+
+/// The same with programs of shell, by name and body, in place of the system's; they are put into `dir`. It has no other environment.
+pub fn run_with(dir: &Path, programs: &[(&str, &str)], argv: &[String]) -> Output {
+    programs.iter().for_each(|(name, body)| crate::fact::testing::program(dir, name, body));
+    Command::new(&argv[0]).args(&argv[1..]).env_clear().env("PATH", format!("{}:/usr/bin:/bin", dir.display())).output().unwrap()
+}
+
+/// The beginning of metadata that a master has saved.
+pub fn saved(version: u64, id: u64) -> Header {
+    Header::Saved { format: "MFSM 2.0".into(), version, id }
 }
 
 /// An outcome as text for snapshots: titles, commands, guards, marks; the content of files written.

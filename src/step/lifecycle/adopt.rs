@@ -228,15 +228,13 @@ fn taken_over(view: &View) -> Result<Vec<Action>, Refusal> {
 mod tests {
     use super::*;
     use crate::fact::moosefs::MetaFile;
-    use crate::playbook;
-    use crate::playbook::plan::{self, HostPlan, Scope};
-    use crate::step::RunOptions;
+    use crate::playbook::plan::{HostPlan, Scope};
     use crate::step::testing::{World, actions, argv, in_order, show, step};
 
     /// node1 serves by hand, node2 has keepalived's old scripts.
     fn world() -> World {
         let mut world = World::new();
-        world.options = RunOptions { adopting: true, ..RunOptions::default() };
+        world.options.adopting = true;
         for node in ["node1", "node2"] {
             world.file(node, at::KEEPALIVED_CONF, "vrrp_instance mfs { }\n", 0o644);
             world.unit(node, at::KEEPALIVED_UNIT, "active", "");
@@ -249,10 +247,7 @@ mod tests {
     }
 
     fn planned(world: &World, node: &str, stages: &[&str]) -> HostPlan {
-        let playbook = playbook::embedded("adopt").unwrap();
-        let scope = Scope { only: stages.iter().map(|s| (*s).to_owned()).collect(), ..Scope::default() };
-        let plan = plan::plan(&playbook, &world.cluster, &world.state, &scope, &world.options).unwrap();
-        plan.host(node).unwrap().clone()
+        world.playbook("adopt", &Scope::only(stages)).host(node).unwrap().clone()
     }
 
     fn titles(world: &World, node: &str, stages: &[&str]) -> Vec<String> {
@@ -359,9 +354,8 @@ mod tests {
         world.resurvey();
         let line = "mfsmount /mnt/mfs fuse mfsmaster=mfsmaster,mfspassword=export-password,_netdev 0 0\n";
         world.file("node6", FSTAB, &format!("UUID=1 / ext4 defaults 0 1\n{line}"), 0o644);
-        let text = show(&world.act("node6", mounts));
+        let text = show(&world.settle("node6", mounts));
         assert!(!text.contains(line.trim()) && text.contains("UUID=1 / ext4") && !text.contains(":remount"), "{text}");
-        assert!(matches!(world.plan("node6", mounts), Outcome::Unchanged(_)));
         world.mounted("node6", "mfs#mfsmaster:9421", "/mnt/mfs", "fuse");
         let client = step("client-mounts");
         assert!(!actions(&world.plan("node6", client)).iter().any(|a| a.title.starts_with("mount ")), "it would be taken away");

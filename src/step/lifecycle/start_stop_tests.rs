@@ -22,7 +22,7 @@ fn what_a_restart_stops_is_told_from_what_people_stop() {
     world.runs("node3", "mfschunkserver");
     world.pending.insert(mark.to_owned());
     assert_eq!(actions(&world.plan("node3", chunkserver))[0].clears, [mark]);
-    world.options = RunOptions { stopping: Some(Stopping { restarts: true, ..Stopping::default() }), ..RunOptions::default() };
+    world.options.stopping = Some(Stopping { restarts: true, ..Stopping::default() });
     let outcome = world.plan("node3", chunkserver);
     let action = &actions(&outcome)[0];
     assert!(action.clears.is_empty());
@@ -42,7 +42,7 @@ fn a_mount_is_left_and_only_by_word_detached() {
     assert!(matches!(world.plan("node6", unmounted), Outcome::Unchanged(_)));
     world.mounted("node6", "mfs#mfsmaster:9421", "/mnt/mfs", "fuse");
     assert_eq!(argv(&actions(&world.plan("node6", unmounted))[0])[4..], ["/mnt/mfs", ""]);
-    world.options = RunOptions { stopping: Some(Stopping { lazy: true, ..Stopping::default() }), ..RunOptions::default() };
+    world.options.stopping = Some(Stopping { lazy: true, ..Stopping::default() });
     assert_eq!(argv(&actions(&world.plan("node6", unmounted))[0])[4..], ["/mnt/mfs", "lazy"]);
 }
 

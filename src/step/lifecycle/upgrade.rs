@@ -184,30 +184,26 @@ mod tests {
         world
     }
 
-    fn plan(world: &World, node: &str, name: &str) -> Outcome {
-        world.plan(node, step(name))
-    }
-
     #[test]
     fn without_a_release_nothing_is_done() {
-        assert!(matches!(plan(&World::new(), "node3", "upgrade-chunkserver-packages"), Outcome::Refused(_)));
+        assert!(matches!(World::new().plan("node3", step("upgrade-chunkserver-packages")), Outcome::Refused(_)));
     }
 
     #[test]
     fn a_chunkserver_is_installed_stopped_and_started() {
         let world = to("3.0.118-1", "node3", "moosefs-chunkserver");
-        let first = |step: &str| titles(&plan(&world, "node3", step))[0].to_owned();
+        let first = |name: &str| titles(&world.plan("node3", step(name)))[0].to_owned();
         let installed = ["install moosefs-chunkserver=3.0.118-1", "make systemd read its units again"];
-        assert_eq!(titles(&plan(&world, "node3", "upgrade-chunkserver-packages")), installed);
+        assert_eq!(titles(&world.plan("node3", step("upgrade-chunkserver-packages"))), installed);
         assert_eq!(first("upgrade-chunkserver-stop"), "stop the old mfschunkserver");
         assert_eq!(first("upgrade-chunkserver-start"), "start the new mfschunkserver");
-        assert!(matches!(plan(&world, "node4", "upgrade-chunkserver-stop"), Outcome::Unchanged(_)));
+        assert!(matches!(world.plan("node4", step("upgrade-chunkserver-stop")), Outcome::Unchanged(_)));
     }
 
     #[test]
     fn a_release_that_looks_for_no_rotten_chunk_is_told_to_before_its_start() {
         for (version, told) in [("4.57.5-1", true), ("4.59.2-1", false), ("3.0.118-1", false)] {
-            let outcome = plan(&to(version, "node3", "moosefs-chunkserver"), "node3", "upgrade-chunkserver-start");
+            let outcome = to(version, "node3", "moosefs-chunkserver").plan("node3", step("upgrade-chunkserver-start"));
             assert_eq!(titles(&outcome)[0] == "have it look for rotten chunks", told, "{version}");
         }
     }
@@ -216,7 +212,7 @@ mod tests {
     fn a_metalogger_that_a_restore_has_stopped_starts_without_its_old_copy() {
         let mut world = to("3.0.118-1", "node1", "moosefs-metalogger");
         world.file("node1", layout::RESTORE_UNDER_WAY, "20261222T061200\n", 0o600);
-        let outcome = plan(&world, "node1", "upgrade-metalogger-start");
+        let outcome = world.plan("node1", step("upgrade-metalogger-start"));
         assert!(titles(&outcome)[0].contains("begin a new one") && titles(&outcome)[1] == "start the new mfsmetalogger", "{outcome:?}");
     }
 
@@ -224,7 +220,7 @@ mod tests {
     fn a_node_gets_the_release_by_the_name_of_its_distribution() {
         let mut world = to("3.0.118-1.rhsystemd", "node6", "moosefs-client");
         world.options.upgrade.as_mut().unwrap().spelled.insert("node6".into(), "3.0.118-1".into());
-        assert_eq!(titles(&plan(&world, "node6", "upgrade-client-packages"))[0], "install moosefs-client=3.0.118-1");
+        assert_eq!(titles(&world.plan("node6", step("upgrade-client-packages")))[0], "install moosefs-client=3.0.118-1");
     }
 
     #[test]
@@ -232,23 +228,23 @@ mod tests {
         let mut world = to("4.59.2-1", "node1", "moosefs-master");
         world.cluster.repositories.moosefs = MooseFsSource::Official;
         world.cluster.moosefs.version = VersionLine::V4;
-        for (step, word) in [("upgrade-master-download", "download"), ("upgrade-master-packages", "install")] {
-            let outcome = plan(&world, "node1", step);
+        for (name, word) in [("upgrade-master-download", "download"), ("upgrade-master-packages", "install")] {
+            let outcome = world.plan("node1", step(name));
             let repository = titles(&outcome).iter().position(|t| *t == "write /etc/apt/sources.list.d/mfsctl-moosefs.list");
             let package = titles(&outcome).iter().position(|t| *t == format!("{word} moosefs-master=4.59.2-1"));
             assert!(repository.is_some() && repository < package, "{outcome:?}");
         }
-        let download = plan(&world, "node1", "upgrade-master-download");
+        let download = world.plan("node1", step("upgrade-master-download"));
         let words = argv(actions(&download).last().unwrap());
         assert_eq!(words[3..], ["4.", "-", "--download-only", "moosefs-master=4.59.2-1"], "nothing is installed");
-        assert!(matches!(plan(&world, "node2", "upgrade-master-download"), Outcome::Unchanged(_)));
+        assert!(matches!(world.plan("node2", step("upgrade-master-download")), Outcome::Unchanged(_)));
     }
 
     #[test]
     fn what_a_cut_run_left_of_the_old_release_is_removed() {
         let mut world = to("4.59.2-1", "node4", "moosefs-chunkserver");
         world.options.upgrade.as_mut().unwrap().dropped.insert("node3".into(), vec!["moosefs-common".into()]);
-        let outcome = plan(&world, "node3", "upgrade-chunkserver-packages");
+        let outcome = world.plan("node3", step("upgrade-chunkserver-packages"));
         assert!(titles(&outcome).len() == 1 && titles(&outcome)[0].starts_with("remove moosefs-common"), "{outcome:?}");
     }
 
@@ -258,11 +254,11 @@ mod tests {
         let mut second = world.node("node6").mounts[0].clone();
         second.path = "/mnt/second".into();
         world.node("node6").mounts.push(second);
-        assert!(matches!(plan(&world, "node6", "upgrade-client-packages"), Outcome::Unchanged(_)));
-        assert!(matches!(plan(&world, "node6", "upgrade-client-remount"), Outcome::Unchanged(_)), "a person may have unmounted them");
+        assert!(matches!(world.plan("node6", step("upgrade-client-packages")), Outcome::Unchanged(_)));
+        assert!(matches!(world.plan("node6", step("upgrade-client-remount")), Outcome::Unchanged(_)), "a person may have unmounted them");
         world.facts("node6").pending.insert(upgrade_mark("/mnt/second"));
-        assert_eq!(titles(&plan(&world, "node6", "upgrade-client-remount")), ["mount /mnt/second again"]);
+        assert_eq!(titles(&world.plan("node6", step("upgrade-client-remount"))), ["mount /mnt/second again"]);
         world.options.upgrade.as_mut().unwrap().stale.insert("node6".into(), BTreeSet::from(["mfsmount".to_owned()]));
-        assert_eq!(titles(&plan(&world, "node6", "upgrade-client-remount")), ["mount /mnt/second again", "mount /mnt/mfs again"]);
+        assert_eq!(titles(&world.plan("node6", step("upgrade-client-remount"))), ["mount /mnt/second again", "mount /mnt/mfs again"]);
     }
 }

@@ -226,16 +226,16 @@ fn own(view: &View, disk: &ChunkDisk) -> Option<Action> {
 mod tests {
     use super::*;
     use crate::fact::moosefs::DiskDir;
-    use crate::step::testing::{World, actions as of, cluster, refused, run, show};
+    use crate::step::testing::{World, actions as of, refused, run, show};
 
     const PATH: &str = "/mnt/mfs1";
 
     fn world(device: bool) -> World {
-        let mut cluster = cluster();
+        let mut world = World::new();
         if !device {
-            cluster.nodes[2].disks[0].device = None;
+            world.node("node3").disks[0].device = None;
         }
-        World::of(cluster)
+        world
     }
 
     fn mount(world: &mut World) {
@@ -359,15 +359,12 @@ mod tests {
         let mut world = world(true);
         mount(&mut world);
         disk(&mut world, "root", false, &[]);
-        let view = world.view("node3");
-        let action = own(&view, &view.node.disks[0]).unwrap();
-        assert!(action.guard.is_some_and(|g| g.argv == ["mountpoint", "-q", PATH]));
+        let given = |world: &World| own(&world.view("node3"), &world.view("node3").node.disks[0]);
+        assert!(given(&world).unwrap().guard.is_some_and(|g| g.argv == ["mountpoint", "-q", PATH]));
         disk(&mut world, "mfs", false, &[]);
-        let view = world.view("node3");
-        assert_eq!(own(&view, &view.node.disks[0]), None);
+        assert_eq!(given(&world), None);
         world.facts("node3").mounts.mounted.clear();
-        let view = world.view("node3");
-        assert!(own(&view, &view.node.disks[0]).is_some(), "the directory under it belongs to mfs, not the disk");
+        assert!(given(&world).is_some(), "the directory under it belongs to mfs, not the disk");
     }
 
     #[test]

@@ -36,8 +36,7 @@ fn one_that_would_test_no_chunk_is_made_to() {
     let mut world = World::new();
     for (version, told) in [("4.57.5-1", true), ("4.59.2-1", false)] {
         world.installed("node3", "moosefs-chunkserver", version);
-        assert_eq!(show(&world.act("node3", config)).contains("| HDD_MIN_TEST_INTERVAL = 0\n"), told, "{version}");
-        assert!(matches!(world.plan("node3", config), Outcome::Unchanged(_)));
+        assert_eq!(show(&world.settle("node3", config)).contains("| HDD_MIN_TEST_INTERVAL = 0\n"), told, "{version}");
     }
     world.installed("node3", "moosefs-chunkserver", "4.57.5-1");
     world.node("node3").chunkserver.insert("HDD_MIN_TEST_INTERVAL".into(), "7d".into());
@@ -49,10 +48,9 @@ fn one_that_syncs_only_after_a_reload_gets_one_at_each_start() {
     let mut world = World::new();
     for (version, told) in [("3.0.97-1.rhsystemd", true), ("3.0.98-1.rhsystemd", false), ("3.0.118-1.rhsystemd", false)] {
         world.installed("node3", "moosefs-chunkserver", version);
-        let text = show(&world.act("node3", config));
+        let text = show(&world.settle("node3", config));
         assert_eq!(text.contains("[Service]\n") && text.contains("/usr/sbin/mfschunkserver reload"), told, "{text}");
         assert_eq!(text.contains("[\"moosefs-chunkserver:daemon-reload\", \"moosefs-chunkserver:reload\"]"), told, "{text}");
-        assert!(matches!(world.plan("node3", config), Outcome::Unchanged(_)));
     }
 }
 

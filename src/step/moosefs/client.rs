@@ -220,8 +220,7 @@ mod tests {
         let mut world = settled();
         world.facts("node6").mounts.mounted[0].source = "mfs#mfsmaster:9421/business1".into();
         world.node("node6").mounts[0].folder = "/business1".into();
-        world.act("node6", client_mounts);
-        assert!(matches!(world.plan("node6", client_mounts), Outcome::Unchanged(_)));
+        world.settle("node6", client_mounts);
     }
 
     #[test]

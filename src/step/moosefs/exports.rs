@@ -234,8 +234,7 @@ mod tests {
         let mut world = serving();
         let tenant = Export { path: "/business9".into(), ..world.cluster.exports[0].clone() };
         world.cluster.exports.push(tenant);
-        world.act("node1", exports);
-        assert!(matches!(world.plan("node1", exports), Outcome::Unchanged(_)));
+        world.settle("node1", exports);
         world.cluster.exports.pop();
         let text = show(&world.plan("node1", exports));
         assert!(text.contains("mfsexports.cfg, which takes away /business9 from 172.16.0.0/24\n"), "{text}");
@@ -244,11 +243,10 @@ mod tests {
     #[test]
     fn nothing_is_left_pending_where_no_master_runs() {
         let mut world = World::new();
-        let outcome = world.act("node2", exports);
+        let outcome = world.settle("node2", exports);
         let [_, forget] = actions(&outcome) else { unreachable!("{outcome:?}") };
         assert_eq!(forget.clears, ["moosefs-master:reload"]);
         assert!(forget.guard.is_some());
-        assert!(matches!(world.plan("node2", exports), Outcome::Unchanged(_)));
         world.pending.insert("moosefs-master:restart".into());
         assert_eq!(actions(&world.plan("node2", exports))[0].clears, ["moosefs-master:restart"]);
     }

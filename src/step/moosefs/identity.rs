@@ -136,19 +136,14 @@ pub fn renumber(view: &View) -> Option<Action> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::step::testing::World;
-
-    fn saved(world: &mut World, id: u64) {
-        let header = Header::Saved { format: "MFSM 2.0".into(), version: 9, id };
-        world.facts("node1").moosefs.data.headers.insert("metadata.mfs.back".into(), header);
-    }
+    use crate::step::testing::{World, saved};
 
     #[test]
     fn disks_of_another_cluster_are_named_with_both_ids() {
         let mut world = World::new();
         world.facts("node3").identity.disks.insert("/mnt/mfs1".into(), 0xA);
         assert_eq!(check(&world.view("node3")), Ok(()), "the id of this cluster is not known");
-        saved(&mut world, 0xB);
+        world.facts("node1").moosefs.data.headers.insert("metadata.mfs.back".into(), saved(9, 0xB));
         let refusal = check(&world.view("node3")).unwrap_err();
         assert!(refusal.found.contains("000000000000000A, this cluster has 000000000000000B"), "{refusal:?}");
         assert!(refusal.fix.contains("/mnt/mfs1/.metaid") && refusal.fix.contains("deleted"), "{refusal:?}");

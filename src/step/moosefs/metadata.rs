@@ -206,9 +206,8 @@ fn on_master(view: &View, node: &Node, facts: &HostFacts) -> Option<Refusal> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fact::block::Lv;
     use crate::fact::moosefs::MetaFile;
-    use crate::step::testing::{World, actions, refused, run};
+    use crate::step::testing::{World, actions, refused, run, saved};
 
     fn mount(world: &mut World, node: &str) {
         world.mounted(node, "/dev/drbd0", "/data/drbd", "xfs");
@@ -220,10 +219,6 @@ mod tests {
 
     fn refusal(world: &World) -> Refusal {
         refused(&world.plan("node1", first_metadata)).clone()
-    }
-
-    fn keepalived(world: &mut World, node: &str) {
-        world.unit(node, "keepalived.service", "active", "");
     }
 
     #[test]
@@ -248,10 +243,10 @@ mod tests {
         mount(&mut world, "node1");
         let data = &mut world.facts("node1").moosefs.data;
         data.files.insert("metadata.mfs.back".into(), file(5807));
-        data.headers.insert("metadata.mfs.back".into(), Header::Saved { format: "MFSM 2.0".into(), version: 125, id: 0x6b02 });
+        data.headers.insert("metadata.mfs.back".into(), saved(125, 0x6b02));
         let Outcome::Unchanged(why) = world.plan("node1", first_metadata) else { unreachable!() };
         assert_eq!(why, "/data/drbd/mfs/metadata.mfs.back is there: version 125, id 0000000000006b02");
-        keepalived(&mut world, "node1");
+        world.unit("node1", "keepalived.service", "active", "");
         assert!(matches!(world.plan("node1", first_metadata), Outcome::Unchanged(_)));
         world.facts("node1").moosefs.data.headers.clear();
         assert!(matches!(world.plan("node1", first_metadata), Outcome::Unchanged(_)));
@@ -260,7 +255,7 @@ mod tests {
     #[test]
     fn a_running_takeover_service_is_not_fought() {
         let mut world = World::new();
-        keepalived(&mut world, "node2");
+        world.unit("node2", "keepalived.service", "active", "");
         assert!(matches!(world.plan("node1", first_metadata), Outcome::Unchanged(_)));
         mount(&mut world, "node1");
         assert!(matches!(world.plan("node1", first_metadata), Outcome::Unchanged(_)), "it came between two looks");
@@ -286,8 +281,7 @@ mod tests {
         world.file("node1", HA_SCRIPT, "#!/bin/sh\n", 0o755);
         assert!(refusal(&world).fix.starts_with("if it belongs to this cluster: `mfsctl restore-meta`"), "{:?}", refusal(&world));
         let mut world = World::new();
-        let header = Header::Saved { format: "MFSM 2.0".into(), version: 9, id: 1 };
-        world.facts("node2").moosefs.elsewhere.insert("/var/lib/mfs/metadata.mfs".into(), header);
+        world.facts("node2").moosefs.elsewhere.insert("/var/lib/mfs/metadata.mfs".into(), saved(9, 1));
         assert!(refusal(&world).found.contains("/var/lib/mfs/metadata.mfs, version 9"));
         let mut world = World::new();
         mount(&mut world, "node2");
@@ -338,9 +332,7 @@ mod tests {
         world.facts("node2").moosefs.metalogger.files.insert("metadata_ml.mfs.back".into(), file(5807));
         assert!(refusal(&world).found.contains("metalogger's copy"), "no volume, no metadata");
         // Off, as DRBD's units leave it.
-        let storage = world.cluster.node("node1").unwrap().storage.clone().unwrap();
-        let off = Lv { name: storage.lv, vg: storage.vg, size: 1, attributes: "-wi-------".into() };
-        world.facts("node1").blocks.lvs.push(off);
+        world.volume("node1", 1, "-wi-------");
         assert_eq!(actions(&world.plan("node1", first_metadata)).len(), 1);
         world.facts("node1").drbd.backing = Backing::Drbd;
         let outcome = world.plan("node1", first_metadata);

@@ -112,7 +112,7 @@ fn nothing_to_download(view: &View) -> bool {
 mod tests {
     use super::*;
     use crate::step::Otherwise;
-    use crate::step::testing::{World, actions, argv, in_order, run, show, titles};
+    use crate::step::testing::{World, actions, argv, in_order, run, saved, show, titles};
 
     fn up(world: &mut World) {
         world.unit("node1", layout::METALOGGER_UNIT, "active", "enabled");
@@ -154,8 +154,7 @@ mod tests {
         up(&mut world);
         let outcome = world.plan("node1", running);
         assert_eq!(titles(&outcome), ["restart moosefs-metalogger, which downloads metadata only when it starts", copy]);
-        let header = Header::Saved { format: "MFSM 2.0".into(), version: 2, id: 1 };
-        world.facts("node1").moosefs.metalogger.headers.insert(COPY.into(), header);
+        world.facts("node1").moosefs.metalogger.headers.insert(COPY.into(), saved(2, 1));
         assert!(matches!(world.plan("node1", running), Outcome::Unchanged(_)));
         world.pending.insert("moosefs-metalogger:reload".into());
         assert_eq!(titles(&world.plan("node1", running)), ["reload moosefs-metalogger"]);
@@ -168,8 +167,7 @@ mod tests {
     #[test]
     fn what_a_restore_has_stopped_starts_without_its_old_copy() {
         let mut world = World::new();
-        let header = Header::Saved { format: "MFSM 2.0".into(), version: 2, id: 1 };
-        world.facts("node1").moosefs.metalogger.headers.insert(COPY.into(), header);
+        world.facts("node1").moosefs.metalogger.headers.insert(COPY.into(), saved(2, 1));
         world.file("node1", layout::RESTORE_UNDER_WAY, "20261222T061200\n", 0o600);
         let outcome = world.plan("node1", running);
         let titles = titles(&outcome);

@@ -269,9 +269,8 @@ mod tests {
         world.cluster.tenants.iter_mut().for_each(|tenant| (tenant.keeps_mode, tenant.owner) = (true, None));
         assert!(show(&world.plan("node6", tenants)).contains(" /business1 '' "), "the volume may only not be mounted yet");
         world.facts("node1").moosefs.data.files.insert("metadata.mfs".into(), MetaFile::default());
-        let unseen = world.act("node6", tenants);
+        let unseen = world.settle("node6", tenants);
         assert!(show(&unseen).contains(" /business1 '' '' '' '' '' /business2 '' "), "the script looks whether it is there");
-        assert!(matches!(world.plan("node6", tenants), Outcome::Unchanged(_)));
         world.facts("node6").files.insert(layout::TENANTS_STAMP, FileFact::Missing);
         let dir = |name: &str, mode| (format!("/{name}"), TenantDir { mode, ..TenantDir::default() });
         world.facts("node6").moosefs.tenants = Some([dir("business1", 0o755)].into());

@@ -1,9 +1,5 @@
 use super::*;
-use crate::step::testing::{World, actions as of, show};
-
-fn plan(world: &World, node: &str) -> Outcome {
-    world.plan(node, firewall)
-}
+use crate::step::testing::{World, actions as of, argv, show};
 
 /// A cluster without witnesses, whose node3 has nothing open in that chain.
 fn behind_nftables(chain: &str) -> World {
@@ -37,21 +33,15 @@ fn each_role_is_let_in() {
 
 #[test]
 fn without_a_firewall_nothing_is_done() {
-    assert!(matches!(plan(&World::new(), "node1"), Outcome::Unchanged(why) if why == "no firewall blocks anything here"));
+    assert!(matches!(World::new().plan("node1", firewall), Outcome::Unchanged(why) if why == "no firewall blocks anything here"));
 }
 
 #[test]
 fn firewalld_now_and_after_a_boot_and_then_nothing() {
     let mut world = World::new();
     world.facts("node1").firewall = Firewall { keeper: Keeper::Firewalld("public".into()), now: zone("", &[]), kept: zone("", &[]) };
-    let outcome = plan(&world, "node1");
-    let argv: Vec<&Vec<String>> = of(&outcome)
-        .iter()
-        .map(|a| match &a.kind {
-            ActionKind::Run(run) => &run.argv,
-            ActionKind::Write(_) => panic!("{}", show(&outcome)),
-        })
-        .collect();
+    let outcome = world.plan("node1", firewall);
+    let argv: Vec<&[String]> = of(&outcome).iter().map(argv).collect();
     assert_eq!(argv[0][..], ["firewall-cmd", "--zone=public", "--add-port=9420/tcp", "--add-port=9421/tcp"]);
     assert_eq!(argv[2][..4], ["firewall-cmd", "--permanent", "--zone=public", "--add-port=9420/tcp"]);
     let rules: Vec<String> = argv[1].iter().filter_map(|w| w.strip_prefix("--add-rich-rule=")).map(str::to_owned).collect();
@@ -59,9 +49,9 @@ fn firewalld_now_and_after_a_boot_and_then_nothing() {
     assert!(rules.contains(&r#"rule family="ipv4" source address="172.16.0.42" port port="7788" protocol="tcp" accept"#.to_owned()));
     let after = zone("9000-9420/tcp 9421/tcp", &rules);
     world.facts("node1").firewall.now.clone_from(&after);
-    assert_eq!(of(&plan(&world, "node1")).len(), 2, "what is not kept is missing after the next boot");
+    assert_eq!(of(&world.plan("node1", firewall)).len(), 2, "what is not kept is missing after the next boot");
     world.facts("node1").firewall.kept = after;
-    assert!(matches!(plan(&world, "node1"), Outcome::Unchanged(_)));
+    assert!(matches!(world.plan("node1", firewall), Outcome::Unchanged(_)));
 }
 
 #[test]
@@ -76,7 +66,7 @@ fn a_zone_that_takes_everything_is_left_alone() {
     let mut world = World::new();
     let all = vec!["trusted (active)".to_owned(), "  target: ACCEPT".to_owned()];
     world.facts("node1").firewall = Firewall { keeper: Keeper::Firewalld("trusted".into()), now: all.clone(), kept: all };
-    assert!(matches!(plan(&world, "node1"), Outcome::Unchanged(_)));
+    assert!(matches!(world.plan("node1", firewall), Outcome::Unchanged(_)));
 }
 
 #[test]
@@ -93,7 +83,7 @@ fn a_zone_bound_to_the_senders_network_comes_before_the_interfaces() {
         world.facts("node3").firewall = Firewall { keeper: Keeper::Firewalld("public".into()), kept: now.clone(), now };
         let node = world.cluster.node("node3").unwrap();
         let (keeper, closed) = closed(&world.cluster, node, &world.state["node3"].as_ref().unwrap().firewall).unwrap();
-        (keeper, list(&closed), show(&plan(world, "node3")))
+        (keeper, list(&closed), show(&world.plan("node3", firewall)))
     };
     let (keeper, closed, shown) = open(&mut world, "", "9422/tcp");
     assert_eq!((keeper.as_str(), closed.as_str()), ("firewalld's zone internal", "9422/tcp"));
@@ -113,7 +103,7 @@ fn firewall_no_changes_nothing_and_says_the_commands() {
     let mut world = World::new();
     world.cluster.firewall = false;
     world.facts("node3").firewall = Firewall { keeper: Keeper::Ufw, now: vec!["Status: active".into()], kept: Vec::new() };
-    let Outcome::Unchanged(why) = plan(&world, "node3") else { panic!("it acts") };
+    let Outcome::Unchanged(why) = world.plan("node3", firewall) else { panic!("it acts") };
     assert!(why.ends_with("`ufw allow 9422/tcp`"), "{why}");
 }
 
@@ -122,11 +112,11 @@ fn ufw_by_its_status() {
     let mut world = World::new();
     let status = |lines: &[&str]| Firewall { keeper: Keeper::Ufw, now: lines.iter().map(|l| (*l).to_owned()).collect(), kept: Vec::new() };
     world.facts("node1").firewall = status(&["Status: active", "9420/tcp                   ALLOW       Anywhere"]);
-    let shown = show(&plan(&world, "node1"));
+    let shown = show(&world.plan("node1", firewall));
     assert!(!shown.contains("9420") && shown.contains("ufw allow 9421/tcp") && shown.contains("ufw allow from 172.16.0.42"), "{shown}");
     let all = ["9420:9421/tcp ALLOW Anywhere", "9420/tcp ALLOW Anywhere", "9421 ALLOW Anywhere", "Anywhere ALLOW 172.16.0.42"];
     world.facts("node1").firewall = status(&all);
-    assert!(matches!(plan(&world, "node1"), Outcome::Unchanged(_)), "{}", show(&plan(&world, "node1")));
+    assert!(matches!(world.plan("node1", firewall), Outcome::Unchanged(_)), "{}", show(&world.plan("node1", firewall)));
 }
 
 /// The master's port asks for no password, and the first release left all firewalls to their owners.
@@ -134,9 +124,10 @@ fn ufw_by_its_status() {
 fn what_is_limited_to_the_network_of_all_nodes_is_not_opened_for_others() {
     let mut world = World::new();
     world.cluster.ha.witnesses.clear();
-    let mut check = |firewall: Firewall, enough: bool, rule: &str| {
-        world.facts("node3").firewall = firewall;
-        assert_eq!(matches!(plan(&world, "node3"), Outcome::Unchanged(_)), enough, "{rule}");
+    let mut check = |keeper: Keeper, now: Vec<String>, enough: bool| {
+        let kept = if matches!(keeper, Keeper::Firewalld(_)) { now.clone() } else { Vec::new() };
+        world.facts("node3").firewall = Firewall { keeper, now: now.clone(), kept };
+        assert_eq!(matches!(world.plan("node3", firewall), Outcome::Unchanged(_)), enough, "{now:?}");
     };
     // Nobody lets in a node on that node itself.
     let others = [41, 42, 44, 45, 11, 12, 13].map(|last| format!("Anywhere ALLOW 172.16.0.{last}")).join("\n");
@@ -156,7 +147,7 @@ fn what_is_limited_to_the_network_of_all_nodes_is_not_opened_for_others() {
         (others, true),
         (but_one, false),
     ] {
-        check(Firewall { keeper: Keeper::Ufw, now: rule.lines().map(str::to_owned).collect(), kept: Vec::new() }, enough, rule);
+        check(Keeper::Ufw, rule.lines().map(str::to_owned).collect(), enough);
     }
     for (what, enough) in [
         ("accept", true),
@@ -166,8 +157,7 @@ fn what_is_limited_to_the_network_of_all_nodes_is_not_opened_for_others() {
         ("drop", false),
     ] {
         let rule = format!(r#"rule family="ipv4" source address="172.16.0.0/24" {what}"#);
-        let now = zone("", std::slice::from_ref(&rule));
-        check(Firewall { keeper: Keeper::Firewalld("public".into()), kept: now.clone(), now }, enough, &rule);
+        check(Keeper::Firewalld("public".into()), zone("", &[rule]), enough);
     }
     for (rule, enough) in [
         ("ip saddr 172.16.0.0/24 accept", true),
@@ -179,11 +169,7 @@ fn what_is_limited_to_the_network_of_all_nodes_is_not_opened_for_others() {
         ("ip saddr != 172.16.0.0/24 accept", false),
         ("iifname \"eth1\" ip saddr 172.16.0.0/24 accept", false),
     ] {
-        check(
-            Firewall { keeper: Keeper::Nftables("inet filter input".into()), now: vec![rule.to_owned()], kept: Vec::new() },
-            enough,
-            rule,
-        );
+        check(Keeper::Nftables("inet filter input".into()), vec![rule.to_owned()], enough);
     }
 }
 
@@ -191,26 +177,26 @@ fn what_is_limited_to_the_network_of_all_nodes_is_not_opened_for_others() {
 fn nftables_in_force_and_in_its_file_when_the_chain_is_made_there() {
     let mut world = behind_nftables("inet filter input");
     world.file("node3", NFTABLES_CONF, "include \"/etc/site.nft\"\n", 0o755);
-    assert_eq!(of(&plan(&world, "node3")).len(), 1, "a rule for a chain that is made elsewhere would break the file");
-    assert!(of(&plan(&world, "node3"))[0].title.contains("only until the next boot"));
+    assert_eq!(of(&world.plan("node3", firewall)).len(), 1, "a rule for a chain that is made elsewhere would break the file");
+    assert!(of(&world.plan("node3", firewall))[0].title.contains("only until the next boot"));
     let chain = "chain input {\n\t\ttype filter hook input priority 0; policy drop;\n\t}\n";
     let rules = format!("#!/usr/sbin/nft -f\nflush ruleset\ntable inet filter {{\n\t{chain}}}\n");
     world.file("node3", NFTABLES_CONF, &rules, 0o755);
-    let outcome = plan(&world, "node3");
+    let outcome = world.plan("node3", firewall);
     let rule = "insert rule inet filter input tcp dport 9422 accept comment \"mfsctl: 9422/tcp\"";
     assert!(show(&outcome).contains(rule), "{}", show(&outcome));
     assert_eq!(of(&outcome).len(), 2);
     world.apply_writes("node3", &outcome);
     world.facts("node3").firewall.now = vec!["tcp dport 9422 accept comment \"mfsctl: 9422/tcp\"".into()];
-    assert!(matches!(plan(&world, "node3"), Outcome::Unchanged(_)));
+    assert!(matches!(world.plan("node3", firewall), Outcome::Unchanged(_)));
 }
 
 #[test]
 fn the_chain_that_enterprise_linux_includes_keeps_its_rules() {
     let mut world = behind_nftables("inet nftables_svc INPUT");
     world.file("node3", NFTABLES_CONF_EL, "# include \"/etc/nftables/main.nft\"\n", 0o600);
-    assert_eq!(of(&plan(&world, "node3")).len(), 1, "it is not included");
+    assert_eq!(of(&world.plan("node3", firewall)).len(), 1, "it is not included");
     world.file("node3", NFTABLES_CONF_EL, "include \"/etc/nftables/main.nft\"\n", 0o600);
-    let outcome = plan(&world, "node3");
+    let outcome = world.plan("node3", firewall);
     assert!(of(&outcome).len() == 2 && !of(&outcome)[0].title.contains("boot"), "{}", show(&outcome));
 }

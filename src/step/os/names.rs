@@ -242,8 +242,7 @@ mod tests {
     #[test]
     fn only_a_standby_gets_another_name_or_address() {
         let mut world = World::new();
-        let proc = include_str!("../../../tests/fixtures/drbd/proc/connected-primary-secondary.node1.txt");
-        world.facts("node1").drbd.status = crate::fact::drbd_status::parse(proc, "").unwrap();
+        world.replicates("node1", include_str!("../../../tests/fixtures/drbd/proc/connected-primary-secondary.node1.txt"));
         for (conf, refused) in [
             ("NODE=node1\nADDRESS=172.16.0.41\n", false),
             ("NODE=old1\nADDRESS=172.16.0.41\n", true),
@@ -272,8 +271,7 @@ mod tests {
                 };
                 world.file(node, HOSTS, &booted(&template), 0o644);
                 world.file(node, path, &template, 0o644);
-                let first = world.act(node, hosts_file);
-                assert!(matches!(world.plan(node, hosts_file), Outcome::Unchanged(_)), "{}", show(&first));
+                world.settle(node, hosts_file);
                 let edited = world.facts(node).files.content(path).unwrap().to_owned();
                 assert_eq!(edited.contains(&format!("\n{loopback}")), node == "node3", "{edited}");
                 world.file(node, HOSTS, &booted(&edited), 0o644);
@@ -289,10 +287,8 @@ mod tests {
     #[test]
     fn masters_know_all_and_the_others_the_virtual_ip() {
         for node in ["node1", "node3"] {
-            let mut world = World::new();
-            let first = world.act(node, hosts_file);
+            let first = World::new().settle(node, hosts_file);
             insta::assert_snapshot!(format!("hosts-{node}"), show(&first));
-            assert!(matches!(world.plan(node, hosts_file), Outcome::Unchanged(_)));
         }
     }
 
@@ -306,8 +302,7 @@ mod tests {
         assert!(!block(&world).contains("mfsmaster"));
         world.mounted("node6", "mfs#mfsmaster:9421", "/mnt/mfs", "fuse");
         assert!(block(&world).contains("| 172.16.0.48 mfs\n    | 172.16.0.48 mfsmaster\n"), "{}", block(&world));
-        world.act("node6", hosts_file);
-        assert!(matches!(world.plan("node6", hosts_file), Outcome::Unchanged(_)));
+        world.settle("node6", hosts_file);
         for other in ["mfs#mfs:9421", "mfs#printer:9421", "mfs#elsewhere:9421"] {
             world.facts("node6").mounts.mounted[0].source = other.into();
             assert!(!block(&world).contains("mfsmaster") && !block(&world).contains(" printer"), "{other}");
@@ -399,8 +394,7 @@ mod tests {
     fn foreign_lines_are_kept_byte_for_byte() {
         let foreign =
             "127.0.0.1\tlocalhost  # mine\n\n::1 localhost ip6-localhost\n10.0.0.9 printer\n172.16.0.41 node1 # same address: fine";
-        let Outcome::Do(actions) = outcome("node1", foreign) else { unreachable!() };
-        assert!(actions[0].file().unwrap().content.starts_with(foreign));
+        assert!(outcome("node1", foreign).actions()[0].file().unwrap().content.starts_with(foreign));
     }
 
     #[test]
@@ -428,12 +422,10 @@ mod tests {
     fn a_masters_loopback_line_is_commented_out_once() {
         let mut world = World::new();
         world.file("node1", HOSTS, "127.0.0.1 localhost\n127.0.1.1\tnode1.example.com node1\n", 0o644);
-        let first = world.act("node1", hosts_file);
+        let first = world.settle("node1", hosts_file);
         let head = "    | 127.0.0.1 localhost\n    | #127.0.1.1\tnode1.example.com node1\n    | # mfsctl begin\n";
         assert!(show(&first).contains(head), "{}", show(&first));
-        assert!(matches!(world.plan("node1", hosts_file), Outcome::Unchanged(_)));
         // Elsewhere nobody looks the node up by its own name.
-        let Outcome::Do(actions) = outcome("node3", "127.0.1.1 node3\n") else { unreachable!() };
-        assert!(actions[0].file().unwrap().content.starts_with("127.0.1.1 node3\n"));
+        assert!(outcome("node3", "127.0.1.1 node3\n").actions()[0].file().unwrap().content.starts_with("127.0.1.1 node3\n"));
     }
 }

@@ -182,10 +182,9 @@ fn needrestart_leaves_masters_and_chunkservers_alone() {
         install(&mut world, node, "3.0.117-1");
         assert!(matches!(world.plan(node, step), Outcome::Unchanged(_)), "without needrestart");
         world.installed(node, "needrestart", "3.6-7ubuntu4");
-        let outcome = world.act(node, step);
+        let outcome = world.settle(node, step);
         let line = format!("    | $nrconf{{override_rc}}{{qr(^{unit}\\.service$)}} = 0;\n");
         assert_eq!(show(&outcome).contains(&line), !unit.is_empty(), "{}", show(&outcome));
-        assert!(matches!(world.plan(node, step), Outcome::Unchanged(_)));
     }
 }
 
@@ -222,14 +221,9 @@ fn another_version_line_installed_is_refused() {
     let told = "refused: moosefs-chunkserver 4.57.7-1 is installed on node3, the inventory says MooseFS 3\n\
                 fix: set moosefs.version to the installed version; `mfsctl provision` does not upgrade or downgrade\n";
     assert_eq!(show(&world.plan("node3", step)), told);
-}
-
-#[test]
-fn an_inventory_that_is_ahead_is_told_how_to_upgrade() {
-    let mut world = World::new();
     install(&mut world, "node3", "3.0.117-1");
     world.cluster.moosefs.version = VersionLine::V4;
-    assert!(show(&world.plan("node3", step)).contains("mfsctl upgrade all --to 4"));
+    assert!(show(&world.plan("node3", step)).contains("mfsctl upgrade all --to 4"), "the inventory is ahead");
 }
 
 #[test]

@@ -1,6 +1,6 @@
 use super::*;
-use crate::fact::testing::program;
-use crate::step::testing::{World, show};
+use crate::step::moosefs::daemon::script;
+use crate::step::testing::{World, run_with, show};
 
 const KEY: &str = include_str!("../../../tests/fixtures/package/key.asc");
 /// `gpg-pubkey-edb065bf-6553f100`: key id and time of creation of that key.
@@ -43,18 +43,18 @@ fn centos_7_from_an_archive() {
     assert!(!twice(&mut nine, "node3").contains("CentOS-Base"));
 }
 
+fn fetching(file: &std::path::Path) -> Vec<String> {
+    script(FETCH, &["https://example.invalid/key", file.to_str().unwrap(), "KEY"])
+}
+
 /// As on CentOS 7.3: curl ends with 60 until the certificate authorities are updated.
 #[test]
 fn a_certificate_that_the_system_is_too_old_for() {
     let dir = tempfile::tempdir().unwrap();
     let fetched = |yum: &str| {
         let curl = r#"[ -e "$0.trusts" ] || exit 60; while [ "$1" != -o ]; do shift; done; echo KEY >"$2""#;
-        for (name, body) in [("curl", curl), ("yum", yum), ("chown", "exit 0")] {
-            program(dir.path(), name, body);
-        }
-        let (path, file) = (format!("{}:/usr/bin:/bin", dir.path().display()), dir.path().join("etc/key"));
-        let mut sh = std::process::Command::new("sh");
-        let out = sh.args(["-c", FETCH, "sh", "https://example.invalid/key"]).arg(&file).arg("KEY").env("PATH", path).output().unwrap();
+        let file = dir.path().join("etc/key");
+        let out = run_with(dir.path(), &[("curl", curl), ("yum", yum), ("chown", "exit 0")], &fetching(&file));
         assert_eq!(out.status.success(), file.exists());
         String::from_utf8(out.stderr).unwrap()
     };
@@ -69,14 +69,8 @@ fn what_is_fetched_takes_the_proxy_that_apt_has() {
     let curl = r#"[ "$https_proxy" != http://packages:3142 ] || exit 56
 while [ "$1" != -o ]; do shift; done; echo "KEY by $https_proxy" >"$2""#;
     let fetched = |proxy: &str| {
-        let apt = format!("echo \"proxy='{proxy}'\"");
-        for (name, body) in [("curl", curl), ("apt-config", apt.as_str()), ("chown", "exit 0")] {
-            program(dir.path(), name, body);
-        }
-        let (path, file) = (format!("{}:/usr/bin:/bin", dir.path().display()), dir.path().join("key"));
-        let mut sh = std::process::Command::new("sh");
-        sh.env_remove("http_proxy").env_remove("https_proxy").env_remove("HTTPS_PROXY").env("PATH", path);
-        assert!(sh.args(["-c", FETCH, "sh", "https://example.invalid/key"]).arg(&file).arg("KEY").status().unwrap().success());
+        let (apt, file) = (format!("echo \"proxy='{proxy}'\""), dir.path().join("key"));
+        assert!(run_with(dir.path(), &[("curl", curl), ("apt-config", &apt), ("chown", "exit 0")], &fetching(&file)).status.success());
         std::fs::read_to_string(file).unwrap()
     };
     assert_eq!(fetched("http://proxy:3128"), "KEY by http://proxy:3128\n");

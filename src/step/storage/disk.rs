@@ -287,8 +287,7 @@ pub(super) fn exact(bytes: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fact::testing::program;
-    use crate::step::testing::World;
+    use crate::step::testing::{World, run, run_with};
 
     #[test]
     fn partitions_are_named_as_the_kernel_does() {
@@ -315,8 +314,7 @@ mod tests {
             // A plain file stands in for the device.
             let on_file =
                 |word: &String| word.replace("[ -b ", "[ -f ").replace("blockdev --getsize64", "stat -c %s").replace("dd if=", dd);
-            let argv = empty_guard(path).iter().map(on_file).collect::<Vec<_>>();
-            let out = std::process::Command::new(&argv[0]).args(&argv[1..]).output().unwrap();
+            let out = run(&empty_guard(path).iter().map(on_file).collect::<Vec<_>>());
             (out.status.success(), String::from_utf8(out.stdout).unwrap())
         };
         let guard = |path: &str| guard_with(path, "dd if=");
@@ -337,14 +335,11 @@ mod tests {
     #[test]
     fn a_name_that_is_another_disks_since_erases_nothing() {
         let dir = tempfile::tempdir().unwrap();
-        program(dir.path(), "lsblk", "echo disk");
-        program(dir.path(), "blkid", r#"[ "$*" != "-p -o value -s PTUUID /dev/sdb" ] || echo 5d3f"#);
+        let programs = [("lsblk", "echo disk"), ("blkid", r#"[ "$*" != "-p -o value -s PTUUID /dev/sdb" ] || echo 5d3f"#)];
         let passes = |tag: &str, value: &str| {
             let tags = [(tag.to_owned(), value.to_owned())].into();
             let argv = same_guard(&Probe { path: "/dev/sdb".into(), tags, ..Probe::default() });
-            let mut guard = std::process::Command::new(&argv[0]);
-            guard.args(&argv[1..]).env("PATH", format!("{}:/usr/bin:/bin", dir.path().display()));
-            guard.status().unwrap().success()
+            run_with(dir.path(), &programs, &argv).status.success()
         };
         assert!(passes("PTUUID", "5d3f") && passes("TYPE", "swap"));
         assert!(!passes("PTUUID", "77aa") && !passes("UUID", "5d3f"));

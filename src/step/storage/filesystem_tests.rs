@@ -1,14 +1,8 @@
 use super::*;
 use crate::fact::block::{Device, Lv, Pv, Vg};
-use crate::fact::testing::program;
 use crate::inventory::layout::takeover::{HA_UNIT, KEEPALIVED_UNIT};
-use crate::step::testing::{World, actions, brief, show, step, titles};
-
-fn on_drbd(world: &mut World, fs: Option<&str>) {
-    let tags = fs.map(|fs| ("TYPE".to_owned(), fs.to_owned())).into_iter().collect();
-    let probe = Probe { path: "/dev/drbd0".into(), tags, ..Probe::default() };
-    world.facts("node1").blocks.probes.insert("/dev/drbd0".into(), probe);
-}
+use crate::step::moosefs::daemon::script;
+use crate::step::testing::{World, actions, brief, run_with, show, step, titles};
 
 #[test]
 fn the_mount_point_is_made_on_both() {
@@ -86,7 +80,7 @@ fn the_file_system_is_made_and_mounted_on_the_active_only() {
     let mut world = World::new();
     insta::assert_snapshot!(brief(&world.plan("node1", filesystem)));
     assert!(matches!(world.plan("node2", filesystem), Outcome::Unchanged(_)));
-    on_drbd(&mut world, Some("xfs"));
+    world.holds("node1", "/dev/drbd0", &[("TYPE", "xfs")]);
     let outcome = show(&world.plan("node1", filesystem));
     assert!(
         outcome.contains("again\n    only if (the first attempt was cut off)")
@@ -110,10 +104,9 @@ fn masters_of_different_systems_get_a_file_system_that_both_mount() {
         ("*options=* | *reflink*", "-q /dev/x\n"),
     ] {
         let dir = tempfile::tempdir().unwrap();
-        program(dir.path(), "mkfs.xfs", &format!("case \"$*\" in {refused}) exit 1 ;; -N*) ;; *) echo \"$*\" ;; esac"));
-        let mut make = std::process::Command::new("sh");
-        make.args(["-c", MAKE_FOR_BOTH, "mfsctl-mkfs", "-q", "/dev/x"]).env("PATH", format!("{}:/usr/bin:/bin", dir.path().display()));
-        assert_eq!(String::from_utf8(make.output().unwrap().stdout).unwrap(), made, "{refused}");
+        let mkfs = format!("case \"$*\" in {refused}) exit 1 ;; -N*) ;; *) echo \"$*\" ;; esac");
+        let out = run_with(dir.path(), &[("mkfs.xfs", &mkfs)], &script(MAKE_FOR_BOTH, &["-q", "/dev/x"]));
+        assert_eq!(String::from_utf8(out.stdout).unwrap(), made, "{refused}");
     }
 }
 
@@ -138,7 +131,7 @@ fn only_what_a_killed_mkfs_left_is_made_again() {
 #[test]
 fn a_foreign_file_system_on_the_device_is_refused() {
     let mut world = World::new();
-    on_drbd(&mut world, Some("ext4"));
+    world.holds("node1", "/dev/drbd0", &[("TYPE", "ext4")]);
     assert!(matches!(world.plan("node1", filesystem), Outcome::Refused(_)));
 }
 
@@ -148,9 +141,9 @@ fn takeover_owns_the_mount_once_it_runs() {
         let mut world = World::new();
         world.unit("node1", unit, "active", "");
         assert!(matches!(world.plan("node1", filesystem), Outcome::Unchanged(_)));
-        on_drbd(&mut world, Some("xfs"));
+        world.holds("node1", "/dev/drbd0", &[("TYPE", "xfs")]);
         assert!(matches!(world.plan("node1", filesystem), Outcome::Unchanged(_)));
-        on_drbd(&mut world, None);
+        world.holds("node1", "/dev/drbd0", &[]);
         let outcome = show(&world.plan("node1", filesystem));
         assert!(outcome.contains("mkfs.xfs") && !outcome.contains("mount -t"));
     }
@@ -188,12 +181,9 @@ fn a_bare_chunk_disk_gets_everything_once() {
 #[test]
 fn a_directory_does_not_get_a_second_disk_with_its_label() {
     let dir = tempfile::tempdir().unwrap();
-    let script = format!("{BOUNDED}{NO_OTHER}").replace("/dev/disk/by-label", &dir.path().display().to_string());
+    let guard = format!("{BOUNDED}{NO_OTHER}").replace("/dev/disk/by-label", &dir.path().display().to_string());
     let told = |blkid: &str| {
-        program(dir.path(), "blkid", blkid);
-        let mut guard = std::process::Command::new("sh");
-        guard.args(["-c", &script, "sh", "/dev/ubdb", "mfs-1"]).env("PATH", format!("{}:/usr/bin:/bin", dir.path().display()));
-        let out = guard.output().unwrap();
+        let out = run_with(dir.path(), &[("blkid", blkid)], &script(&guard, &["/dev/ubdb", "mfs-1"]));
         assert_eq!(out.status.success(), out.stdout.is_empty());
         String::from_utf8(out.stdout).unwrap()
     };
@@ -226,11 +216,8 @@ fn a_chunk_disk_stays_in_fstab_when_the_inventory_does_not_name_its_device() {
 fn a_chunk_disk_that_systemd_mounted_first_is_mounted() {
     let dir = tempfile::tempdir().unwrap();
     let is_mounted = |mount: &str| {
-        for (name, body) in [("udevadm", "exit 0"), ("mountpoint", r#"[ -e "$0.yes" ]"#), ("mount", mount)] {
-            program(dir.path(), name, body);
-        }
-        let path = format!("{}:/usr/bin:/bin", dir.path().display());
-        std::process::Command::new("sh").args(["-c", MOUNT, "sh", "/mnt/mfs1"]).env("PATH", path).status().unwrap().success()
+        let programs = [("udevadm", "exit 0"), ("mountpoint", r#"[ -e "$0.yes" ]"#), ("mount", mount)];
+        run_with(dir.path(), &programs, &script(MOUNT, &["/mnt/mfs1"])).status.success()
     };
     assert!(is_mounted("exit 0") && !is_mounted("exit 32"));
     assert!(is_mounted(r#": >"${0}point.yes"; exit 32"#));
@@ -279,7 +266,7 @@ fn a_chunk_disk_with_data_is_refused_unless_allowed() {
 fn one_disk_is_not_formatted_by_two_chunkservers() {
     let mut world = chunks();
     for node in ["node3", "node4"] {
-        world.facts(node).blocks.probes.get_mut("/dev/ubdb").unwrap().wwid = Some("naa.600a1".into());
+        world.probe(node, "/dev/ubdb").wwid = Some("naa.600a1".into());
     }
     let refused = show(&plan_chunks(&world, "node3"));
     assert!(refused.starts_with("refused: /dev/ubdb on node3 and /dev/ubdb on node4 are one disk"), "{refused}");
@@ -354,12 +341,12 @@ fn a_chunk_disk_on_a_logical_volume() {
     let plan = show(&outcome);
     assert!(plan.contains(" mkfs.ext4 -q -F -m 0 -L mfs-c49d7cf3 /dev/vg-chunks/c1\n"), "{plan}");
     assert!(plan.contains("    | LABEL=mfs-c49d7cf3 /mnt/mfs1 ext4 noatime,"), "{plan}");
-    let probe = Probe { path: "/dev/dm-0".into(), tags: [("TYPE".to_owned(), "xfs".to_owned())].into(), ..Probe::default() };
+    world.holds("node3", "/dev/vg-chunks/c1", &[("TYPE", "xfs")]);
+    world.probe("node3", "/dev/vg-chunks/c1").path = "/dev/dm-0".into();
     let blocks = &mut world.facts("node3").blocks;
     blocks.vgs.push(Vg { name: "vg-chunks".into(), attributes: "wz--n-".into(), ..Vg::default() });
     blocks.pvs.push(Pv { path: "/dev/ubdb".into(), vg: "vg-chunks".into() });
     blocks.lvs.push(Lv { name: "c1".into(), vg: "vg-chunks".into(), size: 1, attributes: "-wi-a-----".into() });
-    blocks.probes.insert("/dev/vg-chunks/c1".into(), probe);
     let (name, parent) = ("vg--chunks-c1".into(), "ubdb".into());
     blocks.devices.push(Device { name, parent, kname: "dm-0".into(), kind: "lvm".into(), ..Device::default() });
     assert!(show(&plan_chunks(&world, "node3")).contains("--overwrite node3:/dev/vg-chunks/c1"));
@@ -374,8 +361,7 @@ fn two_chunk_disks_do_not_begin_one_volume_group() {
     let first = ChunkDisk { lvm: Some(("vgchunks".into(), "c1".into())), ..world.node("node3").disks[0].clone() };
     let second = ChunkDisk { path: "/mnt/mfs2".into(), device: Some("/dev/ubdc".into()), ..first.clone() };
     world.node("node3").disks = vec![first, ChunkDisk { lvm: Some(("vgchunks".into(), "c2".into())), ..second.clone() }];
-    let probe = Probe { path: "/dev/ubdc".into(), sectors: (3 << 30) / 512, ..Probe::default() };
-    world.facts("node3").blocks.probes.insert("/dev/ubdc".into(), probe);
+    world.probe("node3", "/dev/ubdc").sectors = (3 << 30) / 512;
     let told = show(&plan_chunks(&world, "node3"));
     assert!(told.contains("/mnt/mfs1 and /mnt/mfs2 on node3 are both to be in the new volume group vgchunks"), "{told}");
     world.node("node3").disks[1].lvm = Some(("vgchunks2".into(), "c2".into()));

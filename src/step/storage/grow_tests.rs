@@ -1,7 +1,6 @@
 use super::*;
-use crate::fact::block::{GPT_LVM, Lv, Probe, Vg};
+use crate::fact::block::{GPT_LVM, Vg};
 use crate::fact::growth::{Below, Partition, Tool};
-use crate::step::ActionKind;
 use crate::step::testing::{World, actions, brief, show, titles};
 
 const MIB: u64 = 1 << 20;
@@ -10,9 +9,8 @@ const MIB: u64 = 1 << 20;
 fn world(one: u64, two: u64, free: u64) -> World {
     let mut world = World::new();
     for (node, size) in [("node1", one), ("node2", two)] {
-        let blocks = &mut world.facts(node).blocks;
-        blocks.vgs.push(Vg { name: "vgdrbr".into(), attributes: "wz--n-".into(), free: free * MIB, extent: 4 * MIB });
-        blocks.lvs.push(Lv { name: "mfs".into(), vg: "vgdrbr".into(), size: size * MIB, attributes: "-wi-ao----".into() });
+        world.facts(node).blocks.vgs.push(Vg { name: "vgdrbr".into(), attributes: "wz--n-".into(), free: free * MIB, extent: 4 * MIB });
+        world.volume(node, size * MIB, "-wi-ao----");
     }
     world
 }
@@ -118,16 +116,14 @@ fn a_new_disk_is_judged_as_the_first_one_was() {
     let request = GrowRequest { disks: disks.into(), ..GrowRequest::default() };
     assert!(ask(&world, &request).unwrap_err().contains("no block device /dev/ubdc"));
     for node in ["node1", "node2"] {
-        let probe = Probe { path: "/dev/ubdc".into(), sectors: (256 * MIB) / 512, ..Probe::default() };
-        world.facts(node).blocks.probes.insert("/dev/ubdc".into(), probe);
+        world.probe(node, "/dev/ubdc").sectors = (256 * MIB) / 512;
     }
     assert_eq!(ask(&world, &request), Ok(512 + 252), "two MiB for the table, one for LVM, whole extents");
     world.options.growing = Some(Growing { bytes: 764 * MIB, disks: request.disks.clone(), ..Growing::default() });
     let plan = show(&world.plan("node1", disk));
     assert!(plan.starts_with("- make one partition of type Linux LVM over all of /dev/ubdc (254.0 MiB)\n"), "{plan}");
     assert!(plan.ends_with("    run (120 s): vgextend --dataalignment 1m vgdrbr /dev/ubdc1\n"), "{plan}");
-    let probe = world.facts("node1").blocks.probes.get_mut("/dev/ubdc").unwrap();
-    probe.tags.insert("TYPE".into(), "ext4".into());
+    world.holds("node1", "/dev/ubdc", &[("TYPE", "ext4")]);
     let refused = show(&world.plan("node1", disk));
     assert!(refused.contains("not empty") && refused.contains("`wipefs -a /dev/ubdc`") && !refused.contains("--overwrite"), "{refused}");
 }
@@ -135,15 +131,14 @@ fn a_new_disk_is_judged_as_the_first_one_was() {
 #[test]
 fn a_new_disk_with_other_sectors_is_refused() {
     let mut world = world(512, 512, 0);
-    let probes = &mut world.facts("node1").blocks.probes;
-    probes.get_mut("/dev/ubdb").unwrap().sector = 512;
-    let probe = Probe { path: "/dev/ubdc".into(), sectors: (256 * MIB) / 512, sector: 4096, ..Probe::default() };
-    probes.insert("/dev/ubdc".into(), probe);
+    world.probe("node1", "/dev/ubdb").sector = 512;
+    let new = world.probe("node1", "/dev/ubdc");
+    (new.sectors, new.sector) = ((256 * MIB) / 512, 4096);
     let disks = [("node1".to_owned(), "/dev/ubdc".to_owned())].into();
     world.options.growing = Some(Growing { bytes: 764 * MIB, disks, ..Growing::default() });
     let refused = show(&world.plan("node1", disk));
     assert!(refused.contains("/dev/ubdc on node1 has sectors of 4096 bytes, /dev/ubdb has 512"), "{refused}");
-    world.facts("node1").blocks.probes.get_mut("/dev/ubdb").unwrap().sector = 4096;
+    world.probe("node1", "/dev/ubdb").sector = 4096;
     assert!(matches!(world.plan("node1", disk), Outcome::Do(_)));
 }
 
@@ -187,7 +182,7 @@ fn a_partition_and_its_physical_volume_take_the_space_behind_them() {
     let kernel = "tell the kernel the new size of /dev/ubdb1";
     assert_eq!(titles(&outcome), ["enlarge partition /dev/ubdb1 from 1022.0 MiB to 2.0 GiB", kernel, resize]);
     assert!(actions(&outcome)[0].takes_turns(), "one table at a time");
-    let ActionKind::Run(run) = &actions(&outcome)[0].kind else { unreachable!() };
+    let run = actions(&outcome)[0].command().unwrap();
     assert_eq!(run.argv.join(" "), "sfdisk --quiet --no-reread --no-tell-kernel -N 1 /dev/ubdb");
     assert_eq!(run.stdin, b"size=4190208\n", "2046 MiB");
     let below = |world: &mut World, change: fn(&mut Below)| {

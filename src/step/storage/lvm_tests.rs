@@ -1,7 +1,6 @@
 use super::*;
-use crate::fact::block::{Device, Lv, Pv};
-use crate::step::ActionKind;
-use crate::step::testing::{World, actions, brief, show};
+use crate::fact::block::{Device, Pv};
+use crate::step::testing::{World, actions, brief, in_order, show};
 
 const GIB: u64 = 1 << 30;
 
@@ -17,9 +16,8 @@ fn child(name: &str, parent: &str, kind: &str) -> Device {
 
 /// A GPT with the given partition on node1's disk.
 fn partitioned(world: &mut World, node: &str, partition: Probe) {
-    let facts = world.facts(node);
-    facts.blocks.devices.push(child("ubdb1", "ubdb", "part"));
-    let disk = facts.blocks.probes.get_mut("/dev/ubdb").unwrap();
+    world.facts(node).blocks.devices.push(child("ubdb1", "ubdb", "part"));
+    let disk = world.probe(node, "/dev/ubdb");
     disk.tags.insert("PTTYPE".into(), "gpt".into());
     disk.partitions.push(partition);
 }
@@ -37,14 +35,12 @@ fn member(world: &mut World, node: &str, path: &str, vg: &str, free: u64) {
 
 fn pv(world: &mut World, node: &str, vg: &str) {
     member(world, node, "/dev/ubdb1", vg, 3_217_031_168);
-    let blocks = &mut world.facts(node).blocks;
-    blocks.probes.get_mut("/dev/ubdb").unwrap().partitions[0].tags.insert("TYPE".into(), "LVM2_member".into());
+    world.probe(node, "/dev/ubdb").partitions[0].tags.insert("TYPE".into(), "LVM2_member".into());
 }
 
 fn lv(world: &mut World, node: &str, size: u64) {
-    let blocks = &mut world.facts(node).blocks;
-    blocks.lvs.push(Lv { name: "mfs".into(), vg: "vgdrbr".into(), size, attributes: "-wi-a-----".into() });
-    blocks.vgs[0].free = 0;
+    world.volume(node, size, "-wi-a-----");
+    world.facts(node).blocks.vgs[0].free = 0;
 }
 
 /// Everything made, up to the logical volume.
@@ -52,6 +48,13 @@ fn finished(world: &mut World, node: &str, size: u64) {
     partitioned(world, node, part("/dev/ubdb1", OURS));
     pv(world, node, "vgdrbr");
     lv(world, node, size);
+}
+
+/// The operator allows the disk of node1 to be erased.
+fn given_up() -> World {
+    let mut world = World::new();
+    world.options.overwrite.insert("node1:/dev/ubdb".into());
+    world
 }
 
 fn lvm(world: &World, node: &str) -> Outcome {
@@ -76,10 +79,9 @@ fn a_bare_disk_gets_everything() {
 fn partitions_are_measured_in_the_disks_own_sectors() {
     for (sector, start, size) in [(0, 2048, 6_287_360), (512, 2048, 6_287_360), (4096, 256, 785_920)] {
         let mut world = World::new();
-        world.facts("node1").blocks.probes.get_mut("/dev/ubdb").unwrap().sector = sector;
+        world.probe("node1", "/dev/ubdb").sector = sector;
         let outcome = lvm(&world, "node1");
-        let ActionKind::Run(run) = &actions(&outcome)[0].kind else { unreachable!() };
-        let table = String::from_utf8_lossy(&run.stdin);
+        let table = String::from_utf8_lossy(&actions(&outcome)[0].command().unwrap().stdin);
         assert!(table.contains(&format!("start={start}, size={size},")), "{table}");
         world.centos("7");
         let plan = show(&lvm(&world, "node1"));
@@ -102,7 +104,7 @@ fn half_made_disks_are_continued() {
     partitioned(&mut world, "node1", part("/dev/ubdb1", &OURS[..1]));
     let create = ["create volume group vgdrbr on /dev/ubdb1", "create logical volume vgdrbr/mfs over all free extents"];
     assert_eq!(titles(&world), ["set the type of /dev/ubdb1 to Linux LVM", create[0], create[1]]);
-    world.facts("node1").blocks.probes.get_mut("/dev/ubdb").unwrap().partitions[0] = part("/dev/ubdb1", OURS);
+    world.probe("node1", "/dev/ubdb").partitions[0] = part("/dev/ubdb1", OURS);
     assert_eq!(titles(&world), create);
     pv(&mut world, "node1", "");
     assert_eq!(titles(&world), ["create volume group vgdrbr on /dev/ubdb1, a physical volume already", create[1]]);
@@ -166,7 +168,7 @@ fn whatever_a_disk_holds_is_named_and_kept() {
     assert!(refusal(&world, "node1").contains("lvm2 is not installed"));
     // Remains that only wipefs sees.
     let mut world = World::new();
-    world.facts("node1").blocks.probes.get_mut("/dev/ubdb").unwrap().signatures.push("gpt".into());
+    world.probe("node1", "/dev/ubdb").signatures.push("gpt".into());
     assert!(refusal(&world, "node1").contains("signatures of gpt"));
 }
 
@@ -192,21 +194,17 @@ fn volumes_that_lvm_does_not_look_for_are_not_only_to_be_erased() {
 
 #[test]
 fn a_disk_in_use_is_refused_whatever_the_operator_says() {
-    let mut world = World::new();
-    world.options.overwrite.insert("node1:/dev/ubdb".into());
-    let blocks = &mut world.facts("node1").blocks;
-    blocks.devices.iter_mut().find(|d| d.kname == "ubdb").unwrap().mountpoint = "/srv".into();
+    let mut world = given_up();
+    world.facts("node1").blocks.devices.iter_mut().find(|d| d.kname == "ubdb").unwrap().mountpoint = "/srv".into();
     assert!(refusal(&world, "node1").contains("/dev/ubdb is mounted at /srv"));
-    let mut world = World::new();
-    world.options.overwrite.insert("node1:/dev/ubdb".into());
+    let mut world = given_up();
     partitioned(&mut world, "node1", part("/dev/ubdb1", &[("TYPE", "LVM2_member")]));
     world.facts("node1").blocks.devices.push(child("vgroot-data", "ubdb1", "lvm"));
     let refused = refusal(&world, "node1");
     assert!(refused.contains("vgroot-data (lvm) uses it") && refused.contains("`lvchange -an /dev/mapper/vgroot-data`"), "{refused}");
     world.facts("node1").blocks.devices.push(child("drbd7", "vgroot-data", "disk"));
     assert!(!refusal(&world, "node1").contains("lvchange"), "somebody replicates it");
-    let mut world = World::new();
-    world.options.overwrite.insert("node1:/dev/ubdb".into());
+    let mut world = given_up();
     world.facts("node1").blocks.devices.push(child("md127", "ubdb", "raid1"));
     let refused = refusal(&world, "node1");
     assert!(refused.contains("md127 (raid1) uses it") && refused.contains("`mdadm --stop /dev/md127`"), "{refused}");
@@ -217,14 +215,11 @@ fn a_disk_in_use_is_refused_whatever_the_operator_says() {
 /// A storage system shows its disks to all hosts of a group, by the same names.
 #[test]
 fn one_disk_is_not_given_to_two_nodes() {
-    let wwid = |world: &mut World, node: &str, wwid: &str| {
-        world.facts(node).blocks.probes.get_mut("/dev/ubdb").unwrap().wwid = Some(wwid.into());
-    };
     let mut world = World::new();
-    wwid(&mut world, "node1", "naa.600a1");
-    wwid(&mut world, "node2", "naa.600a2");
+    world.probe("node1", "/dev/ubdb").wwid = Some("naa.600a1".into());
+    world.probe("node2", "/dev/ubdb").wwid = Some("naa.600a2".into());
     assert!(matches!(lvm(&world, "node1"), Outcome::Do(_)));
-    wwid(&mut world, "node2", "naa.600a1");
+    world.probe("node2", "/dev/ubdb").wwid = Some("naa.600a1".into());
     assert!(refusal(&world, "node1").contains("/dev/ubdb on node1 and /dev/ubdb on node2 are one disk"));
     // The second one sees what the first one made there.
     finished(&mut world, "node2", 767 * EXTENT);
@@ -253,9 +248,8 @@ fn a_shared_disk_is_known_by_what_the_other_node_made_on_it() {
 
 #[test]
 fn a_disk_with_read_errors_is_refused_whatever_the_operator_says() {
-    let mut world = World::new();
-    world.options.overwrite.insert("node1:/dev/ubdb".into());
-    world.facts("node1").blocks.probes.get_mut("/dev/ubdb").unwrap().unreadable = Some("read errors".into());
+    let mut world = given_up();
+    world.probe("node1", "/dev/ubdb").unreadable = Some("read errors".into());
     assert!(refusal(&world, "node1").contains("/dev/ubdb on node1 cannot be read: read errors\n"));
 }
 
@@ -276,8 +270,7 @@ fn a_group_of_several_disks_is_not_torn_apart() {
     let mut world = World::new();
     partitioned(&mut world, "node1", part("/dev/ubdb1", OURS));
     pv(&mut world, "node1", "vgroot");
-    let blocks = &mut world.facts("node1").blocks;
-    blocks.pvs.push(Pv { path: "/dev/ubdc".into(), vg: "vgroot".into() });
+    world.facts("node1").blocks.pvs.push(Pv { path: "/dev/ubdc".into(), vg: "vgroot".into() });
     world.options.overwrite.insert("node1:/dev/ubdb".into());
     assert!(refusal(&world, "node1").contains("one of several disks of volume group vgroot"));
 }
@@ -307,8 +300,7 @@ fn the_other_layouts() {
     }
     let plan = show(&lvm(&world, "node1"));
     assert!(plan.contains("vgcreate -s 4m --dataalignment 1m vgdrbr /dev/ubdb\n") && !plan.contains("sfdisk"), "{plan}");
-    let facts = world.facts("node1");
-    facts.blocks.devices.iter_mut().find(|d| d.kname == "ubdb").unwrap().kind = "part".into();
+    world.facts("node1").blocks.devices.iter_mut().find(|d| d.kname == "ubdb").unwrap().kind = "part".into();
     world.node("node1").storage.as_mut().unwrap().layout = Layout::Partition;
     assert!(refusal(&world, "node1").contains("/dev/ubdb is a partition, not a disk"));
 }
@@ -316,7 +308,7 @@ fn the_other_layouts() {
 #[test]
 fn disks_of_different_size_are_refused_with_both_figures() {
     let mut world = World::new();
-    world.facts("node2").blocks.probes.get_mut("/dev/ubdb").unwrap().sectors = 2 * GIB / 512;
+    world.probe("node2", "/dev/ubdb").sectors = 2 * GIB / 512;
     insta::assert_snapshot!("sizes_differ", refusal(&world, "node1"));
     assert!(refusal(&world, "node2").starts_with("refused: the volumes of both masters must be the same size: node2 would get 2.0 GiB"));
     // An explicit size settles it, on both.
@@ -338,7 +330,7 @@ fn a_new_disk_beside_an_old_volume_takes_its_size() {
     let outcome = lvm(&world, "node2");
     assert_eq!(actions(&outcome).last().unwrap().title, "create logical volume vgdrbr/mfs of 512.0 MiB");
     assert!(matches!(lvm(&world, "node1"), Outcome::Unchanged(_)));
-    world.facts("node2").blocks.probes.get_mut("/dev/ubdb").unwrap().sectors = (256 << 20) / 512;
+    world.probe("node2", "/dev/ubdb").sectors = (256 << 20) / 512;
     assert!(refusal(&world, "node2").contains("node2 would get 252.0 MiB"));
     // The old volume was grown onto a second disk: no smaller size helps, a group on two disks does.
     for size in [None, Some(512 << 20)] {
@@ -354,11 +346,10 @@ fn a_new_disk_beside_an_old_volume_takes_its_size() {
 fn a_new_disk_must_be_able_to_hold_the_file_system_that_there_is() {
     let mut world = World::new();
     finished(&mut world, "node1", 512 << 20);
-    world.facts("node2").blocks.probes.get_mut("/dev/ubdb").unwrap().sector = 4096;
+    world.probe("node2", "/dev/ubdb").sector = 4096;
     assert!(matches!(lvm(&world, "node2"), Outcome::Do(_)));
     for (sector, fits) in [("4096", true), ("512", false)] {
-        let probe = part("/dev/drbd0", &[("TYPE", "xfs"), ("BLOCK_SIZE", sector)]);
-        world.facts("node1").blocks.probes.insert("/dev/drbd0".into(), probe);
+        world.holds("node1", "/dev/drbd0", &[("TYPE", "xfs"), ("BLOCK_SIZE", sector)]);
         assert_eq!(matches!(lvm(&world, "node2"), Outcome::Do(_)), fits, "{sector}");
         assert!(matches!(lvm(&world, "node1"), Outcome::Unchanged(_)));
     }
@@ -401,11 +392,13 @@ fn an_unknown_peer_does_not_stop_the_other() {
 /// Multipath and encrypted disks have partitions made and named by tools of their own.
 #[test]
 fn a_mapped_disk_is_taken_whole() {
-    let mut world = World::new();
-    let blocks = &mut world.facts("node1").blocks;
-    let probe = blocks.probes.get_mut("/dev/ubdb").unwrap();
-    probe.path = "/dev/dm-3".into();
-    blocks.devices.push(Device { name: "mpatha".into(), ..child("dm-3", "ubdb", "mpath") });
+    let mapped = |path: &str| {
+        let mut world = World::new();
+        world.probe("node1", "/dev/ubdb").path = path.into();
+        world.facts("node1").blocks.devices.push(Device { name: "mpatha".into(), ..child("dm-3", "ubdb", "mpath") });
+        world
+    };
+    let mut world = mapped("/dev/dm-3");
     let plan = show(&lvm(&world, "node1"));
     assert!(plan.contains("vgcreate -s 4m --dataalignment 1m vgdrbr /dev/dm-3") && !plan.contains("sfdisk"), "{plan}");
     // LVM names it as people do.
@@ -413,31 +406,21 @@ fn a_mapped_disk_is_taken_whole() {
     let outcome = lvm(&world, "node1");
     assert_eq!(actions(&outcome).len(), 1, "{}", show(&outcome));
     // Its old partitions hold it.
-    let mut world = World::new();
-    let blocks = &mut world.facts("node1").blocks;
-    let probe = blocks.probes.get_mut("/dev/ubdb").unwrap();
-    probe.path = "/dev/dm-3".into();
-    probe.tags.insert("PTTYPE".into(), "dos".into());
-    blocks.devices.push(Device { name: "mpatha".into(), ..child("dm-3", "ubdb", "mpath") });
-    blocks.devices.push(Device { name: "mpatha-part1".into(), ..child("dm-4", "dm-3", "part") });
+    let mut world = mapped("/dev/dm-3");
+    world.holds("node1", "/dev/ubdb", &[("PTTYPE", "dos")]);
+    world.facts("node1").blocks.devices.push(Device { name: "mpatha-part1".into(), ..child("dm-4", "dm-3", "part") });
     assert!(refusal(&world, "node1").contains("a dos partition table with 1 partition\n"));
     world.options.overwrite.insert("node1:/dev/ubdb".into());
-    let plan = show(&lvm(&world, "node1"));
-    let at = |text: &str| plan.find(text).unwrap_or_else(|| panic!("{text} is not in {plan}"));
-    assert!(at("dmsetup remove --retry mpatha-part1") < at("wipefs -a /dev/dm-3"));
+    in_order(&show(&lvm(&world, "node1")).lines().collect::<Vec<_>>(), &["dmsetup remove --retry mpatha-part1", "wipefs -a /dev/dm-3"]);
     // One of its paths is not the disk.
-    let mut world = World::new();
-    world.facts("node1").blocks.devices.push(Device { name: "mpatha".into(), ..child("dm-3", "ubdb", "mpath") });
-    assert!(refusal(&world, "node1").contains("use /dev/mapper/mpatha"));
+    assert!(refusal(&mapped("/dev/ubdb"), "node1").contains("use /dev/mapper/mpatha"));
 }
 
 #[test]
 fn a_file_system_that_a_partition_would_bring_back_is_asked_about_first() {
     let mut world = World::new();
-    world.facts("node1").blocks.probes.get_mut("/dev/ubdb").unwrap().buried = Some("ext4".into());
+    world.probe("node1", "/dev/ubdb").buried = Some("ext4".into());
     assert!(refusal(&world, "node1").contains("a file system (ext4) 1 MiB after its beginning"));
     world.options.overwrite.insert("node1:/dev/ubdb".into());
-    let plan = show(&lvm(&world, "node1"));
-    let at = |text: &str| plan.find(text).unwrap_or_else(|| panic!("{text} is not in {plan}"));
-    assert!(at("sfdisk") < at("wipefs -a /dev/ubdb1") && at("wipefs -a /dev/ubdb1") < at("vgcreate"));
+    in_order(&show(&lvm(&world, "node1")).lines().collect::<Vec<_>>(), &["sfdisk", "wipefs -a /dev/ubdb1", "vgcreate"]);
 }

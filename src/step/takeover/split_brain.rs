@@ -214,7 +214,7 @@ mod tests {
     use super::*;
     use crate::fact::ha_report::Pause;
     use crate::step::testing::{World, actions, in_order};
-    use crate::step::{ActionKind, Foreign, RunOptions};
+    use crate::step::{Foreign, RunOptions};
 
     const SPLIT: &str = include_str!("../../../tests/fixtures/drbd/proc/splitbrain-standalone.node1.txt");
     const IN_SYNC_NOW: &str = include_str!("../../../tests/fixtures/drbd/proc/connected-primary-secondary.node1.txt");
@@ -222,7 +222,7 @@ mod tests {
     fn planned(foreign: Option<Foreign>, proc: &str, node: &str, change: impl Fn(&mut HostFacts)) -> Vec<(&'static str, Outcome)> {
         let mut world = World::new();
         world.options = RunOptions { keep: Some("node1".into()), foreign, ..RunOptions::default() };
-        world.facts(node).drbd.status = crate::fact::drbd_status::parse(proc, "").unwrap();
+        world.replicates(node, proc);
         change(world.facts(node));
         STEPS.iter().map(|s| (s.name, world.plan(node, s.plan))).collect()
     }
@@ -279,7 +279,7 @@ mod tests {
         let plan = planned(None, SPLIT, "node2", |_| ());
         let both = ["split-brain-save", "split-brain-discard"].map(|step| actions(of(&plan, step)));
         for action in both.into_iter().flatten().filter(|a| !a.title.contains("secondary")) {
-            assert!(matches!(&action.kind, ActionKind::Run(run) if run.deadline == SAVED_WITHIN), "{}", action.title);
+            assert_eq!(action.command().unwrap().deadline, SAVED_WITHIN, "{}", action.title);
         }
     }
 
@@ -308,7 +308,7 @@ mod tests {
 
     #[test]
     fn hours_of_waiting_end_with_ctrl_c() {
-        assert!(matches!(wait_serving(&World::new().cluster).kind, ActionKind::Run(run) if run.every.is_some()));
+        assert!(wait_serving(&World::new().cluster).command().unwrap().every.is_some());
     }
 
     #[test]

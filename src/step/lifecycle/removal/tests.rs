@@ -2,22 +2,19 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use super::*;
-use crate::fact::block::{Lv, Probe, Pv, Vg};
+use crate::fact::block::{Lv, Pv, Vg};
 use crate::fact::file::FileFact;
 use crate::fact::firewall::{Firewall, Keeper};
 use crate::inventory::model::{Mirror, MooseFsSource, Smtp, Tenant, VersionLine};
 use crate::inventory::secret::Secret;
 use crate::step::testing::{World, actions, argv, run, show, step, titles};
-use crate::step::{ALL, ActionKind, Outcome};
+use crate::step::{ALL, Outcome};
 
 /// What is left of a removal step's actions: texts are written, and the script's files are gone.
 fn apply(world: &mut World, node: &str, outcome: &Outcome) {
     world.apply_writes(node, outcome);
     for action in actions(outcome) {
-        let ActionKind::Run(run) = &action.kind else { continue };
-        if run.argv.get(2).map(String::as_str) != Some(files::REMOVE) {
-            continue;
-        }
+        let Some(run) = action.command().filter(|run| run.argv.get(2).is_some_and(|script| script == files::REMOVE)) else { continue };
         let groups: Vec<&[String]> = run.argv[4..].split(|word| word == "--").collect();
         assert_eq!(groups.len(), 4);
         let facts = world.facts(node);
@@ -175,20 +172,13 @@ fn the_key_of_elrepo_goes_where_no_package_has_it() {
     }
 }
 
-fn volume(world: &mut World, node: &str) {
-    let facts = world.facts(node);
-    facts.blocks.vgs.push(Vg { name: "vgdrbr".into(), ..Vg::default() });
-    facts.blocks.lvs.push(Lv { name: "mfs".into(), vg: "vgdrbr".into(), size: 1, attributes: "-wi-a-----".into() });
-    facts.blocks.pvs.push(Pv { path: "/dev/ubdb1".into(), vg: "vgdrbr".into() });
-}
-
 #[test]
 fn data_are_deleted_only_by_word() {
     let mut world = World::new();
-    volume(&mut world, "node1");
-    let label = crate::step::storage::filesystem::label("node3", "/mnt/mfs1");
-    let tags = [("TYPE", "xfs"), ("LABEL", label.as_str())].map(|(k, v)| (k.to_owned(), v.to_owned())).into();
-    world.facts("node3").blocks.probes.insert("/dev/ubdb".into(), Probe { path: "/dev/ubdb".into(), tags, ..Probe::default() });
+    world.facts("node1").blocks.vgs.push(Vg { name: "vgdrbr".into(), ..Vg::default() });
+    world.facts("node1").blocks.pvs.push(Pv { path: "/dev/ubdb1".into(), vg: "vgdrbr".into() });
+    world.volume("node1", 1, "-wi-a-----");
+    world.holds("node3", "/dev/ubdb", &[("TYPE", "xfs"), ("LABEL", &filesystem::label("node3", "/mnt/mfs1"))]);
     world.mounted("node3", "/dev/ubdb", "/mnt/mfs1", "xfs");
     let found = data(&world.cluster, &world.state);
     let found: Vec<String> = found.iter().map(|d| format!("{} {} {}", d.node, d.what, d.place)).collect();

@@ -103,9 +103,9 @@ mod tests {
     fn pair(installed: &str) -> World {
         let mut world = World::new();
         for (node, state) in [("node1", SERVES), ("node2", FOLLOWS)] {
-            let status = drbd_status::parse(&format!("version: 8.4.11 (api:1/proto:86-101)\n 0: {state}\n"), "").unwrap();
+            world.replicates(node, &format!("version: 8.4.11 (api:1/proto:86-101)\n 0: {state}\n"));
             let drbd = &mut world.facts(node).drbd;
-            (drbd.status, drbd.available, drbd.backing) = (status, Some(installed.to_owned()), Backing::Drbd);
+            (drbd.available, drbd.backing) = (Some(installed.to_owned()), Backing::Drbd);
         }
         world
     }

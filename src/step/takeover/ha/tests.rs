@@ -17,8 +17,18 @@ use crate::step::testing::{World, actions, argv, in_order, refused, run, show, s
 const IN_SYNC: &str = include_str!("../../../../tests/fixtures/drbd/proc/connected-primary-secondary.node1.txt");
 const ALONE: &str = include_str!("../../../../tests/fixtures/drbd/proc/peer-disconnected.node1.txt");
 
-fn replicates(world: &mut World, node: &str, proc: &str) {
-    world.facts(node).drbd.status = crate::fact::drbd_status::parse(proc, "").unwrap();
+const MASTERS: [&str; 2] = ["node1", "node2"];
+const WITNESSES: [&str; 3] = ["node3", "node4", "node5"];
+
+fn act(world: &mut World, node: &str, name: &str) -> String {
+    show(&world.act(node, step(name)))
+}
+
+/// A cluster whose node1 has the takeover.
+fn finished() -> World {
+    let mut world = World::new();
+    finish(&mut world, "node1");
+    world
 }
 
 fn finish(world: &mut World, node: &str) {
@@ -121,8 +131,7 @@ fn the_virtual_address_is_in_the_network_of_the_nodes_own() {
 
 #[test]
 fn an_old_virtual_address_is_recorded_before_the_settings_forget_it() {
-    let mut world = World::new();
-    finish(&mut world, "node1");
+    let mut world = finished();
     let old = world.cluster.vip.address;
     world.has_vip("node1");
     assert!(!show(&world.plan("node1", step("ha-files"))).contains("old virtual address"));
@@ -176,12 +185,11 @@ fn more_witnesses_than_the_masters_can_count_are_refused() {
 #[test]
 fn other_witnesses_are_asked_only_in_sync_and_without_votes() {
     let planned = |proc: &str, holding: bool, others: bool| {
-        let mut world = World::new();
-        finish(&mut world, "node1");
+        let mut world = finished();
         if others {
             world.cluster.ha.witnesses.pop();
         }
-        replicates(&mut world, "node1", proc);
+        world.replicates("node1", proc);
         world.facts("node1").takeover.holding = holding;
         world.plan("node1", step("ha-files"))
     };
@@ -198,11 +206,18 @@ fn other_witnesses_are_asked_only_in_sync_and_without_votes() {
     assert!(!matches!(fresh.plan("node1", step("ha-files")), Outcome::Refused(_)));
 }
 
+/// Both masters have the takeover, and this in /proc/drbd.
+fn finish_both(world: &mut World, proc: &str) {
+    for node in MASTERS {
+        finish(world, node);
+        world.replicates(node, proc);
+    }
+}
+
 /// What a master's settings say of whom it asks.
 fn asks(world: &mut World, node: &str) -> (String, String) {
-    let conf = world.facts(node).files.content(at::HA_CONF).unwrap().to_owned();
-    let value = |key: &str| conf.lines().find_map(|l| l.strip_prefix(key)).unwrap().trim_matches('\'').to_owned();
-    (value("WITNESSES="), value("EARLIER="))
+    let conf = world.facts(node).files.content(at::HA_CONF).unwrap();
+    ["WITNESSES=", "EARLIER="].map(|key| file::assigned(conf, key).unwrap().to_owned()).into()
 }
 
 /// Two masters with different lists of witnesses could each win their own, however short the time, or if mfsctl is killed then.
@@ -210,47 +225,46 @@ fn asks(world: &mut World, node: &str) -> (String, String) {
 fn witnesses_change_by_way_of_both_majorities() {
     let (old, new) = ("172.16.0.43 172.16.0.44 172.16.0.45".to_owned(), "172.16.0.43 172.16.0.11 172.16.0.12".to_owned());
     let mut world = World::new();
-    for node in ["node1", "node2"] {
+    for node in MASTERS {
         finish(&mut world, node);
-        replicates(&mut world, node, IN_SYNC);
+        world.replicates(node, IN_SYNC);
         assert_eq!(asks(&mut world, node), (old.clone(), String::new()));
     }
-    let act = |world: &mut World, node: &str| world.act(node, step("ha-files"));
     world.cluster.ha.witnesses = ["node3", "node6", "node7"].map(str::to_owned).to_vec();
-    let first = show(&act(&mut world, "node1"));
+    let first = act(&mut world, "node1", "ha-files");
     assert!(first.contains("mfs-ha.conf, with the old witnesses too, until both masters use the new ones"), "{first}");
     assert_eq!(asks(&mut world, "node1"), (new.clone(), old.clone()));
     // As long as the other one asks those of before, also when its agent does not know yet, or cannot be seen.
     let stays = |world: &mut World| {
-        let outcome = act(world, "node1");
-        assert!(show(&outcome).contains("a majority of the old witnesses is needed too"), "{}", show(&outcome));
+        let told = act(world, "node1", "ha-files");
+        assert!(told.contains("a majority of the old witnesses is needed too"), "{told}");
         assert_eq!(asks(world, "node1"), (new.clone(), old.clone()));
     };
     stays(&mut world);
-    act(&mut world, "node2");
+    act(&mut world, "node2", "ha-files");
     assert_eq!(asks(&mut world, "node2"), (new.clone(), old.clone()));
     world.facts("node2").pending.insert(at::MARK_HA.to_owned());
     stays(&mut world);
     world.facts("node2").pending.clear();
     // Nor is it done while this master may need the votes.
-    replicates(&mut world, "node1", ALONE);
+    world.replicates("node1", ALONE);
     stays(&mut world);
-    replicates(&mut world, "node1", IN_SYNC);
-    for node in ["node1", "node2"] {
-        assert!(!show(&act(&mut world, node)).contains("until both masters use the new ones"));
+    world.replicates("node1", IN_SYNC);
+    for node in MASTERS {
+        assert!(!act(&mut world, node, "ha-files").contains("until both masters use the new ones"));
         assert_eq!(asks(&mut world, node), (new.clone(), String::new()));
-        assert!(!show(&act(&mut world, node)).contains("of before"));
+        assert!(!act(&mut world, node, "ha-files").contains("of before"));
     }
     // Another change before the first came to its end adds to it, and back is a change like others.
     world.cluster.ha.witnesses.clear();
-    act(&mut world, "node1");
+    act(&mut world, "node1", "ha-files");
     world.cluster.ha.witnesses = vec!["node3".to_owned()];
-    act(&mut world, "node1");
+    act(&mut world, "node1", "ha-files");
     assert_eq!(asks(&mut world, "node1"), ("172.16.0.43".to_owned(), "none; 172.16.0.11 172.16.0.12 172.16.0.43".to_owned()));
     world.cluster.ha.witnesses = ["node7", "node6", "node3"].map(str::to_owned).to_vec();
-    act(&mut world, "node1");
+    act(&mut world, "node1", "ha-files");
     assert_eq!(asks(&mut world, "node1").1, "none; 172.16.0.43");
-    act(&mut world, "node1");
+    act(&mut world, "node1", "ha-files");
     assert_eq!(asks(&mut world, "node1"), ("172.16.0.12 172.16.0.11 172.16.0.43".to_owned(), String::new()));
 }
 
@@ -259,10 +273,7 @@ fn witnesses_change_by_way_of_both_majorities() {
 fn a_removed_node_loses_the_secret_when_no_master_needs_its_vote() {
     let mut world = World::new();
     world.act("node5", step("witness"));
-    for node in ["node1", "node2"] {
-        finish(&mut world, node);
-        replicates(&mut world, node, IN_SYNC);
-    }
+    finish_both(&mut world, IN_SYNC);
     world.file("node5", LEAVING_FILE, "left node\n", 0o644);
     let witness = |world: &World| show(&world.plan("node5", step("witness")));
     for node in ["node1", "node2", "node1", "node2"] {
@@ -270,9 +281,9 @@ fn a_removed_node_loses_the_secret_when_no_master_needs_its_vote() {
         world.act(node, step("ha-files"));
     }
     assert_eq!(asks(&mut world, "node1"), ("172.16.0.43 172.16.0.44".to_owned(), String::new()));
-    replicates(&mut world, "node2", ALONE);
+    world.replicates("node2", ALONE);
     assert!(witness(&world).contains("still need its vote"));
-    replicates(&mut world, "node2", IN_SYNC);
+    world.replicates("node2", IN_SYNC);
     assert!(witness(&world).contains("delete the vote service"), "{}", witness(&world));
     // A run that was cut off after the secret.
     world.facts("node5").files.insert(at::WITNESS_CONF, FileFact::Missing);
@@ -287,17 +298,13 @@ fn a_removed_node_loses_the_secret_when_no_master_needs_its_vote() {
 #[test]
 fn witnesses_with_other_addresses_are_no_others() {
     let mut world = World::new();
-    let witnesses = ["node3", "node4", "node5"];
-    for node in witnesses {
+    for node in WITNESSES {
         world.act(node, step("witness"));
         world.dir(node, at::WITNESS_DIR, 0o700);
     }
-    for node in ["node1", "node2"] {
-        finish(&mut world, node);
-        replicates(&mut world, node, ALONE);
-    }
+    finish_both(&mut world, ALONE);
     world.facts("node1").takeover.holding = true;
-    for (node, last) in witnesses.into_iter().zip(53..) {
+    for (node, last) in WITNESSES.into_iter().zip(53..) {
         world.node(node).address = std::net::Ipv4Addr::new(10, 1, 0, last);
     }
     let forgets = |world: &World| show(&world.plan("node3", step("witness"))).contains("delete the vote it gave");
@@ -441,7 +448,7 @@ fn a_standby_is_set_up_while_it_still_receives_and_ready_when_it_has_all() {
 #[test]
 fn a_finished_pair_has_nothing_to_do() {
     let mut world = World::new();
-    for node in ["node1", "node2"] {
+    for node in MASTERS {
         finish(&mut world, node);
         for name in ["ha-files", "keepalived-config", "ha-units"] {
             let outcome = world.plan(node, step(name));
@@ -452,8 +459,7 @@ fn a_finished_pair_has_nothing_to_do() {
 
 #[test]
 fn a_changed_setting_restarts_only_what_reads_it() {
-    let mut world = World::new();
-    finish(&mut world, "node1");
+    let mut world = finished();
     world.cluster.keepalived.password = Some(Secret::new("newpass"));
     let outcome = world.plan("node1", step("keepalived-config"));
     assert!(show(&outcome).contains("marks [\"keepalived:reload\"]"));
@@ -486,8 +492,7 @@ fn serves(world: &mut World) {
 
 #[test]
 fn a_master_takes_its_new_settings_without_a_takeover() {
-    let mut world = World::new();
-    finish(&mut world, "node1");
+    let mut world = finished();
     let outcome = world.plan("node1", step("master-serving"));
     assert!(actions(&outcome)[0].title.starts_with("wait until a master serves"));
     serves(&mut world);
@@ -507,8 +512,7 @@ fn a_master_takes_its_new_settings_without_a_takeover() {
 /// The connection was lost to a restart, and the next pass comes while the metadata are being loaded.
 #[test]
 fn a_restart_that_still_goes_on_is_not_done_again() {
-    let mut world = World::new();
-    finish(&mut world, "node1");
+    let mut world = finished();
     serves(&mut world);
     world.pending.insert(at::MARK_MASTER_RESTART.to_owned());
     let outcome = world.plan("node1", step("master-serving"));
@@ -531,8 +535,7 @@ fn a_restart_that_still_goes_on_is_not_done_again() {
 /// Until then it does not answer where it is waited for.
 #[test]
 fn a_new_port_for_clients_is_read_before_anybody_waits_for_it() {
-    let mut world = World::new();
-    finish(&mut world, "node1");
+    let mut world = finished();
     serves(&mut world);
     world.pending.insert(at::MARK_MASTER_RELOAD.to_owned());
     let first = |world: &World| actions(&world.plan("node1", step("master-serving")))[0].title.clone();
@@ -545,8 +548,7 @@ fn a_new_port_for_clients_is_read_before_anybody_waits_for_it() {
 
 #[test]
 fn a_master_started_by_hand_becomes_its_units() {
-    let mut world = World::new();
-    finish(&mut world, "node1");
+    let mut world = finished();
     assert_eq!(actions(&world.plan("node1", step("master-serving"))).len(), 1, "the takeover starts it");
     world.runs("node1", "mfsmaster");
     world.unit("node1", at::MASTER_UNIT, "inactive", "disabled");
@@ -560,12 +562,12 @@ fn a_master_started_by_hand_becomes_its_units() {
 #[test]
 fn a_keepalived_started_by_hand_is_replaced_where_nothing_moves() {
     let mut world = World::new();
-    for node in ["node1", "node2"] {
+    for node in MASTERS {
         finish(&mut world, node);
         world.runs(node, "keepalived");
         world.unit(node, at::KEEPALIVED_UNIT, "inactive", "enabled");
     }
-    replicates(&mut world, "node1", IN_SYNC);
+    world.replicates("node1", IN_SYNC);
     world.runs("node1", "mfsmaster");
     let outcome = world.plan("node1", step("ha-units"));
     assert!(refused(&outcome).found.contains("process 77") && refused(&outcome).fix.contains("mfsctl failover"), "{outcome:?}");
@@ -597,10 +599,7 @@ fn a_witness_begins_anew_when_no_master_asks_it_yet() {
     world.dir("node3", at::WITNESS_DIR, 0o700);
     assert!(!forgets(&world), "no master has settings");
     let witnesses = std::mem::replace(&mut world.cluster.ha.witnesses, vec!["node4".to_owned()]);
-    for node in ["node1", "node2"] {
-        finish(&mut world, node);
-        replicates(&mut world, node, IN_SYNC);
-    }
+    finish_both(&mut world, IN_SYNC);
     world.cluster.ha.witnesses = witnesses;
     assert!(forgets(&world));
     world.facts("node2").pending.insert(at::MARK_HA.to_owned());
@@ -617,23 +616,21 @@ fn a_witness_begins_anew_when_no_master_asks_it_yet() {
 #[test]
 fn the_secret_of_the_witnesses_changes_without_a_question_unheard() {
     let mut world = World::new();
-    let (masters, witnesses) = (["node1", "node2"], ["node3", "node4", "node5"]);
-    let act = |world: &mut World, node: &str, name: &str| show(&world.act(node, step(name)));
-    masters.iter().for_each(|node| drop(act(&mut world, node, "ha-files")));
-    witnesses.iter().for_each(|node| drop(act(&mut world, node, "witness")));
+    MASTERS.iter().for_each(|node| drop(act(&mut world, node, "ha-files")));
+    WITNESSES.iter().for_each(|node| drop(act(&mut world, node, "witness")));
     let value = |world: &World, node: &str, path: &str, key: &str| {
         let text = world.state[node].as_ref().unwrap().files.content(path).unwrap().to_owned();
         text.lines().find_map(|l| l.strip_prefix(key).map(str::to_owned)).unwrap_or_default()
     };
     let heard = |world: &World| {
-        for (master, witness) in masters.iter().flat_map(|m| witnesses.iter().map(move |w| (m, w))) {
+        for (master, witness) in MASTERS.iter().flat_map(|m| WITNESSES.iter().map(move |w| (m, w))) {
             let used = value(world, master, at::HA_CONF, "WITNESS_SECRET=");
             let taken = ["SECRET=", "EARLIER_SECRETS="].map(|key| value(world, witness, at::WITNESS_CONF, key)).join(" ");
             assert!(taken.replace('\'', "").split(' ').any(|secret| secret == used), "{master} uses {used}, {witness} takes {taken}");
         }
     };
     world.cluster.ha.witness_secret = Secret::new("second-secret");
-    for node in witnesses {
+    for node in WITNESSES {
         assert!(act(&mut world, "node1", "ha-files").contains("the old secret of the witnesses until they know the new one"));
         assert!(act(&mut world, node, "witness").contains("with the old secret too, until both masters use the new one"));
         heard(&world);
@@ -642,11 +639,11 @@ fn the_secret_of_the_witnesses_changes_without_a_question_unheard() {
     heard(&world);
     // Changed once more before the first change came to its end.
     world.cluster.ha.witness_secret = Secret::new("third-secret");
-    for node in witnesses {
+    for node in WITNESSES {
         assert!(act(&mut world, node, "witness").contains("EARLIER_SECRETS='second-secret witness-secret'"));
         heard(&world);
     }
-    masters.iter().for_each(|node| drop(act(&mut world, node, "ha-files")));
+    MASTERS.iter().for_each(|node| drop(act(&mut world, node, "ha-files")));
     heard(&world);
     world.facts("node2").pending.insert(at::MARK_HA.to_owned());
     assert!(!act(&mut world, "node3", "witness").contains("write"), "what runs on node2 does not know the new one");
@@ -665,17 +662,15 @@ fn the_secret_of_the_witnesses_changes_without_a_question_unheard() {
 #[test]
 fn the_port_of_the_witnesses_changes_without_a_question_unheard() {
     let mut world = World::new();
-    let (masters, witnesses) = (["node1", "node2"], ["node3", "node4", "node5"]);
-    let act = |world: &mut World, node: &str, name: &str| show(&world.act(node, step(name)));
-    masters.iter().for_each(|node| drop(act(&mut world, node, "ha-files")));
-    for node in witnesses {
+    MASTERS.iter().for_each(|node| drop(act(&mut world, node, "ha-files")));
+    for node in WITNESSES {
         act(&mut world, node, "witness");
         world.unit(node, at::WITNESS_SOCKET, "active", "enabled");
     }
     // Another program has the port there.
     world.unit("node5", at::WITNESS_SOCKET, "failed", "enabled");
     world.cluster.ha.witness_port = 7800;
-    for node in witnesses {
+    for node in WITNESSES {
         assert!(act(&mut world, "node1", "ha-files").contains("the old port of the witnesses until they listen at the new one"));
         let text = act(&mut world, node, "witness");
         assert!(text.contains(":7800\n") && text.contains(":7799\n") == (node != "node5"), "{text}");
@@ -690,7 +685,7 @@ fn the_port_of_the_witnesses_changes_without_a_question_unheard() {
     assert!(text.contains(":7800\n") && !text.contains(":7799"), "{text}");
     // Those that are not part of the run may listen at the old one alone.
     world.cluster.ha.witness_port = 7801;
-    witnesses.iter().for_each(|node| drop(world.state.remove(*node)));
+    WITNESSES.iter().for_each(|node| drop(world.state.remove(*node)));
     assert!(!act(&mut world, "node1", "ha-files").contains("7801"));
 }
 
@@ -698,7 +693,7 @@ fn the_port_of_the_witnesses_changes_without_a_question_unheard() {
 #[test]
 fn a_new_witness_hears_masters_that_ask_at_the_old_port() {
     let mut world = World::new();
-    for node in ["node1", "node2"] {
+    for node in MASTERS {
         world.act(node, step("ha-files"));
     }
     world.cluster.ha.witness_port = 7800;
@@ -713,8 +708,7 @@ fn a_new_witness_hears_masters_that_ask_at_the_old_port() {
 /// As on Enterprise Linux 7: `provision` would never come to rest.
 #[test]
 fn a_unit_that_does_not_exist_is_not_read_again() {
-    let mut world = World::new();
-    finish(&mut world, "node1");
+    let mut world = finished();
     let instance = at::drbd_instance(&world.cluster);
     for (load, read) in [("not-found", false), ("loaded", true)] {
         let unit = Unit { load: load.into(), needs_reload: true, ..Unit::default() };
@@ -726,8 +720,7 @@ fn a_unit_that_does_not_exist_is_not_read_again() {
 
 #[test]
 fn the_target_above_drbds_own_is_enabled_too() {
-    let mut world = World::new();
-    finish(&mut world, "node1");
+    let mut world = finished();
     let planned = |world: &World| show(&world.plan("node1", step("ha-units"))).contains("start DRBD at boot");
     assert!(!planned(&world));
     for (enabled, wanted) in [("disabled", true), ("enabled", false)] {
