@@ -21,5 +21,3 @@ pub const MARK: &str = "mfs-alert:restart";
 
 /// Files on masters, also where nobody is to be told: what was there once must go.
 pub const FILES: [&str; 5] = [SCRIPT, CONF, CA, PATH_UNIT_FILE, SERVICE_UNIT_FILE];
-
-pub const UNITS: [&str; 2] = [PATH_UNIT, SERVICE_UNIT];

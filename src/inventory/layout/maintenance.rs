@@ -11,6 +11,3 @@ pub const SERVICE_UNIT_FILE: &str = "/etc/systemd/system/mfs-maintenance.service
 pub const TIMER_UNIT_FILE: &str = "/etc/systemd/system/mfs-maintenance.timer";
 /// One file a chunkserver, `IP:PORT`.
 pub const DIR: &str = "/var/lib/mfsctl/maintenance";
-
-pub const FILES: [&str; 3] = [SCRIPT, SERVICE_UNIT_FILE, TIMER_UNIT_FILE];
-pub const UNITS: [&str; 2] = [TIMER_UNIT, SERVICE_UNIT];

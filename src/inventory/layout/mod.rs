@@ -10,8 +10,11 @@ pub mod moosefs;
 pub mod storage;
 pub mod takeover;
 
+use std::collections::BTreeSet;
+
+use self::{moosefs::*, storage::*, takeover::*};
 pub use super::model::below;
-use super::model::{Cluster, Node, Role};
+use super::model::{Cluster, Node, Role, VersionLine};
 
 /// Directory of pending-work marks: written before a file changes, removed after its daemon took it.
 pub const PENDING_DIR: &str = "/var/lib/mfsctl/pending";
@@ -30,19 +33,19 @@ pub const JOURNAL_FILE: &str = "/var/log/mfsctl/history.jsonl";
 pub fn secrets(cluster: &Cluster, node: &Node) -> Vec<String> {
     let mut files = Vec::new();
     if node.is(Role::Master) {
-        files.extend([moosefs::MASTER_CFG, moosefs::EXPORTS_CFG, takeover::HA_CONF, alerts::CONF].map(str::to_owned));
-        files.push(takeover::drbd_resource(cluster));
+        files.extend([MASTER_CFG, EXPORTS_CFG, HA_CONF, alerts::CONF].map(str::to_owned));
+        files.push(drbd_resource(cluster));
         if cluster.keepalived.password.is_some() {
-            files.push(takeover::KEEPALIVED_CONF.to_owned());
+            files.push(KEEPALIVED_CONF.to_owned());
         }
     }
     if node.is(Role::Chunkserver) {
-        files.push(moosefs::CHUNKSERVER_CFG.to_owned());
+        files.push(CHUNKSERVER_CFG.to_owned());
     }
-    if takeover::is_witness(cluster, node) {
-        files.push(takeover::WITNESS_CONF.to_owned());
+    if is_witness(cluster, node) {
+        files.push(WITNESS_CONF.to_owned());
     }
-    files.extend(node.mounts.iter().map(moosefs::mount_cfg));
+    files.extend(node.mounts.iter().map(mount_cfg));
     files
 }
 
@@ -50,16 +53,16 @@ pub fn secrets(cluster: &Cluster, node: &Node) -> Vec<String> {
 pub fn boot_units(cluster: &Cluster, node: &Node) -> Vec<&'static str> {
     let mut units = Vec::new();
     if node.is(Role::Master) {
-        units.extend([takeover::HA_UNIT, takeover::HA_AGENT_UNIT, takeover::KEEPALIVED_UNIT]);
+        units.extend([HA_UNIT, HA_AGENT_UNIT, KEEPALIVED_UNIT]);
     }
     if node.is(Role::Metalogger) {
-        units.push(moosefs::METALOGGER_UNIT);
+        units.push(METALOGGER_UNIT);
     }
     if node.is(Role::Chunkserver) {
-        units.push(moosefs::CHUNKSERVER_UNIT);
+        units.push(CHUNKSERVER_UNIT);
     }
-    if takeover::is_witness(cluster, node) {
-        units.push(takeover::WITNESS_SOCKET);
+    if is_witness(cluster, node) {
+        units.push(WITNESS_SOCKET);
     }
     units
 }
@@ -67,32 +70,49 @@ pub fn boot_units(cluster: &Cluster, node: &Node) -> Vec<&'static str> {
 /// Directories in which a run interrupted while it wrote may have left its temporary file.
 pub fn written_dirs(cluster: &Cluster, node: &Node) -> Vec<String> {
     let parent = |path: &String| path.rsplit_once('/').map(|(dir, _)| dir.to_owned());
-    let dirs: std::collections::BTreeSet<String> = files(cluster, node).iter().filter_map(parent).filter(|d| !d.is_empty()).collect();
+    let dirs: BTreeSet<String> = files(cluster, node).iter().filter_map(parent).filter(|d| !d.is_empty()).collect();
     dirs.into_iter().collect()
 }
 
 /// Every file any step manages on this node, and the directories in which a removal looks for more; surveys fetch them all.
 pub fn files(cluster: &Cluster, node: &Node) -> Vec<String> {
-    let mut files = storage::files(cluster, node);
-    files.extend(takeover::files(cluster, node));
-    files.extend(moosefs::files(cluster, node));
+    let mut files: BTreeSet<String> = takeover::files(cluster, node).into_iter().collect();
+    let mut add = |paths: &[&str]| files.extend(paths.iter().map(|path| (*path).to_owned()));
+    add(&[HOSTS, APT_LIST, APT_KEY, NEEDRESTART_CONF, YUM_BASE, YUM_REPO, YUM_OFFICIAL, YUM_KEY]);
+    add(&HOSTS_TEMPLATES);
+    add(&[NFTABLES_CONF, NFTABLES_CONF_EL, PENDING_DIR, RESTORE_DIR, LEAVING_FILE]);
     if node.is(Role::Master) {
-        files.extend(alerts::FILES.iter().chain(&maintenance::FILES).map(ToString::to_string));
+        add(&[ELREPO_REPO, ELREPO_KEY, &cluster.mount_point]);
+        add(&[MASTER_CFG, EXPORTS_CFG, TOPOLOGY_CFG]);
+        add(if cluster.moosefs.version == VersionLine::V4 { &[GUI_CFG, CGI_DROP_IN] } else { &[CGI_DROP_IN] });
+        add(&alerts::FILES);
+        add(&[maintenance::SCRIPT, maintenance::SERVICE_UNIT_FILE, maintenance::TIMER_UNIT_FILE]);
     }
-    files.extend([NFTABLES_CONF, NFTABLES_CONF_EL, PENDING_DIR, moosefs::RESTORE_DIR].map(str::to_owned));
-    files.sort();
-    files.dedup();
-    files
+    if node.is(Role::Metalogger) {
+        add(&[METALOGGER_CFG, METALOGGER_DROP_IN, metalogger_dir(node), RESTORE_UNDER_WAY]);
+    }
+    if node.is(Role::Chunkserver) {
+        add(&[CHUNKSERVER_CFG, HDD_CFG, CHUNKSERVER_DROP_IN, DATA_DIR]);
+    }
+    if node.is(Role::Client) || !node.mounts.is_empty() {
+        add(&[FSTAB]);
+    }
+    node.disks.iter().for_each(|disk| add(&[FSTAB, &disk.path]));
+    if node.is(Role::Client) {
+        add(if makes_tenants(cluster, node) { &[FUSE_MODULE, TENANTS_STAMP] } else { &[FUSE_MODULE] });
+        node.mounts.iter().for_each(|mount| add(&[&mount_cfg(mount)]));
+    }
+    files.into_iter().collect()
 }
 
 /// Every unit any step looks at on this node.
 pub fn units(cluster: &Cluster, node: &Node) -> Vec<String> {
-    let mut units = takeover::units(cluster, node);
-    units.extend(moosefs::units(cluster, node));
+    let mut units: BTreeSet<String> = boot_units(cluster, node).into_iter().map(str::to_owned).collect();
     if node.is(Role::Master) {
-        units.extend(alerts::UNITS.iter().chain(&maintenance::UNITS).map(ToString::to_string));
+        let mut add = |names: &[&str]| units.extend(names.iter().map(|name| (*name).to_owned()));
+        add(&[DRBD_UNIT, DRBD_CONFIGURED, &drbd_target(cluster), &drbd_instance(cluster), &drbd_lvchange(cluster)]);
+        add(&[MASTER_UNIT, alerts::PATH_UNIT, alerts::SERVICE_UNIT, maintenance::TIMER_UNIT, maintenance::SERVICE_UNIT]);
+        add(monitor_units(cluster.moosefs.version));
     }
-    units.sort();
-    units.dedup();
-    units
+    units.into_iter().collect()
 }

@@ -109,44 +109,6 @@ pub fn makes_tenants(cluster: &Cluster, node: &Node) -> bool {
     cluster.with_role(Role::Client).next().is_some_and(|first| first.name == node.name)
 }
 
-pub fn files(cluster: &Cluster, node: &Node) -> Vec<String> {
-    let mut files: Vec<String> = Vec::new();
-    let mut add = |paths: &[&str]| files.extend(paths.iter().map(|p| (*p).to_owned()));
-    add(&[LEAVING_FILE]);
-    if node.is(Role::Master) {
-        add(&[MASTER_CFG, EXPORTS_CFG, TOPOLOGY_CFG]);
-        add(if cluster.moosefs.version == VersionLine::V4 { &[GUI_CFG, CGI_DROP_IN] } else { &[CGI_DROP_IN] });
-    }
-    if node.is(Role::Metalogger) {
-        add(&[METALOGGER_CFG, METALOGGER_DROP_IN, metalogger_dir(node), RESTORE_UNDER_WAY]);
-    }
-    if node.is(Role::Chunkserver) {
-        add(&[CHUNKSERVER_CFG, HDD_CFG, CHUNKSERVER_DROP_IN, DATA_DIR]);
-    }
-    if node.is(Role::Client) {
-        add(&[FSTAB, FUSE_MODULE]);
-        if makes_tenants(cluster, node) {
-            add(&[TENANTS_STAMP]);
-        }
-        files.extend(node.mounts.iter().map(mount_cfg));
-    }
-    files
-}
-
-pub fn units(cluster: &Cluster, node: &Node) -> Vec<String> {
-    let mut units: Vec<&str> = Vec::new();
-    if node.is(Role::Master) {
-        units.extend(monitor_units(cluster.moosefs.version));
-    }
-    if node.is(Role::Metalogger) {
-        units.push(METALOGGER_UNIT);
-    }
-    if node.is(Role::Chunkserver) {
-        units.push(CHUNKSERVER_UNIT);
-    }
-    units.into_iter().map(str::to_owned).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -26,19 +26,6 @@ pub const ELREPO_REPO: &str = "/etc/yum.repos.d/mfsctl-elrepo.repo";
 /// rpm: the key that signs ELRepo's packages.
 pub const ELREPO_KEY: &str = "/etc/pki/rpm-gpg/RPM-GPG-KEY-elrepo.org";
 
-pub fn files(cluster: &Cluster, node: &Node) -> Vec<String> {
-    let mut files = vec![HOSTS, APT_LIST, APT_KEY, NEEDRESTART_CONF, YUM_BASE, YUM_REPO, YUM_OFFICIAL, YUM_KEY];
-    files.extend(HOSTS_TEMPLATES);
-    if node.is(Role::Master) {
-        files.extend([ELREPO_REPO, ELREPO_KEY, cluster.mount_point.as_str()]);
-    }
-    if !node.disks.is_empty() || !node.mounts.is_empty() {
-        files.push(FSTAB);
-    }
-    files.extend(node.disks.iter().map(|d| d.path.as_str()));
-    files.into_iter().map(str::to_owned).collect()
-}
-
 /// Packages looked at on this node: of all families and version lines, because the survey asks before it knows which apply.
 pub fn packages(cluster: &Cluster, node: &Node) -> Vec<String> {
     let mut names = Vec::new();

@@ -133,17 +133,3 @@ pub fn files(cluster: &Cluster, node: &Node) -> Vec<String> {
     }
     files
 }
-
-pub fn units(cluster: &Cluster, node: &Node) -> Vec<String> {
-    let mut units: Vec<String> = Vec::new();
-    if node.is(Role::Master) {
-        units.extend([DRBD_UNIT, DRBD_CONFIGURED, HA_UNIT, HA_AGENT_UNIT, KEEPALIVED_UNIT, MASTER_UNIT].map(str::to_owned));
-        units.push(drbd_target(cluster));
-        units.push(drbd_instance(cluster));
-        units.push(drbd_lvchange(cluster));
-    }
-    if is_witness(cluster, node) {
-        units.push(WITNESS_SOCKET.to_owned());
-    }
-    units
-}
