@@ -132,7 +132,7 @@ impl Ansible {
 
 fn entries(tree: &Tree) -> Option<Vec<(&str, &Tree)>> {
     match &tree.kind {
-        Kind::Map(entries) => Some(entries.iter().map(|(key, value)| (key.text.as_str(), value)).collect()),
+        Kind::Map(entries) => Some(entries.iter().map(|(key, value)| (key.value.as_str(), value)).collect()),
         _ => tree.is_null().then(Vec::new),
     }
 }

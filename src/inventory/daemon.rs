@@ -76,38 +76,33 @@ const CHUNKSERVER_OWN: &[Own] = &[
 ];
 
 impl Daemon {
-    pub fn program(self) -> &'static str {
+    /// Its name, the keys that it has in every line, and those that mfsctl writes itself.
+    fn parts(self) -> (&'static str, &'static str, &'static [Own]) {
         match self {
-            Self::Master => "mfsmaster",
-            Self::Metalogger => "mfsmetalogger",
-            Self::Chunkserver => "mfschunkserver",
+            Self::Master => ("mfsmaster", MASTER, MASTER_OWN),
+            Self::Metalogger => ("mfsmetalogger", METALOGGER, METALOGGER_OWN),
+            Self::Chunkserver => ("mfschunkserver", CHUNKSERVER, CHUNKSERVER_OWN),
         }
+    }
+
+    pub fn program(self) -> &'static str {
+        self.parts().0
     }
 
     /// Keys the daemon of a version line is known to have.
     pub fn keys(self, version: VersionLine) -> impl Iterator<Item = &'static str> {
-        let own = match self {
-            Self::Master => MASTER,
-            Self::Metalogger => METALOGGER,
-            Self::Chunkserver => CHUNKSERVER,
-        };
         let newer = match (self, version) {
             (_, VersionLine::V2) => RUNTIME_2,
             (Self::Master, VersionLine::V4) => MASTER_4,
             (Self::Chunkserver, VersionLine::V4) => CHUNKSERVER_4,
             _ => "",
         };
-        RUNTIME.split_whitespace().chain(own.split_whitespace()).chain(newer.split_whitespace())
+        [RUNTIME, self.parts().1, newer].into_iter().flat_map(str::split_whitespace)
     }
 
     /// Where a setting that mfsctl writes itself is set instead.
     pub fn instead(self, key: &str) -> Option<&'static str> {
-        let own = match self {
-            Self::Master => MASTER_OWN,
-            Self::Metalogger => METALOGGER_OWN,
-            Self::Chunkserver => CHUNKSERVER_OWN,
-        };
-        OWN.iter().chain(own).find(|(name, _)| *name == key).map(|(_, instead)| *instead)
+        OWN.iter().chain(self.parts().2).find(|(name, _)| *name == key).map(|(_, instead)| *instead)
     }
 
     /// What to write instead of a value with which mfsmaster does not start. One that runs only ignores it when it reads its settings

@@ -9,8 +9,8 @@ use super::model::{
     Vip,
 };
 use super::reader::Reader;
-use super::rule;
 use super::tree::{Kind, Tree};
+use super::{Surroundings, rule};
 
 /// Everything read from the texts.
 #[derive(Debug)]
@@ -41,18 +41,8 @@ pub struct Document {
 /// Every key an inventory can have.
 pub fn keys() -> Section {
     let none = Section { name: "inventory", fields: Vec::new() };
-    let mut findings = Findings::default();
-    let mut reader = Reader {
-        findings: &mut findings,
-        keys: &none,
-        texts: &[],
-        workstation: None,
-        base: std::path::Path::new(""),
-        home: None,
-        plain_secrets: Vec::new(),
-        secrets: Vec::new(),
-    };
-    Document::read(&mut reader, Err(Pos::default())).1
+    let (mut findings, around) = (Findings::default(), Surroundings::none());
+    Document::read(&mut Reader::new(&mut findings, &none, &[], &around), Err(Pos::default())).1
 }
 
 impl Document {

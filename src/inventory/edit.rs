@@ -24,20 +24,15 @@ pub fn add_tenant(text: &str, item: &[String]) -> Result<String, EditError> {
     if let Some(last) = lines.last_mut().filter(|l| !l.ends_with('\n')) {
         last.push('\n');
     }
-    let block = find(&lines)?;
-    let (at, indent) = match &block {
-        Some(block) => (block.items.last().map_or(block.key + 1, |item| item.end), block.indent),
-        None => (lines.len(), 2),
-    };
-    let mut new: Vec<String> = Vec::new();
-    match &block {
-        None => new.extend(["\n".to_owned(), format!("{KEY}\n")]),
-        Some(block) if block.items.is_empty() => lines[block.key] = lines[block.key].replacen(" []", "", 1),
-        Some(_) => {}
+    let block = find(&lines)?.unwrap_or_else(|| {
+        lines.extend(["\n".to_owned(), format!("{KEY}\n")]);
+        Block { key: lines.len() - 1, items: Vec::new(), indent: 2 }
+    });
+    if block.items.is_empty() {
+        lines[block.key] = lines[block.key].replacen(" []", "", 1);
     }
-    for (number, line) in item.iter().enumerate() {
-        new.push(format!("{}{}{line}\n", " ".repeat(indent), if number == 0 { "- " } else { "  " }));
-    }
+    let (at, indent) = (block.items.last().map_or(block.key + 1, |item| item.end), " ".repeat(block.indent));
+    let new = item.iter().enumerate().map(|(number, line)| format!("{indent}{}{line}\n", if number == 0 { "- " } else { "  " }));
     lines.splice(at..at, new);
     Ok(lines.concat())
 }

@@ -98,18 +98,18 @@ impl<'r, 'a> Fields<'r, 'a> {
     pub fn get(&self, key: &str) -> Option<&'a Tree> {
         match self.alone {
             Some((only, text)) => (only == key).then_some(text),
-            None => self.entries.iter().find(|(k, _)| k.text == key).map(|(_, v)| v).filter(|v| !v.is_null()),
+            None => self.entries.iter().find(|(k, _)| k.value == key).map(|(_, v)| v).filter(|v| !v.is_null()),
         }
     }
 
     /// Where a key stands; the mapping's place when it is missing.
     pub fn place(&self, key: &str) -> Pos {
-        self.entries.iter().find(|(k, _)| k.text == key).map_or(self.at, |(k, _)| k.at)
+        self.entries.iter().find(|(k, _)| k.value == key).map_or(self.at, |(k, _)| k.at)
     }
 
     /// Where a key without a value stands.
     fn empty(&self, key: &str) -> Option<Pos> {
-        self.entries.iter().find(|(k, v)| k.text == key && v.is_null()).map(|(k, _)| k.at)
+        self.entries.iter().find(|(k, v)| k.value == key && v.is_null()).map(|(k, _)| k.at)
     }
 
     /// How messages name the value of a key.
@@ -143,16 +143,16 @@ impl<'r, 'a> Fields<'r, 'a> {
         let (section, what) = (&self.section, &self.what);
         let (mut above, mut meant) = (None, Vec::new());
         // As in Compose files, `x-…` is nobody's: a place for anchors.
-        for (key, value) in self.entries.iter().filter(|(key, _)| !key.text.starts_with("x-")) {
-            if !section.unknown(&key.text) {
-                above = value.is_null().then_some(key.text.as_str());
+        for (key, value) in self.entries.iter().filter(|(key, _)| !key.value.starts_with("x-")) {
+            if !section.unknown(&key.value) {
+                above = value.is_null().then_some(key.value.as_str());
                 continue;
             }
-            meant.extend(section.closest(&key.text).or_else(|| section.begun(&key.text)));
+            meant.extend(section.closest(&key.value).or_else(|| section.begun(&key.value)));
             // A slip such as `{auth: a, b}` makes a key of a secret's tail: show only what looks like a key.
-            let word = key.text.len() <= 40 && key.text.chars().all(|c| c.is_ascii_alphanumeric() || c == '_' || c == '-');
-            let shown = if word && !value.is_null() { format!("unknown key {:?}", key.text) } else { "unknown key".to_owned() };
-            let hint = correction(section, self.r.keys, above, &key.text, value.is_null());
+            let word = key.value.len() <= 40 && key.value.chars().all(|c| c.is_ascii_alphanumeric() || c == '_' || c == '-');
+            let shown = if word && !value.is_null() { format!("unknown key {:?}", key.value) } else { "unknown key".to_owned() };
+            let hint = correction(section, self.r.keys, above, &key.value, value.is_null());
             self.r.error(key.at, format!("{shown} in {what}"), hint);
         }
         for field in section.fields.iter().filter(|f| f.required) {
@@ -318,11 +318,11 @@ impl<'a> Key<'_, '_, 'a> {
         let entries = fields.get(key).map(|tree| fields.r.named(tree, key)).unwrap_or_default();
         let mut all = Vec::new();
         for (key, tree) in entries {
-            if let Err(rule) = rule(&key.text) {
-                fields.r.error(key.at, format!("unsafe {name} name {:?}", key.text), rule);
+            if let Err(rule) = rule(&key.value) {
+                fields.r.error(key.at, format!("unsafe {name} name {:?}", key.value), rule);
             }
-            let (what, key) = (format!("{name} {:?}", key.text), Placed::new(key.text.clone(), key.at));
-            all.push(self::read(fields.r, (name, None), what, Ok(tree), |f| read(f, key)).0);
+            let what = format!("{name} {:?}", key.value);
+            all.push(self::read(fields.r, (name, None), what, Ok(tree), |f| read(f, key.clone())).0);
         }
         let none = Placed::new(String::new(), fields.at);
         let (_, section) = self::read(fields.r, (name, None), String::new(), Err(fields.at), |f| read(f, none));

@@ -45,13 +45,12 @@ pub fn recognise(text: &str) -> Option<Foreign> {
     if text.trim().is_empty() || top.keys().iter().filter(|key| **key != "name").any(&begins) {
         return None;
     }
-    if let Some(Tree { kind: Kind::Map(entries), .. }) = &tree {
-        let has = |key: &str| entries.iter().any(|(written, _)| written.text == key);
+    if let Some(map @ Tree { kind: Kind::Map(entries), .. }) = &tree {
         return match () {
-            () if has("services") => found("a Compose file", Vec::new()),
-            () if has("apiVersion") => found("a manifest of Kubernetes", Vec::new()),
+            () if map.get("services").is_some() => found("a Compose file", Vec::new()),
+            () if map.get("apiVersion").is_some() => found("a manifest of Kubernetes", Vec::new()),
             // A slip in each of its keys is still more likely than another file.
-            () if entries.iter().any(|(key, _)| top.closest(&key.text).is_some()) => None,
+            () if entries.iter().any(|(key, _)| top.closest(&key.value).is_some()) => None,
             () => found("a YAML file with other keys", Vec::new()),
         };
     }
@@ -106,7 +105,7 @@ fn of_ansible(host: Host) -> Machine {
         machine.ssh.port = take("port", |port| port.parse::<u16>().is_ok()).and_then(|port| port.parse().ok()).or(place.port);
         machine.ssh.user = take("user", |user| rule::login(user).is_ok()).or(place.user);
     }
-    machine.name = name([named.map_or(host.name, |named| named.host)].iter().map(String::as_str), machine.address);
+    machine.name = name(&[named.map_or(host.name, |named| named.host).as_str()], machine.address);
     machine.ssh.identities = take("private_key_file", |_| true).map(Into::into).into_iter().collect();
     let counts = |name: &String| name.strip_prefix("ansible_").is_some_and(|key| !matches!(key, "connection" | "python_interpreter"));
     machine.left = variables.into_keys().filter(counts).collect();
@@ -122,13 +121,10 @@ fn role(group: &str) -> Option<Role> {
 }
 
 /// The first name that a node can have, a short one before a long one; else one made of its address.
-fn name<'n>(names: impl Iterator<Item = &'n str>, address: Option<Ipv4Addr>) -> String {
-    let names: Vec<&str> = names.filter(|name| rule::node_name(name).is_ok()).collect();
-    let short = names.iter().find(|name| !name.contains('.')).or(names.first());
-    short.map_or_else(
-        || address.map_or_else(String::new, |a| format!("node-{}", a.to_string().replace('.', "-"))),
-        |name| (*name).to_owned(),
-    )
+fn name(names: &[&str], address: Option<Ipv4Addr>) -> String {
+    let best = names.iter().filter(|name| rule::node_name(name).is_ok()).min_by_key(|name| name.contains('.'));
+    let made = || address.map(|address| format!("node-{}", address.to_string().replace('.', "-")));
+    best.map(|name| (*name).to_owned()).or_else(made).unwrap_or_default()
 }
 
 /// Machines with their address, one a line: /etc/hosts, a table, or addresses alone. Names stand on either side. `None` for other texts.
@@ -156,7 +152,7 @@ fn listed(lines: &[&str]) -> Option<Vec<Machine>> {
             continue;
         }
         let ssh = Ssh { port: place.port, user: place.user, ..Ssh::default() };
-        machines.push(Machine { name: name(words.into_iter(), Some(address)), address: Some(address), ssh, ..Machine::default() });
+        machines.push(Machine { name: name(&words, Some(address)), address: Some(address), ssh, ..Machine::default() });
     }
     (!machines.is_empty()).then_some(machines)
 }

@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 
 use super::diagnostic::{Placed, Pos};
 use super::document::Document;
-use super::model::{CLIENT_PORT, ChunkDisk, Export, Group, Layer, Mount, NodePart, Role, TenantPart};
+use super::model::{CLIENT_PORT, ChunkDisk, Export, Layer, Mount, NodePart, Role};
 
 /// A node with all that it is given, and the places its checks need.
 pub struct MergedNode<'d> {
@@ -33,56 +33,41 @@ impl MergedNode<'_> {
     }
 }
 
-/// What names each node, in the order written.
-#[derive(Default)]
-struct Members<'d> {
-    groups: HashMap<&'d str, Vec<&'d Group>>,
-    tenants: HashMap<&'d str, Vec<&'d TenantPart>>,
-}
-
-impl<'d> Members<'d> {
-    fn of(doc: &'d Document) -> Self {
-        let mut members = Self::default();
-        for group in &doc.groups {
-            for name in &group.nodes {
-                members.groups.entry(&name.value).or_default().push(group);
-            }
-        }
-        for tenant in &doc.tenants {
-            for name in &tenant.clients {
-                let mine = members.tenants.entry(&name.value).or_default();
-                // A name written twice is told of where it stands.
-                if !mine.last().is_some_and(|last| std::ptr::eq(*last, tenant)) {
-                    mine.push(tenant);
-                }
-            }
-        }
-        members
-    }
-}
-
 /// Every node, in the order written.
 pub fn nodes(doc: &Document) -> Vec<MergedNode<'_>> {
-    let members = Members::of(doc);
-    doc.nodes.iter().map(|part| merge(doc, &members, part)).collect()
+    let mut given: HashMap<&str, Given<'_>> = HashMap::new();
+    for group in &doc.groups {
+        for name in &group.nodes {
+            given.entry(&name.value).or_default().layers.push(&group.layer);
+        }
+    }
+    for tenant in &doc.tenants {
+        // A name written twice is told of where it stands.
+        for name in tenant.tenant.clients.iter().collect::<BTreeSet<_>>() {
+            given.entry(name).or_default().mounts.push(&tenant.mount);
+        }
+    }
+    doc.nodes.iter().map(|part| merge(doc, given.remove(part.name.value.as_str()).unwrap_or_default(), part)).collect()
 }
 
-fn merge<'d>(doc: &'d Document, members: &Members<'d>, part: &'d NodePart) -> MergedNode<'d> {
-    let mut layer = doc.shared.clone();
-    for group in members.groups.get(part.name.value.as_str()).into_iter().flatten() {
-        layer = layer.under(&group.layer);
-    }
-    layer = layer.under(&part.layer);
-    let roles: BTreeSet<Role> = layer.roles.iter().flatten().map(|r| r.value).collect();
+/// What a node has of the groups and tenants that name it, in the order written.
+#[derive(Default)]
+struct Given<'d> {
+    layers: Vec<&'d Layer>,
+    mounts: Vec<&'d Placed<Mount>>,
+}
+
+fn merge<'d>(doc: &'d Document, given: Given<'d>, part: &'d NodePart) -> MergedNode<'d> {
+    let layer = given.layers.into_iter().chain([&part.layer]).fold(doc.shared.clone(), |layer, over| layer.under(over));
+    let roles: BTreeSet<Role> = layer.roles.iter().flatten().copied().collect();
     let mut mounts = Vec::new();
     if roles.contains(&Role::Client) {
-        let tenants = tenant_mounts(members.tenants.get(part.name.value.as_str()).map(Vec::as_slice).unwrap_or_default());
         match &layer.mounts {
             Some(own) => mounts.extend(own.iter().cloned()),
-            None if tenants.is_empty() => mounts.push(Placed::new(Mount::plain("/mnt/mfs".to_owned()), part.name.at)),
+            None if given.mounts.is_empty() => mounts.push(Placed::new(Mount::plain("/mnt/mfs".to_owned()), part.name.at)),
             None => {}
         }
-        mounts.extend(tenants);
+        mounts.extend(given.mounts.into_iter().cloned());
         // A tenant's mount has no key for it, and nothing answers clients at the usual port then.
         let own: Option<u16> = doc.moosefs.as_ref().and_then(|m| m.master.get("MATOCL_LISTEN_PORT")?.value.parse().ok());
         if let Some(port) = own {
@@ -91,19 +76,6 @@ fn merge<'d>(doc: &'d Document, members: &Members<'d>, part: &'d NodePart) -> Me
     }
     let disks = if roles.contains(&Role::Chunkserver) { layer.disks.clone().unwrap_or_default() } else { Vec::new() };
     MergedNode { part, layer, roles, mounts, disks }
-}
-
-fn tenant_mounts(tenants: &[&TenantPart]) -> Vec<Placed<Mount>> {
-    let mount = |t: &&TenantPart| {
-        let mount = Mount {
-            folder: t.tenant.folder.clone(),
-            password: t.export.password.clone(),
-            form: t.form,
-            ..Mount::plain(t.mount.value.clone())
-        };
-        Placed::new(mount, t.mount.at)
-    };
-    tenants.iter().map(mount).collect()
 }
 
 /// Lines of mfsexports.cfg, the tenants' last.

@@ -98,6 +98,13 @@ pub struct Surroundings<'a> {
     pub readable_file: Option<&'a Path>,
 }
 
+impl Surroundings<'_> {
+    /// Those of a text that stands in no file.
+    fn none() -> Self {
+        Self { base: Path::new(""), home: None, workstation: None, readable_file: None }
+    }
+}
+
 /// Reads an inventory file, its overlays and its secrets.
 ///
 /// # Errors
@@ -126,7 +133,7 @@ pub fn load_text(path: &Path, text: String, options: &LoadOptions) -> Result<Loa
 /// Reads a text that stands in no file, with stand-ins for the secrets that it refers to.
 pub fn parse_text(name: &str, text: &str) -> Result<Loaded, Vec<Diagnostic>> {
     let text = Text { name: name.to_owned(), text: text.to_owned() };
-    parse(&[text], &Surroundings { base: Path::new(""), home: None, workstation: None, readable_file: None })
+    parse(&[text], &Surroundings::none())
 }
 
 /// Reads an inventory from texts: the first is the inventory, the others are laid over it.
@@ -162,30 +169,15 @@ fn foreign_file(text: &Text) -> Option<Diagnostic> {
 
 /// `None` when there are errors.
 fn read_all(texts: &[Text], surroundings: &Surroundings<'_>, findings: &mut Findings) -> Option<(Cluster, Vec<Kept>)> {
-    let mut whole: Option<Tree> = None;
-    for (file, text) in texts.iter().enumerate() {
-        let tree = tree::parse(&text.text, file, findings);
-        match (&mut whole, tree) {
-            (_, None) => return None,
-            (None, tree) => whole = tree,
-            (Some(base), Some(over)) => lay_over(base, over),
-        }
+    let mut tree = tree::parse(&texts.first()?.text, 0, findings)?;
+    for (file, text) in texts.iter().enumerate().skip(1) {
+        lay_over(&mut tree, tree::parse(&text.text, file, findings)?);
     }
-    let tree = whole?;
     let keys = keys();
-    let mut reader = Reader {
-        findings: &mut *findings,
-        keys: &keys,
-        texts,
-        workstation: surroundings.workstation,
-        base: surroundings.base,
-        home: surroundings.home,
-        plain_secrets: Vec::new(),
-        secrets: Vec::new(),
-    };
+    let mut reader = Reader::new(findings, &keys, texts, surroundings);
     let (document, _) = Document::read(&mut reader, Ok(&tree));
-    let secrets = std::mem::take(&mut reader.secrets);
-    let plain: Vec<Pos> = reader.plain_secrets.into_iter().filter(|at| at.file == 0).collect();
+    let Reader { secrets, plain_secrets, .. } = reader;
+    let plain: Vec<Pos> = plain_secrets.into_iter().filter(|at| at.file == 0).collect();
     if let (Some(path), Some(first)) = (surroundings.readable_file, plain.iter().min()) {
         let message = format!(
             "{} in plain text in a file that other users can read",
@@ -197,11 +189,11 @@ fn read_all(texts: &[Text], surroundings: &Surroundings<'_>, findings: &mut Find
 }
 
 fn lay_over(base: &mut Tree, over: Tree) {
-    if let (Kind::Map(entries), Kind::Map(new)) = (&mut base.kind, &over.kind) {
-        let has = |name: &str| new.iter().any(|(k, _)| k.text == name);
-        entries.retain(|(k, _)| !(matches!(k.text.as_str(), "ssh" | "repositories") && has(&k.text)));
+    if let Kind::Map(entries) = &mut base.kind {
+        let has = |name: &str| over.get(name).is_some();
+        entries.retain(|(k, _)| !(matches!(k.value.as_str(), "ssh" | "repositories") && has(&k.value)));
         if has("ssh") {
-            for (_, members) in entries.iter_mut().filter(|(k, _)| matches!(k.text.as_str(), "groups" | "nodes")) {
+            for (_, members) in entries.iter_mut().filter(|(k, _)| matches!(k.value.as_str(), "groups" | "nodes")) {
                 forget_ssh(members);
             }
         }
@@ -213,7 +205,7 @@ fn forget_ssh(members: &mut Tree) {
     let Kind::Map(members) = &mut members.kind else { return };
     for (_, member) in members {
         if let Kind::Map(keys) = &mut member.kind {
-            keys.retain(|(k, _)| k.text != "ssh");
+            keys.retain(|(k, _)| k.value != "ssh");
         }
     }
 }

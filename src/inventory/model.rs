@@ -36,7 +36,7 @@ pub use super::version_line::VersionLine;
 use super::{mount_option, pgp, rule, unit};
 pub use drbd::Drbd;
 pub use layer::{Group, Layer, NodePart};
-pub use moosefs::{MooseFs, MooseFsPart, PlacedSettings, Settings};
+pub use moosefs::{MooseFs, MooseFsPart, PlacedSettings, Settings, unplaced};
 pub use mount::{CLIENT_PORT, Mount, MountForm};
 pub use notify::{Notify, Smtp, Webhook};
 pub use repository::{Mirror, MooseFsSource, Repositories};

@@ -1,9 +1,8 @@
 //! Takes typed values out of the tree; every wrong one is recorded and reading goes on.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
-use super::Text;
 use super::diagnostic::{Findings, Placed, Pos};
 use super::kept::Kept;
 use super::keys::Section;
@@ -14,7 +13,7 @@ use super::source::Reference;
 use super::suggest::{closest, listed};
 use super::tree::{Key, Kind, Tree};
 use super::unit;
-use super::workstation::Workstation;
+use super::{Surroundings, Text};
 
 /// What reading needs besides the tree.
 pub struct Reader<'a> {
@@ -23,19 +22,18 @@ pub struct Reader<'a> {
     pub keys: &'a Section,
     /// What the tree was made from, by [`Pos::file`].
     pub texts: &'a [Text],
-    /// What reads secrets from outside the text; without it they become a stand-in.
-    pub workstation: Option<&'a Workstation>,
-    /// Directory that relative paths start from: the inventory's own.
-    pub base: &'a Path,
-    /// What `~` stands for.
-    pub home: Option<&'a Path>,
+    pub around: &'a Surroundings<'a>,
     /// Places of secrets that stand in the text itself.
     pub plain_secrets: Vec<Pos>,
     /// Every secret read, and where it is kept.
     pub secrets: Vec<Kept>,
 }
 
-impl Reader<'_> {
+impl<'a> Reader<'a> {
+    pub fn new(findings: &'a mut Findings, keys: &'a Section, texts: &'a [Text], around: &'a Surroundings<'a>) -> Self {
+        Self { findings, keys, texts, around, plain_secrets: Vec::new(), secrets: Vec::new() }
+    }
+
     pub fn error(&mut self, at: Pos, message: impl Into<String>, hint: impl Into<String>) {
         self.findings.error(at, message, hint);
     }
@@ -212,9 +210,9 @@ impl Reader<'_> {
     }
 
     fn beside(&self, path: &str) -> PathBuf {
-        match (path.strip_prefix("~/"), self.home) {
+        match (path.strip_prefix("~/"), self.around.home) {
             (Some(rest), Some(home)) => home.join(rest),
-            _ => self.base.join(path),
+            _ => self.around.base.join(path),
         }
     }
 
@@ -239,7 +237,7 @@ impl Reader<'_> {
                     self.findings.warn(tree.at, message, "give the template its value: anybody can guess this one");
                 }
                 // The file's name would be the secret, and anybody could guess it.
-                if self.workstation.is_some_and(|machine| machine.has_file(&self.beside(text))) {
+                if self.around.workstation.is_some_and(|machine| machine.has_file(&self.beside(text))) {
                     let message = format!("{what} is the name of a file, and is used as it is written");
                     self.findings.warn(tree.at, message, "`!file PATH` reads the file");
                 }
@@ -261,10 +259,10 @@ impl Reader<'_> {
                 return None;
             }
         };
-        let at_home = text.strip_prefix("~/").filter(|_| reference == Reference::File).zip(self.home);
+        let at_home = text.strip_prefix("~/").filter(|_| reference == Reference::File).zip(self.around.home);
         let text = &at_home.map_or_else(|| text.clone(), |(rest, home)| home.join(rest).display().to_string());
-        let read = match self.workstation {
-            Some(workstation) => workstation.read(reference, text, self.base),
+        let read = match self.around.workstation {
+            Some(workstation) => workstation.read(reference, text, self.around.base),
             None if reference == Reference::Plain => Ok(text.clone()),
             // Short enough for every rule about length.
             None => Ok("unread".to_owned()),
@@ -290,7 +288,7 @@ impl Reader<'_> {
     /// Reads a secret that `check` accepts. The hint says the rule, never the text.
     pub fn checked_secret(&mut self, tree: &Tree, what: &str, check: fn(&str) -> Verdict) -> Option<Secret> {
         let secret = self.secret(tree, what)?;
-        let stand_in = tree.tag.is_some() && self.workstation.is_none();
+        let stand_in = tree.tag.is_some() && self.around.workstation.is_none();
         match check(secret.expose()) {
             _ if stand_in => Some(secret),
             Ok(()) => {

@@ -1,12 +1,10 @@
 //! The cluster that a document describes, when the checks find nothing wrong.
 
-use std::net::Ipv4Addr;
-
 use super::check;
 use super::diagnostic::Findings;
 use super::document::Document;
 use super::merge::{self, MergedNode};
-use super::model::{Cluster, Layer, Layout, MasterStorage, MooseFs, Node, PlacedSettings, Role, Settings};
+use super::model::{Cluster, Ha, Layer, Layout, MasterStorage, Node, PlacedSettings, Role, Settings, unplaced};
 
 /// Checks the document as a whole and resolves it. `None` when there are errors.
 pub fn resolve(doc: &Document, findings: &mut Findings) -> Option<Cluster> {
@@ -18,9 +16,6 @@ pub fn resolve(doc: &Document, findings: &mut Findings) -> Option<Cluster> {
     }
     let masters: Vec<usize> = (0..merged.len()).filter(|at| merged[*at].is(Role::Master)).collect();
     let priorities = merge::priorities(doc, &merged);
-    let moosefs = doc.moosefs.as_ref()?;
-    let mut ha = doc.ha.values.clone();
-    ha.witnesses = witnesses;
     Some(Cluster {
         name: doc.name.clone(),
         nodes: merged.iter().zip(priorities).map(|(node, priority)| node_of(node, priority)).collect::<Option<_>>()?,
@@ -28,15 +23,9 @@ pub fn resolve(doc: &Document, findings: &mut Findings) -> Option<Cluster> {
         vip: doc.vip.as_ref()?.value.clone(),
         drbd: doc.drbd.as_ref()?.value.clone(),
         mount_point: doc.mount_point.clone(),
-        moosefs: MooseFs {
-            version: moosefs.version,
-            auth: moosefs.auth.clone(),
-            master: plain(&moosefs.master),
-            data_dir: moosefs.data_dir.clone(),
-            cgi_port: moosefs.cgi_port.value,
-        },
+        moosefs: doc.moosefs.as_ref()?.values.clone(),
         keepalived: doc.keepalived.clone(),
-        ha,
+        ha: Ha { witnesses, ..doc.ha.values.clone() },
         repositories: doc.repositories.clone(),
         firewall: doc.firewall,
         exports: merge::exports(doc),
@@ -48,11 +37,10 @@ pub fn resolve(doc: &Document, findings: &mut Findings) -> Option<Cluster> {
 }
 
 fn node_of(node: &MergedNode<'_>, priority: Option<u8>) -> Option<Node> {
-    let address: Ipv4Addr = node.part.address.as_ref()?.value;
-    let own = |role, settings: &PlacedSettings| if node.is(role) { plain(settings) } else { Settings::new() };
+    let own = |role, settings: &PlacedSettings| if node.is(role) { unplaced(settings) } else { Settings::new() };
     Some(Node {
         name: node.name().to_owned(),
-        address,
+        address: node.part.address.as_ref()?.value,
         roles: node.roles.clone(),
         ssh: node.layer.ssh.clone(),
         storage: node.is(Role::Master).then(|| storage(&node.layer)),
@@ -74,8 +62,4 @@ fn storage(layer: &Layer) -> MasterStorage {
         lv: part.lv.clone().unwrap_or_else(|| "mfs".to_owned()),
         size: part.size.as_ref().and_then(|s| s.value),
     }
-}
-
-fn plain(settings: &PlacedSettings) -> Settings {
-    settings.iter().map(|(k, v)| (k.clone(), v.value.clone())).collect()
 }

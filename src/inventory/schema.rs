@@ -9,11 +9,9 @@ use super::keys::{Field, Section, Shape};
 pub fn schema() -> Value {
     let mut definitions = Map::new();
     let mut top = section(&keys(), &mut definitions);
-    if let Value::Object(top) = &mut top {
-        top.insert("$schema".to_owned(), json!("https://json-schema.org/draft/2020-12/schema"));
-        top.insert("title".to_owned(), json!("mfsctl inventory"));
-        top.insert("$defs".to_owned(), Value::Object(definitions));
-    }
+    top["$schema"] = json!("https://json-schema.org/draft/2020-12/schema");
+    top["title"] = json!("mfsctl inventory");
+    top["$defs"] = Value::Object(definitions);
     top
 }
 
@@ -26,9 +24,7 @@ fn section(section: &Section, definitions: &mut Map<String, Value>) -> Value {
 
 fn field(field: &Field, definitions: &mut Map<String, Value>) -> Value {
     let mut value = shape(&field.shape, definitions);
-    if let Value::Object(value) = &mut value {
-        value.insert("description".to_owned(), json!(field.about));
-    }
+    value["description"] = json!(field.about);
     value
 }
 

@@ -3,8 +3,8 @@
 /// The closest known word, if it is close enough to be meant.
 pub fn closest<'k>(word: &str, known: &[&'k str]) -> Option<&'k str> {
     let lower = word.to_lowercase();
-    let allowed = (lower.chars().count() / 3).clamp(1, 3);
     let length = lower.chars().count();
+    let allowed = (length / 3).clamp(1, 3);
     let near = |k: &str| match () {
         () if lower.len() >= 3 && k.starts_with(&lower) => 1,
         // As many edits as the lengths differ by, at least.
@@ -25,13 +25,8 @@ pub fn listed(words: &[&str]) -> String {
 /// Edits (insert, delete, replace, swap neighbours) from one word to another.
 pub fn distance(a: &str, b: &str) -> usize {
     let (a, b): (Vec<char>, Vec<char>) = (a.chars().take(64).collect(), b.chars().take(64).collect());
-    let mut rows = vec![vec![0; b.len() + 1]; a.len() + 1];
-    for (i, row) in rows.iter_mut().enumerate() {
-        row[0] = i;
-    }
-    for (j, cell) in rows[0].iter_mut().enumerate() {
-        *cell = j;
-    }
+    // From or to nothing, each letter is an edit; all other cells are filled in below.
+    let mut rows: Vec<Vec<usize>> = (0..=a.len()).map(|i| (i..=i + b.len()).collect()).collect();
     for i in 1..=a.len() {
         for j in 1..=b.len() {
             let cost = usize::from(a[i - 1] != b[j - 1]);

@@ -7,7 +7,7 @@ use std::collections::HashMap;
 
 use saphyr_parser::{Event, Marker, Parser, ScalarStyle, Tag};
 
-use super::diagnostic::{Findings, Pos};
+use super::diagnostic::{Findings, Placed, Pos};
 use super::sign;
 
 /// Deeper nesting than any inventory needs; keeps recursion over the tree bounded.
@@ -36,11 +36,7 @@ pub enum Kind {
     Map(Vec<(Key, Tree)>),
 }
 
-#[derive(Debug, Clone)]
-pub struct Key {
-    pub text: String,
-    pub at: Pos,
-}
+pub type Key = Placed<String>;
 
 impl Tree {
     /// Whether it is an unquoted nothing: empty, `~` or `null`.
@@ -54,12 +50,18 @@ impl Tree {
         if let (Kind::Scalar { text, .. }, None) = (&self.kind, &self.tag) { Some(text) } else { None }
     }
 
+    /// What a mapping has for a key.
+    pub fn get(&self, key: &str) -> Option<&Tree> {
+        let Kind::Map(entries) = &self.kind else { return None };
+        entries.iter().find(|(k, _)| k.value == key).map(|(_, tree)| tree)
+    }
+
     /// Lays another tree over this one: mappings are merged key by key, anything else is replaced.
     pub fn overlay(&mut self, over: Tree) {
         match (&mut self.kind, over) {
             (Kind::Map(base), Tree { kind: Kind::Map(entries), tag: None, .. }) if self.tag.is_none() => {
                 for (key, value) in entries {
-                    match base.iter_mut().find(|(k, _)| k.text == key.text) {
+                    match base.iter_mut().find(|(k, _)| k.value == key.value) {
                         Some((_, old)) => old.overlay(value),
                         None => base.push((key, value)),
                     }
@@ -110,7 +112,7 @@ impl Pairs {
     /// All keys: those taken over stand back behind its own, and later ones behind earlier ones.
     fn all(mut self) -> Vec<(Key, Tree)> {
         for (key, tree) in self.merged {
-            if self.known.insert(key.text.clone(), key.at).is_none() {
+            if self.known.insert(key.value.clone(), key.at).is_none() {
                 self.entries.push((key, tree));
             }
         }
@@ -121,8 +123,7 @@ impl Pairs {
 /// Reads one document. `None` when it cannot be understood at all; errors are in `findings` then.
 pub fn parse(text: &str, file: usize, findings: &mut Findings) -> Option<Tree> {
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-    let mut builder = Builder { file, findings, open: Vec::new(), anchors: HashMap::new(), root: None, nodes: 0 };
-    let mut documents = 0;
+    let mut builder = Builder { findings, open: Vec::new(), anchors: HashMap::new(), root: None, nodes: 0 };
     for event in Parser::new_from_str(text) {
         let (event, span) = match event {
             Ok(pair) => pair,
@@ -131,15 +132,7 @@ pub fn parse(text: &str, file: usize, findings: &mut Findings) -> Option<Tree> {
                 return None;
             }
         };
-        let at = pos(file, span.start);
-        if let Event::DocumentStart(_) = event {
-            documents += 1;
-            if documents > 1 {
-                builder.findings.error(at, "a second document starts here", "an inventory is one document: remove this `---`");
-                return None;
-            }
-        }
-        builder.event(event, at)?;
+        builder.event(event, pos(file, span.start))?;
     }
     if builder.root.is_none() {
         builder.findings.error(Pos { file, line: 1, column: 1 }, "the inventory is empty", "write one with `mfsctl inventory init`");
@@ -198,7 +191,7 @@ fn syntax_error(text: &str, file: usize, marker: Marker, info: &str, findings: &
         "put quotes around a value that begins with `*`, `@`, `%` or another such sign"
     } else if line.contains(['{', '[']) {
         "close each bracket, also in the line above; inside `{…}` quote a value that contains `: `, a comma or a bracket"
-    } else if line.contains(": ") && line.matches(": ").count() > 1 {
+    } else if line.matches(": ").count() > 1 {
         "put quotes around a value that contains `: `"
     } else {
         "look at this line and the one above it: indentation, quotes, brackets"
@@ -214,7 +207,6 @@ fn has_key(line: &str) -> bool {
 }
 
 struct Builder<'f> {
-    file: usize,
     findings: &'f mut Findings,
     open: Vec<Open>,
     anchors: HashMap<usize, Tree>,
@@ -250,6 +242,10 @@ impl Builder<'_> {
                     return self.stop(at, "nested too deeply", "an inventory needs only a few levels");
                 }
                 self.close(tree, 0)
+            }
+            // Every document has a value, if only an empty one.
+            Event::DocumentStart(_) if self.root.is_some() => {
+                self.stop(at, "a second document starts here", "an inventory is one document: remove this `---`")
             }
             Event::Nothing | Event::StreamStart | Event::StreamEnd | Event::DocumentStart(_) | Event::DocumentEnd => Some(()),
         }
@@ -313,7 +309,7 @@ impl Builder<'_> {
             return match tree.kind {
                 Kind::Scalar { text, plain } => {
                     pairs.merges = plain && text == "<<";
-                    pairs.key = Some(Key { text, at: tree.at });
+                    pairs.key = Some(Key::new(text, tree.at));
                     Some(())
                 }
                 _ => self.stop(tree.at, "a key must be one word", "write `key: value`"),
@@ -333,21 +329,21 @@ impl Builder<'_> {
             }
             return Some(());
         }
-        match pairs.known.get(&key.text) {
+        match pairs.known.get(&key.value) {
             Some(first) => {
-                let message = format!("duplicate key {:?}, first written in line {} column {}", key.text, first.line, first.column);
+                let message = format!("duplicate key {:?}, first written in line {} column {}", key.value, first.line, first.column);
                 self.findings.error(key.at, message, "keep one of the two");
             }
             None => {
-                pairs.known.insert(key.text.clone(), key.at);
+                pairs.known.insert(key.value.clone(), key.at);
                 pairs.entries.push((key, tree));
             }
         }
         Some(())
     }
 
-    fn stop<T>(&mut self, at: Pos, message: &str, hint: &str) -> Option<T> {
-        self.findings.error(Pos { file: self.file, ..at }, message, hint);
+    fn stop(&mut self, at: Pos, message: &str, hint: &str) -> Option<()> {
+        self.findings.error(at, message, hint);
         None
     }
 }

@@ -3,7 +3,7 @@
 use serde::Serialize;
 
 use super::diagnostic::Findings;
-use super::tree::{self, Kind, Tree};
+use super::tree::{self, Kind};
 
 /// A supported line of MooseFS releases.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -30,10 +30,10 @@ impl VersionLine {
 /// An inventory's text with another `moosefs.version`; every other byte stays. Whoever edits loads the result and compares before it is
 /// written. `None` where `moosefs` is not written in a form that can be edited safely.
 pub fn set(text: &str, version: &str) -> Option<String> {
-    let tree = tree::parse(text, 0, &mut Findings::new(vec![String::new()]))?;
-    let moosefs = value(&tree, "moosefs")?;
+    let tree = tree::parse(text, 0, &mut Findings::default())?;
+    let moosefs = tree.get("moosefs")?;
     let Kind::Map(entries) = &moosefs.kind else { return None };
-    if let Some(old) = value(moosefs, "version") {
+    if let Some(old) = moosefs.get("version") {
         let Kind::Scalar { text: written, plain } = &old.kind else { return None };
         let at = old.at.offset(text)?;
         let rest = &text[at..];
@@ -47,11 +47,6 @@ pub fn set(text: &str, version: &str) -> Option<String> {
     let line = &text[..at][text[..at].rfind('\n').map_or(0, |end| end + 1)..];
     let between = if line.trim().is_empty() { format!("\n{line}") } else { ", ".to_owned() };
     Some(format!("{}version: {version}{between}{}", &text[..at], &text[at..]))
-}
-
-fn value<'a>(tree: &'a Tree, key: &str) -> Option<&'a Tree> {
-    let Kind::Map(entries) = &tree.kind else { return None };
-    entries.iter().find(|(k, _)| k.text == key).map(|(_, value)| value)
 }
 
 #[cfg(test)]

@@ -138,16 +138,11 @@ fn env(name: &str) -> Result<String, Fault> {
     if !fine {
         return Err(Fault::new("!env needs the name of an environment variable", "write !env MFS_AUTH"));
     }
-    match std::env::var(name) {
-        Ok(text) => Ok(text),
-        Err(std::env::VarError::NotPresent) => {
-            let fix = format!("run `read -rs {name}; export {name}` and type it: so it does not stay in the shell's history");
-            Err(Fault::new(format!("environment variable {name} is not set"), fix))
-        }
-        Err(std::env::VarError::NotUnicode(_)) => {
-            Err(Fault::new(format!("environment variable {name} is not UTF-8"), "export it again as UTF-8"))
-        }
-    }
+    let text = std::env::var_os(name).ok_or_else(|| {
+        let fix = format!("run `read -rs {name}; export {name}` and type it: so it does not stay in the shell's history");
+        Fault::new(format!("environment variable {name} is not set"), fix)
+    })?;
+    text.into_string().map_err(|_| Fault::new(format!("environment variable {name} is not UTF-8"), "export it again as UTF-8"))
 }
 
 fn file(path: &str, base: &Path) -> Result<String, Fault> {
@@ -188,14 +183,8 @@ fn secret_text(from: impl Read, place: &str) -> Result<String, Fault> {
 }
 
 fn text_of(bytes: Vec<u8>, place: &str) -> Result<String, Fault> {
-    let mut text = encoding::decode(bytes).map_err(|_| Fault::new(format!("{place} is not UTF-8 text"), "a secret is one line of text"))?;
-    if text.ends_with('\n') {
-        text.pop();
-        if text.ends_with('\r') {
-            text.pop();
-        }
-    }
-    Ok(text)
+    let text = encoding::decode(bytes).map_err(|_| Fault::new(format!("{place} is not UTF-8 text"), "a secret is one line of text"))?;
+    Ok(text.strip_suffix("\r\n").or(text.strip_suffix('\n')).unwrap_or(&text).to_owned())
 }
 
 /// Parts a line into words at blanks; quotes keep blanks, nothing else is special.
@@ -340,14 +329,7 @@ fn text(name: &str, bytes: Vec<u8>) -> Result<String, Box<Diagnostic>> {
             }
             None => "save it as plain text: documents of Word or Excel and archives cannot be read".to_owned(),
         };
-        Box::new(Diagnostic {
-            file: name.to_owned(),
-            line: broken.line,
-            column: broken.column,
-            message: broken.to_string(),
-            hint: Some(hint),
-            warning: false,
-        })
+        Box::new(Diagnostic { line: broken.line, column: broken.column, ..*whole(name, broken.to_string(), &hint) })
     })
 }
 

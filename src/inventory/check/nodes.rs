@@ -141,24 +141,19 @@ pub fn roles(doc: &Document, nodes: &[MergedNode<'_>], findings: &mut Findings) 
             "add `roles: [...]` with one or more of master, metalogger, chunkserver, client",
         );
     }
+    if nodes.is_empty() && findings.clean() {
+        findings.error(start, "no nodes", "write `NAME: {address: …, roles: […]}` lines");
+    }
     if nodes.is_empty() || nodes.iter().any(|n| n.layer.roles_broken) {
-        if nodes.is_empty() && findings.clean() {
-            findings.error(start, "no nodes", "write `NAME: {address: …, roles: […]}` lines");
-        }
         return;
     }
     let masters: Vec<&MergedNode<'_>> = nodes.iter().filter(|n| n.is(Role::Master)).collect();
-    match masters.len() {
-        2 => {}
-        0 | 1 => findings.error(start, format!("{} of two masters", masters.len()), "give exactly two nodes the role master"),
-        n => {
-            let names: Vec<&str> = masters.iter().map(|m| m.name()).collect();
-            findings.error(
-                masters.get(2).map_or(start, |m| m.at()),
-                format!("{n} masters: {}", names.join(", ")),
-                "give exactly two nodes the role master",
-            );
-        }
+    let two = "give exactly two nodes the role master";
+    if masters.len() < 2 {
+        findings.error(start, format!("{} of two masters", masters.len()), two);
+    } else if let Some(third) = masters.get(2) {
+        let names: Vec<&str> = masters.iter().map(|m| m.name()).collect();
+        findings.error(third.at(), format!("{} masters: {}", names.len(), names.join(", ")), two);
     }
     if !nodes.iter().any(|n| n.is(Role::Chunkserver)) {
         findings.error(start, "no chunkserver: there is no place to store data", "give at least one node the role chunkserver");
@@ -283,7 +278,7 @@ pub fn ports(doc: &Document, nodes: &[MergedNode<'_>], witnesses: &[String], fin
                 take(port, service, at, findings);
             }
             if let Some(moosefs) = &doc.moosefs {
-                take(moosefs.cgi_port.value, "web monitor (cgi_port)", moosefs.cgi_port.at, findings);
+                take(moosefs.values.cgi_port, "web monitor (cgi_port)", moosefs.cgi_port_at, findings);
             }
             if let Some(drbd) = &doc.drbd {
                 take(drbd.value.port, "drbd", drbd.at, findings);

@@ -9,16 +9,17 @@ use crate::inventory::setting;
 /// Every free setting is one that its daemon has, in the version wanted.
 pub fn known(doc: &Document, findings: &mut Findings) {
     let Some(moosefs) = &doc.moosefs else { return };
+    let version = moosefs.values.version;
     let mut check = |daemon: Daemon, settings: &PlacedSettings| {
         for (key, set) in settings {
-            if let Err(fault) = daemon.check(moosefs.version, key, &set.value) {
+            if let Err(fault) = daemon.check(version, key, &set.value) {
                 findings.error(set.at, fault.found, fault.fix);
             }
             // Earlier inventories may have them, and their clusters serve.
-            if let Some((number, fix)) = setting::misread(moosefs.version, key, &set.value) {
+            if let Some((number, fix)) = setting::misread(version, key, &set.value) {
                 findings.warn(set.at, format!("{} reads {key} = {} as {number}", daemon.program(), set.value), fix);
             }
-            if let Some(fix) = Daemon::keeps_from_starting(moosefs.version, key, &set.value) {
+            if let Some(fix) = Daemon::keeps_from_starting(version, key, &set.value) {
                 let message = format!("mfsmaster does not start with {key} = {}, and while it runs, it only ignores that", set.value);
                 findings.warn(set.at, message, fix);
             }

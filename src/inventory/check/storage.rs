@@ -24,13 +24,9 @@ pub fn masters(nodes: &[MergedNode<'_>], findings: &mut Findings) {
             }
             _ => {}
         }
-        if let Some(disk) = &storage.disk {
-            let same = node.disks.iter().find(|d| d.value.device.as_deref().is_some_and(|other| overlaps(&disk.value, other)));
-            if let Some(chunk) = same {
-                let message =
-                    format!("{} of node {:?} is the disk of the metadata", chunk.value.device.as_deref().unwrap_or_default(), node.name());
-                findings.error(chunk.at, message, "give chunks another disk");
-            }
+        let mut devices = node.disks.iter().filter_map(|chunks| Some((chunks.at, chunks.value.device.as_deref()?)));
+        if let Some((at, device)) = storage.disk.as_ref().and_then(|disk| devices.find(|(_, device)| overlaps(&disk.value, device))) {
+            findings.error(at, format!("{device} of node {:?} is the disk of the metadata", node.name()), "give chunks another disk");
         }
     }
     let masters: Vec<&MergedNode<'_>> = nodes.iter().filter(|n| n.is(Role::Master)).collect();

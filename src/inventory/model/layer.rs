@@ -5,7 +5,7 @@ use super::*;
 /// Settings of nodes that may stand on the cluster, a group or a node.
 #[derive(Debug, Default, Clone)]
 pub struct Layer {
-    pub roles: Option<Vec<Placed<Role>>>,
+    pub roles: Option<Vec<Role>>,
     pub ssh: Ssh,
     pub storage: StoragePart,
     /// Of a node only.
@@ -75,11 +75,7 @@ impl Layer {
 
     /// Lays a more specific layer over this one. Lists are replaced, settings are merged by key.
     pub fn under(&self, over: &Self) -> Self {
-        let merged = |base: &PlacedSettings, over: &PlacedSettings| {
-            let mut all = base.clone();
-            all.extend(over.iter().map(|(k, v)| (k.clone(), v.clone())));
-            all
-        };
+        let merged = |base: &PlacedSettings, over: &PlacedSettings| base.clone().into_iter().chain(over.clone()).collect();
         Self {
             roles: over.roles.clone().or_else(|| self.roles.clone()),
             ssh: self.ssh.under(&over.ssh),
@@ -105,15 +101,15 @@ impl Key<'_, '_, '_> {
     }
 }
 
-fn roles(r: &mut Reader<'_>, tree: &Tree, what: &str) -> Option<Vec<Placed<Role>>> {
-    let mut roles: Vec<Placed<Role>> = Vec::new();
+fn roles(r: &mut Reader<'_>, tree: &Tree, what: &str) -> Option<Vec<Role>> {
+    let mut roles: Vec<Role> = Vec::new();
     for item in r.list(tree, what) {
         let Some(word) = r.one_of(item, &format!("one of {what}"), Role::WORDS) else { continue };
         let Some(role) = Role::ALL.into_iter().find(|role| role.word() == word) else { continue };
-        if roles.iter().any(|known| known.value == role) {
+        if roles.contains(&role) {
             r.error(item.at, format!("{word:?} is written twice in {what}"), "keep one");
         }
-        roles.push(Placed::new(role, item.at));
+        roles.push(role);
     }
     Some(roles)
 }

@@ -17,14 +17,17 @@ pub struct MooseFs {
     pub cgi_port: u16,
 }
 
-/// MooseFS as it is written.
+/// MooseFS as it is written: with the places that checks need.
 #[derive(Debug)]
 pub struct MooseFsPart {
-    pub version: VersionLine,
-    pub auth: Secret,
+    pub values: MooseFs,
     pub master: PlacedSettings,
-    pub data_dir: String,
-    pub cgi_port: Placed<u16>,
+    pub cgi_port_at: Pos,
+}
+
+/// Settings without their places.
+pub fn unplaced(settings: &PlacedSettings) -> Settings {
+    settings.iter().map(|(k, v)| (k.clone(), v.value.clone())).collect()
 }
 
 impl MooseFsPart {
@@ -43,14 +46,9 @@ impl MooseFsPart {
             f.r.findings.warn(mode.at, message, "leave it out: mfsctl sets 2, which lost nothing in tests");
         }
         let version = if f.get("version").is_some() { version } else { Some(VersionLine::V3) };
-        let part = version.zip(auth).map(|(version, auth)| Self {
-            version,
-            auth,
-            master,
-            data_dir: data_dir.unwrap_or_else(|| "mfs".to_owned()),
-            cgi_port: Placed::new(cgi_port.unwrap_or(9425), f.place("cgi_port")),
-        });
-        (part, metalogger, chunkserver)
+        let (data_dir, cgi_port) = (data_dir.unwrap_or("mfs".into()), cgi_port.unwrap_or(9425));
+        let values = version.zip(auth).map(|(version, auth)| MooseFs { version, auth, master: unplaced(&master), data_dir, cgi_port });
+        (values.map(|values| Self { values, master, cgi_port_at: f.place("cgi_port") }), metalogger, chunkserver)
     }
 }
 
@@ -73,12 +71,12 @@ impl Key<'_, '_, '_> {
         let settings = self.by(Shape::Settings, |r, tree, what| {
             let mut settings = IndexMap::new();
             for (key, value) in r.named(tree, what) {
-                if let Some(instead) = daemon.instead(&key.text) {
-                    r.error(key.at, format!("{} cannot be set in {what}", key.text), instead);
-                } else if let Err(rule) = rule::setting_key(&key.text) {
-                    r.error(key.at, format!("wrong setting name {:?} in {what}", key.text), rule);
-                } else if let Some(text) = r.checked(value, &format!("value of {}", key.text), rule::setting_value) {
-                    settings.insert(key.text.clone(), Placed::new(text.value, key.at));
+                if let Some(instead) = daemon.instead(&key.value) {
+                    r.error(key.at, format!("{} cannot be set in {what}", key.value), instead);
+                } else if let Err(rule) = rule::setting_key(&key.value) {
+                    r.error(key.at, format!("wrong setting name {:?} in {what}", key.value), rule);
+                } else if let Some(text) = r.checked(value, &format!("value of {}", key.value), rule::setting_value) {
+                    settings.insert(key.value.clone(), Placed::new(text.value, key.at));
                 }
             }
             Some(settings)

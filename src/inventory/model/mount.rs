@@ -35,24 +35,22 @@ impl Mount {
 
     pub fn read(f: &mut Fields<'_, '_>) -> Option<Placed<Self>> {
         let path = f.must("path", "mount point, e.g. /mnt/mfs").placed(rule::client_path);
-        let mut mount = Self {
-            folder: f.key("folder", "folder of the file system; default /").text(rule::path).unwrap_or("/".into()),
-            port: f.key("port", "the master's client port; default: its MATOCL_LISTEN_PORT, 9421").port().unwrap_or(CLIENT_PORT),
-            ..Self::plain(String::new())
-        };
-        let options = f.key("options", "further mfsmount options").by(Shape::texts(), |r, tree, what| Some(r.texts(tree, what, true)));
+        let folder = f.key("folder", "folder of the file system; default /").text(rule::path).unwrap_or("/".into());
+        let port = f.key("port", "the master's client port; default: its MATOCL_LISTEN_PORT, 9421").port().unwrap_or(CLIENT_PORT);
+        let written = f.key("options", "further mfsmount options").by(Shape::texts(), |r, tree, what| Some(r.texts(tree, what, true)));
         let password = f.key("password", "password of the export; never written into fstab").lost("the mount sends none");
-        mount.password = password.secret(rule::export_password);
-        mount.form = MountForm::read(f);
-        mount.present = f.key("present", "false: make sure it is not mounted; default true").bool().unwrap_or(true);
-        for option in options.unwrap_or_default() {
-            match mount_option::check(&option.value, mount.form) {
-                Ok(()) => mount.options.push(option.value),
+        let password = password.secret(rule::export_password);
+        let form = MountForm::read(f);
+        let present = f.key("present", "false: make sure it is not mounted; default true").bool().unwrap_or(true);
+        let mut options = Vec::new();
+        for option in written.unwrap_or_default() {
+            match mount_option::check(&option.value, form) {
+                Ok(()) => options.push(option.value),
                 Err(fault) => f.r.error(option.at, fault.found, fault.fix),
             }
         }
         let Placed { value: path, at } = path?;
-        Some(Placed::new(Self { path, ..mount }, at))
+        Some(Placed::new(Self { path, folder, port, options, password, form, present }, at))
     }
 }
 

@@ -39,15 +39,12 @@ impl Notify {
         let to = f.key("to", "receivers of mail, at most 16").by(Shape::texts(), receivers).unwrap_or_default();
         // What was refused is not missing.
         let has_accounts = matches!(f.get("smtp").map(|tree| &tree.kind), Some(Kind::List(items)) if !items.is_empty());
-        match (!has_accounts, to.is_empty() && f.r.findings.errors() == before) {
-            (false, true) => {
-                let at = if f.get("to").is_some() { "to" } else { "smtp" };
-                f.r.error(f.place(at), "notify has mail accounts, but no receiver", "add `to: [ops@example.com]`");
-            }
-            (true, false) => {
-                f.r.error(f.place("to"), "notify has receivers, but no mail account", "add `smtp: [{host: …, from: …}]`");
-            }
-            _ => {}
+        let has_receivers = !to.is_empty() || f.r.findings.errors() != before;
+        if has_accounts && !has_receivers {
+            let at = if f.get("to").is_some() { "to" } else { "smtp" };
+            f.r.error(f.place(at), "notify has mail accounts, but no receiver", "add `to: [ops@example.com]`");
+        } else if has_receivers && !has_accounts {
+            f.r.error(f.place("to"), "notify has receivers, but no mail account", "add `smtp: [{host: …, from: …}]`");
         }
         Self {
             smtp,

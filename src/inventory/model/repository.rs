@@ -68,16 +68,14 @@ impl Mirror {
     fn read(f: &mut Fields<'_, '_>) -> Option<Self> {
         let url = f.must("url", "base URL, e.g. http://10.0.0.1/debian").by(Shape::Text, url);
         let suite = f.key("suite", "apt: suite; default ./ (a flat repository)").text(rule::apt_word).unwrap_or_else(|| "./".to_owned());
-        let components = f.key("components", "apt: components; default main, none for a flat repository").texts();
-        let mut components = components.unwrap_or_default();
-        components.retain(|item| match rule::apt_word(&item.value) {
-            Ok(()) => true,
-            Err(rule) => {
-                f.r.error(item.at, format!("unsafe component {:?}", item.value), rule);
-                false
+        let written = f.key("components", "apt: components; default main, none for a flat repository").texts();
+        let mut components = Vec::new();
+        for item in written.unwrap_or_default() {
+            match rule::apt_word(&item.value) {
+                Ok(()) => components.push(item.value),
+                Err(rule) => f.r.error(item.at, format!("unsafe component {:?}", item.value), rule),
             }
-        });
-        let mut components: Vec<String> = components.into_iter().map(|item| item.value).collect();
+        }
         let flat = suite.ends_with('/');
         if flat && !components.is_empty() {
             f.r.error(
@@ -117,7 +115,7 @@ fn key(r: &mut Reader<'_>, tree: &Tree, _: &str) -> Option<String> {
     r.plain_secrets.truncate(plain);
     let key = key?;
     let armoured = pgp::created(key.expose()).is_some();
-    if r.workstation.is_some() && !armoured {
+    if r.around.workstation.is_some() && !armoured {
         r.error(
             tree.at,
             "the repository key is not an ASCII armoured public key",

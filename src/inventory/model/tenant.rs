@@ -31,8 +31,8 @@ pub struct TenantPart {
     /// Its line of mfsexports.cfg.
     pub export: Export,
     pub clients: Vec<Placed<String>>,
-    pub mount: Placed<String>,
-    pub form: MountForm,
+    /// What each of them gets.
+    pub mount: Placed<Mount>,
 }
 
 /// What mfsmaster wants free below a hard limit of the size before it lets a chunk be written, in bytes (3.0.117, measured: a write of
@@ -80,7 +80,8 @@ impl TenantPart {
         let form = MountForm::read(f);
         let name = name?;
         let folder = folder.map_or_else(|| format!("/{name}"), |f| f.value);
-        let mount = mount.unwrap_or_else(|| Placed::new(format!("/mnt/{name}"), f.place("name")));
+        let point = mount.unwrap_or_else(|| Placed::new(format!("/mnt/{name}"), f.place("name")));
+        let mount = Mount { folder: folder.clone(), password: password.clone(), form, ..Mount::plain(point.value.clone()) };
         let options = options.unwrap_or_else(|| ["rw", "alldirs", "maproot=0"].map(str::to_owned).to_vec());
         let tenant = Tenant {
             name,
@@ -93,9 +94,10 @@ impl TenantPart {
             trashtime,
             quota: quota.map(|q| q.value),
             clients: clients.iter().map(|c| c.value.clone()).collect(),
-            mount: mount.value.clone(),
+            mount: point.value,
         };
-        Some(Self { at: f.at, export: Export { network, path: folder, options, password }, clients, mount, form, tenant })
+        let export = Export { network, path: folder, options, password };
+        Some(Self { at: f.at, export, clients, mount: Placed::new(mount, point.at), tenant })
     }
 }
 
