@@ -6,8 +6,9 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use super::format::{bytes, clean, grouped};
+use super::status::dash;
 use super::table::{Cell, Tone, plain};
-use super::watch::sheet::{Row, Sheet, fit, widths};
+use super::watch::sheet::{Row, Sheet};
 use crate::health::usage::{ClientUsage, DiskUsage, NodeUsage, Program, Usage};
 
 pub use screen::Screen;
@@ -17,77 +18,83 @@ const MOST: usize = 15;
 /// How many times slower than others a disk is shown to be.
 const SHOWN_SLOWER: f64 = 3.0;
 
-/// The columns of a table, and by what each is sorted: the largest first, names in their order.
-type Column<T> = (&'static str, fn(&T) -> Cell, fn(&T) -> Key);
+/// A column of a table: its name, and what it has of a row.
+type Column<T> = (&'static str, fn(&T) -> Field);
 
-/// What a row is sorted by.
+/// What is shown, and what it is sorted by.
+type Field = (Cell, Key);
+
+/// The largest first, names in their order.
 #[derive(Debug, PartialEq, PartialOrd)]
-pub enum Key {
+enum Key {
     Number(Reverse<f64>),
     Name(String),
 }
 
-fn number(value: f64) -> Key {
-    Key::Number(Reverse(value))
-}
-
 const CLIENTS: [Column<ClientUsage>; 8] = [
-    ("client", |c| plain(&c.client), |c| Key::Name(c.client.clone())),
-    ("mount", |c| plain(clean(&c.mount)), |c| Key::Name(c.mount.clone())),
-    ("ops/s", |c| count(c.operations_per_second), |c| number(c.operations_per_second)),
-    ("bytes/s", |c| speed(c.bytes_per_second), |c| number(c.bytes_per_second.unwrap_or(-1.0))),
-    ("work", |c| share(c.master_work_percent), |c| number(c.master_work_percent)),
-    ("ping", |c| time(c.ping_milliseconds), |c| number(c.ping_milliseconds.unwrap_or(-1.0))),
-    (
-        "program",
-        |c| plain(c.programs.first().map_or_else(String::new, who)),
-        |c| Key::Name(c.programs.first().map(who).unwrap_or_default()),
-    ),
-    ("in", |c| plain(c.programs.first().map_or_else(String::new, place)), |c| Key::Name(c.programs.first().map(place).unwrap_or_default())),
+    ("client", |c| name(&c.client)),
+    ("mount", |c| name(&c.mount)),
+    ("ops/s", |c| count(c.operations_per_second)),
+    ("bytes/s", |c| known(c.bytes_per_second, speed)),
+    ("work", |c| share(c.master_work_percent)),
+    ("ping", |c| known(c.ping_milliseconds, time)),
+    ("program", |c| name(&c.programs.first().map(who).unwrap_or_default())),
+    ("in", |c| name(&c.programs.first().map(place).unwrap_or_default())),
 ];
 
 const DISKS: [Column<DiskUsage>; 8] = [
-    ("node", |d| plain(&d.node), |d| Key::Name(d.node.clone())),
-    ("disk", |d| plain(clean(&d.path)), |d| Key::Name(d.path.clone())),
-    ("read", |d| time(d.read_milliseconds), |d| number(d.read_milliseconds.unwrap_or(-1.0))),
-    ("write", |d| time(d.write_milliseconds), |d| number(d.write_milliseconds.unwrap_or(-1.0))),
-    ("fsync", |d| time(d.fsync_milliseconds), |d| number(d.fsync_milliseconds.unwrap_or(-1.0))),
-    ("longest", |d| time(Some(d.longest_milliseconds).filter(|ms| *ms > 0.0)), |d| number(d.longest_milliseconds)),
-    ("bytes/s", |d| speed(Some(d.bytes_per_second)), |d| number(d.bytes_per_second)),
-    ("slower", slower, |d| number(d.slower.as_ref().map_or(0.0, |s| s.times))),
+    ("node", |d| name(&d.node)),
+    ("disk", |d| name(&d.path)),
+    ("read", |d| known(d.read_milliseconds, time)),
+    ("write", |d| known(d.write_milliseconds, time)),
+    ("fsync", |d| known(d.fsync_milliseconds, time)),
+    ("longest", |d| known(Some(d.longest_milliseconds).filter(|ms| *ms > 0.0), time)),
+    ("bytes/s", |d| speed(d.bytes_per_second)),
+    ("slower", |d| number(slower(d), d.slower.as_ref().map_or(0.0, |s| s.times))),
 ];
 
 const NODES: [Column<NodeUsage>; 8] = [
-    ("node", |n| plain(&n.node), |n| Key::Name(n.node.clone())),
-    ("busy", |n| share(n.busy_percent), |n| number(n.busy_percent)),
-    ("disk", |n| share(n.waiting_percent), |n| number(n.waiting_percent)),
-    ("swap/s", |n| count(n.swapped_pages_per_second), |n| number(n.swapped_pages_per_second)),
-    ("lost", |n| share(n.lost_out_percent.max(n.lost_in_percent)), |n| number(n.lost_out_percent.max(n.lost_in_percent))),
-    ("sent/s", |n| speed(Some(n.sent_bytes_per_second)), |n| number(n.sent_bytes_per_second)),
-    ("received/s", |n| speed(Some(n.received_bytes_per_second)), |n| number(n.received_bytes_per_second)),
-    (
-        "process",
-        |n| plain(n.process.as_ref().map_or_else(String::new, |(name, percent)| format!("{} {percent:.0} %", clean(name)))),
-        |n| number(n.process.as_ref().map_or(0.0, |(_, percent)| *percent)),
-    ),
+    ("node", |n| name(&n.node)),
+    ("busy", |n| share(n.busy_percent)),
+    ("disk", |n| share(n.waiting_percent)),
+    ("swap/s", |n| count(n.swapped_pages_per_second)),
+    ("lost", |n| share(n.lost_out_percent.max(n.lost_in_percent))),
+    ("sent/s", |n| speed(n.sent_bytes_per_second)),
+    ("received/s", |n| speed(n.received_bytes_per_second)),
+    ("process", |n| match &n.process {
+        Some((name, percent)) => number(plain(format!("{} {percent:.0} %", clean(name))), *percent),
+        None => number(plain(""), 0.0),
+    }),
 ];
 
-fn count(value: f64) -> Cell {
+fn name(text: &str) -> Field {
+    (plain(clean(text)), Key::Name(text.to_owned()))
+}
+
+fn number(cell: Cell, value: f64) -> Field {
+    (cell, Key::Number(Reverse(value)))
+}
+
+/// What is not known comes last.
+fn known(value: Option<f64>, field: fn(f64) -> Field) -> Field {
+    value.map_or_else(|| number(dash(), -1.0), field)
+}
+
+fn count(value: f64) -> Field {
     // `as` saturates
-    plain(grouped(value.round() as u64))
+    number(plain(grouped(value.round() as u64)), value)
 }
 
-fn speed(value: Option<f64>) -> Cell {
-    value.map_or_else(|| ("-".to_owned(), Tone::Dim), |value| plain(bytes(value.round() as u64)))
+fn speed(value: f64) -> Field {
+    number(plain(bytes(value.round() as u64)), value)
 }
 
-fn share(percent: f64) -> Cell {
-    plain(format!("{percent:.0} %"))
+fn share(percent: f64) -> Field {
+    number(plain(format!("{percent:.0} %")), percent)
 }
 
-fn time(milliseconds: Option<f64>) -> Cell {
-    milliseconds
-        .map_or_else(|| ("-".to_owned(), Tone::Dim), |ms| plain(if ms < 10.0 { format!("{ms:.1} ms") } else { format!("{ms:.0} ms") }))
+fn time(ms: f64) -> Field {
+    number(plain(if ms < 10.0 { format!("{ms:.1} ms") } else { format!("{ms:.0} ms") }), ms)
 }
 
 fn slower(disk: &DiskUsage) -> Cell {
@@ -107,15 +114,15 @@ fn place(program: &Program) -> String {
 /// Rows sorted by one of their columns; as they come without one.
 fn sorted<'a, T>(columns: &[Column<T>], rows: &'a [T], by: Option<&str>) -> Vec<&'a T> {
     let mut rows: Vec<&T> = rows.iter().collect();
-    if let Some((_, _, key)) = columns.iter().find(|(name, _, _)| Some(*name) == by) {
-        rows.sort_by(|a, b| key(a).partial_cmp(&key(b)).unwrap_or(std::cmp::Ordering::Equal));
+    if let Some((_, field)) = columns.iter().find(|(name, _)| Some(*name) == by) {
+        rows.sort_by(|a, b| field(a).1.partial_cmp(&field(b).1).unwrap_or(std::cmp::Ordering::Equal));
     }
     rows
 }
 
 fn sheet<T>(columns: &[Column<T>], rows: &[T], by: Option<&str>) -> Sheet {
-    let row = |row: &T| Row { cells: columns.iter().map(|(_, cell, _)| cell(row)).collect(), node: None, old: false };
-    Sheet { headers: columns.iter().map(|(name, _, _)| *name).collect(), rows: sorted(columns, rows, by).into_iter().map(row).collect() }
+    let row = |row: &T| Row { cells: columns.iter().map(|(_, field)| field(row).0).collect(), ..Row::default() };
+    Sheet { headers: columns.iter().map(|(name, _)| *name).collect(), rows: sorted(columns, rows, by).into_iter().map(row).collect() }
 }
 
 /// The columns that `--sort` takes.
@@ -154,7 +161,7 @@ pub fn head(usage: &Usage) -> Vec<String> {
             master.node.as_deref().unwrap_or("?"),
             master.processor_percent,
             bytes(master.memory_bytes),
-            count(master.operations_per_second).0
+            grouped(master.operations_per_second.round() as u64)
         ));
         let counted = |value: Option<u64>| value.map_or_else(|| "?".to_owned(), grouped);
         let (copied, deleted) = (counted(master.copied_last_minute), counted(master.deleted_last_minute));
@@ -165,7 +172,7 @@ pub fn head(usage: &Usage) -> Vec<String> {
             "Between the masters: resync from {}, {:.0} % done, {}/s, {:.0} % of what it sends",
             sync.from,
             sync.done_percent,
-            speed(Some(sync.bytes_per_second)).0,
+            bytes(sync.bytes_per_second.round() as u64),
             sync.network_percent
         ),
         None if usage.master.as_ref().is_some_and(|master| master.node.is_some()) => "Between the masters: no resync".to_owned(),
@@ -184,26 +191,19 @@ pub fn render(usage: &Usage, by: Option<&str>, width: usize) -> String {
         ("Nodes", sheet(&NODES, &usage.nodes, by)),
     ];
     for (title, sheet) in tables {
-        out += &format!("\n{title}\n{}", text(&sheet, width));
+        out += &format!("\n{title}\n{}", text(sheet, width));
     }
     out
 }
 
-fn text(sheet: &Sheet, width: usize) -> String {
+fn text(mut sheet: Sheet, width: usize) -> String {
     if sheet.rows.is_empty() {
         return "  (none)\n".to_owned();
     }
-    let shown = Sheet { headers: sheet.headers.clone(), rows: sheet.rows.iter().take(MOST).cloned().collect() };
-    let widths = widths(&shown, width.saturating_sub(2));
-    let line = |cells: &mut dyn Iterator<Item = &str>| {
-        let cells: Vec<String> = cells.zip(&widths).map(|(cell, width)| fit(cell, *width)).collect();
-        format!("  {}", cells.join(" ")).trim_end().to_owned() + "\n"
-    };
-    let mut out = line(&mut shown.headers.iter().copied());
-    for row in &shown.rows {
-        out += &line(&mut row.cells.iter().map(|(text, _)| text.as_str()));
-    }
-    match sheet.rows.len().saturating_sub(MOST) {
+    let more = sheet.rows.len().saturating_sub(MOST);
+    sheet.rows.truncate(MOST);
+    let out: String = sheet.lines(width.saturating_sub(2)).iter().map(|line| format!("  {line}").trim_end().to_owned() + "\n").collect();
+    match more {
         0 => out,
         more => out + &format!("  and {more} more (`--format json` has them)\n"),
     }

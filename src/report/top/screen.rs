@@ -7,7 +7,7 @@ use ratatui::text::Line;
 use ratatui::widgets::Paragraph;
 
 use super::super::format::clean;
-use super::super::watch::sheet::{Sheet, first, fit, widths};
+use super::super::watch::sheet::{Sheet, first};
 use super::super::watch::{Effect, Key};
 use super::{CLIENTS, DISKS, NODES, by_tenant, head, place, sheet, sorted, who};
 use crate::health::usage::{ClientUsage, Usage};
@@ -46,10 +46,7 @@ impl Screen {
             Key::Next | Key::Right => (self.table, self.row, self.open) = ((self.table + 1) % TABLES.len(), 0, false),
             Key::Previous | Key::Left => (self.table, self.row, self.open) = ((self.table + TABLES.len() - 1) % TABLES.len(), 0, false),
             Key::Sort => self.sort[self.table] = (self.sort[self.table] + 1) % (self.sheet().headers.len() + 1),
-            Key::Down | Key::RowDown => self.row = (self.row + 1).min(rows.saturating_sub(1)),
-            Key::Up | Key::RowUp => self.row = self.row.saturating_sub(1),
-            Key::Top => self.row = 0,
-            Key::Bottom => self.row = rows.saturating_sub(1),
+            Key::Down | Key::RowDown | Key::Up | Key::RowUp | Key::Top | Key::Bottom => self.row = key.row(self.row, rows),
             Key::Open => self.open = !self.open && self.table == 0,
             Key::Back | Key::Help => self.open = false,
         }
@@ -108,16 +105,11 @@ impl Screen {
         lines.push(Line::raw(""));
         lines.push(Line::styled(format!("{}: {}{by}{paused}", clean(&self.cluster), tables.collect::<String>()), bold));
         frame.render_widget(Paragraph::new(lines), top);
-        let sheet = self.sheet();
-        let columns = widths(&sheet, usize::from(body.width).saturating_sub(1));
-        let line = |cells: &mut dyn Iterator<Item = &str>| {
-            let cells: Vec<String> = cells.zip(&columns).map(|(cell, width)| fit(cell, *width)).collect();
-            format!(" {}", cells.join(" "))
-        };
+        let mut texts = self.sheet().lines(usize::from(body.width).saturating_sub(1)).into_iter().map(|line| format!(" {line}"));
+        let mut lines = vec![Line::styled(texts.next().unwrap_or_default(), dim)];
         let room = usize::from(body.height).saturating_sub(1);
-        let mut lines = vec![Line::styled(line(&mut sheet.headers.iter().copied()), dim)];
-        for (at, row) in sheet.rows.iter().enumerate().skip(first(self.row, sheet.rows.len(), room)).take(room) {
-            let text = line(&mut row.cells.iter().map(|(text, _)| text.as_str()));
+        let from = first(self.row, texts.len(), room);
+        for (at, text) in texts.enumerate().skip(from).take(room) {
             lines.push(if at == self.row { Line::styled(text, Style::new().add_modifier(Modifier::REVERSED)) } else { Line::raw(text) });
         }
         frame.render_widget(Paragraph::new(lines), body);

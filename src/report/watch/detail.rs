@@ -10,10 +10,8 @@ use crate::report::format::{bytes, clean, duration, grouped, percent, wrap};
 use crate::report::status::{optional_stats, records, storage, tone};
 use crate::report::table::{Cell, Tone};
 
-pub type Line = Vec<Cell>;
-
 /// Everything known of a node, or of the cluster as a whole, broken to the screen's width.
-pub fn lines(model: &Model, node: &str) -> Vec<Line> {
+pub fn lines(model: &Model, node: &str) -> Vec<Cell> {
     let mut page = Page { width: usize::from(model.size.0.max(40)) - 4, lines: Vec::new() };
     if node == CLUSTER {
         cluster(model, &mut page);
@@ -25,20 +23,20 @@ pub fn lines(model: &Model, node: &str) -> Vec<Line> {
 
 struct Page {
     width: usize,
-    lines: Vec<Line>,
+    lines: Vec<Cell>,
 }
 
 impl Page {
     fn title(&mut self, text: &str) {
         if !self.lines.is_empty() {
-            self.lines.push(Vec::new());
+            self.lines.push((String::new(), Tone::Plain));
         }
-        self.lines.push(vec![(text.to_owned(), Tone::Dim)]);
+        self.lines.push((text.to_owned(), Tone::Dim));
     }
 
     fn text(&mut self, first: &str, text: &str, tone: Tone) {
         let wrapped = wrap(first, &clean(text), self.width);
-        self.lines.extend(wrapped.lines().map(|l| vec![(l.to_owned(), tone)]));
+        self.lines.extend(wrapped.lines().map(|l| (l.to_owned(), tone)));
     }
 
     fn fact(&mut self, name: &str, value: &str) {
@@ -88,10 +86,7 @@ fn plain(value: &Value) -> String {
         Value::String(text) => text.clone(),
         Value::Bool(true) => "yes".to_owned(),
         Value::Bool(false) => "no".to_owned(),
-        Value::Number(number) => {
-            number.as_u64().map_or_else(|| number.to_string(), |n| if n < 10_000 { n.to_string() } else { grouped(n) })
-        }
-        other => other.to_string(),
+        other => other.as_u64().filter(|n| *n >= 10_000).map_or_else(|| other.to_string(), grouped),
     }
 }
 
@@ -148,7 +143,7 @@ fn cluster(model: &Model, page: &mut Page) {
         }
     }
     let text = optional_stats::render(&model.shown, false, u16::try_from(page.width).ok());
-    page.lines.extend(text.lines().map(|l| vec![(l.to_owned(), Tone::Plain)]));
+    page.lines.extend(text.lines().map(|l| (l.to_owned(), Tone::Plain)));
     if let Some(told) = model.shown.master_report() {
         page.title("The master");
         page.facts(&told.info, &[]);

@@ -9,10 +9,7 @@ pub fn key(event: KeyEvent) -> Option<Key> {
         return None;
     }
     if event.modifiers.contains(KeyModifiers::CONTROL) {
-        return match event.code {
-            KeyCode::Char('c') => Some(Key::Quit),
-            _ => None,
-        };
+        return (event.code == KeyCode::Char('c')).then_some(Key::Quit);
     }
     Some(match event.code {
         KeyCode::Tab => Key::Next,

@@ -5,7 +5,6 @@ use std::sync::Arc;
 
 use crate::health::{self, ClusterReport, Finding, MasterAnswer, MasterReply, NodeView};
 use crate::inventory::model::Cluster;
-use crate::protocol::Session;
 use crate::report::status::pair;
 
 /// Each session's operations in this hour and in the last one.
@@ -32,20 +31,21 @@ pub struct NodeStatus {
     pub ended: bool,
 }
 
+/// In the order of Tab.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Pane {
     Pair,
-    /// Metaloggers, with the master they follow.
-    Loggers,
-    Clients,
     Replication,
     Chunks,
+    /// Metaloggers, with the master they follow.
+    Loggers,
     Servers,
+    Clients,
     Findings,
 }
 
 impl Pane {
-    /// All of them, in the order of Tab.
+    /// All of them, by [`Pane::index`].
     pub const ALL: [Pane; 7] = [Pane::Pair, Pane::Replication, Pane::Chunks, Pane::Loggers, Pane::Servers, Pane::Clients, Pane::Findings];
 
     pub fn index(self) -> usize {
@@ -84,7 +84,6 @@ pub struct Model {
     pub report: ClusterReport,
     /// What is shown: of nodes and a master that do not answer, the last that is known.
     pub shown: ClusterReport,
-    pub told_at: Option<f64>,
     /// What is found in `report`; empty until every node had its chance.
     pub findings: Vec<Finding>,
     pub judged: bool,
@@ -109,7 +108,7 @@ pub struct Model {
 }
 
 /// Seconds for a look, after which a node counts as one that does not answer.
-pub const LATE: f64 = 10.0;
+const LATE: f64 = 10.0;
 /// Seconds after the start until nodes that have not answered yet are held against them.
 const FIRST: f64 = 3.0;
 const KEPT: usize = 200;
@@ -127,7 +126,6 @@ impl Model {
             seen,
             shown: report.clone(),
             report,
-            told_at: None,
             findings: Vec::new(),
             judged: false,
             focus: Pane::Pair,
@@ -155,10 +153,8 @@ impl Model {
             return Some(reason.clone());
         }
         let waited = seen.asking.map_or(0.0, |since| self.now - since);
-        if waited > LATE || (!seen.ended && self.now - self.began > FIRST) {
-            return Some(format!("no answer for {waited:.0} s"));
-        }
-        None
+        let is_late = waited > LATE || (!seen.ended && self.now - self.began > FIRST);
+        is_late.then(|| format!("no answer for {waited:.0} s"))
     }
 
     /// Seconds since a node gave the view that is shown, when it does not answer now.
@@ -174,7 +170,7 @@ impl Model {
         if self.report.master_report().is_some() {
             return None;
         }
-        Some((self.now - self.told_at?).max(0.0) as u64)
+        Some((self.now - self.counters.as_ref()?.0).max(0.0) as u64)
     }
 
     /// Whether there is room for a row of each disk.
@@ -218,8 +214,7 @@ impl Model {
     }
 
     /// Notes the counters of a report that has just come, and what they say about rates.
-    pub fn count(&mut self, sessions: &[Session], at: f64) {
-        let counters: Counters = sessions.iter().map(|s| (s.id, s.operations)).collect();
+    pub fn count(&mut self, counters: Counters, at: f64) {
         if let Some((before, last)) = &self.counters {
             let seconds = at - before;
             if (0.0..0.5).contains(&seconds) {
@@ -231,7 +226,6 @@ impl Model {
                 self.rates = counters.iter().filter_map(rate).collect();
             }
         }
-        self.told_at = Some(at);
         self.counters = Some((at, counters));
     }
 

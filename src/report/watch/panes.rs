@@ -4,25 +4,21 @@ use std::cmp::Reverse;
 
 use super::model::{Model, Pane};
 use super::sheet::{Row, Sheet};
-use crate::health::{CLUSTER, NodeView};
+use crate::health::{CLUSTER, MountView, NodeView};
 use crate::inventory::model::Role;
 use crate::protocol::Session;
-use crate::report::format::{clean, duration, grouped, percent};
-use crate::report::status::{dash, members, pair, storage, unknown, word};
-use crate::report::table::{Cell, Tone};
+use crate::report::format::{duration, grouped, percent};
+use crate::report::status::{dash, members, pair, storage, tone, unknown, word};
+use crate::report::table::{Cell, Tone, plain};
 
 /// The node each row of a pane is of, in the order shown; `cluster` is the whole.
-pub fn targets(model: &Model, pane: Pane) -> Vec<Option<String>> {
+pub fn targets(model: &Model, pane: Pane) -> Vec<String> {
+    let masters = model.shown.with_role(Role::Master).map(|n| n.name.clone());
     match pane {
-        Pane::Pair => model.shown.with_role(Role::Master).map(|n| Some(n.name.clone())).collect(),
-        Pane::Replication => {
-            let syncing = pair::syncing(&model.shown).map(|(n, _, _)| n.name.clone());
-            vec![syncing.or_else(|| model.shown.with_role(Role::Master).next().map(|n| n.name.clone()))]
-        }
-        Pane::Chunks => vec![Some(CLUSTER.to_owned())],
-        Pane::Loggers | Pane::Clients | Pane::Servers | Pane::Findings => {
-            sheet(model, pane, false).rows.into_iter().map(|r| r.node).collect()
-        }
+        Pane::Pair => masters.collect(),
+        Pane::Replication => pair::syncing(&model.shown).map(|(n, _, _)| n.name.clone()).into_iter().chain(masters).take(1).collect(),
+        Pane::Chunks => vec![CLUSTER.to_owned()],
+        _ => sheet(model, pane, false).rows.into_iter().map(|r| r.node).collect(),
     }
 }
 
@@ -47,7 +43,7 @@ pub fn label(model: &Model, node: &str) -> Cell {
 }
 
 fn row(model: &Model, node: &NodeView, cells: Vec<Cell>) -> Row {
-    Row { cells, node: Some(node.name.clone()), old: model.silence(&node.name).is_some() }
+    Row { cells, node: node.name.clone(), old: model.silence(&node.name).is_some() }
 }
 
 fn sort(model: &Model, pane: Pane) -> &'static str {
@@ -73,9 +69,9 @@ fn loggers(model: &Model, wide: bool) -> Sheet {
 }
 
 fn clients(model: &Model, wide: bool) -> Sheet {
-    let mut mounts: Vec<(&NodeView, usize, Option<&Session>)> = Vec::new();
+    let mut mounts: Vec<(&NodeView, &MountView, Option<&Session>)> = Vec::new();
     for node in model.shown.with_role(Role::Client) {
-        mounts.extend(node.mounts.iter().enumerate().map(|(at, m)| (node, at, model.shown.session(node, &m.path))));
+        mounts.extend(node.mounts.iter().map(|m| (node, m, model.shown.session(node, &m.path))));
     }
     let rate = |s: Option<&Session>| s.and_then(|s| model.rates.get(&s.id).copied());
     match sort(model, Pane::Clients) {
@@ -84,8 +80,7 @@ fn clients(model: &Model, wide: bool) -> Sheet {
         "seen" => mounts.sort_by_key(|(_, _, s)| s.map_or(2, |s| u8::from(s.connections > 0))),
         _ => {}
     }
-    let rows = mounts.into_iter().map(|(node, at, session)| {
-        let mount = &node.mounts[at];
+    let rows = mounts.into_iter().map(|(node, mount, session)| {
         let seen = match (session, model.shown.master_report()) {
             (Some(s), _) => members::seen(&model.shown, s),
             (None, Some(_)) if mount.served => dash(),
@@ -140,13 +135,13 @@ fn servers(model: &Model, wide: bool) -> Sheet {
             let mut cells = vec![
                 word(format!("  {}", disk.path.trim_end_matches('/')), Tone::Plain),
                 word(disk.state(), tone),
-                (String::new(), Tone::Plain),
+                plain(""),
                 used(disk.used, disk.total),
             ];
             if wide {
                 cells.push(word(grouped(u64::from(disk.chunks)), Tone::Plain));
             }
-            cells.resize(columns, (String::new(), Tone::Plain));
+            cells.resize(columns, plain(""));
             rows.push(row(model, node, cells));
         }
     }
@@ -165,12 +160,8 @@ fn findings(model: &Model) -> Sheet {
         _ => {}
     }
     let rows = found.into_iter().map(|f| {
-        let tone = crate::report::status::tone(f.severity);
-        Row {
-            cells: vec![word(f.severity.word(), tone), word(&f.subject, Tone::Plain), word(clean(&f.message), Tone::Plain)],
-            node: Some(f.subject.clone()),
-            old: false,
-        }
+        let cells = vec![word(f.severity.word(), tone(f.severity)), word(&f.subject, Tone::Plain), word(&f.message, Tone::Plain)];
+        Row { cells, node: f.subject.clone(), old: false }
     });
     Sheet { headers: vec!["", "node", "what"], rows: rows.collect() }
 }

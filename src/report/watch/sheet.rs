@@ -8,12 +8,23 @@ pub struct Sheet {
     pub rows: Vec<Row>,
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct Row {
     pub cells: Vec<Cell>,
-    pub node: Option<String>,
+    /// The node that is opened from it.
+    pub node: String,
     /// Whether it is of the past: its node does not answer.
     pub old: bool,
+}
+
+impl Sheet {
+    /// The headers and each row as a line of text, within that many cells.
+    pub fn lines(&self, within: usize) -> Vec<String> {
+        let widths = widths(self, within);
+        let line = |cells: Vec<&str>| cells.iter().zip(&widths).map(|(cell, width)| fit(cell, *width)).collect::<Vec<_>>().join(" ");
+        let rows = self.rows.iter().map(|row| row.cells.iter().map(|(text, _)| text.as_str()).collect());
+        std::iter::once(self.headers.clone()).chain(rows).map(line).collect()
+    }
 }
 
 /// Widths of the columns within that many cells, one cell between them. What is too much is taken from the widest, the
@@ -78,7 +89,7 @@ mod tests {
 
     #[test]
     fn the_widest_column_gives_first() {
-        let row = |a: &str, b: &str| Row { cells: vec![plain(a), plain(b)], node: None, old: false };
+        let row = |a: &str, b: &str| Row { cells: vec![plain(a), plain(b)], ..Row::default() };
         let sheet = Sheet { headers: vec!["a", "bb"], rows: vec![row("xxxx", "yyyyyyyyyy")] };
         assert_eq!(widths(&sheet, 80), [4, 10]);
         assert_eq!(widths(&sheet, 11), [4, 6]);

@@ -289,8 +289,7 @@ fn rows_are_moved_sorted_and_opened() {
     press(&mut model, &[Key::RowDown, Key::RowDown, Key::RowDown, Key::RowDown]);
     assert_eq!(model.cursor[Pane::Servers.index()], 2);
     press(&mut model, &[Key::Top, Key::Sort]);
-    let order: Vec<_> = panes::targets(&model, Pane::Servers).into_iter().flatten().collect();
-    assert_eq!(order, ["node5", "node3", "node4"]);
+    assert_eq!(panes::targets(&model, Pane::Servers), ["node5", "node3", "node4"]);
     assert!(screen(&model, 80, 24).contains("Chunkservers, by used"));
     press(&mut model, &[Key::Open]);
     assert_eq!(model.open.as_ref().map(|o| o.node.as_str()), Some("node5"));

@@ -2,7 +2,7 @@
 
 use super::model::{Look, Model, Open, Pane};
 use super::{detail, panes};
-use crate::health::Records;
+use crate::health::{MasterAnswer, Records};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Key {
@@ -26,6 +26,20 @@ pub enum Key {
     Refresh,
     Help,
     Quit,
+}
+
+impl Key {
+    /// The row that it leads to from this one, among so many.
+    pub fn row(self, at: usize, rows: usize) -> usize {
+        let last = rows.saturating_sub(1);
+        match self {
+            Key::Down | Key::RowDown => (at + 1).min(last),
+            Key::Up | Key::RowUp => at.saturating_sub(1),
+            Key::Top => 0,
+            Key::Bottom => last,
+            _ => at,
+        }
+    }
 }
 
 #[derive(Debug, Clone)]
@@ -92,12 +106,10 @@ fn looked(model: &mut Model, look: Look) {
     }
     model.rebuild();
     // Counters are compared only when the word that counts has just come.
-    let counted = match &model.report.master {
-        crate::health::MasterAnswer::Answered { through, report, .. } if *through == look.node => Some(report.sessions.clone()),
-        _ => None,
-    };
-    if let Some(sessions) = counted {
-        model.count(&sessions, look.at);
+    if let MasterAnswer::Answered { through, report, .. } = &model.report.master
+        && *through == look.node
+    {
+        model.count(report.sessions.iter().map(|s| (s.id, s.operations)).collect(), look.at);
     }
     clamp(model);
 }
@@ -119,84 +131,46 @@ fn press(model: &mut Model, key: Key) -> Effect {
             model.paused = !model.paused;
             return Effect::Pause(model.paused);
         }
-        Key::Help => {
-            model.help = !model.help;
-            return Effect::None;
-        }
-        Key::Back if model.help => {
-            model.help = false;
-            return Effect::None;
-        }
-        _ if model.help => return Effect::None,
-        _ => {}
-    }
-    if model.open.is_some() {
-        read(model, key);
-    } else {
-        move_about(model, key);
+        Key::Help => model.help = !model.help,
+        Key::Back if model.help => model.help = false,
+        _ if model.help => {}
+        _ => match model.open.take() {
+            Some(open) => model.open = read(model, open, key),
+            None => move_about(model, key),
+        },
     }
     Effect::None
 }
 
-fn read(model: &mut Model, key: Key) {
-    let Some(Open { node, scroll }) = model.open.clone() else { return };
-    let last = detail::lines(model, &node).len().saturating_sub(1);
-    let scroll = match key {
-        Key::Back => {
-            model.open = None;
-            return;
-        }
-        Key::RowDown | Key::Down => (scroll + 1).min(last),
-        Key::RowUp | Key::Up => scroll.saturating_sub(1),
-        Key::Top => 0,
-        Key::Bottom => last,
-        // The node after or before this one.
-        Key::Next | Key::Right | Key::Previous | Key::Left => {
-            let names: Vec<&String> = model.cluster.nodes.iter().map(|n| &n.name).collect();
-            let at = names.iter().position(|n| **n == node).unwrap_or(0);
-            let step = if matches!(key, Key::Next | Key::Right) { 1 } else { names.len().saturating_sub(1) };
-            if let Some(name) = names.get((at + step) % names.len().max(1)) {
-                model.open = Some(Open { node: (*name).clone(), scroll: 0 });
-            }
-            return;
-        }
-        _ => scroll,
+/// What is open after a key.
+fn read(model: &Model, open: Open, key: Key) -> Option<Open> {
+    let nodes = &model.cluster.nodes;
+    let step = match key {
+        Key::Back => return None,
+        Key::Next | Key::Right => 1,
+        Key::Previous | Key::Left => nodes.len() - 1,
+        _ => return Some(Open { scroll: key.row(open.scroll, detail::lines(model, &open.node).len()), ..open }),
     };
-    model.open = Some(Open { node, scroll });
+    let at = nodes.iter().position(|n| n.name == open.node).unwrap_or(0);
+    Some(Open { node: nodes[(at + step) % nodes.len()].name.clone(), scroll: 0 })
 }
 
 fn move_about(model: &mut Model, key: Key) {
-    let at = Pane::ALL.iter().position(|p| *p == model.focus).unwrap_or(0);
+    let at = model.focus.index();
     let column = usize::from(COLUMNS[1].contains(&model.focus));
     let row = COLUMNS[column].iter().position(|p| *p == model.focus).unwrap_or(0);
-    let count = panes::targets(model, model.focus).len();
-    let cursor = &mut model.cursor[model.focus.index()];
+    let targets = panes::targets(model, model.focus);
     match key {
         Key::Next => model.focus = Pane::ALL[(at + 1) % Pane::ALL.len()],
         Key::Previous => model.focus = Pane::ALL[(at + Pane::ALL.len() - 1) % Pane::ALL.len()],
         Key::Left | Key::Right => {
             let other = COLUMNS[usize::from(key == Key::Right)];
-            if !other.contains(&model.focus) {
-                model.focus = other[row.min(other.len() - 1)];
-            }
+            model.focus = other[row.min(other.len() - 1)];
         }
-        Key::Up => model.focus = COLUMNS[column][row.saturating_sub(1)],
-        Key::Down => model.focus = COLUMNS[column][(row + 1).min(COLUMNS[column].len() - 1)],
-        Key::RowDown => *cursor = (*cursor + 1).min(count.saturating_sub(1)),
-        Key::RowUp => *cursor = cursor.saturating_sub(1),
-        Key::Top => *cursor = 0,
-        Key::Bottom => *cursor = count.saturating_sub(1),
-        Key::Sort => {
-            let sorts = model.focus.sorts().len();
-            if sorts > 0 {
-                let sort = &mut model.sort[model.focus.index()];
-                *sort = (*sort + 1) % sorts;
-            }
-        }
-        Key::Open => {
-            let node = panes::targets(model, model.focus).get(model.cursor[model.focus.index()]).cloned().flatten();
-            model.open = node.map(|node| Open { node, scroll: 0 });
-        }
+        Key::Up | Key::Down => model.focus = COLUMNS[column][key.row(row, COLUMNS[column].len())],
+        Key::RowDown | Key::RowUp | Key::Top | Key::Bottom => model.cursor[at] = key.row(model.cursor[at], targets.len()),
+        Key::Sort => model.sort[at] = (model.sort[at] + 1) % model.focus.sorts().len().max(1),
+        Key::Open => model.open = targets.get(model.cursor[at]).map(|node| Open { node: node.clone(), scroll: 0 }),
         Key::Back | Key::Pause | Key::Refresh | Key::Help | Key::Quit => {}
     }
 }

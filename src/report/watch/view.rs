@@ -12,7 +12,7 @@ use super::{detail, panes};
 use crate::health::{self, NodeView, drbd};
 use crate::inventory::model::Role;
 use crate::report::format::{bytes, clean, duration, grouped, percent, wrap};
-use crate::report::status::{headline, optional_stats, pair, storage};
+use crate::report::status::{self, headline, optional_stats, pair, storage};
 use crate::report::table::{Cell, Tone};
 
 const LEAST: (u16, u16) = (60, 20);
@@ -80,11 +80,16 @@ impl Look<'_> {
         if self.color { style.fg(colour) } else { style }
     }
 
+    /// What was good before a node fell silent is not shown as good.
+    fn aged(&self, tone: Tone, old: bool) -> Style {
+        self.style(if old && tone == Tone::Good { Tone::Dim } else { tone })
+    }
+
     fn head(&self, frame: &mut Frame, area: Rect) {
         let model = self.model;
         let (words, tone) = if model.judged {
             let tone = match model.findings.first().map(|f| f.severity) {
-                Some(severity) if severity > health::Severity::Notice => crate::report::status::tone(severity),
+                Some(severity) if severity > health::Severity::Notice => status::tone(severity),
                 _ => Tone::Good,
             };
             (headline(&model.findings), tone)
@@ -97,12 +102,8 @@ impl Look<'_> {
         let right = if model.paused {
             format!("PAUSED · {clock}")
         } else {
-            format!(
-                "{}/{} nodes · every {} s · {clock}",
-                model.cluster.nodes.len() - self.silent(),
-                model.cluster.nodes.len(),
-                model.interval
-            )
+            let answering = model.cluster.nodes.iter().filter(|n| model.silence(&n.name).is_none()).count();
+            format!("{answering}/{} nodes · every {} s · {clock}", model.cluster.nodes.len(), model.interval)
         };
         let name = format!("{}: ", clean(&model.shown.cluster));
         let room = usize::from(area.width).saturating_sub(sheet::count(&name) + sheet::count(&right) + 1);
@@ -113,10 +114,6 @@ impl Look<'_> {
             Span::raw(right),
         ]);
         frame.render_widget(Paragraph::new(line), area);
-    }
-
-    fn silent(&self) -> usize {
-        self.model.cluster.nodes.iter().filter(|n| self.model.silence(&n.name).is_some()).count()
     }
 
     fn foot(&self, frame: &mut Frame, area: Rect) {
@@ -195,28 +192,19 @@ impl Look<'_> {
 
     fn rows(&self, sheet: &Sheet, pane: Pane, inner: Rect) -> Vec<Line<'static>> {
         let widths = sheet::widths(sheet, usize::from(inner.width).saturating_sub(1));
-        let line = |mark: &str, cells: &mut dyn Iterator<Item = Span<'static>>| {
-            let mut spans = vec![Span::raw(mark.to_owned())];
-            for (at, cell) in cells.enumerate() {
-                if at > 0 {
-                    spans.push(Span::raw(" "));
-                }
-                spans.push(cell);
-            }
-            Line::from(spans)
+        let line = |mark: &'static str, cells: Vec<(&str, Style)>| {
+            let before = std::iter::once(mark).chain(std::iter::repeat(" ")).map(Span::raw);
+            let cells = cells.into_iter().zip(&widths).map(|((text, style), width)| Span::styled(fit(text, *width), style));
+            before.zip(cells).flat_map(|(before, cell)| [before, cell]).collect::<Line<'static>>()
         };
-        let dim = self.style(Tone::Dim);
-        let mut lines = vec![line(" ", &mut sheet.headers.iter().zip(&widths).map(|(h, w)| Span::styled(fit(h, *w), dim)))];
+        let mut lines = vec![line(" ", sheet.headers.iter().map(|header| (*header, self.style(Tone::Dim))).collect())];
         let height = usize::from(inner.height).saturating_sub(1);
         let selected = self.model.cursor[pane.index()];
         let first = sheet::first(selected, sheet.rows.len(), height);
         for (at, row) in sheet.rows.iter().enumerate().skip(first).take(height) {
             let focused = self.model.focus == pane && at == selected;
-            let spans = row.cells.iter().zip(&widths).map(|((text, tone), width)| {
-                let style = if row.old && *tone == Tone::Good { dim } else { self.style(*tone) };
-                Span::styled(fit(text, *width), style)
-            });
-            let line = line(if focused { ">" } else { " " }, &mut spans.collect::<Vec<_>>().into_iter());
+            let cells = row.cells.iter().map(|(text, tone)| (text.as_str(), self.aged(*tone, row.old)));
+            let line = line(if focused { ">" } else { " " }, cells.collect());
             lines.push(if focused { line.patch_style(Style::new().add_modifier(Modifier::REVERSED)) } else { line });
         }
         lines
@@ -248,8 +236,7 @@ impl Look<'_> {
             let mut spans = vec![Span::styled(fit(&name, first), self.style(Tone::Dim)), Span::raw(" ")];
             for (node, (text, tone)) in masters.iter().zip(cells) {
                 let old = self.model.silence(&node.name).is_some();
-                let style = if old && tone == Tone::Good { self.style(Tone::Dim) } else { self.style(tone) };
-                spans.push(Span::styled(fit(&text, width), style));
+                spans.push(Span::styled(fit(&text, width), self.aged(tone, old)));
                 spans.push(Span::raw(" "));
             }
             lines.push(Line::from(spans));
@@ -285,20 +272,16 @@ impl Look<'_> {
             let states: Vec<String> = masters.iter().map(|n| state(n)).collect();
             let told = masters.iter().filter_map(|n| n.drbd.as_ref());
             let worst = told.map(|d| drbd::connection(&d.connection)).max_by_key(|e| e.severity);
-            match worst {
-                Some(worst) => {
-                    let tone = crate::report::status::tone(worst.severity);
-                    lines.push(self.line(&states.join(" · "), tone, width));
-                    let room = usize::from(inner.height).saturating_sub(1);
-                    lines.extend(wrap("", worst.meaning, width).lines().take(room).map(|l| self.line(l, Tone::Plain, width)));
-                }
-                None => lines.push(self.line(&states.join(" · "), Tone::Bad, width)),
+            lines.push(self.line(&states.join(" · "), worst.as_ref().map_or(Tone::Bad, |worst| status::tone(worst.severity)), width));
+            if let Some(worst) = worst {
+                let room = usize::from(inner.height).saturating_sub(1);
+                lines.extend(wrap("", worst.meaning, width).lines().take(room).map(|l| self.line(l, Tone::Plain, width)));
             }
         }
-        let used = u16::try_from(lines.len()).unwrap_or(u16::MAX);
+        let rest = below(inner, lines.len());
         frame.render_widget(Paragraph::new(lines), inner);
-        if self.model.sync.iter().flatten().any(|speed| *speed > 0) && used < inner.height {
-            self.spark(frame, below(inner, used), &self.model.sync);
+        if self.model.sync.iter().flatten().any(|speed| *speed > 0) && rest.height > 0 {
+            self.spark(frame, rest, &self.model.sync);
         }
     }
 
@@ -343,8 +326,7 @@ impl Look<'_> {
                 lines.extend(matrix.take(room).map(|cells| self.cells(&cells, 7)));
             }
         }
-        let used = u16::try_from(lines.len()).unwrap_or(u16::MAX);
-        let rest = below(inner, used);
+        let rest = below(inner, lines.len());
         frame.render_widget(Paragraph::new(lines), inner);
         if rest.height > 0 {
             let words = format!("ops/s {:<6}", grouped(self.model.rate()));
@@ -379,25 +361,21 @@ impl Look<'_> {
         frame.render_widget(Sparkline::default().data(data).style(style).absent_value_symbol("·"), area);
     }
 
+    /// The frame of what lies above the panes.
+    fn above(&self) -> Block<'static> {
+        Block::bordered().border_type(BorderType::Thick).border_style(self.accent())
+    }
+
     fn opened(&self, frame: &mut Frame, area: Rect, open: &Open) {
         let (name, tone) = panes::label(self.model, &open.node);
         let lines = detail::lines(self.model, &open.node);
         let height = usize::from(area.height).saturating_sub(2);
         let from = open.scroll.min(lines.len().saturating_sub(height));
         let title = format!(" {name} · {}–{} of {} ", from + 1, (from + height).min(lines.len()), lines.len());
-        let block = Block::bordered()
-            .border_type(BorderType::Thick)
-            .border_style(self.accent())
-            .title(Span::styled(title, self.style(tone).add_modifier(Modifier::BOLD)));
-        let inner = block.inner(area);
-        let text: Vec<Line> = lines
-            .into_iter()
-            .skip(from)
-            .take(height)
-            .map(|words| Line::from(words.into_iter().map(|(text, tone)| Span::styled(text, self.style(tone))).collect::<Vec<_>>()))
-            .collect();
-        frame.render_widget(block, area);
-        frame.render_widget(Paragraph::new(text), inner);
+        let block = self.above().title(Span::styled(title, self.style(tone).add_modifier(Modifier::BOLD)));
+        let shown = lines.into_iter().skip(from).take(height);
+        let text: Vec<Line> = shown.map(|(text, tone)| Line::from(Span::styled(text, self.style(tone)))).collect();
+        frame.render_widget(Paragraph::new(text).block(block), area);
     }
 
     fn help(&self, frame: &mut Frame, area: Rect) {
@@ -406,13 +384,12 @@ impl Look<'_> {
         let width = u16::try_from(width + 4).unwrap_or(area.width).min(area.width);
         let height = u16::try_from(lines.len() + 2).unwrap_or(area.height).min(area.height);
         let place = Rect { x: area.x + (area.width - width) / 2, y: area.y + (area.height - height) / 2, width, height };
-        let block = Block::bordered().border_type(BorderType::Thick).border_style(self.accent()).title(" Help ");
         frame.render_widget(Clear, place);
-        frame.render_widget(Paragraph::new(lines).block(block), place);
+        frame.render_widget(Paragraph::new(lines).block(self.above().title(" Help ")), place);
     }
 }
 
-fn below(area: Rect, used: u16) -> Rect {
-    let used = used.min(area.height);
+fn below(area: Rect, lines: usize) -> Rect {
+    let used = u16::try_from(lines).unwrap_or(u16::MAX).min(area.height);
     Rect { y: area.y + used, height: area.height - used, ..area }
 }
