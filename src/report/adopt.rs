@@ -1,5 +1,6 @@
 //! What was found of a cluster that was built by hand.
 
+use indexmap::IndexMap;
 use serde_json::{Value, json};
 
 use super::format::clean;
@@ -25,22 +26,18 @@ pub fn remarks(all: &[Remark]) -> String {
         (Weight::Risk, "At risk today"),
         (Weight::Change, "What changes, or is left as it is"),
     ] {
-        let mut lines: Vec<(Vec<&str>, &Remark)> = Vec::new();
+        let mut lines: IndexMap<(&str, &str), Vec<&str>> = IndexMap::new();
         for remark in all.iter().filter(|r| r.weight == weight) {
-            let node = remark.node.as_deref();
-            match lines.iter_mut().find(|(_, other)| other.found == remark.found && other.then == remark.then) {
-                Some((nodes, _)) => nodes.extend(node),
-                None => lines.push((node.into_iter().collect(), remark)),
-            }
+            lines.entry((remark.found.as_str(), remark.then.as_str())).or_default().extend(remark.node.as_deref());
         }
         if lines.is_empty() {
             continue;
         }
         text.push_str(&format!("\n{title}:\n"));
-        for (mut nodes, remark) in lines {
+        for ((found, then), mut nodes) in lines {
             nodes.sort_unstable();
             let nodes = if nodes.is_empty() { String::new() } else { format!("{}: ", nodes.join(", ")) };
-            text.push_str(&format!("- {nodes}{}\n    {}\n", clean(&remark.found), clean(&remark.then)));
+            text.push_str(&format!("- {nodes}{}\n    {}\n", clean(found), clean(then)));
         }
     }
     text

@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::format::{clean, grouped};
+use super::status::dash;
 use super::table::{Cell, Tone, plain, render_within};
 use crate::health::clients::{Row, State};
 
@@ -12,18 +13,14 @@ pub fn render(rows: &[Row], color: bool, width: Option<u16>) -> String {
 }
 
 fn row(row: &Row) -> Vec<Cell> {
-    let yes = |value: Option<bool>| match value {
-        Some(true) => ("yes".to_owned(), Tone::Plain),
-        Some(false) => ("no".to_owned(), Tone::Plain),
-        None => ("-".to_owned(), Tone::Dim),
-    };
+    let yes = |value: Option<bool>| value.map_or_else(dash, |is| plain(if is { "yes" } else { "no" }));
     let tone = match row.state {
         State::Well => Tone::Good,
         State::NotWanted | State::Foreign | State::LeftOver => Tone::Warn,
         _ => Tone::Bad,
     };
     let session = row.session.as_ref();
-    let told = |read: &dyn Fn(&crate::protocol::Session) -> String| session.map_or_else(|| ("-".to_owned(), Tone::Dim), |s| plain(read(s)));
+    let told = |read: &dyn Fn(&crate::protocol::Session) -> String| session.map_or_else(dash, |s| plain(read(s)));
     vec![
         plain(row.who()),
         // Any machine that mounts says these: a line break would look like another row.

@@ -3,9 +3,9 @@
 use serde_json::{Value, json};
 
 use super::format::clean;
-use super::status::{headline, listed, word};
-use super::table::{Cell, Tone, render_within};
-use crate::fact::ha_report::{HaReport, Pause, SpaceState, Vote};
+use super::status::{dash, headline, listed, unknown, word};
+use super::table::{Cell, Tone, named_row, render_within};
+use crate::fact::ha_report::{HaReport, Pause, Space, SpaceState, Vote};
 use crate::health::takeover::Layers;
 use crate::health::{Finding, Severity, is_healthy};
 use crate::inventory::model::Cluster;
@@ -28,17 +28,7 @@ const ROWS: &[Row] = &[
         word(format!("{} / {}", r.disk, r.peer_disk), if good { Tone::Good } else { Tone::Bad })
     }),
     ("volume", |_, r| part(r, r.mounted, "mounted", "not mounted")),
-    ("space", |_, r| match &r.space {
-        Some(space) => word(
-            space.words(),
-            match space.state {
-                SpaceState::Ok => Tone::Plain,
-                SpaceState::Low => Tone::Warn,
-                SpaceState::Full => Tone::Bad,
-            },
-        ),
-        None => word("-", Tone::Dim),
-    }),
+    ("space", |_, r| r.space.as_ref().map_or_else(dash, space)),
     ("mfsmaster", |_, r| if r.restarting { word("is being restarted", Tone::Warn) } else { word(&r.master, Tone::Plain) }),
     ("clients' port", |_, r| part(r, r.listening, "listens", "closed")),
     ("virtual address", |_, r| part(r, r.vip, "here", "not here")),
@@ -57,20 +47,10 @@ pub fn render(cluster: &Cluster, layers: &[Layers], findings: &[Finding], color:
     let width = width.map(|w| w.max(60));
     let mut headers = vec!["layer"];
     headers.extend(layers.iter().map(|(node, _)| node.as_str()));
-    let rows: Vec<Vec<Cell>> = ROWS
-        .iter()
-        .map(|(name, read)| {
-            let cells = layers.iter().map(|(_, r)| match r {
-                Ok(report) => read(cluster, report),
-                Err(_) => word("?", Tone::Dim),
-            });
-            std::iter::once(word(name, Tone::Plain)).chain(cells).collect()
-        })
-        .collect();
+    let row = |(name, read): &Row| named_row(name, layers.iter().map(|(_, r)| r.as_ref().map_or_else(|_| unknown(), |r| read(cluster, r))));
+    let rows: Vec<Vec<Cell>> = ROWS.iter().map(row).collect();
     let title = format!("{}: takeover {}", clean(&cluster.name), headline(findings));
-    let mut out = render_within(&title, &headers, &rows, color, width);
-    out += &listed(findings, color, usize::from(width.unwrap_or(100)));
-    out
+    render_within(&title, &headers, &rows, color, width) + &listed(findings, color, usize::from(width.unwrap_or(100)))
 }
 
 pub fn document(cluster: &Cluster, layers: &[Layers], findings: &[Finding]) -> Value {
@@ -93,6 +73,15 @@ fn unit(state: &str) -> Cell {
 fn part(report: &HaReport, has: bool, yes: &str, no: &str) -> Cell {
     let right = has == (report.role == "Primary") || report.busy;
     word(if has { yes } else { no }, if right { Tone::Plain } else { Tone::Bad })
+}
+
+fn space(space: &Space) -> Cell {
+    let tone = match space.state {
+        SpaceState::Ok => Tone::Plain,
+        SpaceState::Low => Tone::Warn,
+        SpaceState::Full => Tone::Bad,
+    };
+    word(space.words(), tone)
 }
 
 fn pause(pause: Option<&Pause>) -> Cell {

@@ -53,11 +53,9 @@ impl<'a> Style<'a> {
         let prefix = paint(COLOURS[at % COLOURS.len()], &prefix);
         let mut out = String::new();
         // Lines of one message each have their node in front: a grep must find them.
-        let mut first = true;
-        for part in message.lines().chain(message.is_empty().then_some("")) {
-            let words = if first { format!("{}: {}", clean(&line.name), clean(part)) } else { format!("    {}", clean(part)) };
+        for (number, part) in message.lines().chain(message.is_empty().then_some("")).enumerate() {
+            let words = if number == 0 { format!("{}: {}", clean(&line.name), clean(part)) } else { format!("    {}", clean(part)) };
             let _ = writeln!(out, "{prefix} {}", if tone == "0" { words } else { paint(tone, &words) });
-            first = false;
         }
         out
     }

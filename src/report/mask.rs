@@ -14,8 +14,7 @@ impl Masker {
         Self::of(cluster.secrets())
     }
 
-    pub fn of(secrets: Vec<Secret>) -> Self {
-        let mut secrets = secrets;
+    pub fn of(mut secrets: Vec<Secret>) -> Self {
         // The longest first, or a shorter one inside it would leave its rest readable.
         secrets.sort_by_key(|s| std::cmp::Reverse(s.expose().len()));
         Self(secrets)

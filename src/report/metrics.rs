@@ -80,15 +80,12 @@ fn verdict(page: &mut Page, findings: &[Finding]) {
     let samples = severities.map(|s| (vec![("severity", s.word())], Some(count(s))));
     page.gauge("mfs_findings", "Findings by severity.", samples);
     // Several findings of a rule about one subject are one series, with their number as its value.
-    let bad: Vec<&Finding> = findings.iter().filter(|f| f.severity > Severity::Ok).collect();
-    let key = |f: &Finding| (f.rule, f.subject.clone(), f.severity);
-    let mut keys: Vec<_> = bad.iter().map(|f| key(f)).collect();
-    keys.sort();
-    keys.dedup();
-    let samples = keys.iter().map(|k| {
-        let number = bad.iter().filter(|f| key(f) == *k).count() as f64;
-        (vec![("rule", k.0), ("severity", k.2.word()), ("subject", k.1.as_str())], Some(number))
-    });
+    let mut series: BTreeMap<_, f64> = BTreeMap::new();
+    for finding in findings.iter().filter(|f| f.severity > Severity::Ok) {
+        *series.entry((finding.rule, finding.subject.as_str(), finding.severity)).or_default() += 1.0;
+    }
+    let labels = |(rule, subject, severity): (_, _, Severity)| vec![("rule", rule), ("severity", severity.word()), ("subject", subject)];
+    let samples = series.into_iter().map(|(key, number)| (labels(key), Some(number)));
     page.gauge("mfs_finding", "What is wrong, by rule and subject.", samples);
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
+use indexmap::IndexSet;
 use indicatif::{MultiProgress, ProgressBar, ProgressStyle};
 
 use super::format::clean_lines;
@@ -108,18 +109,16 @@ impl Monitor {
     /// What to do about those of these hosts that could not be reached, each advice once.
     pub fn advice<'n>(&self, nodes: impl Iterator<Item = &'n str>) -> Vec<String> {
         let all = self.advice.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut some: Vec<String> = Vec::new();
-        for hint in nodes.filter_map(|node| all.get(node)) {
-            if some.len() < MOST_ADVICE && !some.contains(hint) {
-                some.push(hint.clone());
-            }
-        }
-        some
+        let hints: IndexSet<&String> = nodes.filter_map(|node| all.get(node)).collect();
+        hints.into_iter().take(MOST_ADVICE).cloned().collect()
     }
 
     /// Says one line of the command's own, above the bars.
     pub fn note(&self, text: &str) {
-        self.print(&self.shown.lock().unwrap_or_else(PoisonError::into_inner), &self.fit(text));
+        match &*self.shown.lock().unwrap_or_else(PoisonError::into_inner) {
+            Shown::Bars { all, .. } => drop(all.println(self.fit(text))),
+            Shown::Lines { .. } => say(&self.fit(text)),
+        }
     }
 
     /// Whether the last plain line of any node has this title.
@@ -127,15 +126,6 @@ impl Monitor {
     pub fn has_line(&self, title: &str) -> bool {
         let shown = self.shown.lock().unwrap_or_else(PoisonError::into_inner);
         matches!(&*shown, Shown::Lines { last } if last.values().any(|line| line.title == title))
-    }
-
-    fn print(&self, shown: &Shown, text: &str) {
-        match shown {
-            Shown::Bars { all, .. } => {
-                let _ = all.println(text);
-            }
-            Shown::Lines { .. } => say(text),
-        }
     }
 
     /// A text with parts from nodes, fit for the terminal and for everybody's eyes.

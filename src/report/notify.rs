@@ -1,5 +1,6 @@
 //! Results of a test of the alerts, for people and for programs.
 
+use indexmap::IndexSet;
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -49,15 +50,9 @@ pub fn text(results: &[NodeResult], color: bool, width: Option<u16>) -> String {
         }
     }
     let mut out = render_within("Alerts", &["node", "way", "account", "to", "result", "s"], &cells, color, width);
-    let mut hints: Vec<String> = Vec::new();
-    for (_, tried) in rows(results) {
-        if let Some(hint) = tried.hint() {
-            let hint = wrap("hint: ", &format!("{} {}: {hint}", tried.way, clean(&tried.account)), usize::from(width.unwrap_or(100)));
-            if !hints.contains(&hint) {
-                hints.push(hint);
-            }
-        }
-    }
+    let hint = |(_, tried): (&str, &Tried)| Some(format!("{} {}: {}", tried.way, clean(&tried.account), tried.hint()?));
+    let hints: IndexSet<String> =
+        rows(results).filter_map(hint).map(|hint| wrap("hint: ", &hint, usize::from(width.unwrap_or(100)))).collect();
     out.extend(hints);
     out
 }

@@ -5,11 +5,8 @@ use crate::health::ok_to_stop::{Between, Judgement, Verdict};
 /// Reasons as a table, what to do about those against it, and what would suffer.
 pub fn render(judgement: &Judgement, color: bool) -> String {
     let nodes = judgement.nodes.join(", ");
-    let mut out = super::gate::judged(&format!("May {nodes} stop"), "reason", &judgement.reasons, color);
-    out.push_str(&suffers(judgement));
-    out.push_str(&headline(judgement));
-    out.push('\n');
-    out
+    let reasons = super::gate::judged(&format!("May {nodes} stop"), "reason", &judgement.reasons, color);
+    format!("{reasons}{}{}\n", suffers(judgement), headline(judgement))
 }
 
 pub fn headline(judgement: &Judgement) -> String {

@@ -14,13 +14,8 @@ use crate::step::{Action, ActionKind, Otherwise, Outcome};
 
 /// The plan as text: every host, stage and action; with `diff`, what changes in files; with `verbose`, commands and reasons.
 pub fn text(plan: &Plan, diff: bool, verbose: bool, masker: &Masker) -> String {
-    let mut out = String::new();
-    for host in &plan.hosts {
-        out.push_str(&host_text(host, diff, verbose));
-    }
-    for note in &plan.notes {
-        out.push_str(&format!("note: {note}\n"));
-    }
+    let mut out: String = plan.hosts.iter().map(|host| host_text(host, diff, verbose)).collect();
+    out.extend(plan.notes.iter().map(|note| format!("note: {note}\n")));
     let hosts = plan.hosts.iter().filter(|h| h.actions().next().is_some()).count();
     let unknown = plan.hosts.iter().filter(|h| h.unknown.is_some()).count();
     out.push_str(&match plan.len() {
@@ -33,25 +28,20 @@ pub fn text(plan: &Plan, diff: bool, verbose: bool, masker: &Masker) -> String {
 }
 
 fn host_text(host: &HostPlan, diff: bool, verbose: bool) -> String {
-    let mut out = String::new();
     if let Some(reason) = &host.unknown {
         return format!("{}: not known: {reason}\n", host.node);
     }
     if host.actions().next().is_none() && host.refusal().is_none() && !verbose {
         return format!("{}: nothing to do\n", host.node);
     }
-    out.push_str(&format!("{}:\n", host.node));
+    let mut out = format!("{}:\n", host.node);
     for stage in &host.stages {
         for step in &stage.steps {
             match &step.outcome {
                 Outcome::Unchanged(why) if verbose => out.push_str(&format!("  = {}: {}: {why}\n", stage.id, step.name)),
                 Outcome::Unchanged(_) => {}
                 Outcome::Refused(r) => out.push_str(&format!("  ! {}: refused: {}\n      fix: {}\n", stage.id, r.found, r.fix)),
-                Outcome::Do(actions) => {
-                    for action in actions {
-                        out.push_str(&action_text(&stage.id, action, diff, verbose));
-                    }
-                }
+                Outcome::Do(actions) => out.extend(actions.iter().map(|action| action_text(&stage.id, action, diff, verbose))),
             }
         }
     }
@@ -65,11 +55,7 @@ fn action_text(stage: &str, action: &Action, diff: bool, verbose: bool) -> Strin
     };
     let mut out = format!("  + {stage}: {}{condition}\n", action.title);
     match &action.kind {
-        ActionKind::Run(run) if verbose => {
-            for line in shell::join(&run.argv).lines() {
-                out.push_str(&format!("      $ {line}\n"));
-            }
-        }
+        ActionKind::Run(run) if verbose => out.extend(shell::join(&run.argv).lines().map(|line| format!("      $ {line}\n"))),
         ActionKind::Write(write) if diff => out.push_str(&unified(write)),
         _ => {}
     }
@@ -77,7 +63,7 @@ fn action_text(stage: &str, action: &Action, diff: bool, verbose: bool) -> Strin
 }
 
 /// The change of a file as a unified diff, its secrets masked.
-pub fn unified(write: &ManagedFile) -> String {
+fn unified(write: &ManagedFile) -> String {
     let masker = Masker::of(write.secrets.clone());
     let before = write.before.as_deref().unwrap_or_default();
     if before == write.content {
@@ -135,7 +121,7 @@ pub fn hosts(rows: &[(String, String, HostResult)], masker: &Masker) -> Vec<Valu
     rows.iter().map(host).collect()
 }
 
-pub fn verdict(result: &HostResult) -> (&'static str, Tone) {
+fn verdict(result: &HostResult) -> (&'static str, Tone) {
     match result.stopped.as_ref().map(|s| s.kind) {
         None if result.done.is_empty() => ("nothing to do", Tone::Good),
         None => ("done", Tone::Good),

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::format::{clean, grouped, time, wrap};
-use super::table::{Cell, Tone, render_within};
+use super::table::{Cell, named_row, plain, render_within};
 use crate::fact::side::Side;
 use crate::health::split_brain::{Own, Relation, State, Verdict};
 use crate::inventory::model::Cluster;
@@ -41,11 +41,8 @@ pub fn render(cluster: &Cluster, sides: &[Side; 2], verdict: &Verdict, color: bo
         out += &wrap("Split: ", &parted(verdict), paragraph);
     }
     if verdict.state == State::SplitBrain {
-        let advice = match &verdict.keep {
-            Some(keep) => format!("keep {keep}: {}", verdict.reason),
-            None => format!("none: {}", verdict.reason),
-        };
-        out += &wrap("Recommended: ", &clean(&advice), paragraph);
+        let keep = verdict.keep.as_ref().map_or_else(|| "none".to_owned(), |keep| format!("keep {keep}"));
+        out += &wrap("Recommended: ", &clean(&format!("{keep}: {}", verdict.reason)), paragraph);
     }
     out += &wrap("Next: ", verdict.state.words().1, paragraph);
     out
@@ -83,12 +80,11 @@ pub fn loss(own: Option<&Own>, common: Option<u64>) -> Option<String> {
 }
 
 fn row(name: &str, sides: &[Side; 2], read: impl Fn(&Side) -> String) -> Vec<Cell> {
-    std::iter::once(name.to_owned()).chain(sides.iter().map(read)).map(|text| (text, Tone::Plain)).collect()
+    named_row(name, sides.iter().map(read).map(plain))
 }
 
 fn owns(name: &str, verdict: &Verdict, read: impl Fn(&Own) -> String) -> Vec<Cell> {
-    let cells = verdict.own.iter().map(|own| own.as_ref().map_or_else(|| "not known".to_owned(), &read));
-    std::iter::once(name.to_owned()).chain(cells).map(|text| (text, Tone::Plain)).collect()
+    named_row(name, verdict.own.iter().map(|own| own.as_ref().map_or_else(|| "not known".to_owned(), &read)).map(plain))
 }
 
 fn serves(side: &Side) -> String {

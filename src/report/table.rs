@@ -22,6 +22,11 @@ pub fn plain(text: impl Into<String>) -> Cell {
     (text.into(), Tone::Plain)
 }
 
+/// A row that has its name in front.
+pub fn named_row(name: &str, cells: impl Iterator<Item = Cell>) -> Vec<Cell> {
+    std::iter::once(plain(name)).chain(cells).collect()
+}
+
 /// Renders a titled table for the terminal; an empty one renders its title and `(none)`.
 pub fn render(title: &str, headers: &[&str], rows: &[Vec<Cell>], color: bool) -> String {
     render_within(title, headers, rows, color, terminal_width())

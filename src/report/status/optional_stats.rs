@@ -5,7 +5,7 @@ use super::{Cell, ago, dash, word};
 use crate::health::ClusterReport;
 use crate::protocol::{Bound, ChunkMatrix, Fulfilled, MasterReport, OptionalStats, Quota};
 use crate::report::format::{bytes, duration, grouped, wrap};
-use crate::report::table::{Tone, render_within};
+use crate::report::table::{Tone, named_row, render_within};
 
 const NAMED: usize = 5;
 
@@ -104,7 +104,7 @@ pub fn matrix(chunks: &ChunkMatrix) -> (Vec<String>, Vec<Vec<Cell>>) {
     let rows = table.iter().enumerate().filter(|(_, row)| row.iter().any(|n| *n > 0)).map(|(goal, row)| {
         let name = if goal == 0 { "deleted".to_owned() } else { number(goal) };
         let cells = row.iter().take(most + 1).enumerate().map(|(copies, n)| cell(goal, copies, *n));
-        std::iter::once(word(name, Tone::Plain)).chain(cells).collect()
+        named_row(&name, cells)
     });
     (headers, rows.collect())
 }

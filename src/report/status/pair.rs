@@ -6,7 +6,7 @@ use crate::fact::ha_report::SpaceState;
 use crate::health::{ClusterReport, NodeView, drbd};
 use crate::inventory::model::Role;
 use crate::report::format::{bytes, duration, grouped};
-use crate::report::table::Tone;
+use crate::report::table::{Tone, named_row};
 
 /// A row for each property, a column for each master.
 pub fn rows(report: &ClusterReport, masters: &[&NodeView]) -> Vec<Vec<Cell>> {
@@ -18,11 +18,9 @@ pub fn rows(report: &ClusterReport, masters: &[&NodeView]) -> Vec<Vec<Cell>> {
             Some(false) => dash(),
             None => unknown(),
         }),
-        ("DRBD role", |_, n| n.drbd.as_ref().map_or_else(|| absent(n), |d| word(d.role.word(), Tone::Plain))),
-        ("DRBD data", |_, n| n.drbd.as_ref().map_or_else(|| absent(n), |d| word(d.disk.word(), tone(drbd::disk(&d.disk).severity)))),
-        ("DRBD connection", |_, n| {
-            n.drbd.as_ref().map_or_else(|| absent(n), |d| word(drbd::state(d), tone(drbd::connection(&d.connection).severity)))
-        }),
+        ("DRBD role", |_, n| of_drbd(n, |d| word(d.role.word(), Tone::Plain))),
+        ("DRBD data", |_, n| of_drbd(n, |d| word(d.disk.word(), tone(drbd::disk(&d.disk).severity)))),
+        ("DRBD connection", |_, n| of_drbd(n, |d| word(drbd::state(d), tone(drbd::connection(&d.connection).severity)))),
         ("metadata volume", |_, n| {
             let cell = either(n.volume_mounted, "mounted", "not mounted", n.is_primary());
             let Some(space) = n.agent.as_ref().and_then(|a| a.space.as_ref()).filter(|_| n.volume_mounted == Some(true)) else {
@@ -36,11 +34,8 @@ pub fn rows(report: &ClusterReport, masters: &[&NodeView]) -> Vec<Vec<Cell>> {
             }
         }),
         ("MooseFS master", |_, n| {
-            let mut cell = either(n.master_running, "running", "stopped", n.is_primary());
-            if n.master_enabled == Some(true) {
-                cell = word(cell.0 + ", starts at boot", Tone::Bad);
-            }
-            cell
+            let cell = either(n.master_running, "running", "stopped", n.is_primary());
+            if n.master_enabled == Some(true) { word(cell.0 + ", starts at boot", Tone::Bad) } else { cell }
         }),
         ("metadata version", |r, n| match r.master_report() {
             Some(told) if n.master_running == Some(true) && n.vip_present != Some(false) => {
@@ -50,16 +45,11 @@ pub fn rows(report: &ClusterReport, masters: &[&NodeView]) -> Vec<Vec<Cell>> {
         }),
         ("takeover agent", |_, n| n.agent.as_ref().map_or_else(unknown, |a| word(&a.note, if a.ready() { Tone::Good } else { Tone::Bad }))),
     ];
-    let row = |(name, cell): &(&str, Reader)| {
-        let mut words = vec![word(name, Tone::Plain)];
-        words.extend(masters.iter().map(|n| cell(report, n)));
-        words
-    };
-    rows.iter().map(row).collect()
+    rows.iter().map(|(name, cell)| named_row(name, masters.iter().map(|n| cell(report, n)))).collect()
 }
 
-pub fn absent(node: &NodeView) -> Cell {
-    if node.reachable { word("not up", Tone::Bad) } else { unknown() }
+fn of_drbd(node: &NodeView, cell: fn(&DrbdResource) -> Cell) -> Cell {
+    node.drbd.as_ref().map_or_else(|| if node.reachable { word("not up", Tone::Bad) } else { unknown() }, cell)
 }
 
 /// The node and resource with the word on a sync: its target knows best what is left, else whoever tells of one.

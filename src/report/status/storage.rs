@@ -81,8 +81,8 @@ fn chunkserver_row(report: &ClusterReport, name: &str, node: Option<&NodeView>, 
     let disks = node.map_or_else(unknown, disks_of);
     let state = state_of(report, node, server);
     let Some(server) = server else {
-        let mut row = vec![word(name, Tone::Plain), dash(), dash(), state, disks, dash(), dash()];
-        row.extend(std::iter::repeat_with(dash).take(if wide { 3 } else { 0 }));
+        let mut row = vec![word(name, Tone::Plain), dash(), dash(), state, disks];
+        row.resize_with(headers(wide).len(), dash);
         return row;
     };
     let master = report.master_report().map(|t| t.version);
@@ -142,19 +142,11 @@ pub fn state_of(report: &ClusterReport, node: Option<&NodeView>, server: Option<
 }
 
 pub fn disks_of(node: &NodeView) -> Cell {
-    match &node.disks {
-        None => unknown(),
-        Some(disks) => {
-            let good = disks.iter().filter(|d| d.is_ok()).count();
-            let missing = node.disks_wanted.iter().any(|w| !disks.iter().any(|d| d.is_at(w)));
-            let all = disks.len().max(node.disks_wanted.len());
-            if good == disks.len() && !missing {
-                word(format!("{good} ok"), Tone::Good)
-            } else {
-                word(format!("{good} of {all} ok"), Tone::Bad)
-            }
-        }
-    }
+    let Some(disks) = &node.disks else { return unknown() };
+    let good = disks.iter().filter(|d| d.is_ok()).count();
+    let missing = node.disks_wanted.iter().any(|w| !disks.iter().any(|d| d.is_at(w)));
+    let all = disks.len().max(node.disks_wanted.len());
+    if good == disks.len() && !missing { word(format!("{good} ok"), Tone::Good) } else { word(format!("{good} of {all} ok"), Tone::Bad) }
 }
 
 pub fn chunk_line(report: &ClusterReport) -> String {
