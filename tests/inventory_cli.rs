@@ -5,16 +5,15 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use assert_cmd::Command;
-use mfsctl::inventory::{LoadOptions, load_text};
 
 fn example(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("inventory").join(name)
 }
 
-/// Exit status, standard output, standard error.
-fn mfsctl(directory: &Path, words: &[&str]) -> (i32, String, String) {
+/// Exit status, standard output, standard error of these words, parted as a shell does.
+fn mfsctl(directory: &Path, words: &str) -> (i32, String, String) {
     let mut command = Command::new(assert_cmd::cargo::cargo_bin!("mfsctl"));
-    let output = command.current_dir(directory).env_clear().env("HOME", directory).args(words).output().unwrap();
+    let output = command.current_dir(directory).env_clear().env("HOME", directory).args(shlex::split(words).unwrap()).output().unwrap();
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).unwrap();
     (output.status.code().unwrap(), text(output.stdout), text(output.stderr))
 }
@@ -23,9 +22,9 @@ fn mfsctl(directory: &Path, words: &[&str]) -> (i32, String, String) {
 fn check_counts_nodes_and_speaks_of_secrets() {
     let directory = tempfile::tempdir().unwrap();
     std::fs::copy(example("reference.yaml"), directory.path().join("inventory.yaml")).unwrap();
-    let (status, out, told) = mfsctl(directory.path(), &["inventory", "check", "--without-secrets"]);
+    let (status, out, told) = mfsctl(directory.path(), "inventory check --without-secrets");
     assert_eq!((status, out.as_str(), told.as_str()), (0, "ok: 8 nodes (2 masters, 2 metaloggers, 3 chunkservers, 3 clients)\n", ""));
-    let (status, out, told) = mfsctl(directory.path(), &["inventory", "check"]);
+    let (status, out, told) = mfsctl(directory.path(), "inventory check");
     assert_eq!((status, out.as_str()), (2, ""));
     assert!(
         told.starts_with("error: 5 errors in the inventory\ninventory.yaml:26:11: drbd secret: cannot read secrets/drbd: No such file"),
@@ -38,11 +37,11 @@ fn check_counts_nodes_and_speaks_of_secrets() {
 fn check_as_json() {
     let directory = tempfile::tempdir().unwrap();
     std::fs::copy(example("lab.yaml"), directory.path().join("inventory.yaml")).unwrap();
-    let (_, out, _) = mfsctl(directory.path(), &["inventory", "check", "--format", "json"]);
+    let (_, out, _) = mfsctl(directory.path(), "inventory check --format json");
     let value: serde_json::Value = serde_json::from_str(&out).unwrap();
     assert_eq!((&value["ok"], &value["nodes"]), (&true.into(), &8.into()));
     std::fs::write(directory.path().join("inventory.yaml"), "name: mfs\n").unwrap();
-    let (status, out, _) = mfsctl(directory.path(), &["inventory", "check", "--format", "json"]);
+    let (status, out, _) = mfsctl(directory.path(), "inventory check --format json");
     let value: serde_json::Value = serde_json::from_str(&out).unwrap();
     assert_eq!((status, &value["ok"], &value["errors"][0]["line"]), (2, &false.into(), &1.into()));
 }
@@ -55,50 +54,37 @@ fn show_masks_secrets() {
     let text = text.replace("moosefs: distribution", mirror);
     std::fs::write(directory.path().join("inventory.yaml"), text).unwrap();
     for format in ["table", "json"] {
-        let (status, out, _) = mfsctl(directory.path(), &["inventory", "show", "--format", format]);
+        let (status, out, _) = mfsctl(directory.path(), &format!("inventory show --format {format}"));
         assert_eq!(status, 0);
         for secret in ["lab-drbd-secret", "lab-auth-code", "lab-witness-secret", "lab-business-1", "mirror-login"] {
             assert!(!out.contains(secret), "{format} shows {secret}");
         }
         assert!(out.contains("http://********@10.0.0.1/debian") && out.contains("node8") && out.contains("promote_wait"), "{out}");
     }
-    let (_, out, _) = mfsctl(directory.path(), &["inventory", "show", "--node", "node3"]);
+    let (_, out, _) = mfsctl(directory.path(), "inventory show --node node3");
     assert!(out.starts_with("name: node3\naddress: 172.16.0.43\n"), "{out}");
-    let (status, _, told) = mfsctl(directory.path(), &["inventory", "show", "--node", "node9"]);
+    let (status, _, told) = mfsctl(directory.path(), "inventory show --node node9");
     assert_eq!(status, 2);
     assert!(told.contains("error: no node \"node9\" in the inventory\nhint: nodes: node1, node2"), "{told}");
 }
 
 #[test]
-fn a_draft_is_not_blamed_for_secrets_in_clear() {
-    let directory = tempfile::tempdir().unwrap();
-    let path = directory.path().join("inventory.yaml");
-    std::fs::copy(example("lab.yaml"), &path).unwrap();
-    std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o644)).unwrap();
-    let warnings = |draft: bool| {
-        let options = LoadOptions { draft, ..LoadOptions::default() };
-        load_text(&path, std::fs::read_to_string(&path).unwrap(), &options).unwrap().warnings.len()
-    };
-    assert_eq!((warnings(false), warnings(true)), (1, 0));
-}
-
-#[test]
 fn init_writes_once_and_privately() {
     let directory = tempfile::tempdir().unwrap();
-    let (status, _, told) = mfsctl(directory.path(), &["inventory", "init"]);
+    let (status, _, told) = mfsctl(directory.path(), "inventory init");
     assert_eq!(status, 0, "{told}");
     let file = directory.path().join("inventory.yaml");
     let text = std::fs::read_to_string(&file).unwrap();
     assert_eq!(std::fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600);
-    let (status, out, told) = mfsctl(directory.path(), &["inventory", "check"]);
+    let (status, out, told) = mfsctl(directory.path(), "inventory check");
     assert_eq!((status, out.as_str(), told.as_str()), (0, "ok: 8 nodes (2 masters, 2 metaloggers, 3 chunkservers, 3 clients)\n", ""));
     let admin: Vec<&str> = text.lines().filter(|l| l.ends_with("admin]}")).collect();
     assert_eq!(admin, ["  - {network: 172.16.0.11, path: /, options: [rw, alldirs, maproot=0, admin]}"], "quotas can be set at once");
-    let (status, _, told) = mfsctl(directory.path(), &["inventory", "init"]);
+    let (status, _, told) = mfsctl(directory.path(), "inventory init");
     assert_eq!(status, 2);
     assert!(told.contains("inventory.yaml exists already and was not changed"), "{told}");
     assert_eq!(std::fs::read_to_string(&file).unwrap(), text);
-    mfsctl(directory.path(), &["-i", "second.yaml", "inventory", "init"]);
+    mfsctl(directory.path(), "-i second.yaml inventory init");
     let secrets = |text: &str| text.lines().filter(|l| l.contains("secret:") || l.contains("auth:")).map(str::to_owned).collect::<Vec<_>>();
     let second = std::fs::read_to_string(directory.path().join("second.yaml")).unwrap();
     assert!(secrets(&text).len() == 3 && secrets(&text).iter().all(|line| !second.contains(line)), "secrets repeat");
@@ -107,10 +93,10 @@ fn init_writes_once_and_privately() {
 #[test]
 fn a_files_name_can_be_pasted_into_a_shell() {
     let directory = tempfile::tempdir().unwrap();
-    let (_, _, told) = mfsctl(directory.path(), &["-i", "my box.yaml", "inventory", "init"]);
+    let (_, _, told) = mfsctl(directory.path(), "-i 'my box.yaml' inventory init");
     assert!(told.contains("`mfsctl -i 'my box.yaml' provision --dry-run`"), "{told}");
     std::fs::set_permissions(directory.path().join("my box.yaml"), std::fs::Permissions::from_mode(0o644)).unwrap();
-    let (_, _, told) = mfsctl(directory.path(), &["-i", "my box.yaml", "inventory", "check"]);
+    let (_, _, told) = mfsctl(directory.path(), "-i 'my box.yaml' inventory check");
     assert!(told.contains("hint: chmod 600 'my box.yaml', or"), "{told}");
 }
 
@@ -119,9 +105,9 @@ fn init_takes_nodes_from_flags() {
     let directory = tempfile::tempdir().unwrap();
     let words = "-i prod.yaml inventory init --name prod --vip 10.0.0.10 --disk /dev/vdb --masters a=10.0.0.11,b=10.0.0.12 \
                  --chunkservers c=10.0.0.13,d=10.0.0.14,e=10.0.0.15 --clients f=10.0.0.16";
-    let (status, _, told) = mfsctl(directory.path(), &words.split_whitespace().collect::<Vec<_>>());
+    let (status, _, told) = mfsctl(directory.path(), words);
     assert_eq!(status, 0, "{told}");
-    let (_, out, told) = mfsctl(directory.path(), &["-i", "prod.yaml", "inventory", "check"]);
+    let (_, out, told) = mfsctl(directory.path(), "-i prod.yaml inventory check");
     assert_eq!((out.as_str(), told.as_str()), ("ok: 6 nodes (2 masters, 2 metaloggers, 3 chunkservers, 1 client)\n", ""));
     for wrong in [
         "--vip 10.0.0.10",
@@ -137,16 +123,14 @@ fn init_takes_nodes_from_flags() {
         "--vip 10.0.0.11 --masters a=10.0.0.11,b=10.0.0.12",
         "--vip 172.16.0.41",
     ] {
-        let mut words = vec!["-i", "wrong.yaml", "inventory", "init"];
-        words.extend(wrong.split(' '));
-        let (status, _, told) = mfsctl(directory.path(), &words);
+        let (status, _, told) = mfsctl(directory.path(), &format!("-i wrong.yaml inventory init {wrong}"));
         assert_eq!(status, 2, "{wrong}: {told}");
         assert!(!directory.path().join("wrong.yaml").exists(), "{wrong}");
     }
-    let (status, _, told) = mfsctl(directory.path(), &["-i", "nodir/x.yaml", "inventory", "init"]);
+    let (status, _, told) = mfsctl(directory.path(), "-i nodir/x.yaml inventory init");
     assert!(status == 1 && told.contains("hint: its directory must exist"), "{told}");
     let incomplete = "-i half.yaml inventory init --vip 10.0.0.10 --masters a=10.0.0.11,b=10.0.0.12";
-    let (status, _, told) = mfsctl(directory.path(), &incomplete.split_whitespace().collect::<Vec<_>>());
+    let (status, _, told) = mfsctl(directory.path(), incomplete);
     assert_eq!(status, 0);
     assert!(told.contains("still missing") && told.contains("no chunkserver"), "{told}");
 }
@@ -154,7 +138,7 @@ fn init_takes_nodes_from_flags() {
 /// `mfsctl inventory schema > inventory/schema.json` makes it current again.
 #[test]
 fn the_committed_schema_is_current() {
-    let (status, out, _) = mfsctl(Path::new("/"), &["inventory", "schema"]);
+    let (status, out, _) = mfsctl(Path::new("/"), "inventory schema");
     assert_eq!(status, 0);
     assert!(out == std::fs::read_to_string(example("schema.json")).unwrap(), "run: mfsctl inventory schema > inventory/schema.json");
 }
@@ -236,26 +220,22 @@ fn a_tenant_that_does_not_fit_leaves_the_inventory_alone() {
     let minimal = std::fs::read_to_string(example("minimal.yaml")).unwrap();
     let flow = minimal.replace("nodes:\n", "tenants: [{name: a}]\nnodes:\n");
     for (text, words, said) in [
-        (&minimal, &["tenant", "add", "t1", "--client", "node6", "--yes"][..], "would change more than the tenant"),
-        (&minimal, &["tenant", "add", "t1", "--client", "node9", "--yes"], "error: --client node9: "),
-        (&minimal, &["tenant", "add", "t1", "--quota", "lots", "--yes"], "error: --quota lots: expected a size for tenant quota"),
-        (&minimal, &["tenant", "add", "t1", "--trashtime", "1h30m", "--yes"], "trash time \"1h30m\" is not a time"),
-        (
-            &minimal,
-            &["tenant", "add", "t1", "--goal", "99", "--yes"],
-            "error: --goal 99: tenant goal 99 is out of range\nhint: from 1 to 9",
-        ),
-        (&minimal, &["tenant", "add", "t1", "--mode", "9", "--yes"], "error: --mode \"9\": mode"),
-        (&minimal, &["tenant", "add", "a b", "--yes"], "error: tenant \"a b\": unsafe tenant name"),
-        (&minimal, &["tenant", "remove", "t1", "--yes"], "has no tenant t1"),
-        (&flow, &["tenant", "add", "t1", "--yes"], "write this under tenants yourself"),
-        (&flow, &["tenant", "add", "a", "--goal", "2", "--yes"], "is in the inventory already"),
-        (&flow, &["tenant", "remove", "a", "--yes"], "is not a list with one"),
-        (&minimal, &["client", "umount", "node3", "--yes"], "node3 is not a client"),
-        (&minimal, &["client", "mount", "node9", "--yes"], "\"node9\" is not a node"),
+        (&minimal, "tenant add t1 --client node6", "would change more than the tenant"),
+        (&minimal, "tenant add t1 --client node9", "error: --client node9: "),
+        (&minimal, "tenant add t1 --quota lots", "error: --quota lots: expected a size for tenant quota"),
+        (&minimal, "tenant add t1 --trashtime 1h30m", "trash time \"1h30m\" is not a time"),
+        (&minimal, "tenant add t1 --goal 99", "error: --goal 99: tenant goal 99 is out of range\nhint: from 1 to 9"),
+        (&minimal, "tenant add t1 --mode 9", "error: --mode \"9\": mode"),
+        (&minimal, "tenant add 'a b'", "error: tenant \"a b\": unsafe tenant name"),
+        (&minimal, "tenant remove t1", "has no tenant t1"),
+        (&flow, "tenant add t1", "write this under tenants yourself"),
+        (&flow, "tenant add a --goal 2", "is in the inventory already"),
+        (&flow, "tenant remove a", "is not a list with one"),
+        (&minimal, "client umount node3", "node3 is not a client"),
+        (&minimal, "client mount node9", "\"node9\" is not a node"),
     ] {
         std::fs::write(&path, text).unwrap();
-        let (status, out, told) = mfsctl(directory.path(), words);
+        let (status, out, told) = mfsctl(directory.path(), &format!("{words} --yes"));
         assert_eq!((status, out.as_str()), (2, ""), "{words:?}: {told}");
         assert!(told.contains(said), "{words:?}: {told}");
         assert_eq!(std::fs::read_to_string(&path).unwrap(), *text);
@@ -266,38 +246,38 @@ fn a_tenant_that_does_not_fit_leaves_the_inventory_alone() {
 #[test]
 fn the_machines_of_other_files_become_an_inventory() {
     let directory = tempfile::tempdir().unwrap();
-    let from = |name: &str, text: &str, words: &[&str]| {
+    let from = |name: &str, text: &str, words: &str| {
         std::fs::write(directory.path().join("from"), text).unwrap();
-        let (status, _, told) = mfsctl(directory.path(), &[&["-i", name, "inventory", "init", "--from", "from"], words].concat());
+        let (status, _, told) = mfsctl(directory.path(), &format!("-i {name} inventory init --from from {words}"));
         (status, told, std::fs::read_to_string(directory.path().join(name)).unwrap_or_default())
     };
     let ini = "[mfs_masters]\nm[1:2] ansible_host=10.0.0.4\n[all:vars]\nansible_password=s3cret\n";
-    let (status, told, _) = from("a.yaml", ini, &[]);
+    let (status, told, _) = from("a.yaml", ini, "");
     assert!(status == 2 && told.contains("m1 and m2 have one address"), "{told}");
 
     let ini = "[mfs_masters]\nm1 ansible_host=10.0.0.41\nm2 ansible_host=10.0.0.42 ansible_port=2222\n[chunkservers]\ncs_3 ansible_host=10.0.0.43\n\
                [web]\nw1\n[all:vars]\nansible_user=ops\nansible_password=s3cret\n";
-    let (status, told, text) = from("b.yaml", ini, &["--vip", "10.0.0.47", "--disk", "/dev/sdb"]);
+    let (status, told, text) = from("b.yaml", ini, "--vip 10.0.0.47 --disk /dev/sdb");
     assert!(status == 0 && told.contains("left out: w1;") && told.contains("left out: ansible_password;"), "{told}");
     assert!(
         text.contains("m2: {address: 10.0.0.42, roles: [master, metalogger], ssh: {port: 2222}}") && text.contains("user: ops"),
         "{text}"
     );
     assert!(!text.contains("s3cret") && !told.contains("s3cret"));
-    assert_eq!(mfsctl(directory.path(), &["-i", "b.yaml", "inventory", "check"]).0, 0);
+    assert_eq!(mfsctl(directory.path(), "-i b.yaml inventory check").0, 0);
 
-    let (status, told, text) = from("c.yaml", "127.0.0.1 localhost\n10.0.0.47 mfsmaster\n10.0.0.41 a.lan a\n10.0.0.42 b\n10.0.0.43\n", &[]);
+    let (status, told, text) = from("c.yaml", "127.0.0.1 localhost\n10.0.0.47 mfsmaster\n10.0.0.41 a.lan a\n10.0.0.42 b\n10.0.0.43\n", "");
     assert!(status == 0 && text.contains("vip: 10.0.0.47\n") && text.contains("  a: {address: 10.0.0.41, roles: [master"), "{text}");
     for said in
         ["guessed: the file tells no roles", "made up: the names node-10-0-0-43", "still missing in it:", "has no disk for the metadata"]
     {
         assert!(told.contains(said), "{said}: {told}");
     }
-    let (status, told, _) = from("e.yaml", "all:\n  hosts:\n\tm1: {ansible_host: 10.0.0.41}\n", &[]);
+    let (status, told, _) = from("e.yaml", "all:\n  hosts:\n\tm1: {ansible_host: 10.0.0.41}\n", "");
     assert!(status == 2 && told.contains("from:3:1: a tab"), "{told}");
-    let (status, _, text) = from("f.yaml", "10.0.0.41 a\r10.0.0.42 b\r10.0.0.43 c\r", &[]);
+    let (status, _, text) = from("f.yaml", "10.0.0.41 a\r10.0.0.42 b\r10.0.0.43 c\r", "");
     assert!(status == 0 && text.contains("c: {address: 10.0.0.43, roles: [chunkserver]}"), "{text}");
-    let (status, told, text) = from("d.yaml", "services: {web: {}}\n", &[]);
+    let (status, told, text) = from("d.yaml", "services: {web: {}}\n", "");
     assert!(status == 2 && text.is_empty() && told.contains("from is a Compose file, which lists no machines"), "{told}");
 }
 
@@ -306,7 +286,7 @@ fn what_another_file_says_is_taken_or_named_and_a_dry_run_writes_nothing() {
     let directory = tempfile::tempdir().unwrap();
     let from = |text: &str| {
         std::fs::write(directory.path().join("from"), text).unwrap();
-        let (status, shown, told) = mfsctl(directory.path(), &["inventory", "init", "--from", "from", "--dry-run"]);
+        let (status, shown, told) = mfsctl(directory.path(), "inventory init --from from --dry-run");
         assert!(status == 0 && !directory.path().join("inventory.yaml").exists(), "{told}");
         (shown, told)
     };

@@ -15,12 +15,7 @@ fn example(name: &str) -> Loaded {
 fn every_example_loads() {
     for (name, clients) in [("minimal.yaml", 1), ("reference.yaml", 3), ("lab.yaml", 3)] {
         let loaded = example(name);
-        let roles = |role| loaded.cluster.with_role(role).count();
-        assert_eq!(
-            (roles(Role::Master), roles(Role::Metalogger), roles(Role::Chunkserver), roles(Role::Client)),
-            (2, 2, 3, clients),
-            "{name}"
-        );
+        assert_eq!(Role::ALL.map(|role| loaded.cluster.with_role(role).count()), [2, 2, 3, clients], "{name}");
         let told: Vec<String> = loaded.warnings.iter().map(ToString::to_string).filter(|w| !w.contains("in plain text")).collect();
         assert_eq!(told, Vec::<String>::new(), "{name}");
     }

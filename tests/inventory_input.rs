@@ -18,6 +18,27 @@ fn with(old: &str, new: &str) -> String {
     LAB.replacen(old, new, 1)
 }
 
+/// The example with further lines behind a part.
+fn behind(part: &str, lines: &str) -> String {
+    with(part, &format!("{part}\n{lines}"))
+}
+
+fn with_master(setting: &str) -> String {
+    behind("auth: lab-auth-code", &format!("  master: {{{setting}}}"))
+}
+
+fn with_tenant(line: &str) -> String {
+    behind("mount: /mnt/business1", &format!("    {line}"))
+}
+
+/// Each text is a good inventory, with a warning that says this.
+fn are_warned_of(cases: &[(String, &str)]) {
+    for (text, said) in cases {
+        let warnings = read(text).unwrap().warnings;
+        assert!(warnings.iter().any(|w| w.message.contains(said)), "{said}: {warnings:?}");
+    }
+}
+
 #[test]
 fn other_encodings_give_the_same_cluster() {
     let directory = tempfile::tempdir().unwrap();
@@ -73,9 +94,8 @@ fn signs_that_only_look_right_are_named_first_and_in_their_line() {
 /// Python writes them with a capital, and YAML allows that.
 #[test]
 fn capitals_in_true_and_false_are_read() {
-    let sources = "moosefs: distribution";
     for (word, value) in [("True", true), ("FALSE", false), ("false", false)] {
-        let loaded = read(&with(sources, &format!("{sources}\n  elrepo: {word}"))).unwrap();
+        let loaded = read(&behind("moosefs: distribution", &format!("  elrepo: {word}"))).unwrap();
         assert_eq!(loaded.cluster.repositories.elrepo, value, "{word}");
     }
 }
@@ -145,38 +165,31 @@ fn sizes_and_rates_need_their_unit() {
 /// What a plan refuses whatever the nodes are like, the check refuses too.
 #[test]
 fn the_check_knows_what_a_plan_would_refuse() {
-    for (old, new, said) in [
-        ("secret: lab-drbd-secret", &*format!("secret: {}", "x".repeat(64)), "1 to 63"),
-        (
-            "auth: lab-auth-code",
-            "auth: lab-auth-code\n  master: {CHANGELOG_PRESERVE_SECOND: 3600}",
-            "did you mean CHANGELOG_PRESERVE_SECONDS?",
-        ),
-        ("mounts: [/mnt/mfs]", "mounts: [{path: /mnt/x, password: 'ab\"cd'}]", "MooseFS would cut it"),
+    for (text, said) in [
+        (with("secret: lab-drbd-secret", &format!("secret: {}", "x".repeat(64))), "1 to 63"),
+        (with_master("CHANGELOG_PRESERVE_SECOND: 3600"), "did you mean CHANGELOG_PRESERVE_SECONDS?"),
+        (with("mounts: [/mnt/mfs]", "mounts: [{path: /mnt/x, password: 'ab\"cd'}]"), "MooseFS would cut it"),
     ] {
-        let told = read(&with(old, new)).unwrap_err();
-        assert!(told.contains(said), "{new}: {told}");
+        let told = read(&text).unwrap_err();
+        assert!(told.contains(said), "{said}: {told}");
     }
 }
 
 #[test]
 fn a_limit_without_its_value_is_warned_of() {
     let exports = LAB.split("\nexports:\n").nth(1).unwrap().split("\n\n").next().unwrap();
-    for (old, new, said) in [
-        ("password: lab-business-1", "password:", "`password:` has no value, so clients need none"),
-        ("network: 172.16.0.0/24", "network:", "`network:` has no value, so it is every address"),
-        ("mount: /mnt/business1", "mount: /mnt/business1\n    quota:", "the tenant can fill the cluster"),
-        (exports, "", "`exports:` has no value, so every machine may mount everything"),
-    ] {
-        let loaded = read(&with(old, new)).unwrap();
-        assert!(loaded.warnings.iter().any(|w| w.message.contains(said)), "{new}: {:?}", loaded.warnings);
-    }
+    are_warned_of(&[
+        (with("password: lab-business-1", "password:"), "`password:` has no value, so clients need none"),
+        (with("network: 172.16.0.0/24", "network:"), "`network:` has no value, so it is every address"),
+        (with_tenant("quota:"), "the tenant can fill the cluster"),
+        (with(exports, ""), "`exports:` has no value, so every machine may mount everything"),
+    ]);
 }
 
 /// Programs write the number 504 for 0770, and people 7 for a week.
 #[test]
 fn numbers_that_mean_something_else_are_told_of() {
-    let tenant = |line: &str| read(&with("mount: /mnt/business1", &format!("mount: /mnt/business1\n    {line}")));
+    let tenant = |line: &str| read(&with_tenant(line));
     for (line, said, fix) in [
         ("mode: 504", "mode 504 does not give the owner all rights", "write 0770; or 0504, if you mean that"),
         ("mode: 511", "mode 511 does not give the owner all rights", "write 0777"),
@@ -199,25 +212,16 @@ fn numbers_that_mean_something_else_are_told_of() {
 /// `#` begins a comment and `&` a name for the value, so nothing of the password is left.
 #[test]
 fn passwords_that_are_lost_on_the_way_are_warned_of() {
-    for (old, new, said) in [
-        (
-            "\nclients:\n",
-            "\nssh:\n  user: root\n  password: &s3cret\nclients:\n",
-            "`password:` has no value, so mfsctl logs in without one",
-        ),
-        ("\nclients:\n", "\nssh:\n  user: root\n  sudo_password: #s3cret\nclients:\n", "`sudo_password:` has no value, so sudo gets none"),
-        (
-            "mounts: [/mnt/mfs]",
-            "mounts:\n    - path: /mnt/mfs\n      password: #s3cret",
-            "`password:` has no value, so the mount sends none",
-        ),
-        ("auth: lab-auth-code", "auth: None", "moosefs auth is what templates write for a missing value"),
-    ] {
-        let loaded = read(&with(old, new)).unwrap();
-        assert!(loaded.warnings.iter().any(|w| w.message.contains(said)), "{new}: {:?}", loaded.warnings);
-    }
+    let ssh = |line: &str| with("\nclients:\n", &format!("\nssh:\n  user: root\n  {line}\nclients:\n"));
+    let mount = "mounts:\n    - path: /mnt/mfs\n      password: #s3cret";
+    are_warned_of(&[
+        (ssh("password: &s3cret"), "`password:` has no value, so mfsctl logs in without one"),
+        (ssh("sudo_password: #s3cret"), "`sudo_password:` has no value, so sudo gets none"),
+        (with("mounts: [/mnt/mfs]", mount), "`password:` has no value, so the mount sends none"),
+        (with("auth: lab-auth-code", "auth: None"), "moosefs auth is what templates write for a missing value"),
+    ]);
     for empty in ["", " ~", " # not needed"] {
-        let loaded = read(&with("\nclients:\n", &format!("\nssh:\n  user: root\n  sudo_password:{empty}\nclients:\n"))).unwrap();
+        let loaded = read(&ssh(&format!("sudo_password:{empty}"))).unwrap();
         assert!(loaded.warnings.is_empty(), "{empty}: {:?}", loaded.warnings);
     }
     let told = read(&with("auth: lab-auth-code", "auth: #s3cret")).unwrap_err();
@@ -227,48 +231,29 @@ fn passwords_that_are_lost_on_the_way_are_warned_of() {
 /// Whoever has them must still be able to ask for a failover.
 #[test]
 fn values_of_earlier_inventories_that_mean_something_else_are_warned_of() {
-    for (old, new, said) in [
-        ("mount: /mnt/business1", "mount: /mnt/business1\n    trashtime: 3650d", "2730d counts"),
+    let chunkserver = |setting: &str| with("HDD_LEAVE_SPACE_DEFAULT: 128MiB", setting);
+    are_warned_of(&[
+        (with_tenant("trashtime: 3650d"), "2730d counts"),
+        (with_master("MATOCL_LISTEN_HOST: 172.16.0.41"), "mfsmaster cannot start on the other master"),
+        (with_master("CHUNKS_SOFT_DEL_LIMIT: 0"), "mfsmaster does not start with CHUNKS_SOFT_DEL_LIMIT = 0"),
+        (with_master("RESERVE_SPACE: 5"), "5 bytes reserve nothing"),
+        (chunkserver("HDD_LEAVE_SPACE_DEFAULT: 5"), "5 bytes reserve nothing"),
+        (chunkserver("HDD_LEAVE_SPACE_DEFAULT: 5%"), "reads HDD_LEAVE_SPACE_DEFAULT = 5% as 256MiB"),
+        (chunkserver("MASTER_TIMEOUT: 60"), "chunks may be away for 20 seconds"),
+        (with_master("MATOCS_TIMEOUT: 60"), "chunks may be away for 20 seconds"),
+        (chunkserver("HDD_FSYNC_BEFORE_CLOSE: true"), "mfschunkserver reads HDD_FSYNC_BEFORE_CLOSE = true as 0"),
+        (with_master("CHANGELOG_PRESERVE_SECONDS: 1h"), "mfsmaster reads CHANGELOG_PRESERVE_SECONDS = 1h as 1"),
+        (with_master("CHANGELOG_PRESERVE_SECONDS: 3.600"), "mfsmaster reads CHANGELOG_PRESERVE_SECONDS = 3.600 as 3"),
+        (with("drbd:\n", "drbd:\n  resync_rate: 102400\n"), "102400 KiB a second"),
+        (with("\nmasters:\n", "\nmasters:\n  size: 256MiB\n"), "the metadata volume is too small"),
         (
-            "auth: lab-auth-code",
-            "auth: lab-auth-code\n  master: {MATOCL_LISTEN_HOST: 172.16.0.41}",
-            "mfsmaster cannot start on the other master",
-        ),
-        (
-            "auth: lab-auth-code",
-            "auth: lab-auth-code\n  master: {CHUNKS_SOFT_DEL_LIMIT: 0}",
-            "mfsmaster does not start with CHUNKS_SOFT_DEL_LIMIT = 0",
-        ),
-        ("auth: lab-auth-code", "auth: lab-auth-code\n  master: {RESERVE_SPACE: 5}", "5 bytes reserve nothing"),
-        ("HDD_LEAVE_SPACE_DEFAULT: 128MiB", "HDD_LEAVE_SPACE_DEFAULT: 5", "5 bytes reserve nothing"),
-        ("HDD_LEAVE_SPACE_DEFAULT: 128MiB", "HDD_LEAVE_SPACE_DEFAULT: 5%", "reads HDD_LEAVE_SPACE_DEFAULT = 5% as 256MiB"),
-        ("HDD_LEAVE_SPACE_DEFAULT: 128MiB", "MASTER_TIMEOUT: 60", "chunks may be away for 20 seconds"),
-        ("auth: lab-auth-code", "auth: lab-auth-code\n  master: {MATOCS_TIMEOUT: 60}", "chunks may be away for 20 seconds"),
-        ("HDD_LEAVE_SPACE_DEFAULT: 128MiB", "HDD_FSYNC_BEFORE_CLOSE: true", "mfschunkserver reads HDD_FSYNC_BEFORE_CLOSE = true as 0"),
-        (
-            "auth: lab-auth-code",
-            "auth: lab-auth-code\n  master: {CHANGELOG_PRESERVE_SECONDS: 1h}",
-            "mfsmaster reads CHANGELOG_PRESERVE_SECONDS = 1h as 1",
-        ),
-        (
-            "auth: lab-auth-code",
-            "auth: lab-auth-code\n  master: {CHANGELOG_PRESERVE_SECONDS: 3.600}",
-            "mfsmaster reads CHANGELOG_PRESERVE_SECONDS = 3.600 as 3",
-        ),
-        ("drbd:\n", "drbd:\n  resync_rate: 102400\n", "102400 KiB a second"),
-        ("\nmasters:\n", "\nmasters:\n  size: 256MiB\n", "the metadata volume is too small"),
-        (
-            "172.16.0.41, roles: [master, ",
-            "172.16.0.41, disks: [/data/drbd/chunks], roles: [master, chunkserver, ",
+            with("172.16.0.41, roles: [master, ", "172.16.0.41, disks: [/data/drbd/chunks], roles: [master, chunkserver, "),
             "/data/drbd/chunks of master \"node1\" collides with the metadata volume at /data/drbd",
         ),
-        ("\nvip: 172.16.0.47", "\nvip: {address: 172.16.0.47, name: Node3}", "\"node3\" has the name of the vip"),
-        ("\nha:\n", "\nha:\n  reserve: 33554432\n", "33554432 would be bytes (32 MiB)"),
-    ] {
-        let loaded = read(&with(old, new)).unwrap();
-        assert!(loaded.warnings.iter().any(|w| w.message.contains(said)), "{new}: {:?}", loaded.warnings);
-    }
-    let long = read(&with("mount: /mnt/business1", "mount: /mnt/business1\n    trashtime: 3650d")).unwrap();
+        (with("\nvip: 172.16.0.47", "\nvip: {address: 172.16.0.47, name: Node3}"), "\"node3\" has the name of the vip"),
+        (with("\nha:\n", "\nha:\n  reserve: 33554432\n"), "33554432 would be bytes (32 MiB)"),
+    ]);
+    let long = read(&with_tenant("trashtime: 3650d")).unwrap();
     assert_eq!(long.cluster.tenants[0].trashtime, Some(65_535 * 3600));
 }
 
@@ -338,11 +323,9 @@ fn what_is_written_once_can_be_used_often() {
     let anchors = "x-disks: &disks\n  fs: xfs\n  device: /dev/ubdb\nname: lab\n";
     let text =
         with("name: lab\n", anchors).replace("{path: /mnt/mfs1, device: /dev/ubdb, fs: xfs}", "{path: /mnt/mfs1, fs: ext4, <<: *disks}");
-    let disks = read(&text).unwrap().cluster.node("node3").unwrap().disks.clone();
-    assert_eq!((disks[0].device.as_deref(), disks[0].fs.as_str()), (Some("/dev/ubdb"), "ext4"), "its own keys count more");
-    assert!(
-        read(&text.replace("<<: *disks", "<<: [*disks, {limit: 5GiB}]")).unwrap().cluster.node("node3").unwrap().disks[0].limit.is_some()
-    );
+    let disk = |text: &str| read(text).unwrap().cluster.node("node3").unwrap().disks[0].clone();
+    assert_eq!((disk(&text).device.as_deref(), disk(&text).fs.as_str()), (Some("/dev/ubdb"), "ext4"), "its own keys count more");
+    assert!(disk(&text.replace("<<: *disks", "<<: [*disks, {limit: 5GiB}]")).limit.is_some());
     assert!(read(&text.replace("<<: *disks", "<<: disks")).unwrap_err().contains("write `<<: *name`"));
     assert!(read(&text.replace("x-disks", "disks")).is_err());
 }

@@ -68,16 +68,10 @@ fn defaults_cluster_groups_and_nodes_fold_in_this_order() {
     assert_eq!(settings(&node("node5").chunkserver), "WORKERS_MAX=1 HDD_TEST_FREQ=2 BIND_HOST=1 LABELS=1 ");
     assert_eq!(settings(&node("node3").chunkserver), "WORKERS_MAX=1 HDD_TEST_FREQ=2 BIND_HOST=3 LABELS=1 ");
     assert_eq!(settings(&node("node4").chunkserver), "WORKERS_MAX=1 HDD_TEST_FREQ=2 BIND_HOST=3 LABELS=5 ");
-    assert_eq!(
-        (settings(&node("node1").metalogger), settings(&node("node2").metalogger)),
-        ("BACK_LOGS=1 ".to_owned(), "BACK_LOGS=2 ".to_owned())
-    );
+    assert_eq!(["node1", "node2"].map(|name| settings(&node(name).metalogger)), ["BACK_LOGS=1 ", "BACK_LOGS=2 "]);
     assert!(node("node1").chunkserver.is_empty() && node("node3").metalogger.is_empty(), "settings of roles a node does not have");
     let disks = |name: &str| node(name).disks.iter().map(|d| d.path.clone()).collect::<Vec<_>>().join(" ");
-    assert_eq!(
-        (disks("node5"), disks("node3"), disks("node4"), disks("node1")),
-        ("/mnt/mfs1".into(), "/mnt/rack1".into(), "/mnt/own".into(), String::new())
-    );
+    assert_eq!(["node5", "node3", "node4", "node1"].map(disks), ["/mnt/mfs1", "/mnt/rack1", "/mnt/own", ""]);
     let own = &node("node4").disks[0];
     assert_eq!((own.limit.as_deref(), own.mark, own.fs.as_str()), (Some("0.9"), Some('*'), "ext4"));
     assert_eq!(own.lvm, Some(("vg".to_owned(), "lv".to_owned())));
@@ -180,10 +174,6 @@ fn errors_of_an_overlay_name_the_overlay() {
     assert!(wrong.starts_with("lab.yaml:"), "{wrong}");
 }
 
-fn small(auth: &str) -> String {
-    FOLDED.replace("  auth: a-secret", &format!("  auth: {auth}"))
-}
-
 #[test]
 fn secrets_come_from_files_commands_and_age() {
     let directory = tempfile::tempdir().unwrap();
@@ -195,7 +185,7 @@ fn secrets_come_from_files_commands_and_age() {
     std::fs::write(&key, age::secrecy::ExposeSecret::expose_secret(&identity.to_string())).unwrap();
     std::fs::write(directory.path().join("auth"), "from-file\n").unwrap();
     let load = |auth: &str, identities: &[PathBuf]| {
-        std::fs::write(&inventory_file, small(auth)).unwrap();
+        std::fs::write(&inventory_file, FOLDED.replace("  auth: a-secret", &format!("  auth: {auth}"))).unwrap();
         let options = LoadOptions { age_identities: identities.to_vec(), ..LoadOptions::default() };
         let told = |e: Vec<inventory::Diagnostic>| e.iter().filter(|d| !d.warning).map(|d| format!("{d}\n")).collect::<String>();
         inventory::load(&inventory_file, &options).map(|l| l.cluster.moosefs.auth.expose().to_owned()).map_err(told)
@@ -234,13 +224,15 @@ fn files_that_are_no_inventory_are_told_of() {
 }
 
 #[test]
-fn only_a_readable_file_is_warned_of() {
+fn only_a_readable_file_that_is_no_draft_is_warned_of() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("i.yaml");
     std::fs::write(&file, FOLDED).unwrap();
-    for (mode, warned) in [(0o600, false), (0o640, true), (0o604, true), (0o700, false)] {
+    for (mode, warned) in [(0o600, false), (0o640, true), (0o604, true), (0o644, true), (0o700, false)] {
         std::fs::set_permissions(&file, PermissionsExt::from_mode(mode)).unwrap();
-        let warnings = inventory::load(&file, &LoadOptions::default()).unwrap().warnings;
-        assert_eq!(warnings.iter().any(|w| w.message.contains("in plain text")), warned, "{mode:o}");
+        for draft in [false, true] {
+            let warnings = inventory::load(&file, &LoadOptions { draft, ..LoadOptions::default() }).unwrap().warnings;
+            assert_eq!(warnings.iter().any(|w| w.message.contains("in plain text")), warned && !draft, "{mode:o}");
+        }
     }
 }

@@ -116,16 +116,8 @@ mod tests {
     #[test]
     fn signs_are_found_outside_quotes_and_comments() {
         let text = "name：prod  # a：b\nvip: \"a，b\"\n  a:\u{a0}1\nb: [x，y]\nuser: 张伟\nc:\t1\n";
-        let places: Vec<_> = find(text).into_iter().map(|s| (s.line, s.column, s.name)).collect();
-        assert_eq!(
-            places,
-            [
-                (1, 5, "'：' is not ':'".to_owned()),
-                (3, 5, "a special space character (U+00A0)".to_owned()),
-                (4, 6, "'，' is not ','".to_owned()),
-                (6, 3, "a tab".to_owned()),
-            ]
-        );
+        let places: Vec<String> = find(text).into_iter().map(|s| format!("{}:{} {}", s.line, s.column, s.name)).collect();
+        assert_eq!(places, ["1:5 '：' is not ':'", "3:5 a special space character (U+00A0)", "4:6 '，' is not ','", "6:3 a tab"]);
         // What copies from documents and crashes leave.
         for (text, name) in [
             ("a: 1\n\u{c}b: 2", "an invisible character (U+000C)"),

@@ -126,14 +126,8 @@ mod tests {
 
     #[test]
     fn sizes() {
-        let cases =
-            [(0, "0 B"), (1023, "1023 B"), (1024, "1 KiB"), (18_841_600, "18 MiB"), (18_700_000, "17.8 MiB"), (629_145_600, "600 MiB")];
-        for (count, text) in cases {
-            assert_eq!(bytes(count), text);
-        }
-        assert_eq!(bytes(1_887_436_800), "1.8 GiB");
-        assert_eq!(bytes((1 << 40) - 1), "1 TiB");
-        assert_eq!(bytes(u64::MAX), "16 EiB");
+        assert_eq!([0, 1023, 1024, 18_841_600, 18_700_000].map(bytes), ["0 B", "1023 B", "1 KiB", "18 MiB", "17.8 MiB"]);
+        assert_eq!([629_145_600, 1_887_436_800, (1 << 40) - 1, u64::MAX].map(bytes), ["600 MiB", "1.8 GiB", "1 TiB", "16 EiB"]);
     }
 
     #[test]

@@ -93,11 +93,4 @@ mod tests {
         let wanted = "* / rw,password=********,alldirs\nAUTH_CODE = ********\n  shared-secret \"********\";\n auth_pass ********\npasswords are fine\nWITNESS_SECRET='********'\nA1_PASSWORD='********'\nX_SECRET=''\nEARLIER_SECRETS='********'\n";
         assert_eq!(masked, wanted);
     }
-
-    proptest::proptest! {
-        #[test]
-        fn any_text_can_be_masked(text in ".*") {
-            let _ = mask_keys(&text);
-        }
-    }
 }

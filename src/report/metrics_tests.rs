@@ -27,14 +27,16 @@ fn series(text: &str) -> BTreeSet<String> {
     series
 }
 
+/// One that a scraper can read.
 fn page(report: &ClusterReport) -> String {
-    render(report, &judge(report))
+    let text = render(report, &judge(report));
+    series(&text);
+    text
 }
 
 #[test]
 fn a_healthy_cluster() {
     let text = page(&healthy());
-    series(&text);
     insta::assert_snapshot!(text);
 }
 
@@ -49,7 +51,7 @@ fn what_is_not_known_has_no_sample() {
     let of = |name: &str| series.iter().filter(|s| s.starts_with(&format!("{name}{{"))).count();
     assert_eq!((of("mfs_node_reachable"), of("mfs_vip_present"), of("mfs_drbd_primary"), of("mfs_mount_up")), (8, 1, 1, 2));
     assert_eq!((of("mfs_chunks_missing"), of("mfs_metadata_version"), of("mfs_metalogger_connected")), (0, 0, 0));
-    assert!(text.contains("mfs_master_up{cluster=\"reference\"} 0") || text.contains("mfs_master_up{"), "{text}");
+    assert!(text.contains("mfs_master_up{cluster=\"reference\"} 0"), "{text}");
     assert!(text.contains("rule=\"node-reachable\",severity=\"critical\",subject=\"node2\"} 1"), "{text}");
 }
 
@@ -58,7 +60,6 @@ fn labels_cannot_break_out() {
     let mut report = healthy();
     report.node_mut("node3").disks.as_mut().unwrap()[0].path = "/a\"} 1\nevil{x=\"\\".to_owned();
     let text = page(&report);
-    series(&text);
     assert!(text.contains(r#"path="/a\"} 1\nevil{x=\"\\"} 1"#), "{text}");
 }
 
@@ -70,7 +71,6 @@ fn findings_of_one_rule_and_subject_are_one_series() {
     disks.iter_mut().for_each(|d| d.damaged = true);
     disks[1].path = "/mnt/mfs2/".to_owned();
     let text = page(&report);
-    series(&text);
     assert!(text.contains("rule=\"disks\",severity=\"critical\",subject=\"node3\"} 2"), "{text}");
 }
 

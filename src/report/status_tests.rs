@@ -116,13 +116,10 @@ fn rich() -> ClusterReport {
 }
 
 #[test]
-fn everything_at_80_columns() {
-    insta::assert_snapshot!(within(&rich(), 80, true));
-}
-
-#[test]
-fn everything_at_140_columns() {
-    insta::assert_snapshot!(within(&rich(), 140, true));
+fn everything() {
+    for width in [80, 140] {
+        insta::assert_snapshot!(format!("everything_at_{width}_columns"), within(&rich(), width, true));
+    }
 }
 
 #[test]
@@ -147,11 +144,10 @@ fn of_many_disks_only_the_bad_ones_are_shown_unless_asked() {
 
 #[test]
 fn bars() {
-    assert_eq!(
-        [storage::bar(0, 10, 4), storage::bar(1, 100, 4), storage::bar(5, 10, 4), storage::bar(20, 10, 4)],
-        ["░░░░", "█░░░", "██░░", "████"]
-    );
-    assert_eq!(storage::bar(1, 0, 2), "░░");
+    for (part, whole, bar) in [(0, 10, "░░░░"), (1, 100, "█░░░"), (5, 10, "██░░"), (20, 10, "████"), (1, 0, "░░")]
+    {
+        assert_eq!(storage::bar(part, whole, bar.chars().count()), bar);
+    }
 }
 
 #[test]
@@ -182,13 +178,7 @@ fn colour_changes_nothing_but_colour() {
     let report = ill();
     let findings = judge(&report);
     let (plain, colored) = (render(&report, &findings, false, Some(80), true), render(&report, &findings, true, Some(80), true));
-    let mut stripped = String::new();
-    let mut rest = colored.as_str();
-    while let Some((before, after)) = rest.split_once('\u{1b}') {
-        stripped += before;
-        rest = after.split_once('m').unwrap().1;
-    }
-    stripped += rest;
+    let stripped = regex::Regex::new("\u{1b}[^m]*m").unwrap().replace_all(&colored, "").into_owned();
     assert_ne!(plain, colored);
     assert_eq!(plain, stripped);
 }

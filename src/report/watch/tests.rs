@@ -5,7 +5,6 @@ use ratatui::backend::TestBackend;
 use ratatui::crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use ratatui::style::{Color, Modifier};
 
-use super::update::{Effect, Key, Message, update};
 use super::*;
 use crate::fact::drbd_status::{self, DrbdResource};
 use crate::health::testing::{drbd, healthy};
@@ -372,22 +371,20 @@ fn a_clock_set_back_does_not_freeze_the_rates() {
 
 #[test]
 fn every_size_can_be_drawn_in_every_state() {
-    let mut models = vec![start(), after(&healthy(), 3), after(&syncing(), 3), node_down(), split_brain()];
-    let mut more = Vec::new();
+    let models = [start(), after(&healthy(), 3), after(&syncing(), 3), node_down(), split_brain()];
+    let fits = |model: &Model| {
+        for (width, height) in [(1, 1), (20, 5), (59, 24), (60, 20), (80, 24), (81, 25), (100, 60), (140, 40), (250, 70)] {
+            assert_eq!(screen(model, width, height).lines().count(), usize::from(height));
+        }
+    };
     for model in &models {
+        fits(model);
         for pane in Pane::ALL {
             let mut model = Model { focus: pane, ..model.clone() };
-            press(&mut model, &[Key::Bottom, Key::Sort]);
-            more.push(model.clone());
-            press(&mut model, &[Key::Open, Key::Bottom]);
-            more.push(model);
-        }
-    }
-    models.append(&mut more);
-    for model in &models {
-        for (width, height) in [(1, 1), (20, 5), (59, 24), (60, 20), (80, 24), (81, 25), (100, 60), (140, 40), (250, 70)] {
-            let text = screen(model, width, height);
-            assert_eq!(text.lines().count(), usize::from(height));
+            for keys in [[Key::Bottom, Key::Sort], [Key::Open, Key::Bottom]] {
+                press(&mut model, &keys);
+                fits(&model);
+            }
         }
     }
     assert!(screen(&models[1], 59, 24).contains("The terminal is 59×24"));
@@ -396,9 +393,8 @@ fn every_size_can_be_drawn_in_every_state() {
 #[test]
 fn without_colour_nothing_is_said_in_colour() {
     let model = split_brain();
-    for (color, coloured) in [(false, false), (true, true)] {
-        let any = drawn(&model, 80, 24, color).buffer().content.iter().any(|c| c.fg != Color::Reset);
-        assert_eq!(any, coloured);
+    for color in [false, true] {
+        assert_eq!(drawn(&model, 80, 24, color).buffer().content.iter().any(|c| c.fg != Color::Reset), color);
     }
 }
 
