@@ -310,13 +310,11 @@ fn done(context: &Context, works: &[Work], word: &str) -> Result<()> {
     Ok(())
 }
 
-/// A refusal when something was upgraded already: it is not true any more that nothing was changed.
+/// An end when something was upgraded already: it is no refusal any more, and not true that nothing was changed.
 fn halfway(error: Error) -> Error {
-    if error.kind != Kind::Refused {
-        return error;
-    }
-    let message = error.message.replacen("refused, nothing was changed", "stopped, what was upgraded so far stays", 1);
-    Error { kind: Kind::Incomplete, message, ..error }
+    let message =
+        error.message.replace("refused, nothing", "stopped, nothing").replace("nothing was changed", "what was upgraded so far stays");
+    Error { kind: if error.kind == Kind::Refused { Kind::Incomplete } else { error.kind }, message, ..error }
 }
 
 /// The end of a part that halted: what stands, and what was left alone.
@@ -344,6 +342,9 @@ mod tests {
             halfway(Error::new(Kind::Refused, "refused, nothing was changed: 1 of 9 pre-checks failed").hint("order: first the masters"));
         assert_eq!((error.kind, error.hints.len()), (Kind::Incomplete, 1));
         assert_eq!(error.message, "stopped, what was upgraded so far stays: 1 of 9 pre-checks failed");
-        assert_eq!(halfway(Error::new(Kind::Locked, "ann is at work")).kind, Kind::Locked);
+        for (kind, then) in [(Kind::Refused, Kind::Incomplete), (Kind::Locked, Kind::Locked), (Kind::Interrupted, Kind::Interrupted)] {
+            let error = halfway(Error::new(kind, "m1: why; nothing was changed"));
+            assert_eq!((error.kind, error.message.as_str()), (then, "m1: why; what was upgraded so far stays"));
+        }
     }
 }
