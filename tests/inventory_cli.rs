@@ -277,6 +277,9 @@ fn the_machines_of_other_files_become_an_inventory() {
     assert!(status == 2 && told.contains("from:3:1: a tab"), "{told}");
     let (status, _, text) = from("f.yaml", "10.0.0.41 a\r10.0.0.42 b\r10.0.0.43 c\r", "");
     assert!(status == 0 && text.contains("c: {address: 10.0.0.43, roles: [chunkserver]}"), "{text}");
+    let (status, told, text) = from("g.yaml", "10.0.0.41 a\n10.0.0.42 b\n10.0.0.43 c\n", "--masters b,c");
+    assert!(status == 0 && text.contains("a: {address: 10.0.0.41, roles: [chunkserver]}"), "{text}");
+    assert!(told.contains("no option names are chunkservers") && !told.contains("first two"), "{told}");
     let (status, told, text) = from("d.yaml", "services: {web: {}}\n", "");
     assert!(status == 2 && text.is_empty() && told.contains("from is a Compose file, which lists no machines"), "{told}");
 }

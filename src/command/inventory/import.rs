@@ -73,12 +73,15 @@ fn roles(args: &Args, machines: &mut Vec<Machine>) -> Result<()> {
         }
     }
     if !is_told {
-        let masters = if args.masters.is_empty() { 2 } else { 0 };
+        let (masters, guess) = match args.masters.is_empty() {
+            true => (2, "the first two machines are masters, and the others chunkservers; see --masters"),
+            false => (0, "the machines that no option names are chunkservers"),
+        };
         let free = machines.iter_mut().filter(|machine| machine.roles.is_empty()).enumerate();
         for (at, machine) in free {
             machine.roles.insert(if at < masters { Role::Master } else { Role::Chunkserver });
         }
-        report::say("guessed: the file tells no roles, so the first two machines are masters, and the others chunkservers; see --masters");
+        report::say(&format!("guessed: the file tells no roles, so {guess}"));
     }
     let others: Vec<&str> = machines.iter().filter(|machine| machine.roles.is_empty()).map(|machine| machine.name.as_str()).collect();
     if !others.is_empty() {
