@@ -65,18 +65,21 @@ pub fn check(context: &Context, args: &CheckArgs) -> Result<()> {
         }
         let entries = files::find_all(files, &paths)?;
         let (mut damaged, mut sum, mut seen) = (Vec::new(), Counts::default(), 0_u64);
+        let mut all = 0_u64;
+        for folder in entries.iter().filter(|entry| entry.attr.is_folder()) {
+            all += u64::from(files.stats(folder.inode)?.files);
+        }
         for (path, entry) in paths.iter().zip(entries) {
             if !entry.attr.is_folder() {
                 count(files, vec![(path.clone(), entry.inode)], &mut damaged, &mut sum)?;
                 continue;
             }
-            let all = files.stats(entry.inode)?.files.max(1);
             files.walk(entry.inode, &mut |files, found| {
                 let found: Vec<_> =
                     found.into_iter().filter(|(_, e)| e.attr.is_file()).map(|(below, e)| (path::join(path, &below), e.inode)).collect();
                 seen += found.len() as u64;
                 count(files, found, &mut damaged, &mut sum)?;
-                files::progress(monitor, "checking", seen as f64 / f64::from(all), format!("{} files", format::grouped(seen)));
+                files::progress(monitor, "checking", seen as f64 / all.max(1) as f64, format!("{} files", format::grouped(seen)));
                 if interrupt.requested() { Err(Error::new(Kind::Interrupted, "stopped by the operator")) } else { Ok(()) }
             })?;
         }
