@@ -183,8 +183,7 @@ fn shut_out<'a>(cluster: &Cluster, state: &ClusterState, plan: &'a Plan) -> Vec<
     let Some(exports) = exports.filter(|text| text.contains(SIGNATURE)) else { return Vec::new() };
     let is_needed = |password: &Secret| cluster.exports.iter().any(|export| export.password.as_ref() == Some(password));
     let is_unknown = |password: &Secret| is_needed(password) && !exports.contains(&format!("password={}", password.expose()));
-    let loses =
-        |host: &&HostPlan| change::writes(host).any(|file| file.path.starts_with(MOUNTS_DIR) && file.secrets.iter().any(is_unknown));
+    let loses = |host: &&HostPlan| host.writes().any(|file| file.path.starts_with(MOUNTS_DIR) && file.secrets.iter().any(is_unknown));
     plan.hosts.iter().filter(loses).map(|host| host.node.as_str()).collect()
 }
 

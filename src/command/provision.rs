@@ -120,7 +120,7 @@ pub fn run(context: &Context, args: &Args) -> Result<()> {
 
 /// Chunkservers that `--limit` leaves out, where metadata would be made: chunks on their disks tell of a file system that is lost.
 fn unseen_chunks(cluster: &Cluster, state: &ClusterState, plan: &Plan) -> BTreeSet<String> {
-    if !plan.hosts.iter().any(|host| change::does(host, "first-metadata")) {
+    if !plan.hosts.iter().any(|host| host.does("first-metadata")) {
         return BTreeSet::new();
     }
     cluster.names(Role::Chunkserver).into_iter().filter(|name| !state.contains_key(name)).collect()
@@ -155,7 +155,7 @@ fn refuse_half_a_pair(cluster: &Cluster, state: &ClusterState, plan: &Plan) -> R
         let takes_part = |peer: &&Node| plan.host(&peer.name).is_some_and(|host| host.unknown.is_none());
         let Some(peer) = cluster.node(&host.node).map(|node| cluster.peer(node)).filter(|peer| !takes_part(peer)) else { continue };
         for (what, path, are_apart) in pairs {
-            let written = change::writes(host).find(|write| write.path == path);
+            let written = host.writes().find(|write| write.path == path);
             let seen = facts_of(state, &peer.name).and_then(|facts| facts.files.content(path));
             // What cannot be seen is what both had.
             let theirs = seen.or(written.and_then(|write| write.before.as_deref()));

@@ -73,8 +73,6 @@ pub struct MountLoad {
     pub from_master: Option<u64>,
     /// The last time that a question to the master took, microseconds.
     pub ping: Option<u64>,
-    /// How often the connection to the master was made again.
-    pub reconnects: Option<u64>,
 }
 
 pub fn ask() -> Question {
@@ -145,13 +143,7 @@ fn mount(lines: &[&str]) -> MountLoad {
         let value = lines.iter().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))?;
         value.trim_matches(|c: char| !c.is_ascii_digit()).parse().ok()
     };
-    MountLoad {
-        pid: value("pid"),
-        bytes: value("wchar"),
-        from_master: value("master.bytes_received"),
-        ping: value("master.usec_ping"),
-        reconnects: value("master.reconnects"),
-    }
+    MountLoad { pid: value("pid"), bytes: value("wchar"), from_master: value("master.bytes_received"), ping: value("master.usec_ping") }
 }
 
 /// Asks an active master for the snapshots among the last changes in its DATA_PATH.
@@ -203,7 +195,7 @@ mod tests {
         assert_eq!(load.tcp, Segments { sent: 800, sent_again: 3, received: 900, out_of_order: 5 });
         assert_eq!(load.interfaces, BTreeMap::from([("eth0".to_owned(), (4096, 1024))]));
         assert_eq!(load.processes[&42], ("a) (b".to_owned(), 2.0));
-        let mount = MountLoad { pid: Some(42), bytes: Some(104_857_600), from_master: Some(197), ping: Some(135), reconnects: Some(0) };
+        let mount = MountLoad { pid: Some(42), bytes: Some(104_857_600), from_master: Some(197), ping: Some(135) };
         assert_eq!(load.mounts, BTreeMap::from([("/mnt/my files".to_owned(), mount)]));
         assert!(parse("== kernel\n").is_err());
     }

@@ -9,6 +9,7 @@ mod restore;
 mod stop;
 
 use std::borrow::Borrow;
+use std::fmt;
 
 pub use before::{can_take_over, no_way_back, other_versions};
 use serde::Serialize;
@@ -46,6 +47,12 @@ pub struct Answer {
     pub wanted: String,
     /// What to do; empty when it passed.
     pub fix: String,
+}
+
+impl fmt::Display for Answer {
+    fn fmt(&self, f: &mut fmt::Formatter) -> fmt::Result {
+        write!(f, "{}: {} (wanted: {})", self.name, self.measured, self.wanted)
+    }
 }
 
 impl Answer {

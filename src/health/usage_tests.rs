@@ -25,7 +25,7 @@ pub fn samples() -> (Sample, Sample) {
         let mfsmaster = ("mfsmaster".to_owned(), if now { 57.0 } else { 50.0 });
         sample.loads.get_mut("node1").unwrap().processes.insert(42, mfsmaster);
         for (node, bytes) in [("node6", 0), ("node7", if now { 50_000_000 } else { 0 })] {
-            let mount = MountLoad { pid: Some(7), bytes: Some(bytes), from_master: Some(0), ping: Some(350), reconnects: Some(0) };
+            let mount = MountLoad { pid: Some(7), bytes: Some(bytes), from_master: Some(0), ping: Some(350) };
             let load = sample.loads.get_mut(node).unwrap();
             load.processes.insert(7, ("mfsmount".to_owned(), if now { 9.0 } else { 4.0 }));
             load.mounts.insert("/mnt/mfs".to_owned(), mount);

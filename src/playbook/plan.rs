@@ -6,7 +6,8 @@ use std::time::Duration;
 use super::{Playbook, Stage};
 use crate::error::{Error, Result, word};
 use crate::inventory::model::{Cluster, Node, Role, Tenant};
-use crate::step::{self, Action, ClusterState, Outcome, Refusal, Run, RunOptions, View};
+use crate::step::config::file::ManagedFile;
+use crate::step::{self, Action, ActionKind, ClusterState, Outcome, Refusal, Run, RunOptions, View};
 
 /// Longest time a site's own command may take.
 const SITE_COMMAND: Duration = Duration::from_secs(600);
@@ -76,6 +77,16 @@ pub struct PlannedStep {
 impl HostPlan {
     pub fn actions(&self) -> impl Iterator<Item = &Action> {
         self.stages.iter().flat_map(|s| &s.steps).flat_map(|s| s.outcome.actions())
+    }
+
+    /// The files that it is to get.
+    pub fn writes(&self) -> impl Iterator<Item = &ManagedFile> {
+        self.actions().filter_map(|action| if let ActionKind::Write(write) = &action.kind { Some(write) } else { None })
+    }
+
+    /// Whether the step of that name has something to do.
+    pub fn does(&self, name: &str) -> bool {
+        self.stages.iter().flat_map(|stage| &stage.steps).any(|step| step.name == name && matches!(step.outcome, Outcome::Do(_)))
     }
 
     fn outcomes_in(&self, stage: &str) -> impl Iterator<Item = &Outcome> {

@@ -29,6 +29,6 @@ pub(super) fn judged(title: &str, what: &str, answers: &[Answer], color: bool) -
 
 /// Those that did not pass, a line each.
 pub fn failed(answers: &[Answer]) -> String {
-    let line = |a: &Answer| format!("\n{}: {} (wanted: {})", a.name, a.measured, a.wanted);
+    let line = |answer: &Answer| format!("\n{answer}");
     answers.iter().filter(|a| !a.passed).map(line).collect()
 }

@@ -16,7 +16,7 @@ use crate::report::format::count;
 use crate::step::config::file::ManagedFile;
 use crate::step::lifecycle::removal;
 use crate::step::takeover::ha;
-use crate::step::{ActionKind, ClusterState, Outcome, facts_of};
+use crate::step::{ClusterState, facts_of};
 use crate::workflow::operation::Operation;
 
 /// Prints the pre-checks and the plan of a dry run: for people, or as the document that has this plan in it.
@@ -63,16 +63,6 @@ pub fn carry_out(operation: &mut Operation, job: Job, diff: bool, yes: bool, que
 pub fn size(plan: &Plan) -> String {
     let busy = plan.hosts.iter().filter(|h| h.actions().next().is_some()).count();
     format!("{} on {}", count(plan.len(), "action"), count(busy, "host"))
-}
-
-/// The files that a host is to get.
-pub fn writes(host: &HostPlan) -> impl Iterator<Item = &ManagedFile> {
-    host.actions().filter_map(|action| if let ActionKind::Write(write) = &action.kind { Some(write) } else { None })
-}
-
-/// Whether the step of that name has something to do on a host.
-pub fn does(host: &HostPlan, name: &str) -> bool {
-    host.stages.iter().flat_map(|stage| &stage.steps).any(|step| step.name == name && matches!(step.outcome, Outcome::Do(_)))
 }
 
 /// What a host refuses, and what to do about it.
@@ -165,7 +155,7 @@ pub fn other_secrets(cluster: &Cluster, plan: &Plan) -> Option<String> {
         let before = write.before.as_deref().filter(|before| counts(&write.path) && has_one(before));
         before.is_some_and(|before| write.secrets.iter().any(|secret| !before.contains(secret.expose())))
     };
-    let names: Vec<&str> = plan.hosts.iter().filter(|host| writes(host).any(replaces)).map(|host| host.node.as_str()).collect();
+    let names: Vec<&str> = plan.hosts.iter().filter(|host| host.writes().any(replaces)).map(|host| host.node.as_str()).collect();
     (!names.is_empty()).then(|| {
         format!(
             "{} have other secrets than this inventory: if somebody else changed them, stop here and get the inventory with the new ones",

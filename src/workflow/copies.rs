@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use super::change::{does, writes};
 use super::master;
 use crate::error::{Error, Result};
 use crate::health::copies;
@@ -60,7 +59,7 @@ fn relabelled<'a>(plans: &[&'a Plan]) -> BTreeMap<&'a str, String> {
     let in_file = |text: &str| labels(setting(text, "LABELS").unwrap_or_default());
     let mut found = BTreeMap::new();
     for host in plans.iter().flat_map(|plan| &plan.hosts) {
-        for write in writes(host) {
+        for write in host.writes() {
             let now = in_file(&write.content);
             if write.path == CHUNKSERVER_CFG && write.before.as_deref().is_some_and(|before| in_file(before) != now) {
                 found.insert(host.node.as_str(), now);
@@ -72,7 +71,7 @@ fn relabelled<'a>(plans: &[&'a Plan]) -> BTreeMap<&'a str, String> {
 
 /// Storage classes that folders of tenants get.
 fn classes<'a>(cluster: &'a Cluster, state: &ClusterState, plans: &[&Plan]) -> Vec<&'a str> {
-    let makes = plans.iter().flat_map(|plan| &plan.hosts).any(|host| does(host, "tenants"));
+    let makes = plans.iter().flat_map(|plan| &plan.hosts).any(|host| host.does("tenants"));
     let client = cluster.with_role(Role::Client).next().and_then(|first| facts_of(state, &first.name));
     let Some(facts) = client.filter(|_| makes) else { return Vec::new() };
     let has = |folder: &String, class: &String| {

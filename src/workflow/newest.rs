@@ -14,7 +14,6 @@ use crate::remote::Request;
 use crate::step::storage::drbd::has_data;
 use crate::step::takeover::switchover::Means;
 use crate::step::{ClusterState, facts_of, is_primary};
-use crate::workflow::change::does;
 use crate::workflow::operation::Operation;
 
 /// Data of which nobody can tell whether they are the newest.
@@ -52,7 +51,7 @@ pub fn check(operation: &mut Operation, state: &ClusterState, plan: &Plan) -> Re
 
 /// The master that gets a new volume, and the one whose data it would get, where these are not served.
 fn copied<'a>(cluster: &'a Cluster, state: &ClusterState, plan: &Plan) -> Option<(&'a Node, &'a Node)> {
-    let makes = |master: &Node| plan.host(&master.name).is_some_and(|host| does(host, "drbd-metadata"));
+    let makes = |master: &Node| plan.host(&master.name).is_some_and(|host| host.does("drbd-metadata"));
     let is_new = |master: &Node| makes(master) && facts_of(state, &master.name).is_some_and(|facts| !has_data(master, facts));
     let new = cluster.masters().into_iter().find(|master| is_new(master))?;
     let kept = cluster.peer(new);

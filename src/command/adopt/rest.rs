@@ -52,7 +52,7 @@ fn until_whole(operation: &mut Operation, before: &ClusterSnapshot) -> Option<St
     look_until(operation, BACK_WITHIN, |now| {
         let answers = way.verify(&checks, before, now);
         let open = answers.iter().find(|answer| !answer.passed);
-        (open.is_none(), open.map(|open| format!("{}: {} (wanted: {})", open.name, open.measured, open.wanted)))
+        (open.is_none(), open.map(ToString::to_string))
     })
 }
 

@@ -22,7 +22,7 @@ use crate::report::{self, format};
 use crate::step::moosefs::leaving::{self, LeaveRequest, Stage};
 use crate::step::takeover::ha::witness;
 use crate::step::{self, ClusterState, RunOptions};
-use crate::workflow::change::{acceptable, refuse_closed, refuse_older, refuse_refused, show_gates, writes};
+use crate::workflow::change::{acceptable, refuse_closed, refuse_older, refuse_refused, show_gates};
 use crate::workflow::observe::{ClusterSnapshot, begin, look_again};
 use crate::workflow::operation::Operation;
 use crate::workflow::outcome::unfinished;
@@ -129,7 +129,7 @@ impl<'a> Removal<'a> {
     /// Once the data have moved, the files there are as the marks have left them. Where others are planned, somebody has changed the node or
     /// the inventory since: nobody was asked about that, and an older inventory takes away what was added.
     fn refuse_more(&self, operation: &Operation, mark: &Plan) -> Result<()> {
-        if mark.hosts.iter().flat_map(writes).next().is_none() {
+        if mark.hosts.iter().all(|host| host.writes().next().is_none()) {
             return Ok(());
         }
         report::say(operation.text(mark, false).trim_end());

@@ -249,7 +249,7 @@ fn ready(operation: &mut Operation, args: &RestartArgs, node: &str, role: Role, 
         if down || may_go(&judgement, args.accept.is_some(), known) {
             return Ok(seen);
         }
-        let lines: Vec<String> = judgement.against().map(|r| format!("{}: {} (wanted: {})", r.name, r.measured, r.wanted)).collect();
+        let lines: Vec<String> = judgement.against().map(ToString::to_string).collect();
         if !may_pass(&judgement) || is_stuck(&mut stall, &seen.report) || operation.interrupt.requested() {
             let message = format!("{node} cannot be stopped safely now; it and the rest were not restarted\n{}", lines.join("\n"));
             return Err(Error::new(Kind::Incomplete, message));

@@ -140,7 +140,7 @@ pub fn refuse(context: &Context, asked: Command, accept: Option<&str>, what: &Se
     if against.is_empty() {
         return Ok(());
     }
-    let lines: String = against.iter().map(|a| format!("\n{}: {} (wanted: {})", a.name, a.measured, a.wanted)).collect();
+    let lines: String = against.iter().map(|answer| format!("\n{answer}")).collect();
     if accept.is_some() {
         report::say(&format!("continuing although it is not safe:{lines}"));
         return Ok(());

@@ -45,7 +45,7 @@ pub fn run(mut job: Job) -> Result<()> {
         let Some(node) = next.and_then(|name| cluster.node(&name)) else { break };
         let closed = if under_way.is_some() { closed(&job, &state, &work) } else { wait_for_gates(&mut job, node, &mut state, &mut work) };
         let outcome = if let Some(first) = closed.first() {
-            Err(format!("not begun: {}: {} (wanted: {}); {}", first.name, first.measured, first.wanted, first.fix))
+            Err(format!("not begun: {first}; {}", first.fix))
         } else {
             one(&mut job, &state, &work, node)
         };

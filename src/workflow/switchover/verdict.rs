@@ -79,7 +79,7 @@ pub fn until_passed(
 /// Shows the first check that does not pass yet.
 fn show(operation: &Operation, checks: &[Answer]) {
     if let Some(open) = checks.iter().find(|c| !c.passed) {
-        operation.monitor.waits("all checks pass", &format!("{}: {} (wanted: {})", open.name, open.measured, open.wanted));
+        operation.monitor.waits("all checks pass", &open.to_string());
     }
 }
 
