@@ -235,4 +235,8 @@ fn only_a_readable_file_that_is_no_draft_is_warned_of() {
             assert_eq!(warnings.iter().any(|w| w.message.contains("in plain text")), warned && !draft, "{mode:o}");
         }
     }
+    std::fs::copy(concat!(env!("CARGO_MANIFEST_DIR"), "/inventory/lab.yaml"), &file).unwrap();
+    std::fs::set_permissions(&file, PermissionsExt::from_mode(0o644)).unwrap();
+    let warnings = |draft| inventory::load(&file, &LoadOptions { draft, ..LoadOptions::default() }).unwrap().warnings.len();
+    assert_eq!((warnings(false), warnings(true)), (1, 0));
 }

@@ -214,6 +214,7 @@ mod tests {
             crate::fact::drbd_status::parse(include_str!("../../tests/fixtures/drbd/proc/connected-primary-secondary.node1.txt"), "")
                 .unwrap();
         let view = NodeView::from_facts(&cluster, &cluster.nodes[0], &facts, 99.0, 101.0);
+        assert_eq!(*view.facts, facts);
         assert_eq!((view.is_primary(), view.volume_mounted, view.vip_present), (Some(true), Some(true), Some(false)));
         assert_eq!((view.master_running, view.master_enabled, view.metalogger_running), (Some(false), Some(false), Some(false)));
         assert_eq!((view.chunkserver_running, view.clock_offset_ms), (None, Some(0)));

@@ -119,7 +119,7 @@ mod tests {
     proptest::proptest! {
         #[test]
         fn any_text_can_be_masked(text in ".*") {
-            let _ = file(&text);
+            let _ = (file(&text), mask_keys(&text));
         }
     }
 }

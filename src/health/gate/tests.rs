@@ -61,12 +61,14 @@ impl Fixture {
 
     /// Names of the gates that do not pass, and all they said.
     fn closed(&self) -> (Vec<&'static str>, String) {
-        closed(before::GATES.iter().map(|(name, _)| self.gate(name)).collect())
+        let names: Vec<String> = before::GATES.iter().map(|(name, _)| (*name).to_owned()).collect();
+        closed(ask(&names, &self.context()))
     }
 
     /// The same of the checks after a switchover from a healthy cluster.
     fn failed(&self) -> (Vec<&'static str>, String) {
-        closed(after::CHECKS.iter().map(|(name, _)| self.check(name)).collect())
+        let names: Vec<String> = after::CHECKS.iter().map(|(name, _)| (*name).to_owned()).collect();
+        closed(verify(&names, &Fixture::healthy().context(), &self.context()))
     }
 }
 

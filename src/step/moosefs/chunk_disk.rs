@@ -234,6 +234,7 @@ mod tests {
         let mut world = World::new();
         if !device {
             world.node("node3").disks[0].device = None;
+            world.facts("node3").blocks.probes.clear();
         }
         world
     }
