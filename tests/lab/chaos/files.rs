@@ -1,6 +1,6 @@
 //! Millions of files within seconds: snapshots of ten thousand.
 
-use super::arena::WRITER;
+use super::arena::{MASTERS, WRITER};
 use crate::harness::World;
 
 /// Files in one snapshot.
@@ -27,4 +27,8 @@ pub fn grow_to(world: &World, files: u64) {
     assert!(code == 0, "{said}");
     world.healthy(600);
     world.mfsctl(&["restart", "masters", "--yes"], 1200).ends(0);
+    // Else mfsmaster's next change waits until that store is on the disks, and whatever is measured first waits with it.
+    for master in MASTERS {
+        assert_eq!(world.try_sh(master, "sync", 600).0, 0);
+    }
 }
