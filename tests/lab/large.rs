@@ -58,7 +58,8 @@ pub const SCENARIOS: &[Scenario] = &[
         let running = || MASTERS.map(|master| w.try_sh(master, "pgrep -x mfsmaster", 60).1);
         let before = running();
         let (code, said) = w.try_sh(WRITER, "mfsmakesnapshot /mnt/mfs/many /mnt/mfs/copy", 900);
-        assert!(code == 0, "{said}");
+        // A client that gets no answer for ten seconds asks again, and finds its own snapshot.
+        assert!(code == 0 || said.contains("copy: File exists"), "{said}");
         has_files(w, "copy", files());
         assert_eq!(running(), before);
     }),
