@@ -89,6 +89,24 @@ fn impatient(server: &Server) -> SshConnector {
     SshConnector::new(SshOptions { keepalive, silence, ..server.options() })
 }
 
+/// On one processor a server that goes first has answered before the client runs again.
+#[test]
+fn a_server_that_answers_at_once_is_not_taken_for_silent() {
+    guard(30, || {
+        let mut one = rustix::thread::CpuSet::new();
+        one.set(rustix::thread::sched_getcpu());
+        rustix::thread::sched_setaffinity(None, &one).unwrap();
+        let thread = rustix::thread::gettid().as_raw_nonzero().to_string();
+        let schedule = |how, rank| std::process::Command::new("chrt").args([how, "--pid", rank, &thread]).status().unwrap();
+        // The server inherits it. Where a container forbids that, only chance lets the server go first.
+        schedule("--fifo", "1");
+        let server = Server::plain();
+        schedule("--other", "0");
+        let mut node = impatient(&server).connect(&server.target()).unwrap();
+        assert!(node.run(&Request::new(["sleep", "9"]).within(Duration::from_secs(60))).unwrap().success());
+    });
+}
+
 #[test]
 fn a_frozen_server_is_lost_though_tcp_still_answers() {
     guard(30, || {

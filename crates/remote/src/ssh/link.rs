@@ -176,6 +176,7 @@ impl Link {
 
     /// Sleeps until the socket is ready, something periodic is due, or `until`; then does what is due.
     pub fn wait(&mut self, until: Instant) -> Result<(), RemoteError> {
+        self.ask_for_life()?;
         let mut flags = PollFlags::IN;
         if self.outbound_blocked() {
             flags |= PollFlags::OUT;
@@ -191,6 +192,7 @@ impl Link {
     /// Does what is due without waiting, and sees whether the peer still lives.
     pub fn keep_alive(&mut self) -> Result<(), RemoteError> {
         self.check()?;
+        self.ask_for_life()?;
         let seen = self.look(PollFlags::IN, Duration::ZERO)?;
         self.tend()?;
         // Nobody is reading here, so an end would go unseen.
@@ -227,8 +229,8 @@ impl Link {
         Ok(seen)
     }
 
-    fn tend(&mut self) -> Result<(), RemoteError> {
-        self.tend_held()?;
+    /// Sends a keepalive where one is due. A `look` must come before the next read: libssh2 takes the answer, and tells nobody.
+    fn ask_for_life(&mut self) -> Result<(), RemoteError> {
         let now = Instant::now();
         if now.duration_since(self.last_keepalive) >= self.interval && !self.outbound_blocked() {
             // Sent only where it surely fits: libssh2 never finishes a half-sent keepalive.
@@ -248,9 +250,14 @@ impl Link {
             // Nothing can be sent, not even a question: the silence counts from here.
             self.unanswered.get_or_insert(now);
         }
+        Ok(())
+    }
+
+    fn tend(&mut self) -> Result<(), RemoteError> {
+        self.tend_held()?;
         let silence = self.patience(self.silence);
         match self.unanswered {
-            Some(since) if now.duration_since(since) >= silence => Err(self.lose(format!("no answer for {} s", silence.as_secs()))),
+            Some(since) if since.elapsed() >= silence => Err(self.lose(format!("no answer for {} s", silence.as_secs()))),
             _ => Ok(()),
         }
     }
