@@ -100,6 +100,11 @@ impl Witnesses {
         (1..=self.deaf.len()).map(|n| self.holder(n)).collect()
     }
 
+    /// Whether a majority names that node. A command that ends with the first majority may not have reached the rest.
+    pub fn agree_on(&self, node: &str) -> bool {
+        2 * self.holders().iter().filter(|holder| *holder == node).count() > self.deaf.len()
+    }
+
     /// A node knows its votes at the first majority.
     pub fn until_all_name(&self, node: &Node, holder: &str) {
         node.until(&format!("every witness names {holder}"), |_| self.holders().iter().all(|h| h == holder));

@@ -230,7 +230,7 @@ fn a_full_run_keeps_no_master_from_the_votes() {
         let said =
             one.with_full_run(&format!("{UNTIL}; {before}"), &format!("{after} $HA fence; echo $?; until_ 'test -s \"$S/var/holding\"'"));
         assert_eq!(said, "4\n", "{role}: {}", one.read("log"));
-        assert!(witnesses.holders().iter().filter(|holder| *holder == "node1").count() >= 2);
+        assert!(witnesses.agree_on("node1"));
     }
 }
 
@@ -274,5 +274,5 @@ fn votes_count_where_the_disk_takes_no_note_and_not_where_it_keeps_an_old_one() 
     ];
     assert_eq!(one.with_full("var", 64, &script.join("\n")), "4\n0\n4\n", "{}", one.read("log"));
     assert_eq!(one.read("log").matches("votes released").count(), 1, "{}", one.read("log"));
-    assert_eq!(witnesses.holder(1), "node1");
+    assert!(witnesses.agree_on("node1"), "{:?}", witnesses.holders());
 }
