@@ -49,7 +49,8 @@ fn a_killed_worker_loses_nothing_and_repeats_at_most_what_it_was_sending() {
         node.alert("notice", "test", format!("alert {round}"));
         let mut worker = node.worker();
         std::thread::sleep(Duration::from_millis(150 + 200 * round));
-        worker.0.kill().unwrap();
+        // With its curl, as systemd ends a unit: one that is left, and slow to start, would send the next worker's mail.
+        rustix::process::kill_process_group(rustix::process::Pid::from_child(&worker.0), rustix::process::Signal::KILL).unwrap();
         worker.0.wait().unwrap();
     }
     node.work();

@@ -4,6 +4,7 @@ use std::ffi::OsStr;
 use std::fs;
 use std::ops::RangeInclusive;
 use std::os::unix::fs::PermissionsExt;
+use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::{Child, Command, Output, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -93,7 +94,7 @@ impl Node {
 
     /// The worker in the background.
     pub fn worker(&self) -> Running {
-        Running(self.command(&["work"]).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap())
+        Running(self.command(&["work"]).process_group(0).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap())
     }
 
     /// Runs the worker until nothing is waiting.
