@@ -7,7 +7,7 @@ use super::{Playbook, Stage};
 use crate::error::{Error, Result, word};
 use crate::inventory::model::{Cluster, Node, Role, Tenant};
 use crate::step::config::file::ManagedFile;
-use crate::step::{self, Action, ActionKind, ClusterState, Outcome, Refusal, Run, RunOptions, View};
+use crate::step::{self, Action, ClusterState, Outcome, Refusal, Run, RunOptions, View};
 
 /// Longest time a site's own command may take.
 const SITE_COMMAND: Duration = Duration::from_secs(600);
@@ -81,7 +81,7 @@ impl HostPlan {
 
     /// The files that it is to get.
     pub fn writes(&self) -> impl Iterator<Item = &ManagedFile> {
-        self.actions().filter_map(|action| if let ActionKind::Write(write) = &action.kind { Some(write) } else { None })
+        self.actions().filter_map(Action::file)
     }
 
     /// Whether the step of that name has something to do.
