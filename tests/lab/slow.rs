@@ -43,8 +43,9 @@ pub const SCENARIOS: &[Scenario] = &[
         end(w, "cl2");
     }),
     ("one_large_writer", |w| {
-        let size = ["64k", "256k", "1M"][strength(4)];
-        begin(w, "cl2", "", &format!("while :; do dd if=/dev/zero of=/mnt/mfs/large bs={size} count=300 conv=fsync; done"));
+        // Each dd must live for seconds: one that ends within a look is rightly one of the "short processes".
+        let (size, file) = (["64k", "256k", "1M"][strength(4)], "count=300M iflag=count_bytes");
+        begin(w, "cl2", "", &format!("while :; do dd if=/dev/zero of=/mnt/mfs/large bs={size} {file} conv=fsync; done"));
         named(w, "slow-transfer", "cl2", "dd (user root)");
         end(w, "cl2");
         w.sh("cl2", "rm -f /mnt/mfs/large");
