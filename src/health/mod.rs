@@ -198,8 +198,8 @@ const RULES: &[Rule] = &[
     ("node-space", rules::local::node_space),
     ("secret-files", rules::local::secrets),
     ("boot", rules::local::boot),
-    ("scripts", rules::local::scripts),
-    ("packages", rules::local::packages),
+    ("scripts", rules::versions::scripts),
+    ("packages", rules::versions::packages),
 ];
 
 #[cfg(test)]

@@ -8,3 +8,4 @@ pub mod moosefs;
 pub mod nodes;
 pub mod pair;
 pub mod takeover;
+pub mod versions;

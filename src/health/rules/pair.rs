@@ -2,8 +2,8 @@
 
 use super::super::catalogue::{Entry, pair};
 use super::super::{CLUSTER, ClusterReport, Found, NodeView, Severity, drbd};
-use super::local::modules_apart;
 use super::takeover::{masters, names, way_back};
+use super::versions::modules_apart;
 use crate::fact::drbd_status::{Connection, Disk, DrbdResource, DrbdRole, Freeze, Pause};
 use crate::fact::takeover::lost_address;
 use crate::inventory::model::Role;
