@@ -44,6 +44,12 @@ impl Kind {
         self.meaning().0
     }
 
+    /// How another mfsctl ended with this exit status, if it gave no verdict.
+    pub fn of_status(status: Option<i32>) -> Self {
+        let kinds = [Self::Input, Self::Refused, Self::Incomplete, Self::Locked, Self::RolledBack, Self::Unknown, Self::Interrupted];
+        kinds.into_iter().find(|kind| status == Some(kind.meaning().1.into())).unwrap_or(Self::Failed)
+    }
+
     /// That word, and the exit status.
     fn meaning(self) -> (&'static str, u8) {
         match self {

@@ -68,8 +68,5 @@ fn mfsctl(context: &Context, inventory: &std::ffi::OsStr, words: &[&str], shown:
     if status.success() {
         return Ok(());
     }
-    let message = format!("on the twin `{what}` ended with {status}");
-    let kinds = [Kind::Input, Kind::Refused, Kind::Incomplete, Kind::Locked, Kind::RolledBack, Kind::Unknown, Kind::Interrupted];
-    let same = kinds.into_iter().map(|kind| Error::new(kind, &message)).find(|error| status.code() == Some(i32::from(error.exit_code())));
-    Err(same.unwrap_or_else(|| Error::failed(message)))
+    Err(Error::new(Kind::of_status(status.code()), format!("on the twin `{what}` ended with {status}")))
 }
