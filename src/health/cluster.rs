@@ -307,6 +307,16 @@ impl ClusterReport {
         self.nodes.iter().filter(move |n| n.is(role) && !n.left)
     }
 
+    /// The nodes that answered, each with the state of its own files, units and disks.
+    pub fn locals(&self) -> impl Iterator<Item = (&NodeView, &Local)> {
+        self.nodes.iter().filter_map(|n| Some((n, n.local.as_ref()?)))
+    }
+
+    /// The masters among them.
+    pub fn master_locals(&self) -> impl Iterator<Item = (&NodeView, &Local)> {
+        self.locals().filter(|(n, _)| n.is(Role::Master))
+    }
+
     /// What the master reported, if it answered.
     pub fn master_report(&self) -> Option<&MasterReport> {
         match &self.master {

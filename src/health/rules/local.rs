@@ -3,7 +3,6 @@
 use std::net::Ipv4Addr;
 
 use super::super::catalogue::{moosefs, node, pair, takeover};
-use super::super::local::Local;
 use super::super::view::shut_in;
 use super::super::{CLUSTER, ClusterReport, Found, NodeView, Severity, drbd};
 use super::versions;
@@ -29,17 +28,9 @@ const RUN_FULL: u64 = 1 << 20;
 /// Percent of a master's memory that mfsmaster may need. Each hour a copy of it stores the metadata, and what changes meanwhile takes more.
 pub const MOST_MEMORY: u64 = 85;
 
-pub(super) fn each(report: &ClusterReport) -> impl Iterator<Item = (&NodeView, &Local)> {
-    report.nodes.iter().filter_map(|n| n.local.as_ref().map(|local| (n, local)))
-}
-
-pub(super) fn masters(report: &ClusterReport) -> impl Iterator<Item = (&NodeView, &Local)> {
-    each(report).filter(|(n, _)| n.is(Role::Master))
-}
-
 pub fn under_the_volume(report: &ClusterReport, found: &mut Found) {
     let place = &report.mount_point;
-    for (view, local) in masters(report) {
+    for (view, local) in report.master_locals() {
         let name = &view.name;
         // A mount point cannot be renamed: typed a moment too late, on the active master, it moves nothing.
         let aside = format!("run `mv {place} {place}.$(date +%s) && mkdir {place}` there; it fails where the volume is mounted");
@@ -64,13 +55,13 @@ pub fn under_the_volume(report: &ClusterReport, found: &mut Found) {
 }
 
 pub fn volume_sizes(report: &ClusterReport, found: &mut Found) {
-    let sizes: Vec<(&str, u64)> = masters(report).filter_map(|(n, l)| Some((n.name.as_str(), l.volume_bytes?))).collect();
+    let sizes: Vec<(&str, u64)> = report.master_locals().filter_map(|(n, l)| Some((n.name.as_str(), l.volume_bytes?))).collect();
     let [(one, a), (two, b)] = sizes[..] else { return };
     let wanted = "the same size on both";
     if a == b {
         found.ok(CLUSTER, format!("both logical volumes have {a} bytes"), wanted);
     } else {
-        let together = masters(report).all(|(n, _)| n.drbd.as_ref().is_some_and(|d| d.connection.is_connected()));
+        let together = report.master_locals().all(|(n, _)| n.drbd.as_ref().is_some_and(|d| d.connection.is_connected()));
         let fix = if together {
             format!("run `mfsctl grow --size {}`: both then have the size of the larger one", size_word(a.max(b)))
         } else {
@@ -82,7 +73,7 @@ pub fn volume_sizes(report: &ClusterReport, found: &mut Found) {
 
 /// What only the comparison of both masters shows: whether the standby would serve as the active one does.
 fn would_serve_alike(report: &ClusterReport, found: &mut Found) {
-    let both: Vec<&NodeView> = masters(report).map(|(view, _)| view).collect();
+    let both: Vec<&NodeView> = report.master_locals().map(|(view, _)| view).collect();
     let (from, to) = match both[..] {
         [a, b] if a.is_primary() == Some(true) => (a, b),
         [a, b] if b.is_primary() == Some(true) => (b, a),
@@ -135,11 +126,11 @@ fn would_serve_alike(report: &ClusterReport, found: &mut Found) {
 pub fn settings(report: &ClusterReport, found: &mut Found) {
     would_serve_alike(report, found);
     let vip_moves = report.vip_to_move().is_some();
-    for (view, local) in each(report) {
+    for (view, local) in report.locals() {
         let name = &view.name;
         if local.drbd_secret_matches == Some(false) {
             let mut fix = drbd::fix(&pair::DRBD_SECRET_DIFFERS, report, view);
-            if masters(report).all(|(_, master)| master.drbd_secret_matches == Some(false)) {
+            if report.master_locals().all(|(_, master)| master.drbd_secret_matches == Some(false)) {
                 fix += "; if somebody else changed the secrets, get the inventory with the new ones instead";
             }
             let wanted = "the inventory's drbd.secret on both masters";
@@ -238,7 +229,7 @@ fn alerts(cluster: &Cluster, master: &NodeView, found: &mut Found) {
 }
 
 pub fn chunk_disks(report: &ClusterReport, found: &mut Found) {
-    for (view, local) in each(report).filter(|(n, _)| n.is(Role::Chunkserver)) {
+    for (view, local) in report.locals().filter(|(n, _)| n.is(Role::Chunkserver)) {
         let name = &view.name;
         if local.directories == Some(0) {
             found.say(&moosefs::NO_DISKS, name, "mfshdd.cfg names no directory", "every directory of the inventory");
@@ -259,7 +250,7 @@ pub fn chunk_disks(report: &ClusterReport, found: &mut Found) {
 
 pub fn node_space(report: &ClusterReport, found: &mut Found) {
     let needed = report.master_report().map_or(0, |told| told.info.memory);
-    for (view, local) in each(report) {
+    for (view, local) in report.locals() {
         let (name, memory) = (&view.name, view.facts.system.memory);
         // A standby with less than that is told by `would_serve_alike`.
         if view.is(Role::Master) && needed <= memory && needed * 100 > memory * MOST_MEMORY {
@@ -290,7 +281,7 @@ pub fn node_space(report: &ClusterReport, found: &mut Found) {
 }
 
 pub fn secrets(report: &ClusterReport, found: &mut Found) {
-    for (view, local) in each(report) {
+    for (view, local) in report.locals() {
         let name = &view.name;
         for path in &local.readable_secrets {
             let fix = format!("`{}` there (`mfsctl doctor --fix` does it)", doctor::protect(path));
@@ -304,7 +295,7 @@ pub fn secrets(report: &ClusterReport, found: &mut Found) {
 }
 
 pub fn boot(report: &ClusterReport, found: &mut Found) {
-    for (view, local) in each(report) {
+    for (view, local) in report.locals() {
         let name = &view.name;
         for unit in &local.not_at_boot {
             let fix = format!("`systemctl enable {unit}` there (`mfsctl doctor --fix` does it)");

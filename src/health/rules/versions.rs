@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use super::super::catalogue::{Entry, moosefs, pair, takeover};
 use super::super::local::Local;
 use super::super::{CLUSTER, ClusterReport, Found, NodeView, Severity};
-use super::local::{each, masters};
 use crate::fact::HostFacts;
 use crate::fact::capability::{self, version_of_package};
 use crate::fact::drbd_versions::{BRIDGE, apart};
@@ -55,7 +54,7 @@ fn module_for(kernel: &str, facts: &HostFacts) -> String {
 }
 
 pub fn scripts(report: &ClusterReport, found: &mut Found) {
-    for (view, local) in each(report) {
+    for (view, local) in report.locals() {
         let wanted = concat!("those of mfsctl ", env!("CARGO_PKG_VERSION"));
         if !local.newer_scripts.is_empty() {
             let message = format!("from a newer mfsctl than this one: {}", local.newer_scripts.join(", "));
@@ -77,7 +76,9 @@ pub fn scripts(report: &ClusterReport, found: &mut Found) {
 /// Modules of DRBD that refuse each other, in words: of those that run, or also of those that the next boot loads.
 pub(super) fn modules_apart(report: &ClusterReport, at_boot: bool) -> Option<String> {
     apart(
-        masters(report).map(|(n, l)| (n.name.as_str(), [l.drbd_version.as_deref(), n.facts.drbd.available.as_deref().filter(|_| at_boot)])),
+        report
+            .master_locals()
+            .map(|(n, l)| (n.name.as_str(), [l.drbd_version.as_deref(), n.facts.drbd.available.as_deref().filter(|_| at_boot)])),
     )
 }
 
@@ -96,7 +97,7 @@ pub fn packages(report: &ClusterReport, found: &mut Found) {
     let upgrade = |newest: &str| format!("run `mfsctl upgrade masters --to {newest}`");
     let entry = &pair::MASTER_PACKAGES_DIFFER;
     pair_differs(report, found, "moosefs-master", entry, |l| l.installed.get("moosefs-master").map(String::as_str), upgrade);
-    for (view, local) in each(report) {
+    for (view, local) in report.locals() {
         let server = view.is(Role::Chunkserver).then(|| report.chunkserver(view).and_then(|s| s.version)).flatten();
         let logger = report.metalogger(view).filter(|_| view.is(Role::Metalogger));
         let master = report.master_report().filter(|_| view.master_running == Some(true) && view.vip_present == Some(true));
@@ -137,7 +138,7 @@ pub fn packages(report: &ClusterReport, found: &mut Found) {
 fn renewed_master(report: &ClusterReport, runs: Version, installed: Version) -> String {
     let has_it = |local: &Local| local.installed.get("moosefs-master").and_then(|v| version_of_package(v)) == Some(installed);
     let is_one_way = !capability::reads_metadata(runs, installed);
-    if masters(report).all(|(_, local)| has_it(local)) && !is_one_way {
+    if report.master_locals().all(|(_, local)| has_it(local)) && !is_one_way {
         return "`mfsctl failover`: the other master then starts with the new version".to_owned();
     }
     let upgrade = format!("`mfsctl upgrade masters --to {installed}`: it backs up the metadata, and has both masters get the new version");
@@ -156,7 +157,7 @@ fn pair_differs(
     version: impl Fn(&Local) -> Option<&str>,
     fix: impl Fn(&str) -> String,
 ) {
-    let all: BTreeMap<&str, &str> = masters(report).filter_map(|(n, l)| Some((n.name.as_str(), upstream(version(l)?)))).collect();
+    let all: BTreeMap<&str, &str> = report.master_locals().filter_map(|(n, l)| Some((n.name.as_str(), upstream(version(l)?)))).collect();
     let mut words = all.values();
     let first = words.next();
     if words.any(|v| Some(v) != first) {
