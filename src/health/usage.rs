@@ -295,7 +295,8 @@ fn disks(all: &BTreeMap<String, Vec<Disk>>) -> Vec<DiskUsage> {
     });
     let slower = |disk: &Disk| {
         let compared = KINDS.iter().zip(&sorted).filter_map(|((operation, timed), all)| {
-            let own = milliseconds(timed(disk))?;
+            // One stall that took most of the time makes no slow disk.
+            let own = milliseconds(timed(disk)).filter(|_| u64::from(timed(disk).longest) <= timed(disk).sum / 2)?;
             // The one in the middle of the others.
             let (middle, own_place) = ((all.len() - 1) / 2, all.partition_point(|time| *time < own));
             let others = *all.get(if middle < own_place { middle } else { middle + 1 })?;

@@ -74,6 +74,15 @@ fn a_disk_is_held_against_the_others() {
 }
 
 #[test]
+fn a_disk_that_stood_still_once_is_not_slower() {
+    let (before, mut now) = samples();
+    now.disks.get_mut("node4").unwrap()[0].work.fsync = Timed { count: 30, sum: 6_000_000, longest: 5_700_000 };
+    let disks = usage(&cluster(), &before, &now).disks;
+    assert!(disks.iter().all(|disk| disk.slower.is_none()), "{disks:?}");
+    assert!(disks.iter().any(|disk| disk.longest_milliseconds >= 5700.0), "it is still shown: {disks:?}");
+}
+
+#[test]
 fn a_machine_counts_by_what_it_got() {
     let (before, mut now) = samples();
     let load = now.loads.get_mut("node3").unwrap();

@@ -74,6 +74,20 @@ pub const SCENARIOS: &[Scenario] = &[
         w.sh("cl2", &format!("tc qdisc del dev {interface} root"));
         end(w, "cl2");
     }),
+    ("a_snapshot_of_everything", |w| {
+        snapshots(w, "shop", "copies", 20);
+        snapshots(w, "copies", "all", [6, 9, 12][strength(8)]);
+        named(w, "slow-snapshot", &crate::doctor::active(w), "files and folders");
+    }),
+    ("a_million_files_deleted", |w| {
+        snapshots(w, "copies", "million", 1_000_000 / (20 * folder()));
+        begin(w, "cl1", "cd /mnt/mfs/million", &format!("ls | xargs -n 1 -P {} rm -rf", strength(9) + 1));
+        // The snapshots of the minute before are told until it is over.
+        thread::sleep(Duration::from_secs(60));
+        named(w, "slow-client", "cl1", "files deleted a second");
+        end(w, "cl1");
+    }),
+    // Its disk counts as slow for up to two minutes afterwards: only the next one waits as long.
     ("a_chunkserver_that_swaps", |w| {
         let more = [40, 60, 80][strength(7)];
         w.sh("cs1", "fallocate -l 400M /swap && chmod 600 /swap && mkswap /swap && swapon /swap");
@@ -89,19 +103,6 @@ pub const SCENARIOS: &[Scenario] = &[
         named(w, "slow-swap", "cs1", "between memory and swap space");
         end(w, "cs1");
         w.sh("cs1", "swapoff /swap && rm /swap");
-    }),
-    ("a_snapshot_of_everything", |w| {
-        snapshots(w, "shop", "copies", 20);
-        snapshots(w, "copies", "all", [6, 9, 12][strength(8)]);
-        named(w, "slow-snapshot", &crate::doctor::active(w), "files and folders");
-    }),
-    ("a_million_files_deleted", |w| {
-        snapshots(w, "copies", "million", 1_000_000 / (20 * folder()));
-        begin(w, "cl1", "cd /mnt/mfs/million", &format!("ls | xargs -n 1 -P {} rm -rf", strength(9) + 1));
-        // The snapshots of the minute before are told until it is over.
-        thread::sleep(Duration::from_secs(60));
-        named(w, "slow-client", "cl1", "files deleted a second");
-        end(w, "cl1");
     }),
     ("a_slow_disk", |w| {
         let delay = [40, 80, 160][strength(10)];
