@@ -318,7 +318,8 @@ impl World {
     pub fn tell_all(&self) {
         let Some(lab) = &self.lab else { return };
         for node in lab.spec().nodes.iter().map(|n| n.name.clone()) {
-            let ask = "drbd; ip -o -4 addr; systemctl --failed --no-legend --plain; journalctl -b --no-pager -n 40";
+            // Each command of the test is a login, whose lines would push all others out.
+            let ask = "drbd; ip -o -4 addr; systemctl --failed --no-legend --plain; journalctl -b -n 2000 | grep -v ' sshd' | tail -n 40";
             let (code, text) = self.try_sh(&node, ask, 30);
             eprintln!("---- {node} ({code})\n{text}");
         }
