@@ -1,29 +1,40 @@
-//! Just enough of OpenPGP (RFC 9580) to tell a public key from something else, and when it was made.
+//! Just enough of OpenPGP (RFC 9580) to tell a public key from something else, which it is, and when it was made.
 
 use base64::Engine;
+use sha1::Sha1;
+use sha2::{Digest, Sha256};
 
 const BEGIN: &str = "-----BEGIN PGP PUBLIC KEY BLOCK-----";
 const END: &str = "-----END PGP PUBLIC KEY BLOCK-----";
 
 /// Creation time of an ASCII-armoured public key, seconds since 1970; `None` when the text is no such key.
 pub fn created(armoured: &str) -> Option<u32> {
-    times(armoured).first().copied()
+    Some(u32::from_be_bytes(key(armoured)?.get(1..5)?.try_into().ok()?))
 }
 
-/// Whether this is rpm's name of an armoured public key once it is imported: `KEYID-TIME`, both hexadecimal.
+/// Whether this is rpm's name of an armoured public key once it is imported: `KEYID-TIME`, both hexadecimal. The time says nothing: rpm's
+/// versions take it from different places, and two keys may have the same.
 pub fn is_named(armoured: &str, name: &str) -> bool {
-    times(armoured).iter().any(|time| name.ends_with(&format!("-{time:x}")))
+    id(armoured).zip(name.split('-').next()).is_some_and(|(id, named)| named.contains(&format!("{id:08x}")))
 }
 
-/// The times by which rpm may name a key: its creation, or in older versions (4.11 of Enterprise Linux 7) the first signature by which it
-/// certifies its own name (rpmpgp.c, `pgpPrtSubType`). A new date of expiry renews that signature.
-fn times(armoured: &str) -> Vec<u32> {
-    let bytes = unarmoured(armoured).unwrap_or_default();
-    let mut all = packets(&bytes);
-    let key = all.next().filter(|(kind, _)| *kind == 6);
-    let Some(created) = key.and_then(|(_, key)| created_at(key)) else { return Vec::new() };
-    let certified = all.filter(|(kind, _)| *kind == 2).find_map(|(_, signature)| certified_at(signature));
-    std::iter::once(created).chain(certified).collect()
+/// The second half of a key's ID, a part of its fingerprint (RFC 9580, 5.5.4).
+fn id(armoured: &str) -> Option<u32> {
+    let key = key(armoured)?;
+    let length = u32::try_from(key.len()).ok()?.to_be_bytes();
+    let part = match key.first()? {
+        4 => Sha1::digest([&[0x99], &length[2..], &key].concat())[16..].try_into(),
+        _ => Sha256::digest([&[0x9b], &length[..], &key].concat())[4..8].try_into(),
+    };
+    part.ok().map(u32::from_be_bytes)
+}
+
+/// The body of the first packet, if that is a public key of version 4 or 6.
+fn key(armoured: &str) -> Option<Vec<u8>> {
+    let bytes = unarmoured(armoured)?;
+    let (kind, header, length) = header(&bytes)?;
+    let key = bytes.get(header..)?.get(..length)?;
+    (kind == 6 && matches!(key.first(), Some(4 | 6))).then(|| key.to_vec())
 }
 
 fn unarmoured(text: &str) -> Option<Vec<u8>> {
@@ -34,18 +45,6 @@ fn unarmoured(text: &str) -> Option<Vec<u8>> {
     let blank = lines.iter().skip(1).position(|l| l.is_empty()).map_or(0, |at| at + 2);
     let packed: String = lines.get(blank..)?.iter().take_while(|l| !l.starts_with('=')).copied().collect();
     base64::engine::general_purpose::STANDARD.decode(packed).ok()
-}
-
-/// Types and bodies of packets.
-fn packets(bytes: &[u8]) -> impl Iterator<Item = (u8, &[u8])> {
-    let mut rest = bytes;
-    std::iter::from_fn(move || {
-        let (kind, header, length) = header(rest)?;
-        let after = rest.get(header..)?;
-        let (body, next) = after.split_at(length.min(after.len()));
-        rest = next;
-        Some((kind, body))
-    })
 }
 
 /// Type of the first packet, and how long its header and its body are.
@@ -69,29 +68,6 @@ fn header(bytes: &[u8]) -> Option<(u8, usize, usize)> {
     }
 }
 
-/// Version 4 or 6, then the time of creation.
-fn created_at(key: &[u8]) -> Option<u32> {
-    if !matches!(key.first(), Some(4 | 6)) {
-        return None;
-    }
-    Some(u32::from_be_bytes(key.get(1..5)?.try_into().ok()?))
-}
-
-/// When a signature was made, if it is of version 4 and certifies a name ("positive certification", 0x13).
-fn certified_at(signature: &[u8]) -> Option<u32> {
-    let [4, 0x13, _, _, high, low, rest @ ..] = signature else { return None };
-    let mut fields = rest.get(..usize::from(u16::from_be_bytes([*high, *low])))?;
-    // Each begins with its length, one octet up to 191, and its type: 2 is the time.
-    while let Some((length, after)) = fields.split_first().filter(|(length, _)| **length < 192) {
-        let (field, next) = after.split_at_checked(usize::from(*length))?;
-        if let [2, time @ ..] = field {
-            return Some(u32::from_be_bytes(time.try_into().ok()?));
-        }
-        fields = next;
-    }
-    None
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -107,11 +83,17 @@ mod tests {
     #[test]
     fn a_key_with_a_new_expiry_has_two_names() {
         let key = include_str!("../../tests/fixtures/package/renewed.asc");
-        // gpg --list-packets renewed.asc: the key is of 1700000000, its signature of 1710000000.
-        assert_eq!((created(key), times(key)), (Some(1_700_000_000), vec![1_700_000_000, 1_710_000_000]));
-        for (name, is_its) in [("79238bdc-6553f100", true), ("79238bdc-65ec8780", true), ("79238bdc-65ec8781", false)] {
-            assert_eq!(is_named(key, name), is_its, "{name}");
+        for name in ["79238bdc-6553f100", "79238bdc-65ec8780"] {
+            assert!(is_named(key, name), "{name}");
         }
+        assert!(!is_named(key, "edb065bf-6553f100"), "another key of the same second");
+    }
+
+    /// Its fingerprint begins with `f0ff26e87a94cb93`.
+    #[test]
+    fn a_key_of_version_6_has_its_id_at_the_beginning_of_its_fingerprint() {
+        let key = format!("{BEGIN}\n\nxioGZVPxABsAAAAgAAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=\n{END}\n");
+        assert_eq!((id(&key), created(&key)), (Some(0x7a94_cb93), Some(1_700_000_000)));
     }
 
     #[test]
