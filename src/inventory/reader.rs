@@ -292,8 +292,7 @@ impl<'a> Reader<'a> {
         match check(secret.expose()) {
             _ if stand_in => Some(secret),
             Ok(()) => {
-                let one_line = !secret.expose().contains('\n');
-                if let Some(said) = sign::doubtful(secret.expose()).filter(|_| one_line) {
+                if let Some(said) = sign::doubtful(secret.expose()) {
                     self.findings.warn(
                         tree.at,
                         format!("{what} {said}"),
