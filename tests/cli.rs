@@ -441,6 +441,8 @@ fn the_inventory_is_found_where_it_is() {
     assert_eq!(check(&["-i", "-"], None, &lab).0, 0);
     let (code, err) = check(&["-i", "-"], None, "name: a b\n");
     assert!(code == 2 && err.contains("\n-:1:7: unsafe name"), "{err}");
+    let changed = mfsctl(home.path()).args(["-i", "-", "tenant", "add", "t"]).write_stdin(lab.as_str()).output().unwrap();
+    assert!(String::from_utf8_lossy(&changed.stderr).contains("standard input, so it cannot be changed"), "{changed:?}");
     std::fs::write(home.path().join("inventory.yml"), &lab).unwrap();
     assert_eq!(check(&[], None, "").0, 0);
     assert_eq!(check(&[], Some(""), "").0, 0, "an empty variable is none");

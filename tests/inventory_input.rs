@@ -108,6 +108,12 @@ fn doubtful_secrets_are_warned_of_and_not_shown() {
 }
 
 #[test]
+fn a_value_with_a_control_character_is_refused() {
+    let told = read(&behind("auth: lab-auth-code", r#"ssh: {user: "root\nroot"}"#)).unwrap_err();
+    assert!(told.contains("ssh user contains a control character or a line break"), "{told}");
+}
+
+#[test]
 fn a_secret_that_names_a_file_is_warned_of() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("i.yaml");

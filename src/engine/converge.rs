@@ -148,6 +148,24 @@ mod tests {
     use crate::step::{Action, Outcome};
 
     #[test]
+    fn a_failure_is_forgotten_only_where_nothing_is_left_to_do() {
+        let stays = |kind: StopKind, unknown: Option<&str>, outcome: Outcome| {
+            let stages = vec![HostStage { id: "a".to_owned(), steps: vec![PlannedStep { name: "x", outcome }], undo: Vec::new() }];
+            let hosts = vec![HostPlan { node: "node1".to_owned(), unknown: unknown.map(str::to_owned), stages }];
+            let result = HostResult { stopped: Some(Stopped::at("a", kind, "why".to_owned())), ..HostResult::default() };
+            let mut total = Results::from([("node1".to_owned(), result)]);
+            forget_repaired(&mut total, &Plan { playbook: "test".to_owned(), stages: Vec::new(), hosts, notes: Vec::new() });
+            total["node1"].stopped.is_some()
+        };
+        let well = || Outcome::Unchanged("it is as wanted".to_owned());
+        assert!(!stays(StopKind::Failed, None, well()) && !stays(StopKind::Unclear, None, well()));
+        assert!(stays(StopKind::Interrupted, None, well()));
+        assert!(stays(StopKind::Failed, Some("no route"), well()));
+        assert!(stays(StopKind::Failed, None, Outcome::Do(vec![Action::run("do a", ["do", "a"])])));
+        assert!(stays(StopKind::Failed, None, Outcome::refused("it is wrong", "mend it")));
+    }
+
+    #[test]
     fn nothing_more_is_done_without_the_operator_lock() {
         // None of these nodes answers a survey.
         let (world, fake) = (World::new(), FakeConnector::new());

@@ -251,6 +251,9 @@ mod tests {
         assert_eq!(now(&world, "/old"), None, "somebody made another one");
         world.facts("node6").moosefs.tenants = Some(std::collections::BTreeMap::new());
         assert!(now(&world, "/old").is_some());
+        for other in [mount(13, 2, "/mnt/t", "/t"), mount(12, 2, "/mnt/x", "/t"), Session { connections: 0, ..of(2, "/t") }] {
+            assert!(told(&world, &[of(1, "/old"), other.clone()]).is_some(), "it says nothing of this mount: {other:?}");
+        }
         assert_eq!(told(&world, &[of(1, "/old"), of(2, "/t")]), None, "the mount of the old one was detached, and is in use");
         let again = format!("mount-{}:remount", mount_name("/mnt/t"));
         world.facts("node7").pending.insert(again.clone());

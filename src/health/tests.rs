@@ -727,6 +727,8 @@ fn masters_with_other_addresses_are_to_be_told_them() {
     let findings: Vec<Finding> = judge(&report).into_iter().filter(|f| f.rule == "drbd-connection").collect();
     assert!(findings.len() == 2 && findings.iter().all(|f| f.id == Some("drbd-standalone")), "{findings:?}");
     assert!(findings.iter().all(|f| f.message.contains("10.9.0.4") && f.fix.starts_with("run `mfsctl provision`")), "{findings:?}");
+    report.drbd_is("node2", "cs:WFConnection ro:Secondary/Unknown ds:UpToDate/DUnknown C r-----");
+    assert!(!judge(&report).iter().any(|f| f.subject == "node2" && f.id == Some("drbd-standalone")), "that one listens");
 }
 
 /// Nobody would notice before the peer is lost, and then it is too late.

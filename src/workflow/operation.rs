@@ -275,6 +275,7 @@ pub fn operator() -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::fact::journal::Receipt;
     use crate::remote::fake::FakeConnector;
     use crate::workflow::testing::{connected, operation};
 
@@ -293,6 +294,18 @@ mod tests {
         operation.begin_backup().unwrap();
         assert_eq!(take_lock(&mut operation).unwrap(), Ok(()));
         operation.begin().unwrap();
+    }
+
+    #[test]
+    fn only_moves_that_were_done_count_for_a_forecast() {
+        let dir = tempfile::tempdir().unwrap();
+        for (result, total_ms) in [("done", 1), ("rolled back", 2)] {
+            let mut operation = operation(&FakeConnector::new());
+            (operation.journal, operation.run_id) = (dir.path().join("history.jsonl"), result.to_owned());
+            operation.begin().unwrap();
+            operation.end_as(result, &Results::new(), Some(Receipt { total_ms, ..Receipt::default() }));
+            assert_eq!(operation.receipts().iter().map(|receipt| receipt.total_ms).collect::<Vec<_>>(), [1], "{result}");
+        }
     }
 
     #[test]

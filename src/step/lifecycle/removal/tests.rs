@@ -279,6 +279,10 @@ fn only_openings_of_ours_are_closed() {
     let commands: Vec<String> = actions(&outcome).iter().map(|action| argv(action).join(" ")).collect();
     let ports = "--zone=public --remove-port=9420/tcp --remove-port=9421/tcp";
     assert_eq!(commands, [format!("firewall-cmd {ports}"), format!("firewall-cmd --permanent {ports}")]);
+    let now = ["9420/tcp ALLOW Anywhere", "9421/tcp ALLOW 10.0.0.0/8", "Anywhere ALLOW 172.16.0.42"].map(str::to_owned).to_vec();
+    world.facts("node1").firewall = Firewall { keeper: Keeper::Ufw, now, kept: Vec::new() };
+    let outcome = world.plan("node1", step("removal-firewall"));
+    assert_eq!(actions(&outcome).iter().map(|action| argv(action).join(" ")).collect::<Vec<_>>(), ["ufw delete allow 9420/tcp"]);
     let now = vec!["ip saddr 172.16.0.0/24 accept".to_owned()];
     world.facts("node1").firewall = Firewall { keeper: Keeper::Nftables("inet filter input".into()), now, kept: Vec::new() };
     assert!(matches!(world.plan("node1", step("removal-firewall")), Outcome::Unchanged(_)));

@@ -111,7 +111,8 @@ mod tests {
             assert!(why(&world).ends_with("would hang on node7"), "{}", why(&world));
             world.facts("node7").mounts.mounted.clear();
         }
-        // Connections to other addresses, and those of the master itself and of nodes, do not matter.
+        world.mounted("node7", "mfs#mfsmaster:9421", "/mnt/mfs", "fuse");
+        // A mount by the name, connections to other addresses, and those of the master itself and of nodes do not matter.
         let stranger = Ipv4Addr::new(172, 16, 0, 99);
         let client = world.cluster.nodes.last().unwrap().address;
         world.facts("node1").takeover.connected = vec![(vip, stranger), (old, old), (old, client)];
