@@ -200,6 +200,10 @@ mod tests {
         assert_eq!(on(no(), &Action::run("x", ["x"]).only_if("it is empty", ["y"])).unwrap(), Done::Skipped("it is empty".to_owned()));
         let error = on(no(), &Action::run("x", ["x"]).require("it is empty", ["y"])).unwrap_err().to_string();
         assert!(error.contains("it is empty") && error.contains("ext4 found"), "{error}");
+        let failed = on(Reply::exit(1, "cannot open\n"), &Action::run("x", ["x"]).only_if("it is empty", ["y"]));
+        assert!(matches!(failed, Err(ActError::Command { .. })), "the command itself failed: {failed:?}");
+        let edited = on(Reply::exit(1, format!("{FILE_CHANGED}\n")), &Action::run("x", ["x"]));
+        assert!(matches!(edited, Err(ActError::NotAsPlanned { .. })), "{edited:?}");
     }
 
     #[test]

@@ -147,21 +147,41 @@ mod tests {
     use crate::step::testing::World;
     use crate::step::{Action, Outcome};
 
+    /// One step of node1.
+    fn plan_of(unknown: Option<&str>, outcome: Outcome) -> Plan {
+        let stages = vec![HostStage { id: "a".to_owned(), steps: vec![PlannedStep { name: "x", outcome }], undo: Vec::new() }];
+        Plan {
+            playbook: "test".to_owned(),
+            stages: vec![Stage { id: "a".to_owned(), ..Stage::default() }],
+            hosts: vec![HostPlan { node: "node1".to_owned(), unknown: unknown.map(str::to_owned), stages }],
+            notes: Vec::new(),
+        }
+    }
+
+    fn to_do() -> Outcome {
+        Outcome::Do(vec![Action::run("do a", ["do", "a"])])
+    }
+
+    #[test]
+    fn what_is_still_to_do_after_the_last_pass_is_a_failure() {
+        let mut total = Results::new();
+        note_leftovers(&mut total, &plan_of(None, to_do()));
+        assert_eq!(total["node1"].stopped.as_ref().map(|s| s.kind), Some(StopKind::Failed));
+    }
+
     #[test]
     fn a_failure_is_forgotten_only_where_nothing_is_left_to_do() {
         let stays = |kind: StopKind, unknown: Option<&str>, outcome: Outcome| {
-            let stages = vec![HostStage { id: "a".to_owned(), steps: vec![PlannedStep { name: "x", outcome }], undo: Vec::new() }];
-            let hosts = vec![HostPlan { node: "node1".to_owned(), unknown: unknown.map(str::to_owned), stages }];
             let result = HostResult { stopped: Some(Stopped::at("a", kind, "why".to_owned())), ..HostResult::default() };
             let mut total = Results::from([("node1".to_owned(), result)]);
-            forget_repaired(&mut total, &Plan { playbook: "test".to_owned(), stages: Vec::new(), hosts, notes: Vec::new() });
+            forget_repaired(&mut total, &plan_of(unknown, outcome));
             total["node1"].stopped.is_some()
         };
         let well = || Outcome::Unchanged("it is as wanted".to_owned());
         assert!(!stays(StopKind::Failed, None, well()) && !stays(StopKind::Unclear, None, well()));
         assert!(stays(StopKind::Interrupted, None, well()));
         assert!(stays(StopKind::Failed, Some("no route"), well()));
-        assert!(stays(StopKind::Failed, None, Outcome::Do(vec![Action::run("do a", ["do", "a"])])));
+        assert!(stays(StopKind::Failed, None, to_do()));
         assert!(stays(StopKind::Failed, None, Outcome::refused("it is wrong", "mend it")));
     }
 
@@ -170,14 +190,7 @@ mod tests {
         // None of these nodes answers a survey.
         let (world, fake) = (World::new(), FakeConnector::new());
         let mut job = Job::new("provision", &world.cluster, Scope::default(), RunOptions::default(), world.state.clone()).unwrap();
-        let steps = vec![PlannedStep { name: "x", outcome: Outcome::Do(vec![Action::run("do a", ["do", "a"])]) }];
-        let stages = vec![HostStage { id: "a".to_owned(), steps, undo: Vec::new() }];
-        job.plan = Plan {
-            playbook: "test".to_owned(),
-            stages: vec![Stage { id: "a".to_owned(), ..Stage::default() }],
-            hosts: vec![HostPlan { node: "node1".to_owned(), unknown: None, stages }],
-            notes: Vec::new(),
-        };
+        job.plan = plan_of(None, to_do());
         let mut fleet = Fleet::new(&world.cluster, &fake, 8);
         let done = converge(job, &mut fleet, &Interrupt::default(), &|_| {}).unwrap();
         let stopped = |name: &str| done.hosts[name].stopped.as_ref().map(|s| s.kind);

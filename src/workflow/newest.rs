@@ -73,3 +73,22 @@ pub fn votes(operation: &mut Operation, node: &Node) -> Result<Votes> {
     Err(Error::new(Kind::Refused, format!("{}: the witnesses could not be queried: mfs-ha votes: {why}; nothing was changed", node.name))
         .hint("run it again; another query may be running"))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::remote::fake::{FakeConnector, Reply};
+    use crate::workflow::testing::connected;
+
+    /// It would look like a cluster without witnesses, where nobody can have gone on alone.
+    #[test]
+    fn a_question_that_names_no_witness_is_no_answer() {
+        for status in [0, 1] {
+            let fake = FakeConnector::new();
+            fake.host("node1").otherwise(Reply::exit(status, ""));
+            let mut operation = connected(&fake);
+            let node = operation.cluster.nodes[0].clone();
+            assert_eq!(votes(&mut operation, &node).err().map(|error| error.kind), Some(Kind::Refused), "{status}");
+        }
+    }
+}

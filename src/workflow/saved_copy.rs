@@ -131,6 +131,7 @@ mod tests {
         assert_eq!((saved.dir.as_str(), saved.bytes()), ("/var/lib/x/mfs-1", 12));
         for wrong in [
             format!("saved=/x/m\nfile={sum} 12 ../metadata.mfs\n"),
+            format!("saved=/x/m\nfile={sum} 12 /etc/passwd\n"),
             format!("saved=/x/m\nfile={sum} 12 .hidden\n"),
             "saved=/x/m\nfile=abc 12 metadata.mfs\n".to_owned(),
             format!("saved=/x/..\nfile={sum} 12 metadata.mfs\n"),

@@ -150,6 +150,7 @@ fn whatever_a_disk_holds_is_named_and_kept() {
         (&[("TYPE", "ext4")][..], "a file system (ext4)"),
         // Of type LVM, but somebody else made it.
         (&OURS[1..], "nothing recognised"),
+        (&[("PART_ENTRY_NAME", "database"), OURS[1]][..], "nothing recognised"),
         // Ours by name, but something was put into it.
         (&[OURS[0], OURS[1], ("TYPE", "ext4")][..], "a file system (ext4)"),
     ] {
@@ -197,6 +198,9 @@ fn a_disk_in_use_is_refused_whatever_the_operator_says() {
     let mut world = given_up();
     world.facts("node1").blocks.devices.iter_mut().find(|d| d.kname == "ubdb").unwrap().mountpoint = "/srv".into();
     assert!(refusal(&world, "node1").contains("/dev/ubdb is mounted at /srv"));
+    let mut world = given_up();
+    world.facts("node1").blocks.devices.iter_mut().find(|d| d.kname == "ubdb").unwrap().read_only = true;
+    assert!(refusal(&world, "node1").contains("/dev/ubdb is read-only"));
     let mut world = given_up();
     partitioned(&mut world, "node1", part("/dev/ubdb1", &[("TYPE", "LVM2_member")]));
     world.facts("node1").blocks.devices.push(child("vgroot-data", "ubdb1", "lvm"));

@@ -283,6 +283,9 @@ fn only_openings_of_ours_are_closed() {
     world.facts("node1").firewall = Firewall { keeper: Keeper::Ufw, now, kept: Vec::new() };
     let outcome = world.plan("node1", step("removal-firewall"));
     assert_eq!(actions(&outcome).iter().map(|action| argv(action).join(" ")).collect::<Vec<_>>(), ["ufw delete allow 9420/tcp"]);
+    world.cluster.firewall = false;
+    assert!(matches!(world.plan("node1", step("removal-firewall")), Outcome::Unchanged(_)), "then somebody else opened it");
+    world.cluster.firewall = true;
     let now = vec!["ip saddr 172.16.0.0/24 accept".to_owned()];
     world.facts("node1").firewall = Firewall { keeper: Keeper::Nftables("inet filter input".into()), now, kept: Vec::new() };
     assert!(matches!(world.plan("node1", step("removal-firewall")), Outcome::Unchanged(_)));
