@@ -1,6 +1,9 @@
 //! The real mfsmaster tries the node's configuration, beside the one that serves.
 
+use std::fs::File;
 use std::path::{Path, PathBuf};
+
+use rustix::fs::{FlockOperation, flock};
 
 use super::ready::as_standby;
 use crate::sandbox::{Node, text};
@@ -115,13 +118,25 @@ fn where_memory_is_short_nothing_is_proven() {
     assert!(node.read("run/tried").contains(" untried 200000 KiB"), "{}", node.read("run/tried"));
 }
 
+/// What the service's next trial finds. It must begin soon. With the lowest priority it may then take its two minutes on a busy machine.
+fn next_trial(node: &Node) -> String {
+    node.until("a trial begins", |n| n.exists("run/trial") || n.exists("run/tried"));
+    let lock = File::open(node.path("run/trial.lock")).unwrap();
+    flock(&lock, FlockOperation::LockExclusive).unwrap();
+    let found = node.read("run/tried");
+    std::fs::remove_file(node.path("run/tried")).unwrap();
+    found
+}
+
 #[test]
 fn the_service_has_it_tried_when_something_changes() {
     let node = with_program(Node::alone("node2"));
     let _service = node.service();
-    node.until("it is tried", |n| n.read("run/tried").trim_end().ends_with(" starts"));
+    let found = next_trial(&node);
+    assert!(found.trim_end().ends_with(" starts"), "{found}");
     configure(&node, "", "10.0.0.11 /shop rw,mapall=shop");
-    node.until("it is tried again", |n| n.read("run/tried").contains("would be left out"));
+    let found = next_trial(&node);
+    assert!(found.contains("would be left out"), "{found}");
 }
 
 #[test]
