@@ -216,6 +216,13 @@ mod tests {
     use crate::fact::moosefs::Space;
     use crate::step::testing::World;
 
+    impl World {
+        /// The plan of a playbook of mfsctl's; the tests of steps use it too.
+        pub fn playbook(&self, name: &str, scope: &Scope) -> Plan {
+            plan(&crate::playbook::embedded(name).unwrap(), &self.cluster, &self.state, scope, &self.options).unwrap()
+        }
+    }
+
     /// The plan of `start` for chunkservers that run, are in use, and have to restart.
     fn restart_of(world: &mut World, names: &[&str]) -> Plan {
         world.joined(names);

@@ -17,7 +17,6 @@ use crate::fact::unit::Unit;
 use crate::inventory::layout::takeover::HA_PROGRAM;
 use crate::inventory::model::{Cluster, Node};
 use crate::inventory::{layout, parse_text};
-use crate::playbook::plan::{self, Plan, Scope};
 use crate::step::storage::{disk, drbd};
 use crate::step::takeover::ha::program;
 use crate::step::{Action, ActionKind, ClusterState, Otherwise, Outcome, Refusal, RunOptions, View};
@@ -249,11 +248,6 @@ impl World {
         let again = self.plan(node, &step);
         assert!(matches!(again, Outcome::Unchanged(_)), "{node}: {}", show(&again));
         outcome
-    }
-
-    /// The plan of a playbook of mfsctl's.
-    pub fn playbook(&self, name: &str, scope: &Scope) -> Plan {
-        plan::plan(&crate::playbook::embedded(name).unwrap(), &self.cluster, &self.state, scope, &self.options).unwrap()
     }
 
     /// Takes the files an outcome writes as written, so that the next plan sees them.
