@@ -49,6 +49,8 @@ pub const QUICK: &[crate::Scenario] = &[
 /// One cluster from bare machines: provisioned, asked, moved, and without the power of its master.
 pub const FIRST: &[crate::Scenario] = &[
     ("provision_makes_a_healthy_cluster_and_then_finds_nothing_to_do", |world| {
+        // A power cut can leave a chunk with one copy until mfsmaster's loop over all chunks comes by: by default up to five minutes.
+        world.edit("auth: chaos-auth-code", "auth: chaos-auth-code, master: {REPLICATIONS_DELAY_INIT: 5, CHUNKS_LOOP_MIN_TIME: 60}");
         world.up();
         world.mfsctl(&["provision", "--yes"], 1200).ends(0);
         world.mfsctl(&["provision", "--yes"], 120).ends(0).says(&["nothing to do: all 7 hosts"]);
