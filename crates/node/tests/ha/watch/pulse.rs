@@ -78,6 +78,7 @@ fn a_master_that_hangs_again_is_a_fault_and_killed() {
         let _service = s.falls_silent(state);
         s.node.until("it is unhealthy", |n| n.read("run/health") == "1\n");
         assert!(s.node.read("run/fault").contains("mfsmaster hangs"), "{}", s.node.read("run/fault"));
+        s.node.until("it is killed, without a word of keepalived", |n| n.read("calls").contains("systemctl kill -s KILL"));
         s.node.wish("fault");
         s.node.called_in_order(&["systemctl kill -s KILL", "systemctl stop"]);
         assert!(!s.node.exists("run/hung"));

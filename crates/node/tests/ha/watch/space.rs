@@ -307,7 +307,9 @@ fn a_hole_is_mended_by_one_restart() {
     assert!(told.starts_with("warning volume-hole: the volume was full and changes 8 to 11 are missing before"), "{told}");
     assert_eq!(nth(node, HOLES, 1), "notice volume-mended: all changes are on the metadata volume again, up to version 21");
     assert_eq!((stops(node), node.read("unit").as_str()), (1, "active\n"));
-    assert_eq!(["restarting", "mend", "was-full", "fault"].map(|name| node.exists(&format!("run/{name}"))), [false; 4]);
+    // The alert has its own thread, which may be the first.
+    node.until("the pause for the restart ends", |n| !n.exists("run/restarting"));
+    assert_eq!(["mend", "was-full", "fault"].map(|name| node.exists(&format!("run/{name}"))), [false; 3]);
 }
 
 #[test]
