@@ -45,10 +45,14 @@ fn none(wrong: &[String], what: &str) {
     assert!(wrong.is_empty(), "{} {what}:\n{}", wrong.len(), wrong.join("\n"));
 }
 
+/// Also where the pages are installed, without the source.
 #[test]
 fn every_link_leads_to_a_file_and_a_heading() {
+    let root = tempfile::tempdir().unwrap();
+    let installed = Command::new("scripts/install-files").arg(env!("CARGO_BIN_EXE_mfsctl")).arg(root.path()).arg("/usr").status();
+    assert!(installed.unwrap().success());
     let mut wrong = Vec::new();
-    for page in pages() {
+    for page in pages().iter().map(|page| Page::read(&root.path().join("usr/share/doc/mfsctl").join(&page.path))) {
         for link in page.links.iter().filter(|l| !l.contains("://") && !l.starts_with("mailto:")) {
             let (file, anchor) = link.split_once('#').map_or((link.as_str(), None), |(f, a)| (f, Some(a)));
             let target = if file.is_empty() { page.path.clone() } else { page.path.parent().unwrap().join(file) };
