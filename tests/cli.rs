@@ -193,6 +193,7 @@ fn words_are_checked_before_anything_is_contacted() {
         ("node remove node1", "node1 is a master"),
         ("node add node99", "no node node99|node3"),
         ("node remove node3 --accept chunks-whole", "cannot be skipped"),
+        ("node remove 192.0.2.99 --accept no-such-check", "--accept no-such-check|only storage-classes"),
         ("disk remove node3 /mnt/other", "/mnt/other|it has /mnt/mfs1"),
         ("logs node99", "node99"),
         ("logs --since whenever", "10m"),

@@ -195,7 +195,7 @@ impl DrillState {
 /// Waits until the service may go home: every gate passes in that direction.
 fn ready(operation: &mut Operation, playbook: &Playbook, back: Direction) -> Result<ClusterSnapshot> {
     let end = Instant::now() + READY_WITHIN;
-    let mut said = String::new();
+    let mut said = None;
     loop {
         let seen = look(operation);
         let gates = back.ask(&playbook.gates, &seen);
@@ -206,9 +206,9 @@ fn ready(operation: &mut Operation, playbook: &Playbook, back: Direction) -> Res
             let kind = if operation.interrupt.requested() { Kind::Interrupted } else { Kind::Incomplete };
             return Err(Error::new(kind, message).hint(closed.fix.clone()).hint("then `mfsctl failover` moves the service back"));
         }
-        if closed.name != said {
+        if Some(closed.name) != said {
             operation.monitor.note(&format!("waiting for {}: {why}", back.to.name));
-            closed.name.clone_into(&mut said);
+            said = Some(closed.name);
         }
         thread::sleep(Duration::from_secs(1));
     }

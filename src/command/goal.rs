@@ -184,7 +184,7 @@ fn found(settings: Vec<Settings<Policy>>, classes: &[StorageClass]) -> Vec<Stora
 
 fn set(context: &Context, args: &SetArgs) -> Result<()> {
     let paths = files::paths(&args.targets.paths)?;
-    acceptable(&args.accept, &[classes::GATE])?;
+    let accepted = acceptable(&args.accept, &[classes::GATE])?;
     let cluster = context.cluster()?;
     let mut operation = Operation::new(context, &cluster)?;
     let (request, told, sums, before) = files::within(&mut operation, Need::Change, |files| {
@@ -212,7 +212,7 @@ fn set(context: &Context, args: &SetArgs) -> Result<()> {
     let is_number = args.goal.parse::<u8>().is_ok();
     let mut losses = if is_number { Vec::new() } else { copies::by_class(&before, &request.class, servers) };
     losses.extend(copies::by_labels(&request.class, servers).filter(|_| losses.is_empty()));
-    refuse(&classes::answer(&losses), &args.accept)?;
+    refuse(&classes::answer(&losses), &accepted)?;
     let fit = request.class.keep_on.fit(request.class.modes[0], servers);
     let copies = fit.wanted;
     if fit.made < copies {

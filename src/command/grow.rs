@@ -11,6 +11,7 @@ use crate::engine::run::{self, Results};
 use crate::error::{Error, Kind, Result};
 use crate::fact::growth::{self, Layers};
 use crate::fact::{HostFacts, block, capability};
+use crate::health::gate::Gate;
 use crate::inventory::model::{Cluster, Node, Role};
 use crate::inventory::unit;
 use crate::playbook::plan::{self, Plan, Scope};
@@ -244,7 +245,7 @@ fn conclude(operation: &mut Operation, playbook: &Playbook, request: &GrowReques
     let (cluster, mut left) = (operation.cluster, run::stopped(results));
     let (seen, layers) = seen.map_err(|error| unfinished(operation, &format!("{}\n{}", left.join("\n"), error.message)))?;
     let plan = planned(playbook, cluster, &seen, request, &layers, bytes)?;
-    let sync = Direction::away(cluster, &seen.state).ask(&["replication-in-sync".to_owned()], &seen);
+    let sync = Direction::away(cluster, &seen.state).ask(&[Gate::ReplicationInSync], &seen);
     for host in &plan.hosts {
         left.extend(refusal(host));
         left.extend(host.actions().map(|action| format!("{}: not seen to be done: {}", host.node, action.title)));

@@ -82,7 +82,7 @@ pub fn run(context: &Context, args: &Args) -> Result<()> {
     let cluster = context.cluster()?;
     let hosts = args.limit.as_deref().map(|limit| nodes::limited(&cluster, limit)).transpose()?;
     let scope = Scope { hosts, only: args.only.clone(), skip: args.skip.clone() };
-    change::acceptable(&args.accept, &[GATE])?;
+    let accepted = change::acceptable(&args.accept, &[GATE])?;
     let options = RunOptions { overwrite: args.overwrite.iter().cloned().collect(), ..RunOptions::default() };
     check_overwrites(&cluster, &options)?;
     let observed = scope.observed(&cluster);
@@ -102,7 +102,7 @@ pub fn run(context: &Context, args: &Args) -> Result<()> {
     let notes = notes.into_iter().chain(others.into_iter().filter(|_| !plan.is_empty()));
     notes.flatten().for_each(|note| operation.monitor.note(&note));
     let older = if args.accept_older { Ok(()) } else { change::refuse_older(&operation, state, &[plan]) };
-    let fewer = refuse_fewer(&mut operation, state, &[plan], &args.accept);
+    let fewer = refuse_fewer(&mut operation, state, &[plan], &accepted);
     let unsure = newest::check(&mut operation, state, plan);
     if args.dry_run {
         let told = unsure.map(|unsure| unsure.iter().for_each(|unsure| operation.monitor.note(&unsure.what)));

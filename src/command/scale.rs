@@ -11,8 +11,11 @@ use serde_json::json;
 use crate::cli::Change;
 use crate::context::Context;
 use crate::error::{Error, Result, word};
+use crate::health::gate::CheckName;
+use crate::health::gate::leave::ACCEPTABLE;
 use crate::inventory::model::{Cluster, Node, Role};
 use crate::report;
+use crate::workflow::change::acceptable;
 use crate::workflow::nodes;
 use crate::workflow::operation::Operation;
 
@@ -157,7 +160,7 @@ struct Request<'a> {
     what: &'static str,
     node: &'a str,
     disk: Option<&'a str>,
-    accept: &'a [String],
+    accept: &'a [CheckName],
     change: Change,
     began: Instant,
 }
@@ -166,10 +169,12 @@ pub fn node(context: &Context, args: &NodeArgs) -> Result<()> {
     let began = Instant::now();
     match &args.command {
         NodeCommand::Add(a) => {
-            join::join(context, &Request { what: "node add", node: &a.node, disk: None, accept: &a.accept, change: a.change, began })
+            let accept = &acceptable(&a.accept, &[CheckName::StorageClasses])?;
+            join::join(context, &Request { what: "node add", node: &a.node, disk: None, accept, change: a.change, began })
         }
         NodeCommand::Remove(a) => {
-            leave::leave(context, &Request { what: "node remove", node: &a.node, disk: None, accept: &a.accept, change: a.change, began })
+            let accept = &acceptable(&a.accept, ACCEPTABLE)?;
+            leave::leave(context, &Request { what: "node remove", node: &a.node, disk: None, accept, change: a.change, began })
         }
     }
 }

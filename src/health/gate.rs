@@ -5,6 +5,7 @@ mod after;
 mod before;
 pub mod classes;
 pub mod leave;
+mod name;
 mod restore;
 mod stop;
 
@@ -12,9 +13,11 @@ use std::borrow::Borrow;
 use std::fmt;
 
 pub use before::{can_take_over, no_way_back, other_versions};
-use serde::Serialize;
+pub use name::CheckName;
+use serde::{Deserialize, Serialize};
 
 use super::{ClusterReport, MasterAnswer, NodeView};
+use crate::error::word;
 use crate::fact::HostFacts;
 use crate::inventory::model::{Cluster, Node};
 use crate::protocol::{Chunkserver, Maintenance, MasterReport};
@@ -36,7 +39,7 @@ pub struct GateContext<'a> {
 /// What a gate or check found, or what speaks for or against a stop.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct Answer {
-    pub name: &'static str,
+    pub name: CheckName,
     /// Whether it lets the operation pass.
     pub passed: bool,
     /// It did not pass because what matters could not be learnt.
@@ -59,7 +62,7 @@ impl Answer {
     /// An answer that has no name yet.
     pub(super) fn when(passed: bool, measured: impl Into<String>, wanted: impl Into<String>, fix: impl Into<String>) -> Self {
         let fix = if passed { String::new() } else { fix.into() };
-        Self { name: "", passed, unsure: false, measured: measured.into(), wanted: wanted.into(), fix }
+        Self { name: CheckName::Unnamed, passed, unsure: false, measured: measured.into(), wanted: wanted.into(), fix }
     }
 
     pub(super) fn unsure(measured: impl Into<String>, wanted: impl Into<String>, fix: impl Into<String>) -> Self {
@@ -99,7 +102,7 @@ impl Answer {
         Self::when(false, format!("{what} is not known"), wanted, fix)
     }
 
-    pub(super) fn named(self, name: &'static str) -> Self {
+    pub(super) fn named(self, name: CheckName) -> Self {
         Self { name, ..self }
     }
 }
@@ -109,31 +112,94 @@ pub(super) fn list(names: &[impl Borrow<str>]) -> String {
     if names.is_empty() { "none".to_owned() } else { names.join(", ") }
 }
 
-/// A gate: its name in playbooks, and what it asks.
-pub type Gate = (&'static str, fn(&GateContext) -> Answer);
-/// A check: its name in playbooks, and what it asks of the time before and of now.
-pub type Check = (&'static str, fn(&GateContext, &GateContext) -> Answer);
+/// Declares an enum of the checks that playbooks can name. Each variant has the [`CheckName`] of the same identifier and a function that
+/// evaluates it. Deserializing any other name fails.
+macro_rules! playbook_checks {
+    ($(#[$doc:meta])* $kind:ident, $noun:literal, $function:ty { $($variant:ident => $evaluate:path,)* }) => {
+        $(#[$doc])*
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+        #[serde(into = "CheckName", try_from = "String")]
+        pub enum $kind {
+            $($variant,)*
+        }
 
-/// All gates: of a switchover, and of a restore.
-pub const GATES: [&[Gate]; 2] = [before::GATES, restore::GATES];
-pub const CHECKS: [&[Check]; 3] = [after::CHECKS, restore::CHECKS, stop::CHECKS];
+        impl $kind {
+            pub const ALL: &[Self] = &[$(Self::$variant,)*];
 
-pub fn gate(name: &str) -> Option<&'static Gate> {
-    GATES.into_iter().flatten().find(|(known, _)| *known == name)
+            fn evaluator(self) -> $function {
+                match self {
+                    $(Self::$variant => $evaluate,)*
+                }
+            }
+        }
+
+        impl From<$kind> for CheckName {
+            fn from(check: $kind) -> Self {
+                match check {
+                    $($kind::$variant => Self::$variant,)*
+                }
+            }
+        }
+
+        impl TryFrom<String> for $kind {
+            type Error = String;
+
+            fn try_from(name: String) -> Result<Self, String> {
+                let known = Self::ALL.iter().copied().find(|check| CheckName::from(*check).as_str() == name);
+                known.ok_or_else(|| format!("there is no {} {}", $noun, word(&name)))
+            }
+        }
+    };
 }
 
-pub fn check(name: &str) -> Option<&'static Check> {
-    CHECKS.into_iter().flatten().find(|(known, _)| *known == name)
+playbook_checks! {
+    /// A pre-check that a playbook can list under `gates`.
+    Gate, "pre-check", fn(&GateContext) -> Answer {
+        MasterAnswers => before::master_answers,
+        OneActive => before::one_active,
+        StandbyReady => before::standby_ready,
+        ReplicationInSync => before::in_sync,
+        TakeoverRuns => before::takeover_runs,
+        StandbyClean => before::standby_clean,
+        SameVersions => before::same_versions,
+        SameConfiguration => before::same_configuration,
+        ConfigurationTried => before::configuration_tried,
+        VolumeSpace => before::volume_space,
+        MetadataStored => before::metadata_stored,
+        ChunkserversConnected => before::chunkservers,
+        MetaloggersCurrent => before::metaloggers,
+        RestoreTargetUsable => restore::target,
+        RestoreNoSplitBrain => restore::one_history,
+        RestoreTakeoverRuns => restore::takeover,
+    }
 }
 
-/// Asks the named gates, all of them.
-pub fn ask(names: &[String], context: &GateContext) -> Vec<Answer> {
-    names.iter().filter_map(|n| gate(n)).map(|&(name, ask)| ask(context).named(name)).collect()
+playbook_checks! {
+    /// A check that a playbook can list under `verify`. It compares the state before the change with the current one.
+    Check, "check", fn(&GateContext, &GateContext) -> Answer {
+        OneMasterAnswers => after::one_answers,
+        TargetIsActive => after::target_active,
+        OldMasterInactive => after::old_inactive,
+        MetadataIdSame => after::same_id,
+        MetadataVersionNotLower => after::version_not_lower,
+        ChunkserversBack => after::chunkservers,
+        SessionsBack => after::sessions,
+        ChunksNotWorse => after::chunks,
+        ReplicationInSyncAgain => after::in_sync,
+        EveryChunkserverConnected => restore::chunkservers,
+        NoChunkMissing => restore::chunks,
+        MetadataStoredWhole => stop::whole,
+    }
 }
 
-/// Asks the named checks, all of them: how it was before, and is now.
-pub fn verify(names: &[String], before: &GateContext, now: &GateContext) -> Vec<Answer> {
-    names.iter().filter_map(|n| check(n)).map(|&(name, ask)| ask(before, now).named(name)).collect()
+/// Evaluates the pre-checks and returns one answer for each.
+pub fn ask(gates: &[Gate], context: &GateContext) -> Vec<Answer> {
+    gates.iter().map(|&gate| gate.evaluator()(context).named(gate.into())).collect()
+}
+
+/// Evaluates the checks against the state before the change and the current one, and returns one answer for each.
+pub fn verify(checks: &[Check], before: &GateContext, now: &GateContext) -> Vec<Answer> {
+    checks.iter().map(|&check| check.evaluator()(before, now).named(check.into())).collect()
 }
 
 impl GateContext<'_> {

@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 use serde::{Serialize, Serializer};
 use serde_json::json;
 
-use super::gate::{Answer, list};
+use super::gate::{Answer, CheckName, list};
 use super::{ClusterReport, NodeView};
 use crate::inventory::model::{Cluster, Role};
 
@@ -105,7 +105,7 @@ pub struct Judgement {
 
 impl Judgement {
     /// The same without one reason, where its matter is looked at more closely elsewhere.
-    pub fn without(mut self, name: &str) -> Self {
+    pub fn without(mut self, name: CheckName) -> Self {
         self.reasons.retain(|r| r.name != name);
         self.verdict = worst(&self.reasons);
         self
@@ -131,8 +131,8 @@ pub fn judge(cluster: &Cluster, report: &ClusterReport, request: &StopRequest) -
     let mut impact = Impact::default();
     let mut reasons = chunks::judge(report, request, &mut impact);
     reasons.extend(pair::judge(cluster, report, request, &mut impact));
-    reasons.extend(members::metaloggers(report, request, &mut impact).map(|reason| reason.named("metaloggers-left")));
-    reasons.extend(members::clients(report, request, &mut impact).map(|reason| reason.named("clients")));
+    reasons.extend(members::metaloggers(report, request, &mut impact).map(|reason| reason.named(CheckName::MetaloggersLeft)));
+    reasons.extend(members::clients(report, request, &mut impact).map(|reason| reason.named(CheckName::Clients)));
     let verdict = worst(&reasons);
     let nodes = report.nodes.iter().filter(|n| request.nodes.contains(&n.name)).map(|n| n.name.clone()).collect();
     Judgement { nodes, verdict, reasons, suffers: impact }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::gate::Answer;
+use super::gate::{Answer, CheckName};
 use super::{ClusterReport, MountView, NodeView};
 use crate::inventory::model::Role;
 
@@ -22,15 +22,15 @@ pub fn judge(report: &ClusterReport, nodes: &BTreeSet<String>, roles: &BTreeSet<
     let answers = |n: &NodeView| n.mounts.iter().all(|m| m.mounted == Some(true) && m.answers != Some(false) && !refused(n, m));
     let seen = |n: &NodeView| report.serves_chunks(n);
     let rows = [
-        row("masters-fit", &of(Role::Master), "serving, or ready to take over", &fit),
-        row("chunkservers-seen", &of(Role::Chunkserver), "connected to the master", &seen),
-        row("metaloggers-seen", &of(Role::Metalogger), "connected to the master", &logs),
-        row("mounts-answer", &of(Role::Client), "mounted and answering", &answers),
+        row(CheckName::MastersFit, &of(Role::Master), "serving, or ready to take over", &fit),
+        row(CheckName::ChunkserversSeen, &of(Role::Chunkserver), "connected to the master", &seen),
+        row(CheckName::MetaloggersSeen, &of(Role::Metalogger), "connected to the master", &logs),
+        row(CheckName::MountsAnswer, &of(Role::Client), "mounted and answering", &answers),
     ];
     rows.into_iter().flatten().collect()
 }
 
-fn row(name: &'static str, all: &[&NodeView], wanted: &str, up: &dyn Fn(&NodeView) -> bool) -> Option<Answer> {
+fn row(name: CheckName, all: &[&NodeView], wanted: &str, up: &dyn Fn(&NodeView) -> bool) -> Option<Answer> {
     if all.is_empty() {
         return None;
     }

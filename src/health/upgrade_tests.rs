@@ -82,7 +82,10 @@ impl Fixture {
         let all = gates(&look);
         assert!(all.iter().all(|a| a.passed == a.fix.is_empty()), "a closed gate says what to do, an open one nothing");
         let closed: Vec<&Answer> = all.iter().filter(|a| !a.passed).collect();
-        (closed.iter().map(|a| a.name).collect(), closed.iter().map(|a| format!("{}: {} ({})\n", a.name, a.measured, a.fix)).collect())
+        (
+            closed.iter().map(|a| a.name.as_str()).collect(),
+            closed.iter().map(|a| format!("{}: {} ({})\n", a.name, a.measured, a.fix)).collect(),
+        )
     }
 }
 

@@ -9,7 +9,7 @@ pub mod plan;
 use serde::{Deserialize, Serialize};
 
 use crate::error::{Error, Result, word};
-use crate::health::gate;
+use crate::health::gate::{Check, Gate};
 use crate::inventory::encoding;
 use crate::inventory::model::{Cluster, Node, Role};
 use crate::step::{self, ClusterState};
@@ -20,13 +20,13 @@ pub struct Playbook {
     /// Name, as in `mfsctl playbook show NAME`.
     pub name: String,
     pub about: String,
-    /// Names of gates, all asked before anything is touched (see [`gate::GATES`]).
+    /// Pre-checks, all evaluated before anything is changed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub gates: Vec<String>,
+    pub gates: Vec<Gate>,
     pub stages: Vec<Stage>,
-    /// Names of checks that must hold afterwards (see [`gate::CHECKS`]).
+    /// Checks that must pass afterwards.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub verify: Vec<String>,
+    pub verify: Vec<Check>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -153,12 +153,6 @@ pub fn parse(name: &str, text: &str) -> Result<Playbook> {
     }
     if playbook.stages.iter().filter(|s| s.commit.is_some()).count() > 1 {
         return Err(wrong("it has two points of no return".to_owned()));
-    }
-    if let Some(unknown) = playbook.gates.iter().find(|g| gate::gate(g).is_none()) {
-        return Err(wrong(format!("there is no pre-check {}", word(unknown))));
-    }
-    if let Some(unknown) = playbook.verify.iter().find(|c| gate::check(c).is_none()) {
-        return Err(wrong(format!("there is no check {}", word(unknown))));
     }
     if let Some(empty) = playbook.stages.iter().find(|s| s.steps.is_empty() && s.run.is_empty()) {
         return Err(wrong(format!("stage {} has neither steps nor run", empty.id)));

@@ -17,7 +17,7 @@ pub(super) fn judged(title: &str, what: &str, answers: &[Answer], color: bool) -
             (false, true) => ("not known", Tone::Warn),
             (false, false) => ("NO", Tone::Bad),
         };
-        vec![plain(a.name), (word.to_owned(), tone), plain(&a.measured), plain(&a.wanted)]
+        vec![plain(a.name.as_str()), (word.to_owned(), tone), plain(&a.measured), plain(&a.wanted)]
     };
     let rows: Vec<_> = answers.iter().map(row).collect();
     let mut out = table::render(title, &[what, "", "measured", "wanted"], &rows, color);

@@ -5,7 +5,7 @@ use serde_json::Value;
 use crate::engine::converge::Job;
 use crate::engine::run::Results;
 use crate::error::{Error, Kind, Result, word};
-use crate::health::gate::Answer;
+use crate::health::gate::{Answer, CheckName};
 use crate::inventory::layout::SIGNATURE;
 use crate::inventory::layout::moosefs::{MASTER_CFG, MOUNTS_DIR};
 use crate::inventory::layout::takeover::{KEEPALIVED_CONF, WITNESS_CONF, drbd_resource};
@@ -114,13 +114,15 @@ fn refuse(operation: &Operation, reasons: Vec<String>) -> Result<()> {
     Err(Error::refused(operation.masker.mask(&format!("\n{}", reasons.join("\n")))))
 }
 
-/// Refuses `--accept` of a pre-check that must pass.
-pub fn acceptable(accept: &[String], may_fail: &[&str]) -> Result<()> {
-    let other = accept.iter().find(|a| !may_fail.contains(&a.as_str()));
-    other.map_or(Ok(()), |other| {
-        let message = format!("--accept {}: this pre-check cannot be skipped", word(other));
-        Err(Error::input(message).hint(format!("only {}", may_fail.join(", "))))
-    })
+/// Parses the values of `--accept`. Refuses an unknown name, and a pre-check that must pass.
+pub fn acceptable(accept: &[String], may_fail: &[CheckName]) -> Result<Vec<CheckName>> {
+    let parse = |text: &String| {
+        may_fail.iter().copied().find(|name| name.as_str() == text).ok_or_else(|| {
+            let names: Vec<&str> = may_fail.iter().map(|name| name.as_str()).collect();
+            Error::input(format!("--accept {}: this pre-check cannot be skipped", word(text))).hint(format!("only {}", names.join(", ")))
+        })
+    };
+    accept.iter().map(parse).collect()
 }
 
 /// Shows people the pre-checks of a change.
@@ -131,8 +133,8 @@ pub fn show_gates(operation: &Operation, gates: &[Answer]) {
 }
 
 /// Ends everything before anything is touched when a pre-check fails that is not accepted by name.
-pub fn refuse_closed(operation: &Operation, gates: &[Answer], accept: &[String]) -> Result<()> {
-    let closed: Vec<&Answer> = gates.iter().filter(|g| !g.passed && !accept.iter().any(|a| a == g.name)).collect();
+pub fn refuse_closed(operation: &Operation, gates: &[Answer], accept: &[CheckName]) -> Result<()> {
+    let closed: Vec<&Answer> = gates.iter().filter(|g| !g.passed && !accept.contains(&g.name)).collect();
     if closed.is_empty() {
         return Ok(());
     }

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use super::master;
 use crate::error::{Error, Result};
 use crate::health::copies;
-use crate::health::gate::Answer;
 use crate::health::gate::classes::answer;
+use crate::health::gate::{Answer, CheckName};
 use crate::inventory::daemon::labels;
 use crate::inventory::layout::moosefs::CHUNKSERVER_CFG;
 use crate::inventory::model::{Cluster, Role};
@@ -19,7 +19,7 @@ use crate::step::{ClusterState, facts_of};
 use crate::workflow::operation::Operation;
 
 /// Refuses a plan by which files have fewer copies than now, unless that is accepted.
-pub fn refuse_fewer(operation: &mut Operation, state: &ClusterState, plans: &[&Plan], accept: &[String]) -> Result<()> {
+pub fn refuse_fewer(operation: &mut Operation, state: &ClusterState, plans: &[&Plan], accept: &[CheckName]) -> Result<()> {
     let (labels, classes) = (relabelled(plans), classes(operation.cluster, state, plans));
     if labels.is_empty() && classes.is_empty() {
         return Ok(());
@@ -30,11 +30,11 @@ pub fn refuse_fewer(operation: &mut Operation, state: &ClusterState, plans: &[&P
 }
 
 /// Refuses what that pre-check found, unless it is accepted.
-pub fn refuse(answer: &Answer, accept: &[String]) -> Result<()> {
+pub fn refuse(answer: &Answer, accept: &[CheckName]) -> Result<()> {
     if answer.passed {
         return Ok(());
     }
-    if accept.iter().any(|name| name == answer.name) {
+    if accept.contains(&answer.name) {
         report::say(&format!("warning: {}", answer.measured));
         return Ok(());
     }

@@ -17,7 +17,7 @@ use crate::engine::error::ActError;
 use crate::engine::event::{Event, EventKind};
 use crate::error::{Error, Kind, Result};
 use crate::fact::ha_report::Tried;
-use crate::health::gate::{self, Answer, GateContext};
+use crate::health::gate::{self, Answer, Check, CheckName, Gate, GateContext};
 use crate::inventory::layout::takeover::HA_SCRIPT;
 use crate::inventory::model::{Cluster, Node, Role};
 use crate::playbook::plan::{self, Plan, Scope};
@@ -34,9 +34,10 @@ use verdict::{BACK_WITHIN, End, until_passed};
 
 /// Pre-checks that may fail when the operator says so: a node that is dead for good must not hold the service on a master that fails, nor
 /// one whose system offers no newer MooseFS.
-pub const MAY_FAIL: &[&str] = &["chunkservers-connected", "metaloggers-current", "configuration-tried", SAME_VERSIONS];
+pub const MAY_FAIL: &[CheckName] =
+    &[CheckName::ChunkserversConnected, CheckName::MetaloggersCurrent, CheckName::ConfigurationTried, SAME_VERSIONS];
 /// The other way round nobody can accept it: an older master does not start with the metadata of a newer one.
-pub const SAME_VERSIONS: &str = "same-versions";
+pub const SAME_VERSIONS: CheckName = CheckName::SameVersions;
 
 /// From which node to which the service moves.
 #[derive(Clone, Copy)]
@@ -63,12 +64,12 @@ impl<'a> Direction<'a> {
     }
 
     /// Asks the named pre-checks.
-    pub fn ask(self, gates: &[String], seen: &ClusterSnapshot) -> Vec<Answer> {
+    pub fn ask(self, gates: &[Gate], seen: &ClusterSnapshot) -> Vec<Answer> {
         gate::ask(gates, &self.gate_context(seen))
     }
 
     /// Asks the named checks: how it was before, and is now.
-    pub fn verify(self, checks: &[String], before: &ClusterSnapshot, now: &ClusterSnapshot) -> Vec<Answer> {
+    pub fn verify(self, checks: &[Check], before: &ClusterSnapshot, now: &ClusterSnapshot) -> Vec<Answer> {
         gate::verify(checks, &self.gate_context(before), &self.gate_context(now))
     }
 }
@@ -82,7 +83,7 @@ pub struct Request {
     /// Wait for a resync that is under way.
     pub wait: bool,
     /// Gates that are not asked: what they look at is what this switchover is a part of.
-    pub besides: &'static [&'static str],
+    pub besides: &'static [Gate],
     /// Gates that may fail.
     pub accept: Vec<String>,
     /// It is a part of another command, whose result is the only document in JSON.
@@ -92,16 +93,16 @@ pub struct Request {
 }
 
 /// The switchover in the middle of another command, which has asked already. It takes the operator lock for itself.
-pub fn part_of(context: &Context, what: &'static str, to: &Node, besides: &'static [&'static str]) -> Result<()> {
+pub fn part_of(context: &Context, what: &'static str, to: &Node, besides: &'static [Gate]) -> Result<()> {
     let (to, change) = (Some(to.name.clone()), Change { dry_run: false, yes: true });
     switchover(context, &Request { what, to, wait: true, besides, accept: Vec::new(), part: true, change })
 }
 
 pub fn switchover(context: &Context, request: &Request) -> Result<()> {
-    acceptable(&request.accept, MAY_FAIL)?;
+    let accepted = acceptable(&request.accept, MAY_FAIL)?;
     let cluster = context.cluster()?;
     let mut playbook = playbook::embedded("failover")?;
-    playbook.gates.retain(|gate| !request.besides.contains(&gate.as_str()));
+    playbook.gates.retain(|gate| !request.besides.contains(gate));
     let mut operation = Operation::new(context, &cluster)?;
     request.to.as_deref().map_or(Ok(()), |name| master(&cluster, "--to", name).map(drop))?;
     let mut seen = first_look(&mut operation, request.what, request.change.dry_run)?;
@@ -113,7 +114,7 @@ pub fn switchover(context: &Context, request: &Request) -> Result<()> {
     if step::is_primary(&cluster, &seen.state, &way.to.name) {
         return already(&mut operation, request, way, &seen);
     }
-    let accept: Vec<String> = request.accept.iter().filter(|name| may_fail(name, way, &seen)).cloned().collect();
+    let accept: Vec<CheckName> = accepted.into_iter().filter(|name| may_fail(*name, way, &seen)).collect();
     let mut gates = asked(&playbook, request, way, &seen);
     if request.wait && only_resync(&gates, &accept) {
         wait_for_sync(&mut operation, way)?;
@@ -145,7 +146,7 @@ pub fn switchover(context: &Context, request: &Request) -> Result<()> {
 }
 
 /// Whether a pre-check that is not passed may be accepted.
-fn may_fail(name: &str, way: Direction, seen: &ClusterSnapshot) -> bool {
+fn may_fail(name: CheckName, way: Direction, seen: &ClusterSnapshot) -> bool {
     MAY_FAIL.contains(&name) && (name != SAME_VERSIONS || gate::can_take_over(&way.gate_context(seen)))
 }
 
@@ -189,7 +190,7 @@ fn try_configuration(operation: &mut Operation, way: Direction, seen: &mut Clust
 /// A switchover that was begun goes on by itself: while it is between the two nodes nothing can be judged.
 fn until_it_rests(operation: &mut Operation, way: Direction, mut seen: ClusterSnapshot) -> ClusterSnapshot {
     let end = Instant::now() + way.cluster.ha.stop_wait + way.cluster.ha.promote_wait + BACK_WITHIN;
-    let serves = ["one-active".to_owned(), "master-answers".to_owned()];
+    let serves = [Gate::OneActive, Gate::MasterAnswers];
     let mut told = false;
     while begun(&seen, way.from) || begun(&seen, way.to) {
         let rests = step::is_primary(way.cluster, &seen.state, &way.to.name) || way.ask(&serves, &seen).iter().all(|g| g.passed);
@@ -213,8 +214,8 @@ fn begun(seen: &ClusterSnapshot, node: &Node) -> bool {
 
 /// The target is Primary: nothing is to be moved, but an earlier switchover may want to be seen to its end.
 fn already(operation: &mut Operation, request: &Request, way: Direction, seen: &ClusterSnapshot) -> Result<()> {
-    let checks = ["one-master-answers", "target-is-active", "old-master-inactive", "chunkservers-back", "replication-in-sync-again"]
-        .map(str::to_owned);
+    let checks =
+        [Check::OneMasterAnswers, Check::TargetIsActive, Check::OldMasterInactive, Check::ChunkserversBack, Check::ReplicationInSyncAgain];
     let mut answers = way.verify(&checks, seen, seen);
     let unfinished = begun(seen, way.from) || begun(seen, way.to);
     if unfinished && !request.change.dry_run {
@@ -253,9 +254,9 @@ fn already(operation: &mut Operation, request: &Request, way: Direction, seen: &
     Ok(())
 }
 
-fn only_resync(gates: &[Answer], accept: &[String]) -> bool {
-    let waits = ["replication-in-sync", "standby-ready"];
-    let may_fail = |g: &Answer| waits.contains(&g.name) || accept.iter().any(|a| a == g.name);
+fn only_resync(gates: &[Answer], accept: &[CheckName]) -> bool {
+    let waits = [CheckName::ReplicationInSync, CheckName::StandbyReady];
+    let may_fail = |g: &Answer| waits.contains(&g.name) || accept.contains(&g.name);
     gates.iter().any(|g| !g.passed && g.name == waits[0]) && gates.iter().all(|g| g.passed || may_fail(g))
 }
 

@@ -6,6 +6,7 @@ use super::options;
 use crate::engine::converge::Job;
 use crate::engine::run::{self, Results};
 use crate::error::Result;
+use crate::health::gate::Check;
 use crate::inventory::model::Role;
 use crate::playbook::plan::Scope;
 use crate::workflow::observe::{ClusterSnapshot, look, look_until};
@@ -48,7 +49,7 @@ fn chunkservers(operation: &mut Operation, results: &mut Results) -> Result<Vec<
 /// Waits until all chunkservers of before are connected and no more chunks are missing; gives what is not so.
 fn until_whole(operation: &mut Operation, before: &ClusterSnapshot) -> Option<String> {
     let way = Direction::away(operation.cluster, &before.state);
-    let checks = ["chunkservers-back", "chunks-not-worse"].map(str::to_owned);
+    let checks = [Check::ChunkserversBack, Check::ChunksNotWorse];
     look_until(operation, BACK_WITHIN, |now| {
         let answers = way.verify(&checks, before, now);
         let open = answers.iter().find(|answer| !answer.passed);

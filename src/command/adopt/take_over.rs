@@ -12,6 +12,7 @@ use crate::engine::run::{self, Results};
 use crate::error::{Error, Kind, Result};
 use crate::fact::journal::Receipt;
 use crate::health::adoption::{self, Left};
+use crate::health::gate::Gate;
 use crate::health::handmade;
 use crate::inventory::layout::takeover::HA_SCRIPT;
 use crate::inventory::model::Node;
@@ -168,7 +169,7 @@ fn move_service(operation: &mut Operation, way: Direction, moves_metadata: bool,
     part.stages.retain(|stage| MOVE.contains(&stage.id.as_str()));
     // Where the metadata are moved, the old master keeps its old configuration until then.
     if moves_metadata {
-        part.gates.retain(|gate| gate != "same-configuration");
+        part.gates.retain(|gate| *gate != Gate::SameConfiguration);
     }
     let seen = ready(operation, &part, way, results)?;
     switchover::carry_out(operation, &part, way, &seen)

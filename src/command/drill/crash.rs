@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use crate::engine::run::{HostResult, Results};
 use crate::error::{Error, Result};
-use crate::health::gate::Answer;
+use crate::health::gate::{Answer, Check};
 use crate::remote::Request;
 use crate::workflow::observe::ClusterSnapshot;
 use crate::workflow::operation::Operation;
@@ -15,8 +15,14 @@ use crate::workflow::switchover::{Direction, Moved, measured, receipt};
 const FALL: &str = "echo 1 >/proc/sys/kernel/sysrq || exit 1
 setsid sh -c 'sleep 1; echo b >/proc/sysrq-trigger' </dev/null >/dev/null 2>&1 &";
 /// What must hold as soon as the standby serves; the fallen node comes back later.
-const CHECKS: [&str; 6] =
-    ["one-master-answers", "target-is-active", "metadata-id-same", "metadata-version-not-lower", "chunkservers-back", "sessions-back"];
+const CHECKS: [Check; 6] = [
+    Check::OneMasterAnswers,
+    Check::TargetIsActive,
+    Check::MetadataIdSame,
+    Check::MetadataVersionNotLower,
+    Check::ChunkserversBack,
+    Check::SessionsBack,
+];
 
 pub fn fall(operation: &mut Operation, way: Direction, before: &ClusterSnapshot) -> Result<Moved> {
     let began = Instant::now();
@@ -36,7 +42,7 @@ pub fn fall(operation: &mut Operation, way: Direction, before: &ClusterSnapshot)
 
 fn taken_over(operation: &mut Operation, way: Direction, before: &ClusterSnapshot) -> (End, String, Vec<Answer>) {
     let within = way.cluster.ha.promote_wait + BACK_WITHIN;
-    let checks = until_passed(operation, way, before, &CHECKS.map(str::to_owned), within);
+    let checks = until_passed(operation, way, before, &CHECKS, within);
     if checks.iter().all(|c| c.passed) {
         return (End::Done, String::new(), checks);
     }

@@ -287,7 +287,7 @@ mod tests {
 
     #[test]
     fn the_end_is_what_is_seen_not_what_stopped() {
-        let answers = |passed| vec![Answer { name: "target-is-active", passed, ..Answer::default() }];
+        let answers = |passed| vec![Answer { name: crate::health::gate::CheckName::TargetIsActive, passed, ..Answer::default() }];
         for (primary, votes, passed, undone, wanted) in [
             (Some(true), true, true, true, End::Done),
             (Some(true), true, false, true, End::Incomplete),

@@ -67,11 +67,11 @@ pub fn create(context: &Context, args: &CreateArgs) -> Result<()> {
             .hint("1 to 255 bytes without blanks at the ends"));
     }
     let class = new_class(args)?;
-    acceptable(&args.accept, &[classes::GATE])?;
+    let accepted = acceptable(&args.accept, &[classes::GATE])?;
     let cluster = context.cluster()?;
     let mut operation = Operation::new(context, &cluster)?;
     let told = files::within(&mut operation, Need::Admin, |files| Ok(files.cluster()?))?;
-    refuse(&classes::of_new(&class.clone().into(), &told.chunkservers), &args.accept)?;
+    refuse(&classes::of_new(&class.clone().into(), &told.chunkservers), &accepted)?;
     operation.begin()?;
     let created = files::within(&mut operation, Need::Admin, |files| {
         files.create_class(&class).map_err(|error| match error.status() {

@@ -10,14 +10,13 @@ use crate::engine::converge::Job;
 use crate::engine::run::{self, Results};
 use crate::error::{Error, Result};
 use crate::health::ClusterReport;
-use crate::health::gate::classes::GATE;
 use crate::inventory::model::{Cluster, Node, Role};
 use crate::playbook;
 use crate::playbook::plan::{self, Plan, Scope};
 use crate::report;
 use crate::step::moosefs::leaving::{self, LeaveRequest};
 use crate::step::{self, ClusterState, RunOptions};
-use crate::workflow::change::{acceptable, other_secrets, refuse_older, refuse_refused};
+use crate::workflow::change::{other_secrets, refuse_older, refuse_refused};
 use crate::workflow::copies::refuse_fewer;
 use crate::workflow::observe::{begin, look_again};
 use crate::workflow::operation::Operation;
@@ -45,7 +44,6 @@ fn parts(cluster: &Cluster, request: &Request) -> Vec<Scope> {
 pub fn join(context: &Context, request: &Request) -> Result<()> {
     let cluster = context.cluster()?;
     let node = wanted(&cluster, request)?;
-    acceptable(request.accept, &[GATE])?;
     let provision = playbook::embedded("provision")?;
     let (mut operation, mut seen) = begin(context, &cluster, request.what, request.change.dry_run)?;
     let leave = LeaveRequest { node: node.name.clone(), disk: request.disk.map(str::to_owned), to: None };

@@ -14,7 +14,7 @@ use crate::engine::converge::Job;
 use crate::engine::run::{self, Results};
 use crate::error::{Kind, Result};
 use crate::health::gate::Answer;
-use crate::health::gate::leave::{self, ACCEPTABLE, Drain, LeaveContext};
+use crate::health::gate::leave::{self, Drain, LeaveContext};
 use crate::inventory::model::{Cluster, Node, Role};
 use crate::playbook::plan::{self, Plan, Scope};
 use crate::playbook::{self, Playbook};
@@ -22,7 +22,7 @@ use crate::report::{self, format};
 use crate::step::moosefs::leaving::{self, LeaveRequest, Stage};
 use crate::step::takeover::ha::witness;
 use crate::step::{self, ClusterState, RunOptions};
-use crate::workflow::change::{acceptable, refuse_closed, refuse_older, refuse_refused, show_gates};
+use crate::workflow::change::{refuse_closed, refuse_older, refuse_refused, show_gates};
 use crate::workflow::observe::{ClusterSnapshot, begin, look_again};
 use crate::workflow::operation::Operation;
 use crate::workflow::outcome::unfinished;
@@ -47,7 +47,6 @@ pub fn leave(context: &Context, request: &Request) -> Result<()> {
             return forget::forget(context, &cluster, address, request);
         }
         let mut removal = Removal::new(&cluster, request)?;
-        acceptable(request.accept, ACCEPTABLE)?;
         let busy = match removal.part(context, moved) {
             Ok(true) => return Ok(()),
             Ok(false) => None,

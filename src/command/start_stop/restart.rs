@@ -14,7 +14,7 @@ use crate::engine::converge::Job;
 use crate::engine::run::HostResult;
 use crate::error::{Error, Kind, Result};
 use crate::health::ClusterReport;
-use crate::health::gate::Answer;
+use crate::health::gate::{Answer, CheckName};
 use crate::health::ok_to_stop::{self, Judgement, StopRequest, Verdict};
 use crate::inventory::daemon::Daemon;
 use crate::inventory::layout::takeover::HA_SCRIPT;
@@ -204,28 +204,28 @@ fn one(operation: &mut Operation, args: &RestartArgs, node: &str, role: Role, be
 }
 
 /// What spoke against the first restart of each role, of what may pass.
-type Before = BTreeMap<Role, BTreeSet<String>>;
+type Before = BTreeMap<Role, BTreeSet<(CheckName, String)>>;
 
 /// What speaks against it and passes when what was restarted before is back. How many chunks are under goal is left out: where a goal is
 /// higher than the number of chunkservers, each write changes that, and two copies of each are there.
-fn passing(judgement: &Judgement) -> BTreeSet<String> {
-    let passing = ["chunks", "other-chunkservers", "metaloggers-left"];
+fn passing(judgement: &Judgement) -> BTreeSet<(CheckName, String)> {
+    let passing = [CheckName::Chunks, CheckName::OtherChunkservers, CheckName::MetaloggersLeft];
     let lasting = |text: &str| text.split(", ").filter(|part| !part.ends_with(" under goal")).collect::<Vec<_>>().join(", ");
-    judgement.against().filter(|r| passing.contains(&r.name)).map(|r| format!("{}: {}", r.name, lasting(&r.measured))).collect()
+    judgement.against().filter(|r| passing.contains(&r.name)).map(|r| (r.name, lasting(&r.measured))).collect()
 }
 
 /// What is accepted with the first of a role. The chunks that lack copies while it does not run are not: its start brings them back.
-fn known(judgement: &Judgement, down: bool) -> BTreeSet<String> {
-    passing(judgement).into_iter().filter(|reason| !(down && reason.starts_with("chunks:"))).collect()
+fn known(judgement: &Judgement, down: bool) -> BTreeSet<(CheckName, String)> {
+    passing(judgement).into_iter().filter(|reason| !(down && reason.0 == CheckName::Chunks)).collect()
 }
 
 /// Whether waiting may help. Copies on disks marked for removal are needed again until one that has missed changes has got them.
 fn may_pass(judgement: &Judgement) -> bool {
-    !passing(judgement).is_empty() || judgement.against().any(|r| r.name == "removal")
+    !passing(judgement).is_empty() || judgement.against().any(|r| r.name == CheckName::Removal)
 }
 
 /// What was so before the first was restarted is accepted with it, and may never pass: another chunkserver is dead.
-fn may_go(judgement: &Judgement, accepted: bool, before: &BTreeSet<String>) -> bool {
+fn may_go(judgement: &Judgement, accepted: bool, before: &BTreeSet<(CheckName, String)>) -> bool {
     judgement.verdict == Verdict::Safe || (accepted && passing(judgement).is_subset(before))
 }
 
@@ -243,7 +243,8 @@ fn ready(operation: &mut Operation, args: &RestartArgs, node: &str, role: Role, 
     let (mut stall, nodes) = (Stall::default(), BTreeSet::from([node.to_owned()]));
     loop {
         let seen = look(operation);
-        let judgement = ok_to_stop::judge(operation.cluster, &seen.report, &StopRequest::services(&nodes, [role])).without("clients");
+        let judgement =
+            ok_to_stop::judge(operation.cluster, &seen.report, &StopRequest::services(&nodes, [role])).without(CheckName::Clients);
         let down = is_down(&seen.report, node, role);
         let known = before.entry(role).or_insert_with(|| known(&judgement, down));
         if down || may_go(&judgement, args.accept.is_some(), known) {
@@ -358,16 +359,17 @@ mod tests {
             let reason = Answer { name, measured: measured.to_owned(), ..Answer::default() };
             Judgement { nodes: Vec::new(), verdict: Verdict::Unsafe, reasons: vec![reason], suffers: Impact::default() }
         };
-        let (dead, more) = (against("other-chunkservers", "not connected: d"), against("other-chunkservers", "not connected: a, d"));
+        let (dead, more) =
+            (against(CheckName::OtherChunkservers, "not connected: d"), against(CheckName::OtherChunkservers, "not connected: a, d"));
         let before = passing(&dead);
         assert!(may_go(&dead, true, &before) && !may_go(&more, true, &before) && !may_go(&dead, false, &before));
-        let lacking = against("chunks", "0 missing, 0 endangered, 9 under goal");
+        let lacking = against(CheckName::Chunks, "0 missing, 0 endangered, 9 under goal");
         assert!(may_go(&lacking, true, &known(&lacking, false)) && !may_go(&lacking, true, &known(&lacking, true)), "its start heals them");
-        let goes_on = |measured| may_go(&against("chunks", measured), true, &known(&lacking, false));
+        let goes_on = |measured| may_go(&against(CheckName::Chunks, measured), true, &known(&lacking, false));
         assert!(goes_on("0 missing, 0 endangered, 12 under goal"), "clients go on writing");
         assert!(!goes_on("0 missing, 1 endangered, 9 under goal") && !goes_on("the master is still counting chunks"));
-        let single = against("chunks-lost", "1 to 3 chunks");
+        let single = against(CheckName::ChunksLost, "1 to 3 chunks");
         assert!(may_go(&single, true, &before) && !may_go(&single, false, &before));
-        assert!(may_pass(&dead) && may_pass(&against("removal", "being emptied: c (9 chunks)")) && !may_pass(&single));
+        assert!(may_pass(&dead) && may_pass(&against(CheckName::Removal, "being emptied: c (9 chunks)")) && !may_pass(&single));
     }
 }

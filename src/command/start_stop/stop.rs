@@ -10,7 +10,7 @@ use crate::context::Context;
 use crate::engine::converge::Job;
 use crate::engine::run::well;
 use crate::error::{Error, Result};
-use crate::health::gate::Answer;
+use crate::health::gate::{Answer, CheckName};
 use crate::health::ok_to_stop::{self, Judgement, StopRequest, Verdict};
 use crate::inventory::model::{Cluster, Role};
 use crate::playbook::plan::{HostPlan, Plan};
@@ -112,7 +112,7 @@ pub fn blockers(
         blockers.serves = served.filter(|_| alone).map(|way| way.from.name.clone());
         let judgement = ok_to_stop::judge(cluster, &seen.report, &StopRequest::services(&what.nodes, what.roles.iter().copied()));
         // Who uses a mount is asked on the client itself.
-        blockers.judgement = Some(judgement.without("clients"));
+        blockers.judgement = Some(judgement.without(CheckName::Clients));
     }
     if what.roles.contains(&Role::Client) && !lazy {
         blockers.busy = busy(operation, &what.nodes, &seen.state);

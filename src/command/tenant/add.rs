@@ -127,7 +127,7 @@ impl AddArgs {
 }
 
 pub fn add(context: &Context, args: &AddArgs) -> Result<()> {
-    change::acceptable(&args.accept, &[GATE])?;
+    let accepted = change::acceptable(&args.accept, &[GATE])?;
     let old = context.cluster()?;
     let fields = args.fields(&old);
     let has_flags = fields.len() > 1 || args.no_password;
@@ -169,7 +169,7 @@ pub fn add(context: &Context, args: &AddArgs) -> Result<()> {
     let plan = &job.plan;
     refuse_renamed(&mut operation, &job.state, plan)?;
     change::refuse_older(&operation, &job.state, &[plan])?;
-    refuse_fewer(&mut operation, &job.state, &[plan], &args.accept)?;
+    refuse_fewer(&mut operation, &job.state, &[plan], &accepted)?;
     change::other_secrets(cluster, plan).iter().for_each(|note| operation.monitor.note(note));
     if let Some(draft) = &draft {
         report::say(&format!("into the inventory, under tenants:\n  - {}\n", draft.lines.join("\n    ")));

@@ -7,7 +7,7 @@ use super::state::{NOTE, UpgradeState, Work, act, releases_of};
 use super::{Job, halted};
 use crate::engine::run::HostResult;
 use crate::error::Result;
-use crate::health::gate::Answer;
+use crate::health::gate::{Answer, CheckName};
 use crate::health::upgrade::unsafe_chunks;
 use crate::inventory::model::{Node, Role};
 use crate::protocol::{ChunkMatrix, Maintenance};
@@ -95,7 +95,13 @@ fn closed(job: &Job, state: &UpgradeState, work: &Work) -> Vec<Answer> {
 
 /// Whether all of these gates may open by themselves.
 fn may_open(closed: &[Answer]) -> bool {
-    let passing = ["nodes-reachable", "master-answers", "chunkservers-connected", "chunks-safe", "no-removal"];
+    let passing = [
+        CheckName::NodesReachable,
+        CheckName::MasterAnswers,
+        CheckName::ChunkserversConnected,
+        CheckName::ChunksSafe,
+        CheckName::NoRemoval,
+    ];
     !closed.is_empty() && closed.iter().all(|gate| passing.contains(&gate.name))
 }
 
@@ -248,8 +254,8 @@ mod tests {
     #[test]
     fn what_may_pass_by_itself_is_waited_for() {
         let gate = |name| Answer { name, ..Answer::default() };
-        assert!(may_open(&[gate("chunkservers-connected"), gate("chunks-safe"), gate("no-removal")]));
-        assert!(!may_open(&[gate("chunks-safe"), gate("no-maintenance")]), "a person has to end that");
+        assert!(may_open(&[gate(CheckName::ChunkserversConnected), gate(CheckName::ChunksSafe), gate(CheckName::NoRemoval)]));
+        assert!(!may_open(&[gate(CheckName::ChunksSafe), gate(CheckName::NoMaintenance)]), "a person has to end that");
         assert!(!may_open(&[]));
     }
 }

@@ -10,7 +10,7 @@ use crate::engine::interrupt::Interrupt;
 use crate::engine::run::HostResult;
 use crate::error::{Error, Kind, Result};
 use crate::fact::{capability, release};
-use crate::health::gate::Answer;
+use crate::health::gate::{Answer, Gate};
 use crate::health::upgrade::{self, Part};
 use crate::inventory::model::Node;
 use crate::playbook::{self, Playbook, Selector, Stage};
@@ -22,7 +22,7 @@ use crate::workflow::operation::Operation;
 use crate::workflow::switchover::{self, Direction};
 
 /// The gate of a switchover that an upgrade is the reason of.
-const BESIDES: &[&str] = &["same-versions"];
+const BESIDES: &[Gate] = &[Gate::SameVersions];
 /// Download, backup, standby, switchover, the other one, and twice as much for what changes meanwhile.
 const ROUNDS: usize = 10;
 
@@ -161,7 +161,7 @@ fn download(operation: &mut Operation, playbook: &Playbook, state: &UpgradeState
 /// Gates of the switchover that will be needed, asked before the first package.
 fn movable(way: Direction, state: &UpgradeState) -> Result<Vec<Answer>> {
     let mut names = playbook::embedded("failover")?.gates;
-    names.retain(|name| !BESIDES.contains(&name.as_str()));
+    names.retain(|name| !BESIDES.contains(name));
     Ok(way.ask(&names, &state.seen))
 }
 

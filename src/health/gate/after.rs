@@ -1,24 +1,12 @@
 //! The checks after a switchover: compared with what was seen before it.
 
-use super::{Answer, Check, GateContext, NodeView};
+use super::{Answer, GateContext, NodeView};
 use crate::fact::drbd_status::Connection;
 use crate::inventory::model::Role;
 
-pub const CHECKS: &[Check] = &[
-    ("one-master-answers", one_answers),
-    ("target-is-active", target_active),
-    ("old-master-inactive", old_inactive),
-    ("metadata-id-same", same_id),
-    ("metadata-version-not-lower", version_not_lower),
-    ("chunkservers-back", chunkservers),
-    ("sessions-back", sessions),
-    ("chunks-not-worse", chunks),
-    ("replication-in-sync-again", in_sync),
-];
-
 const SEE: &str = "see `mfsctl status`, and `mfsctl logs masters --unit ha`";
 
-fn one_answers(_: &GateContext, now: &GateContext) -> Answer {
+pub(super) fn one_answers(_: &GateContext, now: &GateContext) -> Answer {
     let wanted = "an answer at the virtual address";
     match &now.report.master {
         super::MasterAnswer::Answered { address, report, .. } => {
@@ -39,14 +27,14 @@ fn layers(view: &NodeView) -> [(&'static str, bool); 4] {
     ]
 }
 
-fn target_active(_: &GateContext, now: &GateContext) -> Answer {
+pub(super) fn target_active(_: &GateContext, now: &GateContext) -> Answer {
     let wanted = format!("{} is Primary, mounted, holds the address, serves", now.to.name);
     let Some(view) = now.view(now.to).filter(|v| v.reachable) else { return Answer::unknown(&now.to.name, wanted, SEE) };
     let missing: Vec<&str> = layers(view).into_iter().filter(|(_, is)| !is).map(|(word, _)| word).collect();
     Answer::unless("not", &missing, "all of it", wanted, SEE)
 }
 
-fn old_inactive(_: &GateContext, now: &GateContext) -> Answer {
+pub(super) fn old_inactive(_: &GateContext, now: &GateContext) -> Answer {
     let wanted = format!("{} runs no master, has no mount and no address, and is ready to take over", now.from.name);
     let Some(view) = now.view(now.from).filter(|v| v.reachable) else { return Answer::unknown(&now.from.name, wanted, SEE) };
     let unfit = ("unfit", !view.agent.as_ref().is_some_and(|a| a.healthy));
@@ -54,7 +42,7 @@ fn old_inactive(_: &GateContext, now: &GateContext) -> Answer {
     Answer::unless("still", &still, "it is the standby", wanted, SEE)
 }
 
-fn same_id(before: &GateContext, now: &GateContext) -> Answer {
+pub(super) fn same_id(before: &GateContext, now: &GateContext) -> Answer {
     let (old, new) = (before.metadata_id(before.from), now.metadata_id(now.to));
     let wanted = old.map_or_else(|| "known".to_owned(), |id| format!("{id:016X} as before"));
     let Some(new) = new else { return Answer::unknown("the id of the file system", wanted, SEE) };
@@ -62,7 +50,7 @@ fn same_id(before: &GateContext, now: &GateContext) -> Answer {
     Answer::when(old.is_none_or(|old| old == new), format!("{new:016X}"), wanted, fix)
 }
 
-fn version_not_lower(before: &GateContext, now: &GateContext) -> Answer {
+pub(super) fn version_not_lower(before: &GateContext, now: &GateContext) -> Answer {
     let version = |context: &GateContext| context.master_report().map(|t| t.info.metadata_version);
     let fix = "STOP: changes were lost; keep both copies of the metadata and read `mfsctl docs metadata-version-not-lower`";
     match (version(before), version(now)) {
@@ -72,7 +60,7 @@ fn version_not_lower(before: &GateContext, now: &GateContext) -> Answer {
     }
 }
 
-fn chunkservers(before: &GateContext, now: &GateContext) -> Answer {
+pub(super) fn chunkservers(before: &GateContext, now: &GateContext) -> Answer {
     let connected = |context: &GateContext| -> Vec<String> {
         let all = context.report.with_role(Role::Chunkserver);
         all.filter(|n| context.report.serves_chunks(n)).map(|n| n.name.clone()).collect()
@@ -83,7 +71,7 @@ fn chunkservers(before: &GateContext, now: &GateContext) -> Answer {
     Answer::unless("not back", &away, format!("{} connected", new.len()), wanted, "see the journal of mfschunkserver there")
 }
 
-fn sessions(before: &GateContext, now: &GateContext) -> Answer {
+pub(super) fn sessions(before: &GateContext, now: &GateContext) -> Answer {
     let connected = |context: &GateContext| -> Vec<(u32, String)> {
         let all = context.master_report().map(|t| t.sessions.as_slice()).unwrap_or_default();
         all.iter()
@@ -97,7 +85,7 @@ fn sessions(before: &GateContext, now: &GateContext) -> Answer {
     Answer::unless("not back", &away, format!("{} connected", new.len()), wanted, "see whether those clients reach the virtual address")
 }
 
-fn chunks(before: &GateContext, now: &GateContext) -> Answer {
+pub(super) fn chunks(before: &GateContext, now: &GateContext) -> Answer {
     let missing = |context: &GateContext| context.master_report().map(|t| t.chunks.all.missing);
     match (missing(before), missing(now)) {
         (Some(old), Some(new)) => {
@@ -108,7 +96,7 @@ fn chunks(before: &GateContext, now: &GateContext) -> Answer {
     }
 }
 
-fn in_sync(_: &GateContext, now: &GateContext) -> Answer {
+pub(super) fn in_sync(_: &GateContext, now: &GateContext) -> Answer {
     let wanted = "Connected, UpToDate on both";
     let Some(drbd) = now.view(now.to).and_then(|v| v.drbd.as_ref()) else { return Answer::unknown("replication", wanted, SEE) };
     let passed = drbd.connection == Connection::Connected && drbd.in_sync();

@@ -3,7 +3,7 @@
 use super::super::refused;
 use super::super::rules::takeover::{made_ready, way_back};
 use super::super::view::{shut_in, whys};
-use super::{Answer, Gate, GateContext, MasterAnswer, NodeView};
+use super::{Answer, CheckName, GateContext, MasterAnswer, NodeView};
 use crate::fact::HostFacts;
 use crate::fact::capability::{reads_metadata, takes_over, version_of_package};
 use crate::fact::drbd_status::Connection;
@@ -20,27 +20,11 @@ use crate::step::facts_of;
 use crate::step::storage::disk::human;
 use crate::step::takeover::ha::generation;
 
-pub const GATES: &[Gate] = &[
-    ("master-answers", master_answers),
-    ("one-active", one_active),
-    ("standby-ready", standby_ready),
-    ("replication-in-sync", in_sync),
-    ("takeover-runs", takeover_runs),
-    ("standby-clean", standby_clean),
-    ("same-versions", same_versions),
-    ("same-configuration", same_configuration),
-    ("configuration-tried", configuration_tried),
-    ("volume-space", volume_space),
-    ("metadata-stored", metadata_stored),
-    ("chunkservers-connected", chunkservers),
-    ("metaloggers-current", metaloggers),
-];
-
 /// Packages that both masters of an adoption must have in the same version.
 const PACKAGES: &[&str] =
     &["moosefs-master", "moosefs-metalogger", "drbd-utils", "drbd84-utils", "drbd90-utils", "drbd9x-utils", "keepalived"];
 
-fn master_answers(context: &GateContext) -> Answer {
+pub(super) fn master_answers(context: &GateContext) -> Answer {
     let wanted = "an answer";
     match &context.report.master {
         MasterAnswer::Answered { report, .. } => {
@@ -53,7 +37,7 @@ fn master_answers(context: &GateContext) -> Answer {
     }
 }
 
-fn one_active(context: &GateContext) -> Answer {
+pub(super) fn one_active(context: &GateContext) -> Answer {
     let wanted = format!("{} alone is Primary, holds {} and serves", context.from.name, context.report.vip);
     let masters: Vec<_> = context.report.with_role(Role::Master).collect();
     let named = |test: &dyn Fn(&&&NodeView) -> bool| -> Vec<&str> { masters.iter().filter(test).map(|n| n.name.as_str()).collect() };
@@ -71,7 +55,7 @@ fn list(names: &[&str]) -> String {
     if names.is_empty() { "nobody".to_owned() } else { names.join(" and ") }
 }
 
-fn standby_ready(context: &GateContext) -> Answer {
+pub(super) fn standby_ready(context: &GateContext) -> Answer {
     let (name, wanted) = (&context.to.name, "ready to take over");
     let Some(view) = context.view(context.to) else { return Answer::unknown(name, wanted, "see `mfsctl status`") };
     if !view.reachable {
@@ -89,7 +73,7 @@ fn standby_ready(context: &GateContext) -> Answer {
     Answer::when(healthy, format!("{name}: {note}"), wanted, fix)
 }
 
-fn in_sync(context: &GateContext) -> Answer {
+pub(super) fn in_sync(context: &GateContext) -> Answer {
     let wanted = "Connected, UpToDate on both, no resync";
     let words = |node: &Node| {
         let drbd = context.view(node)?.drbd.as_ref()?;
@@ -108,7 +92,7 @@ fn in_sync(context: &GateContext) -> Answer {
     }
 }
 
-fn takeover_runs(context: &GateContext) -> Answer {
+pub(super) fn takeover_runs(context: &GateContext) -> Answer {
     let wanted = "running on both, not paused";
     let mut missing = Vec::new();
     for node in [context.from, context.to] {
@@ -136,7 +120,7 @@ fn takeover_runs(context: &GateContext) -> Answer {
     )
 }
 
-fn standby_clean(context: &GateContext) -> Answer {
+pub(super) fn standby_clean(context: &GateContext) -> Answer {
     let wanted = "an empty directory, nothing mounted";
     let Some(facts) = context.facts(context.to) else { return Answer::unreached(&context.to.name, wanted) };
     let point = &context.cluster.mount_point;
@@ -175,7 +159,7 @@ pub fn can_take_over(context: &GateContext) -> bool {
 
 /// An update of the system goes from the standby to the other master by a move between them: so they may differ, as long as each could
 /// take over from the other.
-fn same_versions(context: &GateContext) -> Answer {
+pub(super) fn same_versions(context: &GateContext) -> Answer {
     let wanted = "the same on both";
     let (Some(from), Some(to)) = (context.facts(context.from), context.facts(context.to)) else {
         return Answer::unreached("a master", wanted);
@@ -226,7 +210,7 @@ pub fn no_way_back(context: &GateContext, node: &Node) -> Option<Answer> {
          store, so there is no way back"
     );
     let measured = format!("MooseFS {runs} runs, {name} would start {version}");
-    Some(Answer::when(false, measured, "a version whose metadata the running one can read", fix).named("same-versions"))
+    Some(Answer::when(false, measured, "a version whose metadata the running one can read", fix).named(CheckName::SameVersions))
 }
 
 /// DRBD's common settings without the secret of other resources: those may be on one master only, or connect each to another machine.
@@ -235,7 +219,7 @@ fn for_ours(common: &str) -> String {
     common.lines().filter(|line| !theirs(line)).collect::<Vec<_>>().join("\n")
 }
 
-fn same_configuration(context: &GateContext) -> Answer {
+pub(super) fn same_configuration(context: &GateContext) -> Answer {
     let wanted = "the same on both";
     let (Some(from), Some(to)) = (context.facts(context.from), context.facts(context.to)) else {
         return Answer::unreached("a master", wanted);
@@ -261,7 +245,7 @@ fn same_configuration(context: &GateContext) -> Answer {
     Answer::unless("different", &differ, fine, wanted, fix)
 }
 
-fn configuration_tried(context: &GateContext) -> Answer {
+pub(super) fn configuration_tried(context: &GateContext) -> Answer {
     let wanted = "mfsmaster starts with it, and uses all of it";
     let Some(to) = context.facts(context.to) else { return Answer::unreached(&context.to.name, wanted) };
     let name = &context.to.name;
@@ -278,7 +262,7 @@ fn configuration_tried(context: &GateContext) -> Answer {
     }
 }
 
-fn volume_space(context: &GateContext) -> Answer {
+pub(super) fn volume_space(context: &GateContext) -> Answer {
     let Some(facts) = context.facts(context.from) else {
         return Answer::unreached(&context.from.name, "twice the size of the metadata");
     };
@@ -309,7 +293,7 @@ fn volume_space(context: &GateContext) -> Answer {
     }
 }
 
-fn metadata_stored(context: &GateContext) -> Answer {
+pub(super) fn metadata_stored(context: &GateContext) -> Answer {
     let wanted = "the last hourly store succeeded, or there was none yet";
     let Some(info) = context.master_report().map(|t| &t.info) else {
         return Answer::unknown("the last store", wanted, "see master-answers");
@@ -323,7 +307,7 @@ fn metadata_stored(context: &GateContext) -> Answer {
     Answer::when(!failed, measured, wanted, "check for a full disk or too little memory on the active node (journalctl -u moosefs-master)")
 }
 
-fn chunkservers(context: &GateContext) -> Answer {
+pub(super) fn chunkservers(context: &GateContext) -> Answer {
     let wanted = "all connected";
     if context.master_report().is_none() {
         return Answer::unknown("the chunkservers' state", wanted, "see master-answers");
@@ -333,7 +317,7 @@ fn chunkservers(context: &GateContext) -> Answer {
     Answer::unless("not connected", &away, format!("{count} of {count}"), wanted, "bring them back first")
 }
 
-fn metaloggers(context: &GateContext) -> Answer {
+pub(super) fn metaloggers(context: &GateContext) -> Answer {
     let wanted = "all connected, with metadata of the same file system";
     if context.master_report().is_none() {
         return Answer::unknown("the metaloggers' state", wanted, "see master-answers");

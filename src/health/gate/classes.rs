@@ -1,11 +1,11 @@
 //! The pre-check of whatever may take copies from files.
 
-use super::Answer;
+use super::{Answer, CheckName};
 use crate::health::copies::{self, Loss};
 use crate::protocol::{Chunkserver, StorageClass};
 
 /// Its name, also for `--accept`.
-pub const GATE: &str = "storage-classes";
+pub const GATE: CheckName = CheckName::StorageClasses;
 
 /// The pre-check: no file loses a copy unless that is meant.
 pub fn answer(losses: &[Loss]) -> Answer {

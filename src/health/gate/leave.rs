@@ -1,6 +1,6 @@
 //! The gates of leaving the cluster, and how far a chunkserver's data have gone elsewhere.
 
-use super::{Answer, classes, list};
+use super::{Answer, CheckName, classes, list};
 use crate::fact::HostFacts;
 use crate::health::copies::{self, Loss};
 use crate::health::local::named_disks;
@@ -51,22 +51,22 @@ pub fn ask(leaver: &LeaveContext) -> Vec<Answer> {
     // A dead or empty disk has nothing that others must take.
     let moves = stores && (whole || leaver.bytes() != Some(0));
     let gates = [
-        ("chunkservers-connected", stores, by_master(others_connected)),
-        ("chunks-whole", stores, by_master(chunks_whole)),
-        ("disks-listed", stores && !leaver.is_away(), all_listed(leaver)),
-        ("no-maintenance", moves && !leaver.is_away(), by_master(no_maintenance)),
-        ("enough-chunkservers", moves, by_master(enough_servers)),
+        (CheckName::ChunkserversConnected, stores, by_master(others_connected)),
+        (CheckName::ChunksWhole, stores, by_master(chunks_whole)),
+        (CheckName::DisksListed, stores && !leaver.is_away(), all_listed(leaver)),
+        (CheckName::NoMaintenance, moves && !leaver.is_away(), by_master(no_maintenance)),
+        (CheckName::EnoughChunkservers, moves, by_master(enough_servers)),
         (classes::GATE, stores && whole, by_master(labels)),
-        ("space-elsewhere", stores, by_master(space)),
-        ("another-disk", stores && !whole, other_disk(leaver)),
-        ("witnesses", whole && leaver.cluster.ha.witnesses.contains(&node.name), witnesses(leaver)),
-        ("metaloggers-left", whole && node.is(Role::Metalogger), by_master(metaloggers)),
+        (CheckName::SpaceElsewhere, stores, by_master(space)),
+        (CheckName::AnotherDisk, stores && !whole, other_disk(leaver)),
+        (CheckName::Witnesses, whole && leaver.cluster.ha.witnesses.contains(&node.name), witnesses(leaver)),
+        (CheckName::MetaloggersLeft, whole && node.is(Role::Metalogger), by_master(metaloggers)),
     ];
     gates.into_iter().filter(|(_, matters, _)| *matters).map(|(name, _, answer)| answer.named(name)).collect()
 }
 
 /// Gates that a person may answer with "I know": no chunk has fewer copies for it.
-pub const ACCEPTABLE: &[&str] = &[classes::GATE, "witnesses", "metaloggers-left"];
+pub const ACCEPTABLE: &[CheckName] = &[classes::GATE, CheckName::Witnesses, CheckName::MetaloggersLeft];
 
 impl<'a> LeaveContext<'a> {
     fn master_report(&self) -> Option<&'a MasterReport> {

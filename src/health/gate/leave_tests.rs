@@ -34,7 +34,7 @@ impl Fixture {
     }
 
     fn closed(&self, node: &str, disk: Option<&str>) -> Vec<&'static str> {
-        ask(&self.leaver(node, disk)).into_iter().filter(|a| !a.passed).map(|a| a.name).collect()
+        ask(&self.leaver(node, disk)).into_iter().filter(|a| !a.passed).map(|a| a.name.as_str()).collect()
     }
 }
 
@@ -151,7 +151,7 @@ fn the_last_server_with_a_label_goes_only_when_its_copies_may_lie_elsewhere() {
     told.chunkservers[0].labels = "AS".to_owned();
     told.further.classes.as_mut().unwrap()[0].keep_on = Places::parse("A,S").unwrap();
     assert_eq!(seen.closed("node3", None), ["storage-classes"]);
-    assert!(ACCEPTABLE.contains(&"storage-classes") && !ACCEPTABLE.contains(&"enough-chunkservers"));
+    assert!(ACCEPTABLE.contains(&CheckName::StorageClasses) && !ACCEPTABLE.contains(&CheckName::EnoughChunkservers));
     assert!(seen.closed("node4", None).is_empty());
     seen.report.master_report_mut().further.classes.as_mut().unwrap()[0].modes = [Mode::Strict; 4];
     assert_eq!(seen.closed("node3", None), ["enough-chunkservers"], "its copies would stay there for ever");

@@ -1,16 +1,11 @@
 //! The gates and checks of a restore of the metadata.
 
-use super::{Answer, Check, Gate, GateContext};
+use super::{Answer, GateContext};
 use crate::fact::drbd_status::{Connection, Disk, DrbdRole};
 use crate::inventory::layout::takeover as at;
 use crate::inventory::model::Role;
 
-pub const GATES: &[Gate] =
-    &[("restore-target-usable", target), ("restore-no-split-brain", one_history), ("restore-takeover-runs", takeover)];
-
-pub const CHECKS: &[Check] = &[("every-chunkserver-connected", chunkservers), ("no-chunk-missing", chunks)];
-
-fn target(context: &GateContext) -> Answer {
+pub(super) fn target(context: &GateContext) -> Answer {
     let wanted = "its disk UpToDate; Primary, or able to get the votes";
     let Some(drbd) = context.facts(context.to).and_then(|f| f.drbd.resource(context.cluster)) else {
         let fix = format!("run `mfsctl provision --limit {} --only storage,drbd`", context.to.name);
@@ -23,7 +18,7 @@ fn target(context: &GateContext) -> Answer {
     Answer::when(passed, measured, wanted, fix)
 }
 
-fn one_history(context: &GateContext) -> Answer {
+pub(super) fn one_history(context: &GateContext) -> Answer {
     let wanted = "connected, or the other side away";
     let alone =
         |node| context.facts(node).and_then(|f| f.drbd.resource(context.cluster)).is_some_and(|r| r.connection == Connection::StandAlone);
@@ -32,7 +27,7 @@ fn one_history(context: &GateContext) -> Answer {
     Answer::when(!both, measured, wanted, "first run `mfsctl split-brain show`: compare both sides before you restore anything")
 }
 
-fn takeover(context: &GateContext) -> Answer {
+pub(super) fn takeover(context: &GateContext) -> Answer {
     let wanted = "running, so that the takeover can start the restored master";
     let Some(facts) = context.facts(context.to) else { return Answer::unreached(&context.to.name, wanted) };
     if let Some((_, why)) = &facts.takeover.down {
@@ -45,7 +40,7 @@ fn takeover(context: &GateContext) -> Answer {
     Answer::unless(&word, &dead, "all running", wanted, format!("run `systemctl start {}` on {}", dead.join(" "), context.to.name))
 }
 
-fn chunkservers(_: &GateContext, now: &GateContext) -> Answer {
+pub(super) fn chunkservers(_: &GateContext, now: &GateContext) -> Answer {
     let count = now.report.with_role(Role::Chunkserver).filter(|n| n.reachable).count();
     let away: Vec<&str> = now.report.away_chunkservers().filter(|n| n.reachable).map(|n| n.name.as_str()).collect();
     let fix =
@@ -53,7 +48,7 @@ fn chunkservers(_: &GateContext, now: &GateContext) -> Answer {
     Answer::unless("not connected", &away, format!("{count} connected"), format!("the {count} reachable ones"), fix)
 }
 
-fn chunks(_: &GateContext, now: &GateContext) -> Answer {
+pub(super) fn chunks(_: &GateContext, now: &GateContext) -> Answer {
     let wanted = "none";
     let Some(told) = now.master_report() else { return Answer::unknown("the chunks' state", wanted, "see `mfsctl status`") };
     let away: Vec<&str> = now.report.away_chunkservers().map(|n| n.name.as_str()).collect();

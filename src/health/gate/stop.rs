@@ -1,11 +1,9 @@
 //! The check after a planned stop of the master: what it left on the volume.
 
-use super::{Answer, Check, GateContext};
-
-pub const CHECKS: &[Check] = &[("metadata-stored-whole", whole)];
+use super::{Answer, GateContext};
 
 /// `whole VERSION ID` or `torn WHY` is what mfs-ha found on the volume after mfsmaster had ended, before it was unmounted.
-fn whole(before: &GateContext, now: &GateContext) -> Answer {
+pub(super) fn whole(before: &GateContext, now: &GateContext) -> Answer {
     let version = before.master_report().map_or(0, |t| t.info.metadata_version);
     let id = before.metadata_id(before.from);
     let id_words = id.map_or_else(String::new, |id| format!(", of file system {id:016X}"));

@@ -51,23 +51,23 @@ impl Fixture {
     }
 
     fn gate(&self, name: &str) -> Answer {
-        ask(&[name.to_owned()], &self.context()).remove(0)
+        ask(&[name.to_owned().try_into().unwrap()], &self.context()).remove(0)
     }
 
     /// A check, where the cluster was healthy before.
     fn check(&self, name: &str) -> Answer {
-        verify(&[name.to_owned()], &Fixture::healthy().context(), &self.context()).remove(0)
+        verify(&[name.to_owned().try_into().unwrap()], &Fixture::healthy().context(), &self.context()).remove(0)
     }
 
     /// Names of the gates that do not pass, and all they said.
     fn closed(&self) -> (Vec<&'static str>, String) {
-        let names: Vec<String> = before::GATES.iter().map(|(name, _)| (*name).to_owned()).collect();
+        let names = crate::playbook::embedded("failover").unwrap().gates;
         closed(ask(&names, &self.context()))
     }
 
     /// The same of the checks after a switchover from a healthy cluster.
     fn failed(&self) -> (Vec<&'static str>, String) {
-        let names: Vec<String> = after::CHECKS.iter().map(|(name, _)| (*name).to_owned()).collect();
+        let names = crate::playbook::embedded("failover").unwrap().verify;
         closed(verify(&names, &Fixture::healthy().context(), &self.context()))
     }
 }
@@ -75,7 +75,7 @@ impl Fixture {
 fn closed(answers: Vec<Answer>) -> (Vec<&'static str>, String) {
     let closed: Vec<Answer> = answers.into_iter().filter(|a| !a.passed).collect();
     assert!(closed.iter().all(|a| !a.fix.is_empty() && !a.wanted.is_empty() && !a.measured.is_empty()));
-    (closed.iter().map(|a| a.name).collect(), closed.iter().map(|a| format!("{}\n", a.measured)).collect())
+    (closed.iter().map(|a| a.name.as_str()).collect(), closed.iter().map(|a| format!("{}\n", a.measured)).collect())
 }
 
 /// What does not pass, a part of what it says, and what was changed for that.

@@ -4,6 +4,7 @@ use serde::Serialize;
 
 use super::{Answer, Impact, StopRequest, list};
 use crate::health::copies::{self, Loss};
+use crate::health::gate::CheckName;
 use crate::health::repair::way_to_whole;
 use crate::health::{ClusterReport, NodeView};
 use crate::inventory::model::Role;
@@ -40,7 +41,8 @@ pub(super) fn judge(report: &ClusterReport, request: &StopRequest, impact: &mut 
     let ending: Vec<&NodeView> = report.nodes.iter().filter(|n| request.ends(n, Role::Chunkserver)).collect();
     let Some(told) = report.master_report() else {
         let fix = "see `mfsctl status`: while the master does not answer, it is not known which chunks the chunkservers have";
-        let silent = Answer::unsure("the MooseFS master does not answer", "0 missing, endangered or under goal", fix).named("chunks");
+        let silent =
+            Answer::unsure("the MooseFS master does not answer", "0 missing, endangered or under goal", fix).named(CheckName::Chunks);
         return if ending.is_empty() { Vec::new() } else { vec![silent] };
     };
     let ends = |server: &Chunkserver| ending.iter().any(|n| report.comes_from(n, server.address));
@@ -59,13 +61,13 @@ pub(super) fn judge(report: &ClusterReport, request: &StopRequest, impact: &mut 
     impact.replication_held_seconds = (!loose && told.version >= HOLDS).then_some(HELD_AFTER_CLEAN_STOP);
     impact.in_maintenance = !loose && going.iter().all(|s| s.maintenance == Maintenance::On) && !stopping.is_empty();
 
-    let mut reasons = vec![now(told, is_down).named("chunks"), others(report, request).named("other-chunkservers")];
+    let mut reasons = vec![now(told, is_down).named(CheckName::Chunks), others(report, request).named(CheckName::OtherChunkservers)];
     // One that somebody has put into maintenance may go at any moment.
-    let kept = Answer::no_maintenance(report, staying.iter().filter(|s| s.connected)).named("maintenance");
+    let kept = Answer::no_maintenance(report, staying.iter().filter(|s| s.connected)).named(CheckName::Maintenance);
     reasons.extend((!kept.passed).then_some(kept));
-    reasons.push(lost(told, risk).named("chunks-lost"));
-    reasons.push(left(told, &staying).named("chunkservers-left"));
-    reasons.push(removal(report, told).named("removal"));
+    reasons.push(lost(told, risk).named(CheckName::ChunksLost));
+    reasons.push(left(told, &staying).named(CheckName::ChunkserversLeft));
+    reasons.push(removal(report, told).named(CheckName::Removal));
     reasons
 }
 

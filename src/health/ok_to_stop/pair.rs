@@ -4,6 +4,7 @@ use serde::Serialize;
 
 use super::{Answer, Impact, StopRequest, list};
 use crate::fact::drbd_status::Disk;
+use crate::health::gate::CheckName;
 use crate::health::rules::takeover::stopped_voting;
 use crate::health::{AgentView, ClusterReport, NodeView};
 use crate::inventory::model::{Cluster, Role};
@@ -24,8 +25,8 @@ pub(super) fn judge(cluster: &Cluster, report: &ClusterReport, request: &StopReq
     let (ending, staying): (Vec<&NodeView>, Vec<&NodeView>) = report.with_role(Role::Master).partition(|n| request.ends(n, Role::Master));
     let witness_goes = cluster.ha.witnesses.iter().any(|w| request.machine(w));
     let needs_votes = witness_goes || (!ending.is_empty() && !staying.is_empty());
-    let master = (!ending.is_empty()).then(|| who_serves(&ending, &staying).named("master"));
-    master.into_iter().chain(needs_votes.then(|| quorum(impact.votes, ending.is_empty()).named("witnesses"))).collect()
+    let master = (!ending.is_empty()).then(|| who_serves(&ending, &staying).named(CheckName::Master));
+    master.into_iter().chain(needs_votes.then(|| quorum(impact.votes, ending.is_empty()).named(CheckName::Witnesses))).collect()
 }
 
 fn votes(cluster: &Cluster, report: &ClusterReport, request: &StopRequest) -> Votes {

@@ -36,7 +36,7 @@ fn service(report: &ClusterReport, nodes: &[&str], role: Role) -> Judgement {
 }
 
 fn against(judgement: &Judgement) -> Vec<&'static str> {
-    judgement.against().map(|r| r.name).collect()
+    judgement.against().map(|r| r.name.as_str()).collect()
 }
 
 #[test]

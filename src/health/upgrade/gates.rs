@@ -5,7 +5,7 @@ use std::cmp::Ordering;
 use super::{Look, Part, goes_back, installed, is_newer, known, missing};
 use crate::fact::release::{self, Releases};
 use crate::fact::system::Os;
-use crate::health::gate::Answer;
+use crate::health::gate::{Answer, CheckName};
 use crate::health::repair::way_to_whole;
 use crate::inventory::model::{Node, Role};
 use crate::protocol::{ChunkMatrix, Chunkserver, Maintenance, MasterReport};
@@ -23,7 +23,7 @@ pub fn gates(look: &Look) -> Vec<Answer> {
     answers
 }
 
-fn answer(name: &'static str, wrong: Vec<String>, fine: impl Into<String>, wanted: impl Into<String>, fix: impl Into<String>) -> Answer {
+fn answer(name: CheckName, wrong: Vec<String>, fine: impl Into<String>, wanted: impl Into<String>, fix: impl Into<String>) -> Answer {
     Answer::faultless(&wrong, fine, wanted, fix).named(name)
 }
 
@@ -64,12 +64,12 @@ fn reachable(look: &Look) -> Answer {
         None => Some(format!("{} was not asked", n.name)),
     });
     let wanted = if all { "masters and all that are upgraded" } else { "masters" };
-    answer("nodes-reachable", lost.collect(), "all", wanted, "see `mfsctl status`; make them reachable first")
+    answer(CheckName::NodesReachable, lost.collect(), "all", wanted, "see `mfsctl status`; make them reachable first")
 }
 
 fn master_answers(look: &Look) -> Answer {
     let wrong = if look.master_report().is_some() { Vec::new() } else { vec!["no answer".to_owned()] };
-    answer("master-answers", wrong, "it does", "an answer of the active master", "see `mfsctl status`")
+    answer(CheckName::MasterAnswers, wrong, "it does", "an answer of the active master", "see `mfsctl status`")
 }
 
 fn not_older(look: &Look) -> Answer {
@@ -89,7 +89,7 @@ fn not_older(look: &Look) -> Answer {
         "mfsctl never downgrades: choose a version with --to that is not older; to finish an interrupted upgrade, choose the version it \
          was going to. How to go back by hand without a loss: `mfsctl docs downgrade`"
     };
-    answer("not-older", wrong, "nothing newer is installed", format!("{} or older installed", look.version), fix)
+    answer(CheckName::NotOlder, wrong, "nothing newer is installed", format!("{} or older installed", look.version), fix)
 }
 
 fn offered(look: &Look) -> Answer {
@@ -114,7 +114,7 @@ fn offered(look: &Look) -> Answer {
             "`mfsctl docs new release of the system` says how {name} gets the newer release of the system that the other master has; or {fix}"
         );
     }
-    answer("packages-offered", wrong, "on all", format!("{} installed or offered", look.version), fix)
+    answer(CheckName::PackagesOffered, wrong, "on all", format!("{} installed or offered", look.version), fix)
 }
 
 /// The master whose system is still to be upgraded: a MooseFS that came with the next release is in no repository of this one.
@@ -132,7 +132,7 @@ fn not_held(look: &Look) -> Answer {
     };
     let fix = "release them: `apt-mark unhold PACKAGE`, or `dnf versionlock delete PACKAGE` (`yum` on Enterprise Linux 7); or take them \
                out of `exclude` in /etc/dnf/dnf.conf (/etc/yum.conf there)";
-    answer("packages-not-held", look.known().filter_map(held).collect(), "none is held back", "none held back", fix)
+    answer(CheckName::PackagesNotHeld, look.known().filter_map(held).collect(), "none is held back", "none held back", fix)
 }
 
 fn space(look: &Look) -> Answer {
@@ -143,7 +143,7 @@ fn space(look: &Look) -> Answer {
         (needs && free < NEEDED).then(|| format!("{} has {} MiB", n.name, free >> 20))
     };
     let wrong = look.known().filter_map(full).collect();
-    answer("disk-space", wrong, "enough", format!("{} MiB free under / and /var", NEEDED >> 20), "free space there")
+    answer(CheckName::DiskSpace, wrong, "enough", format!("{} MiB free under / and /var", NEEDED >> 20), "free space there")
 }
 
 /// Masters, then metaloggers, then chunkservers, then clients: a newer one of a later kind may not work with an older one before it.
@@ -165,7 +165,13 @@ fn order(look: &Look) -> Answer {
     if let Some(version) = theirs(look) {
         fix += &format!("; or go to the version that those have: `mfsctl upgrade {} --to {version}`", look.part.word());
     }
-    answer("order", wrong, "all nodes that come first are done", format!("{} or newer on all nodes that come first", look.version), fix)
+    answer(
+        CheckName::Order,
+        wrong,
+        "all nodes that come first are done",
+        format!("{} or newer on all nodes that come first", look.version),
+        fix,
+    )
 }
 
 /// The release of the parts before, where it is an earlier one that this part still lacks: another came out meanwhile.
@@ -186,14 +192,14 @@ fn connected(look: &Look) -> Answer {
     wrong.extend(unknown.map(|n| format!("the master does not know {}", n.name)));
     let fix = "start it (`mfsctl start NODE`), or remove one that is gone for good (`mfsctl node remove`): during the upgrade only the \
                chunkserver that is being upgraded may be away";
-    answer("chunkservers-connected", wrong, "all", "all connected, none away", fix)
+    answer(CheckName::ChunkserversConnected, wrong, "all", "all connected, none away", fix)
 }
 
 fn no_maintenance(look: &Look) -> Answer {
     let on = |(name, s): &(String, &Chunkserver)| s.maintenance == Maintenance::On && !look.is_under_way(name);
     let wrong = look.servers().filter(on).map(|(_, s)| look.report.kept(s)).collect();
     let fix = "wait until that work is done, then `mfsctl maintenance off NODE`";
-    answer("no-maintenance", wrong, "none", "no other chunkserver in maintenance", fix)
+    answer(CheckName::NoMaintenance, wrong, "none", "no other chunkserver in maintenance", fix)
 }
 
 /// Whether no chunk lacks a copy, twice in a row, with counters that are settled; else what is wrong.
@@ -224,7 +230,7 @@ fn chunks_safe(look: &Look) -> Answer {
     let fine =
         if down { "checked when the chunkserver that is being upgraded is back" } else { "0 missing, 0 endangered, 0 under goal, twice" };
     answer(
-        "chunks-safe",
+        CheckName::ChunksSafe,
         wrong,
         fine,
         "0 missing, 0 endangered, 0 under goal, counted twice",
@@ -238,7 +244,7 @@ fn no_single(look: &Look) -> Answer {
     let fine = if count > 0 { format!("{count} chunks, accepted") } else { "none".to_owned() };
     let fix = "files with goal 1 cannot be read or written while their chunkserver restarts: raise their goal (`mfsctl goal set 2 PATH \
                --recursive`), or accept it with --accept-goal-1; files in the trash, and deleted files that are still open, count too";
-    answer("no-goal-1", wrong, fine, "no chunk with goal 1", fix)
+    answer(CheckName::NoGoal1, wrong, fine, "no chunk with goal 1", fix)
 }
 
 fn no_removal(look: &Look) -> Answer {
@@ -246,5 +252,5 @@ fn no_removal(look: &Look) -> Answer {
     let busy = |(_, s): &(String, &Chunkserver)| told.is_some_and(|told| told.is_being_emptied(s));
     let words = |s: &Chunkserver| format!("{} chunks on disks marked for removal, not all of them copied yet", s.removal_chunks);
     let wrong = look.servers().filter(busy).map(|(n, s)| format!("{n}: {}", words(s)));
-    answer("no-removal", wrong.collect(), "none", "no disk being emptied", "wait until that has ended: `mfsctl status`")
+    answer(CheckName::NoRemoval, wrong.collect(), "none", "no disk being emptied", "wait until that has ended: `mfsctl status`")
 }

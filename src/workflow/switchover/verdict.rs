@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use super::Direction;
 use crate::engine::run::{self, Results};
-use crate::health::gate::Answer;
+use crate::health::gate::{Answer, Check};
 use crate::playbook::Playbook;
 use crate::report;
 use crate::step;
@@ -44,7 +44,7 @@ impl End {
 
 /// Whether the target serves, without the other one.
 pub fn serves(way: Direction, seen: &ClusterSnapshot) -> Vec<Answer> {
-    way.verify(&["one-master-answers", "target-is-active"].map(str::to_owned), seen, seen)
+    way.verify(&[Check::OneMasterAnswers, Check::TargetIsActive], seen, seen)
 }
 
 /// Looks until these checks pass, or `within` is over, which begins when the new master has loaded its metadata.
@@ -52,7 +52,7 @@ pub fn until_passed(
     operation: &mut Operation,
     way: Direction,
     before: &ClusterSnapshot,
-    checks: &[String],
+    checks: &[Check],
     within: Duration,
 ) -> Vec<Answer> {
     let began = Instant::now();
@@ -174,7 +174,7 @@ mod tests {
         let (world, mut operation) = (World::new(), operation(&FakeConnector::new()));
         let before = ClusterSnapshot { report: healthy(), state: world.state.clone() };
         let way = Direction::away(&world.cluster, &before.state);
-        let answers = until_passed(&mut operation, way, &before, &["one-master-answers".to_owned()], Duration::ZERO);
+        let answers = until_passed(&mut operation, way, &before, &[Check::OneMasterAnswers], Duration::ZERO);
         assert!(!answers[0].passed && operation.monitor.has_line("waiting until all checks pass"));
     }
 

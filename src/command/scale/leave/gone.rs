@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::Removal;
 use crate::error::{Error, Result};
-use crate::health::gate::{Answer, leave};
+use crate::health::gate::{Answer, CheckName, leave};
 use crate::inventory::model::{Node, Role};
 use crate::protocol::{ServerAnswer, ServerOrder};
 use crate::report;
@@ -79,7 +79,7 @@ impl Removal<'_> {
                 .hint("fix the connection to it: its data must move elsewhere before it leaves"));
         }
         let gates = leave::ask(&leaver);
-        let gates: Vec<Answer> = gates.into_iter().filter(|g| g.name != "space-elsewhere").collect();
+        let gates: Vec<Answer> = gates.into_iter().filter(|g| g.name != CheckName::SpaceElsewhere).collect();
         show_gates(operation, &gates);
         refuse_closed(operation, &gates, self.request.accept)?;
         if !self.listed(seen) {
