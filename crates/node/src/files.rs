@@ -9,7 +9,30 @@ use std::time::{Duration, Instant};
 
 use rustix::fs::{FlockOperation, flock};
 
-/// The first line; `None` where there is no file, or nothing in it.
+/// Reads a file that need not exist. Only a missing name is `None`: a read error, a dangling link and anything but a regular file are errors.
+pub fn read_optional(path: &Path) -> io::Result<Option<String>> {
+    match fs::metadata(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound && !path.is_symlink() => return Ok(None),
+        Err(error) => return Err(error),
+        // A pipe would block its reader.
+        Ok(meta) if !meta.is_file() => return Err(io::Error::new(NOT_A_FILE, "it is not a regular file")),
+        Ok(_) => {}
+    }
+    match fs::read(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        read => read.map(|text| Some(String::from_utf8_lossy(&text).into_owned())),
+    }
+}
+
+/// The kind of error that [`read_optional`] returns for a directory, a pipe or a socket.
+pub const NOT_A_FILE: io::ErrorKind = io::ErrorKind::InvalidInput;
+
+/// Whether a name exists, or an error hides whether it does. [`Path::exists`] is false after an error.
+pub fn may_exist(path: &Path) -> bool {
+    !fs::symlink_metadata(path).is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
+}
+
+/// The first line; `None` if the file is missing, empty or unreadable. What decides on a promotion, a vote or a deletion uses [`read_optional`].
 pub fn first_line(path: &Path) -> Option<String> {
     let text = fs::read(path).ok()?;
     String::from_utf8_lossy(&text).lines().next().filter(|line| !line.is_empty()).map(str::to_owned)

@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::io::{BufRead, BufReader, Write};
-use std::net::{IpAddr, SocketAddr, TcpStream};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
 use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -15,6 +15,8 @@ use crate::machine::uptime;
 use crate::settings::Settings;
 use crate::{files, log};
 
+/// Stands for a witness whose address is invalid. Nothing can listen on port 0.
+const NO_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
 /// Longer answers are none of ours.
 const LONGEST: u64 = 4096;
 
@@ -127,8 +129,7 @@ pub fn forget_strangers(address: SocketAddr, patience: Duration, question: &Ques
 pub fn ask_for_chunks(address: SocketAddr, patience: Duration, question: &Question, chunks: &[u64]) -> Option<Vec<u64>> {
     let names: Vec<String> = chunks.iter().map(|chunk| format!("{chunk:016X}")).collect();
     let [said, _, held] = exchange(address, patience, question, "chunks", &names.join("."))?;
-    let has = |name: &&str| u64::from_str_radix(name, 16).ok();
-    (said == "yes").then(|| held.split('.').filter(|name| *name != "-").filter_map(|name| has(&name)).collect())
+    (said == "yes").then(|| held.split('.').filter(|name| *name != "-").map(|name| u64::from_str_radix(name, 16).ok()).collect())?
 }
 
 /// The answer, its holder and its token.
@@ -182,12 +183,14 @@ pub fn seal(secret: &str, text: &str) -> String {
 
 /// The witnesses by their numbers, and the lists that each need a majority. Those of before are parted by `;`.
 pub fn witnesses(settings: &Settings) -> (Lists, Vec<SocketAddr>) {
-    let mut all: Vec<SocketAddr> = Vec::new();
+    let mut all: Vec<(String, SocketAddr)> = Vec::new();
     let mut set = |names: &str| {
-        names.split_whitespace().filter_map(|name| name.parse::<IpAddr>().ok()).fold(0, |set, address| {
-            let witness = SocketAddr::new(address, settings.witness_port);
-            let number = all.iter().position(|known| *known == witness).unwrap_or_else(|| {
-                all.push(witness);
+        names.split_whitespace().filter(|name| *name != "none").fold(0, |set, name| {
+            // An entry that is no address is a witness that never answers. Leaving it out would lower the quorum.
+            let witness = name.parse::<IpAddr>().map_or(NO_ADDRESS, |address| SocketAddr::new(address, settings.witness_port));
+            let is_same = |(known_name, known): &(String, SocketAddr)| *known == witness && (witness != NO_ADDRESS || known_name == name);
+            let number = all.iter().position(is_same).unwrap_or_else(|| {
+                all.push((name.to_owned(), witness));
                 all.len() - 1
             });
             set | u32::try_from(number).ok().and_then(|number| Witnesses::checked_shl(1, number)).unwrap_or(0)
@@ -198,7 +201,7 @@ pub fn witnesses(settings: &Settings) -> (Lists, Vec<SocketAddr>) {
     let mut earlier = earlier.iter().flat_map(|lists| lists.split(';')).map(set);
     // Some bytes, and only while a change that was cut off is changed again.
     let lists = Lists { now, before: earlier.next(), earlier: earlier.collect::<Vec<_>>().leak() };
-    (lists, all)
+    (lists, all.into_iter().map(|(_, address)| address).collect())
 }
 
 #[cfg(test)]
@@ -214,6 +217,12 @@ mod tests {
         };
         assert_eq!((lists(""), lists("none")), (vec![0b11], vec![0b11, 0]));
         assert_eq!(lists("10.0.0.2 10.0.0.3; 10.0.0.4;10.0.0.1; none"), [0b11, 0b110, 0b1000, 0b1, 0]);
+    }
+
+    #[test]
+    fn a_witness_with_an_invalid_address_still_counts_for_the_quorum() {
+        let settings = Settings::parse("NODE=m1 PEER=m2 VIP=10.0.0.9 WITNESSES='10.0.0.1 10.0.0.x 10.0.0.y'").unwrap();
+        assert_eq!(witnesses(&settings).0.now, 0b111);
     }
 
     /// By that a witness knows a claim that comes late.

@@ -28,6 +28,9 @@ impl Core {
 
     pub(crate) fn fence(&mut self) {
         let serves = self.seen.primary();
+        if !serves && self.state_unreadable {
+            return self.act(Action::Fenced(false));
+        }
         if self.notes.forced || self.lists.all() == 0 {
             // Nobody can judge, but a person. The one that serves goes on, the other one never takes over by itself.
             return self.act(Action::Fenced(serves || self.notes.forced));

@@ -67,6 +67,7 @@ impl Core {
                     _ => false,
                 };
                 first(&[
+                    (self.state_unreadable, "a state file cannot be read"),
                     (self.lacks_changes(), "the peer has newer data"),
                     (!fit, "the disk, or replication, is not fit to take over"),
                     // One that is elected needs none beside its peer: it would only be sent away in the middle of its promotion.

@@ -86,6 +86,8 @@ pub struct Core {
     pub times: Times,
     /// Somebody else promotes or demotes this node: as a pause.
     pub stands_back: bool,
+    /// A file with notes or memory cannot be read, so they may lack a reason not to serve. A standby is unhealthy then, and claims no votes.
+    pub state_unreadable: bool,
     /// The witnesses keep no age, so none is counted: a disk that was rolled back is not noticed.
     pub ageless: bool,
     lists: Lists,

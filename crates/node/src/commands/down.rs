@@ -14,7 +14,9 @@ use crate::{files, log};
 pub(super) fn stay_down(settings: &Settings, arguments: Arguments) -> Done {
     let Some(version) = arguments.number(0) else { return misuse("stay-down: give the metadata version that mfsmaster reports, or 0") };
     pause::not_paused(settings, "stay-down")?;
-    if is_down(settings) {
+    let note = settings.var.join("down");
+    let stopped = files::read_optional(&note).or_else(|e| refuse(format!("stay-down: refused: cannot read {}: {e}", note.display())))?;
+    if stopped.is_some() {
         // Who stopped it first stays known, and so does the version.
         wake(settings);
         return Ok(());

@@ -92,6 +92,7 @@ pub fn explain(settings: &Settings) -> String {
     let wish = files.said("wish").map_or_else(|| "no role".to_owned(), |wish| format!("the role {wish}"));
     lines.push(format!("keepalived requests {wish}; {}", paused.unwrap_or_else(|| format!("this node is {health}"))));
     lines.extend(stopped);
+    lines.extend(files.unreadable_state().filter(|error| *error != wrong));
     lines.push(format!("witnesses that would agree: {agree} of {total}"));
     lines.extend(holders.iter().map(|(witness, holder)| match holder.as_deref() {
         None => format!("  {} does not answer", witness.ip()),

@@ -70,6 +70,9 @@ pub fn status(settings: &Settings) -> String {
     report.say("space", said("space"));
     report.say("holding", yes_no(files.votes().is_some()));
     report.say("witnesses", crate::witness::witnesses(settings).1.len());
+    if let Some(error) = files.unreadable_state() {
+        report.say("state_error", error);
+    }
     report.0
 }
 

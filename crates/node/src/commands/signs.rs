@@ -29,6 +29,7 @@ impl Signs {
     }
 }
 
+/// Whether this node is stopped on purpose, or an error hides whether it is.
 pub fn is_down(settings: &Settings) -> bool {
-    settings.var.join("down").exists()
+    crate::files::may_exist(&settings.var.join("down"))
 }

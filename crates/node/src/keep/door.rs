@@ -17,7 +17,7 @@ pub fn prepare(settings: &Settings) {
     }
     for (name, first) in [("health", "1"), ("serving", "0")] {
         let file = settings.run.join(name);
-        if !file.exists() {
+        if !files::may_exist(&file) {
             let _ = files::put(&file, first);
         }
     }

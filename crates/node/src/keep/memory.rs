@@ -57,6 +57,7 @@ impl Files {
         let [count, at] = self.numbers("faults").map(|number| number.and_then(|number| u32::try_from(number).ok()).unwrap_or(0));
         memory.faults = (count, u64::from(at) * 1000);
         self.before = memory.clone();
+        core.state_unreadable = self.unreadable_state().is_some();
         if !writes {
             let found = Noted::read(self);
             self.keeper.finds(found);

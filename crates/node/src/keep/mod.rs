@@ -16,6 +16,11 @@ use crate::settings::Settings;
 use notes::{Keeper, Places};
 use shelf::Shelf;
 
+/// The notes that outlive a boot. They are under `run` while the disk does not take them.
+const PERSISTENT_NOTES: [&str; 5] = ["older", "newest", "unsure", "forced", "holding"];
+/// The files under `run` that can forbid a promotion.
+const RUNTIME_NOTES: [&str; 7] = ["released", "taken", "data", "hold", "restarting", "fault", "yield"];
+
 pub struct Files {
     run: Shelf,
     var: Shelf,
@@ -77,7 +82,18 @@ impl Files {
     }
 
     pub fn exists(&self, name: &str) -> bool {
-        self.run.text(name).is_some()
+        self.run.exists(name)
+    }
+
+    /// Why a state file that decides on a promotion cannot be read, with the way out. As long as there is one, this node is not promoted. A node
+    /// that already serves continues with the values that it read last.
+    pub fn unreadable_state(&self) -> Option<String> {
+        // A note under `run` replaces the one on the disk.
+        let note_error =
+            |name: &&str| self.run.read_error(name).or_else(|| self.said(name).is_none().then(|| self.var.read_error(name))?);
+        let error = PERSISTENT_NOTES.iter().find_map(note_error).or_else(|| self.var.read_error("down"));
+        let error = error.or_else(|| RUNTIME_NOTES.iter().find_map(|name| self.run.read_error(name)))?;
+        Some(format!("{error}: repair the disk, or delete it while the masters are in sync"))
     }
 
     /// What has ended by itself. A person's pause is told.

@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::thread::{Builder, JoinHandle};
 
-use super::Files;
+use super::{Files, PERSISTENT_NOTES};
 use crate::files;
 
 #[derive(Clone, Default, PartialEq, Eq)]
@@ -75,7 +75,7 @@ impl Keeper {
 
     /// What the disk did not take is tried again.
     pub fn catch_up(&mut self) {
-        let waits = ["older", "newest", "unsure", "forced", "holding"].iter().any(|name| self.places.waits(name));
+        let waits = PERSISTENT_NOTES.iter().any(|name| self.places.waits(name));
         self.due |= waits || self.meant != self.found;
     }
 
@@ -94,7 +94,7 @@ impl Keeper {
 impl Places {
     /// Whether a boot would lose that note.
     fn waits(&self, name: &str) -> bool {
-        self.run.join(name).exists()
+        files::may_exist(&self.run.join(name))
     }
 
     /// The votes come last: without them it must be known that the data are older, with them that a person gave them.
@@ -114,7 +114,7 @@ impl Places {
         match &meant.votes {
             votes if *votes == found.votes && !self.waits("holding") => {}
             Some(votes) => self.note("holding", Some(votes)),
-            None => release(&self.run, &self.var.join("holding")),
+            None => release(&self.run, &self.var.join("holding"), found.votes.clone()),
         }
     }
 
@@ -133,9 +133,9 @@ fn remove(note: &Path) -> io::Result<()> {
     files::remove(note).map(|()| drop(files::sync_name(note)))
 }
 
-/// Votes that a disk keeps, because it can only be read by now, are noted as released.
-fn release(run: &Path, noted: &Path) {
-    if let (Some(votes), Err(_)) = (files::first_line(noted), remove(noted)) {
+/// Votes that a disk keeps, because it can only be read by now, are noted as released. `known` stands in for a file that cannot be read now.
+fn release(run: &Path, noted: &Path, known: Option<String>) {
+    if let (Some(votes), Err(_)) = (files::first_line(noted).or(known), remove(noted)) {
         let _ = files::put(&run.join("released"), &votes);
     }
     let _ = files::remove(&run.join("holding"));

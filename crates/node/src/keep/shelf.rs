@@ -1,6 +1,7 @@
 //! The small files of one directory. The service looks at dozens of them each second, so it reads one again only where the kernel tells of a change.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -22,6 +23,10 @@ struct Known {
     /// Without that every file is read each time.
     watched: bool,
     texts: BTreeMap<String, Text>,
+    /// What each file had when it was last read successfully. That counts while it cannot be read.
+    last_read: BTreeMap<String, Text>,
+    /// Why the last read of a file failed.
+    errors: BTreeMap<String, io::Error>,
     /// What a full file system did not take, and what the file had then. It counts until somebody else changes the file.
     unwritten: BTreeMap<String, (String, Text)>,
 }
@@ -60,20 +65,44 @@ impl Shelf {
         }
     }
 
-    fn load(&self, name: &str) -> Text {
-        let path = self.dir.join(name);
-        // A pipe would keep its reader waiting.
-        let plain = path.metadata().ok()?.is_file();
-        Some(plain.then(|| files::first_line(&path)).flatten().unwrap_or_default())
+    /// Reads a file. After an error it returns what the file had before, and records the error for [`Self::read_error`].
+    fn load(&self, known: &mut Known, name: &str) -> Text {
+        let (found, cacheable) = match files::read_optional(&self.dir.join(name)) {
+            Ok(text) => {
+                let found = text.map(|text| text.lines().next().unwrap_or_default().to_owned());
+                known.errors.remove(name);
+                known.last_read.insert(name.to_owned(), found.clone());
+                (found, true)
+            }
+            Err(error) => {
+                // The kernel reports when a directory or a socket is replaced, but not when a disk works again.
+                let cacheable = error.kind() == files::NOT_A_FILE;
+                known.errors.insert(name.to_owned(), error);
+                (known.last_read.get(name).cloned().flatten(), cacheable)
+            }
+        };
+        if cacheable {
+            known.texts.insert(name.to_owned(), found.clone());
+        }
+        found
     }
 
+    /// Why a file cannot be read, with its path. A missing file is no error.
+    pub fn read_error(&self, name: &str) -> Option<String> {
+        self.text(name);
+        self.known().errors.get(name).map(|error| format!("cannot read {}: {error}", self.dir.join(name).display()))
+    }
+
+    /// Whether the name exists, also as a pipe or a socket.
+    pub fn exists(&self, name: &str) -> bool {
+        self.text(name).is_some() || self.known().errors.get(name).is_some_and(|error| error.kind() == files::NOT_A_FILE)
+    }
+
+    /// The first line of a file, as it was last read successfully.
     pub fn text(&self, name: &str) -> Text {
         let mut known = self.known();
-        let found = known.texts.get(name).filter(|_| known.watched).cloned().unwrap_or_else(|| {
-            let found = self.load(name);
-            known.texts.insert(name.to_owned(), found.clone());
-            found
-        });
+        let cached = known.texts.get(name).filter(|_| known.watched).cloned();
+        let found = cached.unwrap_or_else(|| self.load(&mut known, name));
         match known.unwritten.get(name) {
             Some((meant, then)) if *then == found => return Some(meant.clone()),
             Some(_) => drop(known.unwritten.remove(name)),
@@ -91,15 +120,20 @@ impl Shelf {
         let mut known = self.known();
         known.texts.remove(name);
         known.unwritten.remove(name);
-        if !written {
-            known.unwritten.insert(name.to_owned(), (text.lines().next().unwrap_or_default().to_owned(), self.load(name)));
+        let line = text.lines().next().unwrap_or_default().to_owned();
+        if written {
+            known.last_read.insert(name.to_owned(), Some(line));
+        } else {
+            let found = self.load(&mut known, name);
+            known.unwritten.insert(name.to_owned(), (line, found));
         }
     }
 
     pub fn forget(&self, name: &str) {
-        if self.text(name).is_some() {
+        if self.text(name).is_some() || self.known().errors.contains_key(name) {
             let _ = files::remove(&self.dir.join(name));
             let mut known = self.known();
+            known.last_read.remove(name);
             known.texts.remove(name);
             known.unwritten.remove(name);
         }
@@ -134,6 +168,21 @@ mod tests {
             shelf.refresh();
             assert_eq!(shelf.text("hold").as_deref(), then);
         }
+    }
+
+    #[test]
+    fn an_unreadable_file_keeps_its_last_value_and_reports_the_error() {
+        let dir = tempfile::tempdir().unwrap();
+        let (shelf, file) = (Shelf::new(dir.path()), dir.path().join("holding"));
+        assert_eq!(shelf.read_error("holding"), None);
+        files::put(&file, "token").unwrap();
+        assert_eq!(shelf.said("holding").as_deref(), Some("token"));
+        files::remove(&file).unwrap();
+        std::fs::create_dir(&file).unwrap();
+        assert_eq!(shelf.said("holding").as_deref(), Some("token"));
+        assert!(shelf.read_error("holding").is_some());
+        std::fs::remove_dir(&file).unwrap();
+        assert_eq!((shelf.said("holding"), shelf.read_error("holding")), (None, None));
     }
 
     #[test]

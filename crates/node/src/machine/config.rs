@@ -23,6 +23,8 @@ pub fn value(file: &Path, key: &str) -> Option<String> {
 pub fn account(cfg: &Path, passwd: &Path) -> Result<(u32, u32, Option<String>), String> {
     let name = |key: &str| value(cfg, key).unwrap_or_else(|| "mfs".to_owned());
     let (user, group) = (name("WORKING_USER"), name("WORKING_GROUP"));
+    // Without the account's home, emergency metadata in it would go unexamined.
+    crate::files::read_optional(passwd).map_err(|e| format!("cannot read {}: {e}", passwd.display()))?;
     let (account, members) = (entry(passwd, "passwd", &user), entry(Path::new("/etc/group"), "group", &group));
     let number = |kind: &str, name: &str, entry: Option<&str>| {
         let number = name.strip_prefix('#').or_else(|| entry?.split(':').nth(2)).and_then(|number| number.parse().ok());

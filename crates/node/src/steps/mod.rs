@@ -129,7 +129,9 @@ fn perform(step: Step, job: &Job) -> Result<(), String> {
         Step::Primary => replication::primary(job).map(|()| job.log("promote: primary")),
         Step::Address if job.in_place => address::restore(job),
         Step::Address => stop::end_others_without_volume(job).and_then(|()| address::take(job)),
-        Step::Mount => volume::mount(job),
+        // The active master passes this step when it restarts mfsmaster.
+        Step::Mount if job.mounted() => volume::mount(job),
+        Step::Mount => replication::require_readable_state(job).and_then(|()| volume::mount(job)),
         Step::Start if job.in_place => load::start(job),
         Step::Start => load::start(job).map(|()| {
             for note in ["silence", "mute", "hung"] {

@@ -16,12 +16,19 @@ use crate::{files, program, view};
 
 /// One try. Without its peer DRBD asks its fence handler, and so the witnesses.
 pub fn primary(job: &Job) -> Result<(), String> {
+    require_readable_state(job)?;
     let tried = job.drbdadm(job.settings.fence_wait + 25, "primary");
     tried.map_err(|why| if job.volume().connected() { why } else { format!("the peer is lost: {why}") })
 }
 
+/// Refuses a promotion while a state file cannot be read: it may say that the data here are older, or that this node must stay down.
+pub fn require_readable_state(job: &Job) -> Result<(), String> {
+    job.files().unreadable_state().map_or(Ok(()), Err)
+}
+
 /// For a person, where no core judges. Whoever restores the metadata needs the volume also where its data are the older ones.
 pub fn primary_by_hand(job: &Job) -> Result<(), String> {
+    require_readable_state(job)?;
     let (settings, clock) = (&job.settings, Clock::start());
     let (mut patience, mut arrived) = ((settings.promote_wait + settings.stop_wait) * 1000, None);
     loop {

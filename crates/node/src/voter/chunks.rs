@@ -80,8 +80,13 @@ fn folders(line: &str) -> Result<Vec<PathBuf>, String> {
     // A path may not have a space in it: what follows is a limit, or something unknown.
     let known = words.next().is_none_or(|limit| limit.starts_with(|sign: char| sign.is_ascii_digit() || "-=.".contains(sign)))
         && words.next().is_none();
-    let entries = fs::read_dir(disk).into_iter().flatten().flatten();
-    let folders: Vec<PathBuf> = entries.filter(|entry| is_hex(&entry.file_name().to_string_lossy(), 2)).map(|entry| entry.path()).collect();
+    let entries = fs::read_dir(disk).and_then(Iterator::collect::<Result<Vec<_>, _>>);
+    let entries = match entries {
+        Err(error) if error.kind() != ErrorKind::NotFound => return Err(format!("{disk}: {error}")),
+        entries => entries.unwrap_or_default(),
+    };
+    let folders: Vec<PathBuf> =
+        entries.iter().filter(|entry| is_hex(&entry.file_name().to_string_lossy(), 2)).map(|entry| entry.path()).collect();
     if known && Path::new(disk).join(".metaid").exists() && (emptied || folders.len() == 256) {
         return Ok(folders);
     }

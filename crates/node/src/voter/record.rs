@@ -18,11 +18,12 @@ pub(super) fn answer(settings: &Settings, question: &Question) -> Result<Answer,
     // The record is replaced whole: only who changes it needs the lock.
     let _lock = if verb == "get" { None } else { Some(lock(&dir.join(format!("{resource}.lock")))?) };
     let file = dir.join(resource);
+    let record = files::read_optional(&file);
     // A damaged file system leaves zeros.
-    let line = files::first_line(&file).unwrap_or_default().replace('\0', "");
+    let line = record.iter().flatten().flat_map(|text| text.lines().next()).collect::<String>().replace('\0', "");
     let mut words = line.split_whitespace();
     let (holder, held) = (words.next(), words.next().unwrap_or(NONE));
-    if holder.is_none() && file.exists() {
+    if holder.is_none() && !matches!(record, Ok(None)) {
         // It may have named either: only a person can tell. As long as both masters are in sync nobody needs it.
         let file = file.display();
         log(&format!("{file} is empty or cannot be read, so this witness gives no vote: delete it while the masters are in sync"));

@@ -6,7 +6,7 @@ use super::ballots::{self, Ballots, Count};
 use super::elected::Elected;
 use super::ready::Ready;
 use super::resource::Resource;
-use super::transitions::{self, Master, Moves, Replication};
+use super::transitions::{self, Master, Moves, Replication, StateFileErrors};
 use crate::connections::Connections;
 use crate::look::Look;
 use crate::machine::Machine;
@@ -27,6 +27,7 @@ pub struct Around {
     space: Space,
     ready: Ready,
     trial: Trial,
+    state_files: StateFileErrors,
 }
 
 impl Around {
@@ -38,6 +39,7 @@ impl Around {
         self.space.look(at);
         self.ready.look(at);
         self.trial.look(at);
+        self.state_files.look(at);
     }
 
     pub fn step(&mut self, at: &Look, core: &Core, lists: Lists, silent: Ms) {

@@ -30,7 +30,7 @@ const NO_DISK_YET: &str = "no-disk-yet";
 
 /// At the start of the service, before it notes that the resource is up.
 pub fn begin(settings: &Settings) {
-    if !settings.run.join("was-up").exists() {
+    if !files::may_exist(&settings.run.join("was-up")) {
         let _ = fs::write(settings.run.join(NO_DISK_YET), "");
     }
 }

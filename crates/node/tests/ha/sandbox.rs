@@ -62,6 +62,27 @@ esac"#,
     ("reboot", r#"echo reboot >>"$S/calls""#),
 ];
 
+/// A way to make a file unreadable, with its name.
+pub type ReadFault = (&'static str, fn(&Path));
+
+/// The ways in which a file is unreadable even for root.
+pub const UNREADABLE_FILES: [ReadFault; 3] = [
+    // A regular file whose first page gives EIO.
+    ("I/O error", |path| replace_with_link(path, Path::new("/proc/self/mem"))),
+    ("directory", |path| {
+        let _ = fs::remove_file(path);
+        fs::create_dir(path).unwrap();
+    }),
+    // Not even `stat` succeeds.
+    ("link loop", |path| replace_with_link(path, path)),
+];
+
+fn replace_with_link(path: &Path, target: &Path) {
+    let link = path.with_extension("link");
+    std::os::unix::fs::symlink(target, &link).unwrap();
+    fs::rename(link, path).unwrap();
+}
+
 /// A sandboxed node.
 pub struct Node {
     pub dir: tempfile::TempDir,

@@ -95,6 +95,16 @@ fn an_empty_record_gives_no_vote_until_a_person_takes_it() {
 }
 
 #[test]
+fn a_record_that_cannot_be_read_gives_no_vote() {
+    for (_, make_unreadable) in crate::sandbox::UNREADABLE_FILES {
+        let witness = Witnesses::new(1);
+        answers(&witness, &[("claim mfs node2 a", "yes node2 a")]);
+        make_unreadable(&witness.path("w1/mfs"));
+        answers(&witness, &[("get mfs node1 b", ""), ("claim mfs node1 b", "")]);
+    }
+}
+
+#[test]
 fn one_whose_disk_takes_nothing_does_not_answer() {
     let witness = Witnesses::new(1);
     set(&witness, "VAR=/proc\n");

@@ -3,7 +3,7 @@
 mod master;
 mod replication;
 
-use takeover::{Core, Ms, Wish};
+use takeover::{Core, Ms, Role, Wish};
 
 pub use self::master::{Master, note_end};
 pub use self::replication::Replication;
@@ -122,6 +122,30 @@ pub fn health(at: &Look) {
     }
 }
 
+/// Reports a state file that cannot be read, once for each error. On the active master nothing else would show it.
+#[derive(Default)]
+pub struct StateFileErrors {
+    reported: Option<String>,
+}
+
+impl StateFileErrors {
+    pub fn look(&mut self, at: &Look) {
+        let error = at.files.unreadable_state();
+        if error == self.reported {
+            return;
+        }
+        match &error {
+            Some(error) => {
+                let message = format!("this node cannot be promoted: {error}");
+                log(&message);
+                alert(Severity::Critical, "state-unreadable", &message);
+            }
+            None => log("the state files can be read again"),
+        }
+        self.reported = error;
+    }
+}
+
 /// What came of DRBD's question. The same answer to a standby is told once for a loss of its peer.
 pub fn fenced(at: &Look, goes_on: bool, count: Option<&Count>) {
     let (peer, role, connection) = (&at.settings.peer, &at.volume.role, &at.volume.connection);
@@ -152,6 +176,10 @@ pub fn fenced(at: &Look, goes_on: bool, count: Option<&Count>) {
 pub fn why(core: &Core, settings: &Settings, files: &Files, volume: &Volume, now: u64) -> String {
     let words = core.what_is_wrong().unwrap_or_default();
     let reason = |name: &str| files.in_force(name, now).map(|(_, why)| why);
+    let unreadable = files.unreadable_state().filter(|_| !words.is_empty() && volume.role() == Role::Secondary);
+    if let Some(error) = unreadable {
+        return error;
+    }
     match words {
         "stopped on purpose" => stopped(settings),
         "a fault keeps it from serving for a while" => format!("fault: {}", reason("fault").unwrap_or_default()),

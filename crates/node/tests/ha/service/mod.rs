@@ -6,6 +6,7 @@ mod fence;
 mod older;
 mod restarts;
 mod roles;
+mod unreadable;
 
 use crate::sandbox::{Node, Running};
 use crate::witnesses::Witnesses;
