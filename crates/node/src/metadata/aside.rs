@@ -36,7 +36,7 @@ impl Aside {
 
     /// Moves a file there, if it is there at all.
     pub fn take(&self, file: &Path) -> Result<(), String> {
-        if !file.exists() {
+        if !files::may_exist(file) {
             return Ok(());
         }
         let name = file.file_name().unwrap_or_default();

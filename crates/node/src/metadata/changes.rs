@@ -13,6 +13,17 @@ pub struct Log {
     pub path: PathBuf,
 }
 
+impl Log {
+    /// The changelog that mfsmaster appends to. It need not exist.
+    pub fn current(data: &Path) -> Self {
+        Self { number: 0, path: data.join("changelog.0.mfs") }
+    }
+
+    pub fn name(&self) -> String {
+        format!("changelog.{}.mfs", self.number)
+    }
+}
+
 /// Changes without a gap.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Changes {
@@ -22,6 +33,15 @@ pub struct Changes {
     pub with_changes: Vec<u32>,
 }
 
+impl Changes {
+    /// Adds `changelog.0.mfs` to the list, for changes that are appended to it.
+    pub fn include_current_log(&mut self) {
+        if !self.with_changes.contains(&0) {
+            self.with_changes.push(0);
+        }
+    }
+}
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Gap {
     pub missing: Range,
@@ -29,17 +49,24 @@ pub struct Gap {
     pub before: u32,
 }
 
-/// Those that are not empty, newest first.
+/// Like [`try_logs`], but empty if the directory cannot be read. Only for callers to which no changelog is the cautious answer.
 pub fn logs(data: &Path) -> Vec<Log> {
-    let entries = fs::read_dir(data).into_iter().flatten().flatten();
-    let mut logs: Vec<Log> = entries
-        .filter_map(|entry| match Kind::of(entry.file_name().to_str()?) {
-            Kind::Changelog(number) if entry.metadata().is_ok_and(|meta| meta.len() > 0) => Some(Log { number, path: entry.path() }),
-            _ => None,
-        })
-        .collect();
+    try_logs(data).unwrap_or_default()
+}
+
+/// Lists the changelogs that are not known to be empty, newest first.
+pub fn try_logs(data: &Path) -> io::Result<Vec<Log>> {
+    let mut logs = Vec::new();
+    for entry in fs::read_dir(data)? {
+        let entry = entry?;
+        if let Kind::Changelog(number) = Kind::of(&entry.file_name().to_string_lossy())
+            && !entry.metadata().is_ok_and(|meta| meta.is_file() && meta.len() == 0)
+        {
+            logs.push(Log { number, path: entry.path() });
+        }
+    }
     logs.sort_by_key(|log| log.number);
-    logs
+    Ok(logs)
 }
 
 /// The last line of a file, with its newline if it has one, and where it begins.
@@ -83,7 +110,8 @@ pub fn reaches(path: &Path, wanted: u64) -> bool {
     last.is_none_or(|(last, _)| last >= wanted)
 }
 
-fn first(path: &Path) -> Option<u64> {
+/// The number with which a changelog begins.
+pub fn first_change_id(path: &Path) -> Option<u64> {
     let mut begin = Vec::new();
     File::open(path).ok()?.take(40).read_to_end(&mut begin).ok()?;
     std::str::from_utf8(begin.split(|byte| *byte == b':').next()?).ok()?.parse().ok()
@@ -97,7 +125,7 @@ pub fn read(data: &Path, version: u64) -> Result<Changes, Gap> {
     // Until one begins at that version or before: what is in older ones is in the metadata.
     let mut needed = Vec::new();
     for log in logs(data) {
-        let begins = first(&log.path);
+        let begins = first_change_id(&log.path);
         needed.push(log);
         if begins.is_some_and(|first| first <= version) {
             break;

@@ -8,9 +8,7 @@ use std::path::Path;
 
 use moosefs::metadata::{Line, Lines};
 
-use super::edit::{Edit, replace};
-use super::{Aside, Place};
-use crate::log;
+use super::edit::Edit;
 
 pub const NOTHING: &str = "ACCESS(1)";
 /// Of locks, of what clients have open, or of what the master finds out again by itself: they hold nothing of files and their data. UNLOCK, the end of
@@ -33,28 +31,9 @@ pub fn refused_number(said: &str) -> Option<u64> {
 
 const LOCKS: [&str; 3] = ["FLOCK", "POSIXLOCK", "SESDEL"];
 
-/// Only after a start that failed, and noted the dispensable change that was refused: a changelog that mfsmaster reads is never touched.
-pub fn changelogs(place: &Place, aside: &Aside, logs: &[u32], refused: &str) -> Result<(), String> {
-    for number in logs {
-        let name = format!("changelog.{number}.mfs");
-        let path = place.data.join(&name);
-        let done = edits(&path, release(&place.release), refused).and_then(|edits| {
-            if edits.is_empty() {
-                return Ok(false);
-            }
-            replace(aside, &path, &edits, &format!("{name}.unmended")).map(|()| true)
-        });
-        let replaced = done.map_err(|e| {
-            format!("mfsmaster cannot read all changes in {}, and it cannot be rewritten: {e}: free or add space", path.display())
-        })?;
-        if replaced {
-            log(&format!(
-                "metadata: changes in {name} that mfsmaster cannot read were replaced; the old changelog is in {}",
-                aside.dir().display()
-            ));
-        }
-    }
-    Ok(())
+/// The edits for a changelog at whose line `refused` a start has failed. A changelog that mfsmaster can read is never corrected.
+pub fn corrections(path: &Path, version_output: &str, refused: &str) -> io::Result<Vec<Edit>> {
+    edits(path, release(version_output), refused)
 }
 
 /// What stands in place of the changes that an mfsmaster is known not to read, by what it says of its version.
@@ -323,9 +302,9 @@ mod tests {
         std::fs::write(&path, lines.join("\n") + "\n").unwrap();
         let refused = refused.map_or("", |at| &lines[at]);
         let edits = edits(&path, release, refused).unwrap();
-        let aside = Aside::new(&dir.path().join("aside"), "now");
-        replace(&aside, &path, &edits, "old").unwrap();
-        let new = std::fs::read_to_string(&path).unwrap();
+        let edited = dir.path().join("edited");
+        crate::metadata::edit::write(&path, edits.into_iter().map(Ok), &edited).unwrap();
+        let new = std::fs::read_to_string(&edited).unwrap();
         assert_eq!(new.lines().count(), changes.len());
         let other = new.lines().zip(&lines).enumerate().filter(|(_, (new, old))| new != old);
         other.map(|(at, (new, _))| (at, new.split_once(": ").unwrap().1.to_owned())).collect()

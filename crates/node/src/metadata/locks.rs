@@ -10,8 +10,8 @@ use std::path::{Path, PathBuf};
 
 use moosefs::metadata::{Line, Lines, Stamp};
 
+use super::append_changes;
 use super::changes::{Changes, Log, last_change, logs};
-use super::metalogger::append;
 use super::new_chunks::{self, New};
 use crate::log;
 
@@ -48,11 +48,12 @@ pub fn find(data: &Path, next: u64) -> Result<(Under, Vec<New>), String> {
 }
 
 /// Appends the unlocks, and for chunks that are nowhere the rollbacks. Cut short by a power cut, they are cut off and written again.
+///
+/// # Errors
+/// Which changelog cannot be read or written. The locks then expire by themselves.
 pub fn release(data: &Path, base: &str, ask: &new_chunks::Ask, changes: &mut Changes) -> Result<(), String> {
     let (under, first) = find(data, changes.next)?;
-    let (Some(last), Some(log_file)) = (under.last.filter(|_| !under.locked.is_empty()), logs(data).into_iter().next()) else {
-        return Ok(());
-    };
+    let Some(last) = under.last.filter(|_| !under.locked.is_empty()) else { return Ok(()) };
     let nowhere = if first.is_empty() {
         Vec::new()
     } else {
@@ -61,14 +62,13 @@ pub fn release(data: &Path, base: &str, ask: &new_chunks::Ask, changes: &mut Cha
             Vec::new()
         })
     };
-    let mut text = String::new();
+    let mut lines = Vec::new();
     for chunk in under.locked.keys() {
         let place = nowhere.iter().find(|new| new.chunk == *chunk);
         let change = place.map_or_else(|| format!("UNLOCK({chunk})"), |new| format!("ROLLBACK({},{},0,{chunk})", new.inode, new.index));
-        text += &format!("{}: {}|{change}\n", changes.next, last.time);
-        changes.next += 1;
+        lines.push((last.time, change));
     }
-    append(&log_file.path, &log_file.path, text.as_bytes()).map_err(|e| format!("cannot write to {}: {e}", log_file.path.display()))?;
+    append_changes(data, base, changes, &lines)?;
     log(&format!("metadata: {} writes were in progress: their locks are released", under.locked.len()));
     if !nowhere.is_empty() {
         log(&format!("metadata: {} of them had created a chunk that no chunkserver has: rolled back", nowhere.len()));

@@ -4,122 +4,24 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::{Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
-use moosefs::metadata::{Kind, Line, Lines, Range};
+use moosefs::metadata::{Kind, Lines, Range};
 
+use super::Place;
 use super::base::Base;
-use super::changes::{self, Changes, Gap, last_change, logs, reaches};
-use super::edit::{Edit, replace};
-use super::{Aside, Place, mended};
-use crate::alert::Severity;
-use crate::{files, log};
+use super::changes::reaches;
 
 const WINDOW: u64 = 500;
-/// Gaps in one volume.
-const MOST_GAPS: usize = 20;
 /// Younger changes of the metalogger were sent just now: mfsmaster believed that it had written them. Older ones somebody may have taken back on
 /// purpose.
 const JUST_NOW: Duration = Duration::from_secs(120);
 
 type Changed = BTreeMap<u64, Vec<u8>>;
 
-/// The changes after the metadata, with what is missing between them filled in.
-pub fn without_gaps(place: &Place, aside: &Aside, base: &Base) -> Result<Changes, String> {
-    for _ in 0..=MOST_GAPS {
-        match changes::read(&place.data, base.version) {
-            Ok(changes) => return Ok(changes),
-            Err(gap) => fill(place, aside, base, &gap)?,
-        }
-    }
-    Err(format!("more than {MOST_GAPS} gaps in the changelogs of {}", place.data.display()))
-}
-
-fn fill(place: &Place, aside: &Aside, base: &Base, gap: &Gap) -> Result<(), String> {
-    let Range { from, to } = gap.missing;
-    let name = format!("changelog.{}.mfs", gap.before);
-    let why = format!("changes {from} to {to} are missing before {name}: look for them on a metalogger (mfsctl restore-meta)");
-    let missing = patiently(place, base, from, Some(to)).map_err(|not| format!("{why}; the metalogger here cannot fill the gap: {not}"))?;
-    let log_path = place.data.join(&name);
-    let written = filled(&log_path, &missing, to).and_then(|edit| replace(aside, &log_path, &[edit], &format!("{name}.without-{from}")));
-    written.map_err(|e| {
-        format!("{why}; the metalogger here has them, but {} cannot be written: {e}: free or add space", log_path.display())
-    })?;
-    let from_where = place.metalogger.display();
-    let what =
-        format!("changes {from} to {to} were missing and were copied from {from_where}; the old {name} is in {}", aside.dir().display());
-    mended(Severity::Notice, "hole-filled", &what);
-    Ok(())
-}
-
-/// These lines before the first change after them. What stands between is a damaged line, and goes.
-fn filled(log: &Path, missing: &[Vec<u8>], to: u64) -> std::io::Result<Edit> {
-    let mut lines = Lines::new(File::open(log)?, u64::MAX);
-    let (mut at, mut kept) = (0, 0);
-    while let Some(taken) = lines.take()? {
-        let begin = at;
-        at += taken.bytes;
-        match Line::read(&lines.line).filter(|_| taken.ended) {
-            Some(line) if line.id == to + 1 => return Ok(Edit { at: kept, length: begin - kept, text: missing.concat() }),
-            Some(line) if line.id <= to => kept = at,
-            _ => {}
-        }
-    }
-    Err(std::io::Error::other("it has changed meanwhile"))
-}
-
-/// Where the last changes could not be written, nothing on the volume shows that they are missing. Looked for only after a crash, and only when a
-/// line was incomplete, the volume was full, or the metalogger has later ones.
-pub fn to_the_end(place: &Place, base: &Base, changes: Changes, torn: bool) -> Result<Changes, String> {
-    if !(torn || place.was_full || is_ahead(place, changes.next)) {
-        return Ok(changes);
-    }
-    let newest = logs(&place.data).into_iter().next().map(|log| log.path);
-    match &newest {
-        // Somebody deleted all. Just after a restore there are none either, nor earlier metadata, and what a metalogger has was given up.
-        None if !place.data.join("metadata.mfs.back.1").exists() => return Ok(changes),
-        Some(path) if last_change(path).is_none_or(|(last, _)| last + 1 != changes.next) => return Ok(changes),
-        _ => {}
-    }
-    let later = match patiently(place, base, changes.next, None) {
-        Ok(later) if later.is_empty() => return Ok(changes),
-        Ok(later) => later,
-        Err(why) => {
-            log(&format!("metadata: later changes are not copied from the metalogger here: {why}"));
-            return Ok(changes);
-        }
-    };
-    let path = newest.unwrap_or_else(|| place.data.join("changelog.0.mfs"));
-    append(&path, &place.data.join(&base.name), &later.concat()).map_err(|e| {
-        // The next try must look for them too, also when they are not young any more.
-        let _ = fs::OpenOptions::new().append(true).create(true).open(&place.full_note);
-        let (count, from) = (later.len(), changes.next);
-        format!(
-            "{count} changes from {from} on are in the metalogger here, but cannot be written to {}: {e}: free or add space",
-            path.display()
-        )
-    })?;
-    let from = changes.next;
-    let changes = changes::read(&place.data, base.version).map_err(|gap| format!("changes {} are still missing", gap.missing))?;
-    let (to, whose) = (changes.next - 1, place.metalogger.display());
-    mended(Severity::Notice, "hole-filled", &format!("changes {from} to {to} were missing on the volume and were copied from {whose}"));
-    Ok(changes)
-}
-
-/// Whole or not at all; a new file gets the owner of the metadata.
-pub fn append(path: &Path, like: &Path, text: &[u8]) -> std::io::Result<()> {
-    let mut file = fs::OpenOptions::new().append(true).create(true).open(path)?;
-    let size = file.seek(SeekFrom::End(0))?;
-    let done = file.write_all(text).and_then(|()| file.sync_all()).and_then(|()| files::own_like(path, like));
-    if done.is_err() {
-        let _ = file.set_len(size);
-    }
-    done
-}
-
-fn is_ahead(place: &Place, next: u64) -> bool {
+/// Whether the metalogger has just received change `next` or a later one.
+pub fn is_ahead(place: &Place, next: u64) -> bool {
     let newest = ["changelog_ml.0.mfs", "changelog_ml.1.mfs"].map(|name| place.metalogger.join(name));
     let Some(path) = newest.into_iter().find(|path| fs::metadata(path).is_ok_and(|meta| meta.len() > 0)) else { return false };
     let written = fs::metadata(&path).and_then(|meta| meta.modified()).ok();
@@ -127,14 +29,30 @@ fn is_ahead(place: &Place, next: u64) -> bool {
     written.is_some_and(|at| SystemTime::now() <= at + JUST_NOW) && reaches(&path, next)
 }
 
-/// A metalogger writes once a second what it heard: the last of it may be on its way.
-fn patiently(place: &Place, base: &Base, from: u64, to: Option<u64>) -> Result<Vec<Vec<u8>>, String> {
-    take(place, base, from, to).or_else(|(why, may_come)| {
+/// Returns the metalogger's lines of the changes `from` to `to`, or with `None` all that follow each other from `from` on.
+pub fn fetch_changes(place: &Place, base: &Base, from: u64, to: Option<u64>) -> Result<Vec<Vec<u8>>, String> {
+    retry_after_flush(|| take(place, base, from, to))
+}
+
+/// Returns the metalogger's lines from change `from` on, if `is_enough` accepts them.
+pub fn fetch_end(place: &Place, base: &Base, from: u64, is_enough: impl Fn(&[Vec<u8>]) -> bool) -> Result<Vec<Vec<u8>>, String> {
+    retry_after_flush(|| {
+        let lines = take(place, base, from, None)?;
+        if is_enough(&lines) {
+            return Ok(lines);
+        }
+        Err((format!("{} has no change {}", place.metalogger.display(), from + lines.len() as u64), true))
+    })
+}
+
+/// A metalogger writes its changelog once a second, so lines that are missing may still arrive.
+fn retry_after_flush(fetch: impl Fn() -> Result<Vec<Vec<u8>>, (String, bool)>) -> Result<Vec<Vec<u8>>, String> {
+    fetch().or_else(|(why, may_come)| {
         if !may_come {
             return Err(why);
         }
         std::thread::sleep(Duration::from_millis(1500));
-        take(place, base, from, to).map_err(|(why, _)| why)
+        fetch().map_err(|(why, _)| why)
     })
 }
 

@@ -145,28 +145,19 @@ pub fn chunkservers(data: &Path, base: &str, logs: &[u32]) -> Result<BTreeSet<Ip
     if addresses.is_empty() { Err("no chunkserver is known".to_owned()) } else { Ok(addresses) }
 }
 
-/// Sections follow each other: a name and a version, the length, and the content; of `CSDB 1.3` 4 bytes, and 13 for each chunkserver.
+/// The section `CSDB 1.3` has 4 bytes, and 13 for each chunkserver.
 fn in_metadata(path: &Path) -> Option<BTreeSet<(Ipv4Addr, u16)>> {
     let mut file = File::open(path).ok()?;
-    let mut at = 24;
-    loop {
-        let mut head = [0; 16];
-        file.seek(SeekFrom::Start(at)).ok()?;
-        file.read_exact(&mut head).ok()?;
-        let (name, length) = head.split_at(8);
-        let length = u64::from_be_bytes(length.try_into().ok()?);
-        if name == b"CSDB 1.3" {
-            let mut content = Vec::new();
-            file.take(length.min(1 << 20)).read_to_end(&mut content).ok()?;
-            return content
-                .get(4..)?
-                .chunks_exact(13)
-                .map(|one| match *one {
-                    [a, b, c, d, high, low, ..] => Some((Ipv4Addr::new(a, b, c, d), u16::from_be_bytes([high, low]))),
-                    _ => None,
-                })
-                .collect();
-        }
-        at = at.checked_add(16)?.checked_add(length)?;
-    }
+    let section = super::base::find_section(&file, b"CSDB").ok()?.filter(|section| section.version == *b"1.3")?;
+    let mut content = Vec::new();
+    file.seek(SeekFrom::Start(section.at)).ok()?;
+    file.take(section.length.min(1 << 20)).read_to_end(&mut content).ok()?;
+    content
+        .get(4..)?
+        .chunks_exact(13)
+        .map(|one| match *one {
+            [a, b, c, d, high, low, ..] => Some((Ipv4Addr::new(a, b, c, d), u16::from_be_bytes([high, low]))),
+            _ => None,
+        })
+        .collect()
 }

@@ -1,47 +1,37 @@
-//! Incomplete last lines, as a power cut or a full volume leaves them: mfsmaster would skip the whole changelog and say nothing.
+//! Decides whether the damage at the end of the changelogs may be dropped.
+//!
+//! mfsmaster flushes each line before it answers (`CHANGELOG_SAVE_MODE = 2`). So a power cut interrupts one line at most, and no client knows of
+//! that change. Any further damage covers changes that were acknowledged.
 
-use std::fs::{self, File};
-use std::path::Path;
+use moosefs::metadata::Line;
 
-use moosefs::metadata::{LINE_LIMIT, Line};
+use super::scan::DamagedTail;
 
-use super::changes::{last_line, logs};
-use super::{Aside, mended};
-use crate::alert::Severity;
+/// The most bytes of zeros or garbage that count as one line. Their content does not show how many lines they replace; ordinary changes have
+/// 25 to 120 bytes.
+const MAX_UNREADABLE_LINE: u64 = 128;
 
-/// More damaged lines at the end of a changelog are no interrupted write.
-const MOST: usize = 20;
-
-/// Cuts them off; what is cut off is kept. Gives whether there was one.
-pub fn cut(data: &Path, aside: &Aside) -> Result<bool, String> {
-    let mut torn = false;
-    for log in logs(data) {
-        let mut tries = 0;
-        loop {
-            let (at, line) = last_line(&log.path).map_err(|e| format!("{}: {e}", log.path.display()))?;
-            if line.is_empty() || line.strip_suffix(b"\n").is_some_and(|line| Line::read(line).is_some()) {
-                break;
-            }
-            // What is longer than any line, as the zeros that a power cut leaves, goes piece by piece.
-            tries += usize::from(line.len() <= LINE_LIMIT);
-            if tries > MOST {
-                return Err(format!("the end of {} is damaged, not only its last line", log.path.display()));
-            }
-            let name = log.path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-            let kept = aside.dir().join(format!("{name}.cut-at-{at}"));
-            let done = aside.make().and_then(|()| {
-                fs::write(&kept, &line)?;
-                File::open(&kept)?.sync_all()?;
-                let file = fs::OpenOptions::new().write(true).open(&log.path)?;
-                file.set_len(at)?;
-                file.sync_all()
-            });
-            done.map_err(|e| format!("cannot cut off the incomplete last line of {}: {e}", log.path.display()))?;
-            torn = true;
-            let (bytes, set) = (line.len(), aside.dir().display());
-            let what = format!("an incomplete last line ({bytes} bytes) was cut off from {name} at {at}; a copy is in {set}");
-            mended(Severity::Warning, "torn-tail", &what);
-        }
+/// Whether the `supplied` lines of a metalogger replace all of the damage except one interrupted write. `next` is the version after them.
+pub fn is_recoverable(tails: &[&DamagedTail], supplied: &[Vec<u8>], next: u64) -> bool {
+    let Some(first) = tails.first() else { return true };
+    let lines: u64 = tails.iter().map(|tail| tail.lines).sum();
+    if lines > supplied.len() as u64 + 1 || leading_id(&first.first_line).is_some_and(|id| id > next) {
+        return false;
     }
-    Ok(torn)
+    let damaged_bytes: u64 = tails.iter().map(|tail| tail.length).sum();
+    let supplied_bytes: u64 = supplied.iter().map(|line| line.len() as u64).sum();
+    tails.iter().all(|tail| tail.longest_line <= MAX_UNREADABLE_LINE)
+        || damaged_bytes <= supplied_bytes + MAX_UNREADABLE_LINE
+        || (lines == 1 && is_beginning_of_one_line(first))
+}
+
+/// The number of the change with which a damaged line begins.
+fn leading_id(line: &[u8]) -> Option<u64> {
+    let colon = line.iter().position(|byte| *byte == b':')?;
+    std::str::from_utf8(line.get(..colon)?).ok()?.parse().ok()
+}
+
+/// Whether the tail is an undamaged beginning of a single line, of any length.
+fn is_beginning_of_one_line(tail: &DamagedTail) -> bool {
+    tail.length == tail.first_line.len() as u64 && Line::read(&[&tail.first_line[..], b")"].concat()).is_some()
 }

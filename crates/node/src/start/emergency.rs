@@ -2,6 +2,7 @@
 //! (mfsmaster/metadata.c, `meta_emergency_locations`): one of an abandoned history would silently take the place of what is wanted.
 
 use std::fs::{self, File};
+use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -15,29 +16,36 @@ use crate::{files, log};
 
 const NAME: &str = "metadata.mfs.emergency";
 
-fn version(file: &Path) -> Option<u64> {
-    Metadata::read(File::open(file).ok()?).ok()?.version()
+/// The version of a metadata file; `None` if it is incomplete.
+fn version(file: &Path) -> io::Result<Option<u64>> {
+    Ok(Metadata::read(File::open(file)?)?.version())
 }
 
 /// What mfsmaster began to leave beside its metadata when the volume had no room for them: it took the last of that, and nothing can read it.
 pub fn drop_cut(data: &Path) {
     let file = data.join(NAME);
-    if file.is_file() && version(&file).is_none() && fs::remove_file(&file).is_ok() {
+    if file.is_file() && matches!(version(&file), Ok(None)) && fs::remove_file(&file).is_ok() {
         log(&format!("metadata: {} was cut off for want of room, and is removed", file.display()));
     }
 }
 
-/// Only one that this node's last mfsmaster left, with no start on the other since, is of this file system's history. Gives whether one is used.
-pub fn judge(settings: &Settings, account: u32, home: Option<&str>, checked: &Checked) -> Result<bool, String> {
-    let mut used = false;
+/// Only one that this node's last mfsmaster left, with no start on the other since, is of this file system's history. Returns those that are used.
+pub fn judge(settings: &Settings, account: u32, home: Option<&str>, checked: &Checked) -> Result<Vec<PathBuf>, String> {
+    let mut used = Vec::new();
     for place in settings.emergency_places.iter().cloned().chain(home.map(PathBuf::from)) {
         let file = place.join(NAME);
-        let Ok(meta) = fs::symlink_metadata(&file) else { continue };
-        let served = settings.var.join("served");
-        let newer = fs::metadata(&served).is_ok_and(|served| (meta.mtime(), meta.mtime_nsec()) > (served.mtime(), served.mtime_nsec()));
-        if served_last(settings) && meta.is_file() && meta.uid() == account && newer && !changed_since(settings, &file, &meta, checked) {
+        let undecided = |e: io::Error| {
+            format!("cannot tell whether {} holds the newest metadata: {e}: repair that, or run mfsctl restore-meta", file.display())
+        };
+        let meta = match fs::symlink_metadata(&file) {
+            Ok(meta) => meta,
+            Err(e) if matches!(e.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => continue,
+            Err(e) => return Err(undecided(e)),
+        };
+        let is_ours = meta.is_file() && meta.uid() == account && is_from_last_start(settings, &meta).map_err(undecided)?;
+        if is_ours && !changed_since(settings, &file, &meta, checked).map_err(undecided)? {
             log(&format!("metadata: {} was left by the last mfsmaster here, and is used", file.display()));
-            used = true;
+            used.push(file);
             continue;
         }
         let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_secs());
@@ -53,23 +61,23 @@ pub fn judge(settings: &Settings, account: u32, home: Option<&str>, checked: &Ch
 
 /// Whether somebody else's mfsmaster changed the volume after that was left: a master with the first release notes no start. What the one that
 /// left it changed afterwards has numbers from its version on.
-fn changed_since(settings: &Settings, file: &Path, left: &fs::Metadata, checked: &Checked) -> bool {
-    let Some(version) = version(file).filter(|version| checked.version < *version) else { return false };
-    let base = fs::metadata(settings.data_path.join(&checked.base));
-    if base.is_ok_and(|base| (base.mtime(), base.mtime_nsec()) > (left.mtime(), left.mtime_nsec())) {
-        return true;
+fn changed_since(settings: &Settings, file: &Path, left: &fs::Metadata, checked: &Checked) -> io::Result<bool> {
+    let Some(version) = version(file)?.filter(|version| checked.version < *version) else { return Ok(false) };
+    if fs::metadata(settings.data_path.join(&checked.base))?.modified()? > left.modified()? {
+        return Ok(true);
     }
     let left = u64::try_from(left.mtime()).unwrap_or(0);
-    checked.logs.iter().any(|number| {
-        let Ok(log) = File::open(settings.data_path.join(format!("changelog.{number}.mfs"))) else { return true };
-        let mut lines = Lines::new(log, u64::MAX);
-        while let Ok(Some(line)) = lines.change() {
+    // The list may name a changelog that the repair has yet to create.
+    let logs = checked.logs.iter().map(|number| settings.data_path.join(format!("changelog.{number}.mfs")));
+    for log in logs.filter(|log| files::may_exist(log)) {
+        let mut lines = Lines::new(File::open(log)?, u64::MAX);
+        while let Some(line) = lines.change()? {
             if line.id < version && line.time > left {
-                return true;
+                return Ok(true);
             }
         }
-        false
-    })
+    }
+    Ok(false)
 }
 
 /// The start that is allowed is noted on the volume and on this node: the same on both means that nobody else started since. One that uses emergency
@@ -84,7 +92,11 @@ pub fn note_start(settings: &Settings) {
     }
 }
 
-fn served_last(settings: &Settings) -> bool {
-    let here = files::first_line(&settings.var.join("served"));
-    here.is_some() && here == files::first_line(&settings.notes().join("served"))
+/// Whether the last start was on this node, and the file was written after it.
+fn is_from_last_start(settings: &Settings, file: &fs::Metadata) -> io::Result<bool> {
+    let read = |note: &Path| files::read_optional(note).map_err(|e| io::Error::other(format!("cannot read {}: {e}", note.display())));
+    let note = settings.var.join("served");
+    let (here, on_volume) = (read(&note)?, read(&settings.notes().join("served"))?);
+    let started_here = here.as_ref().is_some_and(|token| !token.trim().is_empty()) && here == on_volume;
+    Ok(started_here && file.modified()? > fs::metadata(&note)?.modified()?)
 }

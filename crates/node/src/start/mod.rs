@@ -93,7 +93,9 @@ fn prepared(settings: &Settings) -> Result<bool, String> {
     let now = time_name();
     let aside =
         if release::free(Path::new(point)) < MIB { Aside::new(&settings.var.join("set-aside"), &now) } else { Aside::new(&kept, &now) };
-    let place = Place { data: data.clone(), kept, metalogger, was_full, full_note: settings.run.join("was-full"), release: said.clone() };
+    let session_sustain = metadata::sessions::parse_sustain_time(config::value(&settings.master_cfg, "SESSION_SUSTAIN_TIME").as_deref());
+    let full_note = settings.run.join("was-full");
+    let place = Place { data: data.clone(), kept, metalogger, was_full, full_note, release: said.clone(), session_sustain };
     let ask = |data: &Path, base: &str, logs: &[u32], new: &[New]| nowhere(settings, data, base, logs, new);
     let start = metadata::check(&place, &aside, &ask, &mut |checked| emergency::judge(settings, user, home.as_deref(), checked))?;
     release::judge(settings, &said, &start.checked);
@@ -108,6 +110,7 @@ fn prepared(settings: &Settings) -> Result<bool, String> {
 /// own directory: an empty file system, for which metaloggers give up their copies.
 pub fn own_directory(settings: &Settings) -> Result<(), String> {
     let (cfg, data) = (&settings.master_cfg, &settings.data_path);
+    files::read_optional(cfg).map_err(|e| format!("cannot read {}: {e}", cfg.display()))?;
     let own = config::value(cfg, "DATA_PATH");
     if own.as_ref().is_some_and(|own| config::same_place(Path::new(own), data)) {
         return Ok(());
@@ -177,10 +180,10 @@ fn nowhere(settings: &Settings, data: &Path, base: &str, logs: &[u32], new: &[Ne
 /// Of a running mfsmaster, this program, that an earlier takeover started: what it may leave in an emergency counts too, and its packages may have
 /// been replaced since.
 pub fn note(settings: &Settings, program: &str) {
-    if !settings.var.join("served").exists() {
+    if !files::may_exist(&settings.var.join("served")) {
         emergency::note_start(settings);
     }
-    if !release::noted(settings).exists()
+    if !files::may_exist(&release::noted(settings))
         && let Some(release) = release::version(&release::said(program))
     {
         release::note(settings, &release);
@@ -189,8 +192,12 @@ pub fn note(settings: &Settings, program: &str) {
 
 /// ExecStart: becomes mfsmaster.
 pub fn exec(settings: &Settings) -> String {
-    let recovers =
-        files::first_line(&settings.run.join("start-option")).as_deref() == Some("-a") || settings.run.join(RECOVERS_WITHOUT_ROOM).exists();
+    let note = settings.run.join("start-option");
+    // Without -a mfsmaster would ignore the changelogs.
+    let recovers = match files::read_optional(&note) {
+        Ok(option) => option.is_some_and(|option| option.trim() == "-a") || files::may_exist(&settings.run.join(RECOVERS_WITHOUT_ROOM)),
+        Err(e) => return format!("cannot read {}: {e}", note.display()),
+    };
     let mut master = Command::new(&settings.master_bin);
     master.arg("-c").arg(&settings.master_cfg).args(recovers.then_some("-a")).args(["-f", "start"]);
     master.exec().to_string()

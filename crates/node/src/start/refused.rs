@@ -6,6 +6,7 @@ use std::path::Path;
 
 use moosefs::metadata::Lines;
 
+use crate::files;
 use crate::metadata::{changes, correct};
 use crate::settings::{Settings, UNREADABLE};
 
@@ -22,7 +23,9 @@ pub fn judge(settings: &Settings, said: &str) -> (String, bool) {
     }
     let change = number.and_then(|number| line(&settings.data_path, number)).unwrap_or_default();
     let noted = settings.notes().join(UNREADABLE);
-    if fs::read_to_string(&noted).is_ok_and(|before| change.is_empty() || before.lines().count() >= MOST) {
+    // Without the earlier attempts nothing would limit further ones.
+    let Ok(before) = files::read_optional(&noted) else { return (why, false) };
+    if before.is_some_and(|before| change.is_empty() || before.lines().count() >= MOST) {
         return (why, false);
     }
     let note = fs::OpenOptions::new().append(true).create(true).open(noted).and_then(|mut file| writeln!(file, "{change}"));

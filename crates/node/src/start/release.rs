@@ -35,7 +35,18 @@ fn new_format(old: &str, new: &str) -> bool {
 /// Somebody has to serve, with or without a copy of the metadata from before.
 pub fn judge(settings: &Settings, said: &str, checked: &Checked) {
     let Some(release) = version(said) else { return };
-    if let Some(before) = files::first_line(&noted(settings)).filter(|before| *before != release) {
+    let note_path = noted(settings);
+    let before = files::read_optional(&note_path).unwrap_or_else(|e| {
+        let words = format!(
+            "MooseFS {release} starts, and {} cannot be read: {e}: if another release served before, its metadata are not kept",
+            note_path.display()
+        );
+        alert(Severity::Critical, "new-release", &words);
+        log(&format!("metadata: {words}"));
+        None
+    });
+    let before = before.and_then(|text| text.lines().next().map(str::to_owned));
+    if let Some(before) = before.filter(|before| !before.is_empty() && *before != release) {
         let words = format!("MooseFS {release} starts, {before} served before");
         let (severity, words) = if !new_format(&before, &release) {
             (Severity::Notice, words)
@@ -75,13 +86,15 @@ pub fn note(settings: &Settings, release: &str) {
 /// makes room for it.
 fn keep(settings: &Settings, before: &str, checked: &Checked) -> Result<PathBuf, String> {
     let names = std::iter::once(checked.base.clone()).chain(checked.logs.iter().map(|number| format!("changelog.{number}.mfs")));
-    let names: Vec<String> = names.filter(|name| settings.data_path.join(name).is_file()).collect();
+    let names: Vec<String> = names.filter(|name| files::may_exist(&settings.data_path.join(name))).collect();
     let size = bytes(names.iter().map(|name| settings.data_path.join(name)));
     let kept = settings.var.join(format!("before-{before}"));
     let new = settings.var.join("before-new");
     let _ = fs::remove_dir_all(&new);
     let files = earlier(&settings.var).into_iter().flat_map(fs::read_dir).flatten().flatten();
-    let lacks = (size + SPARE).saturating_sub(free(&settings.var));
+    // Earlier copies are deleted only for a lack of space that was measured.
+    let room = rustix::fs::statvfs(&settings.var).map_err(|e| format!("{}: {e}", settings.var.display()))?;
+    let lacks = (size + SPARE).saturating_sub(room.f_bavail * room.f_frsize);
     if (1..=bytes(files.map(|file| file.path()))).contains(&lacks) {
         earlier(&settings.var).iter().for_each(|dir| drop(fs::remove_dir_all(dir)));
     }

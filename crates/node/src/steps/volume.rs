@@ -98,7 +98,7 @@ fn write_out(job: &Job) {
     let (data, (writes, written)) = (job.settings.data_path.clone(), channel::<()>());
     program::background(move || {
         // What it was storing when its time was over nobody can read: gigabytes that need not be written.
-        if base::read(&data, HALF).is_none() {
+        if matches!(base::try_read(&data, HALF), Ok(None)) {
             let _ = fs::remove_file(data.join(HALF));
         }
         for name in [HALF, "metadata.mfs"] {

@@ -7,7 +7,7 @@ use super::metadata::{change, check, kept, node_with};
 use crate::sandbox::{Node, text};
 
 /// A crashed master's directory (metadata at 125, changes to 202) and a metalogger that heard everything.
-fn with_metalogger() -> Node {
+pub fn with_metalogger() -> Node {
     let node = node_with("m1.crash2");
     fs::create_dir(node.path("ml")).unwrap();
     fs::create_dir_all(node.path("data/.mfs-ha")).unwrap();

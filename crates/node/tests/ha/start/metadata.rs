@@ -390,15 +390,6 @@ fn emergency_metadata_that_found_no_room_on_the_volume_gives_it_back() {
 }
 
 #[test]
-fn any_number_of_zeros_at_the_end_is_cut_off() {
-    let node = node_with("m1.crash2");
-    let whole = node.read("data/mfs/changelog.0.mfs");
-    change(&node, "changelog.0.mfs", |log| [log, vec![0; 22 << 20]].concat());
-    assert_eq!(check(&node), Ok("-a".to_owned()));
-    assert!(node.read("data/mfs/changelog.0.mfs") == whole);
-}
-
-#[test]
 fn a_hole_in_the_changelogs_is_named() {
     let node = node_with("m1.crash2");
     change(&node, "changelog.0.mfs", |bytes| {
@@ -491,30 +482,18 @@ fn it_refuses_anywhere_but_on_the_mounted_primary() {
     assert!(check(&node).unwrap_err().contains("no directory"));
 }
 
-/// Hours of changelogs are the rule: those before the metadata are not read, but an incomplete last line is found in every one.
+/// mfsmaster would skip a rotated changelog with an incomplete last line, although the next one continues it.
 #[test]
-fn old_changelogs_are_looked_at_only_where_they_end() {
-    let node = node_with("m1.crash2");
-    let hour = |number: u32| format!("{0}: 1795342000|ACCESS(1)\n{1}: 1795342001|ACCESS(1)\n", 100 - 2 * number, 101 - 2 * number);
-    for number in 2..40 {
-        node.write(&format!("data/mfs/changelog.{number}.mfs"), &hour(number));
+fn the_end_of_every_needed_changelog_is_repaired() {
+    let whole = node_with("m1.crash2").read("data/mfs/changelog.0.mfs");
+    let (older, newer) = whole.split_at(whole.find("\n160: ").unwrap() + 1);
+    for end in ["160: 17953", "\0\0\0", "\n", &"junk\n".repeat(40)] {
+        let node = node_with("m1.crash2");
+        node.write("data/mfs/changelog.1.mfs", &format!("{older}{end}"));
+        // Its last line is longer than what is read first, but whole.
+        let newer = format!("{newer}203: 1795342444|CREATE(1,{})\n", "x".repeat(9000));
+        node.write("data/mfs/changelog.0.mfs", &newer);
+        assert_eq!(check(&node), Ok("-a".to_owned()), "{end:?}");
+        assert_eq!([1, 0].map(|number| node.read(&format!("data/mfs/changelog.{number}.mfs"))), [older, &newer], "{end:?}");
     }
-    // A hole where nothing is read from.
-    fs::remove_file(node.path("data/mfs/changelog.20.mfs")).unwrap();
-    node.write("data/mfs/changelog.7.mfs", "");
-    let ends: [(u32, &[u8]); 4] = [(30, b"41: 17953"), (31, b"\0\0\0"), (32, b"\n"), (33, b"37: 1795342000|WRI\n")];
-    for (number, end) in ends {
-        change(&node, &format!("changelog.{number}.mfs"), |all| [&all[..], end].concat());
-    }
-    // Longer than what is looked at first, but whole.
-    let name = "x".repeat(9000);
-    change(&node, "changelog.34.mfs", |all| [&all[..], format!("34: 1795342000|CREATE(1,{name})\n").as_bytes()].concat());
-    let long = node.read("data/mfs/changelog.34.mfs");
-    assert_eq!(check(&node), Ok("-a".to_owned()), "{}", node.read("run/refused"));
-    for (number, _) in ends {
-        assert_eq!(node.read(&format!("data/mfs/changelog.{number}.mfs")), hour(number), "{number}");
-    }
-    assert_eq!(node.read("data/mfs/changelog.34.mfs"), long);
-    let cut: Vec<String> = kept(&node).into_iter().filter(|name| name.contains(".cut-at-")).collect();
-    assert_eq!(cut.len(), 4, "{cut:?}");
 }

@@ -1,6 +1,7 @@
 //! The metadata before a start of mfsmaster.
 
 mod cost;
+mod damage;
 mod dice;
 mod found;
 mod histories;
@@ -9,3 +10,4 @@ mod metadata;
 mod new_chunks;
 mod release;
 mod replay;
+mod sessions;
