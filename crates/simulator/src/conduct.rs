@@ -124,6 +124,10 @@ impl World {
             Action::Do(Step::Elect) => matches!(wish, Wish::Master | Wish::Backup) || paused || seen.primary() || !this.healthy,
             Action::Do(Step::Kill) => !this.asks && (this.hangs_since.is_none() || paused),
             Action::Do(Step::Primary | Step::Address | Step::Mount) if wish != Wish::Master || notes.down => true,
+            // DRBD allows that, and reads from the peer: the service would end with the next short loss of the connection.
+            Action::Do(Step::Primary | Step::Mount) if this.session != 0 && matches!(this.disk, Disk::Inconsistent | Disk::Outdated) => {
+                true
+            }
             Action::Do(Step::Primary) => {
                 seen.primary() || seen.disk == Disk::Missing || (seen.connected() && seen.peer_role == Role::Primary)
             }

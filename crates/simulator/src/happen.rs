@@ -363,7 +363,12 @@ impl World {
         let Mover { from, until, sound, ends } = mover;
         if self.nodes[1 - from].core.memory.wish == Wish::Master {
             self.serves_on = None;
+            let this = &self.nodes[from];
+            let (held_until, peer_has_data) = (this.core.memory.serve_on_until, this.session != 0 && this.peer_disk == Disk::UpToDate);
             self.person(from, Person::LetGo);
+            if !peer_has_data && self.nodes[from].core.memory.serve_on_until < held_until {
+                self.violation(Kind::Misplaced, "a planned move goes on, although the peer lacks data");
+            }
         } else if self.now < until {
             return self.at(self.now + 200, Event::Mover(mover));
         } else if sound == Some(self.faults) {

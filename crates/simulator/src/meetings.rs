@@ -42,6 +42,9 @@ pub fn all() -> Vec<Meeting> {
         vec![(0.0, F::Power(Standby), 100.0), (30.0, F::StayDown(Active), 30.0)],
         // The service moves, mfsctl is killed, and the new master is lost.
         vec![(0.0, F::MoveCutOff(true), 200.0), (90.0, F::Power(Active), 150.0)],
+        // A short cut in a planned move leaves the target behind: before its election, and while the active master steps down.
+        vec![(0.0, F::PlannedMove, 30.0), (0.1, F::MastersCut, 3.0)],
+        vec![(0.0, F::PlannedMove, 30.0), (0.7, F::MastersCut, 3.0)],
         // The active master's keepalived is not heard for long.
         vec![(0.0, F::Adverts(Active), 200.0)],
         // DRBD refuses the peer for long, also in a pause.

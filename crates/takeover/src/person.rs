@@ -18,7 +18,7 @@ impl Core {
         let moves = seen.primary() && seen.in_sync() && !self.paused() && self.job.is_none() && !self.notes.down;
         let allowed = match person {
             Person::Yield(_) => moves,
-            Person::LetGo => now < self.memory.yield_until,
+            Person::LetGo => now < self.memory.yield_until && seen.beside_good_peer(),
             Person::Decline => !seen.primary(),
             Person::Restart => seen.primary() && self.job.is_none(),
             Person::StayDown => !self.paused(),
@@ -93,9 +93,10 @@ impl Core {
         self.ask(Why::Seize, Verb::Seize, token, 0, self.times.witness);
     }
 
-    /// As soon as the peer is Primary, or lost, this node must be healthy: it is the standby, or the only one.
+    /// Whether this node still makes way for its peer. Once the peer is Primary, lost or behind, this node must be healthy again: it is the
+    /// standby, or the only one that can serve.
     pub(crate) fn yields(&self) -> bool {
-        let waits = self.seen.primary() || (self.seen.connected() && self.seen.peer_role != Role::Primary);
+        let waits = self.seen.beside_good_peer() && self.seen.peer_role != Role::Primary;
         self.now < self.memory.yield_until && waits
     }
     pub(crate) fn end_yield(&mut self) {

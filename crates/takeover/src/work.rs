@@ -172,7 +172,9 @@ impl Core {
         }
         if matches!(step, Step::Primary | Step::Mount | Step::Start) {
             // Through the peer's disk it could serve, but that one may be the older.
-            if self.lacks_changes() || seen.disk == Disk::Missing {
+            // DRBD also promotes the target of a resync, which may have begun after the election.
+            let is_behind = seen.connected() && matches!(seen.disk, Disk::Inconsistent | Disk::Outdated);
+            if self.lacks_changes() || seen.disk == Disk::Missing || is_behind {
                 return self.promotion_failed(Reason::PeerHasVotes, "the peer may have newer data");
             }
             // DRBD asks for no votes where it takes the peer's data for older, nor beside a peer without a disk. That one may have connected while

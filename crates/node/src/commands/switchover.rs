@@ -2,9 +2,12 @@
 //! `let-go`, or soon after its time if the peer was elected; if that was not, nothing happened. The marker `switchover` stays until whoever asked has
 //! seen the end (`unyield`), so that a second asker can see it, or until this node is active again.
 
+use takeover::Disk;
+
 use super::report::or;
 use super::{Arguments, Done, now, one_line, pause, put, refuse};
 use crate::keep::{Files, wake};
+use crate::machine::drbd::Volume;
 use crate::machine::{Machine, uptime};
 use crate::settings::Settings;
 use crate::{files, log};
@@ -21,6 +24,10 @@ fn forget(settings: &Settings, names: &[&str]) {
     }
 }
 
+fn describe_replication(volume: &Volume) -> String {
+    format!("{} {}/{}", volume.connection, volume.disk, or(&volume.peer_disk, "DUnknown"))
+}
+
 /// `yield SECONDS RUN [store]`. With `store` the peer has another release of MooseFS, which gets the whole metadata: it need not read what this one
 /// writes of changes.
 pub(super) fn begin(settings: &Settings, arguments: Arguments) -> Done {
@@ -29,7 +36,7 @@ pub(super) fn begin(settings: &Settings, arguments: Arguments) -> Done {
     if volume.role != "Primary" {
         return refuse(format!("yield: refused: this node is {}, not Primary", or(&volume.role, "not configured")));
     }
-    let replication = format!("{} {}/{}", volume.connection, volume.disk, or(&volume.peer_disk, "DUnknown"));
+    let replication = describe_replication(&volume);
     if replication != "Connected UpToDate/UpToDate" {
         return refuse(format!("yield: refused: replication is {replication}"));
     }
@@ -56,7 +63,12 @@ pub(super) fn begin(settings: &Settings, arguments: Arguments) -> Done {
     Ok(())
 }
 
+/// `let-go`. Replication is checked again: a short network cut since `yield` leaves the peer behind.
 pub(super) fn let_go(settings: &Settings) -> Done {
+    let volume = Machine::new(&settings.proc).volume(settings);
+    if !volume.connected() || volume.peer_disk() != Disk::UpToDate {
+        return refuse(format!("let-go: refused: replication is {}", describe_replication(&volume)));
+    }
     if Files::new(settings).in_force("yield", now()).is_none() {
         return refuse("let-go: there is no switchover (yield)");
     }

@@ -67,7 +67,7 @@ impl Service {
             "the promotion failed" if self.seen.role == Role::Unknown => format!("resource {} is not up", self.settings.resource),
             "the promotion failed" => failed.clone(),
             "the peer stays Primary" => "the peer stays primary".to_owned(),
-            "the peer may have newer data" if self.seen.disk == Disk::Missing => format!("the disk is {}", self.volume.disk),
+            "the peer may have newer data" if self.seen.disk <= Disk::Inconsistent => format!("the disk is {}", self.volume.disk),
             "the peer may have newer data" => self.older(),
             "the witnesses do not name this node: the peer may have newer data" => {
                 let named = self.around.claimed(self.lists).is_some_and(|count| count.verdict.refused);
@@ -133,7 +133,8 @@ impl Service {
             log(&format!("fault is over: in sync with {peer} again"));
         }
         if before.yield_until > 0 && memory.yield_until == 0 {
-            log(&format!("yield: {peer} is {}", if seen.connected() { "primary" } else { "lost" }));
+            let connected = if seen.peer_role == Role::Primary { "primary" } else { &volume.peer_disk };
+            log(&format!("yield: {peer} is {}", if seen.connected() { connected } else { "lost" }));
         }
         if memory.taken && !before.taken {
             log(&format!("a majority of the witnesses names {peer} now"));

@@ -86,6 +86,47 @@ fn yielding_is_refused_where_it_would_harm() {
     assert_eq!(said, "1\n0\n");
 }
 
+/// A short network cut after `yield` has left the peer behind.
+#[test]
+fn a_node_does_not_step_down_for_a_peer_that_has_fallen_behind() {
+    let (node, _service) = served();
+    does(&node, &["yield", "60", "x"]);
+    node.wish("fault");
+    node.drbd("cs:SyncSource ro:Primary/Secondary ds:UpToDate/Inconsistent C r-----");
+    node.refuses(&["let-go"], "replication is SyncSource UpToDate/Inconsistent");
+    node.until("keepalived may elect it again", |n| n.read("run/health") == "0\n" && !n.exists("run/yield"));
+    node.wish("master");
+    assert!(serves(&node) && !node.read("calls").contains("systemctl stop"), "{}", node.read("log"));
+}
+
+#[test]
+fn the_service_returns_to_a_node_that_stepped_down_when_its_peer_falls_behind() {
+    let (node, _service) = served();
+    does(&node, &["yield", "600", "x"]);
+    step_down(&node);
+    node.drbd("cs:SyncSource ro:Secondary/Secondary ds:UpToDate/Inconsistent C r-----");
+    node.until("keepalived may elect it again", |n| n.read("run/health") == "0\n" && !n.exists("run/yield"));
+    node.notify("master");
+    node.until("it serves again", serves);
+}
+
+/// DRBD would promote it, because the peer has good data.
+#[test]
+fn an_elected_node_that_has_fallen_behind_is_not_promoted() {
+    let node = Node::alone("node1");
+    node.in_sync("Secondary/Primary");
+    let _service = node.service();
+    node.until("it is healthy", |n| n.read("run/health") == "0\n");
+    node.notify("master");
+    node.drbd("cs:SyncTarget ro:Secondary/Secondary ds:Inconsistent/UpToDate C r-----");
+    node.until("it has decided", |n| n.exists("run/fault") || n.read("calls").contains("drbdadm primary"));
+    assert!(!node.read("calls").contains("drbdadm primary"), "{}", node.read("log"));
+    assert_eq!(node.says("fault"), "promotion failed: the disk is Inconsistent");
+    node.notify("fault");
+    node.in_sync("Secondary/Primary");
+    node.until("it is a standby again after the resync", |n| n.read("run/health") == "0\n");
+}
+
 #[test]
 fn the_timeline_names_every_step_in_order() {
     let (node, _service) = served();
