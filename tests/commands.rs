@@ -118,6 +118,14 @@ fn failover() {
     insta::assert_snapshot!("failback", run("failback --yes"));
 }
 
+#[test]
+fn a_target_that_takes_over_during_the_undo_is_reported_as_the_result() {
+    let all = run("slow: failover --yes");
+    assert!(all.starts_with("exit 0\n") && all.contains("mfs-ha decline"), "{all}");
+    assert!(!all.contains("m2 is Primary\n"), "the failure of the undo is shown: {all}");
+    assert!(all.contains("m2 took over after all: the switchover was not undone"), "{all}");
+}
+
 /// Each command leads on to one that works.
 #[test]
 fn where_both_masters_are_up_and_neither_serves_one_is_made_to() {

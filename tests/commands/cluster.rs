@@ -77,6 +77,7 @@ const NODES: [(&str, &str); 7] = [
 /// The cluster: healthy, `m1` serves. Or what a situation says:
 /// - `newer`: another operator provisioned it with a newer mfsctl;
 /// - `labelled`: its files need chunkservers with the label A, which somebody gave them by hand;
+/// - `slow`: `m1` steps down so slowly that `m2` takes over only while the switchover is being undone;
 /// - `idle`: neither master serves;
 /// - `replaced DISK HOLDER`: `m1` is a new machine, and `m2` does not serve; its disk is DISK for DRBD, and the witnesses name HOLDER.
 pub fn like(situation: &str) -> FakeConnector {
@@ -89,7 +90,7 @@ pub fn like(situation: &str) -> FakeConnector {
     let labels: &[&'static str] = if labelled { &["c1", "c2", "c3"] } else { &[] };
     let state = Arc::new(Mutex::new(State {
         newer,
-        active: Some("m1").filter(|_| words[0].is_empty() || newer || labelled),
+        active: Some("m1").filter(|_| words[0].is_empty() || newer || labelled || words[0] == "slow"),
         beside_new,
         down: BTreeSet::new(),
         unmounted: false,
@@ -118,6 +119,17 @@ pub fn like(situation: &str) -> FakeConnector {
             false => Vec::new(),
         });
         host.serve(9422, captured);
+    }
+    if words[0] == "slow" {
+        let fails = |reason: &str| output(Exit::Code(3), reason.as_bytes().to_vec(), Vec::new());
+        let has_word = |wanted: &'static str| move |request: &Request| request.argv.iter().any(|word| word == wanted);
+        fake.host("m1").on(has_word("let-go"), Reply::ok(""));
+        fake.host("m2").on(has_word("primary"), Reply::from_fn(move |_| fails("fault: promotion failed: the peer stays primary")));
+        let takes_over = move |_: &Request| {
+            state.lock().unwrap().active = Some("m2");
+            fails("m2 is Primary")
+        };
+        fake.host("m1").on(has_word("serving"), Reply::from_fn(takes_over));
     }
     fake.host("dead").down(Some(RemoteError::Unreachable { node: "dead".to_owned(), reason: "no route to host".to_owned() }));
     fake

@@ -1,12 +1,14 @@
 //! One move of the service: the plan carried out while the gap is measured, and how it ended.
 
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::Instant;
 
 use super::verdict::{End, conclude};
 use super::{Direction, plan, probe, receipt};
-use crate::engine::run::{Results, well};
+use crate::engine::event::{Event, EventKind};
+use crate::engine::run::{self, Results, well};
 use crate::error::{Error, Kind, Result};
 use crate::fact::drbd_status::DrbdRole;
 use crate::fact::journal::Receipt;
@@ -51,12 +53,16 @@ impl Moved {
 pub fn carry_out(operation: &mut Operation, playbook: &Playbook, way: Direction, before: &ClusterSnapshot) -> Result<Moved> {
     let plan = plan(playbook, way, before)?;
     let began = Instant::now();
-    let ((results, (end, why, checks)), gap) = measured(operation, before, |operation| {
-        let results = run(operation, way, &plan);
+    let ((mut results, undo, (end, why, checks)), gap) = measured(operation, before, |operation| {
+        let results = operation.run(&plan);
+        let undo = UndoAttempt::run_if_needed(operation, way, &plan, &results);
         let concluded = conclude(operation, playbook, way, before, &results);
-        (results, concluded)
+        (results, undo, concluded)
     });
     let moved = matches!(end, End::Done | End::Incomplete);
+    if let Some(undo) = undo {
+        undo.report(operation, way, moved, &mut results);
+    }
     let receipt = moved.then(|| receipt::receipt(&mut operation.fleet, way, began, gap, &before.report));
     Ok(Moved { end, why, checks, receipt, results })
 }
@@ -91,19 +97,42 @@ fn observer<'a>(cluster: &'a Cluster, seen: &ClusterSnapshot) -> Option<&'a Node
     cluster.nodes.iter().filter(reachable).max_by_key(|n| n.is(Role::Client))
 }
 
-/// Runs the plan; what fails before the point of no return is undone.
-fn run(operation: &mut Operation, way: Direction, plan: &Plan) -> Results {
-    let mut results = operation.run(plan);
-    let committed = results.values().any(|r| r.committed);
-    if !committed && !well(&results) && !taken(way, &look(operation).state) {
+/// An attempt to undo a switchover. The nodes may still complete the move meanwhile, so its failures count only if the target does not take over.
+struct UndoAttempt {
+    results: Results,
+    /// Failures that have not been shown yet.
+    failures: Vec<Event>,
+}
+
+impl UndoAttempt {
+    /// Undoes a plan that failed before the point of no return. Returns `None` if there is nothing to undo.
+    fn run_if_needed(operation: &mut Operation, way: Direction, plan: &Plan, results: &Results) -> Option<Self> {
+        let committed = results.values().any(|r| r.committed);
+        if committed || well(results) || taken(way, &look(operation).state) {
+            return None;
+        }
         operation.monitor.note("not finished; undoing it");
-        for (node, back) in operation.undo(plan, &results) {
+        let (monitor, failures) = (&operation.monitor, Mutex::new(Vec::new()));
+        let results = run::undo(plan, results, &mut operation.fleet, &|event| match event.what {
+            EventKind::Failed { .. } => failures.lock().unwrap_or_else(PoisonError::into_inner).push(event),
+            _ => monitor.show(&event),
+        });
+        Some(Self { results, failures: failures.into_inner().unwrap_or_else(PoisonError::into_inner) })
+    }
+
+    /// Adds its actions to `results`, and reports either its failures or that the target took over.
+    fn report(self, operation: &Operation, way: Direction, target_took_over: bool, results: &mut Results) {
+        if target_took_over {
+            operation.monitor.note(&format!("{} took over after all: the switchover was not undone", way.to.name));
+        } else {
+            self.failures.iter().for_each(|event| operation.monitor.show(event));
+        }
+        for (node, back) in self.results {
             let result = results.entry(node).or_default();
             result.done.extend(back.done);
-            result.stopped = result.stopped.take().or(back.stopped);
+            result.stopped = result.stopped.take().or(back.stopped.filter(|_| !target_took_over));
         }
     }
-    results
 }
 
 /// Whether the target is Primary, by what either node sees: whoever lost sight of it at that moment must not go back.

@@ -91,7 +91,7 @@ pub fn conclude(
     before: &ClusterSnapshot,
     results: &Results,
 ) -> (End, String, Vec<Answer>) {
-    let mut stall = Stall::default();
+    let (began, mut stall) = (Instant::now(), Stall::default());
     loop {
         let now = look(operation);
         let checks = way.verify(&playbook.verify, before, &now);
@@ -103,6 +103,9 @@ pub fn conclude(
         let elected = step::facts_of(&now.state, &way.from.name).is_some_and(|f| f.takeover.wish.as_deref() == Some("master"));
         if held && elected {
             return (End::RolledBack, operation.masker.mask(&reason(results)), checks);
+        }
+        if is_saving_or_loading(way, &now) && began.elapsed() < SERVES_WITHIN && !operation.interrupt.requested() {
+            stall.since = Instant::now();
         }
         let blind = [way.from, way.to].iter().all(|n| step::facts_of(&now.state, &n.name).is_none());
         let missing = now.report.master_report().map(|told| told.chunks.all.missing).filter(|_| !operation.interrupt.requested());
@@ -125,6 +128,15 @@ pub fn conclude(
         show(operation, &checks);
         thread::sleep(Duration::from_secs(1));
     }
+}
+
+/// Whether the move is still under way: nobody answers, and mfsmaster runs on the old master, which is stepping down, or on the promoted
+/// target. Either can take much longer than [`BACK_WITHIN`], and the outcome is open until then.
+fn is_saving_or_loading(way: Direction, now: &ClusterSnapshot) -> bool {
+    let runs_master = |name: &str| now.report.node(name).is_some_and(|node| node.master_running == Some(true));
+    let steps_down = step::facts_of(&now.state, &way.from.name).is_some_and(|f| f.takeover.wish.as_deref() != Some("master"));
+    let is_promoted = now.report.node(&way.to.name).is_some_and(|node| node.is_primary() == Some(true));
+    now.report.master_report().is_none() && ((steps_down && runs_master(&way.from.name)) || (is_promoted && runs_master(&way.to.name)))
 }
 
 /// For how long nothing got better: a new master counts chunks as missing until chunkservers have told it of them, which takes minutes for
@@ -176,6 +188,20 @@ mod tests {
         let way = Direction::away(&world.cluster, &before.state);
         let answers = until_passed(&mut operation, way, &before, &[Check::OneMasterAnswers], Duration::ZERO);
         assert!(!answers[0].passed && operation.monitor.has_line("waiting until all checks pass"));
+    }
+
+    #[test]
+    fn the_outcome_is_open_while_the_old_master_still_saves() {
+        let mut world = World::new();
+        world.facts("node1").takeover.wish = Some("fault".to_owned());
+        let node = |name: &str| world.cluster.node(name).unwrap();
+        let way = Direction { cluster: &world.cluster, from: node("node1"), to: node("node2") };
+        let mut now = ClusterSnapshot { report: healthy(), state: world.state.clone() };
+        assert!(!is_saving_or_loading(way, &now), "it answers");
+        now.report.master = crate::health::MasterAnswer::Silent { reason: "refused".to_owned() };
+        assert!(is_saving_or_loading(way, &now));
+        now.report.node_mut("node1").master_running = Some(false);
+        assert!(!is_saving_or_loading(way, &now), "no mfsmaster runs");
     }
 
     #[test]
