@@ -53,6 +53,9 @@ pub struct Args {
     /// Put the old takeover back; possible until the service has moved
     #[arg(long, conflicts_with = "hosts")]
     pub undo: bool,
+    /// A pre-check that may fail: virtual-ip, on a network with proxy ARP
+    #[arg(long, value_name = "CHECK", conflicts_with = "hosts")]
+    pub accept: Vec<String>,
     /// Do not ask before acting
     #[arg(short, long, conflicts_with = "hosts")]
     pub yes: bool,

@@ -18,9 +18,10 @@ use crate::report::{self, table};
 /// Look for every known fault, and show how to fix it
 ///
 /// It checks more than `status`: clocks, the ports that the roles need between all
-/// nodes (also those needed after a takeover), MTU, firewalls, systemd units,
-/// incomplete changelogs, permissions of files with secrets, and what `provision`
-/// would still change. It changes nothing without --fix.
+/// nodes (also those needed after a takeover), MTU, firewalls, other hosts that use
+/// the virtual IP, systemd units, incomplete changelogs, permissions of files with
+/// secrets, and what `provision` would still change. It changes nothing without
+/// --fix.
 ///
 /// --fix repairs only what needs no decision and moves no service: units at boot,
 /// changed unit files, permissions of files with secrets, temporary files of

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use crate::context::Context;
 use crate::engine::converge::Job;
 use crate::error::{Error, Result};
+use crate::health::gate::CheckName;
 use crate::health::gate::classes::GATE;
 use crate::inventory::layout::takeover::{KEEPALIVED_CONF, drbd_resource};
 use crate::inventory::model::{ChunkDisk, Cluster, Node, Role};
@@ -20,6 +21,7 @@ use crate::workflow::newest;
 use crate::workflow::nodes;
 use crate::workflow::operation::{Operation, operator};
 use crate::workflow::outcome::conclude;
+use crate::workflow::vip_probe::refuse_conflict_of_unassigned_vip;
 
 /// Turn bare servers into the cluster that the inventory describes
 ///
@@ -33,6 +35,9 @@ use crate::workflow::outcome::conclude;
 /// metadata to a new machine or disk if the lost one had newer ones; if nothing
 /// shows that, it asks. It also refuses when a newer mfsctl provisioned the
 /// cluster: use that one.
+///
+/// Before the masters get a virtual IP, it probes that address with ARP and refuses
+/// it if another host answers, unless you add --accept virtual-ip.
 ///
 /// Exit status: 0 done or nothing to do, 1 failed, 2 wrong inventory or flags, 3
 /// refused and nothing changed, 4 some hosts are not done, 5 another operator is at
@@ -70,7 +75,8 @@ pub struct Args {
     /// Bring back the OLDER files of this mfsctl, although a newer one provisioned the cluster
     #[arg(long)]
     pub accept_older: bool,
-    /// A pre-check that may fail: storage-classes, where files get fewer copies by other labels (may be repeated)
+    /// A pre-check that may fail: storage-classes, where files get fewer copies by other labels; virtual-ip, on a network with
+    /// proxy ARP (may be repeated)
     #[arg(long, value_name = "CHECK")]
     pub accept: Vec<String>,
     /// The metadata of this master count, although the lost ones of the other may have been newer
@@ -82,7 +88,7 @@ pub fn run(context: &Context, args: &Args) -> Result<()> {
     let cluster = context.cluster()?;
     let hosts = args.limit.as_deref().map(|limit| nodes::limited(&cluster, limit)).transpose()?;
     let scope = Scope { hosts, only: args.only.clone(), skip: args.skip.clone() };
-    let accepted = change::acceptable(&args.accept, &[GATE])?;
+    let accepted = change::acceptable(&args.accept, &[GATE, CheckName::VirtualIp])?;
     let options = RunOptions { overwrite: args.overwrite.iter().cloned().collect(), ..RunOptions::default() };
     check_overwrites(&cluster, &options)?;
     let observed = scope.observed(&cluster);
@@ -106,10 +112,16 @@ pub fn run(context: &Context, args: &Args) -> Result<()> {
     let unsure = newest::check(&mut operation, state, plan);
     if args.dry_run {
         let told = unsure.map(|unsure| unsure.iter().for_each(|unsure| operation.monitor.note(&unsure.what)));
-        return change::dry_run(&operation, plan, args.diff).and(older).and(fewer).and(told);
+        let shown = change::dry_run(&operation, plan, args.diff);
+        // A master that refuses its plan says more exactly what is wrong with its network than a probe that fails there.
+        if change::refuse_before_harm(&operation, plan).is_ok() {
+            refuse_conflict_of_unassigned_vip(&mut operation, state, plan, &accepted)?;
+        }
+        return shown.and(older).and(fewer).and(told);
     }
     older.and(fewer)?;
     change::refuse_before_harm(&operation, plan)?;
+    refuse_conflict_of_unassigned_vip(&mut operation, state, plan, &accepted)?;
     if let Some(unsure) = unsure? {
         operation.confirm_typed(&unsure.kept, args.accept_loss.as_deref(), "--accept-loss", &unsure.what)?;
     }

@@ -15,6 +15,7 @@ use crate::playbook::plan::Scope;
 use crate::report;
 use crate::step::{ClusterState, RunOptions, facts_of};
 use crate::workflow::observe::{self, ClusterSnapshot};
+use crate::workflow::vip_probe::refuse_conflict_of_changed_vip;
 use crate::workflow::{change, outcome};
 
 use draft::Draft;
@@ -116,6 +117,7 @@ pub fn run(context: &Context, args: &Args) -> Result<()> {
     let job = Job::new("provision", cluster, scope, RunOptions::default(), state)?;
     change::refuse_older(&operation, &job.state, &[&job.plan])?;
     change::refuse_before_harm(&operation, &job.plan)?;
+    refuse_conflict_of_changed_vip(&mut operation, &job.state, &[&job.plan])?;
     report::say(&draft.words());
     if !unknown.is_empty() {
         let more = if unknown.len() > NAMED { format!(", and {} more", unknown.len() - NAMED) } else { String::new() };

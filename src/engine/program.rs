@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::error::ActError;
 use crate::fact::program;
-use crate::remote::{Request, Transport};
+use crate::remote::{Output, Request, Transport};
 
 const WITHIN: Duration = Duration::from_secs(300);
 
@@ -13,19 +13,37 @@ const WITHIN: Duration = Duration::from_secs(300);
 /// # Errors
 /// Why the node cannot have it, with the way out.
 pub fn provide(transport: &mut dyn Transport) -> Result<(), ActError> {
-    let mut run = |request: Request| {
-        let output = transport.run(&request.within(WITHIN))?;
-        if output.success() { Ok(output.text()) } else { Err(ActError::NoProgram(output.error_text().trim().to_owned())) }
+    let Some(bytes) = find_missing_program(transport)? else { return Ok(()) };
+    run_script(transport, Request { stdin: bytes.to_vec(), ..Request::new(program::sent(bytes)) }).map(drop)
+}
+
+/// Runs the program with these arguments without installing it, for checks that must change nothing. A node that lacks it gets a temporary copy.
+///
+/// # Errors
+/// The node cannot be reached, or this mfsctl has no program for it.
+pub fn run_without_installing(transport: &mut dyn Transport, words: &[String]) -> Result<Output, ActError> {
+    let request = match find_missing_program(transport)? {
+        Some(bytes) => Request { stdin: bytes.to_vec(), ..Request::new(program::run_from_stdin(bytes, words)) },
+        None => Request::new(program::on_node(&program::call(words))),
     };
-    let lacks = run(Request::new(program::lacks()))?;
-    let Some(machine) = lacks.lines().next() else { return Ok(()) };
-    let bytes = program::of(machine).ok_or_else(|| {
+    Ok(transport.run(&request.within(WITHIN))?)
+}
+
+/// Returns the program for the node's architecture, or `None` if the node has it already.
+fn find_missing_program(transport: &mut dyn Transport) -> Result<Option<&'static [u8]>, ActError> {
+    let lacks = run_script(transport, Request::new(program::lacks()))?;
+    let Some(machine) = lacks.lines().next() else { return Ok(None) };
+    program::of(machine).map(Some).ok_or_else(|| {
         ActError::NoProgram(format!(
             "it is a machine of the type {machine}, and this mfsctl has no program for that type: use an mfsctl that has one; \
              `mfsctl docs install` says how it is built"
         ))
-    })?;
-    run(Request { stdin: bytes.to_vec(), ..Request::new(program::sent(bytes)) }).map(drop)
+    })
+}
+
+fn run_script(transport: &mut dyn Transport, request: Request) -> Result<String, ActError> {
+    let output = transport.run(&request.within(WITHIN))?;
+    if output.success() { Ok(output.text()) } else { Err(ActError::NoProgram(output.error_text().trim().to_owned())) }
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@
 
 pub mod adoption;
 pub mod alert;
+pub mod arp;
 pub mod block;
 pub mod capability;
 pub mod checkup;

@@ -80,6 +80,12 @@ pub fn sent(program: &[u8]) -> Vec<String> {
     script(["--sent", &checksum(program), &program.len().to_string()])
 }
 
+/// Runs `program WORDS` from a temporary copy of the program, which is its standard input.
+pub fn run_from_stdin(program: &[u8], words: &[String]) -> Vec<String> {
+    let (sum, size) = (checksum(program), program.len().to_string());
+    script(["--once", &sum, &size].into_iter().chain(words.iter().map(String::as_str)))
+}
+
 fn script<'a>(words: impl IntoIterator<Item = &'a str>) -> Vec<String> {
     ["sh", "-c", SCRIPT, VERSION].into_iter().chain(words).map(str::to_owned).collect()
 }

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use super::catalogue::{node, pair, takeover};
 use super::ports::Attempt;
 use super::takeover::Layers;
+use super::vip_conflict::VipUsage;
 use super::{ClusterReport, Finding, Found, Severity};
 use crate::fact::checkup::Checkup;
 use crate::inventory::model::Cluster;
@@ -42,6 +43,8 @@ pub struct DoctorContext<'a> {
     pub drift: &'a [Drift],
     /// Bytes by which mfsmaster's memory grows a day.
     pub memory_growth: Option<u64>,
+    /// The result of the ARP probes for the virtual IP.
+    pub vip_usage: &'a VipUsage,
 }
 
 /// All findings, the worst first; nothing is told twice.
@@ -90,6 +93,7 @@ fn beyond(seen: &DoctorContext) -> Vec<Finding> {
         }
     }
     beyond::network(seen, &mut found);
+    seen.vip_usage.add_finding(seen.cluster.vip.address, &mut found);
     beyond::exposed(seen, &mut found);
     beyond::drift(seen, &mut found);
     growth::ends(seen, &mut found);

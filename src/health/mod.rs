@@ -31,6 +31,7 @@ pub mod unknown_users;
 pub mod upgrade;
 pub mod usage;
 pub mod view;
+pub mod vip_conflict;
 
 use serde::Serialize;
 

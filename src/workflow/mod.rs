@@ -27,3 +27,4 @@ pub mod takeover;
 #[cfg(test)]
 pub mod testing;
 pub mod usage;
+pub mod vip_probe;

@@ -112,6 +112,7 @@ pub fn like(situation: &str) -> FakeConnector {
         let (of, serving) = (Arc::clone(&state), Arc::clone(&state));
         host.otherwise(Reply::from_fn(move |request| of.lock().unwrap().answer(node, address, request)));
         host.on_command("mfs-ha votes", Reply::ok(["c1", "c2", "c3"].map(|witness| format!("{witness}: {holder}\n")).concat()));
+        host.on(|request| request.argv.iter().any(|word| word == "probe-address"), Reply::ok("done\n"));
         host.on_command("mfsctl-probe", Reply::ok("").after(std::time::Duration::from_millis(200)));
         host.serve(9421, move |asked| match serving.lock().unwrap().active == Some(node) {
             true if labelled => with_label(captured(asked)),

@@ -51,6 +51,17 @@ pub const SCENARIOS: &[Scenario] = &[
         nothing_changed(w, &ran);
         w.sh("m1", "systemctl stop thief");
     }),
+    ("a_virtual_ip_that_another_host_uses", |w| {
+        // mfsctl does not log in to the client here, so only the network can tell.
+        let interface = w.sh("cl", "ip -o -4 addr show to 172.16.1.11 | awk '{print $2}'").trim().to_owned();
+        let mac = w.sh("cl", &format!("cat /sys/class/net/{interface}/address")).trim().to_owned();
+        w.sh("cl", &format!("ip addr add 172.16.1.47/32 dev {interface}"));
+        let ran = w.mfsctl(&["provision", "--yes", "--limit", "m1,m2"], 120);
+        let accepted = w.mfsctl(&["provision", "--dry-run", "--limit", "m1,m2", "--accept", "virtual-ip"], 120);
+        w.sh("cl", &format!("ip addr del 172.16.1.47/32 dev {interface}"));
+        nothing_changed(w, &ran.ends(3).says(&["172.16.1.47", &mac, "--accept virtual-ip"]));
+        accepted.ends(0).says(&["warning", &mac]);
+    }),
     ("a_key_that_is_refused", |w| {
         let key = w.lab().dir().join("foreign");
         if !key.exists() {

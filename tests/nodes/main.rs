@@ -10,4 +10,5 @@ mod disks;
 mod logins;
 mod names;
 mod node;
+mod virtual_ip;
 mod workstation;

@@ -11,9 +11,11 @@ use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
-/// Arguments: name, address, directory with keys and the node's own script.
+/// Arguments: name, address, directory with keys and the node's own script. `cable` is the other end of `eth0`, and leads nowhere until
+/// [`Cluster::connect_nodes`] plugs it in.
 const BOOT: &str = r#"set -e
-hostname "$1"; ip link set lo up; ip addr add "$2/32" dev lo
+hostname "$1"; ip link set lo up
+ip link add name eth0 type veth peer name cable; ip link set eth0 up; ip link set cable up; ip addr add "$2/32" dev eth0
 mount --make-rprivate /
 top=/run/mfsctl-node; mkdir -p $top; mount -t tmpfs tmpfs $top; mkdir $top/up $top/work $top/root $top/keys
 cp "$3"/* $top/keys/
@@ -73,6 +75,11 @@ impl Node {
             thread::sleep(Duration::from_millis(5));
         }
         node
+    }
+
+    /// Runs `ip` with these arguments in the node's network namespace.
+    pub fn ip(&self, arguments: &str) -> String {
+        tool(&["ip", "-n", &self.netns].into_iter().chain(arguments.split(' ')).collect::<Vec<_>>())
     }
 
     pub fn netns(&self) -> PathBuf {
@@ -153,6 +160,30 @@ impl Cluster {
         }
         fs::write(home.path().join("inventory.yaml"), &inventory).unwrap();
         Self { nodes: booted, home, inventory }
+    }
+
+    /// Connects all nodes to one bridge, which is in a network namespace of its own, and puts their addresses into a /24. Returns the node
+    /// that has the bridge: it is not in the inventory, and has `address` and the hardware address `mac` in that network.
+    pub fn connect_nodes(&self, address: &str, mac: &str) -> Node {
+        let setup = format!(
+            "ip link del eth0; ip link add name switch type bridge; ip link set switch address {mac} up
+            ip addr add {address}/24 dev switch"
+        );
+        let switch = Node::boot("switch", address, self.home.path(), &setup, "");
+        for node in &self.nodes {
+            node.ip(&format!("link set cable netns {}", switch.netns));
+            switch.ip(&format!("link set cable name {} master switch up", node.name));
+            node.ip(&format!("addr del {}/32 dev eth0", node.address));
+            node.ip(&format!("addr add {}/24 dev eth0", node.address));
+        }
+        // The kernel reports the carrier of a link up to a second late.
+        let deadline = Instant::now() + Duration::from_secs(30);
+        let is_up = |node: &Node, link: &str| node.ip(&format!("link show {link}")).contains("state UP");
+        while !(is_up(&switch, "switch") && self.nodes.iter().all(|node| is_up(node, "eth0") && is_up(&switch, &node.name))) {
+            assert!(Instant::now() < deadline, "the links do not come up: {}", switch.ip("link"));
+            thread::sleep(Duration::from_millis(100));
+        }
+        switch
     }
 
     /// A command of `mfsctl` with this cluster's inventory.

@@ -55,7 +55,7 @@ fn a_certificate_beside_the_key_is_used() {
 #[test]
 fn a_new_inventory_leaves_dockers_network_out() {
     let bridges = "ip link add docker0 type bridge; ip addr add 172.17.0.1/16 dev docker0
-        ip link add br0 type bridge; ip addr del 172.16.0.41/32 dev lo; ip addr add 172.16.0.41/24 dev br0; ip link set br0 up";
+        ip link add br0 type bridge; ip addr del 172.16.0.41/32 dev eth0; ip addr add 172.16.0.41/24 dev br0; ip link set br0 up";
     let cluster = Cluster::boot(&[(bridges, "")], "/dev/sdb");
     let mut init = std::process::Command::new("nsenter");
     init.arg(format!("--net={}", cluster.nodes[0].netns().display())).arg(env!("CARGO_BIN_EXE_mfsctl"));

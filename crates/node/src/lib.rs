@@ -2,6 +2,7 @@
 
 mod alert;
 mod alerts;
+mod arp_probe;
 mod chunks;
 mod commands;
 mod connections;
@@ -94,6 +95,7 @@ pub fn main() -> ExitCode {
         Some(("chunks", rest)) => chunks::main(rest),
         Some(("maintenance", rest)) => maintenance::main(rest),
         Some(("metadata", rest)) => restore::main(rest),
+        Some(("probe-address", rest)) => arp_probe::main(rest),
         Some(("witness", rest)) => voter::main(rest),
         None | Some(("help" | "-h" | "--help", _)) => say((commands::USAGE.to_owned(), 64)),
         Some((command, _)) => takeover(command, &words),

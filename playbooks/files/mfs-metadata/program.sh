@@ -4,6 +4,7 @@
 #   WORD...          `program WORD...`
 #   --lacks          says the type of the machine where there is none
 #   --sent SUM SIZE  standard input has it, for a node where there is none
+#   --once SUM SIZE WORD...  standard input has it: runs `program WORD...` and leaves nothing behind
 version=$0 me=$(id -u) found=''
 # The second place is for a disk that is full or read-only, and for other users than root; the others for noexec on both.
 places=${MFS_RESTORE_PLACES:-/var/lib/mfsctl/program /dev/shm/mfsctl-program-$me /usr/local/lib/mfsctl /var/tmp/mfsctl-program-$me}
@@ -52,6 +53,22 @@ case ${1-} in
 	;;
 --sent)
 	if [ -n "$found" ]; then cat >/dev/null; else take "$2" "$3"; fi
+	exit
+	;;
+--once)
+	scratch=''
+	trap 'rm -rf -- "$scratch"' EXIT
+	trap 'exit 1' HUP INT TERM PIPE
+	for base in /dev/shm /run /var/tmp /usr/local/lib; do
+		scratch=$(mktemp -d -- "$base/mfsctl-program.XXXXXXXX" 2>/dev/null) || continue
+		fits "$scratch" "$3" 2>/dev/null && break
+		rm -rf -- "$scratch"
+		scratch=''
+	done
+	places=${scratch:-$places}
+	take "$2" "$3" || exit 1
+	shift 3
+	"$found" "$@" </dev/null
 	exit
 	;;
 esac

@@ -12,7 +12,7 @@ use crate::engine::run::{self, Results};
 use crate::error::{Error, Kind, Result};
 use crate::fact::journal::Receipt;
 use crate::health::adoption::{self, Left};
-use crate::health::gate::Gate;
+use crate::health::gate::{CheckName, Gate};
 use crate::health::handmade;
 use crate::inventory::layout::takeover::HA_SCRIPT;
 use crate::inventory::model::Node;
@@ -28,6 +28,7 @@ use crate::workflow::operation::Operation;
 use crate::workflow::switchover::receipt::forecast;
 use crate::workflow::switchover::verdict::End;
 use crate::workflow::switchover::{self, Direction, Moved};
+use crate::workflow::vip_probe::refuse_vip_conflict;
 use crate::workflow::{change, outcome};
 
 /// Stages before the move.
@@ -38,6 +39,7 @@ const MOVE: [&str; 5] = ["elect", "elected", "release", "take-over", "settle"];
 const READY_WITHIN: Duration = Duration::from_secs(300);
 
 pub fn run(context: &Context, args: &Args) -> Result<()> {
+    let accepted = change::acceptable(&args.accept, &[CheckName::VirtualIp])?;
     let cluster = context.cluster()?;
     let mut operation = Operation::new(context, &cluster)?;
     let state = operation.observe_first("adopt", args.dry_run, &cluster.all_names())?;
@@ -63,7 +65,7 @@ pub fn run(context: &Context, args: &Args) -> Result<()> {
         }
         Left::All(from, to) => {
             let way = Direction { cluster: &cluster, from, to };
-            let Some(moved) = take_over(&mut operation, args, way, state, &mut results)? else { return Ok(()) };
+            let Some(moved) = take_over(&mut operation, args, &accepted, way, state, &mut results)? else { return Ok(()) };
             receipt = moved.receipt;
         }
     }
@@ -78,7 +80,14 @@ fn refused(reasons: &[Refusal]) -> Error {
 }
 
 /// Prepares both masters and moves the service; `None` for a dry run.
-fn take_over(operation: &mut Operation, args: &Args, way: Direction, state: ClusterState, results: &mut Results) -> Result<Option<Moved>> {
+fn take_over(
+    operation: &mut Operation,
+    args: &Args,
+    accepted: &[CheckName],
+    way: Direction,
+    state: ClusterState,
+    results: &mut Results,
+) -> Result<Option<Moved>> {
     let mut against = adoption::against(way.cluster, &state, way.from);
     against.extend(beside(operation, way)?);
     if !against.is_empty() {
@@ -89,6 +98,7 @@ fn take_over(operation: &mut Operation, args: &Args, way: Direction, state: Clus
     let forecast = forecast(&operation.receipts(), None);
     show(operation, args, way, &job.plan, &forecast);
     change::refuse_refused(operation, &[&job.plan])?;
+    refuse_vip_conflict(operation, &job.state, "adopt", accepted)?;
     if args.dry_run {
         return Ok(None);
     }

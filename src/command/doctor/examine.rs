@@ -20,7 +20,7 @@ use crate::step::{ClusterState, Outcome, RunOptions};
 use crate::survey;
 use crate::workflow::master;
 use crate::workflow::observe::{self, now};
-use crate::workflow::takeover;
+use crate::workflow::{takeover, vip_probe};
 
 /// Longest time the reading of a clock may take.
 const CLOCK: Duration = Duration::from_secs(10);
@@ -60,6 +60,7 @@ pub fn examine(cluster: &Cluster, fleet: &mut Fleet) -> Result<(Vec<Finding>, Ve
     ports::fill(&mut attempts, &reached);
     let drift = drift(cluster, &state)?;
     let memory_growth = report.master_report().and_then(|_| master::memory_growth(cluster, fleet));
+    let vip_usage = vip_probe::probe_from_masters(cluster, fleet, &state);
     let context = DoctorContext {
         cluster,
         report: &report,
@@ -69,6 +70,7 @@ pub fn examine(cluster: &Cluster, fleet: &mut Fleet) -> Result<(Vec<Finding>, Ve
         attempts: &attempts,
         drift: &drift,
         memory_growth,
+        vip_usage: &vip_usage,
     };
     Ok((judge(&context), attempts))
 }

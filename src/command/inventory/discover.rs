@@ -11,7 +11,10 @@ use super::address::{self, Reason, is_near};
 use super::flags::{self, Args, Named};
 use crate::context::Context;
 use crate::error::{Error, Result};
+use crate::fact::arp::ArpProbeRequest;
 use crate::fact::network::Address;
+use crate::health::gate::CheckName;
+use crate::health::vip_conflict::VipUsage;
 use crate::inventory::model::Ssh;
 use crate::inventory::rule;
 use crate::inventory::starter::{Member, Starter};
@@ -20,7 +23,10 @@ use crate::report;
 use crate::report::format::{bytes, clean};
 use crate::report::table::{self, plain};
 use crate::survey::discover::{Found, Machine, look};
+use crate::workflow::change::acceptable;
+use crate::workflow::copies::refuse;
 use crate::workflow::new_inventory::{each, ways};
+use crate::workflow::vip_probe::run_probe;
 
 /// A machine, as it was named and as it was found.
 struct Host {
@@ -62,6 +68,7 @@ fn is_name(text: &str) -> bool {
 
 /// Looks at the machines and makes of them what a new inventory is written from.
 pub fn starter(context: &Context, args: &Args) -> Result<Starter> {
+    let accepted = acceptable(&args.accept, &[CheckName::VirtualIp])?;
     let hosts = each(context, &args.machines, |asked, ssh, node, transport| {
         Ok(Host { asked: asked.to_owned(), ssh: ssh.clone(), machine: look(node, transport)? })
     })?;
@@ -83,6 +90,7 @@ pub fn starter(context: &Context, args: &Args) -> Result<Starter> {
         }
     };
     let prefix = prefix(&masters, vip)?;
+    refuse(&probe_vip(context, &masters, vip)?.to_answer(vip, "inventory init"), &accepted)?;
     let mut guessed = BTreeMap::new();
     let mut members =
         |all: &[Chosen], chunks: bool| all.iter().map(|one| member(one, vip, chunks, &mut guessed)).collect::<Result<Vec<_>>>();
@@ -103,6 +111,19 @@ pub fn starter(context: &Context, args: &Args) -> Result<Starter> {
         chunkservers,
         clients,
     })
+}
+
+/// Probes the virtual IP from both masters.
+fn probe_vip(context: &Context, masters: &[Chosen], vip: Ipv4Addr) -> Result<VipUsage> {
+    let own_address = |master: &Chosen| Ok(address::choose(&master.host.machine, master.address, Some(vip))?.0.address);
+    let addresses = masters.iter().map(own_address).collect::<Result<Vec<_>>>()?;
+    let mut requests = BTreeMap::new();
+    for ((master, own), peer) in masters.iter().zip(&addresses).zip(addresses.iter().rev()) {
+        requests.insert(master.host.asked.clone(), ArpProbeRequest { interface: own.to_string(), vip, peer: *peer });
+    }
+    let machines: Vec<String> = requests.keys().cloned().collect();
+    let probes = each(context, &machines, |asked, _, _, transport| Ok((asked.to_owned(), run_probe(asked, transport, &requests[asked]))))?;
+    Ok(VipUsage::from_probes(&probes.into_iter().collect()))
 }
 
 /// New machines and copies of one have the same name. Roles are given by name, and the masters need theirs.

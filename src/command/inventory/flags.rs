@@ -33,6 +33,9 @@ pub struct Args {
     /// Clients
     #[arg(long, value_name = "NAME=ADDRESS,…", value_delimiter = ',', value_parser = named)]
     pub clients: Vec<Named>,
+    /// A pre-check that may fail: virtual-ip, on a network with proxy ARP
+    #[arg(long, value_name = "CHECK", requires = "machines")]
+    pub accept: Vec<String>,
 }
 
 /// A machine named by a flag.

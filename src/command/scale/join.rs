@@ -21,6 +21,7 @@ use crate::workflow::copies::refuse_fewer;
 use crate::workflow::observe::{begin, look_again};
 use crate::workflow::operation::Operation;
 use crate::workflow::outcome::unfinished;
+use crate::workflow::vip_probe::refuse_conflict_of_changed_vip;
 
 /// Longest time the master may take to see what joined.
 const SEEN_WITHIN: Duration = Duration::from_secs(150);
@@ -64,6 +65,7 @@ pub fn join(context: &Context, request: &Request) -> Result<()> {
     refuse_fewer(&mut operation, &seen.state, &all, request.accept)?;
     let refused = refuse_refused(&operation, &all);
     refused.map_err(|error| without_master(&cluster, &plans, &node.name).into_iter().fold(error, Error::hint))?;
+    refuse_conflict_of_changed_vip(&mut operation, &seen.state, &all)?;
     plans.iter().find_map(|plan| other_secrets(&cluster, plan)).iter().for_each(|note| operation.monitor.note(note));
     let open = missing(&seen.report, node, request.disk);
     let count = plans.iter().map(Plan::len).sum::<usize>() + usize::from(leaves);

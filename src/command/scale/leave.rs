@@ -26,6 +26,7 @@ use crate::workflow::change::{refuse_closed, refuse_older, refuse_refused, show_
 use crate::workflow::observe::{ClusterSnapshot, begin, look_again};
 use crate::workflow::operation::Operation;
 use crate::workflow::outcome::unfinished;
+use crate::workflow::vip_probe::refuse_conflict_of_changed_vip;
 
 /// What changes who votes.
 const VOTE: &[&str] = &["witnesses", "takeover", "election", "serving", "standby"];
@@ -94,6 +95,7 @@ impl<'a> Removal<'a> {
             self.refuse_more(&operation, &mark)?;
         }
         vote.iter().try_for_each(|job| refuse_older(&operation, &seen.state, &[&job.plan]))?;
+        vote.iter().try_for_each(|job| refuse_conflict_of_changed_vip(&mut operation, &seen.state, &[&job.plan]))?;
         let first = if noted == Some(Stage::Left) { &end } else { &mark };
         show_gates(&operation, &gates);
         if request.change.dry_run {

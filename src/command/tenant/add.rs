@@ -21,6 +21,7 @@ use crate::workflow::copies::refuse_fewer;
 use crate::workflow::files;
 use crate::workflow::mounts::{refuse_renamed, until};
 use crate::workflow::observe::{self, ClusterSnapshot};
+use crate::workflow::vip_probe::refuse_conflict_of_changed_vip;
 use crate::workflow::{change, outcome};
 
 /// Stages of `provision` that a tenant needs.
@@ -170,6 +171,7 @@ pub fn add(context: &Context, args: &AddArgs) -> Result<()> {
     refuse_renamed(&mut operation, &job.state, plan)?;
     change::refuse_older(&operation, &job.state, &[plan])?;
     refuse_fewer(&mut operation, &job.state, &[plan], &accepted)?;
+    refuse_conflict_of_changed_vip(&mut operation, &job.state, &[plan])?;
     change::other_secrets(cluster, plan).iter().for_each(|note| operation.monitor.note(note));
     if let Some(draft) = &draft {
         report::say(&format!("into the inventory, under tenants:\n  - {}\n", draft.lines.join("\n    ")));

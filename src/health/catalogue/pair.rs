@@ -9,6 +9,14 @@ super::entries! {
         "Clients and chunkservers reach one or the other by chance. One of them does not serve, or serves other metadata.",
         "Remove the address from the one that does not serve (`ip address del`): `mfsctl status` names the command. Then find out why it \
          kept it.";
+    VIP_CONFLICT: Critical "vip-conflict", "another host answers ARP for the virtual IP",
+        "Clients and chunkservers reach that host or the master by chance, and the master takes traffic away from that host. It is only a \
+         notice if the host also answers for a master's own address, as a router with proxy ARP does.",
+        "Find the host by its hardware address and give it another IP address. If it must keep this one, change the virtual IP in the \
+         inventory.";
+    VIP_NOT_PROBED: Notice "vip-not-probed", "the virtual IP could not be probed with ARP",
+        "If another host uses the same address, that goes unnoticed.",
+        "Fix what the message names. On a network without ARP over Ethernet, make sure yourself that the address is reserved.";
     VIP_NOWHERE: Critical "vip-nowhere", "nobody holds the virtual address",
         "No client, chunkserver or metalogger finds the master: the file system hangs.",
         "Find out why neither master took over: `mfsctl ha status`, then `mfsctl logs masters --unit ha`.";

@@ -59,6 +59,7 @@ impl Case {
             attempts: &[],
             drift: &self.drift,
             memory_growth: self.growth,
+            vip_usage: &VipUsage::NoConflict,
         })
     }
 

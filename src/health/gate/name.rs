@@ -67,6 +67,8 @@ check_names! {
     AnotherDisk = "another-disk",
     Witnesses = "witnesses",
     MetaloggersLeft = "metaloggers-left",
+    // Before the masters get a virtual IP.
+    VirtualIp = "virtual-ip",
     // Before an upgrade.
     NodesReachable = "nodes-reachable",
     NotOlder = "not-older",

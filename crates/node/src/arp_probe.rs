@@ -1,0 +1,120 @@
+//! `probe-address`: ARP duplicate address detection (RFC 5227). It needs no settings and no other program, so it works on a bare server.
+//!
+//! The probes have the sender address 0.0.0.0, so they change no ARP cache. They follow each other faster than the RFC's one to two seconds,
+//! which are meant to spread the load when many hosts boot at once.
+
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
+use std::os::fd::{AsRawFd, OwnedFd};
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+use nix::ifaddrs::{InterfaceAddress, getifaddrs};
+use nix::net::if_::InterfaceFlags;
+use nix::sys::socket::{LinkAddr, MsgFlags, bind, sendto};
+use rustix::io::Errno;
+use rustix::net::sockopt::{Timeout, set_socket_timeout};
+use rustix::net::{AddressFamily, RecvFlags, SocketFlags, SocketType, eth, recv, socket_with};
+
+use crate::{neighbours, say};
+
+const PROBE_COUNT: usize = 3;
+/// How long answers are collected after each probe.
+const PROBE_INTERVAL: Duration = Duration::from_millis(400);
+const BROADCAST: Mac = [0xff; 6];
+/// The EtherType and the ARP header for IPv4 on Ethernet, without the last byte of the operation.
+const ARP_HEADER: [u8; 9] = [0x08, 0x06, 0, 1, 0x08, 0, 6, 4, 0];
+const ARP_REQUEST: u8 = 1;
+const USAGE: &str = "usage: probe-address INTERFACE|OWN-ADDRESS ADDRESS...";
+
+type Mac = [u8; 6];
+
+/// Probes the addresses on an interface, which is given by its name or by one of its own addresses.
+///
+/// Prints `own MAC` for each interface of this machine, `answer ADDRESS MAC` for each host that claims an address, and finally `done`.
+/// Exits with 1 and the reason if the probe could not run.
+pub fn main(words: &[String]) -> ExitCode {
+    let Some((interface, addresses)) = words.split_first().filter(|(_, addresses)| !addresses.is_empty()) else {
+        return say((USAGE.to_owned(), 64));
+    };
+    let Ok(addresses) = addresses.iter().map(|word| word.parse()).collect::<Result<Vec<Ipv4Addr>, _>>() else {
+        return say((USAGE.to_owned(), 64));
+    };
+    say(probe_and_report(interface, &addresses).map_or_else(|reason| (reason, 1), |report| (report, 0)))
+}
+
+fn probe_and_report(interface: &str, addresses: &[Ipv4Addr]) -> Result<String, String> {
+    let entries: Vec<InterfaceAddress> = getifaddrs().map_err(|e| format!("cannot list the network interfaces: {e}"))?.collect();
+    let (name, link, mac) = find_ethernet_link(&entries, interface)?;
+    let answers = probe_addresses(&link, mac, addresses).map_err(|e| format!("ARP probe on {name}: {e}"))?;
+    let own: BTreeSet<Mac> = entries.iter().filter_map(|entry| mac_of(entry.address?.as_link_addr()?)).collect();
+    let own = own.iter().map(|mac| format!("own {}\n", format_mac(mac)));
+    let answers = answers.iter().map(|(address, mac)| format!("answer {address} {}\n", format_mac(mac)));
+    Ok(own.chain(answers).collect::<String>() + "done")
+}
+
+/// Finds the interface and checks that it can send ARP. Silence on any other interface would prove nothing.
+fn find_ethernet_link(entries: &[InterfaceAddress], interface: &str) -> Result<(String, LinkAddr, Mac), String> {
+    let name = match interface.parse::<Ipv4Addr>() {
+        Ok(_) => {
+            let place = neighbours::places().into_iter().find(|place| place.address == interface);
+            place.ok_or_else(|| format!("no interface has the address {interface}"))?.interface
+        }
+        Err(_) => interface.to_owned(),
+    };
+    let named = || entries.iter().filter(|entry| entry.interface_name == name);
+    let flags = named().next().ok_or_else(|| format!("there is no interface {name}"))?.flags;
+    let link = named().find_map(|entry| entry.address?.as_link_addr().copied());
+    let link = link.filter(|_| !flags.intersects(InterfaceFlags::IFF_NOARP | InterfaceFlags::IFF_LOOPBACK));
+    let (link, mac) = link.and_then(|link| Some((link, mac_of(&link)?))).ok_or_else(|| format!("{name} does not use ARP over Ethernet"))?;
+    if !flags.contains(InterfaceFlags::IFF_UP | InterfaceFlags::IFF_RUNNING) {
+        return Err(format!("{name} is down or has no carrier"));
+    }
+    Ok((name, link, mac))
+}
+
+fn mac_of(link: &LinkAddr) -> Option<Mac> {
+    link.addr().filter(|mac| link.halen() == mac.len() && *mac != [0; 6])
+}
+
+/// Sends the probes and returns who claimed which of the addresses in the meantime.
+fn probe_addresses(link: &LinkAddr, mac: Mac, addresses: &[Ipv4Addr]) -> std::io::Result<BTreeSet<(Ipv4Addr, Mac)>> {
+    let socket = socket_with(AddressFamily::PACKET, SocketType::RAW, SocketFlags::CLOEXEC, Some(eth::ARP))?;
+    // The same address may be in use on another network of this machine.
+    bind(socket.as_raw_fd(), link)?;
+    let mut claims = BTreeSet::new();
+    for _ in 0..PROBE_COUNT {
+        for address in addresses {
+            sendto(socket.as_raw_fd(), &build_probe(mac, *address), link, MsgFlags::MSG_DONTWAIT)?;
+        }
+        collect_claims(&socket, addresses, &mut claims)?;
+    }
+    Ok(claims)
+}
+
+fn collect_claims(socket: &OwnedFd, addresses: &[Ipv4Addr], claims: &mut BTreeSet<(Ipv4Addr, Mac)>) -> std::io::Result<()> {
+    let (began, mut frame) = (Instant::now(), [0; 64]);
+    while let Some(left) = PROBE_INTERVAL.checked_sub(began.elapsed()).filter(|left| !left.is_zero()) {
+        set_socket_timeout(socket, Timeout::Recv, Some(left))?;
+        match recv(socket, &mut frame, RecvFlags::empty()) {
+            Ok((length, _)) => claims.extend(parse_sender(&frame[..length]).filter(|(address, _)| addresses.contains(address))),
+            Err(Errno::AGAIN | Errno::INTR) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(())
+}
+
+fn build_probe(mac: Mac, address: Ipv4Addr) -> Vec<u8> {
+    [&BROADCAST[..], &mac, &ARP_HEADER, &[ARP_REQUEST], &mac, &[0; 4], &[0; 6], &address.octets()].concat()
+}
+
+/// Returns the sender of an ARP packet. A request claims its sender address just as a reply does.
+fn parse_sender(frame: &[u8]) -> Option<(Ipv4Addr, Mac)> {
+    let (mac, rest) = frame.get(12..)?.strip_prefix(&ARP_HEADER)?.get(1..)?.split_first_chunk::<6>()?;
+    Some((Ipv4Addr::from(*rest.first_chunk::<4>()?), *mac))
+}
+
+fn format_mac(mac: &Mac) -> String {
+    mac.map(|byte| format!("{byte:02x}")).join(":")
+}
