@@ -157,6 +157,20 @@ fn older_metadata_do_not_count_again_beside_a_new_machine() {
     }
 }
 
+#[test]
+fn a_side_that_cannot_be_mounted_is_never_discarded_without_an_image() {
+    let plan = run("unmountable 4096: split-brain resolve --keep m1 --dry-run");
+    let position = |title: &str| plan.find(title).unwrap_or_else(|| unreachable!("no {title}: {plan}"));
+    assert!(plan.starts_with("exit 0\n") && position("save a block image") < position("create new DRBD metadata"), "{plan}");
+    for (words, reason) in [
+        ("unmountable 1024: split-brain resolve --keep m1 --discard m2 --yes", "the image of its volume needs 2"),
+        ("unmountable 4096: split-brain resolve --keep m2 --discard m1 --yes", "m2 cannot be kept"),
+    ] {
+        let refused = run(words);
+        assert!(refused.starts_with("exit 3\n") && refused.contains(reason) && !refused.contains("mfs-ha hold"), "{refused}");
+    }
+}
+
 /// It must not hold the service on a master that fails; what concerns the standby stays refused.
 #[test]
 fn a_dead_chunkserver_holds_a_move_up_only_until_the_operator_accepts_it() {

@@ -1,5 +1,6 @@
 //! `mfsctl split-brain`: both sides went on alone: see it for what it is, and heal it.
 
+mod backup;
 mod resolve;
 
 use std::time::Duration;

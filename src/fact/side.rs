@@ -104,6 +104,11 @@ impl Side {
         written.max(logged)
     }
 
+    /// Whether it was read, and has a complete metadata file.
+    pub fn has_complete_metadata(&self) -> bool {
+        self.unread.is_none() && self.metadata.iter().any(|m| m.version.is_some())
+    }
+
     /// The file system's id.
     pub fn id(&self) -> Option<&str> {
         self.metadata.iter().find_map(|m| m.id.as_deref())
@@ -149,6 +154,11 @@ pub fn parse(text: &str) -> Result<Side, FactError> {
     side.holding = yes("holding")?;
     side.generation = Generation::read(&word("generation")?);
     Ok(side)
+}
+
+/// Reads what `mfs-ha image-space` prints: KiB needed and KiB free.
+pub fn parse_image_space(text: &str) -> Result<(u64, u64), FactError> {
+    text.trim_end().strip_prefix("room=").and_then(room).ok_or_else(|| FactError::new("mfs-ha image-space", "KiB needed and KiB free", text))
 }
 
 fn room(value: &str) -> Option<(u64, u64)> {

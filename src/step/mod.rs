@@ -78,11 +78,20 @@ pub struct RunOptions {
     pub operator: String,
 }
 
-/// A side of the replicated volume that never belonged to the other, or of which nothing can be saved: it is rebuilt from that.
+/// A side of the replicated volume that never belonged to the other, or whose file system may be damaged: it gets a full copy of the other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Foreign {
-    /// Whether there is metadata of MooseFS on it, which is saved first.
-    pub has_metadata: bool,
+    /// How it is saved first.
+    pub saved_as: SideBackup,
+}
+
+/// How the discarded side of a split brain is saved. There is no variant for "not at all".
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SideBackup {
+    /// Its metadata files and changelogs, on its node and on the operator's machine.
+    Files,
+    /// A block image of its volume, on its node.
+    Image,
 }
 
 /// What a step decided for one host.

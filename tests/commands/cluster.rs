@@ -53,6 +53,8 @@ struct State {
     newer: bool,
     /// What DRBD on `m2` says of its disk while `m1` is a new machine.
     beside_new: Option<String>,
+    /// Whether DRBD refuses to connect the masters.
+    is_split: bool,
     active: Option<&'static str>,
     down: BTreeSet<&'static str>,
     unmounted: bool,
@@ -79,6 +81,7 @@ const NODES: [(&str, &str); 7] = [
 /// - `labelled`: its files need chunkservers with the label A, which somebody gave them by hand;
 /// - `slow`: `m1` steps down so slowly that `m2` takes over only while the switchover is being undone;
 /// - `idle`: neither master serves;
+/// - `unmountable FREE`: a split brain in which mounting `m2`'s volume times out; an image needs 2048 KiB, and FREE KiB are free;
 /// - `replaced DISK HOLDER`: `m1` is a new machine, and `m2` does not serve; its disk is DISK for DRBD, and the witnesses name HOLDER.
 pub fn like(situation: &str) -> FakeConnector {
     let words: Vec<&str> = situation.split(' ').collect();
@@ -92,6 +95,7 @@ pub fn like(situation: &str) -> FakeConnector {
         newer,
         active: Some("m1").filter(|_| words[0].is_empty() || newer || labelled || words[0] == "slow"),
         beside_new,
+        is_split: words[0] == "unmountable",
         down: BTreeSet::new(),
         unmounted: false,
         stopped: BTreeSet::new(),
@@ -113,6 +117,10 @@ pub fn like(situation: &str) -> FakeConnector {
         host.otherwise(Reply::from_fn(move |request| of.lock().unwrap().answer(node, address, request)));
         host.on_command("mfs-ha votes", Reply::ok(["c1", "c2", "c3"].map(|witness| format!("{witness}: {holder}\n")).concat()));
         host.on(|request| request.argv.iter().any(|word| word == "probe-address"), Reply::ok("done\n"));
+        if words[0] == "unmountable" {
+            host.on_command("mfs-ha side", Reply::ok(side_of_split_brain(node)));
+            host.on(|request| request.argv.last().is_some_and(|word| word == "image-space"), Reply::ok(format!("room=2048 {}\n", words[1])));
+        }
         host.on_command("mfsctl-probe", Reply::ok("").after(std::time::Duration::from_millis(200)));
         host.serve(9421, move |asked| match serving.lock().unwrap().active == Some(node) {
             true if labelled => with_label(captured(asked)),
@@ -134,6 +142,15 @@ pub fn like(situation: &str) -> FakeConnector {
     }
     fake.host("dead").down(Some(RemoteError::Unreachable { node: "dead".to_owned(), reason: "no route to host".to_owned() }));
     fake
+}
+
+/// What `mfs-ha side` of an earlier release prints: `m1` has its metadata, and the other side could not be mounted.
+fn side_of_split_brain(node: &str) -> String {
+    if node == "m1" {
+        return include_str!("../fixtures/ha/side-split-m1.txt").to_owned();
+    }
+    let (state, _) = include_str!("../fixtures/ha/side-split-m2.txt").split_once("\nread=").unwrap();
+    format!("{state}\nunread=the volume cannot be read: mount did not end within 60 s\n")
 }
 
 /// What was sent to the nodes, each node's commands in their order; scripts by their first words.
@@ -325,6 +342,7 @@ impl State {
                 let roles = format!("{}/{}", role(active), role(!active && self.active.is_some()));
                 let line = match &self.beside_new {
                     Some(disk) => format!("cs:WFConnection ro:Secondary/Unknown ds:{disk}/DUnknown"),
+                    None if self.is_split => "cs:StandAlone ro:Secondary/Unknown ds:UpToDate/DUnknown".to_owned(),
                     None => format!("cs:Connected ro:{roles} ds:UpToDate/UpToDate"),
                 };
                 format!(

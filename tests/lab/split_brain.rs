@@ -143,7 +143,45 @@ pub const SCENARIOS: &[Scenario] = &[
         w.mfsctl(&["split-brain", "show"], 120).ends(0);
         w.mfsctl(&["ha", "status"], 120).ends(0);
     }),
+    ("a_side_that_cannot_be_mounted_is_saved_as_an_image", unmountable_side_is_saved_as_an_image),
 ];
+
+/// m1 continues alone and loses the votes. Then the superblock of its file system is destroyed, and m2 is kept.
+fn unmountable_side_is_saved_as_an_image(w: &mut World) {
+    const KEEP_M2: &[&str] = &["split-brain", "resolve", "--keep", "m2", "--discard", "m1", "--yes"];
+    const IMAGES: &str = "/var/lib/mfs-ha/split-brain/images";
+    make_active(w, "m1");
+    w.lab().cut("m1", &["m2"]).unwrap();
+    w.wait("m1", "test -e /var/lib/mfs-ha/holding", 60);
+    w.wait("cl", "timeout 20 sh -c 'echo lost >/mnt/mfs/only-on-m1; sync'", 120);
+    w.lab().cut("m1", &[]).unwrap();
+    w.sh("m2", "mfs-ha seize THE-PEER-IS-DEAD");
+    w.wait("m2", "mfs-ha status | grep -qx listening=yes", 120);
+    w.lab().heal(None).unwrap();
+    w.wait("m2", "drbd | grep -q cs:StandAlone", 60);
+    w.wait("m1", "drbd | grep -q ro:Secondary && ! mountpoint -q /data/drbd", 60);
+    w.sh("m1", "dd if=/dev/zero of=$(drbdadm sh-ll-dev mfs) bs=4096 count=1 oflag=direct conv=notrunc");
+
+    w.mfsctl(&["split-brain", "resolve", "--keep", "m1", "--discard", "m2", "--yes"], 180).ends(3).says(&["m1 cannot be kept"]);
+    w.sh("m1", &format!("mkdir -p {IMAGES} && mount -t tmpfs -o size=1m none {IMAGES}"));
+    w.mfsctl(KEEP_M2, 300).ends(3).says(&["nothing was changed", "the image of its volume needs"]);
+    w.sh("m1", &format!("umount {IMAGES} && mfs-ha status | grep -qx hold= && drbd | grep -q ds:UpToDate/DUnknown"));
+    w.mfsctl(KEEP_M2, 600).ends(0).says(&["block image", IMAGES, "healed"]);
+
+    // The steps of the manual.
+    let recover = format!(
+        "cd {IMAGES}/mfs-*/ && test $(stat -c %a volume.img) = 600 && sha256sum -c SHA256SUMS && cp --sparse=always volume.img work.img && \
+         {{ xfs_repair -f work.img || xfs_repair -L -f work.img; }} && mkdir mnt && mount -t xfs -o loop,nouuid work.img mnt && \
+         grep -l only-on-m1 mnt/mfs/* && umount mnt"
+    );
+    let (code, output) = w.try_sh("m1", &recover, 300);
+    assert_eq!(code, 0, "{output}");
+    w.sh("m1", &format!("rm -r {IMAGES}"));
+    // The new file system on m1 is sound: it can serve.
+    in_sync(w, 120);
+    make_active(w, "m1");
+    w.wait("cl", "timeout 20 sh -c 'grep -qx both1 /mnt/mfs/both1 && ! test -e /mnt/mfs/only-on-m1'", 120);
+}
 
 /// Starts a healing and kills it once it has done that step, or lets it end by itself; tells which.
 fn kill_after(w: &World, step: &str) -> String {
@@ -176,7 +214,9 @@ fn make_active(w: &World, node: &str) {
     serving(w, 120);
     let other = if node == "m1" { "m2" } else { "m1" };
     if w.try_sh(node, "mountpoint -q /data/drbd", 20).0 != 0 {
-        w.sh(other, "mfs-ha yield 120 test");
+        w.wait(other, "mfs-ha yield 120 test", 60);
+        w.wait(node, "mfs-ha await elected 10", 60);
+        w.sh(other, "mfs-ha let-go");
         w.wait(node, "mfs-ha status | grep -qx listening=yes", 120);
         w.sh(other, "mfs-ha unyield");
     }

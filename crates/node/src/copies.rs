@@ -21,12 +21,15 @@ pub fn make(from: &Path, names: &[String], to: &Path) -> Result<String, String> 
         copy(&from.join(name), &to.join(name)).map_err(|e| format!("{name} cannot be copied to {}: {e}", to.display()))?;
         sums += &format!("{sum}  {name}\n");
     }
-    let noted = private_file(&to.join(SUMS)).and_then(|mut file| {
-        file.write_all(sums.as_bytes())?;
-        file.sync_all()?;
-        File::open(to)?.sync_all()
-    });
-    noted.map(|()| sums).map_err(unwritten)
+    write_sums(to, &sums).map(|()| sums).map_err(unwritten)
+}
+
+/// Writes the checksum list of a copy, and flushes it and the directory.
+pub fn write_sums(dir: &Path, sums: &str) -> io::Result<()> {
+    let mut file = private_file(&dir.join(SUMS))?;
+    file.write_all(sums.as_bytes())?;
+    file.sync_all()?;
+    File::open(dir)?.sync_all()
 }
 
 /// The sum and the name of each file, if each has its sum.
@@ -36,7 +39,8 @@ pub fn whole(dir: &Path) -> Option<Vec<(String, String)>> {
     sums.lines().map(|line| line.split_once("  ").and_then(checked)).collect()
 }
 
-fn private_file(path: &Path) -> io::Result<File> {
+/// Creates a new file that only its owner can read.
+pub fn private_file(path: &Path) -> io::Result<File> {
     OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)
 }
 

@@ -5,7 +5,7 @@
 
 use std::ffi::OsString;
 use std::fs::{self, File};
-use std::io::Write;
+use std::io::{ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
 use std::thread;
@@ -62,6 +62,9 @@ pub fn with<T>(settings: &Settings, reader: impl FnOnce(&Path, &str) -> Result<T
         let Volume { connection, disk, peer_role, .. } = &volume;
         return Err(format!("it is {connection}, {disk}, and the peer is {peer_role}: it receives the peer's writes"));
     }
+    if quiet.as_ref().is_some_and(String::is_empty) {
+        return Err("DRBD's count of received data cannot be read, so a write by the peer would go unnoticed".to_owned());
+    }
     let _lock = files::lock(&settings.run.join("view.lock"), Duration::from_secs(30)).ok_or("another view is open")?;
     let _until_it_is_closed = signals::Deferred::begin();
     let view = View { settings };
@@ -86,16 +89,32 @@ fn answer(command: &mut Command, begins: fn(char) -> bool) -> Option<String> {
 
 /// What this side has received from its peer: the same twice means that nothing was written between.
 pub fn received(settings: &Settings) -> String {
-    let text = fs::read_to_string(settings.proc.join("drbd")).unwrap_or_default();
+    read_counter(settings, "nr:", "received:").unwrap_or_default()
+}
+
+/// DRBD's count of the data written to this side's disk, by this node or its peer. `None` if it cannot be read.
+pub fn written(settings: &Settings) -> Option<String> {
+    read_counter(settings, "dw:", "written:")
+}
+
+/// Reads one of DRBD's statistics counters, given its label in version 8 and in version 9.
+fn read_counter(settings: &Settings, label_in_8: &str, label_in_9: &str) -> Option<String> {
+    let text = fs::read_to_string(settings.proc.join("drbd")).ok()?;
     if crate::machine::drbd::is_nine(&text) {
         let mut status = Command::new("drbdsetup");
-        let said =
-            run(Duration::from_secs(5), status.args(["status", &settings.resource, "--verbose", "--statistics"])).unwrap_or_default();
-        return said.split_whitespace().filter(|word| word.starts_with("received:")).collect::<Vec<_>>().join(" ");
+        let said = run(Duration::from_secs(5), status.args(["status", &settings.resource, "--verbose", "--statistics"])).ok()?;
+        let counters: Vec<&str> = said.split_whitespace().filter(|word| word.starts_with(label_in_9)).collect();
+        return (!counters.is_empty()).then(|| counters.join(" "));
     }
     let volume = format!("{}:", settings.minor);
     let mut lines = text.lines().skip_while(|line| !line.trim_start().starts_with(&volume)).skip(1);
-    lines.next().and_then(|line| line.split_whitespace().find(|word| word.starts_with("nr:"))).unwrap_or_default().to_owned()
+    lines.next()?.split_whitespace().find(|word| word.starts_with(label_in_8)).map(str::to_owned)
+}
+
+/// The path of the block device under DRBD.
+pub fn backing_device(settings: &Settings) -> Result<String, String> {
+    let device = answer(Command::new("drbdadm").args(["sh-ll-dev", &settings.resource]), |sign| sign == '/');
+    device.ok_or_else(|| "drbdadm names no backing device".to_owned())
 }
 
 /// Taken down with its end, and what a killed run left before its beginning.
@@ -111,9 +130,9 @@ impl Drop for View<'_> {
 
 impl View<'_> {
     fn open(&self) -> Result<PathBuf, String> {
-        let Settings { run: at, var, resource, mount_point, data_path, .. } = self.settings;
-        let (path, number) = (|sign| sign == '/', |sign: char| sign.is_ascii_digit());
-        let lower = answer(Command::new("drbdadm").args(["sh-ll-dev", resource]), path).ok_or("drbdadm names no backing device")?;
+        let Settings { run: at, var, mount_point, data_path, .. } = self.settings;
+        let number = |sign: char| sign.is_ascii_digit();
+        let lower = backing_device(self.settings)?;
         let size = answer(Command::new("blockdev").args(["--getsz", &lower]), number).ok_or_else(|| format!("{lower} cannot be read"))?;
         let table =
             answer(Command::new("dmsetup").args(["table", &lower]), number).ok_or_else(|| format!("{lower} is not a logical volume"))?;
@@ -137,7 +156,6 @@ impl View<'_> {
         let _ = run(PATIENCE, Command::new("losetup").args(["-d", &device]));
         let _ = fs::remove_file(&changes);
         mapped?;
-        // What cannot be mounted has nothing that could be saved; all else can be repaired.
         let directory = at.join("view");
         files::make_private(&directory).map_err(|e| e.to_string())?;
         let mut mount = Command::new("mount");
@@ -145,7 +163,11 @@ impl View<'_> {
         run(PATIENCE, &mut mount).map_err(|said| format!("the volume cannot be read: {said}"))?;
         let inside = data_path.strip_prefix(mount_point).unwrap_or(data_path);
         let inside = directory.join(inside);
-        if inside.is_dir() { Ok(inside) } else { Err(format!("there is no {} on the volume", data_path.display())) }
+        match fs::metadata(&inside) {
+            Ok(found) if found.is_dir() => Ok(inside),
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(format!("{} cannot be read: {error}", data_path.display())),
+            _ => Err(format!("there is no {} on the volume", data_path.display())),
+        }
     }
 
     fn changes(&self) -> PathBuf {

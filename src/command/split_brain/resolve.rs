@@ -1,10 +1,10 @@
-//! `mfsctl split-brain resolve`: keeps one side, discards the other's changes once its metadata is saved twice.
+//! `mfsctl split-brain resolve`: keeps one side, discards the other's changes once they are saved.
 
 use std::path::PathBuf;
 
 use serde_json::json;
 
-use super::{look, print};
+use super::{backup, look, print};
 use crate::context::Context;
 use crate::engine::run::{self, Results, StopKind, Stopped};
 use crate::error::{Error, Kind, Result};
@@ -14,7 +14,8 @@ use crate::inventory::model::{Cluster, Role};
 use crate::playbook::plan::{self, Plan, Scope};
 use crate::playbook::{self, Playbook};
 use crate::report::{self, format, split_brain};
-use crate::step::{ClusterState, Foreign, RunOptions};
+use crate::step::takeover::split_brain::backup_kind;
+use crate::step::{ClusterState, Foreign, RunOptions, SideBackup};
 use crate::workflow::change::{self, refuse_refused};
 use crate::workflow::nodes::master;
 use crate::workflow::operation::{self, Operation};
@@ -37,6 +38,10 @@ const REST: &[&str] = &["synchronise", "release", "serving"];
 /// the other side. At the end the votes are released and the pause ends. It can be
 /// stopped at any time and run again.
 ///
+/// If the discarded side cannot be mounted or shows no metadata, a block image of
+/// its volume is saved on its node instead. If it cannot be saved, nothing is
+/// discarded.
+///
 /// If changes will be lost, you must type the name of the discarded node. --yes is
 /// not enough for that; in scripts use --discard NODE.
 ///
@@ -57,6 +62,9 @@ pub struct ResolveArgs {
     /// Accept that the changes of this master are lost
     #[arg(long, value_name = "NODE")]
     pub discard: Option<String>,
+    /// Save the discarded side as a block image, even if its files can be listed
+    #[arg(long)]
+    pub image: bool,
     /// Print what would be done and stop
     #[arg(long)]
     pub dry_run: bool,
@@ -77,18 +85,15 @@ pub fn resolve(context: &Context, args: &ResolveArgs) -> Result<()> {
     let position = usize::from(cluster.masters()[0].name == args.keep);
     let (kept, discarded) = (&sides[1 - position], &sides[position]);
     let options = RunOptions { keep: Some(args.keep.clone()), operator: operation::operator(), ..RunOptions::default() };
-    let mut healing = Healing { playbook, options, total: Results::new(), copy: None };
+    let mut healing = Healing { playbook, options, total: Results::new(), copy: None, image: None };
     match verdict.state {
         State::InSync | State::Resyncing => {
             refuse_overwritten(kept)?;
             return healing.rest(&mut operation, state, args, verdict.state);
         }
-        State::SplitBrain if nothing_to_save(discarded)? => healing.options.foreign = Some(Foreign { has_metadata: false }),
-        State::SplitBrain => {}
-        State::Unrelated => {
-            holds_metadata(kept)?;
-            healing.options.foreign = Some(Foreign { has_metadata: has_metadata(discarded)? });
-        }
+        // If neither side has usable metadata, one must still be chosen before it can be repaired or restored.
+        State::SplitBrain if !discarded.has_complete_metadata() => {}
+        State::SplitBrain | State::Unrelated => holds_metadata(kept)?,
         other => {
             print(context, &cluster, &sides, &verdict);
             return Err(Error::new(Kind::Refused, format!("{}; nothing was changed", other.words().0)).hint(other.words().1));
@@ -98,11 +103,15 @@ pub fn resolve(context: &Context, args: &ResolveArgs) -> Result<()> {
         print(context, &cluster, &sides, &verdict);
     }
     can_be_kept(kept)?;
-    room_for_the_copies(discarded, saved_copy::room())?;
+    let saved_as = if args.image { SideBackup::Image } else { backup::choose_backup(discarded) };
+    // A file system that needs an image may be damaged anywhere, so the blocks that changed since the split are not enough to repair it.
+    let needs_full_copy = verdict.state == State::Unrelated || saved_as == SideBackup::Image;
+    healing.options.foreign = needs_full_copy.then_some(Foreign { saved_as });
+    backup::check_space(&mut operation.fleet, discarded, saved_as)?;
     let whole = healing.plan(&cluster, &state, &[])?;
     refuse_refused(&operation, &[&whole])?;
     let loss = split_brain::loss(verdict.own[position].as_ref(), verdict.common);
-    announce(&operation, &whole, kept, discarded, loss.as_deref(), &verdict);
+    announce(&operation, &whole, kept, discarded, loss.as_deref(), &verdict, saved_as);
     if args.dry_run {
         return Ok(());
     }
@@ -137,51 +146,14 @@ fn can_be_kept(side: &Side) -> Result<()> {
         .hint("bring its volume up there first (`mfsctl provision --limit masters --only drbd`), or keep the other side"))
 }
 
-/// Of two that never belonged together the one without metadata is not kept: the other would be overwritten with nothing.
+/// Refuses to keep a side that is not known to have metadata: the other would be overwritten with nothing that can be served.
 fn holds_metadata(side: &Side) -> Result<()> {
-    if side.unread.is_none() && side.metadata.iter().any(|m| m.version.is_some()) {
+    if side.has_complete_metadata() {
         return Ok(());
     }
     let why = side.unread.as_deref().unwrap_or("there is no complete metadata on it");
     Err(Error::new(Kind::Refused, format!("{} cannot be kept: {why}; nothing was changed", side.node))
         .hint("keep the side that has this cluster's metadata (`mfsctl split-brain show`)"))
-}
-
-/// Whether there is metadata to be saved on the side that is rebuilt.
-///
-/// # Errors
-/// It could not be read for a reason that can be solved: what is on it is not known, and would be gone without a copy.
-fn has_metadata(side: &Side) -> Result<bool> {
-    match side.unread.as_deref() {
-        None => Ok(!side.metadata.is_empty()),
-        Some(why) if why.starts_with("there is no ") || why.starts_with("the volume cannot be read") => Ok(false),
-        Some(why) => {
-            let message = format!("{}'s metadata cannot be saved: {why}; nothing was changed", side.node);
-            Err(Error::new(Kind::Refused, message).hint("solve that first, then run it again"))
-        }
-    }
-}
-
-/// Whether nothing of a side can be saved before it is discarded. Its file system may be damaged, and what changed since the split would
-/// not be enough: it gets everything from the other side.
-fn nothing_to_save(side: &Side) -> Result<bool> {
-    Ok(side.changes.is_empty() && !has_metadata(side)?)
-}
-
-/// What has no room for the copies is known before anybody's service is stopped for them.
-fn room_for_the_copies(side: &Side, here: Option<u64>) -> Result<()> {
-    let Some((need, free)) = side.room else { return Ok(()) };
-    let places = [
-        (format!("{}:/var/lib/mfs-ha", side.node), Some(free * 1024), "free space there and run it again"),
-        ("this machine".to_owned(), here, "free space here, or set XDG_STATE_HOME to a directory with free space, and run it again"),
-    ];
-    for (place, free, fix) in places {
-        if let Some(free) = free.filter(|free| *free < need * 1024) {
-            let (free, need) = (format::bytes(free), format::bytes(need * 1024));
-            return Err(Error::refused(format!("{place} has {free} free, the copy of {}'s metadata needs {need}", side.node)).hint(fix));
-        }
-    }
-    Ok(())
 }
 
 /// Once DRBD copies, it is decided which side is kept.
@@ -195,13 +167,16 @@ fn refuse_overwritten(kept: &Side) -> Result<()> {
     ))
 }
 
-fn announce(operation: &Operation, plan: &Plan, kept: &Side, discarded: &Side, loss: Option<&str>, verdict: &Verdict) {
+fn announce(operation: &Operation, plan: &Plan, kept: &Side, discarded: &Side, loss: Option<&str>, verdict: &Verdict, saved_as: SideBackup) {
     let (keep, discard) = (&kept.node, &discarded.node);
     let mut lines = vec![operation.text(plan, false), format!("{keep} is kept unchanged.")];
-    lines.push(match (loss, &discarded.unread) {
-        (Some(loss), Some(why)) => format!("{discard} is discarded: {loss}. Nothing of it can be saved: {why}."),
-        (Some(loss), None) => format!("{discard} is discarded: {loss}. Before that, its metadata and changelogs are saved there and here."),
-        (None, _) => format!("{discard} is discarded; it has no change of its own."),
+    lines.push(match loss {
+        Some(loss) => format!("{discard} is discarded: {loss}."),
+        None => format!("{discard} is discarded; it has no change of its own."),
+    });
+    lines.push(match saved_as {
+        SideBackup::Files => "Before that, its metadata and changelogs are saved there and here.".to_owned(),
+        SideBackup::Image => format!("Before that, a block image of its volume is saved there. It then gets a full copy of {keep}'s volume."),
     });
     if discarded.listening {
         lines.push(format!(
@@ -220,6 +195,8 @@ struct Healing {
     options: RunOptions,
     total: Results,
     copy: Option<(String, PathBuf, u64)>,
+    /// The block image that was saved instead of a copy: `NODE:DIRECTORY`, and its size in bytes.
+    image: Option<(String, u64)>,
 }
 
 impl Healing {
@@ -237,12 +214,12 @@ impl Healing {
     /// All of it; true when every step went well.
     fn heal(&mut self, operation: &mut Operation, state: &ClusterState, discard: &str) -> Result<bool> {
         let mut well = self.act(operation, state, BEFORE)?;
-        let saved = self.options.foreign.is_none_or(|f| f.has_metadata);
-        if well
-            && saved
-            && let Err(reason) = self.fetch(operation, discard)
-        {
-            let stopped = Stopped { action: Some("bring the copy here".to_owned()), ..Stopped::at("save", StopKind::Failed, reason) };
+        let (action, secured) = match backup_kind(&self.options) {
+            SideBackup::Files => ("bring the copy here", well.then(|| self.fetch(operation, discard))),
+            SideBackup::Image => ("verify the image", well.then(|| self.locate_image(operation, discard))),
+        };
+        if let Some(Err(reason)) = secured {
+            let stopped = Stopped { action: Some(action.to_owned()), ..Stopped::at("save", StopKind::Failed, reason) };
             self.total.entry(discard.to_owned()).or_default().stopped = Some(stopped);
             well = false;
         }
@@ -281,6 +258,15 @@ impl Healing {
         Ok(())
     }
 
+    /// Records where the image is. It stays on its node: it may be as large as a disk.
+    fn locate_image(&mut self, operation: &mut Operation, node: &str) -> std::result::Result<(), String> {
+        let found =
+            operation.fleet.one(node, |slot| backup::find_image(slot.open().ok_or_else(|| format!("{node}: the connection is lost"))?));
+        let saved = found.unwrap_or_else(|| Err(format!("{node}: it is not in the inventory")))?;
+        self.image = Some((format!("{node}:{}", saved.dir), saved.bytes()));
+        Ok(())
+    }
+
     /// What an earlier run left to do once the sides are connected.
     fn rest(&mut self, operation: &mut Operation, state: ClusterState, args: &ResolveArgs, found: State) -> Result<()> {
         let plan = self.plan(operation.cluster, &state, REST)?;
@@ -305,13 +291,20 @@ impl Healing {
         if let Some((there, here, bytes)) = &self.copy {
             report::say(&format!("the discarded side's metadata ({}) is saved:\n  {there}\n  {}", format::bytes(*bytes), here.display()));
         }
+        let image = self.image.as_ref().map(|(there, bytes)| json!({ "node": there, "bytes": bytes }));
+        if let Some((there, bytes)) = &self.image {
+            report::say(&format!(
+                "a block image of the discarded side's volume ({}) is saved:\n  {there}\n`mfsctl docs block image` says how to get the metadata out of it",
+                format::bytes(*bytes)
+            ));
+        }
         let went_well = outcome?;
         let looked = look(operation.cluster, &mut operation.fleet);
         let state = looked.as_ref().map_or(State::Unknown, |sides| judge(&sides[0], &sides[1]).state);
         let stopped: Vec<String> = run::stopped(&self.total).iter().map(|line| operation.masker.mask(line)).collect();
         if operation.context.json() {
             let document = json!({
-                "run": operation.run_id, "seconds": operation.seconds(), "state": state, "copy": copy, "stopped": stopped,
+                "run": operation.run_id, "seconds": operation.seconds(), "state": state, "copy": copy, "image": image, "stopped": stopped,
             });
             report::json(&document);
         }
@@ -334,6 +327,11 @@ impl Healing {
             false => Error::new(Kind::Incomplete, told(format!("not finished: {}", state.words().0)))
                 .hint(format!("fix what is shown above, then {again}")),
         };
+        let files_not_saved = backup_kind(&self.options) == SideBackup::Files && self.copy.is_none() && state != State::InSync;
+        let error = match files_not_saved && !operation.interrupt.requested() {
+            true => error.hint("if files of the discarded side cannot be read, add `--image` to save its volume as a block image"),
+            false => error,
+        };
         match (sides.iter().any(|s| s.listening && s.vip), sides.iter().find(|s| !s.hold.is_empty())) {
             (false, Some(held)) => Err(error.hint(format!(
                 "no master serves now, and the takeover on {} is paused for up to an hour: `mfsctl ha release` lets the masters serve as \
@@ -342,31 +340,5 @@ impl Healing {
             ))),
             _ => Err(error),
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::fact::side::{Change, Metadata};
-
-    #[test]
-    fn what_is_only_unreadable_now_is_not_made_anew_without_a_copy() {
-        let side = |unread: Option<&str>| Side { node: "node2".to_owned(), unread: unread.map(str::to_owned), ..Side::default() };
-        assert!(!has_metadata(&side(None)).unwrap());
-        assert!(
-            has_metadata(&Side { metadata: vec![Metadata { name: "metadata.mfs".to_owned(), version: None, id: None }], ..side(None) })
-                .unwrap()
-        );
-        for empty in ["there is no /data/drbd/mfs on the volume", "the volume cannot be read: mount: wrong fs type"] {
-            assert!(!has_metadata(&side(Some(empty))).unwrap() && nothing_to_save(&side(Some(empty))).unwrap(), "{empty}");
-        }
-        for other in ["/var/lib/mfs-ha has 3 MiB free, 16 MiB are needed to read the volume", "another view is open"] {
-            let error = has_metadata(&side(Some(other))).unwrap_err();
-            assert!(error.message.contains(other) && error.message.ends_with("nothing was changed"), "{}", error.message);
-        }
-        // Changelogs alone can be saved.
-        let change = Change { time: 1, operation: "CREATE".to_owned(), line: String::new() };
-        assert!(!nothing_to_save(&Side { changes: [(7, change)].into(), ..side(None) }).unwrap());
     }
 }

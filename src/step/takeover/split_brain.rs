@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use super::wait_serving;
-use crate::fact::HostFacts;
 use crate::fact::drbd_status::DrbdResource;
+use crate::fact::{HostFacts, program};
 use crate::inventory::layout::takeover as at;
 use crate::step::storage::drbd::{wait_in_sync, with_state};
-use crate::step::{Action, Outcome, StepDef, View};
+use crate::step::{Action, Outcome, RunOptions, SideBackup, StepDef, View};
 
 pub const STEPS: &[StepDef] = &[
     StepDef { name: "takeover-hold", about: "The takeover is paused: no master promotes or demotes itself", plan: hold },
@@ -41,6 +41,11 @@ const LONG_ENOUGH: u64 = 1200;
 /// hundreds of gigabytes.
 pub const SAVED_WITHIN: Duration = Duration::from_secs(7500);
 
+/// Timeout for reading, writing or verifying a block image. The volume may be a whole disk.
+pub const IMAGE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+/// Where a node keeps block images.
+pub const IMAGE_DIRECTORY: &str = "/var/lib/mfs-ha/split-brain/images";
+
 /// 0 when the two sides are not connected to each other.
 const APART: &str = r#"
 case $(state "$1" "$2") in cs:StandAlone\ *|cs:WFConnection\ *|cs:Connecting\ *|cs:Disconnecting\ *|cs:Unconnected\ *) exit 0 ;; esac
@@ -57,7 +62,7 @@ exit 1"#;
 const APART_AND_IDLE: &str = r#"
 case $(state "$1" "$2") in *ro:Primary*) echo 'it is Primary' >&2; exit 1 ;; cs:StandAlone\ *|cs:WFConnection\ *|cs:Connecting\ *|cs:Unconnected\ *) ;;
 *) state "$1" "$2" >&2; exit 1 ;; esac
-[ "$3" = nothing-to-save ] || /usr/local/sbin/mfs-ha saved-side"#;
+/usr/local/sbin/mfs-ha saved-side"#;
 /// 0 when the resource is down.
 const DOWN: &str = r#"
 case $(state "$1" "$2") in ''|cs:Unconfigured*|cs:\ *) exit 0 ;; esac
@@ -113,25 +118,35 @@ fn let_go(view: &View) -> Outcome {
     Outcome::Do(vec![demote.require("the two sides are not connected", with_state(view.cluster, APART))])
 }
 
+/// How this run saves the discarded side.
+pub fn backup_kind(options: &RunOptions) -> SideBackup {
+    options.foreign.map_or(SideBackup::Files, |foreign| foreign.saved_as)
+}
+
 fn save(view: &View) -> Outcome {
-    if view.options.foreign.is_some_and(|f| !f.has_metadata) {
-        return Outcome::Unchanged("it has no MooseFS metadata".to_owned());
-    }
-    let action = Action::run("save its metadata and changelogs under /var/lib/mfs-ha/split-brain", [at::HA_SCRIPT, "save-side"]);
-    Outcome::Do(vec![action.within(SAVED_WITHIN)])
+    let action = match backup_kind(view.options) {
+        SideBackup::Files => {
+            let title = "save its metadata and changelogs under /var/lib/mfs-ha/split-brain";
+            Action::run(title, [at::HA_SCRIPT, "save-side"]).within(SAVED_WITHIN)
+        }
+        // With this mfsctl's own program: the installed one may be a release without this command.
+        SideBackup::Image => {
+            let title = format!("save a block image of its volume under {IMAGE_DIRECTORY}");
+            Action::run(title, program::call(["save-image"])).within(IMAGE_TIMEOUT)
+        }
+    };
+    Outcome::Do(vec![action])
 }
 
 fn discard(view: &View) -> Outcome {
-    let (resource, foreign) = (view.cluster.drbd.resource.as_str(), view.options.foreign);
-    let mut idle = with_state(view.cluster, APART_AND_IDLE);
-    let because = if foreign.is_none_or(|foreign| foreign.has_metadata) {
-        "not connected, not Primary, and a complete copy of its metadata is saved"
-    } else {
-        idle.push("nothing-to-save".to_owned());
-        "not connected and not Primary"
+    let resource = view.cluster.drbd.resource.as_str();
+    let (saved, guard, timeout) = match backup_kind(view.options) {
+        SideBackup::Files => ("copy of its metadata", with_state(view.cluster, APART_AND_IDLE), SAVED_WITHIN),
+        SideBackup::Image => ("image of its volume", program::call(["saved-image"]), IMAGE_TIMEOUT),
     };
-    let first = |action: Action| action.require(because, idle.clone()).within(SAVED_WITHIN);
-    if foreign.is_none() {
+    let because = format!("not connected, not Primary, and a complete {saved} is saved");
+    let first = |action: Action| action.require(because.clone(), guard.clone()).within(timeout);
+    if view.options.foreign.is_none() {
         return Outcome::Do(vec![
             first(disconnect(view)),
             Action::run("stay secondary", ["drbdadm", "secondary", resource]),
@@ -214,7 +229,7 @@ mod tests {
     use super::*;
     use crate::fact::ha_report::Pause;
     use crate::step::testing::{World, actions, in_order};
-    use crate::step::{Foreign, RunOptions};
+    use crate::step::Foreign;
 
     const SPLIT: &str = include_str!("../../../tests/fixtures/drbd/proc/splitbrain-standalone.node1.txt");
     const IN_SYNC_NOW: &str = include_str!("../../../tests/fixtures/drbd/proc/connected-primary-secondary.node1.txt");
@@ -250,18 +265,20 @@ mod tests {
     /// The other cluster's data on a standby, or data that were recreated: DRBD refuses them for ever.
     #[test]
     fn a_side_that_never_belonged_there_is_made_anew_from_the_other() {
-        for has_metadata in [true, false] {
-            let foreign = Some(Foreign { has_metadata });
+        for (saved_as, save, verify) in
+            [(SideBackup::Files, "save its metadata", "saved-side"), (SideBackup::Image, "save a block image", "saved-image")]
+        {
+            let foreign = Some(Foreign { saved_as });
             let kept = titles(&planned(foreign, SPLIT, "node1", |_| ()));
             assert!(!kept.iter().any(|t| t.contains("new DRBD metadata") || t.contains("down")), "{kept:?}");
             let plan = planned(foreign, SPLIT, "node2", |_| ());
             let other = titles(&plan);
-            assert_eq!(other.iter().any(|t| t.contains("save its metadata")), has_metadata, "{other:?}");
+            in_order(&other, &[save, "take the resource down", "new DRBD metadata"]);
             assert!(!other.iter().any(|t| t.contains("discard its own changes")));
             let actions = actions(of(&plan, "split-brain-discard"));
             assert!(actions[1].title.contains("new DRBD metadata") && actions.iter().take(2).all(|a| a.guard.is_some()));
             let first = actions[0].guard.as_ref().unwrap();
-            assert_eq!(first.argv.last().is_some_and(|w| w == "nothing-to-save"), !has_metadata);
+            assert!(first.argv.iter().any(|word| word.ends_with(verify)) && first.otherwise == crate::step::Otherwise::Stop);
         }
     }
 

@@ -4,6 +4,7 @@
 mod down;
 mod drbd_event;
 mod explain;
+mod image;
 mod keepalived;
 mod pause;
 mod report;
@@ -98,7 +99,10 @@ pub fn command(settings: &Settings, words: &[String]) -> Option<ExitCode> {
         print(&text);
         Ok(())
     };
-    prepare(settings);
+    // mfsctl runs these with its own program, also next to an installed release whose files must stay as they are.
+    if !matches!(name.as_str(), "image-space" | "save-image" | "saved-image") {
+        prepare(settings);
+    }
     let done = match name.as_str() {
         "prepare" => prepared(settings),
         "explain" => told(explain::explain(settings)),
@@ -121,6 +125,9 @@ pub fn command(settings: &Settings, words: &[String]) -> Option<ExitCode> {
         "side" => side::show(settings),
         "save-side" => saved::save(settings).and_then(told),
         "saved-side" => saved::find(settings).and_then(told),
+        "image-space" => image::report_space(settings).and_then(told),
+        "save-image" => image::save(settings).and_then(told),
+        "saved-image" => image::find(settings).and_then(told),
         "await" => return Some(wait::until(settings, arguments).unwrap_or_else(|Refusal(why, status)| die(&why, status))),
         "prove" => return Some(say(ready::command(settings))),
         "trial" => return Some(say(trial::command(settings))),

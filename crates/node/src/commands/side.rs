@@ -11,12 +11,11 @@ use moosefs::metadata::{Kind, Metadata};
 
 use super::report::{Report, or, yes_no};
 use super::signs::Signs;
-use super::{Done, now, print};
+use super::{Done, now, print, saved};
 use crate::keep::Files;
 use crate::machine::Machine;
 use crate::metadata::changes;
 use crate::settings::Settings;
-use crate::start::release;
 use crate::{program, view};
 
 /// The newest changes that are shown; with them the other side's are compared.
@@ -44,7 +43,7 @@ pub(super) fn show(settings: &Settings) -> Done {
     print(&report.0);
     let mut torn = false;
     let read = view::with(settings, |data, how| {
-        print(&contents(settings, data, how));
+        print(&contents(settings, data, how)?);
         print_changes(data, &mut torn).map_err(|error| format!("its changelogs cannot be read: {error}"))
     });
     if let Err(why) = read {
@@ -82,12 +81,21 @@ fn is_refusal(line: &str) -> bool {
     line.contains("drbd") && (line.ends_with("Authentication of peer failed") || reasons.iter().any(|reason| line.contains(reason)))
 }
 
-/// The files of a directory, by name.
-pub(super) fn names(dir: &Path) -> Vec<String> {
-    let entries = fs::read_dir(dir).into_iter().flatten().flatten().filter(|entry| entry.path().is_file());
-    let mut names: Vec<String> = entries.filter_map(|entry| entry.file_name().into_string().ok()).collect();
+/// The sorted names of the files in a directory. A listing that is incomplete is an error: a copy made from it would lack files.
+pub(super) fn names(dir: &Path) -> Result<Vec<String>, String> {
+    let unreadable = |path: &Path, error: io::Error| format!("{} cannot be read: {error}", path.display());
+    let mut names = Vec::new();
+    for entry in fs::read_dir(dir).map_err(|error| unreadable(dir, error))? {
+        let entry = entry.map_err(|error| unreadable(dir, error))?;
+        match fs::metadata(entry.path()) {
+            Ok(found) if found.is_file() => names.extend(entry.file_name().into_string()),
+            // A running master renames its files.
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(unreadable(&entry.path(), error)),
+            _ => {}
+        }
+    }
     names.sort();
-    names
+    Ok(names)
 }
 
 /// What a file, or a directory with all in it, takes on its disk.
@@ -97,11 +105,11 @@ pub(super) fn kib(path: &Path) -> u64 {
     found.blocks().div_ceil(2) + inside.into_iter().flatten().flatten().map(|entry| kib(&entry.path())).sum::<u64>()
 }
 
-fn contents(settings: &Settings, data: &Path, how: &str) -> String {
+fn contents(settings: &Settings, data: &Path, how: &str) -> Result<String, String> {
     let mut report = Report::default();
     report.say("read", how);
-    report.say("room", format!("{} {}", kib(data) + SPARE, release::free(&settings.var) >> 10));
-    for name in names(data).iter().filter(|name| matches!(Kind::of(name), Kind::Current | Kind::Back(_))) {
+    report.say("room", format!("{} {}", kib(data) + SPARE, saved::free_kib(&saved::home(settings))));
+    for name in names(data)?.iter().filter(|name| matches!(Kind::of(name), Kind::Current | Kind::Back(_))) {
         let whole = File::open(data.join(name)).and_then(Metadata::read).ok().and_then(|file| Some((file.version()?, file.id())));
         match whole {
             Some((version, Some(id))) => report.say("metadata", format!("{name} {version} {id:016x}")),
@@ -109,7 +117,7 @@ fn contents(settings: &Settings, data: &Path, how: &str) -> String {
             None => report.say("metadata", format!("{name} - -")),
         }
     }
-    report.0 + "@changes\n"
+    Ok(report.0 + "@changes\n")
 }
 
 /// Oldest first. Only the ends of the changelogs are read: two days of changes may be a hundred gigabytes.

@@ -3,6 +3,7 @@
 mod down;
 mod explain;
 mod holds;
+mod image;
 mod keepalived;
 mod report;
 mod side;

@@ -132,3 +132,12 @@ fn a_secondary_whose_peer_writes_is_not_read() {
     assert!(value(&node.tells(&["side"]), "unread").contains("no backing device"));
     assert!(!node.exists("run/view") && !node.exists("var/view.cow"));
 }
+
+#[test]
+fn a_directory_that_cannot_be_listed_completely_is_not_saved_as_files() {
+    let node = quiet(stopped_side());
+    // Following this link fails with an error other than "not found".
+    std::os::unix::fs::symlink("changelog.1.mfs", node.path("data/mfs/changelog.1.mfs")).unwrap();
+    assert!(value(&node.tells(&["side"]), "unread").contains("changelog.1.mfs cannot be read"));
+    node.refuses(&["save-side"], "changelog.1.mfs cannot be read");
+}

@@ -106,3 +106,11 @@ fn a_damaged_file_system_is_told_with_the_page_for_it() {
         node.refuses(&["open-volume"], "open-volume: the file system is damaged, see `mfsctl docs disasters`: mount ");
     }
 }
+
+#[test]
+fn a_connected_side_is_not_read_without_drbds_counter() {
+    let node = Node::alone("node1");
+    mappable(&node, ":");
+    node.write("proc/drbd", &node.read("proc/drbd").replace("nr:0", ""));
+    node.refuses(&["view", "reader"], "count of received data cannot be read");
+}

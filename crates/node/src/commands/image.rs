@@ -1,0 +1,202 @@
+//! Block images of this side's backing volume, for a side whose files cannot be saved: a file system that does not mount can often be repaired.
+//!
+//! An image is a sparse file in a directory that is named after its DRBD generation and its checksum. These commands only read the settings and the
+//! volume, so mfsctl can run them with its own program on a node that has an older release installed.
+
+use std::fs::{self, File};
+use std::io::{self, Read, Seek, SeekFrom};
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use moosefs::metadata::checksum_of;
+use rustix::fs::{Advice, fadvise};
+
+use super::saved::{self, checked, copy_directory, current_generation, free_kib};
+use super::side::{SPARE, kib};
+use super::{Refusal, refuse};
+use crate::machine::Machine;
+use crate::settings::Settings;
+use crate::{copies, files, signals, view};
+
+const IMAGE_FILE: &str = "volume.img";
+/// A block of this size that holds only zeros becomes a hole in the image.
+const BLOCK_BYTES: usize = 64 << 10;
+const LOCK_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A directory of its own, so that `saved-side` and `restore-meta` do not take an image for a copy of the files.
+fn images_directory(settings: &Settings) -> PathBuf {
+    saved::home(settings).join("images")
+}
+
+/// Where an image is written until it has been verified.
+fn draft_directory(settings: &Settings) -> PathBuf {
+    images_directory(settings).join("new")
+}
+
+/// `image-space`: prints `room=NEEDED FREE` in KiB. Changes nothing.
+pub(super) fn report_space(settings: &Settings) -> Result<String, Refusal> {
+    let estimate = BackingVolume::find(settings).and_then(|volume| estimate_space(settings, &volume));
+    estimate
+        .map(|estimate| format!("room={} {}\n", estimate.needed_kib, estimate.free_kib))
+        .or_else(|why| refuse(format!("image-space: {why}")))
+}
+
+/// `save-image`: writes and verifies an image, and prints it as `save-side` prints a copy.
+pub(super) fn save(settings: &Settings) -> Result<String, Refusal> {
+    let Some(_lock) = files::lock(&settings.run.join("image.lock"), LOCK_TIMEOUT) else {
+        return refuse("save-image: another image is being written: wait until that ends");
+    };
+    let _until_the_draft_is_removed = signals::Deferred::begin();
+    let saved = write_verified_image(settings);
+    let _ = fs::remove_dir_all(draft_directory(settings));
+    saved.or_else(|why| refuse(format!("save-image: {why}")))
+}
+
+/// `saved-image`: prints the verified image of the current generation. It succeeds only while the volume is idle, so it can guard the discarding.
+pub(super) fn find(settings: &Settings) -> Result<String, Refusal> {
+    let image = saved::newest_copy(settings, &images_directory(settings));
+    image.and_then(|image| require_idle(settings).map(|()| image)).or_else(|why| refuse(format!("saved-image: {why}")))
+}
+
+fn write_verified_image(settings: &Settings) -> Result<String, String> {
+    require_idle(settings)?;
+    let written_before = view::written(settings).ok_or("DRBD's count of written data cannot be read")?;
+    let volume = BackingVolume::find(settings)?;
+    let (images, draft) = (images_directory(settings), draft_directory(settings));
+    let _ = fs::remove_dir_all(&draft);
+    let estimate = estimate_space(settings, &volume)?;
+    if estimate.free_kib < estimate.needed_kib {
+        let (free, needed) = (estimate.free_kib >> 10, estimate.needed_kib.div_ceil(1024));
+        return Err(format!("{} has {free} MiB free, {needed} MiB are needed", images.display()));
+    }
+    let is_saved = estimate.existing_checksum.is_some();
+    let checksum = estimate.existing_checksum.map_or_else(|| write_draft(settings, &volume), Ok)?;
+    require_idle(settings)?;
+    if view::written(settings) != Some(written_before) {
+        return Err("the volume was written to while it was read".to_owned());
+    }
+    let image = copy_directory(settings, &images, &volume.generation, &checksum);
+    if !is_saved && !image.is_dir() {
+        fs::rename(&draft, &image).and_then(|()| files::sync_name(&image)).map_err(|error| unwritable(&image, &error))?;
+    }
+    let report = checked(&image).ok_or_else(|| format!("the image {} is damaged: move it away", image.display()))?;
+    saved::mark_newest(&image);
+    Ok(report)
+}
+
+/// Succeeds only if DRBD's state is known, and nothing can write to the volume in that state.
+fn require_idle(settings: &Settings) -> Result<(), String> {
+    let volume = Machine::new(&settings.proc).volume(settings);
+    match volume.role.as_str() {
+        "" => Err(format!("resource {} is not up", settings.resource)),
+        "Secondary" if volume.connected() => Err(format!("it is {}: it may receive the peer's writes", volume.connection)),
+        "Secondary" => Ok(()),
+        role => Err(format!("it is {role}: demote this node first")),
+    }
+}
+
+fn unwritable(path: &Path, error: &io::Error) -> String {
+    format!("{} cannot be written: {error}", path.display())
+}
+
+/// Copies the volume into the draft directory, which only root can read. Returns the checksum of what was read.
+fn write_draft(settings: &Settings, volume: &BackingVolume) -> Result<String, String> {
+    let draft = draft_directory(settings);
+    for directory in [saved::home(settings), images_directory(settings), draft.clone()] {
+        files::make_private(&directory).and_then(|()| files::sync_name(&directory)).map_err(|error| unwritable(&directory, &error))?;
+    }
+    let path = draft.join(IMAGE_FILE);
+    let write_error = |error| unwritable(&path, &error);
+    let image = copies::private_file(&path).map_err(write_error)?;
+    image.set_len(volume.bytes).map_err(write_error)?;
+    let checksum = volume.scan(|offset, block| image.write_all_at(block, offset).map_err(write_error))?;
+    image.sync_all().map_err(write_error)?;
+    // The verification must read the disk, not the page cache.
+    let _ = fadvise(&image, 0, None, Advice::DontNeed);
+    copies::write_sums(&draft, &format!("{checksum}  {IMAGE_FILE}\n")).map_err(|error| unwritable(&draft, &error))?;
+    Ok(checksum)
+}
+
+/// The space that an image of the volume needs.
+struct SpaceEstimate {
+    needed_kib: u64,
+    free_kib: u64,
+    /// The volume's checksum, if an image with that content is already saved. No space is needed then.
+    existing_checksum: Option<String>,
+}
+
+/// Reads the volume only if its full size does not fit.
+fn estimate_space(settings: &Settings, volume: &BackingVolume) -> Result<SpaceEstimate, String> {
+    let images = images_directory(settings);
+    // The draft of a killed run is removed before the next one is written.
+    let free_kib = free_kib(&images) + kib(&draft_directory(settings));
+    let full_kib = volume.bytes.div_ceil(1024) + SPARE;
+    if full_kib <= free_kib {
+        return Ok(SpaceEstimate { needed_kib: full_kib, free_kib, existing_checksum: None });
+    }
+    let mut data_bytes = 0;
+    let checksum = volume.scan(|_, block| {
+        data_bytes += block.len() as u64;
+        Ok(())
+    })?;
+    let is_saved = copy_directory(settings, &images, &volume.generation, &checksum).is_dir();
+    let needed_kib = if is_saved { 0 } else { data_bytes.div_ceil(1024) + SPARE };
+    Ok(SpaceEstimate { needed_kib, free_kib, existing_checksum: is_saved.then_some(checksum) })
+}
+
+/// The block device under DRBD, open for reading. DRBD's own device cannot be opened on a Secondary.
+struct BackingVolume {
+    path: String,
+    file: File,
+    bytes: u64,
+    /// DRBD's current generation identifier.
+    generation: String,
+}
+
+impl BackingVolume {
+    fn find(settings: &Settings) -> Result<Self, String> {
+        let generation = current_generation(settings).ok_or("the generation of this side cannot be read")?;
+        let path = view::backing_device(settings)?;
+        let opened = File::open(&path).and_then(|mut file| Ok((file.seek(SeekFrom::End(0))?, file)));
+        match opened.map_err(|error| format!("{path} cannot be read: {error}"))? {
+            (0, _) => Err(format!("{path} cannot be read: its size is 0")),
+            (bytes, file) => Ok(Self { path, file, bytes, generation }),
+        }
+    }
+
+    /// Reads the whole volume, and calls `on_data` with the offset and content of each block that is not all zeros. Returns the volume's SHA-256.
+    fn scan(&self, on_data: impl FnMut(u64, &[u8]) -> Result<(), String>) -> Result<String, String> {
+        // DRBD's writes bypass the page cache of the backing device, so pages that were cached earlier may be stale.
+        fadvise(&self.file, 0, None, Advice::DontNeed).map_err(|error| format!("the cache of {} cannot be dropped: {error}", self.path))?;
+        checksum_of(VolumeReader { volume: self, offset: 0, on_data }, &mut || {}).map_err(|error| error.to_string())
+    }
+}
+
+/// The reader behind [`BackingVolume::scan`]. A volume that ends early is an error.
+struct VolumeReader<'a, F> {
+    volume: &'a BackingVolume,
+    offset: u64,
+    on_data: F,
+}
+
+impl<F: FnMut(u64, &[u8]) -> Result<(), String>> Read for VolumeReader<'_, F> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        static ZEROS: [u8; BLOCK_BYTES] = [0; BLOCK_BYTES];
+        if signals::interrupted() {
+            return Err(io::Error::other("interrupted"));
+        }
+        let BackingVolume { path, file, bytes, .. } = self.volume;
+        let length = usize::try_from(bytes - self.offset).unwrap_or(usize::MAX).min(buffer.len());
+        let (buffer, _) = buffer.split_at_mut(length);
+        file.read_exact_at(buffer, self.offset)
+            .map_err(|error| io::Error::other(format!("{path} cannot be read after {} bytes: {error}", self.offset)))?;
+        for block in buffer.chunks(BLOCK_BYTES) {
+            if !ZEROS.starts_with(block) {
+                (self.on_data)(self.offset, block).map_err(io::Error::other)?;
+            }
+            self.offset += block.len() as u64;
+        }
+        Ok(length)
+    }
+}

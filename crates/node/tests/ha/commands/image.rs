@@ -1,0 +1,94 @@
+//! Block images of a side whose file system cannot be mounted.
+
+use std::fs;
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::process::Command;
+
+use super::value;
+use super::view::mappable;
+use crate::sandbox::Node;
+
+const IDLE: &str = "cs:StandAlone ro:Secondary/Unknown ds:UpToDate/DUnknown   r-----";
+/// Not a multiple of the block size of an image.
+const VOLUME_BYTES: u64 = (4 << 20) + 512;
+
+fn set_drbd_state(node: &Node, state: &str) {
+    node.write("proc/drbd", &format!("version: 8.4.11 (api:1/proto:86-101)\n 0: {state}\n    ns:0 nr:0 dw:0\n"));
+}
+
+/// A disconnected Secondary whose volume does not mount, and has data in two places.
+fn unmountable_side() -> Node {
+    let node = Node::alone("node1");
+    mappable(&node, ":");
+    node.fake("mount", "echo 'Structure needs cleaning' >&2; exit 32");
+    set_drbd_state(&node, IDLE);
+    let volume = fs::File::create(node.path("lv")).unwrap();
+    volume.write_all_at(b"MFSM 2.0", 70_000).unwrap();
+    volume.write_all_at(b"end", VOLUME_BYTES - 3).unwrap();
+    node
+}
+
+#[test]
+fn an_unmountable_side_is_saved_as_a_sparse_private_verified_image() {
+    let node = unmountable_side();
+    node.refuses(&["save-side"], "Structure needs cleaning");
+    node.refuses(&["saved-image"], "there is no complete copy");
+    let report = node.tells(&["save-image"]);
+    let directory = value(&report, "saved");
+    let image = format!("{directory}/volume.img");
+    assert!(fs::read(&image).unwrap() == fs::read(node.path("lv")).unwrap());
+    assert!(fs::metadata(&image).unwrap().blocks() * 512 < VOLUME_BYTES / 4, "zeros take no space");
+    let mode = |path: &str| fs::metadata(path).unwrap().mode() & 0o777;
+    assert_eq!((mode(&directory), mode(&image)), (0o700, 0o600));
+    assert!(Command::new("sha256sum").args(["-c", "--quiet", "SHA256SUMS"]).current_dir(&directory).status().unwrap().success());
+    assert_eq!((node.tells(&["save-image"]), node.tells(&["saved-image"])), (report.clone(), report));
+    assert_eq!(node.names("var/split-brain/images").len(), 1, "the same content is the same image");
+    node.refuses(&["saved-side"], "there is no complete copy");
+
+    fs::File::options().write(true).open(&image).unwrap().write_all_at(b"x", 1 << 20).unwrap();
+    node.refuses(&["saved-image"], "there is no complete copy");
+    node.refuses(&["save-image"], "is damaged");
+}
+
+#[test]
+fn an_image_is_made_and_confirmed_only_while_nothing_can_write_to_the_volume() {
+    let node = unmountable_side();
+    assert_eq!(node.status(&["save-image"]), 0);
+    for (state, reason) in [
+        ("cs:StandAlone ro:Primary/Unknown ds:UpToDate/DUnknown   r-----", "it is Primary"),
+        ("cs:SyncTarget ro:Secondary/Primary ds:Inconsistent/UpToDate C r-----", "may receive the peer's writes"),
+        ("cs:Unconfigured", "is not up"),
+    ] {
+        set_drbd_state(&node, state);
+        node.refuses(&["save-image"], reason);
+        node.refuses(&["saved-image"], reason);
+    }
+}
+
+#[test]
+fn no_image_is_kept_of_a_volume_that_changed_or_cannot_be_read() {
+    let node = unmountable_side();
+    let drbdadm = node.read("bin/drbdadm");
+    node.write("bin/drbdadm", &format!("{drbdadm}\nsed -i 's|dw:0|dw:4|' \"$PROC/drbd\"\n"));
+    node.refuses(&["save-image"], "was written to while it was read");
+    node.write("bin/drbdadm", &drbdadm);
+    node.drbd(IDLE);
+    node.refuses(&["save-image"], "count of written data cannot be read");
+    set_drbd_state(&node, IDLE);
+    node.write("lv", "");
+    node.refuses(&["save-image"], "cannot be read");
+    fs::remove_file(node.path("lv")).unwrap();
+    node.refuses(&["image-space"], "cannot be read");
+    assert_eq!(node.names("var/split-brain/images"), [""; 0]);
+}
+
+#[test]
+fn free_space_is_checked_first_and_a_saved_image_needs_none() {
+    let node = unmountable_side();
+    let output = node.with_full("var", 512, "$HA image-space; $HA save-image 2>&1; ls \"$S/var\"");
+    // One block of 64 KiB, the last 512 bytes, and 64 MiB that stay free.
+    assert!(output.starts_with("room=65601 ") && output.ends_with("has 0 MiB free, 65 MiB are needed\nfiller\n"), "{output}");
+    let report = node.tells(&["save-image"]);
+    let output = node.with_full("var", 8192, "$HA image-space; $HA save-image");
+    assert!(output.starts_with("room=0 ") && output.ends_with(&report), "{output}");
+}
