@@ -138,6 +138,18 @@ fn metadata_that_is_there_is_never_touched() {
 }
 
 #[test]
+fn no_first_metadata_is_made_in_a_directory_that_cannot_be_read() {
+    let node = Node::new();
+    fs::create_dir(node.data("")).unwrap();
+    // A link to itself fails when it is examined, as a damaged inode does.
+    std::os::unix::fs::symlink("metadata.mfs", node.data("metadata.mfs")).unwrap();
+    assert!(!node.first_metadata("").status.success() && node.data("metadata.mfs").is_symlink());
+    let node = Node::new();
+    node.program("find", "#!/bin/sh\nexit 1\n");
+    assert!(!node.first_metadata("").status.success() && !node.data("metadata.mfs").exists());
+}
+
+#[test]
 fn nothing_is_made_where_the_volume_is_not_mounted_or_a_master_serves() {
     let node = Node::new();
     write(&node.path("unmounted"), "");

@@ -27,9 +27,10 @@ mountpoint -q "$mount" || fail "$mount is not mounted here; nothing was done"
 install -d -o mfs -g mfs -m 0750 "$data"
 rm -f "$data/metadata.mfs.empty"
 if [ ! -e "$begun" ]; then
-    for file in "$data"/metadata* "$data"/changelog*; do
-        [ ! -e "$file" ] || fail "$file exists: this is not a new cluster; nothing was done"
-    done
+    # Not a glob and `[ -e ]`: both take a read error for "not there".
+    found=$(find "$data/" -mindepth 1 -maxdepth 1 \( -name 'metadata*' -o -name 'changelog*' \) -print -quit) ||
+        fail "$data cannot be listed; nothing was done"
+    [ -z "$found" ] || fail "$found exists: this is not a new cluster; nothing was done"
     : >"$begun"
     sync
 fi

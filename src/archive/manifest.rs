@@ -10,7 +10,7 @@ use super::{ArchiveError, at, damaged};
 /// Name of the manifest in a backup.
 pub const MANIFEST: &str = "manifest.json";
 /// Name of the proof beside it, written when a restore of it worked.
-const PROOF: &str = "restored.json";
+pub(super) const PROOF: &str = "restored.json";
 
 /// Which program's files were copied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -92,6 +92,11 @@ impl Proof {
     /// The proof kept beside a backup, if there is one.
     pub fn read(backup: &Path) -> Option<Self> {
         serde_json::from_slice(&fs::read(backup.join(PROOF)).ok()?).ok()
+    }
+
+    /// Whether a backup has a proof file, readable or not. Only "not found" counts as having none.
+    pub fn may_exist(backup: &Path) -> bool {
+        !fs::symlink_metadata(backup.join(PROOF)).is_err_and(|error| error.kind() == std::io::ErrorKind::NotFound)
     }
 
     /// Keeps it beside the backup; it is no part of what the checksums cover.

@@ -113,7 +113,12 @@ impl BackupStore {
         // A new file system has no id until its metadata is stored.
         all.retain(|backup| backup.manifest.id.is_none() || backup.manifest.id == id);
         all.sort_by_key(|backup| backup.path.as_path() <= made);
-        let needed = [all.iter().rposition(Backup::is_sound), all.iter().rposition(|backup| backup.proof.is_some())];
+        let needed = [
+            all.iter().rposition(Backup::is_sound),
+            all.iter().rposition(|backup| backup.proof.is_some()),
+            // A proof that cannot be read now may be the newest one.
+            all.iter().rposition(|backup| Proof::may_exist(&backup.path)),
+        ];
         let old = all.len().saturating_sub(keep.max(1));
         let mut removed = Vec::new();
         for (_, backup) in all.iter().enumerate().take(old).filter(|(n, _)| !needed.contains(&Some(*n))) {

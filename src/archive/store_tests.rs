@@ -128,3 +128,12 @@ fn a_new_file_system_does_not_use_up_the_backups_of_the_old_one() {
     assert_eq!(store.keep("prod", 1, &second).unwrap(), [first]);
     assert!(old.is_dir() && second.is_dir());
 }
+
+#[test]
+fn a_backup_whose_proof_cannot_be_read_is_not_pruned() {
+    let (_dir, store) = store();
+    let all: Vec<PathBuf> = (1..=4).map(|day| place(&store, &format!("2026110{day}T120000Z"), manifest())).collect();
+    proof().write(&all[0]).unwrap();
+    fs::create_dir(all[1].join(crate::archive::manifest::PROOF)).unwrap();
+    assert_eq!(store.keep("prod", 1, &all[3]).unwrap(), [all[2].clone()]);
+}

@@ -15,7 +15,7 @@ const NAME: &str = "drbd";
 /// (`UUID_JUST_CREATED` in the kernel's drbd.h), as `drbdadm get-gi` prints them.
 const JUST_CREATED: &str = "0000000000000004:0000000000000000:";
 
-/// What is said of a backing volume whose disk hangs.
+/// What is said of a backing volume whose disk hangs, or cannot be read.
 pub const NO_ANSWER: &str = "no answer";
 
 /// What lies on the backing volume.
@@ -84,11 +84,15 @@ impl Drbd {
     }
 }
 
-/// Shell function `is_nine VOLUME`: 0 when metadata of DRBD 9 end it; sets `sectors`. `blkid` knows them since 2.34, and Enterprise
+/// Shell function `is_nine VOLUME`: 0 when metadata of DRBD 9 end it, 1 when not, 2 when its end cannot be read;
+/// sets `sectors`. `blkid` knows them since 2.34, and Enterprise
 /// Linux 8 has 2.32: there such a volume looks blank, or like what DRBD replicates.
 pub const IS_NINE: &str = r#"is_nine() {
-  sectors=$(blockdev --getsz "$1" 2>/dev/null) && [ "$sectors" -gt 8 ] || return 1
-  [ "$(dd if="$1" bs=4096 skip=$((sectors / 8 - 1)) count=1 2>/dev/null | od -An -tx1 -j60 -N4)" = " 83 74 02 6d" ]
+  sectors=$(blockdev --getsz "$1" 2>/dev/null) || return 2
+  [ "$sectors" -gt 8 ] || return 1
+  magic=$(dd if="$1" bs=4096 skip=$((sectors / 8 - 1)) count=1 2>/dev/null | od -An -tx1 -j60 -N4 2>/dev/null)
+  [ -n "$magic" ] || return 2
+  [ "$magic" = " 83 74 02 6d" ]
 }
 "#;
 
@@ -157,6 +161,8 @@ if [ -b "$device" ]; then
   elif [ "$type" != drbd ] && is_nine "$device"; then echo drbd
   elif [ -n "$type" ]; then echo "$type"
   elif [ -n "$table" ]; then echo "$table partition table"
+  # blkid finds nothing on a disk that it cannot read.
+  elif is_nine "$device"; [ $? -ne 1 ]; then echo 'no answer'
   else blkid -p "$device" >/dev/null 2>&1; case $? in 2) echo blank ;; *) echo 'several signatures' ;; esac
   fi
 fi

@@ -16,6 +16,8 @@ pub struct Identity {
     pub metadata: Option<u64>,
     /// The same id on each disk that has one, by data directory (`.metaid`).
     pub disks: BTreeMap<String, u64>,
+    /// Whether a disk has a `.metaid` that could not be read. `disks` is incomplete then.
+    pub has_unread_disk: bool,
 }
 
 /// Asks a chunkserver for them; `file` is its `chunkserverid.mfs`.
@@ -40,7 +42,8 @@ pub fn parse(answer: &str) -> Result<Identity, FactError> {
         if hex.len() == digits { u128::from_str_radix(&hex, 16).ok() } else { None }
     };
     let ids: Vec<Option<u128>> = ids.lines().map(|line| number(line, 16)).collect();
-    let mut found = Identity::default();
+    let has_unread_disk = ids.iter().flatten().count() != disks.lines().count();
+    let mut found = Identity { has_unread_disk, ..Identity::default() };
     if ids.len() == disks.lines().count() {
         let known = disks.lines().zip(ids).filter_map(|(disk, id)| Some((disk.to_owned(), u64::try_from(id?).ok()?)));
         found.disks = known.filter(|(_, id)| *id != 0).collect();
@@ -64,10 +67,10 @@ mod tests {
         dir.put("c/.metaid", u64::MAX.to_be_bytes());
         let read = || parse(&printed(&ask(&dir.at("id"), &[&dir.at("a b"), &dir.at("new"), &dir.at("c")]).script)).unwrap();
         let disks = BTreeMap::from([(dir.at("a b"), 7), (dir.at("c"), u64::MAX)]);
-        assert_eq!(read(), Identity { server: None, metadata: None, disks: disks.clone() });
+        assert_eq!(read(), Identity { server: None, metadata: None, disks: disks.clone(), has_unread_disk: false });
         dir.put("id", [&[0, 3][..], &9_u64.to_be_bytes()].concat());
-        assert_eq!(read(), Identity { server: Some(3), metadata: Some(9), disks });
+        assert_eq!(read(), Identity { server: Some(3), metadata: Some(9), disks, has_unread_disk: false });
         dir.put("c/.metaid", "torn");
-        assert_eq!(read().server, Some(3));
+        assert_eq!((read().server, read().has_unread_disk), (Some(3), true));
     }
 }

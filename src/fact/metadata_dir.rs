@@ -28,6 +28,7 @@ pub fn parse(path: &str, answer: &str) -> Result<Directory, FactError> {
         let number = |text: &str| text.parse::<u64>().map_err(|_| wrong("a number"));
         match fields[..] {
             ["dir", "absent"] => {}
+            ["unlisted", why, ..] => return Err(FactError::new(NAME, "the directory", why)),
             ["dir", "present"] => directory.present = true,
             ["file", name, size, modified] => directory.files.push(File {
                 name: name.to_owned(),

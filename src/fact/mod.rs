@@ -124,6 +124,11 @@ fn sections(text: &str) -> BTreeMap<&str, Vec<&str>> {
     sections
 }
 
+/// Shell function `listed PATH`: 0 when the parent directory has that entry. `[ -e ]` also fails on an I/O error, so a path that is listed and fails
+/// `[ -e ]` is unreadable, not absent. It starts no process.
+const LISTED: &str = r#"listed() { for entry in "${1%/*}"/*; do [ "$entry" != "$1" ] || return 0; done; return 1; }
+"#;
+
 /// The parts of an answer between lines of `---`. The last one is all the rest.
 fn parts<'a, const N: usize>(question: &str, answer: &'a str) -> Result<[&'a str; N], FactError> {
     const LINE: &str = "---\n";

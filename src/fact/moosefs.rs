@@ -43,6 +43,8 @@ pub struct MooseFs {
     pub under_mount_point: Vec<String>,
     /// What lies in the metalogger's directory.
     pub metalogger: Directory,
+    /// Directories of metadata or chunks that exist, but could not be read completely. What the other fields say of them proves no absence.
+    pub unreadable: BTreeSet<String>,
     /// Id of the last change the metalogger received.
     pub metalogger_last: Option<u64>,
     /// Chunkservers: data directories, by path; missing ones are absent.
@@ -212,6 +214,25 @@ mod tests {
             let entry = entry.unwrap();
             std::fs::copy(entry.path(), Path::new(to).join(entry.file_name())).unwrap();
         }
+    }
+
+    #[test]
+    fn a_directory_that_cannot_be_read_is_told_from_one_that_is_absent() {
+        let (root, mut cluster) = cluster();
+        for node in &mut cluster.nodes {
+            node.metalogger.insert("DATA_PATH".into(), root.at("logger"));
+        }
+        let unreadable = |role| Vec::from_iter(observe(&cluster, role).unreadable);
+        assert!(unreadable(Role::Master).is_empty() && unreadable(Role::Chunkserver).is_empty());
+        // A link to itself fails when it is examined, as a damaged inode does.
+        root.link("logger/metadata_ml.mfs.back", "metadata_ml.mfs.back");
+        root.link("disk", "disk");
+        assert_eq!((unreadable(Role::Metalogger), unreadable(Role::Chunkserver)), (vec![root.at("logger")], vec![root.at("disk")]));
+        std::fs::remove_file(root.at("logger/metadata_ml.mfs.back")).unwrap();
+        assert!(unreadable(Role::Metalogger).is_empty());
+        let node = cluster.with_role(Role::Metalogger).next().unwrap();
+        let unlistable = answer(&cluster, node, &format!("ls() {{ return 2; }}\n{}", ask(&cluster, node).script));
+        assert!(unlistable.unreadable.contains(&root.at("logger")));
     }
 
     #[test]

@@ -173,7 +173,7 @@ fn version(text: &str) -> Option<String> {
 fn volume(path: &str, answer: &Answer) -> Result<Directory, String> {
     let text = answer.text.as_str();
     let reason = |words: &str| words.rsplit("view: ").next().unwrap_or(words).to_owned();
-    if !text.starts_with("dir|") {
+    if !text.starts_with("dir|") && !text.starts_with("unlisted|") {
         let words = reason(text.trim());
         return Err(match answer.status {
             0 | 1 if !words.is_empty() => words,
@@ -270,6 +270,7 @@ mod tests {
         assert!(say("usage: mfs-ha COMMAND\n", 64).unwrap_err().contains("mfsctl provision"));
         let late = say("dir|absent\nend\nmfs-ha: view: a side became Primary while it was read\n", 1);
         assert_eq!(late.unwrap_err(), "a side became Primary while it was read");
+        assert!(say("unlisted|/d cannot be listed: Input/output error\n", 0).unwrap_err().contains("Input/output error"));
         assert!(!say("dir|absent\nend\n", 0).unwrap().present);
         assert_eq!(version("version: 3.0.117-1 ; build: 1341").as_deref(), Some("3.0.117-1"));
     }

@@ -158,7 +158,10 @@ pub fn parse(text: &str) -> Result<Side, FactError> {
 
 /// Reads what `mfs-ha image-space` prints: KiB needed and KiB free.
 pub fn parse_image_space(text: &str) -> Result<(u64, u64), FactError> {
-    text.trim_end().strip_prefix("room=").and_then(room).ok_or_else(|| FactError::new("mfs-ha image-space", "KiB needed and KiB free", text))
+    text.trim_end()
+        .strip_prefix("room=")
+        .and_then(room)
+        .ok_or_else(|| FactError::new("mfs-ha image-space", "KiB needed and KiB free", text))
 }
 
 fn room(value: &str) -> Option<(u64, u64)> {

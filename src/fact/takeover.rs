@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 
 use super::capability::version_of_package;
 use super::ha_report::{Lack, Pause, Ready, Space, Tried};
-use super::{FactError, HostFacts, Question};
+use super::{FactError, HostFacts, LISTED, Question};
 use crate::inventory::layout::moosefs;
 use crate::inventory::layout::takeover::{HA_CONF, HA_UNIT, KEEPALIVED_UNIT};
 use crate::inventory::model::{Cluster, Node};
@@ -102,7 +102,7 @@ pub fn lost_address(node: &Node, facts: &HostFacts) -> Option<Ipv4Addr> {
 
 /// Asks a master.
 pub fn ask() -> Question {
-    Question { name: NAME.to_owned(), script: SCRIPT.to_owned() }
+    Question { name: NAME.to_owned(), script: format!("{LISTED}{SCRIPT}") }
 }
 
 /// Seconds after which the last question to the witnesses tells nothing any more.
@@ -147,6 +147,12 @@ for fact in newest older; do
     { [ -r "/var/lib/mfs-ha/$fact" ] && read -r value <"/var/lib/mfs-ha/$fact"; } || value=no
   [ "$value" = no ] || echo "$fact yes"
 done
+# A note that exists and cannot be read counts as the answer that allows less. Unreadable votes prove nothing, but may mean the newest data.
+for note in older:older newest:newest holding:newest; do
+  file=/var/lib/mfs-ha/${note%:*}
+  { [ -r "/run/mfs-ha/${note%:*}" ] && read -r value <"/run/mfs-ha/${note%:*}"; } || { [ -r "$file" ] && read -r value <"$file"; } ||
+    ! listed "$file" || cat "$file" >/dev/null || echo "${note#*:} yes"
+done 2>/dev/null
 for fact in down stored release; do
   if [ -r "/var/lib/mfs-ha/$fact" ] && read -r value <"/var/lib/mfs-ha/$fact"; then echo "$fact $value"; fi
 done
@@ -233,7 +239,7 @@ pub fn parse(answer: &str) -> Result<Takeover, FactError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fact::testing::printed;
+    use crate::fact::testing::{Folder, printed};
 
     #[test]
     fn a_serving_master() {
@@ -271,6 +277,25 @@ mod tests {
         assert_eq!(unsent, ["ops@example.com", "webhook"]);
         assert!(parse("hold soon x\n").is_err());
         assert!(parse("surprise\n").is_err());
+    }
+
+    /// `failover --force` and `provision` decide by these notes whether older data may be served.
+    #[test]
+    fn a_note_that_cannot_be_read_does_not_count_as_absent() {
+        let observe = |damage: &dyn Fn(&Folder)| {
+            let dir = Folder::with(&[("var/other", "")]);
+            damage(&dir);
+            let script = ask().script.replace("/var/lib/mfs-ha", &dir.at("var")).replace("/run/mfs-ha", &dir.at("run"));
+            let facts = parse(&printed(&script)).unwrap();
+            (facts.has_older_data(), facts.newest)
+        };
+        assert_eq!(observe(&|_| ()), (false, false));
+        assert_eq!(observe(&|dir| dir.put("var/older", "")), (false, false));
+        // A directory fails when it is read, and a link to itself when it is examined.
+        assert_eq!(observe(&|dir| dir.put("var/older/x", "")), (true, false));
+        assert_eq!(observe(&|dir| dir.link("var/older", "older")), (true, false));
+        assert_eq!(observe(&|dir| dir.link("var/newest", "newest")), (false, true));
+        assert_eq!(observe(&|dir| dir.link("var/holding", "holding")), (false, true));
     }
 
     #[test]

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
-use crate::metadata::{Candidate, Directory, Kind, Range, Stamp, Tail};
+use crate::metadata::{Candidate, Content, Directory, Kind, Range, Stamp, Tail};
 
 /// Where a copy lies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -215,6 +215,8 @@ pub struct Known {
     pub chunks: BTreeMap<u64, usize>,
     /// The version a running master told.
     pub live: Option<u64>,
+    /// A master whose side of the volume has current data according to DRBD, but could not be read.
+    pub unread_side: Option<String>,
 }
 
 /// Judges all sources. `from` restricts the choice to one of them.
@@ -226,12 +228,17 @@ pub fn judge(sources: &[Source], known: &Known, from: Option<usize>) -> Judgemen
     let newest = newest(sources, &reach, known, &counted);
     let ids: BTreeSet<u64> = reach.iter().flatten().filter_map(|c| c.id).collect();
     // Of several file systems none is taken unless somebody tells which.
-    let choice = if id.is_none() && ids.len() > 1 {
+    let mut choice = if id.is_none() && ids.len() > 1 {
         None
     } else {
         let wanted = Wanted { named: from.is_some(), live: known.live.is_some(), eligible: &eligible, counted: &counted };
         choose(sources, &reach, newest, &wanted)
     };
+    if let Some(choice) = choice.as_mut().filter(|choice| known.live.is_none() && choice.loss.unknown.is_none()) {
+        let describe =
+            |part| format!("{part} could not be read: changes after version {} may be missing; how many is not known", choice.next);
+        choice.loss.unknown = find_unread_changes(sources, known).map(describe);
+    }
     let mut judged: Vec<Judged> = sources
         .iter()
         .enumerate()
@@ -262,6 +269,22 @@ pub fn judge(sources: &[Source], known: &Known, from: Option<usize>) -> Judgemen
         (j.verdict == Verdict::Unusable, Some(j.source) != base, !counted[j.source], Reverse(reach), sources[j.source].place)
     });
     Judgement { id, id_from, sources: judged, choice }
+}
+
+/// Names a part of the volume that could not be read and may hold the newest changes.
+fn find_unread_changes(sources: &[Source], known: &Known) -> Option<String> {
+    let unread_changelog = |source: &Source| {
+        let changelogs = source.found.as_ref().ok()?.files.iter().filter_map(|file| match (file.kind, &file.content) {
+            (_, Content::Changelog(log)) if log.last.is_none() => None,
+            (Kind::Changelog(number), _) => Some((number, file)),
+            _ => None,
+        });
+        // An older one that is needed shows as a gap.
+        let (_, newest) = changelogs.min_by_key(|(number, _)| *number)?;
+        matches!(newest.content, Content::Unread(_)).then(|| format!("{} of the {}", newest.name, source.place()))
+    };
+    let unread_side = known.unread_side.as_ref().map(|node| format!("the volume on {node}"));
+    unread_side.or_else(|| sources.iter().filter(|source| source.place == Place::Volume).find_map(unread_changelog))
 }
 
 /// The file system meant: what most chunks belong to decides, since chunkservers stop when another one is served.

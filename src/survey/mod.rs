@@ -92,6 +92,12 @@ pub fn facts(cluster: &Cluster, node: &Node, answers: &Answers) -> Result<HostFa
         leftovers,
         ..HostFacts::default()
     };
+    // Otherwise every unit would count as stopped, and steps would promote or mount beside a running takeover.
+    if let Some(units) = answers.get("units").filter(|units| units.status != 0 && facts.units.0.is_empty())
+        && facts.system.init == system::Init::Systemd
+    {
+        return Err(FactError::new("units", "their states from systemd", &format!("systemctl show ended with {}", units.status)));
+    }
     if let Some(ids) = answers.get("identity") {
         facts.identity = identity::parse(&ids.text)?;
     }
@@ -216,6 +222,21 @@ mod tests {
         let script = frame::script(&[asked("files", "echo well"), asked("units", "echo half; sleep 60")], "n");
         let late = answers(node, &mut here, "n", &Request::script(&script).within(Duration::from_secs(5))).unwrap_err();
         assert_eq!(late, "node3: systemd does not answer `systemctl` within 5 s");
+    }
+
+    #[test]
+    fn units_do_not_count_as_stopped_when_systemctl_fails() {
+        let cluster = crate::step::testing::cluster();
+        let node = cluster.node("node3").unwrap();
+        let mut answers = ask(node, &mut LocalTransport::new("node3"), &questions(&cluster, node), DEADLINE).unwrap();
+        answers.insert("units".to_owned(), crate::fact::Answer { text: String::new(), status: 1 });
+        let mut observe_with = |init: &str| {
+            let system = answers.get_mut("system").unwrap();
+            system.text = system.text.lines().enumerate().flat_map(|(at, line)| [if at == 2 { init } else { line }, "\n"]).collect();
+            facts(&cluster, node, &answers)
+        };
+        assert!(observe_with("systemd").unwrap_err().to_string().contains("systemctl show ended with 1"));
+        observe_with("sysv").expect("a machine without systemd has no units");
     }
 
     /// On this machine, which has nothing of a cluster: every question is asked and every answer makes sense.

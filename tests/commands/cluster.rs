@@ -119,7 +119,10 @@ pub fn like(situation: &str) -> FakeConnector {
         host.on(|request| request.argv.iter().any(|word| word == "probe-address"), Reply::ok("done\n"));
         if words[0] == "unmountable" {
             host.on_command("mfs-ha side", Reply::ok(side_of_split_brain(node)));
-            host.on(|request| request.argv.last().is_some_and(|word| word == "image-space"), Reply::ok(format!("room=2048 {}\n", words[1])));
+            host.on(
+                |request| request.argv.last().is_some_and(|word| word == "image-space"),
+                Reply::ok(format!("room=2048 {}\n", words[1])),
+            );
         }
         host.on_command("mfsctl-probe", Reply::ok("").after(std::time::Duration::from_millis(200)));
         host.serve(9421, move |asked| match serving.lock().unwrap().active == Some(node) {

@@ -81,7 +81,7 @@ fn of_directory(dir: &Path) -> Result<Saved, String> {
 /// Whether a backup here is as it was made. Without its whole list of checksums it must reach what its manifest says: copying it may have
 /// been cut off, and on a full disk `cp` leaves empty files. A directory without both is taken as it is.
 fn as_made(dir: &Path, files: &[(String, u64, String)]) -> Result<(), String> {
-    let list = std::fs::read_to_string(dir.join(SUMS)).unwrap_or_default();
+    let list = read_if_present(&dir.join(SUMS))?.unwrap_or_default();
     let needed = |name: &str| Kind::of(name).is_base() || Kind::of(name).is_changelog();
     let mut listed = list.lines().filter_map(|line| line.split_once("  ")).filter(|(_, name)| needed(name));
     match listed.find(|(sum, name)| !files.iter().any(|(file, _, found)| file == name && found == sum)) {
@@ -93,9 +93,18 @@ fn as_made(dir: &Path, files: &[(String, u64, String)]) -> Result<(), String> {
     }
 }
 
+/// The text of a file, or `None` if it does not exist. A backup is not taken unverified because its checksums cannot be read.
+fn read_if_present(path: &Path) -> Result<Option<String>, String> {
+    match std::fs::read(path) {
+        Ok(bytes) => Ok(Some(String::from_utf8_lossy(&bytes).into_owned())),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(format!("{} cannot be read: {error}", path.display())),
+    }
+}
+
 /// Whether a directory reaches the version that its manifest says, where it has one.
 fn complete(dir: &Path) -> Result<(), String> {
-    if dir.join(archive::MANIFEST).metadata().is_ok_and(|about| about.len() == 0) {
+    if read_if_present(&dir.join(archive::MANIFEST))?.is_some_and(|text| text.is_empty()) {
         return Err(format!("{} is incomplete: its manifest.json is empty", dir.display()));
     }
     let Ok(manifest) = Manifest::read(dir) else { return Ok(()) };
@@ -236,6 +245,16 @@ mod tests {
         assert!(of_directory(dir.path()).unwrap_err().contains("changelog.0.mfs has changed since the backup was made"));
         std::fs::remove_file(dir.path().join("changelog.0.mfs")).unwrap();
         assert!(of_directory(dir.path()).unwrap_err().contains("changelog.0.mfs"));
+    }
+
+    #[test]
+    fn a_backup_whose_checksums_or_manifest_cannot_be_read_is_not_used() {
+        for name in [SUMS, archive::MANIFEST] {
+            let dir = tempfile::tempdir().unwrap();
+            std::fs::write(dir.path().join("metadata.mfs"), "one").unwrap();
+            std::fs::create_dir(dir.path().join(name)).unwrap();
+            assert!(of_directory(dir.path()).unwrap_err().contains(&format!("{name} cannot be read")));
+        }
     }
 
     #[test]

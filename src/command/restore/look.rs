@@ -10,6 +10,7 @@ use crate::engine::fleet::Fleet;
 use crate::engine::lock::Locks;
 use crate::engine::program;
 use crate::error::{Error, Result, word};
+use crate::fact::drbd_status::Disk;
 use crate::fact::restore::{self, Site};
 use crate::health::ClusterReport;
 use crate::health::restore::{Judgement, Known, Place, Source, judge};
@@ -48,13 +49,15 @@ pub struct RestoreSnapshot {
     /// Nodes that could not be asked, with the reason.
     pub unreachable: Vec<(String, String)>,
     chunks: BTreeMap<u64, usize>,
+    /// See [`Known::unread_side`].
+    unread_side: Option<String>,
 }
 
 impl RestoreSnapshot {
     /// Judges the sources; `from` names one of them.
     pub fn judge(&self, from: Option<&str>) -> Result<Judgement> {
         let index = from.map(|from| self.find(from)).transpose()?;
-        Ok(judge(&self.sources, &Known { chunks: self.chunks.clone(), live: self.live() }, index))
+        Ok(judge(&self.sources, &Known { chunks: self.chunks.clone(), live: self.live(), unread_side: self.unread_side.clone() }, index))
     }
 
     /// The version a serving master tells.
@@ -126,7 +129,18 @@ pub fn look(cluster: &Cluster, fleet: &mut Fleet, backups: Vec<Source>, locks: O
     for id in sites.values().flat_map(|site| &site.ids) {
         *chunks.entry(*id).or_default() += 1;
     }
-    Ok(RestoreSnapshot { report, state, sites, sources, unreachable, chunks })
+    let unread_side = find_unread_side(cluster, &state, &sources);
+    Ok(RestoreSnapshot { report, state, sites, sources, unreachable, chunks, unread_side })
+}
+
+/// The master whose volume could not be read, although DRBD does not know it to be older than the other side.
+fn find_unread_side(cluster: &Cluster, state: &ClusterState, sources: &[Source]) -> Option<String> {
+    let may_be_newest = |node: &String| {
+        let resource = facts_of(state, node).and_then(|facts| facts.drbd.resource(cluster));
+        resource.is_some_and(|resource| matches!(resource.disk, Disk::UpToDate | Disk::Consistent))
+    };
+    let unread = sources.iter().filter(|source| source.place == Place::Volume && source.found.is_err());
+    unread.filter_map(|source| source.node.clone()).find(may_be_newest)
 }
 
 fn site(cluster: &Cluster, node: &Node, transport: &mut dyn Transport) -> std::result::Result<Site, String> {

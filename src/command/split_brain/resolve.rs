@@ -167,7 +167,15 @@ fn refuse_overwritten(kept: &Side) -> Result<()> {
     ))
 }
 
-fn announce(operation: &Operation, plan: &Plan, kept: &Side, discarded: &Side, loss: Option<&str>, verdict: &Verdict, saved_as: SideBackup) {
+fn announce(
+    operation: &Operation,
+    plan: &Plan,
+    kept: &Side,
+    discarded: &Side,
+    loss: Option<&str>,
+    verdict: &Verdict,
+    saved_as: SideBackup,
+) {
     let (keep, discard) = (&kept.node, &discarded.node);
     let mut lines = vec![operation.text(plan, false), format!("{keep} is kept unchanged.")];
     lines.push(match loss {
@@ -176,7 +184,9 @@ fn announce(operation: &Operation, plan: &Plan, kept: &Side, discarded: &Side, l
     });
     lines.push(match saved_as {
         SideBackup::Files => "Before that, its metadata and changelogs are saved there and here.".to_owned(),
-        SideBackup::Image => format!("Before that, a block image of its volume is saved there. It then gets a full copy of {keep}'s volume."),
+        SideBackup::Image => {
+            format!("Before that, a block image of its volume is saved there. It then gets a full copy of {keep}'s volume.")
+        }
     });
     if discarded.listening {
         lines.push(format!(

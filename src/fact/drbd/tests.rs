@@ -208,3 +208,13 @@ fn a_disk_below_that_hangs_holds_no_survey_up_and_is_not_blank() {
     let facts = read(&printed_soon(&format!("PATH={dir}:$PATH\n{}", question.replace("bounded 10", "bounded 1"))));
     assert!(facts.backing == Backing::Other(NO_ANSWER.to_owned()) && !facts.is_fresh(), "{:?}", facts.backing);
 }
+
+#[test]
+fn a_disk_below_that_cannot_be_read_is_not_blank() {
+    let backing = |dd: &str| {
+        let dir = Folder::with_programs(&[("blkid", "exit 2"), ("blockdev", "echo 256"), ("dd", dd)]);
+        read(&printed(&format!("PATH={dir}:$PATH\n{}", question().replace("if [ -b \"$device\" ]", "if true")))).backing
+    };
+    assert_eq!(backing("head -c 4096 /dev/zero"), Backing::Blank);
+    assert_eq!(backing("exit 1"), Backing::Other(NO_ANSWER.to_owned()));
+}

@@ -1,9 +1,11 @@
 //! The shell that asks.
 
+use std::collections::BTreeSet;
+
 use super::{NAME, outside};
-use crate::fact::Question;
 use crate::fact::mount::BOUNDED;
 use crate::fact::takeover::master_port;
+use crate::fact::{LISTED, Question};
 use crate::inventory::layout::moosefs as layout;
 use crate::inventory::model::{Cluster, Node, Role};
 use crate::remote::shell;
@@ -16,6 +18,20 @@ pub(super) const REPLACED: &str = r#"section replaced; [ ! -e /usr/sbin/mfschunk
 done <<END
 $kernel
 END
+"#;
+
+/// Shell functions that print what exists but cannot be examined: `probe_path PATH`, and `probe_directory PATH`, which includes its entries. A process
+/// is started only for a directory that seems empty. After [`LISTED`].
+const PROBE_UNREADABLE: &str = r#"probe_path() { [ -e "$1" ] && return; ! listed "$1" || echo "$1"; return 1; }
+probe_directory() {
+  probe_path "$1" || return 0
+  for file in "$1"/*; do
+    case ${file##*/} in
+    '*') ls "$1" >/dev/null 2>&1 || echo "$1" ;;
+    metadata* | changelog*) [ -e "$file" ] || echo "$1" ;;
+    esac
+  done
+}
 "#;
 
 /// Asks for what the node's roles make interesting.
@@ -77,11 +93,23 @@ pub fn ask(cluster: &Cluster, node: &Node) -> Question {
     if !disks.is_empty() {
         script += &disk_part(&disks);
     }
+    script += &unreadable_part(cluster, node);
     if node.is(Role::Client) {
         script += &client_part(cluster, node);
     }
     script += ":\n";
     Question { name: NAME.to_owned(), script }
+}
+
+/// Looks for places that may hold metadata or chunks and cannot be read. The other sections leave those out, like places that do not exist.
+fn unreadable_part(cluster: &Cluster, node: &Node) -> String {
+    let of_master = node.is(Role::Master).then(|| [cluster.mount_point.clone(), cluster.data_path(), layout::DATA_DIR.to_owned()]);
+    let of_metalogger = node.is(Role::Metalogger).then(|| layout::metalogger_dir(node).to_owned());
+    let directories: BTreeSet<String> = of_master.into_iter().flatten().chain(of_metalogger).collect();
+    let directories = directories.iter().map(|path| format!("probe_directory {}\n", shell::quote(path)));
+    let disks = node.disks.iter().map(|disk| format!("probe_path {}\n", shell::quote(&disk.path)));
+    let probes: String = directories.chain(disks).collect();
+    if probes.is_empty() { probes } else { format!("{LISTED}{PROBE_UNREADABLE}section unreadable\n{probes}") }
 }
 
 fn disk_part(disks: &[&str]) -> String {

@@ -37,6 +37,7 @@ pub fn parse(cluster: &Cluster, node: &Node, answer: &str) -> Result<MooseFs, Fa
         facts.masters.entry(port).or_default().insert(address);
     }
     facts.outside = outside::parse(cluster, lines("outside"), &facts.processes)?;
+    facts.unreadable = lines("unreadable").iter().map(|path| (*path).to_owned()).collect();
     facts.replaced = !lines("replaced").is_empty();
     facts.has_vip = !lines("vip").is_empty();
     let headers = headers(lines("headers"))?;

@@ -87,12 +87,14 @@ impl<'a> LeaveContext<'a> {
         self.disk.is_none() && self.master_report().is_some() && !self.server().is_some_and(|s| s.connected)
     }
 
-    /// Whether chunks of what leaves are still served. A chunkserver that is being stopped may stay connected for a while.
+    /// Whether chunks of what leaves may still be served. A chunkserver that is being stopped may stay connected for a while. One that runs counts
+    /// as serving until the master, or its own list of disks, shows otherwise.
     pub fn is_served(&self) -> bool {
         let runs = |facts: &HostFacts| facts.units.get(CHUNKSERVER_UNIT).is_active();
-        match self.disk {
-            None => self.server().is_some_and(|s| s.connected) && step::facts_of(self.state, &self.node.name).is_some_and(runs),
-            Some(path) => self.view().and_then(|v| v.disks.as_ref()).is_some_and(|disks| disks.iter().any(|d| d.is_at(path))),
+        let may_be_connected = self.master_report().is_none() || self.server().is_some_and(|s| s.connected);
+        match self.disk.zip(self.view().and_then(|v| v.disks.as_ref())) {
+            Some((path, disks)) => disks.iter().any(|d| d.is_at(path)),
+            None => may_be_connected && step::facts_of(self.state, &self.node.name).is_some_and(runs),
         }
     }
 

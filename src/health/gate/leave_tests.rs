@@ -188,6 +188,17 @@ fn what_was_to_be_gone_may_still_be_served() {
     assert_eq!(served(&seen), [false; 3]);
 }
 
+/// A removal that was interrupted skips its preflight checks only for what is known to be out of use.
+#[test]
+fn a_running_chunkserver_counts_as_serving_while_nobody_can_tell() {
+    let mut seen = Fixture::new();
+    seen.world.unit("node3", CHUNKSERVER_UNIT, "active", "");
+    seen.report.node_mut("node3").disks = None;
+    assert!(seen.leaver("node3", Some("/mnt/mfs1")).is_served());
+    seen.report.master = crate::health::MasterAnswer::Silent { reason: "timeout".to_owned() };
+    assert!(seen.leaver("node3", None).is_served());
+}
+
 #[test]
 fn a_last_metalogger_is_missed() {
     let mut seen = Fixture::new();

@@ -137,7 +137,7 @@ fn what_the_chunks_belong_to_decides_and_foreign_metadata_is_never_taken() {
     let foreign = [("metadata_ml.mfs.back", metadata(500, 7)), ("changelog_ml.0.mfs", changes(500..=900))];
     let sources = [source(Place::Metalogger, "m1", Ok(directory(&foreign))), logger("m2", 100, 190)];
     assert_eq!(judged(&sources).choice, None, "one against one: nobody can tell");
-    let known = Known { chunks: BTreeMap::from([(ID, 3)]), live: None };
+    let known = Known { chunks: BTreeMap::from([(ID, 3)]), ..Known::default() };
     let judgement = judge(&sources, &known, None);
     assert_eq!(judgement.choice.as_ref().map(|c| (c.base, c.next)), Some((1, 191)));
     let other = judgement.sources.iter().find(|j| j.name == "m1").unwrap();
@@ -148,7 +148,7 @@ fn what_the_chunks_belong_to_decides_and_foreign_metadata_is_never_taken() {
 #[test]
 fn as_many_disks_of_another_file_system_decide_nothing() {
     let sources = [volume(&[("metadata.mfs.back", metadata(100, ID)), ("changelog.0.mfs", changes(100..=199))])];
-    let known = Known { chunks: BTreeMap::from([(ID, 2), (u64::MAX, 2)]), live: None };
+    let known = Known { chunks: BTreeMap::from([(ID, 2), (u64::MAX, 2)]), ..Known::default() };
     let choice = judge(&sources, &known, None).choice.unwrap();
     assert_eq!((choice.id, choice.next), (Some(ID), 200));
 }
@@ -199,7 +199,7 @@ fn only_who_can_know_says_that_nothing_is_lost() {
     assert_eq!((choice.next, choice.loss.changes, choice.loss.unknown), (151, Some(Range { from: 151, to: 160 }), None));
     // Changelogs beside another file system's metadata tell nothing of this one.
     let foreign = volume(&[("metadata.mfs.back", metadata(100, 7)), ("changelog.0.mfs", changes(100..=900))]);
-    let known = Known { chunks: BTreeMap::from([(ID, 1)]), live: None };
+    let known = Known { chunks: BTreeMap::from([(ID, 1)]), ..Known::default() };
     let loss = judge(&[foreign, logger("m1", 100, 150)], &known, None).choice.unwrap().loss;
     assert!(loss.changes.is_none() && loss.unknown.is_some(), "{loss:?}");
     // A torn end is taken for one that was never acknowledged only when another place does not know better.
@@ -411,4 +411,20 @@ fn a_changelog_that_tells_two_histories_says_so_and_another_source_is_taken() {
     assert_eq!(judgement.choice.unwrap().base, 1);
     let why = &judgement.sources.iter().find(|j| j.source == 0).unwrap().reason;
     assert!(why.contains("the change numbers in changelog_ml.0.mfs go back: it mixes two histories"), "{why}");
+}
+
+#[test]
+fn a_part_of_the_volume_that_was_not_read_is_a_loss_to_accept() {
+    let files = [("metadata.mfs.back", metadata(100, ID)), ("changelog.1.mfs", changes(90..=199))];
+    let loss_with_unread = |name: &str| {
+        let mut found = directory(&files);
+        let content = Content::Unread("cannot be read".to_owned());
+        found.files.push(File { name: name.to_owned(), kind: Kind::of(name), size: 0, modified: 0, content });
+        judged(&[source(Place::Volume, "m1", Ok(found))]).choice.unwrap().loss
+    };
+    assert!(loss_with_unread("changelog.0.mfs").unknown.unwrap().starts_with("changelog.0.mfs of the volume on m1 could not be read"));
+    assert!(!loss_with_unread("changelog.7.mfs").is_known());
+    let known = Known { unread_side: Some("m2".to_owned()), ..Known::default() };
+    let loss = judge(&[volume(&files)], &known, None).choice.unwrap().loss;
+    assert!(loss.unknown.unwrap().starts_with("the volume on m2 could not be read"));
 }

@@ -52,7 +52,7 @@ fn first_metadata(view: &View) -> Outcome {
         }
         return Outcome::Unchanged(format!("the takeover runs on {keeper} and mounts the volume itself"));
     }
-    match (evidence(view), copies(view).or_else(|| chunks(view)).or_else(|| old_disks(view))) {
+    match (evidence(view), copies(view).or_else(|| chunks(view)).or_else(|| old_disks(view)).or_else(|| unreadable_place(view))) {
         (Some(refusal), _) => Outcome::Refused(refusal),
         (None, Some(refusal)) if may_hold_data(view) => found_again(view, &refusal),
         (None, Some(refusal)) => Outcome::Refused(refusal),
@@ -107,6 +107,19 @@ fn evidence(view: &View) -> Option<Refusal> {
             ),
             fix: format!("bring {} back, or remove its role master or metalogger in the inventory", node.name),
         }),
+    })
+}
+
+/// The first directory on any node that may hold metadata or chunks, and could not be read.
+fn unreadable_place(view: &View) -> Option<Refusal> {
+    view.cluster.nodes.iter().find_map(|node| {
+        let facts = facts_of(view.state, &node.name)?;
+        let disk_id = facts.identity.has_unread_disk.then_some(".metaid of a data directory");
+        let place = facts.moosefs.unreadable.first().map(String::as_str).or(disk_id)?;
+        Some(Refusal {
+            found: format!("{place} on {} cannot be read: it may belong to a file system that exists already", node.name),
+            fix: "check that disk and the kernel log there, then run this again; if you do not need it, move it away".to_owned(),
+        })
     })
 }
 
@@ -286,6 +299,17 @@ mod tests {
         let mut world = World::new();
         mount(&mut world, "node2");
         assert!(refusal(&world).found.contains("mounted on node2 too"));
+    }
+
+    #[test]
+    fn a_place_that_cannot_be_read_is_not_taken_for_empty() {
+        let mut world = World::new();
+        world.facts("node2").moosefs.unreadable.insert("/var/lib/mfs".into());
+        assert!(refusal(&world).found.starts_with("/var/lib/mfs on node2 cannot be read"));
+        // Of two disks with an id, od could read only one.
+        let mut world = World::new();
+        world.facts("node4").identity = crate::fact::identity::parse("/mnt/a\n/mnt/b\n---\n 00 00 00 00 00 00 00 07\n---\n").unwrap();
+        assert!(refusal(&world).found.starts_with(".metaid of a data directory on node4 cannot be read"));
     }
 
     /// The only metaloggers may have been on the masters that are lost.

@@ -228,8 +228,8 @@ fn serving(view: &View) -> Outcome {
 mod tests {
     use super::*;
     use crate::fact::ha_report::Pause;
-    use crate::step::testing::{World, actions, in_order};
     use crate::step::Foreign;
+    use crate::step::testing::{World, actions, in_order};
 
     const SPLIT: &str = include_str!("../../../tests/fixtures/drbd/proc/splitbrain-standalone.node1.txt");
     const IN_SYNC_NOW: &str = include_str!("../../../tests/fixtures/drbd/proc/connected-primary-secondary.node1.txt");

@@ -1,6 +1,7 @@
 //! Whether chunks have their copies, by the master's counters.
 
 use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -33,7 +34,7 @@ pub fn copied(master: &Daemon) -> Result<()> {
 /// Fails where chunks still need their copies in directories that are marked for removal. These stay there when others are made, so the master
 /// is asked.
 pub fn emptied(master: &Daemon, node: &str, dirs: &[&str]) -> Result<()> {
-    let Some(dir) = dirs.iter().find(|dir| has_chunks(dir.into())) else { return Ok(()) };
+    let Some(dir) = dirs.iter().find(|dir| may_have_chunks(dir.into())) else { return Ok(()) };
     let why = match counted(master, &format!("{dir} is still needed")) {
         Ok(chunks) if !chunks.needs_marked => return Ok(()),
         Ok(_) => "chunks on marked disks lack copies elsewhere".to_owned(),
@@ -44,11 +45,29 @@ pub fn emptied(master: &Daemon, node: &str, dirs: &[&str]) -> Result<()> {
     ))
 }
 
-/// One that is dead or not mounted has no copies to lose: they are away already.
-fn has_chunks(dir: PathBuf) -> bool {
-    let within = |dir: &Path| fs::read_dir(dir).into_iter().flatten().flatten();
-    let is_chunk = |file: fs::DirEntry| file.file_name().as_encoded_bytes().starts_with(b"chunk_");
-    aside(20 * SECOND, move || within(&dir).any(|folder| within(&folder.path()).any(is_chunk))).unwrap_or(false)
+/// False only if the directory was read to its end without a chunk in it, or does not exist. After an error or a timeout the master decides: the
+/// disk may only be slow, and it does not count the copies on a dead one.
+fn may_have_chunks(dir: PathBuf) -> bool {
+    let search = move || -> io::Result<bool> {
+        for folder in list_directory(&dir)? {
+            for file in list_directory(&folder?.path())? {
+                if file?.file_name().as_encoded_bytes().starts_with(b"chunk_") {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
+    };
+    !matches!(aside(20 * SECOND, search), Some(Ok(false)))
+}
+
+/// The entries of a directory; none if there is no directory at that path.
+fn list_directory(dir: &Path) -> io::Result<impl Iterator<Item = io::Result<fs::DirEntry>> + use<>> {
+    let entries = match fs::read_dir(dir) {
+        Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => None,
+        entries => Some(entries?),
+    };
+    Ok(entries.into_iter().flatten())
 }
 
 /// Waits until no chunk is missing, twice in a row: the master counts while chunkservers register. One that reads its disks tells of their

@@ -11,14 +11,15 @@ use super::{Daemon, Result};
 
 pub fn check(configured: &Daemon) -> Result<()> {
     let listens = listens();
-    let why = match listens.as_ref().unwrap_or(configured).ask(Disks::ask) {
+    let why = match listens.as_ref().ok().and_then(Option::as_ref).unwrap_or(configured).ask(Disks::ask) {
         Ok(disks) => match disks.iter().find(|disk| would_lose_chunks(disk)) {
             Some(Disk { path, .. }) => {
                 format!("{path} is out of use, as after a change of its size, and this version would delete its chunks at a reload.")
             }
             None => return Ok(()),
         },
-        Err(_) if listens.is_none() => return Ok(()),
+        // Only a list of sockets without it shows that the chunkserver does not run.
+        Err(_) if matches!(listens, Ok(None)) => return Ok(()),
         Err(_) => {
             "The chunkserver does not report the state of its disks, and this version deletes chunks at a reload when one is out of use."
                 .to_owned()
@@ -33,10 +34,18 @@ fn would_lose_chunks(disk: &Disk) -> bool {
 }
 
 /// Where it listens now: by settings that it has not read yet, or on one address only, that is another place than the configured one.
-fn listens() -> Option<Daemon> {
-    let said = Command::new("ss").arg("-ltnp").stdin(Stdio::null()).output().ok()?.stdout;
-    let said = String::from_utf8_lossy(&said);
-    let line = said.lines().find(|line| line.starts_with("LISTEN ") && line.contains("\"mfschunkserver\","))?;
+/// It is an error if the sockets cannot be listed.
+fn listens() -> Result<Option<Daemon>> {
+    let output = Command::new("ss").arg("-ltnp").stdin(Stdio::null()).output().map_err(|error| format!("ss: {error}"))?;
+    if !output.status.success() {
+        return Err(format!("ss: {}", output.status));
+    }
+    Ok(find_listener(&String::from_utf8_lossy(&output.stdout)))
+}
+
+/// The chunkserver's address in the output of `ss -ltnp`.
+fn find_listener(sockets: &str) -> Option<Daemon> {
+    let line = sockets.lines().find(|line| line.starts_with("LISTEN ") && line.contains("\"mfschunkserver\","))?;
     let (host, port) = line.split_whitespace().nth(3)?.rsplit_once(':')?;
     Some(Daemon { host: if matches!(host, "*" | "0.0.0.0") { "127.0.0.1" } else { host }.to_owned(), port: port.parse().ok()? })
 }

@@ -24,13 +24,13 @@ pub struct Found {
     pub text: Vec<u8>,
 }
 
-fn logs(dir: &Path) -> impl Iterator<Item = PathBuf> {
-    disk::plain_files(dir).into_iter().filter(|name| Kind::of(name).is_changelog()).map(move |name| dir.join(name))
+fn logs(dir: &Path) -> Result<impl Iterator<Item = PathBuf>> {
+    Ok(disk::plain_files(dir)?.into_iter().filter(|name| Kind::of(name).is_changelog()).map(move |name| dir.join(name)))
 }
 
 pub fn find(dir: &Path, id: u64) -> Option<Found> {
     // After `past_zero` the last line is not the newest.
-    logs(dir).find_map(|log| {
+    logs(dir).ok()?.find_map(|log| {
         let mut lines = Lines::new(File::open(log).ok()?, u64::MAX);
         while let Some(line) = lines.change().ok()? {
             if line.id == id {
@@ -44,7 +44,7 @@ pub fn find(dir: &Path, id: u64) -> Option<Found> {
 
 /// What is known of changes that the mfsmaster that says `told` of its version writes, and cannot read.
 pub fn correct(dir: &Path, told: &str) -> Result<()> {
-    logs(dir).try_for_each(|log| {
+    logs(dir)?.try_for_each(|log| {
         let edits = correct::known_edits(&log, told).of(&log, "cannot be read")?;
         if edits.is_empty() { Ok(()) } else { rewrite(&log, edits.into_iter().map(Ok)) }
     })
@@ -54,11 +54,11 @@ pub fn correct(dir: &Path, told: &str) -> Result<()> {
 /// the distance from the first change (merger.c, `merger_loop`). It reckons none when the first change is also the last, and takes the number in
 /// a changelog's last line for that, but reads only as far as the numbers rise. So the first change is written there once more.
 pub fn past_zero(dir: &Path) -> Result<()> {
-    let mut bases = disk::plain_files(dir).into_iter().filter(|name| name.starts_with("metadata"));
+    let mut bases = disk::plain_files(dir)?.into_iter().filter(|name| name.starts_with("metadata"));
     let version = bases.find_map(|name| Metadata::read(File::open(dir.join(name)).ok()?).ok()?.version());
     let Some(first) = version.filter(|version| version.is_multiple_of(2497)).and_then(|version| find(dir, version)) else { return Ok(()) };
     // mfsmaster passes over one that ends before it; with this line it would not.
-    logs(dir).filter(|log| last_change(log).is_some_and(|(last, _)| last >= first.id)).try_for_each(|log| append(&log, &first.text))
+    logs(dir)?.filter(|log| last_change(log).is_some_and(|(last, _)| last >= first.id)).try_for_each(|log| append(&log, &first.text))
 }
 
 /// Whether mfsmaster can do without the change that it refused. Then nothing stands in its place, and `noted` has it.
@@ -70,7 +70,7 @@ pub fn leave_out(dir: &Path, refused: &Found, noted: &Path) -> Result<bool> {
     }
     append(noted, &refused.text)?;
     let goes = |line: &Line| if all { line.operation == refused.operation } else { line.id == refused.id };
-    for log in logs(dir) {
+    for log in logs(dir)? {
         let (mut lines, mut end) = (Lines::new(File::open(&log).of(&log, "cannot be read")?, u64::MAX), 0);
         let mut next = || {
             while let Some(taken) = lines.take()? {

@@ -12,15 +12,15 @@ pub const NONE: &str = "saved=\n";
 
 /// Metadata and changelogs in a directory, metadata first and changelogs from the newest on. A running master's files copied in that order
 /// belong together: what it writes meanwhile is in a changelog read later, or has not been when it began.
-pub fn files_of(dir: &Path) -> Vec<String> {
-    let mut names = disk::plain_files(dir);
+pub fn files_of(dir: &Path) -> Result<Vec<String>> {
+    let mut names = disk::plain_files(dir)?;
     names.retain(|name| (name.starts_with("metadata") || name.starts_with("changelog")) && !name.ends_with(".tmp"));
     names.sort_by_key(|name| (name.starts_with("changelog"), name.split('.').nth(1).and_then(|n| n.parse().ok()).unwrap_or(0_u64)));
-    names
+    Ok(names)
 }
 
-pub fn bytes_of(dir: &Path) -> u64 {
-    files_of(dir).iter().map(|name| disk::size(&dir.join(name))).sum()
+pub fn bytes_of(dir: &Path) -> Result<u64> {
+    Ok(files_of(dir)?.iter().map(|name| disk::size(&dir.join(name))).sum())
 }
 
 /// Checksums and names, as `sha256sum` writes and reads them.
@@ -49,7 +49,7 @@ pub fn tell(dir: &Path) -> String {
 pub fn seal(dir: &Path) -> Result<()> {
     let new = beside(dir, ".new");
     let line = |name: &String| Ok(format!("{}  {name}\n", disk::sha256(&new.join(name)).of(&new, "cannot be read back")?));
-    let list = disk::names(&new).iter().map(line).collect::<Result<String>>()?;
+    let list = disk::names(&new)?.iter().map(line).collect::<Result<String>>()?;
     fs::write(new.join(SUMS), list).of(&new, "cannot be written")?;
     take_place(dir)
 }

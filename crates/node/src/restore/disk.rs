@@ -80,18 +80,31 @@ pub fn parent(path: &Path) -> &Path {
     path.parent().unwrap_or(path)
 }
 
-/// All names in a directory, sorted; none where it cannot be read.
-pub fn names(dir: &Path) -> Vec<String> {
-    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
-    let mut names: Vec<String> = entries.filter_map(|entry| entry.file_name().into_string().ok()).collect();
-    names.sort();
-    names
+/// Whether an error proves that nothing is at a path. Every other error leaves that unknown.
+pub fn means_absent(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
 }
 
-/// Its files with such names as MooseFS gives. A link is followed, as mfsmaster follows it.
-pub fn plain_files(dir: &Path) -> Vec<String> {
+/// All names in a directory, sorted. A directory that does not exist has none; one that cannot be listed to its end is an error.
+pub fn names(dir: &Path) -> Result<Vec<String>> {
+    let entries = match fs::read_dir(dir) {
+        Err(error) if means_absent(&error) => return Ok(Vec::new()),
+        entries => entries.and_then(Iterator::collect::<io::Result<Vec<_>>>).of(dir, "cannot be listed")?,
+    };
+    let mut names: Vec<String> = entries.iter().filter_map(|entry| entry.file_name().into_string().ok()).collect();
+    names.sort();
+    Ok(names)
+}
+
+/// Whether a path is a regular file, or cannot be examined and so may be one. A link is followed, as mfsmaster follows it.
+pub fn may_be_file(path: &Path) -> bool {
+    fs::metadata(path).map_or_else(|error| !means_absent(&error), |about| about.is_file())
+}
+
+/// The files of a directory with such names as MooseFS gives, including those that cannot be examined.
+pub fn plain_files(dir: &Path) -> Result<Vec<String>> {
     let plain = |name: &str| !name.starts_with('.') && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte));
-    names(dir).into_iter().filter(|name| plain(name) && dir.join(name).is_file()).collect()
+    Ok(names(dir)?.into_iter().filter(|name| plain(name) && may_be_file(&dir.join(name))).collect())
 }
 
 /// 0 of one that is not there.
@@ -124,7 +137,7 @@ pub fn flush(path: &Path) -> Result<()> {
 
 /// A directory and its files.
 pub fn flush_all(dir: &Path) -> Result<()> {
-    names(dir).iter().try_for_each(|name| flush(&dir.join(name)))?;
+    names(dir)?.iter().try_for_each(|name| flush(&dir.join(name)))?;
     flush(dir)
 }
 

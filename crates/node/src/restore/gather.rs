@@ -1,7 +1,7 @@
 //! What lies in a metadata directory, told in lines and without a change. mfsctl's `fact/metadata_dir.rs` reads them.
 //!
 //! ```text
-//! dir|present or dir|absent
+//! dir|present or dir|absent, or nothing but unlisted|REASON
 //! file|NAME|SIZE|MTIME
 //! then of a metadata file:  head|HEX of the first 24 bytes|sealed or open
 //! then of a changelog:      gap|FROM|TO; `HASH  -` and block|FROM|TO|LINES in pairs
@@ -43,7 +43,8 @@ pub fn kept(programs: &Programs, dirs: &[&str]) -> Result<()> {
     programs.give_way();
     for dir in dirs.iter().filter(|dir| disk::size(&Path::new(dir).join(SUMS)) > 0) {
         say(&format!("copy|{dir}\n"))?;
-        tell(Path::new(dir))?;
+        // An earlier copy that cannot be listed is shown as unusable, and must not hide the others. Nothing deletes it.
+        tell_files(Path::new(dir), &disk::plain_files(Path::new(dir)).unwrap_or_default())?;
     }
     for file in programs.emergency_files(ACCOUNT).into_iter().chain(programs.emergency_files_aside(ACCOUNT)) {
         say(&format!("copy|{}\ndir|present\n{}end\n", file.display(), of_file(&file, &mut 0)))?;
@@ -52,11 +53,18 @@ pub fn kept(programs: &Programs, dirs: &[&str]) -> Result<()> {
 }
 
 fn tell(dir: &Path) -> Result<()> {
-    if !dir.is_dir() {
+    if fs::metadata(dir).map_or_else(|error| disk::means_absent(&error), |about| !about.is_dir()) {
         return say("dir|absent\nend\n");
     }
+    match disk::plain_files(dir) {
+        Ok(names) => tell_files(dir, &names),
+        Err(why) => say(&format!("unlisted|{why}\n")),
+    }
+}
+
+fn tell_files(dir: &Path, names: &[String]) -> Result<()> {
     say("dir|present\n")?;
-    let (names, mut newest) = (disk::plain_files(dir), 0);
+    let mut newest = 0;
     let of = |kind: &'static str| names.iter().filter(move |name| name.starts_with(kind));
     for name in of("metadata").chain(of("changelog")).take(FILES_LIMIT) {
         say(&of_file(&dir.join(name), &mut newest))?;
@@ -66,8 +74,13 @@ fn tell(dir: &Path) -> Result<()> {
 
 /// `newest` is the highest version of the metadata so far.
 fn of_file(file: &Path, newest: &mut u64) -> String {
-    let Ok(about) = fs::metadata(file) else { return String::new() };
     let name = file.file_name().unwrap_or_default().to_string_lossy();
+    let about = match fs::metadata(file) {
+        Ok(about) => about,
+        // A running master renames its files.
+        Err(error) if disk::means_absent(&error) => return String::new(),
+        Err(_) => return format!("file|{name}|0|0\nunread|cannot be read\n"),
+    };
     let content = if name.starts_with("metadata") {
         head(file).map(|(line, version)| {
             *newest = version.unwrap_or_default().max(*newest);

@@ -25,7 +25,7 @@ pub fn untouched(work: &Path, data: &Path, archive: &Path) -> Result<()> {
     if installed(work, data) {
         return Err(format!("{} has the restored metadata", data.display()));
     }
-    let old = disk::names(archive).into_iter().find(|name| name.starts_with("before"));
+    let old = disk::names(archive)?.into_iter().find(|name| name.starts_with("before"));
     old.map_or(Ok(()), |old| Err(format!("{} was moved to {}", data.display(), archive.join(old).display())))
 }
 
@@ -41,7 +41,7 @@ pub fn install(programs: &Programs, work: &Path, data: &Path, archive: &Path, ow
         }
         return Ok("installed=before\n".to_owned());
     }
-    if master_runs() {
+    if master_runs()? {
         return Err("mfsmaster runs here: nothing was changed".to_owned());
     }
     if !built.is(&built.metadata) {
@@ -64,15 +64,15 @@ pub fn install(programs: &Programs, work: &Path, data: &Path, archive: &Path, ow
 }
 
 /// What belongs to the directory beside metadata and changelogs: statistics, marks.
-fn other_files(data: &Path) -> Vec<String> {
+fn other_files(data: &Path) -> Result<Vec<String>> {
     let is_other = |name: &String| !name.starts_with("metadata") && !name.starts_with("changelog") && !name.ends_with(".tmp");
-    disk::plain_files(data).into_iter().filter(is_other).collect()
+    Ok(disk::plain_files(data)?.into_iter().filter(is_other).collect())
 }
 
 fn make_room(built: &Built, data: &Path) -> Result<()> {
     let volume = parent(data);
     // mfsmaster writes a second file before it removes the first.
-    let needed = 2 * disk::size(&built.metadata) + other_files(data).iter().map(|name| disk::size(&data.join(name))).sum::<u64>();
+    let needed = 2 * disk::size(&built.metadata) + other_files(data)?.iter().map(|name| disk::size(&data.join(name))).sum::<u64>();
     // The takeover makes a new reserve once there is ample room.
     let reserve = volume.join(NOTES).join(RESERVE);
     let held = disk::size(&reserve);
@@ -91,14 +91,14 @@ fn fill(programs: &Programs, built: &Built, data: &Path, new: &Path, owner: &str
     if !built.is(&metadata) {
         return Err(format!("{} was not written correctly", metadata.display()));
     }
-    for name in other_files(data) {
+    for name in other_files(data)? {
         // mfsmaster starts without any of them.
         if disk::copy(&data.join(&name), &new.join(&name)).is_err() {
             disk::remove(&new.join(name))?;
         }
     }
     let set = |path: &Path, mode| fs::set_permissions(path, mode).of(path, "cannot be written");
-    disk::names(new).iter().try_for_each(|name| set(&new.join(name), Permissions::from_mode(0o640)))?;
+    disk::names(new)?.iter().try_for_each(|name| set(&new.join(name), Permissions::from_mode(0o640)))?;
     programs.give(new, owner)?;
     set(new, fs::metadata(data).map_or(Permissions::from_mode(0o750), |old| old.permissions()))?;
     disk::flush_all(new)?;
@@ -107,7 +107,7 @@ fn fill(programs: &Programs, built: &Built, data: &Path, new: &Path, owner: &str
 
 fn move_away(data: &Path, archive: &Path) -> Result<()> {
     // Copying took its time; one that a takeover started would go on writing into what is moved away.
-    if master_runs() {
+    if master_runs()? {
         return Err("mfsmaster was started meanwhile".to_owned());
     }
     if !data.is_dir() {

@@ -65,7 +65,7 @@ pub fn keep(work: &Path, from: &Path, name: &str, how: How) -> Result<Kept> {
         disk::remove(&passed)?;
     }
     let from = &as_directory(work, from)?;
-    if files_of(from).is_empty() {
+    if files_of(from)?.is_empty() {
         return match how {
             How::Still | How::Live => Err(format!("{} has neither metadata nor changelogs", from.display())),
             _ if whole(&to) => Ok(Kept::In(to)),
@@ -77,7 +77,7 @@ pub fn keep(work: &Path, from: &Path, name: &str, how: How) -> Result<Kept> {
         return Err(format!("{} was changed after it was copied, its checksums differ: take another copy", from.display()));
     }
     if whole(&to) {
-        if same_files(from, &to, how) {
+        if same_files(from, &to, how)? {
             return Ok(Kept::In(to));
         }
         let older = (1..u32::MAX).map(|number| beside(&to, &format!("-{number}"))).find(|older| !older.exists()).unwrap_or_default();
@@ -107,37 +107,37 @@ fn as_directory(work: &Path, from: &Path) -> Result<PathBuf> {
 
 /// Whether a copy has the same files, by name, size and time; a copy keeps the time. One that cannot be read is in it only in part, which is no
 /// copy where the file itself is to be deleted: a spare one.
-fn same_files(dir: &Path, copy: &Path, how: How) -> bool {
+fn same_files(dir: &Path, copy: &Path, how: How) -> Result<bool> {
     let about = |file: PathBuf| fs::metadata(file).ok().map(|about| (about.len(), about.mtime()));
     let same = |name: &String| about(dir.join(name)) == about(copy.join(name)) || (how != How::Spare && unreadable(&dir.join(name)));
-    let names = files_of(dir);
-    names == files_of(copy) && names.iter().all(same)
+    let names = files_of(dir)?;
+    Ok(names == files_of(copy)? && names.iter().all(same))
 }
 
 /// Whether its disk does not give all of it, as with a bad block.
 fn unreadable(file: &Path) -> bool {
     let mut source = UpToFault::open(file);
     let _ = io::copy(&mut source, &mut io::sink());
-    source.failed() && file.is_file()
+    source.failed() && disk::may_be_file(file)
 }
 
 /// Whether the files held still for one of the tries.
 fn fill(work: &Path, from: &Path, new: &Path, how: How) -> Result<bool> {
-    let bytes = copy::bytes_of(from);
+    let bytes = copy::bytes_of(from)?;
     match how {
         How::Spare if bytes > SOON => return Err(format!("copying {} MiB would take too long", bytes >> 20)),
         How::Spare => disk::roomy(work, bytes)?,
         _ => disk::room(work, bytes)?,
     }
     // With the inode, so that a rotation shows.
-    let listing = || -> Vec<_> {
-        files_of(from).into_iter().map(|name| (fs::metadata(from.join(&name)).ok().map(|about| about.ino()), name)).collect()
+    let listing = || -> Result<Vec<_>> {
+        Ok(files_of(from)?.into_iter().map(|name| (fs::metadata(from.join(&name)).ok().map(|about| about.ino()), name)).collect())
     };
     for attempt in 1..=TRIES {
         disk::make_empty(new)?;
-        let before = listing();
+        let before = listing()?;
         match before.iter().try_for_each(|(_, name)| copy_file(&from.join(name), &new.join(name), how)) {
-            Ok(()) if listing() == before => return Ok(true),
+            Ok(()) if listing()? == before => return Ok(true),
             Ok(()) => {}
             Err(why) if how != How::Live => return Err(why),
             Err(why) if attempt == TRIES => return Err(format!("{} keeps changing while it is copied: {why}", from.display())),

@@ -50,11 +50,13 @@ pub struct Merged {
 impl Sources {
     /// Changes before the metadata's version only show whether two copies tell the same. In one copy alone they may be of a history that was
     /// given up: a metalogger that was away during a restore has both.
-    pub fn new(version: u64, base: &Path, extension: Option<&Path>) -> Self {
+    pub fn new(version: u64, base: &Path, extension: Option<&Path>) -> Result<Self> {
         let from = if extension.is_some() { version.saturating_sub(WINDOW).max(1) } else { version };
-        let of = |side, dir| changelogs_of(dir, from).into_iter().map(move |log| (side, log));
-        let logs = of(Side::Base, base).chain(extension.into_iter().flat_map(|dir| of(Side::Extension, dir))).collect();
-        Self { logs, version, from }
+        let mut logs = Vec::new();
+        for (side, dir) in std::iter::once((Side::Base, base)).chain(extension.map(|dir| (Side::Extension, dir))) {
+            logs.extend(changelogs_of(dir, from)?.into_iter().map(|log| (side, log)));
+        }
+        Ok(Self { logs, version, from })
     }
 
     pub fn bytes(&self) -> u64 {

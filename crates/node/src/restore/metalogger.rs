@@ -26,9 +26,9 @@ pub fn afresh(programs: &Programs, work: &Path, unit: &str, dir: &Path) -> Resul
     programs.systemctl("stop", unit).map_err(|said| format!("{said}\n{unit} does not stop"))?;
     let aside = (keep(work, dir, "metalogger", How::Spare)? == Kept::PassedOver).then(|| aside(work, dir)).transpose()?;
     // Beside it there must be room for as much again.
-    let narrow = aside.is_some() && disk::roomy(dir, bytes_of(dir)).is_err();
+    let narrow = aside.is_some() && disk::roomy(dir, bytes_of(dir)?).is_err();
     let is_own = |name: &String| ["metadata_ml.", "changelog_ml.", "changelog_ml_back."].iter().any(|begin| name.starts_with(begin));
-    for name in files_of(dir).into_iter().filter(is_own) {
+    for name in files_of(dir)?.into_iter().filter(is_own) {
         let file = dir.join(&name);
         // The next downloads would remove older metadata, too.
         match aside.as_ref().filter(|_| !(narrow && name.starts_with("metadata_ml.mfs.back."))) {

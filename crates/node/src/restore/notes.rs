@@ -14,7 +14,7 @@ const DAY: Duration = Duration::from_secs(86_400);
 
 /// Removes what rehearsals left whose mfsctl was killed or lost its connection: copies of the whole metadata.
 fn old_rehearsals(home: &Path) {
-    for dir in disk::names(home).iter().filter(|name| name.starts_with(REHEARSAL)).map(|name| home.join(name)) {
+    for dir in disk::names(home).iter().flatten().filter(|name| name.starts_with(REHEARSAL)).map(|name| home.join(name)) {
         let age = fs::symlink_metadata(&dir).and_then(|about| about.modified()).ok().and_then(|time| time.elapsed().ok());
         if age.is_some_and(|age| age > DAY) {
             let _ = disk::remove(&dir);
@@ -61,7 +61,7 @@ pub fn finish(home: &Path, run: &str, how: &str) -> Result<()> {
     }
     // What was only worked with; the copies of what was there stay.
     let worked_with = |name: &&String| name.ends_with(".new") || ["scratch", "scratch.cfg", "scratch.exports"].contains(&name.as_str());
-    for name in disk::names(&work).iter().filter(worked_with) {
+    for name in disk::names(&work).iter().flatten().filter(worked_with) {
         let _ = disk::remove(&work.join(name));
     }
     disk::flush(home)

@@ -125,8 +125,8 @@ impl Order<'_> {
         if let Some((found, wanted)) = head.id.as_deref().zip(self.id).filter(|(found, wanted)| found != wanted) {
             return Err(format!("{} belongs to the file system {found}, not {wanted}: foreign metadata is never used", source.display()));
         }
-        let same = head.id.as_deref().zip(self.extension.as_deref()).is_some_and(|(id, copy)| has_metadata_of(copy, id));
-        let sources = Sources::new(head.version, &self.base, self.extension.as_deref());
+        let same = head.id.as_deref().zip(self.extension.as_deref()).map_or(Ok(false), |(id, copy)| has_metadata_of(copy, id))?;
+        let sources = Sources::new(head.version, &self.base, self.extension.as_deref())?;
         disk::make_empty(&scratch)?;
         // The metadata as it is and as it will be; the changes in one file, and once more while they are corrected.
         disk::room(self.work, 2 * (disk::size(&source) + sources.bytes()))?;
@@ -193,9 +193,9 @@ impl Order<'_> {
     }
 }
 
-fn has_metadata_of(copy: &Path, id: &str) -> bool {
-    let mut files = disk::plain_files(copy).into_iter().filter(|name| name.starts_with("metadata"));
-    files.any(|name| Head::of(&copy.join(name)).is_ok_and(|head| head.id.as_deref() == Some(id)))
+fn has_metadata_of(copy: &Path, id: &str) -> Result<bool> {
+    let mut files = disk::plain_files(copy)?.into_iter().filter(|name| name.starts_with("metadata"));
+    Ok(files.any(|name| Head::of(&copy.join(name)).is_ok_and(|head| head.id.as_deref() == Some(id))))
 }
 
 fn prepared(name: &str, base: &Head, merged: &Merged) -> String {

@@ -32,9 +32,9 @@ pub struct Change {
 }
 
 /// Those of a directory that may have that change or a later one. What a metalogger downloaded comes after what it heard.
-pub fn changelogs_of(dir: &Path, from: u64) -> Vec<PathBuf> {
-    let logs = disk::plain_files(dir).into_iter().filter(|name| Kind::of(name).is_changelog()).map(|name| dir.join(name));
-    logs.filter(|log| disk::size(log) > 0 && reaches(log, from)).collect()
+pub fn changelogs_of(dir: &Path, from: u64) -> super::Result<Vec<PathBuf>> {
+    let logs = disk::plain_files(dir)?.into_iter().filter(|name| Kind::of(name).is_changelog()).map(|name| dir.join(name));
+    Ok(logs.filter(|log| disk::size(log) > 0 && reaches(log, from)).collect())
 }
 
 /// Bytes of a file in which each whole line has the number of the one before, or the next.

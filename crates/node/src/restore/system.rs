@@ -86,7 +86,8 @@ impl Programs {
     pub fn emergency_files_aside(&self, user: &str) -> Vec<PathBuf> {
         let aside = format!("{EMERGENCY}.aside-");
         let within = |place: &PathBuf| -> Vec<PathBuf> {
-            disk::plain_files(place).iter().filter(|name| name.starts_with(&aside)).map(|name| place.join(name)).collect()
+            // They are only offered as further sources, and nothing deletes them.
+            disk::plain_files(place).iter().flatten().filter(|name| name.starts_with(&aside)).map(|name| place.join(name)).collect()
         };
         self.emergency_places(user).iter().flat_map(within).collect()
     }
@@ -108,8 +109,8 @@ pub fn hide(files: &[PathBuf]) -> Result<()> {
     hidden().map_err(io::Error::from).of(first, "cannot be hidden")
 }
 
-pub fn master_runs() -> bool {
+pub fn master_runs() -> Result<bool> {
     let proc = std::env::var_os("MFS_RESTORE_PROC").map_or_else(|| PathBuf::from("/proc"), PathBuf::from);
     let is_master = |process: &String| fs::read(proc.join(process).join("comm")).is_ok_and(|name| name == b"mfsmaster\n");
-    disk::names(&proc).iter().filter(|name| name.bytes().all(|byte| byte.is_ascii_digit())).any(is_master)
+    Ok(disk::names(&proc)?.iter().filter(|name| name.bytes().all(|byte| byte.is_ascii_digit())).any(is_master))
 }

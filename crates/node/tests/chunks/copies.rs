@@ -57,3 +57,13 @@ fn missing_chunks_are_waited_for_as_long_as_some_come_back() {
     assert!(said.starts_with("3 chunks are still missing, and none came back for 3 s"), "{said}");
     assert!(node.chunks("whole", node.closed(), &["0"]).unwrap_err().contains("does not report its chunks after 0 s"));
 }
+
+#[test]
+fn the_master_decides_about_a_marked_disk_that_cannot_be_read() {
+    let node = Node::new();
+    // Opening this link fails with an error other than "not found".
+    std::os::unix::fs::symlink("disk", node.path("disk")).unwrap();
+    let emptied = |port: u16| node.chunks("emptied", port, &["node3", &node.text("disk")]);
+    assert!(emptied(master(&[(1, 1)], &[(1, 0)])).unwrap_err().contains("lack copies elsewhere"));
+    assert_eq!(emptied(master(&[(2, 2)], &[(2, 2)])), Ok(()), "a dead disk can be given up");
+}

@@ -37,3 +37,10 @@ fn a_chunkserver_is_asked_about_its_disks_where_it_listens() {
         assert!(refused.contains(why), "{refused}");
     }
 }
+
+#[test]
+fn a_chunkserver_does_not_count_as_stopped_when_sockets_cannot_be_listed() {
+    let node = Node::new();
+    node.program("ss", "exit 1");
+    assert!(spared(&node, node.closed()).unwrap().contains("does not report the state"));
+}

@@ -164,3 +164,13 @@ fn nothing_is_removed_before_it_is_kept() {
     });
     assert!(steps > 5, "{steps}");
 }
+
+/// Started beside its old files, it would overwrite the only copy of them.
+#[test]
+fn a_metalogger_whose_directory_cannot_be_listed_is_not_started() {
+    let node = metalogger();
+    let keep = ["keep", &node.text("work"), &node.text("ml"), "metalogger", "still-or-none"];
+    assert!(node.ran_with_unlistable("ml", &keep).unwrap_err().contains("cannot be listed"));
+    assert!(node.ran_with_unlistable("ml", &follow_words(&node)).unwrap_err().contains("cannot be listed"));
+    assert!(!fs::read_to_string(node.path("told")).unwrap().contains("restart") && !node.path("work/afresh").exists());
+}

@@ -113,3 +113,12 @@ fn copies_and_emergency_metadata_are_offered_also_what_a_takeover_set_aside() {
     assert_eq!(copies, [&node.text("work/volume"), &file, &aside]);
     assert!(told.ends_with("\nhead|4d46534d20322e30000000000000007d6b02c020d883eb1c|sealed\nend\ncopies|end\n"), "{told}");
 }
+
+#[test]
+fn what_cannot_be_listed_or_examined_is_not_reported_as_absent() {
+    let node = crashed();
+    let report = node.ran_with_unlistable("data", &["gather", &node.text("data")]).unwrap();
+    assert!(report.starts_with("unlisted|") && report.contains("cannot be listed"), "{report}");
+    let report = node.ran_with(&["-P", &node.text(LOG), "-e", "inject=%%stat:error=EIO"], &["gather", &node.text("data")]).unwrap();
+    assert!(report.contains("file|changelog.0.mfs|0|0\nunread|"), "{report}");
+}

@@ -155,3 +155,11 @@ fn a_copy_sent_in_pieces_arrives_whole_or_not_at_all() {
     node.ran(&["arrived", &work, "brought-1"]).unwrap();
     assert!(node.ran(&["receive", &work, "brought-1", "10"]).unwrap().contains(&format!("file={sum} 3 metadata.mfs")));
 }
+
+#[test]
+fn nothing_is_installed_while_it_is_unknown_whether_a_master_runs() {
+    let node = built();
+    let old = files(&node.path("data"));
+    assert!(node.ran_with_unlistable("proc", &node.install_words()).unwrap_err().contains("cannot be listed"));
+    assert_eq!(files(&node.path("data")), old);
+}

@@ -176,6 +176,11 @@ impl Node {
         self.ran_with(&["-P", &self.text(file), "-e", &format!("inject=read,copy_file_range,sendfile:error=EIO:when={from}+")], words)
     }
 
+    /// Runs a command while listing that directory fails with an I/O error.
+    pub fn ran_with_unlistable<S: AsRef<str>>(&self, dir: &str, words: &[S]) -> Result<String, String> {
+        self.ran_with(&["-P", &self.text(dir), "-e", "inject=getdents64:error=EIO"], words)
+    }
+
     pub fn keep(&self, from: &str, name: &str) -> Result<String, String> {
         self.ran(&["keep", &self.text("work"), &self.text(from), name, "still"])
     }

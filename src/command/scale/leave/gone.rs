@@ -24,7 +24,7 @@ impl Removal<'_> {
         let Some(view) = seen.report.node(&self.node.name) else { return false };
         match self.request.disk {
             None => self.node.is(Role::Chunkserver) && seen.report.chunkserver(view).is_some(),
-            Some(path) => view.disks.as_ref().is_some_and(|disks| disks.iter().any(|d| d.is_at(path))),
+            Some(_) => self.leaver(seen).is_served(),
         }
     }
 

@@ -36,6 +36,8 @@ for volume in $volumes; do
   grep -qsx PARTNAME=mfsctl "$disk/uevent" || continue
   disk=${disk%/*}
   [ "$(ls -d "$disk/${disk##*/}"* | wc -l)" -eq 1 ] || continue
+  # lvs, vgs and pvs also fail when LVM cannot be asked: the group may still be there, with other people's volumes.
+  [ "$(blkid -p -o value -s TYPE "$volume")" != LVM2_member ] || { echo "$volume is still a physical volume: see why pvs fails" >&2; exit 1; }
   wipefs -q -a "/dev/${disk##*/}" || exit
   blockdev --rereadpt "/dev/${disk##*/}" 2>/dev/null || :
 done"#;

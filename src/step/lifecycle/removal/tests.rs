@@ -221,22 +221,23 @@ fn a_volume_is_deleted_only_with_what_the_cluster_put_on_it() {
 /// As on Enterprise Linux 7, blkid says nothing of the partition, which is empty by then.
 #[test]
 fn the_disk_of_a_deleted_volume_loses_the_partition_that_was_made_for_it() {
-    let wiped = |name: &str| {
+    let wiped = |name: &str, blkid: &str| {
         let dir = tempfile::tempdir().unwrap();
         let (part, class) = (dir.path().join("devices/sdz/sdz1"), dir.path().join("class/block"));
         std::fs::create_dir_all(&part).unwrap();
         std::fs::create_dir_all(&class).unwrap();
         std::fs::write(part.join("uevent"), format!("DEVTYPE=partition\nPARTN=1\nPARTNAME={name}\n")).unwrap();
         std::os::unix::fs::symlink(&part, class.join("sdz1")).unwrap();
-        let gone = "lvs() { return 5; }; vgs() { return 5; }; pvs() { return 5; }; blkid() { return 2; }; blockdev() { :; }";
+        let gone =
+            format!("lvs() {{ return 5; }}; vgs() {{ return 5; }}; pvs() {{ return 5; }}; blkid() {{ {blkid}; }}; blockdev() {{ :; }}");
         let script = erase::DELETE_VOLUME.replace("/sys/", &format!("{}/", dir.path().display())).replace("[ -b ", "[ -n ");
         let script = format!("{gone}; wipefs() {{ echo \"$*\"; }}\n{script}");
         let out = run(&daemon::script(&script, &["vg", "mfs", "drbd", "yes", "/dev/sdz1"]));
-        assert!(out.status.success(), "{}", String::from_utf8_lossy(&out.stderr));
-        String::from_utf8(out.stdout).unwrap()
+        (out.status.success(), String::from_utf8(out.stdout).unwrap())
     };
-    assert_eq!(wiped("mfsctl"), "-q -a /dev/sdz\n");
-    assert_eq!(wiped("primary"), "");
+    assert_eq!(wiped("mfsctl", "return 2"), (true, "-q -a /dev/sdz\n".to_owned()));
+    assert_eq!(wiped("primary", "return 2"), (true, String::new()));
+    assert_eq!(wiped("mfsctl", "echo LVM2_member"), (false, String::new()), "LVM's commands fail, but the group is not gone");
 }
 
 #[test]

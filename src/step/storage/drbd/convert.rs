@@ -14,8 +14,8 @@ use crate::step::{Action, Outcome, View};
 
 /// Sets the mark `$1`, also for whoever looks after a power cut.
 const NOTE: &str = r#"mkdir -p "${1%/*}" && : >"$1" && sync"#;
-/// 0 where the volume `$1` exists and has no metadata of DRBD 9. After [`IS_NINE`].
-const IS_OLD: &str = r#"test -b "$1" && ! is_nine "$1""#;
+/// 0 where the volume `$1` exists, can be read, and has no metadata of DRBD 9. After [`IS_NINE`].
+pub(super) const IS_OLD: &str = r#"test -b "$1" || exit 1; is_nine "$1"; test $? -eq 1"#;
 /// 0 when the comparison that was begun has ended and found nothing; 3 when it found something, or was cut off.
 const COMPARED: &str = r#"
 said=$(drbdsetup status "$1" --verbose --statistics) || exit 3

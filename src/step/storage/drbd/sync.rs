@@ -41,9 +41,9 @@ cat /proc/drbd
 grep -q '^version: 8' /proc/drbd || drbdsetup status "$2" --json
 exit 1"#;
 /// 0 when nobody is primary, this side is newest, and the takeover does not [decide](takeover::decides). Asked for two units at once,
-/// systemd 219 wants both to be active.
+/// systemd 219 wants both to be active. Only 3 (inactive) and 4 (no such unit) are answers; 1 means that systemd could not be asked.
 pub(super) const NOBODY_PRIMARY: &str = r#"
-for unit in keepalived.service mfs-ha.service; do ! systemctl -q is-active $unit || exit 1; done
+for unit in keepalived.service mfs-ha.service; do systemctl -q is-active $unit; case $? in 3 | 4) ;; *) exit 1 ;; esac; done
 case $(state "$1" "$2") in *ro:Secondary/Secondary\ ds:UpToDate/*) exit 0 ;; esac
 exit 1"#;
 

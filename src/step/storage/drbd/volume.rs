@@ -19,7 +19,8 @@ pub const FIND_DISK: &str = "bring back the disk that is missing, then reboot it
 const CONNECT_WITHIN: Duration = Duration::from_secs(45);
 
 /// 0 when nothing at all lies on the volume `$1`; `blkid` gives 2 then, and also when it cannot read. After [`IS_NINE`].
-const BLANK: &str = r#"test -b "$1" && test -r "$1" || exit 1; blkid -p "$1" >/dev/null; test $? -eq 2 && ! is_nine "$1""#;
+pub(super) const BLANK: &str =
+    r#"test -b "$1" && test -r "$1" || exit 1; blkid -p "$1" >/dev/null; test $? -eq 2 || exit 1; is_nine "$1"; test $? -eq 1"#;
 /// 0 when the volume holds nothing or DRBD's own metadata; else says what. DRBD itself wants the first 68 KiB to be zero: a new volume
 /// of ours has in them what an earlier one left there, and nobody's data; so it is with metadata of DRBD 9 that `lvcreate` did not know.
 /// After [`IS_NINE`].

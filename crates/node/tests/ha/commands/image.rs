@@ -89,6 +89,7 @@ fn free_space_is_checked_first_and_a_saved_image_needs_none() {
     // One block of 64 KiB, the last 512 bytes, and 64 MiB that stay free.
     assert!(output.starts_with("room=65601 ") && output.ends_with("has 0 MiB free, 65 MiB are needed\nfiller\n"), "{output}");
     let report = node.tells(&["save-image"]);
+    fs::remove_dir(node.path("full")).unwrap();
     let output = node.with_full("var", 8192, "$HA image-space; $HA save-image");
     assert!(output.starts_with("room=0 ") && output.ends_with(&report), "{output}");
 }
