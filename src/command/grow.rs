@@ -41,8 +41,9 @@ const SIZES_WITHIN: Duration = Duration::from_secs(60);
 /// or without both, all free space is used. Disks that were enlarged, as virtual
 /// ones can be, have free space too: their partitions grow with the volume. --disk
 /// first adds an empty disk: the same path on both masters, or NODE:PATH for each.
-/// Refused are disks that are not empty, masters that are not in sync, different
-/// sizes, and a smaller size: a volume cannot shrink.
+/// Refused are disks that are in use, disks with data unless --overwrite names
+/// them, masters that are not in sync, different sizes, and a smaller size: a
+/// volume cannot shrink.
 ///
 /// It can be stopped at any time and run again.
 ///
@@ -65,6 +66,9 @@ pub struct Args {
     /// An empty disk to add to the volume group: on both masters, or NODE:PATH (may be repeated)
     #[arg(long, value_name = "[NODE:]PATH")]
     pub disk: Vec<String>,
+    /// ERASE this disk of --disk, although it has data (may be repeated)
+    #[arg(long, value_name = "NODE:DISK")]
+    pub overwrite: Vec<String>,
     #[command(flatten)]
     change: Change,
 }
@@ -126,7 +130,7 @@ fn planned(
     bytes: u64,
 ) -> Result<Plan> {
     let growing = Growing { bytes, disks: request.disks.clone(), layers: layers.clone() };
-    let options = RunOptions { growing: Some(growing), ..RunOptions::default() };
+    let options = RunOptions { growing: Some(growing), overwrite: request.overwrite.clone(), ..RunOptions::default() };
     plan::plan(playbook, cluster, &seen.state, &Scope::of(cluster.names(Role::Master), &[]), &options)
 }
 
@@ -159,7 +163,11 @@ fn request(cluster: &Cluster, args: &Args) -> Result<GrowRequest> {
         return Err(Error::input(format!("--disk: none for {}", without.name))
             .hint("both masters' volumes grow by the same size: name a disk for each"));
     }
-    Ok(GrowRequest { size: size.transpose()?, all, disks })
+    let is_added = |item: &&String| item.split_once(':').is_some_and(|(node, path)| disks.get(node).is_some_and(|disk| disk == path));
+    if let Some(item) = args.overwrite.iter().find(|item| !is_added(item)) {
+        return Err(Error::input(format!("--overwrite {item}: --disk names no such disk")).hint("write NODE:DISK as in node1:/dev/sdc"));
+    }
+    Ok(GrowRequest { size: size.transpose()?, all, disks, overwrite: args.overwrite.iter().cloned().collect() })
 }
 
 /// Looks at every node, at the sizes on both masters, and at the disks to be added.

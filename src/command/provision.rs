@@ -69,7 +69,7 @@ pub struct Args {
     /// Do not ask before acting: a disk that --overwrite names is ERASED at once
     #[arg(short, long)]
     pub yes: bool,
-    /// ERASE this disk, although it has data (may be repeated)
+    /// ERASE this disk, although it has data; or reuse this data directory without its file system (may be repeated)
     #[arg(long, value_name = "NODE:DISK")]
     pub overwrite: Vec<String>,
     /// Bring back the OLDER files of this mfsctl, although a newer one provisioned the cluster
@@ -140,12 +140,15 @@ fn unseen_chunks(cluster: &Cluster, state: &ClusterState, plan: &Plan) -> BTreeS
 
 /// `--overwrite` must name a node and a disk of that node's in full.
 fn check_overwrites(cluster: &Cluster, options: &RunOptions) -> Result<()> {
-    // A data directory's logical volume is refused by its own path.
+    // A logical volume is refused by its own path.
     let volume = |d: &ChunkDisk| d.lvm.as_ref().map(|(vg, lv)| format!("/dev/{vg}/{lv}"));
     for item in &options.overwrite {
         let known = item.split_once(':').is_some_and(|(node, disk)| {
-            let is_on = |d: &ChunkDisk| d.device.as_deref() == Some(disk) || volume(d).as_deref() == Some(disk);
-            cluster.node(node).is_some_and(|n| n.storage.as_ref().is_some_and(|s| s.disk == disk) || n.disks.iter().any(is_on))
+            // A data directory without a device is named by its path.
+            let is_on = |d: &ChunkDisk| d.device.as_deref().unwrap_or(&d.path) == disk || volume(d).as_deref() == Some(disk);
+            cluster
+                .node(node)
+                .is_some_and(|n| n.storage.as_ref().is_some_and(|s| s.disk == disk || s.lv_path() == disk) || n.disks.iter().any(is_on))
         });
         if !known {
             return Err(

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use super::drbd::IS_NINE;
 use super::mount::BOUNDED;
 use super::{FactError, Question};
 use crate::remote::shell;
@@ -22,6 +23,25 @@ pub const READ_ENDS: &str = r#"read_ends() {
   bytes=$(blockdev --getsize64 "$1") && dd if="$1" of=/dev/null bs=1048576 count=4 || return
   [ "$bytes" -lt 4194304 ] || dd if="$1" of=/dev/null bs=1048576 skip=$((bytes / 1048576 - 4))
 } 2>/dev/null
+"#;
+
+/// Shell functions that check a device for users and for data, before it is formatted.
+pub const DEVICE_CHECKS: &str = include_str!("../../playbooks/files/block-device.sh");
+
+/// Shell function `inspect DEVICE`: prints `DEVICE user|data|unreadable TEXT` for a device that is not known to be in use. DRBD's device and
+/// the volume under it are not opened exclusively, which could make a mount or an attach fail. Needs [`DEVICE_CHECKS`] and [`IS_NINE`].
+const INSPECT: &str = r#"inspect() {
+  case $1 in
+    /dev/drbd*) ! grep -q "^$1 " /proc/mounts || return ;;
+    *) held=$(is_mounted_or_held "$1"); case $? in 0) return ;; 2) echo "$1 user $held" ;; esac ;;
+  esac
+  signature=$(blkid -p -o value -s TYPE -s PTTYPE "$1" 2>&1) node=$(readlink -f "$1")
+  if grep -qs '^LVM-' "/sys/class/block/${node##*/}/dm/uuid" && { [ "$signature" = drbd ] || is_nine "$1"; }; then return; fi
+  case $1 in /dev/drbd*) ;; *) list_users "$1" 3 | while read -r user; do echo "$1 user $user"; done ;; esac
+  [ -z "$signature" ] || return
+  data=$(find_foreign_data "$1") || echo "$1 unreadable read errors"
+  [ -z "$data" ] || echo "$1 data $data"
+}
 "#;
 
 /// One line of `lsblk -P -b`.
@@ -67,6 +87,10 @@ pub struct Probe {
     pub partitions: Vec<Probe>,
     /// On a disk that looks empty: type of a file system that stands again as soon as a partition over all of it is made.
     pub buried: Option<String>,
+    /// Users that `lsblk` does not show, in words: processes, exclusive opens, loop devices, and checks that failed.
+    pub users: Vec<String>,
+    /// On a device without a signature: a description of sampled data that mfsctl did not write.
+    pub foreign_data: Option<String>,
 }
 
 /// A physical volume.
@@ -109,6 +133,8 @@ pub struct Blocks {
     pub probes: BTreeMap<String, Probe>,
     /// Whether LVM's tools are installed; without them the lists below are empty whatever the disks hold.
     pub lvm: bool,
+    /// Whether `pvs` or `lvs` failed: the lists below may then be incomplete.
+    pub lvm_failed: bool,
     pub pvs: Vec<Pv>,
     pub vgs: Vec<Vg>,
     pub lvs: Vec<Lv>,
@@ -132,7 +158,7 @@ impl Probe {
         self.tags.get("PTTYPE").map(String::as_str)
     }
 
-    /// Whether nothing at all was recognised on it.
+    /// Whether it has neither a signature nor foreign data.
     pub fn is_empty(&self) -> bool {
         self.fs().is_none()
             && self.table().is_none()
@@ -140,6 +166,7 @@ impl Probe {
             && self.unreadable.is_none()
             && self.signatures.is_empty()
             && self.partitions.is_empty()
+            && self.foreign_data.is_none()
     }
 }
 
@@ -217,7 +244,14 @@ impl Blocks {
 /// Nothing is asked when there is nothing to ask about. `blkid -p` and `wipefs` read the
 /// devices themselves: udev's and blkid's caches may be stale or absent. Of a disk that hangs neither they nor LVM come back, LVM not
 /// even after SIGKILL: nobody waits for them, and the rest of the survey is there.
+///
+/// Each device is also checked for users and sampled for data, as one that may be formatted.
 pub fn ask(devices: &[String], lvm: bool) -> Question {
+    ask_and_inspect(devices, devices, lvm)
+}
+
+/// Like [`ask`], but checks only the devices in `inspected` for users and data.
+pub fn ask_and_inspect(devices: &[String], inspected: &[String], lvm: bool) -> Question {
     let mut script = String::new();
     if !devices.is_empty() {
         script += "lsblk -P -b -o NAME,KNAME,PKNAME,TYPE,SIZE,RO,MOUNTPOINT 2>/dev/null\n";
@@ -232,7 +266,7 @@ pub fn ask(devices: &[String], lvm: bool) -> Question {
         script += "probe() {\n\
                    echo \"$1 $2\"\n\
                    blkid -p -o export \"$2\" 2>&1; s=$?; echo \"status $s\"\n\
-                   [ \"$1\" = volume ] || [ $s -eq 0 ] || wipefs -p \"$2\" 2>/dev/null\n\
+                   [ \"$1\" = volume ] || [ $s -eq 0 ] || wipefs -p \"$2\" 2>/dev/null || echo 'blkid: wipefs failed'\n\
                    [ \"$1\" != volume ] && [ $s -eq 2 ] || return 0\n\
                    read_ends \"$2\" || echo 'blkid: read errors at its beginning or end'\n\
                    ! dd if=\"$2\" bs=512 count=1 2>/dev/null | grep -qa '^bluestore block device' || echo '0x0,,,ceph_bluestore'\n\
@@ -267,13 +301,19 @@ pub fn ask(devices: &[String], lvm: bool) -> Question {
             shell::join(devices)
         );
     }
+    if !inspected.is_empty() {
+        // In parallel, because each hard disk needs half a second. The pipe keeps the lines whole.
+        let list = shell::join(inspected);
+        script += &format!("{DEVICE_CHECKS}{IS_NINE}{INSPECT}echo '@ use'\n");
+        script += &format!("for d in {list}; do if [ -b \"$d\" ]; then inspect \"$d\" & fi; done 2>/dev/null | cat\n");
+    }
     if lvm {
         // LVM may name a device by a link to it; probes have links resolved.
         // Of a RAID, a thin or a cached volume only hidden parts lie on a disk, in brackets.
         script += "if command -v pvs >/dev/null 2>&1; then\n\
                    echo '@ lvm'\n\
                    set -- --noheadings --separator '|' --units b --nosuffix -o\n\
-                   lvm=$(pvs \"$@\" pv_name,vg_name,vg_attr,vg_free,vg_extent_size,lv_name,lv_size,lv_attr 2>/dev/null)\n\
+                   lvm=$(pvs \"$@\" pv_name,vg_name,vg_attr,vg_free,vg_extent_size,lv_name,lv_size,lv_attr 2>/dev/null) || echo failed\n\
                    while read -r line; do\n\
                    pv=${line%%|*}\n\
                    case $pv in /dev/*) pv=$(readlink -f \"$pv\") ;; '') continue ;; esac\n\
@@ -281,7 +321,7 @@ pub fn ask(devices: &[String], lvm: bool) -> Question {
                    done <<END\n\
                    $lvm\n\
                    END\n\
-                   case $lvm in *'|['*) lvs \"$@\" vg_name,lv_name,lv_size,lv_attr 2>/dev/null ;; esac\n\
+                   case $lvm in *'|['*) lvs \"$@\" vg_name,lv_name,lv_size,lv_attr 2>/dev/null || echo failed ;; esac\n\
                    fi\n";
     }
     if !script.is_empty() {
@@ -316,12 +356,31 @@ pub fn parse(answer: &str) -> Result<Blocks, FactError> {
             for line in body.lines() {
                 lvm_line(&mut blocks, line).ok_or_else(|| error("a line of pvs", line))?;
             }
+        } else if name == "use" {
+            for line in body.lines().filter(|line| !line.is_empty()) {
+                add_inspection(&mut blocks, line).ok_or_else(|| error("the use of a device", line))?;
+            }
         } else {
             let probe = probes(body).ok_or_else(|| error("a probe", section))?;
             blocks.probes.insert(name.to_owned(), probe);
         }
     }
     Ok(blocks)
+}
+
+/// Adds a line of [`INSPECT`] to the probe of its device.
+fn add_inspection(blocks: &mut Blocks, line: &str) -> Option<()> {
+    let (device, rest) = line.split_once(' ')?;
+    let (kind, text) = rest.split_once(' ')?;
+    // A device that appeared during the survey has no probe, and is not formatted.
+    let Some(probe) = blocks.probes.get_mut(device) else { return Some(()) };
+    match kind {
+        "user" => probe.users.push(text.to_owned()),
+        "data" => probe.foreign_data = Some(text.to_owned()),
+        "unreadable" => probe.unreadable = probe.unreadable.take().or_else(|| Some(text.to_owned())),
+        _ => return None,
+    }
+    Some(())
 }
 
 /// Adds a device once more, with this parent, unless it stands there so. Older versions of lsblk leave out a RAID that was found and not
@@ -374,7 +433,12 @@ fn probes(body: &str) -> Option<Probe> {
         let disk = whole.as_mut()?;
         let probe = if disk.partitions.is_empty() { disk } else { disk.partitions.last_mut()? };
         match pair {
-            Some(("status", status)) => (probe.ambivalent, reading_tags) = (status == "8", false),
+            Some(("status", status)) => {
+                (probe.ambivalent, reading_tags) = (status == "8", false);
+                if !["0", "2", "8"].contains(&status) {
+                    probe.unreadable.get_or_insert_with(|| format!("blkid failed with status {status}"));
+                }
+            }
             Some(("buried", kind)) => probe.buried = Some(kind.to_owned()),
             // The kernel's own word: blkid before 2.24 prints nothing for an empty partition.
             Some(("name", name)) => {
@@ -423,6 +487,7 @@ fn lvm_line(blocks: &mut Blocks, line: &str) -> Option<()> {
             }
         }
         [vg, lv, size, attributes] => volume(blocks, vg, lv, bytes(size)?, attributes),
+        ["failed"] => blocks.lvm_failed = true,
         [""] => {}
         _ => return None,
     }
@@ -603,6 +668,13 @@ mod tests {
         assert!(probe("exit 2", "dd if=").is_empty() && !probe("exit 2", "false if=").is_empty());
         let without_card = probe("echo 'blkid: error: /dev/sdc: No medium found' >&2; exit 2", "false if=");
         assert_eq!(without_card.unreadable.as_deref(), Some("/dev/sdc: No medium found"));
+    }
+
+    #[test]
+    fn a_probe_that_fails_does_not_make_a_disk_empty() {
+        assert!(!of("@ /dev/sdb\ndisk /dev/sdb\nstatus 137\n").probes["/dev/sdb"].is_empty());
+        let dir = Folder::with_programs(&[("pvs", "exit 5")]);
+        assert!(of(&printed(&format!("PATH={dir}:$PATH\n{}", ask(&[], true).script))).lvm_failed);
     }
 
     #[test]

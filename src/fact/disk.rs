@@ -15,6 +15,35 @@ pub struct Disk {
     pub size: u64,
     /// Maker's name for it; may be empty.
     pub model: String,
+    /// Where its blocks are stored.
+    pub origin: DiskOrigin,
+}
+
+/// Where the blocks of a disk are stored. Only a local disk can be assumed to belong to this machine.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum DiskOrigin {
+    /// Attached to this machine, or given to it by its hypervisor.
+    #[default]
+    Local,
+    /// Made by software on this machine, usually for a guest: a ZFS volume, for example.
+    Virtual,
+    /// On another machine: iSCSI, Fibre Channel, NVMe over Fabrics, Ceph RBD, NBD, ATA over Ethernet.
+    Network,
+}
+
+impl DiskOrigin {
+    /// Classifies a device by its path in sysfs and, for NVMe, by its controller's transport.
+    fn classify(sysfs: &str, transport: &str) -> Self {
+        let has_part = |prefixes: &[&str]| sysfs.split('/').any(|part| prefixes.iter().any(|prefix| part.starts_with(prefix)));
+        let network = ["session", "rport-", "nvme-fabrics", "rbd", "nbd", "rnbd", "etherd!", "scini"];
+        if has_part(&network) || !["", "pcie"].contains(&transport) {
+            Self::Network
+        } else if has_part(&["zd", "tcm_loop"]) || sysfs.contains("/virtual/block/") {
+            Self::Virtual
+        } else {
+            Self::Local
+        }
+    }
 }
 
 impl Disk {
@@ -35,6 +64,14 @@ impl Disk {
 /// Asks. Of a disk with several paths (multipath) only the whole is told.
 pub fn ask() -> Question {
     let script = r#"many() { read -r u 2>/dev/null <"$1/dm/uuid" && case $u in mpath-*) true ;; *) false ;; esac; }
+origin() {
+  held=
+  for l in "$2"/slaves/*; do [ ! -e "$l" ] || { (origin "$1" "$l"); held=1; }; done
+  [ -z "$held" ] || return 0
+  t=
+  for l in "$2"/device/transport "$2"/device/nvme*/transport; do [ ! -f "$l" ] || read -r t <"$l"; done
+  echo "origin $1 $(readlink -f "$2") $t"
+}
 for d in /sys/block/*; do
   n=${d##*/} m=
   case $n in loop* | ram* | zram* | sr* | fd* | nbd* | drbd*) continue ;; esac
@@ -47,6 +84,7 @@ for d in /sys/block/*; do
   read -r s <"$d/size" && [ "$s" -gt 0 ] || continue
   [ -n "$m" ] || read -r m 2>/dev/null <"$d/device/model"
   echo "disk $p $s $m"
+  origin "$p" "$d"
 done
 for l in /dev/disk/by-id/*; do
   [ ! -b "$l" ] || echo "id $(readlink -f "$l") $l"
@@ -60,7 +98,7 @@ done
 }
 
 pub fn parse(answer: &str) -> Result<Vec<Disk>, FactError> {
-    let (mut disks, mut ids, mut same) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut disks, mut ids, mut same) = (Vec::<Disk>::new(), Vec::new(), Vec::new());
     for line in answer.lines() {
         let error = || FactError::new(NAME, "a disk or its name", line);
         let mut words = line.splitn(4, ' ');
@@ -68,7 +106,12 @@ pub fn parse(answer: &str) -> Result<Vec<Disk>, FactError> {
             (Some("disk"), Some(path), Some(sectors)) => {
                 let size = sectors.parse::<u64>().map_err(|_| error())? * 512;
                 let model = words.next().unwrap_or_default().trim().to_owned();
-                disks.push(Disk { path: path.to_owned(), id: None, size, model });
+                disks.push(Disk { path: path.to_owned(), id: None, size, model, origin: DiskOrigin::Local });
+            }
+            // A RAID or a multipath disk has a line for each device under it.
+            (Some("origin"), Some(path), Some(sysfs)) => {
+                let disk = disks.iter_mut().find(|disk| disk.path == path).ok_or_else(error)?;
+                disk.origin = disk.origin.max(DiskOrigin::classify(sysfs, words.next().unwrap_or_default()));
             }
             (Some("id"), Some(path), Some(name)) => ids.push((path, name)),
             (Some("same"), Some(path), Some(name)) => same.push((path, name)),
@@ -93,7 +136,7 @@ fn rank(id: &str) -> u8 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fact::testing::printed;
+    use crate::fact::testing::{Folder, printed};
 
     #[test]
     fn disks_get_the_name_that_says_most() {
@@ -126,6 +169,36 @@ mod tests {
         .unwrap();
         let temporary: Vec<&str> = disks.iter().filter(|disk| disk.is_temporary()).map(|disk| disk.path.as_str()).collect();
         assert_eq!(temporary, ["/dev/nvme1n1", "/dev/nvme2n1", "/dev/nvme4n1", "/dev/nvme5n1", "/dev/sdb"]);
+    }
+
+    #[test]
+    fn disks_of_guests_and_of_other_machines_are_not_local() {
+        let sys = Folder::with(&[("devices/virtual/nvme-subsystem/nvme-subsys1/nvme1n1/device/nvme1/transport", "tcp\n")]);
+        sys.put("devices/virtual/nvme-subsystem/nvme-subsys0/nvme0n1/device/nvme0/transport", "pcie\n");
+        let cases = [
+            ("pci0000:00/ata1/host0/target0:0:0/0:0:0:0/block/sda", DiskOrigin::Local),
+            ("platform/host3/session1/target3:0:0/3:0:0:1/block/sdb", DiskOrigin::Network),
+            ("pci0000:00/host4/rport-4:0-1/target4:0:0/4:0:0:1/block/sdc", DiskOrigin::Network),
+            ("virtual/nvme-subsystem/nvme-subsys0/nvme0n1", DiskOrigin::Local),
+            ("virtual/nvme-subsystem/nvme-subsys1/nvme1n1", DiskOrigin::Network),
+            ("rbd/0/block/rbd0", DiskOrigin::Network),
+            ("virtual/block/zd16", DiskOrigin::Virtual),
+            ("virtual/block/ublkb0", DiskOrigin::Virtual),
+            ("virtual/block/md0", DiskOrigin::Local),
+            ("virtual/block/md1", DiskOrigin::Network),
+        ];
+        let name = |path: &'static str| path.rsplit('/').next().unwrap();
+        for (path, _) in cases {
+            sys.put(&format!("devices/{path}/size"), "2048\n");
+            sys.link(&format!("block/{}", name(path)), &sys.at(&format!("devices/{path}")));
+        }
+        for (raid, member) in [("md0", "sda"), ("md1", "sda"), ("md1", "sdb")] {
+            sys.link(&format!("block/{raid}/slaves/{member}"), &sys.at(&format!("block/{member}")));
+        }
+        let disks = parse(&printed(&ask().script.replace("/sys/block", &sys.at("block")))).unwrap();
+        for (path, origin) in cases {
+            assert_eq!(disks.iter().find(|disk| disk.path == format!("/dev/{}", name(path))).unwrap().origin, origin, "{path}");
+        }
     }
 
     #[test]

@@ -49,6 +49,8 @@ pub struct MooseFs {
     pub metalogger_last: Option<u64>,
     /// Chunkservers: data directories, by path; missing ones are absent.
     pub disks: BTreeMap<String, DiskDir>,
+    /// Chunkservers: the real paths of the data directories that lie behind a symbolic link.
+    pub resolved: BTreeMap<String, String>,
     /// Space of mounted MooseFS mounts by mount point; `None` for one that did not answer within the time limit.
     pub answers: BTreeMap<String, Option<Space>>,
     /// Directories of tenants as seen through a mount of `/`, by folder; `None` when no such mount answered.

@@ -323,8 +323,10 @@ pub fn show(outcome: &Outcome) -> String {
 
 /// The same for longer plans, without the texts that many scripts share.
 pub fn brief(outcome: &Outcome) -> String {
-    let shared = [disk::empty_guard(""), disk::idle_guard(""), drbd::with_state(&cluster(), "")];
-    shared.iter().fold(show(outcome), |text, argv| text.replace(&argv[2].replace('\'', r"'\''"), "…"))
+    let guards = [disk::empty_guard(""), disk::own_partition_guard(""), disk::no_signature_guard(""), disk::idle_guard("")];
+    let scripts = guards.into_iter().chain([drbd::with_state(&cluster(), "")]).map(|mut argv| argv.swap_remove(2));
+    let shared = scripts.chain([crate::fact::block::DEVICE_CHECKS.to_owned()]);
+    shared.fold(show(outcome), |text, script| text.replace(&script.replace('\'', r"'\''"), "…"))
 }
 
 fn show_action(action: &Action) -> String {

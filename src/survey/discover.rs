@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 use super::{DEADLINE, ask, text};
 use crate::fact::FactError;
 use crate::fact::block::{self, Blocks, Probe};
-use crate::fact::disk::{self, Disk};
+use crate::fact::disk::{self, Disk, DiskOrigin};
 use crate::fact::network::{self, Address};
 use crate::fact::place::{self, Place};
 use crate::fact::system;
@@ -75,6 +75,8 @@ pub fn look(node: &Node, transport: &mut dyn Transport) -> Result<Machine, Strin
 /// boot areas of an eMMC and the virtual media of a server's controller are the smallest empty ones.
 fn found(blocks: &Blocks, disk: Disk) -> Found {
     let faults = [
+        (disk.origin == DiskOrigin::Virtual, "virtual: it may belong to a guest"),
+        (disk.origin == DiskOrigin::Network, "network storage: it may belong to another machine"),
         (disk.is_temporary(), "temporary: emptied when the machine is stopped"),
         (blocks.device(&disk.path).is_some_and(|device| device.read_only), "read-only"),
         (disk.size < SMALLEST_VOLUME, "too small"),
@@ -95,9 +97,14 @@ fn holds(blocks: &Blocks, path: &str) -> Vec<String> {
     if !mounted.is_empty() {
         all.push(format!("in use: {}", mounted.join(", ")));
     }
+    all.extend(probe.users.iter().map(|user| format!("in use: {user}")));
     let volumes = tree.iter().filter_map(|d| blocks.pv(&format!("/dev/{}", d.kname))).filter(|pv| !pv.vg.is_empty());
     all.extend(volumes.map(|pv| format!("volume group {}", pv.vg)));
     all.extend(signatures(probe));
+    if all.is_empty() {
+        // Plain dm-crypt, for example, leaves no signature.
+        all.extend(tree.iter().skip(1).map(|device| format!("in use: {} ({})", device.name, device.kind)));
+    }
     all
 }
 
@@ -109,7 +116,7 @@ fn signatures(probe: &Probe) -> Vec<String> {
         (Some(fs), _, _) => probe.label().map_or_else(|| fs.to_owned(), |label| format!("{fs} {label:?}")),
         (None, Some(table), _) => format!("{table} table, {} partitions", probe.partitions.len()),
         (None, None, Some(why)) => format!("not readable: {why}"),
-        (None, None, None) => format!("signatures: {}", probe.signatures.join(", ")),
+        (None, None, None) => probe.foreign_data.clone().unwrap_or_else(|| format!("signatures: {}", probe.signatures.join(", "))),
     };
     let mut parts: Vec<String> = probe.partitions.iter().filter_map(Probe::fs).map(str::to_owned).collect();
     parts.dedup();
@@ -140,19 +147,37 @@ mod tests {
         assert_eq!(holds(&blocks, "/dev/sdc").len(), 1);
         assert!(holds(&Blocks { hangs: true, ..Blocks::default() }, "/dev/sdb")[0].contains("does not answer"));
         let empty = |model: &str| {
-            let disk = Disk { path: "/dev/sdb".to_owned(), id: None, size: 1 << 30, model: model.to_owned() };
+            let disk = Disk { path: "/dev/sdb".to_owned(), id: None, size: 1 << 30, model: model.to_owned(), origin: Default::default() };
             found(&blocks, disk).holds.is_empty()
         };
         assert!(empty("Amazon Elastic Block Store") && !empty("Amazon EC2 NVMe Instance Storage"), "nobody takes the second by itself");
     }
 
     #[test]
+    fn a_disk_that_may_be_somebody_elses_is_not_empty() {
+        let describe = |origin: DiskOrigin, devices: &str, inspection: &str| {
+            let text = format!("KNAME=\"sdb\"\n{devices}@ /dev/sdb\ndisk /dev/sdb\nstatus 2\nplace 0 8\n@ use\n{inspection}");
+            let disk = Disk { path: "/dev/sdb".to_owned(), id: None, size: 1 << 30, model: String::new(), origin };
+            found(&block::parse(&text).unwrap(), disk).holds.join("; ")
+        };
+        assert_eq!(describe(DiskOrigin::Local, "", ""), "");
+        assert!(describe(DiskOrigin::Virtual, "", "").contains("guest") && describe(DiskOrigin::Network, "", "").contains("network"));
+        assert_eq!(describe(DiskOrigin::Local, "", "/dev/sdb user kvm (pid 7) has it open\n"), "in use: kvm (pid 7) has it open");
+        assert_eq!(describe(DiskOrigin::Local, "", "/dev/sdb data raw data\n"), "raw data");
+        let mapping = "NAME=\"vault\" KNAME=\"dm-0\" PKNAME=\"sdb\" TYPE=\"crypt\"\n";
+        assert_eq!(describe(DiskOrigin::Local, mapping, ""), "in use: vault (crypt)");
+    }
+
+    #[test]
     fn a_disk_of_no_use_is_not_empty() {
         let told = |read_only: u8, size: u64| {
             let text = format!("KNAME=\"sdb\" RO=\"{read_only}\"\n@ /dev/sdb\ndisk /dev/sdb\nstatus 2\nplace 0 8\n");
-            found(&block::parse(&text).unwrap(), Disk { path: "/dev/sdb".to_owned(), id: None, size, model: String::new() })
-                .holds
-                .join("; ")
+            found(
+                &block::parse(&text).unwrap(),
+                Disk { path: "/dev/sdb".to_owned(), id: None, size, model: String::new(), origin: Default::default() },
+            )
+            .holds
+            .join("; ")
         };
         assert_eq!([told(0, 1 << 30), told(1, 1 << 30), told(0, 4 << 20)], ["", "read-only", "too small"]);
     }

@@ -17,7 +17,7 @@ pub fn look(node: &Node, transport: &mut dyn Transport) -> Result<Machine, Strin
     let running = handmade::parse(text(&answers, "handmade")).map_err(fact)?;
     let disks = disk::parse(text(&answers, "disks")).map_err(fact)?;
     let paths: Vec<String> = disks.iter().map(|d| d.path.clone()).collect();
-    let more = [file::ask(&running.paths), block::ask(&paths, true)];
+    let more = [file::ask(&running.paths), block::ask_and_inspect(&paths, &[], true)];
     let later = ask(node, transport, &more, DEADLINE)?;
     Ok(Machine {
         system: system::parse(text(&answers, "system")).map_err(fact)?,

@@ -104,7 +104,7 @@ pub const SCENARIOS: &[Scenario] = &[
         let node = standby(w);
         w.sh(
             &node,
-            "drbdadm down mfs && vgremove -fq vgdrbr && wipefs -qa /dev/ubdb1 && sfdisk -q --delete /dev/ubdb && wipefs -qa /dev/ubdb",
+            "drbdadm down mfs && vgremove -fq vgdrbr && wipefs -qa /dev/ubdb1 && sfdisk -q --delete /dev/ubdb && blkdiscard -fz /dev/ubdb",
         );
         follow(w, "drbd-down");
         w.wait(&node, SYNCED, 600);

@@ -86,7 +86,9 @@ pub const SCENARIOS: &[Scenario] = &[
         w.sh("m2", "mkfs.ext4 -q /dev/ubdc");
         w.mfsctl(&["grow", "--disk", "/dev/ubdc", "--yes"], 120).ends(3).says(&["m2", "not empty", "ext4"]);
         w.sh("m2", "wipefs -qa /dev/ubdc");
-        w.mfsctl(&["grow", "--disk", "/dev/ubdc", "--size", "1200MiB", "--yes"], 600).ends(0).says(&["size: 1200MiB"]);
+        let add = ["grow", "--disk", "/dev/ubdc", "--size", "1200MiB", "--yes"];
+        w.mfsctl(&add, 120).ends(3).says(&["data without a known signature", "--overwrite m2:/dev/ubdc"]);
+        w.mfsctl(&[&add[..], &["--overwrite", "m2:/dev/ubdc"]].concat(), 600).ends(0).says(&["size: 1200MiB"]);
         same_on_both(w, 1200);
         w.edit("size: 832MiB", "size: 1200MiB");
         w.mfsctl(&["provision", "--yes"], 600).ends(0).says(&["nothing to do"]);

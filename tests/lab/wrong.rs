@@ -33,11 +33,19 @@ pub const SCENARIOS: &[Scenario] = &[
         w.mfsctl(&["provision", "--dry-run", "--overwrite", "m1:/dev/ubdb"], 120).ends(0).says(&["/dev/ubdb"]);
         w.sh("m1", "wipefs -qa /dev/ubdb");
     }),
+    ("a_disk_with_data_but_no_signature_and_one_that_is_open", |w| {
+        let ran = w.mfsctl(YES, 120).ends(3).says(&["m1", "data without a known signature", "--overwrite m1:/dev/ubdb"]);
+        nothing_changed(w, &ran);
+        w.sh("m1", "blkdiscard -z /dev/ubdb && systemd-run -q --unit=guest sh -c 'exec sleep 600 </dev/ubdb'");
+        let ran = w.mfsctl(&["provision", "--yes", "--overwrite", "m1:/dev/ubdb"], 120).ends(3).says(&["is in use: sleep (pid "]);
+        nothing_changed(w, &ran);
+        w.sh("m1", "systemctl stop guest");
+    }),
     ("a_disk_with_a_partition_table", |w| {
         w.sh("m1", "printf 'label: gpt\\n,100M\\n,100M\\n' | sfdisk -q /dev/ubdb");
         let ran = w.mfsctl(YES, 120).ends(3).says(&["m1", "/dev/ubdb", "gpt"]);
         nothing_changed(w, &ran);
-        w.sh("m1", "sfdisk -q --delete /dev/ubdb && wipefs -qa /dev/ubdb && udevadm settle");
+        w.sh("m1", "sfdisk -q --delete /dev/ubdb && blkdiscard -fz /dev/ubdb && udevadm settle");
     }),
     ("masters_volumes_of_different_size", |w| {
         let ran = w.with("size: 512MiB}}", "size: 640MiB}}", YES, 120);

@@ -309,7 +309,7 @@ mod tests {
         let address =
             |interface: &str, net: u8| Address { interface: interface.to_owned(), address: Ipv4Addr::new(10, net, 0, last), prefix: 24 };
         let disk = |(path, size, holds): &(&str, u64, &str)| Found {
-            disk: Disk { path: (*path).to_owned(), id: None, size: *size, model: String::new() },
+            disk: Disk { path: (*path).to_owned(), id: None, size: *size, model: String::new(), origin: Default::default() },
             holds: if holds.is_empty() { Vec::new() } else { vec![(*holds).to_owned()] },
         };
         Host {

@@ -67,7 +67,7 @@ fn master(name: &str, last: u8) -> Machine {
     daemon(&mut machine, "mfsmetalogger", Some("moosefs-metalogger.service"), "/var/lib/mfs", "/usr/sbin/mfsmetalogger start");
     let keepalived = Unit { load: "loaded".into(), active: "active".into(), ..Unit::default() };
     machine.units.0.insert("keepalived.service".into(), keepalived);
-    machine.disks.push(Disk { path: "/dev/vdb".into(), id: None, size: 60 << 30, model: String::new() });
+    machine.disks.push(Disk { path: "/dev/vdb".into(), id: None, size: 60 << 30, model: String::new(), origin: Default::default() });
     let device = |kname: &str, parent: &str, kind: &str| Device {
         kname: kname.into(),
         name: kname.into(),

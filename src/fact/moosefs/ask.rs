@@ -117,6 +117,7 @@ fn disk_part(disks: &[&str]) -> String {
     format!(
         "section space; stat -f -c '%S|%b|%a|%n' -- {list} 2>/dev/null\n\
          section contents; for d in {list}; do\n\
+         (cd -P \"$d\" 2>/dev/null && [ \"$PWD\" != \"$d\" ] && echo \"resolved|$d|$PWD\")\n\
          if [ -e \"$d/.metaid\" ] || [ -e \"$d/.lock\" ]; then echo \"used|$d\"; continue; fi\n\
          n=0; for e in \"$d\"/*; do case ${{e##*/}} in '*'|lost+found|[0-9A-F][0-9A-F]) ;; *)\n\
          printf 'foreign|%s|%s\\0' \"$d\" \"${{e##*/}}\" | tr '\\n\\0' '?\\n'; n=$((n+1)); [ $n -lt 3 ] || break ;; esac; done\n\

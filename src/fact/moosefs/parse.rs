@@ -60,6 +60,7 @@ pub fn parse(cluster: &Cluster, node: &Node, answer: &str) -> Result<MooseFs, Fa
     for line in lines("contents") {
         match line.splitn(3, '|').collect::<Vec<_>>()[..] {
             ["used", path] => facts.disks.entry(path.to_owned()).or_default().used = true,
+            ["resolved", path, real] => facts.resolved.extend([(path.to_owned(), real.to_owned())]),
             ["foreign", path, name] => facts.disks.entry(path.to_owned()).or_default().foreign.push(name.to_owned()),
             _ => return Err(error("the contents of a directory", line)),
         }

@@ -92,7 +92,7 @@ pub fn files(cluster: &Cluster, node: &Node) -> Vec<String> {
         add(&[METALOGGER_CFG, METALOGGER_DROP_IN, metalogger_dir(node), RESTORE_UNDER_WAY]);
     }
     if node.is(Role::Chunkserver) {
-        add(&[CHUNKSERVER_CFG, HDD_CFG, CHUNKSERVER_DROP_IN, DATA_DIR]);
+        add(&[CHUNKSERVER_CFG, HDD_CFG, CHUNK_MOUNTS, PROTECT_SCRIPT, CHUNKSERVER_DROP_IN, DATA_DIR]);
     }
     if node.is(Role::Client) || !node.mounts.is_empty() {
         add(&[FSTAB]);

@@ -15,6 +15,10 @@ pub const METALOGGER_CFG: &str = "/etc/mfs/mfsmetalogger.cfg";
 pub const CHUNKSERVER_CFG: &str = "/etc/mfs/mfschunkserver.cfg";
 /// Data directories of the chunkserver.
 pub const HDD_CFG: &str = "/etc/mfs/mfshdd.cfg";
+/// The mount point that each data directory belongs on.
+pub const CHUNK_MOUNTS: &str = "/etc/mfs/chunk-mounts";
+/// Keeps the chunkserver out of data directories whose file system is not mounted.
+pub const PROTECT_SCRIPT: &str = "/usr/local/sbin/mfs-protect-mount-points";
 /// Settings of the CGI server's successor.
 pub const GUI_CFG: &str = "/etc/mfs/mfsgui.cfg";
 /// Options of single mounts, passwords among them; 0600.

@@ -9,6 +9,8 @@ pub const HOSTS: &str = "/etc/hosts";
 pub const HOSTS_TEMPLATES: [&str; 3] =
     ["/etc/cloud/templates/hosts.debian.tmpl", "/etc/cloud/templates/hosts.redhat.tmpl", "/etc/cloud/templates/hosts.suse.tmpl"];
 pub const FSTAB: &str = "/etc/fstab";
+/// Has a file for each device whose formatting was begun and not finished; see `block-device.sh`.
+pub const FORMATTING_DIR: &str = "/var/lib/mfsctl/formatting";
 pub const APT_LIST: &str = "/etc/apt/sources.list.d/mfsctl-moosefs.list";
 pub const APT_KEY: &str = "/etc/apt/keyrings/mfsctl-moosefs.asc";
 /// Which daemons needrestart leaves alone.

@@ -3,6 +3,7 @@
 //! A directory whose device is not mounted must never be filled: its chunks would lie on the root disk and be gone
 //! once the device is mounted over them. So such a mount point stays root's, and only the mounted file system is
 //! given to `mfs`: without its device a chunkserver cannot use it, and starts with the others.
+//! [`chunk_mounts`] does the same for file systems that others mount.
 
 use crate::fact::takeover::master_port;
 use crate::fact::{HostFacts, capability, program};
@@ -10,26 +11,30 @@ use crate::inventory::layout::moosefs as layout;
 use crate::inventory::layout::storage::FSTAB;
 use crate::inventory::model::{ChunkDisk, Node};
 use crate::step::config::fstab::{self, is_mounted_at_boot, same_path};
+pub use crate::step::moosefs::chunk_mounts::named_disk;
 use crate::step::moosefs::daemon::{SLOW, script};
-use crate::step::moosefs::{auth_code, chunkserver, identity, leaving};
+use crate::step::moosefs::{auth_code, chunk_mounts, chunkserver, identity, leaving};
 use crate::step::storage::filesystem;
 use crate::step::{Action, Outcome, Refusal, StepDef, View};
 
 const USER: &str = "mfs";
 /// How /etc/fstab names Azure's temporary disk, which cloud-init mounts at /mnt (cloudinit/sources/DataSourceAzure.py).
 const TEMPORARY: &str = "/dev/disk/cloud/azure_resource";
-/// Fails where a directory has chunks. One that is dead or not mounted has none to lose: they are away already.
+/// Fails where a directory has chunks, or cannot be searched for them. One that does not exist has none to lose.
 const NO_CHUNKS: &str = r#"node=$1
 shift
 for dir; do
-    [ -z "$(timeout 20 find "$dir/" -mindepth 2 -maxdepth 2 -name 'chunk_*' -print -quit 2>/dev/null)" ] && continue
+    [ -e "$dir" ] || grep -qF " $dir " /proc/mounts || continue
+    chunk=$(timeout 20 find "$dir/" -mindepth 2 -maxdepth 2 -name 'chunk_*' -print -quit) && [ -z "$chunk" ] && continue
     echo "put $dir back into the disks of $node in the inventory; \`mfsctl disk remove $node $dir\` moves its chunks elsewhere first" >&2
     exit 1
 done"#;
 
 /// Fails where /etc/fstab (`$2`) has a file system for the directory `$1`, or one above it, that is not mounted: after a boot without it
-/// the chunkserver would begin again on the system disk, and the next mount would hide those chunks.
-const IN_PLACE: &str = r#"[ -r "$2" ] || exit 0
+/// the chunkserver would begin again on the system disk, and the next mount would hide those chunks. It also fails if `$3`, the mount point
+/// that the plan saw the directory on, is no longer mounted.
+const IN_PLACE: &str = r#"[ -z "$3" ] || grep -qF " $3 " /proc/mounts || { echo "$3 is no longer mounted" >&2; exit 1; }
+[ -e "$2" ] || exit 0
 while read -r source target _ options _ || [ -n "$source" ]; do
     case $source,$options, in '#'* | *,noauto,*) continue ;; esac
     case $target in /?*) ;; *) continue ;; esac
@@ -49,6 +54,9 @@ chroot --userspec=mfs:mfs / test -x "$above"
 [ $? -ne 1 ] || { echo "the user mfs cannot reach $1: \`namei -l $above\` shows which directory is closed; \`chmod o+x\` opens it" >&2; exit 1; }
 if [ -e "$1/.lock" ] && [ "$(stat -c %U "$1")" != mfs ]; then chown -R mfs:mfs "$1" || exit; fi
 install -d -o mfs -g mfs -m 0750 "$1""#;
+/// Follows [`GIVE`] for a directory that is no mount point: its lock file tells it from an empty mount point, also before its first use.
+const CLAIM: &str = r#" || exit
+[ -e "$1/.lock" ] || install -o mfs -g mfs -m 0640 /dev/null "$1/.lock""#;
 
 pub const STEPS: &[StepDef] = &[StepDef { name: "chunk-disks", about: "Data directories: file systems, mounts, owner", plan: chunk_disks }];
 
@@ -106,18 +114,39 @@ fn actions(view: &View) -> Result<Vec<Action>, Refusal> {
     Ok(actions)
 }
 
-/// The directory that a line of mfshdd.cfg (`[mark]PATH [limit]`) names.
-pub fn named_disk(line: &str) -> Option<&str> {
-    line.trim_start().trim_start_matches(['*', '<', '>', '~']).split_whitespace().next()
-}
-
-/// Disks that are not mounted, though the inventory has their device, or /etc/fstab a line for them.
+/// Disks that are not mounted, though the inventory has their device, /etc/fstab has a line for them, or they were in use before.
 pub fn unmounted_disks(node: &Node, facts: &HostFacts) -> Vec<String> {
-    let (lines, departure) = (facts.files.content(FSTAB).unwrap_or_default(), leaving::noted(facts));
-    let has_line = |path: &str| is_mounted_at_boot(lines, path) || fstab::ours(lines, path).is_some();
-    let has_own = |d: &&ChunkDisk| d.device.is_some() || has_line(&d.path);
+    let departure = leaving::noted(facts);
+    let has_own = |d: &&ChunkDisk| d.device.is_some() || is_in_fstab(facts, &d.path) || chunk_mounts::is_missing(facts, &d.path);
     let is_away = |d: &&ChunkDisk| facts.mounts.at(&d.path).is_none() && departure.stage(Some(&d.path)) != Some(leaving::Stage::Left);
     node.disks.iter().filter(is_away).filter(has_own).map(|d| d.path.clone()).collect()
+}
+
+fn is_in_fstab(facts: &HostFacts, path: &str) -> bool {
+    let lines = facts.files.content(FSTAB).unwrap_or_default();
+    is_mounted_at_boot(lines, path) || fstab::ours(lines, path).is_some()
+}
+
+/// Refuses a directory whose chunks are on a file system that is not mounted, and that /etc/fstab does not name.
+fn check_not_missing(view: &View, path: &str) -> Result<(), Refusal> {
+    if !chunk_mounts::is_missing(view.facts, path) || chunk_mounts::is_given_up(view, path) {
+        return Ok(());
+    }
+    let (name, current) = (&view.node.name, chunk_mounts::current_mount(view.facts, path));
+    let found = match chunk_mounts::recorded_mount(view.facts, path).filter(|mount| *mount != current) {
+        Some(mount) => {
+            format!("{path} on {name} held chunks, but {mount} is not mounted: new chunks would fill the file system at {current}")
+        }
+        None => format!("{path} on {name} held chunks and has none now: its file system is probably not mounted"),
+    };
+    Err(Refusal {
+        found,
+        fix: format!(
+            "mount it, or a new disk in its place, then run this again and `mfsctl restart {name}`; if the disk is dead and is not \
+             replaced: `mfsctl disk remove {name} {path}`; to store chunks on the file system at {current} instead: \
+             `mfsctl provision --overwrite {name}:{path}`"
+        ),
+    })
 }
 
 /// A chunkserver that runs looks for a disk that it had to leave out only when it reads its configuration again.
@@ -145,8 +174,11 @@ fn taken_into_use(view: &View) -> Option<Action> {
 /// Refuses a directory that holds what is not a chunkserver's, or chunks that a mount would hide.
 fn check(view: &View, disk: &ChunkDisk) -> Result<(), Refusal> {
     let is_away = unmounted_disks(view.node, view.facts).contains(&disk.path);
+    let is_away = is_away && (disk.device.is_some() || is_in_fstab(view.facts, &disk.path));
     if is_away {
         fstab::without_link(view, &disk.path)?;
+    } else if disk.device.is_none() {
+        check_not_missing(view, &disk.path)?;
     }
     if disk.device.is_none() && is_away {
         let (path, name) = (&disk.path, &view.node.name);
@@ -211,14 +243,20 @@ fn check_lasting(view: &View, disk: &ChunkDisk) -> Result<(), Refusal> {
 fn own(view: &View, disk: &ChunkDisk) -> Option<Action> {
     let mounted = view.facts.mounts.at(&disk.path).is_some();
     let found = view.facts.moosefs.disks.get(&disk.path).filter(|_| disk.device.is_none() || mounted);
-    if found.is_some_and(|f| f.owner == USER && f.mode & 0o700 == 0o700) {
+    let needs_lock = disk.device.is_none() && !chunk_mounts::is_mount_point(view.facts, &disk.path);
+    if found.is_some_and(|f| f.owner == USER && f.mode & 0o700 == 0o700 && (f.used || !needs_lock)) {
         return None;
     }
+    let give = format!("{GIVE}{}", if needs_lock { CLAIM } else { "" });
     // With millions of chunks it takes a while.
-    let action = Action::run(format!("give {} to {USER}", disk.path), script(GIVE, &[disk.path.as_str()])).within(SLOW * 6);
+    let action = Action::run(format!("give {} to {USER}", disk.path), script(&give, &[disk.path.as_str()])).within(SLOW * 6);
     Some(match disk.device {
         Some(_) => action.require(format!("{} is mounted", disk.path), ["mountpoint", "-q", &disk.path]),
-        None => action.require("its file system is mounted", script(IN_PLACE, &[disk.path.as_str(), FSTAB])),
+        None => {
+            let mount = Some(chunk_mounts::current_mount(view.facts, &disk.path)).filter(|mount| *mount != "/");
+            let arguments: Vec<&str> = [disk.path.as_str(), FSTAB].into_iter().chain(mount).collect();
+            action.require("its file system is mounted", script(IN_PLACE, &arguments))
+        }
     })
 }
 
@@ -262,7 +300,7 @@ mod tests {
         disk(&mut world, "root", false, &[]);
         assert_eq!(of(&world.plan("node3", chunk_disks)).len(), 1);
         disk(&mut world, "mfs", false, &[]);
-        assert!(matches!(world.plan("node3", chunk_disks), Outcome::Unchanged(_)));
+        assert_eq!(of(&world.plan("node3", chunk_disks)).len(), 1, "it lacks its lock file");
         disk(&mut world, "mfs", true, &[]);
         assert!(matches!(world.plan("node3", chunk_disks), Outcome::Unchanged(_)));
     }
@@ -429,6 +467,9 @@ mod tests {
         assert!(allowed().status.success());
         std::fs::write(dir.path().join("0A/chunk_000000000000000A_00000001.mfs"), "").unwrap();
         let said = String::from_utf8(allowed().stderr).unwrap();
+        let programs = tempfile::tempdir().unwrap();
+        let timed_out = crate::step::testing::run_with(programs.path(), &[("timeout", "exit 124")], &guard.argv);
+        assert!(!timed_out.status.success(), "a search that did not finish has not shown that there are no chunks");
         assert!(said.contains(&format!("`mfsctl disk remove node3 {path}`")), "{said}");
     }
 

@@ -19,7 +19,7 @@ use crate::step::config::fstab::same_path;
 use crate::step::config::template;
 use crate::step::moosefs::daemon::{self, mount_unit};
 use crate::step::moosefs::mfs_keys::{self, Daemon, RECONNECT};
-use crate::step::moosefs::{auth_code, leaving};
+use crate::step::moosefs::{auth_code, chunk_mounts, leaving};
 use crate::step::storage::filesystem::chunk_entries;
 use crate::step::{Action, Outcome, Refusal, StepDef, View};
 
@@ -51,9 +51,8 @@ fn config(view: &View) -> Outcome {
 }
 
 fn files(view: &View) -> Result<Vec<Action>, Refusal> {
-    let mut files = vec![cfg(view, auth_code::kept(view))?, hdd(view)?];
-    files.extend(drop_in(view)?);
-    file::actions(view, files)
+    let [mount_list, protect_script] = chunk_mounts::managed_files(view);
+    file::actions(view, vec![cfg(view, auth_code::kept(view))?, mount_list, hdd(view)?, protect_script, drop_in(view)?])
 }
 
 fn cfg(view: &View, auth: Option<&str>) -> Result<ManagedFile, Refusal> {
@@ -143,25 +142,25 @@ pub(in crate::step) fn hdd_file(content: String) -> ManagedFile {
 }
 
 /// After= the disks' mounts; not Requires=, so that one dead disk does not stop the chunkserver.
-fn drop_in(view: &View) -> Result<Option<ManagedFile>, Refusal> {
+fn drop_in(view: &View) -> Result<ManagedFile, Refusal> {
     let lines = chunk_entries(view);
-    let is_mounted = |disk: &&ChunkDisk| disk.device.is_some() || lines.iter().any(|line| same_path(&line.target, &disk.path));
-    let mounts: Vec<String> = view.node.disks.iter().filter(is_mounted).map(|d| mount_unit(&d.path)).collect();
-    let there = view.facts.files.content(layout::CHUNKSERVER_DROP_IN).is_some();
+    let mount_points = view.node.disks.iter().map(|disk| {
+        let has_line = lines.iter().any(|line| same_path(&line.target, &disk.path));
+        if has_line { disk.path.as_str() } else { chunk_mounts::expected_mount(view, disk) }
+    });
+    let mounts: Vec<String> = mount_points.filter(|mount| *mount != "/").map(mount_unit).collect();
     // The units of the project's own packages leave it systemd's minute and a half; from 4.57.8 on ten minutes, which this must not
     // shorten. Only Debian's and Ubuntu's own packages have more.
     let short = matches!(view.facts.system.os.family(), Some(Family::Yum | Family::Dnf))
         || view.cluster.repositories.moosefs != MooseFsSource::Distribution;
     // It reads whether it is to sync only at a reload (mfschunkserver/hddspacemgr.c of 3.0.97: `hdd_reload`, not `hdd_init`).
     let unsynced = !view.facts.can(&capability::SYNC_FROM_START);
-    if mounts.is_empty() && !short && !unsynced && !there {
-        return Ok(None);
-    }
-    let context = json!({ "mounts": mounts, "short": short, "unsynced": unsynced });
+    let protect = format!("{} {}", layout::PROTECT_SCRIPT, layout::CHUNK_MOUNTS);
+    let context = json!({ "mounts": mounts, "protect": protect, "short": short, "unsynced": unsynced });
     let content = template::render("mfs-chunkserver-drop-in.conf.j2", DROP_IN, context)?;
     let file = ManagedFile::new(layout::CHUNKSERVER_DROP_IN, content).marks("moosefs-chunkserver:daemon-reload");
     // One that runs already is to sync from now on.
-    Ok(Some(if unsynced { file.marks(RELOAD) } else { file }))
+    Ok(if unsynced { file.marks(RELOAD) } else { file })
 }
 
 fn running(view: &View) -> Outcome {

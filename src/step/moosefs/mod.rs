@@ -3,6 +3,7 @@
 pub mod auth_code;
 pub mod cgi;
 pub mod chunk_disk;
+pub mod chunk_mounts;
 pub mod chunkserver;
 pub mod client;
 pub mod daemon;

@@ -1,6 +1,6 @@
 //! What a disk holds, and whether it may be used: data is sacred.
 
-use crate::fact::block::{Device, Probe, READ_ENDS};
+use crate::fact::block::{DEVICE_CHECKS, Device, Probe, READ_ENDS};
 use crate::fact::system::Family;
 use crate::inventory::layout::storage::uses_lvm;
 use crate::step::{Action, Refusal, View};
@@ -14,38 +14,73 @@ rest=$(wipefs -p "$1" 2>&1) || { echo "$1: $rest"; exit 1; }
 [ -z "$found$rest" ] || { echo "$1 holds $found $rest"; exit 1; }
 read_ends "$1" || { echo "$1 has read errors: nobody can tell whether it is empty"; exit 1; }"#;
 
-/// Succeeds only when nothing on the device is mounted, swapped to or built upon, and its tag `$2`, where one is given, still is `$3`.
-const IDLE: &str = r#"[ $# -lt 3 ] || [ "$(blkid -p -o value -s "$2" "$1")" = "$3" ] ||
-    { echo "$1 is another disk now, or holds something else"; exit 1; }
-used=$(lsblk -nro TYPE,MOUNTPOINT "$1") || exit 1
-echo "$used" | {
-    read -r kind at
-    while [ -z "$at" ]; do
-        read -r kind at || exit 0
-        [ "$kind" = part ] || { echo "in use by a $kind"; exit 1; }
-    done
-    echo "mounted at $at"
-    exit 1
-}"#;
+/// Succeeds only when nothing uses the device, and it still has the tags that follow it as pairs of name and value. Needs
+/// [`DEVICE_CHECKS`].
+const IDLE: &str = r#"device=$1
+shift
+while [ $# -gt 0 ]; do
+    [ "$(blkid -p -o value -s "$1" "$device")" = "$2" ] || { echo "$device is another disk now, or holds something else"; exit 1; }
+    shift 2
+done
+require_unused "$device""#;
+const UNUSED: &str = r#"require_unused "$1" >&2 || exit"#;
+const NO_DATA: &str = r#"require_no_data "$1" >&2 || exit"#;
+
+/// Shell function `mark_erased DEVICE`: notes on a device that its remaining data were given up. Every partition table, file system and
+/// physical volume overwrites that place. `is_left_over` of [`DEVICE_CHECKS`] reads it.
+pub const MARK_ERASED: &str = r#"mark_erased() { printf 'erased by mfsctl' | dd of="$1" bs=1 seek=432 conv=nocreat,notrunc,fsync 2>/dev/null; }
+"#;
 
 /// Why a disk may not be where the inventory says.
 pub(super) const RENAMED: &str = "a boot can exchange names such as /dev/sdb, those under /dev/disk/by-id stay";
 
-/// Guard: nothing is on the device.
+/// Guard: the device has no signature, no user, and no data that mfsctl did not write.
 pub fn empty_guard(device: &str) -> Vec<String> {
-    ["sh", "-c", &format!("{READ_ENDS}{EMPTY}"), "mfsctl-empty", device].map(str::to_owned).to_vec()
+    ["sh", "-c", &format!("{DEVICE_CHECKS}{READ_ENDS}{EMPTY}\n{UNUSED}\n{NO_DATA}"), "mfsctl-empty", device].map(str::to_owned).to_vec()
+}
+
+/// Guard: the device has no signature. The command must check the rest itself, as that of [`format_command`] does.
+pub fn no_signature_guard(device: &str) -> Vec<String> {
+    ["sh", "-c", &format!("{READ_ENDS}{EMPTY}"), "mfsctl-no-signature", device].map(str::to_owned).to_vec()
+}
+
+/// Guard for a partition that mfsctl made: it has no signature and no user. The disk was sampled before it was partitioned.
+pub fn own_partition_guard(partition: &str) -> Vec<String> {
+    ["sh", "-c", &format!("{DEVICE_CHECKS}{READ_ENDS}{EMPTY}\n{UNUSED}"), "mfsctl-empty", partition].map(str::to_owned).to_vec()
 }
 
 /// Guard: nothing on the device is in use.
 pub fn idle_guard(device: &str) -> Vec<String> {
-    ["sh", "-c", IDLE, "mfsctl-idle", device].map(str::to_owned).to_vec()
+    ["sh", "-c", &format!("{DEVICE_CHECKS}{IDLE}"), "mfsctl-idle", device].map(str::to_owned).to_vec()
 }
 
 /// Guard: nothing on the device is in use, and it holds what the operator was shown. Meanwhile a boot or a hot-plug may have given its name
 /// to another disk.
 fn same_guard(probe: &Probe) -> Vec<String> {
-    let known = ["UUID", "PTUUID"].into_iter().find_map(|tag| probe.tags.get(tag).map(|value| [tag, value.as_str()]));
-    idle_guard(&probe.path).into_iter().chain(known.into_iter().flatten().map(str::to_owned)).collect()
+    let known = ["UUID", "PTUUID"].into_iter().find_map(|tag| probe.tags.get(tag).map(|value| vec![tag, value.as_str()]));
+    let tags = known.or_else(|| probe.foreign_data.as_ref().map(|_| vec!["TYPE", "", "PTTYPE", ""]));
+    idle_guard(&probe.path).into_iter().chain(tags.into_iter().flatten().map(str::to_owned)).collect()
+}
+
+/// What [`format_command`] checks itself, because the guard of its action does not.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FormatCheck {
+    /// The action has [`empty_guard`].
+    Nothing,
+    /// The device has a signature of mfsctl's.
+    Users,
+    UsersAndData,
+}
+
+/// Wraps a command that formats a device. The node remembers an interrupted attempt, so the next run does not take its data for foreign.
+pub fn format_command<'a>(device: &'a str, check: FormatCheck, command: impl IntoIterator<Item = &'a str>) -> Vec<String> {
+    let checks = match check {
+        FormatCheck::Nothing => String::new(),
+        FormatCheck::Users => format!("{UNUSED}\n"),
+        FormatCheck::UsersAndData => format!("{UNUSED}\n{NO_DATA}\n"),
+    };
+    let head = ["sh", "-c", &format!("{DEVICE_CHECKS}{checks}format_device \"$@\""), "mfsctl-format", device].map(str::to_owned);
+    head.into_iter().chain(command.into_iter().map(str::to_owned)).collect()
 }
 
 /// The probe of a device that exists, is writable, and is of use.
@@ -94,7 +129,7 @@ fn uuids(disk: &Probe) -> impl Iterator<Item = &String> {
     parts.flat_map(|part| ["PTUUID", "UUID"].into_iter().filter_map(move |tag| part.tags.get(tag)))
 }
 
-/// Who uses a device or anything on it: mounts, swap, LVM, RAID, encryption, DRBD.
+/// Who uses a device or anything on it: mounts, swap, LVM, RAID, encryption, DRBD, processes.
 pub fn users(view: &View, path: &str) -> Vec<String> {
     let blocks = &view.facts.blocks;
     let mut users = Vec::new();
@@ -110,6 +145,7 @@ pub fn users(view: &View, path: &str) -> Vec<String> {
             users.push(format!("{} ({}) uses it", device.name, device.kind));
         }
     }
+    users.extend(blocks.probes.values().filter(|probe| probe.path == path).flat_map(|probe| probe.users.iter().cloned()));
     users
 }
 
@@ -131,6 +167,7 @@ pub fn contents(view: &View, probe: &Probe) -> Vec<String> {
     if let Some(why) = &probe.unreadable {
         found.push(format!("something that cannot be read ({why})"));
     }
+    found.extend(probe.foreign_data.clone());
     if let Some(kind) = &probe.buried {
         found.push(format!(
             "{} 1 MiB after its beginning, which a new partition would make visible again",
@@ -226,10 +263,8 @@ pub fn make_way(view: &View, device: &str, probe: &Probe) -> Result<Vec<Action>,
     }
     let key = format!("{node}:{device}");
     if !view.options.overwrite.contains(&key) {
-        // A disk that `mfsctl grow` is to add is not in the inventory, where --overwrite looks.
         let way = if view.options.growing.is_some() {
-            let paths: Vec<&str> = probe.partitions.iter().map(|p| p.path.as_str()).chain([device]).collect();
-            format!("erase it there yourself: `wipefs -a {}`", paths.join(" "))
+            format!("allow mfsctl to ERASE it: add `--overwrite {key}`")
         } else {
             format!("allow mfsctl to ERASE it: `mfsctl provision --overwrite {key}`")
         };
@@ -256,9 +291,9 @@ pub fn make_way(view: &View, device: &str, probe: &Probe) -> Result<Vec<Action>,
         actions.push(if_same(Action::run(format!("release {device} from its partitions"), release)));
     }
     // The name may be another disk's since the operator allowed this: the question that follows says what is lost.
-    let mut whole = wipe(&probe.path);
-    whole.title += &format!(", which has {}", contents(view, probe).join("; "));
-    actions.push(whole);
+    let title = format!("ERASE all signatures on {}, which has {}", probe.path, contents(view, probe).join("; "));
+    let erase = format!("{MARK_ERASED}\"$@\" && mark_erased \"$3\"");
+    actions.push(if_same(Action::run(title, ["sh", "-c", &erase, "mfsctl-erase", "wipefs", "-a", &probe.path])));
     Ok(actions)
 }
 
@@ -314,7 +349,7 @@ mod tests {
             // A plain file stands in for the device.
             let on_file =
                 |word: &String| word.replace("[ -b ", "[ -f ").replace("blockdev --getsize64", "stat -c %s").replace("dd if=", dd);
-            let out = run(&empty_guard(path).iter().map(on_file).collect::<Vec<_>>());
+            let out = run(&no_signature_guard(path).iter().map(on_file).collect::<Vec<_>>());
             (out.status.success(), String::from_utf8(out.stdout).unwrap())
         };
         let guard = |path: &str| guard_with(path, "dd if=");
@@ -335,7 +370,12 @@ mod tests {
     #[test]
     fn a_name_that_is_another_disks_since_erases_nothing() {
         let dir = tempfile::tempdir().unwrap();
-        let programs = [("lsblk", "echo disk"), ("blkid", r#"[ "$*" != "-p -o value -s PTUUID /dev/sdb" ] || echo 5d3f"#)];
+        let programs = [
+            ("lsblk", "echo disk"),
+            ("perl", ":"),
+            ("find", "echo 21b6 1 3 /proc/1/fd/0"),
+            ("blkid", r#"[ "$*" != "-p -o value -s PTUUID /dev/sdb" ] || echo 5d3f"#),
+        ];
         let passes = |tag: &str, value: &str| {
             let tags = [(tag.to_owned(), value.to_owned())].into();
             let argv = same_guard(&Probe { path: "/dev/sdb".into(), tags, ..Probe::default() });

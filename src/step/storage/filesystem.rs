@@ -12,7 +12,7 @@ use crate::inventory::model::{ChunkDisk, Layout, MasterStorage, Node};
 use crate::metadata::checksum;
 use crate::step::config::file::assigned;
 use crate::step::config::fstab::{self, Block, Entry};
-use crate::step::storage::disk::RENAMED;
+use crate::step::storage::disk::{FormatCheck, RENAMED};
 use crate::step::storage::{disk, lvm};
 use crate::step::{Action, Outcome, Refusal, StepDef, View};
 
@@ -128,10 +128,20 @@ fn filesystem(view: &View) -> Outcome {
     }
     let probe = view.facts.blocks.probes.get(device);
     let fs = probe.and_then(Probe::fs);
+    let clear = format!("dd if=/dev/zero of={device} bs=1M count=1 conv=fsync");
+    if let Some(data) = probe.and_then(|probe| probe.foreign_data.as_ref()) {
+        return Outcome::refused(
+            format!("{device} has no file system that can be recognised, but it holds {data}"),
+            format!(
+                "if it held the metadata, its file system is damaged: see `mfsctl docs bad superblock`; if you do not need anything on it, \
+                 clear it yourself on the active master: {clear}"
+            ),
+        );
+    }
     if let Some(other) = fs.filter(|fs| *fs != "xfs") {
         return Outcome::refused(
             format!("{device} has another type of file system ({other})"),
-            format!("check what it is; if you do not need it, clear it yourself on the active master: wipefs -a {device}"),
+            format!("check what it is; if you do not need it, clear it yourself on the active master: wipefs -a {device} && {clear}"),
         );
     }
     let mut actions = Vec::new();
@@ -139,14 +149,14 @@ fn filesystem(view: &View) -> Outcome {
     // writes every block of the peer's in any case. mkfs.xfs itself clears what it must find empty.
     // No kernel mounts XFS on a disk whose sectors are larger than its own: with the largest it can be mounted on every master's disk.
     let program: &[&str] = if systems_differ(view) { &["sh", "-c", MAKE_FOR_BOTH, "mfsctl-mkfs"] } else { &["mkfs.xfs"] };
-    let make = |title: String, force: &[&str]| {
+    let make = |title: String, force: &[&str], check: FormatCheck| {
         let options = ["-q", "-K", "-s", "size=4096", "-L", METADATA_LABEL];
         let argv = program.iter().copied().chain(options).chain(force.iter().copied());
-        Action::run(title, argv.chain([device.as_str()])).within(MAKING_REPLICATED)
+        Action::run(title, disk::format_command(device, check, argv.chain([device.as_str()]))).within(MAKING_REPLICATED)
     };
     if fs.is_none() {
-        let make = make(format!("make the XFS file system on {device}"), &[]);
-        actions.push(make.only_if(format!("{device} is empty"), disk::empty_guard(device)));
+        let make = make(format!("make the XFS file system on {device}"), &[], FormatCheck::UsersAndData);
+        actions.push(make.only_if(format!("{device} is empty"), disk::no_signature_guard(device)));
     }
     if takeover::decides(view.facts) {
         // A file system that cannot be seen (a secondary is not readable) is no reason to make one behind takeover's back.
@@ -156,7 +166,7 @@ fn filesystem(view: &View) -> Outcome {
         return Outcome::Do(actions);
     }
     if fs.is_some() {
-        let make = make(format!("make the XFS file system on {device} again"), &["-f"]);
+        let make = make(format!("make the XFS file system on {device} again"), &["-f"], FormatCheck::Users);
         actions.push(make.only_if("the first attempt was cut off", ["sh", "-c", HALF_MADE, "mfsctl-half-made", device, METADATA_LABEL]));
     }
     let guard = ["sh", "-c", READY, "mfsctl-ready", device, "xfs", path];
@@ -232,19 +242,19 @@ fn chunk_disk(view: &View, chunk: &ChunkDisk) -> Result<(Vec<Action>, Option<Act
         Some((vg, lv)) => {
             let (vg, lv) = (vg.clone(), lv.clone());
             let storage = MasterStorage { disk: device.clone(), layout: Layout::WholeDisk, vg, lv, size: None };
-            actions.extend(lvm::volume(view, &storage, None, "chunkservers.disks", &[])?);
+            actions.extend(lvm::volume(view, &storage, None, "chunkservers.disks", &["--addtag", lvm::NEW_CHUNK_VOLUME])?);
             own_group(view, path, &storage.vg)?;
             view.facts.blocks.probes.get(&volume)
         }
     };
     let ours = probe.is_some_and(|p| p.fs() == Some(fs) && p.label() == Some(label.as_str()));
     let adopted = probe.is_some_and(|p| is_adopted(view, p, path));
-    let make_xfs = |title: String, force: &[&str]| {
+    let make_xfs = |title: String, force: &[&str], check: FormatCheck| {
         let argv = ["mkfs.xfs", "-q", "-L", &label].into_iter().chain(force.iter().copied());
-        Action::run(title, argv.chain([volume.as_str()])).within(MAKING)
+        Action::run(title, disk::format_command(&volume, check, argv.chain([volume.as_str()]))).within(MAKING)
     };
     if ours && fs == "xfs" {
-        let make = make_xfs(format!("make the XFS file system on {volume} again"), &["-f"]);
+        let make = make_xfs(format!("make the XFS file system on {volume} again"), &["-f"], FormatCheck::Users);
         let half = ["sh", "-c", HALF_MADE, "mfsctl-half-made", volume.as_str(), &label];
         actions.push(make.only_if("the first attempt was cut off", half));
     } else if !ours && !adopted {
@@ -268,10 +278,10 @@ fn chunk_disk(view: &View, chunk: &ChunkDisk) -> Result<(Vec<Action>, Option<Act
         // A name alone does not tell people which disk it is.
         let size = probe.filter(|p| p.sectors > 0).map_or_else(String::new, |p| format!(" ({})", disk::human(p.sectors * 512)));
         // mke2fs before 1.43 asks whether a whole disk is meant. With one -F it still refuses what is mounted or in use.
-        let ext4 = ["mkfs.ext4", "-q", "-F", "-m", "0", "-L", &label, &volume];
+        let ext4 = disk::format_command(&volume, FormatCheck::Nothing, ["mkfs.ext4", "-q", "-F", "-m", "0", "-L", &label, &volume]);
         let make = match fs {
             "ext4" => Action::run(format!("make the ext4 file system on {volume}{size}"), ext4).within(MAKING),
-            _ => make_xfs(format!("make the XFS file system on {volume}{size}"), &[]),
+            _ => make_xfs(format!("make the XFS file system on {volume}{size}"), &[], FormatCheck::Nothing),
         };
         let mut guard = disk::empty_guard(&volume);
         guard[2] = format!("{}\n{BOUNDED}{NO_OTHER}", guard[2]);

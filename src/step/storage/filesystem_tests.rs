@@ -149,6 +149,15 @@ fn takeover_owns_the_mount_once_it_runs() {
     }
 }
 
+/// As after damage to the first sector of the metadata's file system.
+#[test]
+fn a_metadata_volume_with_data_but_no_signature_is_not_formatted() {
+    let mut world = World::new();
+    world.probe("node1", "/dev/drbd0").foreign_data = Some("data without a known signature".into());
+    let plan = show(&world.plan("node1", filesystem));
+    assert!(plan.starts_with("refused: /dev/drbd0 has no file system that can be recognised, but it holds data"), "{plan}");
+}
+
 fn plan_chunks(world: &World, node: &str) -> Outcome {
     Outcome::planned(chunk_disks(&world.view(node)), "all mounted")
 }

@@ -4,7 +4,7 @@
 //! nothing. Between the volumes and DRBD its metadata lies where the volume ended before; DRBD's tools move it when
 //! the volume is attached again, so a power cut there is harmless.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::fact::growth::Layers;
@@ -44,6 +44,8 @@ pub struct GrowRequest {
     pub all: bool,
     /// Disks to add, by node.
     pub disks: BTreeMap<String, String>,
+    /// Those of them that may be erased, as `NODE:DISK`.
+    pub overwrite: BTreeSet<String>,
 }
 
 /// XFS leaves out a last group smaller than 64 blocks; no extent is that small.

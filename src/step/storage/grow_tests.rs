@@ -122,10 +122,12 @@ fn a_new_disk_is_judged_as_the_first_one_was() {
     world.options.growing = Some(Growing { bytes: 764 * MIB, disks: request.disks.clone(), ..Growing::default() });
     let plan = show(&world.plan("node1", disk));
     assert!(plan.starts_with("- make one partition of type Linux LVM over all of /dev/ubdc (254.0 MiB)\n"), "{plan}");
-    assert!(plan.ends_with("    run (120 s): vgextend --dataalignment 1m vgdrbr /dev/ubdc1\n"), "{plan}");
+    assert!(plan.ends_with(" mfsctl-format /dev/ubdc1 vgextend --dataalignment 1m vgdrbr /dev/ubdc1\n"), "{plan}");
     world.holds("node1", "/dev/ubdc", &[("TYPE", "ext4")]);
     let refused = show(&world.plan("node1", disk));
-    assert!(refused.contains("not empty") && refused.contains("`wipefs -a /dev/ubdc`") && !refused.contains("--overwrite"), "{refused}");
+    assert!(refused.contains("not empty") && refused.contains("add `--overwrite node1:/dev/ubdc`"), "{refused}");
+    world.options.overwrite.insert("node1:/dev/ubdc".into());
+    assert!(show(&world.plan("node1", disk)).starts_with("- ERASE all signatures on /dev/ubdc"));
 }
 
 #[test]

@@ -8,7 +8,7 @@ use crate::fact::system::Family;
 use crate::inventory::layout::storage::SMALLEST_VOLUME;
 use crate::inventory::layout::takeover::drbd_resource;
 use crate::inventory::model::{Layout, MasterStorage};
-use crate::step::storage::disk::{self, RENAMED, exact, human};
+use crate::step::storage::disk::{self, FormatCheck, RENAMED, exact, human};
 use crate::step::{Action, Outcome, Refusal, StepDef, View};
 
 pub const STEPS: &[StepDef] =
@@ -58,6 +58,9 @@ fn sectors_fit(view: &View, storage: &MasterStorage) -> Result<(), Refusal> {
 pub fn volume(view: &View, storage: &MasterStorage, bytes: Option<u64>, setting: &str, more: &[&str]) -> Result<Vec<Action>, Refusal> {
     let blocks = &view.facts.blocks;
     let MasterStorage { vg, lv, .. } = storage;
+    if blocks.lv(vg, lv).is_none() {
+        require_lvm_listing(view)?;
+    }
     let mut actions = match blocks.vg(vg) {
         Some(group) => {
             usable_group(view, storage, group, setting)?;
@@ -81,6 +84,19 @@ pub fn volume(view: &View, storage: &MasterStorage, bytes: Option<u64>, setting:
     Ok(actions)
 }
 
+/// Refuses to go on where LVM failed to list its volumes: one that is not listed may exist all the same.
+fn require_lvm_listing(view: &View) -> Result<(), Refusal> {
+    if !view.facts.blocks.lvm_failed {
+        return Ok(());
+    }
+    Err(Refusal {
+        found: format!("LVM on {} failed to list its volumes, so it is not known what the disks hold", view.node.name),
+        fix: "run `pvs` and `lvs` there, correct what they report, then run this again".to_owned(),
+    })
+}
+
+/// Tag of a chunkserver's volume that was made here and has no file system yet.
+pub const NEW_CHUNK_VOLUME: &str = "new-for-chunks";
 /// Tag of a master's volume that was made here and has never been used.
 pub const NEW_VOLUME: &str = "new-for-drbd";
 
@@ -103,7 +119,8 @@ fn join(view: &View, vg: &str, target: &str, is_pv: bool) -> Action {
         None => (format!("create volume group {vg} on {target}{note}"), &["vgcreate", "-s", "4m"]),
         Some(_) => (format!("add {target}{note} to volume group {vg}"), &["vgextend"]),
     };
-    Action::run(title, [program, alignment, &[vg, target]].concat())
+    let argv = [program, alignment, &[vg, target]].concat();
+    if is_pv { Action::run(title, argv) } else { Action::run(title, disk::format_command(target, FormatCheck::Nothing, argv)) }
 }
 
 /// Actions that make one more disk part of a volume group that exists: empty, or ours half made, under the rules of the first one.
@@ -112,6 +129,7 @@ pub fn extension(view: &View, storage: &MasterStorage, disk: &str) -> Result<Vec
     if probes.get(disk).is_some_and(|probe| is_in(view, &storage.vg, probe)) {
         return Ok(Vec::new());
     }
+    require_lvm_listing(view)?;
     disk::alone(view, disk)?;
     // LVM before 2.03.6 mixes them: XFS then gets errors from the new disk, and cannot be mounted again.
     let sector = |disk: &str| probes.get(disk).map(|probe| probe.sector).filter(|bytes| *bytes > 0);
@@ -182,7 +200,7 @@ fn group(view: &View, storage: &MasterStorage, setting: &str) -> Result<Vec<Acti
     let idle = disk::users(view, &probe.path).is_empty();
     let place = place(storage, probe).filter(|_| idle);
     if place.is_some_and(|place| view.facts.blocks.is_orphan(place)) {
-        return Ok(vec![join(view, &storage.vg, &target, true)]);
+        return Ok(vec![join(view, &storage.vg, &target, true).require(format!("{target} is not in use"), disk::idle_guard(&target))]);
     }
     let mut actions = Vec::new();
     if let Some(place) = place.filter(|place| place.is_empty()) {
@@ -202,7 +220,8 @@ fn group(view: &View, storage: &MasterStorage, setting: &str) -> Result<Vec<Acti
         }
     }
     let joined = join(view, &storage.vg, &target, false);
-    actions.push(joined.require(format!("{target} is empty"), disk::empty_guard(&target)));
+    let guard = if parts { disk::own_partition_guard(&target) } else { disk::empty_guard(&target) };
+    actions.push(joined.require(format!("{target} is empty"), guard));
     Ok(actions)
 }
 

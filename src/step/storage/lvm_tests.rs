@@ -428,3 +428,10 @@ fn a_file_system_that_a_partition_would_bring_back_is_asked_about_first() {
     world.options.overwrite.insert("node1:/dev/ubdb".into());
     in_order(&show(&lvm(&world, "node1")).lines().collect::<Vec<_>>(), &["sfdisk", "wipefs -a /dev/ubdb1", "vgcreate"]);
 }
+
+#[test]
+fn nothing_is_made_or_erased_while_lvm_cannot_list_its_volumes() {
+    let mut world = given_up();
+    world.facts("node1").blocks.lvm_failed = true;
+    assert!(refusal(&world, "node1").contains("LVM on node1 failed to list its volumes"));
+}

@@ -13,7 +13,8 @@ use crate::step::{Action, Outcome, Refusal, View};
 
 /// Deletes a logical volume with what is on it; then its volume group, where nothing else is in it, with the physical volumes, and the
 /// partitions that mfsctl made for them: the kernel names those, because blkid before 2.24 (Enterprise Linux 7) says nothing of an empty
-/// one. The wipefs of that system does not tell the kernel that they are gone. After [`IS_NINE`].
+/// one. The wipefs of that system does not tell the kernel that they are gone. After [`IS_NINE`] and
+/// [`disk::MARK_ERASED`].
 /// Arguments: group, volume, what it must hold, `yes` when the group is mfsctl's, and the physical volume mfsctl would make.
 pub const DELETE_VOLUME: &str = r#"vg=$1 lv=$2 kind=$3 own=$4 volumes=$5
 if lvs "$vg/$lv" >/dev/null 2>&1; then
@@ -31,7 +32,7 @@ if vgs "$vg" >/dev/null 2>&1; then
 fi
 for volume in $volumes; do
   [ -b "$volume" ] || continue
-  ! pvs "$volume" >/dev/null 2>&1 || pvremove -q "$volume" || exit
+  ! pvs "$volume" >/dev/null 2>&1 || { mark_erased "$volume" && pvremove -q "$volume"; } || exit
   disk=$(readlink -f "/sys/class/block/${volume##*/}")
   grep -qsx PARTNAME=mfsctl "$disk/uevent" || continue
   disk=${disk%/*}
@@ -134,7 +135,7 @@ fn delete(view: &View, vg: &str, lv: &str, kind: &str, own: bool, device: &str) 
         (false, _) => format!("DELETE volume {vg}/{lv} with everything on it"),
     };
     let words = [vg, lv, kind, if own { "yes" } else { "no" }, &physical];
-    Some(Action::run(title, script(&format!("{IS_NINE}{DELETE_VOLUME}"), &words)))
+    Some(Action::run(title, script(&format!("{IS_NINE}{}{DELETE_VOLUME}", disk::MARK_ERASED), &words)))
 }
 
 /// What mfsctl makes on a disk before there is a volume group, or leaves there when a removal is cut off.

@@ -10,11 +10,13 @@ use crate::inventory::layout::moosefs as mfs;
 use crate::inventory::layout::{self, PENDING_DIR, SIGNATURE, alerts, maintenance, storage, takeover as at};
 use crate::inventory::model::{Cluster, MooseFsSource};
 use crate::inventory::pgp;
+use crate::step::moosefs::chunk_mounts;
 use crate::step::moosefs::daemon::script;
 use crate::step::{Action, Outcome, View};
 
 /// What mfsctl keeps on nodes besides the files it writes from here.
-const KEPT: [&str; 10] = [
+const KEPT: [&str; 11] = [
+    storage::FORMATTING_DIR,
     maintenance::DIR,
     "/var/log/mfsctl",
     "/run/mfsctl-admin",
@@ -59,7 +61,10 @@ rm -rf /var/lib/mfsctl/pending /var/lib/mfsctl/program /usr/local/lib/mfsctl /de
 
 pub fn plan(view: &View) -> Outcome {
     let (cluster, facts) = (view.cluster, view.facts);
-    let all: Vec<String> = layout::files(cluster, view.node).into_iter().filter(|path| !SHARED.contains(&path.as_str())).collect();
+    let mut all: Vec<String> = layout::files(cluster, view.node).into_iter().filter(|path| !SHARED.contains(&path.as_str())).collect();
+    if !deletes_data(view) && chunk_mounts::has_unmanaged_mount(view) {
+        all.retain(|path| path != mfs::CHUNK_MOUNTS);
+    }
     let is_file = |path: &str| facts.files.content(path).is_some();
     let signed = |path: &&String| *path != storage::YUM_BASE && facts.files.content(path).is_some_and(|text| text.contains(SIGNATURE));
     let signed: Vec<&String> = all.iter().filter(signed).collect();

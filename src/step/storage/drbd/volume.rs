@@ -8,8 +8,9 @@ use crate::fact::drbd::{Backing, IS_NINE, NO_ANSWER};
 use crate::fact::drbd_status::{Connection, Disk, DrbdRole};
 use crate::inventory::layout::takeover as at;
 use crate::inventory::model::{Cluster, MasterStorage, Node};
+use crate::step::storage::disk::{self, FormatCheck, format_command};
 use crate::step::storage::lvm::NEW_VOLUME;
-use crate::step::{Action, Outcome, View, is_primary};
+use crate::step::{Action, Outcome, Refusal, View, is_primary};
 
 /// What to do where the disk with the newest metadata is gone: on a new one the other master's older data would be copied, and served.
 pub const FIND_DISK: &str = "bring back the disk that is missing, then reboot its machine: that disk has the newest metadata; if it is \
@@ -79,12 +80,24 @@ pub fn metadata(view: &View) -> Outcome {
         return Outcome::Refused(refusal);
     }
     let (foreign, blank) = (format!("{IS_NINE}{NOTHING_FOREIGN}"), format!("{IS_NINE}{BLANK}"));
-    Outcome::Do(vec![
+    let make = format_command(&lv, FormatCheck::UsersAndData, ["sh", "-c", MAKE, "mfsctl", resource, &lv, NEW_VOLUME]);
+    let actions = [
         activate(storage),
         Action::run(format!("check that {lv} has no other data"), ["sh", "-c", &foreign, "mfsctl", &lv, NEW_VOLUME]),
-        Action::run(format!("make DRBD metadata on {lv}"), ["sh", "-c", MAKE, "mfsctl", resource, &lv, NEW_VOLUME])
-            .only_if(format!("{lv} is empty"), ["sh", "-c", &blank, "mfsctl", &lv]),
-    ])
+        Action::run(format!("make DRBD metadata on {lv}"), make).only_if(format!("{lv} is empty"), ["sh", "-c", &blank, "mfsctl", &lv]),
+    ];
+    give_up_content(view, &lv).map_or_else(Outcome::Refused, |first| Outcome::Do(first.into_iter().chain(actions).collect()))
+}
+
+/// Refuses a volume that somebody else made and that is in use or has data. With `--overwrite`, the action tags it as a new volume, whose
+/// content is nobody's.
+fn give_up_content(view: &View, lv: &str) -> Result<Option<Action>, Refusal> {
+    let probe = view.facts.blocks.probes.get(lv).filter(|probe| !probe.users.is_empty() || probe.foreign_data.is_some());
+    let Some(probe) = probe else { return Ok(None) };
+    disk::make_way(view, lv, probe)?;
+    let title = format!("ERASE {lv}, which has {}", disk::contents(view, probe).join("; "));
+    let tag = Action::run(title, ["lvchange", "-q", "--addtag", NEW_VOLUME, lv]);
+    Ok(Some(tag.require(format!("{lv} is not in use"), disk::idle_guard(lv))))
 }
 
 fn activate(storage: &MasterStorage) -> Action {
