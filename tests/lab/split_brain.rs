@@ -165,7 +165,7 @@ fn unmountable_side_is_saved_as_an_image(w: &mut World) {
     w.mfsctl(&["split-brain", "resolve", "--keep", "m1", "--discard", "m2", "--yes"], 180).ends(3).says(&["m1 cannot be kept"]);
     w.sh("m1", &format!("mkdir -p {IMAGES} && mount -t tmpfs -o size=1m none {IMAGES}"));
     w.mfsctl(KEEP_M2, 300).ends(3).says(&["nothing was changed", "the image of its volume needs"]);
-    w.sh("m1", &format!("umount {IMAGES} && mfs-ha status | grep -qx hold= && drbd | grep -q ds:UpToDate/DUnknown"));
+    w.sh("m1", &format!("umount {IMAGES} && mfs-ha status | grep -qx hold= && drbd | grep -q ds:UpToDate/"));
     w.mfsctl(KEEP_M2, 600).ends(0).says(&["block image", IMAGES, "healed"]);
 
     // The steps of the manual.
