@@ -7,6 +7,7 @@ mod chunks;
 mod commands;
 mod connections;
 mod copies;
+mod corruption;
 mod files;
 mod keep;
 mod look;
@@ -15,6 +16,7 @@ mod maintenance;
 pub mod metadata;
 mod neighbours;
 mod program;
+mod readers;
 mod restore;
 mod service;
 pub mod settings;
@@ -28,8 +30,9 @@ mod watch;
 mod witness;
 
 use std::io::{IsTerminal, Write};
-use std::process::{Command, ExitCode, Stdio};
+use std::process::{Command, ExitCode};
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use settings::Settings;
 
@@ -50,8 +53,7 @@ static OF_A_PERSON: AtomicBool = AtomicBool::new(false);
 fn log(what: &str) {
     let by_hand = OF_A_PERSON.load(Ordering::Relaxed);
     if by_hand {
-        let mut logger = Command::new("logger");
-        let _ = logger.args(["-t", "mfs-ha", "--", what]).stdin(Stdio::null()).status();
+        let _ = program::run(Duration::from_secs(5), Command::new("logger").args(["-t", "mfs-ha", "--", what]));
     }
     let mut errors = std::io::stderr();
     if !by_hand || errors.is_terminal() {

@@ -70,13 +70,6 @@ impl Task {
     }
 }
 
-/// Does it in a thread of its own, or gives it back where the machine has none.
-pub fn in_thread<F: FnOnce() + Send + 'static>(work: F) -> Result<(), F> {
-    let (give, take) = std::sync::mpsc::sync_channel::<F>(1);
-    let _ = thread::Builder::new().spawn(move || take.recv().map(|work| work()));
-    give.send(work).map_err(|unsent| unsent.0)
-}
-
 /// Whether to send `what` now: it is not what was sent last, or that was so many seconds ago. With /run full the note is empty, and it is sent once.
 pub fn due(note: &Path, now: u64, seconds: u64, what: &str) -> bool {
     if note.exists() {

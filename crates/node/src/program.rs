@@ -3,7 +3,7 @@
 use std::io::{self, PipeReader, Read};
 use std::os::unix::process::CommandExt;
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::mpsc::channel;
+use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -15,6 +15,8 @@ use rustix::process::{Pid, Signal, kill_process_group};
 const GRACE: Duration = Duration::from_secs(1);
 /// A program's end closes its output, which is noticed at once; unless a process of its own keeps that open.
 const LOOK_EVERY: Timespec = Timespec { tv_sec: 0, tv_nsec: 50_000_000 };
+/// How often the caller's limit is checked while a program is being started.
+const SPAWN_POLL: Duration = Duration::from_millis(200);
 
 /// How a program ended.
 pub struct Ran {
@@ -28,8 +30,16 @@ pub struct Ran {
 /// # Errors
 /// What it said, where it failed or did not end within that time.
 pub fn run(limit: Duration, command: &mut Command) -> Result<String, String> {
+    run_unless(limit, command, || false)
+}
+
+/// Like [`run`], but also ends the program as soon as `cancelled` returns true.
+///
+/// # Errors
+/// The program's output if it failed, or that it did not end.
+pub fn run_unless(limit: Duration, command: &mut Command, cancelled: impl Fn() -> bool) -> Result<String, String> {
     let (program, begin) = (command.get_program().to_string_lossy().into_owned(), Instant::now());
-    let Ran { status, said } = run_while(command, || begin.elapsed() < limit).map_err(|e| format!("{program}: {e}"))?;
+    let Ran { status, said } = run_while(command, || begin.elapsed() < limit && !cancelled()).map_err(|e| format!("{program}: {e}"))?;
     match status {
         Some(status) if status.success() => Ok(said),
         Some(_) if !said.is_empty() => Err(said),
@@ -38,17 +48,17 @@ pub fn run(limit: Duration, command: &mut Command) -> Result<String, String> {
     }
 }
 
-/// Lets it run as long as `goes_on` says so, which is asked many times a second.
+/// Runs a program for as long as `goes_on` returns true. That is called many times a second, from before the program has started.
 ///
 /// # Errors
-/// It cannot be started.
+/// The program cannot be started.
 pub fn run_while(command: &mut Command, mut goes_on: impl FnMut() -> bool) -> io::Result<Ran> {
     let (mut output, writer) = io::pipe()?;
     fcntl_setfl(&output, OFlags::NONBLOCK)?;
-    let spawned = command.stdin(Stdio::null()).stdout(writer.try_clone()?).stderr(writer).process_group(0).spawn();
-    // What it keeps of the pipe would hide the end.
-    command.stdout(Stdio::null()).stderr(Stdio::null());
-    let mut child = spawned?;
+    command.stdin(Stdio::null()).stdout(writer.try_clone()?).stderr(writer).process_group(0);
+    // The command is used up: the ends of the pipe that it keeps would hide the program's exit.
+    let command = std::mem::replace(command, Command::new(command.get_program()));
+    let Some(mut child) = spawn_while(command, &mut goes_on)? else { return Ok(Ran { status: None, said: String::new() }) };
     let (mut said, mut asked, mut nap) = (Vec::new(), None::<Instant>, Duration::from_micros(250));
     let status = loop {
         let status = child.try_wait()?;
@@ -78,6 +88,39 @@ pub fn run_while(command: &mut Command, mut goes_on: impl FnMut() -> bool) -> io
     Ok(Ran { status, said: String::from_utf8_lossy(&said).trim().to_owned() })
 }
 
+/// Starts a program in another thread, because that blocks while the disk with the program hangs. Returns `None` when `goes_on` gives up
+/// first; a program that starts after that is killed at once.
+fn spawn_while(mut command: Command, goes_on: &mut impl FnMut() -> bool) -> io::Result<Option<Child>> {
+    let (sender, spawned) = channel();
+    let spawn = move || {
+        let child = command.spawn().map(|child| UnclaimedChild(Some(child)));
+        drop(command);
+        let _ = sender.send(child);
+    };
+    if let Err(unstarted) = in_thread(spawn) {
+        unstarted();
+    }
+    loop {
+        match spawned.recv_timeout(SPAWN_POLL) {
+            Ok(child) => return Ok(child?.0.take()),
+            Err(RecvTimeoutError::Timeout) if goes_on() => {}
+            Err(_) => return Ok(None),
+        }
+    }
+}
+
+/// A program that has started. It is killed on drop, unless the caller has taken it.
+struct UnclaimedChild(Option<Child>);
+
+impl Drop for UnclaimedChild {
+    fn drop(&mut self) {
+        if let Some(mut child) = self.0.take() {
+            end(&child, Signal::KILL);
+            background(move || drop(child.wait()));
+        }
+    }
+}
+
 /// Takes what is there, but not for ever from one that never stops talking. Gives whether no more can come.
 fn hear(output: &mut PipeReader, said: &mut Vec<u8>) -> bool {
     const AT_ONCE: u64 = 1 << 20;
@@ -91,6 +134,13 @@ fn end(child: &Child, signal: Signal) {
 /// For what nobody waits for. Without memory for a thread it is left undone.
 pub fn background(work: impl FnOnce() + Send + 'static) {
     let _ = thread::Builder::new().spawn(work);
+}
+
+/// Runs `work` in a new thread, or returns it when the machine cannot start one.
+pub fn in_thread<F: FnOnce() + Send + 'static>(work: F) -> Result<(), F> {
+    let (give, take) = std::sync::mpsc::sync_channel::<F>(1);
+    let _ = thread::Builder::new().spawn(move || take.recv().map(|work| work()));
+    give.send(work).map_err(|unsent| unsent.0)
 }
 
 /// For work on a disk that may never answer: none where it has not ended within that time, or could not begin.

@@ -79,7 +79,11 @@ impl HaPart {
             witness_port,
             witness_secret,
             promote_wait: wait("promote_wait", "longest time until a standby is DRBD Primary; default 30s", 30_000),
-            stop_wait: wait("stop_wait", "a master that stops is killed when it has done nothing for so long; default 45s", 45_000),
+            stop_wait: wait(
+                "stop_wait",
+                "a master that stops is killed when its save has made no progress for so long; default 45s",
+                45_000,
+            ),
             fence_wait: wait("fence_wait", "how long a cut-off primary tries for votes before it fences itself; default 10s", 10_000),
             fence_handicap: wait(
                 "fence_handicap",

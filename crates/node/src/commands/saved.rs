@@ -40,7 +40,12 @@ pub(super) fn free_kib(dir: &Path) -> u64 {
 }
 
 pub(super) fn save(settings: &Settings) -> Result<String, Refusal> {
-    let Some(generation) = current_generation(settings) else { return refuse("save-side: the generation of this side cannot be read") };
+    save_files(settings).map(|(_, report)| report).or_else(|why| refuse(format!("save-side: {why}")))
+}
+
+/// Saves a verified copy of the metadata and changelogs, and returns its directory and its report.
+pub(super) fn save_files(settings: &Settings) -> Result<(PathBuf, String), String> {
+    let generation = current_generation(settings).ok_or("the generation of this side cannot be read")?;
     let new = home(settings).join("new");
     // It gets its name only when the view has ended well: what was written to meanwhile is no copy.
     let saved = view::with(settings, |data, _| copy(settings, data, &new)).and_then(|sums| {
@@ -49,10 +54,10 @@ pub(super) fn save(settings: &Settings) -> Result<String, Refusal> {
         named.map_err(|error| format!("{} cannot be written to the disk: {error}", saved.display()))?;
         let told = checked(&saved).ok_or_else(|| format!("the copy {} is damaged: move it away", saved.display()))?;
         mark_newest(&saved);
-        Ok(told)
+        Ok((saved, told))
     });
     let _ = fs::remove_dir_all(&new);
-    saved.or_else(|why| refuse(format!("save-side: {why}")))
+    saved
 }
 
 /// Makes `new` a copy that is on the disk and only for root, and gives its sums.

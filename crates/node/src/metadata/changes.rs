@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 
 use moosefs::metadata::{Kind, LINE_LIMIT, Line, Lines, Range};
 
+use crate::readers::InterruptibleFile;
+
 /// A changelog by its number: 0 is written now, each full hour makes it 1.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Log {
@@ -143,7 +145,7 @@ pub fn read(data: &Path, version: u64) -> Result<Changes, Gap> {
 }
 
 fn follow(path: &Path, mut next: u64) -> Result<u64, Range> {
-    let Ok(file) = File::open(path) else { return Ok(next) };
+    let Ok(file) = InterruptibleFile::open(path) else { return Ok(next) };
     let mut lines = Lines::new(file, u64::MAX);
     // Numbers rise: one before a lower one has the beginning of another number in front.
     let mut ahead: Option<u64> = None;

@@ -2,13 +2,13 @@
 //! number. ACCESS(1), a look at the root directory, stands for nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
 use std::io;
 use std::path::Path;
 
 use moosefs::metadata::{Line, Lines};
 
 use super::edit::Edit;
+use crate::readers::InterruptibleFile;
 
 pub const NOTHING: &str = "ACCESS(1)";
 /// Of locks, of what clients have open, or of what the master finds out again by itself: they hold nothing of files and their data. UNLOCK, the end of
@@ -58,7 +58,7 @@ fn release(said: &str) -> u32 {
 }
 
 fn edits(path: &Path, release: u32, refused: &str) -> io::Result<Vec<Edit>> {
-    let mut lines = Lines::new(File::open(path)?, u64::MAX);
+    let mut lines = Lines::new(InterruptibleFile::open(path)?, u64::MAX);
     let mut history = History { release, ..History::default() };
     let mut at = 0;
     while let Some(taken) = lines.take()? {

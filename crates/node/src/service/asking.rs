@@ -9,8 +9,8 @@ use std::time::Duration;
 use takeover::{Action, Input, Ms, Reply, Token, Verb};
 
 use super::{Duty, Event, Service};
-use crate::look::in_thread;
 use crate::machine::uptime;
+use crate::program::in_thread;
 use crate::settings::Settings;
 use crate::witness::{self, Question};
 

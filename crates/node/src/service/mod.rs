@@ -23,7 +23,6 @@ use takeover::{Core, Input, Lists, Ms, Person, Seen, Step, Wish};
 
 pub use commands::command;
 
-use crate::files;
 use crate::keep::Files;
 use crate::look::Look;
 use crate::machine::drbd::Volume;
@@ -31,6 +30,7 @@ use crate::machine::{Machine, uptime};
 use crate::settings::Settings;
 use crate::watch::Around;
 use crate::witness::Tokens;
+use crate::{files, readers};
 use line::Request;
 
 const LOOK_EVERY: Ms = 1_000;
@@ -128,6 +128,10 @@ impl Service {
         self.watch_peer_store();
         if self.duty == Duty::Service {
             self.keep_door_open();
+            // A command that demotes this node would have to kill the service to unmount the volume.
+            if self.core.stands_back {
+                readers::interrupt_all();
+            }
             self.watch_connection();
             self.beside(|around, at, core, machine| around.second(at, core, machine));
             self.mend();

@@ -9,7 +9,7 @@ use std::time::Duration;
 use takeover::{Input, News};
 
 use super::Service;
-use crate::look::in_thread;
+use crate::program::in_thread;
 use crate::{alert, log, program};
 
 impl Service {

@@ -6,8 +6,8 @@ use takeover::{Input, Ms, News, Person, Step, Wish};
 
 use super::{Duty, Event, Service};
 use crate::log;
-use crate::look::in_thread;
 use crate::machine::uptime;
+use crate::program::in_thread;
 use crate::space::after_full;
 use crate::steps::Way;
 

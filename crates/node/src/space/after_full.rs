@@ -13,7 +13,7 @@ use crate::alert::{Severity, alert};
 use crate::keep::Files;
 use crate::machine::{Machine, uptime};
 use crate::settings::Settings;
-use crate::{files, log, metadata};
+use crate::{files, log, metadata, readers};
 
 const PATIENCE: Duration = Duration::from_secs(5);
 const HOUR: u64 = 3600;
@@ -26,10 +26,15 @@ fn version(settings: &Settings) -> Option<u64> {
     Master::info(&mut stream).ok().map(|info| info.metadata_version).filter(|version| *version > 0)
 }
 
-/// What is missing on the volume, or up to which version it has everything; `None` where mfsmaster does not answer.
+/// What is missing on the volume, or up to which version it has everything; `None` where mfsmaster does not answer, or a demotion
+/// interrupted the scan.
 fn missing(settings: &Settings) -> Option<Result<u64, String>> {
     let version = version(settings)?;
-    Some(metadata::reach(&settings.data_path).and_then(|reached| {
+    let reached = metadata::reach(&settings.data_path);
+    if readers::was_interrupted() {
+        return None;
+    }
+    Some(reached.and_then(|reached| {
         if reached >= version {
             return Ok(reached);
         }

@@ -39,7 +39,7 @@ fn drop_sets(settings: &Settings) {
 /// Removes the oldest set whose mfsmaster has stored its metadata since. Hard links at first, two days later each holds as much as all metadata and
 /// changelogs together.
 fn drop_outlived(settings: &Settings) -> bool {
-    if settings.notes().join(UNREADABLE).exists() {
+    if files::may_exist(&settings.notes().join(UNREADABLE)) {
         return false;
     }
     let changed = |path: &Path| fs::metadata(path).and_then(|meta| meta.modified()).ok();

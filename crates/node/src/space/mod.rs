@@ -122,9 +122,13 @@ fn give_up_reserve(settings: &Settings, room: Room, sizes: Sizes) {
     if room.free < sizes.last {
         // One that is there has the time of the next look at what the changelog lacks.
         let _ = OpenOptions::new().append(true).create(true).open(settings.run.join("was-full"));
-        if fs::remove_file(settings.notes().join(RESERVE)).is_ok() {
-            log("space: the reserve is released");
-        }
+        release_reserve(settings);
+    }
+}
+
+fn release_reserve(settings: &Settings) {
+    if fs::remove_file(settings.notes().join(RESERVE)).is_ok() {
+        log("space: the reserve is released");
     }
 }
 
@@ -135,6 +139,21 @@ pub fn make_room(settings: &Settings) {
         && let Some(room) = measured(Path::new(point))
     {
         give_up_reserve(settings, room, Sizes::of(room, settings));
+    }
+}
+
+/// Releases the reserve after mfsmaster has failed to save its metadata, if they do not fit into the free space.
+pub fn make_room_for_save(settings: &Settings) {
+    make_room(settings);
+    if measured(Path::new(&settings.mount_point)).is_some_and(|room| room.free <= metadata_mib(&settings.data_path)) {
+        release_reserve(settings);
+    }
+}
+
+/// Shows the volume as full in `status` while a demotion waits for space.
+pub fn report_full(settings: &Settings) {
+    if let Some(room) = measured(Path::new(&settings.mount_point)) {
+        let _ = files::put(&settings.run.join("space"), &format!("{} {} {} 0", State::Full.word(), room.free, room.size));
     }
 }
 

@@ -9,12 +9,12 @@ use takeover::Step;
 
 use super::job::{Job, within};
 use super::lock::{Lock, ROLE};
-use super::{To, load, perform, replication, stop, unit, volume};
+use super::{To, load, perform, repair, replication, run_step, stop, unit, volume};
 use crate::keep::wake;
 use crate::machine::{pulse, uptime};
 use crate::settings::Settings;
 use crate::start::trial;
-use crate::{die, end, signals};
+use crate::{corruption, die, end, signals};
 
 /// None for another command.
 pub fn command(settings: &Settings, words: &[String]) -> Option<ExitCode> {
@@ -24,7 +24,9 @@ pub fn command(settings: &Settings, words: &[String]) -> Option<ExitCode> {
     let done = match name {
         "promote" => alone(job, promote),
         "demote" => alone(job, demote),
-        "open-volume" => open_volume(job),
+        "open-volume" => as_paused_primary(job, open_volume),
+        "repair-volume" => as_paused_primary(job, repair::repair_file_system),
+        "forget-corruption" => corruption::clear_own_record(settings),
         "restart-master" => accepted(&job).and_then(|()| alone(job, restart_master)),
         "reload-master" => accepted(&job).and_then(|()| reload_master(&job)),
         "bring-up" => bring_up(&job),
@@ -42,7 +44,7 @@ pub fn command(settings: &Settings, words: &[String]) -> Option<ExitCode> {
 }
 
 /// Beside no step of the service, which hears of the end, also after an interruption.
-fn alone(job: Job, work: fn(Job) -> Result<(), String>) -> Result<(), String> {
+fn alone(job: Job, work: impl FnOnce(Job) -> Result<(), String>) -> Result<(), String> {
     // Its own directory must not keep the volume busy.
     let _ = std::env::set_current_dir("/");
     // The service has the lock for one step at a time, and its mark for all of them. It removes the mark of one that was killed.
@@ -86,22 +88,27 @@ fn promote(mut job: Job) -> Result<(), String> {
 /// The address goes after the master: what is in flight to the chunkservers still needs it.
 fn demote(mut job: Job) -> Result<(), String> {
     job.begin(uptime(), To::Passive);
-    [Step::Stop, Step::DropAddress, Step::Unmount, Step::Secondary].into_iter().try_for_each(|step| perform(step, &job))
+    [Step::Stop, Step::DropAddress, Step::Unmount, Step::Secondary].into_iter().try_for_each(|step| run_step(step, &job, perform))
 }
 
-/// For a restore of the metadata: Primary, by the same votes as ever, and mounted, but without address and master. Only in a pause, so that neither
-/// node acts by itself; `demote` ends it.
-fn open_volume(job: Job) -> Result<(), String> {
+/// Makes this node Primary, by the same votes as ever but without the virtual IP and mfsmaster, and then works on the volume. That is allowed
+/// only in a pause, so that neither node acts by itself; `demote` ends it.
+fn as_paused_primary(job: Job, work: fn(&Job) -> Result<(), String>) -> Result<(), String> {
     job.files().paused(uptime() / 1000).ok_or("refused: only while the takeover is paused")?;
     alone(job, |job| {
         if unit::runs(&job) {
             return Err("refused: mfsmaster runs here".to_owned());
         }
         replication::primary_by_hand(&job)?;
-        volume::mount(&job)?;
-        tell(&format!("mounted={}", job.settings.mount_point));
-        Ok(())
+        work(&job)
     })
+}
+
+/// Mounts the volume for a restore of the metadata.
+fn open_volume(job: &Job) -> Result<(), String> {
+    volume::mount(job)?;
+    tell(&format!("mounted={}", job.settings.mount_point));
+    Ok(())
 }
 
 /// One that runs with older settings is better than none, and than clients that lose their exports.

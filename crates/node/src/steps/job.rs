@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use takeover::{Ms, Role};
 
+use super::deadline::ProgressDeadline;
 use super::{STOPS, To};
 use crate::keep::Files;
 use crate::machine::drbd::Volume;
@@ -30,12 +31,21 @@ pub struct Job {
     pub in_place: bool,
     /// A person's command: it is wanted whatever keepalived says, and what goes on in the background ends with it.
     pub by_hand: bool,
+    /// Only the steps of a demotion are supervised by it.
+    pub deadline: ProgressDeadline,
     stops: u64,
 }
 
 impl Job {
     pub fn new(settings: Arc<Settings>, began: Option<Ms>) -> Self {
-        Self { settings, began, in_place: false, by_hand: false, stops: STOPS.load(Ordering::Relaxed) }
+        Self {
+            settings,
+            began,
+            in_place: false,
+            by_hand: false,
+            deadline: ProgressDeadline::default(),
+            stops: STOPS.load(Ordering::Relaxed),
+        }
     }
 
     pub(super) fn begin(&mut self, now: Ms, to: To) {

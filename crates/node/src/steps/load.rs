@@ -76,14 +76,15 @@ fn read_ahead(job: &Job) -> Arc<()> {
     reading
 }
 
-/// The check before the start reads and saves the metadata, and cannot be ended half-way.
+/// Starts mfsmaster's unit, which first checks the metadata. A demotion needs this step's lock, so the wait ends as soon as one begins; it then
+/// stops the unit, and the check with it.
 fn begin(job: &Job) -> Result<(), String> {
     if job.withdrawn() {
         return Err(WITHDRAWN.to_owned());
     }
     // To check gigabytes of changes takes many minutes: like the loading it is waited for.
     let checks = || unit::state(job).as_deref() == Some("activating");
-    let start = || unit::systemctl(job, 300, &["start"]).or_else(|said| if checks() { Ok(()) } else { Err(said) });
+    let start = || unit::start_while_wanted(job).or_else(|said| if job.withdrawn() || checks() { Ok(()) } else { Err(said) });
     // One that failed may have to be forgiven; the question before it costs more than that.
     let forgiven = || refusal(job).is_none() && unit::state_when_back(job).is_some() && unit::systemctl(job, 30, &["reset-failed"]).is_ok();
     let started = start().or_else(|said| if forgiven() { start() } else { Err(said) });

@@ -3,12 +3,15 @@
 
 mod address;
 mod by_hand;
+mod deadline;
 mod holders;
 mod job;
 mod load;
 mod lock;
+mod repair;
 mod replication;
 mod stop;
+mod stop_monitor;
 mod unit;
 mod unstored;
 mod volume;
@@ -71,7 +74,7 @@ impl Way {
                 job.log("promote: primary");
             }
         }
-        move || locked(step, &job)
+        move || run_step(step, &job, locked)
     }
 
     pub fn ended(&mut self, step: Step, ok: bool, _: &Settings) {
@@ -94,7 +97,7 @@ impl Way {
 
 /// One step, outside of the service's way.
 pub fn take(step: Step, settings: &Settings, began: Option<Ms>) -> Result<(), String> {
-    locked(step, &Job::new(Arc::new(settings.clone()), began))
+    run_step(step, &Job::new(Arc::new(settings.clone()), began), locked)
 }
 
 /// At the start of the service: what an earlier one, or an earlier version, left undone.
@@ -109,6 +112,15 @@ pub fn resume(settings: &Arc<Settings>) {
     }
 }
 
+/// Runs a step with `run`, under the deadline of a demotion if it belongs to one.
+fn run_step(step: Step, job: &Job, run: fn(Step, &Job) -> Result<(), String>) -> Result<(), String> {
+    if To::of(step) != Some(To::Passive) {
+        return run(step, job);
+    }
+    let supervised = job.clone();
+    deadline::supervise(&job.settings, &job.deadline, move || run(step, &supervised))
+}
+
 fn locked(step: Step, job: &Job) -> Result<(), String> {
     let lock = match step {
         // A restart of keepalived has this node step down, which takes the lock.
@@ -117,6 +129,9 @@ fn locked(step: Step, job: &Job) -> Result<(), String> {
         Step::Up | Step::Reconnect => Some(Lock::wait(&job.settings, "up.lock")),
         _ => Some(Lock::wait(&job.settings, lock::ROLE)),
     };
+    if job.deadline.has_expired() {
+        return Err("the lock was released after the deadline".to_owned());
+    }
     // A person may have made it step down meanwhile.
     if lock.as_ref().is_some_and(Lock::waited) && matches!(step, Step::Address | Step::Mount | Step::Start) && !job.primary() {
         return Err("this node is not Primary any more".to_owned());

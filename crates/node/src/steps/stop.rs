@@ -1,7 +1,6 @@
-//! The end of mfsmaster. Storing its metadata takes as long as it takes: only one that does nothing more is killed.
+//! Stops mfsmaster. Saving its metadata may take any time; [`StopMonitor`] decides when it is killed instead.
 
 use std::fs::File;
-use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
@@ -9,8 +8,9 @@ use moosefs::metadata::Metadata;
 use rustix::process::Signal;
 
 use super::job::{Clock, Job, call, within};
+use super::stop_monitor::StopMonitor;
 use super::{holders, unit, unstored, volume};
-use crate::machine::{Work, uptime};
+use crate::machine::uptime;
 use crate::program::{self, Ran};
 use crate::{files, space};
 
@@ -20,22 +20,27 @@ const PATIENCE: Duration = Duration::from_secs(5);
 pub fn stop(job: &Job) -> Result<(), String> {
     // Asked to stop it would go on like this.
     if job.noted("hung") {
-        let _ = kill_hung(job);
+        kill_hung(job).or_else(|why| job.cannot_demote(why))?;
         dies(job)?;
     }
-    let writable = !job.mounted() || make_room(job);
+    if job.mounted() {
+        let settings = job.settings.clone();
+        program::aside(PATIENCE, move || space::make_room(&settings));
+    }
     if unit::runs(job) {
         note_stopping(job);
-        if !writable {
+        // mfsmaster would try to save for ever.
+        if volume::is_shut_down(job) {
             job.log(&format!("demote: nothing can be written to {} any more: killing mfsmaster", job.settings.mount_point));
             let _ = unit::kill(job);
         }
         let watch = unstored::watch(job);
-        let stopped = while_it_works(job, Command::new("systemctl").args(["stop", &job.settings.master_unit]));
+        let stopped = while_it_works(job, Command::new("systemctl").args(["stop", &job.settings.master_unit]), job.machine().master());
         drop(watch);
         if let Err(said) = stopped {
             job.log(&format!("demote: mfsmaster did not stop ({said}): killing it"));
-            let _ = unit::kill(job);
+            job.deadline.record_progress();
+            unit::kill(job).or_else(|why| job.cannot_demote(why))?;
             dies(job)?;
             let _ = unit::systemctl(job, 10, &["stop"]);
         }
@@ -47,48 +52,48 @@ pub fn stop(job: &Job) -> Result<(), String> {
     Ok(())
 }
 
-/// Gives false where the file system has shut itself down, as XFS does on damage: it is still mounted, and mfsmaster would try to store for ever.
-fn make_room(job: &Job) -> bool {
-    let settings = job.settings.clone();
-    let readable = program::aside(PATIENCE, move || {
-        space::make_room(&settings);
-        Path::new(&settings.mount_point).join(".").exists()
-    });
-    readable.unwrap_or(true)
-}
-
 /// Its end is no fault of it while this holds.
 fn note_stopping(job: &Job) {
     job.note_for("stopping", job.settings.stop_wait + 30, "stop");
     job.renew_pause(job.settings.stop_wait + 330);
 }
 
-/// Asked many times a second, it looks once in each: a quick end needs no look at all.
-fn works(job: &Job, mut looked: impl FnMut()) -> impl FnMut() -> bool {
-    let (mut second, mut work) = (Clock::start(), None);
-    move || {
-        if !second.every(1) {
-            return true;
-        }
-        looked();
-        work.get_or_insert_with(|| Work::begin(&job.settings, None)).goes_on(job.settings.stop_wait)
+/// Runs a command that stops mfsmaster, for as long as that makes progress. If the command itself fails, as `systemctl` does while systemd
+/// is being updated, `process` is asked directly: it may be in the middle of its save.
+fn while_it_works(job: &Job, command: &mut Command, process: Option<u32>) -> Result<(), String> {
+    let mut monitor = StopMonitor::start(job);
+    let said = match program::run_while(command, || monitor.keeps_waiting(|| note_stopping(job))) {
+        Ok(Ran { status: Some(status), .. }) if status.success() => return Ok(()),
+        Ok(Ran { said, .. }) => said,
+        Err(error) => error.to_string(),
+    };
+    let asked_directly = monitor.failure.is_none() && process.is_some_and(|process| terminate(job, process, &mut monitor, note_stopping));
+    match monitor.failure {
+        Some(failure) => Err(failure.to_string()),
+        None if asked_directly => Ok(()),
+        None => Err(said),
     }
 }
 
-/// Runs what makes mfsmaster end.
-fn while_it_works(job: &Job, command: &mut Command) -> Result<(), String> {
-    match program::run_while(command, works(job, || note_stopping(job))).map_err(|error| error.to_string())? {
-        Ran { status: Some(status), .. } if status.success() => Ok(()),
-        Ran { status: Some(_), said } => Err(said),
-        Ran { status: None, .. } => Err(format!("it did nothing for {} s", job.settings.stop_wait)),
+/// Asks a process to exit, and waits until it has or the monitor gives up. Returns false if there is no such process.
+fn terminate(job: &Job, process: u32, monitor: &mut StopMonitor, each_second: fn(&Job)) -> bool {
+    if !holders::signal(process, Signal::TERM) {
+        return false;
     }
+    // One that is only suspended sees it then.
+    holders::signal(process, Signal::CONT);
+    let clock = Clock::start();
+    while job.settings.proc.join(process.to_string()).exists() && monitor.keeps_waiting(|| each_second(job)) {
+        clock.nap();
+    }
+    true
 }
 
-/// With `CHANGELOG_SAVE_MODE` 2 that loses nothing.
+/// Kills an mfsmaster that hangs; with `CHANGELOG_SAVE_MODE` 2 that loses nothing. The note `hung` stays until the kill has succeeded, so that
+/// the next stop tries again.
 pub fn kill_hung(job: &Job) -> Result<(), String> {
-    job.forget("hung");
     job.log("mfsmaster hangs: killing it");
-    unit::kill(job).map_err(|said| format!("systemctl kill {}: {said}", job.settings.master_unit))
+    unit::kill(job).map(|()| job.forget("hung"))
 }
 
 /// After a kill. A process that waits for a disk that never answers cannot be ended, nor its file system unmounted.
@@ -108,7 +113,7 @@ pub fn end_stray(job: &Job) -> Result<(), String> {
     }
     job.log("mfsmaster was started by hand: stopping it");
     let (master, cfg) = (&job.settings.master_bin, job.settings.master_cfg.to_string_lossy());
-    let stopped = while_it_works(job, Command::new(master).args(["-c", &cfg, "-t", "86400", "stop"]));
+    let stopped = while_it_works(job, Command::new(master).args(["-c", &cfg, "-t", "86400", "stop"]), None);
     job.forget("stopping");
     if let Err(said) = stopped {
         job.log(&format!("mfsmaster did not stop ({said}): killing it"));
@@ -140,19 +145,14 @@ fn end_others(job: &Job) -> Result<(), String> {
 /// to end itself, and waits without a limit.
 pub fn end_master(job: &Job, process: u32) {
     // Whoever asked watches it.
-    if job.files().in_force("stopping", uptime() / 1000).is_some() || !holders::signal(process, Signal::TERM) {
+    if job.files().in_force("stopping", uptime() / 1000).is_some() {
         return;
     }
-    // One that is only suspended sees it then.
-    holders::signal(process, Signal::CONT);
-    let (clock, mut works) = (Clock::start(), works(job, || {}));
-    while job.settings.proc.join(process.to_string()).exists() {
-        if !works() {
-            job.log(&format!("mfsmaster did not stop and did nothing for {} s: killing it", job.settings.stop_wait));
-            holders::signal(process, Signal::KILL);
-            return;
-        }
-        clock.nap();
+    let mut monitor = StopMonitor::start(job);
+    terminate(job, process, &mut monitor, |_| {});
+    if let Some(failure) = monitor.failure {
+        job.log(&format!("mfsmaster did not stop ({failure}): killing it"));
+        holders::signal(process, Signal::KILL);
     }
 }
 

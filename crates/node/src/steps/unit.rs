@@ -1,9 +1,17 @@
 //! mfsmaster's unit, as systemd tells it.
 
+use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
-use super::job::{Clock, Job, call};
+use rustix::process::Signal;
+
+use super::holders;
+use super::job::{Clock, Job, call, pause};
+use crate::program;
+
+/// Seconds for which a kill that fails is tried again.
+const KILL_TIMEOUT: u64 = 15;
 
 pub fn systemctl(job: &Job, seconds: u64, words: &[&str]) -> Result<(), String> {
     call(seconds, "systemctl", &[words, &[&job.settings.master_unit]].concat()).map(drop)
@@ -54,6 +62,26 @@ fn process(job: &Job, name: &str) -> Option<u32> {
     property(job, name)?.parse().ok().filter(|number| *number > 0)
 }
 
+/// Starts the unit, and waits for systemd for five minutes at most, or until a demotion begins.
+pub fn start_while_wanted(job: &Job) -> Result<(), String> {
+    let mut start = Command::new("systemctl");
+    start.args(["start", &job.settings.master_unit]);
+    program::run_unless(Duration::from_secs(300), &mut start, || job.withdrawn()).map(drop)
+}
+
+/// Kills all processes of the unit. If systemd fails to, mfsmaster gets the signal directly; if that fails too, both are tried again.
 pub fn kill(job: &Job) -> Result<(), String> {
-    systemctl(job, 5, &["kill", "-s", "KILL"])
+    let (clock, process) = (Clock::start(), job.machine().master());
+    loop {
+        let Err(said) = systemctl(job, 5, &["kill", "-s", "KILL"]) else { return Ok(()) };
+        // Another attempt must not hit an mfsmaster that was started since.
+        let is_gone = |process: u32| holders::signal(process, Signal::KILL) || job.machine().master() != Some(process);
+        if process.map_or_else(|| !runs(job), is_gone) {
+            return Ok(());
+        }
+        if clock.past(KILL_TIMEOUT) {
+            return Err(format!("systemctl kill {}: {said}", job.settings.master_unit));
+        }
+        pause();
+    }
 }

@@ -1,8 +1,6 @@
 //! A planned move that ends mfsmaster without the store of its metadata. The last store and the changes since are enough for the next start, as
 //! after a power cut: where each change was flushed before its answer, all are there, and mfsmaster can read them.
 
-use std::fs::File;
-use std::io::Read;
 use std::net::TcpStream;
 use std::path::Path;
 use std::sync::Arc;
@@ -15,7 +13,7 @@ use moosefs::release::version_of_package;
 use rustix::process::{Signal, setpriority_process};
 
 use super::job::{Clock, Job};
-use super::volume::HALF;
+use super::volume::{HALF, read_header_version};
 use super::{holders, unit};
 use crate::machine::config;
 use crate::metadata::{base, changes, correct};
@@ -100,14 +98,13 @@ fn look(job: &Job) -> Option<Enough> {
 /// the volume leads to that, mfsmaster has nothing else.
 fn end_before_store(job: &Job, enough: &Enough, wanted: impl Fn() -> bool) {
     let half = job.settings.data_path.join(HALF);
-    let (mut format, mut version) = ([0; 8], [0; 8]);
-    while File::open(&half).and_then(|mut file| file.read_exact(&mut format).and_then(|()| file.read_exact(&mut version))).is_err() {
-        if !wanted() {
-            return;
+    let version = loop {
+        match read_header_version(&half) {
+            Ok(version) => break version,
+            Err(_) if wanted() => thread::sleep(Duration::from_millis(10)),
+            Err(_) => return,
         }
-        thread::sleep(Duration::from_millis(10));
-    }
-    let version = u64::from_be_bytes(version);
+    };
     if reached(&job.settings.data_path, enough.stored) != Some(version) {
         return job.log(&format!("metadata: the changes on the volume do not lead to version {version}: all metadata are stored"));
     }

@@ -2,27 +2,43 @@
 
 use std::ffi::OsString;
 use std::fs::{self, File};
+use std::io::{self, Read};
 use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
 
 use super::holders;
 use super::job::{Clock, Job, call, pause};
 use crate::metadata::base;
-use crate::program;
+use crate::{corruption, program, readers};
 
 /// What mfsmaster stores into, until that is complete.
 pub const HALF: &str = "metadata.mfs.back.tmp";
 
+/// Reads the version from the header of a metadata file, which need not be complete.
+pub fn read_header_version(path: &Path) -> io::Result<u64> {
+    let (mut file, mut format, mut version) = (File::open(path)?, [0; 8], [0; 8]);
+    file.read_exact(&mut format)?;
+    file.read_exact(&mut version)?;
+    Ok(u64::from_be_bytes(version))
+}
+
+/// Whether XFS has shut itself down, as it does after corruption or an I/O error of its log. It stays mounted then, but every call fails.
+/// The check does not wait for the disk.
+pub fn is_shut_down(job: &Job) -> bool {
+    job.mounted() && !Path::new(&job.settings.mount_point).join(".").exists()
+}
+
 pub fn mount(job: &Job) -> Result<(), String> {
     let (device, point) = (&job.settings.device, &job.settings.mount_point);
     if !job.mounted() {
-        call(60, "mount", &["-t", "xfs", "-o", "noatime,nodev,nosuid,noexec", device, point]).map_err(|said| {
+        run_mount(job, 60).map_err(|said| {
             // On both masters: DRBD copies that, too.
             let damaged = said.contains("needs cleaning") || said.contains("bad superblock");
-            let advice = if damaged { "the file system is damaged, see `mfsctl docs disasters`: " } else { "" };
+            let advice = if damaged { "the file system is damaged, run `mfsctl restore-meta --repair-volume`: " } else { "" };
             format!("{advice}mount {device}: {said}")
         })?;
     }
@@ -34,13 +50,25 @@ pub fn mount(job: &Job) -> Result<(), String> {
     Ok(())
 }
 
-pub fn unmount(job: &Job) -> Result<(), String> {
-    let point = &job.settings.mount_point;
-    if job.mounted() {
-        write_out(job);
+fn run_mount(job: &Job, seconds: u64) -> Result<String, String> {
+    call(seconds, "mount", &["-t", "xfs", "-o", "noatime,nodev,nosuid,noexec", &job.settings.device, &job.settings.mount_point])
+}
+
+/// Mounts a file system once more that has shut down because of corruption, to leave the record on it. The other master finds it there, even
+/// if this one never comes back. That costs little time, because this mount replays the log in place of the other master's.
+fn record_corruption_on_volume(job: &Job) -> Result<(), String> {
+    if corruption::check_kernel_log(&job.settings) && job.primary() && run_mount(job, 10).is_ok() {
+        let settings = Arc::clone(&job.settings);
+        program::aside(Duration::from_secs(5), move || corruption::exchange_records(&settings));
     }
-    let clock = Clock::start();
+    release_mount_point(job)
+}
+
+/// Unmounts whatever is at the mount point. Processes that keep it busy are killed, and this process's own readers interrupted.
+fn release_mount_point(job: &Job) -> Result<(), String> {
+    let (point, clock) = (&job.settings.mount_point, Clock::start());
     while job.mounted() {
+        readers::interrupt_all();
         let unmounted = umount(10, Path::new(point));
         if !job.mounted() {
             break;
@@ -54,7 +82,19 @@ pub fn unmount(job: &Job) -> Result<(), String> {
             pause();
         }
     }
-    job.log(&format!("demote: {point} unmounted"));
+    Ok(())
+}
+
+pub fn unmount(job: &Job) -> Result<(), String> {
+    let was_shut_down = is_shut_down(job);
+    if job.mounted() {
+        write_out(job);
+    }
+    release_mount_point(job)?;
+    if was_shut_down {
+        record_corruption_on_volume(job)?;
+    }
+    job.log(&format!("demote: {} unmounted", job.settings.mount_point));
     // Somebody may have mounted or bound the volume at another place, too: each of these mounts holds the device.
     for place in mounts(job) {
         job.log(&format!("demote: {} is mounted at {}, too: unmounting it", job.settings.device, place.display()));
@@ -111,6 +151,7 @@ fn write_out(job: &Job) {
         let now = progress(job);
         if now != last {
             (last, since) = (now, Clock::start());
+            job.deadline.record_progress();
         } else if since.past(5) {
             // A disk that empties its cache hangs for some seconds, too.
             return job.log("demote: the stored metadata do not get to the disk");

@@ -8,6 +8,7 @@ use super::ready::Ready;
 use super::resource::Resource;
 use super::transitions::{self, Master, Moves, Replication, StateFileErrors};
 use crate::connections::Connections;
+use crate::corruption::CorruptionWatch;
 use crate::look::Look;
 use crate::machine::Machine;
 use crate::neighbours::Neighbours;
@@ -25,6 +26,7 @@ pub struct Around {
     connections: Connections,
     resource: Resource,
     space: Space,
+    corruption: CorruptionWatch,
     ready: Ready,
     trial: Trial,
     state_files: StateFileErrors,
@@ -37,6 +39,7 @@ impl Around {
         self.connections.look(at);
         self.resource.look(at, core.paused());
         self.space.look(at);
+        self.corruption.look(at);
         self.ready.look(at);
         self.trial.look(at);
         self.state_files.look(at);

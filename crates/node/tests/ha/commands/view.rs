@@ -97,13 +97,13 @@ fn the_volume_is_opened_on_hold_only_and_without_address_and_master() {
 
 /// Neither master can mount it, and nothing else says what to do.
 #[test]
-fn a_damaged_file_system_is_told_with_the_page_for_it() {
+fn a_damaged_file_system_is_reported_with_the_command_that_repairs_it() {
     let node = with_master(Node::alone("node1"));
     does(&node, &["hold", "600", "restore-meta", "test"]);
     let beginning_lost = "wrong fs type, bad option, bad superblock on /dev/drbd0, missing codepage or helper program, or other error.";
     for said in ["mount(2) system call failed: Structure needs cleaning.", beginning_lost] {
         node.fake("mount", &format!("echo 'mount: /data/drbd: {said}' >&2; exit 32"));
-        node.refuses(&["open-volume"], "open-volume: the file system is damaged, see `mfsctl docs disasters`: mount ");
+        node.refuses(&["open-volume"], "open-volume: the file system is damaged, run `mfsctl restore-meta --repair-volume`: mount ");
     }
 }
 

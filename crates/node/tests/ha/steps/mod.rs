@@ -3,6 +3,7 @@
 mod address;
 mod by_hand;
 mod connections;
+mod deadline;
 mod demotion;
 mod promotion;
 mod start;

@@ -68,7 +68,7 @@ fn what_keeps_the_volume_from_its_place_is_told() {
     let node = Node::alone("node1");
     for said in ["mount(2) system call failed: Structure needs cleaning.", "wrong fs type, bad option, bad superblock on /dev/drbd0"] {
         node.fake("mount", &format!("echo 'mount: /data/drbd: {said}' >&2; exit 32"));
-        node.refuses(&["promote"], "promote: the file system is damaged, see `mfsctl docs disasters`: mount ");
+        node.refuses(&["promote"], "promote: the file system is damaged, run `mfsctl restore-meta --repair-volume`: mount ");
     }
     node.write("proc/mounts", &format!("tmpfs {} tmpfs rw 0 0\n", node.path("data").display()));
     node.refuses(&["promote"], "promote: tmpfs is mounted on ");

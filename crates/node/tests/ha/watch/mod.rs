@@ -1,10 +1,11 @@
 //! What the service looks after beside its decisions.
 
 mod alerts;
+mod corruption;
 mod cost;
 mod pulse;
 mod ready;
 mod resource;
 mod space;
-mod told;
+pub mod told;
 mod trial;

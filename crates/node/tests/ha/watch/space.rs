@@ -4,7 +4,7 @@
 use std::fs::{self, File};
 use std::io::{Read, Write};
 use std::net::TcpListener;
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::{Duration, SystemTime};
@@ -284,6 +284,32 @@ esac"#,
 
 fn stops(node: &Node) -> usize {
     node.read("calls").matches("systemctl stop").count()
+}
+
+#[test]
+fn a_demotion_interrupts_the_scan_of_a_large_changelog() {
+    let volume = Volume::with_reserve(with_changes(20, 0..0));
+    let Volume { node, service } = &volume;
+    node.fake("umount", r#"! ls -l /proc/$PPID/fd | grep -q changelog || exit 32; : >"$PROC/mounts""#);
+    // Reading the sparse terabyte before the last change takes many minutes.
+    let log = File::options().write(true).open(volume.path("mfs/changelog.0.mfs")).unwrap();
+    log.write_all_at(b"\n21: 1795|CREATE(1,f21)\n", 1 << 40).unwrap();
+    node.write("run/was-full", "");
+    let scans = || {
+        fs::read_dir(format!("/proc/{}/fd", service.0.id()))
+            .unwrap()
+            .flatten()
+            .any(|file| fs::read_link(file.path()).is_ok_and(|name| name.ends_with("changelog.0.mfs")))
+    };
+    node.until("it scans", |_| {
+        scans() && {
+            std::thread::sleep(Duration::from_millis(300));
+            scans()
+        }
+    });
+    node.notify("fault");
+    node.until("it is passive", |n| n.read("log").contains("demote: done") || n.read("log").contains("SELF-FENCE"));
+    assert!(!node.read("log").contains("SELF-FENCE") && !node.exists("run/holed"), "{}", node.read("log"));
 }
 
 #[test]

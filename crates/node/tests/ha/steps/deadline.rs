@@ -1,0 +1,131 @@
+//! A demotion ends in time whatever holds it up, and waits only for an mfsmaster that has something to save.
+
+use std::fs::{self, File};
+use std::io::Read;
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use super::{MASTER, PASSIVE, calls, does, first, logs, remove, state};
+use crate::sandbox::{Node, Running};
+use crate::watch::told::{of_kinds, told_to};
+
+/// An active node whose mfsmaster cannot save until the file `saves` exists. Each attempt writes megabytes, and is followed by a sleep.
+fn with_failing_save() -> Node {
+    let node = told_to(Node::active());
+    node.set("STOP_WAIT=8");
+    node.write(&format!("{MASTER}/stat"), "5000000 (mfsmaster) S 1 1 1 0 -1 4194560 1 0 0 0 1 7 0 0 20 0 1 0 5 999 9\n");
+    node.write("data/mfs/metadata.mfs.back", "MFSM NEW");
+    node.write("data/mfs/changelog.0.mfs", "1: 1795|CREATE(1,a)\n2: 1795|CREATE(1,b)\n");
+    let retries = r#"n=0; while [ $n -lt 20 ] && [ ! -e "$S/killed" ] && [ ! -e "$S/saves" ]; do n=$((n + 1))
+  echo "wchar: $((n * 9))000000" >"$PROC/5000000/io"; [ ! -e "$S/memory" ] || cp "$S/memory" "$S/emergency/metadata.mfs.emergency"
+  printf 'State:\tS\nvoluntary_ctxt_switches:\t%s\nnonvoluntary_ctxt_switches:\t0\n' $n >"$PROC/5000000/status"; sleep 6; done"#;
+    first(&node, "systemctl", &format!(r#"case $1 in kill) : >"$S/killed" ;; stop) {retries} ;; esac"#));
+    node
+}
+
+/// The header of an emergency copy with this version.
+fn header(version: char) -> String {
+    format!("MFSM 2.0\0\0\0\0\0\0\0{version}")
+}
+
+#[test]
+fn retrying_a_save_that_fails_is_no_progress() {
+    let node = with_failing_save();
+    let _demotion = node.spawn(&["demote"]);
+    logs(&node, "did not stop (saving its metadata has failed for 8 s): killing it");
+    logs(&node, "demote: done");
+}
+
+#[test]
+fn a_master_that_may_hold_unsaved_changes_is_waited_for_past_the_deadline() {
+    // The volume leads to version 3. In the second case mfsmaster finds no room for an emergency copy either.
+    let nodes = [Some('\u{9}'), None].map(|version| {
+        let node = with_failing_save();
+        node.write("run/was-full", "");
+        version.into_iter().for_each(|version| node.write("memory", &header(version)));
+        (node.spawn(&["demote"]), node)
+    });
+    std::thread::sleep(Duration::from_secs(42));
+    for (mut demotion, node) in nodes {
+        assert!(demotion.0.try_wait().unwrap().is_none() && !node.exists("killed"), "{}", node.read("log"));
+        assert!(node.read("run/space").starts_with("full "));
+        assert_eq!(of_kinds(&node, &["volume-full"]).len(), 1);
+        node.write("saves", "");
+        assert!(demotion.0.wait().unwrap().success() && !node.exists("killed") && !node.exists("run/space"));
+    }
+}
+
+#[test]
+fn a_master_on_a_full_volume_is_killed_when_the_changelog_has_all_its_changes() {
+    let node = with_failing_save();
+    node.write("run/was-full", "");
+    node.write("memory", &header('\u{3}'));
+    let _demotion = node.spawn(&["demote"]);
+    logs(&node, "demote: done");
+    assert!(node.exists("killed") && of_kinds(&node, &["volume-full"]).is_empty());
+}
+
+#[test]
+fn a_shutdown_of_the_file_system_during_the_save_ends_it_at_once() {
+    let node = with_failing_save();
+    node.set("STOP_WAIT=600");
+    let _demotion = node.spawn(&["demote"]);
+    node.until("it saves", |n| calls(n, "systemctl stop") > 0);
+    fs::remove_dir_all(node.path("data")).unwrap();
+    logs(&node, "did not stop (the metadata file system has shut down): killing it");
+    logs(&node, "demote: done");
+}
+
+#[test]
+fn a_demotion_does_not_wait_for_the_check_before_a_start() {
+    let node = Node::alone("node1");
+    first(&node, "systemctl", r#"[ "$1" != start ] || { echo activating >"$S/unit"; exec sleep 200; }"#);
+    let _service = node.service();
+    node.notify("master");
+    node.until("the check runs", |n| n.read("unit") == "activating\n");
+    node.notify("fault");
+    logs(&node, "demote: done");
+    assert_eq!((state(&node), calls(&node, "systemctl start"), node.exists("run/fault")), (PASSIVE, 1, false));
+}
+
+#[test]
+fn a_lock_that_is_never_released_ends_in_a_self_fence() {
+    let node = Node::active();
+    node.set("STOP_WAIT=1");
+    node.write("run/wish", "master\n");
+    let lock = File::create(node.path("run/lock")).unwrap();
+    let _service = node.service();
+    node.until("it is healthy", |n| n.read("run/health") == "0\n");
+    rustix::fs::flock(&lock, rustix::fs::FlockOperation::LockExclusive).unwrap();
+    node.notify("fault");
+    logs(&node, "demote: begin");
+    std::thread::sleep(Duration::from_secs(25));
+    assert!(!node.read("log").contains("SELF-FENCE"));
+    logs(&node, "SELF-FENCE: cannot release the volume: the demotion made no progress for 31 s");
+}
+
+/// A lease on a program blocks its start for 45 seconds, as a system disk does that hangs.
+#[test]
+fn a_program_that_does_not_start_is_given_up_in_its_time() {
+    let node = Node::active();
+    let lease = r#"$SIG{IO} = "IGNORE"; $| = 1; open(F, "<", $ARGV[0]) && fcntl(F, 1024, 1) or die $!; print "\n"; sleep 60"#;
+    let mut holder = Running(Command::new("perl").args(["-e", lease]).arg(node.path("bin/ip")).stdout(Stdio::piped()).spawn().unwrap());
+    holder.0.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
+    let began = Instant::now();
+    does(&node, "demote");
+    assert!(began.elapsed() < Duration::from_secs(30) && !state(&node)[0], "{:?}: {}", began.elapsed(), node.read("log"));
+    assert_eq!(calls(&node, "ip"), 0);
+}
+
+#[test]
+fn a_kill_that_fails_is_tried_again() {
+    let node = Node::active();
+    node.write("run/hung", "1\n");
+    node.write("kill-fails", "");
+    first(&node, "systemctl", r#"[ "$1" != kill ] || [ ! -e "$S/kill-fails" ] || exit 1"#);
+    let mut demotion = node.spawn(&["demote"]);
+    node.until("the kill is repeated", |n| calls(n, "systemctl kill") > 1);
+    assert!(node.exists("run/hung") && calls(&node, "systemctl stop") == 0);
+    remove(&node, "kill-fails");
+    assert!(demotion.0.wait().unwrap().success() && !node.exists("run/hung"));
+}
