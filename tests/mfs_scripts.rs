@@ -443,6 +443,10 @@ fn metadata_of_a_hand_built_cluster_get_a_directory_of_their_own() {
     // A copy that lies in the new place already is not what mfsmaster worked with.
     fs::write(to.join("metadata.mfs"), "an old copy").unwrap();
     names.iter().for_each(|name| fs::write(from.join(name), name).unwrap());
+    // A link to itself cannot be examined, like a file on a failing disk.
+    std::os::unix::fs::symlink("changelog.1.mfs", from.join("changelog.1.mfs")).unwrap();
+    assert!(!move_them().status.success() && from.join("metadata.mfs").exists(), "a changelog would stay behind");
+    fs::remove_file(from.join("changelog.1.mfs")).unwrap();
     for _ in 0..2 {
         let ran = move_them();
         assert!(ran.status.success(), "{}", String::from_utf8_lossy(&ran.stderr));

@@ -13,6 +13,12 @@ fail() {
 grep -q " $mount_point " /proc/mounts || fail "$mount_point is not mounted"
 [ ! -e "$cfg.adopted" ] || mv -f "$cfg.adopted" "$cfg"
 
+# A file that cannot be examined would stay behind, and mfsmaster would start without its changes.
+for file in "$from"/metadata* "$from"/changelog*; do
+	case $file in *'*') continue ;; esac
+	[ -e "$file" ] || fail "$file cannot be read: repair the disk, or delete the file"
+done
+
 whole() { [ -e "$1/metadata.mfs" ] || [ -e "$1/metadata.mfs.back" ]; }
 # Whether TO has the very files of FROM already: an earlier run was cut off before it had removed the old names.
 linked() {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{FactError, Question};
+use super::{FactError, LISTED, Question};
 use crate::remote::shell;
 
 const NAME: &str = "files";
@@ -18,7 +18,7 @@ pub enum FileFact {
         meta: Meta,
     },
     Directory(Meta),
-    /// Something else: its type in `stat`'s words.
+    /// Something else: its type in `stat`'s words, or that it exists but `stat` fails.
     Other(String),
 }
 
@@ -64,8 +64,9 @@ impl Files {
 /// Asks for the given absolute paths.
 pub fn ask(paths: &[String]) -> Question {
     let script = format!(
-        "set -- {}\n\
+        "{LISTED}set -- {}\n\
          stat -L -c '%F|%a|%U|%G|%s|%n' -- \"$@\" 2>/dev/null\n\
+         for f do [ -e \"$f\" ] || [ -L \"$f\" ] || ! listed \"$f\" || printf 'unreadable|0|||0|%s\\n' \"$f\"; done\n\
          echo ---\n\
          for f do shift; [ -f \"$f\" ] && set -- \"$@\" \"$f\"; done\n\
          [ $# -eq 0 ] || cat -- \"$@\"\n",
@@ -124,6 +125,27 @@ mod tests {
         assert_eq!(content("no newline").as_deref(), Some("x---\ny"));
         assert_eq!(files.get(&dir.at("missing")), Some(&FileFact::Missing));
         assert!(matches!(files.get(&dir.at("dir")), Some(FileFact::Directory(_))));
+    }
+
+    /// Taken for missing, /etc/fstab would be written again with nothing but mfsctl's own lines.
+    #[test]
+    fn a_file_that_cannot_be_examined_is_not_missing() {
+        use std::os::unix::{fs::PermissionsExt, process::CommandExt};
+        let dir = Folder::with(&[("etc/fstab", "")]);
+        let paths = ["etc/fstab", "etc/absent"].map(|name| dir.at(name));
+        let set_mode = |name: &str, mode| std::fs::set_permissions(dir.at(name), PermissionsExt::from_mode(mode)).unwrap();
+        // The directory can be listed, but only root can examine what is in it.
+        set_mode("", 0o755);
+        set_mode("etc", 0o444);
+        let mut shell = std::process::Command::new("sh");
+        if rustix::process::geteuid().is_root() {
+            shell.uid(65534);
+        }
+        let output = shell.arg("-c").arg(ask(&paths).script).output().unwrap();
+        set_mode("etc", 0o755);
+        let files = parse(&paths, &String::from_utf8_lossy(&output.stdout)).unwrap();
+        assert!(matches!(files.get(&paths[0]), Some(FileFact::Other(_))), "{files:?}");
+        assert_eq!(files.get(&paths[1]), Some(&FileFact::Missing));
     }
 
     #[test]
