@@ -4,6 +4,8 @@ mod act;
 mod carry;
 mod look;
 mod rehearse;
+mod repair;
+mod target;
 
 use std::path::PathBuf;
 
@@ -32,6 +34,12 @@ use look::RestoreSnapshot;
 /// checks it from the clients' side, and starts the metaloggers. Any failure before
 /// the replacement is undone. It can be stopped at any time and run again.
 ///
+/// --repair-volume first repairs the file system on the volume, if a master has
+/// recorded corruption or the volume cannot be read. It stops the service, saves
+/// the metadata (as a block image if the files cannot be read), runs xfs_repair,
+/// and checks the file system. The restore then verifies the metadata and serves
+/// it.
+///
 /// If changes will be lost, you must type the version that it goes back to. --yes
 /// is not enough for that; in scripts use --accept-loss VERSION.
 ///
@@ -46,6 +54,7 @@ use look::RestoreSnapshot;
 ///   mfsctl restore-meta --dry-run
 ///   mfsctl restore-meta
 ///   mfsctl restore-meta --from node2
+///   mfsctl restore-meta --repair-volume
 ///   mfsctl restore-meta --from /srv/mfs/2026-01-01 --accept-loss 120034 --yes
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
@@ -71,6 +80,9 @@ pub struct Args {
     /// Do not continue a restore that was not finished: begin a new one
     #[arg(long, conflicts_with_all = ["list", "rehearse"])]
     pub start_over: bool,
+    /// Repair a corrupt file system on the volume first
+    #[arg(long, conflicts_with_all = ["list", "rehearse"])]
+    pub repair_volume: bool,
     /// Print what would be done and stop
     #[arg(long)]
     pub dry_run: bool,

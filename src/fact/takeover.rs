@@ -56,6 +56,31 @@ pub struct Takeover {
     pub accounts: BTreeMap<String, (u32, u32)>,
     /// Receivers of alerts, or `webhook`, for which the last tries of more than ten minutes failed.
     pub unsent: Vec<String>,
+    /// Why the agent cannot read one of its state files.
+    pub state_error: Option<String>,
+    /// Corruption of the metadata file system that has not been repaired.
+    pub corruption: Option<CorruptionRecord>,
+}
+
+/// A master's record of the first report in which XFS called the metadata file system corrupt.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CorruptionRecord {
+    /// When and on which master it was reported; `None` if the record is damaged.
+    pub origin: Option<(jiff::Timestamp, String)>,
+    pub message: String,
+}
+
+impl CorruptionRecord {
+    /// Parses `SECONDS NODE MESSAGE`. A record of any other form counts too.
+    pub fn parse(line: &str) -> Self {
+        let whole = || {
+            let (seconds, rest) = line.split_once(' ')?;
+            let (node, message) = rest.split_once(' ')?;
+            let time = jiff::Timestamp::from_second(seconds.parse().ok()?).ok()?;
+            Some(Self { origin: Some((time, node.to_owned())), message: message.to_owned() })
+        };
+        whole().unwrap_or_else(|| Self { origin: None, message: line.to_owned() })
+    }
 }
 
 impl Takeover {
@@ -123,7 +148,7 @@ if [ -r /run/mfs-ha/witnesses ] && read -r at answered </run/mfs-ha/witnesses; t
   read -r now _ </proc/uptime
   echo "witnesses $((${now%.*} - at)) $answered"
 fi
-for fact in wish health why space tight minority; do
+for fact in wish health why space tight minority state-error; do
   if [ -r "/run/mfs-ha/$fact" ] && read -r value <"/run/mfs-ha/$fact"; then echo "$fact $value"; fi
 done
 # Whoever was cut off from a switchover goes on with it soon: the longest one takes more than two hours, to load the metadata. Weeks later
@@ -155,6 +180,9 @@ for note in older:older newest:newest holding:newest; do
 done 2>/dev/null
 for fact in down stored release; do
   if [ -r "/var/lib/mfs-ha/$fact" ] && read -r value <"/var/lib/mfs-ha/$fact"; then echo "$fact $value"; fi
+done
+for record in /run/mfs-ha/corruption /var/lib/mfs-ha/corruption; do
+  [ ! -e "$record" ] || echo "corruption $(head -n 1 "$record" 2>&1)"
 done
 if [ -r /run/mfs-ha/hold ]; then
   { read -r until why; read -r by; } </run/mfs-ha/hold
@@ -219,6 +247,8 @@ pub fn parse(answer: &str) -> Result<Takeover, FactError> {
             "lacks" => takeover.ready.get_or_insert_default().lacks.extend(Lack::read(value)),
             "stored" => takeover.stored = Some(value.to_owned()),
             "release" => takeover.release = version_of_package(first).zip(rest.parse().ok()),
+            "corruption" => takeover.corruption = Some(CorruptionRecord::parse(value)),
+            "state-error" => takeover.state_error = Some(value.to_owned()),
             "unsent" => takeover.unsent.push(value.to_owned()),
             "down" => takeover.down = Some((first.parse().map_err(|_| wrong("seconds since 1970"))?, rest.to_owned())),
             "hold" => {
@@ -308,6 +338,17 @@ mod tests {
         };
         assert_eq!(to("170 minutes"), Some("node2".to_owned()));
         assert_eq!(to("2 weeks"), None);
+    }
+
+    #[test]
+    fn a_record_of_corruption_counts_even_if_it_cannot_be_read() {
+        let dir = tempfile::tempdir().unwrap();
+        let var = dir.path().display().to_string();
+        let after = |make: &str| parse(&printed(&format!("{make}\n{}", ask().script.replace("/var/lib/mfs-ha", &var)))).unwrap().corruption;
+        assert_eq!(after(":"), None);
+        let record = after(&format!("echo '1795342933 m1 XFS (drbd0): Unmount and run xfs_repair' >{var}/corruption")).unwrap();
+        assert_eq!((record.origin.unwrap().1.as_str(), record.message.as_str()), ("m1", "XFS (drbd0): Unmount and run xfs_repair"));
+        assert_eq!(after(&format!("rm {var}/corruption; mkdir {var}/corruption")).unwrap().origin, None);
     }
 
     #[test]

@@ -171,6 +171,7 @@ const RULES: &[Rule] = &[
     ("drbd-io", rules::pair::io),
     ("volume-mounted", rules::pair::mounted),
     ("volume-space", rules::takeover::volume_space),
+    ("volume-corruption", rules::corruption::volume_corruption),
     ("vip-on-primary", rules::pair::vip_on_primary),
     ("master-and-vip", rules::pair::vip_and_master),
     ("master-running", rules::pair::master_running),

@@ -8,6 +8,7 @@ use crate::fact::ha_report::{Lack, Pause, Space, SpaceState};
 use crate::fact::identity::Identity;
 use crate::fact::moosefs;
 use crate::fact::mount::Mounted;
+use crate::fact::takeover::CorruptionRecord;
 use crate::inventory::layout::alerts::PATH_UNIT;
 use crate::inventory::layout::moosefs::{CHUNKSERVER_CFG, EXPORTS_CFG, HDD_CFG, MASTER_CFG, RESTORE_UNDER_WAY};
 use crate::inventory::layout::takeover::{HA_CONF, WITNESS_SOCKET};
@@ -62,6 +63,13 @@ fn pair_cases() -> Vec<Case> {
             &["critical node1 node-reachable", "warning cluster drbd-primary", "warning cluster vip-holder"],
             |r| r.lose("node1"),
         ),
+        case("only the standby remembers corruption of the volume", &["critical cluster volume-corruption"], |r| {
+            let record = CorruptionRecord::parse("1795342933 node2 XFS (drbd0): Unmount and run xfs_repair");
+            r.facts_mut("node2").takeover.corruption = Some(record);
+        }),
+        case("the active master cannot read a state file", &["critical node1 takeover-agent"], |r| {
+            r.facts_mut("node1").takeover.state_error = Some("cannot read /var/lib/mfs-ha/older".to_owned());
+        }),
         case("hostname", &["critical node2 hostname"], |r| r.node_mut("node2").uname = Some("localhost".to_owned())),
         case("clock", &["warning node7 clock"], |r| r.node_mut("node7").clock_offset_ms = Some(-2500)),
         case("the operator's clock is wrong, the nodes agree", &[], |r| {

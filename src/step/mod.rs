@@ -170,6 +170,7 @@ pub const ALL: &[&[StepDef]] = &[
     moosefs::unmount::STEPS,
     takeover::split_brain::STEPS,
     lifecycle::restore::STEPS,
+    lifecycle::repair_volume::STEPS,
     lifecycle::start_stop::STEPS,
     lifecycle::maintenance::STEPS,
     storage::grow::STEPS,

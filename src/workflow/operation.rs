@@ -43,6 +43,7 @@ pub struct Operation<'a> {
     began: Instant,
     journal: PathBuf,
     begun: bool,
+    ended: bool,
     locked: Vec<String>,
 }
 
@@ -69,6 +70,7 @@ impl<'a> Operation<'a> {
             began: Instant::now(),
             journal: history::path().map_err(Error::failed)?,
             begun: false,
+            ended: false,
             locked: Vec::new(),
         })
     }

@@ -48,6 +48,7 @@ mod switchover;
 mod tenants;
 mod tried;
 mod upgrade;
+mod volume;
 mod wrong;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -82,6 +83,7 @@ const GROUPS: &[Group] = &[
         scenarios: &[restore::SCENARIOS, restore::TELLING, restore::sources::SCENARIOS],
     },
     Group { name: "restore-damage", inventory: include_str!("small.yaml"), scenarios: &[restore::damage::SCENARIOS] },
+    Group { name: "volume", inventory: include_str!("small.yaml"), scenarios: &[volume::SCENARIOS] },
     Group { name: "lost-disk", inventory: include_str!("small.yaml"), scenarios: &[restore::lost_disk::SCENARIOS] },
     Group { name: "adopt", inventory: include_str!("adopt.yaml"), scenarios: &[adopt::SCENARIOS] },
     Group { name: "adopt-beside", inventory: include_str!("adopt.yaml"), scenarios: &[adopt::SCENARIOS] },

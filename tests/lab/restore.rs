@@ -19,7 +19,7 @@ const RESTORE: &[&str] = &["restore-meta", "--yes"];
 const DATA: &str = "/data/drbd/mfs";
 const LOGGER: &str = "/var/lib/mfs";
 /// Longest time of a restore on a busy host, s.
-const LONG: u64 = 1200;
+pub const LONG: u64 = 1200;
 
 /// Of backups what takes seconds, on a cluster that is provisioned already: for `make test`.
 pub const SHORT: &[Scenario] = &[("a_backup_with_a_flipped_byte_is_refused_before_anything_is_copied", |w| {
@@ -174,7 +174,7 @@ pub const SCENARIOS: &[Scenario] = &[
 ];
 
 /// Boots and provisions; a host that is too busy may need more than one try, which is right with it.
-fn provisioned(w: &mut World) {
+pub fn provisioned(w: &mut World) {
     w.up();
     w.mfsctl(&["provision", "--yes"], 1200).ends(0);
 }
@@ -213,7 +213,7 @@ fn restored(w: &World, told: &Value, more: &[&str]) -> Ran {
     w.mfsctl(&[RESTORE, more, &["--accept-loss", &to]].concat(), LONG).ends(0).says(&["done: the metadata is restored"])
 }
 
-fn other(node: &str) -> &'static str {
+pub fn other(node: &str) -> &'static str {
     if node == "m1" { "m2" } else { "m1" }
 }
 
@@ -223,7 +223,7 @@ pub fn in_sync(w: &World, seconds: u64) {
 
 /// Nobody serves, and the files on the volume are those of a running mfsmaster. The hold is one that a restore which was cut off
 /// would leave: without it the takeover would repair by itself what it can.
-fn down(w: &World) -> String {
+pub fn down(w: &World) -> String {
     in_sync(w, 300);
     let active = active(w);
     hold(w);
@@ -242,7 +242,7 @@ fn hold(w: &World) {
 }
 
 /// Does something to the volume.
-fn opened(w: &World, node: &str, damage: &str) {
+pub fn opened(w: &World, node: &str, damage: &str) {
     // Once: damage done twice is another one.
     let (code, text) = w.try_sh(node, &format!("mfs-ha open-volume && {{ {damage}; }} && mfs-ha demote"), 300);
     assert!(code == 0, "{node}: {damage}: exit {code}: {text}");
@@ -281,14 +281,14 @@ pub fn version(w: &World) -> u64 {
 }
 
 /// Starts the client that writes numbered records with checksums, and files, and notes what was acknowledged.
-fn writing<'a>(w: &'a World, name: &str) -> Client<'a> {
+pub fn writing<'a>(w: &'a World, name: &str) -> Client<'a> {
     if w.try_sh("cl", "test -x /usr/local/bin/recorder", 60).0 != 0 {
         client::install(w, &["cl"], "", &[]);
     }
     Client::start(w, "cl", "cl", name.to_owned())
 }
 
-fn goes_on(client: &Client) {
+pub fn goes_on(client: &Client) {
     assert!(client.goes_on(Duration::from_secs(300)), "the client does not go on");
 }
 
@@ -296,7 +296,7 @@ fn now() -> u64 {
     u64::try_from(SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis()).unwrap()
 }
 
-fn write_files(w: &World, set: &str) {
+pub fn write_files(w: &World, set: &str) {
     let write = format!(
         "cd /mnt/mfs && mkdir -p {set} && cd {set} && for i in $(seq 30); do head -c $((i * 1000)) /dev/urandom >f$i; done && \
          sha256sum f* >/root/sums.{set} && sync"
@@ -304,7 +304,7 @@ fn write_files(w: &World, set: &str) {
     w.wait("cl", &format!("timeout 60 sh -c '{write}'"), 300);
 }
 
-fn check_files(w: &World, set: &str) {
+pub fn check_files(w: &World, set: &str) {
     w.wait("cl", &format!("timeout 60 sh -c 'cd /mnt/mfs/{set} && sha256sum -c --quiet /root/sums.{set}'"), 300);
 }
 
@@ -320,7 +320,7 @@ fn changelog_of(backup: &std::path::Path) -> PathBuf {
     files.into_iter().find(|p| p.file_name().unwrap().to_string_lossy().starts_with("changelog")).unwrap()
 }
 
-fn nothing_lost(found: &Findings) {
+pub fn nothing_lost(found: &Findings) {
     println!(
         "  {} records and {} files acknowledged; the longest operation {:.1} s; errors {:?}",
         found.number("records"),

@@ -7,6 +7,8 @@ use serde_json::json;
 
 use super::carry::{self, carry};
 use super::look::{self, RestoreSnapshot, Unfinished};
+use super::repair::{self, CompletedRepair};
+use super::target::{gate_context, plan_on_reachable_nodes, target};
 use super::{Args, choose, see, up_to};
 use crate::engine::run::{self, HostResult, Results, StopKind, Stopped};
 use crate::error::{Error, Kind, Result};
@@ -16,15 +18,15 @@ use crate::health::gate::{self, Answer, GateContext};
 use crate::health::restore::{Choice, Judgement, Place, Source};
 use crate::inventory::layout::moosefs as layout;
 use crate::inventory::model::{Cluster, Node, Role};
-use crate::playbook::plan::{self, Plan, Scope};
+use crate::playbook::plan::Plan;
 use crate::playbook::{self, Playbook};
 use crate::remote::Request;
 use crate::report;
+use crate::step;
 use crate::step::lifecycle::restore::{Build, Restoring, archive, takes_part, work};
-use crate::step::{self, RunOptions};
 use crate::workflow::change::{self, refuse_closed, refuse_refused};
 use crate::workflow::observe;
-use crate::workflow::operation::{self, Operation};
+use crate::workflow::operation::Operation;
 use crate::workflow::outcome::AGAIN;
 use crate::workflow::switchover::verdict::Stall;
 
@@ -44,27 +46,56 @@ pub fn restore(operation: &mut Operation, args: &Args, backups: &[Source]) -> Re
     } else {
         operation.locked("restore-meta", |fleet, locks, sink| look::look(cluster, fleet, backups.to_vec(), Some(locks), sink))??
     };
+    if !args.repair_volume || !repair::is_needed(&seen) {
+        if args.repair_volume {
+            report::say("no master has recorded corruption of the volume: it needs no repair");
+        }
+        return restore_metadata(operation, args, backups, &seen, None);
+    }
+    let Some(repaired) = repair::repair_volume(operation, args, &seen)? else { return Ok(()) };
+    operation.fleet.leave_unknown(&seen.state, |node| !takes_part(node));
+    let restored = see(operation, backups).and_then(|seen| restore_metadata(operation, args, backups, &seen, Some(&repaired)));
+    restored.map_err(|error| {
+        if operation.has_ended() {
+            return error.hint("the file system on the volume is repaired");
+        }
+        operation.end_as("incomplete", &repaired.results, None);
+        repair::stopped_after_repair(error)
+    })
+}
+
+/// Chooses the source, asks, and restores. After a repair of the volume the run has begun, and only a loss needs the operator's consent.
+fn restore_metadata(
+    operation: &mut Operation,
+    args: &Args,
+    backups: &[Source],
+    seen: &RestoreSnapshot,
+    repaired: Option<&CompletedRepair>,
+) -> Result<()> {
+    let cluster = operation.cluster;
     let playbook = playbook::embedded("restore-meta")?;
     let live = seen.live();
     // Of an old one only the last steps are still wanted, where a master serves.
-    let continued = |unfinished: &Unfinished| !args.start_over && (!unfinished.is_old || (live.is_some() && args.from.is_none()));
+    let continued = |unfinished: &Unfinished| {
+        (!args.start_over || repaired.is_some()) && (!unfinished.is_old || (live.is_some() && args.from.is_none()))
+    };
     let cut_off = look::unfinished(&seen.sites);
     let continues = cut_off.is_some();
     let unfinished = cut_off.filter(continued);
     let begun = unfinished.as_ref().map(|unfinished| unfinished.run.clone());
-    let target = target(cluster, &seen)?;
+    let target = target(cluster, seen)?;
     let run = begun.clone().unwrap_or_else(|| operation.run_id.clone());
     let mut work = Work {
         playbook,
         restoring: Restoring { run, target: target.name.clone(), continues, ..Restoring::default() },
-        total: Results::new(),
+        total: repaired.map(|repaired| repaired.results.clone()).unwrap_or_default(),
         begun: Vec::new(),
         unsaved: Vec::new(),
         away: away(cluster, &seen.unreachable),
     };
     // Or it was not needed: the takeover went on by itself when the hold of a run that was cut off had expired.
     if unfinished.is_some_and(|unfinished| unfinished.installed || (live.is_some() && args.from.is_none())) {
-        return work.rest(operation, args, &seen);
+        return work.rest(operation, args, seen);
     }
     if let (Some(version), None) = (live, &args.from) {
         report::say(&format!("nothing to do: mfsmaster serves at version {version}"));
@@ -72,13 +103,16 @@ pub fn restore(operation: &mut Operation, args: &Args, backups: &[Source]) -> Re
         return Ok(());
     }
     let judgement = seen.judge(args.from.as_deref())?;
-    let choice = up_to(args, choose(operation, &seen, &judgement)?)?;
-    work.restoring.build = supposed(&seen, &choice, &target.name);
+    let mut choice = up_to(args, choose(operation, seen, &judgement)?)?;
+    if let Some(repaired) = repaired {
+        repaired.add_lost_changes(&mut choice);
+    }
+    work.restoring.build = supposed(seen, &choice, &target.name);
     let used = [Some(choice.base), choice.extension].into_iter().flatten().map(|n| &seen.sources[n]);
     work.restoring.copies = used.filter(|source| source.place == Place::Metalogger).filter_map(|source| source.node.clone()).collect();
-    let gates = gate::ask(&work.playbook.gates, &gate_context(cluster, &seen, target));
-    let whole = work.plan(cluster, &seen, &[])?;
-    announce(operation, args, &seen, &judgement, &choice, &gates, &whole, begun.as_deref());
+    let gates = gate::ask(&work.playbook.gates, &gate_context(cluster, seen, target));
+    let whole = work.plan(cluster, seen, &[])?;
+    announce(operation, args, seen, &judgement, &choice, &gates, &whole, begun.as_deref().filter(|_| repaired.is_none()));
     // No refusal: one that goes on has some of the copies, and somebody may have mounted a disk there.
     let room = choice.room(&seen.sources, &target.name);
     if let Some(free) = step::facts_of(&seen.state, &target.name).map(|facts| facts.system.free_var).filter(|free| *free < room) {
@@ -92,11 +126,15 @@ pub fn restore(operation: &mut Operation, args: &Args, backups: &[Source]) -> Re
         return Ok(());
     }
     carry::check(operation, &seen.sources[choice.base])?;
-    ask(operation, args, &seen, &choice)?;
-    operation.begin()?;
+    if repaired.is_none() || choice.loss.is_known() {
+        ask(operation, args, seen, &choice)?;
+    }
+    if repaired.is_none() {
+        operation.begin()?;
+    }
     // Nobody serves while all are looked at again. What could give a copy is asked again, too.
     operation.fleet.leave_unknown(&seen.state, |node| !takes_part(node));
-    let outcome = work.go(operation, args, backups, &seen, &choice);
+    let outcome = work.go(operation, args, backups, seen, &choice);
     work.conclude(operation, outcome)
 }
 
@@ -113,28 +151,6 @@ fn away(cluster: &Cluster, unreachable: &[(String, String)]) -> Vec<String> {
         )
     };
     nodes.map(left).collect()
-}
-
-/// The master that restores: the Primary, else the preferred one whose data is up to date.
-fn target<'a>(cluster: &'a Cluster, seen: &RestoreSnapshot) -> Result<&'a Node> {
-    let masters = cluster.masters();
-    let reachable: Vec<&&Node> = masters.iter().filter(|n| seen.sites.contains_key(&n.name)).collect();
-    let up_to_date = |n: &&&&Node| {
-        let resource = step::facts_of(&seen.state, &n.name).and_then(|f| f.drbd.resource(cluster));
-        resource.is_some_and(|r| r.disk == crate::fact::drbd_status::Disk::UpToDate)
-    };
-    let primary = reachable.iter().find(|n| step::is_primary(cluster, &seen.state, &n.name));
-    let best = primary.or_else(|| reachable.iter().find(up_to_date)).or_else(|| reachable.first());
-    best.map(|n| **n).ok_or_else(|| {
-        let lines: Vec<String> = seen.unreachable.iter().map(|(node, why)| format!("{node}: {why}")).collect();
-        Error::new(Kind::Refused, format!("no master can be reached; nothing was changed\n{}", lines.join("\n")))
-            .hint("bring one of them back; `mfsctl status` shows why they cannot be reached")
-    })
-}
-
-fn gate_context<'a>(cluster: &'a Cluster, seen: &'a RestoreSnapshot, target: &'a Node) -> GateContext<'a> {
-    let from = cluster.peer(target);
-    GateContext { cluster, report: &seen.report, state: &seen.state, from, to: target }
 }
 
 /// What is to be built, as far as it can be told before the copies are made.
@@ -245,10 +261,7 @@ struct Work {
 
 impl Work {
     fn plan(&self, cluster: &Cluster, seen: &RestoreSnapshot, only: &[&str]) -> Result<Plan> {
-        let asked = |n: &&Node| takes_part(n) && seen.sites.contains_key(&n.name);
-        let scope = Scope::of(cluster.nodes.iter().filter(asked).map(|n| n.name.clone()), only);
-        let options = RunOptions { restore: Some(self.restoring.clone()), operator: operation::operator(), ..RunOptions::default() };
-        plan::plan(&self.playbook, cluster, &seen.state, &scope, &options)
+        plan_on_reachable_nodes(&self.playbook, cluster, seen, &self.restoring, only)
     }
 
     /// Runs the named stages; false when a host stopped.

@@ -19,6 +19,10 @@ super::entries! {
     TAKEOVER_UNASKED: Critical "takeover-unasked", "the takeover state of a master is not known",
         "It is not known what it does now, and whether it would take over.",
         "Check that the node is up. If its script is missing or too old: `mfsctl provision --limit NODE --only takeover,serving,standby`.";
+    STATE_UNREADABLE: Critical "state-unreadable", "a master cannot read a state file of the takeover",
+        "The file may say that this master's data is outdated, so the master is not promoted. If it is active, it keeps serving, but it \
+         cannot serve again after it has stepped down.",
+        "Repair the disk with that file. If only the file is damaged, delete it while the masters are in sync.";
     STOPPED_ON_PURPOSE: Warning "stopped-on-purpose", "a master was stopped on purpose",
         "It neither serves nor takes over, also after a boot.",
         "`mfsctl start` when the work is done.";
@@ -95,6 +99,11 @@ super::entries! {
          full hour.",
         "`mfsctl grow --size all` uses all free space of the disks. Or delete old directories under .mfsctl-restore and .mfs-ha, and \
          backups that are stored there. Before that, do not stop or kill mfsmaster.";
+    VOLUME_CORRUPT: Critical "volume-corrupt", "the file system on the metadata volume is corrupt",
+        "XFS has reported corruption, and DRBD has copied it to both masters. The file system can shut down at any time, and files on it \
+         may be damaged. A mount that succeeds does not repair it.",
+        "Run `mfsctl restore-meta --repair-volume`. It saves the metadata, repairs the file system and verifies the result. Clients wait \
+         meanwhile.";
     ALERTS_UNSENT: Warning "alerts-unsent", "a master cannot send alerts",
         "For more than ten minutes a mail server or the webhook accepted none, or the unit that sends them does not run. Nobody may \
          hear of the next fault.",

@@ -1,6 +1,7 @@
 //! The rules, by what they look at.
 
 pub mod classes;
+pub mod corruption;
 pub mod identity;
 pub mod local;
 pub mod members;

@@ -83,6 +83,9 @@ pub fn agent(report: &ClusterReport, found: &mut Found) {
     for node in masters(report) {
         let Some(agent) = &node.agent else { continue };
         let wanted = "no fault";
+        if let Some(error) = &node.facts.takeover.state_error {
+            found.say(&takeover::STATE_UNREADABLE, &node.name, error, "every state file can be read");
+        }
         let stopped = node.local.as_ref().map(|l| l.stopped_units.as_slice()).unwrap_or_default();
         // What the standby's own look found is told below; that it looks no more has its reason here.
         if agent.lacks.iter().all(|lack| lack.kind == "look") && !stopped.is_empty() {

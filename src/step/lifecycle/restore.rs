@@ -121,7 +121,8 @@ fn planned(view: &View, plan: fn(&View, &Restoring) -> Vec<Action>) -> Outcome {
     }
 }
 
-fn on_target(view: &View, plan: fn(&View, &Restoring) -> Vec<Action>) -> Outcome {
+/// Plans these actions on the master that restores, and nothing on the other.
+pub(super) fn on_target(view: &View, plan: fn(&View, &Restoring) -> Vec<Action>) -> Outcome {
     match &view.options.restore {
         Some(Restoring { target, .. }) if *target != view.node.name => {
             Outcome::Unchanged(format!("{target} restores, {} gets the data from there", view.node.name))

@@ -133,8 +133,8 @@ fn filesystem(view: &View) -> Outcome {
         return Outcome::refused(
             format!("{device} has no file system that can be recognised, but it holds {data}"),
             format!(
-                "if it held the metadata, its file system is damaged: see `mfsctl docs bad superblock`; if you do not need anything on it, \
-                 clear it yourself on the active master: {clear}"
+                "if it held the metadata, its file system is damaged: run `mfsctl restore-meta --repair-volume`; if you do not need \
+                 anything on it, clear it yourself on the active master: {clear}"
             ),
         );
     }

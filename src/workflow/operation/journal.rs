@@ -42,6 +42,11 @@ impl Operation<'_> {
         self.end_as(self.word(run::well(results)), results, None);
     }
 
+    /// Whether the run's end has been written.
+    pub fn has_ended(&self) -> bool {
+        self.ended
+    }
+
     /// The history's word for how a run ended; `well`: as wanted.
     pub fn word(&self, well: bool) -> &'static str {
         match (self.interrupt.requested(), well) {
@@ -65,6 +70,7 @@ impl Operation<'_> {
         if !self.begun {
             return;
         }
+        self.ended = true;
         let hosts = results
             .iter()
             .map(|(node, result)| {

@@ -122,7 +122,8 @@ pub fn health(at: &Look) {
     }
 }
 
-/// Reports a state file that cannot be read, once for each error. On the active master nothing else would show it.
+/// Reports a state file that cannot be read, once for each error, and in `state-error` for `mfsctl status`. On the
+/// active master nothing else would show it.
 #[derive(Default)]
 pub struct StateFileErrors {
     reported: Option<String>,
@@ -131,6 +132,7 @@ pub struct StateFileErrors {
 impl StateFileErrors {
     pub fn look(&mut self, at: &Look) {
         let error = at.files.unreadable_state();
+        at.files.set("state-error", error.as_deref());
         if error == self.reported {
             return;
         }

@@ -48,6 +48,7 @@ fn the_active_master_keeps_serving_and_reports_the_cause() {
     let cause = format!("cannot read {}", node.path("var/holding").display());
     logs(&node, &cause);
     looks(&node, 5);
+    assert!(node.read("run/state-error").starts_with(&cause));
     assert!(node.says("state_error").starts_with(&cause) && node.tells(&["explain"]).contains(&cause));
     assert_eq!((role(&node).as_str(), node.says("health").as_str(), node.says("listening").as_str()), ("Primary", "0", "yes"));
     assert!(has_address(&node), "{}", node.read("log"));

@@ -1,0 +1,39 @@
+name: repair-volume
+about: Save the metadata and repair the file system on the volume; the restore that follows verifies the metadata and serves it
+gates:
+  - restore-target-usable
+  - restore-no-split-brain
+  - restore-takeover-runs
+stages:
+  - id: hold
+    title: The takeover is paused
+    on: masters
+    steps: [restore-begin, restore-hold]
+    undo: [restore-release, restore-undone]
+  - id: keep
+    title: Metaloggers are stopped, their copies are saved
+    on: metaloggers
+    after: [hold]
+    steps: [restore-begin, metalogger-quiet, metalogger-keep]
+    undo: [metalogger-back, restore-undone]
+  - id: let-go
+    title: No master serves
+    on: masters
+    after: [keep]
+    steps: [restore-let-go]
+  - id: save
+    title: The content of the volume is saved
+    on: masters
+    after: [let-go]
+    steps: [volume-salvage]
+  - id: repair
+    title: The file system is repaired and checked
+    on: masters
+    after: [save]
+    commit: volume-repair
+    steps: [restore-hold, volume-repair, volume-close]
+  - id: forget
+    title: The masters forget the corruption
+    on: masters
+    after: [repair]
+    steps: [corruption-forgotten]
