@@ -127,9 +127,20 @@ fn record_reports(settings: &Settings, reports: &[KernelReport]) {
     if let Some(report) = reports.iter().find(|report| Some(report.sequence) > repaired)
         && own_record(settings).is_none()
     {
-        write_own_record(settings, &format!("{} {} {}", jiff::Timestamp::now().as_second(), settings.node, report.message));
+        write_own_record(settings, &new_record(settings, &report.message));
         alert_when_due(settings);
     }
+}
+
+/// Makes sure that there is a record while a repair runs, so that one that is interrupted or fails is repeated.
+pub fn record_repair_start(settings: &Settings) {
+    if own_record(settings).is_none() {
+        write_own_record(settings, &new_record(settings, "a repair with xfs_repair has not finished"));
+    }
+}
+
+fn new_record(settings: &Settings, message: &str) -> String {
+    format!("{} {} {message}", jiff::Timestamp::now().as_second(), settings.node)
 }
 
 fn own_places(settings: &Settings) -> [PathBuf; 2] {

@@ -54,6 +54,11 @@ impl Work {
         now.saturating_sub(self.last(now, seconds)) < seconds * 1000
     }
 
+    /// Grants the whole allowance of processor time again, for another attempt to save.
+    pub fn renew_allowance(&mut self) {
+        self.spent = 0;
+    }
+
     /// When it did so much last.
     pub fn last(&mut self, now: Ms, seconds: u64) -> Ms {
         self.judge(now, seconds, self.read())
@@ -117,6 +122,18 @@ mod tests {
             let mut idle =
                 |at: u64| at - work.judge(at * 1000, 45, Some(Done { time: at * time, moved: at * moved / 10, allowed: 6000 })) / 1000;
             assert_eq!((0..2000).find(|at| idle(*at) >= 45).unwrap_or(2000), given_up, "{why}");
+        }
+    }
+
+    #[test]
+    fn each_attempt_to_save_has_its_own_processor_time() {
+        let mut work = Work::since(0, Path::new("/no/proc"), "mfsmaster", None);
+        for second in 0..600 {
+            if second % 50 == 0 {
+                work.renew_allowance();
+            }
+            let done = Done { time: second * 100, moved: second, allowed: 6000 };
+            assert_eq!(work.judge(second * 1000, 45, Some(done)), second * 1000);
         }
     }
 

@@ -17,7 +17,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use moosefs::metadata::Line;
 
-use super::base::{Base, find_section};
+use super::base::{self, Base, find_section};
 use super::changes::{Changes, last_change, logs};
 use super::correct::NOTHING;
 use super::{Place, append_changes};
@@ -80,7 +80,11 @@ pub(super) fn protect_sessions(
     if !needs_protection(&place.release) {
         return Ok(());
     }
-    let metadata_files = [&[place.data.join(&base.name)], emergency_files].concat();
+    // Of several files with the same version, mfsmaster loads the one that it finds first.
+    let names = base::names(&place.data).map_err(|e| format!("{}: {e}", place.data.display()))?;
+    let is_candidate = |name: &&String| base::read(&place.data, name).is_some_and(|found| found.version == base.version);
+    let candidates = names.iter().filter(is_candidate).map(|name| place.data.join(name));
+    let metadata_files: Vec<PathBuf> = candidates.chain(emergency_files.iter().cloned()).collect();
     let mut has_locks = replayed.has_locks;
     for path in &metadata_files {
         has_locks |= has_stored_locks(path).map_err(|e| format!("{}: {e}", path.display()))?;

@@ -6,6 +6,7 @@ mod keep;
 mod room;
 
 use std::fs::{self, OpenOptions};
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -120,10 +121,14 @@ impl Space {
 /// Where nothing else is left.
 fn give_up_reserve(settings: &Settings, room: Room, sizes: Sizes) {
     if room.free < sizes.last {
-        // One that is there has the time of the next look at what the changelog lacks.
-        let _ = OpenOptions::new().append(true).create(true).open(settings.run.join("was-full"));
+        note_was_full(settings);
         release_reserve(settings);
     }
+}
+
+fn note_was_full(settings: &Settings) {
+    // One that is there has the time of the next look at what the changelog lacks.
+    let _ = OpenOptions::new().append(true).create(true).open(settings.run.join("was-full"));
 }
 
 fn release_reserve(settings: &Settings) {
@@ -142,9 +147,16 @@ pub fn make_room(settings: &Settings) {
     }
 }
 
-/// Releases the reserve after mfsmaster has failed to save its metadata, if they do not fit into the free space.
+/// Releases the reserve after mfsmaster has failed to save its metadata, if they do not fit into the free space. A volume on which no file can
+/// be created counts as full too: XFS may have free blocks and still find no place for an inode.
 pub fn make_room_for_save(settings: &Settings) {
     make_room(settings);
+    let probe = settings.notes().join("space-probe");
+    if fs::File::create(&probe).is_err_and(|error| error.kind() == io::ErrorKind::StorageFull) {
+        note_was_full(settings);
+        release_reserve(settings);
+    }
+    let _ = files::remove(&probe);
     if measured(Path::new(&settings.mount_point)).is_some_and(|room| room.free <= metadata_mib(&settings.data_path)) {
         release_reserve(settings);
     }

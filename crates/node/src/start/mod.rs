@@ -1,6 +1,6 @@
 //! The start of mfsmaster by its unit: refused where it must not run, and as its metadata need it.
 
-mod emergency;
+pub mod emergency;
 pub mod refused;
 pub mod release;
 pub mod trial;

@@ -4,7 +4,7 @@
 //! disk that hangs. So each step runs in its own thread, and another thread, which does nothing else, measures the time without progress.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
 
@@ -14,20 +14,22 @@ use crate::settings::Settings;
 /// Seconds by which the deadline exceeds `stop_wait`. An mfsmaster that hangs is killed first, because that spares the node a reboot.
 const KILL_MARGIN: u64 = 30;
 
-/// The link between a step and its supervisor.
+/// Counts the progress of all steps in this process: a demotion may be waiting for the lock of a start in which an mfsmaster saves.
+static PROGRESS: AtomicU64 = AtomicU64::new(0);
+
+/// Restarts the deadline, because a step has achieved something. Repeating an attempt that failed is no progress.
+pub fn record_progress() {
+    PROGRESS.fetch_add(1, Ordering::Relaxed);
+}
+
+/// Tells a step whether its supervisor has given up on it.
 #[derive(Clone, Default)]
 pub struct ProgressDeadline {
-    progressed: Arc<AtomicBool>,
     expired: Arc<AtomicBool>,
 }
 
 impl ProgressDeadline {
-    /// Restarts the deadline, because the step has achieved something. Repeating an attempt that failed is no progress.
-    pub fn record_progress(&self) {
-        self.progressed.store(true, Ordering::Relaxed);
-    }
-
-    /// Whether the supervisor has given up on the step, which must not act any more then.
+    /// Whether the step was abandoned, and must not act any more.
     pub fn has_expired(&self) -> bool {
         self.expired.load(Ordering::Relaxed)
     }
@@ -49,13 +51,15 @@ pub fn supervise(
     }
     // Counting waits, instead of reading a clock, leaves out the time in which the whole machine was suspended.
     let (limit, mut idle_seconds) = (settings.stop_wait + KILL_MARGIN, 0);
+    let mut seen_progress = PROGRESS.load(Ordering::Relaxed);
     while idle_seconds < limit {
         match result.recv_timeout(Duration::from_secs(1)) {
             Ok(result) => return result,
             Err(RecvTimeoutError::Disconnected) => return Err("a step of the demotion ended without a result".to_owned()),
-            Err(RecvTimeoutError::Timeout) if deadline.progressed.swap(false, Ordering::Relaxed) => idle_seconds = 0,
-            Err(RecvTimeoutError::Timeout) => idle_seconds += 1,
+            Err(RecvTimeoutError::Timeout) => {}
         }
+        let progress = PROGRESS.load(Ordering::Relaxed);
+        idle_seconds = if std::mem::replace(&mut seen_progress, progress) == progress { idle_seconds + 1 } else { 0 };
     }
     deadline.expired.store(true, Ordering::Relaxed);
     Err(format!("the demotion made no progress for {limit} s"))

@@ -34,7 +34,7 @@ fn kill_each(job: &Job, why: &str, is: impl Fn(&Path) -> bool) -> bool {
 }
 
 /// Only the links are read: nothing touches the files themselves.
-fn open_files(process: &Path) -> impl Iterator<Item = PathBuf> {
+pub fn open_files(process: &Path) -> impl Iterator<Item = PathBuf> {
     fs::read_dir(process.join("fd")).into_iter().flatten().flatten().filter_map(|file| fs::read_link(file.path()).ok())
 }
 

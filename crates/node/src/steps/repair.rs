@@ -16,15 +16,12 @@ const DIRTY_LOG: i32 = 2;
 /// Makes the file system sound, checks that, and removes this node's and the volume's record of corruption. The node must be Primary, and
 /// the caller has saved what was on the volume. The volume stays mounted.
 pub fn repair_file_system(job: &Job) -> Result<(), String> {
-    // A mount replays the log, which `xfs_repair` cannot do. It fails on some damage, and `xfs_repair` shows what that means.
-    if let Err(why) = volume::mount(job) {
-        job.log(&format!("repair: {why}"));
-    }
+    corruption::record_repair_start(&job.settings);
     volume::unmount(job)?;
     let mut result = run_xfs_repair(job, &[])?;
     if result.0 == DIRTY_LOG {
-        job.log("repair: the log of the file system cannot be replayed, and is discarded");
-        result = run_xfs_repair(job, &["-L"])?;
+        let options: &[&str] = if replay_log(job)? { &[] } else { &["-L"] };
+        result = run_xfs_repair(job, options)?;
     }
     require_success("xfs_repair failed", result)?;
     require_success("the file system is still corrupt after xfs_repair", run_xfs_repair(job, &["-n"])?)?;
@@ -35,6 +32,21 @@ pub fn repair_file_system(job: &Job) -> Result<(), String> {
     job.log(message);
     alert(Severity::Notice, "volume-repaired", message);
     Ok(())
+}
+
+/// Replays the log with a mount, which `xfs_repair` cannot do. Returns false if damage prevents that, so that the log has to be discarded.
+///
+/// # Errors
+/// The mount failed for another reason, and may succeed later.
+fn replay_log(job: &Job) -> Result<bool, String> {
+    match volume::run_mount(job) {
+        Ok(_) => volume::release_mount_point(job).map(|()| true),
+        Err(output) if volume::is_damage(&output) => {
+            job.log(&format!("repair: the log of the file system cannot be replayed, and is discarded: {output}"));
+            Ok(false)
+        }
+        Err(output) => Err(format!("the log of the file system cannot be replayed: mount {}: {output}", job.settings.device)),
+    }
 }
 
 /// Returns the exit status and the output.

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use takeover::{Disk, Reply, Role, Verb, Witnesses};
 
-use super::holders;
 use super::job::{Clock, Job, call, no_secret, pause};
+use super::{holders, volume};
 use crate::machine::{pulse, uptime};
 use crate::witness::{self, Question, Tokens};
 use crate::{files, program, view};
@@ -120,6 +120,8 @@ pub fn secondary(job: &Job) -> Result<(), String> {
         if clock.past(15) {
             return job.cannot_demote(why);
         }
+        // A mount that was given up may have ended since.
+        volume::release_mount_point(job)?;
         holders::kill_private_mounts(job);
         pause();
     }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use moosefs::metadata::Metadata;
 use rustix::process::Signal;
 
+use super::deadline::record_progress;
 use super::job::{Clock, Job, call, within};
 use super::stop_monitor::StopMonitor;
 use super::{holders, unit, unstored, volume};
@@ -39,7 +40,7 @@ pub fn stop(job: &Job) -> Result<(), String> {
         drop(watch);
         if let Err(said) = stopped {
             job.log(&format!("demote: mfsmaster did not stop ({said}): killing it"));
-            job.deadline.record_progress();
+            record_progress();
             unit::kill(job).or_else(|why| job.cannot_demote(why))?;
             dies(job)?;
             let _ = unit::systemctl(job, 10, &["stop"]);

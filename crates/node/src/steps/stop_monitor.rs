@@ -12,11 +12,13 @@ use std::time::{Duration, SystemTime};
 
 use takeover::Ms;
 
+use super::deadline::record_progress;
 use super::job::{Clock, Job};
-use super::volume;
+use super::{holders, volume};
 use crate::alert::{Severity, alert};
 use crate::machine::{self, Machine, Work, config, uptime};
 use crate::settings::Settings;
+use crate::start::emergency;
 use crate::{files, metadata, program, space};
 
 /// A process that sleeps for this long without being scheduled is in the pause between two attempts: mfsmaster's main loop wakes many times
@@ -92,7 +94,9 @@ pub struct StopMonitor<'a> {
     work: Option<Work>,
     worked_at: Ms,
     retries: RetryDetector,
-    reserve_released: bool,
+    phase: SavePhase,
+    /// The version of the metadata in mfsmaster's memory, once an emergency copy has shown it.
+    version_in_memory: Option<u64>,
     /// The latest scan for changes that are only in memory, and its age.
     scan: Option<(Receiver<bool>, Clock)>,
     waits_for_space: bool,
@@ -101,7 +105,7 @@ pub struct StopMonitor<'a> {
 
 impl<'a> StopMonitor<'a> {
     pub fn start(job: &'a Job) -> Self {
-        job.deadline.record_progress();
+        record_progress();
         Self {
             job,
             machine: job.machine(),
@@ -110,7 +114,8 @@ impl<'a> StopMonitor<'a> {
             work: None,
             worked_at: 0,
             retries: RetryDetector::default(),
-            reserve_released: false,
+            phase: SavePhase::NotRetrying,
+            version_in_memory: None,
             scan: None,
             waits_for_space: false,
             failure: None,
@@ -136,18 +141,22 @@ impl<'a> StopMonitor<'a> {
         let now = uptime();
         let worked_at = work.last(now, seconds);
         let worked = std::mem::replace(&mut self.worked_at, worked_at) != worked_at;
-        let life_signs = self.master_process().and_then(|process| self.machine.life_signs(process));
-        let phase = self.retries.observe(now, life_signs, worked_at);
+        // MooseFS 3.0 sleeps in the same loop while its hourly save is still running in a child process.
+        let master = self.master_process().filter(|master| !is_saved_by_child(&job.settings, *master));
+        let phase = self.retries.observe(now, master.and_then(|master| self.machine.life_signs(master)), worked_at);
+        let was_paused = matches!(std::mem::replace(&mut self.phase, phase), SavePhase::Paused { .. });
         // The retries have their own limit below, and their end must be a kill between two attempts, not a reboot.
         if worked || phase != SavePhase::NotRetrying {
-            job.deadline.record_progress();
+            record_progress();
         }
         match phase {
             SavePhase::NotRetrying => (now.saturating_sub(worked_at) >= seconds * 1000).then_some(StopFailure::Idle { seconds }),
             // Somebody may have freed space, so that this attempt succeeds.
             SavePhase::Retrying => None,
             SavePhase::Paused { failing_for } => {
-                self.release_reserve();
+                if !was_paused {
+                    self.prepare_next_attempt();
+                }
                 let gives_up = failing_for >= seconds * 1000 && !self.waits_for_unsaved_changes();
                 gives_up.then_some(StopFailure::SaveFails { seconds })
             }
@@ -162,12 +171,21 @@ impl<'a> StopMonitor<'a> {
         self.machine.master().or_else(|| machine::processes(proc).into_iter().filter(is_master).min())
     }
 
-    fn release_reserve(&mut self) {
-        if !std::mem::replace(&mut self.reserve_released, true) {
+    /// Frees what space there is for the next attempt, and learns from the failed one which version mfsmaster holds.
+    fn prepare_next_attempt(&mut self) {
+        if !self.waits_for_space {
             self.job.log("demote: mfsmaster failed to save its metadata, and tries again");
-            let settings = Arc::clone(&self.job.settings);
-            program::aside(VOLUME_TIMEOUT, move || space::make_room_for_save(&settings));
         }
+        self.work.iter_mut().for_each(Work::renew_allowance);
+        let (settings, began) = (Arc::clone(&self.job.settings), self.began);
+        let version = program::aside(VOLUME_TIMEOUT, move || {
+            let version = read_emergency_version(&settings, began);
+            // The first emergency copy goes to the volume, where its beginning takes all free space.
+            emergency::drop_cut(&settings.data_path);
+            space::make_room_for_save(&settings);
+            version
+        });
+        self.version_in_memory = self.version_in_memory.max(version.flatten());
     }
 
     /// Whether a kill could lose changes. On a full volume mfsmaster acknowledges changes that it cannot write to its changelog, so it is left
@@ -181,8 +199,9 @@ impl<'a> StopMonitor<'a> {
             Some((Err(TryRecvError::Empty), _)) => {}
             Some((_, false)) => self.report_wait_for_space(),
             Some((_, true)) | None => {
-                let (settings, began, (sender, result)) = (Arc::clone(&self.job.settings), self.began, channel());
-                program::background(move || _ = sender.send(volume_has_all_changes(&settings, began)));
+                let (data, in_memory, (sender, result)) = (self.job.settings.data_path.clone(), self.version_in_memory, channel());
+                let has_all = move || in_memory.is_some_and(|version| metadata::reach(&data).is_ok_and(|reached| reached >= version));
+                program::background(move || _ = sender.send(has_all()));
                 self.scan = Some((result, Clock::start()));
             }
         }
@@ -212,15 +231,23 @@ impl Drop for StopMonitor<'_> {
     }
 }
 
-/// Whether the files on the volume lead to the version in mfsmaster's memory. The header of an emergency copy that it wrote after `since`
-/// has that version; without such a copy the answer is no.
-fn volume_has_all_changes(settings: &Settings, since: SystemTime) -> bool {
+/// Whether a process of mfsmaster other than `master` has the file open into which the metadata are saved.
+fn is_saved_by_child(settings: &Settings, master: u32) -> bool {
+    let name = settings.master_bin.rsplit('/').next().unwrap_or_default();
+    let others = machine::processes(&settings.proc).into_iter().filter(|process| *process != master);
+    others
+        .map(|process| settings.proc.join(process.to_string()))
+        .filter(|process| files::first_line(&process.join("comm")).is_some_and(|command| command.starts_with(name)))
+        .any(|process| holders::open_files(&process).any(|file| file == settings.data_path.join(volume::HALF)))
+}
+
+/// The version in the header of an emergency copy that mfsmaster wrote after `since`, complete or not.
+fn read_emergency_version(settings: &Settings, since: SystemTime) -> Option<u64> {
     let home = config::account(&settings.master_cfg, &settings.passwd).ok().and_then(|(_, _, home)| home.map(PathBuf::from));
     let places = settings.emergency_places.iter().chain([&settings.data_path]).chain(&home);
     let is_new = |file: &PathBuf| fs::metadata(file).and_then(|about| about.modified()).is_ok_and(|written| written >= since);
     let copies = places.map(|place| place.join("metadata.mfs.emergency")).filter(is_new);
-    let in_memory = copies.filter_map(|file| volume::read_header_version(&file).ok()).max();
-    in_memory.is_some_and(|version| metadata::reach(&settings.data_path).is_ok_and(|reached| reached >= version))
+    copies.filter_map(|file| volume::read_header_version(&file).ok()).max()
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
 
+use super::deadline::record_progress;
 use super::holders;
 use super::job::{Clock, Job, call, pause};
 use crate::metadata::base;
@@ -35,10 +36,9 @@ pub fn is_shut_down(job: &Job) -> bool {
 pub fn mount(job: &Job) -> Result<(), String> {
     let (device, point) = (&job.settings.device, &job.settings.mount_point);
     if !job.mounted() {
-        run_mount(job, 60).map_err(|said| {
+        run_mount(job).map_err(|said| {
             // On both masters: DRBD copies that, too.
-            let damaged = said.contains("needs cleaning") || said.contains("bad superblock");
-            let advice = if damaged { "the file system is damaged, run `mfsctl restore-meta --repair-volume`: " } else { "" };
+            let advice = if is_damage(&said) { "the file system is damaged, run `mfsctl restore-meta --repair-volume`: " } else { "" };
             format!("{advice}mount {device}: {said}")
         })?;
     }
@@ -50,14 +50,20 @@ pub fn mount(job: &Job) -> Result<(), String> {
     Ok(())
 }
 
-fn run_mount(job: &Job, seconds: u64) -> Result<String, String> {
-    call(seconds, "mount", &["-t", "xfs", "-o", "noatime,nodev,nosuid,noexec", &job.settings.device, &job.settings.mount_point])
+/// Whether the output of `mount` names an error with which XFS refuses a damaged file system: `EUCLEAN`, `EBADMSG` or `EINVAL`.
+pub fn is_damage(mount_output: &str) -> bool {
+    ["needs cleaning", "Bad message", "bad superblock"].iter().any(|error| mount_output.contains(error))
+}
+
+/// Mounts the volume, which replays the log of its file system.
+pub fn run_mount(job: &Job) -> Result<String, String> {
+    call(60, "mount", &["-t", "xfs", "-o", "noatime,nodev,nosuid,noexec", &job.settings.device, &job.settings.mount_point])
 }
 
 /// Mounts a file system once more that has shut down because of corruption, to leave the record on it. The other master finds it there, even
 /// if this one never comes back. That costs little time, because this mount replays the log in place of the other master's.
 fn record_corruption_on_volume(job: &Job) -> Result<(), String> {
-    if corruption::check_kernel_log(&job.settings) && job.primary() && run_mount(job, 10).is_ok() {
+    if corruption::check_kernel_log(&job.settings) && job.primary() && run_mount(job).is_ok() {
         let settings = Arc::clone(&job.settings);
         program::aside(Duration::from_secs(5), move || corruption::exchange_records(&settings));
     }
@@ -65,7 +71,7 @@ fn record_corruption_on_volume(job: &Job) -> Result<(), String> {
 }
 
 /// Unmounts whatever is at the mount point. Processes that keep it busy are killed, and this process's own readers interrupted.
-fn release_mount_point(job: &Job) -> Result<(), String> {
+pub fn release_mount_point(job: &Job) -> Result<(), String> {
     let (point, clock) = (&job.settings.mount_point, Clock::start());
     while job.mounted() {
         readers::interrupt_all();
@@ -92,6 +98,7 @@ pub fn unmount(job: &Job) -> Result<(), String> {
     }
     release_mount_point(job)?;
     if was_shut_down {
+        record_progress();
         record_corruption_on_volume(job)?;
     }
     job.log(&format!("demote: {} unmounted", job.settings.mount_point));
@@ -151,7 +158,7 @@ fn write_out(job: &Job) {
         let now = progress(job);
         if now != last {
             (last, since) = (now, Clock::start());
-            job.deadline.record_progress();
+            record_progress();
         } else if since.past(5) {
             // A disk that empties its cache hangs for some seconds, too.
             return job.log("demote: the stored metadata do not get to the disk");

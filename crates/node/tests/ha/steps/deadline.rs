@@ -129,3 +129,38 @@ fn a_kill_that_fails_is_tried_again() {
     remove(&node, "kill-fails");
     assert!(demotion.0.wait().unwrap().success() && !node.exists("run/hung"));
 }
+
+#[test]
+fn an_incomplete_emergency_copy_on_the_volume_shows_the_version_and_is_removed() {
+    let node = with_failing_save();
+    node.write("run/was-full", "");
+    let _demotion = node.spawn(&["demote"]);
+    node.until("it saves", |n| calls(n, "systemctl stop") > 0);
+    node.write("data/mfs/metadata.mfs.emergency", &header('\u{3}'));
+    logs(&node, "was cut off for want of room, and is removed");
+    logs(&node, "demote: done");
+    assert!(node.exists("killed"));
+}
+
+/// MooseFS 3.0 sleeps between its attempts, too, while its hourly save runs.
+#[test]
+fn waiting_for_the_hourly_save_is_no_failing_save() {
+    let node = with_failing_save();
+    fs::create_dir_all(node.path("proc/5000001/fd")).unwrap();
+    node.write("proc/5000001/comm", "mfsmaster\n");
+    std::os::unix::fs::symlink(node.path("data/mfs/metadata.mfs.back.tmp"), node.path("proc/5000001/fd/3")).unwrap();
+    node.set("STOP_WAIT=12");
+    let mut demotion = node.spawn(&["demote"]);
+    std::thread::sleep(Duration::from_secs(24));
+    node.write("saves", "");
+    assert!(demotion.0.wait().unwrap().success() && !node.exists("killed"), "{}", node.read("log"));
+}
+
+#[test]
+fn a_mount_that_ends_after_the_unmount_is_released_too() {
+    let node = Node::active();
+    let late_mount = r#"[ -e "$S/late" ] || { : >"$S/late"; echo "/dev/drbd0 $MOUNT_POINT xfs rw 0 0" >>"$PROC/mounts"; }"#;
+    first(&node, "drbdadm", &format!(r#"{late_mount}; ! grep -q drbd0 "$PROC/mounts" || exit 11"#));
+    does(&node, "demote");
+    assert_eq!(state(&node), PASSIVE);
+}

@@ -71,9 +71,10 @@ fn a_repair_ends_it_and_only_a_later_report_brings_it_back() {
     let service = node.service();
     node.until("the volume has the record", |n| n.exists(ON_VOLUME));
     node.refuses(&["repair-volume"], "only while the takeover is paused");
-    prepare_repair(&node, r#"! grep -q drbd0 "$PROC/mounts" || exit 1; [ "$1" != /dev/drbd0 ] || exit 2"#);
+    prepare_repair(&node, r#"! grep -q drbd0 "$PROC/mounts" || exit 1; [ "$1" != /dev/drbd0 ] || grep -q ^mount "$S/calls" || exit 2"#);
     assert_eq!(node.status(&["repair-volume"]), 0, "{}", node.read("log"));
-    node.called_in_order(&["mount", "xfs_repair /dev/drbd0", "xfs_repair -L /dev/drbd0", "xfs_repair -n /dev/drbd0"]);
+    node.called_in_order(&["xfs_repair /dev/drbd0", "mount", "xfs_repair -n /dev/drbd0"]);
+    assert!(!node.read("calls").contains("xfs_repair -L"), "the mount has replayed the log");
     assert!(!node.exists(OWN) && !node.exists(ON_VOLUME) && of_kinds(&node, &["volume-repaired"]).len() == 1);
     drop(service);
     node.write("dev/kmsg", &node.read("dev/kmsg").replace("0x83", "0x84"));
@@ -84,15 +85,25 @@ fn a_repair_ends_it_and_only_a_later_report_brings_it_back() {
 }
 
 #[test]
-fn the_record_stays_unless_the_check_after_the_repair_passes() {
+fn a_repair_leaves_a_record_unless_its_final_check_passes() {
     for (xfs_repair, error) in [
         ("echo 'could not find valid secondary superblock'; exit 1", "xfs_repair failed (exit status 1): could not find"),
         (r#"[ "$1" != -n ]"#, "still corrupt after xfs_repair"),
     ] {
         let node = active();
-        node.write(OWN, &format!("1795342933 node1 {REPORT}\n"));
         prepare_repair(&node, xfs_repair);
         node.refuses(&["repair-volume"], error);
         assert!(node.exists(OWN) && !node.read("calls").contains("xfs_repair -L"));
+    }
+}
+
+#[test]
+fn the_log_is_discarded_only_if_damage_prevents_its_replay() {
+    for (error, is_discarded) in [("Structure needs cleaning", true), ("Cannot allocate memory", false)] {
+        let node = active();
+        prepare_repair(&node, r#"[ "$1" != /dev/drbd0 ] || exit 2"#);
+        node.fake("mount", &format!("echo 'mount(2) system call failed: {error}.' >&2; exit 32"));
+        node.refuses(&["repair-volume"], error);
+        assert_eq!(node.read("calls").contains("xfs_repair -L"), is_discarded, "{error}");
     }
 }
