@@ -14,6 +14,8 @@ use crate::inventory::model::{Cluster, Node, Role};
 use crate::playbook;
 use crate::playbook::plan::{self, Plan, Scope};
 use crate::report;
+use crate::step::config::fstab::same_path;
+use crate::step::moosefs::chunk_mounts;
 use crate::step::moosefs::leaving::{self, LeaveRequest};
 use crate::step::{self, ClusterState, RunOptions};
 use crate::workflow::change::{other_secrets, refuse_older, refuse_refused};
@@ -54,11 +56,16 @@ pub fn join(context: &Context, request: &Request) -> Result<()> {
         return Err(Error::refused(format!("{} is being removed, or was, with all its disks", node.name))
             .hint(format!("to keep it: `mfsctl node add {}`", node.name)));
     }
+    let mut options = RunOptions::default();
     if let (true, Some(Ok(facts))) = (leaves, seen.state.get_mut(&node.name)) {
+        let has_left = |path: &str| {
+            request.disk.is_none_or(|disk| same_path(disk, path)) && departure.stage(request.disk) == Some(leaving::Stage::Left)
+        };
+        options.overwrite = chunk_mounts::emptied_by_removal(node, facts, has_left);
         leaving::foresee(facts, &leave);
     }
     let scopes = parts(&cluster, request);
-    let planned = |scope: &Scope| plan::plan(&provision, &cluster, &seen.state, scope, &RunOptions::default());
+    let planned = |scope: &Scope| plan::plan(&provision, &cluster, &seen.state, scope, &options);
     let plans = scopes.iter().map(planned).collect::<Result<Vec<Plan>>>()?;
     let all: Vec<&Plan> = plans.iter().collect();
     refuse_older(&operation, &seen.state, &all)?;
@@ -94,7 +101,7 @@ pub fn join(context: &Context, request: &Request) -> Result<()> {
         operation.begin()?;
     }
     let mut total = Results::new();
-    let ended = act(&mut operation, scopes, leaves.then_some(leave), seen.state, &mut total);
+    let ended = act(&mut operation, scopes, leaves.then_some(leave), &options, seen.state, &mut total);
     operation.end(&total);
     let lines = run::stopped(&total);
     if !lines.is_empty() || operation.interrupt.requested() {
@@ -124,6 +131,7 @@ fn act(
     operation: &mut Operation,
     scopes: Vec<Scope>,
     leave: Option<LeaveRequest>,
+    options: &RunOptions,
     mut state: ClusterState,
     total: &mut Results,
 ) -> Result<()> {
@@ -140,7 +148,7 @@ fn act(
     }
     for scope in scopes {
         state.extend(operation.observe(&scope.observed(cluster)));
-        run::add(total, operation.converge(Job::new("provision", cluster, scope, RunOptions::default(), state.clone())?)?);
+        run::add(total, operation.converge(Job::new("provision", cluster, scope, options.clone(), state.clone())?)?);
         if !run::well(total) {
             return Ok(());
         }

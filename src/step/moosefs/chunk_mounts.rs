@@ -3,10 +3,12 @@
 //! /etc/fstab is not the only thing that mounts: ZFS, mount units and scripts do, too. So the node keeps a list of its own. Plans and
 //! `status` read it through [`is_missing`], and a script applies the same rule before every start of the chunkserver.
 
+use std::collections::BTreeSet;
+
 use crate::fact::HostFacts;
 use crate::inventory::layout::SIGNATURE;
 use crate::inventory::layout::moosefs::{CHUNK_MOUNTS, CHUNKSERVER_UNIT, HDD_CFG, PROTECT_SCRIPT};
-use crate::inventory::model::{ChunkDisk, below};
+use crate::inventory::model::{ChunkDisk, Node, below};
 use crate::step::View;
 use crate::step::config::file::ManagedFile;
 use crate::step::config::fstab::same_path;
@@ -71,13 +73,23 @@ fn awaits_first_start(facts: &HostFacts) -> bool {
 /// Whether a directory is in an mfshdd.cfg that mfsctl wrote, or that a chunkserver has served with.
 fn was_configured(facts: &HostFacts, path: &str) -> bool {
     let text = facts.files.content(HDD_CFG).unwrap_or_default();
-    let is_listed = text.lines().filter_map(named_disk).any(|named| same_path(named, path));
+    // `doctor --fix` and administrators comment out a disk that is away, so that the chunkserver starts without it.
+    let is_listed =
+        text.lines().map(|line| line.trim_start().trim_start_matches('#')).filter_map(named_disk).any(|named| same_path(named, path));
     is_listed && (text.contains(SIGNATURE) || facts.identity.server.is_some())
 }
 
 /// Whether `--overwrite` names the directory: it then starts empty on the file system that it is on now.
 pub fn is_given_up(view: &View, path: &str) -> bool {
     view.options.overwrite.contains(&format!("{}:{path}", view.node.name))
+}
+
+/// Returns the `--overwrite` words for the directories that are added again after their removal, and whose recorded mount is there. Their
+/// chunks were moved away, so it is no sign of a missing disk if they are empty.
+pub fn emptied_by_removal(node: &Node, facts: &HostFacts, has_left: impl Fn(&str) -> bool) -> BTreeSet<String> {
+    let is_in_place = |path: &str| recorded_mount(facts, path).is_none_or(|mount| mount == current_mount(facts, path));
+    let paths = node.disks.iter().filter(|disk| disk.device.is_none()).map(|disk| disk.path.as_str());
+    paths.filter(|path| has_left(path) && is_in_place(path)).map(|path| format!("{}:{path}", node.name)).collect()
 }
 
 /// Returns the mount point that a data directory belongs on from now on.
@@ -164,6 +176,33 @@ mod tests {
         assert!(plan(&world).starts_with("refused"), "an earlier release provisioned it");
         world.facts("node3").pending.insert("moosefs-chunkserver:reload".into());
         assert!(plan(&world).starts_with("- give"), "that release was interrupted before the first start");
+    }
+
+    #[test]
+    fn a_directory_that_an_earlier_release_commented_out_is_still_missing() {
+        let mut world = provisioned_on(PATH);
+        world.facts("node3").mounts.mounted.pop();
+        set_directory(&mut world, "root", false);
+        let files = &mut world.facts("node3").files;
+        files.insert(CHUNK_MOUNTS, crate::fact::file::FileFact::Missing);
+        let Some(crate::fact::file::FileFact::Regular { content, meta }) = files.get(HDD_CFG).cloned() else { unreachable!() };
+        files.insert(HDD_CFG, crate::fact::file::FileFact::Regular { content: content.replace(PATH, &format!("#{PATH}")), meta });
+        assert!(plan(&world).starts_with("refused"));
+    }
+
+    #[test]
+    fn a_removed_directory_may_come_back_empty_unless_its_mount_is_missing() {
+        let mut world = provisioned_on("/tank");
+        set_directory(&mut world, "mfs", false);
+        let emptied = |world: &World, has_left: bool| {
+            let view = world.view("node3");
+            emptied_by_removal(view.node, view.facts, |_| has_left)
+        };
+        assert!(emptied(&world, false).is_empty());
+        world.options.overwrite = emptied(&world, true);
+        assert!(plan(&world).starts_with("- give"), "{}", plan(&world));
+        world.facts("node3").mounts.mounted.pop();
+        assert!(emptied(&world, true).is_empty());
     }
 
     #[test]
