@@ -10,21 +10,22 @@ stages:
     on: masters
     steps: [restore-begin, restore-hold]
     undo: [restore-release, restore-undone]
-  - id: keep
-    title: Metaloggers are stopped, their copies are saved
-    on: metaloggers
-    after: [hold]
-    steps: [restore-begin, metalogger-quiet, metalogger-keep]
-    undo: [metalogger-back, restore-undone]
+  # Before the metaloggers stop: the last changes may never reach the corrupt volume.
   - id: let-go
     title: No master serves
     on: masters
-    after: [keep]
+    after: [hold]
     steps: [restore-let-go]
+  - id: keep
+    title: Metaloggers are stopped, their copies are saved
+    on: metaloggers
+    after: [let-go]
+    steps: [restore-begin, metalogger-quiet, metalogger-keep]
+    undo: [metalogger-back, restore-undone]
   - id: save
     title: The content of the volume is saved
     on: masters
-    after: [let-go]
+    after: [keep]
     steps: [volume-salvage]
   - id: repair
     title: The file system is repaired and checked

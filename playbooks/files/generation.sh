@@ -1,1 +1,1 @@
-# Generation of these scripts: 43
+# Generation of these scripts: 44

@@ -45,6 +45,8 @@ pub struct RestoreState {
     pub age: u64,
     /// Whether its metadata was put in place.
     pub installed: bool,
+    /// If it began with a repair of the volume: the version that was served before that, or 0 if that is not known.
+    pub served_before_repair: Option<u64>,
     /// Whether its metalogger's copy has started over for it.
     pub afresh: bool,
     /// Restores that put their metadata in place here, and ended.
@@ -147,6 +149,7 @@ fn state(answer: &str) -> Result<RestoreState, FactError> {
             // Of a clock that was set back since.
             "age" => told.age = value.parse().unwrap_or_default(),
             "installed" => told.installed = true,
+            "repair" => told.served_before_repair = Some(value.parse().map_err(|_| FactError::new(NAME, "a version", line))?),
             "afresh" => told.afresh = true,
             "restored" => {
                 told.restored.insert(value.to_owned());

@@ -76,6 +76,7 @@ pub const SCENARIOS: &[Scenario] = &[
         let client = writing(w, "repair");
         w.mfsctl(&["restore-meta", "--repair-volume", "--dry-run"], 300).ends(0).says(&["run xfs_repair on /dev/drbd0"]);
         w.mfsctl(REPAIR[..2].as_ref(), 300).ends(3);
+        w.mfsctl(&[REPAIR, &["--from", "no-such-node"]].concat(), 300).ends(2);
         w.sh(other(&first), "mfs-ha wait-serving 1");
         follow(w, "volume-corrupt");
         goes_on(&client);
@@ -93,6 +94,14 @@ pub const SCENARIOS: &[Scenario] = &[
         write_files(w, "b");
         let first = down(w);
         with_device(w, &first, "dd if=/dev/zero of=/dev/drbd0 bs=4k count=1 conv=fsync");
+        // A repair whose final check fails leaves the takeover paused, and the next run continues.
+        let on_both = |line: &str| ["m1", "m2"].into_iter().for_each(|master| drop(w.sh(master, line)));
+        on_both(
+            "printf '#!/bin/sh\\n[ $1 != -n ] && exec /sbin/xfs_repair \"$@\"\\n' >/usr/local/sbin/xfs_repair; chmod +x /usr/local/sbin/xfs_repair",
+        );
+        w.mfsctl(REPAIR, LONG).ends(4).says(&["still corrupt after xfs_repair", "nobody serves"]);
+        on_both("rm /usr/local/sbin/xfs_repair; mfs-ha status | grep -qx hold=restore-meta");
+        assert!(has_finding(w, "volume-corrupt"));
         let done = w.mfsctl(REPAIR, LONG).ends(0).says(&["done: the metadata is restored"]);
         println!("  repaired in {:.1} s", done.elapsed.as_secs_f64());
         let has_image = |master: &&str| w.try_sh(master, "ls /var/lib/mfs-ha/split-brain/images/*/volume.img", 30).0 == 0;

@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::carry::{self, carry};
 use super::look::{self, RestoreSnapshot, Unfinished};
-use super::repair::{self, CompletedRepair};
+use super::repair;
 use super::target::{gate_context, plan_on_reachable_nodes, target};
 use super::{Args, choose, see, up_to};
 use crate::engine::run::{self, HostResult, Results, StopKind, Stopped};
@@ -57,9 +57,9 @@ pub fn restore(operation: &mut Operation, args: &Args, backups: &[Source]) -> Re
     let restored = see(operation, backups).and_then(|seen| restore_metadata(operation, args, backups, &seen, Some(&repaired)));
     restored.map_err(|error| {
         if operation.has_ended() {
-            return error.hint("the file system on the volume is repaired");
+            return error;
         }
-        operation.end_as("incomplete", &repaired.results, None);
+        operation.end_as("incomplete", &repaired, None);
         repair::stopped_after_repair(error)
     })
 }
@@ -70,7 +70,7 @@ fn restore_metadata(
     args: &Args,
     backups: &[Source],
     seen: &RestoreSnapshot,
-    repaired: Option<&CompletedRepair>,
+    repaired: Option<&Results>,
 ) -> Result<()> {
     let cluster = operation.cluster;
     let playbook = playbook::embedded("restore-meta")?;
@@ -85,10 +85,12 @@ fn restore_metadata(
     let begun = unfinished.as_ref().map(|unfinished| unfinished.run.clone());
     let target = target(cluster, seen)?;
     let run = begun.clone().unwrap_or_else(|| operation.run_id.clone());
+    let served_before_repair = repair::served_before_repair(seen, &run);
     let mut work = Work {
+        follows_repair: served_before_repair.is_some(),
         playbook,
         restoring: Restoring { run, target: target.name.clone(), continues, ..Restoring::default() },
-        total: repaired.map(|repaired| repaired.results.clone()).unwrap_or_default(),
+        total: repaired.cloned().unwrap_or_default(),
         begun: Vec::new(),
         unsaved: Vec::new(),
         away: away(cluster, &seen.unreachable),
@@ -104,8 +106,8 @@ fn restore_metadata(
     }
     let judgement = seen.judge(args.from.as_deref())?;
     let mut choice = up_to(args, choose(operation, seen, &judgement)?)?;
-    if let Some(repaired) = repaired {
-        repaired.add_lost_changes(&mut choice);
+    if let Some(served_version) = served_before_repair {
+        repair::add_lost_changes(&mut choice, served_version);
     }
     work.restoring.build = supposed(seen, &choice, &target.name);
     let used = [Some(choice.base), choice.extension].into_iter().flatten().map(|n| &seen.sources[n]);
@@ -244,11 +246,15 @@ enum Outcome {
     Serves(Vec<Answer>),
     /// Nothing was put in place, and everything was undone, or what of that failed.
     Undone(Vec<String>),
+    /// Nothing was put in place, and the takeover stays paused: after a repair the volume's metadata must not be served unverified.
+    Paused,
     /// It is in place, and something after that failed.
     Stopped,
 }
 
 struct Work {
+    /// Whether the volume was repaired for this restore.
+    follows_repair: bool,
     playbook: Playbook,
     restoring: Restoring,
     total: Results,
@@ -344,6 +350,9 @@ impl Work {
 
     /// Back to how it was; the copies stay.
     fn undo(&mut self, operation: &mut Operation) -> Outcome {
+        if self.follows_repair {
+            return Outcome::Paused;
+        }
         operation.monitor.note("not finished; undoing it");
         let mut left = Vec::new();
         for (plan, results) in std::mem::take(&mut self.begun).iter().rev() {
@@ -433,6 +442,13 @@ impl Work {
                 Err(Error::new(Kind::Incomplete, operation.masker.mask(message.trim()))
                     .hint(AGAIN)
                     .hint("the hold ends by itself within an hour"))
+            }
+            Outcome::Paused => {
+                let kind = if operation.interrupt.requested() { Kind::Interrupted } else { Kind::Incomplete };
+                let state =
+                    "the metadata on the repaired volume is not verified yet: nobody serves, and the takeover is paused for up to an hour";
+                let error = Error::new(kind, operation.masker.mask(format!("{stopped}\n{state}").trim()));
+                Err(error.hint(AGAIN).hint("to use another source, name it with --from"))
             }
             Outcome::Stopped => {
                 let unseen = self.total.values().filter_map(|r| r.stopped.as_ref()).any(|s| s.kind == StopKind::Unclear);

@@ -15,7 +15,7 @@ pub fn volume_corruption(report: &ClusterReport, found: &mut Found) {
         return;
     };
     let origin = match &record.origin {
-        Some((time, node)) => format!("the kernel of {node} reported on {}", time.strftime("%Y-%m-%d %H:%M UTC")),
+        Some((time, node)) => format!("{node} recorded on {}", time.strftime("%Y-%m-%d %H:%M UTC")),
         None => "a master has recorded".to_owned(),
     };
     let message = format!("the file system on the metadata volume is corrupt; {origin}: {}", record.message);

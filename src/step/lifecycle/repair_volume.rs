@@ -19,7 +19,7 @@ pub const STEPS: &[StepDef] = &[
 ];
 
 fn salvage(_: &View, restoring: &Restoring) -> Vec<Action> {
-    let command = program::call(["salvage-volume", &work(&restoring.run)]);
+    let command = program::call(["salvage-volume", &work(&restoring.run), &restoring.served_version.unwrap_or(0).to_string()]);
     vec![Action::run("save the content of the volume under /var/lib/mfs-ha/split-brain", command).within(SLOW)]
 }
 

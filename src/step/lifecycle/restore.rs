@@ -80,6 +80,8 @@ pub struct Restoring {
     pub target: String,
     /// Whether an earlier run of it, or an earlier restore, was cut off.
     pub continues: bool,
+    /// For a repair of the volume: the version that mfsmaster serves before it.
+    pub served_version: Option<u64>,
     pub build: Build,
     /// Nodes whose metalogger's copy is a part of that.
     pub copies: BTreeSet<String>,

@@ -126,7 +126,7 @@ pub fn command(settings: &Settings, words: &[String]) -> Option<ExitCode> {
         "side" => side::show(settings),
         "save-side" => saved::save(settings).and_then(told),
         "saved-side" => saved::find(settings).and_then(told),
-        "salvage-volume" => salvage::salvage(settings, arguments.or(0, "")).and_then(told),
+        "salvage-volume" => salvage::salvage(settings, arguments.or(0, ""), arguments.number(1)).and_then(told),
         "image-space" => image::report_space(settings).and_then(told),
         "save-image" => image::save(settings).and_then(told),
         "saved-image" => image::find(settings).and_then(told),

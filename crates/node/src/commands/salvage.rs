@@ -1,4 +1,4 @@
-//! `salvage-volume WORK`: saves what is on a damaged volume before `xfs_repair` changes it. The entry point is [`salvage`].
+//! `salvage-volume WORK VERSION`: saves what is on a damaged volume before `xfs_repair` changes it. The entry point is [`salvage`].
 
 use std::os::unix::fs::symlink;
 use std::path::Path;
@@ -11,9 +11,17 @@ use crate::{files, log};
 
 /// Saves the metadata files, or a block image if that fails for any reason, and prints the copy as `save-side` does. A copy of the files is
 /// linked into the restore's directory `work`. That makes it a source of the restore, in case the repair removes files.
-pub(super) fn salvage(settings: &Settings, work: &str) -> Result<String, Refusal> {
-    if !Path::new(work).is_dir() {
-        return misuse("salvage-volume: give the directory of a restore");
+///
+/// `served_version` is the last version that mfsmaster is known to have served, or 0. The first run keeps it in `WORK/repair`, from which a
+/// restore that continues later knows that it follows a repair, and which changes must not be missing.
+pub(super) fn salvage(settings: &Settings, work: &str, served_version: Option<u64>) -> Result<String, Refusal> {
+    let Some(served_version) = served_version.filter(|_| Path::new(work).is_dir()) else {
+        return misuse("salvage-volume: give the directory of a restore, and a version");
+    };
+    let mark = Path::new(work).join("repair");
+    if !files::may_exist(&mark) {
+        files::put_durable(&mark, &served_version.to_string())
+            .or_else(|error| refuse(format!("salvage-volume: {work} cannot be written: {error}")))?;
     }
     match saved::save_files(settings) {
         Ok((copy, report)) => match link_copy(&copy, Path::new(work)) {

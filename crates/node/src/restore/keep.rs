@@ -61,7 +61,8 @@ impl Kept {
 /// Copies a directory, or a file of metadata that stands alone, to `WORK/NAME`. A copy made when it held something else stays beside that.
 pub fn keep(work: &Path, from: &Path, name: &str, how: How) -> Result<Kept> {
     let (to, passed) = (work.join(name), work.join("passed"));
-    if how == How::Spare {
+    // An earlier part of the same restore may have passed this copy over.
+    if how == How::Spare || name == "metalogger" {
         disk::remove(&passed)?;
     }
     let from = &as_directory(work, from)?;

@@ -17,8 +17,14 @@ fn options() -> RunOptions {
         version: 203,
         until: false,
     };
-    let restore =
-        Restoring { run: "20260101T000000Z".into(), target: "node1".into(), continues: false, build, copies: ["node2".to_owned()].into() };
+    let restore = Restoring {
+        run: "20260101T000000Z".into(),
+        target: "node1".into(),
+        continues: false,
+        served_version: None,
+        build,
+        copies: ["node2".to_owned()].into(),
+    };
     RunOptions { restore: Some(restore), operator: "ann@desk".into(), ..RunOptions::default() }
 }
 

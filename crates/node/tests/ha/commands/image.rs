@@ -97,18 +97,19 @@ fn free_space_is_checked_first_and_a_saved_image_needs_none() {
 #[test]
 fn before_a_repair_the_files_are_saved_or_else_an_image_of_a_connected_idle_volume() {
     let node = unmountable_side();
-    let salvage = ["salvage-volume", &node.path("home").display().to_string()];
+    let salvage = ["salvage-volume", &node.path("home").display().to_string(), "7"];
     set_drbd_state(&node, "cs:Connected ro:Secondary/Primary ds:UpToDate/UpToDate C r-----");
     node.refuses(&salvage, "neither the files");
     set_drbd_state(&node, "cs:Connected ro:Secondary/Secondary ds:UpToDate/UpToDate C r-----");
-    assert!(fs::exists(value(&node.tells(&salvage), "saved") + "/volume.img").unwrap() && node.names("home").is_empty());
+    assert!(fs::exists(value(&node.tells(&salvage), "saved") + "/volume.img").unwrap() && node.names("home") == ["repair"]);
 
     node.write("proc/mounts", &format!("/dev/drbd0 {} xfs rw 0 0\n", node.path("data").display()));
     for changes in ["1: 1795|CREATE(1,a)\n", "", ""] {
         node.write("data/mfs/changelog.0.mfs", changes);
         assert_eq!(node.status(&salvage), 0, "{}", node.read("log"));
     }
-    let mut saved: Vec<String> = node.names("home").iter().map(|link| node.read(&format!("home/{link}/changelog.0.mfs"))).collect();
+    assert_eq!((node.status(&[salvage[0], salvage[1], "0"]), node.read("home/repair").as_str()), (0, "7\n"));
+    let mut saved: Vec<String> = node.names("home")[1..].iter().map(|link| node.read(&format!("home/{link}/changelog.0.mfs"))).collect();
     saved.sort();
     assert_eq!(saved, ["", "1: 1795|CREATE(1,a)\n"], "the copy from before the repair stays a source");
 }
