@@ -16,6 +16,7 @@ mod alerts;
 mod backup;
 mod changed;
 mod chaos;
+mod chunk_mounts;
 mod doctor;
 mod drbd9;
 mod drill;
@@ -83,7 +84,7 @@ const GROUPS: &[Group] = &[
         scenarios: &[restore::SCENARIOS, restore::TELLING, restore::sources::SCENARIOS],
     },
     Group { name: "restore-damage", inventory: include_str!("small.yaml"), scenarios: &[restore::damage::SCENARIOS] },
-    Group { name: "volume", inventory: include_str!("small.yaml"), scenarios: &[volume::SCENARIOS] },
+    Group { name: "volume", inventory: include_str!("small.yaml"), scenarios: &[volume::SCENARIOS, chunk_mounts::SCENARIOS] },
     Group { name: "lost-disk", inventory: include_str!("small.yaml"), scenarios: &[restore::lost_disk::SCENARIOS] },
     Group { name: "adopt", inventory: include_str!("adopt.yaml"), scenarios: &[adopt::SCENARIOS] },
     Group { name: "adopt-beside", inventory: include_str!("adopt.yaml"), scenarios: &[adopt::SCENARIOS] },
