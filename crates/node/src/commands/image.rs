@@ -44,19 +44,19 @@ pub(super) fn report_space(settings: &Settings) -> Result<String, Refusal> {
 
 /// `save-image`: writes and verifies an image, and prints it as `save-side` prints a copy.
 pub(super) fn save(settings: &Settings) -> Result<String, Refusal> {
-    save_image(settings, Replication::Disconnected).or_else(|why| refuse(format!("save-image: {why}")))
+    save_image(settings, AllowedReplication::Disconnected).or_else(|why| refuse(format!("save-image: {why}")))
 }
 
 /// The state of replication in which an image is taken.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Replication {
+pub(super) enum AllowedReplication {
     Disconnected,
     /// A connection is allowed while the peer is Secondary too and this disk is up to date, because nothing is received then.
     MayBeConnected,
 }
 
 /// Writes and verifies an image, and returns its report.
-pub(super) fn save_image(settings: &Settings, replication: Replication) -> Result<String, String> {
+pub(super) fn save_image(settings: &Settings, replication: AllowedReplication) -> Result<String, String> {
     let _lock =
         files::lock(&settings.run.join("image.lock"), LOCK_TIMEOUT).ok_or("another image is being written: wait until that ends")?;
     let _until_the_draft_is_removed = signals::Deferred::begin();
@@ -69,11 +69,11 @@ pub(super) fn save_image(settings: &Settings, replication: Replication) -> Resul
 pub(super) fn find(settings: &Settings) -> Result<String, Refusal> {
     let image = saved::newest_copy(settings, &images_directory(settings));
     image
-        .and_then(|image| require_idle(settings, Replication::Disconnected).map(|()| image))
+        .and_then(|image| require_idle(settings, AllowedReplication::Disconnected).map(|()| image))
         .or_else(|why| refuse(format!("saved-image: {why}")))
 }
 
-fn write_verified_image(settings: &Settings, replication: Replication) -> Result<String, String> {
+fn write_verified_image(settings: &Settings, replication: AllowedReplication) -> Result<String, String> {
     require_idle(settings, replication)?;
     let written_before = view::written(settings).ok_or("DRBD's count of written data cannot be read")?;
     let volume = BackingVolume::find(settings)?;
@@ -100,11 +100,15 @@ fn write_verified_image(settings: &Settings, replication: Replication) -> Result
 }
 
 /// Succeeds only if DRBD's state is known, and nothing can write to the volume in that state.
-fn require_idle(settings: &Settings, replication: Replication) -> Result<(), String> {
+fn require_idle(settings: &Settings, replication: AllowedReplication) -> Result<(), String> {
     let volume = Machine::new(&settings.proc).volume(settings);
     match volume.role.as_str() {
         "" => Err(format!("resource {} is not up", settings.resource)),
-        "Secondary" if replication == Replication::MayBeConnected && volume.peer_role == "Secondary" && volume.disk == "UpToDate" => Ok(()),
+        "Secondary"
+            if replication == AllowedReplication::MayBeConnected && volume.peer_role == "Secondary" && volume.disk == "UpToDate" =>
+        {
+            Ok(())
+        }
         "Secondary" if volume.connected() => Err(format!("it is {}: it may receive the peer's writes", volume.connection)),
         "Secondary" => Ok(()),
         role => Err(format!("it is {role}: demote this node first")),

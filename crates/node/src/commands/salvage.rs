@@ -4,7 +4,7 @@ use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::{fs, io};
 
-use super::image::{self, Replication};
+use super::image::{self, AllowedReplication};
 use super::{Refusal, misuse, refuse, saved};
 use crate::settings::Settings;
 use crate::{files, log};
@@ -30,7 +30,7 @@ pub(super) fn salvage(settings: &Settings, work: &str, served_version: Option<u6
         },
         Err(why) => {
             log(&format!("salvage-volume: the files cannot be saved ({why}): saving a block image"));
-            let image = image::save_image(settings, Replication::MayBeConnected);
+            let image = image::save_image(settings, AllowedReplication::MayBeConnected);
             image.or_else(|image| refuse(format!("salvage-volume: neither the files ({why}) nor a block image ({image}) can be saved")))
         }
     }
