@@ -126,6 +126,13 @@ fn a_target_that_takes_over_during_the_undo_is_reported_as_the_result() {
     assert!(all.contains("m2 took over after all: the switchover was not undone"), "{all}");
 }
 
+/// With the record left on the old master, the next `failover` would report success and move nothing.
+#[test]
+fn a_switchover_that_the_nodes_complete_by_themselves_is_marked_as_finished() {
+    let all = run("overtaken: failover --yes");
+    assert!(all.starts_with("exit 0\n") && all.contains("mfs-ha unyield"), "{all}");
+}
+
 /// Each command leads on to one that works.
 #[test]
 fn where_both_masters_are_up_and_neither_serves_one_is_made_to() {

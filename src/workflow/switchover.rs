@@ -223,13 +223,8 @@ fn already(operation: &mut Operation, request: &Request, way: Direction, seen: &
             answers = until_passed(operation, way, seen, &checks, BACK_WITHIN);
         }
         operation.changed = true;
-        // Not seen to its end: the next run goes on with it, and not back.
-        let seen_to_its_end = !operation.interrupt.requested();
-        for node in [way.from, way.to].into_iter().filter(|n| seen_to_its_end && begun(seen, n)) {
-            let forget = Command::new([HA_SCRIPT, "unyield"]).within(Duration::from_secs(30));
-            if let Some(Err(error)) = operation.fleet.run(&node.name, &forget) {
-                operation.monitor.note(&format!("warning: {error}"));
-            }
+        for node in [way.from, way.to].into_iter().filter(|n| begun(seen, n)) {
+            moved::mark_finished(operation, node);
         }
     }
     let (context, passed) = (operation.context, answers.iter().all(|a| a.passed));

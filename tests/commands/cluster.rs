@@ -81,6 +81,7 @@ const NODES: [(&str, &str); 7] = [
 /// - `labelled`: its files need chunkservers with the label A, which somebody gave them by hand;
 /// - `slow`: `m1` steps down so slowly that `m2` takes over only while the switchover is being undone;
 /// - `idle`: neither master serves;
+/// - `overtaken`: an earlier switchover completes between the pre-checks and the first step of this one;
 /// - `unmountable FREE`: a split brain in which mounting `m2`'s volume times out; an image needs 2048 KiB, and FREE KiB are free;
 /// - `replaced DISK HOLDER`: `m1` is a new machine, and `m2` does not serve; its disk is DISK for DRBD, and the witnesses name HOLDER.
 pub fn like(situation: &str) -> FakeConnector {
@@ -93,7 +94,7 @@ pub fn like(situation: &str) -> FakeConnector {
     let labels: &[&'static str] = if labelled { &["c1", "c2", "c3"] } else { &[] };
     let state = Arc::new(Mutex::new(State {
         newer,
-        active: Some("m1").filter(|_| words[0].is_empty() || newer || labelled || words[0] == "slow"),
+        active: Some("m1").filter(|_| words[0].is_empty() || newer || labelled || matches!(words[0], "slow" | "overtaken")),
         beside_new,
         is_split: words[0] == "unmountable",
         down: BTreeSet::new(),
@@ -131,6 +132,14 @@ pub fn like(situation: &str) -> FakeConnector {
             false => Vec::new(),
         });
         host.serve(9422, captured);
+    }
+    if words[0] == "overtaken" {
+        let state = Arc::clone(&state);
+        let has_moved = move |_: &Request| {
+            state.lock().unwrap().active = Some("m2");
+            output(Exit::Code(1), b"yield: refused: this node is Secondary, not Primary".to_vec(), Vec::new())
+        };
+        fake.host("m1").on(|request| request.argv.iter().any(|word| word == "yield"), Reply::from_fn(has_moved));
     }
     if words[0] == "slow" {
         let fails = |reason: &str| output(Exit::Code(3), reason.as_bytes().to_vec(), Vec::new());
@@ -386,7 +395,7 @@ impl State {
     }
 
     fn files_of(&self, node: &'static str, script: &str) -> Vec<u8> {
-        let paths = script.lines().next().and_then(shlex::split).unwrap_or_default();
+        let paths = script.lines().find(|line| line.starts_with("set -- ")).and_then(shlex::split).unwrap_or_default();
         let there = || paths.iter().filter_map(|path| self.files.get(&(node, path.clone())).map(|file| (path, file)));
         let stats: String =
             there().map(|(path, (mode, content))| format!("regular file|{mode}|root|root|{}|{path}\n", content.len())).collect();

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::thread;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use super::verdict::{End, conclude};
 use super::{Direction, plan, probe, receipt};
@@ -14,9 +14,11 @@ use crate::fact::drbd_status::DrbdRole;
 use crate::fact::journal::Receipt;
 use crate::fact::takeover::master_port;
 use crate::health::gate::Answer;
+use crate::inventory::layout::takeover::HA_SCRIPT;
 use crate::inventory::model::{Cluster, Node, Role};
 use crate::playbook::Playbook;
 use crate::playbook::plan::Plan;
+use crate::remote::Request;
 use crate::step::{self, ClusterState};
 use crate::workflow::observe::{ClusterSnapshot, look};
 use crate::workflow::operation::Operation;
@@ -60,6 +62,10 @@ pub fn carry_out(operation: &mut Operation, playbook: &Playbook, way: Direction,
         (results, undo, concluded)
     });
     let moved = matches!(end, End::Done | End::Incomplete);
+    // The nodes have completed the move by themselves, so the plan's last stage did not run.
+    if moved && !well(&results) {
+        mark_finished(operation, way.from);
+    }
     if let Some(undo) = undo {
         undo.report(operation, way, moved, &mut results);
     }
@@ -95,6 +101,17 @@ pub fn measured<T>(operation: &mut Operation, before: &ClusterSnapshot, work: im
 fn observer<'a>(cluster: &'a Cluster, seen: &ClusterSnapshot) -> Option<&'a Node> {
     let reachable = |node: &&Node| !node.is(Role::Master) && step::facts_of(&seen.state, &node.name).is_some();
     cluster.nodes.iter().filter(reachable).max_by_key(|n| n.is(Role::Client))
+}
+
+/// Removes a master's record of the switchover. As long as it has one, the next run completes this move instead of starting another, so an
+/// interrupted run leaves it.
+pub(super) fn mark_finished(operation: &mut Operation, master: &Node) {
+    let forget = Request::new([HA_SCRIPT, "unyield"]).within(Duration::from_secs(30));
+    if !operation.interrupt.requested()
+        && let Some(Err(error)) = operation.fleet.run(&master.name, &forget)
+    {
+        operation.monitor.note(&format!("warning: {error}"));
+    }
 }
 
 /// An attempt to undo a switchover. The nodes may still complete the move meanwhile, so its failures count only if the target does not take over.
