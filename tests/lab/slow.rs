@@ -91,15 +91,23 @@ pub const SCENARIOS: &[Scenario] = &[
     ("a_chunkserver_that_swaps", |w| {
         let more = [40, 60, 80][strength(7)];
         w.sh("cs1", "fallocate -l 400M /swap && chmod 600 /swap && mkswap /swap && swapon /swap");
-        // More than there is, touched again and again. Pages of zeros would go to no disk.
+        // The program touches all its memory again and again, and grows until `more` MiB of it are swapped out. A fixed size would not do:
+        // once the kernel has swapped out the idle pages of other processes, the program may fit into memory and stop swapping.
         let hog = format!(
-            "import random\nfree = [int(l.split()[1]) for l in open(\"/proc/meminfo\") if l.startswith(\"MemAvailable\")][0] >> 10\n\
-             blocks = [bytearray(b'x') * (1 << 20) for _ in range(free + {more})]\nwhile True:\n for b in blocks: b[random.randrange(1 << 20)] = 1\n"
+            r#"import random
+def mib(file, key): return [int(line.split()[1]) for line in open(file) if line.startswith(key)][0] >> 10
+def block(): return bytearray(b'x') * (1 << 20)  # Pages of zeros would not be written to the disk.
+blocks = [block() for _ in range(mib("/proc/meminfo", "MemAvailable"))]
+while True:
+ if mib("/proc/self/status", "VmSwap") < {more}: blocks.append(block())
+ else: open("/root/hog.swaps", "w").close()
+ for b in blocks: b[random.randrange(1 << 20)] = 1
+"#
         );
         w.sh("cs1", &format!("cat >/root/hog.py <<'END'\n{hog}END"));
         begin(w, "cs1", "", "python3 /root/hog.py");
-        // Until it has all that memory it only computes.
-        w.wait("cs1", &format!("awk '/^.swap / {{ exit $4 < {more} * 1024 }}' /proc/swaps"), LASTS.into());
+        // Until it has all that memory, it only computes.
+        w.wait("cs1", "test -e /root/hog.swaps", LASTS.into());
         named(w, "slow-swap", "cs1", "between memory and swap space");
         end(w, "cs1");
         w.sh("cs1", "swapoff /swap && rm /swap");
