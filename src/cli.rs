@@ -50,7 +50,8 @@ pub struct Global {
     /// Colour: auto is on for terminals, unless NO_COLOR is set
     #[arg(long, global = true, value_enum, default_value_t = When::Auto, help_heading = COMMON, hide_short_help = true)]
     pub color: When,
-    /// Print more: -v commands and their times, -vv everything (secrets stay masked)
+    /// Print more: -v commands and their times, -vv a debug log on standard error, -vvv in full detail (secrets stay masked).
+    /// MFSCTL_LOG filters that log, as in MFSCTL_LOG=ssh=debug,command=trace
     #[arg(short, long, global = true, action = clap::ArgAction::Count, help_heading = COMMON, hide_short_help = true)]
     pub verbose: u8,
     /// Accept and remember new host keys (a changed key is always refused)

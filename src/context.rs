@@ -85,6 +85,8 @@ impl Context {
         let (path, overlays) = self.inventory()?;
         let options = LoadOptions { overlays, age_identities: self.global.age_identity.clone(), without_secrets, ..LoadOptions::default() };
         let loaded = inventory::load(&path, &options).map_err(|diagnostics| inventory_error(&diagnostics))?;
+        report::debug_log::register_secrets(&loaded.cluster.secrets());
+        tracing::debug!(target: "mfsctl", path = %path.display(), cluster = loaded.cluster.name, nodes = loaded.cluster.nodes.len(), "loaded the inventory");
         for warning in &loaded.warnings {
             report::say(&warning.to_string());
         }

@@ -119,6 +119,31 @@ fn failover() {
 }
 
 #[test]
+fn the_debug_log_records_decisions_and_changes_nothing_else() {
+    let log_line = regex::Regex::new(r"(?m)^\S+Z (DEBUG|TRACE) .*\n").unwrap();
+    let logged = run("failover --yes --format json -vvv");
+    assert_eq!(log_line.replace_all(&logged, ""), run("failover --yes --format json -v"));
+    let logged = [logged, run("slow: failover --yes -vv"), run("provision --only names --yes -vv")].concat();
+    for expected in [
+        "lock: requested the operator lock node=m1 again=false answer=held",
+        "lock: releasing the operator lock node=m2 changed=true",
+        "protocol: request node=m1 name=INFO code=510 bytes=0",
+        "protocol: response node=m1 name=INFO code=511",
+        "check: evaluated name=replication-in-sync passed=true",
+        "check: evaluated name=target-is-active passed=true",
+        "check: verified the result by planning again pass=1 actions_left=0",
+        "plan: planned node=m1 stage=",
+        "command: finished node=m1",
+        "stage: started node=m1",
+        "stage: failed node=",
+        "stage: rolling back",
+    ] {
+        assert!(logged.contains(expected), "{expected:?} is not in the log:\n{logged}");
+    }
+    assert!(!run("failover --yes -v").contains(" DEBUG "));
+}
+
+#[test]
 fn a_target_that_takes_over_during_the_undo_is_reported_as_the_result() {
     let all = run("slow: failover --yes");
     assert!(all.starts_with("exit 0\n") && all.contains("mfs-ha decline"), "{all}");

@@ -142,6 +142,19 @@ fn keys_work_and_q_leaves() {
 }
 
 #[test]
+fn the_debug_log_does_not_draw_over_the_dashboard() {
+    let mut watched = Watched::within("exec", " -vv");
+    // A node that is down is tried again after five seconds, which is logged.
+    thread::sleep(Duration::from_secs(12));
+    watched.press(b"q");
+    let (_, text) = watched.end();
+    let (before, rest) = text.split_once("\u{1b}[?1049h").unwrap();
+    let (on_screen, after) = rest.rsplit_once(RESTORED[0]).unwrap();
+    assert!(before.contains("DEBUG ssh: connection failed") && !on_screen.contains("DEBUG"), "{text}");
+    assert!(after.contains("lines of the debug log were dropped"), "{after}");
+}
+
+#[test]
 fn signals_and_ctrl_c_give_the_terminal_back() {
     for signal in ["TERM", "HUP", "INT"] {
         let watched = Watched::start();

@@ -8,7 +8,7 @@ use serde_json::json;
 use crate::context::Context;
 use crate::error::{Error, Kind, Result};
 use crate::inventory::unit;
-use crate::remote::{Exit, Output, RemoteError, Request};
+use crate::remote::{Exit, LogDetail, Output, RemoteError, Request};
 use crate::report;
 use crate::report::format::clean_lines;
 use crate::workflow::nodes;
@@ -71,7 +71,7 @@ const SIGNALS: [(&str, u8); 6] = [("HUP", 1), ("INT", 2), ("ABRT", 6), ("KILL", 
 pub fn run(context: &Context, args: &Args) -> Result<()> {
     let cluster = context.cluster()?;
     let names = nodes::named(&cluster, args.nodes.as_deref().unwrap_or("all"))?;
-    let mut request = Request::new(args.command.clone()).within(args.timeout);
+    let mut request = Request::new(args.command.clone()).within(args.timeout).with_log_detail(LogDetail::SizesOnly);
     if args.stdin {
         std::io::stdin().lock().read_to_end(&mut request.stdin).map_err(|e| Error::failed(format!("cannot read standard input: {e}")))?;
     }

@@ -52,7 +52,7 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use crate::cli::{self, Format, Global, When};
 use crate::context::{Context, can_color};
 use crate::error::{Error, Kind, Result};
-use crate::report;
+use crate::report::{self, debug_log};
 
 /// Provisions and runs MooseFS high-availability clusters over SSH.
 #[derive(Debug, Parser)]
@@ -151,7 +151,10 @@ pub fn start(words: Vec<OsString>, context: impl FnOnce(Global) -> Context) -> u
     }
     // `logs` prints an object a line: a document after them would break who reads it line by line.
     let json = cli.global.format == Format::Json && !matches!(cli.command, Command::Logs(_));
-    let result = run(&context(cli.global), cli.command);
+    let result = debug_log::init(cli.global.verbose, std::env::var_os(debug_log::FILTER_VARIABLE).as_deref()).and_then(|()| {
+        tracing::debug!(target: "mfsctl", version = env!("CARGO_PKG_VERSION"), "started");
+        run(&context(cli.global), cli.command).inspect_err(|error| tracing::debug!(target: "mfsctl", exit = error.exit_code(), "failed"))
+    });
     let told = result.as_ref().err().filter(|e| !matches!(e.kind, Kind::Verdict(_)));
     if let Some(error) = told {
         report::say(&report::format::clean_lines(&format!("error: {error}")));

@@ -71,6 +71,7 @@ pub fn converge(mut job: Job, fleet: &mut Fleet, interrupt: &Interrupt, sink: Si
             break;
         }
         job.see(seen)?;
+        tracing::debug!(target: "check", pass, actions_left = job.plan.len(), "verified the result by planning again");
         forget_repaired(&mut total, &job.plan);
         if job.plan.is_empty() {
             note_unseen(&mut total, &job.plan);

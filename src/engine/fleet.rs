@@ -143,6 +143,7 @@ impl<'a> Fleet<'a> {
     pub fn release(&mut self, nodes: &[String], changed: bool) {
         let until = Instant::now() + FREE_WITHIN;
         for node in nodes {
+            tracing::debug!(target: "lock", node, changed, "releasing the operator lock");
             // A connection that is gone has given it back.
             let _ = self.slot(node).open().map(|transport| transport.send_line(if changed { "end" } else { "unchanged" }));
         }
@@ -173,6 +174,7 @@ impl<'a> Fleet<'a> {
             gate.pass(|| observed(node, slot, begin, sink, |transport| begun?.end(cluster, node, transport)))
         });
         if locks.are_disturbed() {
+            tracing::debug!(target: "lock", "observing again: another operator may have held the lock meanwhile");
             // A master whose connection is gone has no lock any more: nothing is to be done there.
             let again = hosts.iter().filter(|name| !locks.names(name) || matches!(state.get(*name), Some(Ok(_)))).cloned().collect();
             state.extend(self.observe(&again, sink));

@@ -91,6 +91,7 @@ pub fn acquire(node: &str, transport: &mut dyn Transport, holder: &str, again: b
     let holder = holder.replace('\n', " ");
     let words = ["bash", "-c", HOLD, "mfsctl-lock", LOCK_FILE, &holder, JOURNAL_FILE].into_iter().chain(again.then_some("again"));
     let answer = transport.hold(&Request::new(words).within(Duration::from_secs(20)))?;
+    tracing::debug!(target: "lock", node, again, answer, "requested the operator lock");
     match answer.trim_end().split_once(' ').unwrap_or((answer.trim_end(), "")) {
         // Whole seconds of two times: one second less is certain.
         ("held", free) => Ok(Duration::from_secs(free.parse::<u64>().unwrap_or_default().saturating_sub(1))),

@@ -11,6 +11,7 @@ pub mod fleet;
 pub mod history;
 pub mod interrupt;
 pub mod lock;
+mod logged_transport;
 pub mod program;
 pub mod run;
 pub mod script;

@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use tracing::debug;
+
 use super::act::{self, Done};
 use super::error::ActError;
 use super::event::{Event, EventKind, Sink};
@@ -242,6 +244,7 @@ pub fn undo(plan: &Plan, results: &Results, fleet: &mut Fleet, sink: Sink) -> Re
             })
         };
         let hosts = plan.hosts.iter().filter_map(back).collect();
+        debug!(target: "stage", stage = stage.id, "rolling back on the hosts that began it");
         let alone = Stage { id: id.clone(), title: stage.title.clone(), on: stage.on, ..Stage::default() };
         let back = Plan { playbook: plan.playbook.clone(), stages: vec![alone], hosts, notes: Vec::new() };
         // What was asked to stop must not stop halfway back.
@@ -257,6 +260,24 @@ pub fn undo(plan: &Plan, results: &Results, fleet: &mut Fleet, sink: Sink) -> Re
 /// How stages ended that were done before their turn. It counts when that comes: what failed stops nothing that comes before it.
 type Ahead = BTreeMap<String, Result<(), Stopped>>;
 
+/// Writes the progress of a host's stages to the debug log.
+fn log_event(node: &str, event: &EventKind) {
+    match event {
+        EventKind::Waiting { stage, for_ } => debug!(target: "stage", node, stage, waits_for = for_, "waiting"),
+        EventKind::Started { stage, title } => debug!(target: "stage", node, stage, action = title, "action started"),
+        EventKind::Done { stage, title, skipped: None, elapsed } => {
+            debug!(target: "stage", node, stage, action = title, elapsed_ms = elapsed.as_millis(), "action done");
+        }
+        EventKind::Done { stage, title, skipped: Some(guard), .. } => {
+            debug!(target: "stage", node, stage, action = title, guard, "action skipped")
+        }
+        EventKind::Failed { stage, title, reason } => debug!(target: "stage", node, stage, action = title, failure = reason, "failed"),
+        EventKind::Blocked { stage, by } => debug!(target: "stage", node, stage, by, "blocked"),
+        EventKind::Unknown(reason) => debug!(target: "stage", node, reason, "not started: the host's state is not known"),
+        _ => {}
+    }
+}
+
 struct Worker<'a> {
     board: &'a Board<'a>,
     node: &'a Node,
@@ -269,6 +290,7 @@ struct Worker<'a> {
 
 impl Worker<'_> {
     fn emit(&self, what: EventKind) {
+        log_event(&self.node.name, &what);
         (self.sink)(Event { node: self.node.name.clone(), what });
     }
 
@@ -286,6 +308,7 @@ impl Worker<'_> {
                 result.stopped = Some(stopped);
                 break;
             }
+            debug!(target: "stage", node = self.node.name, stage = planned.id, "finished");
             self.board.end(&self.node.name, &planned.id, Ok(()));
         }
         result
@@ -309,6 +332,7 @@ impl Worker<'_> {
         if let Some(reason) = &self.host.unknown {
             return Err(Stopped::at(&planned.id, StopKind::Unknown, reason));
         }
+        debug!(target: "stage", node = self.node.name, stage = planned.id, "started");
         let waits_at = self.definition(&planned.id).and_then(|stage| stage.wait_before.as_deref());
         let waits_at = planned.steps.iter().position(|step| waits_at == Some(step.name)).unwrap_or_default();
         let (before, after) = planned.steps.split_at(waits_at);
@@ -328,6 +352,7 @@ impl Worker<'_> {
             if !self.board.must_wait(stage, self.host) {
                 break;
             }
+            debug!(target: "stage", node = self.node.name, stage = other.id, waiting = planned.id, "started ahead of its turn");
             let ended = self.steps(other, &other.steps, slot, result);
             // On another connection a master would go on without the operator lock.
             if ended.is_err() && (slot.open().is_none() || self.interrupt.requested()) {
@@ -367,7 +392,10 @@ impl Worker<'_> {
                     }
                 }
             }
-            result.committed |= commit == Some(step.name);
+            if commit == Some(step.name) {
+                debug!(target: "stage", node = self.node.name, stage = planned.id, step = step.name, "passed the point of no return");
+                result.committed = true;
+            }
         }
         Ok(())
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::fact::{self, program};
 use crate::inventory::layout::PENDING_DIR;
 use crate::metadata::checksum;
-use crate::remote::{Request, shell};
+use crate::remote::{LogDetail, Request, shell};
 use crate::step::config::file::ManagedFile;
 use crate::step::{Action, ActionKind};
 
@@ -70,7 +70,10 @@ trap - EXIT
 
 pub fn request(action: &Action) -> Request {
     let mut request = match &action.kind {
-        ActionKind::Run(run) => Request { argv: program::on_node(&run.argv), stdin: run.stdin.clone(), deadline: run.deadline },
+        // An action prints messages, which the operator also sees when it fails.
+        ActionKind::Run(run) => {
+            Request { argv: program::on_node(&run.argv), stdin: run.stdin.clone(), deadline: run.deadline, log_detail: LogDetail::Full }
+        }
         ActionKind::Write(write) => write_files([write]),
     };
     if action.guard.is_some() || !action.clears.is_empty() {
@@ -110,7 +113,7 @@ pub fn write_files<'a>(files: impl IntoIterator<Item = &'a ManagedFile>) -> Requ
         stdin.extend(content);
         deadline += Duration::from_secs(10);
     }
-    Request { argv, stdin, deadline }
+    Request { argv, stdin, deadline, log_detail: LogDetail::Full }
 }
 
 /// Takes out of a failed command's standard error how many files it had put in place.

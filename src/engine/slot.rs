@@ -1,5 +1,6 @@
 //! The connection of one host.
 
+use super::logged_transport::LoggedTransport;
 use crate::inventory::model::Node;
 use crate::remote::{Connect, RemoteError, Target, Transport};
 
@@ -22,7 +23,7 @@ impl Slot {
             (Some(open), _) => open,
             (None, Some(reason)) => return Err(RemoteError::Unreachable { node: node.name.clone(), reason: reason.clone() }),
             (None, None) => {
-                let mut new = connector.connect(&target(node))?;
+                let mut new: Box<dyn Transport> = Box::new(LoggedTransport::new(&node.name, connector.connect(&target(node))?));
                 if let Some(lock) = &self.lock_again {
                     lock(&node.name, new.as_mut())?;
                 }

@@ -102,7 +102,9 @@ impl Answer {
         Self::when(false, format!("{what} is not known"), wanted, fix)
     }
 
+    /// Completes the result of a check with its name, and writes it to the debug log.
     pub(super) fn named(self, name: CheckName) -> Self {
+        tracing::debug!(target: "check", %name, passed = self.passed, measured = self.measured, wanted = self.wanted, "evaluated");
         Self { name, ..self }
     }
 }

@@ -148,7 +148,9 @@ pub fn plan(playbook: &Playbook, cluster: &Cluster, state: &ClusterState, scope:
         stage.after.retain(|id| id != TENANTS || folders_first);
     }
     let notes = if playbook.name == "provision" { step::moosefs::lacking::notes(cluster, state) } else { Vec::new() };
-    Ok(Plan { playbook: playbook.name.clone(), stages, hosts, notes })
+    let plan = Plan { playbook: playbook.name.clone(), stages, hosts, notes };
+    tracing::debug!(target: "plan", playbook = plan.playbook, hosts = plan.hosts.len(), actions = plan.len(), "plan complete");
+    Ok(plan)
 }
 
 /// Whether folders of tenants are to be made, or may have to be. Where the first client does not answer, those in use are there.
@@ -163,6 +165,17 @@ fn makes_folders(cluster: &Cluster, state: &ClusterState, hosts: &[HostPlan]) ->
 fn is_in_use(state: &ClusterState, tenant: &Tenant) -> bool {
     let mut clients = tenant.clients.iter().filter_map(|name| step::facts_of(state, name));
     clients.any(|facts| matches!(facts.moosefs.answers.get(&tenant.mount), Some(Some(_))))
+}
+
+/// Writes what a step has decided to the debug log.
+fn log_outcome(node: &str, stage: &str, step: &str, outcome: &Outcome) {
+    match outcome {
+        Outcome::Unchanged(reason) => tracing::trace!(target: "plan", node, stage, step, reason, "nothing to do"),
+        Outcome::Refused(refusal) => tracing::debug!(target: "plan", node, stage, step, reason = refusal.found, "refused"),
+        Outcome::Do(actions) => {
+            actions.iter().for_each(|action| tracing::debug!(target: "plan", node, stage, step, action = action.title, "planned"))
+        }
+    }
 }
 
 fn host_plan(stages: &[Stage], cluster: &Cluster, state: &ClusterState, options: &RunOptions, node: &Node) -> HostPlan {
@@ -181,6 +194,7 @@ fn host_plan(stages: &[Stage], cluster: &Cluster, state: &ClusterState, options:
                 break;
             }
             let outcome = step::plan(definition, &View { cluster, node, facts, state, pending: &pending, options });
+            log_outcome(&node.name, &stage.id, definition.name, &outcome);
             refused = matches!(outcome, Outcome::Refused(_));
             carry_marks(outcome.actions(), &mut pending);
             steps.push(PlannedStep { name: definition.name, outcome });

@@ -4,6 +4,7 @@ pub mod adopt;
 pub mod backup;
 pub mod check;
 pub mod clients;
+pub mod debug_log;
 pub mod doctor;
 pub mod drill;
 pub mod files;

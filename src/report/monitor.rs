@@ -38,6 +38,15 @@ pub fn clear() {
     }
 }
 
+/// Hides the progress bars while `write` writes to standard error, and then draws them again below its text.
+pub(super) fn suspend_bars(write: impl FnOnce()) {
+    let Some(shown) = ON_SCREEN.lock().unwrap_or_else(PoisonError::into_inner).upgrade() else { return write() };
+    match &*shown.lock().unwrap_or_else(PoisonError::into_inner) {
+        Shown::Bars { all, .. } => all.suspend(write),
+        Shown::Lines { .. } => write(),
+    }
+}
+
 pub struct Monitor {
     begin: Instant,
     verbose: u8,

@@ -58,7 +58,8 @@ pub fn thorough(cluster: &Cluster) -> Masker {
     Masker::of(cluster.secrets().iter().flat_map(|s| forms(s.expose())).map(Secret::new).collect())
 }
 
-fn forms(secret: &str) -> Vec<String> {
+/// Returns a secret as it is, and as shells, JSON, URLs and keepalived write it.
+pub(super) fn forms(secret: &str) -> Vec<String> {
     let json = serde_json::to_string(secret).unwrap_or_default();
     let encoded: String = secret
         .bytes()

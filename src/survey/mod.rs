@@ -25,6 +25,9 @@ const FOR_PLANS: &[&str] = &["block", firewall::NAME];
 /// Questions a live view does without.
 const HEAVY: &[&str] = &["files", "packages", "block", "pending", "program", firewall::NAME];
 
+/// The probes whose output the debug log may show. The others read configuration files, mount options or repository addresses.
+const LOGGED_PROBES: &[&str] = &["block", "identity", "maintenance", "network", "pending", "program", "system", "units"];
+
 /// Everything asked of a node.
 pub fn questions(cluster: &Cluster, node: &Node) -> Vec<Question> {
     let paths: Vec<String> = node.disks.iter().map(|d| &d.path).chain(node.mounts.iter().map(|m| &m.path)).cloned().collect();
@@ -130,11 +133,19 @@ fn answers(node: &Node, transport: &mut dyn Transport, nonce: &str, request: &Re
             .map_or_else(|| error.to_string(), |question| format!("{}: {} within {} s", node.name, silent(&question), deadline.as_secs())),
         _ => error.to_string(),
     })?;
-    frame::split(&output.stdout, nonce, RAW).map_err(|reason| {
+    frame::split(&output.stdout, nonce, RAW).inspect(|answers| log_probe_results(&node.name, answers)).map_err(|reason| {
         let stderr = output.error_text();
         let tail = stderr.lines().last().unwrap_or_default();
         format!("{}: the answer of the survey is damaged: {reason}; {tail}", node.name)
     })
+}
+
+/// Writes the exit status of each probe to the debug log, with its output if that cannot hold a secret.
+fn log_probe_results(node: &str, results: &Answers) {
+    for (probe, result) in results {
+        let stdout = LOGGED_PROBES.contains(&probe.as_str()).then_some(result.text.as_str());
+        tracing::trace!(target: "command", node, probe, exit = result.status, stdout_bytes = result.text.len(), stdout, "probe finished");
+    }
 }
 
 /// What did not answer, for people, by the question that it kept from an answer.

@@ -10,7 +10,7 @@ use crate::inventory::layout::maintenance::SCRIPT;
 use crate::inventory::model::Role;
 use crate::playbook::plan::Scope;
 use crate::protocol::{Chunkserver, Maintenance, ServerAnswer, ServerOrder};
-use crate::remote::Request;
+use crate::remote::{LogDetail, Request};
 use crate::step::RunOptions;
 use crate::workflow::master;
 use crate::workflow::observe::ClusterSnapshot;
@@ -41,7 +41,7 @@ pub fn prepare(operation: &mut Operation, seen: &ClusterSnapshot) -> Result<(), 
 /// Runs the script on every master that is connected; what failed, by node.
 fn on_masters(operation: &mut Operation, words: &[&str]) -> (usize, Vec<String>) {
     let (mut done, mut failed) = (0, Vec::new());
-    let request = Request::new(words.iter().copied()).within(Duration::from_secs(30));
+    let request = Request::new(words.iter().copied()).within(Duration::from_secs(30)).with_log_detail(LogDetail::Full);
     for node in operation.cluster.with_role(Role::Master) {
         match operation.fleet.run(&node.name, &request) {
             Some(Ok(output)) if output.success() => done += 1,

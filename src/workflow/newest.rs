@@ -10,7 +10,7 @@ use crate::health::forced::{self, Votes};
 use crate::inventory::layout::takeover::HA_SCRIPT;
 use crate::inventory::model::{Cluster, Node};
 use crate::playbook::plan::Plan;
-use crate::remote::Request;
+use crate::remote::{LogDetail, Request};
 use crate::step::storage::drbd::has_data;
 use crate::step::takeover::switchover::Means;
 use crate::step::{ClusterState, facts_of, is_primary};
@@ -62,7 +62,9 @@ fn copied<'a>(cluster: &'a Cluster, state: &ClusterState, plan: &Plan) -> Option
 
 /// What the witnesses say, asked by a master.
 pub fn votes(operation: &mut Operation, node: &Node) -> Result<Votes> {
-    let asked = operation.fleet.run(&node.name, &Request::new([HA_SCRIPT, "votes"]).within(Duration::from_secs(60)));
+    let asked = operation
+        .fleet
+        .run(&node.name, &Request::new([HA_SCRIPT, "votes"]).within(Duration::from_secs(60)).with_log_detail(LogDetail::Full));
     let output = asked.ok_or_else(|| Error::failed(format!("{}: no connection", node.name)))??;
     let votes = Votes::parse(&output.text(), &node.name);
     // A question that failed is no answer: without witnesses is what the inventory says.

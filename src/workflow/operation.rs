@@ -56,7 +56,9 @@ impl<'a> Operation<'a> {
     /// The same for a run that replaces secrets: nodes have the `old` ones until then, and may quote them.
     pub fn replacing(context: &'a Context, cluster: &'a Cluster, old: Vec<Secret>) -> Result<Self> {
         report::owe_document();
-        let masker = Masker::of([cluster.secrets(), old].concat());
+        let secrets = [cluster.secrets(), old].concat();
+        report::debug_log::register_secrets(&secrets);
+        let masker = Masker::of(secrets);
         let names = cluster.nodes.iter().map(|n| n.name.as_str());
         Ok(Self {
             context,
@@ -217,6 +219,7 @@ impl<'a> Operation<'a> {
                     false => format!("not within {seconds} s: {what}: {reason}"),
                 });
             }
+            tracing::debug!(target: "check", until = what, state = reason, "waiting");
             self.monitor.waits(what, &reason);
             if let Err(error) = self.keep_alive() {
                 break Err(error.to_string());

@@ -50,6 +50,11 @@ pub fn connector(context: &Context) -> (SshConnector, Arc<ClosablePrompt>) {
 
 /// Takes the screen until `work` ends, or a signal comes: SIGINT, SIGTERM and SIGHUP raise the flag that `work` gets.
 pub fn on_it(work: impl FnOnce(&mut DefaultTerminal, &AtomicBool) -> io::Result<()>) -> Result<()> {
+    crate::report::debug_log::pause_on_terminal(|| run_full_screen(work))
+}
+
+/// Takes the screen, runs `work` on it, and restores the terminal.
+fn run_full_screen(work: impl FnOnce(&mut DefaultTerminal, &AtomicBool) -> io::Result<()>) -> Result<()> {
     // Until here a signal ends the process, also while it waits for a passphrase.
     let stop = signals().map_err(|e| Error::failed(format!("signals: {e}")))?;
     let mut screen = take().map_err(|e| Error::failed(format!("the terminal cannot be used: {e}")))?;

@@ -9,7 +9,7 @@ use crate::fact::ha_report::{self, HaReport, Vote};
 use crate::health::takeover::Layers;
 use crate::inventory::layout::takeover::HA_SCRIPT;
 use crate::inventory::model::{Cluster, Node};
-use crate::remote::{Exit, Output, RemoteError, Request};
+use crate::remote::{Exit, LogDetail, Output, RemoteError, Request};
 
 /// Longest wait for a node's report; it asks the witnesses for four seconds at most.
 const DEADLINE: Duration = Duration::from_secs(30);
@@ -51,7 +51,9 @@ pub fn ask<T: Send>(
     let connector = fleet.connector();
     let mut seen = fleet.each(&masters.iter().map(|n| n.name.clone()).collect(), |node, slot, gate| {
         gate.pass(|| {
-            let ran = slot.connect(connector, node).and_then(|t| t.run(&Request::new([HA_SCRIPT, question]).within(within)));
+            let ran = slot
+                .connect(connector, node)
+                .and_then(|t| t.run(&Request::new([HA_SCRIPT, question]).within(within).with_log_detail(LogDetail::Full)));
             // The next look makes a new one.
             if matches!(ran, Err(RemoteError::Lost { .. })) {
                 slot.close();

@@ -6,6 +6,7 @@
 
 mod backup;
 mod commands;
+mod debug_log;
 mod exec;
 mod faults;
 mod hostkeys;

@@ -54,6 +54,22 @@ pub struct Request {
     pub stdin: Vec<u8>,
     /// Longest time it may take; the node's own `timeout -k` enforces it, ours follows a little later.
     pub deadline: Duration,
+    /// How much of it the debug log may show.
+    pub log_detail: LogDetail,
+}
+
+/// How much of a command the debug log may show. Standard input is never shown.
+///
+/// Masking cannot be relied on for a secret that mfsctl does not know, so text that may hold one is logged by its size.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum LogDetail {
+    /// Only sizes and the exit status. For a command that the operator wrote, whose arguments and output can be anything.
+    SizesOnly,
+    /// The arguments and standard error, but not standard output, which may be the content of a file.
+    #[default]
+    WithoutStdout,
+    /// Standard output too. For a command that prints only messages or states.
+    Full,
 }
 
 /// Shows how long the input is, never the input: it may hold secrets.
@@ -67,7 +83,8 @@ impl fmt::Debug for Request {
 impl Request {
     /// A command without input and with the usual deadline of a minute.
     pub fn new<S: Into<String>>(argv: impl IntoIterator<Item = S>) -> Self {
-        Self { argv: argv.into_iter().map(Into::into).collect(), stdin: Vec::new(), deadline: Duration::from_secs(60) }
+        let argv = argv.into_iter().map(Into::into).collect();
+        Self { argv, stdin: Vec::new(), deadline: Duration::from_secs(60), log_detail: LogDetail::default() }
     }
 
     /// A script for `sh`, sent as standard input so that no quoting is involved.
@@ -78,6 +95,11 @@ impl Request {
     pub fn within(mut self, deadline: Duration) -> Self {
         self.deadline = deadline;
         self
+    }
+
+    /// Sets how much of it the debug log may show.
+    pub fn with_log_detail(self, log_detail: LogDetail) -> Self {
+        Self { log_detail, ..self }
     }
 
     /// The error when its deadline has passed.

@@ -31,6 +31,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use ssh2::{MethodType, Session};
+use tracing::debug;
 
 use self::auth::LoginError;
 use self::code::{disagree, disconnected, timed_out, words};
@@ -191,22 +192,41 @@ impl SshConnector {
             return Err(wrong(settings, format!("more than {MOST_HOPS} jump hosts in a row: is there a loop?")));
         }
         if let Some(error) = self.refusal(settings) {
+            debug!(target: "ssh", node = settings.node, %error, "not connecting: the same login was refused a moment ago");
             return Err(error);
         }
         let mut tries = 0;
         loop {
             tries += 1;
-            match self.attempt(settings, target, hops) {
+            match self.attempt_with_logging(settings, target, hops, tries) {
                 Ok(link) => return Ok(link),
                 Err(Attempt::Failed(error)) => return Err(error),
                 Err(Attempt::Busy(error) | Attempt::NotNow(error)) if tries >= HELLO_TRIES => return Err(error),
                 Err(Attempt::Busy(_) | Attempt::NotNow(_)) => {
                     // 0.15 s doubling to 2.4 s, each ±50 %, so that many workers do not come back together.
                     let pause = 0.15 * f64::from(1 << (tries - 1)) * rand::random_range(0.5..1.5);
+                    debug!(target: "ssh", node = settings.node, delay_ms = Duration::from_secs_f64(pause).as_millis(), "retrying");
                     thread::sleep(Duration::from_secs_f64(pause));
                 }
             }
         }
+    }
+
+    /// Makes one attempt to connect, and logs its start and its result.
+    fn attempt_with_logging(&self, settings: &Settings, target: &Target, hops: usize, attempt: u32) -> Result<Link, Attempt> {
+        let (node, address, started) = (settings.node.as_str(), settings.address(), Instant::now());
+        // The text of a ProxyCommand may hold a password.
+        let (jump_host, proxy_command) = (settings.jump.as_deref(), settings.proxy.is_some().then_some(true));
+        debug!(target: "ssh", node, address, user = settings.user, jump_host, proxy_command, attempt, "connecting");
+        let result = self.attempt(settings, target, hops);
+        let elapsed_ms = started.elapsed().as_millis();
+        match &result {
+            Ok(_) => debug!(target: "ssh", node, address, elapsed_ms, "connected"),
+            Err(Attempt::Busy(error) | Attempt::NotNow(error) | Attempt::Failed(error)) => {
+                debug!(target: "ssh", node, address, elapsed_ms, %error, "connection failed");
+            }
+        }
+        result
     }
 
     fn attempt(&self, settings: &Settings, target: &Target, hops: usize) -> Result<Link, Attempt> {
@@ -379,7 +399,14 @@ impl Connect for SshConnector {
         let settings = Settings::resolve(target, &self.options)?;
         let link = self.open(&settings, target, 0)?;
         let mut node = SshTransport::new(link, self.options.output_limit);
-        let root = self.root(&mut node, &settings)?;
+        let root =
+            self.root(&mut node, &settings).inspect_err(|error| debug!(target: "ssh", node = settings.node, %error, "sudo failed"))?;
+        let method = match root {
+            Root::Login => "login",
+            Root::Free => "sudo",
+            Root::Password(_) => "sudo with a password",
+        };
+        debug!(target: "ssh", node = settings.node, method, "became root");
         node.become_root(root, &settings.user);
         Ok(Box::new(node))
     }

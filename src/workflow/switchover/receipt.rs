@@ -9,14 +9,18 @@ use crate::health::ClusterReport;
 use crate::inventory::layout::takeover::HA_SCRIPT;
 use crate::metadata::loading_ms;
 use crate::protocol::MasterReport;
-use crate::remote::Request;
+use crate::remote::{LogDetail, Request};
 use crate::report::format;
 
 /// Asks both nodes for their timelines and puts them on the operator's clock; `began` is when the request was sent.
 pub fn receipt(fleet: &mut Fleet, way: Direction, began: Instant, gap_ms: Option<u64>, before: &ClusterReport) -> Receipt {
     let (from, to, mut phases) = (&way.from.name, &way.to.name, Vec::new());
     for node in [from, to] {
-        let Some(Ok(output)) = fleet.run(node, &Request::new([HA_SCRIPT, "timeline"]).within(Duration::from_secs(20))) else { continue };
+        let Some(Ok(output)) =
+            fleet.run(node, &Request::new([HA_SCRIPT, "timeline"]).within(Duration::from_secs(20)).with_log_detail(LogDetail::Full))
+        else {
+            continue;
+        };
         phases.extend(read(node, &output.text(), began.elapsed()));
     }
     phases.sort_by_key(|p| p.at_ms);

@@ -45,6 +45,11 @@ pub(super) fn login(session: &Session, socket: BorrowedFd<'_>, settings: &Settin
     let configured = settings.identities.iter().filter_map(|path| public_key(path)).collect();
     let mut login = Login { session, socket, settings, asker, tried: Vec::new(), methods: Vec::new(), configured };
     let done = login.ask_methods()? || login.all()?;
+    if done {
+        // A server may need several methods; the last one that was tried completed the login.
+        let (method, tried) = (login.tried.last().map_or("none", String::as_str), login.tried.join(", "));
+        tracing::debug!(target: "ssh", node = settings.node, user = settings.user, method, tried, "authenticated");
+    }
     if done { Ok(()) } else { Err(LoginError::Failed(login.refusal(None))) }
 }
 
