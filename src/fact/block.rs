@@ -294,7 +294,7 @@ pub fn ask_and_inspect(devices: &[String], inspected: &[String], lvm: bool) -> Q
              [ -e \"$p\" ] || continue\n\
              p=${{p%/partition}}\n\
              probe part \"/dev/${{p##*/}}\"\n\
-             while IFS== read -r k v; do [ \"$k\" != PARTNAME ] || echo \"name $v\"; done <\"$p/uevent\"\n\
+             while IFS='=' read -r k v; do [ \"$k\" != PARTNAME ] || echo \"name $v\"; done <\"$p/uevent\"\n\
              read -r b <\"$p/start\" && read -r n <\"$p/size\" && echo \"place $b $n\"\n\
              done\n\
              done\n",

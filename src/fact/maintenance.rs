@@ -38,7 +38,7 @@ pub type Limits = BTreeMap<SocketAddrV4, Limit>;
 /// Asks a master. Without a file it costs no process.
 pub fn ask() -> Question {
     let script = format!(
-        "now=; for f in {}/*:*; do [ -f \"$f\" ] || continue; read -r end master port rest <\"$f\"\n\
+        "now=; for f in {}/*:*; do [ -f \"$f\" ] || continue; read -r end _ _ rest <\"$f\"\n\
          [ -n \"$now\" ] || now=$(date +%s); echo \"${{f##*/}} $((end - now)) $rest\"; done",
         at::DIR
     );

@@ -118,7 +118,7 @@ pub fn ask(dirs: &[String], paths: &[String]) -> Question {
          while read -r line; do printf '%s\\n' \"$line\"; done </proc/swaps\n\
          echo ---\n\
          for d in {}; do\n\
-         p= rest=${{d#/}}/\n\
+         p='' rest=${{d#/}}/\n\
          while p=$p/${{rest%%/*}} && [ -n \"$rest\" ]; do\n\
          rest=${{rest#*/}}\n\
          case $p in *[!-_./[:alnum:]]*) break ;; esac\n\

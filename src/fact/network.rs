@@ -56,13 +56,13 @@ pub fn ask() -> Question {
     Question { name: NAME.to_owned(), script: SCRIPT.to_owned() }
 }
 
-const SCRIPT: &str = r"ip -o -4 addr show 2>/dev/null
+const SCRIPT: &str = r#"ip -o -4 addr show 2>/dev/null
 echo ---
-up=no; [ ! -r /proc/drbd ] || while read -r minor state rest; do case $state in cs:*) up=yes ;; esac; done </proc/drbd
-for device in /sys/block/drbd*; do [ ! -e $device ] || up=yes; done
+up=no; [ ! -r /proc/drbd ] || while read -r _ state _; do case $state in cs:*) up=yes ;; esac; done </proc/drbd
+for device in /sys/block/drbd*; do [ ! -e "$device" ] || up=yes; done
 if [ $up = no ] && command -v ss >/dev/null 2>&1; then echo ss; ss -ltnp; else echo proc; cat /proc/net/tcp /proc/net/tcp6 2>/dev/null; fi
 :
-";
+"#;
 
 pub fn parse(answer: &str) -> Result<Network, FactError> {
     let error = |what: &str, found: &str| FactError::new(NAME, what, found);

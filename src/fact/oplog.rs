@@ -8,7 +8,7 @@ const NAME: &str = "oplog";
 /// Longest time for one second of it.
 const LIMIT: u32 = 10;
 /// Unless told otherwise, Debian's awk does nothing until its buffer is full: by then the processes may be gone.
-const READ: &str = r#"awk=awk; ! command -v mawk >/dev/null || awk='mawk -W interactive'; [ -e "$2" ] && timeout 5 cat "$2" | $awk "$1""#;
+const READ: &str = r#"awk='awk'; ! command -v mawk >/dev/null || awk='mawk -W interactive'; [ -e "$2" ] && timeout 5 cat "$2" | $awk "$1""#;
 /// Rows kept; the others are small.
 const MOST: usize = 200;
 

@@ -3,6 +3,7 @@
 
 mod answers;
 mod built;
+mod embedded_shell;
 #[allow(dead_code)]
 #[path = "../../crates/node/tests/ha/sandbox.rs"]
 mod sandbox;

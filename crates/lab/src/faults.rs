@@ -18,7 +18,8 @@ const FILL: &str = ".mfsctl-lab-fill";
 const FILL_SCRIPT: &str = r#"
 set -u
 file=$1
-set -- $(stat -f -c '%a %S' "$(dirname "$file")") || exit 1
+space=$(stat -f -c '%a %S' "$(dirname "$file")") || exit 1
+set -- $space
 fallocate -l "$(($1 * $2 * 98 / 100))" "$file" 2>/dev/null
 dd if=/dev/zero of="$file" oflag=append conv=notrunc bs=64k 2>/dev/null
 dd if=/dev/zero of="$file" oflag=append conv=notrunc bs=512 2>/dev/null

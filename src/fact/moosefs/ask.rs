@@ -150,7 +150,7 @@ fn client_part(cluster: &Cluster, node: &Node) -> String {
             let list = shell::join(&settings);
             script += &format!(
                 "case $seen in *\" \"{mount}\" fuse\"*)\n\
-                 section classes; bounded {MOUNT_LIMIT} $(command -v mfsgetsclass || echo mfsgetgoal) {list}\n\
+                 section classes; bounded {MOUNT_LIMIT} \"$(command -v mfsgetsclass || echo mfsgetgoal)\" {list}\n\
                  section trashtimes; bounded {MOUNT_LIMIT} mfsgettrashtime {list}\n\
                  section quotas; bounded {MOUNT_LIMIT} mfsgetquota -n {list}\n;;\nesac\n"
             );

@@ -30,7 +30,7 @@ pub const RPM: &str = concat!(include_str!("../../../playbooks/files/replace.sh"
 /// Fails where the release that tool `$1` offers of package `$2` lies between two of the arguments from `$4` on, and says `$3` of it.
 /// yum 3 breaks long lines; LINBIT's versions go on with that of the kernel.
 const REPLICATES: &str = r#"[ "$1" = yum ] && available=available || available=--available
-offered=$(LC_ALL=C "$1" -q list $available "$2" 2>/dev/null </dev/null | tr -s ' ' '\n' | grep -A 1 "^$2\." |
+offered=$(LC_ALL=C "$1" -q list "$available" "$2" 2>/dev/null </dev/null | tr -s ' ' '\n' | grep -A 1 "^$2\." |
   sed -n 's/^[0-9]*://; s/^\([0-9][0-9.]*\)[-_].*/\1/p' | sort -V | tail -n 1)
 refusal="$2 $offered $3"
 shift 3

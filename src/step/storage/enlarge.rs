@@ -16,7 +16,7 @@ const WORTH: u64 = 64 * MIB;
 /// 0 while the device `$1` has less than `$2` bytes.
 pub(super) const SMALLER: &str = r#"[ "$(blockdev --getsize64 "$1")" -lt "$2" ]"#;
 /// 0 once the device `$1` has at least `$2` bytes.
-pub(super) const AS_LARGE: &str = r#"read -r n </sys/class/block/${1##*/}/size && [ $((n * 512)) -ge "$2" ] && exit 0
+pub(super) const AS_LARGE: &str = r#"read -r n <"/sys/class/block/${1##*/}/size" && [ $((n * 512)) -ge "$2" ] && exit 0
 echo "$1 has $((n * 512)) bytes, not $2" >&2; exit 1"#;
 /// Makes partition `$2` of the disk `$1` end at `$3`. With `-s` this parted leaves the second GPT where the disk ended before, and then
 /// finds no room. It moves it when it may ask; where that copy was lost, it first asks whether to go on.
