@@ -27,6 +27,11 @@ pub fn read_optional(path: &Path) -> io::Result<Option<String>> {
 /// The kind of error that [`read_optional`] returns for a directory, a pipe or a socket.
 pub const NOT_A_FILE: io::ErrorKind = io::ErrorKind::InvalidInput;
 
+/// Whether an error proves that nothing is at a path. Every other error leaves that unknown.
+pub fn means_absent(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
+}
+
 /// Whether a name exists, or an error hides whether it does. [`Path::exists`] is false after an error.
 pub fn may_exist(path: &Path) -> bool {
     !fs::symlink_metadata(path).is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
@@ -135,6 +140,15 @@ mod tests {
         }
         assert!(put_durable(&dir.path().join("none/file"), "").is_err());
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
+    }
+
+    #[test]
+    fn only_a_missing_name_or_a_file_in_place_of_a_directory_means_absent() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join("file"), "").unwrap();
+        std::os::unix::fs::symlink("loop", dir.path().join("loop")).unwrap();
+        let is_absent = |name: &str| means_absent(&fs::metadata(dir.path().join(name)).unwrap_err());
+        assert_eq!(["missing", "file/child", "loop"].map(is_absent), [true, true, false]);
     }
 
     #[test]

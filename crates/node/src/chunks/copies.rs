@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use moosefs::protocol::{ChunkMatrix, Master};
 
 use super::{Daemon, Result, SECOND};
+use crate::files;
 use crate::program::aside;
 
 /// The counters, once the master has counted. `question` is what they are to tell.
@@ -64,7 +65,7 @@ fn may_have_chunks(dir: PathBuf) -> bool {
 /// The entries of a directory; none if there is no directory at that path.
 fn list_directory(dir: &Path) -> io::Result<impl Iterator<Item = io::Result<fs::DirEntry>> + use<>> {
     let entries = match fs::read_dir(dir) {
-        Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => None,
+        Err(error) if files::means_absent(&error) => None,
         entries => Some(entries?),
     };
     Ok(entries.into_iter().flatten())

@@ -80,15 +80,10 @@ pub fn parent(path: &Path) -> &Path {
     path.parent().unwrap_or(path)
 }
 
-/// Whether an error proves that nothing is at a path. Every other error leaves that unknown.
-pub fn means_absent(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
-}
-
 /// All names in a directory, sorted. A directory that does not exist has none; one that cannot be listed to its end is an error.
 pub fn names(dir: &Path) -> Result<Vec<String>> {
     let entries = match fs::read_dir(dir) {
-        Err(error) if means_absent(&error) => return Ok(Vec::new()),
+        Err(error) if files::means_absent(&error) => return Ok(Vec::new()),
         entries => entries.and_then(Iterator::collect::<io::Result<Vec<_>>>).of(dir, "cannot be listed")?,
     };
     let mut names: Vec<String> = entries.iter().filter_map(|entry| entry.file_name().into_string().ok()).collect();
@@ -98,7 +93,7 @@ pub fn names(dir: &Path) -> Result<Vec<String>> {
 
 /// Whether a path is a regular file, or cannot be examined and so may be one. A link is followed, as mfsmaster follows it.
 pub fn may_be_file(path: &Path) -> bool {
-    fs::metadata(path).map_or_else(|error| !means_absent(&error), |about| about.is_file())
+    fs::metadata(path).map_or_else(|error| !files::means_absent(&error), |about| about.is_file())
 }
 
 /// The files of a directory with such names as MooseFS gives, including those that cannot be examined.

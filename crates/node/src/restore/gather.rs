@@ -22,6 +22,7 @@ use super::copy::SUMS;
 use super::disk::{self, UpToFault};
 use super::system::Programs;
 use super::{Result, say};
+use crate::files;
 
 /// Bytes of a changelog; an hour's is far below.
 const SCAN_LIMIT: u64 = 8 << 30;
@@ -53,7 +54,7 @@ pub fn kept(programs: &Programs, dirs: &[&str]) -> Result<()> {
 }
 
 fn tell(dir: &Path) -> Result<()> {
-    if fs::metadata(dir).map_or_else(|error| disk::means_absent(&error), |about| !about.is_dir()) {
+    if fs::metadata(dir).map_or_else(|error| files::means_absent(&error), |about| !about.is_dir()) {
         return say("dir|absent\nend\n");
     }
     match disk::plain_files(dir) {
@@ -78,7 +79,7 @@ fn of_file(file: &Path, newest: &mut u64) -> String {
     let about = match fs::metadata(file) {
         Ok(about) => about,
         // A running master renames its files.
-        Err(error) if disk::means_absent(&error) => return String::new(),
+        Err(error) if files::means_absent(&error) => return String::new(),
         Err(_) => return format!("file|{name}|0|0\nunread|cannot be read\n"),
     };
     let content = if name.starts_with("metadata") {

@@ -14,7 +14,8 @@ use crate::metadata::Checked;
 use crate::settings::Settings;
 use crate::{files, log};
 
-const NAME: &str = "metadata.mfs.emergency";
+/// The name under which mfsmaster saves its metadata when the regular save fails.
+pub const NAME: &str = "metadata.mfs.emergency";
 
 /// The version of a metadata file; `None` if it is incomplete.
 fn version(file: &Path) -> io::Result<Option<u64>> {
@@ -39,7 +40,7 @@ pub fn judge(settings: &Settings, account: u32, home: Option<&str>, checked: &Ch
         };
         let meta = match fs::symlink_metadata(&file) {
             Ok(meta) => meta,
-            Err(e) if matches!(e.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => continue,
+            Err(e) if files::means_absent(&e) => continue,
             Err(e) => return Err(undecided(e)),
         };
         let is_ours = meta.is_file() && meta.uid() == account && is_from_last_start(settings, &meta).map_err(undecided)?;

@@ -8,6 +8,7 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::job::Job;
+use crate::settings::Settings;
 use crate::{files, machine, program};
 
 const USES_VOLUME: &str = "which uses the volume";
@@ -36,6 +37,16 @@ fn kill_each(job: &Job, why: &str, is: impl Fn(&Path) -> bool) -> bool {
 /// Only the links are read: nothing touches the files themselves.
 pub fn open_files(process: &Path) -> impl Iterator<Item = PathBuf> {
     fs::read_dir(process.join("fd")).into_iter().flatten().flatten().filter_map(|file| fs::read_link(file.path()).ok())
+}
+
+/// Whether the process with this directory in /proc has the name of mfsmaster's program.
+pub fn is_master(settings: &Settings, process: &Path) -> bool {
+    files::first_line(&process.join("comm")).as_deref() == Some(master_name(settings))
+}
+
+/// The file name of mfsmaster's program, which is also the name of its processes.
+pub fn master_name(settings: &Settings) -> &str {
+    settings.master_bin.rsplit('/').next().unwrap_or_default()
 }
 
 /// What keeps a mount busy.
@@ -71,8 +82,7 @@ pub fn kill_listeners(job: &Job) -> bool {
     };
     let Ok(table) = File::open(settings.proc.join("net/tcp")) else { return false };
     let sockets: Vec<PathBuf> = BufReader::new(table).lines().map_while(Result::ok).filter_map(socket).collect();
-    let name = settings.master_bin.rsplit('/').next();
     kill_each(job, "which has mfsmaster's port and other metadata", |process| {
-        files::first_line(&process.join("comm")).as_deref() == name && open_files(process).any(|file| sockets.contains(&file))
+        is_master(settings, process) && open_files(process).any(|file| sockets.contains(&file))
     })
 }

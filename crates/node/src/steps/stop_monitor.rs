@@ -165,10 +165,9 @@ impl<'a> StopMonitor<'a> {
 
     /// The unit's mfsmaster, or one that was started by hand.
     fn master_process(&mut self) -> Option<u32> {
-        let Settings { proc, master_bin, .. } = &*self.job.settings;
-        let is_master =
-            |process: &u32| files::first_line(&proc.join(format!("{process}/comm"))).as_deref() == master_bin.rsplit('/').next();
-        self.machine.master().or_else(|| machine::processes(proc).into_iter().filter(is_master).min())
+        let settings = &self.job.settings;
+        let is_master = |process: &u32| holders::is_master(settings, &settings.proc.join(process.to_string()));
+        self.machine.master().or_else(|| machine::processes(&settings.proc).into_iter().filter(is_master).min())
     }
 
     /// Frees what space there is for the next attempt, and learns from the failed one which version mfsmaster holds.
@@ -233,7 +232,7 @@ impl Drop for StopMonitor<'_> {
 
 /// Whether a process of mfsmaster other than `master` has the file open into which the metadata are saved.
 fn is_saved_by_child(settings: &Settings, master: u32) -> bool {
-    let name = settings.master_bin.rsplit('/').next().unwrap_or_default();
+    let name = holders::master_name(settings);
     let others = machine::processes(&settings.proc).into_iter().filter(|process| *process != master);
     others
         .map(|process| settings.proc.join(process.to_string()))
@@ -246,7 +245,7 @@ fn read_emergency_version(settings: &Settings, since: SystemTime) -> Option<u64>
     let home = config::account(&settings.master_cfg, &settings.passwd).ok().and_then(|(_, _, home)| home.map(PathBuf::from));
     let places = settings.emergency_places.iter().chain([&settings.data_path]).chain(&home);
     let is_new = |file: &PathBuf| fs::metadata(file).and_then(|about| about.modified()).is_ok_and(|written| written >= since);
-    let copies = places.map(|place| place.join("metadata.mfs.emergency")).filter(is_new);
+    let copies = places.map(|place| place.join(emergency::NAME)).filter(is_new);
     copies.filter_map(|file| volume::read_header_version(&file).ok()).max()
 }
 
