@@ -7,7 +7,9 @@ use std::process::Command;
 use std::{env, fs, io};
 
 /// What it is made of.
-const SOURCES: [&str; 6] = [
+const SOURCES: [&str; 8] = [
+    "crates/agent-status/src",
+    "crates/agent-status/Cargo.toml",
     "crates/moosefs/src",
     "crates/moosefs/Cargo.toml",
     "crates/node/src",

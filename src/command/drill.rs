@@ -243,7 +243,7 @@ mod tests {
     fn a_standby_without_votes_is_not_left_alone() {
         let mut report = crate::health::testing::healthy();
         assert!(refuse_unready(&report, "node2").is_ok());
-        let lack = crate::fact::ha_report::Lack::read("votes 1 of 3 witnesses answer, no majority").unwrap();
+        let lack = crate::fact::ha_report::Lack::read("votes 1 of 3 witnesses answer, no majority", &Default::default()).unwrap();
         report.node_mut("node2").agent.as_mut().unwrap().lacks.push(lack);
         let refused = refuse_unready(&report, "node2").unwrap_err();
         assert!(matches!(refused.kind, Kind::Refused) && refused.message.contains("1 of 3 witnesses"), "{}", refused.message);

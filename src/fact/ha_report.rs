@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
+use agent_status::{MessageCodes, TrialOutcome, UnhealthyReason, VolumeProblem, VoteHolder};
 use serde::{Deserialize, Serialize};
 
 use super::{FactError, variant};
@@ -37,6 +38,9 @@ pub struct HaReport {
     pub healthy: Option<bool>,
     /// Why not.
     pub why: String,
+    /// The status codes of the messages in this report; empty if the agent is of a released version.
+    #[serde(skip)]
+    pub codes: MessageCodes,
     pub fault: Option<Pause>,
     pub hold: Option<Pause>,
     /// Whether mfsmaster is being restarted without a takeover.
@@ -67,6 +71,17 @@ pub struct HaReport {
     pub ready: Option<Ready>,
     /// Each witness asked and its answer; `None` when another question was under way.
     pub votes: Option<BTreeMap<Ipv4Addr, Vote>>,
+}
+
+/// Why a master's HA agent has not answered a query.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum AgentQueryError {
+    /// `mfs-ha` is not installed on the master, or does not know the command.
+    #[error("its takeover script is missing or too old: run `mfsctl provision`")]
+    AgentMissing,
+    /// The master could not be reached, or the command failed or printed something invalid.
+    #[error("{0}")]
+    Failed(String),
 }
 
 /// Something that ends by itself.
@@ -158,7 +173,10 @@ pub struct Tried {
 impl Tried {
     /// Reads `starts`, `fails` or `untried WHY`.
     pub fn read(outcome: &str) -> Self {
-        Self { untried: outcome.strip_prefix("untried ").map(str::to_owned), refused: Vec::new() }
+        match TrialOutcome::parse(outcome) {
+            Some(TrialOutcome::NotRun(reason)) => Self { untried: Some(reason), refused: Vec::new() },
+            _ => Self::default(),
+        }
     }
 
     /// What `mfs-ha trial` came to, by its exit status; `None` without an answer: then what was known before still counts.
@@ -179,16 +197,24 @@ pub struct Lack {
     pub kind: String,
     /// What was found.
     pub why: String,
+    /// The specific problem if `kind` is `volume`.
+    #[serde(skip)]
+    pub volume_problem: Option<VolumeProblem>,
 }
 
 /// The kind of what mfsmaster refuses of its configuration.
 pub const REFUSED: &str = "settings";
 
 impl Lack {
-    /// Reads `KIND WHY`.
-    pub fn read(line: &str) -> Option<Self> {
+    /// Creates a finding that is not about the volume, and so needs no status code.
+    pub fn new(kind: &str, why: String) -> Self {
+        Self { kind: kind.to_owned(), why, volume_problem: None }
+    }
+
+    /// Reads `KIND WHY`, and classifies it by the codes that came with it.
+    pub fn read(line: &str, codes: &MessageCodes) -> Option<Self> {
         let (kind, why) = line.split_once(' ')?;
-        Some(Self { kind: kind.to_owned(), why: why.to_owned() })
+        Some(Self { volume_problem: (kind == "volume").then(|| codes.classify(why)), ..Self::new(kind, why.to_owned()) })
     }
 
     /// Whether it also keeps a planned move from ending well: the witnesses are asked only where the peer is lost. What mfsmaster refuses
@@ -211,6 +237,11 @@ pub enum Vote {
 }
 
 impl HaReport {
+    /// Classifies the message in `why`. Without a message that is [`UnhealthyReason::Other`].
+    pub fn unhealthy_reason(&self) -> UnhealthyReason {
+        self.codes.classify(&self.why)
+    }
+
     /// Whether most witnesses of each list answered so: while the witnesses change a majority of each list is needed.
     pub fn most(&self, so: impl Fn(&Vote) -> bool) -> bool {
         let Some(votes) = &self.votes else { return false };
@@ -229,10 +260,10 @@ impl HaReport {
 pub fn parse_votes(text: &str) -> Result<BTreeMap<Ipv4Addr, Vote>, FactError> {
     let read = |line: &str| -> Option<(Ipv4Addr, Vote)> {
         let (address, holder) = line.split_once(": ")?;
-        let vote = match holder {
-            "nobody" => Vote::Free,
-            "no answer" => Vote::Silent,
-            holder => Vote::Held(holder.to_owned()),
+        let vote = match VoteHolder::parse(holder) {
+            VoteHolder::Nobody => Vote::Free,
+            VoteHolder::Unknown => Vote::Silent,
+            VoteHolder::Master(holder) => Vote::Held(holder.to_owned()),
         };
         Some((address.parse().ok()?, vote))
     };
@@ -245,7 +276,7 @@ pub fn parse(text: &str) -> Result<HaReport, FactError> {
     let mut keys: BTreeMap<&str, &str> = BTreeMap::new();
     let mut votes = BTreeMap::new();
     let mut asked = true;
-    let mut lacks = Vec::new();
+    let (mut lacks, mut codes) = (Vec::new(), MessageCodes::default());
     for line in text.lines().filter(|l| !l.is_empty()) {
         let (key, value) = line.split_once('=').ok_or_else(|| FactError::new(NAME, "key=value", line))?;
         match (key, value) {
@@ -260,12 +291,14 @@ pub fn parse(text: &str) -> Result<HaReport, FactError> {
                 votes.insert(address, vote);
             }
             ("votes", "busy") => asked = false,
-            ("lacks", value) => lacks.extend(Lack::read(value)),
+            ("lacks", value) => lacks.push(value),
+            ("code", value) => codes.add_lines(value),
             (key, value) => {
                 keys.insert(key, value);
             }
         }
     }
+    let lacks = lacks.into_iter().filter_map(|line| Lack::read(line, &codes)).collect();
     let word = |key: &str| keys.get(key).map(|v| (*v).to_owned()).ok_or_else(|| FactError::new(NAME, &format!("the key {key}"), text));
     let yes = |key: &str| word(key).map(|v| v == "yes");
     let number = |key: &str| word(key).map(|v| v.parse::<u64>().ok());
@@ -293,6 +326,7 @@ pub fn parse(text: &str) -> Result<HaReport, FactError> {
             _ => None,
         },
         why: word("why")?,
+        codes,
         fault: pause("fault")?,
         hold: pause("hold")?,
         restarting: number("restarting_left")?.is_some(),
@@ -359,6 +393,18 @@ mod tests {
         let lacks = ready("ready_age=12\nlacks=votes 1 of 3 witnesses answer\nlacks=account there is no user mfs\n").unwrap().lacks;
         assert_eq!(lacks.iter().map(Lack::hinders_a_planned_move).collect::<Vec<_>>(), [false, true]);
         assert_eq!(lacks[1].why, "there is no user mfs");
+    }
+
+    #[test]
+    fn messages_are_classified_by_their_codes_or_as_those_of_a_released_agent() {
+        let classify = |lines: &str| {
+            let report = parse(&format!("{ACTIVE}ready_age=1\n{lines}")).unwrap();
+            (report.unhealthy_reason(), report.ready.unwrap().lacks[0].volume_problem)
+        };
+        let expected = (UnhealthyReason::Switchover, Some(VolumeProblem::MountPointInUse));
+        assert_eq!(classify("why=moving\nlacks=volume busy\ncode=switchover moving\ncode=mount-point-in-use busy\n"), expected);
+        assert_eq!(classify("why=planned switchover to m2 (x)\nlacks=volume tmpfs is mounted at /data\n"), expected);
+        assert_eq!(classify("lacks=mount tmpfs is mounted at /data\n"), (UnhealthyReason::Other, None));
     }
 
     #[test]

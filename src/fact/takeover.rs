@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
+use agent_status::{MessageCodes, UnhealthyReason};
+
 use super::capability::version_of_package;
 use super::ha_report::{Lack, Pause, Ready, Space, Tried};
 use super::{FactError, HostFacts, LISTED, Question};
@@ -22,6 +24,8 @@ pub struct Takeover {
     pub healthy: Option<bool>,
     /// What the agent says is wrong.
     pub why: String,
+    /// The status codes of the agent's messages; empty if the agent is of a released version.
+    pub codes: MessageCodes,
     /// Whether this node holds the votes.
     pub holding: bool,
     /// Whether it went on alone since the other master was shut down, and both are not in sync again.
@@ -84,6 +88,11 @@ impl CorruptionRecord {
 }
 
 impl Takeover {
+    /// Why the agent reports this node as unhealthy; `None` if the node is healthy or the agent does not run.
+    pub fn unhealthy_reason(&self) -> Option<UnhealthyReason> {
+        (self.healthy == Some(false)).then(|| self.codes.classify(&self.why))
+    }
+
     /// Whether the other master's disk has newer data, and no person has let these count since.
     pub fn has_older_data(&self) -> bool {
         self.older && !self.holding
@@ -151,6 +160,9 @@ fi
 for fact in wish health why space tight minority state-error; do
   if [ -r "/run/mfs-ha/$fact" ] && read -r value <"/run/mfs-ha/$fact"; then echo "$fact $value"; fi
 done
+for fact in why ready tried; do
+  if [ -r "/run/mfs-ha/$fact.codes" ]; then while read -r value; do echo "code $value"; done <"/run/mfs-ha/$fact.codes"; fi
+done
 # Whoever was cut off from a switchover goes on with it soon: the longest one takes more than two hours, to load the metadata. Weeks later
 # the next one would move nothing, and report that it is done.
 if [ -s /run/mfs-ha/switchover ] && [ -z "$(find /run/mfs-ha/switchover -mmin +180)" ]; then
@@ -197,7 +209,7 @@ done
 
 pub fn parse(answer: &str) -> Result<Takeover, FactError> {
     let mut takeover = Takeover::default();
-    let mut asked = 0;
+    let (mut asked, mut lacks) = (0, Vec::new());
     for line in answer.lines().filter(|l| !l.is_empty()) {
         let (key, value) = line.split_once(' ').unwrap_or((line, ""));
         let (first, rest) = value.split_once(' ').unwrap_or((value, ""));
@@ -244,7 +256,8 @@ pub fn parse(answer: &str) -> Result<Takeover, FactError> {
                 let numbers = (number()?, number()?);
                 takeover.accounts.insert(words.next().unwrap_or_default().to_owned(), numbers);
             }
-            "lacks" => takeover.ready.get_or_insert_default().lacks.extend(Lack::read(value)),
+            "lacks" => lacks.push(value),
+            "code" => takeover.codes.add_lines(value),
             "stored" => takeover.stored = Some(value.to_owned()),
             "release" => takeover.release = version_of_package(first).zip(rest.parse().ok()),
             "corruption" => takeover.corruption = Some(CorruptionRecord::parse(value)),
@@ -263,11 +276,16 @@ pub fn parse(answer: &str) -> Result<Takeover, FactError> {
             _ => return Err(wrong("a known key")),
         }
     }
+    for line in lacks {
+        takeover.ready.get_or_insert_default().lacks.extend(Lack::read(line, &takeover.codes));
+    }
     Ok(takeover)
 }
 
 #[cfg(test)]
 mod tests {
+    use agent_status::{ConfigProblem, VolumeProblem};
+
     use super::*;
     use crate::fact::testing::{Folder, printed};
 
@@ -326,6 +344,29 @@ mod tests {
         assert_eq!(observe(&|dir| dir.link("var/older", "older")), (true, false));
         assert_eq!(observe(&|dir| dir.link("var/newest", "newest")), (false, true));
         assert_eq!(observe(&|dir| dir.link("var/holding", "holding")), (false, true));
+    }
+
+    #[test]
+    fn status_codes_are_read_with_their_messages() {
+        let dir = Folder::with(&[
+            ("run/health", "1\n"),
+            ("run/why", "cut off \n"),
+            ("run/why.codes", "no-quorum cut off\n"),
+            ("run/ready", "1\nvolume busy\nvolume broken\n"),
+            ("run/ready.codes", "mount-point-in-use busy\ndisk-unreadable broken\n"),
+            ("run/tried.codes", "export-ignored line 4\n"),
+        ]);
+        let observe = || parse(&printed(&ask().script.replace("/run/mfs-ha", &dir.at("run")))).unwrap();
+        let facts = observe();
+        assert_eq!(facts.unhealthy_reason(), Some(UnhealthyReason::NoQuorum));
+        assert_eq!(facts.codes.classify::<ConfigProblem>("line 4"), ConfigProblem::ExportIgnored);
+        let problems: Vec<_> = facts.ready.unwrap().lacks.iter().filter_map(|lack| lack.volume_problem).collect();
+        assert_eq!(problems, [VolumeProblem::MountPointInUse, VolumeProblem::DiskUnreadable]);
+        // A released version replaces the message and leaves the code.
+        dir.put("run/why", "stopped on purpose since 2026 by ann: new rack\n");
+        assert_eq!(observe().unhealthy_reason(), Some(UnhealthyReason::StoppedByOperator));
+        dir.put("run/health", "0\n");
+        assert_eq!(observe().unhealthy_reason(), None);
     }
 
     #[test]

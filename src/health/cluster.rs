@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
 
+use agent_status::UnhealthyReason;
 use serde::Serialize;
 
 use super::local::Local;
@@ -148,6 +149,12 @@ pub struct AgentView {
     pub healthy: bool,
     /// Its words.
     pub note: String,
+    /// Why the node is unhealthy; `None` if it is healthy or the agent does not run.
+    #[serde(skip)]
+    pub unhealthy_reason: Option<UnhealthyReason>,
+    /// Whether the agent runs and its node holds the witnesses' votes.
+    #[serde(skip)]
+    pub holds_votes: bool,
     pub hold: Option<Pause>,
     /// Space of the metadata volume, on the active node.
     pub space: Option<Space>,
@@ -156,6 +163,11 @@ pub struct AgentView {
 }
 
 impl AgentView {
+    /// Whether an operator has stopped the node.
+    pub fn is_stopped_by_operator(&self) -> bool {
+        self.unhealthy_reason == Some(UnhealthyReason::StoppedByOperator)
+    }
+
     /// Whether the node may serve or take over, and lacks nothing for it.
     pub fn ready(&self) -> bool {
         self.healthy && self.lacks.is_empty()

@@ -1,5 +1,6 @@
 //! What is known when the active master is gone: who could still serve, and what a forced takeover would lose.
 
+use agent_status::VoteHolder;
 use serde::Serialize;
 
 use crate::fact::drbd_status::{Connection, Disk, DrbdResource, DrbdRole};
@@ -37,9 +38,10 @@ impl Votes {
         let mut votes = Self::default();
         for (_, holder) in text.lines().filter_map(|l| l.split_once(": ")) {
             votes.total += 1;
-            votes.answered += usize::from(holder != "no answer");
+            let holder = VoteHolder::parse(holder);
+            votes.answered += usize::from(holder != VoteHolder::Unknown);
             // The peer may have had another name.
-            votes.peers += usize::from(!["nobody", "no answer", node].contains(&holder));
+            votes.peers += usize::from(matches!(holder, VoteHolder::Master(name) if name != node));
         }
         votes
     }

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use agent_status::ConfigProblem;
+
 use super::catalogue::takeover;
 use super::{ClusterReport, Found, Severity};
 use crate::inventory::model::Role;
@@ -22,7 +24,7 @@ pub(super) fn judge(report: &ClusterReport, found: &mut Found) {
         for refused in tried.refused.iter().filter(|_| !local.exports_missing) {
             let fix = fix(refused, name, other);
             found.tell(&takeover::CONFIGURATION_REFUSED, name, refused.clone(), wanted, fix);
-            if refused.starts_with("the export") {
+            if master.facts.takeover.codes.classify::<ConfigProblem>(refused) == ConfigProblem::ExportIgnored {
                 found.milder(Severity::Warning);
             }
         }

@@ -1,23 +1,27 @@
 //! What is wrong in the layers of the takeover, and where they contradict each other.
 
+use agent_status::{UnhealthyReason, legacy};
+
 use super::catalogue::{Entry, pair, takeover};
 use super::rules::takeover as rules;
 use super::{CLUSTER, Finding, Found, Severity, drbd};
 use crate::fact::drbd_status::Connection;
-use crate::fact::ha_report::{HaReport, SpaceState, Vote};
+use crate::fact::ha_report::{AgentQueryError, HaReport, SpaceState, Vote};
 use crate::step::takeover::split_brain::ADVISED;
 
 /// A master and what its agent said, or why it could not be asked.
-pub type Layers = (String, Result<HaReport, String>);
+pub type Layers = (String, Result<HaReport, AgentQueryError>);
 
 /// Judges the layers of both masters; the worst comes first. What is as it should be is not told.
 pub fn judge(layers: &[Layers]) -> Vec<Finding> {
     let mut found = Found { rule: "takeover", findings: Vec::new() };
     let known: Vec<&HaReport> = layers.iter().filter_map(|(_, r)| r.as_ref().ok()).collect();
     for (node, reason) in layers.iter().filter_map(|(n, r)| r.as_ref().err().map(|e| (n, e))) {
-        let (message, fix) = match reason.contains("takeover script") {
-            true => (reason.clone(), format!("run `mfsctl provision --limit {node} --only takeover,serving,standby`")),
-            false => (
+        let (message, fix) = match reason {
+            AgentQueryError::AgentMissing => {
+                (reason.to_string(), format!("run `mfsctl provision --limit {node} --only takeover,serving,standby`"))
+            }
+            AgentQueryError::Failed(_) => (
                 format!("it could not be reached: {reason}"),
                 "make it reachable, or check at its console whether it runs: its state is not known".to_owned(),
             ),
@@ -78,12 +82,13 @@ fn fitness(report: &HaReport, found: &mut Found) {
     if report.healthy != Some(true) {
         let why = if report.why.is_empty() { "the agent has not reported yet" } else { &report.why };
         let message = format!("not healthy: {why}");
-        if why.starts_with("stopped on purpose") {
+        let reason = report.unhealthy_reason();
+        if reason == UnhealthyReason::StoppedByOperator {
             found.say(&takeover::STOPPED_ON_PURPOSE, &report.node, message, "healthy");
-        } else if rules::hands_over(why) {
+        } else if reason == UnhealthyReason::Switchover {
             found.say(&takeover::TAKEOVER_BUSY, &report.node, "a planned switchover is in progress", "none");
         } else {
-            let fix = rules::made_healthy(&report.node, why);
+            let fix = rules::made_healthy(&report.node, Some(reason));
             found.tell(&takeover::AGENT_UNFIT, &report.node, message, "healthy", fix);
         }
     }
@@ -158,7 +163,9 @@ fn votes(report: &HaReport, found: &mut Found) {
         }
     }
     // Only the takeover script of an earlier mfsctl tells it. Of one that does not answer at all that is told already.
-    if let Some(why) = report.new_chunks_untold.as_ref().filter(|why| !silent.iter().any(|s| why.contains(&format!(" {s} ")))) {
+    let is_about_silent =
+        |why: &str| votes.iter().any(|(witness, vote)| *vote == Vote::Silent && legacy::mentions_chunkserver(why, *witness));
+    if let Some(why) = report.new_chunks_untold.as_ref().filter(|why| !is_about_silent(why)) {
         let message = format!("after a crash it could not find out which new chunks exist: {why}");
         found.say(&takeover::NEW_CHUNKS_UNTOLD, &report.node, message, "all chunkservers answer");
     }
@@ -228,7 +235,7 @@ fn requested_roles(known: &[&HaReport], found: &mut Found) {
         let message = format!("keepalived has elected {} at the same time", masters.join(" and "));
         found.say(&takeover::TWO_WISHES, CLUSTER, message, "one elected master");
     }
-    for report in known.iter().filter(|r| !r.busy && !rules::hands_over(&r.why)) {
+    for report in known.iter().filter(|r| !r.busy && r.unhealthy_reason() != UnhealthyReason::Switchover) {
         let Some(what) = moves(report) else { continue };
         if report.hold.is_some() {
             found.say(&takeover::WISH_AFTER_HOLD, &report.node, format!("when the pause ends: {what}"), "the requested role");

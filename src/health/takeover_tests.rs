@@ -65,10 +65,10 @@ fn every_contradiction_is_named() {
         let text = told(harm);
         assert!(text.contains(expected), "{expected:?} is not in:\n{text}");
     }
-    let lost = judge(&[("m1".into(), Ok(reports("m1", "m2").0)), ("m2".into(), Err("unreachable".into()))]);
+    let lost = judge(&[("m1".into(), Ok(reports("m1", "m2").0)), ("m2".into(), Err(AgentQueryError::Failed("unreachable".into())))]);
     assert!(lost[0].message.contains("could not be reached: unreachable") && !is_healthy(&lost));
     assert!(lost[0].fix.contains("at its console") && !lost[0].fix.contains("provision"), "{}", lost[0].fix);
-    let old = judge(&[("m1".into(), Ok(reports("m1", "m2").0)), ("m2".into(), Err("its takeover script is missing or too old".into()))]);
+    let old = judge(&[("m1".into(), Ok(reports("m1", "m2").0)), ("m2".into(), Err(AgentQueryError::AgentMissing))]);
     assert_eq!(old[0].fix, "run `mfsctl provision --limit m2 --only takeover,serving,standby`");
     assert!(!told(|_, b| change_of_witnesses(b, "2")).contains("without a majority"));
 }

@@ -37,6 +37,8 @@ fn master(view: NodeView, active: bool) -> NodeView {
         agent: Some(AgentView {
             healthy: true,
             note: if active { "serving" } else { "ready to take over" }.to_owned(),
+            unhealthy_reason: None,
+            holds_votes: false,
             hold: None,
             space: active.then_some(Space { state: SpaceState::Ok, free_mib: 7012, total_mib: 7894, reserve_mib: 394, needed_mib: None }),
             lacks: Vec::new(),

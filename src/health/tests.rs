@@ -153,6 +153,8 @@ fn both(report: &mut ClusterReport, words: &str) {
 /// Has an agent say this of its master.
 fn says(agent: &mut AgentView, note: &str) {
     (agent.healthy, agent.note) = (note.starts_with("healthy"), note.to_owned());
+    agent.unhealthy_reason = note.strip_prefix("NOT healthy: ").map(|why| agent_status::MessageCodes::default().classify(why));
+    agent.holds_votes = note.ends_with(", holds the votes");
 }
 
 /// Has a package installed on a node.
@@ -372,7 +374,7 @@ fn advice_fits_the_circumstances() {
     fn without_newest(report: &mut ClusterReport) {
         let node = report.node_mut("node1");
         node.drbd = Some(drbd("cs:Connected ro:Secondary/Secondary ds:Diskless/UpToDate C r-----"));
-        node.agent.as_mut().unwrap().note = "NOT healthy: the disk is Diskless, requested role fault, holds the votes".to_owned();
+        node.agent.as_mut().unwrap().holds_votes = true;
         let note = "NOT healthy: fault: promotion failed: the witnesses name node1, which has no disk now: the data here may be older";
         says(report.agent_mut("node2"), note);
     }
@@ -398,7 +400,8 @@ fn advice_fits_the_circumstances() {
         ("drbd-no-primary", "run `mfsctl start node2`", "logs", |r| {
             nobody_active(r);
             let agent = r.agent_mut("node2");
-            (agent.healthy, agent.hold, agent.note) = (false, None, "NOT healthy: stopped on purpose since 2026".to_owned());
+            agent.hold = None;
+            says(agent, "NOT healthy: stopped on purpose since 2026");
         }),
         ("master-silent", "it loads the metadata", "release", |r| {
             r.master = MasterAnswer::Silent { reason: "refused".to_owned() };
@@ -464,7 +467,7 @@ fn advice_fits_the_circumstances() {
         }),
         ("standby-unready", "`mfsctl provision --only witnesses`", "fix that", |r| {
             let why = "1 of 3 witnesses answer, no majority: without its peer it could not continue".to_owned();
-            r.agent_mut("node2").lacks = vec![Lack { kind: "votes".to_owned(), why }];
+            r.agent_mut("node2").lacks = vec![Lack::new("votes", why)];
         }),
         ("volume-full", "`mfsctl grow --size all`", "in sync", |r| space_is(r, SpaceState::Full)),
         ("volume-full", "do not stop or kill mfsmaster", "in sync", next_metadata_finds_no_room),
@@ -952,7 +955,8 @@ fn a_resync_is_told_with_its_progress() {
 
 #[test]
 fn a_standby_gets_what_it_lacks() {
-    let fix = |kind: &str, why: &str| rules::takeover::made_ready("m2", &[Lack { kind: kind.into(), why: why.into() }]);
+    let fix =
+        |kind: &str, why: &str| rules::takeover::made_ready("m2", &[Lack::read(&format!("{kind} {why}"), &Default::default()).unwrap()]);
     // `provision` refuses a mount point that is in use.
     assert!(fix("volume", "tmpfs is mounted at /data/drbd").starts_with("run `mfs-ha demote` on m2"));
     assert!(fix("volume", "Diskless").starts_with("run `mfsctl provision --limit m2 --only drbd,filesystem`"));
@@ -966,7 +970,7 @@ fn a_standby_gets_what_it_lacks() {
 fn a_standby_that_looks_no_more_because_its_agent_was_stopped_is_told_so() {
     let mut report = healthy();
     own(&mut report, "node2").stopped_units = vec!["mfs-ha-agent.service".to_owned()];
-    let look = Lack { kind: "look".into(), why: "it has not checked for 7 min whether it could take over".into() };
+    let look = Lack::new("look", "it has not checked for 7 min whether it could take over".into());
     report.agent_mut("node2").lacks = vec![look];
     let findings: Vec<Finding> = judge(&report).into_iter().filter(|f| f.rule == "takeover-agent" && f.id.is_some()).collect();
     assert_eq!(findings.iter().filter_map(|f| f.id).collect::<Vec<_>>(), ["takeover-unit-down", "standby-unready"]);

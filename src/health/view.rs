@@ -17,9 +17,6 @@ use crate::step::moosefs::client::is_served;
 use crate::step::moosefs::leaving::{self, Stage};
 use crate::step::os::firewall::{self, Opening};
 
-/// What the agent's words have on a master that holds the votes.
-pub const HOLDS_VOTES: &str = ", holds the votes";
-
 impl NodeView {
     /// A node as its facts show it. `sent` and `received` are the operator's clock around the survey, seconds since 1970.
     pub fn from_facts(cluster: &Cluster, node: &Node, facts: &HostFacts, sent: f64, received: f64) -> Self {
@@ -69,13 +66,12 @@ fn lacks(facts: &HostFacts, primary: Option<bool>) -> Vec<Lack> {
     if primary != Some(false) || takeover.healthy != Some(true) || takeover.down.is_some() || takeover.hold.is_some() {
         return Vec::new();
     }
-    let lack = |kind: &str, why: String| Lack { kind: kind.to_owned(), why };
     let mut lacks = takeover.ready.as_ref().map(|r| r.lacks.clone()).unwrap_or_default();
     // The look may be a minute old.
     lacks.retain(|l| l.kind != REFUSED);
-    lacks.extend(takeover.tried.iter().flat_map(|tried| &tried.refused).map(|refused| lack(REFUSED, refused.clone())));
+    lacks.extend(takeover.tried.iter().flat_map(|tried| &tried.refused).map(|refused| Lack::new(REFUSED, refused.clone())));
     if let Some(ready) = takeover.ready.as_ref().filter(|r| r.age > LOOKED_WITHIN) {
-        lacks.push(lack("look", format!("it has not checked for {} min whether it could take over", ready.age / 60)));
+        lacks.push(Lack::new("look", format!("it has not checked for {} min whether it could take over", ready.age / 60)));
     }
     if lacks.iter().any(|l| l.kind == "keepalived") {
         return lacks;
@@ -83,12 +79,12 @@ fn lacks(facts: &HostFacts, primary: Option<bool>) -> Vec<Lack> {
     let keepalived = facts.units.get(KEEPALIVED_UNIT);
     match takeover.wish.as_deref() {
         _ if !keepalived.is_active() => {
-            lacks.push(lack("keepalived", "keepalived does not run: nobody would elect this node".to_owned()));
+            lacks.push(Lack::new("keepalived", "keepalived does not run: nobody would elect this node".to_owned()));
         }
         Some("master" | "backup" | "undecided") => {}
         wish => {
             let said = wish.map_or_else(|| "no message yet".to_owned(), |w| format!("its last message: {w}"));
-            lacks.push(lack("keepalived", format!("keepalived would not elect this node although it is healthy ({said})")));
+            lacks.push(Lack::new("keepalived", format!("keepalived would not elect this node although it is healthy ({said})")));
         }
     }
     lacks
@@ -100,7 +96,7 @@ pub fn shut_in(report: &ClusterReport, active: &NodeView, standby: &NodeView) ->
     let closed = |view: &NodeView| Some(closed_ports(&report.inventory, view.local.as_ref().and(report.wanted(view))?, &view.facts));
     let shut: Vec<String> = closed(standby)?.difference(&closed(active)?).cloned().collect();
     let why = format!("its firewall blocks {}, that of {} does not", shut.join(", "), active.name);
-    (!shut.is_empty()).then(|| Lack { kind: "firewall".to_owned(), why })
+    (!shut.is_empty()).then(|| Lack::new("firewall", why))
 }
 
 /// What of a master's ports its firewall keeps out; not the web monitor's, on which no file depends. What a node
@@ -114,7 +110,7 @@ fn closed_ports(cluster: &Cluster, node: &Node, facts: &HostFacts) -> BTreeSet<S
 
 fn agent(takeover: &Takeover, lacks: Vec<Lack>) -> AgentView {
     let wish = takeover.wish.as_deref().map_or_else(String::new, |w| format!(", requested role {w}"));
-    let votes = if takeover.holding { HOLDS_VOTES } else { "" };
+    let votes = if takeover.holding { ", holds the votes" } else { "" };
     let held = takeover.hold.as_ref().map_or_else(String::new, |h| format!(", paused ({} left)", h.remaining()));
     let (healthy, note) = match takeover.healthy {
         Some(true) => (true, format!("healthy{wish}{votes}{held}")),
@@ -124,7 +120,8 @@ fn agent(takeover: &Takeover, lacks: Vec<Lack>) -> AgentView {
     // What mfsmaster refuses is told by its own rule.
     let others: Vec<Lack> = lacks.iter().filter(|lack| lack.kind != REFUSED).cloned().collect();
     let note = if others.is_empty() { note } else { format!("{note}, but could not take over: {}", whys(&others)) };
-    AgentView { healthy, note, hold: takeover.hold.clone(), space: takeover.space.clone(), lacks }
+    let (unhealthy_reason, holds_votes) = (takeover.unhealthy_reason(), takeover.holding && takeover.healthy.is_some());
+    AgentView { healthy, note, unhealthy_reason, holds_votes, hold: takeover.hold.clone(), space: takeover.space.clone(), lacks }
 }
 
 /// What is lacking, in a line.
@@ -170,7 +167,15 @@ mod tests {
     #[test]
     fn the_agents_words() {
         let fit = Takeover { healthy: Some(true), wish: Some("master".into()), holding: true, ..Takeover::default() };
-        let view = |healthy, note: &str| AgentView { healthy, note: note.into(), hold: None, space: None, lacks: Vec::new() };
+        let view = |healthy: bool, note: &str| AgentView {
+            healthy,
+            note: note.into(),
+            unhealthy_reason: (!healthy).then_some(agent_status::UnhealthyReason::Other),
+            holds_votes: healthy,
+            hold: None,
+            space: None,
+            lacks: Vec::new(),
+        };
         assert_eq!(agent(&fit, Vec::new()), view(true, "healthy, requested role master, holds the votes"));
         let unfit = Takeover { healthy: Some(false), why: "disk Diskless".into(), ..Takeover::default() };
         assert_eq!(agent(&unfit, Vec::new()), view(false, "NOT healthy: disk Diskless"));
@@ -194,7 +199,8 @@ mod tests {
             assert!(lacks(&facts, Some(true)).is_empty(), "whoever serves is judged otherwise");
         }
         facts.takeover.wish = Some("backup".into());
-        let ready = |age, kind: &str| crate::fact::ha_report::Ready { age, lacks: Lack::read(kind).into_iter().collect() };
+        let ready =
+            |age, kind: &str| crate::fact::ha_report::Ready { age, lacks: Lack::read(kind, &Default::default()).into_iter().collect() };
         facts.takeover.ready = Some(ready(59, "account there is no user mfs"));
         assert_eq!(found(&facts), "there is no user mfs");
         assert!(agent(&facts.takeover, lacks(&facts, Some(false))).note.ends_with("but could not take over: there is no user mfs"));

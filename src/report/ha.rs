@@ -58,7 +58,7 @@ pub fn document(cluster: &Cluster, layers: &[Layers], findings: &[Finding]) -> V
         .iter()
         .map(|(node, r)| match r {
             Ok(report) => json!({ "node": node, "reachable": true, "layers": report }),
-            Err(reason) => json!({ "node": node, "reachable": false, "reason": reason }),
+            Err(reason) => json!({ "node": node, "reachable": false, "reason": reason.to_string() }),
         })
         .collect();
     let told: Vec<&Finding> = findings.iter().filter(|f| f.severity > Severity::Ok).collect();
@@ -124,7 +124,7 @@ mod tests {
         insta::assert_snapshot!("layers", render(&cluster, &layers, &judge(&layers), false, Some(110)));
         let document = document(&cluster, &layers, &judge(&layers));
         assert_eq!((&document["healthy"], &document["nodes"][0]["layers"]["hold"]["by"]), (&json!(false), &json!("ann@desk")));
-        let lost = [("m1".to_owned(), Err("unreachable".to_owned()))];
+        let lost = [("m1".to_owned(), Err(crate::fact::ha_report::AgentQueryError::Failed("unreachable".to_owned())))];
         assert!(render(&cluster, &lost, &judge(&lost), false, None).contains('?'));
     }
 }

@@ -240,6 +240,7 @@ fn headlines() {
     for node in ["node1", "node2"] {
         let agent = stopped.node_mut(node).agent.as_mut().unwrap();
         (agent.healthy, agent.note) = (false, "stopped on purpose: new rack".to_owned());
+        agent.unhealthy_reason = Some(agent_status::UnhealthyReason::StoppedByOperator);
     }
     assert!(headline(&judge(&stopped)).ends_with(": stopped on purpose, `mfsctl start` starts it"), "{}", headline(&judge(&stopped)));
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::engine::fleet::{Fleet, without_name};
 use crate::fact::FactError;
-use crate::fact::ha_report::{self, HaReport, Vote};
+use crate::fact::ha_report::{self, AgentQueryError, HaReport, Vote};
 use crate::health::takeover::Layers;
 use crate::inventory::layout::takeover::HA_SCRIPT;
 use crate::inventory::model::{Cluster, Node};
@@ -47,7 +47,7 @@ pub fn ask<T: Send>(
     question: &str,
     within: Duration,
     parse: fn(&str) -> Result<T, FactError>,
-) -> Vec<(String, Result<T, String>)> {
+) -> Vec<(String, Result<T, AgentQueryError>)> {
     let connector = fleet.connector();
     let mut seen = fleet.each(&masters.iter().map(|n| n.name.clone()).collect(), |node, slot, gate| {
         gate.pass(|| {
@@ -58,18 +58,18 @@ pub fn ask<T: Send>(
             if matches!(ran, Err(RemoteError::Lost { .. })) {
                 slot.close();
             }
-            let told = ran.map_err(|e| e.to_string()).and_then(|output| read_answer(question, &output, parse));
-            told.map_err(|reason| without_name(node, &reason))
+            let output = ran.map_err(|e| AgentQueryError::Failed(without_name(node, &e.to_string())))?;
+            read_answer(question, &output, parse)
         })
     });
     masters.iter().filter_map(|n| seen.remove_entry(&n.name)).collect()
 }
 
-fn read_answer<T>(question: &str, output: &Output, parse: fn(&str) -> Result<T, FactError>) -> Result<T, String> {
+fn read_answer<T>(question: &str, output: &Output, parse: fn(&str) -> Result<T, FactError>) -> Result<T, AgentQueryError> {
     match output.exit {
-        Exit::Code(0) => parse(&output.text()).map_err(|e| e.to_string()),
-        Exit::Code(64 | 126 | 127) => Err("its takeover script is missing or too old: run `mfsctl provision`".to_owned()),
-        _ => Err(format!("mfs-ha {question} failed: {}", output.error_text().trim())),
+        Exit::Code(0) => parse(&output.text()).map_err(|e| AgentQueryError::Failed(e.to_string())),
+        Exit::Code(64 | 126 | 127) => Err(AgentQueryError::AgentMissing),
+        _ => Err(AgentQueryError::Failed(format!("mfs-ha {question} failed: {}", output.error_text().trim()))),
     }
 }
 

@@ -38,6 +38,15 @@ fn a_standby_that_still_receives_says_so() {
     node.drbd("cs:SyncTarget ro:Secondary/Primary ds:Inconsistent/UpToDate C r-----");
     let _service = node.service();
     node.until("it says why", |node| node.read("run/why") == "the disk is Inconsistent\n");
+    assert_eq!(node.says("why"), agent_status::legacy::INITIAL_SYNC_MESSAGE);
+}
+
+#[test]
+fn a_report_carries_the_status_code_of_its_health_message() {
+    let node = Node::alone("node1");
+    assert_eq!(node.status(&["stay-down", "0", "new rack"]), 0);
+    let report = node.tells(&["report"]).replace("stopped on purpose", "any other wording");
+    assert_eq!(ha_report::parse(&report).unwrap().unhealthy_reason(), agent_status::UnhealthyReason::StoppedByOperator);
 }
 
 /// Files of keepalived, DRBD and systemd that are still the first release's call them: in the middle of `provision`.

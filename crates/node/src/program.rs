@@ -25,26 +25,43 @@ pub struct Ran {
     pub said: String,
 }
 
+/// Why a program has not succeeded.
+#[derive(Debug, thiserror::Error)]
+pub enum ProgramError {
+    /// It could not be started.
+    #[error("{program}: {source}")]
+    NotStarted { program: String, source: io::Error },
+    /// It failed, and printed this.
+    #[error("{output}")]
+    Failed { output: String },
+    /// It failed without printing anything.
+    #[error("{program}: {status}")]
+    FailedSilently { program: String, status: ExitStatus },
+    /// It was ended because it exceeded its time limit or was cancelled.
+    #[error("{program} did not end within {} s", limit.as_secs())]
+    TimedOut { program: String, limit: Duration },
+}
+
 /// Gives what it said.
 ///
 /// # Errors
 /// What it said, where it failed or did not end within that time.
 pub fn run(limit: Duration, command: &mut Command) -> Result<String, String> {
-    run_unless(limit, command, || false)
+    run_unless(limit, command, || false).map_err(|error| error.to_string())
 }
 
-/// Like [`run`], but also ends the program as soon as `cancelled` returns true.
+/// Like [`run`], but also ends the program as soon as `cancelled` returns true, and returns a typed error.
 ///
 /// # Errors
-/// The program's output if it failed, or that it did not end.
-pub fn run_unless(limit: Duration, command: &mut Command, cancelled: impl Fn() -> bool) -> Result<String, String> {
+/// The program could not be started, failed, or did not end.
+pub fn run_unless(limit: Duration, command: &mut Command, cancelled: impl Fn() -> bool) -> Result<String, ProgramError> {
     let (program, begin) = (command.get_program().to_string_lossy().into_owned(), Instant::now());
-    let Ran { status, said } = run_while(command, || begin.elapsed() < limit && !cancelled()).map_err(|e| format!("{program}: {e}"))?;
-    match status {
-        Some(status) if status.success() => Ok(said),
-        Some(_) if !said.is_empty() => Err(said),
-        Some(status) => Err(format!("{program}: {status}")),
-        None => Err(format!("{program} did not end within {} s", limit.as_secs())),
+    match run_while(command, || begin.elapsed() < limit && !cancelled()) {
+        Ok(Ran { status: Some(status), said }) if status.success() => Ok(said),
+        Ok(Ran { status: Some(status), said }) if said.is_empty() => Err(ProgramError::FailedSilently { program, status }),
+        Ok(Ran { status: Some(_), said }) => Err(ProgramError::Failed { output: said }),
+        Ok(Ran { status: None, .. }) => Err(ProgramError::TimedOut { program, limit }),
+        Err(source) => Err(ProgramError::NotStarted { program, source }),
     }
 }
 
@@ -153,6 +170,18 @@ pub fn aside<T: Send + 'static>(limit: Duration, work: impl FnOnce() -> T + Send
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_kind_of_failure_has_its_own_variant() {
+        let fail = |millis, program: &str, line: &str| {
+            run_unless(Duration::from_millis(millis), Command::new(program).args(["-c", line]), || false).unwrap_err()
+        };
+        assert!(matches!(fail(30_000, "sh", "echo why; exit 3"), ProgramError::Failed { output } if output == "why"));
+        assert!(matches!(fail(30_000, "sh", "exit 3"), ProgramError::FailedSilently { status, .. } if status.code() == Some(3)));
+        assert!(matches!(fail(100, "sh", "sleep 30"), ProgramError::TimedOut { .. }));
+        let missing = fail(30_000, "/no/such/program", "");
+        assert!(matches!(missing, ProgramError::NotStarted { source, .. } if source.kind() == io::ErrorKind::NotFound));
+    }
 
     fn sh(seconds: u64, line: &str) -> Result<String, String> {
         run(Duration::from_secs(seconds), Command::new("sh").args(["-c", line]))

@@ -1,6 +1,6 @@
 //! How a master behaves while clients notice nothing yet: what it must not do, and what it must do at once.
 
-use takeover::{Action, Disk, Input, Link, Ms, Notes, Person, Role, Seen, Step, Verb, Wish};
+use takeover::{Action, Disk, FaultCause, Input, Link, Ms, Notes, Person, Role, Seen, StatusEvent, Step, Verb, Wish};
 
 use crate::keepalived::Vrrp;
 use crate::verdict::Kind;
@@ -88,7 +88,7 @@ impl World {
             }
             Action::Ask { verb: Verb::Claim, .. } => conduct.claims = true,
             Action::Ask { verb: Verb::Release, .. } => conduct.claims = false,
-            Action::Tell(text) if text.ends_with("again here") => conduct.restarted = Some(now),
+            Action::Tell(StatusEvent::MasterRestarting) => conduct.restarted = Some(now),
             _ => {}
         }
     }
@@ -155,10 +155,10 @@ impl World {
             }
             Action::Healthy(false) => !this.healthy,
             Action::Serving(serving) => serving == this.serving,
-            Action::Tell(text) if text.starts_with("mfsmaster ended") => {
+            Action::Tell(event @ (StatusEvent::MasterRestarting | StatusEvent::FaultRaised(FaultCause::MasterExited))) => {
                 let sound = seen.disk == Disk::UpToDate && seen.writable;
                 let lately = seen.beside_good_peer() && conduct.restarted.is_some_and(|at| now < at + 600_000);
-                paused || wish != Wish::Master || notes.down || (text.ends_with("again here") && (!sound || lately))
+                paused || wish != Wish::Master || notes.down || (event == StatusEvent::MasterRestarting && (!sound || lately))
             }
             _ => false,
         }

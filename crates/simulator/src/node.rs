@@ -168,8 +168,8 @@ impl World {
             }
             Action::Fenced(go_on) => self.fenced(node, go_on),
             Action::Do(step) => self.step_begins(node, step),
-            Action::Reboot(why) => {
-                tell!(self, NAMES[node], "reboots itself: {why}");
+            Action::Reboot(cause) => {
+                tell!(self, NAMES[node], "reboots itself: {}", cause.message());
                 self.one_is_lost(node, self.faults_now);
                 self.power_off(node);
                 let boot = self.nodes[node].boot;
@@ -185,7 +185,7 @@ impl World {
                 let time = self.between(odds::NOTES_WRITTEN);
                 self.after(node, time, Here::Kept);
             }
-            Action::Tell(text) => tell!(self, NAMES[node], "{text}"),
+            Action::Tell(event) => tell!(self, NAMES[node], "{}", event.message()),
         }
     }
     pub fn notes_kept(&mut self, node: usize) {

@@ -1,6 +1,6 @@
 //! What must never happen, and what nothing could have helped.
 
-use takeover::{Link, Ms};
+use takeover::{HealthProblem, Link, Ms};
 
 use crate::{MASTERS, NAMES, World, tell};
 
@@ -123,7 +123,7 @@ impl World {
         if !self.all_is_well() {
             for (node, name) in NAMES.iter().enumerate().take(MASTERS) {
                 let (seen, core) = (self.seen(node), &self.nodes[node].core);
-                let wrong = core.what_is_wrong().unwrap_or("nothing is wrong");
+                let wrong = core.what_is_wrong().map_or("nothing is wrong", HealthProblem::message);
                 tell!(
                     self,
                     name,

@@ -3,6 +3,7 @@
 //! rolled back. A snapshot of the last minute is not noticed.
 
 use crate::Core;
+use crate::events::StatusEvent;
 use crate::seen::{Disk, Ms, Role};
 use crate::votes::Why;
 use crate::words::{Action, Step, Verb};
@@ -77,7 +78,7 @@ impl Core {
         if known > told && !self.notes.rolled_back {
             (self.notes.rolled_back, self.notes.age, self.age.up_at) = (true, known, 0);
             self.act(Action::Keep);
-            self.act(Action::Tell("the disk of this node was rolled back: its data are old"));
+            self.act(Action::Tell(StatusEvent::DiskRolledBack));
         }
     }
     /// Copying all from the peer ends what this node has. So the peer must have the votes, and grow older, which only one with sound data does.

@@ -1,6 +1,7 @@
 //! What keeps a node from serving for a while, and mfsmaster's ends, of which not each is a fault.
 
 use crate::Core;
+use crate::events::{FaultCause, StatusEvent};
 use crate::seen::{Disk, Ms, Role};
 use crate::words::{Action, Step, Wish};
 
@@ -22,12 +23,12 @@ const RESTART_AGAIN_ALONE: Ms = 20_000;
 
 impl Core {
     /// Longer each time, so that two failing nodes do not spin.
-    pub(crate) fn set_fault(&mut self, reason: Reason, why: &'static str) {
+    pub(crate) fn set_fault(&mut self, reason: Reason, cause: FaultCause) {
         let (count, at) = self.memory.faults;
         let count = if self.now < at + FORGOTTEN_AFTER { count } else { 0 };
         self.memory.faults = (count + 1, self.now);
         self.memory.fault = Some((self.now + (20_000 << count.min(4)), reason));
-        self.act(Action::Tell(why));
+        self.act(Action::Tell(StatusEvent::FaultRaised(cause)));
         self.set_healthy(false);
     }
     pub(crate) fn is_faulty(&self) -> bool {
@@ -58,16 +59,16 @@ impl Core {
         if ended {
             if self.may_restart() {
                 self.memory.restarted = Some(self.now);
-                self.act(Action::Tell("mfsmaster ended: starting it again here"));
+                self.act(Action::Tell(StatusEvent::MasterRestarting));
                 self.reconcile();
             } else if !self.is_faulty() {
-                self.set_fault(Reason::Other, "mfsmaster ended");
+                self.set_fault(Reason::Other, FaultCause::MasterExited);
             }
         } else if self.seen.runs && self.seen.sleeps && !self.is_faulty() {
             if self.may_restart() {
-                self.act(Action::Tell("mfsmaster hangs"));
+                self.act(Action::Tell(StatusEvent::MasterHangs));
             } else {
-                self.set_fault(Reason::Other, "mfsmaster hangs, and may not be started again");
+                self.set_fault(Reason::Other, FaultCause::MasterHung);
             }
             self.act(Action::Do(Step::Kill));
         }

@@ -1,6 +1,7 @@
 //! DRBD's question: may this node go on, or become Primary, without its peer?
 
 use crate::Core;
+use crate::events::{RebootCause, StatusEvent};
 use crate::lists::Token;
 use crate::seen::Ms;
 use crate::votes::Why;
@@ -84,7 +85,7 @@ impl Core {
             self.note_votes(token);
             // After a yes DRBD takes the peer's data for older, as if it had asked nobody.
             self.cleared = true;
-            self.act(Action::Tell("this node has the votes: it goes on without its peer"));
+            self.act(Action::Tell(StatusEvent::VotesWon));
             self.end_fence(true);
         } else if !self.seen.primary() {
             self.refused_until = self.now + REFUSED_FOR;
@@ -92,13 +93,13 @@ impl Core {
             self.end_fence(false);
         } else if refused {
             self.end_fence(false);
-            self.act(Action::Reboot("Primary without its peer, which has the votes"));
+            self.act(Action::Reboot(RebootCause::PeerHoldsVotes));
         } else {
             fence.again = true;
         }
     }
     fn peer_is_back(&mut self, token: Token) {
-        self.act(Action::Tell("the peer is back"));
+        self.act(Action::Tell(StatusEvent::PeerReturned));
         self.give_up_claim(token);
         self.end_fence(false);
     }
@@ -108,7 +109,7 @@ impl Core {
         let (token, given_up) = (fence.token, core::mem::replace(&mut fence.given_up, true));
         if given_up {
             self.end_fence(false);
-            self.act(Action::Reboot("Primary without its peer and without a majority of the witnesses"));
+            self.act(Action::Reboot(RebootCause::QuorumTimeout));
         } else {
             self.give_up_claim(token);
         }

@@ -1,11 +1,10 @@
 //! What keepalived hears: whether this node can be, or become, the active one, and whether it serves.
 
 use crate::Core;
+use crate::events::{HealthProblem, StatusEvent};
 use crate::fault::Reason;
 use crate::seen::{Disk, Link, Ms, Role};
 use crate::words::{Action, Step, Wish};
-
-const CUT_OFF: &str = "neither the peer nor a majority of the witnesses can be reached";
 
 impl Core {
     /// Two bad looks in a row make the node unhealthy, two good ones healthy again.
@@ -17,8 +16,8 @@ impl Core {
         }
         let wrong = self.what_is_wrong();
         (self.bad, self.good) = if wrong.is_some() { (self.bad.saturating_add(1), 0) } else { (0, self.good.saturating_add(1)) };
-        if self.bad >= 2 && self.memory.healthy {
-            self.act(Action::Tell(wrong.unwrap_or_default()));
+        if let Some(problem) = wrong.filter(|_| self.bad >= 2 && self.memory.healthy) {
+            self.act(Action::Tell(StatusEvent::BecameUnhealthy(problem)));
             self.set_healthy(false);
         } else if self.good >= 2 {
             self.set_healthy(true);
@@ -31,32 +30,32 @@ impl Core {
         }
     }
 
-    pub fn what_is_wrong(&self) -> Option<&'static str> {
+    pub fn what_is_wrong(&self) -> Option<HealthProblem> {
         let seen = self.seen;
         let fault = self.memory.fault.filter(|(until, _)| self.now < *until).map(|(_, reason)| reason);
         // With the peer the reason of that one is gone: where only keepalived's adverts are lost, this node was elected beside it.
         let fault = fault.filter(|reason| seen.connected() || *reason != Reason::PeerStays);
         let checks = [
-            (self.notes.down, "stopped on purpose"),
-            (fault.is_some(), "a fault keeps it from serving for a while"),
-            (self.yields(), "planned move to the peer"),
-            (seen.role == Role::Unknown, "DRBD is not up"),
-            (!seen.connected() && self.memory.taken && self.notes.votes.is_some(), "a person let the peer take over"),
+            (self.notes.down, HealthProblem::StoppedByOperator),
+            (fault.is_some(), HealthProblem::FaultActive),
+            (self.yields(), HealthProblem::Switchover),
+            (seen.role == Role::Unknown, HealthProblem::DrbdDown),
+            (!seen.connected() && self.memory.taken && self.notes.votes.is_some(), HealthProblem::VotesSeized),
         ];
         if self.paused() {
             return None;
         }
         // While it is promoted mfsmaster does not listen yet.
         let watched = self.memory.wish == Wish::Master && self.job.is_none();
-        let first = |checks: &[(bool, &'static str)]| checks.iter().find(|(wrong, _)| *wrong).map(|(_, why)| *why);
+        let first = |checks: &[(bool, HealthProblem)]| checks.iter().find(|(wrong, _)| *wrong).map(|(_, why)| *why);
         first(&checks).or_else(|| match seen.role {
             Role::Primary => first(&[
-                (seen.disk == Disk::Missing, "the disk is missing"),
-                (self.lacks_changes(), "the peer has newer data"),
-                (seen.mounted && !seen.writable, "the file system is shut down after an error"),
-                (watched && !seen.listens && !self.starts_again(), "mfsmaster does not listen"),
-                (watched && self.mute(), "mfsmaster does not answer"),
-                (!self.by_right() && !self.quorum_seen(), CUT_OFF),
+                (seen.disk == Disk::Missing, HealthProblem::DiskMissing),
+                (self.lacks_changes(), HealthProblem::PeerHasNewerData),
+                (seen.mounted && !seen.writable, HealthProblem::FileSystemShutDown),
+                (watched && !seen.listens && !self.starts_again(), HealthProblem::MasterNotListening),
+                (watched && self.mute(), HealthProblem::MasterUnresponsive),
+                (!self.by_right() && !self.quorum_seen(), HealthProblem::NoQuorum),
             ]),
             _ => {
                 let votes = self.notes.votes.is_some();
@@ -67,16 +66,13 @@ impl Core {
                     _ => false,
                 };
                 first(&[
-                    (self.state_unreadable, "a state file cannot be read"),
-                    (self.lacks_changes(), "the peer has newer data"),
-                    (!fit, "the disk, or replication, is not fit to take over"),
+                    (self.state_unreadable, HealthProblem::StateUnreadable),
+                    (self.lacks_changes(), HealthProblem::PeerHasNewerData),
+                    (!fit, HealthProblem::ReplicaNotPromotable),
                     // One that is elected needs none beside its peer: it would only be sent away in the middle of its promotion.
-                    (
-                        seen.in_sync() && self.memory.peer_named && self.memory.wish != Wish::Master,
-                        "the peer is about to give back its votes",
-                    ),
-                    (!self.memory.age_asked && self.lists.all() != 0, "the witnesses are asked how old its data are"),
-                    (!seen.connected() && !votes && !self.quorum_seen(), CUT_OFF),
+                    (seen.in_sync() && self.memory.peer_named && self.memory.wish != Wish::Master, HealthProblem::PeerReleasingVotes),
+                    (!self.memory.age_asked && self.lists.all() != 0, HealthProblem::RollbackCheckPending),
+                    (!seen.connected() && !votes && !self.quorum_seen(), HealthProblem::NoQuorum),
                 ])
             }
         })

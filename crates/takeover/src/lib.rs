@@ -6,6 +6,7 @@
 extern crate alloc;
 
 mod age;
+mod events;
 mod fault;
 mod fence;
 mod health;
@@ -20,6 +21,7 @@ mod work;
 
 use alloc::vec::Vec;
 
+pub use events::{FaultCause, HealthProblem, RebootCause, StatusEvent};
 pub use fault::Reason;
 pub use lists::{Lists, Token, Verdict, Witnesses};
 pub use peer::Data;

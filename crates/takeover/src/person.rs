@@ -1,6 +1,7 @@
 //! What people want: pauses, planned moves, stops, and to take over by force.
 
 use crate::Core;
+use crate::events::{FaultCause, StatusEvent};
 use crate::fault::Reason;
 use crate::seen::{Disk, Role};
 use crate::votes::Why;
@@ -30,7 +31,7 @@ impl Core {
             Person::Moved | Person::Hold(_) | Person::Release | Person::ComeBack => true,
         };
         if !allowed {
-            return self.act(Action::Tell("refused"));
+            return self.act(Action::Tell(StatusEvent::CommandRefused));
         }
         match person {
             Person::Yield(time) => {
@@ -46,7 +47,7 @@ impl Core {
                 // Where nobody was elected it serves until keepalived has elected it again.
                 self.memory.serve_on_until = if now < self.memory.serve_on_until { now + self.times.elected_again() } else { 0 };
             }
-            Person::Decline => self.set_fault(Reason::Other, "declined by a person"),
+            Person::Decline => self.set_fault(Reason::Other, FaultCause::Declined),
             Person::Hold(time) => self.memory.hold_until = now + time,
             Person::Release => {
                 self.memory.hold_until = 0;

@@ -1,5 +1,6 @@
 //! What the core is told, and what it asks for.
 
+use crate::events::{RebootCause, StatusEvent};
 use crate::lists::{Lists, Token};
 use crate::seen::Ms;
 
@@ -160,12 +161,13 @@ pub enum Action {
     /// The answer to DRBD.
     Fenced(bool),
     Do(Step),
-    Reboot(&'static str),
+    Reboot(RebootCause),
     /// What keepalived's check says.
     Healthy(bool),
     /// Raises this node's priority above that of any node that does not serve.
     Serving(bool),
     /// The notes changed: they are written to the disk.
     Keep,
-    Tell(&'static str),
+    /// Reports an event, for the log and for alerts.
+    Tell(StatusEvent),
 }

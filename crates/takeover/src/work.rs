@@ -1,6 +1,7 @@
 //! The work: this node becomes what keepalived wants, step by step.
 
 use crate::Core;
+use crate::events::{FaultCause, RebootCause, StatusEvent};
 use crate::fault::Reason;
 use crate::seen::{Disk, Ms, Role};
 use crate::votes::Why;
@@ -162,7 +163,7 @@ impl Core {
             if seen.connected() && seen.peer_role == Role::Primary {
                 // The peer steps down: it gets the time it may need for that.
                 if self.now >= self.promote_since + self.times.promote + self.times.stop {
-                    self.promotion_failed(Reason::PeerStays, "the peer stays Primary");
+                    self.promotion_failed(Reason::PeerStays, FaultCause::PeerStaysPrimary);
                 }
                 return;
             }
@@ -175,7 +176,7 @@ impl Core {
             // DRBD also promotes the target of a resync, which may have begun after the election.
             let is_behind = seen.connected() && matches!(seen.disk, Disk::Inconsistent | Disk::Outdated);
             if self.lacks_changes() || seen.disk == Disk::Missing || is_behind {
-                return self.promotion_failed(Reason::PeerHasVotes, "the peer may have newer data");
+                return self.promotion_failed(Reason::PeerHasVotes, FaultCause::LocalDataStale);
             }
             // DRBD asks for no votes where it takes the peer's data for older, nor beside a peer without a disk. That one may have connected while
             // this node became Primary.
@@ -198,12 +199,12 @@ impl Core {
             self.job = Some(Job::Promote(step, false));
             self.promote();
         } else {
-            self.promotion_failed(Reason::PeerHasVotes, "the witnesses do not name this node: the peer may have newer data");
+            self.promotion_failed(Reason::PeerHasVotes, FaultCause::VotesDenied);
         }
     }
-    fn promotion_failed(&mut self, reason: Reason, why: &'static str) {
+    fn promotion_failed(&mut self, reason: Reason, cause: FaultCause) {
         self.job = None;
-        self.set_fault(reason, why);
+        self.set_fault(reason, cause);
         self.demote();
     }
 
@@ -226,10 +227,10 @@ impl Core {
             Some(Job::Demote(at)) if at == step => {
                 if !ok {
                     // It must not stand in the peer's way.
-                    self.act(Action::Reboot("the volume cannot be released"));
+                    self.act(Action::Reboot(RebootCause::DemotionFailed));
                 } else if step == Step::Secondary {
                     self.job = None;
-                    self.act(Action::Tell("this node is passive"));
+                    self.act(Action::Tell(StatusEvent::Demoted));
                     self.reconcile();
                 } else {
                     let next = after(step);
@@ -245,7 +246,7 @@ impl Core {
                 (self.job, self.memory.restarting_until) = (None, 0);
                 self.ran = ok;
                 if !ok {
-                    self.set_fault(Reason::Other, "mfsmaster could not be restarted");
+                    self.set_fault(Reason::Other, FaultCause::RestartFailed);
                 }
                 self.reconcile();
             }
@@ -255,7 +256,7 @@ impl Core {
     fn promoted(&mut self, step: Step, ok: bool) {
         if ok && step == Step::Start {
             self.job = None;
-            self.act(Action::Tell("this node is active"));
+            self.act(Action::Tell(StatusEvent::Promoted));
             self.reconcile();
         } else if ok {
             self.job = Some(Job::Promote(after(step), false));
@@ -265,7 +266,7 @@ impl Core {
             self.job = Some(Job::Promote(step, false));
         } else {
             let lost = step == Step::Primary && !self.seen.connected();
-            self.promotion_failed(if lost { Reason::PeerLost } else { Reason::Other }, "the promotion failed");
+            self.promotion_failed(if lost { Reason::PeerLost } else { Reason::Other }, FaultCause::PromotionStepFailed);
         }
     }
 }

@@ -219,7 +219,7 @@ fn carry_out(
         let ended = match seen {
             Ok(report) if holds(report) => Ok(()),
             Ok(_) => told.and(Err("it did not take effect there".to_owned())),
-            Err(reason) => told.and(Err(reason.clone())),
+            Err(reason) => told.and(Err(reason.to_string())),
         };
         let mut result = HostResult::default();
         match ended {
@@ -282,6 +282,7 @@ fn show(operation: &Operation, before: &[Layers], after: &[Layers]) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::fact::ha_report::AgentQueryError::Failed;
 
     #[test]
     fn a_hold_has_limits() {
@@ -292,13 +293,13 @@ mod tests {
     #[test]
     fn a_hold_of_one_side_is_refused_and_says_what_it_would_mean() {
         let active = crate::fact::ha_report::parse(include_str!("../../../tests/fixtures/ha/report-active.txt")).unwrap();
-        let seen = [("m1".to_owned(), Ok(active)), ("m2".to_owned(), Err("unreachable".to_owned()))];
+        let seen = [("m1".to_owned(), Ok(active)), ("m2".to_owned(), Err(Failed("unreachable".to_owned())))];
         let both = BTreeSet::from(["m1".to_owned(), "m2".to_owned()]);
         let error = refuse_one_sided(&seen, &both).unwrap_err();
         assert_eq!(error.kind, Kind::Refused);
         assert!(error.to_string().contains("add `--limit m1`: then m1 neither takes over"), "{error}");
         assert!(refuse_one_sided(&seen, &BTreeSet::from(["m1".to_owned()])).is_ok());
-        let none = [("m1".to_owned(), Err("x".to_owned())), ("m2".to_owned(), Err("y".to_owned()))];
+        let none = [("m1".to_owned(), Err(Failed("x".to_owned()))), ("m2".to_owned(), Err(Failed("y".to_owned())))];
         assert!(!refuse_one_sided(&none, &both).unwrap_err().to_string().contains("--limit"));
     }
 
@@ -306,7 +307,7 @@ mod tests {
     fn a_hold_of_somebody_else_is_neither_shortened_nor_ended_without_a_word() {
         let mut report = crate::fact::ha_report::parse(include_str!("../../../tests/fixtures/ha/report-active.txt")).unwrap();
         report.hold = Some(Pause { left: 3000, why: "new disks".into(), by: "ann@desk".into() });
-        let seen = [("m1".to_owned(), Ok(report)), ("m2".to_owned(), Err("unreachable".to_owned()))];
+        let seen = [("m1".to_owned(), Ok(report)), ("m2".to_owned(), Err(Failed("unreachable".to_owned())))];
         let both = BTreeSet::from(["m1".to_owned(), "m2".to_owned()]);
         let minutes = |n: u64| Duration::from_secs(60 * n);
         let error = refuse_shorter(&seen, &both, "bob@desk", minutes(5)).unwrap_err();

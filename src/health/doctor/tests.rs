@@ -119,7 +119,7 @@ fn nothing_is_told_twice() {
     assert_eq!(about, ["split-brain node1"], "{alone:?}");
     let lost = told(|c| {
         c.report.lose("node2");
-        c.layers[1].1 = Err("no route to host".into());
+        c.layers[1].1 = Err(crate::fact::ha_report::AgentQueryError::Failed("no route to host".into()));
     });
     assert_eq!(
         lost.iter().filter(|t| t.ends_with("node2") && !t.starts_with("metalogger")).collect::<Vec<_>>(),
@@ -132,7 +132,7 @@ fn nothing_is_told_twice() {
         agent.space = space.map(|space| Space { needed_mib: Some(900), ..space });
     });
     assert_eq!(tight, ["volume-full node1"]);
-    let script = told(|c| c.layers[1].1 = Err("its takeover script is missing".into()));
+    let script = told(|c| c.layers[1].1 = Err(crate::fact::ha_report::AgentQueryError::AgentMissing));
     assert_eq!(script, ["takeover-unasked node2"]);
     let wishes = told(|c| c.layer(1).wish = "master".into());
     assert!(wishes.contains(&"vrrp-two-masters cluster".to_owned()), "{wishes:?}");

@@ -104,9 +104,10 @@ fn each_gate_closes_for_its_own_reason() {
         (&["standby-ready"], "neither the peer", |s| {
             let agent = s.report.agent_mut("node2");
             (agent.healthy, agent.note) = (false, "neither the peer nor a majority of the witnesses can be reached".to_owned());
+            agent.unhealthy_reason = Some(agent_status::UnhealthyReason::NoQuorum);
         }),
         (&["standby-ready"], "node2 could not take over: there is no user mfs", |s| {
-            s.report.agent_mut("node2").lacks.extend(Lack::read("account there is no user mfs"));
+            s.report.agent_mut("node2").lacks.extend(Lack::read("account there is no user mfs", &Default::default()));
         }),
         (&["standby-ready"], "its firewall blocks 9421/tcp, that of node1 does not", |s| s.report.shut_out_clients("node2")),
         (&["takeover-runs"], "keepalived.service on node2", |s| {

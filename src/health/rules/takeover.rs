@@ -2,20 +2,17 @@
 
 use std::collections::BTreeSet;
 
+use agent_status::{FaultKind, UnhealthyReason, VolumeProblem};
+
 use super::super::catalogue::takeover;
 use super::super::view::whys;
-use super::super::{CLUSTER, ClusterReport, Found, NodeView, older_data, refused};
+use super::super::{AgentView, CLUSTER, ClusterReport, Found, NodeView, older_data, refused};
 use crate::fact::drbd_status::{DrbdResource, DrbdRole};
 use crate::fact::ha_report::{Lack, Pause, REFUSED, Space, SpaceState};
 use crate::inventory::layout::takeover::{KEEPALIVED_UNIT, WITNESS_SOCKET};
 use crate::inventory::model::Role;
 use crate::step::lifecycle::restore;
 use crate::step::takeover::split_brain;
-
-/// What the agent says of a master that somebody stopped.
-const ON_PURPOSE: &str = "stopped on purpose";
-/// What it says of the active master while the other one is elected in its place, as somebody asked for.
-const HANDS_OVER: &str = "planned switchover to ";
 
 pub(super) fn masters(report: &ClusterReport) -> impl Iterator<Item = &NodeView> {
     report.with_role(Role::Master).filter(|n| n.reachable)
@@ -33,7 +30,7 @@ pub fn way_back(report: &ClusterReport) -> Option<String> {
     if asked.is_empty() || asked.iter().any(|n| n.is_primary() == Some(true) && n.master_running == Some(true)) {
         return None;
     }
-    if asked.iter().all(|n| n.agent.as_ref().is_some_and(|a| a.note.contains(ON_PURPOSE))) {
+    if asked.iter().all(|n| n.agent.as_ref().is_some_and(AgentView::is_stopped_by_operator)) {
         // With a node that cannot be reached the whole cluster is not started.
         let start = if lost.is_empty() { "`mfsctl start`".to_owned() } else { format!("`mfsctl start {}`", asked[0].name) };
         return Some(format!("somebody stopped {} on purpose: run {start}", names(&asked)));
@@ -46,7 +43,7 @@ pub fn way_back(report: &ClusterReport) -> Option<String> {
         return Some(format!("the takeover is paused on {node}, so nobody takes over: {fix}"));
     }
     // Of two that answer, one has a fault of its own.
-    if let Some(stopped) = asked.iter().find(|n| n.agent.as_ref().is_some_and(|a| a.note.contains(ON_PURPOSE))) {
+    if let Some(stopped) = asked.iter().find(|n| n.agent.as_ref().is_some_and(AgentView::is_stopped_by_operator)) {
         let name = &stopped.name;
         return Some(format!("{name} was stopped on purpose, so it does not take over: if it can serve, run `mfsctl start {name}`"));
     }
@@ -65,7 +62,7 @@ pub fn way_back(report: &ClusterReport) -> Option<String> {
     if standby.is_primary() == Some(true) {
         return None;
     }
-    if let Some(fix) = standby.agent.as_ref().and_then(|agent| older_data::fix(&agent.note)) {
+    if let Some(fix) = standby.agent.as_ref().and_then(|agent| older_data::fix(agent.unhealthy_reason?)) {
         return Some(fix.to_owned());
     }
     let first = if pause.is_some() {
@@ -107,30 +104,27 @@ pub fn agent(report: &ClusterReport, found: &mut Found) {
             continue;
         } else if agent.healthy {
             found.ok(&node.name, format!("takeover agent: {}", agent.note), wanted);
-        } else if agent.note.contains(ON_PURPOSE) {
+        } else if agent.is_stopped_by_operator() {
             found.say(&takeover::STOPPED_ON_PURPOSE, &node.name, message, wanted);
-        } else if hands_over(&agent.note) {
+        } else if agent.unhealthy_reason == Some(UnhealthyReason::Switchover) {
             found.say(&takeover::TAKEOVER_BUSY, &node.name, "a planned switchover is in progress", "none");
         } else {
-            found.tell(&takeover::AGENT_UNFIT, &node.name, message, wanted, made_healthy(&node.name, &agent.note));
+            found.tell(&takeover::AGENT_UNFIT, &node.name, message, wanted, made_healthy(&node.name, agent.unhealthy_reason));
         }
     }
 }
 
-/// Whether an agent calls its master unhealthy only to let the other one be elected.
-pub fn hands_over(why: &str) -> bool {
-    why.contains(HANDS_OVER)
-}
-
-/// What to do about a master that its agent calls unhealthy, by the reason it gives.
-pub fn made_healthy(node: &str, why: &str) -> String {
-    if why.contains("the peer stays primary") {
+/// What to do about a master that its agent calls unhealthy, by the reason it gives; `None` if the agent does not run.
+pub fn made_healthy(node: &str, reason: Option<UnhealthyReason>) -> String {
+    match reason {
         // In touch by replication, and elected all the same.
-        format!("keepalived elects both masters: {}", takeover::TWO_WISHES.fix_on(node))
-    } else if why.contains("a majority of the witnesses") {
-        format!("check its network, and the witnesses: {}", takeover::WITNESS_MAJORITY_LOST.fix_on(node))
-    } else {
-        older_data::fix(why).map_or_else(|| takeover::AGENT_UNFIT.fix_on(node), str::to_owned)
+        Some(UnhealthyReason::Fault(FaultKind::PeerStaysPrimary)) => {
+            format!("keepalived elects both masters: {}", takeover::TWO_WISHES.fix_on(node))
+        }
+        Some(UnhealthyReason::NoQuorum) => {
+            format!("check its network, and the witnesses: {}", takeover::WITNESS_MAJORITY_LOST.fix_on(node))
+        }
+        _ => reason.and_then(older_data::fix).map_or_else(|| takeover::AGENT_UNFIT.fix_on(node), str::to_owned),
     }
 }
 
@@ -142,7 +136,7 @@ pub fn unready(node: &str, lacks: &[Lack], found: &mut Found) {
 
 /// What gives a standby what it lacks: the stages of provision that bring it, where there are some.
 pub fn made_ready(node: &str, lacks: &[Lack]) -> String {
-    let is_unreadable = |lack: &Lack| lack.kind == "volume" && lack.why.contains("no file system can be read on ");
+    let is_unreadable = |lack: &Lack| lack.volume_problem == Some(VolumeProblem::DiskUnreadable);
     let stages = |lack: &Lack| -> &[&str] {
         match lack.kind.as_str() {
             // No stage repairs a disk.
@@ -160,7 +154,7 @@ pub fn made_ready(node: &str, lacks: &[Lack]) -> String {
     };
     let all: BTreeSet<&str> = lacks.iter().flat_map(stages).copied().collect();
     let check = format!("`mfs-ha prove` on {node} checks again at once");
-    if lacks.iter().any(|lack| lack.kind == "volume" && lack.why.contains(" is mounted at ")) {
+    if lacks.iter().any(|lack| lack.volume_problem == Some(VolumeProblem::MountPointInUse)) {
         return format!("run `mfs-ha demote` on {node}: it unmounts what is not the volume; {check}");
     }
     // One look by hand would hide for some minutes that nobody looks.

@@ -1,11 +1,13 @@
 //! Stopped on purpose. The file `down` is durable: the node stays so after a boot, whatever keepalived requests, until `come-back`. Its lines: since
 //! when (seconds since 1970) and why; who; the version that mfsmaster reported before it was stopped.
 
+use agent_status::{UnhealthyReason, code_line};
 use jiff::Timestamp;
 
 use super::signs::is_down;
 use super::{Arguments, Done, misuse, pause, refuse};
 use crate::alert::{Severity, alert};
+use crate::keep::codes::{HEALTH_CODES, write_codes};
 use crate::keep::wake;
 use crate::settings::Settings;
 use crate::watch::transitions;
@@ -33,6 +35,7 @@ pub(super) fn stay_down(settings: &Settings, arguments: Arguments) -> Done {
     let words = transitions::stopped(settings);
     let _ = files::put(&run.join("why"), &words);
     let _ = files::put(&run.join("health"), "1");
+    write_codes(settings, HEALTH_CODES, &[code_line(UnhealthyReason::StoppedByOperator, &words)]);
     // Before the service tells what follows from it.
     log(&format!("stay-down: {words}"));
     alert(Severity::Notice, "stopped", &words);

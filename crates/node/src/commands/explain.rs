@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use takeover::{Action, Core, Disk, Input, Link, Memory, Ms, Notes, Reply, Role, Seen, Step, Verb, Wish};
+use takeover::{Action, Core, Disk, HealthProblem, Input, Link, Memory, Ms, Notes, RebootCause, Reply, Role, Seen, Step, Verb, Wish};
 
 use super::report::{or, unit};
 use crate::keep::Files;
@@ -24,8 +24,8 @@ enum End {
     /// After so many seconds.
     Serves(u64),
     /// Why not, in the core's words.
-    Refuses(String),
-    Reboots(&'static str),
+    Refuses(&'static str),
+    Reboots(RebootCause),
 }
 
 /// The answer for a person.
@@ -77,8 +77,8 @@ pub fn explain(settings: &Settings) -> String {
     let obstacle = paused.clone().or_else(|| Some(wrong.clone()).filter(|wrong| !wrong.is_empty()));
     let would = match (end, &stopped) {
         (_, Some(stopped)) if !seen.primary() => format!("NOT {verb}: {stopped}"),
-        (End::Reboots(why), _) => format!("NOT {verb}, and would reboot: {}", against.as_deref().unwrap_or(why)),
-        (End::Refuses(why), _) => format!("NOT {verb}: {}", obstacle.or(against).unwrap_or(why)),
+        (End::Reboots(cause), _) => format!("NOT {verb}, and would reboot: {}", against.as_deref().unwrap_or(cause.message())),
+        (End::Refuses(why), _) => format!("NOT {verb}: {}", obstacle.or(against).as_deref().unwrap_or(why)),
         (End::Serves(_), Some(stopped)) => format!("try to {verb}, and may fail: {stopped}"),
         (End::Serves(_), _) if !lacks.is_empty() => format!("try to {verb}, and may fail: {}", lacks.join("; ")),
         (End::Serves(seconds), _) => match obstacle {
@@ -122,7 +122,7 @@ fn lacks(settings: &Settings) -> Vec<String> {
 
 /// Plays DRBD, keepalived and the steps for the core. `votes` is what each witness would say to a claim.
 fn without_peer(mut core: Core, mut seen: Seen, now: Ms, votes: &dyn Fn(u8) -> Reply) -> End {
-    let (mut inputs, mut why, mut frozen) = (Vec::new(), String::new(), false);
+    let (mut inputs, mut why, mut frozen) = (Vec::new(), "", false);
     for second in 0..LONGEST {
         // At its first look the peer is still there: the core must see it go.
         if second == 1 && seen.connected() {
@@ -163,8 +163,8 @@ fn without_peer(mut core: Core, mut seen: Seen, now: Ms, votes: &dyn Fn(u8) -> R
                         take(step, &mut seen);
                         inputs.push(Input::Done { step, ok: true });
                     }
-                    Action::Reboot(reason) => return End::Reboots(reason),
-                    Action::Tell(what) => what.clone_into(&mut why),
+                    Action::Reboot(cause) => return End::Reboots(cause),
+                    Action::Tell(event) => why = event.message(),
                     _ => {}
                 }
             }
@@ -173,7 +173,7 @@ fn without_peer(mut core: Core, mut seen: Seen, now: Ms, votes: &dyn Fn(u8) -> R
             return End::Serves(second);
         }
     }
-    End::Refuses(core.what_is_wrong().map_or(why, str::to_owned))
+    End::Refuses(core.what_is_wrong().map_or(why, HealthProblem::message))
 }
 
 fn take(step: Step, seen: &mut Seen) {

@@ -4,8 +4,11 @@ use std::fmt::{Display, Write};
 use std::process::Command;
 use std::time::Duration;
 
+use agent_status::VoteHolder;
+
 use super::signs::Signs;
 use crate::keep::Files;
+use crate::keep::codes::{HEALTH_CODES, READINESS_CODES, read_codes};
 use crate::machine::{Machine, uptime};
 use crate::program::run;
 use crate::settings::Settings;
@@ -98,6 +101,7 @@ pub fn report(settings: &Settings) -> String {
     report.say("lost_since", since("lost"));
     report.say("ready_age", since("ready"));
     text("ready").lines().skip(1).for_each(|lack| report.say("lacks", lack));
+    [HEALTH_CODES, READINESS_CODES].iter().flat_map(|name| read_codes(settings, name)).for_each(|line| report.say("code", line));
     let lists = |list: &[String]| if list.is_empty() { "none".to_owned() } else { list.join(" ") };
     report.say("witnesses_change", yes_no(settings.earlier.is_some()));
     report.say(
@@ -117,9 +121,9 @@ pub fn report(settings: &Settings) -> String {
 pub fn votes(settings: &Settings) -> String {
     let line = |(witness, holder): (std::net::SocketAddr, Option<String>)| {
         let holder = match holder.as_deref() {
-            Some("-") => "nobody",
-            Some(holder) => holder,
-            None => "no answer",
+            Some("-") => VoteHolder::Nobody,
+            Some(holder) => VoteHolder::Master(holder),
+            None => VoteHolder::Unknown,
         };
         format!("{}: {holder}\n", witness.ip())
     };

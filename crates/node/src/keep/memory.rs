@@ -1,21 +1,23 @@
 //! The core's notes and memory, from the files and back. The forms are those that mfsctl and earlier versions read and write.
 
+use agent_status::{FaultKind, code_line};
 use takeover::{Core, Data, Memory, Ms, Notes, Reason};
 
 use super::Files;
+use super::codes::FAULT_CODES;
 use super::notes::Noted;
 use crate::witness::Tokens;
 
 /// What this node's disk had at the last look.
 const DATA: [(Data, &str); 3] = [(Data::InSync, "in-sync"), (Data::Alone, "alone"), (Data::Missing, "missing")];
 
-/// Some faults end before their time. Which, their words tell.
-fn reason(fault: &str) -> Reason {
-    match fault.strip_prefix("promotion failed: the ").unwrap_or_default() {
-        "peer stays primary" => Reason::PeerStays,
-        why if why.starts_with("peer is lost: ") => Reason::PeerLost,
-        why if why.starts_with("disk ") || why.starts_with("witnesses ") => Reason::PeerHasVotes,
-        _ => Reason::Other,
+/// Maps the kind of a stored fault to the core's reason, which decides whether the fault ends before its time.
+fn reason(kind: FaultKind) -> Reason {
+    match kind {
+        FaultKind::PeerStaysPrimary => Reason::PeerStays,
+        FaultKind::PeerLost => Reason::PeerLost,
+        FaultKind::PeerHasNewerData | FaultKind::PeerDiskMissing | FaultKind::DataMayBeStale => Reason::PeerHasVotes,
+        FaultKind::PromotionFailed | FaultKind::Other => Reason::Other,
     }
 }
 
@@ -52,8 +54,8 @@ impl Files {
         memory.yield_until = self.until("yield").0;
         memory.serve_on_until = self.until("serve-on").0;
         memory.restarted = Some(self.until("restarted").0).filter(|at| *at > 0);
-        let (until, why) = self.until("fault");
-        memory.fault = (until > 0).then(|| (until, reason(&why)));
+        let until = self.until("fault").0;
+        memory.fault = (until > 0).then(|| (until, reason(self.fault_kind())));
         let [count, at] = self.numbers("faults").map(|number| number.and_then(|number| u32::try_from(number).ok()).unwrap_or(0));
         memory.faults = (count, u64::from(at) * 1000);
         self.before = memory.clone();
@@ -84,13 +86,14 @@ impl Files {
         &self.before
     }
 
-    /// After a step: what the core has changed of its memory. `fault` are the words of a new one, `restart` those of a restart.
-    pub fn publish(&self, memory: &Memory, fault: Option<&str>, restart: &str) {
+    /// After a step: what the core has changed of its memory. `fault` is the kind and message of a new one, `restart` the message of a restart.
+    pub fn publish(&self, memory: &Memory, fault: Option<&(FaultKind, String)>, restart: &str) {
         let before = &self.before;
         match (memory.fault, fault) {
-            (Some((until, _)), Some(why)) => {
+            (Some((until, _)), Some((kind, why))) => {
                 self.put("faults", &format!("{} {}", memory.faults.0, memory.faults.1 / 1000));
                 self.put("fault", &format!("{} {why}", until / 1000));
+                self.put(FAULT_CODES, &code_line(*kind, why));
             }
             (None, _) if before.fault.is_some() => self.forget("fault"),
             _ => {}

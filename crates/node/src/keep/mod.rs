@@ -1,6 +1,7 @@
 //! The files under `/run/mfs-ha` and `/var/lib/mfs-ha`: what the core knows over its own end, and what people and other programs read and write
 //! there. They are the truth: whoever changes one is heard at the next look.
 
+pub mod codes;
 mod door;
 mod memory;
 mod notes;

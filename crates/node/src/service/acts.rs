@@ -1,9 +1,11 @@
 //! One step of the core: what it has changed is written, and what it wants is done.
 
-use takeover::{Action, Input, Verb};
+use agent_status::code_line;
+use takeover::{Action, Input, StatusEvent, Verb};
 
 use super::work::REPAIRS;
 use super::{Duty, Service};
+use crate::keep::codes::HEALTH_CODES;
 use crate::machine::uptime;
 use crate::watch::transitions;
 
@@ -24,21 +26,26 @@ impl Service {
             self.ask(*action);
         }
         // The reason is there before keepalived hears of it, and the mark before a step begins.
-        let fault = actions.iter().filter_map(|action| self.fault_words(*action)).next_back();
-        self.files.publish(&self.core.memory, fault.as_deref(), REPAIRS);
+        let fault = actions.iter().rev().find_map(|action| match action {
+            Action::Tell(StatusEvent::FaultRaised(cause)) => Some(self.describe_fault(*cause)),
+            _ => None,
+        });
+        self.files.publish(&self.core.memory, fault.as_ref(), REPAIRS);
         if !self.core.paused() {
-            self.why = self.what_is_wrong();
+            (self.health_problem, self.why) = self.what_is_wrong();
             self.files.set("why", Some(&self.why));
+            let code = self.health_problem.map(|problem| code_line(self.classify_health_problem(problem), &self.why));
+            self.files.set(HEALTH_CODES, code.as_deref());
         }
         if !self.core.stands_back {
             self.files.set("busy", self.core.works().then_some(""));
         }
         self.tell_changes(had.is_none(), !outlasted);
-        if let Some(why) = &fault {
+        if let Some((_, why)) = &fault {
             self.tell_fault(why);
         }
         for action in actions {
-            self.act(action, input, fault.is_some());
+            self.act(action, fault.is_some());
         }
         match (counted, input) {
             (Some((Verb::Seize, count)), Input::Answer { question, .. }) => self.seized(question, &count),
@@ -66,7 +73,7 @@ impl Service {
         self.beside(|_, at, _, _| transitions::fault(at, count, until.saturating_sub(since) / 1000, why));
     }
 
-    fn act(&mut self, action: Action, input: Input, faulty: bool) {
+    fn act(&mut self, action: Action, faulty: bool) {
         let lists = self.lists;
         // A fault is told as such, and questions are under way already.
         let known = matches!(action, Action::Ask { .. }) || (faulty && action == Action::Healthy(false));
@@ -79,10 +86,10 @@ impl Service {
                 self.fenced(go_on);
             }
             Action::Do(step) => self.begin(step),
-            Action::Reboot(_) => self.reboot(input),
+            Action::Reboot(cause) => self.reboot(cause),
             Action::Healthy(healthy) => self.files.put("health", if healthy { "0" } else { "1" }),
             Action::Serving(serving) => self.files.put("serving", if serving { "1" } else { "0" }),
-            Action::Tell(what) => self.tell(what),
+            Action::Tell(event) => self.tell(event),
             Action::Ask { .. } | Action::Keep => {}
         }
     }

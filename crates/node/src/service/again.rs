@@ -12,6 +12,7 @@ use super::{Event, Service};
 use crate::look::Task;
 use crate::machine::{pulse, uptime};
 use crate::settings::Settings;
+use crate::steps::StepError;
 use crate::{files, log, program, view};
 
 #[derive(Default)]
@@ -65,12 +66,12 @@ impl Service {
         let connection = if self.volume.connection.is_empty() { "not configured".to_owned() } else { self.volume.connection.clone() };
         Box::new(move || {
             if step == Step::Reconnect && !(votes && peer_waits(&settings)) && !address_was_gone(&settings) {
-                return Err(String::new());
+                return Err(StepError::Skipped);
             }
             log(&format!("resource {} is {connection}: trying again", settings.resource));
             match take() {
                 Ok(()) => drop(files::remove(&settings.run.join("gave-up"))),
-                Err(why) => log(&why),
+                Err(error) => log(&error.to_string()),
             }
             Ok(())
         })

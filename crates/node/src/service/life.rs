@@ -123,6 +123,7 @@ impl Service {
             paused: false,
             volume: Default::default(),
             seen: Default::default(),
+            health_problem: None,
             why: String::new(),
             door: Door::default(),
             sense: Default::default(),
@@ -164,7 +165,7 @@ impl Service {
     /// are newer.
     fn take_first_release_votes(&mut self) {
         let alone = self.files.said("alone").unwrap_or_default();
-        let (Some(until), Some(votes)) = (alone.strip_suffix(" said by hand"), self.files.votes()) else { return };
+        let (Some(until), Some(votes)) = (agent_status::legacy::parse_forced_votes_expiry(&alone), self.files.votes()) else { return };
         let changed = |file| fs::metadata(file).and_then(|file| file.modified()).ok();
         if changed(self.settings.var.join("holding")) <= changed(self.settings.run.join("alone")) {
             self.files.put("forced", &votes);

@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender};
 use std::time::Duration;
 
-use takeover::{Core, Input, Lists, Ms, Person, Seen, Step, Wish};
+use takeover::{Core, HealthProblem, Input, Lists, Ms, Person, Seen, Step, Wish};
 
 pub use commands::command;
 
@@ -28,6 +28,7 @@ use crate::look::Look;
 use crate::machine::drbd::Volume;
 use crate::machine::{Machine, uptime};
 use crate::settings::Settings;
+use crate::steps::StepError;
 use crate::watch::Around;
 use crate::witness::Tokens;
 use crate::{files, readers};
@@ -47,7 +48,7 @@ enum Event {
     Asked(Request, UnixStream),
     Input(Input),
     /// The end of a step, and why it failed.
-    Ended(Step, Result<(), String>),
+    Ended(Step, Result<(), StepError>),
 }
 
 /// What the core is held for.
@@ -78,6 +79,8 @@ struct Service {
     paused: bool,
     volume: Volume,
     seen: Seen,
+    /// The problem that `why` describes.
+    health_problem: Option<HealthProblem>,
     why: String,
     door: life::Door,
     sense: sense::Sense,

@@ -6,21 +6,23 @@ use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
-use takeover::{Input, News};
+use takeover::{Input, News, RebootCause};
 
 use super::Service;
 use crate::program::in_thread;
 use crate::{alert, log, program};
 
 impl Service {
-    pub(super) fn reboot(&mut self, input: Input) {
-        let demotes = matches!(input, Input::Done { .. });
-        let why = match self.files.said("fault") {
-            _ if !demotes => "primary without its peer and without a majority of the witnesses".to_owned(),
-            Some(fault) if fault.contains(" promotion failed: ") => {
-                format!("cannot release the volume after a failed promotion: {}", self.told.failed)
+    pub(super) fn reboot(&mut self, cause: RebootCause) {
+        let failed = self.told.step_error_message();
+        let why = match cause {
+            RebootCause::PeerHoldsVotes | RebootCause::QuorumTimeout => {
+                "primary without its peer and without a majority of the witnesses".to_owned()
             }
-            _ => format!("cannot release the volume: {}", self.told.failed),
+            RebootCause::DemotionFailed if self.files.fault_kind().is_from_promotion() => {
+                format!("cannot release the volume after a failed promotion: {failed}")
+            }
+            RebootCause::DemotionFailed => format!("cannot release the volume: {failed}"),
         };
         // Neither the journal nor a disk that is stuck must hold it up.
         let (words, file) = (format!("SELF-FENCE: {why}"), self.settings.var.join("self-fence.log"));
@@ -45,7 +47,7 @@ impl Service {
         } else {
             log("SELF-FENCE: switched off by the settings");
         }
-        if demotes {
+        if cause == RebootCause::DemotionFailed {
             self.next.push_back(Input::Learnt(News::NoReboot));
             self.requests.give_up_role();
         }

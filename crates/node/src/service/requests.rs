@@ -168,9 +168,9 @@ impl Service {
             self.core.memory.wish = Wish::Nothing;
         }
         self.core.see(uptime(), &self.seen);
-        let why = self.what_is_wrong();
+        let (problem, why) = self.what_is_wrong();
         (self.core.stands_back, self.core.memory.wish) = (by_hand, wish);
-        Until::Now((u8::from(!why.is_empty()), why))
+        Until::Now((u8::from(problem.is_some()), why))
     }
 
     fn seize(&mut self, person: Person, agreed: Answer, failed: Answer) -> Until {

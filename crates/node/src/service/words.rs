@@ -1,10 +1,12 @@
-//! What the core says, in the words of the journal, of faults and of alerts. mfsctl and earlier versions read some of them.
+//! What the core says, in the words of the journal, of faults and of alerts. Released versions of mfsctl and of this program still interpret some of them.
 
-use takeover::{Action, Disk, Role, Wish};
+use agent_status::{FaultKind, UnhealthyReason};
+use takeover::{Disk, FaultCause, HealthProblem, Role, StatusEvent, Wish};
 
 use super::Service;
 use crate::alert::{Severity, alert};
 use crate::machine::uptime;
+use crate::steps::StepError;
 use crate::watch::ballots::Count;
 use crate::watch::transitions;
 use crate::{log, look};
@@ -13,7 +15,7 @@ use crate::{log, look};
 #[derive(Default)]
 pub struct Told {
     /// Why the last step failed.
-    pub failed: String,
+    pub failed: Option<StepError>,
     pub declined: String,
     /// How mfsmaster ended, where systemd has told that.
     pub ended: Option<String>,
@@ -21,21 +23,43 @@ pub struct Told {
     pub fence_asked: bool,
 }
 
+impl Told {
+    /// Returns the message of the last step's error, which is empty if that step succeeded.
+    pub fn step_error_message(&self) -> String {
+        self.failed.as_ref().map(StepError::to_string).unwrap_or_default()
+    }
+}
+
 impl Service {
-    /// Empty where nothing is.
-    pub(super) fn what_is_wrong(&self) -> String {
-        let (settings, now) = (&self.settings, uptime());
-        match self.core.what_is_wrong() {
+    /// Returns the core's current health problem and its message, which is empty for a healthy node.
+    pub(super) fn what_is_wrong(&self) -> (Option<HealthProblem>, String) {
+        let (settings, now, problem) = (&self.settings, uptime(), self.core.what_is_wrong());
+        let message = match problem {
             None => String::new(),
-            Some("the peer has newer data") => self.older(),
-            Some("a person let the peer take over") => format!("the witnesses name {}: a person let it take over", settings.peer),
-            Some("the file system is shut down after an error") => {
+            Some(HealthProblem::PeerHasNewerData) => self.older(),
+            Some(HealthProblem::VotesSeized) => format!("the witnesses name {}: a person let it take over", settings.peer),
+            Some(HealthProblem::FileSystemShutDown) => {
                 format!("the file system on {} is shut down after an error: what mfsmaster writes is lost", settings.mount_point)
             }
             // The words must not change with each look.
-            Some("mfsmaster does not answer") if self.why.starts_with("mfsmaster has not answered") => self.why.clone(),
-            Some("mfsmaster does not answer") => format!("mfsmaster has not answered since uptime {}", self.silent_since()),
+            Some(HealthProblem::MasterUnresponsive) if self.health_problem == problem => self.why.clone(),
+            Some(HealthProblem::MasterUnresponsive) => format!("mfsmaster has not answered since uptime {}", self.silent_since()),
             Some(_) => transitions::why(&self.core, settings, &self.files, &self.volume, now / 1000),
+        };
+        (problem, message)
+    }
+
+    /// Returns the status code that mfsctl gets for a health problem.
+    pub(super) fn classify_health_problem(&self, problem: HealthProblem) -> UnhealthyReason {
+        match problem {
+            HealthProblem::PeerHasNewerData => UnhealthyReason::PeerHasNewerData,
+            // The message names the unreadable file instead of the problem.
+            _ if transitions::overriding_state_error(&self.files, &self.volume).is_some() => UnhealthyReason::Other,
+            HealthProblem::StoppedByOperator => UnhealthyReason::StoppedByOperator,
+            HealthProblem::FaultActive => UnhealthyReason::Fault(self.files.fault_kind()),
+            HealthProblem::Switchover => UnhealthyReason::Switchover,
+            HealthProblem::NoQuorum => UnhealthyReason::NoQuorum,
+            _ => UnhealthyReason::Other,
         }
     }
 
@@ -55,48 +79,53 @@ impl Service {
         format!("mfsmaster stopped unexpectedly ({})", self.told.ended.as_deref().unwrap_or("unknown"))
     }
 
-    /// The reason of a fault that begins with this.
-    pub(super) fn fault_words(&self, action: Action) -> Option<String> {
-        let Action::Tell(what) = action else { return None };
-        let (peer, failed) = (&self.settings.peer, &self.told.failed);
-        let why = match what {
-            "declined by a person" => return Some(format!("declined: {}", self.told.declined)),
-            "mfsmaster hangs, and may not be started again" => return Some(self.master_hangs()),
-            "mfsmaster ended" => return Some(self.master_ended()),
-            "mfsmaster could not be restarted" => return Some(format!("{what}: {failed}")),
-            "the promotion failed" if self.seen.role == Role::Unknown => format!("resource {} is not up", self.settings.resource),
-            "the promotion failed" => failed.clone(),
-            "the peer stays Primary" => "the peer stays primary".to_owned(),
-            "the peer may have newer data" if self.seen.disk <= Disk::Inconsistent => format!("the disk is {}", self.volume.disk),
-            "the peer may have newer data" => self.older(),
-            "the witnesses do not name this node: the peer may have newer data" => {
+    /// Returns the kind and the message of a fault that the core has just raised.
+    pub(super) fn describe_fault(&self, cause: FaultCause) -> (FaultKind, String) {
+        let (peer, failed) = (&self.settings.peer, self.told.step_error_message());
+        let (kind, why) = match cause {
+            FaultCause::Declined => return (FaultKind::Other, format!("declined: {}", self.told.declined)),
+            FaultCause::MasterHung => return (FaultKind::Other, self.master_hangs()),
+            FaultCause::MasterExited => return (FaultKind::Other, self.master_ended()),
+            FaultCause::RestartFailed => return (FaultKind::Other, format!("{}: {failed}", cause.message())),
+            FaultCause::PromotionStepFailed if self.seen.role == Role::Unknown => {
+                (FaultKind::PromotionFailed, format!("resource {} is not up", self.settings.resource))
+            }
+            FaultCause::PromotionStepFailed if matches!(self.told.failed, Some(StepError::PeerLost(_))) => (FaultKind::PeerLost, failed),
+            FaultCause::PromotionStepFailed => (FaultKind::PromotionFailed, failed),
+            FaultCause::PeerStaysPrimary => (FaultKind::PeerStaysPrimary, "the peer stays primary".to_owned()),
+            FaultCause::LocalDataStale if self.seen.disk <= Disk::Inconsistent => {
+                (FaultKind::DataMayBeStale, format!("the disk is {}", self.volume.disk))
+            }
+            FaultCause::LocalDataStale => (FaultKind::PeerHasNewerData, self.older()),
+            FaultCause::VotesDenied => {
                 let named = self.around.claimed(self.lists).is_some_and(|count| count.verdict.refused);
                 let advice = "the data here may be older. Repair that disk; if it is lost, run mfsctl restore-meta --list";
                 match (self.seen.connected(), named) {
-                    (false, _) => format!("the witnesses name {peer}, which may serve already"),
-                    (true, true) => format!("the witnesses name {peer}, which has no disk now: {advice}"),
-                    (true, false) => format!("the witnesses do not answer, and {peer} has no disk now: {advice}"),
+                    (false, _) => (FaultKind::DataMayBeStale, format!("the witnesses name {peer}, which may serve already")),
+                    (true, true) => (FaultKind::PeerDiskMissing, format!("the witnesses name {peer}, which has no disk now: {advice}")),
+                    (true, false) => {
+                        (FaultKind::DataMayBeStale, format!("the witnesses do not answer, and {peer} has no disk now: {advice}"))
+                    }
                 }
             }
-            _ => return None,
         };
-        Some(format!("promotion failed: {why}"))
+        (kind, format!("promotion failed: {why}"))
     }
 
     /// Faults and changes of health have their own lines.
-    pub(super) fn tell(&mut self, what: &str) {
-        match what {
-            "this node is active" => log("promote: this node is active"),
-            "mfsmaster ended: starting it again here" => log(&format!("{}: starting it again here", self.master_ended())),
+    pub(super) fn tell(&mut self, event: StatusEvent) {
+        match event {
+            StatusEvent::Promoted => log(&format!("promote: {}", event.message())),
+            StatusEvent::MasterRestarting => log(&format!("{}: starting it again here", self.master_ended())),
             // One that waits for a disk in the kernel outlives its kill, and gets another each second.
-            "mfsmaster hangs" if look::due(&self.settings.run.join("told-hangs"), uptime() / 1000, 600, "hangs") => {
+            StatusEvent::MasterHangs if look::due(&self.settings.run.join("told-hangs"), uptime() / 1000, 600, "hangs") => {
                 let words = self.master_hangs();
                 log(&words);
                 alert(Severity::Critical, "master-hangs", &words);
             }
             _ => {}
         }
-        if what.starts_with("mfsmaster ended") {
+        if matches!(event, StatusEvent::MasterRestarting | StatusEvent::FaultRaised(FaultCause::MasterExited)) {
             self.told.ended = None;
             self.files.forget("told-hangs");
         }

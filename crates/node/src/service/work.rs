@@ -9,7 +9,7 @@ use crate::log;
 use crate::machine::uptime;
 use crate::program::in_thread;
 use crate::space::after_full;
-use crate::steps::Way;
+use crate::steps::{StepError, Way};
 
 pub const REPAIRS: &str = "restart of mfsmaster after the volume was full";
 /// Who did nothing for so long is killed, not asked to stop.
@@ -17,7 +17,7 @@ const MUTE: Ms = 45_000;
 /// A step that gets no thread for so long has failed.
 const NO_THREAD: Ms = 20_000;
 
-pub type Take = Box<dyn FnOnce() -> Result<(), String> + Send>;
+pub type Take = Box<dyn FnOnce() -> Result<(), StepError> + Send>;
 type Run = Box<dyn FnOnce() + Send>;
 
 #[derive(Default)]
@@ -80,12 +80,12 @@ impl Service {
             match in_thread(run) {
                 Ok(()) => {}
                 Err(run) if uptime() < since + NO_THREAD => self.work.waiting.push((step, since, run)),
-                Err(_) => drop(self.events.send(Event::Ended(step, Err("this machine starts no thread".to_owned())))),
+                Err(_) => drop(self.events.send(Event::Ended(step, Err(StepError::NoThread)))),
             }
         }
     }
 
-    pub(super) fn ended(&mut self, step: Step, result: Result<(), String>) {
+    pub(super) fn ended(&mut self, step: Step, result: Result<(), StepError>) {
         if let Some(at) = self.work.under_way.iter().position(|known| *known == step) {
             self.work.under_way.remove(at);
         }
@@ -97,10 +97,13 @@ impl Service {
             let settings = Arc::clone(&self.settings);
             let _ = ok && in_thread(move || after_full::end(&settings)).is_ok();
         }
-        self.told.failed = result.err().unwrap_or_default();
+        self.told.failed = result.err();
         // Others tell of a step of the role: a fault, or the reboot.
-        if !self.told.failed.is_empty() && (!is_of_role(step) || !self.core.works() || (step == Step::Start && !self.core.starts())) {
-            log(&self.told.failed);
+        if let Some(error) = &self.told.failed
+            && !matches!(error, StepError::Skipped)
+            && (!is_of_role(step) || !self.core.works() || (step == Step::Start && !self.core.starts()))
+        {
+            log(&error.to_string());
         }
         if step == Step::Stop {
             self.sense.knows_end();

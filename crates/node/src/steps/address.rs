@@ -103,7 +103,7 @@ fn add(job: &Job) -> Result<(), String> {
         adds(next);
     }
     note(job);
-    job.log(&format!("promote: {} on {interface}", settings.vip));
+    job.log_promotion(&format!("{} on {interface}", settings.vip));
     Ok(())
 }
 
@@ -143,10 +143,10 @@ pub fn give_up(job: &Job) {
     let places = places(job, &current.iter().map(|address| bare(address)).collect::<Vec<_>>());
     let refusals: Vec<String> = places.iter().filter_map(|place| remove(job, place).err()).collect();
     match refusals.first() {
-        Some(said) => job.log(&format!("demote: {vip} could not be removed: {said}")),
+        Some(said) => job.log_demotion(&format!("{vip} could not be removed: {said}")),
         None if places.is_empty() => {}
         None if cut_off => job.log(&format!("fence: {vip} removed until this node has the votes")),
-        None => job.log(&format!("demote: {vip} removed")),
+        None => job.log_demotion(&format!("{vip} removed")),
     }
 }
 
@@ -161,9 +161,9 @@ fn drop_earlier(job: &Job) {
     for place in places(job, &earlier) {
         let address = format!("{}/{}", place.address, place.prefix);
         match remove(job, &place) {
-            Ok(()) => job.log(&format!("demote: {address} removed, an earlier virtual address")),
+            Ok(()) => job.log_demotion(&format!("{address} removed, an earlier virtual address")),
             Err(said) => {
-                job.log(&format!("demote: {address}, an earlier virtual address, could not be removed: {said}"));
+                job.log_demotion(&format!("{address}, an earlier virtual address, could not be removed: {said}"));
                 kept.push(address);
             }
         }

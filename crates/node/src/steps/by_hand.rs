@@ -82,13 +82,16 @@ fn tell(words: &str) {
 fn promote(mut job: Job) -> Result<(), String> {
     job.begin(uptime(), To::Active);
     replication::primary_by_hand(&job)?;
-    [Step::Address, Step::Mount, Step::Start].into_iter().try_for_each(|step| perform(step, &job))
+    [Step::Address, Step::Mount, Step::Start].into_iter().try_for_each(|step| perform(step, &job)).map_err(|error| error.to_string())
 }
 
 /// The address goes after the master: what is in flight to the chunkservers still needs it.
 fn demote(mut job: Job) -> Result<(), String> {
     job.begin(uptime(), To::Passive);
-    [Step::Stop, Step::DropAddress, Step::Unmount, Step::Secondary].into_iter().try_for_each(|step| run_step(step, &job, perform))
+    [Step::Stop, Step::DropAddress, Step::Unmount, Step::Secondary]
+        .into_iter()
+        .try_for_each(|step| run_step(step, &job, perform))
+        .map_err(|error| error.to_string())
 }
 
 /// Makes this node Primary, by the same votes as ever but without the virtual IP and mfsmaster, and then works on the volume. That is allowed

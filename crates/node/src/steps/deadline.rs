@@ -39,11 +39,11 @@ impl ProgressDeadline {
 ///
 /// # Errors
 /// The step's own error, or the expiry of the deadline.
-pub fn supervise(
+pub fn supervise<E: From<String> + Send + 'static>(
     settings: &Settings,
     deadline: &ProgressDeadline,
-    step: impl FnOnce() -> Result<(), String> + Send + 'static,
-) -> Result<(), String> {
+    step: impl FnOnce() -> Result<(), E> + Send + 'static,
+) -> Result<(), E> {
     let (sender, result) = channel();
     // A machine that has no thread to spare still steps down, unsupervised.
     if let Err(unstarted) = in_thread(move || drop(sender.send(step()))) {
@@ -55,12 +55,12 @@ pub fn supervise(
     while idle_seconds < limit {
         match result.recv_timeout(Duration::from_secs(1)) {
             Ok(result) => return result,
-            Err(RecvTimeoutError::Disconnected) => return Err("a step of the demotion ended without a result".to_owned()),
+            Err(RecvTimeoutError::Disconnected) => return Err("a step of the demotion ended without a result".to_owned().into()),
             Err(RecvTimeoutError::Timeout) => {}
         }
         let progress = PROGRESS.load(Ordering::Relaxed);
         idle_seconds = if std::mem::replace(&mut seen_progress, progress) == progress { idle_seconds + 1 } else { 0 };
     }
     deadline.expired.store(true, Ordering::Relaxed);
-    Err(format!("the demotion made no progress for {limit} s"))
+    Err(format!("the demotion made no progress for {limit} s").into())
 }

@@ -28,7 +28,7 @@ fn kill_each(job: &Job, why: &str, is: impl Fn(&Path) -> bool) -> bool {
         let line = dir.join("cmdline");
         let line = program::aside(Duration::from_secs(1), move || fs::read(line).unwrap_or_default()).unwrap_or_default();
         let name: String = String::from_utf8_lossy(&line).replace(['\0', '\n'], " ").chars().take(80).collect();
-        job.log(&format!("demote: killing process {process} ({name}), {why}"));
+        job.log_demotion(&format!("killing process {process} ({name}), {why}"));
         signal(*process, Signal::KILL);
     }
     !found.is_empty()

@@ -53,24 +53,42 @@ impl Job {
         if fs::read(self.settings.run.join("timeline")).is_ok_and(|text| text.split(|byte| *byte == b'\n').count() > TIMELINE) {
             self.forget("timeline");
         }
-        self.log(if to == To::Active { "promote: begin" } else { "demote: begin" });
+        match to {
+            To::Active => self.log_promotion("begin"),
+            To::Passive => self.log_demotion("begin"),
+        }
     }
 
-    /// To the journal; on the way to another role with the time since its beginning, and to the timeline.
+    /// To the journal; on the way to another role with the time since its beginning.
     pub fn log(&self, what: &str) {
         let Some(began) = self.began else { return log(what) };
-        let now = uptime();
-        if what.starts_with("promote:") || what.starts_with("demote:") {
-            let timeline = OpenOptions::new().append(true).create(true).open(self.settings.run.join("timeline"));
-            let _ = timeline.and_then(|mut file| file.write_all(format!("{} {what}\n", now / 10).as_bytes()));
-        }
-        let tenths = now.saturating_sub(began) / 100;
+        let tenths = uptime().saturating_sub(began) / 100;
         log(&format!("{what} [+{}.{}s]", tenths / 10, tenths % 10));
+    }
+
+    /// Logs the progress of a promotion, and adds it to the timeline.
+    pub fn log_promotion(&self, message: &str) {
+        self.log_to_timeline(&format!("promote: {message}"));
+    }
+
+    /// Logs the progress of a demotion, and adds it to the timeline.
+    pub fn log_demotion(&self, message: &str) {
+        self.log_to_timeline(&format!("demote: {message}"));
+    }
+
+    /// Logs a line. During a change of role it also appends it to the timeline, from which mfsctl reports the timings of a switchover.
+    fn log_to_timeline(&self, line: &str) {
+        if self.began.is_some() {
+            let now = uptime();
+            let timeline = OpenOptions::new().append(true).create(true).open(self.settings.run.join("timeline"));
+            let _ = timeline.and_then(|mut file| file.write_all(format!("{} {line}\n", now / 10).as_bytes()));
+        }
+        self.log(line);
     }
 
     /// Why a demotion fails, which its timeline shows too.
     pub fn cannot_demote(&self, why: String) -> Result<(), String> {
-        self.log(&format!("demote: {why}"));
+        self.log_demotion(&why);
         Err(why)
     }
 

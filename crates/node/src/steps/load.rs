@@ -3,12 +3,14 @@
 
 use std::fs::{self, File};
 use std::io::Read;
+use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::job::{Clock, Job, call};
+use super::job::{Clock, Job};
 use super::{stop, unit};
 use crate::machine::Work;
+use crate::program::ProgramError;
 use crate::settings::{Settings, UNREADABLE};
 use crate::start::{refused, release};
 use crate::{files, program, start};
@@ -58,7 +60,7 @@ fn start_and_load(job: &Job) -> Result<(), String> {
     }
     let refused = job.settings.notes().join(UNREADABLE);
     program::aside(Duration::from_secs(5), move || files::remove(&refused));
-    job.log("promote: mfsmaster listens");
+    job.log_promotion("mfsmaster listens");
     Ok(())
 }
 
@@ -127,16 +129,22 @@ fn once_more(job: &Job) -> Result<(), String> {
         return Err(why);
     }
     let (settings, unit) = (Arc::clone(&job.settings), &job.settings.master_unit);
-    let said = call(10, "journalctl", &["-q", "--no-pager", "-o", "cat", "--since=-1min", "-u", unit]);
-    // One that failed without a word has told nothing of mfsmaster.
-    let said = said.unwrap_or_else(|said| if said.starts_with("journalctl") { String::new() } else { said });
+    let mut journalctl = Command::new("journalctl");
+    journalctl.args(["-q", "--no-pager", "-o", "cat", "--since=-1min", "-u", unit]);
+    let said = match program::run_unless(Duration::from_secs(10), &mut journalctl, || false) {
+        Ok(output) => output,
+        // journalctl begins a complaint about its own arguments with its name.
+        Err(ProgramError::Failed { output }) if !output.starts_with("journalctl") => output,
+        // One that failed without a word has told nothing of mfsmaster.
+        Err(_) => String::new(),
+    };
     let (why, again) = program::aside(PATIENCE, move || refused::judge(&settings, &said)).unwrap_or_default();
     let why = if why.is_empty() { format!("see journalctl -u {unit}") } else { why };
     let why = format!("mfsmaster stopped while loading the metadata: {why}");
     if !again {
         return Err(why);
     }
-    job.log(&format!("promote: {why}: one more start, with corrected changelogs"));
+    job.log_promotion(&format!("{why}: one more start, with corrected changelogs"));
     Ok(())
 }
 

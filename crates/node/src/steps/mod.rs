@@ -4,6 +4,7 @@
 mod address;
 mod by_hand;
 mod deadline;
+mod error;
 mod holders;
 mod job;
 mod load;
@@ -22,6 +23,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use takeover::{Ms, Step};
 
 pub use by_hand::command;
+pub use error::StepError;
 pub use lock::by_hand;
 
 use crate::alert::{Severity, alert};
@@ -58,7 +60,7 @@ pub struct Way {
 
 impl Way {
     /// Gives what does the step. What is repaired in place, a restart of mfsmaster or a lost address, is no way to anywhere.
-    pub fn begins(&mut self, step: Step, in_place: bool, settings: &Arc<Settings>) -> impl FnOnce() -> Result<(), String> + use<> {
+    pub fn begins(&mut self, step: Step, in_place: bool, settings: &Arc<Settings>) -> impl FnOnce() -> Result<(), StepError> + use<> {
         if step == Step::Stop {
             STOPS.fetch_add(1, Ordering::Relaxed);
         }
@@ -71,7 +73,7 @@ impl Way {
             self.began = Some((now, to));
             job.begin(now, to);
             if step == Step::Address {
-                job.log("promote: primary");
+                job.log_promotion("primary");
             }
         }
         move || run_step(step, &job, locked)
@@ -97,7 +99,7 @@ impl Way {
 
 /// One step, outside of the service's way.
 pub fn take(step: Step, settings: &Settings, began: Option<Ms>) -> Result<(), String> {
-    run_step(step, &Job::new(Arc::new(settings.clone()), began), locked)
+    run_step(step, &Job::new(Arc::new(settings.clone()), began), locked).map_err(|error| error.to_string())
 }
 
 /// At the start of the service: what an earlier one, or an earlier version, left undone.
@@ -113,7 +115,7 @@ pub fn resume(settings: &Arc<Settings>) {
 }
 
 /// Runs a step with `run`, under the deadline of a demotion if it belongs to one.
-fn run_step(step: Step, job: &Job, run: fn(Step, &Job) -> Result<(), String>) -> Result<(), String> {
+fn run_step(step: Step, job: &Job, run: fn(Step, &Job) -> Result<(), StepError>) -> Result<(), StepError> {
     if To::of(step) != Some(To::Passive) {
         return run(step, job);
     }
@@ -121,7 +123,7 @@ fn run_step(step: Step, job: &Job, run: fn(Step, &Job) -> Result<(), String>) ->
     deadline::supervise(&job.settings, &job.deadline, move || run(step, &supervised))
 }
 
-fn locked(step: Step, job: &Job) -> Result<(), String> {
+fn locked(step: Step, job: &Job) -> Result<(), StepError> {
     let lock = match step {
         // A restart of keepalived has this node step down, which takes the lock.
         Step::Kill | Step::DropAddress | Step::Elect => None,
@@ -130,18 +132,18 @@ fn locked(step: Step, job: &Job) -> Result<(), String> {
         _ => Some(Lock::wait(&job.settings, lock::ROLE)),
     };
     if job.deadline.has_expired() {
-        return Err("the lock was released after the deadline".to_owned());
+        return Err(StepError::Failed("the lock was released after the deadline".to_owned()));
     }
     // A person may have made it step down meanwhile.
     if lock.as_ref().is_some_and(Lock::waited) && matches!(step, Step::Address | Step::Mount | Step::Start) && !job.primary() {
-        return Err("this node is not Primary any more".to_owned());
+        return Err(StepError::Failed("this node is not Primary any more".to_owned()));
     }
     perform(step, job)
 }
 
-fn perform(step: Step, job: &Job) -> Result<(), String> {
-    match step {
-        Step::Primary => replication::primary(job).map(|()| job.log("promote: primary")),
+fn perform(step: Step, job: &Job) -> Result<(), StepError> {
+    let result = match step {
+        Step::Primary => return replication::primary(job).map(|()| job.log_promotion("primary")),
         Step::Address if job.in_place => address::restore(job),
         Step::Address => stop::end_others_without_volume(job).and_then(|()| address::take(job)),
         // The active master passes this step when it restarts mfsmaster.
@@ -160,13 +162,14 @@ fn perform(step: Step, job: &Job) -> Result<(), String> {
             Ok(())
         }
         Step::Unmount => volume::unmount(job),
-        Step::Secondary => replication::secondary(job).map(|()| job.log("demote: done")),
+        Step::Secondary => replication::secondary(job).map(|()| job.log_demotion("done")),
         Step::Up | Step::Reconnect => replication::up(job),
         Step::Down => job.drbdadm(30, "down"),
         Step::Renew => replication::adjust(job).and_then(|()| job.drbdadm(30, "invalidate")),
         Step::Kill => stop::kill_hung(job),
         Step::Elect => revive_keepalived(job),
-    }
+    };
+    result.map_err(StepError::Failed)
 }
 
 fn revive_keepalived(job: &Job) -> Result<(), String> {

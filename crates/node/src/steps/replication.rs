@@ -9,16 +9,16 @@ use std::time::Duration;
 use takeover::{Disk, Reply, Role, Verb, Witnesses};
 
 use super::job::{Clock, Job, call, no_secret, pause};
-use super::{holders, volume};
+use super::{StepError, holders, volume};
 use crate::machine::{pulse, uptime};
 use crate::witness::{self, Question, Tokens};
 use crate::{files, program, view};
 
 /// One try. Without its peer DRBD asks its fence handler, and so the witnesses.
-pub fn primary(job: &Job) -> Result<(), String> {
+pub fn primary(job: &Job) -> Result<(), StepError> {
     require_readable_state(job)?;
     let tried = job.drbdadm(job.settings.fence_wait + 25, "primary");
-    tried.map_err(|why| if job.volume().connected() { why } else { format!("the peer is lost: {why}") })
+    tried.map_err(|why| if job.volume().connected() { StepError::Failed(why) } else { StepError::PeerLost(why) })
 }
 
 /// Refuses a promotion while a state file cannot be read: it may say that the data here are older, or that this node must stay down.
@@ -56,11 +56,11 @@ pub fn primary_by_hand(job: &Job) -> Result<(), String> {
         }
         match primary(job) {
             Ok(()) => break,
-            Err(why) if clock.past(settings.promote_wait) => return Err(why),
+            Err(error) if clock.past(settings.promote_wait) => return Err(error.to_string()),
             Err(_) => pause(),
         }
     }
-    job.log("promote: primary");
+    job.log_promotion("primary");
     Ok(())
 }
 
@@ -125,7 +125,7 @@ pub fn secondary(job: &Job) -> Result<(), String> {
         holders::kill_private_mounts(job);
         pause();
     }
-    job.log("demote: secondary");
+    job.log_demotion("secondary");
     Ok(())
 }
 

@@ -32,14 +32,14 @@ pub fn stop(job: &Job) -> Result<(), String> {
         note_stopping(job);
         // mfsmaster would try to save for ever.
         if volume::is_shut_down(job) {
-            job.log(&format!("demote: nothing can be written to {} any more: killing mfsmaster", job.settings.mount_point));
+            job.log_demotion(&format!("nothing can be written to {} any more: killing mfsmaster", job.settings.mount_point));
             let _ = unit::kill(job);
         }
         let watch = unstored::watch(job);
         let stopped = while_it_works(job, Command::new("systemctl").args(["stop", &job.settings.master_unit]), job.machine().master());
         drop(watch);
         if let Err(said) = stopped {
-            job.log(&format!("demote: mfsmaster did not stop ({said}): killing it"));
+            job.log_demotion(&format!("mfsmaster did not stop ({said}): killing it"));
             record_progress();
             unit::kill(job).or_else(|why| job.cannot_demote(why))?;
             dies(job)?;
@@ -49,7 +49,7 @@ pub fn stop(job: &Job) -> Result<(), String> {
     }
     // One that stays has other metadata, and is no reason to keep the volume.
     let _ = end_stray(job);
-    job.log("demote: mfsmaster stopped");
+    job.log_demotion("mfsmaster stopped");
     Ok(())
 }
 

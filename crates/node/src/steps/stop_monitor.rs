@@ -173,7 +173,7 @@ impl<'a> StopMonitor<'a> {
     /// Frees what space there is for the next attempt, and learns from the failed one which version mfsmaster holds.
     fn prepare_next_attempt(&mut self) {
         if !self.waits_for_space {
-            self.job.log("demote: mfsmaster failed to save its metadata, and tries again");
+            self.job.log_demotion("mfsmaster failed to save its metadata, and tries again");
         }
         self.work.iter_mut().for_each(Work::renew_allowance);
         let (settings, began) = (Arc::clone(&self.job.settings), self.began);
@@ -215,7 +215,7 @@ impl<'a> StopMonitor<'a> {
                  and nobody serves until it has saved them: delete other files from the volume on {}",
                 settings.mount_point, settings.node
             );
-            self.job.log(&format!("demote: {message}"));
+            self.job.log_demotion(&message);
             alert(Severity::Critical, "volume-full", &message);
         }
         program::aside(VOLUME_TIMEOUT, move || space::report_full(&settings));

@@ -66,7 +66,7 @@ fn process(job: &Job, name: &str) -> Option<u32> {
 pub fn start_while_wanted(job: &Job) -> Result<(), String> {
     let mut start = Command::new("systemctl");
     start.args(["start", &job.settings.master_unit]);
-    program::run_unless(Duration::from_secs(300), &mut start, || job.withdrawn()).map(drop)
+    program::run_unless(Duration::from_secs(300), &mut start, || job.withdrawn()).map(drop).map_err(|error| error.to_string())
 }
 
 /// Kills all processes of the unit. If systemd fails to, mfsmaster gets the signal directly; if that fails too, both are tried again.

@@ -46,7 +46,7 @@ pub fn mount(job: &Job) -> Result<(), String> {
     if from.as_ref() != Some(device) {
         return Err(format!("{} is mounted on {point}, not {device}", from.as_deref().unwrap_or("nothing")));
     }
-    job.log(&format!("promote: {point} mounted"));
+    job.log_promotion(&format!("{point} mounted"));
     Ok(())
 }
 
@@ -101,17 +101,17 @@ pub fn unmount(job: &Job) -> Result<(), String> {
         record_progress();
         record_corruption_on_volume(job)?;
     }
-    job.log(&format!("demote: {} unmounted", job.settings.mount_point));
+    job.log_demotion(&format!("{} unmounted", job.settings.mount_point));
     // Somebody may have mounted or bound the volume at another place, too: each of these mounts holds the device.
     for place in mounts(job) {
-        job.log(&format!("demote: {} is mounted at {}, too: unmounting it", job.settings.device, place.display()));
+        job.log_demotion(&format!("{} is mounted at {}, too: unmounting it", job.settings.device, place.display()));
         let unmounted = umount(5, &place).or_else(|_| {
             holders::kill_users(job, &place);
             pause();
             umount(5, &place)
         });
         if let Err(said) = unmounted {
-            job.log(&format!("demote: umount {}: {said}", place.display()));
+            job.log_demotion(&format!("umount {}: {said}", place.display()));
         }
     }
     Ok(())
@@ -161,7 +161,7 @@ fn write_out(job: &Job) {
             record_progress();
         } else if since.past(5) {
             // A disk that empties its cache hangs for some seconds, too.
-            return job.log("demote: the stored metadata do not get to the disk");
+            return job.log_demotion("the stored metadata do not get to the disk");
         }
     }
 }

@@ -6,6 +6,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
+use agent_status::StatusCode;
+use agent_status::legacy::FromLegacyMessage;
+
 use crate::built::program;
 
 /// No process has the number of this mfsmaster.
@@ -342,6 +345,20 @@ impl Node {
         let out = self.tells(&["status"]);
         let found = out.lines().find_map(|l| l.strip_prefix(key)?.strip_prefix('=').map(str::to_owned));
         found.unwrap_or_else(|| panic!("no {key} in {out}"))
+    }
+
+    /// Waits until a state file has a message with this status code. Released versions know only the message, so it must also mean that code
+    /// to them.
+    pub fn expect_code<Code>(&self, file: &str, code: Code)
+    where
+        Code: StatusCode + FromLegacyMessage + PartialEq + std::fmt::Debug,
+    {
+        self.until(&format!("{code:?} for {file}"), |node| {
+            let (codes, messages) = (node.read(&format!("{file}.codes")), node.read(file));
+            let mut entries = codes.lines().filter_map(|line| line.split_once(' '));
+            entries
+                .any(|(token, message)| token == code.token() && messages.contains(message) && Code::from_legacy_message(message) == code)
+        });
     }
 
     /// Waits for something, at most half a minute: what comes by itself once a minute is too late.

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use agent_status::legacy::INITIAL_SYNC_MESSAGE;
+
 use super::settings::settle;
 use crate::fact::{HostFacts, adoption};
 use crate::inventory::layout::takeover as at;
@@ -44,8 +46,6 @@ why=$(cat "${1%health}why")
 [ -n "$2" ] && [ "$why" = "$2" ] && exit 0
 echo "$why" >&2
 exit 1"#;
-/// What the agent says of a standby that does not have all data yet.
-const RECEIVES: &str = "the disk is Inconsistent";
 /// The stage before this one saw it serve; this is the look of the standby itself.
 const SERVES_WITHIN: Duration = Duration::from_secs(60);
 
@@ -151,7 +151,7 @@ fn keepalived(view: &View, ended: bool, stray: Option<Action>, actions: &mut Vec
             let serving = [at::HA_SCRIPT, "wait-serving", "5"];
             actions.push(Action::wait("wait until the active master serves", serving, Duration::from_millis(100), SERVES_WITHIN));
         }
-        actions.push(wait_healthy(if view.is_active() { "" } else { RECEIVES }));
+        actions.push(wait_healthy(if view.is_active() { "" } else { INITIAL_SYNC_MESSAGE }));
         actions.push(Action::run("start keepalived", ["systemctl", "start", at::KEEPALIVED_UNIT]).clears(at::MARK_KEEPALIVED));
     } else if changed {
         actions.push(reload_keepalived(view));

@@ -14,10 +14,12 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, SystemTime};
 
+use agent_status::TrialOutcome;
 use nix::sched::{CloneFlags, unshare};
 use rustix::process::{Pid, Signal, kill_process};
 
 use self::said::{judge, served};
+use crate::keep::codes::{TRIAL_CODES, write_codes};
 use crate::look::{Look, Task};
 use crate::machine::{self, config, uptime};
 use crate::program::run;
@@ -87,14 +89,15 @@ fn changed(settings: &Settings) -> Option<SystemTime> {
 /// What mfsmaster made of its configuration.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Tried {
-    /// `starts`, `fails`, or `untried` with the reason.
-    pub end: String,
+    pub end: TrialOutcome,
     pub refused: Vec<String>,
+    /// The lines of [`TRIAL_CODES`] for the messages that this trial has added to `refused`.
+    codes: Vec<String>,
 }
 
 /// One at a time; a person's waits for the one under way.
 pub fn tried(settings: &Settings, waits: bool) -> Tried {
-    let untried = |why: &str| Tried { end: format!("untried {why}"), refused: Vec::new() };
+    let untried = |why: &str| Tried { end: TrialOutcome::NotRun(why.to_owned()), refused: Vec::new(), codes: Vec::new() };
     let Ok(lock) = File::create(settings.run.join("trial.lock")) else { return untried("nothing can be written to the run directory") };
     if !files::locks(&lock, Duration::from_millis(if waits { PATIENCE + 10_000 } else { 0 })) {
         return untried("another trial is under way");
@@ -124,7 +127,7 @@ pub fn tried(settings: &Settings, waits: bool) -> Tried {
         // It gets its turn after that.
         let _ = files::remove(&run("trial-began"));
     }
-    if found.end.starts_with("untried") {
+    if matches!(found.end, TrialOutcome::NotRun(_)) {
         let _ = fs::write(run("untried"), "");
         // What is known of the same configuration still counts.
         if same {
@@ -136,6 +139,7 @@ pub fn tried(settings: &Settings, waits: bool) -> Tried {
     }
     let lines = std::iter::once(format!("{} {}", uptime() / 1000, found.end)).chain(found.refused.iter().cloned());
     let _ = files::put(&run("tried"), &lines.collect::<Vec<_>>().join("\n"));
+    write_codes(settings, TRIAL_CODES, &found.codes);
     found
 }
 
@@ -271,10 +275,10 @@ fn text(home: &Path) -> String {
 /// For a person, and for mfsctl: what to print, and the exit status. 3: there is no answer.
 pub fn command(settings: &Settings) -> (String, u8) {
     let tried = tried(settings, true);
-    match tried.end.strip_prefix("untried ") {
-        Some(why) => (format!("not tried: {why}"), 3),
-        None if tried.refused.is_empty() => ("mfsmaster would start with its configuration, and use all of it".to_owned(), 0),
-        None => (tried.refused.join("\n"), 1),
+    match &tried.end {
+        TrialOutcome::NotRun(why) => (format!("not tried: {why}"), 3),
+        _ if tried.refused.is_empty() => ("mfsmaster would start with its configuration, and use all of it".to_owned(), 0),
+        _ => (tried.refused.join("\n"), 1),
     }
 }
 

@@ -3,6 +3,8 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use agent_status::{ConfigProblem, TrialOutcome, code_line};
+
 use super::Tried;
 use crate::machine::config;
 use crate::settings::Settings;
@@ -14,10 +16,10 @@ pub fn served(said: &str) -> bool {
 /// `ended` is its exit status, where it ended before it served.
 pub fn judge(settings: &Settings, text: &str, ended: Option<i32>) -> Tried {
     let end = match ended {
-        _ if served(text) => "starts".to_owned(),
-        None => "untried it did not get the time for it".to_owned(),
-        Some(137) => "untried it was killed: too little memory, or no time for it".to_owned(),
-        Some(_) => "fails".to_owned(),
+        _ if served(text) => TrialOutcome::Starts,
+        None => TrialOutcome::NotRun("it did not get the time for it".to_owned()),
+        Some(137) => TrialOutcome::NotRun("it was killed: too little memory, or no time for it".to_owned()),
+        Some(_) => TrialOutcome::Fails,
     };
     let (mut why, mut refused, mut heard) = (Vec::new(), Vec::new(), Vec::new());
     for line in text.lines() {
@@ -35,7 +37,7 @@ pub fn judge(settings: &Settings, text: &str, ended: Option<i32>) -> Tried {
             continue;
         }
         if let Some(number) = line.strip_prefix("mfsexports").and_then(|_| line.rsplit_once("line: ")).and_then(|(_, rest)| number(rest)) {
-            refused.push(left_out(settings, line, number));
+            refused.push((ConfigProblem::ExportIgnored, left_out(settings, line, number)));
         } else if line.starts_with("initializing ") {
             // What came before it did not keep it from starting.
             why.clear();
@@ -43,12 +45,13 @@ pub fn judge(settings: &Settings, text: &str, ended: Option<i32>) -> Tried {
             why.push(line.strip_suffix(": Success (errno=0)").unwrap_or(line));
         }
     }
-    if end == "fails" {
+    if end == TrialOutcome::Fails {
         let why = if why.is_empty() { "it ended without a word".to_owned() } else { why.join("; ") };
         let program = Path::new(&settings.master_bin).file_name().unwrap_or_default().to_string_lossy();
-        refused.insert(0, format!("{program} would not start: {why}"));
+        refused.insert(0, (ConfigProblem::StartFails, format!("{program} would not start: {why}")));
     }
-    Tried { end, refused }
+    let codes = refused.iter().map(|(problem, message)| code_line(*problem, message)).collect();
+    Tried { end, refused: refused.into_iter().map(|(_, message)| message).collect(), codes }
 }
 
 fn number(rest: &str) -> Option<usize> {

@@ -12,11 +12,13 @@ use std::process::Command;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use agent_status::{VolumeProblem, code_line};
 use takeover::{Role, Wish};
 
 use self::known::Known;
 use self::owners::{owners, surely_one};
 use crate::alert::{Severity, alert};
+use crate::keep::codes::{READINESS_CODES, write_codes};
 use crate::keep::requested_role;
 use crate::look::{Look, Task, due};
 use crate::machine::drbd::Volume;
@@ -50,6 +52,7 @@ impl Ready {
             // A look that was under way aside may write it later.
             if at.now < *self.forgets_until.get_or_insert(at.now + 120) {
                 at.files.forget("ready");
+                at.files.forget(READINESS_CODES);
             }
             return;
         }
@@ -76,7 +79,7 @@ fn lacked(settings: &Settings) -> Vec<String> {
 
 /// Everything that it lacks, a line each. Only the service knows whether keepalived is `deaf`.
 fn prove(settings: &Settings, volume: &Volume, deaf: Option<bool>) -> Vec<String> {
-    let mut lacks = Lacks(Vec::new());
+    let mut lacks = Lacks::default();
     lacks.election(settings, deaf);
     lacks.program(settings);
     lacks.room(settings);
@@ -84,13 +87,14 @@ fn prove(settings: &Settings, volume: &Volume, deaf: Option<bool>) -> Vec<String
     lacks.votes(settings);
     lacks.address(settings, volume);
     let (now, note, before) = (uptime() / 1000, settings.run.join("ready"), lacked(settings));
-    let lines = std::iter::once(now.to_string()).chain(lacks.0.iter().cloned()).collect::<Vec<_>>().join("\n");
+    let lines = std::iter::once(now.to_string()).chain(lacks.lines.iter().cloned()).collect::<Vec<_>>().join("\n");
     // With /run full it takes the room of the last one.
     if files::put(&note, &lines).is_err() {
         let _ = fs::write(&note, format!("{lines}\n"));
     }
-    tell(settings, now, &lacks.0, &before);
-    lacks.0
+    write_codes(settings, READINESS_CODES, &lacks.codes);
+    tell(settings, now, &lacks.lines, &before);
+    lacks.lines
 }
 
 /// Told when two looks found something, then once a day, and when all is well again.
@@ -110,12 +114,24 @@ fn tell(settings: &Settings, now: u64, lacks: &[String], before: &[String]) {
     }
 }
 
-struct Lacks(Vec<String>);
+#[derive(Default)]
+struct Lacks {
+    /// The lines of `ready`.
+    lines: Vec<String>,
+    /// The lines of [`READINESS_CODES`].
+    codes: Vec<String>,
+}
 
 impl Lacks {
     fn add(&mut self, kind: &str, why: &str) {
         let why = files::one_line(why);
-        self.0.push(format!("{kind} {why}"));
+        self.lines.push(format!("{kind} {why}"));
+    }
+
+    /// Records a problem of the metadata volume, with the code by which mfsctl chooses its advice.
+    fn add_volume_problem(&mut self, problem: VolumeProblem, message: &str) {
+        self.add("volume", message);
+        self.codes.push(code_line(problem, &files::one_line(message)));
     }
 
     fn election(&mut self, settings: &Settings, deaf: Option<bool>) {
@@ -197,10 +213,10 @@ impl Lacks {
         }
         let (point, mounts) = (&settings.mount_point, Machine::new(&settings.proc).mounts());
         if !Path::new(point).is_dir() {
-            self.add("volume", &format!("there is no directory {point} to mount the volume at"));
+            self.add_volume_problem(VolumeProblem::Misconfigured, &format!("there is no directory {point} to mount the volume at"));
         }
         if let Some(source) = mounted(&mounts, point) {
-            self.add("volume", &format!("{source} is mounted at {point}"));
+            self.add_volume_problem(VolumeProblem::MountPointInUse, &format!("{source} is mounted at {point}"));
         }
         // The promotion is a command of drbdadm, which reads all of its configuration first.
         let began = Instant::now();
@@ -210,7 +226,7 @@ impl Lacks {
             Err(_) => {
                 let resource = &settings.resource;
                 let words = format!("drbdadm cannot read its configuration: `drbdadm sh-ll-dev {resource}` there shows why");
-                return self.add("volume", &words);
+                return self.add_volume_problem(VolumeProblem::Misconfigured, &words);
             }
         };
         if lower.is_empty() {
@@ -220,7 +236,10 @@ impl Lacks {
             Some((block, sectors)) => self.mount(settings, sectors, &block),
             // With larger sectors than the file system's DRBD drops a new disk before it has all data.
             None if volume.disk == "UpToDate" => {
-                self.add("volume", &format!("no file system can be read on {lower}, the disk under DRBD"));
+                self.add_volume_problem(
+                    VolumeProblem::DiskUnreadable,
+                    &format!("no file system can be read on {lower}, the disk under DRBD"),
+                );
             }
             None => {}
         }
@@ -314,6 +333,7 @@ pub fn command(settings: &Settings) -> (String, u8) {
     // Nothing is asked of one that is being promoted, or was stopped on purpose.
     let lacks = if volume.role != "Secondary" || settings.run.join("busy").exists() || settings.var.join("down").exists() {
         let _ = files::remove(&settings.run.join("ready"));
+        write_codes(settings, READINESS_CODES, &[]);
         Vec::new()
     } else {
         prove(settings, &volume, None)

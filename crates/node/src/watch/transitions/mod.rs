@@ -3,7 +3,7 @@
 mod master;
 mod replication;
 
-use takeover::{Core, Ms, Role, Wish};
+use takeover::{Core, HealthProblem, Ms, Role, Wish};
 
 pub use self::master::{Master, note_end};
 pub use self::replication::Replication;
@@ -176,22 +176,26 @@ pub fn fenced(at: &Look, goes_on: bool, count: Option<&Count>) {
 
 /// What is wrong with this node, for people: the core's reason, with who and why where a person or a fault is behind it.
 pub fn why(core: &Core, settings: &Settings, files: &Files, volume: &Volume, now: u64) -> String {
-    let words = core.what_is_wrong().unwrap_or_default();
+    let Some(problem) = core.what_is_wrong() else { return String::new() };
     let reason = |name: &str| files.in_force(name, now).map(|(_, why)| why);
-    let unreadable = files.unreadable_state().filter(|_| !words.is_empty() && volume.role() == Role::Secondary);
-    if let Some(error) = unreadable {
+    if let Some(error) = overriding_state_error(files, volume) {
         return error;
     }
-    match words {
-        "stopped on purpose" => stopped(settings),
-        "a fault keeps it from serving for a while" => format!("fault: {}", reason("fault").unwrap_or_default()),
-        "planned move to the peer" => format!("planned switchover to {} ({})", settings.peer, reason("yield").unwrap_or_default()),
-        "the disk is missing" => format!("the disk is {}", volume.disk),
-        "the disk, or replication, is not fit to take over" if volume.connection == "StandAlone" => "replication is StandAlone".to_owned(),
-        "the disk, or replication, is not fit to take over" => format!("the disk is {}", volume.disk),
-        "DRBD is not up" => format!("resource {} is not up", settings.resource),
-        _ => words.to_owned(),
+    match problem {
+        HealthProblem::StoppedByOperator => stopped(settings),
+        HealthProblem::FaultActive => format!("fault: {}", reason("fault").unwrap_or_default()),
+        HealthProblem::Switchover => format!("planned switchover to {} ({})", settings.peer, reason("yield").unwrap_or_default()),
+        HealthProblem::ReplicaNotPromotable if volume.connection == "StandAlone" => "replication is StandAlone".to_owned(),
+        HealthProblem::DiskMissing | HealthProblem::ReplicaNotPromotable => format!("the disk is {}", volume.disk),
+        HealthProblem::DrbdDown => format!("resource {} is not up", settings.resource),
+        _ => problem.message().to_owned(),
     }
+}
+
+/// Returns the error of an unreadable state file if this node is a standby. [`why`] reports it in place of the health problem, which may only be
+/// a consequence of it.
+pub fn overriding_state_error(files: &Files, volume: &Volume) -> Option<String> {
+    files.unreadable_state().filter(|_| volume.role() == Role::Secondary)
 }
 
 /// Since when, by whom and why.

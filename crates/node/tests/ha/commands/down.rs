@@ -11,6 +11,7 @@ fn a_serving_node_lets_go_though_keepalived_wishes_it_to_serve() {
     let (node, service) = served();
     does(&node, &["stay-down", "12", "new rack", "ann@desk"]);
     assert_eq!(node.read("run/health"), "1\n", "unfit at once");
+    node.expect_code("run/why", agent_status::UnhealthyReason::StoppedByOperator);
     does(&node, &["await", "down", "30"]);
     assert_eq!(["role", "mounted", "vip", "master"].map(|key| node.says(key)), ["Secondary", "no", "no", "inactive"]);
     // Elected again, asked again, looked at again: it stays down, and says who and why.

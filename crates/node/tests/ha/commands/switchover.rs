@@ -24,6 +24,7 @@ fn an_active_node_in_sync_yields_at_once_until_the_peer_is_primary() {
     let told = node.ha(&["check"]);
     assert!(!told.status.success() && text(&told.stdout).contains("planned switchover to node2 (run-7)"), "{}", text(&told.stdout));
     assert_eq!(["yield", "switchover"].map(|key| node.says(key)), ["run-7", "node2 run-7"]);
+    node.expect_code("run/why", agent_status::UnhealthyReason::Switchover);
     step_down(&node);
     assert_ne!(node.status(&["check"]), 0, "its peer is about to take over");
     node.in_sync("Secondary/Primary");

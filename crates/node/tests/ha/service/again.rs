@@ -125,4 +125,5 @@ fn an_elected_standby_waits_for_a_peer_only_while_that_stores() {
     }
     assert_eq!(node.says("fault"), "");
     logs(&node, "promotion failed: the peer stays primary");
+    node.expect_code("run/fault", FaultKind::PeerStaysPrimary);
 }

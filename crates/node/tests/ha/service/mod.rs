@@ -8,6 +8,8 @@ mod restarts;
 mod roles;
 mod unreadable;
 
+use agent_status::{FaultKind, UnhealthyReason};
+
 use crate::sandbox::{Node, Running};
 use crate::witnesses::Witnesses;
 

@@ -91,10 +91,12 @@ fn older_data_are_not_served_after_a_disk_failed_and_came_back() {
     // DRBD 8 takes any data for the newest beside a peer without a disk.
     for state in [ALONE_AGAIN, BESIDE_NONE] {
         assert_eq!(promoted(&one, state), "the disk of node2 has newer data than this one");
+        one.expect_code("run/fault", FaultKind::PeerHasNewerData);
     }
     one.write("run/wish", "fault\n");
     ends(&one, &["clear-fault"], 0);
     assert_eq!(one.tells(&["check"]), "not healthy: the disk of node2 has newer data than this one\n");
+    one.expect_code("run/why", UnhealthyReason::PeerHasNewerData);
     assert_eq!(witnesses.holders(), ["-"; 3]);
     one.in_sync("Secondary/Secondary");
     one.until("it has all data", |n| !n.exists("var/older"));
@@ -122,6 +124,8 @@ fn old_data_are_not_served_because_the_peer_has_no_disk() {
     let two = other(&witnesses);
     let _service = started(&two);
     assert!(promoted(&two, BESIDE_NONE).starts_with("the witnesses name node1, which has no disk now"), "{}", two.read("log"));
+    two.expect_code("run/fault", FaultKind::PeerDiskMissing);
+    two.expect_code("run/why", UnhealthyReason::Fault(FaultKind::PeerDiskMissing));
     assert_eq!(calls(&two, "drbdadm primary"), 0);
     two.write("run/wish", "fault\n");
     two.drbd(&BESIDE_NONE.replace("/Secondary", "/Primary"));

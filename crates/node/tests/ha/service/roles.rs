@@ -181,6 +181,35 @@ fn the_fault_of_a_standby_that_was_refused_ends_when_its_reason_does() {
 }
 
 #[test]
+fn a_fault_ends_early_by_its_code_and_not_by_its_message() {
+    let node = Node::alone("node2");
+    node.in_sync("Secondary/Primary");
+    let _service = started(&node);
+    for (token, message, stays) in [("other", "promotion failed: the disk is Diskless", true), ("peer-lost", "any wording", false)] {
+        node.write("run/fault.codes", &format!("{token} {message}\n"));
+        node.write("run/fault", &format!("99999999 {message}\n"));
+        looks(&node, 2);
+        assert_eq!(node.exists("run/fault"), stays, "{token}");
+    }
+}
+
+#[test]
+fn a_promotion_that_drbd_refuses_without_the_peer_is_recorded_as_a_lost_peer() {
+    let node = Node::alone("node1");
+    node.set("PROMOTE_WAIT=1");
+    node.lost("Secondary");
+    node.write("primary-fails", "Need access to UpToDate data\n");
+    let _service = started(&node);
+    node.expect_code("run/why", UnhealthyReason::NoQuorum);
+    node.notify("master");
+    node.expect_code("run/fault", FaultKind::PeerLost);
+    node.in_sync("Secondary/Primary");
+    node.notify("backup");
+    logs(&node, "fault is over: in sync with node2 again");
+    node.until("the code goes with its message", |n| n.read("run/health") == "0\n" && !n.exists("run/why.codes"));
+}
+
+#[test]
 fn health_by_state() {
     let cut_off = "neither the peer nor a majority of the witnesses can be reached";
     both_ways(|start| {

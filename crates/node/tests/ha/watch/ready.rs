@@ -84,6 +84,18 @@ fn each_thing_a_promotion_needs_is_looked_at() {
 }
 
 #[test]
+fn problems_of_the_volume_are_reported_with_their_codes() {
+    use agent_status::VolumeProblem;
+    let node = standby();
+    node.write("proc/mounts", &format!("tmpfs {} tmpfs rw 0 0\n", node.path("data").display()));
+    node.fake("drbdadm", "echo /no/vg/mfs");
+    assert_eq!(lacks(&node).lines().count(), 2);
+    node.expect_code("run/ready", VolumeProblem::MountPointInUse);
+    node.expect_code("run/ready", VolumeProblem::DiskUnreadable);
+    assert!(node.tells(&["report"]).contains("\ncode=mount-point-in-use tmpfs is mounted at "));
+}
+
+#[test]
 fn xfs_is_loaded_before_it_is_needed() {
     let node = standby();
     node.fake("modprobe", ":");

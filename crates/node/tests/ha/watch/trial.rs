@@ -96,8 +96,10 @@ fn what_mfsmaster_refuses_is_told_with_its_line() {
     }
     let lacking = text(&node.ha(&["prove"]).stdout);
     assert!(lacking.starts_with("settings the export of /shop to 10.0.0.11 would be left out"), "{lacking}");
+    node.expect_code("run/tried", agent_status::ConfigProblem::ExportIgnored);
     node.write("etc/mfsexports.cfg", "");
     assert_eq!(tried(&node), (1, "mfsmaster would not start: no exports defined !!!\n".to_owned()));
+    node.expect_code("run/tried", agent_status::ConfigProblem::StartFails);
 }
 
 /// What was found of the same configuration still counts, and it is tried again soon.

@@ -1,0 +1,22 @@
+//! The typed status that the HA agent reports and mfsctl reads. The entry point is [`MessageCodes::classify`].
+//!
+//! The agent's state files hold messages for people, in a format that released versions share. Programs decide by a [`StatusCode`] instead,
+//! which the agent stores in a second file:
+//!
+//! | messages in `/run/mfs-ha` | codes | type |
+//! |---|---|---|
+//! | `why` | `why.codes` | [`UnhealthyReason`] |
+//! | `fault` | `fault.codes` | [`FaultKind`] |
+//! | `ready` | `ready.codes` | [`VolumeProblem`] |
+//! | `tried` | `tried.codes` | [`ConfigProblem`] |
+//!
+//! Released versions write no codes. [`legacy`] is the only module that interprets their messages.
+
+mod answers;
+mod codes;
+pub mod legacy;
+mod message_codes;
+
+pub use answers::{TrialOutcome, VoteHolder};
+pub use codes::{ConfigProblem, FaultKind, StatusCode, UnhealthyReason, VolumeProblem};
+pub use message_codes::{MessageCodes, code_line};

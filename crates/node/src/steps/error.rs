@@ -1,0 +1,25 @@
+//! The error of a step of a promotion or demotion.
+
+/// Why a step has not succeeded.
+#[derive(Debug, thiserror::Error)]
+pub enum StepError {
+    /// DRBD refused the promotion while the peer was disconnected; it holds drbdadm's output. The resulting fault ends as soon as the masters
+    /// are in sync again.
+    #[error("the peer is lost: {0}")]
+    PeerLost(String),
+    /// The step was not attempted because its precondition does not hold. This is routine, and is not logged.
+    #[error("the step was skipped")]
+    Skipped,
+    /// No thread could be started for the step.
+    #[error("this machine starts no thread")]
+    NoThread,
+    /// Any other failure, which callers only report.
+    #[error("{0}")]
+    Failed(String),
+}
+
+impl From<String> for StepError {
+    fn from(message: String) -> Self {
+        Self::Failed(message)
+    }
+}

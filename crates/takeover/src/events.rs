@@ -1,0 +1,161 @@
+//! The typed events and causes that the core reports. Callers match on the variants; each `message` is for people only.
+
+/// Something that the core has noticed or completed, reported in [`Action::Tell`](crate::Action::Tell).
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum StatusEvent {
+    /// A promotion has completed: mfsmaster serves here.
+    Promoted,
+    /// A demotion has completed: this node is Secondary.
+    Demoted,
+    /// A fault begins, and keeps this node from serving until it expires.
+    FaultRaised(FaultCause),
+    /// The health check has failed twice in a row.
+    BecameUnhealthy(HealthProblem),
+    /// mfsmaster has exited unexpectedly, and is started again on this node.
+    MasterRestarting,
+    /// mfsmaster hangs and is killed. It may be started again on this node.
+    MasterHangs,
+    /// A majority of the witnesses lets this node continue without its peer.
+    VotesWon,
+    /// The peer has reconnected while DRBD's fencing request was pending.
+    PeerReturned,
+    /// The witnesses know a later state of this node's disk than the disk has.
+    DiskRolledBack,
+    /// An operator's command is not allowed in the current state, and has changed nothing.
+    CommandRefused,
+}
+
+impl StatusEvent {
+    /// Describes the event in a short sentence.
+    pub fn message(self) -> &'static str {
+        match self {
+            Self::Promoted => "this node is active",
+            Self::Demoted => "this node is passive",
+            Self::FaultRaised(cause) => cause.message(),
+            Self::BecameUnhealthy(problem) => problem.message(),
+            Self::MasterRestarting => "mfsmaster ended: starting it again here",
+            Self::MasterHangs => "mfsmaster hangs",
+            Self::VotesWon => "this node has the votes: it goes on without its peer",
+            Self::PeerReturned => "the peer is back",
+            Self::DiskRolledBack => "the disk of this node was rolled back: its data are old",
+            Self::CommandRefused => "refused",
+        }
+    }
+}
+
+/// What has caused a fault.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum FaultCause {
+    /// An operator has excluded this node from the next election.
+    Declined,
+    /// mfsmaster has exited, and may not be started again on this node.
+    MasterExited,
+    /// mfsmaster hangs, and may not be started again on this node.
+    MasterHung,
+    /// A requested restart of mfsmaster has failed.
+    RestartFailed,
+    /// A step of the promotion has failed.
+    PromotionStepFailed,
+    /// The promotion has timed out waiting for the peer's demotion.
+    PeerStaysPrimary,
+    /// The promotion was refused because the local disk is missing, or is not known to be up to date.
+    LocalDataStale,
+    /// The promotion was refused because the witnesses did not vote for this node.
+    VotesDenied,
+}
+
+impl FaultCause {
+    /// Describes the cause in a short sentence.
+    pub fn message(self) -> &'static str {
+        match self {
+            Self::Declined => "declined by a person",
+            Self::MasterExited => "mfsmaster ended",
+            Self::MasterHung => "mfsmaster hangs, and may not be started again",
+            Self::RestartFailed => "mfsmaster could not be restarted",
+            Self::PromotionStepFailed => "the promotion failed",
+            Self::PeerStaysPrimary => "the peer stays Primary",
+            Self::LocalDataStale => "the peer may have newer data",
+            Self::VotesDenied => "the witnesses do not name this node: the peer may have newer data",
+        }
+    }
+}
+
+/// Why a node fails its health check, and so may neither stay nor become the active master.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum HealthProblem {
+    /// An operator has stopped this node.
+    StoppedByOperator,
+    /// A fault has not expired yet.
+    FaultActive,
+    /// This node lets the peer win the election for a switchover.
+    Switchover,
+    /// The DRBD resource is not configured.
+    DrbdDown,
+    /// An operator has forced a failover to the peer, which took this node's votes.
+    VotesSeized,
+    /// The Primary has lost its disk.
+    DiskMissing,
+    /// The peer's disk has changes that the local one lacks.
+    PeerHasNewerData,
+    /// The metadata file system is mounted, but has shut down.
+    FileSystemShutDown,
+    /// mfsmaster's client port is closed on the active master.
+    MasterNotListening,
+    /// mfsmaster listens, but has not answered for too long.
+    MasterUnresponsive,
+    /// This node reaches neither its peer nor a quorum of the witnesses.
+    NoQuorum,
+    /// A state file that may forbid a promotion cannot be read.
+    StateUnreadable,
+    /// The standby's disk state or connection state does not allow a promotion.
+    ReplicaNotPromotable,
+    /// The masters are in sync again, but the peer has not released its votes yet.
+    PeerReleasingVotes,
+    /// The witnesses have not been asked yet whether the local disk was rolled back.
+    RollbackCheckPending,
+}
+
+impl HealthProblem {
+    /// Describes the problem in a short sentence.
+    pub fn message(self) -> &'static str {
+        match self {
+            Self::StoppedByOperator => "stopped on purpose",
+            Self::FaultActive => "a fault keeps it from serving for a while",
+            Self::Switchover => "planned move to the peer",
+            Self::DrbdDown => "DRBD is not up",
+            Self::VotesSeized => "a person let the peer take over",
+            Self::DiskMissing => "the disk is missing",
+            Self::PeerHasNewerData => "the peer has newer data",
+            Self::FileSystemShutDown => "the file system is shut down after an error",
+            Self::MasterNotListening => "mfsmaster does not listen",
+            Self::MasterUnresponsive => "mfsmaster does not answer",
+            Self::NoQuorum => "neither the peer nor a majority of the witnesses can be reached",
+            Self::StateUnreadable => "a state file cannot be read",
+            Self::ReplicaNotPromotable => "the disk, or replication, is not fit to take over",
+            Self::PeerReleasingVotes => "the peer is about to give back its votes",
+            Self::RollbackCheckPending => "the witnesses are asked how old its data are",
+        }
+    }
+}
+
+/// Why a node fences itself by a reboot.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum RebootCause {
+    /// This Primary has lost its peer, and the witnesses have voted for the peer.
+    PeerHoldsVotes,
+    /// This Primary has lost its peer, and has not won a quorum of the witnesses in time.
+    QuorumTimeout,
+    /// A step of the demotion has failed.
+    DemotionFailed,
+}
+
+impl RebootCause {
+    /// Describes the cause in a short sentence.
+    pub fn message(self) -> &'static str {
+        match self {
+            Self::PeerHoldsVotes => "Primary without its peer, which has the votes",
+            Self::QuorumTimeout => "Primary without its peer and without a majority of the witnesses",
+            Self::DemotionFailed => "the volume cannot be released",
+        }
+    }
+}
