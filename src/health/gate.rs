@@ -46,6 +46,9 @@ pub struct Answer {
     #[serde(skip)]
     pub unsure: bool,
     pub measured: String,
+    /// `measured` without the figures that change with every write, if it has any. Results from different times are compared by this.
+    #[serde(skip)]
+    pub stable_measurement: Option<String>,
     /// The threshold.
     pub wanted: String,
     /// What to do; empty when it passed.
@@ -62,7 +65,15 @@ impl Answer {
     /// An answer that has no name yet.
     pub(super) fn when(passed: bool, measured: impl Into<String>, wanted: impl Into<String>, fix: impl Into<String>) -> Self {
         let fix = if passed { String::new() } else { fix.into() };
-        Self { name: CheckName::Unnamed, passed, unsure: false, measured: measured.into(), wanted: wanted.into(), fix }
+        Self {
+            name: CheckName::Unnamed,
+            passed,
+            unsure: false,
+            measured: measured.into(),
+            stable_measurement: None,
+            wanted: wanted.into(),
+            fix,
+        }
     }
 
     pub(super) fn unsure(measured: impl Into<String>, wanted: impl Into<String>, fix: impl Into<String>) -> Self {

@@ -49,6 +49,19 @@ pub struct Run {
     pub in_turn: bool,
     /// What must succeed before its turn where another host has failed in its stage; without this it is left out then.
     pub despite: Vec<String>,
+    /// What the command does to a daemon's unit, for the steps that plan further actions around it.
+    pub unit_operation: Option<UnitOperation>,
+}
+
+/// An operation on the systemd unit of a daemon.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum UnitOperation {
+    /// Enables and starts a unit that does not run.
+    Start,
+    /// Restarts a running unit.
+    Restart,
+    /// Makes a running unit reload its configuration.
+    Reload,
 }
 
 /// How far something is.
@@ -111,6 +124,24 @@ impl Action {
             how(run);
         }
         self
+    }
+
+    /// Marks a command as this operation on a daemon's unit.
+    pub fn with_unit_operation(self, operation: UnitOperation) -> Self {
+        self.change(|run| run.unit_operation = Some(operation))
+    }
+
+    /// Returns what the action does to a daemon's unit, if it was marked with [`Self::with_unit_operation`].
+    pub fn unit_operation(&self) -> Option<UnitOperation> {
+        match &self.kind {
+            ActionKind::Run(run) => run.unit_operation,
+            ActionKind::Write(_) => None,
+        }
+    }
+
+    /// Whether the action writes the file at this path.
+    pub fn writes_file(&self, path: &str) -> bool {
+        self.file().is_some_and(|file| file.path == path)
     }
 
     /// Replaces the deadline of a command.

@@ -210,8 +210,11 @@ type Before = BTreeMap<Role, BTreeSet<(CheckName, String)>>;
 /// higher than the number of chunkservers, each write changes that, and two copies of each are there.
 fn passing(judgement: &Judgement) -> BTreeSet<(CheckName, String)> {
     let passing = [CheckName::Chunks, CheckName::OtherChunkservers, CheckName::MetaloggersLeft];
-    let lasting = |text: &str| text.split(", ").filter(|part| !part.ends_with(" under goal")).collect::<Vec<_>>().join(", ");
-    judgement.against().filter(|r| passing.contains(&r.name)).map(|r| (r.name, lasting(&r.measured))).collect()
+    judgement
+        .against()
+        .filter(|r| passing.contains(&r.name))
+        .map(|r| (r.name, r.stable_measurement.as_ref().unwrap_or(&r.measured).clone()))
+        .collect()
 }
 
 /// What is accepted with the first of a role. The chunks that lack copies while it does not run are not: its start brings them back.
@@ -363,11 +366,17 @@ mod tests {
             (against(CheckName::OtherChunkservers, "not connected: d"), against(CheckName::OtherChunkservers, "not connected: a, d"));
         let before = passing(&dead);
         assert!(may_go(&dead, true, &before) && !may_go(&more, true, &before) && !may_go(&dead, false, &before));
-        let lacking = against(CheckName::Chunks, "0 missing, 0 endangered, 9 under goal");
+        let chunks = |endangered: u32, under_goal: u32| {
+            let at_risk = format!("0 missing, {endangered} endangered");
+            let mut judgement = against(CheckName::Chunks, &format!("{at_risk}, {under_goal} under goal"));
+            judgement.reasons[0].stable_measurement = Some(at_risk);
+            judgement
+        };
+        let lacking = chunks(0, 9);
         assert!(may_go(&lacking, true, &known(&lacking, false)) && !may_go(&lacking, true, &known(&lacking, true)), "its start heals them");
-        let goes_on = |measured| may_go(&against(CheckName::Chunks, measured), true, &known(&lacking, false));
-        assert!(goes_on("0 missing, 0 endangered, 12 under goal"), "clients go on writing");
-        assert!(!goes_on("0 missing, 1 endangered, 9 under goal") && !goes_on("the master is still counting chunks"));
+        let goes_on = |judgement| may_go(&judgement, true, &known(&lacking, false));
+        assert!(goes_on(chunks(0, 12)), "clients go on writing");
+        assert!(!goes_on(chunks(1, 9)) && !goes_on(against(CheckName::Chunks, "the master is still counting chunks")));
         let single = against(CheckName::ChunksLost, "1 to 3 chunks");
         assert!(may_go(&single, true, &before) && !may_go(&single, false, &before));
         assert!(may_pass(&dead) && may_pass(&against(CheckName::Removal, "being emptied: c (9 chunks)")) && !may_pass(&single));

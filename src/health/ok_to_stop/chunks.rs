@@ -78,11 +78,12 @@ fn now(told: &MasterReport, is_down: bool) -> Answer {
         let fix = "ask again in some seconds: a chunkserver is connecting or disconnecting";
         return Answer::unsure("the master is still counting chunks", wanted, fix);
     }
-    let measured = format!("{} missing, {} endangered, {} under goal", sum.missing, sum.endangered, sum.undergoal);
+    let at_risk = format!("{} missing, {} endangered", sum.missing, sum.endangered);
+    let measured = format!("{at_risk}, {} under goal", sum.undergoal);
     if is_down && sum.missing == 0 {
         return Answer::when(true, format!("{measured}; its chunkserver does not run"), "0 missing", "");
     }
-    Answer::when(sum.lacking() == 0, measured, wanted, way_to_whole(&told.chunks))
+    Answer { stable_measurement: Some(at_risk), ..Answer::when(sum.lacking() == 0, measured, wanted, way_to_whole(&told.chunks)) }
 }
 
 /// Chunkservers besides these must all be there.

@@ -51,6 +51,16 @@ fn one_of_three_chunkservers_with_goal_two_is_safe() {
 }
 
 #[test]
+fn the_stable_measurement_of_chunks_leaves_out_those_under_goal() {
+    let mut report = seen(&[(2, 2, 30)], [20, 20, 20]);
+    report.master_report_mut().chunks.all.undergoal = 9;
+    let judgement = asked(&report, &["node3"]);
+    let chunks = judgement.against().find(|reason| reason.name == CheckName::Chunks).unwrap();
+    assert_eq!(chunks.measured, "0 missing, 0 endangered, 9 under goal");
+    assert_eq!(chunks.stable_measurement.as_deref(), Some("0 missing, 0 endangered"));
+}
+
+#[test]
 fn before_3_0_75_copies_begin_at_once() {
     let mut report = seen(&[(2, 2, 30)], [20, 20, 20]);
     for (version, held) in [(Version::new(2, 0, 91), None), (Version::new(3, 0, 97), Some(1800))] {

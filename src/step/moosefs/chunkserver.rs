@@ -14,6 +14,7 @@ use crate::inventory::layout::PENDING_DIR;
 use crate::inventory::layout::moosefs as layout;
 use crate::inventory::model::{ChunkDisk, MooseFsSource, Node, Role};
 use crate::inventory::secret::Secret;
+use crate::step::action::UnitOperation;
 use crate::step::config::file::{self, ManagedFile};
 use crate::step::config::fstab::same_path;
 use crate::step::config::template;
@@ -187,12 +188,16 @@ fn running(view: &View) -> Outcome {
         if reconnects && action.clears.iter().any(|mark| mark == RELOAD) {
             action.clears.push(RECONNECT.to_owned());
         }
-        let Some(how) = ["restart", "reload"].into_iter().find(|how| action.title.split(' ').next() == Some(*how)) else { continue };
-        if is_used && (how == "restart" || leaves_for_reload) {
+        let (operation, how) = match action.unit_operation() {
+            Some(operation @ UnitOperation::Restart) => (operation, "restart"),
+            Some(operation @ UnitOperation::Reload) => (operation, "reload"),
+            Some(UnitOperation::Start) | None => continue,
+        };
+        if is_used && (operation == UnitOperation::Restart || leaves_for_reload) {
             let title = format!("{}, and wait until its chunks are there again", action.title);
             let marks: Vec<&str> = action.clears.iter().map(String::as_str).collect();
-            *action = rejoin_in_turn(view, &title, how, &marks);
-        } else if how == "reload" {
+            *action = rejoin_in_turn(view, &title, how, &marks).with_unit_operation(operation);
+        } else if operation == UnitOperation::Reload {
             *action = unless_it_deletes(view, action.clone());
         }
     }

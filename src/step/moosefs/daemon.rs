@@ -5,6 +5,7 @@ use std::time::Duration;
 use crate::fact::file::FileFact;
 use crate::fact::unit::Unit;
 use crate::inventory::layout::moosefs as layout;
+use crate::step::action::UnitOperation;
 use crate::step::{Action, Refusal, View};
 
 const WAIT_UNIT: &str = include_str!("../../../playbooks/files/mfs-wait-unit.sh");
@@ -34,7 +35,7 @@ pub fn script<S: AsRef<str>>(script: &str, arguments: &[S]) -> Vec<String> {
 }
 
 pub fn wrote(actions: &[Action], path: &str) -> bool {
-    actions.iter().filter_map(Action::file).any(|file| file.path == path)
+    actions.iter().any(|action| action.writes_file(path))
 }
 
 /// Makes systemd read its unit files again where the actions write one, or it has not read one of these units.
@@ -90,16 +91,24 @@ pub fn running(view: &View, unit: &str) -> Vec<Action> {
     let stray = end_stray(view, unit);
     if !fact.is_active() || stray.is_some() {
         actions.extend(stray);
-        actions.push(cleared(Action::run(format!("enable and start {name}"), script(START, &[unit]))));
+        actions.push(cleared(
+            Action::run(format!("enable and start {name}"), script(START, &[unit])).with_unit_operation(UnitOperation::Start),
+        ));
         return actions;
     }
     if !fact.is_enabled() {
         actions.push(Action::run(format!("start {name} at boot"), ["systemctl", "enable", unit]));
     }
     if pending("restart") || lost {
-        actions.push(cleared(Action::run(format!("restart {name}"), ["systemctl", "restart", unit])));
+        actions.push(cleared(
+            Action::run(format!("restart {name}"), ["systemctl", "restart", unit]).with_unit_operation(UnitOperation::Restart),
+        ));
     } else if pending("reload") {
-        actions.push(Action::run(format!("reload {name}"), ["systemctl", "reload", unit]).clears(mark("reload")));
+        actions.push(
+            Action::run(format!("reload {name}"), ["systemctl", "reload", unit])
+                .with_unit_operation(UnitOperation::Reload)
+                .clears(mark("reload")),
+        );
     }
     actions
 }
@@ -114,7 +123,7 @@ pub fn end_stray(view: &View, unit: &str) -> Option<Action> {
 
 /// Whether the actions start or restart the unit, so that it must be waited for.
 pub fn starts(actions: &[Action]) -> bool {
-    actions.iter().any(|a| a.title.starts_with("restart ") || a.title.starts_with("enable and start "))
+    actions.iter().any(|action| matches!(action.unit_operation(), Some(UnitOperation::Start | UnitOperation::Restart)))
 }
 
 /// Waits until a unit is active and listens on a port (or is just active); on failure its last log lines are in the error.

@@ -135,7 +135,7 @@ pub(in crate::step) fn config(view: &View) -> Result<Outcome, Refusal> {
     ports_are_free(view)?;
     let mut actions = file::actions(view, vec![master_cfg(view)?, topology_cfg(view)?])?;
     let open = auth_code::asked(view)?.is_none();
-    if let Some(action) = actions.first_mut().filter(|action| open && action.title.ends_with(layout::MASTER_CFG)) {
+    if let Some(action) = actions.first_mut().filter(|action| open && action.writes_file(layout::MASTER_CFG)) {
         action.title.push_str(", without an AUTH_CODE until every chunkserver has the new one");
     }
     forget_marks(view, &mut actions);

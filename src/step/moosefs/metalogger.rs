@@ -5,6 +5,7 @@ use std::time::Duration;
 use crate::fact::moosefs::Header;
 use crate::fact::program;
 use crate::inventory::layout::moosefs as layout;
+use crate::step::action::UnitOperation;
 use crate::step::config::file::{self, ManagedFile};
 use crate::step::moosefs::daemon::{self, script};
 use crate::step::moosefs::leaving;
@@ -60,7 +61,7 @@ fn running(view: &View) -> Outcome {
     }
     let dir = layout::metalogger_dir(view.node);
     let mut actions = daemon::running(view, layout::METALOGGER_UNIT);
-    let start = actions.iter().position(|action| action.title.starts_with("enable and start "));
+    let start = actions.iter().position(|action| action.unit_operation() == Some(UnitOperation::Start));
     let new_copy = start.and_then(|at| Some((at, start_over(view)?)));
     let has_copy = new_copy.is_none() && matches!(view.facts.moosefs.metalogger.headers.get(COPY), Some(Header::Saved { .. }));
     if let Some((at, action)) = new_copy {
@@ -77,7 +78,7 @@ fn running(view: &View) -> Outcome {
         }
         if !daemon::starts(&actions) {
             let title = "restart moosefs-metalogger, which downloads metadata only when it starts";
-            actions.push(Action::run(title, ["systemctl", "restart", layout::METALOGGER_UNIT]));
+            actions.push(Action::run(title, ["systemctl", "restart", layout::METALOGGER_UNIT]).with_unit_operation(UnitOperation::Restart));
         }
         let seconds = WAIT.as_secs().to_string();
         let wait = script(WAIT_COPY, &[layout::METALOGGER_UNIT, dir, &seconds]);

@@ -35,7 +35,7 @@ fn plan(view: &View) -> Result<Outcome, Refusal> {
     if !program::is_installed(view) {
         let has_it = ["sh", "-c", r#"[ "$("$1" version)" = "$2" ]"#, "mfsctl", HA_PROGRAM, program::VERSION];
         let guard = |action: Action| action.require("this mfsctl's program is on the node (`mfsctl provision` writes it)", has_it);
-        actions = actions.into_iter().map(|action| if action.title.ends_with(at::SCRIPT) { guard(action) } else { action }).collect();
+        actions = actions.into_iter().map(|action| if action.writes_file(at::SCRIPT) { guard(action) } else { action }).collect();
     }
     if view.cluster.notify.ca.is_none() && file::stands(view.facts, at::CA) {
         actions.push(Action::run("remove certificates that are no longer wanted", ["rm", "-f", "--", at::CA]));

@@ -54,7 +54,7 @@ pub fn plan(view: &View) -> Result<Outcome, Refusal> {
     actions.extend(file::actions(view, files(view)?)?);
     warn_of_older(&mut actions);
     let both = !seal::earlier(view).is_empty();
-    if let Some(action) = actions.iter_mut().find(|action| both && action.title.ends_with(at::WITNESS_CONF)) {
+    if let Some(action) = actions.iter_mut().find(|action| both && action.writes_file(at::WITNESS_CONF)) {
         action.title.push_str(", with the old secret too, until both masters use the new one");
     }
     // From when it was a witness before: it may name a master that is long dead, and a majority of such words stops the one that serves.
