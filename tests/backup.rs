@@ -123,7 +123,7 @@ fn a_backup_restores_to_the_version_it_names() {
         (":", &manifest, "wrote no metadata"),
     ] {
         let failure = prove(&mut Node::with(stand_in(body).path()), &path, manifest).unwrap_err();
-        assert!(failure.kind == Kind::Refused && failure.message.contains(why), "{failure}");
+        assert!(failure.kind == Kind::Refused && failure.message().contains(why), "{failure}");
     }
 }
 
@@ -133,7 +133,7 @@ fn a_connection_that_dies_leaves_no_scratch() {
     let (path, manifest) = backup(&BackupStore::open(dir.path()).unwrap());
     let mut node = Node::with(stand_in(WORKS).path());
     let stopped = restore(&mut node, &path, &manifest, 3.0, &mut |_, _| Err("stop".into())).unwrap_err();
-    assert_eq!((stopped.kind, stopped.message.as_str()), (Kind::Failed, "stop"));
+    assert_eq!((stopped.kind, stopped.message().as_str()), (Kind::Failed, "stop"));
     let scratch = node.scratch.clone().unwrap();
     assert!(Path::new(&scratch).is_dir());
     drop(node);

@@ -38,20 +38,21 @@ pub fn run(context: &Context, args: &Args) -> Result<()> {
     let grown = files::change(context, &cluster, Need::Change, |files| {
         let entries = files::find_all(files, &sources)?;
         if let Some((path, _)) = sources.iter().zip(&entries).find(|(_, e)| !e.attr.is_file()) {
-            return Err(Error::input(format!("{}: not a file, nothing was changed", path::show(path))));
+            return Err(Error::input(format!("{}: not a file", path::show(path))).nothing_changed());
         }
         let chunks: Vec<u64> = entries.iter().map(|e| e.attr.length.div_ceil(CHUNK)).collect();
         if !capability::APPEND_UNWRITTEN.is_in(files.version()) {
             let inodes: Vec<Inode> = entries.iter().map(|e| e.inode).collect();
             if let Some(at) = unwritten(&chunks, &files.counts(&inodes)?) {
                 let why = format!("it ends with a hole, and appending it may crash MooseFS before {}", capability::APPEND_UNWRITTEN.since);
-                return Err(Error::new(Kind::Refused, format!("{}: {why}; nothing was changed", path::show(&sources[at])))
+                return Err(Error::new(Kind::Refused, format!("{}: {why}", path::show(&sources[at])))
+                    .nothing_changed()
                     .hint("append a copy made by `cp --sparse=never`"));
             }
         }
         let (grown, begun) = match files.find(&target) {
             Ok(entry) if entry.attr.is_file() => (entry, 0),
-            Ok(_) => return Err(Error::input(format!("{}: not a file, nothing was changed", path::show(&target)))),
+            Ok(_) => return Err(Error::input(format!("{}: not a file", path::show(&target))).nothing_changed()),
             Err(FilesError::Status(Status::ENOENT)) => {
                 let (above, name) = path::split(&target).ok_or_else(|| Error::input("/: not a file"))?;
                 let above = files.find(above).map_err(|e| about(above, e))?;
@@ -91,7 +92,7 @@ fn stopped(target: &[u8], sources: &[Vec<u8>], at: usize, place: u64, error: Fil
     };
     let is_known = error.status().is_some();
     let Some(source) = sources.get(at) else {
-        return Error { hints: vec!["all files are appended: do not run the command again".to_owned()], ..about(target, error) };
+        return about(target, error).with_hints(["all files are appended: do not run the command again".to_owned()]);
     };
     let error = about(source, error);
     if is_known {
@@ -99,7 +100,7 @@ fn stopped(target: &[u8], sources: &[Vec<u8>], at: usize, place: u64, error: Fil
     }
     let (source, look) = (path::show(source), format!("`mfsctl file info {}`", path::word(target)));
     let hint = format!("{source} is appended if {look} shows a place {place}: then {}, else {}", go_on(at + 1), go_on(at));
-    Error { hints: vec![hint], ..error }
+    error.with_hints([hint])
 }
 
 #[cfg(test)]

@@ -246,7 +246,7 @@ mod tests {
         let lack = crate::fact::ha_report::Lack::read("votes 1 of 3 witnesses answer, no majority", &Default::default()).unwrap();
         report.node_mut("node2").agent.as_mut().unwrap().lacks.push(lack);
         let refused = refuse_unready(&report, "node2").unwrap_err();
-        assert!(matches!(refused.kind, Kind::Refused) && refused.message.contains("1 of 3 witnesses"), "{}", refused.message);
+        assert!(matches!(refused.kind, Kind::Refused) && refused.message().contains("1 of 3 witnesses"), "{}", refused.message());
     }
 
     #[test]
@@ -256,7 +256,7 @@ mod tests {
         assert!(refuse_last_copies(&report, "node1").is_ok(), "it has no chunks");
         report.node_mut("node1").roles.insert(Role::Chunkserver);
         let refused = refuse_last_copies(&report, "node1").unwrap_err();
-        assert!(matches!(refused.kind, Kind::Refused) && refused.message.contains("only copy of 4 chunks"), "{}", refused.message);
+        assert!(matches!(refused.kind, Kind::Refused) && refused.message().contains("only copy of 4 chunks"), "{}", refused.message());
         report.master_report_mut().chunks.all.endangered = 0;
         assert!(refuse_last_copies(&report, "node1").is_ok());
     }

@@ -191,7 +191,8 @@ fn set(context: &Context, args: &SetArgs) -> Result<()> {
         let entries = files::find_all(files, &paths)?;
         let folder = paths.iter().zip(&entries).find(|(_, e)| args.wait && !args.targets.recursive && e.attr.is_folder());
         if let Some((folder, _)) = folder {
-            return Err(Error::input(format!("{}: only new files get the goal of a folder, nothing was changed", path::show(folder)))
+            return Err(Error::input(format!("{}: only new files get the goal of a folder", path::show(folder)))
+                .nothing_changed()
                 .hint("add --recursive to change its files and wait for them, or leave out --wait"));
         }
         let told = files.cluster()?;
@@ -218,7 +219,8 @@ fn set(context: &Context, args: &SetArgs) -> Result<()> {
     if fit.made < copies {
         let message = format!("{copies} copies are wanted, but only {} can be made", fit.made);
         if args.wait {
-            return Err(Error::new(Kind::Refused, format!("{message}: there is nothing to wait for, nothing was changed"))
+            return Err(Error::new(Kind::Refused, format!("{message}: there is nothing to wait for"))
+                .nothing_changed()
                 .hint("without --wait the goal is set now, and the copies are made when there are more chunkservers"));
         }
         report::say(&format!("warning: {message}: each chunk gets {} until there are more", fit.made));

@@ -183,8 +183,7 @@ fn look(operation: &mut Operation, request: &GrowRequest, unlocked: bool) -> Res
     let mut layers = BTreeMap::new();
     for (node, answers) in asked {
         let unknown = |reason: String| {
-            Error::new(Kind::Refused, format!("{node}: {reason}; nothing was changed"))
-                .hint("both masters must be reached to grow the volume")
+            Error::new(Kind::Refused, format!("{node}: {reason}")).nothing_changed().hint("both masters must be reached to grow the volume")
         };
         let answers = answers.map_err(unknown)?;
         if let Some(answer) = answers.get("growth") {
@@ -214,7 +213,7 @@ fn target(way: Direction, state: &ClusterState, request: &GrowRequest, layers: &
     for node in [way.from, way.to] {
         let facts = step::facts_of(state, &node.name).ok_or_else(|| {
             let reason = step::why_unknown(state, &node.name);
-            Error::new(Kind::Refused, format!("{}: {reason}; nothing was changed", node.name)).hint("both masters must be reached")
+            Error::new(Kind::Refused, format!("{}: {reason}", node.name)).nothing_changed().hint("both masters must be reached")
         })?;
         views.push(View { cluster: way.cluster, node, facts, state, pending: &pending, options: &options });
     }
@@ -251,7 +250,7 @@ fn conclude(operation: &mut Operation, playbook: &Playbook, request: &GrowReques
         return Err(interrupted());
     }
     let (cluster, mut left) = (operation.cluster, run::stopped(results));
-    let (seen, layers) = seen.map_err(|error| unfinished(operation, &format!("{}\n{}", left.join("\n"), error.message)))?;
+    let (seen, layers) = seen.map_err(|error| unfinished(operation, &format!("{}\n{}", left.join("\n"), error.message())))?;
     let plan = planned(playbook, cluster, &seen, request, &layers, bytes)?;
     let sync = Direction::away(cluster, &seen.state).ask(&[Gate::ReplicationInSync], &seen);
     for host in &plan.hosts {

@@ -317,10 +317,12 @@ fn each(lab: &Lab, nodes: &[String], done: &str, work: impl Fn(&Lab, &str) -> la
         match result {
             Ok(true) => report::say(&format!("{node}: {done}")),
             Ok(false) => report::say(&format!("{node}: nothing to do")),
-            Err(error) => match &mut failed {
-                Some(first) => first.message = format!("{}\n{error}", first.message),
-                None => failed = Some(error.into()),
-            },
+            Err(error) => {
+                failed = Some(match failed {
+                    Some(first) => first.with_details(&format!("\n{error}")),
+                    None => error.into(),
+                });
+            }
         }
     }
     failed.map_or(Ok(()), Err)

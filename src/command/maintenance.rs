@@ -185,7 +185,8 @@ fn known<'a>(cluster: &Cluster, report: &ClusterReport, nodes: &[&'a Node]) -> R
     let entry = |node: &&'a Node| {
         let server = master::of_node(told, node, cluster).cloned();
         server.map(|s| (*node, s)).ok_or_else(|| {
-            Error::new(Kind::Refused, format!("{}: the master knows no chunkserver at {}; nothing was changed", node.name, node.address))
+            Error::new(Kind::Refused, format!("{}: the master knows no chunkserver at {}", node.name, node.address))
+                .nothing_changed()
                 .hint("see `mfsctl status`")
         })
     };
@@ -206,7 +207,8 @@ fn refuse_others(report: &ClusterReport, wanted: &[(&Node, Chunkserver)]) -> Res
         return Ok(());
     }
     let why = if others.is_empty() { "more than one chunkserver named".to_owned() } else { others.join(", ") };
-    Err(Error::new(Kind::Refused, format!("{why}; nothing was changed"))
+    Err(Error::new(Kind::Refused, why)
+        .nothing_changed()
         .hint("put one at a time into maintenance; with --more-than-one, chunks whose copies are on both cannot be read meanwhile"))
 }
 
@@ -217,8 +219,9 @@ fn refuse_shorter(report: &ClusterReport, wanted: &[(&Node, Chunkserver)], by: &
         limit.is_some_and(|l| u64::try_from(l.left).is_ok_and(|left| left > time.as_secs()))
     };
     let Some((node, server)) = wanted.iter().find(|(_, server)| longer(server)) else { return Ok(()) };
-    let message = format!("{} is in maintenance already; yours would end earlier; nothing was changed", report.kept(server));
+    let message = format!("{} is in maintenance already; yours would end earlier", report.kept(server));
     Err(Error::new(Kind::Refused, message)
+        .nothing_changed()
         .hint(format!("give it at least as long; or ask that person, then `mfsctl maintenance off {}` first", node.name)))
 }
 
@@ -281,7 +284,7 @@ mod tests {
         let wanted = [(cluster.node("node3").unwrap(), server)];
         let minutes = |n: u64| Duration::from_secs(60 * n);
         let error = refuse_shorter(&report, &wanted, "bob@desk", minutes(30)).unwrap_err();
-        assert!(error.kind == Kind::Refused && error.message.starts_with("node3 (by ann@desk: new memory; ends in 50 min)"), "{error}");
+        assert!(error.kind == Kind::Refused && error.message().starts_with("node3 (by ann@desk: new memory; ends in 50 min)"), "{error}");
         assert!(refuse_shorter(&report, &wanted, "bob@desk", minutes(60)).is_ok());
         assert!(refuse_shorter(&report, &wanted, "ann@desk", minutes(30)).is_ok(), "one's own may end earlier");
     }

@@ -145,7 +145,7 @@ fn each(
 ) -> Result<Vec<(Vec<u8>, QuotaState)>> {
     let entries = files::find_all(files, paths)?;
     if let Some((path, _)) = paths.iter().zip(&entries).find(|(_, e)| !e.attr.is_folder()) {
-        return Err(Error::input(format!("{}: only folders have quotas, nothing was changed", path::show(path))));
+        return Err(Error::input(format!("{}: only folders have quotas", path::show(path))).nothing_changed());
     }
     paths.iter().zip(&entries).map(|(path, e)| Ok((path.clone(), order(files, e.inode).map_err(|e| about(path, e))?))).collect()
 }

@@ -126,7 +126,8 @@ fn check_names(cluster: &Cluster, args: &Args) -> Result<()> {
         let asks = |name: &String| flag == "--delete-data" && name.is_empty();
         if let Some(other) = given.as_ref().filter(|name| !asks(name) && **name != cluster.name) {
             return Err(Error::input(format!("{flag} {}: the cluster of this inventory is {}", word(other), cluster.name))
-                .hint("nothing was changed; check which inventory you use (--inventory)"));
+                .nothing_changed_as_hint()
+                .hint("check which inventory you use (--inventory)"));
         }
     }
     Ok(())
@@ -256,6 +257,6 @@ mod tests {
         assert!(refuse_others(&world.cluster, &world.state).is_ok());
         world.facts("node3").moosefs.has_vip = true;
         let refused = refuse_others(&world.cluster, &world.state).unwrap_err();
-        assert!(refused.message.contains("node3 has the virtual address 172.16.0.47"), "{}", refused.message);
+        assert!(refused.message().contains("node3 has the virtual address 172.16.0.47"), "{}", refused.message());
     }
 }

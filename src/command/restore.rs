@@ -136,10 +136,12 @@ fn choose(operation: &Operation, seen: &RestoreSnapshot, judgement: &Judgement) 
     }
     print(operation, seen, judgement);
     if judgement.id.is_none() && judgement.sources.iter().any(|source| source.reach.is_some()) {
-        return Err(Error::new(Kind::Failed, format!("{}; nothing was changed", judgement.id_from))
+        return Err(Error::new(Kind::Failed, judgement.id_from.clone())
+            .nothing_changed()
             .hint("a chunkserver that can be reached shows it; `--backups` with one backup leaves out the others"));
     }
-    Err(Error::new(Kind::Failed, "there is nothing to restore from; nothing was changed")
+    Err(Error::new(Kind::Failed, "there is nothing to restore from")
+        .nothing_changed()
         .hint("bring back the nodes that could not be reached, or name backups with --backups DIR"))
 }
 

@@ -136,13 +136,8 @@ pub fn run(context: &Context, args: &Args) -> Result<()> {
     draft.write()?;
     let results = operation.converge(job)?;
     // The same command would make other secrets once more.
-    outcome::conclude(&mut operation, results, "as the inventory says").map_err(|error| Error {
-        hints: vec![
-            "the new secrets are in the inventory, old ones stay valid where they are in use: `mfsctl provision` finishes the change"
-                .to_owned(),
-        ],
-        ..error
-    })
+    let hint = "the new secrets are in the inventory, old ones stay valid where they are in use: `mfsctl provision` finishes the change";
+    outcome::conclude(&mut operation, results, "as the inventory says").map_err(|error| error.with_hints([hint.to_owned()]))
 }
 
 /// Whoever does not hear of a new secret now is shut out later. Clients are not: their old passwords stay valid.

@@ -142,7 +142,7 @@ fn create(context: &Context, typed: &OsString, to: Option<&OsString>) -> Result<
             }
         }
         made.map_err(|error| match error.status() {
-            Some(Status::EEXIST) => Error::new(Kind::Refused, format!("{} exists already, nothing was changed", path::show(&target))),
+            Some(Status::EEXIST) => Error::new(Kind::Refused, format!("{} exists already", path::show(&target))).nothing_changed(),
             Some(Status::EINVAL) => Error::input(format!("{} is inside the folder that is copied", path::show(&target))),
             _ => about(&target, error),
         })?;
@@ -279,7 +279,7 @@ fn remove(context: &Context, typed: &[OsString], yes: bool) -> Result<()> {
         let inodes: Vec<Inode> = entries.iter().map(|e| e.inode).collect();
         let marks = files.marks(&inodes)?;
         if let Some((path, _)) = paths.iter().zip(marks).find(|(_, bits)| bits & MARK == 0) {
-            return Err(Error::new(Kind::Refused, format!("{} is not a snapshot, nothing was changed", path::show(path))));
+            return Err(Error::new(Kind::Refused, format!("{} is not a snapshot", path::show(path))).nothing_changed());
         }
         for (path, entry) in paths.iter().zip(&entries) {
             refuse_touched(files, path, entry)?;
@@ -341,7 +341,9 @@ fn not_permitted(path: &[u8], folder: &[u8], inside: &[u8], around: u8) -> Error
 
 fn partly_removed(error: Error, (gone, rest): (&[Vec<u8>], &[Vec<u8>])) -> Error {
     let gone: Vec<String> = gone.iter().map(|path| path::show(path)).collect();
-    Error { kind: Kind::Incomplete, message: format!("{}\nremoved before that: {}", error.message, gone.join(", ")), ..error }
+    error
+        .with_kind(Kind::Incomplete)
+        .with_details(&format!("\nremoved before that: {}", gone.join(", ")))
         .hint(format!("for the rest: `mfsctl snapshot remove {}`", path::words(rest)))
 }
 
@@ -382,7 +384,7 @@ mod tests {
     fn a_removal_that_is_not_permitted_has_its_true_reason() {
         let why = |inside: &[u8], around| {
             let error = not_permitted(b"/s/a b", b"/s", inside, around);
-            format!("{} {}", error.message, error.hints.join(" "))
+            format!("{} {}", error.message(), error.hints.join(" "))
         };
         assert!(why(&[0x10, 0x90, 0], 0).contains("added or changed"));
         assert!(why(&[0x10, 0x90], 0).contains("undeletable,appendonly,immutable '/s/a b' --recursive`"));

@@ -139,7 +139,7 @@ fn check(context: &Context) -> Result<()> {
     };
     let (verdict, line) = match report {
         Ok(report) => check::line(&report, &health::judge(&report)),
-        Err(error) => check::unknown(&error.message),
+        Err(error) => check::unknown(&error.message()),
     };
     report::data(&line);
     match verdict {

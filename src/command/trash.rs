@@ -13,7 +13,7 @@ use jiff::Zoned;
 
 use crate::cli::when;
 use crate::context::Context;
-use crate::error::{Error, Kind, Result};
+use crate::error::{Error, Result};
 use crate::files::access::Need;
 use crate::files::trash::{self, Pattern, Pick, Window};
 use crate::inventory::suggest::listed;
@@ -141,7 +141,7 @@ type Take<'a> = dyn FnMut(&Monitor, Vec<Pick>, f64) -> ControlFlow<()> + 'a;
 /// Looks through the trash with a bar, and hands on what was named, in parts, by path.
 fn read(operation: &mut Operation, patterns: &[Pattern], window: Window, take: &mut Take) -> Result<()> {
     let Operation { cluster, fleet, monitor, interrupt, .. } = operation;
-    let stopped = || Error::new(Kind::Interrupted, "stopped by the operator, nothing was changed");
+    let stopped = || Error::interrupted_before_change();
     let go_on = || if interrupt.requested() { Err(stopped()) } else { Ok(()) };
     let found = files::enter(cluster, fleet, Need::Trash, |files| {
         files.trash(&mut |count, fraction| {

@@ -312,9 +312,7 @@ fn done(context: &Context, works: &[Work], word: &str) -> Result<()> {
 
 /// An end when something was upgraded already: it is no refusal any more, and not true that nothing was changed.
 fn halfway(error: Error) -> Error {
-    let message =
-        error.message.replace("refused, nothing", "stopped, nothing").replace("nothing was changed", "what was upgraded so far stays");
-    Error { kind: if error.kind == Kind::Refused { Kind::Incomplete } else { error.kind }, message, ..error }
+    error.after_changes("what was upgraded so far stays")
 }
 
 /// The end of a part that halted: what stands, and what was left alone.
@@ -338,13 +336,12 @@ mod tests {
 
     #[test]
     fn a_refusal_halfway_does_not_say_that_nothing_was_changed() {
-        let error =
-            halfway(Error::new(Kind::Refused, "refused, nothing was changed: 1 of 9 pre-checks failed").hint("order: first the masters"));
+        let error = halfway(Error::refused("1 of 9 pre-checks failed").hint("order: first the masters"));
         assert_eq!((error.kind, error.hints.len()), (Kind::Incomplete, 1));
-        assert_eq!(error.message, "stopped, what was upgraded so far stays: 1 of 9 pre-checks failed");
+        assert_eq!(error.message(), "stopped, what was upgraded so far stays: 1 of 9 pre-checks failed");
         for (kind, then) in [(Kind::Refused, Kind::Incomplete), (Kind::Locked, Kind::Locked), (Kind::Interrupted, Kind::Interrupted)] {
-            let error = halfway(Error::new(kind, "m1: why; nothing was changed"));
-            assert_eq!((error.kind, error.message.as_str()), (then, "m1: why; what was upgraded so far stays"));
+            let error = halfway(Error::new(kind, "m1: why").nothing_changed());
+            assert_eq!((error.kind, error.message().as_str()), (then, "m1: why; what was upgraded so far stays"));
         }
     }
 }

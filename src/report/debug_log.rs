@@ -211,7 +211,7 @@ mod tests {
     fn an_invalid_filter_is_an_input_error() {
         for filter in ["degub", "ssh=loud", "sssh=debug", "ssh=debug=trace", "=debug", "ssh[{node}]=debug"] {
             let error = select_filter(0, Some(OsStr::new(filter))).unwrap_err();
-            assert!(error.kind == Kind::Input && error.message.starts_with(&format!("MFSCTL_LOG={filter}: ")), "{error}");
+            assert!(error.kind == Kind::Input && error.message().starts_with(&format!("MFSCTL_LOG={filter}: ")), "{error}");
         }
     }
 

@@ -38,7 +38,7 @@ pub fn dry_run(operation: &Operation, plan: &Plan, diff: bool) -> Result<()> {
     let error = match (refused, unknown.len()) {
         (0, 0) => return Ok(()),
         (0, n) => Error::new(Kind::Incomplete, format!("{} could not be reached", count(n, "host"))),
-        (n, _) => Error::new(Kind::Refused, format!("{} would be refused; nothing was changed", count(n, "host"))),
+        (n, _) => Error::new(Kind::Refused, format!("{} would be refused", count(n, "host"))).nothing_changed(),
     };
     Err(operation.monitor.advice(unknown.into_iter()).into_iter().fold(error, Error::hint))
 }

@@ -33,24 +33,34 @@ const SILENCE: Duration = Duration::from_secs(30);
 
 impl From<FilesError> for Error {
     fn from(error: FilesError) -> Self {
-        match &error {
-            FilesError::Protocol(_) => Self::failed(format!("the master: {error}: it is not known whether the change was made"))
-                .hint("check with `mfsctl status` whether it answers; then run the command again"),
-            FilesError::Status(Status::NOTADMIN) => missing(Need::Admin),
-            FilesError::Status(_) => Self::failed(format!("the master: {error}")),
-            FilesError::SwitchedOff(word) => Self::failed(format!("the master: {error}"))
-                .hint(format!("take {word} out of the options of the export of / in the inventory"))
-                .hint("then run `mfsctl provision --only master-config,serving`, and this command again"),
-            FilesError::Name(_) | FilesError::Impossible(_) => Self::input(error.to_string()),
-            FilesError::TooOld(_) => Self::failed(format!("{error}: commands on files need a newer master")),
+        files_error(&error, None)
+    }
+}
+
+/// Converts the failure of a request to the master. A status that the master returned is attributed to `path`, if one is given.
+fn files_error(error: &FilesError, path: Option<&[u8]>) -> Error {
+    let subject = path.map_or_else(|| "the master".to_owned(), path::show);
+    match error {
+        FilesError::Protocol(_) => Error::failed(format!("the master: {error}: it is not known whether the change was made"))
+            .hint("check with `mfsctl status` whether it answers; then run the command again"),
+        FilesError::Status(Status::NOTADMIN) => {
+            let refusal = missing(Need::Admin);
+            if path.is_some() { Error::new(refusal.kind, subject).with_hints(refusal.hints.clone()).with_cause(refusal) } else { refusal }
         }
+        FilesError::Status(_) => Error::failed(format!("{subject}: {error}")),
+        FilesError::SwitchedOff(word) => Error::failed(format!("{subject}: {error}"))
+            .hint(format!("take {word} out of the options of the export of / in the inventory"))
+            .hint("then run `mfsctl provision --only master-config,serving`, and this command again"),
+        FilesError::Name(_) | FilesError::Impossible(_) => Error::input(error.to_string()),
+        FilesError::TooOld(_) => Error::failed(format!("{error}: commands on files need a newer master")),
     }
 }
 
 fn missing(need: Need) -> Error {
     // Of two that allow as much a master takes the first, whatever they switch off.
     let place = if need == Need::Delete { "as the first line under exports" } else { "under exports" };
-    Error::new(Kind::Refused, format!("no export allows a node to {}; nothing was changed", need.words()))
+    Error::new(Kind::Refused, format!("no export allows a node to {}", need.words()))
+        .nothing_changed()
         .hint(format!("add this {place} in the inventory, best for one node's address only: {}", need.line()))
         .hint("then run `mfsctl provision --only master-config,serving`, and this command again")
 }
@@ -168,17 +178,14 @@ pub fn find_all(files: &mut Files, paths: &[Vec<u8>]) -> Result<Vec<Entry>> {
     if lost.is_empty() {
         return Ok(found);
     }
-    Err(Error::failed(format!("{}\nnothing was changed", lost.join("\n")))
+    Err(Error::failed(lost.join("\n"))
+        .nothing_changed()
         .hint("use the path in the file system, not the one on a client: /business1/db, also where /business1 is mounted at /mnt")
         .hint("`mfsctl trash list PATH` shows whether it was deleted"))
 }
 
 pub fn about(path: &[u8], error: FilesError) -> Error {
-    if error.status().is_none() {
-        return error.into();
-    }
-    let error = Error::from(error);
-    Error { message: format!("{}: {}", path::show(path), error.message.trim_start_matches("the master: ")), ..error }
+    files_error(&error, Some(path))
 }
 
 pub fn about_entry(path: &[u8], entry: &Entry, error: FilesError) -> Error {
@@ -261,5 +268,15 @@ mod tests {
             enter(&cluster, &mut fleet, Need::Change, |_| Ok(())).unwrap();
         }
         assert_eq!(off.map(|node| fake.host(node).connections()), [1, 1]);
+    }
+
+    #[test]
+    fn only_a_status_of_the_master_is_attributed_to_the_path() {
+        let status = || FilesError::Status(Status::ENOENT);
+        assert_eq!(Error::from(status()).message(), format!("the master: {}", status()));
+        assert_eq!(about(b"/a", status()).message(), format!("/a: {}", status()));
+        assert_eq!(about(b"/a", FilesError::Status(Status::NOTADMIN)).to_string(), format!("/a: {}", missing(Need::Admin)));
+        let closed = FilesError::Protocol(crate::protocol::ProtocolError::Closed { message: "FUSE_LOOKUP" });
+        assert!(about(b"/a", closed).message().starts_with("the master: "));
     }
 }

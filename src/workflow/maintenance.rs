@@ -22,7 +22,7 @@ const SHOWN_WITHIN: Duration = Duration::from_secs(20);
 /// Puts what ends a maintenance in time onto the masters that can be reached.
 pub fn prepare(operation: &mut Operation, seen: &ClusterSnapshot) -> Result<(), String> {
     let scope = Scope::of(operation.cluster.names(Role::Master), &[]);
-    let job = Job::new("maintenance", operation.cluster, scope, RunOptions::default(), seen.state.clone()).map_err(|e| e.message)?;
+    let job = Job::new("maintenance", operation.cluster, scope, RunOptions::default(), seen.state.clone()).map_err(|e| e.message())?;
     let results = operation.run(&job.plan);
     let mut reasons = Vec::new();
     for (node, stopped) in results.iter().filter_map(|(n, r)| r.stopped.as_ref().map(|s| (n, s))) {

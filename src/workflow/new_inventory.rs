@@ -44,11 +44,11 @@ pub fn each<T: Send>(
         0 => Ok(good),
         1 => Err(faults.remove(0)),
         n => {
-            let lines: Vec<String> = faults.iter().map(|e| e.message.clone()).collect();
+            let lines: Vec<String> = faults.iter().map(Error::message).collect();
             let mut hints: Vec<String> = faults.into_iter().flat_map(|e| e.hints).collect();
             hints.dedup();
             let message = format!("{n} machines could not be examined; nothing was written\n{}", lines.join("\n"));
-            Err(Error { hints, ..Error::failed(message) })
+            Err(Error::failed(message).with_hints(hints))
         }
     }
 }

@@ -72,7 +72,8 @@ pub fn votes(operation: &mut Operation, node: &Node) -> Result<Votes> {
         return Ok(votes);
     }
     let why = operation.masker.mask(output.error_text().trim());
-    Err(Error::new(Kind::Refused, format!("{}: the witnesses could not be queried: mfs-ha votes: {why}; nothing was changed", node.name))
+    Err(Error::new(Kind::Refused, format!("{}: the witnesses could not be queried: mfs-ha votes: {why}", node.name))
+        .nothing_changed()
         .hint("run it again; another query may be running"))
 }
 

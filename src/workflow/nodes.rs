@@ -9,7 +9,10 @@ use crate::inventory::suggest::listed;
 
 /// Those of a `--limit` expression.
 pub fn limited(cluster: &Cluster, limit: &str) -> Result<BTreeSet<String>> {
-    named(cluster, limit).map_err(|e| Error { message: format!("--limit: {}", e.message), ..e })
+    named(cluster, limit).map_err(|error| {
+        let message = format!("--limit: {}", error.message());
+        error.with_message(message)
+    })
 }
 
 /// Those of an argument of the same form.

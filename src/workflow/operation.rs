@@ -117,7 +117,7 @@ impl<'a> Operation<'a> {
                            it later";
                 let from_here = "if that computer is out of reach: `mfsctl exec masters -- pkill -USR1 -f '[m]fsctl-lock'` ends it after its \
                                  present step";
-                Err(Error::new(Kind::Locked, format!("{error}; nothing was changed")).hint(hint).hint(way).hint(from_here))
+                Err(Error::new(Kind::Locked, format!("{error}")).nothing_changed().hint(hint).hint(way).hint(from_here))
             }
             Some(error) => Err(Error::failed(error.to_string())),
         }
@@ -130,7 +130,7 @@ impl<'a> Operation<'a> {
         }
         match self.ask(what, "Go on? [y/N]", "add --yes to go on without being asked")?.to_ascii_lowercase().as_str() {
             "y" | "yes" => Ok(()),
-            _ => Err(Error::new(Kind::Refused, "not confirmed, nothing was changed")),
+            _ => Err(Error::aborted(Kind::Refused, "not confirmed")),
         }
     }
 
@@ -146,13 +146,13 @@ impl<'a> Operation<'a> {
             Some(given) => given.to_owned(),
             None => self.ask(what, &format!("Type {word} to go on:"), &format!("--yes is not enough for this: add {flag} {word}"))?,
         };
-        if typed == word { Ok(()) } else { Err(Error::new(Kind::Refused, format!("{typed:?} is not {word}: nothing was changed"))) }
+        if typed == word { Ok(()) } else { Err(Error::new(Kind::Refused, format!("{typed:?} is not {word}")).nothing_changed()) }
     }
 
     /// One line from the terminal; `otherwise` is the way for those who have none.
     fn ask(&mut self, what: &str, how: &str, otherwise: &str) -> Result<String> {
         if !std::io::stdin().is_terminal() {
-            return Err(Error::new(Kind::Refused, format!("{what}: no terminal to ask on, nothing was changed")).hint(otherwise));
+            return Err(Error::aborted(Kind::Refused, format!("{what}: no terminal to ask on")).hint(otherwise));
         }
         report::say(&self.question(what, how));
         let within = if self.locked.is_empty() { Duration::MAX } else { ANSWERED_WITHIN };
@@ -162,10 +162,10 @@ impl<'a> Operation<'a> {
             line.trim().to_owned()
         };
         let line = self.meanwhile(move || in_time(within, read));
-        let line = line.map_err(|e| Error { message: format!("{}, nothing was changed", e.message), ..e })?;
+        let line = line.map_err(|e| Error::aborted(e.kind, e.message()).with_hints(e.hints))?;
         line.ok_or_else(|| {
             let minutes = within.as_secs() / 60;
-            Error::new(Kind::Refused, format!("no answer for {minutes} minutes, nothing was changed"))
+            Error::aborted(Kind::Refused, format!("no answer for {minutes} minutes"))
                 .hint("others can work on the cluster again; run the command again when you are back")
         })
     }
@@ -318,7 +318,7 @@ mod tests {
         let fake = FakeConnector::new();
         fake.host("node1").hold_answers(Ok("busy anna@desk, provision, since 10:00, pid 7".to_owned()));
         let error = take_lock(&mut connected(&fake)).unwrap_err();
-        assert!(error.message.contains("anna@desk, provision") && error.hints[1].contains("`kill PID`"), "{error}");
+        assert!(error.message().contains("anna@desk, provision") && error.hints[1].contains("`kill PID`"), "{error}");
         assert!(error.hints[2].contains("`mfsctl exec masters -- pkill -USR1"), "{error}");
     }
 

@@ -264,8 +264,8 @@ fn wait_for_sync(operation: &mut Operation, way: Direction) -> Result<()> {
     let waited = operation.fleet.one(node, |slot| {
         let transport = slot.open().ok_or_else(|| Error::failed(format!("{node}: no connection")))?;
         act(&action, transport, interrupt, &progress).map(drop).map_err(|error| match error {
-            ActError::Interrupted => Error::new(Kind::Interrupted, "stopped by the operator, nothing was changed"),
-            error => Error::new(Kind::Refused, format!("{node}: {}: {error}; nothing was changed", action.title)),
+            ActError::Interrupted => Error::interrupted_before_change(),
+            error => Error::new(Kind::Refused, format!("{node}: {}: {error}", action.title)).nothing_changed(),
         })
     });
     waited.unwrap_or(Ok(()))

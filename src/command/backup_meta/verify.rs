@@ -126,11 +126,11 @@ fn prove(args: &Args, operation: &mut Operation, backup: &Path, manifest: &Manif
         Ok(())
     };
     let tried = restore(transport.as_mut(), backup, manifest, each, &mut progress);
-    let mfsmaster = tried.map_err(|Error { kind, message: why, .. }| match kind {
+    let mfsmaster = tried.map_err(|error| match (error.kind, error.message()) {
         _ if interrupt.requested() => Error::new(Kind::Interrupted, "stopped by the operator; the backup is unchanged"),
-        Kind::Refused => Error::new(kind, format!("{}: it cannot be restored: {why}", backup.display()))
+        (Kind::Refused, why) => Error::new(Kind::Refused, format!("{}: it cannot be restored: {why}", backup.display()))
             .hint("keep it, but do not rely on it; use an older backup"),
-        _ => {
+        (_, why) => {
             Error::failed(format!("{node}: the backup could not be tried: {why}")).hint("--on names another master, --local tries it here")
         }
     })?;

@@ -9,7 +9,7 @@ fn only_what_the_manifest_says_is_proof() {
     assert_eq!(judge(&good, &manifest()).unwrap(), "3.0.117-1");
     let refused = |text: &str, part: &str| {
         let failure = judge(text, &manifest()).unwrap_err();
-        assert!(failure.kind == Kind::Refused && failure.message.contains(part), "{failure}");
+        assert!(failure.kind == Kind::Refused && failure.message().contains(part), "{failure}");
     };
     refused("rc|134\n@log\nabort\n", "ended with 134: abort");
     refused("rc|0\nmfsmaster|3\n@log\n\nnothing done\n", "wrote no metadata: nothing done");

@@ -104,7 +104,8 @@ fn no_such_mount(path: &str, hosts: &BTreeSet<String>, state: &ClusterState) -> 
     let lost: String = hosts.iter().filter_map(|n| Some(format!("\n{n}: {}", state.get(n)?.as_ref().err()?))).collect();
     if lost.is_empty() {
         return Error::input(format!("--path {path}: MooseFS is not mounted there on any of these clients"))
-            .hint("`mfsctl client list` shows all mounts; nothing was changed");
+            .nothing_changed_as_hint()
+            .hint("`mfsctl client list` shows all mounts");
     }
     Error::refused(format!("--path {path}: not in the inventory, and not all clients could be reached{lost}"))
         .hint("fix the connection to them first, or name other clients")
@@ -132,6 +133,6 @@ mod tests {
         assert_eq!(no_such_mount("/x", &hosts, &state).kind, Kind::Input);
         state.insert("node8".to_owned(), Err("no route".to_owned()));
         let error = no_such_mount("/x", &hosts, &state);
-        assert!(error.kind == Kind::Refused && error.message.contains("not all clients could be reached\nnode8: no route"), "{error}");
+        assert!(error.kind == Kind::Refused && error.message().contains("not all clients could be reached\nnode8: no route"), "{error}");
     }
 }

@@ -43,7 +43,7 @@ pub fn force(context: &Context, args: &Args) -> Result<()> {
     let votes = votes(&mut operation, node)?;
     let went_on = facts.is_some_and(|f| f.takeover.has_older_data());
     let mut judged = forced::judge(&node.name, &peer.name, drbd, went_on, &votes)
-        .map_err(|(why, fix)| Error::new(Kind::Refused, format!("{why}; nothing was changed")).hint(fix))?;
+        .map_err(|(why, fix)| Error::new(Kind::Refused, why).nothing_changed().hint(fix))?;
     let hold = facts.and_then(|f| f.takeover.hold.as_ref());
     judged.known.extend(hold.map(|hold| format!("{} is {}; this ends it", node.name, hold.describe())));
     let plan = plan(&cluster, node, &judged);
@@ -64,8 +64,10 @@ fn active(way: Direction, seen: &ClusterSnapshot) -> Result<()> {
         report::say(&format!("nothing to do: {} is active", node.name));
         return Ok(());
     }
-    let what = format!("{} is already Primary and has the virtual address, but does not serve; nothing was changed", node.name);
-    Err(Error::new(Kind::Refused, format!("{what}{}", report::gate::failed(&answers)))
+    let what = format!("{} is already Primary and has the virtual address, but does not serve", node.name);
+    Err(Error::new(Kind::Refused, what)
+        .nothing_changed()
+        .with_details(&report::gate::failed(&answers))
         .hint(format!("it may still be loading the metadata: `mfsctl logs {} --unit ha --unit master`", node.name)))
 }
 
@@ -90,18 +92,20 @@ fn taker<'a>(cluster: &'a Cluster, args: &Args, named: Option<&'a Node>, state: 
         }
         let why = step::why_unknown(state, name);
         if args.to.is_some() {
-            return Err(Error::new(Kind::Refused, format!("{name}: {why}; nothing was changed"))
+            return Err(Error::new(Kind::Refused, format!("{name}: {why}"))
+                .nothing_changed()
                 .hint("only a node that can be reached can take over"));
         }
         if answers(peer) {
-            let what = format!("--dead {0}: {0} answers, and {name} does not: {why}; nothing was changed", peer.name);
-            return Err(Error::input(what).hint(format!("the node that must be dead is {name}")));
+            let what = format!("--dead {0}: {0} answers, and {name} does not: {why}", peer.name);
+            return Err(Error::input(what).nothing_changed().hint(format!("the node that must be dead is {name}")));
         }
     }
     let able: Vec<&Node> = cluster.with_role(Role::Master).filter(|node| answers(node)).collect();
     match able[..] {
         [one] => Ok(one),
-        [] => Err(Error::new(Kind::Refused, "no master can be reached; nothing was changed")
+        [] => Err(Error::new(Kind::Refused, "no master can be reached")
+            .nothing_changed()
             .hint("bring one of them back; `mfsctl status` shows why they cannot be reached")),
         _ => one_of_equals(cluster, state).ok_or_else(|| {
             let serves = able.iter().any(|node| step::is_primary(cluster, state, &node.name));
@@ -111,7 +115,7 @@ fn taker<'a>(cluster: &'a Cluster, args: &Args, named: Option<&'a Node>, state: 
                     "neither serves, and they are not in sync: `mfsctl split-brain show` compares their data; then name one with --to NODE"
                 }
             };
-            Error::new(Kind::Refused, "both masters can be reached; nothing was changed").hint(way)
+            Error::new(Kind::Refused, "both masters can be reached").nothing_changed().hint(way)
         }),
     }
 }
@@ -133,7 +137,8 @@ fn refuse_reachable(cluster: &Cluster, peer: &Node, seen: &ClusterSnapshot) -> R
     if !step::is_primary(cluster, &seen.state, &peer.name) {
         return Ok(());
     }
-    Err(Error::new(Kind::Refused, format!("{} can be reached and is Primary: it is not dead; nothing was changed", peer.name))
+    Err(Error::new(Kind::Refused, format!("{} can be reached and is Primary: it is not dead", peer.name))
+        .nothing_changed()
         .hint("`mfsctl failover` does a planned switchover")
         .hint(format!(
             "if its mfsmaster hangs: on {}, run `mfs-ha demote`, then `mfs-ha decline`; or power it off; then run this again",
@@ -174,7 +179,8 @@ fn show(operation: &Operation, args: &Args, node: &Node, peer: &Node, judged: &F
 
 fn consent(operation: &mut Operation, args: &Args, node: &Node, peer: &Node, judged: &Forced) -> Result<()> {
     if judged.older_data && !args.accept_loss {
-        return Err(Error::new(Kind::Refused, format!("{}'s data is not up to date; nothing was changed", node.name))
+        return Err(Error::new(Kind::Refused, format!("{}'s data is not up to date", node.name))
+            .nothing_changed()
             .hint(format!("what would be lost: {}", judged.loss))
             .hint("to accept this loss, add --accept-loss; if you can bring the other node back, nothing is lost"));
     }
@@ -238,7 +244,8 @@ fn act(operation: &mut Operation, way: Direction, plan: &Plan) -> Result<()> {
             node.name
         )),
     };
-    Err(Error { message: operation.masker.mask(&error.message), ..error })
+    let masked = operation.masker.mask(&error.message());
+    Err(error.with_message(masked))
 }
 
 /// The end as it is seen now; `primary` is not known where the node cannot be asked. One where nothing could be undone, because the

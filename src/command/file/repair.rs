@@ -23,7 +23,12 @@ use crate::workflow::operation::Operation;
 /// Longest wait for two of the master's loops over all chunks, unless they are known to take longer.
 const LOOPS: Duration = Duration::from_secs(3600);
 
-const UNTOUCHED: &str = "refused, nothing was changed";
+/// Whether a repair has given up any chunk yet.
+#[derive(Clone, Copy)]
+enum RepairProgress {
+    NotStarted,
+    Partial,
+}
 
 /// A master leaves chunks alone that it has locked, for two minutes after a write, and calls them unchanged.
 const LOCKED: Duration = Duration::from_secs(180);
@@ -70,11 +75,11 @@ pub fn repair(context: &Context, args: &RepairArgs) -> Result<()> {
     let cluster = context.cluster()?;
     let mut operation = Operation::new(context, &cluster)?;
     let (others, mut damaged) = files::within(&mut operation, Need::Look, |files| {
-        let others = refuse(&cluster, files, &args.without, UNTOUCHED)?;
+        let others = refuse(&cluster, files, &args.without, RepairProgress::NotStarted)?;
         Ok((others, look(files, &paths)?))
     })?;
     if !damaged.is_empty() {
-        refuse_disks(&mut operation, &others, &args.without, UNTOUCHED)?;
+        refuse_disks(&mut operation, &others, &args.without, RepairProgress::NotStarted)?;
     }
     if !args.dry_run && damaged.iter().flat_map(|(_, chunks)| chunks).any(ChunkCopies::is_only_old) {
         wait_for_loop(&mut operation)?;
@@ -120,10 +125,10 @@ fn give_up(
     loop {
         // A chunkserver or disk may have gone while the question was open, or between two tries.
         let untouched = done.iter().all(|sum| *sum == Repaired::default());
-        let state = if untouched { UNTOUCHED } else { "stopped, not all is repaired" };
-        refuse_disks(operation, others, without, state)?;
+        let progress = if untouched { RepairProgress::NotStarted } else { RepairProgress::Partial };
+        refuse_disks(operation, others, without, progress)?;
         let left = files::within(operation, Need::Change, |files| {
-            refuse(cluster, files, without, state)?;
+            refuse(cluster, files, without, progress)?;
             for (path, sum) in paths.iter().zip(&mut done) {
                 let entry = files.find(path).map_err(|e| about(path, e))?;
                 sum.add(files.repair(entry.inode).map_err(|e| about(path, e))?);
@@ -156,12 +161,13 @@ fn wait_for_loop(operation: &mut Operation) -> Result<()> {
     // The first end may be of a loop that was under way.
     while ends.len() < 3 {
         if operation.interrupt.requested() {
-            return Err(Error::new(Kind::Interrupted, "stopped by the operator, nothing was changed"));
+            return Err(Error::interrupted_before_change());
         }
         if began.elapsed() > within {
-            let message =
-                format!("the master did not finish its check of all chunks within {} minutes, nothing was changed", within.as_secs() / 60);
-            return Err(Error::new(Kind::Refused, message).hint("`mfsctl status -v` shows its work on chunks; run this again later"));
+            let message = format!("the master did not finish its check of all chunks within {} minutes", within.as_secs() / 60);
+            return Err(Error::new(Kind::Refused, message)
+                .nothing_changed()
+                .hint("`mfsctl status -v` shows its work on chunks; run this again later"));
         }
         thread::sleep(Duration::from_secs(2));
         let (end, _) = last_loop(operation)?;
@@ -187,29 +193,33 @@ fn patience(told: &MasterReport) -> Duration {
 }
 
 /// Gives the chunkservers that the inventory does not have.
-fn refuse(cluster: &Cluster, files: &mut Files, without: &[String], state: &str) -> Result<Vec<(Ipv4Addr, u16)>> {
+fn refuse(cluster: &Cluster, files: &mut Files, without: &[String], progress: RepairProgress) -> Result<Vec<(Ipv4Addr, u16)>> {
     let told = files.cluster()?;
-    judge(&hindrances(cluster, &told, without), state)?;
+    judge(&hindrances(cluster, &told, without), progress)?;
     Ok(unknown_chunkservers(cluster, &told))
 }
 
 /// Asks every chunkserver for its disks, and the others that the inventory does not have.
-fn refuse_disks(operation: &mut Operation, others: &[(Ipv4Addr, u16)], without: &[String], state: &str) -> Result<()> {
+fn refuse_disks(operation: &mut Operation, others: &[(Ipv4Addr, u16)], without: &[String], progress: RepairProgress) -> Result<()> {
     let mut servers = operation.cluster.names(Role::Chunkserver);
     servers.retain(|name| !without.contains(name));
     let mut told = operation.fleet.ask(&servers, daemons::ask_disks);
     for (address, port) in others {
         told.insert(address.to_string(), daemons::ask_unknown_disks(&mut operation.fleet, operation.cluster, *address, *port));
     }
-    judge(&unread_disks(operation.cluster, &told, without), state)
+    judge(&unread_disks(operation.cluster, &told, without), progress)
 }
 
-fn judge(reasons: &[String], state: &str) -> Result<()> {
+fn judge(reasons: &[String], progress: RepairProgress) -> Result<()> {
     if reasons.is_empty() {
         return Ok(());
     }
-    let message = format!("{state}: chunks may be missing only temporarily:\n  {}", reasons.join("\n  "));
-    Err(Error::new(Kind::Refused, message)
+    let reason = format!("chunks may be missing only temporarily:\n  {}", reasons.join("\n  "));
+    let error = match progress {
+        RepairProgress::NotStarted => Error::refused(reason),
+        RepairProgress::Partial => Error::new(Kind::Refused, format!("stopped, not all is repaired: {reason}")),
+    };
+    Err(error
         .hint("bring chunkservers and disks back (`mfsctl status`) and end maintenance (`mfsctl maintenance off NODE`)")
         .hint("if one is dead for good, add --without NODE, or --without NODE:DISK"))
 }
@@ -220,7 +230,8 @@ fn look(files: &mut Files, paths: &[Vec<u8>]) -> Result<Vec<(Vec<u8>, Vec<ChunkC
     let mut damaged = Vec::new();
     for (path, entry) in paths.iter().zip(entries) {
         if !entry.attr.is_file() {
-            return Err(Error::input(format!("{}: not a file, nothing was changed", path::show(path)))
+            return Err(Error::input(format!("{}: not a file", path::show(path)))
+                .nothing_changed()
                 .hint("`mfsctl file check PATH` lists the damaged files of a folder"));
         }
         let mut chunks = files.chunks(entry.inode, entry.attr.length).map_err(|e| about(path, e))?;

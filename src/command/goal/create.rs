@@ -76,7 +76,7 @@ pub fn create(context: &Context, args: &CreateArgs) -> Result<()> {
     let created = files::within(&mut operation, Need::Admin, |files| {
         files.create_class(&class).map_err(|error| match error.status() {
             Some(Status::CLASSEXISTS) => {
-                Error::new(Kind::Refused, format!("there is a storage class {} already, nothing was changed", word(&args.name)))
+                Error::new(Kind::Refused, format!("there is a storage class {} already", word(&args.name))).nothing_changed()
             }
             Some(Status::EINVAL) if class.archive.as_ref().and_then(|a| a.on.code).is_some_and(|code| code.parity > 1) => {
                 Error::input("the master takes only one parity part: more of them need MooseFS Pro").hint("write EC4+1 or EC8+1")

@@ -35,7 +35,7 @@ pub fn until_copied(operation: &mut Operation, paths: &[Vec<u8>], copies: u8) ->
         away = if is_good { None } else { Some(away.unwrap_or_else(Instant::now)) };
         // In a large tree a look takes longer than a takeover: it tells of the time when it began.
         if short.is_some() && away.is_some_and(|since| began.saturating_duration_since(since) < TAKEOVER) {
-            let reason = looked.err().map_or_else(|| "chunks are missing".to_owned(), |error| error.message);
+            let reason = looked.err().map_or_else(|| "chunks are missing".to_owned(), |error| error.message());
             operation.monitor.waits("the master and its chunkservers are back", &reason);
         } else {
             let counts = looked?;
@@ -136,6 +136,6 @@ mod tests {
     #[test]
     fn chunks_that_were_missing_all_the_time_are_told_at_once() {
         let error = follow(&[[1, 1, 0], [1, 0, 1], [0, 0, 2]]).unwrap_err();
-        assert!(error.message.starts_with("1 chunks are missing"), "{error}");
+        assert!(error.message().starts_with("1 chunks are missing"), "{error}");
     }
 }

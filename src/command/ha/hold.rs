@@ -168,7 +168,7 @@ fn not_asked(seen: &[Layers], masters: &BTreeSet<String>) -> Option<String> {
 /// A hold on one side only is no hold, unless somebody says that it is meant.
 fn refuse_one_sided(before: &[Layers], wanted: &BTreeSet<String>) -> Result<()> {
     let Some(lost) = not_asked(before, wanted) else { return Ok(()) };
-    let error = Error::new(Kind::Refused, format!("{lost}; nothing was changed"));
+    let error = Error::new(Kind::Refused, lost).nothing_changed();
     Err(match before.iter().find(|(_, r)| r.is_ok()) {
         None => error,
         Some((node, _)) => error.hint(format!(
@@ -182,7 +182,8 @@ fn refuse_one_sided(before: &[Layers], wanted: &BTreeSet<String>) -> Result<()> 
 fn refuse_shorter(before: &[Layers], wanted: &BTreeSet<String>, by: &str, time: Duration) -> Result<()> {
     let longer = of_others(before, by).find(|(node, hold)| wanted.contains(*node) && Duration::from_secs(hold.left) > time);
     let Some((node, hold)) = longer else { return Ok(()) };
-    Err(Error::new(Kind::Refused, format!("{node}: the takeover is {}; your hold would end earlier; nothing was changed", hold.describe()))
+    Err(Error::new(Kind::Refused, format!("{node}: the takeover is {}; your hold would end earlier", hold.describe()))
+        .nothing_changed()
         .hint("hold for at least as long; or ask that person, then end the other hold with `mfsctl ha release`"))
 }
 

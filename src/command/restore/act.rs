@@ -294,7 +294,7 @@ impl Work {
             Ok(now) => now,
             Err(error) => {
                 let (stage, action) = ("build".to_owned(), Some("choose what to build from".to_owned()));
-                let stopped = Stopped { stage, action, reason: error.message, kind: StopKind::Failed };
+                let stopped = Stopped { stage, action, reason: error.message(), kind: StopKind::Failed };
                 self.total.entry(self.restoring.target.clone()).or_default().stopped = Some(stopped);
                 return Ok(self.undo(operation));
             }

@@ -24,7 +24,7 @@ pub fn here(cluster: &str, run: &str) -> Result<PathBuf, String> {
 /// Makes the source's files a directory of the restore on `target`, and gives its name there.
 pub fn carry(operation: &mut Operation, source: &Source, run: &str, target: &str) -> Result<String, String> {
     let Some(node) = &source.node else {
-        let saved = read(operation, Path::new(&source.path)).map_err(|e| e.message)??;
+        let saved = read(operation, Path::new(&source.path)).map_err(|e| e.message())??;
         return send(operation, Path::new(&source.path), &saved, run, target);
     };
     let saved = keep(operation, source, node, run)?;
@@ -122,7 +122,8 @@ pub fn check(operation: &mut Operation, source: &Source) -> error::Result<()> {
         return Ok(());
     }
     read(operation, Path::new(&source.path))?.map(drop).map_err(|reason| {
-        Error::new(error::Kind::Refused, format!("{reason}; nothing was changed"))
+        Error::new(error::Kind::Refused, reason)
+            .nothing_changed()
             .hint("take another copy with --from, or another backup alone with --backups, which adds a metalogger's later changes")
             .hint("if it is a copy of a backup, copy it again")
             .hint("to take this one as it is, remove SHA256SUMS and manifest.json from it")
@@ -180,7 +181,7 @@ fn moved(
     let interrupt = &operation.interrupt;
     let go_on = || if interrupt.requested() { Err("stopped by the operator".to_owned()) } else { Ok(()) };
     operation.fleet.on(node, |transport| work(transport, &go_on))?;
-    operation.keep_alive().map_err(|e| e.message)
+    operation.keep_alive().map_err(|e| e.message())
 }
 
 #[cfg(test)]

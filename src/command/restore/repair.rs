@@ -107,8 +107,8 @@ fn undo_or_explain(operation: &mut Operation, plan: &Plan, results: &Results, wa
 /// Rewords an error with which the restore ended before it began to act: after a repair that is no refusal without consequences.
 pub fn stopped_after_repair(error: Error) -> Error {
     let kind = if error.kind == Kind::Interrupted { Kind::Interrupted } else { Kind::Incomplete };
-    let message = format!("the file system is repaired, but nobody serves yet, because the restore did not begin:\n{}", error.message);
-    Error { kind, message, ..error }.hint("`mfsctl restore-meta` continues; the takeover is paused for up to an hour")
+    let message = format!("the file system is repaired, but nobody serves yet, because the restore did not begin:\n{}", error.message());
+    error.with_kind(kind).with_message(message).hint("`mfsctl restore-meta` continues; the takeover is paused for up to an hour")
 }
 
 #[cfg(test)]

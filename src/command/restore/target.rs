@@ -22,7 +22,9 @@ pub fn target<'a>(cluster: &'a Cluster, seen: &RestoreSnapshot) -> Result<&'a No
     let best = primary.or_else(|| reachable.iter().find(up_to_date)).or_else(|| reachable.first());
     best.map(|n| **n).ok_or_else(|| {
         let lines: Vec<String> = seen.unreachable.iter().map(|(node, why)| format!("{node}: {why}")).collect();
-        Error::new(Kind::Refused, format!("no master can be reached; nothing was changed\n{}", lines.join("\n")))
+        Error::new(Kind::Refused, "no master can be reached")
+            .nothing_changed()
+            .with_details(&format!("\n{}", lines.join("\n")))
             .hint("bring one of them back; `mfsctl status` shows why they cannot be reached")
     })
 }

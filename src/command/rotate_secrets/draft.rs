@@ -167,7 +167,7 @@ impl Composed<'_> {
 
     fn put(&mut self, place: &Kept, secret: &Secret) -> Result<()> {
         let unable = |why: &str| {
-            Error::input(format!("{}: {why}; nothing was changed", place.what)).hint(
+            Error::input(format!("{}: {why}", place.what)).nothing_changed().hint(
                 "write a new one there yourself, then run `mfsctl provision`; or name the other secrets: `mfsctl rotate-secrets --help`",
             )
         };
@@ -186,7 +186,7 @@ impl Composed<'_> {
                 let workstation = Workstation { age_identities: self.identities.global.age_identity.clone(), ..Workstation::default() };
                 let armoured = workstation
                     .encrypt_like(&place.text, secret.expose())
-                    .map_err(|fault| Error::input(format!("{}: {}; nothing was changed", place.what, fault.found)).hint(fault.fix))?;
+                    .map_err(|fault| Error::input(format!("{}: {}", place.what, fault.found)).nothing_changed().hint(fault.fix))?;
                 kept::replace_armoured(&self.text, place, &armoured)
             }
         };
@@ -200,13 +200,15 @@ fn check(old: &Loaded, new: &Loaded, wanted: &BTreeMap<usize, Secret>) -> Result
     let pairs = || old.secrets.iter().zip(&new.secrets).enumerate();
     let wrong = pairs().find(|(at, (before, after))| *wanted.get(at).unwrap_or(&before.value) != after.value);
     if let Some((_, (place, _))) = wrong {
-        return Err(Error::input(format!("{} is kept in the same place as another secret; nothing was changed", place.what))
+        return Err(Error::input(format!("{} is kept in the same place as another secret", place.what))
+            .nothing_changed()
             .hint("give each its own place"));
     }
     if old.secrets.len() == new.secrets.len() && entry::same(&old.cluster, &new.cluster) {
         return Ok(());
     }
-    Err(Error::input("more than secrets would change in the inventory; nothing was changed")
+    Err(Error::input("more than secrets would change in the inventory")
+        .nothing_changed()
         .hint("write new ones there yourself, then run `mfsctl provision`"))
 }
 

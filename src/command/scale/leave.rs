@@ -51,7 +51,7 @@ pub fn leave(context: &Context, request: &Request) -> Result<()> {
         let busy = match removal.part(context, moved) {
             Ok(true) => return Ok(()),
             Ok(false) => None,
-            Err(error) if moved && error.kind == Kind::Locked => Some(error.message),
+            Err(error) if moved && error.kind == Kind::Locked => Some(error.reason()),
             Err(error) => return Err(error),
         };
         removal.until_drained(context, busy.as_deref())?;

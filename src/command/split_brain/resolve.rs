@@ -79,7 +79,7 @@ pub fn resolve(context: &Context, args: &ResolveArgs) -> Result<()> {
     let playbook = playbook::embedded("split-brain")?;
     let mut operation = Operation::new(context, &cluster)?;
     let state = operation.observe_first("split-brain resolve", args.dry_run, &cluster.names(Role::Master))?;
-    let sides = look(&cluster, &mut operation.fleet).map_err(|e| Error { message: format!("{}\nnothing was changed", e.message), ..e })?;
+    let sides = look(&cluster, &mut operation.fleet).map_err(Error::nothing_changed)?;
     let verdict = judge(&sides[0], &sides[1]);
     // They come in the order of the masters.
     let position = usize::from(cluster.masters()[0].name == args.keep);
@@ -96,7 +96,7 @@ pub fn resolve(context: &Context, args: &ResolveArgs) -> Result<()> {
         State::SplitBrain | State::Unrelated => holds_metadata(kept)?,
         other => {
             print(context, &cluster, &sides, &verdict);
-            return Err(Error::new(Kind::Refused, format!("{}; nothing was changed", other.words().0)).hint(other.words().1));
+            return Err(Error::new(Kind::Refused, other.words().0).nothing_changed().hint(other.words().1));
         }
     }
     if !context.json() || args.dry_run {
@@ -142,7 +142,8 @@ fn can_be_kept(side: &Side) -> Result<()> {
     if matches!(side.disk.as_str(), "UpToDate" | "Consistent") {
         return Ok(());
     }
-    Err(Error::new(Kind::Refused, format!("{} cannot be kept: its disk is {}; nothing was changed", side.node, side.disk))
+    Err(Error::new(Kind::Refused, format!("{} cannot be kept: its disk is {}", side.node, side.disk))
+        .nothing_changed()
         .hint("bring its volume up there first (`mfsctl provision --limit masters --only drbd`), or keep the other side"))
 }
 
@@ -152,7 +153,8 @@ fn holds_metadata(side: &Side) -> Result<()> {
         return Ok(());
     }
     let why = side.unread.as_deref().unwrap_or("there is no complete metadata on it");
-    Err(Error::new(Kind::Refused, format!("{} cannot be kept: {why}; nothing was changed", side.node))
+    Err(Error::new(Kind::Refused, format!("{} cannot be kept: {why}", side.node))
+        .nothing_changed()
         .hint("keep the side that has this cluster's metadata (`mfsctl split-brain show`)"))
 }
 
@@ -323,7 +325,7 @@ impl Healing {
         let sides = match looked {
             Ok(sides) => sides,
             Err(error) => {
-                return Err(Error::new(Kind::Unknown, told(format!("the result is not known: {}", error.message)))
+                return Err(Error::new(Kind::Unknown, told(format!("the result is not known: {}", error.message())))
                     .hint(format!("once both masters can be reached, {again}")));
             }
         };

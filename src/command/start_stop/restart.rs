@@ -66,7 +66,7 @@ pub fn restart(context: &Context, args: &RestartArgs) -> Result<()> {
     let (mut before, mut finished) = (BTreeMap::new(), 0);
     for (node, role) in &services {
         let one = one(&mut operation, args, node, *role, &mut before);
-        let (done, seen) = one.unwrap_or_else(|error| (failed(error.message), Vec::new()));
+        let (done, seen) = one.unwrap_or_else(|error| (failed(error.message()), Vec::new()));
         let good = done.stopped.is_none() && seen.iter().all(|c| c.passed);
         let sum = results.entry(node.clone()).or_default();
         sum.done.extend(done.done);

@@ -84,7 +84,7 @@ pub fn conclude(
     if operation.interrupt.requested() {
         let stopped = interrupted();
         return Err(match rest {
-            Some(rest) => Error { hints: vec![rest], ..stopped },
+            Some(rest) => stopped.with_hints([rest]),
             None => stopped,
         });
     }

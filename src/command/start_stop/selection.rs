@@ -71,7 +71,7 @@ mod tests {
         assert_eq!((loggers.nodes.len(), loggers.roles.len()), (2, 1));
         let node = what("node3 node4").unwrap();
         assert_eq!((node.nodes.len(), node.roles.len(), node.name.as_str()), (2, 4, "node3,node4"));
-        assert!(what("node3 chunkservers").is_err_and(|e| e.message.contains("together")));
-        assert!(what("node33").is_err_and(|e| !e.message.contains("--limit")));
+        assert!(what("node3 chunkservers").is_err_and(|e| e.message().contains("together")));
+        assert!(what("node33").is_err_and(|e| !e.message().contains("--limit")));
     }
 }

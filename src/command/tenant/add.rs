@@ -138,7 +138,8 @@ pub fn add(context: &Context, args: &AddArgs) -> Result<()> {
             let mode = args.mode.is_none().then(|| draft::mode_line(tenant.mode));
             let fields: Vec<String> = fields.into_iter().chain(mode).collect();
             if !draft::is_there(context, &old, &args.name, &fields, args.no_password)? {
-                return Err(Error::input(format!("{} is in the inventory already; nothing was changed", args.name))
+                return Err(Error::input(format!("{} is in the inventory already", args.name))
+                    .nothing_changed()
                     .hint("change it there, then run the command with the name only"));
             }
             None

@@ -53,7 +53,7 @@ fn draft_error(diagnostics: &[Diagnostic], flag: impl Fn(&Diagnostic) -> Option<
     let told = ours.iter().map(|(flag, d)| format!("{}: {}", flag.as_deref().unwrap_or_default(), d.message));
     let lines: Vec<String> = told.chain(others.iter().map(|(_, d)| d.to_string())).collect();
     let hints = ours.iter().filter_map(|(_, d)| d.hint.clone());
-    hints.fold(Error::input(lines.join("\n")), Error::hint).hint("nothing was changed")
+    hints.fold(Error::input(lines.join("\n")).nothing_changed_as_hint(), Error::hint)
 }
 
 /// Composes the inventory with a new tenant. `fields` are its lines but for the password; `open` leaves that out.
@@ -80,10 +80,9 @@ pub fn with(context: &Context, old: &Cluster, name: &str, fields: &[String], ope
     let text = edit::add_tenant(&before, &lines).map_err(unable)?;
     let own = cluster.tenant(name).ok_or_else(|| by_hand(&path, &EditError, &lines))?;
     if !same(&cluster.without(own, false), old) {
-        return Err(Error::input(format!("{}: adding {name} would change more than the tenant; nothing was changed", path.display()))
-            .hint(
-                "a client without `mounts` has /mnt/mfs only while no tenant is mounted there: write `clients: {mounts: [/mnt/mfs]}` first",
-            ));
+        return Err(Error::input(format!("{}: adding {name} would change more than the tenant", path.display())).nothing_changed().hint(
+            "a client without `mounts` has /mnt/mfs only while no tenant is mounted there: write `clients: {mounts: [/mnt/mfs]}` first",
+        ));
     }
     // The old inventory's own warnings were said when it was loaded.
     warnings.iter().filter(|w| !known.contains(&w.message)).for_each(|w| match flag(w) {
@@ -110,17 +109,17 @@ pub fn is_there(context: &Context, old: &Cluster, name: &str, fields: &[String],
 pub fn without(context: &Context, old: &Cluster, name: &str) -> Result<(PathBuf, String)> {
     let (path, text) = read(context)?;
     let unable = |e: EditError| {
-        Error::input(format!("{}: {e}; nothing was changed", path.display()))
+        Error::input(format!("{}: {e}", path.display()))
+            .nothing_changed()
             .hint(format!("write tenants as a list with one `- …` item a line, or delete {name} yourself and run `mfsctl provision`"))
     };
     let text = edit::remove_tenant(&text, name).map_err(unable)?;
     let cluster = load(context, &path, text.clone())?.cluster;
     let expected = old.tenant(name).map(|t| old.without(t, false));
     if !expected.is_some_and(|e| same(&e, &cluster)) {
-        return Err(Error::input(format!("{}: removing {name} would change more than the tenant; nothing was changed", path.display()))
-            .hint(
-                "a client without `mounts` gets /mnt/mfs when no tenant is mounted there: write its `mounts` (`mounts: []` for none) first",
-            ));
+        return Err(Error::input(format!("{}: removing {name} would change more than the tenant", path.display())).nothing_changed().hint(
+            "a client without `mounts` gets /mnt/mfs when no tenant is mounted there: write its `mounts` (`mounts: []` for none) first",
+        ));
     }
     Ok((path, text))
 }
@@ -187,7 +186,7 @@ impl Draft {
 }
 
 fn by_hand(path: &Path, error: &EditError, lines: &[String]) -> Error {
-    Error::input(format!("{}: {error}; nothing was changed", path.display())).hint(format!(
+    Error::input(format!("{}: {error}", path.display())).nothing_changed().hint(format!(
         "write this under tenants yourself, with a password, then run the command with the name only:\n  - {}",
         lines.join("\n    ")
     ))

@@ -59,7 +59,7 @@ pub fn remove(context: &Context, args: &RemoveArgs) -> Result<()> {
     let Some(tenant) = old.tenant(&args.name).cloned() else {
         let known: Vec<&str> = old.tenants.iter().map(|t| t.name.as_str()).collect();
         let known = if known.is_empty() { "it has none".to_owned() } else { format!("its tenants are {}", known.join(", ")) };
-        return Err(Error::input(format!("the inventory has no tenant {}; nothing was changed", word(&args.name))).hint(known));
+        return Err(Error::input(format!("the inventory has no tenant {}", word(&args.name))).nothing_changed().hint(known));
     };
     // What cannot be written at the end is refused at the beginning.
     draft::without(context, &old, &args.name)?;

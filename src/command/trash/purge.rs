@@ -76,7 +76,8 @@ pub fn empty(context: &Context, args: &EmptyArgs) -> Result<()> {
     if unit::lacks_unit(&args.older_than) {
         let time = &args.older_than;
         return Err(Error::input(format!("--older-than {time}: the time has no unit"))
-            .hint(format!("write {time}d for days, {time}h for hours or {time}s for seconds; nothing was changed")));
+            .nothing_changed_as_hint()
+            .hint(format!("write {time}d for days, {time}h for hours or {time}s for seconds")));
     }
     let age = unit::trashtime(&args.older_than)
         .ok_or_else(|| Error::input(format!("--older-than {}: not a time", args.older_than)).hint("write 36h, 7d or 2w"))?;

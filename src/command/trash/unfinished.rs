@@ -61,7 +61,7 @@ impl Unfinished {
             }
         }
         let written = serde_json::to_vec(self).map_err(std::io::Error::from).and_then(|text| fs::write(place, text));
-        written.map_err(|e| Error::failed(format!("{}: {e}; nothing was changed", place.display())))
+        written.map_err(|e| Error::failed(format!("{}: {e}", place.display())).nothing_changed())
     }
 
     /// Whether it leaves this file in the trash.

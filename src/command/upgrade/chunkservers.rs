@@ -68,7 +68,7 @@ pub fn run(mut job: Job) -> Result<()> {
             Ok(seen) => seen,
             Err(error) => {
                 job.operation.end_as(job.operation.word(false), &results, None);
-                return Err(halted(format!("{} is upgraded, nothing was begun after it: {}", node.name, error.message)));
+                return Err(halted(format!("{} is upgraded, nothing was begun after it", node.name)).with_cause(error));
             }
         };
     }

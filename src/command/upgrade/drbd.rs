@@ -139,7 +139,7 @@ mod tests {
                 let drbd = &mut world.facts(node).drbd;
                 (drbd.status.version, drbd.available) = (Some("8.4.11".to_owned()), Some(installed.to_owned()));
             }
-            modules(Direction::away(&world.cluster, &world.state), &world.state).map_err(|error| error.message)
+            modules(Direction::away(&world.cluster, &world.state), &world.state).map_err(|error| error.message())
         };
         assert!(with("9.1.8").is_ok());
         assert!(with("9.1.7").unwrap_err().contains("DRBD 8.4.11 on node1 and 9.1.7 on node2 do not replicate"));

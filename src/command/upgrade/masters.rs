@@ -38,8 +38,9 @@ pub fn run(job: Job) -> Result<()> {
 /// A halt while one master alone can read the metadata: what that means, and the way on.
 fn no_standby(error: Error, node: &str, version: &str) -> Error {
     let version = release::upstream(version);
-    let message = format!("{}\n  {node} cannot take over until it has MooseFS {version} too", error.message);
-    Error { message, ..error }.hint(format!("there is no standby until then: go on with `mfsctl upgrade masters --to {version}`"))
+    error
+        .with_details(&format!("\n  {node} cannot take over until it has MooseFS {version} too"))
+        .hint(format!("there is no standby until then: go on with `mfsctl upgrade masters --to {version}`"))
 }
 
 /// Each round looks again and does the one thing that is next, so that it goes on wherever it was cut off.
@@ -195,7 +196,7 @@ pub(super) fn back_up(operation: Operation, args: &Args, old: Option<&str>, new:
         });
         outcome.map_err(|e| {
             let hint = "this backup may be the only way back, so nothing starts without it; choose another directory with --backup-to";
-            Error::new(e.kind, format!("nothing was upgraded: {}", e.message)).hint(hint)
+            Error::new(e.kind, "nothing was upgraded").with_cause(e).hint(hint)
         })
     })
 }
@@ -253,7 +254,7 @@ mod tests {
     #[test]
     fn a_halt_after_the_switchover_says_that_there_is_no_standby() {
         let error = no_standby(halted("node1: no mirror\n  node2 still serves".to_owned()), "node1", "4.59.2-1");
-        assert_eq!(error.message, "node1: no mirror\n  node2 still serves\n  node1 cannot take over until it has MooseFS 4.59.2 too");
+        assert_eq!(error.message(), "node1: no mirror\n  node2 still serves\n  node1 cannot take over until it has MooseFS 4.59.2 too");
         assert!(error.hints[1].ends_with("`mfsctl upgrade masters --to 4.59.2`"), "{:?}", error.hints);
     }
 

@@ -352,7 +352,7 @@ mod tests {
         assert_eq!((work(None).version, work(None).left.len()), ("3.0.119-1".to_owned(), 3));
         assert_eq!(work(Some("3.0.118-1")).left, ["node7", "node8"]);
         let lost = state.work(&world.cluster, Part::Chunkservers, None, Duration::ZERO).unwrap_err();
-        assert_eq!(lost.message, "none of the chunkservers could be reached", "some may have been upgraded before");
+        assert_eq!(lost.message(), "none of the chunkservers could be reached", "some may have been upgraded before");
     }
 
     #[test]

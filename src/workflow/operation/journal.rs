@@ -10,7 +10,7 @@ impl Operation<'_> {
     /// Writes the run's beginning into the journals.
     pub fn begin(&mut self) -> Result<()> {
         if self.interrupt.requested() {
-            return Err(Error::new(Kind::Interrupted, "stopped by the operator, nothing was changed"));
+            return Err(Error::interrupted_before_change());
         }
         let command: Vec<String> = std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect();
         let begin = Begin {
@@ -30,7 +30,7 @@ impl Operation<'_> {
         match self.begin() {
             Err(error) if error.kind == Kind::Failed => {
                 self.begun = false;
-                self.monitor.note(&format!("warning: `mfsctl history` will not know of this run: {}", error.message));
+                self.monitor.note(&format!("warning: `mfsctl history` will not know of this run: {}", error.message()));
                 Ok(())
             }
             begun => begun,

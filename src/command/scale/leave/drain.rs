@@ -138,8 +138,8 @@ fn waits_for(busy: Option<&str>) -> String {
         return "its data are copied to others, which may take days: Ctrl-C ends only the waiting, the same command finishes the rest"
             .to_owned();
     };
-    let (who, minutes) = (busy.trim_end_matches("; nothing was changed"), TURN.as_secs() / 60);
-    format!("its data are elsewhere; the rest is tried again every {minutes} minutes: {who}")
+    let minutes = TURN.as_secs() / 60;
+    format!("its data are elsewhere; the rest is tried again every {minutes} minutes: {busy}")
 }
 
 /// Lets time pass; less when the operator stops it.
@@ -182,7 +182,7 @@ mod tests {
     /// A question that somebody left open may be all that it waits for.
     #[test]
     fn whoever_keeps_a_removal_from_its_end_is_named() {
-        let said = waits_for(Some("node1: another operator is at work: ann@desk, failover, since 10:00, pid 7; nothing was changed"));
+        let said = waits_for(Some("node1: another operator is at work: ann@desk, failover, since 10:00, pid 7"));
         assert!(said.contains("every 5 minutes: node1") && said.ends_with("ann@desk, failover, since 10:00, pid 7"), "{said}");
         assert!(waits_for(None).contains("Ctrl-C ends only the waiting"));
     }
@@ -212,7 +212,7 @@ mod tests {
             interrupt.request();
         });
         let error = removal("node3").watch(&mut operation).unwrap_err();
-        assert!(error.kind == Kind::Incomplete && error.message.contains("login as ann refused"), "{error}");
+        assert!(error.kind == Kind::Incomplete && error.message().contains("login as ann refused"), "{error}");
         assert!(error.hints.iter().any(|hint| hint.contains("`ssh-add FILE`")), "{error}");
         let asked = operation.cluster.nodes.iter().filter(|node| fake.host(&node.name).connections() > 0);
         assert_eq!(asked.map(|node| node.name.as_str()).collect::<Vec<_>>(), ["node1", "node2", "node3"], "nobody else knows of it");
