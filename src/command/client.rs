@@ -147,7 +147,7 @@ fn mount(context: &Context, args: &MountArgs) -> Result<()> {
         return change::dry_run(&operation, &job.plan, false);
     }
     let (acted, size) = (!job.plan.is_empty(), change::size(&job.plan));
-    let results = change::carry_out(&mut operation, job, false, args.change.yes, &size)?;
+    let results = change::confirm_and_apply(&mut operation, job, false, args.change.yes, &size)?;
     let unhealthy = |rows: &[Row]| -> Vec<String> {
         rows.iter()
             .filter(|r| r.node.as_ref().is_some_and(|n| hosts.contains(n)) && r.wanted && r.state.is_unhealthy())
@@ -155,7 +155,7 @@ fn mount(context: &Context, args: &MountArgs) -> Result<()> {
             .collect()
     };
     let rows = if acted { until(&mut operation, |rows| unhealthy(rows).is_empty()) } else { before };
-    outcome::conclude(&mut operation, results, "mounted as the inventory says")?;
+    outcome::finish_convergence(&mut operation, &results, "mounted as the inventory says")?;
     match unhealthy(&rows).as_slice() {
         [] => Ok(()),
         unhealthy => Err(Error::new(Kind::Incomplete, format!("some mounts are still not right:\n{}", unhealthy.join("\n"))).hint(

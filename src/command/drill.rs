@@ -15,7 +15,7 @@ use crate::cli::Change;
 use crate::context::Context;
 use crate::engine::run::{self, Results};
 use crate::error::{Error, Kind, Result};
-use crate::fact::journal::Drill;
+use crate::fact::journal::{Drill, RunResult};
 use crate::health::ClusterReport;
 use crate::health::gate::Answer;
 use crate::health::repair::way_to_whole;
@@ -25,9 +25,10 @@ use crate::playbook::{self, Playbook};
 use crate::report;
 use crate::workflow::change::refuse_closed;
 use crate::workflow::observe::{ClusterSnapshot, begin, look};
-use crate::workflow::operation::Operation;
+use crate::workflow::operation::{Operation, RunRecord};
+use crate::workflow::outcome::{RunReport, finish_run};
 use crate::workflow::switchover::receipt::forecast;
-use crate::workflow::switchover::{Direction, Moved, StopOnDrop, carry_out};
+use crate::workflow::switchover::{Direction, Moved, StopOnDrop, perform_switchover};
 
 /// Longest time the node that gave the service away gets to be a standby again: a server's restart and a resync.
 const READY_WITHIN: Duration = Duration::from_secs(1800);
@@ -171,11 +172,11 @@ fn question(operation: &Operation, way: Direction, seen: &ClusterSnapshot, crash
 impl DrillState {
     /// The two moves; where the first does not end as wanted there is no second.
     fn there_and_back(&mut self, operation: &mut Operation, playbook: &Playbook, way: Direction, seen: &ClusterSnapshot) -> Result<()> {
-        let first = if self.drill.crash { crash::fall(operation, way, seen) } else { carry_out(operation, playbook, way, seen) };
+        let first = if self.drill.crash { crash::fall(operation, way, seen) } else { perform_switchover(operation, playbook, way, seen) };
         self.add(first?, way)?;
         let back = way.back();
         let seen = ready(operation, playbook, back)?;
-        let second = carry_out(operation, playbook, back, &seen)?;
+        let second = perform_switchover(operation, playbook, back, &seen)?;
         self.add(second, back)
     }
 
@@ -223,16 +224,16 @@ fn end(operation: &mut Operation, state: &DrillState, ended: Result<()>) -> Resu
             .hint("change nothing; `mfsctl support-bundle` collects what is needed to find out why")),
         other => other,
     };
-    // The history has spaces in its words.
-    let result = ended.as_ref().err().map_or("done".to_owned(), |error| error.kind.word().replace('-', " "));
-    operation.end_drill(&result, hosts, drill);
-    if operation.context.json() {
+    let result = ended.as_ref().err().map_or(RunResult::Done, |error| error.kind.into());
+    // The last move of a drill counts as a switchover, too.
+    finish_run(operation, &RunRecord { result, hosts, receipt: drill.moves.last(), drill: Some(drill) }, |operation| {
         let seconds = operation.seconds();
-        report::json(&json!({ "run": operation.run_id, "result": result, "seconds": seconds, "checks": checks, "drill": drill }));
-    } else {
-        report::data(&report::drill::text(drill, checks, operation.context.color));
-    }
-    ended
+        Ok(RunReport {
+            document: Some(json!({ "run": operation.run_id, "result": result, "seconds": seconds, "checks": checks, "drill": drill })),
+            text: vec![report::drill::text(drill, checks, operation.context.color)],
+            verdict: ended.map(|()| Vec::new()),
+        })
+    })
 }
 
 #[cfg(test)]

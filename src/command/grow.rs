@@ -10,6 +10,7 @@ use crate::context::Context;
 use crate::engine::run::{self, Results};
 use crate::error::{Error, Kind, Result};
 use crate::fact::growth::{self, Layers};
+use crate::fact::journal::RunResult;
 use crate::fact::{HostFacts, block, capability};
 use crate::health::gate::Gate;
 use crate::inventory::model::{Cluster, Node, Role};
@@ -23,8 +24,8 @@ use crate::step::{self, ClusterState, RunOptions, View};
 use crate::survey;
 use crate::workflow::change::{agree, preview, refusal, refuse_closed, refuse_refused, show_gates};
 use crate::workflow::observe::{ClusterSnapshot, first_look};
-use crate::workflow::operation::Operation;
-use crate::workflow::outcome::{interrupted, unfinished};
+use crate::workflow::operation::{Operation, RunRecord};
+use crate::workflow::outcome::{RunReport, finish_run, interrupted, unfinished};
 use crate::workflow::switchover::Direction;
 
 /// Longest time the sizes of one master may take to tell.
@@ -91,9 +92,8 @@ pub fn run(context: &Context, args: &Args) -> Result<()> {
                 enlarge::unused(layers).iter().for_each(|unused| report::say(&format!("{node}: {unused}")));
             }
         }
-        print_result(context, &cluster, "nothing to do", bytes, &layers);
-        report::say(&format!("nothing to do: the volumes, the device and the file system have {}", report::format::bytes(bytes)));
-        return Ok(());
+        let summary = format!("nothing to do: the volumes, the device and the file system have {}", report::format::bytes(bytes));
+        return growth_report(&cluster, RunResult::NothingToDo, bytes, &layers, summary).print(context);
     }
     let drbd = step::facts_of(&seen.state, &way.from.name).and_then(|facts| facts.drbd.status.version.as_deref());
     if let Some(version) = drbd.filter(|version| capability::loses_log(version)) {
@@ -116,8 +116,8 @@ pub fn run(context: &Context, args: &Args) -> Result<()> {
     refuse_closed(&operation, &gates, &[])?;
     agree(&mut operation, &plan, false, args.change.yes, &question(way, bytes, &layers))?;
     let results = operation.run(&plan);
-    operation.end(&results);
-    conclude(&mut operation, &playbook, &request, bytes, &results)
+    let record = RunRecord::new(operation.run_result(run::well(&results)), &results);
+    finish_run(&mut operation, &record, |operation| verify_growth(operation, &playbook, &request, bytes, &results))
 }
 
 /// What is to be done until the masters have that size.
@@ -231,20 +231,22 @@ fn question(way: Direction, bytes: u64, layers: &BTreeMap<String, Layers>) -> St
     )
 }
 
-/// The result, and the line the inventory lacks.
-fn print_result(context: &Context, cluster: &Cluster, result: &str, bytes: u64, layers: &BTreeMap<String, Layers>) {
+/// Builds the report of a volume that has the requested size: the line that the inventory lacks, if any, and then `summary`.
+fn growth_report(cluster: &Cluster, result: RunResult, bytes: u64, layers: &BTreeMap<String, Layers>, summary: String) -> RunReport {
     let line = grow::line(cluster, bytes);
-    if context.json() {
-        let value = json!({ "result": result, "bytes": bytes, "layers": layers, "inventory": line });
-        report::json(&value);
-    }
-    if let Some(line) = line {
-        report::say(&format!("write this into the inventory, under masters (until then `mfsctl provision` refuses): {line}"));
-    }
+    let document = json!({ "result": result, "bytes": bytes, "layers": layers, "inventory": line });
+    let reminder = line.map(|line| format!("write this into the inventory, under masters (until then `mfsctl provision` refuses): {line}"));
+    RunReport { document: Some(document), text: Vec::new(), verdict: Ok(reminder.into_iter().chain([summary]).collect()) }
 }
 
-/// Looks and plans again; it is done when nothing is left to do.
-fn conclude(operation: &mut Operation, playbook: &Playbook, request: &GrowRequest, bytes: u64, results: &Results) -> Result<()> {
+/// Observes the masters and plans again. The volume has grown if that plan is empty and DRBD is in sync.
+fn verify_growth(
+    operation: &mut Operation,
+    playbook: &Playbook,
+    request: &GrowRequest,
+    bytes: u64,
+    results: &Results,
+) -> Result<RunReport> {
     let seen = look(operation, request, true);
     if operation.interrupt.requested() {
         return Err(interrupted());
@@ -261,11 +263,7 @@ fn conclude(operation: &mut Operation, playbook: &Playbook, request: &GrowReques
     if !left.is_empty() {
         return Err(unfinished(operation, &left.join("\n")));
     }
-    print_result(operation.context, cluster, "done", bytes, &layers);
-    report::say(&format!(
-        "done: volumes, device and file system have {} on both masters ({} s)",
-        report::format::bytes(bytes),
-        operation.seconds()
-    ));
-    Ok(())
+    let (size, seconds) = (report::format::bytes(bytes), operation.seconds());
+    let summary = format!("done: volumes, device and file system have {size} on both masters ({seconds} s)");
+    Ok(growth_report(cluster, RunResult::Done, bytes, &layers, summary))
 }

@@ -6,6 +6,7 @@ use crate::context::Context;
 use crate::engine::fleet::target;
 use crate::engine::history::{self, Run};
 use crate::error::{Error, Result, word};
+use crate::fact::journal::RunResult;
 use crate::inventory::layout::JOURNAL_FILE;
 use crate::remote::Request;
 use crate::report;
@@ -102,10 +103,10 @@ fn outcome(run: &Run) -> Cell {
     match &run.end {
         None => ("interrupted or still running".to_owned(), Tone::Warn),
         Some(end) => {
-            let tone = match end.result.as_str() {
-                "done" => Tone::Good,
-                "nothing to do" => Tone::Dim,
-                "refused" | "interrupted" | "rolled back" => Tone::Warn,
+            let tone = match RunResult::parse(&end.result) {
+                Some(RunResult::Done) => Tone::Good,
+                Some(RunResult::NothingToDo) => Tone::Dim,
+                Some(RunResult::Refused | RunResult::Interrupted | RunResult::RolledBack) => Tone::Warn,
                 _ => Tone::Bad,
             };
             (end.result.clone(), tone)

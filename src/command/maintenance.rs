@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use crate::cli::when::duration;
 use crate::context::Context;
 use crate::error::{Error, Kind, Result};
+use crate::fact::journal::RunResult;
 use crate::health::ClusterReport;
 use crate::health::ok_to_stop::{self, StopRequest};
 use crate::inventory::model::{Cluster, Node, Role};
@@ -160,7 +161,7 @@ fn switch(
         failed.extend(one(operation, server).err().map(|reason| format!("{}: {reason}", node.name)));
     }
     let ClusterSnapshot { report, .. } = look(operation);
-    operation.end_as(if failed.is_empty() { "done" } else { "incomplete" }, &BTreeMap::new(), None);
+    operation.end_as(RunResult::from_success(failed.is_empty()), &BTreeMap::new());
     show(operation, &report);
     if failed.is_empty() {
         return Ok(());

@@ -20,7 +20,7 @@ use crate::workflow::mounts::refuse_renamed;
 use crate::workflow::newest;
 use crate::workflow::nodes;
 use crate::workflow::operation::{Operation, operator};
-use crate::workflow::outcome::conclude;
+use crate::workflow::outcome::finish_convergence;
 use crate::workflow::vip_probe::refuse_conflict_of_unassigned_vip;
 
 /// Turn bare servers into the cluster that the inventory describes
@@ -126,8 +126,8 @@ pub fn run(context: &Context, args: &Args) -> Result<()> {
         operation.confirm_typed(&unsure.kept, args.accept_loss.as_deref(), "--accept-loss", &unsure.what)?;
     }
     let size = change::size(plan);
-    let results = change::carry_out(&mut operation, job, args.diff, args.yes, &size)?;
-    conclude(&mut operation, results, "as the inventory says")
+    let results = change::confirm_and_apply(&mut operation, job, args.diff, args.yes, &size)?;
+    finish_convergence(&mut operation, &results, "as the inventory says")
 }
 
 /// Chunkservers that `--limit` leaves out, where metadata would be made: chunks on their disks tell of a file system that is lost.

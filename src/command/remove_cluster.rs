@@ -115,7 +115,7 @@ pub fn run(context: &Context, args: &Args) -> Result<()> {
         operation.begin()?;
     }
     let results = operation.converge(job)?;
-    outcome::conclude(&mut operation, results, "without it")?;
+    outcome::finish_convergence(&mut operation, &results, "without it")?;
     print_leftovers(&mut operation, args)
 }
 

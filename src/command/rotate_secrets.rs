@@ -130,14 +130,13 @@ pub fn run(context: &Context, args: &Args) -> Result<()> {
     if args.change.dry_run {
         return change::dry_run(&operation, &job.plan, false);
     }
-    report::say(&operation.text(&job.plan, false));
-    operation.confirm(args.change.yes, &format!("{} new secrets on {} hosts", draft.count, hosts.len()))?;
-    operation.begin()?;
+    let question = format!("{} new secrets on {} hosts", draft.count, hosts.len());
+    change::confirm_plan(&mut operation, &job.plan, false, args.change.yes, &question)?;
     draft.write()?;
     let results = operation.converge(job)?;
     // The same command would make other secrets once more.
     let hint = "the new secrets are in the inventory, old ones stay valid where they are in use: `mfsctl provision` finishes the change";
-    outcome::conclude(&mut operation, results, "as the inventory says").map_err(|error| error.with_hints([hint.to_owned()]))
+    outcome::finish_convergence(&mut operation, &results, "as the inventory says").map_err(|error| error.with_hints([hint.to_owned()]))
 }
 
 /// Whoever does not hear of a new secret now is shut out later. Clients are not: their old passwords stay valid.

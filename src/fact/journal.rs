@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::Question;
+use crate::error::Kind;
 use crate::inventory::layout::JOURNAL_FILE;
 
 /// Bytes of the journal's end that are looked through: thousands of runs.
@@ -45,7 +46,7 @@ pub struct End {
     pub run: String,
     /// RFC 3339.
     pub time: String,
-    /// `done`, `nothing to do`, `incomplete`, `refused`, `failed`, `interrupted`, `rolled back`, `unknown`.
+    /// The text of a [`RunResult`]. It is a string because other versions of mfsctl write to the same journal.
     pub result: String,
     /// Seconds it took.
     pub seconds: u64,
@@ -56,6 +57,84 @@ pub struct End {
     pub receipt: Option<Receipt>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub drill: Option<Box<Drill>>,
+}
+
+/// The result of a run, as the history and the `result` field of JSON output name it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RunResult {
+    Done,
+    NothingToDo,
+    Failed,
+    InvalidInput,
+    Refused,
+    Incomplete,
+    Locked,
+    RolledBack,
+    Unknown,
+    Interrupted,
+}
+
+impl RunResult {
+    const ALL: [Self; 10] = [
+        Self::Done,
+        Self::NothingToDo,
+        Self::Failed,
+        Self::InvalidInput,
+        Self::Refused,
+        Self::Incomplete,
+        Self::Locked,
+        Self::RolledBack,
+        Self::Unknown,
+        Self::Interrupted,
+    ];
+
+    /// Returns [`Self::Done`] if the run succeeded, and [`Self::Incomplete`] otherwise.
+    pub fn from_success(succeeded: bool) -> Self {
+        if succeeded { Self::Done } else { Self::Incomplete }
+    }
+
+    /// Parses the text of a result. Returns `None` for one that this version does not know.
+    pub fn parse(text: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|result| result.as_str() == text)
+    }
+
+    /// Returns the text that journals and JSON output contain.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Done => "done",
+            Self::NothingToDo => "nothing to do",
+            Self::Failed => "failed",
+            Self::InvalidInput => "input",
+            Self::Refused => "refused",
+            Self::Incomplete => "incomplete",
+            Self::Locked => "locked",
+            Self::RolledBack => "rolled back",
+            Self::Unknown => "unknown",
+            Self::Interrupted => "interrupted",
+        }
+    }
+}
+
+impl From<Kind> for RunResult {
+    fn from(kind: Kind) -> Self {
+        match kind {
+            // Only commands that record no run end with a verdict.
+            Kind::Failed | Kind::Verdict(_) => Self::Failed,
+            Kind::Input => Self::InvalidInput,
+            Kind::Refused => Self::Refused,
+            Kind::Incomplete => Self::Incomplete,
+            Kind::Locked => Self::Locked,
+            Kind::RolledBack => Self::RolledBack,
+            Kind::Unknown => Self::Unknown,
+            Kind::Interrupted => Self::Interrupted,
+        }
+    }
+}
+
+impl Serialize for RunResult {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(self.as_str())
+    }
 }
 
 /// What a drill showed; times in milliseconds.
@@ -273,6 +352,18 @@ mod tests {
             let answer = printed(&ask().script.replace(JOURNAL_FILE, &dir.at("history.jsonl")));
             assert_eq!(parse_applied(&answer).unwrap().command, command, "{answer}");
             assert_eq!((parse(&answer).unwrap().to, parse_drill(&answer)), ("node2".to_owned(), None));
+        }
+    }
+
+    #[test]
+    fn run_results_keep_their_released_texts() {
+        let texts =
+            ["done", "nothing to do", "failed", "input", "refused", "incomplete", "locked", "rolled back", "unknown", "interrupted"];
+        assert_eq!(serde_json::json!(RunResult::ALL), serde_json::json!(texts));
+        assert_eq!(texts.map(RunResult::parse), RunResult::ALL.map(Some));
+        assert_eq!(RunResult::parse("postponed"), None);
+        for kind in (1..=7).chain([130]).map(|status| Kind::of_status(Some(status))) {
+            assert_eq!(RunResult::from(kind).as_str(), kind.word().replace('-', " "));
         }
     }
 }

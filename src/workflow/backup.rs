@@ -10,6 +10,7 @@ use crate::context::Context;
 use crate::engine::fleet::target;
 use crate::engine::history::state_dir;
 use crate::error::{Error, Kind, Result};
+use crate::fact::journal::RunResult;
 use crate::fact::mount::{self, Mounted, Mounts};
 use crate::inventory::layout::storage::FSTAB;
 use crate::inventory::model::Cluster;
@@ -56,12 +57,12 @@ pub fn back_up(context: &Context, cluster: &Cluster, request: &Request) -> Resul
     operation.begin_backup()?;
     let outcome = make(request, &mut operation, &store, choice);
     let result = match &outcome {
-        Ok((_, manifest)) if manifest.degraded.is_empty() => "done",
-        Ok(_) => "incomplete",
-        Err(_) if operation.interrupt.requested() => "interrupted",
-        Err(_) => "failed",
+        Ok((_, manifest)) if manifest.degraded.is_empty() => RunResult::Done,
+        Ok(_) => RunResult::Incomplete,
+        Err(_) if operation.interrupt.requested() => RunResult::Interrupted,
+        Err(_) => RunResult::Failed,
     };
-    operation.end_as(result, &std::collections::BTreeMap::new(), None);
+    operation.end_as(result, &std::collections::BTreeMap::new());
     let (path, manifest) = outcome?;
     let mut lacks = manifest.degraded.clone();
     let removed = request.keep.map_or(Ok(Vec::new()), |keep| store.keep(&cluster.name, keep as usize, &path)).unwrap_or_else(|error| {

@@ -48,13 +48,18 @@ pub fn agree(operation: &mut Operation, plan: &Plan, diff: bool, yes: bool, ques
     if plan.is_empty() {
         return Ok(());
     }
+    confirm_plan(operation, plan, diff, yes, question)
+}
+
+/// Shows the plan, asks the operator to confirm it, and records the beginning of the run. It asks even if the plan is empty.
+pub fn confirm_plan(operation: &mut Operation, plan: &Plan, diff: bool, yes: bool, question: &str) -> Result<()> {
     report::say(&operation.text(plan, diff));
     operation.confirm(yes, question)?;
     operation.begin()
 }
 
-/// The same, and carries it out.
-pub fn carry_out(operation: &mut Operation, job: Job, diff: bool, yes: bool, question: &str) -> Result<Results> {
+/// Has the operator confirm the job's plan, unless it is empty, and applies it until the hosts have converged or can go no further.
+pub fn confirm_and_apply(operation: &mut Operation, job: Job, diff: bool, yes: bool, question: &str) -> Result<Results> {
     agree(operation, &job.plan, diff, yes, question)?;
     operation.converge(job)
 }

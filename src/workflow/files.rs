@@ -17,6 +17,7 @@ use serde_json::{Map, Value};
 use crate::context::Context;
 use crate::engine::fleet::Fleet;
 use crate::error::{Error, Kind, Result};
+use crate::fact::journal::RunResult;
 use crate::fact::takeover::master_port;
 use crate::files::access::{self, Need, Route};
 use crate::files::path;
@@ -229,12 +230,12 @@ pub fn confirm(operation: &mut Operation, yes: bool, what: &str) -> Result<()> {
 
 /// Writes the end into the journal and hands the result on.
 pub fn finish<T>(operation: &mut Operation, result: Result<T>) -> Result<T> {
-    let word = match &result {
-        Ok(_) => "done",
-        Err(e) if e.kind == Kind::Interrupted => "interrupted",
-        Err(_) => "incomplete",
+    let recorded = match &result {
+        Ok(_) => RunResult::Done,
+        Err(e) if e.kind == Kind::Interrupted => RunResult::Interrupted,
+        Err(_) => RunResult::Incomplete,
     };
-    operation.end_as(word, &BTreeMap::new(), None);
+    operation.end_as(recorded, &BTreeMap::new());
     result
 }
 

@@ -24,6 +24,7 @@ use crate::report;
 use crate::report::mask::Masker;
 use crate::report::monitor::Monitor;
 use crate::step::ClusterState;
+pub use journal::RunRecord;
 
 /// Longest time a question stays open under the operator lock: whoever went home would keep others from all work, also from a failover.
 const ANSWERED_WITHIN: Duration = Duration::from_secs(15 * 60);
@@ -75,6 +76,12 @@ impl<'a> Operation<'a> {
             ended: false,
             locked: Vec::new(),
         })
+    }
+
+    /// Writes the local journal to `path` instead of the operator's state directory.
+    #[cfg(test)]
+    pub fn use_journal(&mut self, path: PathBuf) {
+        self.journal = path;
     }
 
     pub fn seconds(&self) -> u64 {
@@ -280,7 +287,7 @@ pub fn operator() -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fact::journal::Receipt;
+    use crate::fact::journal::{Receipt, RunResult};
     use crate::remote::fake::FakeConnector;
     use crate::workflow::testing::{connected, operation};
 
@@ -304,12 +311,13 @@ mod tests {
     #[test]
     fn only_moves_that_were_done_count_for_a_forecast() {
         let dir = tempfile::tempdir().unwrap();
-        for (result, total_ms) in [("done", 1), ("rolled back", 2)] {
+        for (result, total_ms) in [(RunResult::Done, 1), (RunResult::RolledBack, 2)] {
             let mut operation = operation(&FakeConnector::new());
-            (operation.journal, operation.run_id) = (dir.path().join("history.jsonl"), result.to_owned());
+            (operation.journal, operation.run_id) = (dir.path().join("history.jsonl"), result.as_str().to_owned());
             operation.begin().unwrap();
-            operation.end_as(result, &Results::new(), Some(Receipt { total_ms, ..Receipt::default() }));
-            assert_eq!(operation.receipts().iter().map(|receipt| receipt.total_ms).collect::<Vec<_>>(), [1], "{result}");
+            let receipt = Receipt { total_ms, ..Receipt::default() };
+            operation.record_end(&RunRecord { receipt: Some(&receipt), ..RunRecord::new(result, &Results::new()) });
+            assert_eq!(operation.receipts().iter().map(|receipt| receipt.total_ms).collect::<Vec<_>>(), [1], "{result:?}");
         }
     }
 

@@ -17,6 +17,7 @@ use crate::engine::error::ActError;
 use crate::engine::event::{Event, EventKind};
 use crate::error::{Error, Kind, Result};
 use crate::fact::ha_report::Tried;
+use crate::fact::journal::RunResult;
 use crate::health::gate::{self, Answer, Check, CheckName, Gate, GateContext};
 use crate::inventory::layout::takeover::HA_SCRIPT;
 use crate::inventory::model::{Cluster, Node, Role};
@@ -28,8 +29,9 @@ use crate::step::{self, ClusterState, RunOptions};
 use crate::workflow::change::{acceptable, preview, refuse_closed, show_gates};
 use crate::workflow::nodes::master;
 use crate::workflow::observe::{ClusterSnapshot, first_look, look};
-use crate::workflow::operation::Operation;
-pub use moved::{Moved, StopOnDrop, carry_out, measured};
+use crate::workflow::operation::{Operation, RunRecord};
+use crate::workflow::outcome::{RunReport, finish_run};
+pub use moved::{Moved, StopOnDrop, measured, perform_switchover};
 use verdict::{BACK_WITHIN, End, until_passed};
 
 /// Pre-checks that may fail when the operator says so: a node that is dead for good must not hold the service on a master that fails, nor
@@ -137,12 +139,9 @@ pub fn switchover(context: &Context, request: &Request) -> Result<()> {
     operation.confirm(request.change.yes, &question)?;
     operation.begin()?;
     operation.fleet.leave_unknown(&seen.state, |node| !node.is(Role::Master));
-    let moved = carry_out(&mut operation, &playbook, way, &seen)?;
-    operation.end_as(moved.end.word(), &moved.results, moved.receipt.clone());
-    if !(context.json() && request.part) {
-        print_result(&operation, way, &moved);
-    }
-    moved.judged(way)
+    let moved = perform_switchover(&mut operation, &playbook, way, &seen)?;
+    let record = RunRecord { receipt: moved.receipt.as_ref(), ..RunRecord::new(moved.end.into(), &moved.results) };
+    finish_run(&mut operation, &record, |operation| Ok(switchover_report(operation, request, way, &moved)))
 }
 
 /// Whether a pre-check that is not passed may be accepted.
@@ -229,9 +228,9 @@ fn already(operation: &mut Operation, request: &Request, way: Direction, seen: &
     }
     let (context, passed) = (operation.context, answers.iter().all(|a| a.passed));
     let result = match (passed, unfinished) {
-        (false, _) => "incomplete",
-        (true, true) => "done",
-        (true, false) => "nothing to do",
+        (false, _) => RunResult::Incomplete,
+        (true, true) => RunResult::Done,
+        (true, false) => RunResult::NothingToDo,
     };
     if context.json() && !request.part {
         report::json(&json!({ "result": result, "active": way.to.name, "checks": answers }));
@@ -276,19 +275,18 @@ fn plan(playbook: &Playbook, way: Direction, seen: &ClusterSnapshot) -> Result<P
     plan::plan(playbook, way.cluster, &seen.state, &scope, &RunOptions::default())
 }
 
-fn print_result(operation: &Operation, way: Direction, moved: &Moved) {
-    let (context, Moved { end, checks, receipt, .. }) = (operation.context, moved);
-    if context.json() {
-        let value: Value = json!({
-            "run": operation.run_id, "result": end.word(), "from": way.from.name, "to": way.to.name, "seconds": operation.seconds(),
-            "checks": checks, "receipt": receipt,
-        });
-        return report::json(&value);
-    }
-    if *end != End::RolledBack {
-        report::data(&report::gate::answers("Checks", checks, context.color));
-    }
-    if let Some(receipt) = receipt {
-        report::data(&report::switchover::receipt(receipt, context.color));
+/// Builds the report of a switchover: its checks and timings.
+fn switchover_report(operation: &Operation, request: &Request, way: Direction, moved: &Moved) -> RunReport {
+    let (color, Moved { end, checks, receipt, .. }) = (operation.context.color, moved);
+    let document = json!({
+        "run": operation.run_id, "result": RunResult::from(*end), "from": way.from.name, "to": way.to.name, "seconds": operation.seconds(),
+        "checks": checks, "receipt": receipt,
+    });
+    let checks = (*end != End::RolledBack).then(|| report::gate::answers("Checks", checks, color));
+    let timings = receipt.as_ref().map(|receipt| report::switchover::receipt(receipt, color));
+    RunReport {
+        document: (!request.part).then_some(document),
+        text: checks.into_iter().chain(timings).collect(),
+        verdict: moved.judged(way).map(|()| Vec::new()),
     }
 }

@@ -10,7 +10,7 @@ use crate::context::Context;
 use crate::engine::converge::Job;
 use crate::engine::run::{self, Results};
 use crate::error::{Error, Kind, Result};
-use crate::fact::journal::Receipt;
+use crate::fact::journal::RunResult;
 use crate::health::adoption::{self, Left};
 use crate::health::gate::{CheckName, Gate};
 use crate::health::handmade;
@@ -23,13 +23,14 @@ use crate::report;
 use crate::step::moosefs::master;
 use crate::step::{ClusterState, Refusal};
 use crate::survey;
+use crate::workflow::change;
 use crate::workflow::observe::{ClusterSnapshot, look};
-use crate::workflow::operation::Operation;
+use crate::workflow::operation::{Operation, RunRecord};
+use crate::workflow::outcome::{RunReport, finish_run, hosts_json, hosts_table, unfinished};
 use crate::workflow::switchover::receipt::forecast;
 use crate::workflow::switchover::verdict::End;
 use crate::workflow::switchover::{self, Direction, Moved};
 use crate::workflow::vip_probe::refuse_vip_conflict;
-use crate::workflow::{change, outcome};
 
 /// Stages before the move.
 const PREPARE: [&str; 7] = ["kept", "witnesses", "standby", "serving", "joins", "copies", "retry"];
@@ -70,7 +71,8 @@ pub fn run(context: &Context, args: &Args) -> Result<()> {
         }
     }
     let stopped = rest::finish(&mut operation, &mut results)?;
-    conclude(&mut operation, &results, receipt, &stopped)
+    let record = RunRecord { receipt: receipt.as_ref(), ..RunRecord::new(operation.run_result(stopped.is_empty()), &results) };
+    finish_run(&mut operation, &record, |operation| Ok(adoption_report(operation, &record, &stopped)))
 }
 
 fn refused(reasons: &[Refusal]) -> Error {
@@ -108,7 +110,7 @@ fn take_over(
     let moved = move_service(operation, way, moves_metadata, results)?;
     run::add(results, moved.results.clone());
     if let Err(error) = moved.judged(way) {
-        operation.end_as(moved.end.word(), results, moved.receipt);
+        operation.record_end(&RunRecord { receipt: moved.receipt.as_ref(), ..RunRecord::new(moved.end.into(), results) });
         return Err(match moved.end {
             End::RolledBack => error.hint("`mfsctl adopt --undo` puts the old takeover back"),
             _ => error.hint("then `mfsctl adopt` does the rest"),
@@ -163,7 +165,7 @@ fn prepare(operation: &mut Operation, job: Job, way: Direction, results: &mut Re
     let undone = back::put_back(operation, &first, way.from, way.to);
     let still = run::stopped(&undone);
     run::add(results, undone);
-    operation.end_as(if still.is_empty() { "rolled back" } else { "incomplete" }, results, None);
+    operation.end_as(if still.is_empty() { RunResult::RolledBack } else { RunResult::Incomplete }, results);
     let why = if stopped.is_empty() { "stopped by the operator".to_owned() } else { operation.masker.mask(&stopped.join("\n")) };
     if !still.is_empty() {
         let message = format!("{why}\nnot everything could be undone:\n{}", operation.masker.mask(&still.join("\n")));
@@ -182,7 +184,7 @@ fn move_service(operation: &mut Operation, way: Direction, moves_metadata: bool,
         part.gates.retain(|gate| *gate != Gate::SameConfiguration);
     }
     let seen = ready(operation, &part, way, results)?;
-    switchover::carry_out(operation, &part, way, &seen)
+    switchover::perform_switchover(operation, &part, way, &seen)
 }
 
 /// Waits until the standby may take over.
@@ -196,7 +198,7 @@ fn ready(operation: &mut Operation, playbook: &Playbook, way: Direction, results
         let Some((why, fix)) = closed.or_else(|| unproven(operation, way.to)) else { return Ok(seen) };
         if operation.interrupt.requested() || Instant::now() > end {
             let kind = if operation.interrupt.requested() { Kind::Interrupted } else { Kind::Incomplete };
-            operation.end_as(kind.word(), results, None);
+            operation.end_as(kind.into(), results);
             return Err(Error::new(kind, format!("{} is prepared and serves; {} cannot take over yet: {why}", way.from.name, way.to.name))
                 .hint(fix)
                 .hint("then run the same command again; `mfsctl adopt --undo` puts the old takeover back"));
@@ -221,21 +223,18 @@ fn unproven(operation: &mut Operation, standby: &Node) -> Option<(String, String
     Some((why, "correct that on the standby first".to_owned()))
 }
 
-fn conclude(operation: &mut Operation, results: &Results, receipt: Option<Receipt>, stopped: &[String]) -> Result<()> {
-    let word = operation.word(stopped.is_empty());
-    operation.end_as(word, results, receipt.clone());
-    if let Some(receipt) = receipt.as_ref().filter(|_| !operation.context.json()) {
-        report::data(&report::switchover::receipt(receipt, operation.context.color));
-    }
-    outcome::print_hosts(
-        operation,
-        results,
-        |hosts| json!({ "run": operation.run_id, "result": word, "seconds": operation.seconds(), "receipt": receipt, "hosts": hosts }),
-    );
-    if word != "done" {
+/// Builds the report of an adoption whose master has moved. `stopped` says where the remaining work has stopped.
+fn adoption_report(operation: &Operation, record: &RunRecord, stopped: &[String]) -> RunReport {
+    let (RunRecord { result, hosts, receipt, .. }, seconds) = (*record, operation.seconds());
+    let document = json!({
+        "run": operation.run_id, "result": result, "seconds": seconds, "receipt": receipt, "hosts": hosts_json(operation, hosts),
+    });
+    let timings = receipt.map(|receipt| report::switchover::receipt(receipt, operation.context.color));
+    let verdict = if result == RunResult::Done {
+        Ok(vec![format!("done in {seconds} s: mfsctl runs this cluster now; `mfsctl status` shows it")])
+    } else {
         let why = format!("the master is taken over; the rest is left\n{}", stopped.join("\n"));
-        return Err(outcome::unfinished(operation, why.trim_end()));
-    }
-    report::say(&format!("done in {} s: mfsctl runs this cluster now; `mfsctl status` shows it", operation.seconds()));
-    Ok(())
+        Err(unfinished(operation, why.trim_end()))
+    };
+    RunReport { document: Some(document), text: timings.into_iter().chain([hosts_table(operation, hosts)]).collect(), verdict }
 }

@@ -12,6 +12,7 @@ use crate::context::Context;
 use crate::engine::fleet::target;
 use crate::engine::program;
 use crate::error::{Error, Kind, Result};
+use crate::fact::journal::RunResult;
 use crate::fact::program::command;
 use crate::inventory::model::{Cluster, Node, Role};
 use crate::metadata::Metadata;
@@ -41,7 +42,7 @@ pub fn run(context: &Context, args: &Args, cluster: &Cluster, backup: &Path) -> 
     let mut operation = Operation::new(context, cluster)?;
     operation.begin_backup()?;
     let outcome = prove(args, &mut operation, backup, &manifest);
-    operation.end_as(if outcome.is_ok() { "done" } else { "failed" }, &BTreeMap::new(), None);
+    operation.end_as(if outcome.is_ok() { RunResult::Done } else { RunResult::Failed }, &BTreeMap::new());
     let proof = outcome?;
     if let Err(error) = proof.write(backup) {
         report::say(&format!("warning: the result could not be saved beside the backup: {error}"));

@@ -69,13 +69,13 @@ pub fn umount(context: &Context, args: &UmountArgs) -> Result<()> {
     change::refuse_any(&operation, &job.plan)?;
     let (acted, size) = (!job.plan.is_empty(), change::size(&job.plan));
     let held = holders(&job.plan, &job.state, &paths);
-    let results = change::carry_out(&mut operation, job, false, args.change.yes, &size)?;
+    let results = change::confirm_and_apply(&mut operation, job, false, args.change.yes, &size)?;
     let concerned = |node: &str, path: &str| hosts.contains(node) && (paths.is_empty() || paths.contains(path));
     let done = run::well(&results);
     // The master forgets a session within a second of its unmounting; one that is held on to lives on, and is told.
     let gone = |rows: &[clients::Row]| clients::connected(rows, concerned).next().is_none();
     let rows = if acted && done && held.is_empty() { until(&mut operation, gone) } else { Vec::new() };
-    outcome::conclude(&mut operation, results, "without these mounts")?;
+    outcome::finish_convergence(&mut operation, &results, "without these mounts")?;
     for line in held {
         report::say(&format!("detached, but still in use: {line}"));
     }

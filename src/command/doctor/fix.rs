@@ -25,7 +25,7 @@ pub fn run(context: &Context, args: &Args, cluster: &Cluster) -> Result<()> {
         report::say("nothing that mfsctl can repair without a decision of yours");
     } else {
         let size = change::size(&job.plan);
-        results = change::carry_out(&mut operation, job, false, args.yes, &size)?;
+        results = change::confirm_and_apply(&mut operation, job, false, args.yes, &size)?;
         operation.end(&results);
     }
     if operation.interrupt.requested() {

@@ -9,6 +9,7 @@ use crate::context::Context;
 use crate::engine::run::well;
 use crate::error::{Error, Kind, Result};
 use crate::fact::drbd_status::DrbdRole;
+use crate::fact::journal::RunResult;
 use crate::health::forced::{self, Forced};
 use crate::health::gate::Answer;
 use crate::inventory::model::{Cluster, Node, Role};
@@ -20,7 +21,8 @@ use crate::step::{self, ClusterState, Outcome};
 use crate::workflow::newest::votes;
 use crate::workflow::nodes::{master, the_masters};
 use crate::workflow::observe::{ClusterSnapshot, begin, look};
-use crate::workflow::operation::Operation;
+use crate::workflow::operation::{Operation, RunRecord};
+use crate::workflow::outcome::{RunReport, finish_run};
 use crate::workflow::switchover::Direction;
 use crate::workflow::switchover::verdict::{End, serves};
 
@@ -219,33 +221,31 @@ fn act(operation: &mut Operation, way: Direction, plan: &Plan) -> Result<()> {
         }
         std::thread::sleep(Duration::from_secs(1));
     };
-    operation.end_as(end.word(), &results, None);
-    if operation.context.json() {
-        let value = json!({
-            "run": operation.run_id, "result": end.word(), "to": node.name, "without": peer.name, "seconds": operation.seconds(), "checks": answers,
-        });
-        report::json(&value);
-    }
     let why = stopped.map(|s| format!("\n{}: {}", s.action.unwrap_or(s.stage), s.reason)).unwrap_or_default();
     let failed = report::gate::failed(&answers);
     let journal = format!("see `mfsctl logs {} --unit ha`; fix what it reports, then run the same command again", node.name);
-    let error = match end {
+    let error = |kind, message: String| Error::new(kind, operation.masker.mask(&message));
+    let verdict = match end {
         End::Done => {
             let later = if is_away { format!("; when {} comes back, it becomes the standby by itself", peer.name) } else { String::new() };
-            report::say(&format!("done: {} serves{later}", node.name));
-            return Ok(());
+            Ok(vec![format!("done: {} serves{later}", node.name)])
         }
-        End::RolledBack => Error::new(Kind::RolledBack, format!("{} has not taken over and is not Primary{why}", node.name)).hint(journal),
-        End::Incomplete => Error::new(Kind::Incomplete, format!("{} does not serve{why}{failed}", node.name))
+        End::RolledBack => Err(error(Kind::RolledBack, format!("{} has not taken over and is not Primary{why}", node.name)).hint(journal)),
+        End::Incomplete => Err(error(Kind::Incomplete, format!("{} does not serve{why}{failed}", node.name))
             .hint(journal)
-            .hint(format!("{} may still take over by itself: until it serves, leave {} as it is", node.name, peer.name)),
-        End::Unknown => Error::new(Kind::Unknown, format!("the result is not known: {} cannot be reached{why}", node.name)).hint(format!(
+            .hint(format!("{} may still take over by itself: until it serves, leave {} as it is", node.name, peer.name))),
+        End::Unknown => Err(error(Kind::Unknown, format!("the result is not known: {} cannot be reached{why}", node.name)).hint(format!(
             "{} continues by itself; check with `mfsctl status`, or run the same command again: it continues from there",
             node.name
-        )),
+        ))),
     };
-    let masked = operation.masker.mask(&error.message());
-    Err(error.with_message(masked))
+    let result = RunResult::from(end);
+    finish_run(operation, &RunRecord::new(result, &results), |operation| {
+        let document = json!({
+            "run": operation.run_id, "result": result, "to": node.name, "without": peer.name, "seconds": operation.seconds(), "checks": answers,
+        });
+        Ok(RunReport { document: Some(document), text: Vec::new(), verdict })
+    })
 }
 
 /// The end as it is seen now; `primary` is not known where the node cannot be asked. One where nothing could be undone, because the

@@ -7,7 +7,7 @@ use serde_json::json;
 
 use crate::cli::when;
 use crate::context::Context;
-use crate::engine::run::{HostResult, StopKind, Stopped};
+use crate::engine::run::{self, HostResult, StopKind, Stopped};
 use crate::error::{Error, Kind, Result};
 use crate::fact::ha_report::{HaReport, Pause};
 use crate::health::takeover::{Layers, after_release};
@@ -16,7 +16,8 @@ use crate::inventory::model::{Cluster, Role};
 use crate::remote::Request;
 use crate::report;
 use crate::workflow::nodes;
-use crate::workflow::operation::{self, Operation};
+use crate::workflow::operation::{self, Operation, RunRecord};
+use crate::workflow::outcome::{RunReport, finish_run};
 use crate::workflow::takeover::layers;
 
 /// Longest hold, as the program on the nodes has it.
@@ -100,7 +101,7 @@ pub fn hold(context: &Context, args: &HoldArgs) -> Result<()> {
     let set = |left: u64| Duration::from_secs(left + 5) + begin.elapsed() >= args.time;
     let holds = |r: &HaReport| r.hold.as_ref().is_some_and(|h| h.by == by && set(h.left));
     let argv = [HA_SCRIPT, "hold", &seconds, &reason, &by];
-    let (after, failed) = carry_out(&mut operation, &before, &wanted, &argv, "hold the takeover", holds);
+    let (after, failed) = apply_hold_command(&mut operation, &before, &wanted, &argv, "hold the takeover", holds)?;
     if let Some((node, _)) = after.iter().find(|(_, r)| r.as_ref().is_ok_and(|r| r.busy)) {
         report::say(&format!("warning: a takeover that began earlier is still running on {node}; see `mfsctl ha status`"));
     }
@@ -129,9 +130,8 @@ pub fn release(context: &Context, args: &ReleaseArgs) -> Result<()> {
             return Err(Error::new(Kind::Incomplete, format!("no hold where a master answered; {unknown}"))
                 .hint("a hold there ends by itself within an hour, or when that node restarts"));
         }
-        show(&operation, &before, &before);
-        report::say("nothing to do: there is no hold");
-        return Ok(());
+        let verdict = Ok(vec!["nothing to do: there is no hold".to_owned()]);
+        return RunReport { verdict, ..hold_report(&operation, &before, &before) }.print(context);
     }
     let mut moves = ended_early(&before, &operation::operator());
     moves.extend(after_release(&before));
@@ -139,7 +139,7 @@ pub fn release(context: &Context, args: &ReleaseArgs) -> Result<()> {
         operation.confirm(args.yes, &format!("when the hold ends:\n  {}\nRelease it", moves.join("\n  ")))?;
     }
     operation.begin()?;
-    let (_, mut failed) = carry_out(&mut operation, &before, &holding, &[HA_SCRIPT, "unhold"], "end the hold", |r| !held(r));
+    let (_, mut failed) = apply_hold_command(&mut operation, &before, &holding, &[HA_SCRIPT, "unhold"], "end the hold", |r| !held(r))?;
     failed.extend(unknown);
     if failed.is_empty() {
         return Ok(());
@@ -198,16 +198,18 @@ fn ended_early(before: &[Layers], by: &str) -> Vec<String> {
     of_others(before, by).map(|(node, hold)| format!("{node}: the takeover is no longer {}", hold.describe())).collect()
 }
 
-/// Runs one command on each node, looks again, and ends the run; gives what was seen, and why it failed where it did. Only what is seen
-/// counts: what was unclear and `holds` was done.
-fn carry_out(
+/// Runs the command that sets or ends a hold on each of `nodes`, queries the masters again, and ends the run.
+///
+/// Returns the masters' new reports, and a line for each node on which it failed. The report decides, not the command's exit status: a
+/// node has succeeded if `holds` is true of its report.
+fn apply_hold_command(
     operation: &mut Operation,
     before: &[Layers],
     nodes: &BTreeSet<String>,
     argv: &[&str],
     title: &str,
     holds: impl Fn(&HaReport) -> bool,
-) -> (Vec<Layers>, Vec<String>) {
+) -> Result<(Vec<Layers>, Vec<String>)> {
     let request = Request::new(argv.iter().copied()).within(Duration::from_secs(20));
     let mut told = operation.fleet.ask(nodes, |_, transport| {
         let output = transport.run(&request).map_err(|e| e.to_string())?;
@@ -232,9 +234,9 @@ fn carry_out(
         }
         results.insert(node.clone(), result);
     }
-    operation.end(&results);
-    show(operation, before, &after);
-    (after, failed)
+    let record = RunRecord::new(operation.run_result(run::well(&results)), &results);
+    finish_run(operation, &record, |operation| Ok(hold_report(operation, before, &after)))?;
+    Ok((after, failed))
 }
 
 /// Looks again once no promotion or demotion is under way and who answered before answers again (an mfsmaster that loads takes a small
@@ -252,16 +254,14 @@ fn settled(operation: &mut Operation, before: &[Layers]) -> Vec<Layers> {
     }
 }
 
-fn show(operation: &Operation, before: &[Layers], after: &[Layers]) {
+/// Builds the report of each master's hold before and after the run. The caller adds the verdict.
+fn hold_report(operation: &Operation, before: &[Layers], after: &[Layers]) -> RunReport {
     let was = |node: &str| before.iter().find(|(n, _)| n == node).and_then(|(_, r)| r.as_ref().ok()?.hold.clone());
-    if operation.context.json() {
-        let nodes: Vec<_> = after
-            .iter()
-            .map(|(node, r)| json!({ "node": node, "before": was(node), "hold": r.as_ref().ok().and_then(|r| r.hold.clone()) }))
-            .collect();
-        report::json(&json!({ "run": operation.run_id, "nodes": nodes }));
-        return;
-    }
+    let nodes: Vec<_> = after
+        .iter()
+        .map(|(node, r)| json!({ "node": node, "before": was(node), "hold": r.as_ref().ok().and_then(|r| r.hold.clone()) }))
+        .collect();
+    let mut text = Vec::new();
     for (node, seen) in after {
         let line = match (seen, was(node)) {
             (Err(reason), _) => format!("{node}: not known: {reason}"),
@@ -276,8 +276,9 @@ fn show(operation: &Operation, before: &[Layers], after: &[Layers]) {
             (Ok(_), Some(_)) => format!("{node}: released"),
             (Ok(_), None) => format!("{node}: no hold"),
         };
-        report::data(&operation.masker.mask(&line));
+        text.push(operation.masker.mask(&line));
     }
+    RunReport { document: Some(json!({ "run": operation.run_id, "nodes": nodes })), text, verdict: Ok(Vec::new()) }
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@ use super::target::{gate_context, plan_on_reachable_nodes, target};
 use super::{Args, choose, see, up_to};
 use crate::engine::run::{self, HostResult, Results, StopKind, Stopped};
 use crate::error::{Error, Kind, Result};
+use crate::fact::journal::RunResult;
 use crate::fact::program::command;
 use crate::health::ClusterReport;
 use crate::health::gate::{self, Answer, GateContext};
@@ -26,8 +27,8 @@ use crate::step;
 use crate::step::lifecycle::restore::{Build, Restoring, archive, takes_part, work};
 use crate::workflow::change::{self, refuse_closed, refuse_refused};
 use crate::workflow::observe;
-use crate::workflow::operation::Operation;
-use crate::workflow::outcome::AGAIN;
+use crate::workflow::operation::{Operation, RunRecord};
+use crate::workflow::outcome::{AGAIN, RunReport, finish_run};
 use crate::workflow::switchover::verdict::Stall;
 
 /// What comes before the choice is made for good, and after it; and all that is left once it is put in place.
@@ -59,7 +60,7 @@ pub fn restore(operation: &mut Operation, args: &Args, backups: &[Source]) -> Re
         if operation.has_ended() {
             return error;
         }
-        operation.end_as("incomplete", &repaired, None);
+        operation.end_as(RunResult::Incomplete, &repaired);
         repair::stopped_after_repair(error)
     })
 }
@@ -137,7 +138,7 @@ fn restore_metadata(
     // Nobody serves while all are looked at again. What could give a copy is asked again, too.
     operation.fleet.leave_unknown(&seen.state, |node| !takes_part(node));
     let outcome = work.go(operation, args, backups, seen, &choice);
-    work.conclude(operation, outcome)
+    work.finish_restore(operation, outcome)
 }
 
 /// What is to be done for each metalogger that cannot start over with the others: it would write changes of the restored metadata behind
@@ -376,7 +377,7 @@ impl Work {
         operation.begin()?;
         let outcome = self.act(operation, seen, REST);
         let outcome = outcome.map(|well| if well { Outcome::Serves(self.check(operation, seen)) } else { Outcome::Stopped });
-        self.conclude(operation, outcome)
+        self.finish_restore(operation, outcome)
     }
 
     /// From the clients' side: asked until it is well, or long enough.
@@ -396,34 +397,39 @@ impl Work {
         }
     }
 
-    fn conclude(&mut self, operation: &mut Operation, outcome: Result<Outcome>) -> Result<()> {
-        let word = match &outcome {
-            Ok(Outcome::Serves(answers)) if answers.iter().all(|a| a.passed) => "done",
-            Ok(Outcome::Undone(left)) if left.is_empty() => "rolled back",
-            _ => "incomplete",
+    /// Records and reports the end of the restore. An error in `outcome` is recorded as incomplete, and returned without a report.
+    fn finish_restore(&self, operation: &mut Operation, outcome: Result<Outcome>) -> Result<()> {
+        let result = match &outcome {
+            Ok(Outcome::Serves(answers)) if answers.iter().all(|a| a.passed) => RunResult::Done,
+            Ok(Outcome::Undone(left)) if left.is_empty() => RunResult::RolledBack,
+            _ => RunResult::Incomplete,
         };
-        operation.end_as(word, &self.total, None);
-        let outcome = outcome?;
-        let restoring = &self.restoring;
-        let copies = work(&restoring.run);
-        let stopped = run::stopped(&self.total).join("\n");
-        if operation.context.json() {
+        finish_run(operation, &RunRecord::new(result, &self.total), |operation| {
+            let (outcome, restoring) = (outcome?, &self.restoring);
+            let (copies, stopped) = (work(&restoring.run), run::stopped(&self.total).join("\n"));
             let checks = if let Outcome::Serves(answers) = &outcome { answers.as_slice() } else { &[] };
-            let value = json!({
-                "run": operation.run_id, "result": word, "seconds": operation.seconds(), "restore": restoring.run, "on": restoring.target,
+            let document = json!({
+                "run": operation.run_id, "result": result, "seconds": operation.seconds(), "restore": restoring.run, "on": restoring.target,
                 "version": restoring.build.version, "checks": checks, "stopped": stopped, "copies": copies,
             });
-            report::json(&value);
-        }
+            Ok(RunReport {
+                document: Some(document),
+                text: Vec::new(),
+                verdict: self.restore_verdict(operation, outcome, &copies, &stopped),
+            })
+        })
+    }
+
+    /// Returns the closing lines of a restore that succeeded, or the error that says in which state it has left the metadata.
+    ///
+    /// `copies` is the directory with the old metadata, and `stopped` says where hosts have stopped.
+    fn restore_verdict(&self, operation: &Operation, outcome: Outcome, copies: &str, stopped: &str) -> Result<Vec<String>> {
         let without = if self.unsaved.is_empty() { String::new() } else { format!(" (not on {})", self.unsaved.join(", ")) };
         let copies = format!("the old metadata is saved in {copies} on masters and metaloggers{without}, and on the volume");
         match outcome {
             Outcome::Serves(answers) if answers.iter().all(|a| a.passed) => {
-                report::say(&format!("done: the metadata is restored and served ({} s); {copies}", operation.seconds()));
-                for left in &self.away {
-                    report::say(left);
-                }
-                Ok(())
+                let summary = format!("done: the metadata is restored and served ({} s); {copies}", operation.seconds());
+                Ok([summary].into_iter().chain(self.away.clone()).collect())
             }
             Outcome::Serves(answers) => {
                 let message =
@@ -458,7 +464,7 @@ impl Work {
                 let message = format!("{stopped}\n{place}, and the restore is not finished");
                 let error = Error::new(kind, operation.masker.mask(message.trim())).hint(AGAIN);
                 let instead = "to restore from the copies once more instead, add --start-over";
-                Err(if restoring.continues { error.hint(instead) } else { error })
+                Err(if self.restoring.continues { error.hint(instead) } else { error })
             }
         }
     }

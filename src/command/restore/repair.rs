@@ -10,6 +10,7 @@ use super::target::{gate_context, plan_on_reachable_nodes, target};
 use super::{Args, up_to};
 use crate::engine::run::{self, Results};
 use crate::error::{Error, Kind, Result};
+use crate::fact::journal::RunResult;
 use crate::health::gate;
 use crate::health::restore::{Choice, Place};
 use crate::inventory::model::Role;
@@ -90,7 +91,7 @@ fn undo_or_explain(operation: &mut Operation, plan: &Plan, results: &Results, wa
         result.committed || result.stopped.as_ref().is_some_and(|stopped| stopped.stage == "repair" && stopped.action.is_some())
     };
     let undone = !was_begun && !results.values().any(began_repair) && run::well(&operation.undo(plan, results));
-    operation.end_as(if undone { "rolled back" } else { "incomplete" }, results, None);
+    operation.end_as(if undone { RunResult::RolledBack } else { RunResult::Incomplete }, results);
     let kind = match (operation.interrupt.requested(), undone) {
         (true, _) => Kind::Interrupted,
         (false, true) => Kind::RolledBack,

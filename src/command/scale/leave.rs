@@ -116,7 +116,7 @@ impl<'a> Removal<'a> {
         }
         operation.begin()?;
         let outcome = self.go(&mut operation, seen.state, noted, moved);
-        operation.end_as(operation.word(matches!(outcome, Ok(true))), &self.total, None);
+        operation.end_as(operation.run_result(matches!(outcome, Ok(true))), &self.total);
         let lines = run::stopped(&self.total);
         if !lines.is_empty() || operation.interrupt.requested() {
             return Err(unfinished(&operation, &lines.join("\n")).hint(self.way_back()));

@@ -18,7 +18,8 @@ use crate::step::takeover::split_brain::backup_kind;
 use crate::step::{ClusterState, Foreign, RunOptions, SideBackup};
 use crate::workflow::change::{self, refuse_refused};
 use crate::workflow::nodes::master;
-use crate::workflow::operation::{self, Operation};
+use crate::workflow::operation::{self, Operation, RunRecord};
+use crate::workflow::outcome::{RunReport, finish_run};
 use crate::workflow::saved_copy;
 
 /// What comes before the copy is brought here, after it, and all that is left once the sides are connected.
@@ -121,7 +122,7 @@ pub fn resolve(context: &Context, args: &ResolveArgs) -> Result<()> {
     }
     operation.begin()?;
     let outcome = healing.heal(&mut operation, &state, &discard);
-    healing.conclude(&mut operation, outcome)
+    healing.finish_resolution(&mut operation, outcome)
 }
 
 /// The master that is not kept.
@@ -292,12 +293,17 @@ impl Healing {
         }
         operation.begin()?;
         let outcome = self.act(operation, &state, REST);
-        self.conclude(operation, outcome)
+        self.finish_resolution(operation, outcome)
     }
 
-    /// Ends the run, and looks at both again; only what is seen counts.
-    fn conclude(&mut self, operation: &mut Operation, outcome: Result<bool>) -> Result<()> {
-        operation.end(&self.total);
+    /// Records the end of the run, then verifies and reports it. `outcome` is whether every step succeeded.
+    fn finish_resolution(&self, operation: &mut Operation, outcome: Result<bool>) -> Result<()> {
+        let record = RunRecord::new(operation.run_result(run::well(&self.total)), &self.total);
+        finish_run(operation, &record, |operation| self.verify_resolution(operation, outcome))
+    }
+
+    /// Prints where the discarded side is saved, also after an error. Then observes both sides again and builds the report.
+    fn verify_resolution(&self, operation: &mut Operation, outcome: Result<bool>) -> Result<RunReport> {
         let copy =
             self.copy.as_ref().map(|(there, here, bytes)| json!({ "node": there, "here": here.display().to_string(), "bytes": bytes }));
         if let Some((there, here, bytes)) = &self.copy {
@@ -314,25 +320,34 @@ impl Healing {
         let looked = look(operation.cluster, &mut operation.fleet);
         let state = looked.as_ref().map_or(State::Unknown, |sides| judge(&sides[0], &sides[1]).state);
         let stopped: Vec<String> = run::stopped(&self.total).iter().map(|line| operation.masker.mask(line)).collect();
-        if operation.context.json() {
-            let document = json!({
-                "run": operation.run_id, "seconds": operation.seconds(), "state": state, "copy": copy, "image": image, "stopped": stopped,
-            });
-            report::json(&document);
-        }
+        let document = json!({
+            "run": operation.run_id, "seconds": operation.seconds(), "state": state, "copy": copy, "image": image, "stopped": stopped,
+        });
+        let verdict = self.resolution_verdict(operation, looked, state, went_well, &stopped);
+        Ok(RunReport { document: Some(document), text: Vec::new(), verdict })
+    }
+
+    /// Returns the closing line if every step succeeded and both sides are in sync, and otherwise the error that says how to continue.
+    fn resolution_verdict(
+        &self,
+        operation: &Operation,
+        observed: Result<[Side; 2]>,
+        state: State,
+        steps_succeeded: bool,
+        stopped: &[String],
+    ) -> Result<Vec<String>> {
         let told = |text: String| operation.masker.mask(format!("{text}\n{}", stopped.join("\n")).trim_end());
         let again = "run the same command again: what is done stays done";
-        let sides = match looked {
+        let sides = match observed {
             Ok(sides) => sides,
             Err(error) => {
                 return Err(Error::new(Kind::Unknown, told(format!("the result is not known: {}", error.message())))
                     .hint(format!("once both masters can be reached, {again}")));
             }
         };
-        if went_well && state == State::InSync {
+        if steps_succeeded && state == State::InSync {
             let kept = self.options.keep.as_deref().unwrap_or_default();
-            report::say(&format!("healed: {kept} is kept, both sides are connected and equal ({} s)", operation.seconds()));
-            return Ok(());
+            return Ok(vec![format!("healed: {kept} is kept, both sides are connected and equal ({} s)", operation.seconds())]);
         }
         let error = match operation.interrupt.requested() {
             true => Error::new(Kind::Interrupted, "stopped by the operator").hint(again),

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::thread;
 use std::time::Duration;
 
-use super::run::{self, Command, conclude};
+use super::run::{self, Command, finish_service_command};
 use super::selection::Selection;
 use super::{RestartArgs, StartArgs, StopArgs, start, stop};
 use crate::cli::Change;
@@ -79,7 +79,7 @@ pub fn restart(context: &Context, args: &RestartArgs) -> Result<()> {
         }
     }
     let rest = (services.len() > 1).then(|| rest(&cluster, &what, &services, finished));
-    conclude(&mut operation, ("restart", &what.name), &results, &checks, rest)
+    finish_service_command(&mut operation, ("restart", &what.name), &results, &checks, rest)
 }
 
 /// How to restart only what is left of one that halted: the next one knows nothing of it. A node's name stands for all that runs there.

@@ -6,14 +6,15 @@ use serde_json::json;
 
 use crate::engine::run::{self, Results};
 use crate::error::{Error, Kind, Result, word};
+use crate::fact::journal::RunResult;
 use crate::health::gate::{self, Answer};
 use crate::inventory::model::{Cluster, Role};
 use crate::report;
 use crate::step::ClusterState;
 use crate::workflow::change::refuse_closed;
 use crate::workflow::observe::ClusterSnapshot;
-use crate::workflow::operation::Operation;
-use crate::workflow::outcome::{AGAIN, interrupted, print_hosts};
+use crate::workflow::operation::{Operation, RunRecord};
+use crate::workflow::outcome::{AGAIN, RunReport, finish_run, hosts_json, hosts_table, interrupted};
 use crate::workflow::switchover::Direction;
 
 use super::selection::Selection;
@@ -61,26 +62,37 @@ pub fn accepted(what: &Selection, accept: Option<&str>) -> Result<()> {
     }
 }
 
-/// The end of a run: journal, table or JSON, and the exit status. `rest` is how to continue where the same command would do again what is
-/// done.
-pub fn conclude(
+/// Records and reports the end of a start, stop or restart. It has succeeded if no host stopped and all `checks` passed.
+///
+/// `rest` is the hint on how to continue, where the same command would repeat what is done.
+pub fn finish_service_command(
     operation: &mut Operation,
     (command, name): (&str, &str),
     results: &Results,
     checks: &[Answer],
     rest: Option<String>,
 ) -> Result<()> {
-    let well = run::well(results) && checks.iter().all(|c| c.passed);
-    let word = operation.word(well);
-    operation.end_as(word, results, None);
-    print_hosts(
-        operation,
-        results,
-        |hosts| json!({ "run": operation.run_id, "result": word, "seconds": operation.seconds(), "hosts": hosts, "checks": checks }),
-    );
-    if !checks.is_empty() && !operation.context.json() {
-        report::data(&report::gate::answers("Checks", checks, operation.context.color));
-    }
+    let result = operation.run_result(run::well(results) && checks.iter().all(|c| c.passed));
+    finish_run(operation, &RunRecord::new(result, results), |operation| {
+        let hosts = hosts_json(operation, results);
+        let document =
+            json!({ "run": operation.run_id, "result": result, "seconds": operation.seconds(), "hosts": hosts, "checks": checks });
+        let mut text = vec![hosts_table(operation, results)];
+        text.extend((!checks.is_empty()).then(|| report::gate::answers("Checks", checks, operation.context.color)));
+        let verdict = service_command_verdict(operation, &format!("{command} {name}"), result, results, checks, rest);
+        Ok(RunReport { document: Some(document), text, verdict })
+    })
+}
+
+/// Returns the closing line of a start, stop or restart that succeeded, or its error. `title` is the command and what it was applied to.
+fn service_command_verdict(
+    operation: &Operation,
+    title: &str,
+    result: RunResult,
+    results: &Results,
+    checks: &[Answer],
+    rest: Option<String>,
+) -> Result<Vec<String>> {
     if operation.interrupt.requested() {
         let stopped = interrupted();
         return Err(match rest {
@@ -88,16 +100,15 @@ pub fn conclude(
             None => stopped,
         });
     }
-    if well {
+    if result == RunResult::Done {
         let done: usize = results.values().map(|r| r.done.len()).sum();
         let seconds = operation.seconds();
-        report::say(&match done {
-            0 => format!("{command} {name}: nothing to do ({seconds} s)"),
-            n => format!("done: {command} {name}: {n} actions in {seconds} s"),
-        });
-        return Ok(());
+        return Ok(vec![match done {
+            0 => format!("{title}: nothing to do ({seconds} s)"),
+            n => format!("done: {title}: {n} actions in {seconds} s"),
+        }]);
     }
-    let lines = [vec![format!("{command} {name}: not finished")], run::stopped(results)].concat();
+    let lines = [vec![format!("{title}: not finished")], run::stopped(results)].concat();
     let message = lines.join("\n") + &report::gate::failed(checks);
     let error = Error::new(Kind::Incomplete, operation.masker.mask(&message));
     let error = checks.iter().filter(|c| !c.passed).fold(error, |e, c| e.hint(format!("{}: {}", c.name, c.fix)));
@@ -119,7 +130,7 @@ mod tests {
             if interrupted {
                 operation.interrupt.request();
             }
-            conclude(&mut operation, ("restart", "chunkservers"), &results, &[], rest.map(str::to_owned)).unwrap_err().hints
+            finish_service_command(&mut operation, ("restart", "chunkservers"), &results, &[], rest.map(str::to_owned)).unwrap_err().hints
         };
         assert!(hints(Some("the rest"), false) == ["the rest"] && hints(Some("the rest"), true) == ["the rest"]);
         assert!(hints(None, false) == [AGAIN] && hints(None, true)[0].contains("it continues"));

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::StartArgs;
-use super::run::{self, Command, conclude};
+use super::run::{self, Command, finish_service_command};
 use super::selection::Selection;
 use crate::context::Context;
 use crate::engine::converge::Job;
@@ -46,9 +46,9 @@ pub fn start(context: &Context, args: &StartArgs) -> Result<()> {
         return change::dry_run(&operation, &job.plan, false);
     }
     let question = format!("start {}: {} actions", what.name, job.plan.len());
-    let results = change::carry_out(&mut operation, job, false, args.change.yes, &question)?;
+    let results = change::confirm_and_apply(&mut operation, job, false, args.change.yes, &question)?;
     let checks = if well(&results) { until_up(&mut operation, &what)? } else { Vec::new() };
-    let ended = conclude(&mut operation, ("start", &what.name), &results, &checks, None);
+    let ended = finish_service_command(&mut operation, ("start", &what.name), &results, &checks, None);
     ended.map_err(|error| if what.whole && lack_chunkservers(&results) { error.hint(WITHOUT) } else { error })
 }
 

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::StopArgs;
 use super::busy::busy;
-use super::run::{self, Command, conclude};
+use super::run::{self, Command, finish_service_command};
 use super::selection::Selection;
 use crate::context::Context;
 use crate::engine::converge::Job;
@@ -73,12 +73,12 @@ pub fn stop(context: &Context, args: &StopArgs, asked: Command) -> Result<()> {
     }
     let served = stops_master(&cluster, &seen, &job.plan);
     let question = format!("stop {}: {} actions", what.name, job.plan.len());
-    let results = change::carry_out(&mut operation, job, false, args.change.yes, &question)?;
+    let results = change::confirm_and_apply(&mut operation, job, false, args.change.yes, &question)?;
     let mut checks = Vec::new();
     if let Some(way) = served.filter(|_| well(&results)) {
         checks = way.verify(&playbook.verify, &seen, &look(&mut operation));
     }
-    conclude(&mut operation, ("stop", &what.name), &results, &checks, None)
+    finish_service_command(&mut operation, ("stop", &what.name), &results, &checks, None)
 }
 
 /// From the node whose mfsmaster a plan ends to the other one.

@@ -189,9 +189,7 @@ pub fn add(context: &Context, args: &AddArgs) -> Result<()> {
     change::refuse_any(&operation, plan)?;
     let acted = draft.is_some() || !plan.is_empty();
     if acted {
-        report::say(&operation.text(plan, false));
-        operation.confirm(args.change.yes, &change::size(plan))?;
-        operation.begin()?;
+        change::confirm_plan(&mut operation, plan, false, args.change.yes, &change::size(plan))?;
     }
     if let Some(draft) = &draft {
         draft.write()?;
@@ -203,7 +201,7 @@ pub fn add(context: &Context, args: &AddArgs) -> Result<()> {
     };
     let done = run::well(&results);
     let rows = if acted && done { until(&mut operation, |rows| ill(rows).is_empty()) } else { rows };
-    outcome::conclude(&mut operation, results, "as the inventory says")?;
+    outcome::finish_convergence(&mut operation, &results, "as the inventory says")?;
     match ill(&rows).as_slice() {
         [] => Ok(()),
         ill => Err(Error::new(Kind::Incomplete, format!("{}: some mounts are still not right:\n{}", tenant.name, ill.join("\n")))

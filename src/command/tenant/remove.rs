@@ -104,7 +104,7 @@ pub fn remove(context: &Context, args: &RemoveArgs) -> Result<()> {
         // All this may take an hour, in which somebody else writes into the inventory.
         draft::forget(context, &args.name)?;
     }
-    outcome::conclude(&mut operation, results, "without it")?;
+    outcome::finish_convergence(&mut operation, &results, "without it")?;
     report::say(&match options.delete_folder {
         Some(folder) => format!("{folder} is deleted; its files stay in the trash for their trash time"),
         None => format!("{} stays in the file system with everything in it", tenant.folder),

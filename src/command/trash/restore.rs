@@ -124,9 +124,9 @@ pub fn restore(context: &Context, args: &RestoreArgs) -> Result<()> {
         let _ = std::fs::remove_file(&place);
     }
     let made = files::finish(&mut operation, result)?;
-    let concluded = conclude(context, &cluster.name, &moves, made.len(), older.len());
+    let reported = report_restored_files(context, &cluster.name, &moves, made.len(), older.len());
     remade(&cluster.tenants, &made).iter().for_each(|note| report::say(note));
-    concluded
+    reported
 }
 
 /// What to know before folders come back whose files were not deleted at once: nobody could tell afterwards which ones were deleted on
@@ -313,7 +313,8 @@ fn document(one: &Move) -> Value {
     file
 }
 
-fn conclude(context: &Context, cluster: &str, moves: &[Move], folders: usize, older: usize) -> Result<()> {
+/// Prints which files were restored, and returns an error that lists those that were not.
+fn report_restored_files(context: &Context, cluster: &str, moves: &[Move], folders: usize, older: usize) -> Result<()> {
     let (back, failed): (Vec<&Move>, Vec<&Move>) = moves.iter().partition(|m| m.failed.is_none());
     let bytes: u64 = back.iter().map(|m| m.file.attr.length).sum();
     if context.json() {

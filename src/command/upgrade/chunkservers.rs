@@ -67,7 +67,7 @@ pub fn run(mut job: Job) -> Result<()> {
         (state, work) = match job.look(None) {
             Ok(seen) => seen,
             Err(error) => {
-                job.operation.end_as(job.operation.word(false), &results, None);
+                job.operation.end_as(job.operation.run_result(false), &results);
                 return Err(halted(format!("{} is upgraded, nothing was begun after it", node.name)).with_cause(error));
             }
         };

@@ -9,6 +9,7 @@ use crate::engine::history;
 use crate::engine::interrupt::Interrupt;
 use crate::engine::run::HostResult;
 use crate::error::{Error, Kind, Result};
+use crate::fact::journal::RunResult;
 use crate::fact::{capability, release};
 use crate::health::gate::{Answer, Gate};
 use crate::health::upgrade::{self, Part};
@@ -96,7 +97,7 @@ fn rounds(job: Job, changed: &mut bool, behind: &mut Option<(String, String)>) -
             let outcome = act(&mut operation, &plan, &node.name);
             let done = outcome.clone().unwrap_or_default();
             let results = BTreeMap::from([(node.name.clone(), HostResult::done(done))]);
-            operation.end_as(if outcome.is_ok() { "done" } else { "incomplete" }, &results, None);
+            operation.end_as(RunResult::from_success(outcome.is_ok()), &results);
             outcome.map_err(|e| halted(format!("{}: {e}\n  {} still serves", node.name, active.name)))?;
             *behind = None;
             operation.monitor.note(&format!("{}: has the packages of {}", node.name, work.version));
@@ -155,7 +156,7 @@ fn download(operation: &mut Operation, playbook: &Playbook, state: &UpgradeState
         results.insert(name.clone(), HostResult::done(done));
         Ok(())
     });
-    operation.end_as(if outcome.is_ok() { "done" } else { "incomplete" }, &results, None);
+    operation.end_as(RunResult::from_success(outcome.is_ok()), &results);
     outcome.map_err(|e| halted(format!("{e}\n  nothing was installed, {} serves as before", active.name)))
 }
 

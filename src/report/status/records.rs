@@ -1,6 +1,7 @@
 //! The last backup, rehearsal, switchover and drill in words; where nothing is known, where it was looked.
 
 use super::ago;
+use crate::fact::journal::RunResult;
 use crate::health::Records;
 use crate::report::format::{clean, grouped, seconds};
 
@@ -44,7 +45,7 @@ pub fn lines(records: &Records, now: i64) -> [(&'static str, String); 4] {
 
 fn came_to(gap_ms: Option<u64>, result: &str) -> String {
     let gap = gap_ms.map_or_else(|| "gap not measured".to_owned(), |ms| format!("gap {}", seconds(ms)));
-    if result == "done" { gap } else { format!("{gap} ({result})") }
+    if result == RunResult::Done.as_str() { gap } else { format!("{gap} ({result})") }
 }
 
 /// `2026-11-22 13:10 UTC, 2d 04:00 ago`; a time that is none stays as it was written.

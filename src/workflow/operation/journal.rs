@@ -4,7 +4,25 @@ use super::{Operation, operator};
 use crate::engine::run::{self, Results};
 use crate::engine::{history, lock};
 use crate::error::{Error, Kind, Result};
-use crate::fact::journal::{Begin, Drill, End, Entry, HostEnd, Receipt};
+use crate::fact::journal::{Begin, Drill, End, Entry, HostEnd, Receipt, RunResult};
+
+/// What the journals record of a run when it ends.
+#[derive(Clone, Copy)]
+pub struct RunRecord<'a> {
+    pub result: RunResult,
+    /// What was done on each host, and why it stopped.
+    pub hosts: &'a Results,
+    /// The timings of a switchover. Later runs base their forecast on them.
+    pub receipt: Option<&'a Receipt>,
+    pub drill: Option<&'a Drill>,
+}
+
+impl<'a> RunRecord<'a> {
+    /// Creates the record of a run without a switchover or a drill.
+    pub fn new(result: RunResult, hosts: &'a Results) -> Self {
+        Self { result, hosts, receipt: None, drill: None }
+    }
+}
 
 impl Operation<'_> {
     /// Writes the run's beginning into the journals.
@@ -39,7 +57,7 @@ impl Operation<'_> {
 
     /// Writes the run's end into the journals, if its beginning was.
     pub fn end(&mut self, results: &Results) {
-        self.end_as(self.word(run::well(results)), results, None);
+        self.end_as(self.run_result(run::well(results)), results);
     }
 
     /// Whether the run's end has been written.
@@ -47,31 +65,24 @@ impl Operation<'_> {
         self.ended
     }
 
-    /// The history's word for how a run ended; `well`: as wanted.
-    pub fn word(&self, well: bool) -> &'static str {
-        match (self.interrupt.requested(), well) {
-            (true, _) => "interrupted",
-            (false, true) => "done",
-            (false, false) => "incomplete",
-        }
+    /// Returns the result to record: [`RunResult::Interrupted`] if the operator has interrupted the run, whether or not it `succeeded`.
+    pub fn run_result(&self, succeeded: bool) -> RunResult {
+        if self.interrupt.requested() { RunResult::Interrupted } else { RunResult::from_success(succeeded) }
     }
 
     /// Writes the run's end with that result, if its beginning was written.
-    pub fn end_as(&mut self, result: &str, results: &Results, receipt: Option<Receipt>) {
-        self.end_with(result, results, receipt, None);
+    pub fn end_as(&mut self, result: RunResult, results: &Results) {
+        self.record_end(&RunRecord::new(result, results));
     }
 
-    /// Writes a drill's end; its last move counts as a switchover, too.
-    pub fn end_drill(&mut self, result: &str, results: &Results, drill: &Drill) {
-        self.end_with(result, results, drill.moves.last().cloned(), Some(Box::new(drill.clone())));
-    }
-
-    fn end_with(&mut self, result: &str, results: &Results, receipt: Option<Receipt>, drill: Option<Box<Drill>>) {
+    /// Writes the end of the run to the journals, if its beginning was written. A failure to write it is only a warning.
+    pub fn record_end(&mut self, record: &RunRecord) {
         if !self.begun {
             return;
         }
         self.ended = true;
-        let hosts = results
+        let hosts = record
+            .hosts
             .iter()
             .map(|(node, result)| {
                 let done = result.done.iter().map(|(stage, title)| self.masker.mask(&format!("{stage}: {title}"))).collect();
@@ -79,6 +90,7 @@ impl Operation<'_> {
                 (node.clone(), HostEnd { done, stopped })
             })
             .collect();
+        let (result, receipt, drill) = (record.result.as_str(), record.receipt.cloned(), record.drill.cloned().map(Box::new));
         let end = End { run: self.run_id.clone(), time: now(), result: result.to_owned(), seconds: self.seconds(), hosts, receipt, drill };
         if let Err(error) = self.write(&Entry::End(end)) {
             self.monitor.note(&format!("warning: {error}"));
@@ -89,7 +101,7 @@ impl Operation<'_> {
     pub fn receipts(&self) -> Vec<Receipt> {
         let runs = history::read(&self.journal).map(|(runs, _)| runs).unwrap_or_default();
         let mine = runs.into_iter().filter(|r| r.begin.cluster == self.cluster.name);
-        mine.filter_map(|r| r.end).filter(|end| end.result == "done").filter_map(|end| end.receipt).collect()
+        mine.filter_map(|r| r.end).filter(|end| end.result == RunResult::Done.as_str()).filter_map(|end| end.receipt).collect()
     }
 
     /// Writes a line into the journals. One on a master is enough: a full disk here is to hold up no takeover.

@@ -5,7 +5,7 @@ use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::verdict::{End, conclude};
+use super::verdict::{End, await_switchover_result};
 use super::{Direction, plan, probe, receipt};
 use crate::engine::event::{Event, EventKind};
 use crate::engine::run::{self, Results, well};
@@ -51,15 +51,15 @@ impl Moved {
     }
 }
 
-/// Runs the playbook, measures the gap meanwhile, and looks until it is clear how it ended.
-pub fn carry_out(operation: &mut Operation, playbook: &Playbook, way: Direction, before: &ClusterSnapshot) -> Result<Moved> {
+/// Runs the switchover playbook while it measures the downtime, undoes a failed attempt, and waits until the result is clear.
+pub fn perform_switchover(operation: &mut Operation, playbook: &Playbook, way: Direction, before: &ClusterSnapshot) -> Result<Moved> {
     let plan = plan(playbook, way, before)?;
     let began = Instant::now();
     let ((mut results, undo, (end, why, checks)), gap) = measured(operation, before, |operation| {
         let results = operation.run(&plan);
         let undo = UndoAttempt::run_if_needed(operation, way, &plan, &results);
-        let concluded = conclude(operation, playbook, way, before, &results);
-        (results, undo, concluded)
+        let outcome = await_switchover_result(operation, playbook, way, before, &results);
+        (results, undo, outcome)
     });
     let moved = matches!(end, End::Done | End::Incomplete);
     // The nodes have completed the move by themselves, so the plan's last stage did not run.

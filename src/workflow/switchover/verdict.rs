@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 
 use super::Direction;
 use crate::engine::run::{self, Results};
+use crate::fact::journal::RunResult;
 use crate::health::gate::{Answer, Check};
 use crate::playbook::Playbook;
 use crate::report;
@@ -30,14 +31,13 @@ pub enum End {
     Unknown,
 }
 
-impl End {
-    /// The result in the history and in JSON.
-    pub fn word(self) -> &'static str {
-        match self {
-            Self::Done => "done",
-            Self::RolledBack => "rolled back",
-            Self::Incomplete => "incomplete",
-            Self::Unknown => "unknown",
+impl From<End> for RunResult {
+    fn from(end: End) -> Self {
+        match end {
+            End::Done => Self::Done,
+            End::RolledBack => Self::RolledBack,
+            End::Incomplete => Self::Incomplete,
+            End::Unknown => Self::Unknown,
         }
     }
 }
@@ -83,8 +83,10 @@ fn show(operation: &Operation, checks: &[Answer]) {
     }
 }
 
-/// Looks until it is as wanted, or clear that it is not; the nodes are believed, not the run. With why it is not.
-pub fn conclude(
+/// Observes the cluster until the switchover has succeeded or clearly failed. The state of the nodes decides, not `results`.
+///
+/// Returns how it ended, the reason if it did not succeed, and the last results of the checks.
+pub fn await_switchover_result(
     operation: &mut Operation,
     playbook: &Playbook,
     way: Direction,

@@ -92,7 +92,7 @@ impl Removal<'_> {
         operation.confirm(self.request.change.yes, &format!("{name} is away ({reason}): remove it from the master's list"))?;
         operation.begin()?;
         let outcome = self.until_gone(operation);
-        operation.end_as(operation.word(outcome.is_ok()), &self.total, None);
+        operation.end_as(operation.run_result(outcome.is_ok()), &self.total);
         outcome?;
         self.print_result(operation, "done")
     }
