@@ -71,8 +71,20 @@ pub enum MasterAnswer {
         report: Box<MasterReport>,
     },
     Silent {
-        reason: String,
+        reason: MasterQueryError,
     },
+}
+
+/// Why a query to the MooseFS master got no answer. Each variant holds the whole message, which is also its JSON form.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, thiserror::Error)]
+#[serde(untagged)]
+pub enum MasterQueryError {
+    /// The node that was to relay the query opens no TCP connections for mfsctl, so the master itself may be healthy.
+    #[error("{0}")]
+    ForwardingForbidden(String),
+    /// The master could not be reached, or did not answer properly.
+    #[error("{0}")]
+    Failed(String),
 }
 
 /// One node at one moment. `None` means not known: the node was not reached, or it has no such role.
@@ -212,12 +224,17 @@ pub struct MountView {
 }
 
 /// What the master answered a node and at which address, or why there is no answer.
-pub type MasterReply = Result<(Ipv4Addr, Box<MasterReport>), String>;
+pub type MasterReply = Result<(Ipv4Addr, Box<MasterReport>), MasterQueryError>;
 
 /// An answer of the master through one node: its name, whether it has the virtual address, and the answer.
 pub type ReplyThrough = (String, Option<bool>, MasterReply);
 
 impl MasterAnswer {
+    /// Creates the answer for a master that could not be queried for `reason`.
+    pub fn silent(reason: impl Into<String>) -> Self {
+        Self::Silent { reason: MasterQueryError::Failed(reason.into()) }
+    }
+
     /// The one that counts of several: that through the holder of the virtual address when both masters answer. `None`
     /// when there is none.
     pub fn choose(mut replies: Vec<ReplyThrough>) -> Option<Self> {

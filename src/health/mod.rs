@@ -37,7 +37,7 @@ use serde::Serialize;
 
 use catalogue::Entry;
 
-pub use cluster::{AgentView, ClusterReport, CopyView, MasterAnswer, MasterReply, MountView, NodeView, Records};
+pub use cluster::{AgentView, ClusterReport, CopyView, MasterAnswer, MasterQueryError, MasterReply, MountView, NodeView, Records};
 pub use rules::moosefs::{SPACE_CRITICAL, SPACE_WARNING};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]

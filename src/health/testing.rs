@@ -241,7 +241,7 @@ pub fn reports(active: &str, standby: &str) -> (HaReport, HaReport) {
 pub fn heard(world: &World, master: Option<MasterReport>) -> ClusterReport {
     let (through, address) = ("node1".to_owned(), world.cluster.vip.address);
     let answered = |report| MasterAnswer::Answered { through, address, report: Box::new(report) };
-    let master = master.map_or_else(|| MasterAnswer::Silent { reason: "no answer".to_owned() }, answered);
+    let master = master.map_or_else(|| MasterAnswer::silent("no answer"), answered);
     ClusterReport::new(&world.cluster, world.cluster.nodes.iter().map(NodeView::new).collect(), master)
 }
 

@@ -360,7 +360,7 @@ fn advice_fits_the_circumstances() {
     /// The active master is gone, and nobody serves; gives the agent of the other one.
     fn alone(report: &mut ClusterReport) -> &mut AgentView {
         report.lose("node1");
-        report.master = MasterAnswer::Silent { reason: "no route to host".to_owned() };
+        report.master = MasterAnswer::silent("no route to host");
         report.agent_mut("node2")
     }
     /// The active master was restarted while the takeover is paused.
@@ -404,7 +404,7 @@ fn advice_fits_the_circumstances() {
             says(agent, "NOT healthy: stopped on purpose since 2026");
         }),
         ("master-silent", "it loads the metadata", "release", |r| {
-            r.master = MasterAnswer::Silent { reason: "refused".to_owned() };
+            r.master = MasterAnswer::silent("refused");
             r.agent_mut("node1").hold = paused("new switch");
         }),
         ("drbd-secret-differs", "--only drbd`", "new ones", |r| own(r, "node2").drbd_secret_matches = Some(false)),
@@ -762,7 +762,8 @@ fn a_master_that_sshd_lets_nobody_ask_is_not_called_dead() {
     let reason = "172.16.0.47:9421: node1: ssh settings: its sshd forbids forwarding (AllowTcpForwarding in sshd_config), and bash there \
                   cannot connect: failed to run command 'bash'"
         .to_owned();
-    report.master = MasterAnswer::Silent { reason };
+    report.master = MasterAnswer::Silent { reason: super::MasterQueryError::ForwardingForbidden(reason.clone()) };
+    assert_eq!(serde_json::json!(report.master), serde_json::json!({ "answer": "silent", "reason": reason }));
     let silent = finding(&report, "master-silent");
     assert!(silent.message.starts_with("mfsctl cannot ask") && silent.fix.starts_with("install `bash`"), "{silent:?}");
     // Where nobody serves, that comes first.
@@ -783,7 +784,7 @@ fn a_deleted_folder_comes_back_before_it_is_mounted_again() {
 
 fn moosefs_cases() -> Vec<Case> {
     vec![
-        case("silent master", &["critical cluster master-answers"], |r| r.master = MasterAnswer::Silent { reason: "refused".to_owned() }),
+        case("silent master", &["critical cluster master-answers"], |r| r.master = MasterAnswer::silent("refused")),
         case("not serving", &["critical cluster master-answers"], |r| r.master_report_mut().info.serving = false),
         case("another release line", &["warning cluster master-version"], |r| {
             let told = r.master_report_mut();

@@ -12,7 +12,7 @@ use crate::step::{ClusterState, facts_of};
 /// which was detached under them do not count.
 pub fn unknown_users(cluster: &Cluster, report: &ClusterReport, state: &ClusterState, detached: bool) -> Result<Vec<String>, String> {
     if let MasterAnswer::Silent { reason } = &report.master {
-        return if nobody_is_served(cluster, state) { Ok(Vec::new()) } else { Err(reason.clone()) };
+        return if nobody_is_served(cluster, state) { Ok(Vec::new()) } else { Err(reason.to_string()) };
     }
     let live = |row: &clients::Row| row.session.as_ref().is_some_and(|s| s.connections > 0);
     let strange = |row: &clients::Row| match row.state {

@@ -129,7 +129,7 @@ mod tests {
     #[test]
     fn nobody_to_ask_is_unknown_and_a_silent_master_is_critical() {
         let mut report = healthy();
-        report.master = MasterAnswer::Silent { reason: "refused | by \u{1b}[2J\nall".to_owned() };
+        report.master = MasterAnswer::silent("refused | by \u{1b}[2J\nall");
         assert_eq!(checked(&report).0, Verdict::Critical);
         for node in report.nodes.iter().map(|n| n.name.clone()).collect::<Vec<_>>() {
             report.lose(&node);

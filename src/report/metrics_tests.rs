@@ -45,7 +45,7 @@ fn what_is_not_known_has_no_sample() {
     let mut report = healthy();
     report.lose("node2");
     report.lose("node7");
-    report.master = MasterAnswer::Silent { reason: "connection refused".to_owned() };
+    report.master = MasterAnswer::silent("connection refused");
     let text = page(&report);
     let series = series(&text);
     let of = |name: &str| series.iter().filter(|s| s.starts_with(&format!("{name}{{"))).count();

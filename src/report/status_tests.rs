@@ -158,7 +158,7 @@ fn healthy_cluster() {
 #[test]
 fn silent_master_and_a_sync() {
     let mut report = healthy();
-    report.master = MasterAnswer::Silent { reason: "172.16.0.47:9421: connection refused".to_owned() };
+    report.master = MasterAnswer::silent("172.16.0.47:9421: connection refused");
     let text = include_str!("../../tests/fixtures/drbd/proc/connected-secondary-primary.node2.txt");
     report.node_mut("node2").drbd = Some(crate::fact::drbd_status::parse(text, "").unwrap().resources.remove(0));
     insta::assert_snapshot!(shown(&report));

@@ -5,25 +5,23 @@ use std::time::Duration;
 
 use crate::engine::fleet::{Fleet, without_name};
 use crate::fact::takeover::master_port;
+use crate::health::{MasterQueryError, MasterReply};
 use crate::inventory::layout::moosefs::chunkserver_port;
 use crate::inventory::model::{Cluster, Node, Role};
-use crate::protocol::{Disk, Disks, Master, MasterReport};
-use crate::remote::Transport;
+use crate::protocol::{Disk, Disks, Master};
+use crate::remote::{RemoteError, Transport};
 
 /// Longest wait for a byte from a MooseFS daemon; they answer within milliseconds.
 const DEADLINE: Duration = Duration::from_secs(5);
 
 /// Asks the master at the first of these addresses that answers, from the node of this connection.
-pub fn ask_master(
-    cluster: &Cluster,
-    addresses: &[Ipv4Addr],
-    transport: &mut dyn Transport,
-) -> Result<(Ipv4Addr, Box<MasterReport>), String> {
+pub fn ask_master(cluster: &Cluster, addresses: &[Ipv4Addr], transport: &mut dyn Transport) -> MasterReply {
     let port = master_port(cluster);
-    let mut reasons = Vec::new();
+    let (mut reasons, mut is_forwarding_forbidden) = (Vec::new(), false);
     for address in addresses {
         let answer = transport
             .tcp(&address.to_string(), port, DEADLINE)
+            .inspect_err(|error| is_forwarding_forbidden |= matches!(error, RemoteError::ForwardingForbidden { .. }))
             .map_err(|e| e.to_string())
             .and_then(|mut stream| Master::ask(stream.as_mut()).map_err(|e| e.to_string()));
         match answer {
@@ -31,7 +29,8 @@ pub fn ask_master(
             Err(reason) => reasons.push(format!("{address}:{port}: {reason}")),
         }
     }
-    Err(reasons.join("; "))
+    let message = reasons.join("; ");
+    Err(if is_forwarding_forbidden { MasterQueryError::ForwardingForbidden(message) } else { MasterQueryError::Failed(message) })
 }
 
 /// Asks the chunkserver of a node for its disks, from that node.

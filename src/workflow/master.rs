@@ -27,7 +27,7 @@ pub fn of_node<'a>(told: &'a MasterReport, node: &Node, cluster: &Cluster) -> Op
 pub fn report(cluster: &Cluster, fleet: &mut Fleet) -> Result<Box<MasterReport>, String> {
     through(cluster, fleet, |transport| match ask_master(cluster, &[cluster.vip.address], transport) {
         Ok((_, report)) => Break(Ok(report)),
-        Err(reason) => Continue(reason),
+        Err(error) => Continue(error.to_string()),
     })
 }
 

@@ -12,7 +12,7 @@ use crate::engine::fleet::{self, Fleet, without_name};
 use crate::engine::lock::Locks;
 use crate::error::{self, Error};
 use crate::fact::HostFacts;
-use crate::health::{ClusterReport, MasterAnswer, MasterReply, NodeView, clients};
+use crate::health::{ClusterReport, MasterAnswer, MasterQueryError, MasterReply, NodeView, clients};
 use crate::inventory::model::{Cluster, Node, Role};
 use crate::protocol::MasterReport;
 use crate::remote::{Connect, RemoteError, Transport};
@@ -166,16 +166,17 @@ const ELSEWHERE: usize = 3;
 fn from_elsewhere(cluster: &Cluster, nodes: &[NodeView], fleet: &mut Fleet) -> MasterAnswer {
     let (masters, others): (Vec<_>, Vec<_>) = nodes.iter().partition(|n| n.roles.contains(&Role::Master));
     if masters.iter().all(|n| n.reachable) {
-        return MasterAnswer::Silent { reason: format!("no master has the address {} or runs mfsmaster", cluster.vip.address) };
+        return MasterAnswer::silent(format!("no master has the address {} or runs mfsmaster", cluster.vip.address));
     }
     // A connection that fails may cost the ssh connection, and a master's holds the operator lock: it is asked when there is no other.
     let reachable = |of: Vec<&NodeView>| of.into_iter().filter(|n| n.reachable).map(|n| n.name.clone()).take(ELSEWHERE).collect();
     let asked: BTreeSet<String> =
         Some(reachable(others)).filter(|some: &BTreeSet<_>| !some.is_empty()).unwrap_or_else(|| reachable(masters));
-    let mut silent = "no node could be reached".to_owned();
+    let mut silent = MasterQueryError::Failed("no node could be reached".to_owned());
     let connector = fleet.connector();
     let said = fleet.each(&asked, |node, slot, _| {
-        let said = ask_master(cluster, &[cluster.vip.address], slot.open().ok_or("the connection is lost")?);
+        let transport = slot.open().ok_or_else(|| MasterQueryError::Failed("the connection is lost".to_owned()))?;
+        let said = ask_master(cluster, &[cluster.vip.address], transport);
         // Who goes on with this node must not take it for unreachable: a restore would leave its copy out.
         if slot.keep_alive().is_err() {
             let _ = slot.connect(connector, node);

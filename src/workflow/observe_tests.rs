@@ -32,10 +32,10 @@ fn tcp_calls(fake: &FakeConnector, node: &str) -> Vec<(String, u16)> {
     fake.host(node).history().iter().filter_map(tcp).collect()
 }
 
-fn silent(report: &ClusterReport) -> &str {
+fn silent(report: &ClusterReport) -> String {
     match &report.master {
-        MasterAnswer::Silent { reason } => reason,
-        MasterAnswer::Answered { .. } => "it answered",
+        MasterAnswer::Silent { reason } => reason.to_string(),
+        MasterAnswer::Answered { .. } => "it answered".to_owned(),
     }
 }
 
@@ -64,9 +64,19 @@ fn the_master_is_asked_through_the_holder_of_the_address() {
 fn the_nodes_own_address_is_tried_when_the_virtual_one_fails() {
     let (cluster, fake) = (cluster(), FakeConnector::new());
     let mut node = fake.connect(&crate::engine::fleet::target(&cluster.nodes[0])).unwrap();
-    let reason = ask_master(&cluster, &[cluster.vip.address, Ipv4Addr::new(172, 16, 0, 41)], node.as_mut()).unwrap_err();
+    let reason = ask_master(&cluster, &[cluster.vip.address, Ipv4Addr::new(172, 16, 0, 41)], node.as_mut()).unwrap_err().to_string();
     assert_eq!(tcp_calls(&fake, "node1").len(), 2);
     assert!(reason.contains("172.16.0.47:9421: ") && reason.contains("; 172.16.0.41:9421: "), "{reason}");
+}
+
+#[test]
+fn a_node_that_forbids_forwarding_is_distinguished_from_a_silent_master() {
+    let (cluster, fake) = (cluster(), FakeConnector::new());
+    let mut node = fake.connect(&crate::engine::fleet::target(&cluster.nodes[0])).unwrap();
+    let mut query = || ask_master(&cluster, &[cluster.vip.address], node.as_mut()).unwrap_err();
+    assert!(matches!(query(), MasterQueryError::Failed(_)));
+    fake.host("node1").forbid_forwarding();
+    assert!(matches!(query(), MasterQueryError::ForwardingForbidden(message) if message.starts_with("172.16.0.47:9421: node1: ")));
 }
 
 #[test]

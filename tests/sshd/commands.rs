@@ -378,7 +378,7 @@ fn a_node_without_forwarding_and_bash_is_told() {
         let without = "mount --bind /dev/null /usr/bin/bash";
         let server = Server::start(&Plan { config: "AllowTcpForwarding no", before: without, ..Plan::default() });
         let error = server.connect().tcp("127.0.0.1", free_port(), Duration::from_secs(5)).err().unwrap();
-        assert!(error.to_string().contains("AllowTcpForwarding"), "{error}");
+        assert!(matches!(error, RemoteError::ForwardingForbidden { .. }) && error.to_string().contains("AllowTcpForwarding"), "{error}");
     });
 }
 

@@ -10,7 +10,7 @@ fn reason(error: RemoteError) -> String {
     let hint = error.hint().unwrap();
     assert!(hint.contains("visudo") || hint.starts_with("install sudo"), "{hint}");
     match error {
-        RemoteError::Sudo { reason, .. } => reason,
+        RemoteError::Sudo { reason, .. } => reason.to_string(),
         other => panic!("{other}"),
     }
 }

@@ -113,7 +113,7 @@ fn a_jump_host_carries_sessions_that_are_otherwise_out_of_reach() {
         let error = refused(&connector, &closed);
         assert!(matches!(&error, RemoteError::Unreachable { reason, .. } if reason.contains("jump host 127.0.0.1")), "{error}");
         let error = refused(&connector, &through(format!("denied@127.0.0.1:{}", gate.port)));
-        assert!(matches!(&error, RemoteError::Auth { node, .. } if node.contains("jump host")), "{error}");
+        assert!(matches!(&error, RemoteError::Auth { node, is_jump_host: true, .. } if node.contains("jump host")), "{error}");
     });
 }
 

@@ -1,6 +1,6 @@
 //! What an operator does next about each kind of [`RemoteError`].
 
-use super::{RemoteError, shell};
+use super::{AuthFailure, RemoteError, SudoFailure, shell};
 
 impl RemoteError {
     /// The next step for the operator, where there is one.
@@ -10,16 +10,16 @@ impl RemoteError {
             Self::Refused { address, .. } => {
                 format!("is sshd running there, and is {address} its address and port? (`ssh.port` in the inventory)")
             }
-            Self::Auth { user, tried, .. } if tried.contains("PAM turns") => format!(
+            Self::Auth { user, cause: AuthFailure::AccountRejected, .. } => format!(
                 "just after a boot, try again; otherwise the account of {user} may be locked or expired: `journalctl -t sshd -t sshd-session` \
                  on the machine's console says why"
             ),
             // Another key in the agent would only be one more that comes before the right one.
-            Self::Auth { tried, .. } if tried.contains("too many attempts") && tried.matches("agent ").count() > 1 => {
+            Self::Auth { cause: AuthFailure::TooManyAgentKeys, .. } => {
                 "name the right key in the inventory, so that it is tried first: `ssh.identity`, also with its .pub file alone".to_owned()
             }
-            Self::Auth { user, node, .. } => {
-                let other = match (user == "root", node.contains("(jump host ")) {
+            Self::Auth { user, cause: AuthFailure::CredentialsRejected, is_jump_host, .. } => {
+                let other = match (user == "root", is_jump_host) {
                     (true, false) => "; where root may not log in, set `ssh.user` in the inventory to a user with sudo",
                     (true, true) => "; another user stands in the inventory as `ssh.jump`: USER@HOST",
                     _ => "",
@@ -43,13 +43,13 @@ impl RemoteError {
                 shell::quote(known_hosts),
                 shell::quote(&known_name(address)),
             ),
-            Self::Sudo { user, reason, .. } if reason.contains("requiretty") => {
+            Self::Sudo { user, reason: SudoFailure::RequiresTerminal(_), .. } => {
                 format!("write `Defaults:{user} !requiretty` at the end of the node's sudoers with visudo, or log in as root")
             }
-            Self::Sudo { user, reason, .. } if reason.contains("`Defaults noexec`") => {
+            Self::Sudo { user, reason: SudoFailure::NoExec, .. } => {
                 format!("write `Defaults:{user} !noexec` at the end of the node's sudoers with visudo, or log in as root")
             }
-            Self::Sudo { reason, .. } if reason.contains("not installed") => "install sudo there, or log in as root".to_owned(),
+            Self::Sudo { reason: SudoFailure::NotInstalled, .. } => "install sudo there, or log in as root".to_owned(),
             Self::Sudo { user, .. } => {
                 format!(
                     "allow it on the node with visudo (`{user} ALL=(ALL) NOPASSWD: ALL`), give the right sudo password, or log in as root"
@@ -71,7 +71,7 @@ impl RemoteError {
             Self::Shell { .. } => {
                 "the same happens with `ssh HOST true`: check the user's shell in /etc/passwd there, and its startup files".to_owned()
             }
-            Self::Settings { .. } => return None,
+            Self::Settings { .. } | Self::ForwardingForbidden { .. } => return None,
         };
         Some(hint)
     }
@@ -90,6 +90,7 @@ impl RemoteError {
             | Self::Lost { node, .. }
             | Self::TooMuchOutput { node, .. }
             | Self::Shell { node, .. }
+            | Self::ForwardingForbidden { node, .. }
             | Self::Settings { node, .. } => node,
         }
     }
@@ -123,15 +124,15 @@ mod tests {
 
     #[test]
     fn machines_that_let_no_root_in_are_told_from_wrong_keys() {
-        let auth = |node: &str, user: &str| RemoteError::Auth { node: node.into(), user: user.into(), tried: "agent x".into() };
-        assert!(auth("node1", "root").hint().unwrap().contains("`ssh.user`"));
-        assert!(auth("node1 (jump host gate)", "root").hint().unwrap().contains("`ssh.jump`"));
-        assert!(!auth("node1", "admin").hint().unwrap().contains("inventory"));
-        let tried = "agent a, agent b; then the server closed the connection, probably after too many attempts".to_owned();
-        let full = RemoteError::Auth { node: "node1".into(), user: "root".into(), tried }.hint().unwrap();
+        let auth = |user: &str, cause, is_jump_host| {
+            RemoteError::Auth { node: "node1".into(), user: user.into(), tried: "agent x".into(), cause, is_jump_host }.hint().unwrap()
+        };
+        assert!(auth("root", AuthFailure::CredentialsRejected, false).contains("`ssh.user`"));
+        assert!(auth("root", AuthFailure::CredentialsRejected, true).contains("`ssh.jump`"));
+        assert!(!auth("admin", AuthFailure::CredentialsRejected, false).contains("inventory"));
+        let full = auth("root", AuthFailure::TooManyAgentKeys, false);
         assert!(full.contains("`ssh.identity`") && !full.contains("ssh-add"), "{full}");
-        let tried = "agent a; then the server closed the connection, because PAM turns this user away, or after".to_owned();
-        let away = RemoteError::Auth { node: "node1".into(), user: "admin".into(), tried }.hint().unwrap();
+        let away = auth("admin", AuthFailure::AccountRejected, false);
         assert!(away.contains("`journalctl -t sshd ") && !away.contains("ssh-add"), "{away}");
         let shell = |said: &str| RemoteError::Shell { node: "node1".into(), said: said.into() }.hint().unwrap();
         assert!(shell("Please login as the user \"ubuntu\" rather than the user \"root\".").contains("`ssh.user`"));
@@ -142,11 +143,12 @@ mod tests {
 
     #[test]
     fn each_refusal_of_sudo_has_its_own_way_out() {
-        let sudo = |reason: &str| RemoteError::Sudo { node: "node1".into(), user: "admin".into(), reason: reason.into() }.hint().unwrap();
-        assert!(sudo("sudo requires a terminal (`Defaults requiretty` in sudoers): x").contains("`Defaults:admin !requiretty`"));
-        assert!(sudo("sudo lets `sh` start no other program (`Defaults noexec` in sudoers)").contains("`Defaults:admin !noexec`"));
-        assert!(sudo("x is not allowed to execute 'sh -c sh -c true || { echo mfsctl-noexec >&2; exit 1; }'").contains("NOPASSWD"));
-        assert!(sudo("sudo is not installed there").starts_with("install sudo"));
-        assert!(sudo("wrong sudo password").contains("NOPASSWD"));
+        let sudo = |reason| RemoteError::Sudo { node: "node1".into(), user: "admin".into(), reason }.hint().unwrap();
+        assert!(sudo(SudoFailure::RequiresTerminal("x".into())).contains("`Defaults:admin !requiretty`"));
+        assert!(sudo(SudoFailure::NoExec).contains("`Defaults:admin !noexec`"));
+        let denied = "x is not allowed to execute 'sh -c sh -c true || { echo mfsctl-noexec >&2; exit 1; }'";
+        assert!(sudo(SudoFailure::Denied(denied.into())).contains("NOPASSWD"));
+        assert!(sudo(SudoFailure::NotInstalled).starts_with("install sudo"));
+        assert!(sudo(SudoFailure::WrongPassword).contains("NOPASSWD"));
     }
 }

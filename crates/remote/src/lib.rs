@@ -171,6 +171,9 @@ pub enum RemoteError {
         user: String,
         /// What was tried, e.g. `agent, /root/.ssh/id_ed25519`.
         tried: String,
+        cause: AuthFailure,
+        /// Whether the login was to a jump host on the way to the node.
+        is_jump_host: bool,
     },
     #[error("{node}: host key of {address} is not known ({fingerprint})")]
     HostKeyUnknown { node: String, address: String, fingerprint: String },
@@ -196,7 +199,7 @@ pub enum RemoteError {
         known: String,
     },
     #[error("{node}: {user} may not become root: {reason}")]
-    Sudo { node: String, user: String, reason: String },
+    Sudo { node: String, user: String, reason: SudoFailure },
     /// The login shell did not come to the command.
     #[error("{node}: its login shell does not run commands: {said}")]
     Shell { node: String, said: String },
@@ -224,6 +227,44 @@ pub enum RemoteError {
     /// Local ssh settings are wrong: a key file, ~/.ssh/config, a passphrase.
     #[error("{node}: ssh settings: {reason}")]
     Settings { node: String, reason: String },
+    /// The node opens no TCP connection for mfsctl: its sshd forbids forwarding, and the fallback through `bash` failed for `reason`.
+    #[error(
+        "{node}: ssh settings: its sshd forbids forwarding (AllowTcpForwarding in sshd_config), and bash there cannot connect: {reason}"
+    )]
+    ForwardingForbidden { node: String, reason: String },
+}
+
+/// The likely cause of a refused SSH login.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum AuthFailure {
+    /// The server accepted none of the keys and passwords.
+    CredentialsRejected,
+    /// The server disconnected after one or two attempts, as it does when PAM rejects the account.
+    AccountRejected,
+    /// The server disconnected after many attempts, of which several used keys of the SSH agent.
+    TooManyAgentKeys,
+}
+
+/// Why the login user cannot become root through sudo.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum SudoFailure {
+    #[error("sudo is not installed there")]
+    NotInstalled,
+    /// Holds the last line that sudo printed.
+    #[error("sudo requires a terminal (`Defaults requiretty` in sudoers): {0}")]
+    RequiresTerminal(String),
+    #[error("sudo lets `sh` start no other program (`Defaults noexec` in sudoers)")]
+    NoExec,
+    #[error("wrong sudo password")]
+    WrongPassword,
+    #[error("sudo requires a password; no right one is known, and there is no terminal to ask on")]
+    PasswordUnavailable,
+    /// The login shell did not run the probe. Holds the last line that it printed.
+    #[error("its shell does not work: {0}")]
+    BrokenShell(String),
+    /// sudo refused for another reason. Holds what it printed.
+    #[error("{0}")]
+    Denied(String),
 }
 
 /// How a streamed command came to its end.

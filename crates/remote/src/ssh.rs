@@ -42,7 +42,7 @@ use self::settings::Settings;
 use self::sudo::Root;
 use self::transport::SshTransport;
 use super::semaphore::{Permit, Semaphore};
-use super::{Connect, RemoteError, Target, Transport, lock};
+use super::{Connect, RemoteError, SudoFailure, Target, Transport, lock};
 
 pub use self::config::wildcard;
 pub use self::jump::destination;
@@ -180,8 +180,9 @@ impl SshConnector {
         let refused = lock(&self.refused);
         let (_, error) = refused.get(&login_name(settings)).filter(|(since, _)| since.elapsed() < REFUSED_TIME)?;
         let mut error = error.clone();
-        if let RemoteError::Auth { node, .. } = &mut error {
+        if let RemoteError::Auth { node, is_jump_host, .. } = &mut error {
             settings.node.clone_into(node);
+            *is_jump_host = settings.is_hop;
         }
         Some(error)
     }
@@ -337,7 +338,7 @@ impl SshConnector {
             return Ok(Root::Login);
         }
         let output = node.run(&sudo::probe())?;
-        let denied = |reason: String| RemoteError::Sudo { node: settings.node.clone(), user: settings.user.clone(), reason };
+        let denied = |reason: SudoFailure| RemoteError::Sudo { node: settings.node.clone(), user: settings.user.clone(), reason };
         if let Some(root) = sudo::read_probe(&output.text(), &output.error_text()).map_err(denied)? {
             return Ok(root);
         }
@@ -359,7 +360,7 @@ impl SshConnector {
             }
             Ok(None)
         };
-        let mistyped = || denied("wrong sudo password".to_owned());
+        let mistyped = || denied(SudoFailure::WrongPassword);
         if let Some(password) = &settings.sudo_password {
             return attempt(password)?.ok_or_else(mistyped);
         }
@@ -372,7 +373,7 @@ impl SshConnector {
         match self.asker.ask(&format!("sudo password of {}", settings.user), &settings.node, attempt)? {
             Asked::Right(root) => Ok(root),
             Asked::Wrong => Err(mistyped()),
-            Asked::Nobody => Err(denied("sudo requires a password; no right one is known, and there is no terminal to ask on".to_owned())),
+            Asked::Nobody => Err(denied(SudoFailure::PasswordUnavailable)),
         }
     }
 }

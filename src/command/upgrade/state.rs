@@ -109,7 +109,7 @@ impl UpgradeState {
         if earlier.is_some() {
             match (master::report(operation.cluster, &mut operation.fleet), &mut seen.report.master) {
                 (Ok(newer), MasterAnswer::Answered { report, .. }) => *report = newer,
-                (Err(reason), master) => *master = MasterAnswer::Silent { reason },
+                (Err(reason), master) => *master = MasterAnswer::silent(reason),
                 _ => {}
             }
         }

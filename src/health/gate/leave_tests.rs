@@ -162,7 +162,7 @@ fn the_last_server_with_a_label_goes_only_when_its_copies_may_lie_elsewhere() {
 #[test]
 fn a_silent_master_closes_gates_that_have_names() {
     let mut seen = Fixture::without_witnesses();
-    seen.report.master = crate::health::MasterAnswer::Silent { reason: "refused".to_owned() };
+    seen.report.master = crate::health::MasterAnswer::silent("refused");
     let closed = ["chunkservers-connected", "chunks-whole", "no-maintenance", "enough-chunkservers", "storage-classes", "space-elsewhere"];
     assert_eq!(seen.closed("node3", None), closed);
 }
@@ -195,7 +195,7 @@ fn a_running_chunkserver_counts_as_serving_while_nobody_can_tell() {
     seen.world.unit("node3", CHUNKSERVER_UNIT, "active", "");
     seen.report.node_mut("node3").disks = None;
     assert!(seen.leaver("node3", Some("/mnt/mfs1")).is_served());
-    seen.report.master = crate::health::MasterAnswer::Silent { reason: "timeout".to_owned() };
+    seen.report.master = crate::health::MasterAnswer::silent("timeout");
     assert!(seen.leaver("node3", None).is_served());
 }
 

@@ -272,7 +272,7 @@ fn a_changed_virtual_address_is_told_with_its_cure() {
 #[test]
 fn what_is_not_known_closes_gates_instead_of_passing() {
     let mut seen = Fixture::healthy();
-    seen.report.master = MasterAnswer::Silent { reason: "connection refused".to_owned() };
+    seen.report.master = MasterAnswer::silent("connection refused");
     let (closed, said) = seen.closed();
     assert_eq!(closed, ["master-answers", "metadata-stored", "chunkservers-connected", "metaloggers-current"], "{said}");
     let mut seen = Fixture::healthy();

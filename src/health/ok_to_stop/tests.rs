@@ -209,7 +209,7 @@ fn metaloggers_and_open_files() {
 #[test]
 fn a_silent_master_leaves_it_unknown() {
     let mut report = seen(&[], [0, 0, 0]);
-    report.master = crate::health::MasterAnswer::Silent { reason: "refused".to_owned() };
+    report.master = crate::health::MasterAnswer::silent("refused");
     assert_eq!(asked(&report, &["node3"]).verdict, Verdict::Unknown);
     assert_eq!(asked(&report, &["node6"]).verdict, Verdict::Unknown);
 }

@@ -2,7 +2,7 @@
 
 use super::super::catalogue::moosefs;
 use super::super::local::named_disks;
-use super::super::{CLUSTER, ClusterReport, Found, MasterAnswer, NodeView};
+use super::super::{CLUSTER, ClusterReport, Found, MasterAnswer, MasterQueryError, NodeView};
 use super::{identity, takeover};
 use crate::fact::capability::INVALID_DISKS;
 use crate::inventory::model::{Role, VersionLine};
@@ -30,7 +30,7 @@ pub fn answers(report: &ClusterReport, found: &mut Found) {
         }
         MasterAnswer::Silent { reason } => {
             // The master may be well: neither sshd nor bash on the nodes connects to it.
-            let (what, cure) = if reason.contains("AllowTcpForwarding") {
+            let (what, cure) = if matches!(reason, MasterQueryError::ForwardingForbidden(_)) {
                 let cure = "install `bash` on the nodes; or allow forwarding in sshd_config (`AllowTcpForwarding yes`, no \
                             `DisableForwarding`), and reload sshd";
                 ("mfsctl cannot ask the MooseFS master", cure.to_owned())

@@ -115,7 +115,7 @@ const KEPT: usize = 200;
 
 impl Model {
     pub fn new(cluster: Arc<Cluster>, interval: u16, now: f64) -> Self {
-        let silent = || MasterAnswer::Silent { reason: "not asked yet".to_owned() };
+        let silent = || MasterAnswer::silent("not asked yet");
         let report = ClusterReport::new(&cluster, cluster.nodes.iter().map(NodeView::new).collect(), silent());
         let seen = cluster.nodes.iter().map(|n| (n.name.clone(), NodeStatus::default())).collect();
         let mut model = Self {
@@ -200,7 +200,7 @@ impl Model {
                 }
             }
         }
-        let master = MasterAnswer::choose(words).unwrap_or(MasterAnswer::Silent { reason: "no node could reach it".to_owned() });
+        let master = MasterAnswer::choose(words).unwrap_or(MasterAnswer::silent("no node could reach it"));
         if let MasterAnswer::Answered { .. } = &master {
             self.shown.master = master.clone();
         }

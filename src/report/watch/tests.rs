@@ -229,7 +229,7 @@ fn nothing_is_judged_before_every_node_had_its_chance() {
 fn a_silent_master_leaves_its_last_words_marked_as_old() {
     let mut model = after(&healthy(), 3);
     let mut report = healthy();
-    report.master = MasterAnswer::Silent { reason: "connection refused".to_owned() };
+    report.master = MasterAnswer::silent("connection refused");
     tell(&mut model, &report, NOW + 70.0);
     assert_eq!(model.master_age(), Some(64));
     let text = screen(&model, 80, 24);

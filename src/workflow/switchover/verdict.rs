@@ -200,7 +200,7 @@ mod tests {
         let way = Direction { cluster: &world.cluster, from: node("node1"), to: node("node2") };
         let mut now = ClusterSnapshot { report: healthy(), state: world.state.clone() };
         assert!(!is_saving_or_loading(way, &now), "it answers");
-        now.report.master = crate::health::MasterAnswer::Silent { reason: "refused".to_owned() };
+        now.report.master = crate::health::MasterAnswer::silent("refused");
         assert!(is_saving_or_loading(way, &now));
         now.report.node_mut("node1").master_running = Some(false);
         assert!(!is_saving_or_loading(way, &now), "no mfsmaster runs");

@@ -36,6 +36,7 @@ pub(super) struct State {
     rules: Vec<Rule>,
     otherwise: Option<Reply>,
     pub(super) down: Option<RemoteError>,
+    pub(super) forbids_forwarding: bool,
     pub(super) hold: Option<Result<String, RemoteError>>,
     pub(super) holder_dead: bool,
     pub(super) services: BTreeMap<u16, Service>,
@@ -78,6 +79,12 @@ impl FakeHost {
     /// Takes the node down: connections are refused with this error, and open ones are lost; `None` brings it back.
     pub fn down(&self, error: Option<RemoteError>) -> &Self {
         lock(&self.state).down = error;
+        self
+    }
+
+    /// Makes every TCP connection through this node fail with [`RemoteError::ForwardingForbidden`].
+    pub fn forbid_forwarding(&self) -> &Self {
+        lock(&self.state).forbids_forwarding = true;
         self
     }
 

@@ -156,6 +156,9 @@ impl Transport for FakeTransport {
     fn tcp<'a>(&'a mut self, host: &str, port: u16, _deadline: Duration) -> Result<Box<dyn Stream + 'a>, RemoteError> {
         self.host.record(Call::Tcp(host.to_owned(), port));
         self.alive()?;
+        if lock(&self.host.state).forbids_forwarding {
+            return Err(RemoteError::ForwardingForbidden { node: self.host.name.clone(), reason: "bash: not found".to_owned() });
+        }
         let service = lock(&self.host.state).services.get(&port).cloned();
         let address = format!("{host}:{port}");
         let answer = service.ok_or_else(|| RemoteError::Refused { node: self.host.name.clone(), address })?;

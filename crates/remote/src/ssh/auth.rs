@@ -20,7 +20,7 @@ use super::dialog::Dialog;
 use super::prompt::{Asked, Asker};
 use super::settings::Settings;
 use super::{PERSON_TIME, unreachable};
-use crate::RemoteError;
+use crate::{AuthFailure, RemoteError};
 
 /// How long after its last word a server may take to close the connection.
 const HANG_UP_TIME: Duration = Duration::from_millis(200);
@@ -43,14 +43,14 @@ impl From<RemoteError> for LoginError {
 /// Logs in, or says everything that was tried.
 pub(super) fn login(session: &Session, socket: BorrowedFd<'_>, settings: &Settings, asker: &Asker) -> Result<(), LoginError> {
     let configured = settings.identities.iter().filter_map(|path| public_key(path)).collect();
-    let mut login = Login { session, socket, settings, asker, tried: Vec::new(), methods: Vec::new(), configured };
+    let mut login = Login { session, socket, settings, asker, tried: Vec::new(), agent_attempts: 0, methods: Vec::new(), configured };
     let done = login.ask_methods()? || login.all()?;
     if done {
         // A server may need several methods; the last one that was tried completed the login.
         let (method, tried) = (login.tried.last().map_or("none", String::as_str), login.tried.join(", "));
         tracing::debug!(target: "ssh", node = settings.node, user = settings.user, method, tried, "authenticated");
     }
-    if done { Ok(()) } else { Err(LoginError::Failed(login.refusal(None))) }
+    if done { Ok(()) } else { Err(LoginError::Failed(login.refusal(AuthFailure::CredentialsRejected, None))) }
 }
 
 struct Login<'a> {
@@ -59,6 +59,8 @@ struct Login<'a> {
     settings: &'a Settings,
     asker: &'a Asker,
     tried: Vec<String>,
+    /// How many entries of `tried` concern the SSH agent.
+    agent_attempts: usize,
     methods: Vec<String>,
     /// Public keys of the configured identities, as the agent names them.
     configured: Vec<Vec<u8>>,
@@ -104,28 +106,42 @@ impl Login<'_> {
         self.methods.iter().any(|m| m == method)
     }
 
-    fn refusal(&self, note: Option<&str>) -> RemoteError {
+    /// Notes an attempt with the SSH agent for the error message.
+    fn record_agent_attempt(&mut self, description: &str) {
+        self.tried.push(format!("agent {description}"));
+        self.agent_attempts += 1;
+    }
+
+    fn refusal(&self, cause: AuthFailure, note: Option<&str>) -> RemoteError {
         let mut tried = if self.tried.is_empty() { "nothing: no key, no agent, no password".to_owned() } else { self.tried.join(", ") };
         tried += &note.map_or_else(|| format!("; the server takes {}", self.methods.join(", ")), |note| format!("; {note}"));
         if !self.settings.skipped.is_empty() {
             tried = format!("{tried}; unknown settings in ssh's configuration: {}", self.settings.skipped.join(", "));
         }
-        RemoteError::Auth { node: self.settings.node.clone(), user: self.settings.user.clone(), tried }
+        RemoteError::Auth {
+            node: self.settings.node.clone(),
+            user: self.settings.user.clone(),
+            tried,
+            cause,
+            is_jump_host: self.settings.is_hop,
+        }
     }
 
     /// An error that ends the login altogether.
     fn broken(&self, error: &Error) -> LoginError {
         if disconnected(error) || self.hung_up(HANG_UP_TIME) {
             // Few servers have enough of two (`MaxAuthTries`). After a right key they hang up where PAM turns the user away (auth2.c).
-            return LoginError::HungUp(self.refusal(Some(match self.tried.len() {
-                1 | 2 => "then the server closed the connection, because PAM turns this user away, or after too many attempts",
-                _ => "then the server closed the connection, probably after too many attempts",
-            })));
+            let (cause, why) = match self.tried.len() {
+                1 | 2 => (AuthFailure::AccountRejected, "because PAM turns this user away, or after too many attempts"),
+                _ if self.agent_attempts > 1 => (AuthFailure::TooManyAgentKeys, "probably after too many attempts"),
+                _ => (AuthFailure::CredentialsRejected, "probably after too many attempts"),
+            };
+            return LoginError::HungUp(self.refusal(cause, Some(&format!("then the server closed the connection, {why}"))));
         }
         if timed_out(error) || unanswered(error) {
             return LoginError::Failed(unreachable(self.settings, "no answer while logging in".to_owned()));
         }
-        LoginError::Failed(self.refusal(Some(&words(error))))
+        LoginError::Failed(self.refusal(AuthFailure::CredentialsRejected, Some(&words(error))))
     }
 
     /// Whether an attempt succeeded; an error if the connection is of no more use.
@@ -162,7 +178,7 @@ impl Login<'_> {
         });
         let Ok((agent, identities)) = identities else {
             if configured {
-                self.tried.push(format!("agent at {} (does not answer)", socket.display()));
+                self.record_agent_attempt(&format!("at {} (does not answer)", socket.display()));
             }
             return Ok(false);
         };
@@ -171,10 +187,10 @@ impl Login<'_> {
                 continue;
             }
             if is_security_key(identity.blob()) {
-                self.tried.push(format!("agent {} ({NO_SECURITY_KEYS})", identity.comment()));
+                self.record_agent_attempt(&format!("{} ({NO_SECURITY_KEYS})", identity.comment()));
                 continue;
             }
-            self.tried.push(format!("agent {}", identity.comment()));
+            self.record_agent_attempt(identity.comment());
             if self.settle(agent.userauth(&self.settings.user, identity))? {
                 return Ok(true);
             }

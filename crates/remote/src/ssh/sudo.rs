@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use super::answer::{self, Marks};
-use crate::{Request, shell};
+use crate::{Request, SudoFailure, shell};
 
 /// The line before the command's own input.
 const MARKER: &str = "mfsctl-input-begins";
@@ -50,29 +50,29 @@ pub(super) fn trial(password: &str) -> Request {
 }
 
 /// Reads the probe's answer: nothing where sudo asks for a password, an error where root cannot be had.
-pub(super) fn read_probe(stdout: &str, stderr: &str) -> Result<Option<Root>, String> {
+pub(super) fn read_probe(stdout: &str, stderr: &str) -> Result<Option<Root>, SudoFailure> {
     match stdout.trim() {
         "root" => Ok(Some(Root::Login)),
         "free" => Ok(Some(Root::Free)),
-        "missing" => Err("sudo is not installed there".to_owned()),
+        "missing" => Err(SudoFailure::NotInstalled),
         "asks" => refusal(stderr).map_or(Ok(None), Err),
-        other => Err(format!("its shell does not work: {}", last_line(&format!("{other}\n{stderr}")))),
+        other => Err(SudoFailure::BrokenShell(last_line(&format!("{other}\n{stderr}")))),
     }
 }
 
-/// Why sudo refuses whatever the password, in words for people. All else counts as a wish for a password: there is more than one sudo,
+/// Why sudo refuses whatever the password. All else counts as a wish for a password: there is more than one sudo,
 /// each with words of its own.
-pub(super) fn refusal(stderr: &str) -> Option<String> {
+pub(super) fn refusal(stderr: &str) -> Option<SudoFailure> {
     let says = |part: &str| stderr.contains(part);
     if stderr.lines().any(|line| line.trim() == NOEXEC) {
-        return Some("sudo lets `sh` start no other program (`Defaults noexec` in sudoers)".to_owned());
+        return Some(SudoFailure::NoExec);
     }
     if says("must have a tty") || says("no tty present and no askpass") && !says("password") {
-        return Some(format!("sudo requires a terminal (`Defaults requiretty` in sudoers): {}", last_line(stderr)));
+        return Some(SudoFailure::RequiresTerminal(last_line(stderr)));
     }
     // "I'm sorry x. I'm afraid I can't do that" is sudo-rs.
     let denied = says("not in the sudoers") || says("is not allowed to") || says("may not run sudo") || says("afraid I can't do that");
-    denied.then(|| last_line(stderr))
+    denied.then(|| SudoFailure::Denied(last_line(stderr)))
 }
 
 /// Whether sudo says that the password was wrong. Without memory for a process it fails too, and says nothing of the password.
@@ -141,9 +141,9 @@ mod tests {
         let try_with = |path: &str| Command::new("/bin/sh").args(["-c", TRY]).env("PATH", path).output().unwrap();
         assert!(try_with("/usr/bin:/bin").status.success());
         let none = try_with("/nowhere");
-        assert!(!none.status.success() && refusal(&String::from_utf8_lossy(&none.stderr)).is_some_and(|why| why.contains("noexec")));
+        assert!(!none.status.success() && refusal(&String::from_utf8_lossy(&none.stderr)) == Some(SudoFailure::NoExec));
         let quoted = format!("Sorry, user x is not allowed to execute '/bin/sh -c {TRY}' as root on y.\n");
-        assert_eq!(refusal(&quoted).as_deref(), Some(quoted.trim()));
+        assert_eq!(refusal(&quoted), Some(SudoFailure::Denied(quoted.trim().to_owned())));
     }
 
     #[test]
@@ -159,11 +159,11 @@ mod tests {
             ("missing\n", "", "not installed"),
             ("", "This account is currently not available.\n", "not available"),
         ] {
-            assert!(read_probe(printed, said).is_err_and(|why| why.contains(reason)), "{reason}");
+            assert!(read_probe(printed, said).is_err_and(|why| why.to_string().contains(reason)), "{reason}");
         }
         let wrong = "Sorry, try again.\nsudo: no password was provided\n";
         assert!(refusal(wrong).is_none() && is_wrong(wrong) && is_wrong("sudo: 1 incorrect password attempt\n"));
         assert!(!is_wrong("sudo: unable to fork: Cannot allocate memory\n"));
-        assert_eq!(refusal("x is not in the sudoers file.\n").as_deref(), Some("x is not in the sudoers file."));
+        assert_eq!(refusal("x is not in the sudoers file.\n"), Some(SudoFailure::Denied("x is not in the sudoers file.".to_owned())));
     }
 }

@@ -10,7 +10,7 @@ use super::code::{channel_refused, words};
 use super::link::{CHANNEL_TIME, Fault, Link};
 use super::no_answer;
 use super::sudo::Root;
-use crate::{BEAT, Exit, Output, Printed, RemoteError, Request, STOP_TIME, Stream, Streamed, Take, Transport, shell};
+use crate::{BEAT, Exit, Output, Printed, RemoteError, Request, STOP_TIME, Stream, Streamed, SudoFailure, Take, Transport, shell};
 
 /// How long after the node's own deadline ours ends a command.
 const GRACE: Duration = Duration::from_secs(10);
@@ -157,7 +157,7 @@ impl SshTransport {
         match self.root {
             Root::Login => RemoteError::Shell { node, said },
             // The shell works: it has run the question for sudo, whose answer may hold for a while only.
-            Root::Free | Root::Password(_) => RemoteError::Sudo { node, user: self.user.clone(), reason: said },
+            Root::Free | Root::Password(_) => RemoteError::Sudo { node, user: self.user.clone(), reason: SudoFailure::Denied(said) },
         }
     }
 
@@ -207,9 +207,7 @@ impl SshTransport {
                 return Err(no_answer(&node, &address, deadline));
             }
             Err(RemoteError::Lost { reason, .. }) if self.link.check().is_ok() => {
-                let reason =
-                    format!("its sshd forbids forwarding (AllowTcpForwarding in sshd_config), and bash there cannot connect: {reason}");
-                return Err(RemoteError::Settings { node, reason });
+                return Err(RemoteError::ForwardingForbidden { node, reason });
             }
             outcome => outcome?,
         };

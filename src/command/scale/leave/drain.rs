@@ -202,7 +202,13 @@ mod tests {
     #[test]
     fn a_removal_that_cannot_log_in_again_says_so_at_once() {
         let fake = FakeConnector::new();
-        let refusal = RemoteError::Auth { node: "node3".to_owned(), user: "ann".to_owned(), tried: "agent (does not answer)".to_owned() };
+        let refusal = RemoteError::Auth {
+            node: "node3".to_owned(),
+            user: "ann".to_owned(),
+            tried: "agent (does not answer)".to_owned(),
+            cause: crate::remote::AuthFailure::CredentialsRejected,
+            is_jump_host: false,
+        };
         fake.host("node3").down(Some(refusal));
         let mut operation = operation(&fake);
         // It would wait for most of an hour.
@@ -225,7 +231,7 @@ mod tests {
         assert_eq!(removal.unseen(&seen), "the chunkserver is reading the mark");
         seen.report.master_report_mut().chunkservers[0].connected = false;
         assert_eq!(removal.unseen(&seen), "its chunkserver is not connected to the master");
-        seen.report.master = MasterAnswer::Silent { reason: "no route".to_owned() };
+        seen.report.master = MasterAnswer::silent("no route");
         assert_eq!(removal.unseen(&seen), "the master does not answer: no route");
         seen.report.node_mut("node3").unreachable_reason = Some("connection lost".to_owned());
         assert_eq!(removal.unseen(&seen), "node3 cannot be reached: connection lost");

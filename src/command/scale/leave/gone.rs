@@ -122,7 +122,7 @@ mod tests {
         seen.report.master_report_mut().chunks.all.undergoal = 5;
         assert_eq!(removal("node3").harmed(&seen).as_deref(), Some("missing 0, endangered 0, under goal 5"));
         assert_eq!(removal("node6").harmed(&seen), None);
-        seen.report.master = MasterAnswer::Silent { reason: "no route".to_owned() };
+        seen.report.master = MasterAnswer::silent("no route");
         assert!(removal("node6").is_gone(&seen), "it needs no master for that");
     }
 
