@@ -15,9 +15,6 @@ const NAME: &str = "drbd";
 /// (`UUID_JUST_CREATED` in the kernel's drbd.h), as `drbdadm get-gi` prints them.
 const JUST_CREATED: &str = "0000000000000004:0000000000000000:";
 
-/// What is said of a backing volume whose disk hangs, or cannot be read.
-pub const NO_ANSWER: &str = "no answer";
-
 /// What lies on the backing volume.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub enum Backing {
@@ -28,8 +25,10 @@ pub enum Backing {
     Blank,
     /// DRBD's metadata.
     Drbd,
-    /// Something else, in `blkid`'s words: `xfs`, `LVM2_member`, `dos partition table`; or [`NO_ANSWER`].
+    /// Something else, in `blkid`'s words: `xfs`, `LVM2_member`, `dos partition table`.
     Other(String),
+    /// Not known, because the disk hangs or cannot be read.
+    Unreadable,
 }
 
 /// DRBD's facts of one master.
@@ -196,6 +195,7 @@ pub fn parse(answer: &str) -> Result<Drbd, FactError> {
         None => Backing::Absent,
         Some("blank") => Backing::Blank,
         Some("drbd") => Backing::Drbd,
+        Some("no answer") => Backing::Unreadable,
         Some(other) => Backing::Other(other.to_owned()),
     };
     Ok(Drbd {

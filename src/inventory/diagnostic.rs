@@ -55,6 +55,8 @@ pub struct Diagnostic {
     pub hint: Option<String>,
     /// Whether the inventory can be used all the same.
     pub warning: bool,
+    /// Whether the text is not valid YAML at this place.
+    pub is_syntax_error: bool,
 }
 
 impl fmt::Display for Diagnostic {
@@ -98,6 +100,12 @@ impl Findings {
 
     pub fn error(&mut self, at: Pos, message: impl Into<String>, hint: impl Into<String>) {
         self.record(at, message.into(), hint.into(), false);
+    }
+
+    /// Records that the text is not valid YAML at `at`, for this `reason`.
+    pub fn syntax_error(&mut self, at: Pos, reason: &str, hint: impl Into<String>) {
+        let diagnostic = self.diagnostic(at, cut(format!("not valid YAML: {reason}")), cut(hint.into()), false);
+        self.keep(at, Diagnostic { is_syntax_error: true, ..diagnostic });
     }
 
     pub fn warn(&mut self, at: Pos, message: impl Into<String>, hint: impl Into<String>) {
@@ -163,7 +171,15 @@ impl Findings {
 
     fn diagnostic(&self, at: Pos, message: String, hint: String, warning: bool) -> Diagnostic {
         let file = self.files.get(at.file).cloned().unwrap_or_default();
-        Diagnostic { file, line: at.line, column: at.column, message, hint: (!hint.is_empty()).then_some(hint), warning }
+        Diagnostic {
+            file,
+            line: at.line,
+            column: at.column,
+            message,
+            hint: (!hint.is_empty()).then_some(hint),
+            warning,
+            is_syntax_error: false,
+        }
     }
 
     fn keep(&mut self, at: Pos, diagnostic: Diagnostic) {

@@ -12,6 +12,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::diagnostic::{Placed, Pos};
+use super::kept::SecretKind;
 use super::keys::{Field, Section, Shape};
 use super::line;
 use super::reader::{Reader, with_colon};
@@ -234,6 +235,11 @@ impl<'a> Key<'_, '_, 'a> {
 
     pub fn secret(self, rule: fn(&str) -> Verdict) -> Option<Secret> {
         self.by(Shape::Secret, |r, tree, what| r.checked_secret(tree, what, rule))
+    }
+
+    /// Reads a secret that `mfsctl rotate-secrets` can replace.
+    pub fn cluster_secret(self, kind: SecretKind, rule: fn(&str) -> Verdict) -> Option<Secret> {
+        self.by(Shape::Secret, |r, tree, what| r.cluster_secret(tree, what, kind, rule))
     }
 
     pub fn word(self, words: &'static [&'static str]) -> Option<&'static str> {

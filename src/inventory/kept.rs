@@ -7,11 +7,30 @@ use super::source::Reference;
 const BEGIN: &str = "-----BEGIN AGE ENCRYPTED FILE-----";
 const END: &str = "-----END AGE ENCRYPTED FILE-----";
 
+/// The purpose of a secret that the cluster's own daemons check, and that `mfsctl rotate-secrets` can therefore replace.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SecretKind {
+    /// The `AUTH_CODE` of master and chunkservers.
+    AuthCode,
+    /// The shared secret of the DRBD peers.
+    Drbd,
+    /// The VRRP password of keepalived.
+    Keepalived,
+    /// The secret that authenticates masters and witnesses to each other.
+    Witness,
+    /// The password of an export, at the export or at a mount that uses it.
+    ExportPassword,
+    /// The password of a tenant's export.
+    TenantPassword,
+}
+
 /// A secret, and where it is kept.
 #[derive(Debug, Clone)]
 pub struct Kept {
     /// What it is, in the words of messages: `drbd secret`.
     pub what: String,
+    /// `None` for a secret of another system, such as an SSH or mail password.
+    pub kind: Option<SecretKind>,
     /// Where it, or the reference to it, begins.
     pub at: Pos,
     /// How the inventory refers to it.
@@ -51,7 +70,7 @@ mod tests {
 
     fn kept(line: usize, column: usize, value: &str) -> Kept {
         let at = Pos { file: 0, line, column };
-        Kept { what: "x".into(), at, reference: Reference::Plain, text: String::new(), value: Secret::new(value) }
+        Kept { what: "x".into(), kind: None, at, reference: Reference::Plain, text: String::new(), value: Secret::new(value) }
     }
 
     #[test]

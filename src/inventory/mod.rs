@@ -164,7 +164,7 @@ fn foreign_file(text: &Text) -> Option<Diagnostic> {
         false => format!("`mfsctl -i NEW.yaml inventory init --from {}` makes an inventory of it", quote(&text.name)),
     };
     let message = format!("this is {}, not an inventory of mfsctl", foreign.what);
-    Some(Diagnostic { file: text.name.clone(), line: 1, column: 1, message, hint: Some(hint), warning: false })
+    Some(Diagnostic { file: text.name.clone(), line: 1, column: 1, message, hint: Some(hint), warning: false, is_syntax_error: false })
 }
 
 /// `None` when there are errors.

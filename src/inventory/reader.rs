@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::diagnostic::{Findings, Placed, Pos};
-use super::kept::Kept;
+use super::kept::{Kept, SecretKind};
 use super::keys::Section;
 use super::rule::Verdict;
 use super::secret::Secret;
@@ -275,7 +275,7 @@ impl<'a> Reader<'a> {
             Ok(secret) => {
                 let text = if reference == Reference::Plain { String::new() } else { text.clone() };
                 let value = Secret::new(secret);
-                self.secrets.push(Kept { what: what.to_owned(), at: tree.at, reference, text, value: value.clone() });
+                self.secrets.push(Kept { what: what.to_owned(), kind: None, at: tree.at, reference, text, value: value.clone() });
                 Some(value)
             }
             Err(fault) => {
@@ -283,6 +283,16 @@ impl<'a> Reader<'a> {
                 None
             }
         }
+    }
+
+    /// Reads a secret as [`Self::checked_secret`] does, and records its `kind` with its place.
+    pub fn cluster_secret(&mut self, tree: &Tree, what: &str, kind: SecretKind, check: fn(&str) -> Verdict) -> Option<Secret> {
+        let known = self.secrets.len();
+        let secret = self.checked_secret(tree, what, check);
+        if let Some(place) = self.secrets.get_mut(known) {
+            place.kind = Some(kind);
+        }
+        secret
     }
 
     /// Reads a secret that `check` accepts. The hint says the rule, never the text.

@@ -169,7 +169,7 @@ fn syntax_error(text: &str, file: usize, marker: Marker, info: &str, findings: &
     if let Some((index, above)) = above.filter(|_| lacks_key) {
         let column = above.chars().take_while(|c| c.is_whitespace()).count() + 1;
         let hint = "write a colon and a space between key and value; a comment begins with `#`";
-        return findings.error(Pos { file, line: index + 1, column }, "not valid YAML: this line is not `key: value`", hint);
+        return findings.syntax_error(Pos { file, line: index + 1, column }, "this line is not `key: value`", hint);
     }
     let is_shifted = match above {
         Some((_, above)) if is_first_colon => indent.len() > above.len() - above.trim_start().len(),
@@ -196,7 +196,7 @@ fn syntax_error(text: &str, file: usize, marker: Marker, info: &str, findings: &
     } else {
         "look at this line and the one above it: indentation, quotes, brackets"
     };
-    findings.error(at, format!("not valid YAML: {info}"), hint);
+    findings.syntax_error(at, info, hint);
 }
 
 const TEMPLATE: &str = "this is a template: give mfsctl the file that is made from it";

@@ -317,7 +317,15 @@ fn bytes(name: &str, from: impl Read, hint: &str) -> Result<Vec<u8>, Box<Diagnos
 
 /// What is wrong with a file as a whole.
 fn whole(name: &str, message: String, hint: &str) -> Box<Diagnostic> {
-    Box::new(Diagnostic { file: name.to_owned(), line: 0, column: 0, message, hint: Some(hint.to_owned()), warning: false })
+    Box::new(Diagnostic {
+        file: name.to_owned(),
+        line: 0,
+        column: 0,
+        message,
+        hint: Some(hint.to_owned()),
+        warning: false,
+        is_syntax_error: false,
+    })
 }
 
 fn text(name: &str, bytes: Vec<u8>) -> Result<String, Box<Diagnostic>> {

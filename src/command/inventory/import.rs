@@ -24,7 +24,7 @@ pub fn starter(args: &Args, file: &Path) -> Result<Starter> {
     let takes = "--from takes an inventory of Ansible, a hosts file, or a list of addresses";
     let foreign = foreign::recognise(&text).ok_or_else(|| match parse_text(&show.to_string(), &text) {
         // A tab or the like keeps a good list from being one.
-        Err(errors) if errors.iter().any(|error| error.message.starts_with("not valid YAML")) => inventory_error(&errors),
+        Err(errors) if errors.iter().any(|error| error.is_syntax_error) => inventory_error(&errors),
         _ => Error::input(format!("{show} is no list of machines that mfsctl knows")).hint(takes),
     })?;
     if foreign.machines.is_empty() {

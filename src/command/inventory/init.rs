@@ -35,7 +35,7 @@ pub fn run(context: &Context, args: &Args) -> Result<()> {
     let checked = parse_text(&name, &text);
     // What was looked at is complete; flags may describe a part, to be edited.
     if let Err(errors) = &checked
-        && (!args.machines.is_empty() || errors.iter().any(|e| e.message.starts_with("not valid YAML")))
+        && (!args.machines.is_empty() || errors.iter().any(|e| e.is_syntax_error))
     {
         return Err(inventory_error(errors).hint("nothing was written: correct the flags"));
     }

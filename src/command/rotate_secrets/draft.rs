@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use super::Which;
 use crate::context::{Context, inventory_error};
 use crate::error::{Error, Result};
-use crate::inventory::kept::{self, Kept};
+use crate::inventory::kept::{self, Kept, SecretKind};
 use crate::inventory::model::Cluster;
 use crate::inventory::secret::Secret;
 use crate::inventory::source::Reference;
@@ -37,14 +37,14 @@ pub struct Draft {
 }
 
 impl Which {
-    /// What the inventory calls its secrets, and how each is named to people.
+    /// Returns whether the secret at `place` is of this group. `tenants` holds the tenants' passwords, which mounts may repeat.
     fn is(self, place: &Kept, tenants: &BTreeSet<&str>) -> bool {
-        let password = matches!(place.what.as_str(), "export password" | "tenant password" | "mount password");
+        let password = matches!(place.kind, Some(SecretKind::ExportPassword | SecretKind::TenantPassword));
         match self {
-            Self::Auth => place.what == "moosefs auth",
-            Self::Drbd => place.what == "drbd secret",
-            Self::Keepalived => place.what == "keepalived password",
-            Self::Witnesses => place.what == "witness_secret",
+            Self::Auth => place.kind == Some(SecretKind::AuthCode),
+            Self::Drbd => place.kind == Some(SecretKind::Drbd),
+            Self::Keepalived => place.kind == Some(SecretKind::Keepalived),
+            Self::Witnesses => place.kind == Some(SecretKind::Witness),
             Self::Exports => password && !tenants.contains(place.value.expose()),
             Self::Tenants => password && tenants.contains(place.value.expose()),
         }
@@ -73,7 +73,8 @@ impl Draft {
         let old = context.load(false)?;
         let (_, text) = entry::read(context)?;
         let (path, overlays) = context.inventory()?;
-        let tenants: BTreeSet<&str> = old.secrets.iter().filter(|p| p.what == "tenant password").map(|p| p.value.expose()).collect();
+        let tenants: BTreeSet<&str> =
+            old.secrets.iter().filter(|p| p.kind == Some(SecretKind::TenantPassword)).map(|p| p.value.expose()).collect();
         let mut new: BTreeMap<usize, Secret> = BTreeMap::new();
         for which in chosen {
             // A password stands at an export and at the mounts that use it.

@@ -206,7 +206,7 @@ fn a_disk_below_that_hangs_holds_no_survey_up_and_is_not_blank() {
     let dir = Folder::with_programs(&[("blkid", "setsid sleep 60 & sleep 60"), ("drbdadm", "echo 0000000000000004:0000000000000000:0:0")]);
     let question = question().replace("if [ -b \"$device\" ]", "if true").replace("[ -e \"/etc/drbd.d/$1.res\" ]", "true");
     let facts = read(&printed_soon(&format!("PATH={dir}:$PATH\n{}", question.replace("bounded 10", "bounded 1"))));
-    assert!(facts.backing == Backing::Other(NO_ANSWER.to_owned()) && !facts.is_fresh(), "{:?}", facts.backing);
+    assert!(facts.backing == Backing::Unreadable && !facts.is_fresh(), "{:?}", facts.backing);
 }
 
 #[test]
@@ -216,5 +216,5 @@ fn a_disk_below_that_cannot_be_read_is_not_blank() {
         read(&printed(&format!("PATH={dir}:$PATH\n{}", question().replace("if [ -b \"$device\" ]", "if true")))).backing
     };
     assert_eq!(backing("head -c 4096 /dev/zero"), Backing::Blank);
-    assert_eq!(backing("exit 1"), Backing::Other(NO_ANSWER.to_owned()));
+    assert_eq!(backing("exit 1"), Backing::Unreadable);
 }

@@ -1,6 +1,7 @@
 //! The DRBD resource under the metadata.
 
 use super::*;
+use crate::inventory::kept::SecretKind;
 
 #[derive(Debug, Clone, Serialize)]
 pub struct Drbd {
@@ -17,7 +18,8 @@ pub struct Drbd {
 impl Drbd {
     /// Placed at its port.
     pub fn read(f: &mut Fields<'_, '_>) -> Option<Placed<Self>> {
-        let secret = f.must("secret", "shared secret of the two peers, at most 63 characters").secret(rule::drbd_secret);
+        let secret =
+            f.must("secret", "shared secret of the two peers, at most 63 characters").cluster_secret(SecretKind::Drbd, rule::drbd_secret);
         let drbd = Self {
             resource: f.key("resource", "resource name; default mfs").text(rule::drbd_name).unwrap_or("mfs".into()),
             device: f.key("device", "device; default /dev/drbd0").text(rule::drbd_device).unwrap_or("/dev/drbd0".into()),

@@ -1,6 +1,7 @@
 //! Version, secrets and daemon settings of MooseFS.
 
 use super::*;
+use crate::inventory::kept::SecretKind;
 
 /// Free key/value settings of one daemon's `.cfg` file, in the order written.
 pub type Settings = IndexMap<String, String>;
@@ -33,7 +34,7 @@ pub fn unplaced(settings: &PlacedSettings) -> Settings {
 impl MooseFsPart {
     /// With it come the settings of all metaloggers and of all chunkservers.
     pub fn read(f: &mut Fields<'_, '_>) -> (Option<Self>, PlacedSettings, PlacedSettings) {
-        let auth = f.must("auth", "AUTH_CODE shared by master and chunkservers").secret(rule::auth_code);
+        let auth = f.must("auth", "AUTH_CODE shared by master and chunkservers").cluster_secret(SecretKind::AuthCode, rule::auth_code);
         let version =
             f.key("version", "line of releases: 2.0, 3.0 (default) or 4").by(Shape::Either(vec![Shape::Text, Shape::Number]), version);
         let data_dir = f.key("data_dir", "directory under the mount point that holds the metadata; default mfs").text(rule::directory_name);

@@ -1,6 +1,7 @@
 //! Mounts of clients.
 
 use super::*;
+use crate::inventory::kept::SecretKind;
 
 pub use mount_option::MountForm;
 
@@ -39,7 +40,7 @@ impl Mount {
         let port = f.key("port", "the master's client port; default: its MATOCL_LISTEN_PORT, 9421").port().unwrap_or(CLIENT_PORT);
         let written = f.key("options", "further mfsmount options").by(Shape::texts(), |r, tree, what| Some(r.texts(tree, what, true)));
         let password = f.key("password", "password of the export; never written into fstab").lost("the mount sends none");
-        let password = password.secret(rule::export_password);
+        let password = password.cluster_secret(SecretKind::ExportPassword, rule::export_password);
         let form = MountForm::read(f);
         let present = f.key("present", "false: make sure it is not mounted; default true").bool().unwrap_or(true);
         let mut options = Vec::new();

@@ -1,6 +1,7 @@
 //! What clients see: exports and topology.
 
 use super::*;
+use crate::inventory::kept::SecretKind;
 
 /// One line of mfsexports.cfg.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -28,7 +29,10 @@ impl Export {
         let path = f.must("path", "/, /sub/folder, or . for the trash and meta file system");
         let path = path.text(|path| if path == "." { Ok(()) } else { rule::path(path) });
         let options = f.key("options", "mfsexports options; default: none, which means read-only").by(Shape::texts(), options);
-        let password = f.key("password", "password a client must give").open("clients need none").secret(rule::export_password);
+        let password = f
+            .key("password", "password a client must give")
+            .open("clients need none")
+            .cluster_secret(SecretKind::ExportPassword, rule::export_password);
         Some(Placed::new(Self { network, path: path?, options: options.unwrap_or_default(), password }, f.at))
     }
 }

@@ -1,6 +1,7 @@
 //! VRRP between the masters, and the takeover: its deadlines, and who votes.
 
 use super::*;
+use crate::inventory::kept::SecretKind;
 
 #[derive(Debug, Clone, Serialize)]
 pub struct Keepalived {
@@ -53,7 +54,7 @@ impl Keepalived {
         let password = f
             .key("password", "VRRP password, at most 8 characters; only with a whole advert_interval")
             .lost("the masters' adverts have none")
-            .secret(rule::vrrp_password);
+            .cluster_secret(SecretKind::Keepalived, rule::vrrp_password);
         if let Some(i) = interval.as_ref().filter(|i| i.value.fract() != 0.0 && password.is_some()) {
             let message = format!("a keepalived password has no effect with advert_interval {}", i.value);
             f.r.error(
@@ -72,7 +73,8 @@ impl HaPart {
         let witnesses = f.key("witnesses", "nodes that vote; default: chunkservers, and metaloggers that are not masters").texts();
         let witness_port = f.key("witness_port", "port of the vote service; default 9479").port().unwrap_or(9479);
         let witness_secret = "secret between masters and witnesses; required when there are witnesses";
-        let witness_secret = f.key("witness_secret", witness_secret).secret(rule::witness_secret).unwrap_or(Secret::new(""));
+        let witness_secret =
+            f.key("witness_secret", witness_secret).cluster_secret(SecretKind::Witness, rule::witness_secret).unwrap_or(Secret::new(""));
         let mut wait = |key, about, usual| f.key(key, about).duration().unwrap_or(Duration::from_millis(usual));
         let mut values = Ha {
             witnesses: Vec::new(),

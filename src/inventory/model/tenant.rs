@@ -1,6 +1,7 @@
 //! Businesses with a directory, an export and mounts of their own.
 
 use super::*;
+use crate::inventory::kept::SecretKind;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct Tenant {
@@ -51,7 +52,10 @@ impl TenantPart {
             .key("mode", "permissions of the folder, octal; default 0770, or those of a folder that exists")
             .by(Shape::Either(vec![Shape::Text, Shape::Int(0, 7777)]), mode);
         let network = share::network(f, "who may mount it; default *");
-        let password = f.key("password", "password of its export").open("clients need none").secret(rule::export_password);
+        let password = f
+            .key("password", "password of its export")
+            .open("clients need none")
+            .cluster_secret(SecretKind::TenantPassword, rule::export_password);
         let options = f.key("options", "options of its export; default rw,alldirs,maproot=0").by(Shape::texts(), share::options);
         let goal = f.key("goal", "copies of each chunk of new files in it; default: as the folder above").int(1, 9);
         let class = f

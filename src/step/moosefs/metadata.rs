@@ -66,7 +66,7 @@ fn may_hold_data(view: &View) -> bool {
         Backing::Blank => false,
         // DRBD's units take their volume offline when they stop.
         Backing::Absent => view.node.storage.as_ref().is_some_and(|s| view.facts.blocks.lv(&s.vg, &s.lv).is_some()),
-        Backing::Drbd | Backing::Other(_) => true,
+        Backing::Drbd | Backing::Other(_) | Backing::Unreadable => true,
     }
 }
 

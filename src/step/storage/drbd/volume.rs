@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{MAKE_EQUAL, take_down, unequal, with_state};
 use crate::fact::HostFacts;
-use crate::fact::drbd::{Backing, IS_NINE, NO_ANSWER};
+use crate::fact::drbd::{Backing, IS_NINE};
 use crate::fact::drbd_status::{Connection, Disk, DrbdRole};
 use crate::inventory::layout::takeover as at;
 use crate::inventory::model::{Cluster, MasterStorage, Node};
@@ -55,8 +55,10 @@ pub fn metadata(view: &View) -> Outcome {
     match &view.facts.drbd.backing {
         Backing::Drbd => return Outcome::Unchanged(format!("{lv} has DRBD metadata")),
         // A volume that was extended and not yet resized by DRBD has the metadata where it ended before, and looks like its content.
-        Backing::Other(_) if attached(view.cluster, view.facts) => return Outcome::Unchanged(format!("DRBD uses {lv}")),
-        Backing::Other(what) if what == NO_ANSWER => {
+        Backing::Other(_) | Backing::Unreadable if attached(view.cluster, view.facts) => {
+            return Outcome::Unchanged(format!("DRBD uses {lv}"));
+        }
+        Backing::Unreadable => {
             return Outcome::refused(format!("the disk of {lv} does not answer"), "run this again; if it stays so, replace the disk");
         }
         Backing::Other(what) => {
