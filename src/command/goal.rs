@@ -152,7 +152,7 @@ fn least(class: &StorageClass) -> u8 {
 
 /// The class of so many copies anywhere: what a goal is.
 fn of_copies(copies: u8) -> Result<NewClass> {
-    NewClass::of_copies(copies).map_err(Error::input)
+    NewClass::of_copies(copies).map_err(|error| Error::input(error.to_string()))
 }
 
 fn request(typed: &str, version: Version, classes: &[StorageClass]) -> Result<GoalRequest> {

@@ -101,7 +101,8 @@ pub fn bring(
                     file.sync_data().map_err(|e| told(&part, e))?;
                 }
                 keep_alive(done + at)
-            })?;
+            })
+            .map_err(|e| e.to_string())?;
             file.sync_all().map_err(|e| told(&part, e))?;
             if sum_of(&part, transport).map_err(|e| told(&part, e))? != *sum {
                 return Err(format!("{name} was damaged while it was copied: its checksum (SHA-256) differs"));

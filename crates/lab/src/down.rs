@@ -13,7 +13,7 @@ use super::{Dirs, lock, network, process, server};
 
 /// Ends a lab. With `keep_disks` the next `up` boots the same machines again. Gives whether there was anything to end.
 pub fn down(dirs: &Dirs, name: &str, keep_disks: bool, progress: Progress<'_>) -> Result<bool> {
-    check_name(name).map_err(|fault| LabError::Spec { name: name.into(), faults: vec![fault] })?;
+    check_name(name).map_err(|fault| LabError::Spec { name: name.into(), faults: vec![fault.to_string()] })?;
     if !rustix::process::geteuid().is_root() {
         return Err(LabError::NotRoot);
     }

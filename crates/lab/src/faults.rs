@@ -94,9 +94,14 @@ impl Lab {
     }
 }
 
+/// A text that is no clock shift, or one that is too large.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0:?} is not a clock shift like +90s, -2m, +1h or -1d")]
+pub struct InvalidClockShift(String);
+
 /// Reads `+90s`, `-2m`, `+1h`, `+3d` or plain seconds.
-pub fn parse_shift(text: &str) -> std::result::Result<i64, String> {
-    let wrong = || format!("{text:?} is not a clock shift like +90s, -2m, +1h or -1d");
+pub fn parse_shift(text: &str) -> std::result::Result<i64, InvalidClockShift> {
+    let wrong = || InvalidClockShift(text.to_owned());
     let (number, unit) = match text.char_indices().last() {
         Some((at, unit)) if unit.is_ascii_alphabetic() => (&text[..at], unit),
         _ => (text, 's'),

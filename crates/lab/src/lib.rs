@@ -43,13 +43,13 @@ pub use debian::Suite;
 pub use down::down;
 pub use enterprise::rpm_repository;
 pub use error::{LabError, Result};
-pub use faults::parse_shift;
+pub use faults::{InvalidClockShift, parse_shift};
 pub use inventory::{Source, inventory_path, overlay_path};
 pub use progress::{Event, Progress, silent, step};
 pub use server::{PORT, serve};
 pub use spec::{
-    CHUNK_DISK, DiskSpec, LabSpec, MASTER_DISK, MASTER_MEMORY, NODE_MEMORY, NodeSpec, check_name, free_address, inventory_option,
-    up_command,
+    CHUNK_DISK, DiskSpec, InvalidLabName, LabSpec, MASTER_DISK, MASTER_MEMORY, NODE_MEMORY, NodeSpec, check_name, free_address,
+    inventory_option, up_command,
 };
 pub use tool::Output;
 pub use up::{Up, UpOptions, up};
@@ -134,7 +134,7 @@ pub struct Lab {
 
 impl Lab {
     pub fn open_in(dirs: &Dirs, name: &str) -> Result<Self> {
-        check_name(name).map_err(|fault| LabError::Spec { name: name.into(), faults: vec![fault] })?;
+        check_name(name).map_err(|fault| LabError::Spec { name: name.into(), faults: vec![fault.to_string()] })?;
         let dir = dirs.lab(name);
         let path = dir.join(RECORD);
         let text = match fs::read(&path) {

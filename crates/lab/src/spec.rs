@@ -52,7 +52,7 @@ impl LabSpec {
 
     /// Finds every fault at once that a good inventory can lead to.
     pub fn check(&self) -> Result<()> {
-        let mut faults = Vec::from_iter(check_name(&self.name).err());
+        let mut faults = Vec::from_iter(check_name(&self.name).err().map(|error| error.to_string()));
         if !(8..=30).contains(&self.prefix) {
             faults.push(format!("prefix /{} is not between /8 and /30", self.prefix));
         }
@@ -96,11 +96,16 @@ impl NodeSpec {
     }
 }
 
+/// A name that cannot be used for a lab.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{0:?} is not a lab's name (1–32 of a–z, 0–9 and -)")]
+pub struct InvalidLabName(String);
+
 /// Whether a name may stand in paths and namespaces.
-pub fn check_name(name: &str) -> std::result::Result<(), String> {
+pub fn check_name(name: &str) -> std::result::Result<(), InvalidLabName> {
     let plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
     if name.is_empty() || name.len() > 32 || !name.chars().all(plain) || name.starts_with('-') {
-        return Err(format!("{name:?} is not a lab's name (1–32 of a–z, 0–9 and -)"));
+        return Err(InvalidLabName(name.to_owned()));
     }
     Ok(())
 }

@@ -1,16 +1,36 @@
 //! Files of any size moved over a connection piece by piece: little is held in memory, and between pieces the
 //! connection breathes and the caller may stop.
 
-use std::io::Read;
+use std::io::{self, Read};
 use std::time::Duration;
 
-use super::{Output, Request, Transport};
+use super::{Output, RemoteError, Request, Transport};
 
 /// Bytes moved with one command.
 pub const PIECE: usize = 8 << 20;
 /// Longest time for one piece: 8 MiB at 10 kB/s, what TCP makes of a line with 600 ms of latency and 5 % loss. One that is dead is noticed
 /// long before.
 const DEADLINE: Duration = Duration::from_secs(900);
+
+/// Why a file was not transferred completely.
+#[derive(Debug, thiserror::Error)]
+pub enum TransferError {
+    /// The connection to the node failed.
+    #[error(transparent)]
+    Remote(#[from] RemoteError),
+    /// The local source could not be read.
+    #[error(transparent)]
+    Read(#[from] io::Error),
+    /// The command that reads or writes a piece on the node failed. Holds its standard error.
+    #[error("{0}")]
+    Command(String),
+    /// The file on the node is shorter than expected.
+    #[error("{path} ended at {received} of {expected} bytes{}{stderr}", if .stderr.is_empty() { "" } else { " " })]
+    Truncated { path: String, received: u64, expected: u64, stderr: String },
+    /// The caller's callback stopped the transfer for this reason.
+    #[error("{0}")]
+    Cancelled(String),
+}
 
 /// Reads the first `size` bytes of a file on the node into `take`, in order.
 ///
@@ -21,7 +41,7 @@ pub fn fetch(
     path: &str,
     size: u64,
     take: &mut dyn FnMut(&[u8]) -> Result<(), String>,
-) -> Result<(), String> {
+) -> Result<(), TransferError> {
     let mut at = 0;
     while at < size {
         let length = (size - at).min(PIECE as u64);
@@ -29,9 +49,10 @@ pub fn fetch(
         let words = ["sh", "-c", r#"tail -c "+$1" -- "$2" | head -c "$3""#, "mfsctl-piece", &from, path, &count];
         let output = succeed(transport.run(&Request::new(words).within(DEADLINE)))?;
         if output.stdout.is_empty() {
-            return Err(format!("{path} ended at {at} of {size} bytes {}", output.error_text().trim()).trim_end().to_owned());
+            let stderr = output.error_text().trim().to_owned();
+            return Err(TransferError::Truncated { path: path.to_owned(), received: at, expected: size, stderr });
         }
-        take(&output.stdout)?;
+        take(&output.stdout).map_err(TransferError::Cancelled)?;
         at += output.stdout.len() as u64;
     }
     Ok(())
@@ -48,11 +69,11 @@ pub fn send(
     source: &mut dyn Read,
     path: &str,
     sent: &mut dyn FnMut(u64) -> Result<(), String>,
-) -> Result<(), String> {
+) -> Result<(), TransferError> {
     let mut at = 0;
     loop {
         let mut piece = Vec::new();
-        source.take(PIECE as u64).read_to_end(&mut piece).map_err(|e| e.to_string())?;
+        source.take(PIECE as u64).read_to_end(&mut piece)?;
         let length = piece.len() as u64;
         // An empty file is one too.
         if length == 0 && at > 0 {
@@ -64,13 +85,13 @@ pub fn send(
             return Ok(());
         }
         at += length;
-        sent(length)?;
+        sent(length).map_err(TransferError::Cancelled)?;
     }
 }
 
-fn succeed(output: Result<Output, super::RemoteError>) -> Result<Output, String> {
-    let output = output.map_err(|e| e.to_string())?;
-    if output.success() { Ok(output) } else { Err(output.error_text().trim().to_owned()) }
+fn succeed(output: Result<Output, RemoteError>) -> Result<Output, TransferError> {
+    let output = output?;
+    if output.success() { Ok(output) } else { Err(TransferError::Command(output.error_text().trim().to_owned())) }
 }
 
 #[cfg(test)]
@@ -100,13 +121,14 @@ mod tests {
             assert!(back == content && told == size as u64, "{size}");
         }
         let short = fetch(&mut node, &path, (PIECE + 2) as u64, &mut |_| Ok(())).unwrap_err();
-        assert!(short.contains("ended at 8388609 of 8388610"), "{short}");
-        assert_eq!(fetch(&mut node, &path, 9, &mut |_| Err("stop".into())), Err("stop".into()));
+        assert_eq!(short.to_string(), format!("{path} ended at 8388609 of 8388610 bytes"));
+        let stopped = fetch(&mut node, &path, 9, &mut |_| Err("stop".into()));
+        assert!(matches!(stopped, Err(TransferError::Cancelled(reason)) if reason == "stop"));
         assert!(send(&mut node, &mut &b"x"[..], "/no/such/dir/x", &mut |_| Ok(())).is_err());
         // Somebody else writes to it.
         let content = vec![1; PIECE + 1];
         let meddle = |_| std::fs::write(&path, "x").map_err(|e| e.to_string());
         let gap = send(&mut node, &mut content.as_slice(), &path, &mut { meddle }).unwrap_err();
-        assert!(gap.contains("does not go on at 8388608"), "{gap}");
+        assert!(gap.to_string().contains("does not go on at 8388608"), "{gap}");
     }
 }

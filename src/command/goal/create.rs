@@ -101,7 +101,8 @@ pub fn create(context: &Context, args: &CreateArgs) -> Result<()> {
 /// The class as it was typed.
 fn new_class(args: &CreateArgs) -> Result<NewClass> {
     let places = |text: &String| {
-        Places::parse(text).map_err(|e| Error::input(e).hint("one part for each copy: `A,B`, `2`, `B[X+Y],*` (mfsctl class create --help)"))
+        Places::parse(text)
+            .map_err(|e| Error::input(e.to_string()).hint("one part for each copy: `A,B`, `2`, `B[X+Y],*` (mfsctl class create --help)"))
     };
     let copies = |text: &String| match places(text)? {
         coded if coded.code.is_some() => {

@@ -152,9 +152,9 @@ fn send(operation: &mut Operation, dir: &Path, saved: &Saved, run: &str, target:
     moved(operation, target, |transport, go_on| {
         for (file, ..) in &saved.files {
             let mut from = File::open(dir.join(file)).map_err(|e| format!("{}: {e}", dir.join(file).display()))?;
-            pieces::send(transport, &mut from, &format!("{part}/{file}"), &mut |_| go_on())?;
+            pieces::send(transport, &mut from, &format!("{part}/{file}"), &mut |_| go_on()).map_err(|e| e.to_string())?;
         }
-        pieces::send(transport, &mut list.as_bytes(), &format!("{part}/SHA256SUMS"), &mut |_| Ok(()))
+        pieces::send(transport, &mut list.as_bytes(), &format!("{part}/SHA256SUMS"), &mut |_| Ok(())).map_err(|e| e.to_string())
     })
     .map_err(|e| format!("{target}: {e}"))?;
     on_node(operation, target, command(&["arrived", &work, &name]))?;

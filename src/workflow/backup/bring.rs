@@ -121,7 +121,8 @@ fn once(
             copy.write_all(piece).map_err(|e| format!("{}: {e}", path.display()))?;
             done += piece.len() as u64;
             progress(done, total)
-        })?;
+        })
+        .map_err(|e| e.to_string())?;
         written.push((copy, path));
     }
     // A share that is full may say so only to who wrote, and SMB lets nobody flush who only reads.

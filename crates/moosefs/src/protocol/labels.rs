@@ -14,7 +14,7 @@ use super::ProtocolError;
 use super::wire::Wire;
 use expression::{EXPRESSION, Servers};
 
-pub use expression::Word;
+pub use expression::{LabelExpressionError, Word};
 pub use fit::{Fit, Mode};
 
 /// Groups of labels 3.x has for a copy.
@@ -66,15 +66,32 @@ pub struct Places {
 const BY_ADDRESS: u32 = 1 << 26;
 const BY_RACK: u32 = 1 << 27;
 
+/// Why a text does not describe where a storage class keeps its chunks. A variant's string is the whole text.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum ParsePlacementError {
+    #[error("longer than {LONGEST} bytes")]
+    TooLong,
+    #[error("{0:?}: write /[RACK], /[IP] or labels behind the slash")]
+    InvalidSeparation(String),
+    #[error("{0:?}: 1 to {COPIES} copies are possible")]
+    InvalidCopyCount(String),
+    #[error("{0:?}: write erasure coding as EC4+1 or EC8+1")]
+    InvalidErasureCode(String),
+    #[error("{0:?}: behind the erasure coding there is one place for data, and one for parity")]
+    TooManyExpressions(String),
+    #[error(transparent)]
+    Expression(#[from] LabelExpressionError),
+}
+
 impl Places {
     /// Reads `2`, `A,B`, `2A`, `B[X+Y]`, `A,!A`, `EC4+1`, `@8+1,A`, `2/[RACK]`.
-    pub fn parse(text: &str) -> Result<Self, String> {
+    pub fn parse(text: &str) -> Result<Self, ParsePlacementError> {
         if text.len() > LONGEST {
-            return Err(format!("longer than {LONGEST} bytes"));
+            return Err(ParsePlacementError::TooLong);
         }
         let (places, apart) = text.split_once('/').map_or((text, 0), |(places, apart)| (places, apart_by(apart)));
         if apart == 0 && places.len() < text.len() {
-            return Err(format!("{text:?}: write /[RACK], /[IP] or labels behind the slash"));
+            return Err(ParsePlacementError::InvalidSeparation(text.to_owned()));
         }
         let parts = places.split(',').map(str::trim);
         // `EC` alone is a chunkserver with the labels E and C.
@@ -86,17 +103,17 @@ impl Places {
                 let (count, expression) = part.split_at(part.bytes().take_while(u8::is_ascii_digit).count());
                 let count = if count.is_empty() { 1 } else { count.parse::<usize>().unwrap_or(0) };
                 if part.is_empty() || count == 0 || count > COPIES - servers.len() {
-                    return Err(format!("{text:?}: 1 to {COPIES} copies are possible"));
+                    return Err(ParsePlacementError::InvalidCopyCount(text.to_owned()));
                 }
                 servers.extend(std::iter::repeat_n(Servers::parse(expression)?, count));
             }
             return Ok(Self { code: None, servers, apart });
         };
         let code = erasure_code(code.split(',').next().unwrap_or_default().trim())
-            .ok_or_else(|| format!("{text:?}: write erasure coding as EC4+1 or EC8+1"))?;
+            .ok_or_else(|| ParsePlacementError::InvalidErasureCode(text.to_owned()))?;
         let servers = parts.skip(1).map(Servers::parse).collect::<Result<Vec<_>, _>>()?;
         if servers.len() > 2 {
-            return Err(format!("{text:?}: behind the erasure coding there is one place for data, and one for parity"));
+            return Err(ParsePlacementError::TooManyExpressions(text.to_owned()));
         }
         Ok(Self { code: Some(code), servers, apart })
     }
@@ -313,5 +330,14 @@ mod tests {
             assert_eq!(Places::read(&mut Wire::new("x", &odd), 1, None, 0, false).unwrap().to_string(), "?");
         }
         assert!(Places::read(&mut Wire::new("x", &[0; 100]), 1, None, 0, false).is_err());
+    }
+
+    #[test]
+    fn parse_errors_quote_the_text_and_name_the_mistake() {
+        let error = |text: &str| Places::parse(text).unwrap_err().to_string();
+        assert_eq!(error("0"), format!("\"0\": 1 to {COPIES} copies are possible"));
+        assert_eq!(error("A,B?"), "\"B?\": '?' does not fit there; labels are the letters A to Z");
+        assert_eq!(error("A+"), "\"A+\": a label is missing at the end");
+        assert_eq!(error(&"A".repeat(LONGEST + 1)), format!("longer than {LONGEST} bytes"));
     }
 }

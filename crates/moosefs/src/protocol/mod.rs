@@ -45,7 +45,7 @@ pub use classes::{Archive, Fulfilled, Part, StorageClass};
 pub use disks::{Disk, DiskError, DiskWork, Reads, Timed};
 pub use exports::{ExportEntry, Rights};
 pub use info::{MasterInfo, StoreStatus};
-pub use labels::{ErasureCode, Fit, Mode, Places, Word};
+pub use labels::{ErasureCode, Fit, LabelExpressionError, Mode, ParsePlacementError, Places, Word};
 pub use loops::{CheckLoop, ChunkLoop};
 pub use matrix::{ChunkMatrix, Progress, Summary};
 pub use metaloggers::Metalogger;

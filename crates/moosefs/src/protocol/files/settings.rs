@@ -7,7 +7,7 @@ use serde::Serialize;
 use super::tree::{Entry, Inode, Kind};
 use super::{Files, FilesError, Op, Status, Switch, named};
 use crate::protocol::wire::Wire;
-use crate::protocol::{Archive, ErasureCode, Places, ProtocolError, QuotaState, StorageClass, Version};
+use crate::protocol::{Archive, ErasureCode, ParsePlacementError, Places, ProtocolError, QuotaState, StorageClass, Version};
 
 pub(super) const GET_TIME: Op = Op { name: "FUSE_GETTRASHTIME", command: 442 };
 const SET_TIME: Op = Op { name: "FUSE_SETTRASHTIME", command: 444 };
@@ -135,7 +135,7 @@ pub struct NewClass {
 
 impl NewClass {
     /// A class of that many copies anywhere, called as 4.x calls its own ones.
-    pub fn of_copies(copies: u8) -> Result<Self, String> {
+    pub fn of_copies(copies: u8) -> Result<Self, ParsePlacementError> {
         Ok(Self { name: format!("{copies}CP"), create_on: None, keep_on: Places::parse(&copies.to_string())?, archive: None })
     }
 

@@ -12,6 +12,15 @@ const ALL_OF: u8 = 0x80;
 const ONE_OF: u8 = 0x40;
 const NOT: u8 = 0x01;
 
+/// A syntax error in an expression of labels.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum LabelExpressionError {
+    #[error("{expression:?}: {found:?} does not fit there; labels are the letters A to Z")]
+    UnexpectedCharacter { expression: String, found: char },
+    #[error("{expression:?}: a label is missing at the end")]
+    MissingLabel { expression: String },
+}
+
 /// Chunkservers that may have a copy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Servers {
@@ -31,7 +40,7 @@ pub(super) enum Servers {
 
 impl Servers {
     /// Reads what people write: `A`, `B[X+Y]`, `!A`, `*`.
-    pub(super) fn parse(text: &str) -> Result<Self, String> {
+    pub(super) fn parse(text: &str) -> Result<Self, LabelExpressionError> {
         let text = text.trim();
         if text.is_empty() || text == "*" {
             return Ok(Self::Any);
@@ -189,15 +198,16 @@ impl Reader<'_> {
         is
     }
 
-    fn wrong(&self) -> String {
+    fn wrong(&self) -> LabelExpressionError {
+        let expression = self.text.to_owned();
         let at = self.text.len() - self.rest.len();
         match self.text.get(at..).and_then(|rest| rest.chars().next()) {
-            Some(sign) => format!("{:?}: {sign:?} does not fit there; labels are the letters A to Z", self.text),
-            None => format!("{:?}: a label is missing at the end", self.text),
+            Some(found) => LabelExpressionError::UnexpectedCharacter { expression, found },
+            None => LabelExpressionError::MissingLabel { expression },
         }
     }
 
-    fn sum(&mut self) -> Result<Servers, String> {
+    fn sum(&mut self) -> Result<Servers, LabelExpressionError> {
         let mut all = vec![self.product()?];
         while self.take(b"+|") {
             all.push(self.product()?);
@@ -205,7 +215,7 @@ impl Reader<'_> {
         Ok(if all.len() == 1 { all.remove(0) } else { Servers::One(all) })
     }
 
-    fn product(&mut self) -> Result<Servers, String> {
+    fn product(&mut self) -> Result<Servers, LabelExpressionError> {
         let mut all = vec![self.factor()?];
         while self.take(b"&*") || self.peek().is_some_and(|sign| sign.is_ascii_uppercase() || b"[(!~-".contains(&sign)) {
             all.push(self.factor()?);
@@ -213,7 +223,7 @@ impl Reader<'_> {
         Ok(if all.len() == 1 { all.remove(0) } else { Servers::All(all) })
     }
 
-    fn factor(&mut self) -> Result<Servers, String> {
+    fn factor(&mut self) -> Result<Servers, LabelExpressionError> {
         if self.take(b"!~-") {
             return Ok(Servers::Not(Box::new(self.factor()?)));
         }
