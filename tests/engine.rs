@@ -207,7 +207,7 @@ fn steps_that_need_no_other_host_are_done_before_the_stage_waits() {
 fn files_of_a_step_are_one_command_and_each_is_told() {
     let file = |name: &str| {
         let write = ManagedFile::new(format!("/etc/{name}"), format!("{name}\n"));
-        Action { title: format!("write {name}"), kind: ActionKind::Write(write), guard: None, clears: Vec::new() }
+        Action { title: format!("write {name}"), kind: ActionKind::Write(write), guards: Vec::new(), clears: Vec::new() }
     };
     let actions = vec![file("a"), file("b"), file("c"), Action::run("reload", ["reload"])];
     let mut one = host("node1", &["a"]);

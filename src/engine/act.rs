@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use super::error::ActError;
 use super::interrupt::Interrupt;
 use super::program;
-use super::script::{self, FILE_CHANGED, GUARD_SAYS_NO};
+use super::script::{self, FILE_CHANGED};
 use crate::remote::{Exit, Output, RemoteError, Request, Transport};
 use crate::step::{Action, ActionKind, Otherwise, Progress, Run};
 
@@ -80,12 +80,11 @@ fn judge(action: &Action, output: &Output) -> Result<Done, ActError> {
         return Ok(Done::Changed);
     }
     let stderr = output.error_text();
-    if let Some(guard) = &action.guard
-        && stderr.lines().any(|line| line == GUARD_SAYS_NO)
-    {
+    let mut markers = action.guards.iter().enumerate().map(|(index, guard)| (guard, script::guard_failure_marker(index)));
+    if let Some((guard, marker)) = markers.find(|(_, marker)| stderr.lines().any(|line| line == marker)) {
         return match guard.otherwise {
             Otherwise::Skip => Ok(Done::Skipped(guard.because.clone())),
-            Otherwise::Stop => Err(ActError::NotAsPlanned { because: guard.because.clone(), found: stderr.replace(GUARD_SAYS_NO, "") }),
+            Otherwise::Stop => Err(ActError::NotAsPlanned { because: guard.because.clone(), found: stderr.replace(&marker, "") }),
         };
     }
     if stderr.lines().any(|line| line == FILE_CHANGED) {
@@ -196,7 +195,7 @@ mod tests {
 
     #[test]
     fn a_guard_skips_or_stops() {
-        let no = || Reply::exit(1, format!("ext4 found\n{GUARD_SAYS_NO}\n"));
+        let no = || Reply::exit(1, format!("ext4 found\n{}\n", script::GUARD_SAYS_NO));
         assert_eq!(on(no(), &Action::run("x", ["x"]).only_if("it is empty", ["y"])).unwrap(), Done::Skipped("it is empty".to_owned()));
         let error = on(no(), &Action::run("x", ["x"]).require("it is empty", ["y"])).unwrap_err().to_string();
         assert!(error.contains("it is empty") && error.contains("ext4 found"), "{error}");
@@ -204,6 +203,28 @@ mod tests {
         assert!(matches!(failed, Err(ActError::Command { .. })), "the command itself failed: {failed:?}");
         let edited = on(Reply::exit(1, format!("{FILE_CHANGED}\n")), &Action::run("x", ["x"]));
         assert!(matches!(edited, Err(ActError::NotAsPlanned { .. })), "{edited:?}");
+    }
+
+    #[test]
+    fn a_second_guard_keeps_the_first_in_force() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("made");
+        let run = |safe: &str, needed: &str| {
+            let action =
+                Action::run("make", ["touch", file.to_str().unwrap()]).require("it is safe", [safe]).only_if("it is needed", [needed]);
+            act(&action, &mut crate::remote::local::LocalTransport::new("here"), &Interrupt::default(), &|_| {})
+        };
+        for safe in ["true", "false"] {
+            assert_eq!(run(safe, "false").unwrap(), Done::Skipped("it is needed".to_owned()));
+        }
+        let error = run("false", "true").unwrap_err();
+        assert!(
+            matches!(&error, ActError::NotAsPlanned { because, found } if because == "it is safe" && found.trim().is_empty()),
+            "{error:?}"
+        );
+        assert!(!file.exists());
+        assert_eq!(run("true", "true").unwrap(), Done::Changed);
+        assert!(file.exists());
     }
 
     #[test]

@@ -76,7 +76,7 @@ pub fn request(action: &Action) -> Request {
         }
         ActionKind::Write(write) => write_files([write]),
     };
-    if action.guard.is_some() || !action.clears.is_empty() {
+    if action.is_guarded() || !action.clears.is_empty() {
         request.argv = vec!["sh".to_owned(), "-c".to_owned(), with_bookkeeping(action, &shell::join(&request.argv))];
     }
     request
@@ -93,7 +93,7 @@ pub fn good_ends(action: &Action) -> &[i32] {
 /// The file of an action that does nothing else: several such are put in place by one command.
 pub fn only_file(action: &Action) -> Option<&ManagedFile> {
     match &action.kind {
-        ActionKind::Write(write) if action.guard.is_none() && action.clears.is_empty() => Some(write),
+        ActionKind::Write(write) if !action.is_guarded() && action.clears.is_empty() => Some(write),
         _ => None,
     }
 }
@@ -127,12 +127,18 @@ pub fn take_in_place(stderr: &mut Vec<u8>) -> usize {
     count.unwrap_or_default()
 }
 
-/// `command` behind the action's guard, its marks removed after a good end.
+/// Returns the line on standard error that reports the failure of the guard at this index of [`Action::guards`].
+pub fn guard_failure_marker(index: usize) -> String {
+    if index == 0 { GUARD_SAYS_NO.to_owned() } else { format!("{GUARD_SAYS_NO} ({index})") }
+}
+
+/// `command` behind the action's guards, its marks removed after a good end.
 fn with_bookkeeping(action: &Action, command: &str) -> String {
     let mut script = String::new();
-    if let Some(guard) = &action.guard {
+    for (index, guard) in action.guards.iter().enumerate() {
+        let marker = guard_failure_marker(index);
         let condition = shell::join(&program::on_node(&guard.argv));
-        let _ = writeln!(script, "{condition} </dev/null >&2 || {{ echo '{GUARD_SAYS_NO}' >&2; exit 1; }}");
+        let _ = writeln!(script, "{condition} </dev/null >&2 || {{ echo '{marker}' >&2; exit 1; }}");
     }
     let _ = writeln!(script, "{command}\nstatus=$?");
     if !action.clears.is_empty() {
@@ -168,7 +174,7 @@ mod tests {
     fn write(path: &std::path::Path, content: &str, before: Option<&str>) -> Action {
         let mut write = ManagedFile::new(path.display().to_string(), content).mode(0o640);
         write.before = before.map(str::to_owned);
-        Action { title: "write".to_owned(), kind: ActionKind::Write(write), guard: None, clears: Vec::new() }
+        Action { title: "write".to_owned(), kind: ActionKind::Write(write), guards: Vec::new(), clears: Vec::new() }
     }
 
     fn act(action: &Action) -> Output {

@@ -48,11 +48,15 @@ fn host_text(host: &HostPlan, diff: bool, verbose: bool) -> String {
     out
 }
 
+/// Describes the guards of an action whose failure has this consequence; `None` if it has none.
+fn describe_guards(action: &Action, otherwise: Otherwise) -> Option<String> {
+    let conditions: Vec<&str> =
+        action.guards.iter().filter(|guard| guard.otherwise == otherwise).map(|guard| guard.because.as_str()).collect();
+    (!conditions.is_empty()).then(|| conditions.join(", and "))
+}
+
 fn action_text(stage: &str, action: &Action, diff: bool, verbose: bool) -> String {
-    let condition = match &action.guard {
-        Some(guard) if guard.otherwise == Otherwise::Skip => format!(" (only if {})", guard.because),
-        _ => String::new(),
-    };
+    let condition = describe_guards(action, Otherwise::Skip).map(|conditions| format!(" (only if {conditions})")).unwrap_or_default();
     let mut out = format!("  + {stage}: {}{condition}\n", action.title);
     match &action.kind {
         ActionKind::Run(run) if verbose => out.extend(shell::join(&run.argv).lines().map(|line| format!("      $ {line}\n"))),
@@ -94,9 +98,10 @@ pub fn json(plan: &Plan, diff: bool, masker: &Masker) -> Value {
                 }
             }
         }
-        if let Some(guard) = &a.guard {
-            let key = if guard.otherwise == Otherwise::Skip { "only_if" } else { "requires" };
-            value[key] = json!(guard.because);
+        for (key, otherwise) in [("only_if", Otherwise::Skip), ("requires", Otherwise::Stop)] {
+            if let Some(conditions) = describe_guards(a, otherwise) {
+                value[key] = json!(conditions);
+            }
         }
         value
     };

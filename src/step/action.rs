@@ -13,8 +13,8 @@ pub struct Action {
     /// One line for people, imperative: `create volume group vgdrbr on /dev/sdb1`.
     pub title: String,
     pub kind: ActionKind,
-    /// Checked on the node in the same command as the change.
-    pub guard: Option<Guard>,
+    /// Conditions that are checked on the node in this order, in the same command as the change. The first one that fails decides.
+    pub guards: Vec<Guard>,
     /// Pending marks removed in the same command after success.
     pub clears: Vec<String>,
 }
@@ -110,7 +110,7 @@ impl Action {
     pub fn run<S: Into<String>>(title: impl Into<String>, argv: impl IntoIterator<Item = S>) -> Self {
         let argv = argv.into_iter().map(Into::into).collect();
         let run = Run { argv, deadline: Duration::from_secs(120), ok: vec![0], ..Run::default() };
-        Self { title: title.into(), kind: ActionKind::Run(run), guard: None, clears: Vec::new() }
+        Self { title: title.into(), kind: ActionKind::Run(run), guards: Vec::new(), clears: Vec::new() }
     }
 
     /// Repeats a read-only or idempotent command every `every` until it succeeds or `deadline` passes.
@@ -190,9 +190,9 @@ impl Action {
         self.command().is_some_and(|run| run.in_turn)
     }
 
-    /// Whether its command or its guard is a [`program::call`].
+    /// Whether its command or one of its guards is a [`program::call`].
     pub fn calls_program(&self) -> bool {
-        self.command().is_some_and(|run| program::is_call(&run.argv)) || self.guard.as_ref().is_some_and(|g| program::is_call(&g.argv))
+        self.command().is_some_and(|run| program::is_call(&run.argv)) || self.guards.iter().any(|g| program::is_call(&g.argv))
     }
 
     /// The command that it runs; none for a file.
@@ -215,8 +215,14 @@ impl Action {
         self.guarded(because, argv, Otherwise::Stop)
     }
 
+    /// Whether the action has at least one guard.
+    pub fn is_guarded(&self) -> bool {
+        !self.guards.is_empty()
+    }
+
+    /// Adds a guard around the action: it is checked before the guards that the action already has, which stay in force.
     fn guarded<S: Into<String>>(mut self, because: impl Into<String>, argv: impl IntoIterator<Item = S>, otherwise: Otherwise) -> Self {
-        self.guard = Some(Guard { argv: argv.into_iter().map(Into::into).collect(), otherwise, because: because.into() });
+        self.guards.insert(0, Guard { argv: argv.into_iter().map(Into::into).collect(), otherwise, because: because.into() });
         self
     }
 

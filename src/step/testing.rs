@@ -331,7 +331,7 @@ pub fn brief(outcome: &Outcome) -> String {
 
 fn show_action(action: &Action) -> String {
     let mut text = format!("- {}\n", action.title);
-    if let Some(guard) = &action.guard {
+    for guard in &action.guards {
         let word = match guard.otherwise {
             Otherwise::Skip => "only if",
             Otherwise::Stop => "require",

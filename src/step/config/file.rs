@@ -105,7 +105,7 @@ pub fn ensure(view: &View, mut file: ManagedFile) -> Result<Option<Action>, Refu
     };
     // What an earlier action of the same plan leaves there comes before what was found.
     file.before = file.before.or_else(|| found.cloned());
-    Ok(Some(Action { title, kind: ActionKind::Write(file), guard: None, clears: Vec::new() }))
+    Ok(Some(Action { title, kind: ActionKind::Write(file), guards: Vec::new(), clears: Vec::new() }))
 }
 
 /// Moves away what a package, installed in this very run, may have put where a managed file comes; none when

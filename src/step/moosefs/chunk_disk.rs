@@ -309,7 +309,7 @@ mod tests {
     fn a_plain_directory_is_not_used_while_its_file_system_is_missing() {
         let world = world(false);
         let outcome = world.plan("node3", chunk_disks);
-        let guard = of(&outcome)[0].guard.as_ref().unwrap();
+        let guard = of(&outcome)[0].guards.first().unwrap();
         assert_eq!(guard.argv[4..], [PATH, FSTAB]);
         let fstab = tempfile::NamedTempFile::new().unwrap();
         let said = |path: &str, lines: &str| {
@@ -399,7 +399,7 @@ mod tests {
         mount(&mut world);
         disk(&mut world, "root", false, &[]);
         let given = |world: &World| own(&world.view("node3"), &world.view("node3").node.disks[0]);
-        assert!(given(&world).unwrap().guard.is_some_and(|g| g.argv == ["mountpoint", "-q", PATH]));
+        assert!(given(&world).unwrap().guards.first().is_some_and(|g| g.argv == ["mountpoint", "-q", PATH]));
         disk(&mut world, "mfs", false, &[]);
         assert_eq!(given(&world), None);
         world.facts("node3").mounts.mounted.clear();
@@ -460,8 +460,8 @@ mod tests {
         let [action, marked] = of(&outcome) else { unreachable!("{outcome:?}") };
         assert_eq!(action.title, format!("stop using {path}, which the inventory does not have"));
         assert_eq!(marked.title, "stop using /mnt/emptied, which the inventory does not have");
-        assert_eq!(marked.guard.as_ref().unwrap().argv[2..], ["emptied", "mfsmaster", "9421", "node3", "/mnt/emptied"]);
-        let guard = action.guard.as_ref().unwrap();
+        assert_eq!(marked.guards.first().unwrap().argv[2..], ["emptied", "mfsmaster", "9421", "node3", "/mnt/emptied"]);
+        let guard = action.guards.first().unwrap();
         let allowed = || run(&guard.argv);
         std::fs::create_dir(dir.path().join("0A")).unwrap();
         assert!(allowed().status.success());

@@ -219,7 +219,7 @@ fn an_old_one_is_not_reloaded_where_that_deletes_chunks() {
             world.pending = [mark.to_owned()].into();
             let action = first(&world);
             // One that leaves the master may have to wait first, and is checked after that.
-            assert_eq!(action.guard.is_some() || argv(&action).iter().any(|word| word == "spared"), guarded, "{serves}: {version} {mark}");
+            assert_eq!(action.is_guarded() || argv(&action).iter().any(|word| word == "spared"), guarded, "{serves}: {version} {mark}");
         }
     }
 }

@@ -246,7 +246,7 @@ mod tests {
         let outcome = world.settle("node2", exports);
         let [_, forget] = actions(&outcome) else { unreachable!("{outcome:?}") };
         assert_eq!(forget.clears, ["moosefs-master:reload"]);
-        assert!(forget.guard.is_some());
+        assert!(forget.is_guarded());
         world.pending.insert("moosefs-master:restart".into());
         assert_eq!(actions(&world.plan("node2", exports))[0].clears, ["moosefs-master:restart"]);
     }

@@ -239,7 +239,7 @@ mod tests {
         let mut world = World::new();
         let outcome = world.plan("node1", first_metadata);
         let [action] = actions(&outcome) else { unreachable!("{outcome:?}") };
-        assert!(action.title.starts_with("create the first metadata") && action.guard.is_some());
+        assert!(action.title.starts_with("create the first metadata") && action.is_guarded());
         mount(&mut world, "node1");
         assert_eq!(world.plan("node1", first_metadata), outcome);
         let data = &mut world.facts("node1").moosefs.data;
@@ -361,7 +361,7 @@ mod tests {
         world.facts("node1").drbd.backing = Backing::Drbd;
         let outcome = world.plan("node1", first_metadata);
         let [action] = actions(&outcome) else { unreachable!("{outcome:?}") };
-        let guard = action.guard.as_ref().unwrap();
+        let guard = action.guards.first().unwrap();
         assert!(action.title == "use the metadata in /data/drbd/mfs" && guard.otherwise == crate::step::Otherwise::Stop);
         let dir = tempfile::tempdir().unwrap();
         let found = || run(&script(HAS_METADATA, &[dir.path().to_str().unwrap(), "there are chunks"])).status.success();

@@ -180,7 +180,7 @@ mod tests {
         let words = ["afresh", "/var/lib/mfsctl-restore/20261222T061200", "moosefs-metalogger.service", "/var/lib/mfs"];
         assert_eq!(argv(new_copy)[..2], [program::CALL, "metadata"]);
         assert_eq!(argv(new_copy)[2..], words);
-        assert_eq!(new_copy.guard.as_ref().map(|guard| guard.otherwise), Some(Otherwise::Stop));
+        assert_eq!(new_copy.guards.first().map(|guard| guard.otherwise), Some(Otherwise::Stop));
         // The mark alone is nothing to do.
         up(&mut world);
         assert!(matches!(world.plan("node1", running), Outcome::Unchanged(_)));

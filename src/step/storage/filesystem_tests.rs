@@ -181,7 +181,7 @@ fn a_bare_chunk_disk_gets_everything_once() {
     let second = plan_chunks(&world, "node3");
     let left = titles(&second);
     assert_eq!(left, ["make the XFS file system on /dev/ubdb again", "mount /mnt/mfs1"]);
-    assert_eq!(actions(&second)[0].guard.as_ref().unwrap().because, "the first attempt was cut off");
+    assert_eq!(actions(&second)[0].guards.first().unwrap().because, "the first attempt was cut off");
     world.mounted("node3", "/dev/ubdb", "/mnt/mfs1", "xfs");
     assert_eq!(plan_chunks(&world, "node3"), Outcome::Unchanged("all mounted".into()));
 }

@@ -276,8 +276,8 @@ mod tests {
             in_order(&other, &[save, "take the resource down", "new DRBD metadata"]);
             assert!(!other.iter().any(|t| t.contains("discard its own changes")));
             let actions = actions(of(&plan, "split-brain-discard"));
-            assert!(actions[1].title.contains("new DRBD metadata") && actions.iter().take(2).all(|a| a.guard.is_some()));
-            let first = actions[0].guard.as_ref().unwrap();
+            assert!(actions[1].title.contains("new DRBD metadata") && actions.iter().take(2).all(|a| a.is_guarded()));
+            let first = actions[0].guards.first().unwrap();
             assert!(first.argv.iter().any(|word| word.ends_with(verify)) && first.otherwise == crate::step::Otherwise::Stop);
         }
     }
@@ -286,7 +286,7 @@ mod tests {
     fn nothing_is_given_up_without_a_whole_copy_or_while_connected() {
         let plan = planned(None, SPLIT, "node2", |_| ());
         for action in actions(of(&plan, "split-brain-discard")).iter().filter(|a| !a.title.contains("secondary")) {
-            let guard = action.guard.as_ref().unwrap();
+            let guard = action.guards.first().unwrap();
             assert!(guard.argv.iter().any(|w| w.contains("saved-side")) && guard.otherwise == crate::step::Otherwise::Stop);
         }
     }
@@ -319,7 +319,7 @@ mod tests {
         let plan =
             planned(None, SPLIT, "node2", |f| f.takeover.hold = Some(Pause { left: 3000, why: ADVISED.into(), by: "root@node2".into() }));
         assert!(matches!(of(&plan, "takeover-hold"), Outcome::Unchanged(_)));
-        let guard = actions(of(&plan, "takeover-release"))[0].guard.as_ref().unwrap();
+        let guard = actions(of(&plan, "takeover-release"))[0].guards.first().unwrap();
         assert!(guard.because == "both sides are equal" && guard.otherwise == crate::step::Otherwise::Skip);
     }
 

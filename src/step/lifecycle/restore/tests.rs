@@ -52,7 +52,7 @@ fn nothing_takes_its_place_before_all_is_kept_and_built() {
     in_order(&titles, &["pause the takeover", "/metalogger", "no mfsmaster runs", "become Primary", "/volume", "build the metadata"]);
     in_order(&titles, &["build the metadata", "replace ", "end the pause of the takeover", "a master serves", "delete moosefs-metalogger"]);
     let action = plan.host("node1").unwrap().actions().find(|a| a.title.contains("replace ")).unwrap().clone();
-    assert_eq!(action.guard.map(|g| g.otherwise), Some(Otherwise::Stop));
+    assert_eq!(action.guards.first().map(|g| g.otherwise), Some(Otherwise::Stop));
     // Only the target touches the volume.
     let other: Vec<&str> = plan.host("node2").unwrap().actions().map(|a| a.title.as_str()).collect();
     assert!(!other.iter().any(|t| t.contains("become Primary") || t.contains("build") || t.contains("place")), "{other:?}");

@@ -124,7 +124,7 @@ mod tests {
         world.facts("node6").moosefs.answers.insert("/mnt/mfs".into(), None);
         let outcome = world.plan("node6", client_mounts);
         assert_eq!(titles(&outcome), ["mount /mnt/mfs again: it does not answer"]);
-        assert_eq!(of(&outcome)[0].guard.as_ref().map(|guard| guard.otherwise), Some(Otherwise::Skip), "it may answer by then");
+        assert_eq!(of(&outcome)[0].guards.first().map(|guard| guard.otherwise), Some(Otherwise::Skip), "it may answer by then");
         world.facts("node6").mounts.mounted.clear();
         assert_eq!(titles(&world.plan("node6", client_mounts)), ["mount /mnt/mfs"]);
     }
@@ -133,7 +133,7 @@ mod tests {
     fn a_mount_stays_where_it_would_come_back_from_the_same_master() {
         let mut world = settled();
         world.facts("node6").mounts.mounted[0].source = "mfs#oldmaster:9421".into();
-        let is_guarded = |world: &World| of(&world.plan("node6", client_mounts)).iter().any(|action| action.guard.is_some());
+        let is_guarded = |world: &World| of(&world.plan("node6", client_mounts)).iter().any(|action| action.is_guarded());
         assert!(!is_guarded(&world), "one with a password reads a file of its own");
         world.node("node6").mounts[0].password = None;
         assert!(is_guarded(&world));
@@ -155,13 +155,22 @@ mod tests {
     }
 
     #[test]
+    fn a_remount_at_start_keeps_its_precondition() {
+        let mut world = settled();
+        world.pending.insert("mount-mnt-mfs:remount".into());
+        let actions = mounts_now(&world.view("node6"));
+        let guards: Vec<(Otherwise, &str)> = actions[0].guards.iter().map(|guard| (guard.otherwise, guard.argv[2].as_str())).collect();
+        assert!(matches!(guards[..], [(Otherwise::Skip, _), (Otherwise::Stop, SAME_PASSWORD)]), "{guards:?}");
+    }
+
+    #[test]
     fn a_unit_of_somebodys_own_must_not_mount_with_another_password() {
         let mut world = settled();
         world.facts("node6").mounts.mounted.clear();
-        assert_eq!(of(&world.plan("node6", client_mounts))[0].guard, None, "no password has changed");
+        assert_eq!(of(&world.plan("node6", client_mounts))[0].guards, [], "no password has changed");
         world.pending.insert("mount-mnt-mfs:remount".into());
         let outcome = world.plan("node6", client_mounts);
-        let guard = of(&outcome)[0].guard.as_ref().unwrap();
+        let guard = of(&outcome)[0].guards.first().unwrap();
         assert_eq!(guard.argv[4..], ["/etc/systemd/system/mnt-mfs.mount", "/etc/mfs/mounts/mnt-mfs.cfg"]);
 
         let dir = tempfile::tempdir().unwrap();

@@ -47,7 +47,7 @@ fn the_command_is_not_written_without_the_program_that_it_calls() {
     let mut world = world();
     world.facts("node1").program.version = None;
     let outcome = world.plan("node1", plan);
-    let guarded: Vec<&str> = actions(&outcome).iter().filter(|action| action.guard.is_some()).map(|action| action.title.as_str()).collect();
+    let guarded: Vec<&str> = actions(&outcome).iter().filter(|action| action.is_guarded()).map(|action| action.title.as_str()).collect();
     assert_eq!(guarded, [format!("write {}", at::SCRIPT)]);
 }
 

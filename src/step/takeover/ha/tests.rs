@@ -516,7 +516,7 @@ fn a_restart_that_still_goes_on_is_not_done_again() {
     serves(&mut world);
     world.pending.insert(at::MARK_MASTER_RESTART.to_owned());
     let outcome = world.plan("node1", step("master-serving"));
-    let guard = actions(&outcome).last().unwrap().guard.as_ref().unwrap();
+    let guard = actions(&outcome).last().unwrap().guards.first().unwrap();
     let dir = tempfile::tempdir().unwrap();
     let place = dir.path().display().to_string();
     let here = |text: &str| text.replace("/run/mfs-ha", &place).replace("/var/lib/mfsctl/pending", &place);
@@ -554,7 +554,7 @@ fn a_master_started_by_hand_becomes_its_units() {
     world.unit("node1", at::MASTER_UNIT, "inactive", "disabled");
     let outcome = world.plan("node1", step("master-serving"));
     let [_, restart] = actions(&outcome) else { panic!("{}", show(&outcome)) };
-    assert!(restart.guard.is_some() && show(&outcome).contains("mfs-ha restart-master"), "{}", show(&outcome));
+    assert!(restart.is_guarded() && show(&outcome).contains("mfs-ha restart-master"), "{}", show(&outcome));
     assert!(restart.title.contains("process 77") && restart.title.contains("clients wait about 5 s"), "{}", restart.title);
 }
 
