@@ -49,7 +49,7 @@ const READY_WITHIN: Duration = Duration::from_secs(1800);
 /// To run any other command on the twin, write it behind `--`.
 ///
 /// Exit status: as for `mfsctl failover`; 4 also when the service could not be
-/// moved back, 1 also when a record is missing.
+/// moved back, 1 also when a record is missing or cannot be read back.
 ///
 /// Examples:
 ///   mfsctl drill --dry-run
@@ -215,13 +215,24 @@ fn ready(operation: &mut Operation, playbook: &Playbook, back: Direction) -> Res
     }
 }
 
+/// Fails unless the client has read back every record that was acknowledged.
+fn verify_records(client: &crate::fact::journal::Writes) -> Result<()> {
+    if let Some(reason) = &client.read_back_error {
+        let message = format!("{} could not read its records back, so it is unknown whether any is missing: {reason}", client.node);
+        return Err(Error::failed(message).hint(format!("check {} there (`mfsctl status`), then run the drill again", client.mount)));
+    }
+    if client.missing > 0 {
+        return Err(Error::failed(format!("{} records are missing, although they were acknowledged", client.missing))
+            .hint("change nothing; `mfsctl support-bundle` collects what is needed to find out why"));
+    }
+    Ok(())
+}
+
 /// Keeps the result, tells it, and judges what the client saw.
 fn end(operation: &mut Operation, state: &DrillState, ended: Result<()>) -> Result<()> {
     let DrillState { drill, checks, hosts } = state;
-    let missing = drill.client.as_ref().map_or(0, |c| c.missing);
     let ended = match ended {
-        Ok(()) if missing > 0 => Err(Error::failed(format!("{missing} records are missing, although they were acknowledged"))
-            .hint("change nothing; `mfsctl support-bundle` collects what is needed to find out why")),
+        Ok(()) => drill.client.as_ref().map_or(Ok(()), verify_records),
         other => other,
     };
     let result = ended.as_ref().err().map_or(RunResult::Done, |error| error.kind.into());
@@ -239,6 +250,18 @@ fn end(operation: &mut Operation, state: &DrillState, ended: Result<()>) -> Resu
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_drill_succeeds_only_if_every_record_was_read_back() {
+        use crate::fact::journal::Writes;
+        let complete = Writes { records: 5, ..Writes::default() };
+        assert!(verify_records(&complete).is_ok());
+        let failure = |writes: Writes| verify_records(&writes).unwrap_err().document().to_string();
+        assert!(failure(Writes { missing: 2, ..complete.clone() }).contains("2 records are missing"));
+        assert!(
+            failure(Writes { read_back_error: Some("timeout".into()), ..complete }).contains("unknown whether any is missing: timeout")
+        );
+    }
 
     #[test]
     fn a_standby_without_votes_is_not_left_alone() {

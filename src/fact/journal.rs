@@ -165,6 +165,9 @@ pub struct Writes {
     pub missing: u64,
     /// The longest write.
     pub longest_ms: u64,
+    /// Why the records could not be read back at the end. `missing` is unknown then, and 0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub read_back_error: Option<String>,
     /// Why it stopped early.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub note: Option<String>,

@@ -14,14 +14,14 @@ pub fn text(drill: &Drill, checks: &[Answer], color: bool) -> String {
     match &drill.client {
         None => out.push_str("No client has a mount to write to\n"),
         Some(client) => {
+            let missing = if client.read_back_error.is_some() { "not read back".to_owned() } else { format!("{} missing", client.missing) };
             out.push_str(&format!(
-                "{} wrote {} records to {}: longest write {}, {} failed, {} missing\n",
+                "{} wrote {} records to {}: longest write {}, {} failed, {missing}\n",
                 client.node,
                 client.records,
                 clean(&client.mount),
                 seconds(client.longest_ms),
-                client.failed,
-                client.missing
+                client.failed
             ));
             if let Some(note) = &client.note {
                 out.push_str(&format!("It stopped writing: {}\n", clean(note)));
@@ -52,5 +52,12 @@ mod tests {
         ] {
             assert!(said.contains(part), "{part}:\n{said}");
         }
+    }
+
+    #[test]
+    fn records_that_were_not_read_back_are_not_reported_as_complete() {
+        let client = Writes { records: 90, read_back_error: Some("timeout".into()), ..Writes::default() };
+        let report = text(&Drill { client: Some(client), ..Drill::default() }, &[], false);
+        assert!(report.contains("0 failed, not read back\n") && !report.contains("missing"), "{report}");
     }
 }

@@ -32,8 +32,11 @@ while :; do
   read -r from _ </proc/uptime
 done
 "#;
-/// Prints what is there, and takes the folder away.
-const READ: &str = r#"cat "$1/records"; rm -f "$1"/records*; rmdir "$1""#;
+/// Prints the records in a folder, and fails if they cannot be read. An empty folder has lost them: that is no read error.
+const READ: &str = r#"names=$(ls -A "$1") || exit
+[ -z "$names" ] || cat "$1/records""#;
+/// Removes the records and their folder.
+const CLEAN_UP: &str = r#"rm -f "$1"/records*; rmdir "$1""#;
 /// MooseFS' clients give a request up after about 132 s.
 const STALLED: Duration = Duration::from_secs(200);
 
@@ -73,13 +76,25 @@ pub fn write(connector: &dyn Connect, place: Place, begun: &Sender<()>, stop: &A
         }
         let _ = begun.send(());
     }
-    match transport.run(&Request::new(["sh", "-c", READ, "mfsctl-drill", &folder]).within(STALLED)) {
-        Ok(output) => {
-            let text = output.text();
-            let there: BTreeSet<u64> = text.lines().filter_map(|l| l.parse().ok()).collect();
-            seen.missing = acknowledged.difference(&there).count() as u64;
+    let request = |script: &str| Request::new(["sh", "-c", script, "mfsctl-drill", &folder]).within(STALLED);
+    if !acknowledged.is_empty() {
+        // The connection may not have survived the drill: the client can be the master that was restarted.
+        let read_back = transport.run(&request(READ)).or_else(|_| {
+            transport = connector.connect(&target(place.node))?;
+            transport.run(&request(READ))
+        });
+        match read_back {
+            Ok(output) if output.success() => {
+                let there: BTreeSet<u64> = output.text().lines().filter_map(|l| l.parse().ok()).collect();
+                seen.missing = acknowledged.difference(&there).count() as u64;
+            }
+            Ok(output) => seen.read_back_error = Some(output.error_text().trim().to_owned()),
+            Err(error) => seen.read_back_error = Some(error.to_string()),
         }
-        Err(error) => seen.note = Some(format!("the records could not be read back: {error}")),
+    }
+    if seen.read_back_error.is_none() {
+        // The next drill removes what is left.
+        let _ = transport.run(&request(CLEAN_UP));
     }
     seen
 }
@@ -108,6 +123,7 @@ fn count(text: &str, last: u64, seen: &mut Writes, acknowledged: &mut BTreeSet<u
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::remote::fake::{FakeConnector, Reply};
 
     #[test]
     fn writes_are_counted_with_the_longest() {
@@ -142,6 +158,46 @@ mod tests {
         assert!(last >= 2 && seen.failed == 0 && seen.records == last, "{seen:?}");
         let there: Vec<u64> = sh(READ, &[]).lines().map(|l| l.parse().unwrap()).collect();
         assert_eq!(there, acknowledged.into_iter().collect::<Vec<_>>());
+        sh(CLEAN_UP, &[]);
         assert!(!dir.path().join("x").exists());
+    }
+
+    #[test]
+    fn a_lost_file_is_no_read_error_but_an_unreadable_one_is() {
+        let dir = tempfile::tempdir().unwrap();
+        let is_read = |folder: &std::path::Path| {
+            std::process::Command::new("sh").args(["-c", READ, "mfsctl-drill"]).arg(folder).output().unwrap().status.success()
+        };
+        assert!(is_read(dir.path()));
+        assert!(!is_read(&dir.path().join("not-mounted")));
+        std::fs::create_dir(dir.path().join("records")).unwrap();
+        assert!(!is_read(dir.path()));
+    }
+
+    /// Writes two records on a fake client, whose attempts to read them back get these replies in turn.
+    fn write_two_records(read_replies: Vec<Reply>) -> Writes {
+        let (fake, cluster) = (FakeConnector::new(), crate::step::testing::cluster());
+        let host = fake.host("node6");
+        host.otherwise(Reply::exit(1, "the writer is stopped"));
+        host.on_times(1, |request| request.argv[2] == WRITE, Reply::ok("1.0 1.1 1 1\n1.2 1.3 2 1\n"));
+        for reply in read_replies.into_iter().rev() {
+            host.on_times(1, |request| request.argv[2] == READ, reply);
+        }
+        let place = Place { node: cluster.node("node6").unwrap(), mount: "/mnt/mfs".to_owned() };
+        write(&fake, place, &std::sync::mpsc::channel().0, &AtomicBool::new(false))
+    }
+
+    #[test]
+    fn a_failed_read_back_is_neither_data_loss_nor_success() {
+        for (replies, missing, has_failed) in [
+            (vec![Reply::ok("1\n2\n")], 0, false),
+            (vec![Reply::ok("1\n")], 1, false),
+            (vec![Reply::exit(1, "cat: Input/output error")], 0, true),
+            (vec![Reply::lose(), Reply::lose()], 0, true),
+            (vec![Reply::lose(), Reply::ok("2\n")], 1, false),
+        ] {
+            let writes = write_two_records(replies);
+            assert_eq!((writes.records, writes.missing, writes.read_back_error.is_some()), (2, missing, has_failed), "{writes:?}");
+        }
     }
 }
