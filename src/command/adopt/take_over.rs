@@ -123,8 +123,7 @@ fn take_over(
 fn beside(operation: &mut Operation, way: Direction) -> Result<Vec<Refusal>> {
     let mut wrong = Vec::new();
     for node in way.cluster.masters() {
-        let Some(transport) = operation.fleet.slot(&node.name).open() else { continue };
-        let machine = survey::handmade::look(node, transport).map_err(Error::failed)?;
+        let machine = operation.fleet.on(&node.name, |transport| survey::handmade::look(node, transport)).map_err(Error::failed)?;
         let here = handmade::beside(&machine, &way.cluster.drbd.device, &way.cluster.mount_point);
         wrong.extend(here.into_iter().map(|why| Refusal { found: format!("{}: {}", node.name, why.found), ..why }));
     }
@@ -237,4 +236,20 @@ fn adoption_report(operation: &Operation, record: &RunRecord, stopped: &[String]
         Err(unfinished(operation, why.trim_end()))
     };
     RunReport { document: Some(document), text: timings.into_iter().chain([hosts_table(operation, hosts)]).collect(), verdict }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::remote::fake::{FakeConnector, Reply};
+
+    #[test]
+    fn a_master_that_cannot_be_examined_does_not_count_as_free_of_obstacles() {
+        let fake = FakeConnector::new();
+        fake.host("node1").otherwise(Reply::lose());
+        let mut operation = crate::workflow::testing::operation(&fake);
+        let direction = Direction::away(operation.cluster, &ClusterState::new());
+        assert!(beside(&mut operation, direction).is_err());
+        assert_eq!(fake.host("node1").connections(), 1);
+    }
 }

@@ -106,7 +106,10 @@ fn serving<'a>(operation: &mut Operation<'a>) -> std::result::Result<Serving<'a>
     let facts = |node: &Node| facts_of(&state, &node.name);
     running.sort_by_key(|node| !facts(node).is_some_and(|f| f.network.has(cluster.vip.address)));
     for node in running {
-        let Some(transport) = operation.fleet.slot(&node.name).open() else { continue };
+        let Some(transport) = operation.fleet.slot(&node.name).open() else {
+            reasons.push(format!("{}: the connection is lost", node.name));
+            continue;
+        };
         match ask_master(cluster, &[node.address, cluster.vip.address], transport) {
             Ok((address, report)) => {
                 let id = report.info.metadata_id.filter(|id| *id != 0).or_else(|| facts(node)?.moosefs.data.id());
