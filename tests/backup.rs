@@ -21,10 +21,9 @@ fn fixture() -> PathBuf {
 
 /// Backs up the crashed master of the fixtures.
 fn backup(store: &BackupStore) -> (PathBuf, Manifest) {
-    let partial = store.begin().unwrap();
     let mut connect = || Ok(Box::new(LocalTransport::new("n")) as Box<dyn Transport>);
     let wanted = Wanted { dir: fixture().display().to_string(), id: None, at_least: Some(203) };
-    let brought = bring(&mut connect, &wanted, &partial, 1 << 30, &mut |_, _| Ok(())).unwrap();
+    let (partial, brought) = bring(&mut connect, &wanted, store, 1 << 30, &mut |_, _| Ok(())).unwrap();
     let manifest = Manifest {
         format: 1,
         cluster: "prod".into(),

@@ -142,11 +142,6 @@ impl Partial {
     pub fn create(&self, name: &str) -> Result<File, ArchiveError> {
         create(&self.path.join(name))
     }
-
-    /// Removes every file, for another attempt.
-    pub fn clear(&self) -> Result<(), ArchiveError> {
-        entries(&self.path)?.iter().map(fs::DirEntry::path).try_for_each(|path| fs::remove_file(&path).map_err(at(&path)))
-    }
 }
 
 impl Drop for Partial {

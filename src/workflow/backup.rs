@@ -105,7 +105,6 @@ impl Backup {
 fn make<'a>(request: &Request, operation: &mut Operation<'a>, store: &BackupStore, choice: Choice<'a>) -> Result<(PathBuf, Manifest)> {
     let (cluster, connector) = (operation.cluster, operation.fleet.connector());
     let Source { node, role, wanted, moosefs, doubts } = source::find(operation, choice)?;
-    let partial = store.begin().map_err(archive_error)?;
     let room = store.available().map_err(archive_error)?.saturating_sub(SPARE);
     let (interrupt, monitor) = (operation.interrupt.clone(), &operation.monitor);
     let mut progress = |done: u64, total: u64| {
@@ -119,11 +118,11 @@ fn make<'a>(request: &Request, operation: &mut Operation<'a>, store: &BackupStor
         Ok(())
     };
     let mut connect = || connector.connect(&target(node)).map_err(|e| e.to_string());
-    let brought = bring::bring(&mut connect, &wanted, &partial, room, &mut progress);
+    let brought = bring::bring(&mut connect, &wanted, store, room, &mut progress);
     if interrupt.requested() {
         return Err(Error::new(Kind::Interrupted, "stopped by the operator; no backup was kept"));
     }
-    let CopiedMetadata { best, degraded } = brought.map_err(|reason| {
+    let (partial, CopiedMetadata { best, degraded, .. }) = brought.map_err(|reason| {
         Error::failed(format!("{}: no backup: {reason}", node.name))
             .hint("the earlier backups are unchanged; run it again, or copy from another source with --from")
     })?;

@@ -25,13 +25,13 @@ fn a_large_directory_comes_whole_and_a_dead_connection_leaves_nothing() {
         let (connector, target) = (server.connector(), server.target());
         let mut connect = || connector.connect(&target).map_err(|e| e.to_string());
 
-        let partial = store.begin().unwrap();
         let mut pieces = 0;
-        let brought = bring(&mut connect, &wanted, &partial, 1 << 30, &mut |_, _| {
+        let brought = bring(&mut connect, &wanted, &store, 1 << 30, &mut |_, _| {
             pieces += 1;
             Ok(())
         });
-        assert_eq!((brought.unwrap().best.next, pieces), (300_000, 1 + log.len().div_ceil(8 << 20)));
+        let (partial, brought) = brought.unwrap();
+        assert_eq!((brought.best.next, pieces), (300_000, 1 + log.len().div_ceil(8 << 20)));
         assert!(fs::read(partial.path().join("changelog.0.mfs")).unwrap() == log.as_bytes());
         drop(partial);
 
@@ -39,8 +39,7 @@ fn a_large_directory_comes_whole_and_a_dead_connection_leaves_nothing() {
         let mut other = server.connect();
         // No brackets stand in the command line looked for, so this one does not find itself.
         let holders = "grep -ls 'metadata_ml[.]mfs[.]back changelog' /proc/[0-9]*/cmdline";
-        let partial = store.begin().unwrap();
-        let died = bring(&mut connect, &wanted, &partial, 1 << 30, &mut |_, _| {
+        let died = bring(&mut connect, &wanted, &store, 1 << 30, &mut |_, _| {
             let found = other.run(&Request::script(holders)).unwrap().text();
             let pid =
                 found.lines().find_map(|l| l.strip_prefix("/proc/")?.strip_suffix("/cmdline")).expect("files are held open").to_owned();
@@ -52,7 +51,6 @@ fn a_large_directory_comes_whole_and_a_dead_connection_leaves_nothing() {
             Ok(())
         });
         assert!(died.is_err(), "{died:?}");
-        drop(partial);
         assert_eq!(fs::read_dir(here.path()).unwrap().count(), 1, "the lock is all there is");
         for _ in 0..300 {
             if other.run(&Request::script(holders)).unwrap().text().is_empty() {

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
-use crate::archive::{self, Partial};
+use crate::archive::{self, BackupStore, Partial};
 use crate::engine::program;
 use crate::fact::metadata_dir;
 use crate::metadata::{self, Candidate, Content, Directory, File, Kind, Tail};
@@ -36,6 +36,8 @@ pub struct CopiedMetadata {
     pub best: Candidate,
     /// What is less than it should be.
     pub degraded: Vec<String>,
+    /// The size of the copied files.
+    pub bytes: u64,
 }
 
 /// Connects again, which releases what was pinned before.
@@ -62,35 +64,53 @@ pub fn look(transport: &mut dyn Transport, dir: &str) -> Result<Directory, Strin
     metadata_dir::parse(dir, &output.text()).map_err(|e| e.to_string())
 }
 
-/// Copies into `partial` until it reaches as far as wanted, or says why not.
+/// Copies the metadata into an unfinished backup of `store`, and retries while the copy is degraded.
+///
+/// A usable copy is kept until one that is at least as good replaces it, so a failed retry never costs the backup.
 pub fn bring(
     connect: &mut Connect,
     wanted: &Wanted,
-    partial: &Partial,
+    store: &BackupStore,
     room: u64,
     progress: &mut Progress,
-) -> Result<CopiedMetadata, String> {
-    let mut last: Result<CopiedMetadata, String> = Err("not tried".to_owned());
+) -> Result<(Partial, CopiedMetadata), String> {
+    let mut usable: Option<(Partial, CopiedMetadata)> = None;
+    // The defects of the latest attempt's copy, or why it made none.
+    let mut latest: Result<Vec<String>, String> = Err("not tried".to_owned());
     for attempt in 0..ATTEMPTS {
         if attempt > 0 {
             // A second later the changelog is on the disk, and a rotation is over.
             thread::sleep(Duration::from_millis(1200));
-            partial.clear().map_err(|e| e.to_string())?;
         }
-        let brought = once(connect()?.as_mut(), wanted, partial, room, progress)?;
-        // What is wrong in the same way again is no race.
-        let settled = match (&brought, &last) {
-            (Ok(now), Ok(before)) => now.degraded.is_empty() || now.degraded == before.degraded,
-            (Ok(now), Err(_)) => now.degraded.is_empty(),
-            (Err(now), Err(before)) => now == before,
-            (Err(_), Ok(_)) => false,
+        let free_space = room.saturating_sub(usable.as_ref().map_or(0, |(_, copy)| copy.bytes));
+        let attempted = store.begin().map_err(|e| e.to_string()).and_then(|partial| {
+            let copied = once(connect()?.as_mut(), wanted, &partial, free_space, progress)?;
+            Ok(copied.map(|copy| (partial, copy)))
+        });
+        let outcome = match attempted {
+            Ok(Ok((partial, copy))) => {
+                let defects = copy.degraded.clone();
+                if defects.is_empty() || usable.as_ref().is_none_or(|(_, earlier)| copy.best.next >= earlier.best.next) {
+                    usable = Some((partial, copy));
+                }
+                Ok(defects)
+            }
+            Ok(Err(reason)) => Err(reason),
+            Err(fatal) => {
+                latest = Err(fatal);
+                break;
+            }
         };
-        last = brought;
+        // What is wrong in the same way again is no race.
+        let settled = outcome.as_ref().is_ok_and(Vec::is_empty) || outcome == latest;
+        latest = outcome;
         if settled {
             break;
         }
     }
-    last
+    let Some((partial, mut copy)) = usable else { return Err(latest.err().unwrap_or_default()) };
+    copy.degraded.extend(latest.err().map(|reason| format!("an attempt at a better copy failed: {reason}")));
+    Ok((partial, copy))
 }
 
 /// One copy. The outer error cannot be fixed by another attempt.
@@ -209,7 +229,7 @@ fn settle(wanted: &Wanted, copy: &Path) -> std::io::Result<Result<CopiedMetadata
     if let Some(version) = wanted.at_least.filter(|version| best.next < *version) {
         degraded.push(format!("it reaches version {}, {} behind the master's {version}", best.next, version - best.next));
     }
-    Ok(Ok(CopiedMetadata { best, degraded }))
+    Ok(Ok(CopiedMetadata { best, degraded, bytes: here.files.iter().map(|file| file.size).sum() }))
 }
 
 #[cfg(test)]

@@ -1,5 +1,4 @@
 use super::*;
-use crate::archive::BackupStore;
 use crate::archive::testing::{names, store};
 use crate::remote::local::LocalTransport;
 use crate::remote::{Output, RemoteError, Stream};
@@ -40,16 +39,13 @@ impl World {
         Wanted { dir: self.there.path().display().to_string(), id: Some(ID), at_least: Some(203) }
     }
 
-    fn bring(&self, wanted: &Wanted, progress: &mut Progress) -> (Partial, Result<CopiedMetadata, String>) {
-        let partial = self.store.begin().unwrap();
-        let brought = bring(&mut local, wanted, &partial, 1 << 30, progress);
-        (partial, brought)
+    fn bring(&self, wanted: &Wanted, progress: &mut Progress) -> Result<(Partial, CopiedMetadata), String> {
+        bring(&mut local, wanted, &self.store, 1 << 30, progress)
     }
 
     /// A copy that nobody disturbs, and that is to reach that version.
     fn copy(&self, at_least: u64) -> (Partial, CopiedMetadata) {
-        let (partial, brought) = self.bring(&Wanted { at_least: Some(at_least), ..self.wanted() }, &mut quiet);
-        (partial, brought.unwrap())
+        self.bring(&Wanted { at_least: Some(at_least), ..self.wanted() }, &mut quiet).unwrap()
     }
 }
 
@@ -89,9 +85,9 @@ fn a_new_cluster_and_a_metalogger() {
     let (partial, brought) = world.copy(203);
     assert_eq!((brought.best.next, brought.degraded.len()), (203, 0));
     assert_eq!(names(partial.path()), ["changelog_ml.0.mfs", "metadata_ml.mfs.back"]);
-    assert!(World::of("ml1.crash2").bring(&world.wanted(), &mut quiet).1.is_ok(), "the directory asked for counts");
+    assert!(World::of("ml1.crash2").bring(&world.wanted(), &mut quiet).is_ok(), "the directory asked for counts");
     let empty = World::of("ml1.crash2");
-    assert!(empty.bring(&empty.wanted(), &mut quiet).1.unwrap_err().contains("no complete metadata"));
+    assert!(empty.bring(&empty.wanted(), &mut quiet).unwrap_err().contains("no complete metadata"));
 }
 
 #[test]
@@ -109,16 +105,18 @@ fn a_full_hour_in_mid_copy_mixes_nothing() {
     let world = World::of("m1.crash2");
     let before = fs::read(world.file("metadata.mfs.back")).unwrap();
     let mut turned = false;
-    let (partial, brought) = world.bring(&world.wanted(), &mut |_, _| {
-        if !std::mem::replace(&mut turned, true) {
-            fs::rename(world.file("changelog.0.mfs"), world.file("changelog.1.mfs")).unwrap();
-            fs::write(world.file("changelog.0.mfs"), more(203..=300)).unwrap();
-            fs::remove_file(world.file("metadata.mfs.back")).unwrap();
-            fs::write(world.file("metadata.mfs.back"), b"another file").unwrap();
-        }
-        Ok(())
-    });
-    assert_eq!(brought.unwrap().best.next, 203);
+    let (partial, brought) = world
+        .bring(&world.wanted(), &mut |_, _| {
+            if !std::mem::replace(&mut turned, true) {
+                fs::rename(world.file("changelog.0.mfs"), world.file("changelog.1.mfs")).unwrap();
+                fs::write(world.file("changelog.0.mfs"), more(203..=300)).unwrap();
+                fs::remove_file(world.file("metadata.mfs.back")).unwrap();
+                fs::write(world.file("metadata.mfs.back"), b"another file").unwrap();
+            }
+            Ok(())
+        })
+        .unwrap();
+    assert_eq!(brought.best.next, 203);
     assert_eq!(fs::read(partial.path().join("metadata.mfs.back")).unwrap(), before);
 }
 
@@ -166,8 +164,7 @@ fn a_full_hour_between_looking_and_copying_costs_nothing_or_another_attempt() {
             connections += 1;
             Ok(Box::new(Hooked(LocalTransport::new("n"), hook.take())) as Box<dyn Transport>)
         };
-        let partial = world.store.begin().unwrap();
-        let brought = bring(&mut connect, &world.wanted(), &partial, 1 << 30, &mut quiet).unwrap();
+        let (_, brought) = bring(&mut connect, &world.wanted(), &world.store, 1 << 30, &mut quiet).unwrap();
         assert_eq!((brought.best.next, brought.degraded), (203 + 50 * turns, vec![]), "{turns}");
         assert_eq!(connections, turns, "the next number is copied too, the one after it needs another look");
     }
@@ -189,15 +186,35 @@ fn what_is_less_than_it_should_be_is_kept_and_said() {
 }
 
 #[test]
+fn a_degraded_copy_survives_retries_that_fail_or_reach_less_far() {
+    type Fault = fn(&World) -> Result<(), String>;
+    let faults: [(Fault, usize); 3] = [
+        (|_| Err("unreachable".to_owned()), 2),
+        (|world| names(world.there.path()).iter().try_for_each(|name| fs::remove_file(world.file(name))).map_err(|e| e.to_string()), 2),
+        (|world| fs::write(world.file("changelog.0.mfs"), more(125..=130)).map_err(|e| e.to_string()), 1),
+    ];
+    for (fault, defects) in faults {
+        let world = World::of("m1.crash2");
+        let changelog = fs::read(world.file("changelog.0.mfs")).unwrap();
+        let mut is_retry = false;
+        let mut connect = || if std::mem::replace(&mut is_retry, true) { fault(&world).and_then(|()| local()) } else { local() };
+        let wanted = Wanted { at_least: Some(210), ..world.wanted() };
+        let (partial, copy) = bring(&mut connect, &wanted, &world.store, 1 << 30, &mut quiet).unwrap();
+        assert_eq!((copy.best.next, copy.degraded.len()), (203, defects), "{:?}", copy.degraded);
+        assert_eq!(fs::read(partial.path().join("changelog.0.mfs")).unwrap(), changelog);
+        assert_eq!(names(world.here.path()).len(), 2, "only the lock and this copy are left");
+    }
+}
+
+#[test]
 fn a_stranger_no_room_and_a_cut_leave_nothing() {
     let world = World::of("m1.crash2");
-    let refused =
-        |connect: &mut Connect, wanted, room| bring(connect, &wanted, &world.store.begin().unwrap(), room, &mut quiet).unwrap_err();
+    let refused = |connect: &mut Connect, wanted, room| bring(connect, &wanted, &world.store, room, &mut quiet).unwrap_err();
     assert!(refused(&mut local, Wanted { id: Some(7), ..world.wanted() }, 1 << 30).contains("another file system (id 6b02c020d883eb1c)"));
     assert!(refused(&mut local, Wanted { dir: "/no/such".into(), ..world.wanted() }, 1 << 30).contains("there is no such directory"));
     assert!(refused(&mut local, world.wanted(), 1000).contains("only 1000 are free here"));
     assert_eq!(refused(&mut || Err("unreachable".to_owned()), world.wanted(), 1 << 30), "unreachable");
-    assert_eq!(world.bring(&world.wanted(), &mut |_, _| Err("cut".into())).1.unwrap_err(), "cut");
+    assert_eq!(world.bring(&world.wanted(), &mut |_, _| Err("cut".into())).unwrap_err(), "cut");
     assert_eq!(names(world.here.path()), [".mfsctl-backup.lock"]);
 }
 
