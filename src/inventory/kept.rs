@@ -59,6 +59,10 @@ pub fn replace_armoured(text: &str, old: &Kept, armoured: &str) -> Option<String
     let key = old.at.line.checked_sub(1)?;
     let begin = (key..lines.len().min(key + 3)).find(|at| lines[*at].trim() == BEGIN)?;
     let end = (begin..lines.len()).find(|at| lines[*at].trim() == END)?;
+    // Where the secret is written in another form, the nearest block belongs to another key.
+    if !lines[begin..=end].concat().split_whitespace().eq(old.text.split_whitespace()) {
+        return None;
+    }
     let indent = &lines[begin][..lines[begin].find(BEGIN)?];
     let new: String = armoured.lines().map(|line| format!("{indent}{line}\n")).collect();
     Some([lines[..begin].concat(), new, lines[end + 1..].concat()].concat())
@@ -94,8 +98,16 @@ mod tests {
         let text = format!("auth: !age |  # mine\n    {BEGIN}\n    xx\n    {END}\nnext: 1\n");
         let new = format!("{BEGIN}\nyy\nzz\n{END}\n");
         let wanted = format!("auth: !age |  # mine\n    {BEGIN}\n    yy\n    zz\n    {END}\nnext: 1\n");
-        assert_eq!(replace_armoured(&text, &kept(1, 12, ""), &new).unwrap(), wanted);
+        let old = Kept { text: format!("{BEGIN}\nxx\n{END}\n"), ..kept(1, 12, "") };
+        assert_eq!(replace_armoured(&text, &old, &new).unwrap(), wanted);
         assert_eq!(replace_armoured("auth: !age \"x\"\n", &kept(1, 12, ""), &new), None);
+    }
+
+    #[test]
+    fn the_block_of_the_next_key_is_left_alone() {
+        let text = format!("auth: !age \"{BEGIN}\\nxx\\n{END}\"\nnext: !age |\n  {BEGIN}\n  other\n  {END}\n");
+        let old = Kept { text: format!("{BEGIN}\nxx\n{END}"), ..kept(1, 12, "") };
+        assert_eq!(replace_armoured(&text, &old, &format!("{BEGIN}\nyy\n{END}\n")), None);
     }
 
     proptest::proptest! {
