@@ -235,13 +235,14 @@ fn command(line: &str, base: &Path, deadline: Duration) -> Result<String, Fault>
     };
     let said = String::from_utf8_lossy(&collect(stderr).unwrap_or_default()).trim().chars().take(500).collect::<String>();
     let said = if said.is_empty() { "it printed nothing on stderr".to_owned() } else { format!("it printed: {said}") };
-    match status {
-        None => Err(Fault::new(format!("{program} did not end within {} s", deadline.as_secs()), said)),
-        Some(status) if !status.success() => Err(Fault::new(format!("{program} failed ({status})"), said)),
-        Some(_) => match collect(stdout) {
-            Some(bytes) => text_of(bytes, &format!("the output of {program}")),
-            None => Err(Fault::new(format!("{program} ended, but what it started goes on writing"), said)),
-        },
+    match (status, collect(stdout)) {
+        (None, _) => Err(Fault::new(format!("{program} did not end within {} s", deadline.as_secs()), said)),
+        // Too much output closes the pipe, which may be why the command has failed.
+        (Some(status), Some(bytes)) if status.success() || bytes.len() as u64 > MAX_BYTES => {
+            secret_text(bytes.as_slice(), &format!("the output of {program}"))
+        }
+        (Some(status), _) if !status.success() => Err(Fault::new(format!("{program} failed ({status})"), said)),
+        (Some(_), _) => Err(Fault::new(format!("{program} ended, but what it started goes on writing"), said)),
     }
 }
 
@@ -252,7 +253,7 @@ fn drain(mut pipe: impl Read + AsFd + Send + 'static, ended: &Arc<AtomicBool>) -
     let ended = Arc::clone(ended);
     std::thread::spawn(move || {
         let (mut bytes, mut buffer) = (Vec::new(), [0; 4096]);
-        while (bytes.len() as u64) < MAX_BYTES {
+        while bytes.len() as u64 <= MAX_BYTES {
             // Asked before the look: all that the command wrote is in the pipe by then.
             let is_last = ended.load(Ordering::Acquire);
             match poll(&mut [PollFd::new(&pipe, PollFlags::IN)], Some(&LOOK)) {
@@ -398,6 +399,17 @@ mod tests {
         assert!(started.elapsed() < Duration::from_secs(10));
         assert!(run("/no/such/program", 300).unwrap_err().found.contains("cannot run"));
         assert_eq!(run("echo $HOME", 30_000).unwrap(), "$HOME");
+    }
+
+    #[test]
+    fn oversized_output_of_a_command_is_an_error() {
+        let print = |bytes: u64| {
+            command(&format!("sh -c 'yes abc | head -c {bytes}'"), Path::new(""), COMMAND_DEADLINE).map(|text| text.len() as u64)
+        };
+        assert_eq!(print(MAX_BYTES).unwrap(), MAX_BYTES - 1, "without its last line break");
+        for bytes in [MAX_BYTES + 1, 4 * MAX_BYTES] {
+            assert_eq!(print(bytes).unwrap_err().found, "the output of sh is larger than a secret can be");
+        }
     }
 
     #[test]
