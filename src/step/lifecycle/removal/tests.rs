@@ -114,6 +114,15 @@ fn machines_of_a_cluster_with_another_name_are_told() {
     assert_eq!(of_others(&world.cluster, &world.state), named);
 }
 
+/// Moves every word of a script that is an absolute path below `root`, so that a test does not delete the files of this machine.
+fn relocate_paths(script: &str, root: &Path) -> String {
+    let relocate = |word: &str| match word.strip_prefix('/') {
+        Some(path) if path.starts_with(char::is_alphabetic) => format!("'{}'{word}", root.display()),
+        _ => word.to_owned(),
+    };
+    script.split_inclusive(char::is_whitespace).map(relocate).collect()
+}
+
 #[test]
 fn what_others_wrote_stays_and_comes_back() {
     let mut world = World::new();
@@ -131,11 +140,16 @@ fn what_others_wrote_stays_and_comes_back() {
     put("older.mfsctl-previous", "somebody's");
     put("ours.mfsctl-previous", "# Written by mfsctl, once.\n");
     put("hosts.mfsctl-previous", "127.0.0.1 localhost\n");
-    let state = dir.path().join("var/lib");
+    let root = dir.path().join("root");
+    let programs = ["usr/local/lib/mfsctl", "dev/shm/mfsctl-program-0", "var/tmp/mfsctl-program-0"].map(|path| root.join(path));
+    for program in &programs {
+        std::fs::create_dir_all(program).unwrap();
+    }
+    let state = root.join("var/lib");
     for made in ["mfsctl/pending", "mfsctl/lab/nodes", "mfs-ha/split-brain", "mfs-ha/told"] {
         std::fs::create_dir_all(state.join(made)).unwrap();
     }
-    let script = files::REMOVE.replace("/var/lib", &state.display().to_string()).replace("/run/systemd", "/nowhere");
+    let script = relocate_paths(files::REMOVE, &root);
     let words = [path("packaged"), path("older"), path("ours"), "--".into(), path("ours"), path("hosts"), "--".into(), "--".into()];
     assert!(run(&daemon::script(&script, &words)).status.success());
     let read = |name: &str| std::fs::read_to_string(dir.path().join(name)).ok();
@@ -143,7 +157,8 @@ fn what_others_wrote_stays_and_comes_back() {
     let left = |dir: &Path| -> BTreeSet<String> {
         std::fs::read_dir(dir).unwrap().map(|e| e.unwrap().file_name().to_string_lossy().into_owned()).collect()
     };
-    assert_eq!(left(dir.path()), ["older", "packaged", "var"].map(str::to_owned).into());
+    assert_eq!(left(dir.path()), ["older", "packaged", "root"].map(str::to_owned).into());
+    assert!(programs.iter().all(|program| !program.exists()));
     assert_eq!(left(&state.join("mfsctl")), ["lab".to_owned()].into(), "a lab on this machine stays");
     assert_eq!(left(&state.join("mfs-ha")), ["split-brain".to_owned()].into(), "metadata kept aside are data");
 }
