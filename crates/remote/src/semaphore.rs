@@ -2,7 +2,7 @@
 
 use std::convert::Infallible;
 use std::sync::{Condvar, Mutex, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use crate::lock;
 
@@ -46,16 +46,41 @@ impl Semaphore {
     /// Waits for room, and calls `meanwhile` every second until there is some; gives up with its error.
     pub fn enter<E>(&self, mut meanwhile: impl FnMut() -> Result<(), E>) -> Result<Permit<'_>, E> {
         let mut free = lock(&self.free);
+        // A wakeup whose permit another thread has taken must not postpone the call.
+        let mut next_call = Instant::now() + MEANWHILE;
         while *free == 0 {
-            let waited = self.freed.wait_timeout(free, MEANWHILE).unwrap_or_else(PoisonError::into_inner);
-            free = waited.0;
-            if waited.1.timed_out() {
+            let remaining = next_call.saturating_duration_since(Instant::now());
+            if remaining.is_zero() {
                 drop(free);
                 meanwhile()?;
+                next_call = Instant::now() + MEANWHILE;
                 free = lock(&self.free);
+            } else {
+                free = self.freed.wait_timeout(free, remaining).unwrap_or_else(PoisonError::into_inner).0;
             }
         }
         *free -= 1;
         Ok(Permit(self))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::thread;
+
+    use super::*;
+
+    #[test]
+    fn a_waiter_that_is_often_woken_still_calls_its_keep_alive() {
+        let semaphore = Semaphore::new(0);
+        thread::scope(|scope| {
+            let waiter = scope.spawn(|| semaphore.enter(|| Err(())).is_err());
+            let deadline = Instant::now() + 20 * MEANWHILE;
+            while !waiter.is_finished() && Instant::now() < deadline {
+                semaphore.freed.notify_all();
+                thread::sleep(MEANWHILE / 50);
+            }
+            assert!(waiter.is_finished() && waiter.join().unwrap());
+        });
     }
 }
