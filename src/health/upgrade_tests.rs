@@ -300,3 +300,26 @@ fn the_metalogger_of_a_master_keeps_its_copy_until_the_switchover() {
     master.roles.remove(&Role::Metalogger);
     assert_eq!(missing(&master, &of, Part::Masters, "3.0.118-1"), ["moosefs-master", "moosefs-metalogger"], "no other part has this node");
 }
+
+#[test]
+fn only_a_downgrade_to_before_version_4_is_called_impossible() {
+    let mut fixture = Fixture::healthy();
+    fixture.has("node1", "11.0.0-1");
+    fixture.report.master_report_mut().version = Version::new(11, 0, 0);
+    for (version, is_impossible) in [("3.0.118-1", true), ("4.57.6-1", false), ("10.0.0-1", false)] {
+        let look = Look {
+            cluster: &fixture.world.cluster,
+            report: &fixture.report,
+            state: &fixture.world.state,
+            releases: &fixture.releases,
+            earlier: None,
+            part: Part::Masters,
+            version,
+            in_order: false,
+            accept_single: false,
+            under_way: None,
+        };
+        let answers = gates(&look);
+        assert_eq!(answers.iter().any(|answer| answer.fix.contains("MooseFS 3 cannot read")), is_impossible, "{version}");
+    }
+}

@@ -80,8 +80,7 @@ fn not_older(look: &Look) -> Answer {
             .then(|| format!("{} has {installed}", n.name))
     };
     let wrong: Vec<String> = look.known().filter_map(newer).collect();
-    let four = look.master_report().is_some_and(|t| t.version.major >= 4)
-        && release::upstream(look.version).split('.').next().is_some_and(|m| m < "4");
+    let four = look.master_report().is_some_and(|t| t.version.major >= 4) && is_newer("4", look.version);
     let fix = if look.part == Part::Masters && four {
         "there is no way back: MooseFS 3 cannot read metadata that MooseFS 4 has stored. Do not restore the backup from before the upgrade \
          while MooseFS 4 is installed: everything since then would be lost, and it would still be MooseFS 4"
