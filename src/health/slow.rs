@@ -74,7 +74,7 @@ fn network(usage: &Usage, found: &mut Found) {
     let (from, to) = (losing(|node| node.lost_out_percent), losing(|node| node.lost_in_percent));
     let (way, nodes) = if from.is_empty() || (!to.is_empty() && to.len() < from.len()) { ("to", to) } else { ("from", from) };
     for (node, lost) in nodes {
-        found.say(&slow::SLOW_NETWORK, node, format!("{lost:.0} % of the packets {way} it are lost"), "fewer than 1 %");
+        found.say(&slow::SLOW_NETWORK, node, format!("{lost:.0} % of the packets {way} it are lost"), format!("fewer than {LOSES:.0} %"));
     }
 }
 

@@ -156,3 +156,14 @@ fn a_busy_client_is_as_bad_as_the_master_is_full() {
         assert_eq!((found[0].severity, found.len()), (severity, causes), "{found:?}");
     }
 }
+
+#[test]
+fn the_stated_limit_of_packet_loss_is_the_one_that_applies() {
+    let limits = |percent: f64| -> Vec<String> {
+        let mut usage = quiet();
+        node(&mut usage, "node3").lost_out_percent = percent;
+        judge(&cluster(), &usage).into_iter().map(|finding| finding.wanted).collect()
+    };
+    assert!(limits(1.9).is_empty());
+    assert_eq!(limits(2.0), ["fewer than 2 %"]);
+}
