@@ -317,6 +317,21 @@ fn finding(report: &ClusterReport, id: &str) -> Finding {
 
 /// What keeps a chunkserver away then is something else.
 #[test]
+fn findings_name_the_ports_of_the_inventory() {
+    let mut report = healthy();
+    for (key, port) in [("MATOCL_LISTEN_PORT", "9521"), ("MATOML_LISTEN_PORT", "9519")] {
+        report.inventory.moosefs.master.insert(key.to_owned(), port.to_owned());
+    }
+    report.inventory.nodes.iter_mut().flat_map(|node| &mut node.mounts).for_each(|mount| mount.port = 9621);
+    report.master_report_mut().metaloggers.pop();
+    report.master_report_mut().sessions.remove(0);
+    let findings = format!("{:?}", judge(&report));
+    for expected in ["an answer on port 9521", "on port 9519; if it hangs", "on port 9621, run"] {
+        assert!(findings.contains(expected), "{expected}: {findings}");
+    }
+}
+
+#[test]
 fn a_master_that_asks_for_no_auth_code_refuses_none() {
     let mut report = healthy();
     own(&mut report, "node4").auth_matches = Some(false);

@@ -2,8 +2,9 @@
 
 use super::super::catalogue::moosefs;
 use super::super::{ClusterReport, Found};
+use crate::fact::takeover::master_port;
 use crate::files::path;
-use crate::inventory::layout::moosefs::RESTORE_UNDER_WAY;
+use crate::inventory::layout::moosefs::{RESTORE_UNDER_WAY, port_for_metaloggers};
 use crate::inventory::model::Role;
 use crate::protocol::Session;
 
@@ -27,8 +28,11 @@ pub fn metaloggers(report: &ClusterReport, found: &mut Found) {
         }
         let message = "its metalogger is not connected: its copy of the metadata gets older and older";
         if node.metalogger_running == Some(true) {
-            let fix = "its daemon runs: see its log, and check that it reaches the virtual address on port 9419; if it hangs, run \
-                       `systemctl restart moosefs-metalogger` there";
+            let port = port_for_metaloggers(&report.inventory);
+            let fix = format!(
+                "its daemon runs: see its log, and check that it reaches the virtual address on port {port}; if it hangs, run \
+                 `systemctl restart moosefs-metalogger` there"
+            );
             found.tell(&moosefs::METALOGGER_AWAY, &node.name, message, wanted, fix);
         } else if restoring {
             // Started by hand, it would write the restored file system's changes behind those that were given up.
@@ -124,8 +128,10 @@ pub fn clients(report: &ClusterReport, found: &mut Found) {
                 (Some(true), true) if !live => {
                     let message =
                         format!("{path} is mounted, but the master sees no connection from it: it hangs, or belongs to another cluster");
+                    let configured = report.wanted(node).and_then(|node| node.mounts.iter().find(|mount| mount.path == *path));
+                    let port = configured.map_or_else(|| master_port(&report.inventory), |mount| mount.port);
                     let fix = format!(
-                        "if the node reaches the virtual address on port 9421, run `mfsctl client umount {0} --path {path} && mfsctl \
+                        "if the node reaches the virtual address on port {port}, run `mfsctl client umount {0} --path {path} && mfsctl \
                          client mount {0}`",
                         node.name
                     );

@@ -5,6 +5,7 @@ use super::super::local::named_disks;
 use super::super::{CLUSTER, ClusterReport, Found, MasterAnswer, MasterQueryError, NodeView};
 use super::{identity, takeover};
 use crate::fact::capability::INVALID_DISKS;
+use crate::fact::takeover::master_port;
 use crate::inventory::model::{Role, VersionLine};
 use crate::protocol::{ChunkLoop, Chunkserver, Disk, Load, Maintenance, MasterReport};
 
@@ -18,7 +19,7 @@ const MANY_READS: u32 = 1000;
 const SLOW_READ: u64 = 1000;
 
 pub fn answers(report: &ClusterReport, found: &mut Found) {
-    let wanted = "an answer on port 9421";
+    let wanted = &format!("an answer on port {}", master_port(&report.inventory));
     match &report.master {
         MasterAnswer::Answered { address, report, .. } => {
             let message = format!("the MooseFS master answers at {address}, metadata version {}", report.info.metadata_version);
