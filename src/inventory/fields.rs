@@ -15,7 +15,7 @@ use super::diagnostic::{Placed, Pos};
 use super::kept::SecretKind;
 use super::keys::{Field, Section, Shape};
 use super::line;
-use super::reader::{Reader, with_colon};
+use super::reader::{ExpectedValue, Reader, with_colon};
 use super::rule::{self, Verdict};
 use super::secret::Secret;
 use super::suggest::listed;
@@ -136,7 +136,7 @@ impl<'r, 'a> Fields<'r, 'a> {
             None if is_key => "begin this line further right, so that it belongs to the name above".to_owned(),
             None => format!("its keys: {}{more}", keys[..keys.len().min(4)].join(", ")),
         };
-        self.r.wrong(tree, &format!("a mapping for {}", self.what), &hint);
+        self.r.wrong(tree, ExpectedValue::Mapping(&self.what), &hint);
     }
 
     /// Refuses keys that nobody asked for, and tells of those that must be there.

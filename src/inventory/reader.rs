@@ -54,7 +54,7 @@ impl<'a> Reader<'a> {
             _ => {
                 let hint =
                     if matches!(tree.kind, Kind::List(_)) { "write `NAME: …` lines, without `-`" } else { "write `NAME: …` lines" };
-                self.wrong(tree, &format!("a mapping for {what}"), hint);
+                self.wrong(tree, ExpectedValue::Mapping(what), hint);
                 &[]
             }
         }
@@ -64,7 +64,7 @@ impl<'a> Reader<'a> {
         match &tree.kind {
             Kind::List(items) if tree.tag.is_none() => items,
             _ => {
-                self.wrong(tree, &format!("a list for {what}"), "write `[one, two]`, or one `- item` a line");
+                self.wrong(tree, ExpectedValue::List(what), "write `[one, two]`, or one `- item` a line");
                 &[]
             }
         }
@@ -91,7 +91,7 @@ impl<'a> Reader<'a> {
             }
             _ => {
                 let hint = if tree.is_null() { "give it a value" } else { "write one value, without brackets" };
-                self.wrong(tree, &format!("text for {what}"), hint);
+                self.wrong(tree, ExpectedValue::Scalar(&format!("text for {what}")), hint);
                 None
             }
         }
@@ -102,7 +102,7 @@ impl<'a> Reader<'a> {
         let is_one_value = matches!(tree.kind, Kind::Scalar { .. }) && tree.tag.is_none() && !tree.is_null();
         let found = if is_one_value { parse(&self.text(tree, what)?.value) } else { None };
         if found.is_none() {
-            self.wrong(tree, expected, hint);
+            self.wrong(tree, ExpectedValue::Scalar(expected), hint);
         }
         found
     }
@@ -148,7 +148,7 @@ impl<'a> Reader<'a> {
             Kind::Scalar { text, plain: true } if matches!(text.as_str(), "true" | "True" | "TRUE") => Some(true),
             Kind::Scalar { text, plain: true } if matches!(text.as_str(), "false" | "False" | "FALSE") => Some(false),
             _ => {
-                self.wrong(tree, &format!("true or false for {what}"), "write true or false, without quotes");
+                self.wrong(tree, ExpectedValue::Scalar(&format!("true or false for {what}")), "write true or false, without quotes");
                 None
             }
         }
@@ -219,7 +219,7 @@ impl<'a> Reader<'a> {
     /// Reads a secret, from the text itself or from where its tag says. Its text is never in an error.
     pub fn secret(&mut self, tree: &Tree, what: &str) -> Option<Secret> {
         let Kind::Scalar { text, .. } = &tree.kind else {
-            self.wrong(tree, &format!("a secret for {what}"), "write a text, !env NAME, !file PATH, !command \"words\" or !age");
+            self.wrong(tree, ExpectedValue::Secret(what), "write a text, !env NAME, !file PATH, !command \"words\" or !age");
             return None;
         };
         let reference = match tree.tag.as_deref() {
@@ -328,19 +328,43 @@ impl<'a> Reader<'a> {
     }
 
     /// Records a value of the wrong type: what was expected, what was found.
-    pub fn wrong(&mut self, tree: &Tree, expected: &str, hint: &str) {
+    pub fn wrong(&mut self, tree: &Tree, expected: ExpectedValue, hint: &str) {
         let found = match &tree.kind {
             _ if tree.tag.is_some() => "a tagged value".to_owned(),
             _ if tree.is_null() => "nothing".to_owned(),
             // Where a mapping or list belongs, a lost colon turns `secret: x` into a text: do not show it.
-            Kind::Scalar { .. } if expected.starts_with("a mapping") || expected.starts_with("a list") => "text".to_owned(),
+            Kind::Scalar { .. } if matches!(expected, ExpectedValue::Mapping(_) | ExpectedValue::List(_)) => "text".to_owned(),
             Kind::Scalar { text, .. } => format!("{:?}", text.chars().take(60).collect::<String>()),
             Kind::List(_) => "a list".to_owned(),
             Kind::Map(_) => "a mapping".to_owned(),
         };
-        let elsewhere = tree.tag.is_some() && !expected.starts_with("a secret");
+        let elsewhere = tree.tag.is_some() && !matches!(expected, ExpectedValue::Secret(_));
         let hint = if elsewhere { "write the value itself: only secrets can be read from elsewhere" } else { hint };
         self.error(tree.at, format!("expected {expected}, found {found}"), hint);
+    }
+}
+
+/// The type of value that belongs at a place of the inventory, for the error about a value of another type.
+#[derive(Debug, Clone, Copy)]
+pub enum ExpectedValue<'a> {
+    /// A mapping for the named setting.
+    Mapping(&'a str),
+    /// A list for the named setting.
+    List(&'a str),
+    /// A secret for the named setting. Only a secret may have a tag.
+    Secret(&'a str),
+    /// Any other single value, with its whole description: `a whole number for port`.
+    Scalar(&'a str),
+}
+
+impl std::fmt::Display for ExpectedValue<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Mapping(setting) => write!(f, "a mapping for {setting}"),
+            Self::List(setting) => write!(f, "a list for {setting}"),
+            Self::Secret(setting) => write!(f, "a secret for {setting}"),
+            Self::Scalar(description) => f.write_str(description),
+        }
     }
 }
 
