@@ -1,7 +1,9 @@
-//! What every command line has in common; doc comments are the help text.
+//! The options that all commands share, and the handling of usage errors. Start with [`GlobalOptions`].
+//!
+//! The doc comments of the clap types are the help text.
 
 pub mod overview;
-pub mod when;
+pub mod time_args;
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -11,70 +13,71 @@ use clap::{Args, FromArgMatches, ValueEnum};
 
 use crate::error::Error;
 
-/// The inventory looked for when none is named.
+/// The inventory file that is used when none is named.
 pub const DEFAULT_INVENTORY: &str = "inventory.yaml";
 
-/// Heading of the options every command has.
-const COMMON: &str = "Common options";
+/// The help heading of the options that every command has.
+const COMMON_HEADING: &str = "Common options";
 
-/// Whether a command line that could not be parsed asks for JSON.
-pub fn wants_json(words: impl IntoIterator<Item = OsString>) -> bool {
-    let words: Vec<OsString> = words.into_iter().take_while(|w| w != "--").collect();
-    words.iter().any(|w| w == "--format=json") || words.windows(2).any(|pair| pair[0] == "--format" && pair[1] == "json")
+/// Returns whether the raw arguments contain `--format json`. This is for command lines that clap could not parse.
+pub fn wants_json(argv: impl IntoIterator<Item = OsString>) -> bool {
+    let argv: Vec<OsString> = argv.into_iter().take_while(|w| w != "--").collect();
+    argv.iter().any(|w| w == "--format=json") || argv.windows(2).any(|pair| pair[0] == "--format" && pair[1] == "json")
 }
 
-/// Wrong words as an error of mfsctl: what is wrong, and clap's tips as hints.
-pub fn as_error(wrong: &clap::Error) -> Error {
-    let text = wrong.render().to_string();
+/// Converts a clap error into an input error of mfsctl. clap's tips become its hints.
+pub fn convert_usage_error(usage_error: &clap::Error) -> Error {
+    let text = usage_error.render().to_string();
     let mut parts = text.split("\n\n");
     let message = parts.next().unwrap_or_default().trim_start_matches("error: ").trim();
     let tips = parts.flat_map(str::lines).filter_map(|line| line.trim().strip_prefix("tip: "));
     tips.fold(Error::input(message), Error::hint)
 }
 
-fn path() -> impl TypedValueParser<Value = PathBuf> {
+/// Returns a parser for path arguments that, unlike clap's default, accepts an empty value.
+fn path_parser() -> impl TypedValueParser<Value = PathBuf> {
     OsStringValueParser::new().map(PathBuf::from)
 }
 
 /// Settings every command understands.
 #[derive(Debug, Clone, Args)]
 #[command(next_help_heading = "Global options")]
-pub struct Global {
+pub struct GlobalOptions {
     /// Inventory file; `-` for standard input, `lab` or `lab:NAME` for that of a running lab
     #[arg(short, long, global = true, env = "MFSCTL_INVENTORY", default_value = DEFAULT_INVENTORY, value_name = "FILE")]
-    #[arg(value_parser = path(), help_heading = COMMON, hide_short_help = true)]
+    #[arg(value_parser = path_parser(), help_heading = COMMON_HEADING, hide_short_help = true)]
     pub inventory: PathBuf,
     /// Format of the results on standard output; with json, errors too
-    #[arg(long, global = true, value_enum, default_value_t = Format::Table, help_heading = COMMON, hide_short_help = true)]
-    pub format: Format,
+    #[arg(long, global = true, value_enum, default_value_t = OutputFormat::Table, help_heading = COMMON_HEADING, hide_short_help = true)]
+    pub format: OutputFormat,
     /// Colour: auto is on for terminals, unless NO_COLOR is set
-    #[arg(long, global = true, value_enum, default_value_t = When::Auto, help_heading = COMMON, hide_short_help = true)]
-    pub color: When,
+    #[arg(long, global = true, value_enum, default_value_t = ColorMode::Auto, help_heading = COMMON_HEADING, hide_short_help = true)]
+    pub color: ColorMode,
     /// Print more: -v commands and their times, -vv a debug log on standard error, -vvv in full detail (secrets stay masked).
     /// MFSCTL_LOG filters that log, as in MFSCTL_LOG=ssh=debug,command=trace
-    #[arg(short, long, global = true, action = clap::ArgAction::Count, help_heading = COMMON, hide_short_help = true)]
+    #[arg(short, long, global = true, action = clap::ArgAction::Count, help_heading = COMMON_HEADING, hide_short_help = true)]
     pub verbose: u8,
     /// Accept and remember new host keys (a changed key is always refused)
-    #[arg(long, global = true, help_heading = COMMON, hide_short_help = true)]
+    #[arg(long, global = true, help_heading = COMMON_HEADING, hide_short_help = true)]
     pub accept_new_host_keys: bool,
     /// File with age identities for `!age` secrets of the inventory (may be repeated)
-    #[arg(long, global = true, env = "MFSCTL_AGE_IDENTITY", value_name = "FILE", value_parser = path(), help_heading = COMMON, hide_short_help = true)]
+    #[arg(long, global = true, env = "MFSCTL_AGE_IDENTITY", value_name = "FILE", value_parser = path_parser(), help_heading = COMMON_HEADING, hide_short_help = true)]
     pub age_identity: Vec<PathBuf>,
     /// On how many hosts mfsctl works at the same time
     #[arg(long, global = true, default_value_t = 32, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=256))]
-    #[arg(help_heading = COMMON, hide_short_help = true)]
+    #[arg(help_heading = COMMON_HEADING, hide_short_help = true)]
     pub jobs: u16,
 }
 
-impl Global {
-    /// What holds where no flag is given.
-    pub fn usual() -> Result<Self, clap::Error> {
+impl GlobalOptions {
+    /// Returns the options that apply when no flag is given: the defaults and the environment variables.
+    pub fn defaults() -> Result<Self, clap::Error> {
         let matches = Self::augment_args(clap::Command::new("mfsctl")).try_get_matches_from(["mfsctl"])?;
-        Ok(Self::from_arg_matches(&matches)?.without_empty())
+        Ok(Self::from_arg_matches(&matches)?.without_empty_values())
     }
 
-    /// An empty variable of the environment is one that is not set.
-    pub fn without_empty(mut self) -> Self {
+    /// Treats empty paths as unset, because an empty environment variable counts as not set.
+    pub fn without_empty_values(mut self) -> Self {
         if self.inventory.as_os_str().is_empty() {
             self.inventory = PathBuf::from(DEFAULT_INVENTORY);
         }
@@ -85,7 +88,7 @@ impl Global {
 
 /// Options of commands that change nodes.
 #[derive(Debug, Clone, Copy, Default, Args)]
-pub struct Change {
+pub struct ChangeOptions {
     /// Run the pre-checks, print what would be done, and stop
     #[arg(long)]
     pub dry_run: bool,
@@ -96,7 +99,7 @@ pub struct Change {
 
 /// Forms of output.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub enum Format {
+pub enum OutputFormat {
     /// Tables for people
     Table,
     /// JSON for programs
@@ -108,7 +111,7 @@ pub enum Format {
 
 /// When to use colour.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub enum When {
+pub enum ColorMode {
     /// On terminals, unless NO_COLOR is set
     Auto,
     /// Always

@@ -7,7 +7,7 @@
 //! {"error": {"kind": "refused", "message": "…", "hints": ["…"], "node": "node1"}}
 //! ```
 //!
-//! `kind` is one of the words of [`Kind::word`]; `node` is null where it is about no node, or about several.
+//! `kind` is one of the words of [`ErrorKind::word`]; `node` is null where it is about no node, or about several.
 //!
 //! That a command changed nothing is a property of its error, and only this module words it: see [`Error::refused`], [`Error::aborted`]
 //! and [`Error::nothing_changed`].
@@ -18,43 +18,45 @@ use serde_json::{Value, json};
 
 use crate::remote::RemoteError;
 
-/// What kind of end it is; decides the exit status.
+/// The category of an error, which determines the exit status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Kind {
+pub enum ErrorKind {
     /// Something went wrong (1).
     Failed,
-    /// The inventory, a file or a flag is wrong; nothing was touched (2).
+    /// The inventory, a file or a flag is invalid; nothing was changed (2).
     Input,
-    /// Refused, nothing was changed (3).
+    /// The command was refused; nothing was changed (3).
     Refused,
-    /// Part of it was done, running again continues (4).
+    /// The work is partly done, and running the command again continues it (4).
     Incomplete,
-    /// Another operator is at work; nothing was changed (5).
+    /// Another operator holds the lock; nothing was changed (5).
     Locked,
-    /// It failed before the point of no return, and everything is as it was (6).
+    /// The command failed before the point of no return and was rolled back (6).
     RolledBack,
-    /// How it ended could not be seen: it may still go on by itself (7).
+    /// The outcome could not be observed, and the operation may still be in progress (7).
     Unknown,
-    /// All was said on standard output already: the verdict of a monitoring check (0–3), or the end of a command on a node.
-    Verdict(u8),
+    /// The output is already complete and only this exit status remains: the result of a monitoring check (0–3), or the status of a command
+    /// on a node.
+    ExitStatus(u8),
     /// Stopped by the operator (130).
     Interrupted,
 }
 
-impl Kind {
-    /// The word that stands for it in JSON.
-    pub fn word(self) -> &'static str {
-        self.meaning().0
+impl ErrorKind {
+    /// Returns the name of this kind in JSON.
+    pub fn as_str(self) -> &'static str {
+        self.name_and_exit_code().0
     }
 
-    /// How another mfsctl ended with this exit status, if it gave no verdict.
-    pub fn of_status(status: Option<i32>) -> Self {
+    /// Returns the kind that corresponds to the exit status of another mfsctl process, assuming that it was not a monitoring check. Any
+    /// other status maps to `Failed`.
+    pub fn from_exit_code(status: Option<i32>) -> Self {
         let kinds = [Self::Input, Self::Refused, Self::Incomplete, Self::Locked, Self::RolledBack, Self::Unknown, Self::Interrupted];
-        kinds.into_iter().find(|kind| status == Some(kind.meaning().1.into())).unwrap_or(Self::Failed)
+        kinds.into_iter().find(|kind| status == Some(kind.name_and_exit_code().1.into())).unwrap_or(Self::Failed)
     }
 
-    /// That word, and the exit status.
-    fn meaning(self) -> (&'static str, u8) {
+    /// Returns the JSON name and the exit status.
+    fn name_and_exit_code(self) -> (&'static str, u8) {
         match self {
             Self::Failed => ("failed", 1),
             Self::Input => ("input", 2),
@@ -63,7 +65,7 @@ impl Kind {
             Self::Locked => ("locked", 5),
             Self::RolledBack => ("rolled-back", 6),
             Self::Unknown => ("unknown", 7),
-            Self::Verdict(status) => ("verdict", status),
+            Self::ExitStatus(status) => ("verdict", status),
             Self::Interrupted => ("interrupted", 130),
         }
     }
@@ -82,11 +84,12 @@ enum UnchangedNotice {
     Hint,
 }
 
+/// The error with which a command ends, with hints for the operator.
 #[derive(Debug)]
 #[must_use]
 pub struct Error {
-    pub kind: Kind,
-    /// What happened, one or more lines, the place first.
+    pub kind: ErrorKind,
+    /// What happened, in one or more lines, beginning with where it happened.
     summary: String,
     /// Set if the step that failed has changed nothing.
     unchanged: Option<UnchangedNotice>,
@@ -94,16 +97,17 @@ pub struct Error {
     earlier_changes: Option<&'static str>,
     /// The end of the message, after the notice, with its own leading separator.
     details: String,
-    /// What a person can do, one line each.
+    /// What the operator can do, one line each.
     pub hints: Vec<String>,
-    /// The node it is about, when it is one.
+    /// The node that the error concerns, if it concerns exactly one.
     pub node: Option<String>,
 }
 
+/// The result of a command or of one of its parts.
 pub type Result<T> = std::result::Result<T, Error>;
 
 impl Error {
-    pub fn new(kind: Kind, message: impl Into<String>) -> Self {
+    pub fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
         Self {
             kind,
             summary: message.into(),
@@ -115,31 +119,32 @@ impl Error {
         }
     }
 
-    /// Something went wrong.
+    /// Creates a general failure (exit status 1).
     pub fn failed(message: impl Into<String>) -> Self {
-        Self::new(Kind::Failed, message)
+        Self::new(ErrorKind::Failed, message)
     }
 
-    /// The input is wrong.
+    /// Creates an error for invalid input (exit status 2).
     pub fn input(message: impl Into<String>) -> Self {
-        Self::new(Kind::Input, message)
+        Self::new(ErrorKind::Input, message)
     }
 
-    /// A refusal before anything was touched; several reasons begin on a new line.
-    pub fn refused(why: impl AsRef<str>) -> Self {
-        let why = why.as_ref();
-        let colon = if why.starts_with('\n') { "" } else { ": " };
-        Self { unchanged: Some(UnchangedNotice::Refused), details: format!("{colon}{why}"), ..Self::new(Kind::Refused, "") }
+    /// Creates a refusal (exit status 3) whose message states that nothing was changed. A list of several reasons should begin with a
+    /// newline.
+    pub fn refused(reason: impl AsRef<str>) -> Self {
+        let reason = reason.as_ref();
+        let colon = if reason.starts_with('\n') { "" } else { ": " };
+        Self { unchanged: Some(UnchangedNotice::Refused), details: format!("{colon}{reason}"), ..Self::new(ErrorKind::Refused, "") }
     }
 
     /// Creates the error of a command that ends before its first change because it lacks the operator's consent.
-    pub fn aborted(kind: Kind, reason: impl Into<String>) -> Self {
+    pub fn aborted(kind: ErrorKind, reason: impl Into<String>) -> Self {
         Self { unchanged: Some(UnchangedNotice::Aborted), ..Self::new(kind, reason) }
     }
 
     /// Creates the error of a command that the operator interrupted before its first change.
     pub fn interrupted_before_change() -> Self {
-        Self::aborted(Kind::Interrupted, "stopped by the operator")
+        Self::aborted(ErrorKind::Interrupted, "stopped by the operator")
     }
 
     /// Records that the command has changed nothing, which the message then states.
@@ -156,10 +161,10 @@ impl Error {
 
     /// Records that earlier steps of the command have made changes, for a command of several steps.
     ///
-    /// A refusal becomes [`Kind::Incomplete`], and the message states `changes` where it would state that nothing was changed.
+    /// A refusal becomes [`ErrorKind::Incomplete`], and the message states `changes` where it would state that nothing was changed.
     pub fn after_changes(mut self, changes: &'static str) -> Self {
-        if self.kind == Kind::Refused {
-            self.kind = Kind::Incomplete;
+        if self.kind == ErrorKind::Refused {
+            self.kind = ErrorKind::Incomplete;
         }
         self.earlier_changes = Some(changes);
         self
@@ -187,7 +192,7 @@ impl Error {
     }
 
     /// Replaces the kind, and with it the exit status.
-    pub fn with_kind(self, kind: Kind) -> Self {
+    pub fn with_kind(self, kind: ErrorKind) -> Self {
         Self { kind, ..self }
     }
 
@@ -221,30 +226,31 @@ impl Error {
         format!("{}{verb}{}", self.summary, self.details)
     }
 
+    /// Adds a hint about what the operator can do.
     pub fn hint(mut self, hint: impl Into<String>) -> Self {
         self.hints.push(hint.into());
         self
     }
 
-    /// Says which node it is about.
-    pub fn node(mut self, name: impl Into<String>) -> Self {
+    /// Sets the node that the error concerns.
+    pub fn with_node(mut self, name: impl Into<String>) -> Self {
         self.node = Some(name.into());
         self
     }
 
-    /// The error for programs; [the module's page](self) describes it.
-    pub fn document(&self) -> Value {
-        json!({ "kind": self.kind.word(), "message": self.message(), "hints": self.printed_hints(), "node": self.node })
+    /// Returns the error as JSON, in the form that [the module documentation](self) describes.
+    pub fn to_json(&self) -> Value {
+        json!({ "kind": self.kind.as_str(), "message": self.message(), "hints": self.printed_hints(), "node": self.node })
     }
 
-    /// The exit status of the process.
+    /// Returns the exit status with which the process ends.
     pub fn exit_code(&self) -> u8 {
-        self.kind.meaning().1
+        self.kind.name_and_exit_code().1
     }
 }
 
-/// A word somebody typed, as messages show it: in quotes where it could not be seen otherwise.
-pub fn word(text: &str) -> String {
+/// Formats user input for a message. It is quoted if it is empty or contains whitespace or control characters.
+pub fn quote_if_needed(text: &str) -> String {
     let plain = !text.is_empty() && !text.chars().any(|c| c.is_whitespace() || c.is_control());
     if plain { text.to_owned() } else { format!("{text:?}") }
 }
@@ -263,7 +269,7 @@ impl std::error::Error for Error {}
 
 impl From<RemoteError> for Error {
     fn from(error: RemoteError) -> Self {
-        error.hint().into_iter().fold(Self::failed(error.to_string()).node(error.node()), Self::hint)
+        error.hint().into_iter().fold(Self::failed(error.to_string()).with_node(error.node()), Self::hint)
     }
 }
 
@@ -272,8 +278,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_that_could_not_be_seen_are_quoted() {
-        assert_eq!(["node1", "", "a b", "a\tb"].map(word), ["node1", "\"\"", "\"a b\"", "\"a\\tb\""]);
+    fn empty_and_whitespace_input_is_quoted() {
+        assert_eq!(["node1", "", "a b", "a\tb"].map(quote_if_needed), ["node1", "\"\"", "\"a b\"", "\"a\\tb\""]);
     }
 
     /// Errors with each form of the notice, and one without it.
@@ -282,9 +288,9 @@ mod tests {
             Error::refused("m1 serves"),
             Error::refused("\nm1: busy\nm2: busy"),
             Error::interrupted_before_change(),
-            Error::new(Kind::Locked, "m1: busy").nothing_changed(),
+            Error::new(ErrorKind::Locked, "m1: busy").nothing_changed(),
             Error::failed("/a: missing\n/b: missing").nothing_changed(),
-            Error::new(Kind::Refused, "no master answers").nothing_changed().with_details("\nm1: no route"),
+            Error::new(ErrorKind::Refused, "no master answers").nothing_changed().with_details("\nm1: no route"),
             Error::failed("m1 printed: nothing was changed"),
         ]
     }
@@ -301,7 +307,7 @@ mod tests {
             "m1 printed: nothing was changed",
         ];
         assert_eq!(examples().map(|error| error.to_string()), expected);
-        assert_eq!(examples().map(|error| error.document()["message"].clone()), expected);
+        assert_eq!(examples().map(|error| error.to_json()["message"].clone()), expected);
         assert_eq!(examples().map(|error| error.nothing_changed().message())[..6], expected[..6], "it is stated once");
     }
 
@@ -325,12 +331,12 @@ mod tests {
         let error = Error::failed("no backup").hint("outer").with_cause(Error::refused("the disk is full").hint("inner"));
         assert_eq!(error.to_string(), "no backup: refused, nothing was changed: the disk is full\nhint: outer");
         let error = error.after_changes("m2 is upgraded");
-        assert_eq!((error.kind, error.message().as_str()), (Kind::Failed, "no backup: stopped, m2 is upgraded: the disk is full"));
+        assert_eq!((error.kind, error.message().as_str()), (ErrorKind::Failed, "no backup: stopped, m2 is upgraded: the disk is full"));
     }
 
     #[test]
     fn the_reason_leaves_the_notice_out() {
-        assert_eq!(Error::new(Kind::Locked, "m1: busy").nothing_changed().reason(), "m1: busy");
+        assert_eq!(Error::new(ErrorKind::Locked, "m1: busy").nothing_changed().reason(), "m1: busy");
         assert_eq!(Error::refused("m1 serves").reason(), "refused: m1 serves");
     }
 
@@ -338,6 +344,6 @@ mod tests {
     fn the_notice_can_be_the_last_hint() {
         let error = Error::input("--goal 99: out of range").nothing_changed_as_hint().hint("from 1 to 9");
         assert_eq!(error.to_string(), "--goal 99: out of range\nhint: from 1 to 9\nhint: nothing was changed");
-        assert_eq!(error.document()["hints"], json!(["from 1 to 9", "nothing was changed"]));
+        assert_eq!(error.to_json()["hints"], json!(["from 1 to 9", "nothing was changed"]));
     }
 }

@@ -1,7 +1,7 @@
-//! mfsctl provisions and runs MooseFS high-availability clusters over SSH.
+//! mfsctl provisions and operates highly available MooseFS clusters over SSH. The entry point is the [`command`] module.
 //!
-//! Every command is the same loop: observe → judge → plan → act → verify.
-//! A module imports only from the modules below it; see `docs/develop/design.md`.
+//! Every command follows the same loop: observe → evaluate → plan → act → verify. A module imports only from the modules below it; see
+//! `docs/develop/design.md`.
 
 pub mod archive;
 pub mod cli;
@@ -19,7 +19,7 @@ pub mod step;
 pub mod survey;
 pub mod workflow;
 
-// The crates of this repository, as modules.
+// The other crates of this repository, re-exported as modules.
 pub use lab;
 pub use moosefs::{metadata, protocol};
 pub use remote;

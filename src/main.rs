@@ -1,12 +1,12 @@
-//! The `mfsctl` binary.
+//! The `mfsctl` binary. Its `main` answers shell completion requests and otherwise hands the arguments to the [`command`] module.
 
 use std::process::ExitCode;
 
 use clap::CommandFactory;
 use mfsctl::command::{self, Cli};
-use mfsctl::context::Context;
+use mfsctl::context::CommandContext;
 
 fn main() -> ExitCode {
-    command::completions::answer(Cli::command);
-    ExitCode::from(command::start(std::env::args_os().collect(), Context::new))
+    command::completions::handle_completion_request(Cli::command);
+    ExitCode::from(command::run_cli(std::env::args_os().collect(), CommandContext::new))
 }

@@ -1,4 +1,5 @@
-//! Package lists that a power cut damaged, read again by the scripts that install, with real apt and a repository on loopback. What would be installed is only downloaded.
+//! Tests the scripts that install Debian packages, with the real apt and a repository on loopback. This includes the recovery from package
+//! lists that a power cut damaged. Packages are only downloaded, never installed. The fixture is [`AptSandbox`].
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
@@ -8,30 +9,31 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 
-use mfsctl::step::os::package::APT;
+use mfsctl::step::os::package::APT_INSTALL_SCRIPT;
 
-const LISTS: &str = include_str!("../playbooks/files/apt-lists.sh");
-const RELEASES: &str = include_str!("../playbooks/files/mfs-releases.sh");
+const APT_LISTS_SCRIPT: &str = include_str!("../playbooks/files/apt-lists.sh");
+const RELEASES_SCRIPT: &str = include_str!("../playbooks/files/mfs-releases.sh");
 const PACKAGE: &str = "moosefs-client";
 
-/// What a power cut made of a file: its new bytes from those it had.
-type Damage = fn(Vec<u8>) -> Vec<u8>;
+/// Maps the content of a file to what a power cut leaves of it.
+type FileCorruption = fn(Vec<u8>) -> Vec<u8>;
 
-/// A repository with one package, and an apt of its own.
-struct Room {
+/// A local repository with one package, and an apt whose configuration and state are in a temporary directory.
+struct AptSandbox {
     dir: tempfile::TempDir,
     server: Child,
 }
 
-impl Drop for Room {
+impl Drop for AptSandbox {
     fn drop(&mut self) {
-        // `timeout` hands this on; KILL would leave its program behind.
+        // `timeout` forwards TERM to the server. KILL would leave the server running.
         let _ = rustix::process::kill_process(rustix::process::Pid::from_child(&self.server), rustix::process::Signal::TERM);
         let _ = self.server.wait();
     }
 }
 
-impl Room {
+impl AptSandbox {
+    /// Starts the HTTP server, installs the stubs, and publishes version 3.0.117-1.
     fn new() -> Self {
         let dir = tempfile::Builder::new().permissions(fs::Permissions::from_mode(0o755)).tempdir().unwrap();
         for name in ["repo", "lists", "cache/archives/partial", "bin", "sbin"] {
@@ -44,28 +46,28 @@ impl Room {
             .stderr(Stdio::null())
             .spawn()
             .unwrap();
-        let mut room = Self { dir, server };
+        let mut sandbox = Self { dir, server };
         let mut line = String::new();
-        BufReader::new(room.server.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
+        BufReader::new(sandbox.server.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
         let port: u16 = line.split_whitespace().skip_while(|word| *word != "port").nth(1).unwrap().parse().unwrap();
-        room.write("sources.list", &format!("deb [trusted=yes] http://127.0.0.1:{port} ./\n"));
-        room.write("status", "");
-        let path = room.dir.path().display();
+        sandbox.write("sources.list", &format!("deb [trusted=yes] http://127.0.0.1:{port} ./\n"));
+        sandbox.write("status", "");
+        let path = sandbox.dir.path().display();
         let conf = format!(
             "Dir::State::Lists \"{path}/lists\";\nDir::State::status \"{path}/status\";\nDir::Cache \"{path}/cache\";\n\
              Dir::Etc::parts \"/dev/null\";\nAPT::Sandbox::User \"root\";\nAPT::Architecture \"amd64\";\nAcquire::GzipIndexes \"false\";\n"
         );
-        room.write("apt.conf", &conf);
-        // dpkg of the host is none of the script's business here, and nothing is installed on it.
-        room.program("dpkg", "#!/bin/sh\n");
-        room.program("systemctl", "#!/bin/sh\n");
-        room.program(
+        sandbox.write("apt.conf", &conf);
+        // The scripts must not touch the host's dpkg, and nothing is installed on the host.
+        sandbox.write_stub("dpkg", "#!/bin/sh\n");
+        sandbox.write_stub("systemctl", "#!/bin/sh\n");
+        sandbox.write_stub(
             "apt-get",
             "#!/bin/sh\ncase \" $* \" in *\" install \"*) set -- --download-only \"$@\" ;; esac\necho \"$*\" >>\"$ROOM/asked\"\n\
              exec /usr/bin/apt-get \"$@\"\n",
         );
-        room.publish("3.0.117-1");
-        room
+        sandbox.publish_only_version("3.0.117-1");
+        sandbox
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -76,22 +78,23 @@ impl Room {
         fs::write(self.path(name), text).unwrap();
     }
 
-    fn program(&self, name: &str, text: &str) {
+    /// Writes an executable that the scripts find first in their `PATH`.
+    fn write_stub(&self, name: &str, text: &str) {
         self.write(&format!("bin/{name}"), text);
         fs::set_permissions(self.path("bin").join(name), fs::Permissions::from_mode(0o755)).unwrap();
     }
 
-    /// Has the repository offer this version and no other.
-    fn publish(&self, version: &str) {
+    /// Makes `version` the only version that the repository offers.
+    fn publish_only_version(&self, version: &str) {
         for file in fs::read_dir(self.path("repo")).unwrap() {
             fs::remove_file(file.unwrap().path()).unwrap();
         }
-        self.publish_too(version, "");
+        self.publish_additional_version(version, "");
     }
 
-    /// Has it offer this version besides, with more lines about it.
-    fn publish_too(&self, version: &str, more: &str) {
-        let head = format!("Package: {PACKAGE}\nVersion: {version}\n{more}");
+    /// Adds `version` to the repository, with `extra_fields` as further lines of its control file.
+    fn publish_additional_version(&self, version: &str, extra_fields: &str) {
+        let head = format!("Package: {PACKAGE}\nVersion: {version}\n{extra_fields}");
         let control = format!("{head}Architecture: all\nMaintainer: x <x@localhost>\nDescription: x\n");
         fs::create_dir_all(self.path("tree/DEBIAN")).unwrap();
         self.write("tree/DEBIAN/control", &control);
@@ -101,7 +104,8 @@ impl Room {
         assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
     }
 
-    fn run(&self, script: &str, args: &[&str]) -> Output {
+    /// Runs a shell script against the sandbox's apt, with a timeout of 120 seconds.
+    fn run_script(&self, script: &str, args: &[&str]) -> Output {
         let script = script.replace("/usr/sbin/policy-rc.d", self.path("sbin/policy-rc.d").to_str().unwrap());
         let mut child = Command::new("timeout")
             .args(["120", "sh", "-s", "--"])
@@ -119,262 +123,268 @@ impl Room {
         child.wait_with_output().unwrap()
     }
 
-    fn install(&self, package: &str) -> Output {
+    /// Runs the apt install script for `package` on the version line 3.
+    fn run_install_script(&self, package: &str) -> Output {
         let sources = self.path("sources.list");
-        self.run(APT, &["3.", sources.to_str().unwrap(), package])
+        self.run_script(APT_INSTALL_SCRIPT, &["3.", sources.to_str().unwrap(), package])
     }
 
-    fn installs(&self, package: &str, why: &str) {
-        let out = self.install(package);
-        assert!(out.status.success(), "{why}: {}", String::from_utf8_lossy(&out.stderr));
-        let fetched = fs::read_dir(self.path("cache/archives")).unwrap().any(|e| e.unwrap().path().extension().is_some_and(|x| x == "deb"));
-        assert!(fetched, "{why}: nothing was downloaded");
-        assert!(!self.path("lists.mfsctl").exists() && !self.path("sbin/policy-rc.d").exists(), "{why}: something stays behind");
+    /// Asserts that the install script succeeds, downloads a package and leaves no temporary files. `case` labels a failure.
+    fn assert_installs(&self, package: &str, case: &str) {
+        let out = self.run_install_script(package);
+        assert!(out.status.success(), "{case}: {}", String::from_utf8_lossy(&out.stderr));
+        let is_downloaded =
+            fs::read_dir(self.path("cache/archives")).unwrap().any(|e| e.unwrap().path().extension().is_some_and(|x| x == "deb"));
+        assert!(is_downloaded, "{case}: nothing was downloaded");
+        assert!(!self.path("lists.mfsctl").exists() && !self.path("sbin/policy-rc.d").exists(), "{case}: something stays behind");
     }
 
-    fn forget_downloads(&self) {
+    fn clear_package_cache(&self) {
         fs::remove_dir_all(self.path("cache")).unwrap();
         fs::create_dir_all(self.path("cache/archives/partial")).unwrap();
     }
 
-    /// The list whose name ends so.
-    fn list(&self, ending: &str) -> PathBuf {
-        let mut found = fs::read_dir(self.path("lists")).unwrap().map(|e| e.unwrap().path());
-        found.find(|p| p.to_str().unwrap().ends_with(ending)).unwrap_or_else(|| panic!("no list {ending}"))
+    /// Returns the path of the apt list whose name ends with `suffix`. Panics if there is none.
+    fn find_package_list(&self, suffix: &str) -> PathBuf {
+        let mut paths = fs::read_dir(self.path("lists")).unwrap().map(|e| e.unwrap().path());
+        paths.find(|p| p.to_str().unwrap().ends_with(suffix)).unwrap_or_else(|| panic!("no list {suffix}"))
     }
 }
 
-/// Gives the file other bytes and its old time.
-fn damage(path: &Path, how: impl Fn(Vec<u8>) -> Vec<u8>) {
+/// Replaces the content of a file with the result of `corrupt`, and keeps its modification time.
+fn corrupt_file(path: &Path, corrupt: impl Fn(Vec<u8>) -> Vec<u8>) {
     let time = fs::metadata(path).unwrap().modified().unwrap();
-    fs::write(path, how(fs::read(path).unwrap())).unwrap();
+    fs::write(path, corrupt(fs::read(path).unwrap())).unwrap();
     fs::File::options().write(true).open(path).unwrap().set_modified(time).unwrap();
 }
 
 #[test]
 fn lists_damaged_by_a_power_cut_are_read_again() {
-    let room = Room::new();
-    room.installs(PACKAGE, "the first time");
-    let ways: [(&str, Damage); 4] = [
+    let sandbox = AptSandbox::new();
+    sandbox.assert_installs(PACKAGE, "the first time");
+    let corruptions: [(&str, FileCorruption); 4] = [
         ("empty", |_| Vec::new()),
         ("zeros", |bytes| vec![0; bytes.len()]),
         ("cut short", |bytes| bytes[..bytes.len() / 4].to_vec()),
         ("zeros at the end", |bytes| [&bytes[..bytes.len() / 4], &vec![0; bytes.len() - bytes.len() / 4][..]].concat()),
     ];
     for list in ["_Packages", "Release"] {
-        for (why, how) in &ways {
-            damage(&room.list(list), how);
-            room.forget_downloads();
-            room.installs(PACKAGE, &format!("{list}, {why}"));
+        for (case, corrupt) in &corruptions {
+            corrupt_file(&sandbox.find_package_list(list), corrupt);
+            sandbox.clear_package_cache();
+            sandbox.assert_installs(PACKAGE, &format!("{list}, {case}"));
         }
     }
 }
 
 #[test]
-fn reading_the_lists_mends_them_too() {
-    let room = Room::new();
-    let sources = room.path("sources.list");
-    let read = format!("{LISTS}sources=$1\nshift\nfresh_lists \"$@\"\n");
+fn refreshing_the_lists_repairs_damaged_ones() {
+    let sandbox = AptSandbox::new();
+    let sources = sandbox.path("sources.list");
+    let refresh_script = format!("{APT_LISTS_SCRIPT}sources=$1\nshift\nfresh_lists \"$@\"\n");
     let args = [sources.to_str().unwrap(), "-o", "APT::Update::Error-Mode=any"];
-    assert!(room.run(&read, &args).status.success());
-    let good = fs::read(room.list("_Packages")).unwrap();
-    damage(&room.list("_Packages"), |_| Vec::new());
-    // A directory left by a run that was cut off is in nobody's way.
-    fs::create_dir_all(room.path("lists.mfsctl/partial")).unwrap();
-    let out = room.run(&read, &args);
+    assert!(sandbox.run_script(&refresh_script, &args).status.success());
+    let good = fs::read(sandbox.find_package_list("_Packages")).unwrap();
+    corrupt_file(&sandbox.find_package_list("_Packages"), |_| Vec::new());
+    // A directory that an interrupted run left behind does no harm.
+    fs::create_dir_all(sandbox.path("lists.mfsctl/partial")).unwrap();
+    let out = sandbox.run_script(&refresh_script, &args);
     assert!(out.status.success(), "{}", String::from_utf8_lossy(&out.stderr));
-    assert_eq!(fs::read(room.list("_Packages")).unwrap(), good);
+    assert_eq!(fs::read(sandbox.find_package_list("_Packages")).unwrap(), good);
 
-    // Out of reach: told, and what is there stays.
-    fs::remove_dir_all(room.path("repo")).unwrap();
-    let out = room.run(&read, &args);
+    // An unreachable repository is an error, and the existing lists stay.
+    fs::remove_dir_all(sandbox.path("repo")).unwrap();
+    let out = sandbox.run_script(&refresh_script, &args);
     assert!(!out.status.success());
-    assert_eq!(fs::read(room.list("_Packages")).unwrap(), good);
-    assert!(!room.path("lists.mfsctl").exists());
+    assert_eq!(fs::read(sandbox.find_package_list("_Packages")).unwrap(), good);
+    assert!(!sandbox.path("lists.mfsctl").exists());
 }
 
 #[test]
-fn a_key_that_the_repository_changed_is_fetched_again() {
-    let room = Room::new();
-    fs::create_dir_all(room.path("etc/keyrings")).unwrap();
-    fs::create_dir_all(room.path("etc/sources.list.d")).unwrap();
-    let (etc, sources) = (room.path("etc"), room.path("sources.list"));
+fn a_rotated_signing_key_is_fetched_again() {
+    let sandbox = AptSandbox::new();
+    fs::create_dir_all(sandbox.path("etc/keyrings")).unwrap();
+    fs::create_dir_all(sandbox.path("etc/sources.list.d")).unwrap();
+    let (etc, sources) = (sandbox.path("etc"), sandbox.path("sources.list"));
     let (etc, sources) = (etc.to_str().unwrap(), sources.to_str().unwrap());
     let (key, list) = (format!("{etc}/keyrings/mfsctl-moosefs.asc"), "etc/sources.list.d/mfsctl-moosefs.list");
     fs::write(&key, "BEGIN PGP PUBLIC KEY BLOCK old\n").unwrap();
-    let bring = |word: &str| {
-        let text = format!("#!/bin/sh\nwhile [ \"$1\" != -o ]; do shift; done\necho 'BEGIN PGP PUBLIC KEY BLOCK {word}' >\"$2\"\n");
-        room.program("curl", &text);
+    let serve_key = |label: &str| {
+        let text = format!("#!/bin/sh\nwhile [ \"$1\" != -o ]; do shift; done\necho 'BEGIN PGP PUBLIC KEY BLOCK {label}' >\"$2\"\n");
+        sandbox.write_stub("curl", &text);
     };
-    room.program(
+    sandbox.write_stub(
         "apt-get",
         "#!/bin/sh\ngrep -q new \"$ROOM/etc/keyrings/mfsctl-moosefs.asc\" && exec /usr/bin/apt-get \"$@\"\n\
          echo 'W: GPG error: http://repository.moosefs.com/x InRelease: the public key is not available: NO_PUBKEY 1' >&2\nexit 100\n",
     );
-    let read = format!("{LISTS}sources=$1\nshift\nfresh_lists \"$@\"\n").replace("/etc/apt", etc);
-    let said = |ends_well: bool| {
-        let out = room.run(&read, &[sources]);
-        let said = String::from_utf8(out.stderr).unwrap();
-        assert_eq!(out.status.success(), ends_well, "{said}");
-        said
+    let refresh_script = format!("{APT_LISTS_SCRIPT}sources=$1\nshift\nfresh_lists \"$@\"\n").replace("/etc/apt", etc);
+    let refresh_stderr = |should_succeed: bool| {
+        let out = sandbox.run_script(&refresh_script, &[sources]);
+        let refresh_stderr = String::from_utf8(out.stderr).unwrap();
+        assert_eq!(out.status.success(), should_succeed, "{refresh_stderr}");
+        refresh_stderr
     };
-    bring("new");
-    room.write(list, &format!("deb [signed-by={key}] http://10.0.0.1/debian x main\n"));
-    assert!(said(false).contains("NO_PUBKEY"), "a mirror's key is not ours to fetch");
-    room.write(list, &format!("deb [signed-by={key}] http://repository.moosefs.com/moosefs-3/apt/debian/x x main\n"));
-    bring("old");
-    assert!(said(false).contains("NO_PUBKEY"), "it is the same");
-    bring("new");
-    assert!(said(true).starts_with("the repository's signing key has changed"));
-    assert!(room.list("_Packages").exists() && !Path::new(&format!("{key}.mfsctl")).exists());
-    // As Debian 13 has it.
+    serve_key("new");
+    sandbox.write(list, &format!("deb [signed-by={key}] http://10.0.0.1/debian x main\n"));
+    assert!(refresh_stderr(false).contains("NO_PUBKEY"), "a mirror's key is not ours to fetch");
+    sandbox.write(list, &format!("deb [signed-by={key}] http://repository.moosefs.com/moosefs-3/apt/debian/x x main\n"));
+    serve_key("old");
+    assert!(refresh_stderr(false).contains("NO_PUBKEY"), "it is the same");
+    serve_key("new");
+    assert!(refresh_stderr(true).starts_with("the repository's signing key has changed"));
+    assert!(sandbox.find_package_list("_Packages").exists() && !Path::new(&format!("{key}.mfsctl")).exists());
+    // The error message of Debian 13.
     fs::write(&key, "BEGIN PGP PUBLIC KEY BLOCK old\n").unwrap();
-    let apt = fs::read_to_string(room.path("bin/apt-get")).unwrap();
+    let apt = fs::read_to_string(sandbox.path("bin/apt-get")).unwrap();
     let bound = "Sub-process /usr/bin/sqv returned an error code (1), error message is: Signing key on 1 is not bound:";
-    room.program("apt-get", &apt.replace("the public key is not available: NO_PUBKEY 1", bound));
-    assert!(said(true).starts_with("the repository's signing key has changed"));
+    sandbox.write_stub("apt-get", &apt.replace("the public key is not available: NO_PUBKEY 1", bound));
+    assert!(refresh_stderr(true).starts_with("the repository's signing key has changed"));
 }
 
 #[test]
-fn a_package_gone_from_the_repository_is_looked_for_anew() {
-    let room = Room::new();
-    room.installs(PACKAGE, "the first time");
-    room.publish("3.0.118-1");
-    room.forget_downloads();
-    room.installs(PACKAGE, "the list names a file that is gone");
-    room.publish("3.0.119-1");
-    room.installs(&format!("{PACKAGE}=3.0.119-1"), "a version the list does not know");
+fn lists_are_refreshed_when_a_package_is_gone_from_the_repository() {
+    let sandbox = AptSandbox::new();
+    sandbox.assert_installs(PACKAGE, "the first time");
+    sandbox.publish_only_version("3.0.118-1");
+    sandbox.clear_package_cache();
+    sandbox.assert_installs(PACKAGE, "the list names a file that is gone");
+    sandbox.publish_only_version("3.0.119-1");
+    sandbox.assert_installs(&format!("{PACKAGE}=3.0.119-1"), "a version the list does not know");
 }
 
 #[test]
 fn the_release_of_the_masters_is_installed_where_it_is_offered() {
-    let takes = |room: &Room, release: &str, taken: &str| {
-        let sources = room.path("sources.list");
-        let out = room.run(APT, &["3.", sources.to_str().unwrap(), "--like", release, PACKAGE]);
+    let assert_downloads = |sandbox: &AptSandbox, release: &str, expected_version: &str| {
+        let sources = sandbox.path("sources.list");
+        let out = sandbox.run_script(APT_INSTALL_SCRIPT, &["3.", sources.to_str().unwrap(), "--like", release, PACKAGE]);
         assert!(out.status.success(), "{}", String::from_utf8_lossy(&out.stderr));
-        let fetched = room.path("cache/archives").join(format!("{PACKAGE}_{taken}_all.deb"));
-        assert!(fetched.exists(), "{release}: {taken} was not downloaded");
+        let fetched = sandbox.path("cache/archives").join(format!("{PACKAGE}_{expected_version}_all.deb"));
+        assert!(fetched.exists(), "{release}: {expected_version} was not downloaded");
     };
-    let room = Room::new();
-    room.publish_too("3.0.118-1", "");
-    takes(&room, "3.0.117", "3.0.117-1");
-    room.forget_downloads();
-    takes(&room, "3.0.116", "3.0.118-1");
-    // Debian's packages need one in common, of their own release.
-    let room = Room::new();
+    let sandbox = AptSandbox::new();
+    sandbox.publish_additional_version("3.0.118-1", "");
+    assert_downloads(&sandbox, "3.0.117", "3.0.117-1");
+    sandbox.clear_package_cache();
+    assert_downloads(&sandbox, "3.0.116", "3.0.118-1");
+    // Debian's packages depend on `moosefs-common` of their own release.
+    let sandbox = AptSandbox::new();
     for version in ["3.0.117-1", "3.0.118-1"] {
-        room.publish_too(version, &format!("Depends: moosefs-common (= {version})\n"));
+        sandbox.publish_additional_version(version, &format!("Depends: moosefs-common (= {version})\n"));
     }
     let common = "Package: moosefs-common\nStatus: install ok installed\nMaintainer: x <x@localhost>\nArchitecture: all\n";
-    room.write("status", &format!("{common}Version: 3.0.118-1\nDescription: x\n"));
-    takes(&room, "3.0.117", "3.0.118-1");
+    sandbox.write("status", &format!("{common}Version: 3.0.118-1\nDescription: x\n"));
+    assert_downloads(&sandbox, "3.0.117", "3.0.118-1");
 }
 
 #[test]
-fn what_was_downloaded_is_installed_without_the_repository() {
-    let room = Room::new();
-    let sources = room.path("sources.list");
-    let download = || room.run(APT, &["3.", sources.to_str().unwrap(), "--download-only", PACKAGE]);
+fn downloaded_packages_are_installed_without_the_repository() {
+    let sandbox = AptSandbox::new();
+    let sources = sandbox.path("sources.list");
+    let download = || sandbox.run_script(APT_INSTALL_SCRIPT, &["3.", sources.to_str().unwrap(), "--download-only", PACKAGE]);
     let out = download();
     assert!(out.status.success(), "{}", String::from_utf8_lossy(&out.stderr));
-    // Once from the script, once from this sandbox.
-    let asked = fs::read_to_string(room.path("asked")).unwrap();
-    assert_eq!(asked.lines().last().unwrap().matches("--download-only").count(), 2, "{asked}");
-    fs::remove_dir_all(room.path("repo")).unwrap();
-    room.installs(PACKAGE, "the repository is gone");
+    // The flag is passed once by the script and once by the sandbox's apt-get wrapper.
+    let apt_calls = fs::read_to_string(sandbox.path("asked")).unwrap();
+    assert_eq!(apt_calls.lines().last().unwrap().matches("--download-only").count(), 2, "{apt_calls}");
+    fs::remove_dir_all(sandbox.path("repo")).unwrap();
+    sandbox.assert_installs(PACKAGE, "the repository is gone");
 
-    room.forget_downloads();
+    sandbox.clear_package_cache();
     let out = download();
-    let said = String::from_utf8(out.stderr).unwrap();
-    assert!(!out.status.success() && said.contains("Failed to fetch"), "{said}");
+    let stderr = String::from_utf8(out.stderr).unwrap();
+    assert!(!out.status.success() && stderr.contains("Failed to fetch"), "{stderr}");
 }
 
-/// An unattended upgrade: dpkg is in the middle of something, and its daemons are to start again.
+/// During an unattended upgrade dpkg is at work, and the daemons that it upgrades must be allowed to start again.
 #[test]
-fn an_installation_under_way_is_waited_for_before_anything_is_touched() {
-    let room = Room::new();
+fn install_waits_for_the_dpkg_lock_before_changing_anything() {
+    let sandbox = AptSandbox::new();
     let holder = "import fcntl, os, sys, time\nfile = open(sys.argv[1] + '/lock-frontend', 'w')\nfcntl.lockf(file, fcntl.LOCK_EX)\n\
                   print('held', flush=True)\ntime.sleep(3)\n\
                   open(sys.argv[1] + '/early', 'w').write(str(os.path.exists(sys.argv[1] + '/sbin/policy-rc.d')))\n";
-    let mut upgrade = Command::new("python3").args(["-c", holder]).arg(room.dir.path()).stdout(Stdio::piped()).spawn().unwrap();
+    let mut upgrade = Command::new("python3").args(["-c", holder]).arg(sandbox.dir.path()).stdout(Stdio::piped()).spawn().unwrap();
     BufReader::new(upgrade.stdout.as_mut().unwrap()).read_line(&mut String::new()).unwrap();
-    room.installs(PACKAGE, "another program has the lock");
+    sandbox.assert_installs(PACKAGE, "another program has the lock");
     assert!(upgrade.wait().unwrap().success());
-    assert_eq!(fs::read_to_string(room.path("early")).unwrap(), "False", "the policy came while others installed");
+    assert_eq!(fs::read_to_string(sandbox.path("early")).unwrap(), "False", "the policy came while others installed");
 }
 
 #[test]
-fn an_apt_that_does_not_wait_itself_is_asked_again() {
-    let room = Room::new();
-    // As apt 1.8 says it, once.
-    room.program(
+fn an_apt_that_does_not_wait_for_the_lock_is_retried() {
+    let sandbox = AptSandbox::new();
+    // Fails once, with the message of apt 1.8.
+    sandbox.write_stub(
         "apt-get",
         "#!/bin/sh\ncase \" $* \" in\n*\" install \"*) set -- --download-only \"$@\" ;;\n\
          *\" check \"*) [ -e \"$ROOM/busy\" ] || { : >\"$ROOM/busy\"\n\
          echo 'E: Could not get lock /var/lib/dpkg/lock-frontend - open (11: Resource temporarily unavailable)' >&2; exit 100; } ;;\nesac\n\
          exec /usr/bin/apt-get \"$@\"\n",
     );
-    room.installs(PACKAGE, "another program had the lock");
-    assert!(room.path("busy").exists());
+    sandbox.assert_installs(PACKAGE, "another program had the lock");
+    assert!(sandbox.path("busy").exists());
 }
 
 #[test]
-fn what_nobody_offers_is_told_after_one_look() {
-    let room = Room::new();
-    let out = room.install("moosefs-nothing");
-    let said = String::from_utf8(out.stderr).unwrap();
-    assert!(!out.status.success() && said.starts_with("no repository of this host offers: moosefs-nothing"), "{said}");
-    let out = room.install(&format!("{PACKAGE}=3.0.9-1"));
-    let said = String::from_utf8(out.stderr).unwrap();
-    assert!(!out.status.success() && said.contains("was not found"), "{said}");
-    let asked = fs::read_to_string(room.path("asked")).unwrap();
-    assert_eq!(asked.lines().filter(|line| line.contains(" update")).count(), 2, "{asked}");
+fn an_unavailable_package_is_reported_after_one_refresh() {
+    let sandbox = AptSandbox::new();
+    let out = sandbox.run_install_script("moosefs-nothing");
+    let stderr = String::from_utf8(out.stderr).unwrap();
+    assert!(!out.status.success() && stderr.starts_with("no repository of this host offers: moosefs-nothing"), "{stderr}");
+    let out = sandbox.run_install_script(&format!("{PACKAGE}=3.0.9-1"));
+    let stderr = String::from_utf8(out.stderr).unwrap();
+    assert!(!out.status.success() && stderr.contains("was not found"), "{stderr}");
+    let apt_calls = fs::read_to_string(sandbox.path("asked")).unwrap();
+    assert_eq!(apt_calls.lines().filter(|line| line.contains(" update")).count(), 2, "{apt_calls}");
 }
 
 #[test]
-fn of_several_packages_the_first_that_is_offered_is_taken() {
-    let room = Room::new();
-    room.installs(&format!("moosefs-nothing|{PACKAGE}"), "the second is offered");
-    let asked = fs::read_to_string(room.path("asked")).unwrap();
-    assert!(asked.lines().last().unwrap().ends_with(&format!("install -- {PACKAGE}")), "{asked}");
-    let out = room.install("moosefs-nothing|moosefs-neither");
-    let said = String::from_utf8(out.stderr).unwrap();
-    assert!(!out.status.success() && said.starts_with("no repository of this host offers: moosefs-nothing"), "{said}");
-    // A whole version is what was wanted, whatever else is offered.
-    room.publish("4.57.5-1");
-    room.forget_downloads();
-    let out = room.install(PACKAGE);
-    let said = String::from_utf8(out.stderr).unwrap();
-    assert!(said.contains("the inventory says MooseFS 3") && said.contains(&format!("`apt-cache policy {PACKAGE}` shows which")), "{said}");
-    room.installs(&format!("{PACKAGE}=4.57.5-1"), "its version is given");
+fn the_first_available_of_several_alternatives_is_installed() {
+    let sandbox = AptSandbox::new();
+    sandbox.assert_installs(&format!("moosefs-nothing|{PACKAGE}"), "the second is offered");
+    let apt_calls = fs::read_to_string(sandbox.path("asked")).unwrap();
+    assert!(apt_calls.lines().last().unwrap().ends_with(&format!("install -- {PACKAGE}")), "{apt_calls}");
+    let out = sandbox.run_install_script("moosefs-nothing|moosefs-neither");
+    let stderr = String::from_utf8(out.stderr).unwrap();
+    assert!(!out.status.success() && stderr.starts_with("no repository of this host offers: moosefs-nothing"), "{stderr}");
+    // An exact version is installed even if it is outside the inventory's version line.
+    sandbox.publish_only_version("4.57.5-1");
+    sandbox.clear_package_cache();
+    let out = sandbox.run_install_script(PACKAGE);
+    let stderr = String::from_utf8(out.stderr).unwrap();
+    assert!(
+        stderr.contains("the inventory says MooseFS 3") && stderr.contains(&format!("`apt-cache policy {PACKAGE}` shows which")),
+        "{stderr}"
+    );
+    sandbox.assert_installs(&format!("{PACKAGE}=4.57.5-1"), "its version is given");
 }
 
 #[test]
-fn a_list_that_is_to_come_is_asked_and_the_present_one_stays() {
-    let room = Room::new();
-    let (conf, path) = (fs::read_to_string(room.path("apt.conf")).unwrap(), room.dir.path().display());
-    room.write("apt.conf", &format!("{conf}Dir::Etc::sourcelist \"{path}/none\";\nDir::Etc::sourceparts \"{path}/parts\";\n"));
-    fs::create_dir(room.path("parts")).unwrap();
-    room.write("parts/mfsctl-moosefs.list", "# nothing yet\n");
-    room.program("dpkg-query", "#!/bin/sh\ncase \"$*\" in *Version*) ;; *) echo 'moosefs-client|install ok installed' ;; esac\n");
-    let next = fs::read_to_string(room.path("sources.list")).unwrap();
+fn a_planned_source_list_is_queried_without_replacing_the_current_one() {
+    let sandbox = AptSandbox::new();
+    let (conf, path) = (fs::read_to_string(sandbox.path("apt.conf")).unwrap(), sandbox.dir.path().display());
+    sandbox.write("apt.conf", &format!("{conf}Dir::Etc::sourcelist \"{path}/none\";\nDir::Etc::sourceparts \"{path}/parts\";\n"));
+    fs::create_dir(sandbox.path("parts")).unwrap();
+    sandbox.write("parts/mfsctl-moosefs.list", "# nothing yet\n");
+    sandbox.write_stub("dpkg-query", "#!/bin/sh\ncase \"$*\" in *Version*) ;; *) echo 'moosefs-client|install ok installed' ;; esac\n");
+    let next = fs::read_to_string(sandbox.path("sources.list")).unwrap();
     let offers = |refresh: &str, list: &str| {
-        let said = room.run(&format!("{LISTS}{RELEASES}"), &["apt-get", "-", refresh, list]).stdout;
-        String::from_utf8(said).unwrap().contains("offer|moosefs-client|3.0.117-1\n")
+        let stdout = sandbox.run_script(&format!("{APT_LISTS_SCRIPT}{RELEASES_SCRIPT}"), &["apt-get", "-", refresh, list]).stdout;
+        String::from_utf8(stdout).unwrap().contains("offer|moosefs-client|3.0.117-1\n")
     };
     assert_eq!([offers("refresh", ""), offers("refresh", &next), offers("refresh", "")], [false, true, false]);
-    // The host's own update knows nothing of the list that is to come.
-    room.run("apt-get -q update", &[]);
+    // The host's own `apt-get update` does not know the planned source list.
+    sandbox.run_script("apt-get -q update", &[]);
     assert!(offers("-", &next));
-    assert_eq!(fs::read_to_string(room.path("parts/mfsctl-moosefs.list")).unwrap(), "# nothing yet\n");
+    assert_eq!(fs::read_to_string(sandbox.path("parts/mfsctl-moosefs.list")).unwrap(), "# nothing yet\n");
 }
 
-/// A disk that was full, or a power cut: the same command is to finish it.
+/// After a full disk or a power cut, the same command must be able to finish the upgrade.
 #[test]
-fn a_package_whose_upgrade_was_cut_short_counts_in_its_old_version() {
-    let room = Room::new();
-    room.program("dpkg-query", "#!/bin/sh\nexec /usr/bin/dpkg-query --admindir \"$ROOM/dpkg\" \"$@\"\n");
-    fs::create_dir_all(room.path("dpkg/updates")).unwrap();
+fn a_half_upgraded_package_is_reported_with_its_old_version() {
+    let sandbox = AptSandbox::new();
+    sandbox.write_stub("dpkg-query", "#!/bin/sh\nexec /usr/bin/dpkg-query --admindir \"$ROOM/dpkg\" \"$@\"\n");
+    fs::create_dir_all(sandbox.path("dpkg/updates")).unwrap();
     let package = |name: &str, status: &str, versions: &str| {
         format!("Package: {name}\nStatus: {status}\nMaintainer: x <x@localhost>\nArchitecture: all\n{versions}Description: x\n\n")
     };
@@ -386,48 +396,49 @@ fn a_package_whose_upgrade_was_cut_short_counts_in_its_old_version() {
         package("moosefs-master", "hold ok installed", "Version: 3.0.118-1\n"),
         package("moosefs-metalogger", "install ok unpacked", cut),
     ];
-    room.write("dpkg/status", &status.concat());
-    let out = room.run(&format!("{LISTS}{RELEASES}"), &["apt-get", "-", "-"]);
-    let said = String::from_utf8(out.stdout).unwrap();
-    let packages: Vec<&str> = said.lines().filter(|line| line.starts_with("package|")).collect();
-    let wanted =
+    sandbox.write("dpkg/status", &status.concat());
+    let out = sandbox.run_script(&format!("{APT_LISTS_SCRIPT}{RELEASES_SCRIPT}"), &["apt-get", "-", "-"]);
+    let stdout = String::from_utf8(out.stdout).unwrap();
+    let packages: Vec<&str> = stdout.lines().filter(|line| line.starts_with("package|")).collect();
+    let expected =
         ["package|moosefs-chunkserver|3.0.117-1|", "package|moosefs-master|3.0.118-1|held", "package|moosefs-metalogger|3.0.117-1|"];
-    assert_eq!(packages, wanted, "one that was never there before is not installed yet");
+    assert_eq!(packages, expected, "one that was never there before is not installed yet");
 }
 
 #[test]
-fn a_full_boot_that_keeps_packages_from_being_completed_is_shown() {
-    let room = Room::new();
-    room.program(
+fn a_full_boot_partition_that_blocks_dpkg_is_reported() {
+    let sandbox = AptSandbox::new();
+    sandbox.write_stub(
         "dpkg",
         "#!/bin/sh\ncase $1 in\n--audit) echo 'linux-image: half configured' ;;\n\
          --configure) echo 'cat: write error: No space left on device'; exit 1 ;;\nesac\n",
     );
-    room.program("df", "#!/bin/sh\necho Filesystem\nfor path do case $path in /*) echo \"disk $path\" ;; esac; done\n");
-    let out = room.install(PACKAGE);
-    let said = String::from_utf8(out.stderr).unwrap();
-    assert!(!out.status.success() && said.starts_with("the disk is full") && said.contains("disk /boot"), "{said}");
+    sandbox.write_stub("df", "#!/bin/sh\necho Filesystem\nfor path do case $path in /*) echo \"disk $path\" ;; esac; done\n");
+    let out = sandbox.run_install_script(PACKAGE);
+    let stderr = String::from_utf8(out.stderr).unwrap();
+    assert!(!out.status.success() && stderr.starts_with("the disk is full") && stderr.contains("disk /boot"), "{stderr}");
 }
 
 #[test]
-fn what_kept_a_package_from_making_its_user_is_told() {
-    let room = Room::new();
-    let said = "useradd: cannot open /etc/passwd\ndpkg: error processing package moosefs-client (--configure):\n1\n2\n3\n4\nE: Sub-process";
-    room.program(
+fn an_immutable_passwd_file_that_blocks_useradd_is_reported() {
+    let sandbox = AptSandbox::new();
+    let apt_output =
+        "useradd: cannot open /etc/passwd\ndpkg: error processing package moosefs-client (--configure):\n1\n2\n3\n4\nE: Sub-process";
+    sandbox.write_stub(
         "apt-get",
-        &format!("#!/bin/sh\ncase $* in *' install '*) echo '{said}'; exit 100 ;; esac\nexec /usr/bin/apt-get \"$@\"\n"),
+        &format!("#!/bin/sh\ncase $* in *' install '*) echo '{apt_output}'; exit 100 ;; esac\nexec /usr/bin/apt-get \"$@\"\n"),
     );
-    room.program("lsattr", "#!/bin/sh\n[ \"$3\" != /etc/passwd ] || echo \"----i---- $3\"\n");
-    let told = String::from_utf8(room.install(PACKAGE).stderr).unwrap();
-    assert!(told.contains("useradd: cannot open /etc/passwd") && told.contains("`chattr -ia /etc/passwd` allows"), "{told}");
-    assert!(!told.contains("/etc/group"), "{told}");
+    sandbox.write_stub("lsattr", "#!/bin/sh\n[ \"$3\" != /etc/passwd ] || echo \"----i---- $3\"\n");
+    let stderr = String::from_utf8(sandbox.run_install_script(PACKAGE).stderr).unwrap();
+    assert!(stderr.contains("useradd: cannot open /etc/passwd") && stderr.contains("`chattr -ia /etc/passwd` allows"), "{stderr}");
+    assert!(!stderr.contains("/etc/group"), "{stderr}");
 }
 
-/// Such as Proxmox's for subscribers, or the installer's DVD.
+/// Examples are Proxmox's repository for subscribers and the installer's DVD.
 #[test]
-fn a_source_that_cannot_be_read_keeps_nothing_from_being_installed() {
-    let room = Room::new();
-    let ours = fs::read_to_string(room.path("sources.list")).unwrap();
-    room.write("sources.list", &format!("{}{ours}", ours.replace("[trusted=yes] ", "").replace(" ./", "/pve bookworm enterprise")));
-    room.installs(PACKAGE, "beside it");
+fn an_unreadable_source_does_not_block_the_installation() {
+    let sandbox = AptSandbox::new();
+    let ours = fs::read_to_string(sandbox.path("sources.list")).unwrap();
+    sandbox.write("sources.list", &format!("{}{ours}", ours.replace("[trusted=yes] ", "").replace(" ./", "/pve bookworm enterprise")));
+    sandbox.assert_installs(PACKAGE, "beside it");
 }

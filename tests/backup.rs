@@ -1,5 +1,5 @@
-//! A backup from its making to its proof, on this machine: real files, the real program, and a stand-in for mfsmaster.
-//! The real one restores one in the lab (group `backup`).
+//! Tests a backup from its creation to its verification on this machine, with real files, the real node program and a stub of mfsmaster.
+//! The lab group `backup` restores a backup with the real mfsmaster.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use std::fs;
@@ -7,80 +7,81 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use mfsctl::archive::{BackupStore, Manifest, Role, check};
-use mfsctl::command::backup_meta::verify::restore;
-use mfsctl::error::{Error, Kind};
+use mfsctl::archive::{BackupManifest, BackupSourceRole, BackupStore, verify_checksums};
+use mfsctl::command::backup_meta::verify::restore_in_scratch_directory;
+use mfsctl::error::{Error, ErrorKind};
 use mfsctl::remote::local::LocalTransport;
-use mfsctl::remote::{Output, RemoteError, Request, Stream, Transport};
-use mfsctl::workflow::backup::bring::{Wanted, bring};
+use mfsctl::remote::{CommandOutput, CommandRequest, RemoteError, Transport, TunnelStream};
+use mfsctl::workflow::backup::download::{DownloadSpec, download_metadata};
 use tempfile::TempDir;
 
-fn fixture() -> PathBuf {
+/// Returns the fixture with the metadata directory of a crashed master.
+fn crashed_master_dir() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/metadata-dirs/m1.crash2")
 }
 
-/// Backs up the crashed master of the fixtures.
-fn backup(store: &BackupStore) -> (PathBuf, Manifest) {
+/// Backs up the fixture of the crashed master into `store`, and returns the backup's path and manifest.
+fn create_backup(store: &BackupStore) -> (PathBuf, BackupManifest) {
     let mut connect = || Ok(Box::new(LocalTransport::new("n")) as Box<dyn Transport>);
-    let wanted = Wanted { dir: fixture().display().to_string(), id: None, at_least: Some(203) };
-    let (partial, brought) = bring(&mut connect, &wanted, store, 1 << 30, &mut |_, _| Ok(())).unwrap();
-    let manifest = Manifest {
+    let request = DownloadSpec { dir: crashed_master_dir().display().to_string(), id: None, min_version: Some(203) };
+    let (partial, download) = download_metadata(&mut connect, &request, store, 1 << 30, &mut |_, _| Ok(())).unwrap();
+    let manifest = BackupManifest {
         format: 1,
         cluster: "prod".into(),
         node: "n".into(),
-        role: Role::Master,
-        path: wanted.dir,
-        id: brought.best.id.map(|id| format!("{id:016x}")),
-        version: brought.best.next,
-        base: brought.best.base,
-        base_version: brought.best.version,
+        role: BackupSourceRole::Master,
+        path: request.dir,
+        id: download.best.id.map(|id| format!("{id:016x}")),
+        version: download.best.next_version,
+        base: download.best.base,
+        base_version: download.best.version,
         last_change: None,
         master_version: Some(203),
         moosefs: None,
-        degraded: brought.degraded,
+        degraded: download.degraded,
         time: "t".into(),
         mfsctl: "0".into(),
     };
-    (store.finish(partial, &manifest).unwrap(), manifest)
+    (store.finish_backup(partial, &manifest).unwrap(), manifest)
 }
 
-/// A node whose commands find this mfsmaster first.
-struct Node {
+/// A local transport whose commands find a stub of mfsmaster first in their `PATH`. It records the scratch directory of a verification.
+struct StubbedPathTransport {
     inner: LocalTransport,
     path: String,
     scratch: Option<String>,
 }
 
-impl Node {
-    fn with(programs: &Path) -> Self {
-        let path = format!("{}:{}", programs.display(), std::env::var("PATH").unwrap());
+impl StubbedPathTransport {
+    fn with_stubs(stub_dir: &Path) -> Self {
+        let path = format!("{}:{}", stub_dir.display(), std::env::var("PATH").unwrap());
         Self { inner: LocalTransport::new("n"), path, scratch: None }
     }
 }
 
-impl Transport for Node {
-    fn run(&mut self, request: &Request) -> Result<Output, RemoteError> {
+impl Transport for StubbedPathTransport {
+    fn run(&mut self, request: &CommandRequest) -> Result<CommandOutput, RemoteError> {
         let argv = ["env".to_owned(), format!("PATH={}", self.path)].into_iter().chain(request.argv.clone()).collect();
-        self.inner.run(&Request { argv, ..request.clone() })
+        self.inner.run(&CommandRequest { argv, ..request.clone() })
     }
-    fn stream(&mut self, request: &Request, take: mfsctl::remote::Take) -> Result<mfsctl::remote::Streamed, RemoteError> {
+    fn stream(&mut self, request: &CommandRequest, take: mfsctl::remote::OutputSink) -> Result<mfsctl::remote::StreamOutcome, RemoteError> {
         self.inner.stream(request, take)
     }
-    fn hold(&mut self, request: &Request) -> Result<String, RemoteError> {
-        let line = self.inner.hold(request)?;
+    fn start_held_command(&mut self, request: &CommandRequest) -> Result<String, RemoteError> {
+        let line = self.inner.start_held_command(request)?;
         self.scratch = line.split(' ').next().map(str::to_owned);
         Ok(line)
     }
     fn send_line(&mut self, line: &str) -> Result<(), RemoteError> {
         self.inner.send_line(line)
     }
-    fn tcp<'a>(&'a mut self, host: &str, port: u16, deadline: Duration) -> Result<Box<dyn Stream + 'a>, RemoteError> {
-        self.inner.tcp(host, port, deadline)
+    fn open_tcp<'a>(&'a mut self, host: &str, port: u16, deadline: Duration) -> Result<Box<dyn TunnelStream + 'a>, RemoteError> {
+        self.inner.open_tcp(host, port, deadline)
     }
 }
 
-/// Does as `mfsmaster restore` does with the fixture: the metadata with the version after the last change.
-fn stand_in(body: &str) -> TempDir {
+/// Creates a directory with a stub of mfsmaster, which checks the arguments of `mfsmaster restore` and then runs the shell code `body`.
+fn create_mfsmaster_stub(body: &str) -> TempDir {
     let dir = tempfile::tempdir().unwrap();
     let program = dir.path().join("mfsmaster");
     let text = format!(
@@ -94,45 +95,49 @@ fn stand_in(body: &str) -> TempDir {
     dir
 }
 
-const WORKS: &str = r#"n=$(tail -n 1 "$data/changelog.0.mfs"); n=$((${n%%:*} + 1))
+/// The stub body that acts like `mfsmaster restore` on the fixture: it writes the metadata with the version after the last change.
+const SUCCESSFUL_RESTORE: &str = r#"n=$(tail -n 1 "$data/changelog.0.mfs"); n=$((${n%%:*} + 1))
 { head -c 15 "$data/metadata.mfs.back"; printf "\\$(printf %o "$n")"; tail -c +17 "$data/metadata.mfs.back"; } >"$data/metadata.mfs""#;
 
-fn prove(node: &mut Node, path: &Path, manifest: &Manifest) -> Result<String, Error> {
-    let proof = restore(node, path, manifest, 3.0, &mut |_, _| Ok(()));
+/// Verifies the backup at `path` by a trial restore, and asserts that the scratch directory is gone afterwards. Returns the version of
+/// mfsmaster.
+fn verify_backup(node: &mut StubbedPathTransport, path: &Path, manifest: &BackupManifest) -> Result<String, Error> {
+    let result = restore_in_scratch_directory(node, path, manifest, 3.0, &mut |_, _| Ok(()));
     let scratch = node.scratch.clone().expect("a scratch directory");
     assert!(scratch.starts_with("/var/tmp/mfsctl-verify-"), "{scratch}");
     assert!(!Path::new(&scratch).exists(), "nothing is left of it");
-    proof
+    result
 }
 
 #[test]
-fn a_backup_restores_to_the_version_it_names() {
+fn a_backup_restores_to_the_version_in_its_manifest() {
     let dir = tempfile::tempdir().unwrap();
-    let (path, manifest) = backup(&BackupStore::open(dir.path()).unwrap());
-    check(&path).unwrap();
-    let program = stand_in(WORKS);
-    assert_eq!(prove(&mut Node::with(program.path()), &path, &manifest).unwrap(), "3.0.117-1");
-    check(&path).expect("the backup is unchanged");
+    let (path, manifest) = create_backup(&BackupStore::open(dir.path()).unwrap());
+    verify_checksums(&path).unwrap();
+    let program = create_mfsmaster_stub(SUCCESSFUL_RESTORE);
+    assert_eq!(verify_backup(&mut StubbedPathTransport::with_stubs(program.path()), &path, &manifest).unwrap(), "3.0.117-1");
+    verify_checksums(&path).expect("the backup is unchanged");
 
-    let later = Manifest { version: 204, ..manifest.clone() };
-    for (body, manifest, why) in [
-        (WORKS, &later, "it restores to version 203, its manifest says 204"),
+    let later = BackupManifest { version: 204, ..manifest.clone() };
+    for (body, manifest, expected_error) in [
+        (SUCCESSFUL_RESTORE, &later, "it restores to version 203, its manifest says 204"),
         ("echo 'hole in change files' >&2; exit 1", &manifest, "ended with 1: hole in change files"),
         ("kill -ABRT $$", &manifest, "ended with 134"),
         (":", &manifest, "wrote no metadata"),
     ] {
-        let failure = prove(&mut Node::with(stand_in(body).path()), &path, manifest).unwrap_err();
-        assert!(failure.kind == Kind::Refused && failure.message().contains(why), "{failure}");
+        let failure =
+            verify_backup(&mut StubbedPathTransport::with_stubs(create_mfsmaster_stub(body).path()), &path, manifest).unwrap_err();
+        assert!(failure.kind == ErrorKind::Refused && failure.message().contains(expected_error), "{failure}");
     }
 }
 
 #[test]
-fn a_connection_that_dies_leaves_no_scratch() {
+fn a_lost_connection_leaves_no_scratch_directory() {
     let dir = tempfile::tempdir().unwrap();
-    let (path, manifest) = backup(&BackupStore::open(dir.path()).unwrap());
-    let mut node = Node::with(stand_in(WORKS).path());
-    let stopped = restore(&mut node, &path, &manifest, 3.0, &mut |_, _| Err("stop".into())).unwrap_err();
-    assert_eq!((stopped.kind, stopped.message().as_str()), (Kind::Failed, "stop"));
+    let (path, manifest) = create_backup(&BackupStore::open(dir.path()).unwrap());
+    let mut node = StubbedPathTransport::with_stubs(create_mfsmaster_stub(SUCCESSFUL_RESTORE).path());
+    let stopped = restore_in_scratch_directory(&mut node, &path, &manifest, 3.0, &mut |_, _| Err("stop".into())).unwrap_err();
+    assert_eq!((stopped.kind, stopped.message().as_str()), (ErrorKind::Failed, "stop"));
     let scratch = node.scratch.clone().unwrap();
     assert!(Path::new(&scratch).is_dir());
     drop(node);

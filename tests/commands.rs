@@ -1,5 +1,7 @@
-//! Whole commands against nodes in memory: how they end, what they print, and what they send to which node.
-//! `INSTA_UPDATE=always cargo test --test commands` writes the snapshots again.
+//! Tests whole commands against in-memory nodes: their exit status, their output, and what they send to each node. Start with
+//! [`run_command`].
+//!
+//! `INSTA_UPDATE=always cargo test --test commands` rewrites the snapshots.
 
 #![allow(clippy::unwrap_used)]
 
@@ -9,121 +11,131 @@ mod cluster;
 use std::process::Command;
 use std::sync::Arc;
 
-use mfsctl::context::Context;
+use mfsctl::context::CommandContext;
 
-const WORDS: &str = "MFSCTL_TEST_WORDS";
-/// Before a command: another operator provisioned the cluster with a newer mfsctl. [`cluster::like`] knows more situations.
-const NEWER: &str = "newer: ";
+/// The environment variable that passes the command line to the child process.
+const COMMAND_LINE_VAR: &str = "MFSCTL_TEST_WORDS";
+/// The prefix of a command line for the scenario in which another operator provisioned the cluster with a newer mfsctl.
+/// [`cluster::fake_cluster`] lists all scenarios.
+const NEWER_SCENARIO: &str = "newer: ";
 
-/// The process of one command: what it prints is what people see.
-fn process(words: &str) -> ! {
-    let (situation, words) = words.split_once(": ").unwrap_or(("", words));
-    let fake = cluster::like(situation);
-    let words = std::iter::once("mfsctl").chain(words.split(' ')).map(Into::into).collect();
-    mfsctl::report::data("@@");
-    let status = mfsctl::command::start(words, |global| Context::with(global, Arc::new(fake.clone())));
-    std::fs::write("sent", cluster::sent(&fake)).unwrap();
+/// Runs `[SCENARIO: ]COMMAND` against the fake cluster, writes the requests to the file `sent`, and exits with the command's status. This
+/// process prints exactly what an operator would see.
+fn run_as_child_process(command_line: &str) -> ! {
+    let (scenario, command_line) = command_line.split_once(": ").unwrap_or(("", command_line));
+    let fake = cluster::fake_cluster(scenario);
+    let command_line = std::iter::once("mfsctl").chain(command_line.split(' ')).map(Into::into).collect();
+    mfsctl::report::print_data("@@");
+    let status = mfsctl::command::run_cli(command_line, |global| CommandContext::with_connector(global, Arc::new(fake.clone())));
+    std::fs::write("sent", cluster::format_sent_requests(&fake)).unwrap();
     std::process::exit(i32::from(status));
 }
 
-/// Runs a command and shows all there is to see of it, without times and names that differ from run to run.
-fn run(words: &str) -> String {
-    run_on(cluster::INVENTORY, words)
+/// Runs a command on the default inventory, and returns its transcript as [`run_command_on`] does.
+fn run_command(command_line: &str) -> String {
+    run_command_on(cluster::INVENTORY, command_line)
 }
 
-fn run_on(inventory: &str, words: &str) -> String {
-    // Started again by itself, for a process and an output of its own.
-    if let Ok(words) = std::env::var(WORDS) {
-        process(&words);
+/// Runs a command in a child process, and returns a transcript of its exit status, stdout, stderr and requests to the nodes. Times and
+/// names that differ between runs are masked.
+fn run_command_on(inventory: &str, command_line: &str) -> String {
+    // The test program starts itself again, so that each command has its own process and output.
+    if let Ok(command_line) = std::env::var(COMMAND_LINE_VAR) {
+        run_as_child_process(&command_line);
     }
     let home = tempfile::tempdir().unwrap();
     std::fs::write(home.path().join("inventory.yaml"), inventory).unwrap();
     let mut command = Command::new(std::env::current_exe().unwrap());
     command.args(["--exact", "clients", "--nocapture"]).env_clear().current_dir(home.path());
-    command.env("HOME", home.path()).env("USER", "tester").env("COLUMNS", "120").env(WORDS, words);
+    command.env("HOME", home.path()).env("USER", "tester").env("COLUMNS", "120").env(COMMAND_LINE_VAR, command_line);
     let output = command.stdin(std::process::Stdio::null()).output().unwrap();
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    let (printed, said) = (text(&output.stdout), text(&output.stderr));
-    let printed = printed.split_once("@@\n").unwrap().1;
-    // Nodes work at the same time: their progress comes in any order.
+    let (stdout, stderr) = (text(&output.stdout), text(&output.stderr));
+    let stdout = stdout.split_once("@@\n").unwrap().1;
+    // Nodes work concurrently, so their progress lines come in any order.
     let progress = regex::Regex::new(r"(?m)^ +\d+\.\ds .*\n").unwrap();
-    let said = progress.replace_all(&said, "");
+    let stderr = progress.replace_all(&stderr, "");
     let sent = std::fs::read_to_string(home.path().join("sent")).unwrap_or_default();
-    let all = format!("exit {}\n\n{printed}\n--- said\n{said}\n--- sent\n{sent}", output.status.code().unwrap_or(-1));
-    let varies = [
+    let transcript = format!("exit {}\n\n{stdout}\n--- said\n{stderr}\n--- sent\n{sent}", output.status.code().unwrap_or(-1));
+    let volatile_patterns = [
         (r"\d{8}T\d{6}-[0-9a-f]{4}", "RUN"),
         (r"tester@[\w.-]+", "tester@here"),
         (r"since [\d-]+ [\d:]+ \w+, pid \d+", "since TIME"),
         (r#""(seconds|total_ms|gap_ms|at_ms)": \d+"#, "\"$1\": 0"),
         (r"\b\d+(\.\d+)? (s|ms)\b", "N $2"),
     ];
-    varies.iter().fold(all, |all, (find, put)| regex::Regex::new(find).unwrap().replace_all(&all, *put).into_owned())
+    volatile_patterns.iter().fold(transcript, |transcript, (pattern, replacement)| {
+        regex::Regex::new(pattern).unwrap().replace_all(&transcript, *replacement).into_owned()
+    })
 }
 
 #[test]
-fn provision() {
-    insta::assert_snapshot!("provision-dry-run", run("provision --only names --dry-run --diff"));
-    insta::assert_snapshot!("provision", run("provision --only names --yes"));
-    insta::assert_snapshot!("provision-json", run("provision --only names --yes --format json"));
-    insta::assert_snapshot!("provision-unconfirmed", run("provision --only names"));
+fn provision_matches_its_snapshots() {
+    insta::assert_snapshot!("provision-dry-run", run_command("provision --only names --dry-run --diff"));
+    insta::assert_snapshot!("provision", run_command("provision --only names --yes"));
+    insta::assert_snapshot!("provision-json", run_command("provision --only names --yes --format json"));
+    insta::assert_snapshot!("provision-unconfirmed", run_command("provision --only names"));
 }
 
-/// It would bring older files back, in a nightly job without anybody to see it.
+/// An older mfsctl would reinstall older files, possibly in a nightly job that nobody watches.
 #[test]
-fn an_mfsctl_that_is_older_than_the_last_one_is_refused() {
-    let changes = |all: &str| all.contains("mfsctl-write");
-    for words in ["provision --only names --yes", "provision --only names --dry-run", "node add k1 --yes", "rotate-secrets --yes"] {
-        let refused = run(&format!("{NEWER}{words}"));
-        assert!(refused.starts_with("exit 3\n") && refused.contains("older than the one that provisioned m1, m2"), "{words}: {refused}");
-        assert!(!changes(&refused) && refused.contains("`mfsctl provision --accept-older`"), "{words}: {refused}");
+fn an_mfsctl_older_than_the_last_provisioning_is_refused() {
+    let writes_files = |transcript: &str| transcript.contains("mfsctl-write");
+    for command_line in ["provision --only names --yes", "provision --only names --dry-run", "node add k1 --yes", "rotate-secrets --yes"] {
+        let refused = run_command(&format!("{NEWER_SCENARIO}{command_line}"));
+        assert!(
+            refused.starts_with("exit 3\n") && refused.contains("older than the one that provisioned m1, m2"),
+            "{command_line}: {refused}"
+        );
+        assert!(!writes_files(&refused) && refused.contains("`mfsctl provision --accept-older`"), "{command_line}: {refused}");
     }
-    let accepted = run(&format!("{NEWER}provision --only names --yes --accept-older"));
-    assert!(accepted.starts_with("exit 0\n") && changes(&accepted), "{accepted}");
+    let accepted = run_command(&format!("{NEWER_SCENARIO}provision --only names --yes --accept-older"));
+    assert!(accepted.starts_with("exit 0\n") && writes_files(&accepted), "{accepted}");
     let last = "ben@desk was the last to change this cluster, on 2026-11-20 14:03 UTC with `mfsctl tenant add b2`";
     assert!(accepted.contains(last), "{accepted}");
 }
 
 #[test]
-fn a_label_that_files_need_is_taken_away_only_when_that_is_accepted() {
+fn removing_a_label_that_files_need_requires_accept() {
     let lost = "2: 0 instead of 2 copies on chunkservers with its labels, missing: A (7 files)";
-    for words in ["provision --only chunkservers --yes", "provision --only chunkservers --dry-run"] {
-        let refused = run(&format!("labelled: {words}"));
+    for command_line in ["provision --only chunkservers --yes", "provision --only chunkservers --dry-run"] {
+        let refused = run_command(&format!("labelled: {command_line}"));
         assert!(
             refused.starts_with("exit 3\n") && refused.contains(&format!("refused, nothing was changed: {lost}")),
-            "{words}: {refused}"
+            "{command_line}: {refused}"
         );
-        assert!(!refused.contains("mfsctl-write") && refused.contains("--accept storage-classes"), "{words}: {refused}");
+        assert!(!refused.contains("mfsctl-write") && refused.contains("--accept storage-classes"), "{command_line}: {refused}");
     }
-    let accepted = run("labelled: provision --only chunkservers --dry-run --accept storage-classes");
+    let accepted = run_command("labelled: provision --only chunkservers --dry-run --accept storage-classes");
     assert!(accepted.contains(&format!("warning: {lost}")), "{accepted}");
-    let other = run("provision --dry-run --accept witnesses");
+    let other = run_command("provision --dry-run --accept witnesses");
     assert!(other.starts_with("exit 2\n") && other.contains("cannot be skipped"), "{other}");
 }
 
-/// On the first day these are all of them: unknown host keys, or a login that is refused.
+/// On the first day this affects all nodes, because of unknown host keys or refused logins.
 #[test]
-fn nodes_that_cannot_be_reached_come_with_advice() {
-    let inventory = format!("{}{}", cluster::INVENTORY, cluster::DEAD);
-    for words in ["provision --only names --dry-run", "provision --only names --yes"] {
-        let all = run_on(&inventory, words);
-        assert!(all.starts_with("exit 4\n") && all.contains("hint: check the address in the inventory"), "{all}");
+fn unreachable_nodes_are_reported_with_a_hint() {
+    let inventory = format!("{}{}", cluster::INVENTORY, cluster::DEAD_CHUNKSERVER);
+    for command_line in ["provision --only names --dry-run", "provision --only names --yes"] {
+        let transcript = run_command_on(&inventory, command_line);
+        assert!(transcript.starts_with("exit 4\n") && transcript.contains("hint: check the address in the inventory"), "{transcript}");
     }
 }
 
 #[test]
-fn failover() {
-    insta::assert_snapshot!("failover-dry-run", run("failover --dry-run"));
-    insta::assert_snapshot!("failover", run("failover --yes"));
-    insta::assert_snapshot!("failover-json", run("failover --yes --format json"));
-    insta::assert_snapshot!("failback", run("failback --yes"));
+fn failover_and_failback_match_their_snapshots() {
+    insta::assert_snapshot!("failover-dry-run", run_command("failover --dry-run"));
+    insta::assert_snapshot!("failover", run_command("failover --yes"));
+    insta::assert_snapshot!("failover-json", run_command("failover --yes --format json"));
+    insta::assert_snapshot!("failback", run_command("failback --yes"));
 }
 
 #[test]
 fn the_debug_log_records_decisions_and_changes_nothing_else() {
     let log_line = regex::Regex::new(r"(?m)^\S+Z (DEBUG|TRACE) .*\n").unwrap();
-    let logged = run("failover --yes --format json -vvv");
-    assert_eq!(log_line.replace_all(&logged, ""), run("failover --yes --format json -v"));
-    let logged = [logged, run("slow: failover --yes -vv"), run("provision --only names --yes -vv")].concat();
+    let logged = run_command("failover --yes --format json -vvv");
+    assert_eq!(log_line.replace_all(&logged, ""), run_command("failover --yes --format json -v"));
+    let logged = [logged, run_command("slow: failover --yes -vv"), run_command("provision --only names --yes -vv")].concat();
     for expected in [
         "lock: requested the operator lock node=m1 again=false answer=held",
         "lock: releasing the operator lock node=m2 changed=true",
@@ -140,134 +152,145 @@ fn the_debug_log_records_decisions_and_changes_nothing_else() {
     ] {
         assert!(logged.contains(expected), "{expected:?} is not in the log:\n{logged}");
     }
-    assert!(!run("failover --yes -v").contains(" DEBUG "));
+    assert!(!run_command("failover --yes -v").contains(" DEBUG "));
 }
 
 #[test]
 fn a_target_that_takes_over_during_the_undo_is_reported_as_the_result() {
-    let all = run("slow: failover --yes");
-    assert!(all.starts_with("exit 0\n") && all.contains("mfs-ha decline"), "{all}");
-    assert!(!all.contains("m2 is Primary\n"), "the failure of the undo is shown: {all}");
-    assert!(all.contains("m2 took over after all: the switchover was not undone"), "{all}");
+    let transcript = run_command("slow: failover --yes");
+    assert!(transcript.starts_with("exit 0\n") && transcript.contains("mfs-ha decline"), "{transcript}");
+    assert!(!transcript.contains("m2 is Primary\n"), "the failure of the undo is shown: {transcript}");
+    assert!(transcript.contains("m2 took over after all: the switchover was not undone"), "{transcript}");
 }
 
 /// With the record left on the old master, the next `failover` would report success and move nothing.
 #[test]
 fn a_switchover_that_the_nodes_complete_by_themselves_is_marked_as_finished() {
-    let all = run("overtaken: failover --yes");
-    assert!(all.starts_with("exit 0\n") && all.contains("mfs-ha unyield"), "{all}");
+    let transcript = run_command("overtaken: failover --yes");
+    assert!(transcript.starts_with("exit 0\n") && transcript.contains("mfs-ha unyield"), "{transcript}");
 }
 
-/// Each command leads on to one that works.
+/// Each refusal names a command that works.
 #[test]
-fn where_both_masters_are_up_and_neither_serves_one_is_made_to() {
-    let refused = run("idle: failover --yes");
+fn forced_failover_promotes_a_master_if_both_are_up_and_neither_serves() {
+    let refused = run_command("idle: failover --yes");
     assert!(refused.starts_with("exit 3\n") && refused.contains("`mfsctl failover --force` makes one serve"), "{refused}");
-    let asked = run("idle: failover --force --dry-run");
-    assert!(asked.starts_with("exit 0\n") && asked.contains("m1 takes over without m2") && asked.contains("leave it on"), "{asked}");
-    let done = run("idle: failover --force --yes");
+    let dry_run = run_command("idle: failover --force --dry-run");
+    assert!(
+        dry_run.starts_with("exit 0\n") && dry_run.contains("m1 takes over without m2") && dry_run.contains("leave it on"),
+        "{dry_run}"
+    );
+    let done = run_command("idle: failover --force --yes");
     assert!(done.starts_with("exit 0\n") && done.contains("done: m1 serves"), "{done}");
-    let lives = run("failover --force --yes");
-    assert!(lives.starts_with("exit 3\n") && lives.contains("both masters can be reached"), "{lives}");
+    let on_healthy_pair = run_command("failover --force --yes");
+    assert!(on_healthy_pair.starts_with("exit 3\n") && on_healthy_pair.contains("both masters can be reached"), "{on_healthy_pair}");
 }
 
-/// The new machine has no notes of what the lost one served: the other one's DRBD and the witnesses have.
+/// The replacement machine has no record of what the lost master served. The peer's DRBD and the witnesses do.
 #[test]
-fn older_metadata_do_not_count_again_beside_a_new_machine() {
-    let provision = |situation: &str, more: &str| run(&format!("replaced {situation}: provision --only drbd --yes{more}"));
-    let copies = |all: &str| all.contains("make DRBD metadata");
+fn stale_metadata_are_not_replicated_to_a_replacement_master() {
+    let provision =
+        |scenario: &str, extra_args: &str| run_command(&format!("replaced {scenario}: provision --only drbd --yes{extra_args}"));
+    let creates_drbd_metadata = |transcript: &str| transcript.contains("make DRBD metadata");
     for older in ["Outdated nobody", "UpToDate m1", "Consistent m0"] {
         let refused = provision(older, " --accept-loss m2");
         assert!(refused.starts_with("exit 3\n") && refused.contains("m1 may have had newer metadata than m2"), "{older}: {refused}");
-        assert!(refused.contains("`mfsctl restore-meta --list`") && !copies(&refused), "{older}: {refused}");
+        assert!(refused.contains("`mfsctl restore-meta --list`") && !creates_drbd_metadata(&refused), "{older}: {refused}");
     }
-    let asked = provision("UpToDate no-answer", "");
-    assert!(asked.starts_with("exit 3\n") && asked.contains("add --accept-loss m2") && !copies(&asked), "{asked}");
-    assert!(copies(&provision("UpToDate no-answer", " --accept-loss m2")));
+    let unconfirmed = provision("UpToDate no-answer", "");
+    assert!(
+        unconfirmed.starts_with("exit 3\n") && unconfirmed.contains("add --accept-loss m2") && !creates_drbd_metadata(&unconfirmed),
+        "{unconfirmed}"
+    );
+    assert!(creates_drbd_metadata(&provision("UpToDate no-answer", " --accept-loss m2")));
     for newest in ["UpToDate nobody", "Consistent m2"] {
-        assert!(copies(&provision(newest, "")), "{newest}: nobody is asked");
+        assert!(creates_drbd_metadata(&provision(newest, "")), "{newest}: nobody is asked");
     }
 }
 
 #[test]
 fn a_side_that_cannot_be_mounted_is_never_discarded_without_an_image() {
-    let plan = run("unmountable 4096: split-brain resolve --keep m1 --dry-run");
+    let plan = run_command("unmountable 4096: split-brain resolve --keep m1 --dry-run");
     let position = |title: &str| plan.find(title).unwrap_or_else(|| unreachable!("no {title}: {plan}"));
     assert!(plan.starts_with("exit 0\n") && position("save a block image") < position("create new DRBD metadata"), "{plan}");
-    for (words, reason) in [
+    for (command_line, reason) in [
         ("unmountable 1024: split-brain resolve --keep m1 --discard m2 --yes", "the image of its volume needs 2"),
         ("unmountable 4096: split-brain resolve --keep m2 --discard m1 --yes", "m2 cannot be kept"),
     ] {
-        let refused = run(words);
+        let refused = run_command(command_line);
         assert!(refused.starts_with("exit 3\n") && refused.contains(reason) && !refused.contains("mfs-ha hold"), "{refused}");
     }
 }
 
-/// It must not hold the service on a master that fails; what concerns the standby stays refused.
+/// A dead chunkserver must not tie the service to a failing master. Checks that concern the standby still cannot be skipped.
 #[test]
-fn a_dead_chunkserver_holds_a_move_up_only_until_the_operator_accepts_it() {
-    let inventory = format!("{}{}", cluster::INVENTORY, cluster::DEAD);
-    let refused = run_on(&inventory, "failover --yes");
+fn a_dead_chunkserver_blocks_a_switchover_only_until_it_is_accepted() {
+    let inventory = format!("{}{}", cluster::INVENTORY, cluster::DEAD_CHUNKSERVER);
+    let refused = run_command_on(&inventory, "failover --yes");
     assert!(refused.starts_with("exit 3\n") && refused.contains("add `--accept chunkservers-connected`"), "{refused}");
-    let moved = run_on(&inventory, "failover --yes --accept chunkservers-connected");
+    let moved = run_command_on(&inventory, "failover --yes --accept chunkservers-connected");
     assert!(moved.starts_with("exit 0\n") && moved.contains("3 connected"), "{moved}");
     assert_eq!(moved.matches("dead: connect").count(), 1, "nobody waits for it once more: {moved}");
-    let other = run_on(&inventory, "failover --yes --accept replication-in-sync");
+    let other = run_command_on(&inventory, "failover --yes --accept replication-in-sync");
     assert!(other.starts_with("exit 2\n") && other.contains("cannot be skipped"), "{other}");
 }
 
 #[test]
-fn stop() {
-    insta::assert_snapshot!("stop-dry-run", run("stop --dry-run"));
-    insta::assert_snapshot!("stop", run("stop --yes"));
-    insta::assert_snapshot!("stop-json", run("stop --yes --format json"));
-    insta::assert_snapshot!("stop-refused", run("stop m1 --yes"));
+fn stop_matches_its_snapshots() {
+    insta::assert_snapshot!("stop-dry-run", run_command("stop --dry-run"));
+    insta::assert_snapshot!("stop", run_command("stop --yes"));
+    insta::assert_snapshot!("stop-json", run_command("stop --yes --format json"));
+    insta::assert_snapshot!("stop-refused", run_command("stop m1 --yes"));
 }
 
-/// With hundreds of millions of files all clients hang for most of an hour.
+/// With hundreds of millions of files, all clients hang for most of an hour.
 #[test]
-fn whoever_restarts_the_master_knows_that_clients_wait() {
-    let all = run("restart masters --yes");
-    assert!(all.starts_with("exit 0\n") && all.contains("m1: mfsmaster restarts; clients wait"), "{all}");
-    let before = run("restart masters --dry-run");
+fn restarting_the_master_warns_that_clients_wait() {
+    let transcript = run_command("restart masters --yes");
+    assert!(transcript.starts_with("exit 0\n") && transcript.contains("m1: mfsmaster restarts; clients wait"), "{transcript}");
+    let before = run_command("restart masters --dry-run");
     assert!(before.starts_with("exit 0\n") && before.contains("m1: master (clients wait"), "{before}");
 }
 
 #[test]
-fn grow() {
-    insta::assert_snapshot!("grow-dry-run", run("grow --size 1GiB --dry-run"));
-    insta::assert_snapshot!("grow", run("grow --size 1GiB --yes"));
-    insta::assert_snapshot!("grow-json", run("grow --size 1GiB --yes --format json"));
+fn grow_matches_its_snapshots() {
+    insta::assert_snapshot!("grow-dry-run", run_command("grow --size 1GiB --dry-run"));
+    insta::assert_snapshot!("grow", run_command("grow --size 1GiB --yes"));
+    insta::assert_snapshot!("grow-json", run_command("grow --size 1GiB --yes --format json"));
 }
 
-/// Also where nothing is to do, or to be shown.
+/// This also holds if there is nothing to do or to show.
 #[test]
-fn who_asks_for_json_gets_one_document() {
-    for words in ["ha release", "restart c1 --dry-run", "node remove 10.45.0.99 --dry-run"] {
-        let all = run(&format!("{words} --format json"));
-        let printed = all.split_once("\n\n").and_then(|(_, rest)| rest.split_once("\n--- said\n")).unwrap().0;
-        serde_json::from_str::<serde_json::Value>(printed).unwrap_or_else(|e| panic!("{words}: {e}: {all}"));
+fn format_json_prints_exactly_one_document() {
+    for command_line in ["ha release", "restart c1 --dry-run", "node remove 10.45.0.99 --dry-run"] {
+        let transcript = run_command(&format!("{command_line} --format json"));
+        let printed = transcript.split_once("\n\n").and_then(|(_, rest)| rest.split_once("\n--- said\n")).unwrap().0;
+        serde_json::from_str::<serde_json::Value>(printed).unwrap_or_else(|e| panic!("{command_line}: {e}: {transcript}"));
     }
 }
 
-/// Many large ones take minutes, in which nobody would keep the operator lock.
+/// Reading many large backups takes minutes, during which nothing would keep the operator lock alive.
 #[test]
-fn backups_here_are_read_before_a_node_is_asked() {
-    let all = run("restore-meta --backups . --yes");
-    assert!(all.starts_with("exit 2\n") && all.contains("no metadata in it") && all.ends_with("--- sent\n"), "{all}");
+fn local_backups_are_read_before_a_node_is_contacted() {
+    let transcript = run_command("restore-meta --backups . --yes");
+    assert!(
+        transcript.starts_with("exit 2\n") && transcript.contains("no metadata in it") && transcript.ends_with("--- sent\n"),
+        "{transcript}"
+    );
 }
 
+/// [`run_command_on`] also starts this test, by its name, as the child process of every command.
 #[test]
 fn clients() {
-    insta::assert_snapshot!("client-umount", run("client umount k1 --yes"));
+    insta::assert_snapshot!("client-umount", run_command("client umount k1 --yes"));
 }
 
-/// Its masters serve without the takeover that mfsctl installs.
+/// The masters of the fake cluster serve without the HA agent that mfsctl installs.
 #[test]
-fn a_cluster_that_mfsctl_did_not_make_is_not_removed() {
-    for words in ["remove-cluster --yes --unsafe fake", "remove-cluster --delete-data fake --yes --unsafe fake"] {
-        let all = run(words);
-        assert!(all.starts_with("exit 3\n") && all.contains("mfsctl did not start it"), "{all}");
-        assert!(!all.contains(": run "), "something was changed: {all}");
+fn an_unmanaged_cluster_is_not_removed() {
+    for command_line in ["remove-cluster --yes --unsafe fake", "remove-cluster --delete-data fake --yes --unsafe fake"] {
+        let transcript = run_command(command_line);
+        assert!(transcript.starts_with("exit 3\n") && transcript.contains("mfsctl did not start it"), "{transcript}");
+        assert!(!transcript.contains(": run "), "something was changed: {transcript}");
     }
 }

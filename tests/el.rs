@@ -1,6 +1,7 @@
-//! The Enterprise Linux family with the real tools: `rpmbuild`, `rpmsign`, `createrepo_c`, `rpm` and `dnf` work on
-//! signed stand-in packages in an install root, with the very files and commands the steps plan.
-//! No Enterprise Linux runs here: what its kernel, its SELinux and its yum 3 add is not covered.
+//! Tests the support for Enterprise Linux with the real tools. `rpmbuild`, `rpmsign`, `createrepo_c`, `rpm` and `dnf` work on signed dummy
+//! packages in an install root, with exactly the files and commands that the steps plan. The fixture is [`RpmInstallRoot`].
+//!
+//! No Enterprise Linux runs here, so its kernel, SELinux and yum 3 are not covered.
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 use std::collections::BTreeSet;
@@ -10,90 +11,96 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 use std::sync::OnceLock;
 
-use mfsctl::fact::file::{FileFact, Meta};
+use mfsctl::fact::file::{FileAttributes, FileFact};
 use mfsctl::fact::{HostFacts, package, release, system};
-use mfsctl::inventory::model::{Cluster, Mirror, MooseFsSource, VersionLine};
+use mfsctl::inventory::model::{Cluster, MooseFsSource, PackageMirror, VersionLine};
 use mfsctl::inventory::{self, LoadOptions, layout};
-use mfsctl::step::lifecycle::upgrade::Upgrading;
-use mfsctl::step::{self, Action, ActionKind, ClusterState, Outcome, RunOptions, View};
+use mfsctl::step::lifecycle::upgrade::UpgradeTarget;
+use mfsctl::step::{self, ActionKind, ClusterState, HostAction, RunOptions, StepOutcome, StepView};
 
-/// Program and the Debian package that brings it.
+/// The required programs, each with the Debian package that provides it.
 const TOOLS: &[(&str, &str)] =
     &[("rpmbuild", "rpm"), ("rpmsign", "rpm"), ("rpm", "rpm"), ("dnf", "dnf"), ("createrepo_c", "createrepo-c"), ("gpg", "gnupg")];
 const NODE: &str = "node3";
-/// What stands in repository files.
+/// The beginning of the key URL in the repository files that mfsctl writes.
 const KEY_URL: &str = "gpgkey=file:///etc";
 
-fn tool(name: &str) -> PathBuf {
+/// Returns the path of a required program. Panics with the package to install if it is missing.
+fn find_tool(name: &str) -> PathBuf {
     let package = TOOLS.iter().find(|(tool, _)| *tool == name).map_or(name, |(_, package)| package);
     which::which(name).unwrap_or_else(|_| panic!("{name} is missing: apt-get install {package}"))
 }
 
-fn run(command: &mut Command) -> Output {
+/// Runs a command and returns its output. Panics if it fails.
+fn run_checked(command: &mut Command) -> Output {
     let out = command.stdin(Stdio::null()).output().unwrap();
     assert!(out.status.success(), "{command:?}: {}{}", String::from_utf8_lossy(&out.stdout), String::from_utf8_lossy(&out.stderr));
     out
 }
 
-/// A repository of signed packages, made once for all tests, and one more package under a stranger's key.
-struct Repository {
+/// Three repositories of signed packages, built once for all tests: `repo`, `newer`, and `strange`, whose packages are signed with an
+/// untrusted key.
+struct SignedRpmRepositories {
     dir: PathBuf,
     gnupg: PathBuf,
     key: String,
-    strangers_key: String,
+    untrusted_key: String,
 }
 
-impl Repository {
-    fn get() -> &'static Self {
-        static MADE: OnceLock<Repository> = OnceLock::new();
-        MADE.get_or_init(Self::make)
+impl SignedRpmRepositories {
+    /// Returns the repositories, which the first call builds.
+    fn shared() -> &'static Self {
+        static MADE: OnceLock<SignedRpmRepositories> = OnceLock::new();
+        MADE.get_or_init(Self::build)
     }
 
-    fn make() -> Self {
+    /// Generates both signing keys, and builds and indexes the packages.
+    fn build() -> Self {
         for (name, _) in TOOLS {
-            tool(name);
+            find_tool(name);
         }
         let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join("el");
         let _ = fs::remove_dir_all(&dir);
         fs::create_dir_all(&dir).unwrap();
-        // gpg-agent's socket may have a short name only: not under the target directory.
+        // The path of gpg-agent's socket must be short, so it cannot be under the target directory.
         let keys = tempfile::Builder::new().prefix("mfsctl-el").tempdir_in("/tmp").unwrap();
         let home = keys.path();
         for name in ["lab", "stranger"] {
-            let who = format!("{name} <{name}@example.invalid>");
-            run(Command::new(tool("gpg")).env("GNUPGHOME", home).args([
+            let user_id = format!("{name} <{name}@example.invalid>");
+            run_checked(Command::new(find_tool("gpg")).env("GNUPGHOME", home).args([
                 "--batch",
                 "--quiet",
                 "--passphrase",
                 "",
                 "--quick-gen-key",
-                &who,
+                &user_id,
                 "rsa2048",
                 "sign",
                 "never",
             ]));
         }
-        let key = |who: &str| {
-            let export = run(Command::new(tool("gpg")).env("GNUPGHOME", home).args(["--armor", "--export", who]));
+        let key = |user_id: &str| {
+            let export = run_checked(Command::new(find_tool("gpg")).env("GNUPGHOME", home).args(["--armor", "--export", user_id]));
             String::from_utf8(export.stdout).unwrap()
         };
         let (key, strangers_key) = (key("lab@example.invalid"), key("stranger@example.invalid"));
-        let made = Self { dir, gnupg: home.to_owned(), key, strangers_key };
+        let repositories = Self { dir, gnupg: home.to_owned(), key, untrusted_key: strangers_key };
         for (name, version) in [("moosefs-chunkserver", "3.0.97"), ("moosefs-chunkserver", "4.57.7"), ("xfsprogs", "5.0")] {
-            made.package("repo", name, version, "lab");
+            repositories.build_signed_package("repo", name, version, "lab");
         }
-        made.package("newer", "moosefs-chunkserver", "3.0.118", "lab");
-        made.package("newer", "moosefs-chunkserver", "4.60.0", "lab");
-        made.package("strange", "moosefs-chunkserver", "3.0.97", "stranger");
-        made.package("strange", "xfsprogs", "5.0", "stranger");
-        run(Command::new(tool("gpg").with_file_name("gpgconf")).env("GNUPGHOME", home).args(["--kill", "all"]));
+        repositories.build_signed_package("newer", "moosefs-chunkserver", "3.0.118", "lab");
+        repositories.build_signed_package("newer", "moosefs-chunkserver", "4.60.0", "lab");
+        repositories.build_signed_package("strange", "moosefs-chunkserver", "3.0.97", "stranger");
+        repositories.build_signed_package("strange", "xfsprogs", "5.0", "stranger");
+        run_checked(Command::new(find_tool("gpg").with_file_name("gpgconf")).env("GNUPGHOME", home).args(["--kill", "all"]));
         for repo in ["repo", "newer", "strange"] {
-            run(Command::new(tool("createrepo_c")).arg("--quiet").arg(made.dir.join(repo)));
+            run_checked(Command::new(find_tool("createrepo_c")).arg("--quiet").arg(repositories.dir.join(repo)));
         }
-        made
+        repositories
     }
 
-    fn package(&self, repo: &str, name: &str, version: &str, signer: &str) {
+    /// Builds an empty package in the repository `repo`, and signs it with the key of `signer`.
+    fn build_signed_package(&self, repo: &str, name: &str, version: &str, signer: &str) {
         let top = &self.dir;
         let spec = top.join(format!("{name}-{version}.spec"));
         let text = format!(
@@ -102,37 +109,43 @@ impl Repository {
         fs::write(&spec, text).unwrap();
         let out = top.join(repo);
         let define = |key: &str, value: &Path| format!("{key} {}", value.display());
-        run(Command::new(tool("rpmbuild"))
-            .args(["-bb", "--quiet", "--define", &define("_topdir", &top.join("build")), "--define", &define("_rpmdir", &out)])
-            .arg(&spec));
+        run_checked(
+            Command::new(find_tool("rpmbuild"))
+                .args(["-bb", "--quiet", "--define", &define("_topdir", &top.join("build")), "--define", &define("_rpmdir", &out)])
+                .arg(&spec),
+        );
         let file = out.join(format!("noarch/{name}-{version}-1.rhsystemd.noarch.rpm"));
         let signer = format!("_gpg_name {signer}@example.invalid");
-        let gpg = define("__gpg", &tool("gpg"));
-        run(Command::new(tool("rpmsign"))
-            .env("GNUPGHOME", &self.gnupg)
-            .args(["--define", &signer, "--define", &gpg, "--addsign"])
-            .arg(file));
+        let gpg = define("__gpg", &find_tool("gpg"));
+        run_checked(
+            Command::new(find_tool("rpmsign"))
+                .env("GNUPGHOME", &self.gnupg)
+                .args(["--define", &signer, "--define", &gpg, "--addsign"])
+                .arg(file),
+        );
     }
 
-    fn mirror(&self, repo: &str) -> Mirror {
+    /// Returns the inventory's mirror settings for the repository `repo`, with the trusted key.
+    fn mirror(&self, repo: &str) -> PackageMirror {
         let url = format!("file://{}", self.dir.join(repo).display());
-        Mirror { url, suite: "./".into(), components: Vec::new(), key: Some(self.key.clone()), exclusive: false }
+        PackageMirror { url, suite: "./".into(), components: Vec::new(), key: Some(self.key.clone()), exclusive: false }
     }
 }
 
-/// An install root, with `rpm` and `dnf` that work in it, seen as a Rocky Linux 9 chunkserver.
-struct Host {
+/// An install root with wrappers of `rpm` and `dnf` that work in it. The steps see it as a Rocky Linux 9 chunkserver.
+struct RpmInstallRoot {
     root: tempfile::TempDir,
     cluster: Cluster,
     state: ClusterState,
     options: RunOptions,
 }
 
-impl Host {
-    fn new(mirror: Mirror) -> Self {
+impl RpmInstallRoot {
+    /// Creates an empty install root whose inventory takes MooseFS 3 from `mirror`.
+    fn new(mirror: PackageMirror) -> Self {
         let inventory = Path::new(env!("CARGO_MANIFEST_DIR")).join("inventory/reference.yaml");
         let options = LoadOptions { without_secrets: true, ..LoadOptions::default() };
-        let mut cluster = inventory::load(&inventory, &options).unwrap_or_else(|e| panic!("{e:?}")).cluster;
+        let mut cluster = inventory::load_inventory(&inventory, &options).unwrap_or_else(|e| panic!("{e:?}")).cluster;
         cluster.repositories.moosefs = MooseFsSource::Mirror(mirror);
         cluster.moosefs.version = VersionLine::V3;
         for disk in cluster.nodes.iter_mut().flat_map(|n| &mut n.disks) {
@@ -141,13 +154,13 @@ impl Host {
         let root = tempfile::Builder::new().prefix("mfsctl-el-root").tempdir_in("/tmp").unwrap();
         let host = Self { root, cluster, state: ClusterState::new(), options: RunOptions::default() };
         fs::create_dir_all(host.path("/shim")).unwrap();
-        host.shim("systemctl", ":");
-        host.shim("rpm", &format!("exec {} --root '{}' \"$@\"", tool("rpm").display(), host.root.path().display()));
-        host.shim(
+        host.write_shim("systemctl", ":");
+        host.write_shim("rpm", &format!("exec {} --root '{}' \"$@\"", find_tool("rpm").display(), host.root.path().display()));
+        host.write_shim(
             "dnf",
             &format!(
                 "exec {} --installroot='{}' --releasever=9 --setopt=reposdir='{}' --disableplugin='*' \"$@\"",
-                tool("dnf").display(),
+                find_tool("dnf").display(),
                 host.root.path().display(),
                 host.path("/etc/yum.repos.d").display()
             ),
@@ -155,63 +168,67 @@ impl Host {
         host
     }
 
+    /// Maps an absolute path on the node to its place in the install root.
     fn path(&self, path: &str) -> PathBuf {
         self.root.path().join(path.trim_start_matches('/'))
     }
 
-    /// Where a repository file of this root finds its key.
+    /// Returns the beginning of the key URL for repository files in this install root.
     fn key_url(&self) -> String {
         format!("gpgkey=file://{}/etc", self.root.path().display())
     }
 
-    fn shim(&self, name: &str, line: &str) {
+    /// Writes a shell script that commands find first in their `PATH`.
+    fn write_shim(&self, name: &str, line: &str) {
         let path = self.path("/shim").join(name);
         fs::write(&path, format!("#!/bin/sh\n{line}\n")).unwrap();
-        run(Command::new("chmod").arg("0755").arg(&path));
+        run_checked(Command::new("chmod").arg("0755").arg(&path));
     }
 
-    /// Asks the root what the survey would: managed files, and packages by the very question.
-    fn observe(&mut self) {
+    /// Collects the facts that a survey would: the managed files, and the packages by running the real probe.
+    fn refresh_facts(&mut self) {
         let node = self.cluster.node(NODE).unwrap();
         let mut facts = HostFacts::default();
-        for path in layout::files(&self.cluster, node) {
-            let meta = Meta { mode: 0o644, owner: "root".into(), group: "root".into() };
-            let there = fs::read_to_string(self.path(&path))
+        for path in layout::managed_files(&self.cluster, node) {
+            let meta = FileAttributes { mode: 0o644, owner: "root".into(), group: "root".into() };
+            let fact = fs::read_to_string(self.path(&path))
                 .map(|text| FileFact::Regular { content: text.replace(&self.key_url(), KEY_URL), meta });
-            facts.files.insert(path, there.unwrap_or(FileFact::Missing));
+            facts.files.insert(path, fact.unwrap_or(FileFact::Missing));
         }
-        facts.system.os = system::Os { id: "rocky".into(), like: "rhel".into(), version: "9.3".into(), ..system::Os::default() };
+        facts.system.os =
+            system::OsRelease { id: "rocky".into(), like: "rhel".into(), version: "9.3".into(), ..system::OsRelease::default() };
         (facts.system.free_root, facts.system.free_var) = (1 << 40, 1 << 40);
-        // Only the shims are in the path: no dpkg is found, as on Enterprise Linux. Debian's rpm macros call these two.
+        // Only the shims are in the path, so no dpkg is found, as on Enterprise Linux. Debian's rpm macros call these two programs.
         for helper in ["bash", "id"] {
             let link = self.path("/shim").join(helper);
             if !link.exists() {
                 std::os::unix::fs::symlink(which::which(helper).unwrap(), link).unwrap();
             }
         }
-        let script = package::ask(&layout::storage::packages(&self.cluster, node)).script;
+        let script = package::package_probe(&layout::storage::surveyed_packages(&self.cluster, node)).script;
         let out = Command::new("/bin/sh").arg("-c").arg(script).env("PATH", self.path("/shim")).output().unwrap();
-        facts.packages = package::parse(&String::from_utf8(out.stdout).unwrap()).unwrap();
+        facts.packages = package::parse_packages(&String::from_utf8(out.stdout).unwrap()).unwrap();
         self.state.insert(NODE.to_owned(), Ok(facts));
     }
 
-    fn plan(&mut self, name: &str) -> Outcome {
-        self.observe();
+    /// Refreshes the facts and plans the step `name`.
+    fn plan_step(&mut self, name: &str) -> StepOutcome {
+        self.refresh_facts();
         let facts = self.state[NODE].as_ref().unwrap();
         let pending = BTreeSet::new();
         let node = self.cluster.node(NODE).unwrap();
-        (step::find(name).unwrap().plan)(&View {
+        (step::find_step(name).unwrap().plan)(&StepView {
             cluster: &self.cluster,
             node,
             facts,
             state: &self.state,
-            pending: &pending,
+            pending_markers: &pending,
             options: &self.options,
         })
     }
 
-    /// Does an action in the root: paths of managed files are taken there.
-    fn act(&self, action: &Action) -> Output {
+    /// Performs an action in the install root. The paths of managed files are mapped into it.
+    fn run_action(&self, action: &HostAction) -> Output {
         match &action.kind {
             ActionKind::Write(write) => {
                 let path = self.path(&write.path);
@@ -220,10 +237,10 @@ impl Host {
                 Command::new("true").output().unwrap()
             }
             ActionKind::Run(command) => {
-                let here = |word: &String| if word.starts_with("/etc/") { self.path(word).display().to_string() } else { word.clone() };
-                let argv: Vec<String> = command.argv.iter().map(here).collect();
+                let map_path = |word: &String| if word.starts_with("/etc/") { self.path(word).display().to_string() } else { word.clone() };
+                let argv: Vec<String> = command.argv.iter().map(map_path).collect();
                 let path = format!("{}:{}", self.path("/shim").display(), std::env::var("PATH").unwrap());
-                // The shims first for the lookup of the program itself, too.
+                // With `env`, the program itself is looked up among the shims first, too.
                 let mut child = Command::new("/usr/bin/env")
                     .args(&argv)
                     .env("PATH", path)
@@ -238,84 +255,90 @@ impl Host {
         }
     }
 
-    /// Plans a step and does it; gives the first failure's words.
-    fn provision(&mut self, name: &str) -> Result<(), String> {
-        match self.plan(name) {
-            Outcome::Unchanged(_) => Ok(()),
-            Outcome::Refused(refusal) => Err(refusal.found),
-            Outcome::Do(actions) => actions.iter().try_for_each(|action| {
-                let out = self.act(action);
-                let words = format!("{}: {}", action.title, String::from_utf8_lossy(&out.stderr));
-                if out.status.success() { Ok(()) } else { Err(words) }
+    /// Plans the step `name` and runs its actions. The error is the refusal, or the message of the first action that fails.
+    fn apply_step(&mut self, name: &str) -> Result<(), String> {
+        match self.plan_step(name) {
+            StepOutcome::Unchanged(_) => Ok(()),
+            StepOutcome::Refused(refusal) => Err(refusal.found),
+            StepOutcome::Actions(actions) => actions.iter().try_for_each(|action| {
+                let out = self.run_action(action);
+                let message = format!("{}: {}", action.title, String::from_utf8_lossy(&out.stderr));
+                if out.status.success() { Ok(()) } else { Err(message) }
             }),
         }
     }
 
-    /// What the upgrade's question finds.
-    fn releases(&self) -> release::Releases {
-        let out = self.act(&Action::run("ask", step::moosefs::daemon::script(release::SCRIPT, &["dnf", "-", "refresh"])));
-        release::parse(&String::from_utf8(out.stdout).unwrap()).unwrap()
+    /// Runs the upgrade's probe for installed, offered and held package versions.
+    fn probe_releases(&self) -> release::ReleaseFacts {
+        let out =
+            self.run_action(&HostAction::run("ask", step::moosefs::daemon::script_command(release::SCRIPT, &["dnf", "-", "refresh"])));
+        release::parse_releases(&String::from_utf8(out.stdout).unwrap()).unwrap()
     }
 
-    fn installed(&mut self, name: &str) -> Option<String> {
-        self.observe();
+    /// Returns the installed version of the package `name`, or `None` if it is not installed.
+    fn installed_version(&mut self, name: &str) -> Option<String> {
+        self.refresh_facts();
         self.state[NODE].as_ref().unwrap().packages.version(name).map(str::to_owned)
     }
 }
 
 #[test]
-fn repository_key_and_packages_come_to_rest() {
-    let mut host = Host::new(Repository::get().mirror("repo"));
-    assert_eq!(host.provision("repository"), Ok(()));
-    assert!(matches!(host.plan("repository"), Outcome::Unchanged(_)), "{:?}", host.plan("repository"));
-    assert_eq!(host.provision("packages"), Ok(()));
-    // The repository offers 4.57.7 as well: the version line of the inventory holds.
-    assert_eq!(host.installed("moosefs-chunkserver").as_deref(), Some("3.0.97-1.rhsystemd"));
-    assert_eq!(host.installed("xfsprogs").as_deref(), Some("5.0-1.rhsystemd"));
-    assert!(matches!(host.plan("packages"), Outcome::Unchanged(_)));
+fn the_repository_and_package_steps_converge() {
+    let mut host = RpmInstallRoot::new(SignedRpmRepositories::shared().mirror("repo"));
+    assert_eq!(host.apply_step("repository"), Ok(()));
+    assert!(matches!(host.plan_step("repository"), StepOutcome::Unchanged(_)), "{:?}", host.plan_step("repository"));
+    assert_eq!(host.apply_step("packages"), Ok(()));
+    // The repository offers 4.57.7 as well, but the version line of the inventory applies.
+    assert_eq!(host.installed_version("moosefs-chunkserver").as_deref(), Some("3.0.97-1.rhsystemd"));
+    assert_eq!(host.installed_version("xfsprogs").as_deref(), Some("5.0-1.rhsystemd"));
+    assert!(matches!(host.plan_step("packages"), StepOutcome::Unchanged(_)));
 
     // A repository that moved is read again, and an upgrade within the line finds what it offers.
-    host.cluster.repositories.moosefs = MooseFsSource::Mirror(Repository::get().mirror("newer"));
-    assert_eq!(host.provision("repository"), Ok(()));
-    let upgrade = host.act(&Action::run("upgrade", ["dnf", "-y", "upgrade", "moosefs-chunkserver-3.*"]));
+    host.cluster.repositories.moosefs = MooseFsSource::Mirror(SignedRpmRepositories::shared().mirror("newer"));
+    assert_eq!(host.apply_step("repository"), Ok(()));
+    let upgrade = host.run_action(&HostAction::run("upgrade", ["dnf", "-y", "upgrade", "moosefs-chunkserver-3.*"]));
     assert!(upgrade.status.success(), "{}", String::from_utf8_lossy(&upgrade.stderr));
-    assert_eq!(host.installed("moosefs-chunkserver").as_deref(), Some("3.0.118-1.rhsystemd"));
+    assert_eq!(host.installed_version("moosefs-chunkserver").as_deref(), Some("3.0.118-1.rhsystemd"));
 }
 
 #[test]
-fn an_upgrade_takes_exactly_the_version_and_sees_what_is_offered_and_held() {
-    let mut host = Host::new(Repository::get().mirror("repo"));
-    assert_eq!((host.provision("repository"), host.provision("packages")), (Ok(()), Ok(())));
-    host.cluster.repositories.moosefs = MooseFsSource::Mirror(Repository::get().mirror("newer"));
-    assert_eq!(host.provision("repository"), Ok(()));
+fn an_upgrade_installs_the_exact_version_and_sees_offered_and_held_packages() {
+    let mut host = RpmInstallRoot::new(SignedRpmRepositories::shared().mirror("repo"));
+    assert_eq!((host.apply_step("repository"), host.apply_step("packages")), (Ok(()), Ok(())));
+    host.cluster.repositories.moosefs = MooseFsSource::Mirror(SignedRpmRepositories::shared().mirror("newer"));
+    assert_eq!(host.apply_step("repository"), Ok(()));
 
-    // What an upgrade asks first.
-    let seen = host.releases();
-    assert_eq!(seen.installed["moosefs-chunkserver"], "3.0.97-1.rhsystemd");
-    let offers: Vec<&str> = seen.offers["moosefs-chunkserver"].iter().map(String::as_str).collect();
+    // An upgrade begins with this probe.
+    let releases = host.probe_releases();
+    assert_eq!(releases.installed["moosefs-chunkserver"], "3.0.97-1.rhsystemd");
+    let offers: Vec<&str> = releases.offers["moosefs-chunkserver"].iter().map(String::as_str).collect();
     assert_eq!(offers, ["3.0.118-1.rhsystemd", "4.60.0-1.rhsystemd"]);
-    assert!(seen.held.is_empty());
+    assert!(releases.held.is_empty());
 
     let package = vec!["moosefs-chunkserver".to_owned()];
-    let to = |version: &str| Upgrading {
+    let to = |version: &str| UpgradeTarget {
         version: version.to_owned(),
         packages: [(NODE.to_owned(), package.clone())].into(),
-        ..Upgrading::default()
+        ..UpgradeTarget::default()
     };
     host.options.upgrade = Some(to("3.0.119-1.rhsystemd"));
-    assert!(host.provision("upgrade-chunkserver-packages").is_err());
-    assert_eq!(host.installed("moosefs-chunkserver").as_deref(), Some("3.0.97-1.rhsystemd"), "a version nobody offers changes nothing");
+    assert!(host.apply_step("upgrade-chunkserver-packages").is_err());
+    assert_eq!(
+        host.installed_version("moosefs-chunkserver").as_deref(),
+        Some("3.0.97-1.rhsystemd"),
+        "a version nobody offers changes nothing"
+    );
     host.options.upgrade = Some(to("3.0.118-1.rhsystemd"));
-    assert_eq!(host.provision("upgrade-chunkserver-packages"), Ok(()));
-    assert_eq!(host.installed("moosefs-chunkserver").as_deref(), Some("3.0.118-1.rhsystemd"));
+    assert_eq!(host.apply_step("upgrade-chunkserver-packages"), Ok(()));
+    assert_eq!(host.installed_version("moosefs-chunkserver").as_deref(), Some("3.0.118-1.rhsystemd"));
 }
 
-/// Of a `file://` repository dnf keeps no copy.
+/// This test needs an HTTP server, because dnf does not cache the packages of a `file://` repository.
 #[test]
-fn what_was_downloaded_is_installed_without_the_mirror() {
+fn downloaded_packages_are_installed_without_the_mirror() {
     let mut server = Command::new("timeout")
         .args(["300", "python3", "-u", "-m", "http.server", "--bind", "127.0.0.1", "0"])
-        .current_dir(Repository::get().dir.join("newer"))
+        .current_dir(SignedRpmRepositories::shared().dir.join("newer"))
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
         .spawn()
@@ -323,77 +346,79 @@ fn what_was_downloaded_is_installed_without_the_mirror() {
     let mut line = String::new();
     BufReader::new(server.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
     let port: u16 = line.split_whitespace().skip_while(|word| *word != "port").nth(1).unwrap().parse().unwrap();
-    let mut host = Host::new(Mirror { url: format!("http://127.0.0.1:{port}"), ..Repository::get().mirror("newer") });
-    let to = |version: &str| Upgrading {
+    let mut host =
+        RpmInstallRoot::new(PackageMirror { url: format!("http://127.0.0.1:{port}"), ..SignedRpmRepositories::shared().mirror("newer") });
+    let to = |version: &str| UpgradeTarget {
         version: version.to_owned(),
         packages: [(NODE.to_owned(), vec!["moosefs-chunkserver".to_owned()])].into(),
-        ..Upgrading::default()
+        ..UpgradeTarget::default()
     };
     host.options.upgrade = Some(to("3.0.118-1.rhsystemd"));
-    let downloaded = host.provision("repository").and_then(|()| host.provision("upgrade-master-download"));
-    let installed = host.installed("moosefs-chunkserver");
-    // `timeout` hands this on; KILL would leave its program behind.
+    let downloaded = host.apply_step("repository").and_then(|()| host.apply_step("upgrade-master-download"));
+    let installed = host.installed_version("moosefs-chunkserver");
+    // `timeout` forwards TERM to the server. KILL would leave the server running.
     let _ = rustix::process::kill_process(rustix::process::Pid::from_child(&server), rustix::process::Signal::TERM);
     server.wait().unwrap();
     assert_eq!((downloaded, installed), (Ok(()), None));
 
     host.options.upgrade = Some(to("4.60.0-1.rhsystemd"));
-    let error = host.provision("upgrade-master-download").unwrap_err();
+    let error = host.apply_step("upgrade-master-download").unwrap_err();
     assert!(error.contains("a repository cannot be reached"), "{error}");
     host.options.upgrade = Some(to("3.0.118-1.rhsystemd"));
-    assert_eq!(host.provision("upgrade-chunkserver-packages"), Ok(()));
-    assert_eq!(host.installed("moosefs-chunkserver").as_deref(), Some("3.0.118-1.rhsystemd"));
+    assert_eq!(host.apply_step("upgrade-chunkserver-packages"), Ok(()));
+    assert_eq!(host.installed_version("moosefs-chunkserver").as_deref(), Some("3.0.118-1.rhsystemd"));
 }
 
 #[test]
-fn a_version_line_nobody_offers_is_named() {
-    let mut host = Host::new(Repository::get().mirror("repo"));
+fn an_unavailable_version_line_is_reported() {
+    let mut host = RpmInstallRoot::new(SignedRpmRepositories::shared().mirror("repo"));
     host.cluster.moosefs.version = VersionLine::V2;
-    assert_eq!(host.provision("repository"), Ok(()));
-    let error = host.provision("packages").unwrap_err();
+    assert_eq!(host.apply_step("repository"), Ok(()));
+    let error = host.apply_step("packages").unwrap_err();
     assert!(error.contains("the inventory says MooseFS 2, but the repositories of this host offer: moosefs-chunkserver"), "{error}");
-    assert_eq!(host.installed("moosefs-chunkserver"), None);
+    assert_eq!(host.installed_version("moosefs-chunkserver"), None);
 }
 
 #[test]
-fn a_package_nobody_offers_is_named() {
-    let mut host = Host::new(Repository::get().mirror("newer"));
+fn an_unavailable_package_is_reported() {
+    let mut host = RpmInstallRoot::new(SignedRpmRepositories::shared().mirror("newer"));
     host.cluster.nodes.iter_mut().flat_map(|n| &mut n.disks).for_each(|d| d.fs = "ext4".into());
-    assert_eq!(host.provision("repository"), Ok(()));
-    let error = host.provision("packages").unwrap_err();
+    assert_eq!(host.apply_step("repository"), Ok(()));
+    let error = host.apply_step("packages").unwrap_err();
     assert!(error.contains("no repository of this host offers: e2fsprogs"), "{error}");
 }
 
 #[test]
-fn packages_under_a_strangers_key_are_not_installed() {
-    let mut host = Host::new(Repository::get().mirror("strange"));
-    assert_eq!(host.provision("repository"), Ok(()));
-    let error = host.provision("packages").unwrap_err();
+fn packages_signed_with_an_untrusted_key_are_not_installed() {
+    let mut host = RpmInstallRoot::new(SignedRpmRepositories::shared().mirror("strange"));
+    assert_eq!(host.apply_step("repository"), Ok(()));
+    let error = host.apply_step("packages").unwrap_err();
     assert!(error.contains("signature cannot be verified"), "{error}");
-    assert_eq!(host.installed("moosefs-chunkserver"), None);
+    assert_eq!(host.installed_version("moosefs-chunkserver"), None);
 }
 
 #[test]
-fn a_key_that_the_official_repository_changed_is_fetched_again() {
-    let mut host = Host::new(Repository::get().mirror("strange"));
-    assert_eq!(host.provision("repository"), Ok(()));
-    fs::write(host.path("/new-key"), &Repository::get().strangers_key).unwrap();
-    host.shim("curl", &format!("while [ \"$1\" != -o ]; do shift; done\ncp '{}' \"$2\"", host.path("/new-key").display()));
-    let Outcome::Do(actions) = host.plan("packages") else { panic!("nothing is missing") };
+fn a_rotated_key_of_the_official_repository_is_fetched_again() {
+    let mut host = RpmInstallRoot::new(SignedRpmRepositories::shared().mirror("strange"));
+    assert_eq!(host.apply_step("repository"), Ok(()));
+    fs::write(host.path("/new-key"), &SignedRpmRepositories::shared().untrusted_key).unwrap();
+    host.write_shim("curl", &format!("while [ \"$1\" != -o ]; do shift; done\ncp '{}' \"$2\"", host.path("/new-key").display()));
+    let StepOutcome::Actions(actions) = host.plan_step("packages") else { panic!("nothing is missing") };
     let ActionKind::Run(command) = &actions[0].kind else { panic!("{:?}", actions[0]) };
     let script = String::from_utf8(command.stdin.clone()).unwrap().replace("/etc/", &format!("{}/", host.path("/etc").display()));
-    let install = Action::run("install", command.argv.clone()).input(script);
-    assert!(!host.act(&install).status.success(), "a mirror's key comes from the inventory");
+    let install = HostAction::run("install", command.argv.clone()).with_stdin(script);
+    assert!(!host.run_action(&install).status.success(), "a mirror's key comes from the inventory");
     fs::rename(host.path(layout::storage::YUM_REPO), host.path(layout::storage::YUM_OFFICIAL)).unwrap();
-    let out = host.act(&install);
-    let said = String::from_utf8_lossy(&out.stderr);
-    assert!(out.status.success() && said.contains("the repository's signing key has changed"), "{said}");
-    assert_eq!(host.installed("moosefs-chunkserver").as_deref(), Some("3.0.97-1.rhsystemd"));
+    let out = host.run_action(&install);
+    let stderr = String::from_utf8_lossy(&out.stderr);
+    assert!(out.status.success() && stderr.contains("the repository's signing key has changed"), "{stderr}");
+    assert_eq!(host.installed_version("moosefs-chunkserver").as_deref(), Some("3.0.97-1.rhsystemd"));
 }
 
 #[test]
-fn an_unreachable_mirror_is_told_before_packages_are_tried() {
-    let mut host = Host::new(Mirror { url: "file:///nonexistent/mirror".into(), ..Repository::get().mirror("repo") });
-    let error = host.provision("repository").unwrap_err();
+fn an_unreachable_mirror_is_reported_before_packages_are_installed() {
+    let mut host =
+        RpmInstallRoot::new(PackageMirror { url: "file:///nonexistent/mirror".into(), ..SignedRpmRepositories::shared().mirror("repo") });
+    let error = host.apply_step("repository").unwrap_err();
     assert!(error.starts_with("read the package lists of the mirrors") && error.contains("mfsctl-moosefs"), "{error}");
 }

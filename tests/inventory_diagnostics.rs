@@ -1,28 +1,33 @@
-//! Every check of inventories: a wrong file, and exactly what is said about it.
+//! Tests every check of inventories with an invalid file and its exact diagnostics. Start with [`assert_fixture_diagnostics`].
 //!
-//! `MFSCTL_UPDATE_FIXTURES=1` writes what is said now beside each file; read the difference before keeping it.
+//! `MFSCTL_UPDATE_FIXTURES=1` writes the current diagnostics next to each file. Read the difference before you keep it.
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 use std::path::Path;
 
 use mfsctl::inventory::secret::Secret;
-use mfsctl::inventory::workstation::Workstation;
-use mfsctl::inventory::{self, Diagnostic, Surroundings, Text};
+use mfsctl::inventory::workstation::SecretResolver;
+use mfsctl::inventory::{self, Diagnostic, LoadEnvironment, SourceText};
 
-fn said(name: &str, text: String, readable: bool) -> (bool, String) {
+/// Parses an inventory. Returns `true` with its warnings if it is valid, and otherwise `false` with its errors.
+fn parse_and_format_diagnostics(name: &str, text: String, is_readable_by_others: bool) -> (bool, String) {
     let path = Path::new(name);
     let base = Path::new("/etc/mfsctl");
-    let workstation = Workstation { unwritten: [(base.join("KEY"), Secret::new("s3cret-key"))].into(), ..Workstation::default() };
-    let around = Surroundings { base, home: None, workstation: Some(&workstation), readable_file: readable.then_some(path) };
-    let result = inventory::parse(&[Text { name: name.to_owned(), text }], &around);
-    let show = |list: &[Diagnostic]| list.iter().map(|d| format!("{d}\n")).collect::<String>();
+    let workstation =
+        SecretResolver { pending_secret_files: [(base.join("KEY"), Secret::new("s3cret-key"))].into(), ..SecretResolver::default() };
+    let around =
+        LoadEnvironment { base, home: None, secret_resolver: Some(&workstation), readable_file: is_readable_by_others.then_some(path) };
+    let result = inventory::parse_inventory(&[SourceText { name: name.to_owned(), text }], &around);
+    let format_all = |list: &[Diagnostic]| list.iter().map(|d| format!("{d}\n")).collect::<String>();
     match result {
-        Ok(loaded) => (true, show(&loaded.warnings)),
-        Err(errors) => (false, show(&errors)),
+        Ok(loaded) => (true, format_all(&loaded.warnings)),
+        Err(errors) => (false, format_all(&errors)),
     }
 }
 
-fn compare(directory: &str, good: bool) {
+/// Asserts that each YAML fixture in `directory` loads or fails as `should_load` says, prints the diagnostics in the `.txt` file next to
+/// it, and reveals no secret.
+fn assert_fixture_diagnostics(directory: &str, should_load: bool) {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/inventory").join(directory);
     let mut differing = Vec::new();
     let mut count = 0;
@@ -33,16 +38,16 @@ fn compare(directory: &str, good: bool) {
         }
         count += 1;
         let name = path.file_name().unwrap().to_str().unwrap();
-        let (loaded, text) = said(name, std::fs::read_to_string(&path).unwrap(), false);
-        assert_eq!(loaded, good, "{name}: {text}");
+        let (loaded, text) = parse_and_format_diagnostics(name, std::fs::read_to_string(&path).unwrap(), false);
+        assert_eq!(loaded, should_load, "{name}: {text}");
         assert!(!text.contains("s3cret"), "{name} shows a secret: {text}");
-        let beside = path.with_extension("txt");
+        let expected_path = path.with_extension("txt");
         if std::env::var_os("MFSCTL_UPDATE_FIXTURES").is_some() {
-            std::fs::write(&beside, &text).unwrap();
+            std::fs::write(&expected_path, &text).unwrap();
         }
-        let wanted = std::fs::read_to_string(&beside).unwrap_or_default();
-        if text != wanted || text.is_empty() {
-            differing.push(format!("{name}: wanted\n{wanted}\nsaid\n{text}"));
+        let expected = std::fs::read_to_string(&expected_path).unwrap_or_default();
+        if text != expected || text.is_empty() {
+            differing.push(format!("{name}: wanted\n{expected}\nsaid\n{text}"));
         }
     }
     assert!(count > 2, "no fixtures in {}", directory.display());
@@ -50,51 +55,51 @@ fn compare(directory: &str, good: bool) {
 }
 
 #[test]
-fn wrong_inventories_are_answered_well() {
-    compare("bad", false);
+fn invalid_inventories_get_the_expected_errors() {
+    assert_fixture_diagnostics("bad", false);
 }
 
 #[test]
-fn doubtful_inventories_are_warned_of() {
-    compare("warn", true);
+fn questionable_inventories_get_the_expected_warnings() {
+    assert_fixture_diagnostics("warn", true);
 }
 
 #[test]
-fn plain_secrets_in_a_readable_file_are_warned_of() {
+fn plain_secrets_in_a_readable_file_cause_a_warning() {
     let text = include_str!("../inventory/lab.yaml").to_owned();
-    let (good, warned) = said("lab.yaml", text.clone(), true);
+    let (good, warned) = parse_and_format_diagnostics("lab.yaml", text.clone(), true);
     assert!(good);
     assert_eq!(
         warned,
         "lab.yaml:12:11: warning: 5 secrets in plain text in a file that other users can read\n  hint: chmod 600 lab.yaml, or use !env, \
          !file, !command or !age\n"
     );
-    assert_eq!(said("lab.yaml", text, false), (true, String::new()));
+    assert_eq!(parse_and_format_diagnostics("lab.yaml", text, false), (true, String::new()));
 }
 
-/// A slip of the finger near a secret must not show it.
+/// A typo near a secret must not make a diagnostic print the secret.
 #[test]
-fn no_slip_shows_a_secret() {
+fn no_typo_reveals_a_secret() {
     let text = "name: mfs\nvip: 172.16.0.47\ndrbd:\n  secret: s3cret-drbd\nmoosefs: {auth: s3cret-auth}\nha:\n  witness_secret: \"s3cret-wit\"\nssh:\n  password: s3cret-ssh\n\
                 tenants:\n  - name: a\n    password: s3cret-a\nnotify:\n  webhook: http://s3cret-hook/\nexports:\n  - {path: /, password: s3cret-exp}\n\
                 nodes:\n  a:\n    ssh:\n      sudo_password: s3cret-sudo\n    address: 172.16.0.41\n";
     let characters: Vec<char> = text.chars().collect();
     let whole = |part: &[char]| part.iter().collect::<String>();
-    let (mut tried, mut shown) = (0, Vec::new());
+    let (mut tried, mut leaks) = (0, Vec::new());
     for at in 0..characters.len() {
         let (before, after) = characters.split_at(at);
         let mut variants = vec![whole(before) + &whole(&after[1..])];
-        for slip in [':', '\n', ' ', '!', '&', '*', '{', '[', '"', '\'', '#', ',', '-', '|', '\t', '?', '@'] {
-            variants.push(format!("{}{slip}{}", whole(before), whole(after)));
+        for typo in [':', '\n', ' ', '!', '&', '*', '{', '[', '"', '\'', '#', ',', '-', '|', '\t', '?', '@'] {
+            variants.push(format!("{}{typo}{}", whole(before), whole(after)));
         }
         for variant in variants {
             tried += 1;
-            let (_, told) = said("slip.yaml", variant.clone(), false);
-            if told.contains("s3cret") {
-                shown.push(format!("{variant}\n→ {told}"));
+            let (_, diagnostics) = parse_and_format_diagnostics("slip.yaml", variant.clone(), false);
+            if diagnostics.contains("s3cret") {
+                leaks.push(format!("{variant}\n→ {diagnostics}"));
             }
         }
     }
     assert!(tried > 5000);
-    assert!(shown.is_empty(), "{} of {tried}: {}", shown.len(), shown[0]);
+    assert!(leaks.is_empty(), "{} of {tried}: {}", leaks.len(), leaks[0]);
 }

@@ -1,41 +1,42 @@
-//! Inventories as people, editors and programs write them: other encodings, look-alike signs, sizes without units, thousands of nodes.
+//! Tests inventories as people, editors and programs write them: other encodings, look-alike characters, sizes without units, and thousands
+//! of nodes. Start with [`parse_inventory`] and [`example_with`].
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 use std::fmt::Write;
 
-use mfsctl::inventory::{self, LoadOptions, Loaded};
+use mfsctl::inventory::{self, LoadOptions, LoadedInventory};
 
-const LAB: &str = include_str!("../inventory/lab.yaml");
+const EXAMPLE: &str = include_str!("../inventory/lab.yaml");
 
-/// The loaded inventory, or all that is wrong with it.
-fn read(text: &str) -> Result<Loaded, String> {
-    inventory::parse_text("i.yaml", text).map_err(|all| all.iter().filter(|d| !d.warning).map(|d| format!("{d}\n")).collect())
+/// Parses an inventory. The error holds all error diagnostics as text, without the warnings.
+fn parse_inventory(text: &str) -> Result<LoadedInventory, String> {
+    inventory::parse_inventory_text("i.yaml", text).map_err(|all| all.iter().filter(|d| !d.warning).map(|d| format!("{d}\n")).collect())
 }
 
-/// The example with a part written another way.
-fn with(old: &str, new: &str) -> String {
-    assert!(LAB.contains(old), "{old:?} is not in the example");
-    LAB.replacen(old, new, 1)
+/// Returns the example inventory with the first occurrence of `old` replaced by `new`.
+fn example_with(old: &str, new: &str) -> String {
+    assert!(EXAMPLE.contains(old), "{old:?} is not in the example");
+    EXAMPLE.replacen(old, new, 1)
 }
 
-/// The example with further lines behind a part.
-fn behind(part: &str, lines: &str) -> String {
-    with(part, &format!("{part}\n{lines}"))
+/// Returns the example inventory with `lines` inserted after `part`.
+fn example_with_lines_after(part: &str, lines: &str) -> String {
+    example_with(part, &format!("{part}\n{lines}"))
 }
 
-fn with_master(setting: &str) -> String {
-    behind("auth: lab-auth-code", &format!("  master: {{{setting}}}"))
+fn example_with_master_setting(setting: &str) -> String {
+    example_with_lines_after("auth: lab-auth-code", &format!("  master: {{{setting}}}"))
 }
 
-fn with_tenant(line: &str) -> String {
-    behind("mount: /mnt/business1", &format!("    {line}"))
+fn example_with_tenant_line(line: &str) -> String {
+    example_with_lines_after("mount: /mnt/business1", &format!("    {line}"))
 }
 
-/// Each text is a good inventory, with a warning that says this.
-fn are_warned_of(cases: &[(String, &str)]) {
-    for (text, said) in cases {
-        let warnings = read(text).unwrap().warnings;
-        assert!(warnings.iter().any(|w| w.message.contains(said)), "{said}: {warnings:?}");
+/// Asserts that each inventory text is valid, and causes a warning that contains the given phrase.
+fn assert_valid_with_warnings(cases: &[(String, &str)]) {
+    for (text, expected) in cases {
+        let warnings = parse_inventory(text).unwrap().warnings;
+        assert!(warnings.iter().any(|w| w.message.contains(expected)), "{expected}: {warnings:?}");
     }
 }
 
@@ -45,118 +46,131 @@ fn other_encodings_give_the_same_cluster() {
     let file = directory.path().join("i.yaml");
     let load = |bytes: &[u8]| {
         std::fs::write(&file, bytes).unwrap();
-        inventory::load(&file, &LoadOptions::default()).map(|l| serde_json::to_value(l.cluster).unwrap())
+        inventory::load_inventory(&file, &LoadOptions::default()).map(|l| serde_json::to_value(l.cluster).unwrap())
     };
-    let plain = load(LAB.as_bytes()).unwrap();
+    let plain = load(EXAMPLE.as_bytes()).unwrap();
     let wide = |text: &str| text.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<u8>>();
     let swapped = |text: &str| text.encode_utf16().flat_map(u16::to_be_bytes).collect::<Vec<u8>>();
     for bytes in [
-        wide(&format!("\u{feff}{LAB}")),
-        wide(LAB),
-        swapped(LAB),
-        swapped(&format!("\u{feff}{LAB}")),
-        format!("\u{feff}{}", LAB.replace('\n', "\r\n")).into_bytes(),
+        wide(&format!("\u{feff}{EXAMPLE}")),
+        wide(EXAMPLE),
+        swapped(EXAMPLE),
+        swapped(&format!("\u{feff}{EXAMPLE}")),
+        format!("\u{feff}{}", EXAMPLE.replace('\n', "\r\n")).into_bytes(),
     ] {
         assert_eq!(load(&bytes).unwrap(), plain);
     }
-    let gbk = [b"# ".as_slice(), &[0xbc, 0xaf, 0xc8, 0xba], b"\n", LAB.as_bytes()].concat();
-    let told = load(&gbk).unwrap_err()[0].to_string();
-    assert!(told.contains("i.yaml:1:3: not UTF-8 text, probably GB18030") && told.contains("iconv -f GB18030 -t UTF-8"), "{told}");
+    let gbk = [b"# ".as_slice(), &[0xbc, 0xaf, 0xc8, 0xba], b"\n", EXAMPLE.as_bytes()].concat();
+    let diagnostics = load(&gbk).unwrap_err()[0].to_string();
+    assert!(
+        diagnostics.contains("i.yaml:1:3: not UTF-8 text, probably GB18030") && diagnostics.contains("iconv -f GB18030 -t UTF-8"),
+        "{diagnostics}"
+    );
 }
 
 #[test]
-fn signs_that_only_look_right_are_named_first_and_in_their_line() {
-    let line = |old: &str| LAB.lines().position(|l| l.starts_with(old)).unwrap() + 1;
-    for (old, new, said) in [
+fn confusable_characters_are_reported_first_and_with_their_line() {
+    let line = |old: &str| EXAMPLE.lines().position(|l| l.starts_with(old)).unwrap() + 1;
+    for (old, new, expected) in [
         ("\nname: ", "\nname：", "'：' is not ':'\n  hint: type the plain ':'"),
         ("\nname: ", "\nname:\u{a0}", "a special space character (U+00A0)"),
         ("\nname: ", "\nname:\t", "a tab"),
         ("\nname: ", "\nname: \u{200b}", "an invisible character (U+200B)"),
         ("\nname: ", "\nname: “", "'“' is not '\"'"),
     ] {
-        let told = read(&with(old, new)).unwrap_err();
+        let diagnostics = parse_inventory(&example_with(old, new)).unwrap_err();
         let place = format!("i.yaml:{}:", line("name: "));
-        assert!(told.starts_with(&place) && told.lines().next().unwrap().contains(said.lines().next().unwrap()), "{new:?}: {told}");
+        assert!(
+            diagnostics.starts_with(&place) && diagnostics.lines().next().unwrap().contains(expected.lines().next().unwrap()),
+            "{new:?}: {diagnostics}"
+        );
     }
-    // The line below is the first that cannot be read then.
-    let told = read(&with("masters:\n  disk", "masters:\n\u{a0} \u{a0} disk")).unwrap_err();
+    // Here the following line is the first that cannot be parsed.
+    let diagnostics = parse_inventory(&example_with("masters:\n  disk", "masters:\n\u{a0} \u{a0} disk")).unwrap_err();
     let place = format!("i.yaml:{}:", line("masters:") + 1);
-    assert!(told.starts_with(&place) && told.lines().next().unwrap().contains("(U+00A0)"), "{told}");
-    let told = read(&with("address: 172.16.0.41, ", "address: 172.16.0.41， ")).unwrap_err();
-    assert!(told.contains("'，' is not ','"), "{told}");
-    // A crash leaves such ones at the end of a file.
-    let told = read(&format!("{LAB}\0\0")).unwrap_err();
-    assert!(told.contains("an invisible character (U+0000)") && !told.contains("tabs"), "{told}");
-    // In a quoted text and in a comment they are as good as any.
-    assert!(read(&with("\nname: ", "\n# 名：集群，\nname: ")).is_ok());
+    assert!(diagnostics.starts_with(&place) && diagnostics.lines().next().unwrap().contains("(U+00A0)"), "{diagnostics}");
+    let diagnostics = parse_inventory(&example_with("address: 172.16.0.41, ", "address: 172.16.0.41， ")).unwrap_err();
+    assert!(diagnostics.contains("'，' is not ','"), "{diagnostics}");
+    // A crash leaves NUL bytes at the end of a file.
+    let diagnostics = parse_inventory(&format!("{EXAMPLE}\0\0")).unwrap_err();
+    assert!(diagnostics.contains("an invisible character (U+0000)") && !diagnostics.contains("tabs"), "{diagnostics}");
+    // In quoted strings and in comments these characters are allowed.
+    assert!(parse_inventory(&example_with("\nname: ", "\n# 名：集群，\nname: ")).is_ok());
 }
 
-/// Python writes them with a capital, and YAML allows that.
+/// Python capitalises them, and YAML allows that.
 #[test]
-fn capitals_in_true_and_false_are_read() {
+fn capitalised_booleans_are_accepted() {
     for (word, value) in [("True", true), ("FALSE", false), ("false", false)] {
-        let loaded = read(&behind("moosefs: distribution", &format!("  elrepo: {word}"))).unwrap();
+        let loaded = parse_inventory(&example_with_lines_after("moosefs: distribution", &format!("  elrepo: {word}"))).unwrap();
         assert_eq!(loaded.cluster.repositories.elrepo, value, "{word}");
     }
 }
 
 #[test]
-fn doubtful_secrets_are_warned_of_and_not_shown() {
-    let loaded = read(&with("auth: lab-auth-code", "auth: lab-auth-code\nssh: {user: root, password: 'lab，pass'}")).unwrap();
-    let told: String = loaded.warnings.iter().map(|w| format!("{w}\n")).collect();
-    assert!(told.contains("ssh password has a full-width or typographic character") && !told.contains("lab，pass"), "{told}");
+fn a_secret_with_confusable_characters_causes_a_warning_that_hides_it() {
+    let loaded =
+        parse_inventory(&example_with("auth: lab-auth-code", "auth: lab-auth-code\nssh: {user: root, password: 'lab，pass'}")).unwrap();
+    let diagnostics: String = loaded.warnings.iter().map(|w| format!("{w}\n")).collect();
+    assert!(
+        diagnostics.contains("ssh password has a full-width or typographic character") && !diagnostics.contains("lab，pass"),
+        "{diagnostics}"
+    );
 }
 
 #[test]
 fn a_value_with_a_control_character_is_refused() {
-    let told = read(&behind("auth: lab-auth-code", r#"ssh: {user: "root\nroot"}"#)).unwrap_err();
-    assert!(told.contains("ssh user contains a control character or a line break"), "{told}");
+    let diagnostics = parse_inventory(&example_with_lines_after("auth: lab-auth-code", r#"ssh: {user: "root\nroot"}"#)).unwrap_err();
+    assert!(diagnostics.contains("ssh user contains a control character or a line break"), "{diagnostics}");
 }
 
 #[test]
-fn a_secret_that_names_a_file_is_warned_of() {
+fn a_secret_that_is_the_name_of_a_file_causes_a_warning() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("i.yaml");
     std::fs::create_dir(directory.path().join("secrets")).unwrap();
     std::fs::write(directory.path().join("secrets/auth"), "s3cret\n").unwrap();
     for (auth, is_warned_of) in [("secrets/auth", true), ("!file secrets/auth", false), ("secrets/other", false), ("secrets", false)] {
-        std::fs::write(&file, with("auth: lab-auth-code", &format!("auth: {auth}"))).unwrap();
-        let warnings = inventory::load(&file, &LoadOptions::default()).unwrap().warnings;
+        std::fs::write(&file, example_with("auth: lab-auth-code", &format!("auth: {auth}"))).unwrap();
+        let warnings = inventory::load_inventory(&file, &LoadOptions::default()).unwrap().warnings;
         let warned = warnings.iter().any(|w| w.message.contains("moosefs auth is the name of a file"));
         assert_eq!(warned, is_warned_of, "{auth}: {warnings:?}");
     }
 }
 
 #[test]
-fn more_lines_than_the_secret_are_named_as_the_cause() {
+fn extra_lines_in_a_secret_file_are_reported_as_the_cause() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("i.yaml");
-    std::fs::write(&file, with("auth: lab-auth-code", "auth: !file auth")).unwrap();
-    for (text, said) in [
+    std::fs::write(&file, example_with("auth: lab-auth-code", "auth: !file auth")).unwrap();
+    for (text, expected) in [
         ("s3cret\nlogin: mfs\n", "moosefs auth has more than one line"),
         ("s3cret\r\n\r\n", "moosefs auth has more than one line"),
         ("s3cret s3cret\nlogin: mfs\n", "moosefs auth cannot be used"),
     ] {
         std::fs::write(directory.path().join("auth"), text).unwrap();
-        let errors = inventory::load(&file, &LoadOptions::default()).unwrap_err();
-        let told: String = errors.iter().map(|d| format!("{d}\n")).collect();
-        assert!(told.contains(said) && !told.contains("s3cret"), "{told}");
+        let errors = inventory::load_inventory(&file, &LoadOptions::default()).unwrap_err();
+        let diagnostics: String = errors.iter().map(|d| format!("{d}\n")).collect();
+        assert!(diagnostics.contains(expected) && !diagnostics.contains("s3cret"), "{diagnostics}");
     }
 }
 
 #[test]
 fn sizes_and_rates_need_their_unit() {
-    let base = with("\nmasters:\n", "\nmasters:\n  size: 60\n");
-    let told = read(&base).unwrap_err();
-    assert!(told.contains("masters size has no unit: \"60\"\n  hint: write 60GiB or 60MiB"), "{told}");
-    let bytes = read(&base.replace("size: 60", "size: 64424509440")).unwrap();
+    let base = example_with("\nmasters:\n", "\nmasters:\n  size: 60\n");
+    let diagnostics = parse_inventory(&base).unwrap_err();
+    assert!(diagnostics.contains("masters size has no unit: \"60\"\n  hint: write 60GiB or 60MiB"), "{diagnostics}");
+    let bytes = parse_inventory(&base.replace("size: 60", "size: 64424509440")).unwrap();
     let master = bytes.cluster.nodes.iter().find_map(|n| n.storage.clone()).unwrap();
     assert_eq!(master.size, Some(60 << 30));
     assert!(bytes.warnings.iter().any(|w| w.message.contains("would be bytes (61440 MiB)")), "{:?}", bytes.warnings);
-    let told = read(&with("drbd:\n", "drbd:\n  resync_rate: 400MB\n")).unwrap_err();
-    assert!(told.contains("unsafe resync_rate \"400MB\"\n  hint: write a rate with its unit"), "{told}");
+    let diagnostics = parse_inventory(&example_with("drbd:\n", "drbd:\n  resync_rate: 400MB\n")).unwrap_err();
+    assert!(diagnostics.contains("unsafe resync_rate \"400MB\"\n  hint: write a rate with its unit"), "{diagnostics}");
     let disk = |limit: &str| {
-        read(&with("\nnodes:\n", &format!("\ngroups: {{g: {{nodes: [node3], disks: [{{path: /mnt/a, limit: {limit}}}]}}}}\nnodes:\n")))
+        parse_inventory(&example_with(
+            "\nnodes:\n",
+            &format!("\ngroups: {{g: {{nodes: [node3], disks: [{{path: /mnt/a, limit: {limit}}}]}}}}\nnodes:\n"),
+        ))
     };
     for limit in ["50", "1e-3", "+0.5"] {
         assert!(disk(limit).unwrap_err().contains("write a size with its unit"), "{limit}");
@@ -168,43 +182,43 @@ fn sizes_and_rates_need_their_unit() {
     }
 }
 
-/// What a plan refuses whatever the nodes are like, the check refuses too.
+/// `inventory check` refuses everything that a plan would refuse regardless of the state of the nodes.
 #[test]
-fn the_check_knows_what_a_plan_would_refuse() {
-    for (text, said) in [
-        (with("secret: lab-drbd-secret", &format!("secret: {}", "x".repeat(64))), "1 to 63"),
-        (with_master("CHANGELOG_PRESERVE_SECOND: 3600"), "did you mean CHANGELOG_PRESERVE_SECONDS?"),
-        (with("mounts: [/mnt/mfs]", "mounts: [{path: /mnt/x, password: 'ab\"cd'}]"), "MooseFS would cut it"),
+fn validation_rejects_what_a_plan_would_refuse() {
+    for (text, expected) in [
+        (example_with("secret: lab-drbd-secret", &format!("secret: {}", "x".repeat(64))), "1 to 63"),
+        (example_with_master_setting("CHANGELOG_PRESERVE_SECOND: 3600"), "did you mean CHANGELOG_PRESERVE_SECONDS?"),
+        (example_with("mounts: [/mnt/mfs]", "mounts: [{path: /mnt/x, password: 'ab\"cd'}]"), "MooseFS would cut it"),
     ] {
-        let told = read(&text).unwrap_err();
-        assert!(told.contains(said), "{said}: {told}");
+        let diagnostics = parse_inventory(&text).unwrap_err();
+        assert!(diagnostics.contains(expected), "{expected}: {diagnostics}");
     }
 }
 
 #[test]
-fn a_limit_without_its_value_is_warned_of() {
-    let exports = LAB.split("\nexports:\n").nth(1).unwrap().split("\n\n").next().unwrap();
-    are_warned_of(&[
-        (with("password: lab-business-1", "password:"), "`password:` has no value, so clients need none"),
-        (with("network: 172.16.0.0/24", "network:"), "`network:` has no value, so it is every address"),
-        (with_tenant("quota:"), "the tenant can fill the cluster"),
-        (with(exports, ""), "`exports:` has no value, so every machine may mount everything"),
+fn a_restriction_without_a_value_causes_a_warning() {
+    let exports = EXAMPLE.split("\nexports:\n").nth(1).unwrap().split("\n\n").next().unwrap();
+    assert_valid_with_warnings(&[
+        (example_with("password: lab-business-1", "password:"), "`password:` has no value, so clients need none"),
+        (example_with("network: 172.16.0.0/24", "network:"), "`network:` has no value, so it is every address"),
+        (example_with_tenant_line("quota:"), "the tenant can fill the cluster"),
+        (example_with(exports, ""), "`exports:` has no value, so every machine may mount everything"),
     ]);
 }
 
-/// Programs write the number 504 for 0770, and people 7 for a week.
+/// Programs write the number 504 for the mode 0770, and people write 7 for a week.
 #[test]
-fn numbers_that_mean_something_else_are_told_of() {
-    let tenant = |line: &str| read(&with_tenant(line));
-    for (line, said, fix) in [
+fn ambiguous_numbers_cause_a_warning() {
+    let tenant = |line: &str| parse_inventory(&example_with_tenant_line(line));
+    for (line, expected, fix) in [
         ("mode: 504", "mode 504 does not give the owner all rights", "write 0770; or 0504, if you mean that"),
         ("mode: 511", "mode 511 does not give the owner all rights", "write 0777"),
         ("trashtime: 7", "trash time 7 has no unit", "write 7d for days"),
         ("trashtime: 180", "trash time 180 has no unit", "write 180d for days"),
     ] {
         let warnings = tenant(line).unwrap().warnings;
-        let found = warnings.iter().find(|w| w.message.contains(said));
-        assert!(found.is_some_and(|w| w.hint.as_ref().is_some_and(|hint| hint.contains(fix))), "{line}: {warnings:?}");
+        let warning = warnings.iter().find(|w| w.message.contains(expected));
+        assert!(warning.is_some_and(|w| w.hint.as_ref().is_some_and(|hint| hint.contains(fix))), "{line}: {warnings:?}");
     }
     assert!(tenant("mode: 493").unwrap_err().contains("write 0755"));
     for line in
@@ -215,58 +229,59 @@ fn numbers_that_mean_something_else_are_told_of() {
     }
 }
 
-/// `#` begins a comment and `&` a name for the value, so nothing of the password is left.
+/// In YAML `#` begins a comment and `&` an anchor, so nothing of such a password is left.
 #[test]
-fn passwords_that_are_lost_on_the_way_are_warned_of() {
-    let ssh = |line: &str| with("\nclients:\n", &format!("\nssh:\n  user: root\n  {line}\nclients:\n"));
+fn passwords_swallowed_by_yaml_syntax_cause_a_warning() {
+    let ssh = |line: &str| example_with("\nclients:\n", &format!("\nssh:\n  user: root\n  {line}\nclients:\n"));
     let mount = "mounts:\n    - path: /mnt/mfs\n      password: #s3cret";
-    are_warned_of(&[
+    assert_valid_with_warnings(&[
         (ssh("password: &s3cret"), "`password:` has no value, so mfsctl logs in without one"),
         (ssh("sudo_password: #s3cret"), "`sudo_password:` has no value, so sudo gets none"),
-        (with("mounts: [/mnt/mfs]", mount), "`password:` has no value, so the mount sends none"),
-        (with("auth: lab-auth-code", "auth: None"), "moosefs auth is what templates write for a missing value"),
+        (example_with("mounts: [/mnt/mfs]", mount), "`password:` has no value, so the mount sends none"),
+        (example_with("auth: lab-auth-code", "auth: None"), "moosefs auth is what templates write for a missing value"),
     ]);
     for empty in ["", " ~", " # not needed"] {
-        let loaded = read(&ssh(&format!("sudo_password:{empty}"))).unwrap();
+        let loaded = parse_inventory(&ssh(&format!("sudo_password:{empty}"))).unwrap();
         assert!(loaded.warnings.is_empty(), "{empty}: {:?}", loaded.warnings);
     }
-    let told = read(&with("auth: lab-auth-code", "auth: #s3cret")).unwrap_err();
-    assert!(told.contains("missing key \"auth\"") && told.contains("in quotes if it begins with `#`"), "{told}");
+    let diagnostics = parse_inventory(&example_with("auth: lab-auth-code", "auth: #s3cret")).unwrap_err();
+    assert!(diagnostics.contains("missing key \"auth\"") && diagnostics.contains("in quotes if it begins with `#`"), "{diagnostics}");
 }
 
-/// Whoever has them must still be able to ask for a failover.
+/// They are no errors, because an operator whose inventory has them must still be able to request a switchover.
 #[test]
-fn values_of_earlier_inventories_that_mean_something_else_are_warned_of() {
-    let chunkserver = |setting: &str| with("HDD_LEAVE_SPACE_DEFAULT: 128MiB", setting);
-    are_warned_of(&[
-        (with_tenant("trashtime: 3650d"), "2730d counts"),
-        (with_master("MATOCL_LISTEN_HOST: 172.16.0.41"), "mfsmaster cannot start on the other master"),
-        (with_master("CHUNKS_SOFT_DEL_LIMIT: 0"), "mfsmaster does not start with CHUNKS_SOFT_DEL_LIMIT = 0"),
-        (with_master("RESERVE_SPACE: 5"), "5 bytes reserve nothing"),
+fn misleading_values_of_earlier_inventories_cause_only_a_warning() {
+    let chunkserver = |setting: &str| example_with("HDD_LEAVE_SPACE_DEFAULT: 128MiB", setting);
+    assert_valid_with_warnings(&[
+        (example_with_tenant_line("trashtime: 3650d"), "2730d counts"),
+        (example_with_master_setting("MATOCL_LISTEN_HOST: 172.16.0.41"), "mfsmaster cannot start on the other master"),
+        (example_with_master_setting("CHUNKS_SOFT_DEL_LIMIT: 0"), "mfsmaster does not start with CHUNKS_SOFT_DEL_LIMIT = 0"),
+        (example_with_master_setting("RESERVE_SPACE: 5"), "5 bytes reserve nothing"),
         (chunkserver("HDD_LEAVE_SPACE_DEFAULT: 5"), "5 bytes reserve nothing"),
         (chunkserver("HDD_LEAVE_SPACE_DEFAULT: 5%"), "reads HDD_LEAVE_SPACE_DEFAULT = 5% as 256MiB"),
         (chunkserver("MASTER_TIMEOUT: 60"), "chunks may be away for 20 seconds"),
-        (with_master("MATOCS_TIMEOUT: 60"), "chunks may be away for 20 seconds"),
+        (example_with_master_setting("MATOCS_TIMEOUT: 60"), "chunks may be away for 20 seconds"),
         (chunkserver("HDD_FSYNC_BEFORE_CLOSE: true"), "mfschunkserver reads HDD_FSYNC_BEFORE_CLOSE = true as 0"),
-        (with_master("CHANGELOG_PRESERVE_SECONDS: 1h"), "mfsmaster reads CHANGELOG_PRESERVE_SECONDS = 1h as 1"),
-        (with_master("CHANGELOG_PRESERVE_SECONDS: 3.600"), "mfsmaster reads CHANGELOG_PRESERVE_SECONDS = 3.600 as 3"),
-        (with("drbd:\n", "drbd:\n  resync_rate: 102400\n"), "102400 KiB a second"),
-        (with("\nmasters:\n", "\nmasters:\n  size: 256MiB\n"), "the metadata volume is too small"),
+        (example_with_master_setting("CHANGELOG_PRESERVE_SECONDS: 1h"), "mfsmaster reads CHANGELOG_PRESERVE_SECONDS = 1h as 1"),
+        (example_with_master_setting("CHANGELOG_PRESERVE_SECONDS: 3.600"), "mfsmaster reads CHANGELOG_PRESERVE_SECONDS = 3.600 as 3"),
+        (example_with("drbd:\n", "drbd:\n  resync_rate: 102400\n"), "102400 KiB a second"),
+        (example_with("\nmasters:\n", "\nmasters:\n  size: 256MiB\n"), "the metadata volume is too small"),
         (
-            with("172.16.0.41, roles: [master, ", "172.16.0.41, disks: [/data/drbd/chunks], roles: [master, chunkserver, "),
+            example_with("172.16.0.41, roles: [master, ", "172.16.0.41, disks: [/data/drbd/chunks], roles: [master, chunkserver, "),
             "/data/drbd/chunks of master \"node1\" collides with the metadata volume at /data/drbd",
         ),
-        (with("\nvip: 172.16.0.47", "\nvip: {address: 172.16.0.47, name: Node3}"), "\"node3\" has the name of the vip"),
-        (with("\nha:\n", "\nha:\n  reserve: 33554432\n"), "33554432 would be bytes (32 MiB)"),
+        (example_with("\nvip: 172.16.0.47", "\nvip: {address: 172.16.0.47, name: Node3}"), "\"node3\" has the name of the vip"),
+        (example_with("\nha:\n", "\nha:\n  reserve: 33554432\n"), "33554432 would be bytes (32 MiB)"),
     ]);
-    let long = read(&with_tenant("trashtime: 3650d")).unwrap();
+    let long = parse_inventory(&example_with_tenant_line("trashtime: 3650d")).unwrap();
     assert_eq!(long.cluster.tenants[0].trashtime, Some(65_535 * 3600));
 }
 
-fn large(nodes: usize) -> String {
-    let head = LAB.split("\nnodes:\n").next().unwrap();
+/// Returns an inventory with two masters and `chunkserver_count` chunkservers, which are all in one group.
+fn large_inventory(chunkserver_count: usize) -> String {
+    let head = EXAMPLE.split("\nnodes:\n").next().unwrap();
     let mut text = head.split("\ntenants:").next().unwrap().to_owned() + "\ngroups: {all: {nodes: [";
-    let chunkservers = || (0..nodes).map(|n| format!("c{n}"));
+    let chunkservers = || (0..chunkserver_count).map(|n| format!("c{n}"));
     chunkservers().for_each(|name| write!(text, "{name}, ").unwrap());
     text += "]}}\nnodes:\n  node1: {address: 172.16.0.41, roles: [master]}\n  node2: {address: 172.16.0.42, roles: [master]}\n";
     for (n, name) in chunkservers().enumerate() {
@@ -276,19 +291,19 @@ fn large(nodes: usize) -> String {
     text
 }
 
-/// Processor time of this thread, nanoseconds: other work on the machine does not count.
-fn busy() -> u64 {
+/// Returns the CPU time of this thread in nanoseconds, which other work on the machine does not affect.
+fn thread_cpu_nanos() -> u64 {
     std::fs::read_to_string("/proc/thread-self/schedstat").unwrap().split(' ').next().unwrap().parse().unwrap()
 }
 
 #[test]
-fn time_grows_with_the_number_of_nodes() {
+fn parse_time_is_roughly_linear_in_the_number_of_nodes() {
     let time = |nodes: usize| {
-        let text = large(nodes);
-        let begun = busy();
-        let read = read(&text);
+        let text = large_inventory(nodes);
+        let begun = thread_cpu_nanos();
+        let read = parse_inventory(&text);
         assert!(read.as_ref().is_ok_and(|l| l.cluster.nodes.len() == nodes + 2), "{}", read.err().unwrap_or_default());
-        busy() - begun
+        thread_cpu_nanos() - begun
     };
     time(1000);
     let (small, big) = (time(1000), time(10_000));
@@ -296,19 +311,19 @@ fn time_grows_with_the_number_of_nodes() {
 }
 
 #[test]
-fn of_thousands_of_errors_some_are_listed() {
+fn the_number_and_length_of_errors_are_limited() {
     let unknown = |line: &str| if line.starts_with("groups:") { line.replace("[c", "[x").replace(" c", " x") } else { line.to_owned() };
-    let told = read(&large(2000).lines().map(|l| unknown(l) + "\n").collect::<String>()).unwrap_err();
-    let errors = told.lines().filter(|l| l.starts_with("i.yaml:")).count();
-    assert!(errors == 301 && told.contains("more errors are not listed"), "{errors}");
-    let long = read(&with("\nname: ", &format!("\nname: {}", "é".repeat(100_000)))).unwrap_err();
+    let diagnostics = parse_inventory(&large_inventory(2000).lines().map(|l| unknown(l) + "\n").collect::<String>()).unwrap_err();
+    let errors = diagnostics.lines().filter(|l| l.starts_with("i.yaml:")).count();
+    assert!(errors == 301 && diagnostics.contains("more errors are not listed"), "{errors}");
+    let long = parse_inventory(&example_with("\nname: ", &format!("\nname: {}", "é".repeat(100_000)))).unwrap_err();
     assert!(long.len() < 5000, "{} bytes", long.len());
 }
 
-/// YAML ends an unquoted value before ` #`, which is a part of many passwords.
+/// YAML ends an unquoted value before ` #`, which occurs in many passwords.
 #[test]
-fn a_value_that_a_comment_cuts_is_warned_of() {
-    for (ssh, said) in [
+fn a_value_truncated_by_a_comment_causes_a_warning() {
+    for (ssh, expected) in [
         ("password: winter #2026", Some("ssh password ends before ` #`")),
         ("sudo_password: a\t#b", Some("sudo_password ends before ` #`")),
         ("identity: ~/keys/mfs #2", Some("ssh identity ends before ` #`")),
@@ -317,29 +332,32 @@ fn a_value_that_a_comment_cuts_is_warned_of() {
         ("password: \"winter #2026\"", None),
         ("user: root #not admin", None),
     ] {
-        let loaded = read(&with("\nmasters:\n", &format!("\nssh:\n  {ssh}\nmasters:\n"))).unwrap();
-        let told: String = loaded.warnings.iter().filter(|w| w.line == 8).map(|w| format!("{w}\n")).collect();
-        assert!(said.map_or(told.is_empty(), |said| told.contains(said)) && !told.contains("2026"), "{ssh}: {told}");
+        let loaded = parse_inventory(&example_with("\nmasters:\n", &format!("\nssh:\n  {ssh}\nmasters:\n"))).unwrap();
+        let diagnostics: String = loaded.warnings.iter().filter(|w| w.line == 8).map(|w| format!("{w}\n")).collect();
+        assert!(
+            expected.map_or(diagnostics.is_empty(), |expected| diagnostics.contains(expected)) && !diagnostics.contains("2026"),
+            "{ssh}: {diagnostics}"
+        );
     }
 }
 
-/// As in Compose files.
+/// They work as in Compose files.
 #[test]
-fn what_is_written_once_can_be_used_often() {
+fn extension_keys_anchors_and_merge_keys_work() {
     let anchors = "x-disks: &disks\n  fs: xfs\n  device: /dev/ubdb\nname: lab\n";
-    let text =
-        with("name: lab\n", anchors).replace("{path: /mnt/mfs1, device: /dev/ubdb, fs: xfs}", "{path: /mnt/mfs1, fs: ext4, <<: *disks}");
-    let disk = |text: &str| read(text).unwrap().cluster.node("node3").unwrap().disks[0].clone();
+    let text = example_with("name: lab\n", anchors)
+        .replace("{path: /mnt/mfs1, device: /dev/ubdb, fs: xfs}", "{path: /mnt/mfs1, fs: ext4, <<: *disks}");
+    let disk = |text: &str| parse_inventory(text).unwrap().cluster.node("node3").unwrap().disks[0].clone();
     assert_eq!((disk(&text).device.as_deref(), disk(&text).fs.as_str()), (Some("/dev/ubdb"), "ext4"), "its own keys count more");
     assert!(disk(&text.replace("<<: *disks", "<<: [*disks, {limit: 5GiB}]")).limit.is_some());
-    assert!(read(&text.replace("<<: *disks", "<<: disks")).unwrap_err().contains("write `<<: *name`"));
-    assert!(read(&text.replace("x-disks", "disks")).is_err());
+    assert!(parse_inventory(&text.replace("<<: *disks", "<<: disks")).unwrap_err().contains("write `<<: *name`"));
+    assert!(parse_inventory(&text.replace("x-disks", "disks")).is_err());
 }
 
-/// A machine is written as for ssh: what has a key of its own goes there.
+/// A host may be written as for ssh. Its user and port are moved to their own keys.
 #[test]
-fn hosts_are_written_as_for_ssh() {
-    for (host, wanted) in [
+fn hosts_accept_the_syntax_of_ssh() {
+    for (host, expected) in [
         ("10.0.0.13", "10.0.0.13 None None"),
         ("fd00::13", "fd00::13 None None"),
         ("'[fd00::13]'", "fd00::13 None None"),
@@ -349,16 +367,16 @@ fn hosts_are_written_as_for_ssh() {
         ("ssh://ops@gate:2222", "gate Some(2222) Some(\"ops\")"),
         ("gate:2222, port: 22", "gate Some(22) None"),
     ] {
-        let cluster = read(&with("\nmasters:\n", &format!("\nssh: {{host: {host}}}\nmasters:\n"))).unwrap().cluster;
+        let cluster = parse_inventory(&example_with("\nmasters:\n", &format!("\nssh: {{host: {host}}}\nmasters:\n"))).unwrap().cluster;
         let ssh = &cluster.nodes[0].ssh;
-        assert_eq!(format!("{} {:?} {:?}", ssh.host.as_deref().unwrap_or_default(), ssh.port, ssh.user), wanted, "{host}");
+        assert_eq!(format!("{} {:?} {:?}", ssh.host.as_deref().unwrap_or_default(), ssh.port, ssh.user), expected, "{host}");
     }
-    assert!(read(&with("\nmasters:\n", "\nssh: {host: a b}\nmasters:\n")).unwrap_err().contains("unsafe ssh host"));
+    assert!(parse_inventory(&example_with("\nmasters:\n", "\nssh: {host: a b}\nmasters:\n")).unwrap_err().contains("unsafe ssh host"));
 }
 
 #[test]
-fn other_files_get_one_sentence() {
-    for (text, said) in [
+fn files_of_other_formats_get_a_single_error() {
+    for (text, expected) in [
         ("[masters]\nnode1 ansible_host=10.0.0.41\n", "an inventory of Ansible in INI form"),
         ("all:\n  hosts:\n    node1:\n", "an inventory of Ansible"),
         ("10.0.0.41 node1\n10.0.0.42 node2\n", "a list of machines"),
@@ -369,13 +387,14 @@ fn other_files_get_one_sentence() {
         ("<html></html>\n", "a page in HTML or XML"),
         ("#!/bin/sh\nping 10.0.0.1\n", "a script"),
     ] {
-        let told = read(text).unwrap_err();
+        let diagnostics = parse_inventory(text).unwrap_err();
         assert!(
-            told.starts_with(&format!("i.yaml:1:1: this is {said}, not an inventory of mfsctl\n")) && told.lines().count() == 2,
-            "{told}"
+            diagnostics.starts_with(&format!("i.yaml:1:1: this is {expected}, not an inventory of mfsctl\n"))
+                && diagnostics.lines().count() == 2,
+            "{diagnostics}"
         );
     }
     for ours in ["name: lab\nvip 10.0.0.1\n", "vip：10.0.0.1\n", "nods:\n  a: {}\n"] {
-        assert!(!read(ours).unwrap_err().contains("not an inventory"), "{ours}");
+        assert!(!parse_inventory(ours).unwrap_err().contains("not an inventory"), "{ours}");
     }
 }

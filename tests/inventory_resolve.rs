@@ -1,22 +1,26 @@
-//! Folding, overlays and loading from real files.
+//! Tests how an inventory is resolved: the precedence of defaults, groups and nodes, overlays, and loading from real files. Start with
+//! [`resolve_cluster`].
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use mfsctl::inventory::model::{Cluster, MooseFsSource, MountForm};
-use mfsctl::inventory::{self, LoadOptions, Surroundings, Text};
+use mfsctl::inventory::{self, LoadEnvironment, LoadOptions, SourceText};
 
-fn text(name: &str, text: &str) -> Text {
-    Text { name: name.to_owned(), text: text.to_owned() }
+fn named_source(name: &str, text: &str) -> SourceText {
+    SourceText { name: name.to_owned(), text: text.to_owned() }
 }
 
-fn parse(texts: &[Text]) -> Result<Cluster, String> {
-    let around = Surroundings { base: Path::new("/conf"), home: Some(Path::new("/home/op")), workstation: None, readable_file: None };
-    inventory::parse(texts, &around).map(|l| l.cluster).map_err(|e| e.iter().map(|d| format!("{d}\n")).collect())
+/// Resolves an inventory and its overlays, as if they were in `/conf`. The error holds all diagnostics as text.
+fn resolve_cluster(texts: &[SourceText]) -> Result<Cluster, String> {
+    let around =
+        LoadEnvironment { base: Path::new("/conf"), home: Some(Path::new("/home/op")), secret_resolver: None, readable_file: None };
+    inventory::parse_inventory(texts, &around).map(|l| l.cluster).map_err(|e| e.iter().map(|d| format!("{d}\n")).collect())
 }
 
-const FOLDED: &str = r"
+/// An inventory with settings at every level: cluster, role, group and node.
+const LAYERED_INVENTORY: &str = r"
 name: mfs
 vip: 172.16.0.47
 ssh: {user: root, identity: ~/.ssh/cluster, port: 2200}
@@ -47,28 +51,31 @@ nodes:
   node7: {address: 172.16.0.12, roles: [client], mounts: []}
 ";
 
-fn settings(settings: &inventory::model::Settings) -> String {
+/// Formats daemon settings as `KEY=value` pairs, each followed by a space.
+fn format_settings(settings: &inventory::model::DaemonSettings) -> String {
     settings.iter().map(|(k, v)| format!("{k}={v} ")).collect()
 }
 
-/// The masters have such addresses, too: in some clouds they are in different networks.
+/// The masters have such addresses too, because in some clouds they are in different networks.
 #[test]
 fn a_virtual_address_may_have_the_prefix_32() {
-    let vip =
-        |written: &str| parse(&[text("a.yaml", &FOLDED.replace("vip: 172.16.0.47", written))]).map(|c| (c.vip.prefix, c.vip.has_prefix));
+    let vip = |written: &str| {
+        resolve_cluster(&[named_source("a.yaml", &LAYERED_INVENTORY.replace("vip: 172.16.0.47", written))])
+            .map(|c| (c.vip.prefix, c.vip.has_prefix))
+    };
     assert_eq!(vip("vip: 172.16.0.47"), Ok((24, false)));
     assert_eq!(vip("vip: {address: 172.16.9.47, prefix: 32}"), Ok((32, true)));
     assert!(vip("vip: {address: 172.16.9.47, prefix: 24}").unwrap_err().contains("outside the network"));
 }
 
 #[test]
-fn defaults_cluster_groups_and_nodes_fold_in_this_order() {
-    let cluster = parse(&[text("a.yaml", FOLDED)]).unwrap();
+fn nodes_override_groups_which_override_cluster_defaults() {
+    let cluster = resolve_cluster(&[named_source("a.yaml", LAYERED_INVENTORY)]).unwrap();
     let node = |name: &str| cluster.node(name).unwrap();
-    assert_eq!(settings(&node("node5").chunkserver), "WORKERS_MAX=1 HDD_TEST_FREQ=2 BIND_HOST=1 LABELS=1 ");
-    assert_eq!(settings(&node("node3").chunkserver), "WORKERS_MAX=1 HDD_TEST_FREQ=2 BIND_HOST=3 LABELS=1 ");
-    assert_eq!(settings(&node("node4").chunkserver), "WORKERS_MAX=1 HDD_TEST_FREQ=2 BIND_HOST=3 LABELS=5 ");
-    assert_eq!(["node1", "node2"].map(|name| settings(&node(name).metalogger)), ["BACK_LOGS=1 ", "BACK_LOGS=2 "]);
+    assert_eq!(format_settings(&node("node5").chunkserver), "WORKERS_MAX=1 HDD_TEST_FREQ=2 BIND_HOST=1 LABELS=1 ");
+    assert_eq!(format_settings(&node("node3").chunkserver), "WORKERS_MAX=1 HDD_TEST_FREQ=2 BIND_HOST=3 LABELS=1 ");
+    assert_eq!(format_settings(&node("node4").chunkserver), "WORKERS_MAX=1 HDD_TEST_FREQ=2 BIND_HOST=3 LABELS=5 ");
+    assert_eq!(["node1", "node2"].map(|name| format_settings(&node(name).metalogger)), ["BACK_LOGS=1 ", "BACK_LOGS=2 "]);
     assert!(node("node1").chunkserver.is_empty() && node("node3").metalogger.is_empty(), "settings of roles a node does not have");
     let disks = |name: &str| node(name).disks.iter().map(|d| d.path.clone()).collect::<Vec<_>>().join(" ");
     assert_eq!(["node5", "node3", "node4", "node1"].map(disks), ["/mnt/mfs1", "/mnt/rack1", "/mnt/own", ""]);
@@ -91,10 +98,10 @@ fn defaults_cluster_groups_and_nodes_fold_in_this_order() {
 
 #[test]
 fn tenants_become_exports_and_mounts() {
-    let cluster = parse(&[text("a.yaml", FOLDED)]).unwrap();
+    let cluster = resolve_cluster(&[named_source("a.yaml", LAYERED_INVENTORY)]).unwrap();
     let lines: Vec<String> =
         cluster.exports.iter().map(|e| format!("{} {} {} {}", e.network, e.path, e.options.join(","), e.password.is_some())).collect();
-    // General lines first: the master prefers a later line with a password or a longer path.
+    // The general lines come first, because the master prefers a later line with a password or a longer path.
     assert_eq!(lines, ["* / rw,alldirs,maproot=0 false", "* . rw false", "* /t1 rw,alldirs,maproot=0 true", "* /x/t2 ro false"]);
     let mounts = |name: &str| -> Vec<String> {
         let list = &cluster.node(name).unwrap().mounts;
@@ -108,48 +115,48 @@ fn tenants_become_exports_and_mounts() {
 
 #[test]
 fn mounts_use_the_port_at_which_the_master_serves_clients() {
-    let moved = FOLDED
+    let moved = LAYERED_INVENTORY
         .replace("  auth: a-secret\n", "  auth: a-secret\n  master: {MATOCL_LISTEN_PORT: 9521}\n")
         .replace("mounts: []", "mounts: [{path: /mnt/x, port: 9600}]");
     let ports = |text_of: &str, name: &str| {
-        let cluster = parse(&[text("a.yaml", text_of)]).unwrap();
+        let cluster = resolve_cluster(&[named_source("a.yaml", text_of)]).unwrap();
         cluster.node(name).unwrap().mounts.iter().map(|m| m.port).collect::<Vec<_>>()
     };
-    assert_eq!((ports(FOLDED, "node6"), ports(&moved, "node6")), (vec![9421; 3], vec![9521; 3]));
+    assert_eq!((ports(LAYERED_INVENTORY, "node6"), ports(&moved, "node6")), (vec![9421; 3], vec![9521; 3]));
     assert_eq!(ports(&moved, "node7"), [9600, 9521]);
 }
 
 #[test]
 fn the_default_mount_is_for_clients_without_a_tenant() {
-    let bare = FOLDED
+    let bare = LAYERED_INVENTORY
         .replace("clients: {mounts: [/mnt/mfs]}\n", "")
         .replace("clients: [node6, node7]", "clients: [node6]")
         .replace(", mounts: []", "");
-    let cluster = parse(&[text("a.yaml", &bare)]).unwrap();
+    let cluster = resolve_cluster(&[named_source("a.yaml", &bare)]).unwrap();
     let paths = |name: &str| cluster.node(name).unwrap().mounts.iter().map(|m| m.path.as_str()).collect::<Vec<_>>().join(" ");
     assert_eq!((paths("node6").as_str(), paths("node7").as_str()), ("/mnt/t1 /srv/t2", "/mnt/mfs"));
 }
 
 #[test]
-fn a_password_makes_adverts_come_every_second() {
-    let locked = format!("{FOLDED}keepalived: {{password: 12345678, mode: multicast}}\n");
-    let keepalived = parse(&[text("a.yaml", &locked)]).unwrap().keepalived;
+fn a_keepalived_password_sets_the_advert_interval_to_one_second() {
+    let locked = format!("{LAYERED_INVENTORY}keepalived: {{password: 12345678, mode: multicast}}\n");
+    let keepalived = resolve_cluster(&[named_source("a.yaml", &locked)]).unwrap().keepalived;
     assert_eq!((keepalived.advert_interval, keepalived.unicast), (1.0, false));
 }
 
 #[test]
 fn anchors_and_aliases_work() {
-    let shared = FOLDED.replace("mounts: [/mnt/mfs]", "mounts: &m [/mnt/mfs]").replace("mounts: []", "mounts: *m");
-    assert_eq!(parse(&[text("a.yaml", &shared)]).unwrap().node("node7").unwrap().mounts.len(), 2);
+    let shared = LAYERED_INVENTORY.replace("mounts: [/mnt/mfs]", "mounts: &m [/mnt/mfs]").replace("mounts: []", "mounts: *m");
+    assert_eq!(resolve_cluster(&[named_source("a.yaml", &shared)]).unwrap().node("node7").unwrap().mounts.len(), 2);
 }
 
 #[test]
-fn an_overlay_replaces_the_surroundings_and_merges_the_rest() {
+fn an_overlay_replaces_ssh_and_repositories_and_merges_the_rest() {
     let base = format!(
-        "{FOLDED}repositories: {{moosefs: {{mirror: {{url: http://10.0.0.1/x, suite: bookworm, key: !file k}}}}, elrepo: false}}\n"
+        "{LAYERED_INVENTORY}repositories: {{moosefs: {{mirror: {{url: http://10.0.0.1/x, suite: bookworm, key: !file k}}}}, elrepo: false}}\n"
     );
     let over = "ssh: {user: lab, identity: id, netns: /run/netns/lab}\nrepositories: {moosefs: {mirror: {url: 'http://172.16.0.1:8080/', key: !file lab.asc, exclusive: true}}}\nvip: {address: 172.16.0.48, prefix: 25}\nmasters: {size: all}\n";
-    let cluster = parse(&[text("a.yaml", &base), text("lab.yaml", over)]).unwrap();
+    let cluster = resolve_cluster(&[named_source("a.yaml", &base), named_source("lab.yaml", over)]).unwrap();
     let ssh = &cluster.node("node4").unwrap().ssh;
     assert_eq!(
         (ssh.user.as_deref(), ssh.port, &ssh.jump, ssh.netns.as_deref()),
@@ -168,10 +175,11 @@ fn an_overlay_replaces_the_surroundings_and_merges_the_rest() {
 
 #[test]
 fn errors_of_an_overlay_name_the_overlay() {
-    let wrong = parse(&[text("a.yaml", FOLDED), text("lab.yaml", "ssh:\n  usr: root\n")]).unwrap_err();
-    assert!(wrong.ends_with("\nlab.yaml:2:3: unknown key \"usr\" in ssh\n  hint: did you mean \"user\"?\n"), "{wrong}");
-    let wrong = parse(&[text("a.yaml", FOLDED), text("lab.yaml", "ssh: [\n")]).unwrap_err();
-    assert!(wrong.starts_with("lab.yaml:"), "{wrong}");
+    let errors =
+        resolve_cluster(&[named_source("a.yaml", LAYERED_INVENTORY), named_source("lab.yaml", "ssh:\n  usr: root\n")]).unwrap_err();
+    assert!(errors.ends_with("\nlab.yaml:2:3: unknown key \"usr\" in ssh\n  hint: did you mean \"user\"?\n"), "{errors}");
+    let errors = resolve_cluster(&[named_source("a.yaml", LAYERED_INVENTORY), named_source("lab.yaml", "ssh: [\n")]).unwrap_err();
+    assert!(errors.starts_with("lab.yaml:"), "{errors}");
 }
 
 #[test]
@@ -185,10 +193,10 @@ fn secrets_come_from_files_commands_and_age() {
     std::fs::write(&key, age::secrecy::ExposeSecret::expose_secret(&identity.to_string())).unwrap();
     std::fs::write(directory.path().join("auth"), "from-file\n").unwrap();
     let load = |auth: &str, identities: &[PathBuf]| {
-        std::fs::write(&inventory_file, FOLDED.replace("  auth: a-secret", &format!("  auth: {auth}"))).unwrap();
+        std::fs::write(&inventory_file, LAYERED_INVENTORY.replace("  auth: a-secret", &format!("  auth: {auth}"))).unwrap();
         let options = LoadOptions { age_identities: identities.to_vec(), ..LoadOptions::default() };
-        let told = |e: Vec<inventory::Diagnostic>| e.iter().filter(|d| !d.warning).map(|d| format!("{d}\n")).collect::<String>();
-        inventory::load(&inventory_file, &options).map(|l| l.cluster.moosefs.auth.expose().to_owned()).map_err(told)
+        let format_errors = |e: Vec<inventory::Diagnostic>| e.iter().filter(|d| !d.warning).map(|d| format!("{d}\n")).collect::<String>();
+        inventory::load_inventory(&inventory_file, &options).map(|l| l.cluster.moosefs.auth.expose().to_owned()).map_err(format_errors)
     };
     assert_eq!(load("!file auth", &[]).unwrap(), "from-file");
     assert_eq!(load("!command \"cat auth\"", &[]).unwrap(), "from-file");
@@ -204,39 +212,40 @@ fn secrets_come_from_files_commands_and_age() {
     std::fs::write(&other, age::secrecy::ExposeSecret::expose_secret(&age::x25519::Identity::generate().to_string())).unwrap();
     assert!(load(&encrypted, &[other]).unwrap_err().contains("none of the age identities can decrypt it"));
     assert!(load("!age |\n    nonsense\n", &[key]).unwrap_err().contains("not an age-encrypted text"));
-    let wrong = load("!command \"sh -c 'echo from-file; echo locked >&2; exit 1'\"", &[]).unwrap_err();
-    assert!(wrong.contains("sh failed (exit status: 1)\n  hint: it printed: locked") && !wrong.contains("from-file"), "{wrong}");
+    let errors = load("!command \"sh -c 'echo from-file; echo locked >&2; exit 1'\"", &[]).unwrap_err();
+    assert!(errors.contains("sh failed (exit status: 1)\n  hint: it printed: locked") && !errors.contains("from-file"), "{errors}");
     assert!(load("!env MFSCTL_TEST_UNSET", &[]).unwrap_err().contains("environment variable MFSCTL_TEST_UNSET is not set"));
     assert!(load("!file none", &[]).unwrap_err().contains("No such file"));
 }
 
 #[test]
-fn files_that_are_no_inventory_are_told_of() {
+fn unreadable_and_malformed_files_are_reported() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("i.yaml");
-    let load = || inventory::load(&file, &LoadOptions::default()).unwrap_err().iter().map(ToString::to_string).collect::<String>();
+    let load =
+        || inventory::load_inventory(&file, &LoadOptions::default()).unwrap_err().iter().map(ToString::to_string).collect::<String>();
     assert!(load().contains("i.yaml: cannot read the inventory: No such file"));
     std::fs::write(&file, b"name: mfs\nvip: \xff\n").unwrap();
     assert!(load().contains("i.yaml:2:6: not UTF-8 text"));
     std::fs::write(&file, "\u{feff}name: 1\n").unwrap();
     assert!(load().contains("missing key \"vip\""));
-    assert!(inventory::load(directory.path(), &LoadOptions::default()).is_err());
+    assert!(inventory::load_inventory(directory.path(), &LoadOptions::default()).is_err());
 }
 
 #[test]
-fn only_a_readable_file_that_is_no_draft_is_warned_of() {
+fn plain_secrets_cause_a_warning_only_in_a_readable_file_that_is_no_draft() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("i.yaml");
-    std::fs::write(&file, FOLDED).unwrap();
+    std::fs::write(&file, LAYERED_INVENTORY).unwrap();
     for (mode, warned) in [(0o600, false), (0o640, true), (0o604, true), (0o644, true), (0o700, false)] {
         std::fs::set_permissions(&file, PermissionsExt::from_mode(mode)).unwrap();
         for draft in [false, true] {
-            let warnings = inventory::load(&file, &LoadOptions { draft, ..LoadOptions::default() }).unwrap().warnings;
+            let warnings = inventory::load_inventory(&file, &LoadOptions { draft, ..LoadOptions::default() }).unwrap().warnings;
             assert_eq!(warnings.iter().any(|w| w.message.contains("in plain text")), warned && !draft, "{mode:o}");
         }
     }
     std::fs::copy(concat!(env!("CARGO_MANIFEST_DIR"), "/inventory/lab.yaml"), &file).unwrap();
     std::fs::set_permissions(&file, PermissionsExt::from_mode(0o644)).unwrap();
-    let warnings = |draft| inventory::load(&file, &LoadOptions { draft, ..LoadOptions::default() }).unwrap().warnings.len();
+    let warnings = |draft| inventory::load_inventory(&file, &LoadOptions { draft, ..LoadOptions::default() }).unwrap().warnings.len();
     assert_eq!((warnings(false), warnings(true)), (1, 0));
 }

@@ -1,4 +1,5 @@
-//! The node-side scripts of MooseFS, run for real in a directory of their own, with stand-ins for the daemons.
+//! Runs the node-side shell scripts for MooseFS, DRBD's module and adoption in a temporary directory, with stubs for the daemons. The
+//! fixture is [`NodeScriptSandbox`].
 
 #![allow(clippy::unwrap_used)]
 
@@ -7,10 +8,10 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
 
-const SAVED: &str = "MFSM 2.0 some metadata [MFS EOF MARKER]";
+const SAVED_METADATA: &str = "MFSM 2.0 some metadata [MFS EOF MARKER]";
 
-/// A master that keeps its files as the real one does, and cuts the script off where `DIE` says.
-const MFSMASTER: &str = r#"#!/bin/sh
+/// A stub of mfsmaster that handles its files like the real one, and kills the calling script at the point that `DIE` names.
+const MFSMASTER_STUB: &str = r#"#!/bin/sh
 shift 2
 all=; [ "$1" != -a ] || { all=1; shift; }
 [ "$DIE" != "before-$1" ] || kill -9 $PPID
@@ -32,21 +33,24 @@ esac
 [ "$DIE" != "after-$1" ] || kill -9 $PPID
 "#;
 
-struct Node {
+/// A temporary directory that stands for a node, with stubs of system programs in its `bin`. The stubs keep their state in files under
+/// `$STATE`.
+struct NodeScriptSandbox {
     root: tempfile::TempDir,
 }
 
-impl Node {
+impl NodeScriptSandbox {
+    /// Creates the sandbox with its default stubs. The stub of `grep` succeeds while the file `listening` exists.
     fn new() -> Self {
         let node = Self { root: tempfile::tempdir().unwrap() };
         fs::create_dir_all(node.path("bin")).unwrap();
         fs::create_dir_all(node.path("mount")).unwrap();
-        node.program("mfsmaster", MFSMASTER);
-        node.program("mountpoint", "#!/bin/sh\n[ ! -e \"$STATE/unmounted\" ]\n");
-        node.program("install", "#!/bin/sh\nfor d; do :; done; mkdir -p \"$d\"\n");
-        node.program("grep", "#!/bin/sh\n[ -e \"$STATE/listening\" ]\n");
+        node.write_stub("mfsmaster", MFSMASTER_STUB);
+        node.write_stub("mountpoint", "#!/bin/sh\n[ ! -e \"$STATE/unmounted\" ]\n");
+        node.write_stub("install", "#!/bin/sh\nfor d; do :; done; mkdir -p \"$d\"\n");
+        node.write_stub("grep", "#!/bin/sh\n[ -e \"$STATE/listening\" ]\n");
         for name in ["chown", "sync", "sleep"] {
-            node.program(name, "#!/bin/sh\n");
+            node.write_stub(name, "#!/bin/sh\n");
         }
         node
     }
@@ -55,157 +59,165 @@ impl Node {
         self.root.path().join(name)
     }
 
-    fn data(&self, name: &str) -> PathBuf {
+    /// Returns the path of a file in the master's data directory.
+    fn data_path(&self, name: &str) -> PathBuf {
         self.path("mount/mfs").join(name)
     }
 
-    fn program(&self, name: &str, text: &str) {
+    /// Writes an executable that the scripts find first in their `PATH`.
+    fn write_stub(&self, name: &str, text: &str) {
         let path = self.path("bin").join(name);
         fs::write(&path, text).unwrap();
         fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
     }
 
-    /// A program that finds the stand-ins first.
+    /// Builds a command that finds the stubs first in its `PATH`.
     fn command(&self, program: &str) -> Command {
         let mut command = Command::new(program);
         command.env("PATH", format!("{}:{}", self.path("bin").display(), std::env::var("PATH").unwrap())).env("STATE", self.root.path());
         command
     }
 
-    fn first_metadata(&self, die: &str) -> Output {
+    /// Runs `mfs-first-metadata.sh`. It is killed at `kill_point`, such as `after-start`, unless that is empty.
+    fn run_first_metadata_script(&self, kill_point: &str) -> Output {
         let script = fs::read_to_string("playbooks/files/mfs-first-metadata.sh").unwrap();
         let arguments = [self.path("mount"), self.path("mount/mfs"), PathBuf::from("/etc/mfs/mfsmaster.cfg"), PathBuf::from("24CD")];
         self.command("sh")
             .args(["-c", &script, "mfsctl"])
             .args(arguments)
             .env("DATA", self.path("mount/mfs"))
-            .env("SAVED", SAVED)
-            .env("DIE", die)
+            .env("SAVED", SAVED_METADATA)
+            .env("DIE", kill_point)
             .output()
             .unwrap()
     }
 
-    fn is_done(&self, output: &Output) {
+    /// Asserts that the script succeeded, saved the metadata, removed its marker and the template, and stopped the master.
+    fn assert_first_metadata_created(&self, output: &Output) {
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-        assert_eq!(fs::read_to_string(self.data("metadata.mfs")).unwrap(), SAVED);
-        assert!(!self.data(".mfsctl-first-metadata").exists() && !self.data("metadata.mfs.empty").exists());
+        assert_eq!(fs::read_to_string(self.data_path("metadata.mfs")).unwrap(), SAVED_METADATA);
+        assert!(!self.data_path(".mfsctl-first-metadata").exists() && !self.data_path("metadata.mfs.empty").exists());
         assert!(!self.path("listening").exists());
     }
 }
 
-fn write(path: &Path, text: &str) {
+/// Writes a file, and creates its parent directories first.
+fn write_with_parents(path: &Path, text: &str) {
     fs::create_dir_all(path.parent().unwrap()).unwrap();
     fs::write(path, text).unwrap();
 }
 
 #[test]
 fn the_first_metadata_is_started_once_and_saved() {
-    let node = Node::new();
-    write(&node.data("metadata.mfs.empty"), "MFSM NEW");
-    node.is_done(&node.first_metadata(""));
+    let node = NodeScriptSandbox::new();
+    write_with_parents(&node.data_path("metadata.mfs.empty"), "MFSM NEW");
+    node.assert_first_metadata_created(&node.run_first_metadata_script(""));
     assert_eq!(fs::read_to_string(node.path("log")).unwrap(), "start\nstop\n");
 }
 
 #[test]
-fn cut_off_anywhere_it_comes_to_the_same_end() {
-    for die in ["before-start", "after-start", "before-stop", "after-stop"] {
-        let node = Node::new();
-        assert!(!node.first_metadata(die).status.success(), "{die}");
-        assert!(node.data(".mfsctl-first-metadata").exists(), "{die}");
-        node.is_done(&node.first_metadata(""));
+fn creating_the_first_metadata_resumes_after_any_interruption() {
+    for kill_point in ["before-start", "after-start", "before-stop", "after-stop"] {
+        let node = NodeScriptSandbox::new();
+        assert!(!node.run_first_metadata_script(kill_point).status.success(), "{kill_point}");
+        assert!(node.data_path(".mfsctl-first-metadata").exists(), "{kill_point}");
+        node.assert_first_metadata_created(&node.run_first_metadata_script(""));
     }
 }
 
 #[test]
 fn a_power_cut_while_the_master_ran_is_recovered() {
-    let node = Node::new();
-    assert!(!node.first_metadata("after-start").status.success());
+    let node = NodeScriptSandbox::new();
+    assert!(!node.run_first_metadata_script("after-start").status.success());
     fs::remove_file(node.path("listening")).unwrap();
-    node.is_done(&node.first_metadata(""));
+    node.assert_first_metadata_created(&node.run_first_metadata_script(""));
     assert_eq!(fs::read_to_string(node.path("log")).unwrap(), "start\nstart 1\nstop\n");
 }
 
 #[test]
-fn metadata_that_is_there_is_never_touched() {
+fn existing_metadata_are_never_touched() {
     for name in ["metadata.mfs", "metadata.mfs.back", "changelog.0.mfs"] {
-        let node = Node::new();
-        write(&node.data(name), "precious");
-        let output = node.first_metadata("");
+        let node = NodeScriptSandbox::new();
+        write_with_parents(&node.data_path(name), "precious");
+        let output = node.run_first_metadata_script("");
         assert!(!output.status.success() && String::from_utf8_lossy(&output.stderr).contains("this is not a new cluster"), "{name}");
-        assert_eq!(fs::read_to_string(node.data(name)).unwrap(), "precious");
+        assert_eq!(fs::read_to_string(node.data_path(name)).unwrap(), "precious");
         assert!(!node.path("log").exists());
     }
 }
 
 #[test]
 fn no_first_metadata_is_made_in_a_directory_that_cannot_be_read() {
-    let node = Node::new();
-    fs::create_dir(node.data("")).unwrap();
-    // A link to itself fails when it is examined, as a damaged inode does.
-    std::os::unix::fs::symlink("metadata.mfs", node.data("metadata.mfs")).unwrap();
-    assert!(!node.first_metadata("").status.success() && node.data("metadata.mfs").is_symlink());
-    let node = Node::new();
-    node.program("find", "#!/bin/sh\nexit 1\n");
-    assert!(!node.first_metadata("").status.success() && !node.data("metadata.mfs").exists());
+    let node = NodeScriptSandbox::new();
+    fs::create_dir(node.data_path("")).unwrap();
+    // `stat` fails on a symbolic link to itself, as it does on a damaged inode.
+    std::os::unix::fs::symlink("metadata.mfs", node.data_path("metadata.mfs")).unwrap();
+    assert!(!node.run_first_metadata_script("").status.success() && node.data_path("metadata.mfs").is_symlink());
+    let node = NodeScriptSandbox::new();
+    node.write_stub("find", "#!/bin/sh\nexit 1\n");
+    assert!(!node.run_first_metadata_script("").status.success() && !node.data_path("metadata.mfs").exists());
 }
 
 #[test]
 fn nothing_is_made_where_the_volume_is_not_mounted_or_a_master_serves() {
-    let node = Node::new();
-    write(&node.path("unmounted"), "");
-    assert!(!node.first_metadata("").status.success());
+    let node = NodeScriptSandbox::new();
+    write_with_parents(&node.path("unmounted"), "");
+    assert!(!node.run_first_metadata_script("").status.success());
     assert!(!node.path("mount/mfs").exists());
-    let node = Node::new();
-    node.program("mfsmaster", "#!/bin/sh\n");
-    write(&node.path("listening"), "");
-    let output = node.first_metadata("");
+    let node = NodeScriptSandbox::new();
+    node.write_stub("mfsmaster", "#!/bin/sh\n");
+    write_with_parents(&node.path("listening"), "");
+    let output = node.run_first_metadata_script("");
     assert!(String::from_utf8_lossy(&output.stderr).contains("another master listens"));
-    assert!(!node.data("metadata.mfs").exists());
+    assert!(!node.data_path("metadata.mfs").exists());
 }
 
-/// No signal ends a process that waits for an answer of mfsmount: whoever waits for it stands still as long.
+/// No signal ends a process that waits for mfsmount, so a script that waits for that process hangs just as long.
 #[test]
 fn a_mount_whose_master_is_gone_is_detached() {
-    let node = Node::new();
-    node.program("timeout", "#!/bin/sh\nshift 3\nexec /usr/bin/timeout -k 1 0.2 \"$@\"\n");
-    node.program("stat", "#!/bin/sh\nkill -STOP $PPID\n/bin/sleep 5\nkill -CONT $PPID\n");
-    node.program("umount", "#!/bin/sh\n[ \"$1\" = -l ] && rm \"$STATE/listening\"\n");
-    write(&node.path("listening"), "");
+    let node = NodeScriptSandbox::new();
+    node.write_stub("timeout", "#!/bin/sh\nshift 3\nexec /usr/bin/timeout -k 1 0.2 \"$@\"\n");
+    node.write_stub("stat", "#!/bin/sh\nkill -STOP $PPID\n/bin/sleep 5\nkill -CONT $PPID\n");
+    node.write_stub("umount", "#!/bin/sh\n[ \"$1\" = -l ] && rm \"$STATE/listening\"\n");
+    write_with_parents(&node.path("listening"), "");
     let script = ["mounted", "unmount"].map(|name| fs::read_to_string(format!("playbooks/files/mfs-{name}.sh")).unwrap()).concat();
     let output = node.command("/usr/bin/timeout").args(["20", "sh", "-c", &script, "mfsctl", "/mnt/mfs"]).output().unwrap();
     assert!(output.status.success(), "{:?} {}", output.status, String::from_utf8_lossy(&output.stderr));
     assert!(!node.path("listening").exists());
 }
 
-/// The kernel's NFS server keeps it in use, and no process has anything open there.
+/// The kernel's NFS server keeps the mount busy, although no process has a file open there.
 #[test]
-fn a_mount_that_nfs_exports_is_told() {
-    let node = Node::new();
-    write(&node.path("listening"), "");
-    node.program("umount", "#!/bin/sh\nexit 1\n");
-    write(&node.path("exports"), "# Version 1.1\n/mnt/mfs\t*(rw)\n/mnt/mfs\t10.0.0.7(rw)\n/mnt/mfs/a\\040b\t*(ro)\n/mnt/mfs2\t*(ro)\n");
-    node.program("timeout", "#!/bin/sh\n");
+fn a_mount_kept_busy_by_an_nfs_export_is_reported() {
+    let node = NodeScriptSandbox::new();
+    write_with_parents(&node.path("listening"), "");
+    node.write_stub("umount", "#!/bin/sh\nexit 1\n");
+    write_with_parents(
+        &node.path("exports"),
+        "# Version 1.1\n/mnt/mfs\t*(rw)\n/mnt/mfs\t10.0.0.7(rw)\n/mnt/mfs/a\\040b\t*(ro)\n/mnt/mfs2\t*(ro)\n",
+    );
+    node.write_stub("timeout", "#!/bin/sh\n");
     let script = ["mounted", "unmount"].map(|name| fs::read_to_string(format!("playbooks/files/mfs-{name}.sh")).unwrap()).concat();
     let script = script.replace("/proc/fs/nfs/exports", &node.path("exports").display().to_string());
     let output = node.command("sh").args(["-c", &script, "mfsctl", "/mnt/mfs"]).output().unwrap();
     assert!(!output.status.success());
     let exports = |path: &str| format!("NFS exports {path}, until you run: systemctl stop nfs-server\n");
-    let wanted = ["/mnt/mfs is in use by:\n".to_owned(), exports("/mnt/mfs"), exports("/mnt/mfs/a b")].concat();
-    assert_eq!(String::from_utf8(output.stderr).unwrap(), wanted);
-    // Whoever it was has ended meanwhile.
-    write(&node.path("exports"), "");
+    let expected = ["/mnt/mfs is in use by:\n".to_owned(), exports("/mnt/mfs"), exports("/mnt/mfs/a b")].concat();
+    assert_eq!(String::from_utf8(output.stderr).unwrap(), expected);
+    // The process that used the mount has ended meanwhile.
+    write_with_parents(&node.path("exports"), "");
     let output = node.command("sh").args(["-c", &script, "mfsctl", "/mnt/mfs"]).output().unwrap();
-    let said = String::from_utf8(output.stderr).unwrap();
-    assert!(said.starts_with("/mnt/mfs is in use by:\nnobody who can be seen;"), "{said}");
+    let stderr = String::from_utf8(output.stderr).unwrap();
+    assert!(stderr.starts_with("/mnt/mfs is in use by:\nnobody who can be seen;"), "{stderr}");
 }
 
 #[test]
 fn a_mount_point_with_a_blank_in_its_name_is_unmounted() {
-    let node = Node::new();
+    let node = NodeScriptSandbox::new();
     fs::remove_file(node.path("bin/grep")).unwrap();
-    node.program("timeout", "#!/bin/sh\n");
-    node.program("umount", "#!/bin/sh\n[ \"$1\" = '/mnt/my files' ] && : >\"$STATE/mounts\"\n");
-    write(&node.path("mounts"), "mfs#mfsmaster:9421 /mnt/my\\040files fuse rw 0 0\n");
+    node.write_stub("timeout", "#!/bin/sh\n");
+    node.write_stub("umount", "#!/bin/sh\n[ \"$1\" = '/mnt/my files' ] && : >\"$STATE/mounts\"\n");
+    write_with_parents(&node.path("mounts"), "mfs#mfsmaster:9421 /mnt/my\\040files fuse rw 0 0\n");
     let script = ["mounted", "unmount"].map(|name| fs::read_to_string(format!("playbooks/files/mfs-{name}.sh")).unwrap()).concat();
     let script = script.replace("/proc/mounts", &node.path("mounts").display().to_string());
     let output = node.command("sh").args(["-c", &script, "mfsctl", "/mnt/my files"]).output().unwrap();
@@ -213,12 +225,12 @@ fn a_mount_point_with_a_blank_in_its_name_is_unmounted() {
     assert_eq!(fs::read_to_string(node.path("mounts")).unwrap(), "");
 }
 
-/// systemd 248 to 251 may take a mount that was just removed for mounted still, and then starts nothing and exits 0.
+/// systemd 248 to 251 may still consider a mount that was just removed as mounted. It then starts nothing and exits with 0.
 #[test]
-fn a_mount_that_systemd_takes_for_mounted_is_started_again() {
-    let node = Node::new();
-    node.program("modprobe", "#!/bin/sh\n");
-    node.program("systemctl", "#!/bin/sh\n[ ! -e \"$STATE/asked\" ] || : >\"$STATE/listening\"\n: >\"$STATE/asked\"\n");
+fn a_mount_that_systemd_wrongly_considers_mounted_is_started_again() {
+    let node = NodeScriptSandbox::new();
+    node.write_stub("modprobe", "#!/bin/sh\n");
+    node.write_stub("systemctl", "#!/bin/sh\n[ ! -e \"$STATE/asked\" ] || : >\"$STATE/listening\"\n: >\"$STATE/asked\"\n");
     let script = ["mounted", "mount"].map(|name| fs::read_to_string(format!("playbooks/files/mfs-{name}.sh")).unwrap()).concat();
     let script = script.replace("[ ! -d /run/systemd/system ]", "false");
     let output = node.command("sh").args(["-c", &script, "mfsctl"]).arg(node.path("mount")).args(["mnt-mfs.mount", "20"]).output().unwrap();
@@ -226,17 +238,17 @@ fn a_mount_that_systemd_takes_for_mounted_is_started_again() {
     assert!(node.path("listening").exists());
 }
 
-/// File systems that MooseFS 4.57 and later made take no client of 3.0, and it only hears that something is not permitted.
+/// File systems created by MooseFS 4.57 or later refuse clients of 3.0, which only see "Operation not permitted".
 #[test]
-fn a_client_that_is_too_old_is_told_from_one_without_an_export() {
-    let said = |reason: &str, failing: &str| {
-        let node = Node::new();
-        node.program("modprobe", "#!/bin/sh\n");
-        node.program("systemctl", "#!/bin/sh\n: >\"$STATE/listening\"\n");
-        node.program(failing, "#!/bin/sh\nexit 1\n");
-        node.program("grep", "#!/bin/sh\n[ \"$1\" = -qsF ] || exec env PATH=/usr/bin:/bin grep \"$@\"\n[ -e \"$STATE/listening\" ]\n");
+fn a_client_that_is_too_old_is_distinguished_from_one_without_an_export() {
+    let mount_stderr = |reason: &str, failing: &str| {
+        let node = NodeScriptSandbox::new();
+        node.write_stub("modprobe", "#!/bin/sh\n");
+        node.write_stub("systemctl", "#!/bin/sh\n: >\"$STATE/listening\"\n");
+        node.write_stub(failing, "#!/bin/sh\nexit 1\n");
+        node.write_stub("grep", "#!/bin/sh\n[ \"$1\" = -qsF ] || exec env PATH=/usr/bin:/bin grep \"$@\"\n[ -e \"$STATE/listening\" ]\n");
         let log = format!("#!/bin/sh\necho 'cl mfsmount[7]: mfsmaster register error: {reason}'\n");
-        node.program("journalctl", &(log + &"echo \"cl mfsmount[7]: can't stat my mountpoint (/mnt/mfs): EIO\"\n".repeat(3)));
+        node.write_stub("journalctl", &(log + &"echo \"cl mfsmount[7]: can't stat my mountpoint (/mnt/mfs): EIO\"\n".repeat(3)));
         let script = ["mounted", "mount"].map(|name| fs::read_to_string(format!("playbooks/files/mfs-{name}.sh")).unwrap()).concat();
         let script = script.replace("[ ! -d /run/systemd/system ]", "false");
         let output =
@@ -244,228 +256,232 @@ fn a_client_that_is_too_old_is_told_from_one_without_an_export() {
         assert!(!output.status.success(), "{reason}");
         String::from_utf8(output.stderr).unwrap()
     };
-    let old = said("Operation not permitted", "stat");
+    let old = mount_stderr("Operation not permitted", "stat");
     assert!(old.contains("refuses clients older than MooseFS 4.26") && !old.contains("does an export"), "{old}");
     assert!(old.contains("mfsmount[7]: mfsmaster register error"), "{old}");
-    // Without an export mfsmount tells a size, and gives an error for all that is in there.
+    // Without an export, mfsmount reports a size but fails every access inside the mount.
     for failing in ["stat", "df"] {
-        let refused = said("Permission denied", failing);
+        let refused = mount_stderr("Permission denied", failing);
         assert!(refused.contains("does an export allow this client?") && refused.contains("register error"), "{failing}: {refused}");
     }
 }
 
-/// By its mark the next run of an upgrade knows that no person unmounted it.
+/// The marker tells the next run of an upgrade that no operator unmounted the file system.
 #[test]
-fn a_mount_that_was_taken_away_and_is_not_back_leaves_a_mark() {
-    let node = Node::new();
-    node.program("modprobe", "#!/bin/sh\n");
-    node.program("systemctl", "#!/bin/sh\nexit 1\n");
+fn a_failed_remount_leaves_a_marker() {
+    let node = NodeScriptSandbox::new();
+    node.write_stub("modprobe", "#!/bin/sh\n");
+    node.write_stub("systemctl", "#!/bin/sh\nexit 1\n");
     let script = ["mounted", "mount"].map(|name| fs::read_to_string(format!("playbooks/files/mfs-{name}.sh")).unwrap()).concat();
     let script = script.replace("[ ! -d /run/systemd/system ]", "false");
-    let mark = node.path("pending/mark");
+    let marker = node.path("pending/mark");
     let is_marked = |umount: &str| {
-        node.program("umount", &format!("#!/bin/sh\n{umount}\n"));
+        node.write_stub("umount", &format!("#!/bin/sh\n{umount}\n"));
         let mut command = node.command("sh");
-        command.args(["-c", &script, "mfsctl"]).arg(node.path("point")).args(["mnt-mfs.mount", "1"]).arg(&mark);
+        command.args(["-c", &script, "mfsctl"]).arg(node.path("point")).args(["mnt-mfs.mount", "1"]).arg(&marker);
         assert!(!command.output().unwrap().status.success());
-        mark.exists()
+        marker.exists()
     };
     assert!(!is_marked("exit 1"), "it was not mounted");
-    write(&node.path("listening"), "");
+    write_with_parents(&node.path("listening"), "");
     assert!(!is_marked("exit 1"), "it is in use");
     assert!(is_marked("rm \"$STATE/listening\""));
     assert!(is_marked("exit 1"), "nor is it after another attempt");
 }
 
-/// A bind mount and a container go on with the mount that they were given, and its old password. What a unit with a namespace of its own
-/// has at the same place goes with it.
+/// A bind mount and a container keep the mount that they were given, with its old password. A unit with its own mount namespace does not
+/// count if it has the mount at the same path, because that copy is unmounted too.
 #[test]
-fn a_mount_that_would_live_on_elsewhere_is_in_use() {
-    let node = Node::new();
-    node.program("modprobe", "#!/bin/sh\n");
-    node.program("systemctl", "#!/bin/sh\nexit 1\n");
-    node.program("umount", "#!/bin/sh\nrm \"$STATE/listening\"\n");
+fn a_mount_with_bind_mounts_or_containers_counts_as_in_use() {
+    let node = NodeScriptSandbox::new();
+    node.write_stub("modprobe", "#!/bin/sh\n");
+    node.write_stub("systemctl", "#!/bin/sh\nexit 1\n");
+    node.write_stub("umount", "#!/bin/sh\nrm \"$STATE/listening\"\n");
     let point = node.path("mount").display().to_string();
-    let has = |process: &str, lines: &[&str]| {
+    let write_mountinfo = |process: &str, lines: &[&str]| {
         let text: String = lines.iter().map(|line| [line, " - x x rw\n"].concat()).collect();
-        write(&node.path(&format!("proc/{process}/mountinfo")), &text);
+        write_with_parents(&node.path(&format!("proc/{process}/mountinfo")), &text);
         fs::create_dir_all(node.path(&format!("proc/{process}/ns"))).unwrap();
         std::os::unix::fs::symlink(format!("mnt:[{process}]"), node.path(&format!("proc/{process}/ns/mnt"))).unwrap();
     };
     let script = ["mounted", "mount"].map(|name| fs::read_to_string(format!("playbooks/files/mfs-{name}.sh")).unwrap()).concat();
     let script = script.replace("/proc/", &format!("{}/", node.path("proc").display())).replace("[ ! -d /run/systemd/system ]", "false");
     let remount = || {
-        write(&node.path("listening"), "");
+        write_with_parents(&node.path("listening"), "");
         let output = node.command("sh").args(["-c", &script, "mfsctl", &point, "mnt-mfs.mount", "1"]).output().unwrap();
         (node.path("listening").exists(), String::from_utf8(output.stderr).unwrap())
     };
-    let own = format!("30 20 0:45 / {point} rw");
-    has("self", &["20 1 8:1 / / rw", &own, "31 20 0:45 /www /var/www rw"]);
-    has("50", &["120 101 8:1 / / rw", &format!("130 120 0:45 / {point} rw")]);
-    has("60", &["220 201 0:99 / / rw", "230 220 0:45 /www /data rw"]);
-    let (stays, said) = remount();
-    assert!(stays && said.contains("bind mount /var/www\n") && said.contains("/proc/60: /data\n") && !said.contains("/proc/50"), "{said}");
-    write(&node.path("proc/self/mountinfo"), &format!("20 1 8:1 / / rw - x x rw\n{own} - x x rw\n"));
-    write(&node.path("proc/60/mountinfo"), "220 201 0:99 / / rw - x x rw\n");
-    let (stays, said) = remount();
-    assert!(!stays, "{said}");
+    let original_mount = format!("30 20 0:45 / {point} rw");
+    write_mountinfo("self", &["20 1 8:1 / / rw", &original_mount, "31 20 0:45 /www /var/www rw"]);
+    write_mountinfo("50", &["120 101 8:1 / / rw", &format!("130 120 0:45 / {point} rw")]);
+    write_mountinfo("60", &["220 201 0:99 / / rw", "230 220 0:45 /www /data rw"]);
+    let (stays, stderr) = remount();
+    assert!(
+        stays && stderr.contains("bind mount /var/www\n") && stderr.contains("/proc/60: /data\n") && !stderr.contains("/proc/50"),
+        "{stderr}"
+    );
+    write_with_parents(&node.path("proc/self/mountinfo"), &format!("20 1 8:1 / / rw - x x rw\n{original_mount} - x x rw\n"));
+    write_with_parents(&node.path("proc/60/mountinfo"), "220 201 0:99 / / rw - x x rw\n");
+    let (stays, stderr) = remount();
+    assert!(!stays, "{stderr}");
 }
 
-/// ELRepo's newest module is for a newer kernel than CentOS 7.3 runs, which its package brings along.
+/// ELRepo's newest module is built for a newer kernel than CentOS 7.3 runs, and its package pulls that kernel in.
 #[test]
 fn a_module_for_another_kernel_asks_for_a_reboot() {
-    let node = Node::new();
-    node.program("uname", "#!/bin/sh\necho 3.10.0-514.el7\n");
-    node.program("modprobe", "#!/bin/sh\necho 'FATAL: Module drbd not found.' >&2\nexit 1\n");
+    let node = NodeScriptSandbox::new();
+    node.write_stub("uname", "#!/bin/sh\necho 3.10.0-514.el7\n");
+    node.write_stub("modprobe", "#!/bin/sh\necho 'FATAL: Module drbd not found.' >&2\nexit 1\n");
     let load = || {
         let output = node.command("sh").arg("playbooks/files/drbd-load.sh").arg(node.path("modules")).output().unwrap();
         (output.status.success(), String::from_utf8(output.stderr).unwrap())
     };
     assert_eq!(load(), (false, "FATAL: Module drbd not found.\n".to_owned()), "no module at all");
-    write(&node.path("modules/3.10.0-1160.el7/extra/drbd84/drbd.ko"), "");
-    write(&node.path("modules/3.10.0-1160.el7/modules.builtin"), "");
-    let (done, said) = load();
-    assert!(!done && said.contains("for the kernel 3.10.0-1160.el7, but 3.10.0-514.el7 runs: reboot this node"), "{said}");
-    write(&node.path("modules/3.10.0-514.el7/kernel/drivers/block/drbd/drbd.ko.xz"), "");
+    write_with_parents(&node.path("modules/3.10.0-1160.el7/extra/drbd84/drbd.ko"), "");
+    write_with_parents(&node.path("modules/3.10.0-1160.el7/modules.builtin"), "");
+    let (done, stderr) = load();
+    assert!(!done && stderr.contains("for the kernel 3.10.0-1160.el7, but 3.10.0-514.el7 runs: reboot this node"), "{stderr}");
+    write_with_parents(&node.path("modules/3.10.0-514.el7/kernel/drivers/block/drbd/drbd.ko.xz"), "");
     assert_eq!(load().1.lines().count(), 1, "the running kernel has one: a reboot changes nothing");
-    node.program("modprobe", "#!/bin/sh\n");
+    node.write_stub("modprobe", "#!/bin/sh\n");
     assert_eq!(load(), (true, String::new()));
 }
 
 /// Hardened systems set kernel.modules_disabled at the end of the boot.
 #[test]
 fn a_kernel_that_loads_no_more_modules_asks_for_a_reboot() {
-    let node = Node::new();
-    node.program("modprobe", "#!/bin/sh\necho \"modprobe: ERROR: could not insert 'drbd': Operation not permitted\" >&2\nexit 1\n");
+    let node = NodeScriptSandbox::new();
+    node.write_stub("modprobe", "#!/bin/sh\necho \"modprobe: ERROR: could not insert 'drbd': Operation not permitted\" >&2\nexit 1\n");
     let output = node.command("sh").arg("playbooks/files/drbd-load.sh").arg(node.path("modules")).output().unwrap();
-    let said = String::from_utf8(output.stderr).unwrap();
-    assert!(!output.status.success() && said.contains("kernel.modules_disabled") && said.contains("reboot this node"), "{said}");
-    assert!(said.contains("If it says 0, Secure Boot refuses the module"), "its lockdown has the same words: {said}");
+    let stderr = String::from_utf8(output.stderr).unwrap();
+    assert!(!output.status.success() && stderr.contains("kernel.modules_disabled") && stderr.contains("reboot this node"), "{stderr}");
+    assert!(stderr.contains("If it says 0, Secure Boot refuses the module"), "its lockdown has the same words: {stderr}");
 }
 
-/// After an update of the system a reboot starts the same kernel again.
+/// After a system update, a reboot would only start the same kernel again.
 #[test]
 fn a_module_for_older_kernels_only_asks_for_no_reboot() {
-    let node = Node::new();
-    node.program("uname", "#!/bin/sh\necho 6.1.0-40-amd64\n");
-    node.program("modprobe", "#!/bin/sh\nexit 1\n");
-    node.program("dkms", "#!/bin/sh\n");
-    let said = || {
+    let node = NodeScriptSandbox::new();
+    node.write_stub("uname", "#!/bin/sh\necho 6.1.0-40-amd64\n");
+    node.write_stub("modprobe", "#!/bin/sh\nexit 1\n");
+    node.write_stub("dkms", "#!/bin/sh\n");
+    let load_stderr = || {
         let output = node.command("sh").arg("playbooks/files/drbd-load.sh").arg(node.path("modules")).output().unwrap();
         assert!(!output.status.success());
         String::from_utf8(output.stderr).unwrap()
     };
-    write(&node.path("modules/6.1.0-9-amd64/updates/dkms/drbd.ko.xz"), "");
-    write(&node.path("modules/6.1.0-9-amd64/modules.builtin"), "");
-    let older = said();
+    write_with_parents(&node.path("modules/6.1.0-9-amd64/updates/dkms/drbd.ko.xz"), "");
+    write_with_parents(&node.path("modules/6.1.0-9-amd64/modules.builtin"), "");
+    let older = load_stderr();
     assert!(older.contains("older kernel 6.1.0-9-amd64") && older.contains("`dkms autoinstall`"), "{older}");
     assert!(!older.contains("reboot this node"), "{older}");
-    write(&node.path("modules/6.1.0-41-amd64/updates/dkms/drbd.ko.xz"), "");
-    write(&node.path("modules/6.1.0-41-amd64/modules.builtin"), "");
-    assert!(said().contains("for the kernel 6.1.0-41-amd64, but 6.1.0-40-amd64 runs: reboot this node"));
+    write_with_parents(&node.path("modules/6.1.0-41-amd64/updates/dkms/drbd.ko.xz"), "");
+    write_with_parents(&node.path("modules/6.1.0-41-amd64/modules.builtin"), "");
+    assert!(load_stderr().contains("for the kernel 6.1.0-41-amd64, but 6.1.0-40-amd64 runs: reboot this node"));
 }
 
-/// ELRepo's is built for the first kernel of a minor release, and linked to those that it fits.
+/// ELRepo's module is built for the first kernel of a minor release, and is linked into the kernels with which it is compatible.
 #[test]
-fn no_kernel_that_is_not_installed_is_to_be_booted() {
-    let node = Node::new();
-    node.program("uname", "#!/bin/sh\necho 5.14.0-700.1.1.el9_9.x86_64\n");
-    node.program("modprobe", "#!/bin/sh\nexit 1\n");
-    node.program("grubby", "#!/bin/sh\n");
-    let said = || {
+fn booting_a_kernel_that_is_not_installed_is_never_advised() {
+    let node = NodeScriptSandbox::new();
+    node.write_stub("uname", "#!/bin/sh\necho 5.14.0-700.1.1.el9_9.x86_64\n");
+    node.write_stub("modprobe", "#!/bin/sh\nexit 1\n");
+    node.write_stub("grubby", "#!/bin/sh\n");
+    let load_stderr = || {
         let output = node.command("sh").arg("playbooks/files/drbd-load.sh").arg(node.path("modules")).output().unwrap();
         assert!(!output.status.success());
         String::from_utf8(output.stderr).unwrap()
     };
-    write(&node.path("modules/5.14.0-687.5.3.el9_8.x86_64/extra/drbd9x/drbd.ko"), "");
-    let gone = said();
+    write_with_parents(&node.path("modules/5.14.0-687.5.3.el9_8.x86_64/extra/drbd9x/drbd.ko"), "");
+    let gone = load_stderr();
     assert!(gone.contains("5.14.0-687.5.3.el9_8.x86_64, which is not installed") && !gone.contains("grubby"), "{gone}");
-    write(&node.path("modules/5.14.0-687.10.1.el9_8.x86_64/weak-updates/drbd9x/drbd.ko"), "");
-    write(&node.path("modules/5.14.0-687.10.1.el9_8.x86_64/modules.builtin"), "");
-    let older = said();
+    write_with_parents(&node.path("modules/5.14.0-687.10.1.el9_8.x86_64/weak-updates/drbd9x/drbd.ko"), "");
+    write_with_parents(&node.path("modules/5.14.0-687.10.1.el9_8.x86_64/modules.builtin"), "");
+    let older = load_stderr();
     assert!(older.contains("`grubby --set-default /boot/vmlinuz-5.14.0-687.10.1.el9_8.x86_64`"), "{older}");
 }
 
-/// Ubuntu's cloud kernels: a reboot does not bring the module.
+/// Ubuntu's cloud kernels have the module in an extra package, so a reboot does not help.
 #[test]
 fn a_module_in_another_package_is_named() {
-    let node = Node::new();
-    node.program("modprobe", "#!/bin/sh\nexit 1\n");
-    write(&node.path("modules/5.15.0-89-generic/kernel/drivers/block/drbd/drbd.ko"), "");
+    let node = NodeScriptSandbox::new();
+    node.write_stub("modprobe", "#!/bin/sh\nexit 1\n");
+    write_with_parents(&node.path("modules/5.15.0-89-generic/kernel/drivers/block/drbd/drbd.ko"), "");
     for (kernel, installed, later) in [
         ("5.15.0-91-generic", "linux-image-virtual\t5.15.0.91.88", "linux-image-extra-virtual"),
         ("6.8.0-40-generic", "linux-image-virtual\t\nlinux-image-virtual-hwe-22.04\t6.8.0-40.40", "linux-image-extra-virtual-hwe-22.04"),
         ("6.8.0-1021-aws", "", "linux-modules-extra-aws"),
     ] {
-        node.program("uname", &format!("#!/bin/sh\n[ \"$1\" != -r ] || exec echo {kernel}\necho '#101-Ubuntu SMP'\n"));
-        node.program("dpkg-query", &format!("#!/bin/sh\ncat <<'END'\n{installed}\nEND\n"));
+        node.write_stub("uname", &format!("#!/bin/sh\n[ \"$1\" != -r ] || exec echo {kernel}\necho '#101-Ubuntu SMP'\n"));
+        node.write_stub("dpkg-query", &format!("#!/bin/sh\ncat <<'END'\n{installed}\nEND\n"));
         let output = node.command("sh").arg("playbooks/files/drbd-load.sh").arg(node.path("modules")).output().unwrap();
-        let said = String::from_utf8(output.stderr).unwrap();
-        assert!(!output.status.success() && said.contains(&format!("install linux-modules-extra-{kernel} {later}`, then")), "{said}");
+        let stderr = String::from_utf8(output.stderr).unwrap();
+        assert!(!output.status.success() && stderr.contains(&format!("install linux-modules-extra-{kernel} {later}`, then")), "{stderr}");
     }
-    // That of images for KVM and of minimal ones is built without it.
-    node.program("uname", "#!/bin/sh\n[ \"$1\" != -r ] || exec echo 5.15.0-1050-kvm\necho '#55-Ubuntu SMP'\n");
+    // The kernel of KVM images and minimal images is built without DRBD.
+    node.write_stub("uname", "#!/bin/sh\n[ \"$1\" != -r ] || exec echo 5.15.0-1050-kvm\necho '#55-Ubuntu SMP'\n");
     let output = node.command("sh").arg("playbooks/files/drbd-load.sh").arg(node.path("modules")).output().unwrap();
-    let said = String::from_utf8(output.stderr).unwrap();
-    assert!(!output.status.success() && said.contains("`apt-get install linux-image-extra-virtual`"), "{said}");
-    assert!(!said.contains("linux-modules-extra"), "there is no such package: {said}");
+    let stderr = String::from_utf8(output.stderr).unwrap();
+    assert!(!output.status.success() && stderr.contains("`apt-get install linux-image-extra-virtual`"), "{stderr}");
+    assert!(!stderr.contains("linux-modules-extra"), "there is no such package: {stderr}");
 }
 
 /// Before coreutils 8.24 `sync FILE` waits for every file system, also one whose I/O is frozen.
 #[test]
-fn no_script_but_those_of_apt_syncs_a_single_file_with_sync() {
+fn only_the_apt_scripts_call_sync_with_arguments() {
     let call = regex::Regex::new(r#"(^|[^\w-])sync +(-|"|/|\$)"#).unwrap();
-    let mut left = vec![PathBuf::from("playbooks/files")];
-    let mut read = 0;
-    while let Some(path) = left.pop() {
+    let mut pending = vec![PathBuf::from("playbooks/files")];
+    let mut script_count = 0;
+    while let Some(path) = pending.pop() {
         if path.is_dir() {
-            left.extend(fs::read_dir(&path).unwrap().map(|entry| entry.unwrap().path()));
+            pending.extend(fs::read_dir(&path).unwrap().map(|entry| entry.unwrap().path()));
             continue;
         }
         let text = fs::read_to_string(&path).unwrap();
-        let found = text.lines().find(|line| !line.trim_start().starts_with('#') && call.is_match(line));
-        assert!(found.is_none() || path.to_str().unwrap().contains("apt"), "{}: {found:?}", path.display());
-        read += usize::from(text.starts_with("#!"));
+        let sync_call = text.lines().find(|line| !line.trim_start().starts_with('#') && call.is_match(line));
+        assert!(sync_call.is_none() || path.to_str().unwrap().contains("apt"), "{}: {sync_call:?}", path.display());
+        script_count += usize::from(text.starts_with("#!"));
     }
-    assert!(read > 10, "the scripts are elsewhere");
+    assert!(script_count > 10, "the scripts are elsewhere");
 }
 
-/// At each moment one of both places has all metadata, and what was cut off is finished by the next run.
+/// At every moment one of the two directories has all metadata, and the next run finishes an interrupted move.
 #[test]
-fn metadata_of_a_hand_built_cluster_get_a_directory_of_their_own() {
-    let node = Node::new();
+fn adoption_moves_the_metadata_into_their_own_directory() {
+    let node = NodeScriptSandbox::new();
     fs::remove_file(node.path("bin/grep")).unwrap();
     let (from, to) = (node.path("volume"), node.path("volume/mfs"));
     fs::create_dir_all(&to).unwrap();
     let names = ["metadata.mfs", "metadata.mfs.back.1", "changelog.0.mfs", "stats.mfs"];
     let move_them = || node.command("sh").arg("playbooks/files/mfs-adopt-move.sh").args([&from, &to]).arg("/").output().unwrap();
     assert!(!move_them().status.success(), "there are no metadata anywhere");
-    // A copy that lies in the new place already is not what mfsmaster worked with.
+    // A copy that is already in the new directory is not the one that mfsmaster worked with.
     fs::write(to.join("metadata.mfs"), "an old copy").unwrap();
     names.iter().for_each(|name| fs::write(from.join(name), name).unwrap());
-    // A link to itself cannot be examined, like a file on a failing disk.
+    // `stat` fails on a symbolic link to itself, as it does on a file on a failing disk.
     std::os::unix::fs::symlink("changelog.1.mfs", from.join("changelog.1.mfs")).unwrap();
     assert!(!move_them().status.success() && from.join("metadata.mfs").exists(), "a changelog would stay behind");
     fs::remove_file(from.join("changelog.1.mfs")).unwrap();
     for _ in 0..2 {
-        let ran = move_them();
-        assert!(ran.status.success(), "{}", String::from_utf8_lossy(&ran.stderr));
+        let output = move_them();
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         for name in names {
             assert_eq!(fs::read_to_string(to.join(name)).unwrap(), name);
             assert!(!from.join(name).exists(), "{name} is there twice");
         }
-        // Cut off before the last of the old names was gone.
+        // Simulates an interruption before the last of the old names was removed.
         fs::hard_link(to.join("metadata.mfs"), from.join("metadata.mfs")).unwrap();
     }
 }
 
-/// A script that writes files of others, as nodes get it.
-fn behind_replace(name: &str) -> String {
+/// Returns the script `name` with `replace.sh` prepended, as nodes receive the scripts that edit files that mfsctl does not own.
+fn script_with_replace_helper(name: &str) -> String {
     ["replace.sh", name].map(|name| fs::read_to_string(format!("playbooks/files/{name}")).unwrap()).concat()
 }
 
-/// `mfs-adopt.sh` on a node: whether it succeeded, and what it complained of.
-fn adopting(node: &Node) -> impl Fn(&[&str]) -> (bool, String) {
+/// Returns a closure that runs `mfs-adopt.sh` with its paths redirected into the sandbox. The closure returns whether the script succeeded,
+/// and its stderr.
+fn adopt_script_runner(node: &NodeScriptSandbox) -> impl Fn(&[&str]) -> (bool, String) {
     let root = node.root.path().display().to_string();
     let places = [
         ("/etc/", "etc"),
@@ -475,47 +491,47 @@ fn adopting(node: &Node) -> impl Fn(&[&str]) -> (bool, String) {
         ("/proc/", "proc"),
         ("/sys/fs/cgroup", "sys"),
     ];
-    let script = behind_replace("mfs-adopt.sh").replace("PATH=/usr/sbin", &format!("PATH={root}/bin:/usr/sbin"));
+    let script = script_with_replace_helper("mfs-adopt.sh").replace("PATH=/usr/sbin", &format!("PATH={root}/bin:/usr/sbin"));
     let script = places.iter().fold(script, |text, (from, to)| text.replace(from, &format!("{root}/{to}/")));
-    move |words| {
-        let output = Command::new("sh").args(["-c", &script, "mfsctl"]).args(words).env("STATE", &root).output().unwrap();
+    move |args| {
+        let output = Command::new("sh").args(["-c", &script, "mfsctl"]).args(args).env("STATE", &root).output().unwrap();
         (output.status.success(), String::from_utf8_lossy(&output.stderr).into_owned())
     }
 }
 
-/// With cgroup v1 a process that leaves the unit of who started it stays in the unit's groups of the controllers.
+/// With cgroup v1, a process that leaves the unit of its parent stays in that unit's groups of the other controllers.
 #[test]
 fn a_master_that_keepalived_started_outlives_it() {
-    let node = Node::new();
-    node.program("systemctl", "#!/bin/sh\n");
-    node.program("pidof", "#!/bin/sh\n[ \"$1\" = mfsmaster ] && echo 7\n");
-    node.program("ip", "#!/bin/sh\necho '2: eth0    inet 172.16.0.47/32 scope global eth0'\n");
-    // The kernel moves whom it finds in cgroup.procs.
+    let node = NodeScriptSandbox::new();
+    node.write_stub("systemctl", "#!/bin/sh\n");
+    node.write_stub("pidof", "#!/bin/sh\n[ \"$1\" = mfsmaster ] && echo 7\n");
+    node.write_stub("ip", "#!/bin/sh\necho '2: eth0    inet 172.16.0.47/32 scope global eth0'\n");
+    // Simulates the kernel, which moves the processes that are written to `cgroup.procs`.
     let kernel = "[ ! -s \"$STATE/sys/systemd/cgroup.procs\" ] || sed -i 's,systemd:.*,systemd:/,' \"$STATE/proc/7/cgroup\"";
-    node.program("grep", &format!("#!/bin/sh\n{kernel}\nexec /bin/grep \"$@\"\n"));
+    node.write_stub("grep", &format!("#!/bin/sh\n{kernel}\nexec /bin/grep \"$@\"\n"));
     let unit = "/system.slice/keepalived.service";
     for (name, text) in [("proc/7/cgroup", format!("9:pids:{unit}\n1:name=systemd:{unit}\n")), ("sys/systemd/cgroup.procs", String::new())]
     {
-        write(&node.path(name), &text);
+        write_with_parents(&node.path(name), &text);
     }
-    let adopt = adopting(&node);
+    let adopt = adopt_script_runner(&node);
     assert_eq!(adopt(&["keep", "active"]), (true, String::new()));
     assert_eq!(adopt(&["release", "172.16.0.47", "32"]), (true, String::new()));
     assert_eq!(fs::read_to_string(node.path("sys/systemd/cgroup.procs")).unwrap(), "7\n");
 }
 
-/// What an adoption changed on a master is as it was after its undoing, also when the undoing was cut off and is run again.
+/// The undo restores everything that an adoption changed on a master, even if it is interrupted and run again.
 #[test]
-fn a_takeover_that_was_built_by_hand_comes_back() {
-    let node = Node::new();
+fn undoing_an_adoption_restores_the_unmanaged_failover_setup() {
+    let node = NodeScriptSandbox::new();
     let root = node.root.path().display().to_string();
-    node.program("systemctl", "#!/bin/sh\n[ \"$*\" != 'is-active keepalived' ] || echo active\necho \"$*\" >>\"$STATE/calls\"\n");
-    node.program("drbdadm", "#!/bin/sh\n[ ! -e \"$STATE/torn\" ]\n");
-    node.program("grep", "#!/bin/sh\nexec /bin/grep \"$@\"\n");
-    node.program("pidof", "#!/bin/sh\nexit 1\n");
+    node.write_stub("systemctl", "#!/bin/sh\n[ \"$*\" != 'is-active keepalived' ] || echo active\necho \"$*\" >>\"$STATE/calls\"\n");
+    node.write_stub("drbdadm", "#!/bin/sh\n[ ! -e \"$STATE/torn\" ]\n");
+    node.write_stub("grep", "#!/bin/sh\nexec /bin/grep \"$@\"\n");
+    node.write_stub("pidof", "#!/bin/sh\nexit 1\n");
     fs::write(node.path("unmounted"), "").unwrap();
-    let adopt = adopting(&node);
-    let put = |name: &str, text: &str| write(&node.path(name), text);
+    let adopt = adopt_script_runner(&node);
+    let put = |name: &str, text: &str| write_with_parents(&node.path(name), text);
     let files = || {
         let list = "find etc volume -type f | sort | xargs tail -n +1";
         let output = Command::new("sh").args(["-c", list]).current_dir(node.root.path()).output().unwrap();
@@ -545,24 +561,25 @@ fn a_takeover_that_was_built_by_hand_comes_back() {
     assert!(fs::read_to_string(node.path("calls")).unwrap().contains("start keepalived\n") && !node.path("var/mfsctl/adopted").exists());
 }
 
-/// A power cut right after it takes nothing of what came back, and one before its end leaves no half of the copies to the next undoing.
+/// A power cut right after the undo loses none of the restored files. A power cut before its end does not leave half of the saved copies to
+/// the next undo.
 #[test]
-fn copies_of_an_old_takeover_go_when_it_is_back_for_good() {
-    let node = Node::new();
+fn saved_copies_are_deleted_only_after_the_undo_is_durable() {
+    let node = NodeScriptSandbox::new();
     let root = node.root.path().display().to_string();
     for (name, text) in [("systemctl", "#!/bin/sh\n"), ("drbdadm", "#!/bin/sh\n"), ("grep", "#!/bin/sh\nexec /bin/grep \"$@\"\n")] {
-        node.program(name, text);
+        node.write_stub(name, text);
     }
-    node.program("sync", "#!/bin/sh\ncat \"$STATE/etc/mfs/mfsmaster.cfg\" >\"$STATE/disk\"\n");
+    node.write_stub("sync", "#!/bin/sh\ncat \"$STATE/etc/mfs/mfsmaster.cfg\" >\"$STATE/disk\"\n");
     fs::write(node.path("unmounted"), "").unwrap();
-    let (adopt, cfg, volume) = (adopting(&node), node.path("etc/mfs/mfsmaster.cfg"), format!("{root}/volume"));
-    write(&cfg, "by hand\n");
+    let (adopt, cfg, volume) = (adopt_script_runner(&node), node.path("etc/mfs/mfsmaster.cfg"), format!("{root}/volume"));
+    write_with_parents(&cfg, "by hand\n");
     assert!(adopt(&["keep", "standby", &format!("{root}/etc/mfs/mfsmaster.cfg")]).0);
     for path in [&cfg, &node.path("disk")] {
         fs::write(path, "# Written by mfsctl.\n").unwrap();
     }
     let cut = r#"for last; do :; done; case $last in */adopted) /bin/rm -r "$last/files"; kill -9 $PPID ;; *) exec /bin/rm "$@" ;; esac"#;
-    node.program("rm", &format!("#!/bin/sh\n{cut}\n"));
+    node.write_stub("rm", &format!("#!/bin/sh\n{cut}\n"));
     let undo = || adopt(&["undo", "mfs", &volume, &volume]);
     assert!(!undo().0, "it was cut off");
     assert_eq!(fs::read_to_string(node.path("disk")).unwrap(), "by hand\n");
@@ -570,51 +587,51 @@ fn copies_of_an_old_takeover_go_when_it_is_back_for_good() {
     assert_eq!(undo(), (true, String::new()));
 }
 
-/// A move that was rolled back has left the metadata in a directory of their own: an old configuration would point at an empty place.
+/// After a rolled-back adoption the metadata stay in their own directory, so the unchanged old configuration would point at an empty one.
 #[test]
 fn the_old_configuration_finds_metadata_that_were_moved() {
-    let node = Node::new();
+    let node = NodeScriptSandbox::new();
     let root = node.root.path().display().to_string();
     for (name, text) in [("systemctl", "#!/bin/sh\n"), ("drbdadm", "#!/bin/sh\n"), ("grep", "#!/bin/sh\nexec /bin/grep \"$@\"\n")] {
-        node.program(name, text);
+        node.write_stub(name, text);
     }
     fs::write(node.path("unmounted"), "").unwrap();
-    let (adopt, cfg) = (adopting(&node), node.path("etc/mfs/mfsmaster.cfg"));
+    let (adopt, cfg) = (adopt_script_runner(&node), node.path("etc/mfs/mfsmaster.cfg"));
     for (before, after) in
         [("/data/drbd", "/data/drbd/mfs"), ("/data/drbd/ # here", "/data/drbd/mfs # here"), ("/data/drbd2", "/data/drbd2")]
     {
-        write(&cfg, &format!("#DATA_PATH = /data/drbd\nDATA_PATH = {before}\n"));
+        write_with_parents(&cfg, &format!("#DATA_PATH = /data/drbd\nDATA_PATH = {before}\n"));
         assert!(adopt(&["keep", "standby", &format!("{root}/etc/mfs/mfsmaster.cfg")]).0);
         assert_eq!(adopt(&["undo", "mfs", "/data/drbd", "/data/drbd/mfs"]), (true, String::new()));
         assert_eq!(fs::read_to_string(&cfg).unwrap(), format!("#DATA_PATH = /data/drbd\nDATA_PATH = {after}\n"));
     }
 }
 
-/// The old keepalived begins as BACKUP, and its script for that would stop the mfsmaster that serves.
+/// The old keepalived starts in the BACKUP state, and its script for that state would stop the serving mfsmaster.
 #[test]
-fn who_serves_goes_on_while_the_old_takeover_comes_back() {
-    let node = Node::new();
+fn the_active_master_keeps_serving_while_an_adoption_is_undone() {
+    let node = NodeScriptSandbox::new();
     let root = node.root.path().display().to_string();
     let begins = "\"$STATE/own/backup.sh\"; [ ! -e \"$STATE/cut\" ] || kill -9 $PPID";
-    node.program(
+    node.write_stub(
         "systemctl",
         &format!("#!/bin/sh\ncase $* in 'is-active keepalived') echo active ;; 'start keepalived') {begins} ;; esac\n"),
     );
-    node.program("drbdadm", "#!/bin/sh\n");
-    node.program("grep", "#!/bin/sh\nexec /bin/grep \"$@\"\n");
-    node.program("pidof", "#!/bin/sh\n[ \"$1\" = mfsmaster ] && [ -e \"$STATE/runs\" ]\n");
-    node.program("ip", "#!/bin/sh\necho '2: eth0    inet 172.16.0.47/32 scope global eth0'\n");
+    node.write_stub("drbdadm", "#!/bin/sh\n");
+    node.write_stub("grep", "#!/bin/sh\nexec /bin/grep \"$@\"\n");
+    node.write_stub("pidof", "#!/bin/sh\n[ \"$1\" = mfsmaster ] && [ -e \"$STATE/runs\" ]\n");
+    node.write_stub("ip", "#!/bin/sh\necho '2: eth0    inet 172.16.0.47/32 scope global eth0'\n");
     let (script, demotes) = (node.path("own/backup.sh"), "#!/bin/sh\n: >\"$STATE/demoted\"\n");
-    write(&script, demotes);
+    write_with_parents(&script, demotes);
     fs::set_permissions(&script, fs::Permissions::from_mode(0o755)).unwrap();
     let conf = format!("vrrp_instance mfs {{\n    notify_backup \"/bin/bash {}\" # old\n}}\n", script.display());
-    write(&node.path("etc/keepalived/keepalived.conf"), &conf);
-    let adopt = adopting(&node);
+    write_with_parents(&node.path("etc/keepalived/keepalived.conf"), &conf);
+    let adopt = adopt_script_runner(&node);
     let mount = format!("{root}/mount");
     let undo = || adopt(&["undo", "mfs", &mount, &mount, "172.16.0.47"]);
     assert!(adopt(&["keep", "active", &format!("{root}/etc/keepalived")]).0);
-    let (done, said) = undo();
-    assert!(!done && said.contains("nobody is served"), "{said}");
+    let (done, stderr) = undo();
+    assert!(!done && stderr.contains("nobody is served"), "{stderr}");
     fs::write(node.path("runs"), "").unwrap();
     fs::write(node.path("cut"), "").unwrap();
     assert!(!undo().0 && fs::read_to_string(&script).unwrap() != demotes, "it was cut off before its script was back");
@@ -624,25 +641,28 @@ fn who_serves_goes_on_while_the_old_takeover_comes_back() {
     assert!(!node.path("demoted").exists(), "the serving mfsmaster was stopped");
 }
 
-/// What the old keepalived calls when it is elected may restart mfsmaster, and clients would notice. Where none runs, that must start it.
+/// The old `notify_master` script may restart mfsmaster, which clients would notice. If no mfsmaster runs, that script must start it.
 #[test]
-fn the_old_takeover_starts_only_a_master_that_does_not_run() {
-    let node = Node::new();
+fn the_old_notify_script_runs_only_if_mfsmaster_is_down() {
+    let node = NodeScriptSandbox::new();
     let root = node.root.path().display().to_string();
     let elects = "\"$STATE/own/master.sh\"";
-    node.program(
+    node.write_stub(
         "systemctl",
         &format!("#!/bin/sh\ncase $* in 'is-active keepalived') echo active ;; 'start keepalived') {elects} ;; esac\n"),
     );
-    node.program("drbdadm", "#!/bin/sh\n");
-    node.program("grep", "#!/bin/sh\nexec /bin/grep \"$@\"\n");
-    node.program("pidof", "#!/bin/sh\n[ \"$1\" = mfsmaster ] && [ -e \"$STATE/runs\" ]\n");
-    node.program("ip", "#!/bin/sh\necho '2: eth0    inet 172.16.0.47/32 scope global eth0'\n");
+    node.write_stub("drbdadm", "#!/bin/sh\n");
+    node.write_stub("grep", "#!/bin/sh\nexec /bin/grep \"$@\"\n");
+    node.write_stub("pidof", "#!/bin/sh\n[ \"$1\" = mfsmaster ] && [ -e \"$STATE/runs\" ]\n");
+    node.write_stub("ip", "#!/bin/sh\necho '2: eth0    inet 172.16.0.47/32 scope global eth0'\n");
     let script = node.path("own/master.sh");
-    write(&script, "#!/bin/sh\n: >\"$STATE/runs\"\n: >\"$STATE/started\"\n");
+    write_with_parents(&script, "#!/bin/sh\n: >\"$STATE/runs\"\n: >\"$STATE/started\"\n");
     fs::set_permissions(&script, fs::Permissions::from_mode(0o755)).unwrap();
-    write(&node.path("etc/keepalived/keepalived.conf"), &format!("vrrp_instance mfs {{\n    notify_master {}\n}}\n", script.display()));
-    let (adopt, mount) = (adopting(&node), format!("{root}/mount"));
+    write_with_parents(
+        &node.path("etc/keepalived/keepalived.conf"),
+        &format!("vrrp_instance mfs {{\n    notify_master {}\n}}\n", script.display()),
+    );
+    let (adopt, mount) = (adopt_script_runner(&node), format!("{root}/mount"));
     for runs in [true, false] {
         let set = if runs { fs::write(node.path("runs"), "") } else { fs::remove_file(node.path("runs")) };
         set.unwrap();
@@ -652,52 +672,52 @@ fn the_old_takeover_starts_only_a_master_that_does_not_run() {
     }
 }
 
-/// Called by habit, they would take the volume and the address past mfsctl's takeover.
+/// If they were run out of habit, they would take the volume and the virtual IP without the HA agent knowing.
 #[test]
-fn old_scripts_go_wherever_keepalived_had_them() {
-    let node = Node::new();
+fn old_keepalived_scripts_are_removed_wherever_they_are() {
+    let node = NodeScriptSandbox::new();
     let root = node.root.path().display().to_string();
-    node.program("systemctl", "#!/bin/sh\n");
-    node.program("grep", "#!/bin/sh\nexec /bin/grep \"$@\"\n");
-    node.program("pidof", "#!/bin/sh\nexit 1\n");
+    node.write_stub("systemctl", "#!/bin/sh\n");
+    node.write_stub("grep", "#!/bin/sh\nexec /bin/grep \"$@\"\n");
+    node.write_stub("pidof", "#!/bin/sh\nexit 1\n");
     let scripts = ["etc/keepalived/master.sh", "etc/keepalived/script/backup.sh"];
-    scripts.iter().for_each(|name| write(&node.path(name), "drbdadm primary mfs\n"));
-    write(&node.path("etc/keepalived/keepalived.conf"), "# Written by mfsctl.\n");
-    let adopt = adopting(&node);
+    scripts.iter().for_each(|name| write_with_parents(&node.path(name), "drbdadm primary mfs\n"));
+    write_with_parents(&node.path("etc/keepalived/keepalived.conf"), "# Written by mfsctl.\n");
+    let adopt = adopt_script_runner(&node);
     assert!(adopt(&["keep", "active", &format!("{root}/etc/keepalived")]).0);
     assert!(adopt(&["left"]).0 && adopt(&["clear"]).0 && !adopt(&["left"]).0);
     assert!(scripts.iter().all(|name| !node.path(name).exists()) && node.path("etc/keepalived/keepalived.conf").exists());
 }
 
-/// Passwords stay in use after an adoption, and everybody may read what was left of the files that had them.
+/// Passwords stay in use after an adoption, and the old files that contain them may be world-readable.
 #[test]
 fn no_password_stays_readable_beside_the_new_files() {
-    let node = Node::new();
-    node.program("grep", "#!/bin/sh\nexec /bin/grep \"$@\"\n");
-    let adopt = adopting(&node);
+    let node = NodeScriptSandbox::new();
+    node.write_stub("grep", "#!/bin/sh\nexec /bin/grep \"$@\"\n");
+    let adopt = adopt_script_runner(&node);
     let (boot, resource) = (node.path("etc/rc.local"), node.path("etc/drbd.d/r0.res"));
     let lines = "mfsmount -H m -o mfspassword=old-secret,ro /data\nmfsmount /other -o mfspassword=other\n";
-    write(&boot, lines);
+    write_with_parents(&boot, lines);
     fs::set_permissions(&boot, fs::Permissions::from_mode(0o755)).unwrap();
     assert_eq!(adopt(&["boot", "/data"]), (true, String::new()));
     assert_eq!(fs::metadata(&boot).unwrap().permissions().mode() & 0o777, 0o750);
-    write(&resource, "resource mfs {\n  net { shared-secret \"old\"; }\n");
+    write_with_parents(&resource, "resource mfs {\n  net { shared-secret \"old\"; }\n");
     fs::set_permissions(&resource, fs::Permissions::from_mode(0o644)).unwrap();
     assert_eq!(adopt(&["single", "mfs"]), (true, String::new()));
-    let aside = fs::metadata(node.path("etc/drbd.d/r0.res.before-mfsctl")).unwrap();
-    assert_eq!(aside.permissions().mode() & 0o777, 0o640);
-    node.program("sed", "#!/bin/sh\nexit 4\n");
+    let renamed = fs::metadata(node.path("etc/drbd.d/r0.res.before-mfsctl")).unwrap();
+    assert_eq!(renamed.permissions().mode() & 0o777, 0o640);
+    node.write_stub("sed", "#!/bin/sh\nexit 4\n");
     assert!(!adopt(&["boot", "/data"]).0, "the file cannot be changed");
 }
 
-/// A comment in place of a line would leave an `if` empty, and what stands behind the mount would not be started.
+/// Commenting out the mount line would leave an `if` empty, and the commands after the mount would not start.
 #[test]
-fn what_follows_a_mount_at_boot_still_waits_for_it_and_starts() {
-    let node = Node::new();
-    node.program("systemctl", "#!/bin/sh\necho \"$*\" >>\"$STATE/calls\"\n");
-    node.program("mfsmount", "#!/bin/sh\necho \"mfsmount $*\" >>\"$STATE/calls\"\n");
-    node.program("grep", "#!/bin/sh\nexec /bin/grep \"$@\"\n");
-    let (adopt, boot) = (adopting(&node), node.path("etc/rc.local"));
+fn commands_after_a_mount_in_rc_local_still_wait_for_it_and_run() {
+    let node = NodeScriptSandbox::new();
+    node.write_stub("systemctl", "#!/bin/sh\necho \"$*\" >>\"$STATE/calls\"\n");
+    node.write_stub("mfsmount", "#!/bin/sh\necho \"mfsmount $*\" >>\"$STATE/calls\"\n");
+    node.write_stub("grep", "#!/bin/sh\nexec /bin/grep \"$@\"\n");
+    let (adopt, boot) = (adopt_script_runner(&node), node.path("etc/rc.local"));
     for (lines, calls) in [
         ("if :; then\n\tmfsmount /data -H m\nfi\nsystemctl start web\n", "start /data\nstart web\n"),
         ("case a in\na) mfsmount /data/ -H m ;;\nesac\n", "start /data\n"),
@@ -707,34 +727,34 @@ fn what_follows_a_mount_at_boot_still_waits_for_it_and_starts() {
         ("mfsmount /b -H m; mfsmount \"/data\" -o \"mfspassword=a\"\n", "mfsmount /b -H m\nstart /data\n"),
         ("# mfsmount /data \\\nsystemctl start web\n", "start web\n"),
     ] {
-        write(&boot, lines);
+        write_with_parents(&boot, lines);
         for _ in 0..2 {
             assert_eq!(adopt(&["boot", "/data"]), (true, String::new()));
         }
         fs::write(node.path("calls"), "").unwrap();
-        let ran = node.command("sh").arg("-e").arg(&boot).output().unwrap();
+        let output = node.command("sh").arg("-e").arg(&boot).output().unwrap();
         let text = fs::read_to_string(&boot).unwrap();
-        assert!(ran.status.success(), "{text}{}", String::from_utf8_lossy(&ran.stderr));
+        assert!(output.status.success(), "{text}{}", String::from_utf8_lossy(&output.stderr));
         assert_eq!(fs::read_to_string(node.path("calls")).unwrap(), calls, "{text}");
     }
 }
 
-/// What keepalived calls as BACKUP need not be a script: a program of the system cannot be replaced for a moment.
+/// keepalived's `notify_backup` need not be a script, and a system program cannot be replaced temporarily.
 #[test]
-fn a_program_of_the_system_is_held_back_too() {
-    let node = Node::new();
+fn a_system_program_as_notify_backup_is_suppressed_too() {
+    let node = NodeScriptSandbox::new();
     let root = node.root.path().display().to_string();
-    // keepalived begins as BACKUP.
+    // keepalived starts in the BACKUP state.
     let begins = r#"sh -c "$(sed -n 's/.*notify_backup "\([^"]*\)".*/\1/p' "$STATE/etc/keepalived/keepalived.conf")""#;
     let words = format!("'is-active keepalived') echo active ;; 'start keepalived') {begins} ;;");
-    node.program("systemctl", &format!("#!/bin/sh\ncase $* in {words} esac\n"));
-    node.program("drbdadm", "#!/bin/sh\n");
-    node.program("grep", "#!/bin/sh\nexec /bin/grep \"$@\"\n");
-    node.program("pidof", "#!/bin/sh\n[ \"$1\" = mfsmaster ]\n");
-    node.program("ip", "#!/bin/sh\necho '2: eth0    inet 172.16.0.47/32 scope global eth0'\n");
+    node.write_stub("systemctl", &format!("#!/bin/sh\ncase $* in {words} esac\n"));
+    node.write_stub("drbdadm", "#!/bin/sh\n");
+    node.write_stub("grep", "#!/bin/sh\nexec /bin/grep \"$@\"\n");
+    node.write_stub("pidof", "#!/bin/sh\n[ \"$1\" = mfsmaster ]\n");
+    node.write_stub("ip", "#!/bin/sh\necho '2: eth0    inet 172.16.0.47/32 scope global eth0'\n");
     let (conf, demoted) = (node.path("etc/keepalived/keepalived.conf"), node.path("demoted"));
-    write(&conf, &format!("vrrp_instance mfs {{\n    notify_backup \"/usr/bin/touch {}\" # old\n}}\n", demoted.display()));
-    let adopt = adopting(&node);
+    write_with_parents(&conf, &format!("vrrp_instance mfs {{\n    notify_backup \"/usr/bin/touch {}\" # old\n}}\n", demoted.display()));
+    let adopt = adopt_script_runner(&node);
     assert!(adopt(&["keep", "active", &format!("{root}/etc/keepalived")]).0);
     let mount = format!("{root}/mount");
     assert_eq!(adopt(&["undo", "mfs", &mount, &mount, "172.16.0.47"]), (true, String::new()));
@@ -744,23 +764,23 @@ fn a_program_of_the_system_is_held_back_too() {
     assert!(Command::new("sh").arg(script).status().unwrap().success() && demoted.exists(), "from now on it does what it did");
 }
 
-/// A chunkserver that is not configured by mfsctl yet is made to try every second, and the rest of its file stays as people wrote it, also
-/// after a power cut: all chunkservers are changed at the same time.
+/// A chunkserver that mfsctl does not manage yet is set to reconnect every second. The rest of its file stays as it was written, even after
+/// a power cut, because all chunkservers are changed at the same time.
 #[test]
-fn a_chunkserver_tries_every_second_until_that_is_undone() {
+fn a_chunkserver_reconnects_every_second_until_that_is_undone() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("mfschunkserver.cfg");
     // No process of this machine is signalled.
-    let adopt = |word: &str| {
-        let script = behind_replace("mfs-adopt.sh").replace("$(pidof mfschunkserver)", "");
+    let adopt = |subcommand: &str| {
+        let script = script_with_replace_helper("mfs-adopt.sh").replace("$(pidof mfschunkserver)", "");
         let script = format!("dd() {{ cp \"${{2#of=}}\" \"${{2#of=}}.disk\"; }}\n{script}");
-        let ran = Command::new("sh").args(["-c", &script, "mfsctl", word]).arg(&path).output().unwrap();
-        assert!(ran.status.success() && ran.stderr.is_empty(), "{}", String::from_utf8_lossy(&ran.stderr));
+        let output = Command::new("sh").args(["-c", &script, "mfsctl", subcommand]).arg(&path).output().unwrap();
+        assert!(output.status.success() && output.stderr.is_empty(), "{}", String::from_utf8_lossy(&output.stderr));
         let text = fs::read_to_string(&path).unwrap();
         assert_eq!(fs::read_to_string(path.with_extension("cfg.disk")).unwrap(), text);
         text
     };
-    let tries = |text: &str| {
+    let reconnection_delays = |text: &str| {
         let lines = text.lines().filter_map(|line| line.trim().strip_prefix("MASTER_RECONNECTION_DELAY"));
         lines.map(|rest| rest.trim_matches([' ', '=']).to_owned()).collect::<Vec<_>>()
     };
@@ -769,7 +789,7 @@ fn a_chunkserver_tries_every_second_until_that_is_undone() {
         fs::write(&path, &before).unwrap();
         for _ in 0..2 {
             let text = adopt("retry");
-            assert_eq!(tries(&text), ["1"], "{text}");
+            assert_eq!(reconnection_delays(&text), ["1"], "{text}");
             assert!(text.contains(rest));
         }
         for _ in 0..2 {
@@ -778,20 +798,20 @@ fn a_chunkserver_tries_every_second_until_that_is_undone() {
     }
 }
 
-/// The first time without the trash, whoever may see it; in the end the file is as it was.
+/// The first reload omits all exports of the trash. In the end the file is as it was.
 #[test]
 fn an_old_master_reads_changed_exports_twice() {
-    let node = Node::new();
-    node.program("grep", "#!/bin/sh\nexec /bin/grep \"$@\"\n");
-    node.program("reloads", "#!/bin/sh\n{ cat \"$STATE/mfsexports.cfg\"; echo; } >>\"$STATE/read\"\nexit \"$ENDS\"\n");
+    let node = NodeScriptSandbox::new();
+    node.write_stub("grep", "#!/bin/sh\nexec /bin/grep \"$@\"\n");
+    node.write_stub("reloads", "#!/bin/sh\n{ cat \"$STATE/mfsexports.cfg\"; echo; } >>\"$STATE/read\"\nexit \"$ENDS\"\n");
     let (exports, all) = (node.path("mfsexports.cfg"), "# ours\n*\t/\trw,alldirs\n*\t.\trw\n10.0.0.1\t/a.b\tro\n");
     fs::write(&exports, all).unwrap();
-    let script = behind_replace("mfs-reload-exports.sh");
+    let script = script_with_replace_helper("mfs-reload-exports.sh");
     let script = format!("dd() {{ cp \"${{2#of=}}\" \"$STATE/disk\"; }}\n{script}");
-    let reload = |ends: &str| {
+    let reload = |exit_status: &str| {
         let _ = fs::remove_file(node.path("read"));
         let mut command = node.command("sh");
-        command.args(["-c", &script, "mfsctl"]).arg(&exports).arg("reloads").env("ENDS", ends);
+        command.args(["-c", &script, "mfsctl"]).arg(&exports).arg("reloads").env("ENDS", exit_status);
         let done = command.status().unwrap().success();
         assert_eq!(fs::read_to_string(&exports).unwrap(), all);
         assert_eq!(fs::read_to_string(node.path("disk")).unwrap(), all, "a power cut would empty it");
@@ -802,36 +822,36 @@ fn an_old_master_reads_changed_exports_twice() {
     assert_eq!(reload("1"), (false, first));
 }
 
-/// A master before 3.0.112 hangs up on new clients when it has just started. What else it says is final.
+/// A master before 3.0.112 hangs up on new clients when it has just started. Any other error is final.
 #[test]
-fn tenants_wait_until_a_new_master_takes_clients() {
-    let node = Node::new();
-    node.program("grep", "#!/bin/sh\ncase $* in *'error receiving'*) exec /bin/grep \"$@\" ;; esac\n[ -e \"$STATE/mounted\" ]\n");
-    node.program("umount", "#!/bin/sh\nrm \"$STATE/mounted\"\n");
+fn tenant_setup_waits_until_a_new_master_accepts_clients() {
+    let node = NodeScriptSandbox::new();
+    node.write_stub("grep", "#!/bin/sh\ncase $* in *'error receiving'*) exec /bin/grep \"$@\" ;; esac\n[ -e \"$STATE/mounted\" ]\n");
+    node.write_stub("umount", "#!/bin/sh\nrm \"$STATE/mounted\"\n");
     let mfsmount =
         "#!/bin/sh\necho >>\"$STATE/tries\"\n[ ! -e \"$STATE/says\" ] || { cat \"$STATE/says\" >&2; rm \"$STATE/says\"; exit 1; }\n";
-    node.program("mfsmount", &format!("{mfsmount}: >\"$STATE/mounted\"\n"));
+    node.write_stub("mfsmount", &format!("{mfsmount}: >\"$STATE/mounted\"\n"));
     let private = node.path("private").display().to_string();
     let script = fs::read_to_string("playbooks/files/mfs-tenants.sh").unwrap().replace("/run/mfsctl-admin", &private);
-    let make = |says: &str| {
-        fs::write(node.path("says"), says).unwrap();
+    let run_script = |first_error: &str| {
+        fs::write(node.path("says"), first_error).unwrap();
         fs::write(node.path("tries"), "").unwrap();
         let output = node.command("sh").args(["-c", &script, "mfsctl", "mfsmaster", "9421"]).stdin(Stdio::null()).output().unwrap();
         assert!(!node.path("private").exists());
         (output.status.success(), fs::read(node.path("tries")).unwrap().len(), String::from_utf8(output.stderr).unwrap())
     };
-    assert_eq!(make("error receiving data from mfsmaster: Success\n"), (true, 2, String::new()));
+    assert_eq!(run_script("error receiving data from mfsmaster: Success\n"), (true, 2, String::new()));
     let refused = "mfsmaster register error: Access denied\n";
-    assert_eq!(make(refused), (false, 1, refused.to_owned()));
+    assert_eq!(run_script(refused), (false, 1, refused.to_owned()));
 }
 
-/// Programs may work in it, and not as root.
+/// Programs that do not run as root may be working in it.
 #[test]
-fn a_folder_that_was_there_before_its_tenant_keeps_its_permissions() {
-    let node = Node::new();
-    node.program("grep", "#!/bin/sh\n[ -e \"$STATE/mounted\" ]\n");
-    node.program("umount", "#!/bin/sh\nrm \"$STATE/mounted\"\n");
-    node.program("mfsmount", "#!/bin/sh\n: >\"$STATE/mounted\"\n");
+fn a_directory_that_predates_its_tenant_keeps_its_permissions() {
+    let node = NodeScriptSandbox::new();
+    node.write_stub("grep", "#!/bin/sh\n[ -e \"$STATE/mounted\" ]\n");
+    node.write_stub("umount", "#!/bin/sh\nrm \"$STATE/mounted\"\n");
+    node.write_stub("mfsmount", "#!/bin/sh\n: >\"$STATE/mounted\"\n");
     let script = fs::read_to_string("playbooks/files/mfs-tenants.sh").unwrap();
     let script = script.replace("/run/mfsctl-admin", &node.path("private").display().to_string());
     let folder = |name: &str| node.path("private/mnt").join(name);
@@ -849,20 +869,20 @@ fn a_folder_that_was_there_before_its_tenant_keeps_its_permissions() {
 }
 
 #[test]
-fn a_storage_class_that_this_version_does_not_make_is_named() {
-    let node = Node::new();
-    node.program("grep", "#!/bin/sh\n[ -e \"$STATE/mounted\" ]\n");
-    node.program("umount", "#!/bin/sh\nrm \"$STATE/mounted\"\n");
-    node.program("mfsmount", "#!/bin/sh\n: >\"$STATE/mounted\"\n");
-    node.program("mfssetsclass", "#!/bin/sh\necho \"$2: No such class\"\nexit 1\n");
-    node.program("mfsgetsclass", "#!/bin/sh\necho \"$1: 2\"\n");
+fn a_storage_class_that_this_version_cannot_create_is_reported() {
+    let node = NodeScriptSandbox::new();
+    node.write_stub("grep", "#!/bin/sh\n[ -e \"$STATE/mounted\" ]\n");
+    node.write_stub("umount", "#!/bin/sh\nrm \"$STATE/mounted\"\n");
+    node.write_stub("mfsmount", "#!/bin/sh\n: >\"$STATE/mounted\"\n");
+    node.write_stub("mfssetsclass", "#!/bin/sh\necho \"$2: No such class\"\nexit 1\n");
+    node.write_stub("mfsgetsclass", "#!/bin/sh\necho \"$1: 2\"\n");
     let private = node.path("private").display().to_string();
     let script = fs::read_to_string("playbooks/files/mfs-tenants.sh").unwrap().replace("/run/mfsctl-admin", &private);
     // This machine may have the tools of MooseFS 4.
     let script = script.replace("mfscreatesclass", "mfscreatesclass-of-4");
     let tenant = ["mfsctl", "mfsmaster", "9421", "/x", "0770", "", "class 2CP", "", ""];
     let output = node.command("sh").args(["-c", &script]).args(tenant).stdin(Stdio::null()).output().unwrap();
-    let said = String::from_utf8(output.stderr).unwrap();
-    assert!(!output.status.success() && said.contains("2CP: ") && said.contains("No such class"), "{said}");
-    assert!(said.contains("set a goal") && !said.contains("admin"), "{said}");
+    let stderr = String::from_utf8(output.stderr).unwrap();
+    assert!(!output.status.success() && stderr.contains("2CP: ") && stderr.contains("No such class"), "{stderr}");
+    assert!(stderr.contains("set a goal") && !stderr.contains("admin"), "{stderr}");
 }

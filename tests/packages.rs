@@ -1,4 +1,5 @@
-//! The packages of `make dist`, each installed into a bare system and run there by chroot. Needs root.
+//! Installs each package of `make dist` into a bare system and runs it there with chroot. Needs root. The common checks are in
+//! [`assert_installation_works`].
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
@@ -12,40 +13,43 @@ use mfsctl::command::docs::PAGES;
 #[allow(dead_code)]
 mod page;
 
-/// The package with that ending.
-fn package(ending: &str) -> PathBuf {
-    let found = fs::read_dir("target/dist").ok().into_iter().flatten().map(|e| e.unwrap().path());
-    let found = found.filter(|p| p.to_str().unwrap().ends_with(ending)).last();
-    found.unwrap_or_else(|| panic!("no {ending} in target/dist: run `make dist`")).canonicalize().unwrap()
+/// Returns the absolute path of the package in `target/dist` whose name ends with `suffix`.
+fn find_dist_package(suffix: &str) -> PathBuf {
+    let paths = fs::read_dir("target/dist").ok().into_iter().flatten().map(|e| e.unwrap().path());
+    let paths = paths.filter(|p| p.to_str().unwrap().ends_with(suffix)).last();
+    paths.unwrap_or_else(|| panic!("no {suffix} in target/dist: run `make dist`")).canonicalize().unwrap()
 }
 
-fn run(command: &mut Command) -> String {
+/// Runs a command and returns its stdout. Panics if it fails.
+fn run_checked(command: &mut Command) -> String {
     let out = command.stdin(Stdio::null()).output().unwrap_or_else(|e| panic!("{command:?}: {e}"));
     assert!(out.status.success(), "{command:?}: {}{}", String::from_utf8_lossy(&out.stdout), String::from_utf8_lossy(&out.stderr));
     String::from_utf8(out.stdout).unwrap()
 }
 
-/// A directory on the disk: `/tmp` may be in memory.
-fn root() -> tempfile::TempDir {
+/// Creates a temporary directory in `/var/tmp`, because `/tmp` may be in memory.
+fn create_install_root() -> tempfile::TempDir {
     tempfile::Builder::new().prefix("mfsctl-package").tempdir_in("/var/tmp").unwrap()
 }
 
-/// A Debian with nothing but apt and the package.
-fn debian(system: &Path) {
+/// Bootstraps a minimal Debian in `system`, and installs the package of mfsctl there.
+fn bootstrap_debian_with_package(system: &Path) {
     let mut make = Command::new("unshare");
     make.args(["--mount", "--pid", "--fork", "mmdebstrap", "--quiet", "--mode=root", "--variant=apt"]);
-    run(make.arg("bookworm").arg(system));
-    fs::copy(package(".deb"), system.join("tmp/mfsctl.deb")).unwrap();
-    apt(system, &["install", "-q", "-y", "--no-install-recommends", "/tmp/mfsctl.deb"]);
+    run_checked(make.arg("bookworm").arg(system));
+    fs::copy(find_dist_package(".deb"), system.join("tmp/mfsctl.deb")).unwrap();
+    run_apt_get(system, &["install", "-q", "-y", "--no-install-recommends", "/tmp/mfsctl.deb"]);
 }
 
-fn apt(system: &Path, words: &[&str]) {
-    run(Command::new("chroot").arg(system).env("DEBIAN_FRONTEND", "noninteractive").arg("apt-get").args(words));
+/// Runs `apt-get` in the chroot `system`.
+fn run_apt_get(system: &Path, args: &[&str]) {
+    run_checked(Command::new("chroot").arg(system).env("DEBIAN_FRONTEND", "noninteractive").arg("apt-get").args(args));
 }
 
-/// What an installation must do with nothing else around it.
-fn works(root: &Path, prefix: &str) {
-    let mfsctl = |words: &[&str]| run(Command::new("chroot").arg(root).arg(format!("/{prefix}/bin/mfsctl")).args(words));
+/// Asserts that the mfsctl under `prefix` in the chroot `root` runs with nothing else installed, and has its manual, completions and man
+/// pages.
+fn assert_installation_works(root: &Path, prefix: &str) {
+    let mfsctl = |args: &[&str]| run_checked(Command::new("chroot").arg(root).arg(format!("/{prefix}/bin/mfsctl")).args(args));
     assert!(mfsctl(&["--version"]).starts_with("mfsctl "));
     let list = mfsctl(&["docs"]);
     for (name, text) in PAGES {
@@ -66,19 +70,20 @@ fn works(root: &Path, prefix: &str) {
     let manuals = fs::read_dir(root.join("tmp/man")).unwrap().map(|e| e.unwrap().file_name().into_string().unwrap());
     let missing: Vec<String> = manuals.filter(|manual| !share.join(format!("man/man1/{manual}.gz")).exists()).collect();
     assert!(missing.is_empty() && share.join("man/man1/mfsctl-status.1.gz").exists(), "{missing:?}");
-    files_lead_somewhere(root, &root.join(prefix));
+    assert_installed_references_resolve(root, &root.join(prefix));
 }
 
-/// Links, files that pages name by their whole path, and the programs of units.
-fn files_lead_somewhere(root: &Path, prefix: &Path) {
+/// Asserts that the installed documentation refers only to files that exist: by links, by absolute paths, and as the programs of systemd
+/// units.
+fn assert_installed_references_resolve(root: &Path, prefix: &Path) {
     let mut files = Vec::new();
-    page::files(&prefix.join("share/doc/mfsctl"), &mut files);
+    page::collect_files(&prefix.join("share/doc/mfsctl"), &mut files);
     let named = regex::Regex::new(r"/usr/(?:local/)?(share/doc/[\w./-]*[\w/])").unwrap();
     let (mut links, mut paths, mut programs) = (0, 0, 0);
     for file in &files {
         let shown = file.display();
         if file.extension().is_some_and(|e| e == "md") {
-            let page = page::Page::read(file);
+            let page = page::ParsedPage::read(file);
             for link in page.links.iter().filter(|l| !l.contains("://") && !l.starts_with('#')) {
                 let target = file.parent().unwrap().join(link.split('#').next().unwrap());
                 assert!(target.exists(), "{shown}: {link}");
@@ -98,56 +103,56 @@ fn files_lead_somewhere(root: &Path, prefix: &Path) {
     assert!(links > 100 && paths > 1 && programs == 3, "{links} links, {paths} paths and {programs} programs were found");
 }
 
-/// apt and yum install nothing where that version is there already.
+/// apt and yum install nothing if the same version is installed already.
 #[test]
-fn each_build_replaces_the_one_before() {
-    let deb = run(Command::new("dpkg-deb").arg("--field").arg(package(".deb")).arg("Version"));
-    let rpm = run(Command::new("rpm").args(["-qp", "--qf", "%{VERSION}-%{RELEASE}"]).arg(package(".rpm")));
+fn package_versions_contain_the_build_time() {
+    let deb = run_checked(Command::new("dpkg-deb").arg("--field").arg(find_dist_package(".deb")).arg("Version"));
+    let rpm = run_checked(Command::new("rpm").args(["-qp", "--qf", "%{VERSION}-%{RELEASE}"]).arg(find_dist_package(".rpm")));
     let built = regex::Regex::new(&format!(r"^{}-20\d{{12}}$", regex::escape(env!("CARGO_PKG_VERSION")))).unwrap();
     assert!(built.is_match(deb.trim()) && deb.trim() == rpm.trim(), "{deb} {rpm}");
 }
 
 #[test]
-fn the_archive_runs_where_nothing_else_is() {
-    let root = root();
-    run(Command::new("tar").arg("-xzf").arg(package(".tar.gz")).arg("-C").arg(root.path()));
-    works(root.path(), "usr/local");
+fn the_tar_archive_runs_in_an_empty_root() {
+    let root = create_install_root();
+    run_checked(Command::new("tar").arg("-xzf").arg(find_dist_package(".tar.gz")).arg("-C").arg(root.path()));
+    assert_installation_works(root.path(), "usr/local");
 }
 
 #[test]
 fn rpm_installs_it_into_an_empty_system() {
-    let root = root();
-    let package = package(".rpm");
-    run(Command::new("rpm").arg("--root").arg(root.path()).arg("--initdb"));
-    run(Command::new("rpm").arg("--root").arg(root.path()).arg("--install").arg(package));
-    works(root.path(), "usr");
-    run(Command::new("rpm").arg("--root").arg(root.path()).args(["--erase", "mfsctl"]));
+    let root = create_install_root();
+    let package = find_dist_package(".rpm");
+    run_checked(Command::new("rpm").arg("--root").arg(root.path()).arg("--initdb"));
+    run_checked(Command::new("rpm").arg("--root").arg(root.path()).arg("--install").arg(package));
+    assert_installation_works(root.path(), "usr");
+    run_checked(Command::new("rpm").arg("--root").arg(root.path()).args(["--erase", "mfsctl"]));
     assert!(!root.path().join("usr/bin/mfsctl").exists());
 }
 
 #[test]
 fn apt_installs_it_into_a_bare_debian() {
-    let root = root();
+    let root = create_install_root();
     let system = root.path().join("system");
-    debian(&system);
-    works(&system, "usr");
+    bootstrap_debian_with_package(&system);
+    assert_installation_works(&system, "usr");
     let complete = ". /usr/share/bash-completion/completions/mfsctl; COMP_WORDS=(mfsctl doct); COMP_CWORD=1; \
                     _clap_complete_mfsctl mfsctl doct; echo \"${COMPREPLY[*]}\"";
-    assert_eq!(run(Command::new("chroot").arg(&system).args(["bash", "-c", complete])).trim(), "doctor");
-    apt(&system, &["purge", "-q", "-y", "mfsctl"]);
+    assert_eq!(run_checked(Command::new("chroot").arg(&system).args(["bash", "-c", complete])).trim(), "doctor");
+    run_apt_get(&system, &["purge", "-q", "-y", "mfsctl"]);
     assert!(!system.join("usr/bin/mfsctl").exists() && !system.join("usr/share/doc/mfsctl").exists());
 }
 
-/// On a computer without the source: what it lacks is named, and then virtual machines become a cluster.
+/// On a computer without the source, mfsctl names the missing prerequisites, and then turns virtual machines into a cluster.
 #[test]
 fn the_installed_program_builds_a_cluster() {
-    let root = root();
+    let root = create_install_root();
     let system = root.path().join("system");
-    debian(&system);
+    bootstrap_debian_with_package(&system);
     fs::copy("tests/lab/small.yaml", system.join("root/cluster.yaml")).unwrap();
     fs::copy("tests/packages/cluster.sh", system.join("root/cluster.sh")).unwrap();
     fs::copy("/etc/resolv.conf", system.join("etc/resolv.conf")).unwrap();
-    // Mounts and machines are in namespaces that end with the test, however it ends.
+    // The mounts and machines are in namespaces that end with the test, however it ends.
     let enter = r#"
         set -e
         mount --bind "$0" "$0"
@@ -157,7 +162,7 @@ fn the_installed_program_builds_a_cluster() {
         exec chroot "$0" sh /root/cluster.sh"#;
     let mut script = Command::new("setpriv");
     script.args(["--pdeathsig", "KILL", "unshare", "--mount", "--pid", "--fork", "--kill-child", "sh", "-c", enter]).arg(&system);
-    run(&mut script);
+    run_checked(&mut script);
     let status: serde_json::Value = serde_json::from_str(&fs::read_to_string(system.join("root/status.json")).unwrap()).unwrap();
     assert_eq!(status["report"]["master"]["answer"], "answered", "{status}");
 }

@@ -1,6 +1,8 @@
-//! What 4ddd1b8, the first release, gave to scripts, dashboards, people and nodes goes on working.
+//! Tests that everything that the first release (4ddd1b8) offered to scripts, dashboards, operators and nodes still works. Start with
+//! [`assert_every_line_holds`].
 //!
-//! `tests/fixtures/released` was made from it. Its lists are never shortened: a line that is gone is a program that fails.
+//! `tests/fixtures/released` was generated from that release. Its lists are never shortened, because each removed line is a program that
+//! breaks.
 
 #![allow(clippy::unwrap_used)]
 
@@ -11,43 +13,43 @@ use std::path::Path;
 use clap::{CommandFactory, Parser};
 use mfsctl::command::Cli;
 use mfsctl::engine::history;
-use mfsctl::error::{Error, Kind};
+use mfsctl::error::{Error, ErrorKind};
 use mfsctl::health::catalogue;
 use mfsctl::{archive, playbook};
 use regex::Regex;
 use serde_json::Value;
 
-const DIR: &str = "tests/fixtures/released";
+const FIXTURE_DIR: &str = "tests/fixtures/released";
 
-fn fixture(name: &str) -> String {
-    fs::read_to_string(Path::new(DIR).join(name)).unwrap()
+fn read_fixture(name: &str) -> String {
+    fs::read_to_string(Path::new(FIXTURE_DIR).join(name)).unwrap()
 }
 
-/// Lines of a list that no longer hold.
-fn gone(list: &str, holds: impl Fn(&str) -> bool) {
-    let text = fixture(list);
+/// Asserts that `holds` is true for every line of the fixture `list`, and reports all lines for which it is not.
+fn assert_every_line_holds(list: &str, holds: impl Fn(&str) -> bool) {
+    let text = read_fixture(list);
     let gone: Vec<&str> = text.lines().filter(|line| !holds(line)).collect();
-    assert!(gone.is_empty(), "{} lines of {DIR}/{list} do not hold:\n{}", gone.len(), gone.join("\n"));
+    assert!(gone.is_empty(), "{} lines of {FIXTURE_DIR}/{list} do not hold:\n{}", gone.len(), gone.join("\n"));
 }
 
-/// All of a directory's Rust that ships.
-fn source(dir: &Path, found: &mut Vec<String>) {
+/// Appends the text of every Rust file below `dir` to `texts`, without the unit tests.
+fn collect_rust_sources(dir: &Path, texts: &mut Vec<String>) {
     for entry in fs::read_dir(dir).unwrap() {
         let path = entry.unwrap().path();
         let name = path.file_name().unwrap().to_str().unwrap();
         if path.is_dir() {
-            source(&path, found);
+            collect_rust_sources(&path, texts);
         } else if name.ends_with(".rs") && !name.ends_with("tests.rs") && name != "testing.rs" {
-            found.push(fs::read_to_string(&path).unwrap().split("#[cfg(test)]\nmod tests").next().unwrap().to_owned());
+            texts.push(fs::read_to_string(&path).unwrap().split("#[cfg(test)]\nmod tests").next().unwrap().to_owned());
         }
     }
 }
 
-/// `COMMAND --flag --flag-with-value=`; those of a command hold below it too.
+/// Each line is `COMMAND --flag --flag-with-value=`. The flags of a command also apply to its subcommands.
 #[test]
-fn commands_and_flags() {
+fn released_commands_and_flags_still_exist() {
     let root = Cli::command();
-    gone("flags.txt", |line| {
+    assert_every_line_holds("flags.txt", |line| {
         let (flags, path): (Vec<&str>, Vec<&str>) = line.split(' ').partition(|word| word.starts_with('-'));
         let chain = path.iter().try_fold(vec![&root], |mut chain, name| {
             chain.push(chain.last().copied()?.find_subcommand(name)?);
@@ -68,26 +70,26 @@ fn commands_and_flags() {
 }
 
 #[test]
-fn command_lines() {
-    gone("commands.txt", |line| Cli::try_parse_from(shlex::split(line).unwrap()).is_ok());
+fn released_command_lines_still_parse() {
+    assert_every_line_holds("commands.txt", |line| Cli::try_parse_from(shlex::split(line).unwrap()).is_ok());
 }
 
 #[test]
-fn exit_codes() {
-    use Kind::{Failed, Incomplete, Input, Interrupted, Locked, Refused, RolledBack, Unknown};
+fn released_exit_codes_are_unchanged() {
+    use ErrorKind::{Failed, Incomplete, Input, Interrupted, Locked, Refused, RolledBack, Unknown};
     let codes = [Failed, Input, Refused, Incomplete, Locked, RolledBack, Unknown, Interrupted].map(|kind| Error::new(kind, "").exit_code());
     assert_eq!(codes, [1, 2, 3, 4, 5, 6, 7, 130]);
 }
 
-/// Keys that stand in one document, or in one of its parts, and the words of a list of values: as the source has them.
+/// Each line lists the keys of one JSON object, or the values of one enum. They are looked up in the source text.
 #[test]
-fn json_documents() {
+fn released_json_keys_still_exist() {
     let skipped = Regex::new(r"#\[serde\(skip\)\]\s+(?:///[^\n]*\n\s*)*[^\n]*\n").unwrap();
     let key = Regex::new(r#"(?m)^\s+(?:pub )?([a-z_0-9]+): |^    ([A-Z]\w*)(?:[,({ ]|$)|"([a-z_]+)":"#).unwrap();
     let derived = Regex::new(r"(?m)^#\[derive\([^\n]*\bSerialize\b").unwrap();
     let mut texts = Vec::new();
-    source(Path::new("src"), &mut texts);
-    source(Path::new("crates"), &mut texts);
+    collect_rust_sources(Path::new("src"), &mut texts);
+    collect_rust_sources(Path::new("crates"), &mut texts);
     let flattened = Regex::new(r"#\[serde\(flatten\)\]\s+pub \w+: (\w+),").unwrap();
     let whole = texts.concat();
     let of_type =
@@ -95,7 +97,7 @@ fn json_documents() {
     let mut parts: Vec<BTreeSet<String>> = Vec::new();
     for text in &texts {
         let types = derived.find_iter(text).map(|at| text[at.start()..].split("\n}\n").next().unwrap());
-        let written = text.match_indices("json!({").map(|(at, _)| braces(&text[at..]));
+        let written = text.match_indices("json!({").map(|(at, _)| up_to_matching_brace(&text[at..]));
         for part in types.chain(written) {
             let part = flattened.replace_all(part, |found: &regex::Captures| of_type(&found[1]).to_owned());
             let part = skipped.replace_all(&part, "");
@@ -103,14 +105,14 @@ fn json_documents() {
             parts.push(keys.collect());
         }
     }
-    gone("documents.txt", |line| parts.iter().any(|part| line.split(' ').all(|word| part.contains(word))));
+    assert_every_line_holds("documents.txt", |line| parts.iter().any(|part| line.split(' ').all(|word| part.contains(word))));
 }
 
-/// A text up to the brace that closes its first one.
-fn braces(text: &str) -> &str {
+/// Returns `text` up to and including the brace that closes its first opening brace.
+fn up_to_matching_brace(text: &str) -> &str {
     let mut depth = 0;
-    for (at, sign) in text.char_indices() {
-        match sign {
+    for (at, character) in text.char_indices() {
+        match character {
             '{' => depth += 1,
             '}' if depth == 1 => return &text[..=at],
             '}' => depth -= 1,
@@ -120,12 +122,12 @@ fn braces(text: &str) -> &str {
     text
 }
 
-/// `NAME TYPE LABEL…`, or the name alone where a healthy cluster has no sample.
+/// Each line is `NAME TYPE LABEL…`, or only the name if a healthy cluster has no sample of the metric.
 #[test]
-fn metrics() {
+fn released_metrics_still_exist() {
     let page = fs::read_to_string("src/report/snapshots/mfsctl__report__metrics__tests__a_healthy_cluster.snap").unwrap();
     let source = ["src/report/metrics.rs", "src/report/metrics/exporter.rs"].map(|file| fs::read_to_string(file).unwrap()).concat();
-    gone("metrics.txt", |line| match line.split(' ').collect::<Vec<_>>().as_slice() {
+    assert_every_line_holds("metrics.txt", |line| match line.split(' ').collect::<Vec<_>>().as_slice() {
         [name, kind, labels @ ..] => {
             let (begin, typed) = (format!("{name}{{"), format!("\n# TYPE {name} {kind}\n"));
             let labelled = |sample: &str| labels.iter().all(|label| sample.contains(&format!("{label}=\"")));
@@ -136,25 +138,25 @@ fn metrics() {
 }
 
 #[test]
-fn findings() {
-    gone("findings.txt", |line| {
+fn released_findings_keep_their_ids_and_severities() {
+    assert_every_line_holds("findings.txt", |line| {
         let (id, severity) = line.split_once(' ').unwrap();
-        catalogue::find(id).is_some_and(|entry| entry.severity.word() == severity)
+        catalogue::find_definition(id).is_some_and(|entry| entry.severity.as_str() == severity)
     });
 }
 
-/// `KIND NAME`: rules and checks as documents and metrics name them, alerts and what a webhook gets of them; what `mfs-ha` answers to an
-/// mfsctl of another version, and the settings that it finds in the middle of `provision`.
+/// Each line is `KIND NAME`. The kinds are: health rules and preflight checks as JSON documents and metrics name them, alerts and their
+/// webhook fields, the replies of `mfs-ha` to an mfsctl of another version, and the settings that it finds in the middle of `provision`.
 #[test]
-fn names() {
+fn released_names_still_exist() {
     let mut health = Vec::new();
-    source(Path::new("src/health"), &mut health);
+    collect_rust_sources(Path::new("src/health"), &mut health);
     let health = health.concat();
     let mut program = Vec::new();
-    source(Path::new("crates/node/src"), &mut program);
+    collect_rust_sources(Path::new("crates/node/src"), &mut program);
     let program = program.concat();
     let message = fs::read_to_string("crates/node/src/alerts/webhook.rs").unwrap();
-    gone("names.txt", |line| {
+    assert_every_line_holds("names.txt", |line| {
         let (kind, name) = line.split_once(' ').unwrap();
         match kind {
             "rule" => health.contains(&format!("(\"{name}\", ")),
@@ -162,40 +164,40 @@ fn names() {
             "alert" | "setting" => program.contains(&format!("\"{name}\"")),
             "answer" => [format!("\"{name}\""), format!("\"{name}="), format!("\\n{name}="), format!("}}{name}=")]
                 .iter()
-                .any(|said| program.contains(said)),
+                .any(|literal| program.contains(literal)),
             "webhook" => message.contains(&format!("\"{name}\":")),
             _ => false,
         }
     });
 }
 
-/// `PLAYBOOK/STAGE STEP…`: for `--only` and `--skip`, and for a site's own playbooks.
+/// Each line is `PLAYBOOK/STAGE STEP…`. `--only`, `--skip` and custom playbooks rely on these names.
 #[test]
-fn stages_and_steps() {
-    gone("stages.txt", |line| {
+fn released_stages_and_steps_still_exist() {
+    assert_every_line_holds("stages.txt", |line| {
         let mut words = line.split(' ');
         let (name, id) = words.next().unwrap().split_once('/').unwrap();
-        let playbook = playbook::embedded(name).unwrap();
+        let playbook = playbook::load_embedded_playbook(name).unwrap();
         playbook.stages.iter().find(|stage| stage.id == id).is_some_and(|stage| words.all(|step| stage.steps.iter().any(|s| s == step)))
     });
-    let site = fixture("upgrade.yaml") + "  - {id: told, title: Tell, on: chunkservers, run: [/usr/local/bin/told]}\n";
-    let site = playbook::parse("upgrade", &site).unwrap();
-    playbook::extends(&site, &playbook::embedded("upgrade").unwrap()).unwrap();
+    let site = read_fixture("upgrade.yaml") + "  - {id: told, title: Tell, on: chunkservers, run: [/usr/local/bin/told]}\n";
+    let site = playbook::parse_playbook("upgrade", &site).unwrap();
+    playbook::check_site_playbook(&site, &playbook::load_embedded_playbook("upgrade").unwrap()).unwrap();
 }
 
-/// `SECTION KEY WORD…`: all words that it may have; `KEY!` must be given. No other key may be demanded.
+/// Each line is `SECTION KEY WORD…` with all values that the key allows. `KEY!` marks a required key, and no other key may become required.
 #[test]
-fn inventory_keys() {
+fn released_inventory_keys_are_still_accepted() {
     let schema: Value = serde_json::from_str(&fs::read_to_string("inventory/schema.json").unwrap()).unwrap();
     let section = |name: &str| if name == "top" { &schema } else { &schema["$defs"][name] };
-    gone("keys.txt", |line| {
+    assert_every_line_holds("keys.txt", |line| {
         let mut words = line.split(' ');
         let (name, key) = (words.next().unwrap(), words.next().unwrap().trim_end_matches('!'));
         let field = &section(name)["properties"][key];
-        let known = choices(field);
+        let known = enum_values(field);
         !field.is_null() && words.all(|word| known.iter().any(|k| k == word))
     });
-    let list = fixture("keys.txt");
+    let list = read_fixture("keys.txt");
     for name in list.lines().filter_map(|line| line.split(' ').next()).collect::<BTreeSet<_>>() {
         for key in section(name)["required"].as_array().unwrap() {
             let must = format!("{name} {}!", key.as_str().unwrap());
@@ -204,34 +206,38 @@ fn inventory_keys() {
     }
 }
 
-fn choices(value: &Value) -> Vec<String> {
+/// Returns the values of all `enum` lists anywhere in a JSON schema.
+fn enum_values(value: &Value) -> Vec<String> {
     match value {
-        Value::Object(map) => map.iter().flat_map(|(key, inner)| if key == "enum" { texts(inner) } else { choices(inner) }).collect(),
-        Value::Array(list) => list.iter().flat_map(choices).collect(),
+        Value::Object(map) => {
+            map.iter().flat_map(|(key, inner)| if key == "enum" { strings_in_array(inner) } else { enum_values(inner) }).collect()
+        }
+        Value::Array(list) => list.iter().flat_map(enum_values).collect(),
         _ => Vec::new(),
     }
 }
 
-fn texts(list: &Value) -> Vec<String> {
+fn strings_in_array(list: &Value) -> Vec<String> {
     list.as_array().into_iter().flatten().filter_map(|word| word.as_str().map(str::to_owned)).collect()
 }
 
-/// Files that are looked at on nodes, and so kept, changed or removed; and the marks of what a run that was cut off left to do.
+/// Covers the files that mfsctl inspects on nodes, and therefore keeps, changes or removes, and the markers of work that an interrupted run
+/// left to do.
 #[test]
-fn files_on_nodes() {
+fn released_files_on_nodes_are_still_managed() {
     let mut texts = vec![fs::read_to_string("src/step/lifecycle/removal/files.rs").unwrap()];
-    source(Path::new("src/inventory/layout"), &mut texts);
-    gone("files.txt", |path| texts.iter().any(|text| text.contains(&format!("\"{path}\""))));
+    collect_rust_sources(Path::new("src/inventory/layout"), &mut texts);
+    assert_every_line_holds("files.txt", |path| texts.iter().any(|text| text.contains(&format!("\"{path}\""))));
 }
 
 #[test]
-fn stored_on_the_operators_machine() {
-    let (state, backup) = (Path::new(DIR).join("state"), Path::new(DIR).join("backup"));
-    let (runs, unreadable) = history::read(&state.join("history.jsonl")).unwrap();
+fn released_history_and_backups_are_still_readable() {
+    let (state, backup) = (Path::new(FIXTURE_DIR).join("state"), Path::new(FIXTURE_DIR).join("backup"));
+    let (runs, unreadable) = history::read_runs(&state.join("history.jsonl")).unwrap();
     assert_eq!((runs.len(), unreadable), (2, 0));
     let ends: Vec<_> = runs.iter().filter_map(|run| run.end.as_ref()).collect();
-    assert_eq!((ends[0].hosts.len(), ends[1].receipt.as_ref().unwrap().gap_ms), (2, Some(12_400)));
-    assert_eq!(archive::last_backup(&state, "prod").unwrap().version, 4711);
-    assert_eq!(archive::last_rehearsal(&state, "prod").unwrap().node, "node3");
-    assert_eq!(archive::Manifest::read(&backup).unwrap().id.unwrap(), "445091340b495209");
+    assert_eq!((ends[0].hosts.len(), ends[1].timings.as_ref().unwrap().gap_ms), (2, Some(12_400)));
+    assert_eq!(archive::read_last_backup(&state, "prod").unwrap().version, 4711);
+    assert_eq!(archive::read_last_rehearsal(&state, "prod").unwrap().node, "node3");
+    assert_eq!(archive::BackupManifest::read(&backup).unwrap().id.unwrap(), "445091340b495209");
 }

@@ -1,4 +1,5 @@
-//! `scripts/setup`, which `make install` begins with, on a computer without Rust. What would install something only notes it.
+//! Tests `scripts/setup`, the first step of `make install`, on a computer without Rust. The installers are stubs that only record their
+//! calls.
 
 #![allow(clippy::unwrap_used)]
 
@@ -6,7 +7,7 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
-/// apt translates the words that it prints.
+/// apt translates its output, which the script parses.
 #[test]
 fn rust_is_installed_whatever_the_language() {
     let dir = tempfile::tempdir().unwrap();

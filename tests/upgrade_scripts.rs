@@ -1,5 +1,5 @@
-//! The node-side scripts of upgrades, run for real: with stand-ins for systemd, and with
-//! processes that hold real locks.
+//! Runs the node-side scripts of upgrades with stubs of systemd, yum and dnf, and with processes that hold real locks. The fixture is
+//! [`UpgradeScriptSandbox`].
 
 #![allow(clippy::unwrap_used)]
 
@@ -9,13 +9,13 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
 
-use mfsctl::fact::release::{self, Releases};
-use mfsctl::step::os::package::RPM;
+use mfsctl::fact::release::{self, ReleaseFacts};
+use mfsctl::step::os::package::RPM_INSTALL_SCRIPT;
 
-const STOP: &str = include_str!("../playbooks/files/mfs-stop.sh");
+const STOP_SCRIPT: &str = include_str!("../playbooks/files/mfs-stop.sh");
 
-/// Knows one unit, whose process stands in the file `main`; asked to stop it sends TERM, unless `deaf` is there.
-const SYSTEMCTL: &str = r#"#!/bin/sh
+/// A stub of systemctl with one unit, whose pid is in the file `main`. `stop` sends TERM to that process, unless the file `deaf` exists.
+const SYSTEMCTL_STUB: &str = r#"#!/bin/sh
 main=$(cat "$ROOM/main")
 case "$*" in
 "show -p MainPID"*) echo "MainPID=$main" ;;
@@ -26,244 +26,254 @@ is-active*)
 esac
 "#;
 
-/// Takes the lock, takes a name, and stays.
-const HOLD: &str = "import fcntl,sys,time,os\nf=open(sys.argv[1],'w')\nfcntl.lockf(f,fcntl.LOCK_EX)\nf.write(str(os.getpid()))\nf.flush()\n\
+/// A Python program that locks the file in its first argument, takes the second as its process name, and sleeps.
+const LOCK_HOLDER_SCRIPT: &str = "import fcntl,sys,time,os\nf=open(sys.argv[1],'w')\nfcntl.lockf(f,fcntl.LOCK_EX)\nf.write(str(os.getpid()))\nf.flush()\n\
     open('/proc/self/comm','w').write(sys.argv[2])\nprint('ready',flush=True)\ntime.sleep(120)\n";
 
-struct Room(tempfile::TempDir);
+/// A temporary directory with stubs of system programs in its `bin`. The stubs keep their state in files under `$ROOM`.
+struct UpgradeScriptSandbox(tempfile::TempDir);
 
-/// A process that ends with the test.
-struct Holder(Child);
+/// A process that holds a file lock. It is killed on drop.
+struct LockHolderProcess(Child);
 
-impl Drop for Holder {
+impl Drop for LockHolderProcess {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
 }
 
-impl Room {
+impl UpgradeScriptSandbox {
     fn new() -> Self {
-        let room = Self(tempfile::tempdir().unwrap());
-        fs::create_dir(room.path("bin")).unwrap();
-        room.program("systemctl", SYSTEMCTL);
-        room.main(0);
-        room
+        let sandbox = Self(tempfile::tempdir().unwrap());
+        fs::create_dir(sandbox.path("bin")).unwrap();
+        sandbox.write_stub("systemctl", SYSTEMCTL_STUB);
+        sandbox.set_main_pid(0);
+        sandbox
     }
 
     fn path(&self, name: &str) -> PathBuf {
         self.0.path().join(name)
     }
 
-    fn program(&self, name: &str, text: &str) {
+    /// Writes an executable that the scripts find first in their `PATH`.
+    fn write_stub(&self, name: &str, text: &str) {
         let path = self.path("bin").join(name);
         fs::write(&path, text).unwrap();
         fs::set_permissions(path, fs::Permissions::from_mode(0o755)).unwrap();
     }
 
-    fn main(&self, pid: u32) {
+    /// Sets the `MainPID` that the stub of systemctl reports. 0 means that the unit does not run.
+    fn set_main_pid(&self, pid: u32) {
         fs::write(self.path("main"), pid.to_string()).unwrap();
     }
 
-    fn holds(&self, lock: &str, name: &str) -> Holder {
-        self.holds_with(lock, name, "")
+    /// Starts a process called `process_name`, and waits until it has locked the file `lock`.
+    fn spawn_lock_holder(&self, lock: &str, process_name: &str) -> LockHolderProcess {
+        self.spawn_lock_holder_with(lock, process_name, "")
     }
 
-    /// One that does something else first.
-    fn holds_with(&self, lock: &str, name: &str, first: &str) -> Holder {
+    /// Like [`Self::spawn_lock_holder`], but the process runs the Python code `prelude` first.
+    fn spawn_lock_holder_with(&self, lock: &str, process_name: &str, prelude: &str) -> LockHolderProcess {
         use std::io::BufRead;
         let mut child = Command::new("python3")
-            .args(["-c", &format!("{first}{HOLD}")])
+            .args(["-c", &format!("{prelude}{LOCK_HOLDER_SCRIPT}")])
             .arg(self.path(lock))
-            .arg(name)
+            .arg(process_name)
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();
         let mut line = String::new();
         std::io::BufReader::new(child.stdout.take().unwrap()).read_line(&mut line).unwrap();
         assert_eq!(line, "ready\n");
-        Holder(child)
+        LockHolderProcess(child)
     }
 
-    fn run(&self, script: &str, words: &[&str]) -> (Option<i32>, String, String) {
+    /// Runs a shell script with the stubs, and returns its exit status, stdout and stderr.
+    fn run_script(&self, script: &str, args: &[&str]) -> (Option<i32>, String, String) {
         let path = format!("{}:{}", self.path("bin").display(), std::env::var("PATH").unwrap());
         let Output { status, stdout, stderr } =
-            Command::new("sh").args(["-c", script, "mfsctl"]).args(words).env("PATH", path).env("ROOM", self.0.path()).output().unwrap();
+            Command::new("sh").args(["-c", script, "mfsctl"]).args(args).env("PATH", path).env("ROOM", self.0.path()).output().unwrap();
         let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
         (status.code(), text(stdout), text(stderr))
     }
 
-    fn stop(&self, seconds: &str) -> (Option<i32>, String, String) {
+    /// Runs `mfs-stop.sh` for the unit `a.service`, the process name `mfsstandin` and both lock files.
+    fn run_stop_script(&self, timeout_seconds: &str) -> (Option<i32>, String, String) {
         let (own, disk) = (self.path("own.lock"), self.path("disk.lock"));
-        self.run(STOP, &["a.service", "mfsstandin", seconds, own.to_str().unwrap(), disk.to_str().unwrap()])
+        self.run_script(STOP_SCRIPT, &["a.service", "mfsstandin", timeout_seconds, own.to_str().unwrap(), disk.to_str().unwrap()])
     }
 }
 
 #[test]
-fn one_that_stops_is_not_spoken_of() {
-    let room = Room::new();
-    let mut holder = room.holds("own.lock", "mfsstandin");
-    room.main(holder.0.id());
+fn a_clean_stop_prints_nothing() {
+    let sandbox = UpgradeScriptSandbox::new();
+    let mut holder = sandbox.spawn_lock_holder("own.lock", "mfsstandin");
+    sandbox.set_main_pid(holder.0.id());
     let reaper = std::thread::spawn(move || holder.0.wait().unwrap());
-    assert_eq!(room.stop("20"), (Some(0), String::new(), String::new()));
+    assert_eq!(sandbox.run_stop_script("20"), (Some(0), String::new(), String::new()));
     reaper.join().unwrap();
-    // and again: a lock file that nobody holds is harmless
-    assert_eq!(room.stop("20").0, Some(0));
-    // EL7's systemd has forgotten one that is not enabled.
-    fs::write(room.path("ended"), "unknown\n").unwrap();
-    assert_eq!(room.stop("20"), (Some(0), String::new(), String::new()));
+    // A second stop succeeds too, because a lock file that no process holds is harmless.
+    assert_eq!(sandbox.run_stop_script("20").0, Some(0));
+    // The systemd of EL7 reports a stopped unit that is not enabled as unknown.
+    fs::write(sandbox.path("ended"), "unknown\n").unwrap();
+    assert_eq!(sandbox.run_stop_script("20"), (Some(0), String::new(), String::new()));
 }
 
 #[test]
-fn a_suspended_one_is_killed_aloud() {
-    let room = Room::new();
-    let mut holder = room.holds("own.lock", "mfsstandin");
+fn a_suspended_daemon_is_killed_with_a_warning() {
+    let sandbox = UpgradeScriptSandbox::new();
+    let mut holder = sandbox.spawn_lock_holder("own.lock", "mfsstandin");
     let pid = holder.0.id();
-    room.main(pid);
-    fs::write(room.path("deaf"), "").unwrap();
+    sandbox.set_main_pid(pid);
+    fs::write(sandbox.path("deaf"), "").unwrap();
     assert!(Command::new("kill").args(["-STOP", &pid.to_string()]).status().unwrap().success());
     let reaper = std::thread::spawn(move || holder.0.wait().unwrap());
-    let (code, said, errors) = room.stop("1");
-    assert_eq!(code, Some(0), "{errors}");
-    assert!(said.contains(&format!("! process {pid} of a.service, the one in")) && said.contains("sent TERM"), "{said}");
-    assert!(said.contains(&format!("! process {pid} still runs 10 s after TERM: sent KILL")), "{said}");
+    let (code, stdout, stderr) = sandbox.run_stop_script("1");
+    assert_eq!(code, Some(0), "{stderr}");
+    assert!(stdout.contains(&format!("! process {pid} of a.service, the one in")) && stdout.contains("sent TERM"), "{stdout}");
+    assert!(stdout.contains(&format!("! process {pid} still runs 10 s after TERM: sent KILL")), "{stdout}");
     reaper.join().unwrap();
 }
 
 #[test]
 fn a_second_process_on_the_lock_is_ended_and_a_foreign_one_is_not() {
-    let room = Room::new();
-    let mut holder = room.holds("disk.lock", "mfsstandin");
+    let sandbox = UpgradeScriptSandbox::new();
+    let mut holder = sandbox.spawn_lock_holder("disk.lock", "mfsstandin");
     let pid = holder.0.id();
     let reaper = std::thread::spawn(move || holder.0.wait().unwrap());
-    let (code, said, errors) = room.stop("1");
-    assert_eq!(code, Some(0), "{errors}");
-    assert!(said.contains(&format!("! a second mfsstandin, process {pid}, which was not started by a.service, has locked")), "{said}");
+    let (code, stdout, stderr) = sandbox.run_stop_script("1");
+    assert_eq!(code, Some(0), "{stderr}");
+    assert!(stdout.contains(&format!("! a second mfsstandin, process {pid}, which was not started by a.service, has locked")), "{stdout}");
     reaper.join().unwrap();
-    let mut foreign = room.holds("disk.lock", "backup");
-    let (code, said, errors) = room.stop("1");
-    assert!(code == Some(1) && said.is_empty() && errors.contains("backup, which is not mfsstandin: not stopped"), "{said}{errors}");
+    let mut foreign = sandbox.spawn_lock_holder("disk.lock", "backup");
+    let (code, stdout, stderr) = sandbox.run_stop_script("1");
+    assert!(code == Some(1) && stdout.is_empty() && stderr.contains("backup, which is not mfsstandin: not stopped"), "{stdout}{stderr}");
     std::thread::sleep(Duration::from_millis(50));
     assert!(foreign.0.try_wait().unwrap().is_none(), "it lives");
 }
 
-/// The one that was started by hand may serve, and closes its files first.
+/// A daemon that was started by hand may be serving, and must close its files first.
 #[test]
-fn a_second_process_has_the_time_of_a_stop_before_it_is_killed() {
-    let room = Room::new();
+fn a_second_process_gets_the_full_stop_timeout_before_it_is_killed() {
+    let sandbox = UpgradeScriptSandbox::new();
     let slow = "import signal,sys\nsignal.signal(signal.SIGTERM,lambda *_:(time.sleep(12),open(sys.argv[1]+'.closed','w'),os._exit(0)))\n";
-    let mut holder = room.holds_with("disk.lock", "mfsstandin", slow);
+    let mut holder = sandbox.spawn_lock_holder_with("disk.lock", "mfsstandin", slow);
     let reaper = std::thread::spawn(move || holder.0.wait().unwrap());
-    let (code, said, errors) = room.stop("30");
-    assert_eq!(code, Some(0), "{errors}");
-    assert!(said.contains("sent TERM") && !said.contains("sent KILL") && room.path("disk.lock.closed").exists(), "{said}");
+    let (code, stdout, stderr) = sandbox.run_stop_script("30");
+    assert_eq!(code, Some(0), "{stderr}");
+    assert!(stdout.contains("sent TERM") && !stdout.contains("sent KILL") && sandbox.path("disk.lock.closed").exists(), "{stdout}");
     reaper.join().unwrap();
 }
 
 #[test]
-fn yum_does_not_put_the_successor_in_the_place_of_the_old_monitor() {
-    let room = Room::new();
-    room.program("yum", "#!/bin/sh\necho \"$*\" >>\"$ROOM/asked\"\n");
-    room.program("rpm", "#!/bin/sh\nprintf %s \"$(cat \"$ROOM/version\")\"\n");
+fn yum_does_not_replace_moosefs_cgi_with_moosefs_gui() {
+    let sandbox = UpgradeScriptSandbox::new();
+    sandbox.write_stub("yum", "#!/bin/sh\necho \"$*\" >>\"$ROOM/asked\"\n");
+    sandbox.write_stub("rpm", "#!/bin/sh\nprintf %s \"$(cat \"$ROOM/version\")\"\n");
     let install = |package: &str, version: &str| {
-        let _ = fs::remove_file(room.path("asked"));
-        fs::write(room.path("version"), version).unwrap();
-        let (code, _, errors) = room.run(RPM, &["3.", "yum", &format!("{package}={version}")]);
-        assert_eq!(code, Some(0), "{errors}");
-        fs::read_to_string(room.path("asked")).unwrap()
+        let _ = fs::remove_file(sandbox.path("asked"));
+        fs::write(sandbox.path("version"), version).unwrap();
+        let (code, _, stderr) = sandbox.run_script(RPM_INSTALL_SCRIPT, &["3.", "yum", &format!("{package}={version}")]);
+        assert_eq!(code, Some(0), "{stderr}");
+        fs::read_to_string(sandbox.path("asked")).unwrap()
     };
-    let asked = install("moosefs-cgi", "3.0.118-1.rhsystemd");
-    assert_eq!(asked, "-y --exclude=moosefs-gui install moosefs-cgi-3.0.118-1.rhsystemd\n");
+    let yum_calls = install("moosefs-cgi", "3.0.118-1.rhsystemd");
+    assert_eq!(yum_calls, "-y --exclude=moosefs-gui install moosefs-cgi-3.0.118-1.rhsystemd\n");
     assert_eq!(install("moosefs-gui", "4.59.2-1.rhsystemd"), "-y install moosefs-gui-4.59.2-1.rhsystemd\n");
 }
 
 #[test]
 fn yum_installs_the_release_of_the_masters_where_it_is_offered() {
-    let room = Room::new();
-    room.program("rpm", "#!/bin/sh\n");
+    let sandbox = UpgradeScriptSandbox::new();
+    sandbox.write_stub("rpm", "#!/bin/sh\n");
     let offers = "printf 'moosefs-client.x86_64\\n  3.0.%s-1.rhsystemd  mfsctl-moosefs\\n' 117 118";
-    room.program("yum", &format!("#!/bin/sh\ncase $* in *' list '*) {offers} ;; *) echo \"$*\" >\"$ROOM/asked\" ;; esac\n"));
+    sandbox.write_stub("yum", &format!("#!/bin/sh\ncase $* in *' list '*) {offers} ;; *) echo \"$*\" >\"$ROOM/asked\" ;; esac\n"));
     let install = |release: &str| {
-        let (code, _, errors) = room.run(RPM, &["3.", "yum", "--like", release, "moosefs-client"]);
-        assert_eq!(code, Some(0), "{errors}");
-        fs::read_to_string(room.path("asked")).unwrap()
+        let (code, _, stderr) = sandbox.run_script(RPM_INSTALL_SCRIPT, &["3.", "yum", "--like", release, "moosefs-client"]);
+        assert_eq!(code, Some(0), "{stderr}");
+        fs::read_to_string(sandbox.path("asked")).unwrap()
     };
     assert_eq!(install("3.0.117"), "-y --exclude=moosefs-gui install moosefs-client-3.0.117-*\n");
     assert_eq!(install("3.0.116"), "-y --exclude=moosefs-gui install moosefs-client-3.*\n");
 }
 
-/// Its parser (libdnf5-cli/argument_parser.cpp) knows a command's options only behind the command, and older ones no `--`.
+/// The parser of dnf 5 (`libdnf5-cli/argument_parser.cpp`) accepts a command's options only after the command, and older versions do not
+/// know `--`.
 #[test]
-fn dnf_5_understands_what_it_is_asked() {
-    let room = Room::new();
-    room.program("rpm", "#!/bin/sh\n");
-    room.program(
+fn the_install_arguments_are_valid_for_dnf_5() {
+    let sandbox = UpgradeScriptSandbox::new();
+    sandbox.write_stub("rpm", "#!/bin/sh\n");
+    sandbox.write_stub(
         "dnf",
         "#!/bin/sh\ncase $* in *' -- '* | *--downloadonly*install* | *' available '*) echo Unknown argument; exit 2 ;; esac\n",
     );
     for words in [&["moosefs-client"][..], &["--download-only", "moosefs-client"]] {
-        let (code, _, errors) = room.run(RPM, &[&["4.", "dnf"], words].concat());
-        assert_eq!(code, Some(0), "{errors}");
+        let (code, _, stderr) = sandbox.run_script(RPM_INSTALL_SCRIPT, &[&["4.", "dnf"], words].concat());
+        assert_eq!(code, Some(0), "{stderr}");
     }
 }
 
 #[test]
 fn packages_that_the_host_excludes_are_named() {
-    let room = Room::new();
-    room.program("rpm", "#!/bin/sh\nexit 1\n");
-    let refused = |said: &str| {
-        room.program("dnf", &format!("#!/bin/sh\ncase $* in *' install '*) echo '{said}' >&2; exit 1 ;; esac\n"));
-        let (code, _, errors) = room.run(RPM, &["3.", "dnf", "moosefs-client"]);
+    let sandbox = UpgradeScriptSandbox::new();
+    sandbox.write_stub("rpm", "#!/bin/sh\nexit 1\n");
+    let first_error_line = |dnf_output: &str| {
+        sandbox.write_stub("dnf", &format!("#!/bin/sh\ncase $* in *' install '*) echo '{dnf_output}' >&2; exit 1 ;; esac\n"));
+        let (code, _, stderr) = sandbox.run_script(RPM_INSTALL_SCRIPT, &["3.", "dnf", "moosefs-client"]);
         assert_eq!(code, Some(1));
-        errors.lines().next().unwrap().to_owned()
+        stderr.lines().next().unwrap().to_owned()
     };
     let itself = "All matches were filtered out by exclude filtering for argument: moosefs-client-3.*\nError: Unable to find a match";
-    assert_eq!(refused(itself), "this host excludes packages that are needed: moosefs-client-3.*");
+    assert_eq!(first_error_line(itself), "this host excludes packages that are needed: moosefs-client-3.*");
     let another = "  - conflicting requests\n  - package fuse3-3.10.2-9.el9.x86_64 from baseos is filtered out by exclude filtering";
-    assert_eq!(refused(another), "this host excludes packages that are needed: fuse3-3.10.2-9.el9.x86_64");
+    assert_eq!(first_error_line(another), "this host excludes packages that are needed: fuse3-3.10.2-9.el9.x86_64");
 }
 
-/// As on Rocky Linux 9.7 when Enterprise Linux 9.8 is out.
+/// This happens on Rocky Linux 9.7 once Enterprise Linux 9.8 is out.
 #[test]
 fn an_earlier_drbd_is_installed_where_the_newest_needs_a_later_kernel() {
-    let room = Room::new();
-    room.program("rpm", "#!/bin/sh\n[ -e \"$ROOM/installed\" ]\n");
-    // The words of dnf 4 and of dnf 5.
-    for way in ["or --nobest to use not only best candidate packages", "--no-best to not limit the transaction to the best candidates"] {
-        let said = format!("nothing provides kernel >= 5.14.0-687.5.3.el9_8 needed by kmod-drbd9x-9.3.3-1.el9_8.elrepo.x86_64\n{way}");
-        let dnf = format!("case $* in *' --nobest install '*) : >\"$ROOM/installed\" ;; *' install '*) echo '{said}'; exit 1 ;; esac");
-        room.program("dnf", &format!("#!/bin/sh\n{dnf}\n"));
-        let (code, _, errors) = room.run(RPM, &["3.", "dnf", "kmod-drbd9x"]);
-        assert_eq!(code, Some(0), "{errors}");
-        fs::remove_file(room.path("installed")).unwrap();
+    let sandbox = UpgradeScriptSandbox::new();
+    sandbox.write_stub("rpm", "#!/bin/sh\n[ -e \"$ROOM/installed\" ]\n");
+    // The messages of dnf 4 and of dnf 5.
+    for hint in ["or --nobest to use not only best candidate packages", "--no-best to not limit the transaction to the best candidates"] {
+        let dnf_output =
+            format!("nothing provides kernel >= 5.14.0-687.5.3.el9_8 needed by kmod-drbd9x-9.3.3-1.el9_8.elrepo.x86_64\n{hint}");
+        let dnf =
+            format!("case $* in *' --nobest install '*) : >\"$ROOM/installed\" ;; *' install '*) echo '{dnf_output}'; exit 1 ;; esac");
+        sandbox.write_stub("dnf", &format!("#!/bin/sh\n{dnf}\n"));
+        let (code, _, stderr) = sandbox.run_script(RPM_INSTALL_SCRIPT, &["3.", "dnf", "kmod-drbd9x"]);
+        assert_eq!(code, Some(0), "{stderr}");
+        fs::remove_file(sandbox.path("installed")).unwrap();
     }
-    let (code, ..) = room.run(RPM, &["3.", "dnf", "kmod-drbd9x=9.3.3-1.el9_8"]);
+    let (code, ..) = sandbox.run_script(RPM_INSTALL_SCRIPT, &["3.", "dnf", "kmod-drbd9x=9.3.3-1.el9_8"]);
     assert_eq!(code, Some(1), "that version is wanted, and no other");
 }
 
 #[test]
 fn the_python_that_mfscli_names_is_installed_too() {
-    let room = Room::new();
-    fs::write(room.path("mfscli"), "#!/usr/bin/env python3.99\n").unwrap();
-    room.program("rpm", "#!/bin/sh\nprintf 3.0.118-1\n");
-    let script = RPM.replace("/usr/bin/mfscli", room.path("mfscli").to_str().unwrap());
-    let install = || room.run(&script, &["3.", "yum", "moosefs-cli=3.0.118-1"]);
-    room.program("yum", "#!/bin/sh\n");
-    let (code, said, _) = install();
-    assert!(code == Some(0) && said.starts_with("! mfscli and the web monitor need python3.99"), "{said}");
-    room.program("yum", "#!/bin/sh\n[ \"$*\" != '-y install python3.99' ] || cp \"$0\" \"$ROOM/bin/python3.99\"\n");
+    let sandbox = UpgradeScriptSandbox::new();
+    fs::write(sandbox.path("mfscli"), "#!/usr/bin/env python3.99\n").unwrap();
+    sandbox.write_stub("rpm", "#!/bin/sh\nprintf 3.0.118-1\n");
+    let script = RPM_INSTALL_SCRIPT.replace("/usr/bin/mfscli", sandbox.path("mfscli").to_str().unwrap());
+    let install = || sandbox.run_script(&script, &["3.", "yum", "moosefs-cli=3.0.118-1"]);
+    sandbox.write_stub("yum", "#!/bin/sh\n");
+    let (code, stdout, _) = install();
+    assert!(code == Some(0) && stdout.starts_with("! mfscli and the web monitor need python3.99"), "{stdout}");
+    sandbox.write_stub("yum", "#!/bin/sh\n[ \"$*\" != '-y install python3.99' ] || cp \"$0\" \"$ROOM/bin/python3.99\"\n");
     assert_eq!(install(), (Some(0), String::new(), String::new()));
-    assert!(room.path("bin/python3.99").exists());
+    assert!(sandbox.path("bin/python3.99").exists());
 }
 
-/// A host with yum that has two packages of 3.0.97; `yum` is what its yum does.
-fn releases_with(room: &Room, yum: &str) -> Releases {
-    releases_by(room, "yum", yum)
+/// Runs [`probe_releases_with`] on a host whose yum is the shell code `yum_script`.
+fn probe_releases_with_yum(sandbox: &UpgradeScriptSandbox, yum_script: &str) -> ReleaseFacts {
+    probe_releases_with(sandbox, "yum", yum_script)
 }
 
-/// The same with another tool.
-fn releases_by(room: &Room, tool: &str, does: &str) -> Releases {
-    room.program(tool, &format!("#!/bin/sh\n{does}"));
+/// Runs and parses the release probe on a host that has two packages of 3.0.97, and whose package manager `tool` is the shell code
+/// `tool_script`.
+fn probe_releases_with(sandbox: &UpgradeScriptSandbox, tool: &str, tool_script: &str) -> ReleaseFacts {
+    sandbox.write_stub(tool, &format!("#!/bin/sh\n{tool_script}"));
     let rpm = r#"#!/bin/sh
 case $* in
 -qa*) printf 'moosefs-master\nmoosefs-cli\n' ;;
@@ -271,79 +281,82 @@ case $* in
 *) echo "package|$4|3.0.97-1.rhsystemd|" ;;
 esac
 "#;
-    room.program("rpm", rpm);
+    sandbox.write_stub("rpm", rpm);
     let script = release::SCRIPT
-        .replace("/etc/yum/pluginconf.d/", &format!("{}/", room.0.path().display()))
-        .replace("/etc/dnf/versionlock.toml", room.path("versionlock.toml").to_str().unwrap())
-        .replace("/etc/yum.conf", room.path("yum.conf").to_str().unwrap());
-    let (code, said, errors) = room.run(&script, &[tool, "-", "-"]);
-    assert_eq!(code, Some(0), "{errors}");
-    release::parse(&said).unwrap()
+        .replace("/etc/yum/pluginconf.d/", &format!("{}/", sandbox.0.path().display()))
+        .replace("/etc/dnf/versionlock.toml", sandbox.path("versionlock.toml").to_str().unwrap())
+        .replace("/etc/yum.conf", sandbox.path("yum.conf").to_str().unwrap());
+    let (code, stdout, stderr) = sandbox.run_script(&script, &[tool, "-", "-"]);
+    assert_eq!(code, Some(0), "{stderr}");
+    release::parse_releases(&stdout).unwrap()
 }
 
 #[test]
-fn what_yum_offers_is_seen_past_a_locked_version() {
-    let room = Room::new();
-    fs::write(room.path("versionlock.list"), "0:moosefs-master-3.0.97-1.rhsystemd.*\n").unwrap();
+fn available_versions_are_found_despite_a_yum_version_lock() {
+    let sandbox = UpgradeScriptSandbox::new();
+    fs::write(sandbox.path("versionlock.list"), "0:moosefs-master-3.0.97-1.rhsystemd.*\n").unwrap();
     let yum = "case $* in *--disableplugin=versionlock*) echo 'moosefs-master.x86_64  3.0.118-1.rhsystemd  mfsctl-moosefs' ;; esac\n";
-    let releases = releases_with(&room, yum);
+    let releases = probe_releases_with_yum(&sandbox, yum);
     assert_eq!(releases.installed["moosefs-cli"], "3.0.97-1.rhsystemd");
-    assert!(releases.reaches("moosefs-master", "3.0.118-1.rhsystemd") && releases.trouble.is_empty(), "{releases:?}");
+    assert!(releases.is_available("moosefs-master", "3.0.118-1.rhsystemd") && releases.repository_errors.is_empty(), "{releases:?}");
     assert_eq!(releases.held.into_iter().collect::<Vec<_>>(), ["moosefs-master"]);
 }
 
-/// Satellite and Foreman give repositories such names.
+/// Satellite and Foreman give repositories such long names.
 #[test]
-fn what_is_offered_is_seen_in_rows_that_yum_has_broken() {
+fn available_versions_are_found_in_rows_that_yum_wrapped() {
     let rows = "Available Packages\nmoosefs-master.x86_64\n    1:3.0.118-1.rhsystemd Default_Organization_MooseFS_el7\n\
                 moosefs-cli.x86_64 3.0.118-1.rhsystemd\n    moosefs-3.0\nmoosefs-gui.x86_64  4.59.2-1.rhsystemd  MooseFS";
-    let releases = releases_with(&Room::new(), &format!("echo '{rows}'\n"));
-    assert!(["moosefs-master", "moosefs-cli"].iter().all(|name| releases.reaches(name, "3.0.118-1.rhsystemd")), "{releases:?}");
+    let releases = probe_releases_with_yum(&UpgradeScriptSandbox::new(), &format!("echo '{rows}'\n"));
+    assert!(["moosefs-master", "moosefs-cli"].iter().all(|name| releases.is_available(name, "3.0.118-1.rhsystemd")), "{releases:?}");
     assert_eq!(releases.offers.len(), 3, "{releases:?}");
 }
 
-/// So many keep packages from the updates of the night: without their newer versions there would be nothing to upgrade to.
+/// Many sites lock packages against nightly updates. If their newer versions were hidden, there would be nothing to upgrade to.
 #[test]
 fn a_version_that_dnf_5_locks_is_held() {
-    let room = Room::new();
+    let sandbox = UpgradeScriptSandbox::new();
     let lock = "version = \"1.0\"\n[[packages]]\nname = \"moosefs-cli\"\n[[packages.conditions]]\nkey = \"evr\"\n";
-    fs::write(room.path("versionlock.toml"), lock).unwrap();
-    let releases = releases_by(&room, "dnf", "echo 'moosefs-cli.x86_64  3.0.118-1.rhsystemd  mfsctl-moosefs'\n");
+    fs::write(sandbox.path("versionlock.toml"), lock).unwrap();
+    let releases = probe_releases_with(&sandbox, "dnf", "echo 'moosefs-cli.x86_64  3.0.118-1.rhsystemd  mfsctl-moosefs'\n");
     assert_eq!(releases.held.into_iter().collect::<Vec<_>>(), ["moosefs-cli"]);
 }
 
 #[test]
-fn what_is_offered_is_seen_past_the_packages_that_the_host_excludes() {
-    let room = Room::new();
-    fs::write(room.path("yum.conf"), "[main]\nexclude = kernel*, moosefs-m*\n").unwrap();
-    // yum 3 knows the word `available` alone, dnf 5 the option.
+fn available_versions_are_found_despite_the_hosts_excludes() {
+    let sandbox = UpgradeScriptSandbox::new();
+    fs::write(sandbox.path("yum.conf"), "[main]\nexclude = kernel*, moosefs-m*\n").unwrap();
+    // yum 3 takes the word `available`, and dnf 5 the option `--available`.
     for (tool, all) in [("yum", "--disableexcludes=main*' available '"), ("dnf", "--setopt=disable_excludes=main*' --available '")] {
         let offer = format!("case $* in *{all}*) echo 'moosefs-master.x86_64  3.0.118-1.rhsystemd  mfsctl-moosefs' ;; esac\n");
-        let releases = releases_by(&room, tool, &offer);
-        assert!(releases.reaches("moosefs-master", "3.0.118-1.rhsystemd"), "{tool}: {releases:?}");
+        let releases = probe_releases_with(&sandbox, tool, &offer);
+        assert!(releases.is_available("moosefs-master", "3.0.118-1.rhsystemd"), "{tool}: {releases:?}");
         assert_eq!(releases.held.into_iter().collect::<Vec<_>>(), ["moosefs-master"]);
     }
 }
 
 #[test]
-fn where_a_repository_cannot_be_read_yum_is_asked_what_it_knows() {
-    let room = Room::new();
+fn the_yum_cache_is_used_if_a_repository_cannot_be_read() {
+    let sandbox = UpgradeScriptSandbox::new();
     let offer = "echo 'moosefs-master.x86_64  3.0.118-1.rhsystemd  mfsctl-moosefs'";
-    let fails = |why: &str| format!("printf '\\n One of the configured repositories failed\\n\\n{why}\\n' >&2; exit 1\n");
-    let known = releases_with(&room, &format!("case $* in *' -C '*) {offer}; exit ;; esac\n{}", fails("http://me:pw@mirror/: no route")));
-    assert_eq!((known.unread(), known.offers.len()), (Some("http://mirror/: no route"), 1));
-    let blind = releases_with(&room, &fails("Cannot find a valid baseurl for repo: base/7/x86_64"));
-    assert!(blind.unread().unwrap().contains("set repositories.base_url") && blind.offers.is_empty(), "{blind:?}");
-    let newest = releases_with(&room, "echo 'Error: No matching Packages to list' >&2; exit 1\n");
-    assert!(newest.unread().is_none() && newest.offers.is_empty(), "{newest:?}");
+    let fails = |reason: &str| format!("printf '\\n One of the configured repositories failed\\n\\n{reason}\\n' >&2; exit 1\n");
+    let known = probe_releases_with_yum(
+        &sandbox,
+        &format!("case $* in *' -C '*) {offer}; exit ;; esac\n{}", fails("http://me:pw@mirror/: no route")),
+    );
+    assert_eq!((known.refresh_error(), known.offers.len()), (Some("http://mirror/: no route"), 1));
+    let blind = probe_releases_with_yum(&sandbox, &fails("Cannot find a valid baseurl for repo: base/7/x86_64"));
+    assert!(blind.refresh_error().unwrap().contains("set repositories.base_url") && blind.offers.is_empty(), "{blind:?}");
+    let newest = probe_releases_with_yum(&sandbox, "echo 'Error: No matching Packages to list' >&2; exit 1\n");
+    assert!(newest.refresh_error().is_none() && newest.offers.is_empty(), "{newest:?}");
 }
 
 #[test]
-fn a_protected_list_of_users_is_named_where_rpm_cannot_add_one() {
-    let room = Room::new();
-    room.program("rpm", "#!/bin/sh\nexit 1\n");
-    room.program("dnf", "#!/bin/sh\ncase $* in *' list '*) echo 'moosefs-master.x86_64 3.0.118-1 m' ;; *) echo 'groupadd: cannot open /etc/gshadow'; exit 1 ;; esac\n");
-    room.program("lsattr", "#!/bin/sh\necho \"----i---- $3\"\n");
-    let (code, _, errors) = room.run(RPM, &["3.", "dnf", "moosefs-master"]);
-    assert!(code == Some(1) && errors.contains("`chattr -ia /etc/gshadow` allows"), "{errors}");
+fn an_immutable_account_file_that_blocks_rpm_is_reported() {
+    let sandbox = UpgradeScriptSandbox::new();
+    sandbox.write_stub("rpm", "#!/bin/sh\nexit 1\n");
+    sandbox.write_stub("dnf", "#!/bin/sh\ncase $* in *' list '*) echo 'moosefs-master.x86_64 3.0.118-1 m' ;; *) echo 'groupadd: cannot open /etc/gshadow'; exit 1 ;; esac\n");
+    sandbox.write_stub("lsattr", "#!/bin/sh\necho \"----i---- $3\"\n");
+    let (code, _, stderr) = sandbox.run_script(RPM_INSTALL_SCRIPT, &["3.", "dnf", "moosefs-master"]);
+    assert!(code == Some(1) && stderr.contains("`chattr -ia /etc/gshadow` allows"), "{stderr}");
 }

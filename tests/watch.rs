@@ -1,6 +1,7 @@
-//! `status --watch` in a real terminal: it draws although no node answers, and gives the terminal back however it ends.
+//! Tests `status --watch` on a real terminal: it draws although no node responds, and restores the terminal however it ends. The fixture is
+//! [`WatchSession`].
 //!
-//! The terminal is `script`'s (Debian: bsdutils, always installed). All nodes are a closed port of the loopback.
+//! The terminal comes from `script` (in Debian's `bsdutils`, which is always installed). All nodes point to a closed port on loopback.
 
 #![allow(clippy::unwrap_used, clippy::panic)]
 
@@ -25,18 +26,20 @@ nodes:
   node2: {address: 172.16.0.42, roles: [master, metalogger], ssh: {host: 127.0.0.9}}
   node3: {address: 172.16.0.43, roles: [chunkserver], ssh: {host: 127.0.0.9}}
 ";
-/// Leaving the other screen, and showing the cursor (xterm's control sequences).
-const RESTORED: [&str; 2] = ["\u{1b}[?1049l", "\u{1b}[?25h"];
+/// The xterm control sequences that leave the alternate screen and show the cursor.
+const RESTORE_SEQUENCES: [&str; 2] = ["\u{1b}[?1049l", "\u{1b}[?25h"];
 
-struct Watched {
+/// A running `mfsctl status --watch` on a pseudo-terminal, with everything that it has printed.
+struct WatchSession {
     child: Child,
     stdin: ChildStdin,
-    seen: Arc<Mutex<String>>,
+    output: Arc<Mutex<String>>,
     reader: Option<thread::JoinHandle<()>>,
     home: tempfile::TempDir,
 }
 
-fn home() -> tempfile::TempDir {
+/// Creates a home directory with the inventory `i.yaml` and its secret.
+fn create_home() -> tempfile::TempDir {
     let home = tempfile::tempdir().unwrap();
     std::fs::write(home.path().join("i.yaml"), INVENTORY).unwrap();
     let secret = home.path().join("secret");
@@ -45,140 +48,144 @@ fn home() -> tempfile::TempDir {
     home
 }
 
-/// A line for the shell in a terminal of that kind.
-fn terminal(home: &Path, kind: &str, line: &str) -> Command {
+/// Builds a command that runs the shell command `line` on a pseudo-terminal of the type `term`.
+fn terminal_command(home: &Path, term: &str, line: &str) -> Command {
     let mut command = Command::new("script");
     command.args(["-q", "-e", "-c", line, "/dev/null"]).current_dir(home).env_clear();
-    command.env("HOME", home).env("TERM", kind).env("PATH", std::env::var_os("PATH").unwrap()).env("SHELL", "/bin/sh");
+    command.env("HOME", home).env("TERM", term).env("PATH", std::env::var_os("PATH").unwrap()).env("SHELL", "/bin/sh");
     command
 }
 
-impl Watched {
+impl WatchSession {
+    /// Starts the dashboard in place of the terminal's shell, and waits for its first frame.
     fn start() -> Self {
-        Self::within("exec", "")
+        Self::start_wrapped("exec", "")
     }
 
-    /// With this before and behind the command in the terminal's shell.
-    fn within(before: &str, behind: &str) -> Self {
-        let home = home();
+    /// Starts the dashboard with `prefix` and `suffix` around its shell command, and waits for its first frame.
+    fn start_wrapped(prefix: &str, suffix: &str) -> Self {
+        let home = create_home();
         let binary = env!("CARGO_BIN_EXE_mfsctl");
-        let line = format!("stty rows 24 cols 80; echo pid $$; {before} {binary} -i i.yaml status --watch 1{behind}");
-        let mut command = terminal(home.path(), "xterm", &line);
+        let line = format!("stty rows 24 cols 80; echo pid $$; {prefix} {binary} -i i.yaml status --watch 1{suffix}");
+        let mut command = terminal_command(home.path(), "xterm", &line);
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
         let (stdin, mut stdout) = (child.stdin.take().unwrap(), child.stdout.take().unwrap());
-        let seen = Arc::new(Mutex::new(String::new()));
-        let sink = Arc::clone(&seen);
+        let output = Arc::new(Mutex::new(String::new()));
+        let sink = Arc::clone(&output);
         let reader = thread::spawn(move || {
             let mut piece = [0; 4096];
             while let Ok(count @ 1..) = stdout.read(&mut piece) {
                 sink.lock().unwrap().push_str(&String::from_utf8_lossy(&piece[..count]));
             }
         });
-        let watched = Self { child, stdin, seen, reader: Some(reader), home };
-        watched.wait_for("HA pair");
-        watched
+        let session = Self { child, stdin, output, reader: Some(reader), home };
+        session.wait_for("HA pair");
+        session
     }
 
-    fn text(&self) -> String {
-        self.seen.lock().unwrap().clone()
+    fn output_text(&self) -> String {
+        self.output.lock().unwrap().clone()
     }
 
-    fn wait_for(&self, words: &str) {
-        let end = Instant::now() + Duration::from_secs(60);
-        while !self.text().contains(words) {
-            assert!(Instant::now() < end, "{words:?} never came:\n{}", self.text());
+    /// Waits until the terminal has shown `expected`. Panics after 60 seconds.
+    fn wait_for(&self, expected: &str) {
+        let deadline = Instant::now() + Duration::from_secs(60);
+        while !self.output_text().contains(expected) {
+            assert!(Instant::now() < deadline, "{expected:?} never came:\n{}", self.output_text());
             thread::sleep(Duration::from_millis(50));
         }
     }
 
+    /// Returns the pid of the terminal's shell, which is that of mfsctl after [`Self::start`].
     fn pid(&self) -> String {
-        let text = self.text();
+        let text = self.output_text();
         text.split_once("pid ").unwrap().1.split_whitespace().next().unwrap().to_owned()
     }
 
-    fn press(&mut self, keys: &[u8]) {
+    fn press_keys(&mut self, keys: &[u8]) {
         self.stdin.write_all(keys).unwrap();
         self.stdin.flush().unwrap();
     }
 
-    /// The exit status, and everything that was written.
-    fn end(mut self) -> (Option<i32>, String) {
+    /// Waits up to 30 seconds for the session to end, and returns its exit status and all its output.
+    fn wait_for_exit(mut self) -> (Option<i32>, String) {
         let end = Instant::now() + Duration::from_secs(30);
         loop {
             if let Some(status) = self.child.try_wait().unwrap() {
                 self.reader.take().unwrap().join().unwrap();
-                return (status.code(), self.text());
+                return (status.code(), self.output_text());
             }
             if Instant::now() > end {
                 let _ = self.child.kill();
-                panic!("it did not end:\n{}", self.text());
+                panic!("it did not end:\n{}", self.output_text());
             }
             thread::sleep(Duration::from_millis(50));
         }
     }
 }
 
+/// Asserts that the output restores the terminal, and that nothing is drawn afterwards.
 fn assert_restored(text: &str) {
-    for sequence in RESTORED {
+    for sequence in RESTORE_SEQUENCES {
         assert!(text.contains(sequence), "{sequence:?} is missing in {text:?}");
     }
-    let (_, after) = text.rsplit_once(RESTORED[0]).unwrap();
+    let (_, after) = text.rsplit_once(RESTORE_SEQUENCES[0]).unwrap();
     assert!(!after.contains("HA pair"), "drawn after the end: {after:?}");
 }
 
 #[test]
-fn keys_work_and_q_leaves() {
-    let mut watched = Watched::start();
-    watched.wait_for("SILENT");
-    watched.press(b"?");
-    watched.wait_for("Shift-Tab");
-    watched.press(b"\x1b");
-    watched.press(b"p");
-    watched.wait_for("PAUSED");
-    watched.press(b"q");
-    let (code, text) = watched.end();
+fn keys_work_and_q_quits() {
+    let mut session = WatchSession::start();
+    session.wait_for("SILENT");
+    session.press_keys(b"?");
+    session.wait_for("Shift-Tab");
+    session.press_keys(b"\x1b");
+    session.press_keys(b"p");
+    session.wait_for("PAUSED");
+    session.press_keys(b"q");
+    let (code, text) = session.wait_for_exit();
     assert_eq!(code, Some(0), "{text}");
     assert_restored(&text);
 }
 
 #[test]
 fn the_debug_log_does_not_draw_over_the_dashboard() {
-    let mut watched = Watched::within("exec", " -vv");
+    let mut session = WatchSession::start_wrapped("exec", " -vv");
     // A node that is down is tried again after five seconds, which is logged.
     thread::sleep(Duration::from_secs(12));
-    watched.press(b"q");
-    let (_, text) = watched.end();
+    session.press_keys(b"q");
+    let (_, text) = session.wait_for_exit();
     let (before, rest) = text.split_once("\u{1b}[?1049h").unwrap();
-    let (on_screen, after) = rest.rsplit_once(RESTORED[0]).unwrap();
+    let (on_screen, after) = rest.rsplit_once(RESTORE_SEQUENCES[0]).unwrap();
     assert!(before.contains("DEBUG ssh: connection failed") && !on_screen.contains("DEBUG"), "{text}");
     assert!(after.contains("lines of the debug log were dropped"), "{after}");
 }
 
 #[test]
-fn signals_and_ctrl_c_give_the_terminal_back() {
+fn signals_and_ctrl_c_restore_the_terminal() {
     for signal in ["TERM", "HUP", "INT"] {
-        let watched = Watched::start();
-        let pid = watched.pid();
+        let session = WatchSession::start();
+        let pid = session.pid();
         assert!(Command::new("kill").args([&format!("-{signal}"), &pid]).status().unwrap().success());
-        let (code, text) = watched.end();
+        let (code, text) = session.wait_for_exit();
         assert_eq!(code, Some(130), "{signal}: {text}");
         assert_restored(&text);
         assert!(text.contains("stopped by a signal"), "{signal}: {text}");
     }
-    let mut watched = Watched::start();
-    watched.press(b"\x03");
-    let (code, text) = watched.end();
+    let mut session = WatchSession::start();
+    session.press_keys(b"\x03");
+    let (code, text) = session.wait_for_exit();
     assert_eq!(code, Some(0), "{text}");
     assert_restored(&text);
 }
 
-/// As when a connection is lost: its shell gets the signal, and may not hand it on.
+/// When a connection is lost, the shell gets the SIGHUP and may not forward it.
 #[test]
-fn it_ends_with_its_terminal() {
-    let mut watched = Watched::within("trap '' HUP; timeout --foreground -s KILL 60", "; echo $? >ended");
-    watched.child.kill().unwrap();
-    watched.child.wait().unwrap();
-    let (ended, end) = (watched.home.path().join("ended"), Instant::now() + Duration::from_secs(90));
+fn watch_exits_when_its_terminal_closes() {
+    let mut session = WatchSession::start_wrapped("trap '' HUP; timeout --foreground -s KILL 60", "; echo $? >ended");
+    session.child.kill().unwrap();
+    session.child.wait().unwrap();
+    let (ended, end) = (session.home.path().join("ended"), Instant::now() + Duration::from_secs(90));
     let status = loop {
         match std::fs::read_to_string(&ended) {
             Ok(text) if text.ends_with('\n') => break text,
@@ -190,8 +197,8 @@ fn it_ends_with_its_terminal() {
 }
 
 #[test]
-fn without_a_terminal_it_is_refused_with_a_hint() {
-    let home = home();
+fn watch_without_a_terminal_is_refused_with_a_hint() {
+    let home = create_home();
     let run = |args: &[&str]| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_mfsctl"));
         command.env_clear().env("HOME", home.path()).current_dir(Path::new(home.path()));
@@ -208,10 +215,10 @@ fn without_a_terminal_it_is_refused_with_a_hint() {
 }
 
 #[test]
-fn a_terminal_that_only_shows_lines_is_left_alone() {
-    let home = home();
+fn a_dumb_terminal_gets_no_control_sequences() {
+    let home = create_home();
     let line = format!("{} -i i.yaml status --watch", env!("CARGO_BIN_EXE_mfsctl"));
-    let output = terminal(home.path(), "dumb", &line).stdin(Stdio::null()).output().unwrap();
+    let output = terminal_command(home.path(), "dumb", &line).stdin(Stdio::null()).output().unwrap();
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.code() == Some(2) && text.contains("TERM=dumb"), "{text}");
     assert!(!text.contains('\u{1b}'), "{text:?}");

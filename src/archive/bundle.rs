@@ -1,4 +1,5 @@
-//! One compressed archive of many small texts, with a manifest of their checksums and of what could not be had.
+//! Writes a support bundle: a compressed tar archive of many small text files, with a manifest of their checksums and of what could not be
+//! collected. The entry point is [`SupportBundle`].
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -9,97 +10,107 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use tempfile::NamedTempFile;
 
-use super::{ArchiveError, at, damaged, directory_of, json, sync};
-use crate::metadata::checksum;
+use super::{ArchiveError, damaged_error, io_error_at, parent_directory, sync_directory, to_pretty_json};
+use crate::metadata::sha256_hex;
 
 /// Name of the manifest in the archive.
-const CONTENTS: &str = "MANIFEST.json";
+const BUNDLE_MANIFEST_FILE: &str = "MANIFEST.json";
 
+/// The table of contents of a support bundle, stored in it as `MANIFEST.json`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Contents {
-    /// Form of this file: 1.
+pub struct BundleManifest {
+    /// Format version of this file, currently 1.
     pub format: u32,
     pub cluster: String,
-    /// When it was made, RFC 3339.
+    /// Creation time, in RFC 3339 format.
     pub time: String,
     /// Version of mfsctl.
     pub mfsctl: String,
-    /// Every file but this one.
-    pub files: Vec<Entry>,
-    /// What could not be had.
-    pub missing: Vec<Missing>,
+    /// Every file in the bundle except the manifest itself.
+    pub files: Vec<BundleEntry>,
+    /// What could not be collected.
+    pub missing: Vec<MissingBundleItem>,
 }
 
+/// One file in a support bundle.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Entry {
-    /// Its path, below the archive's only directory.
+pub struct BundleEntry {
+    /// Path relative to the archive's top-level directory.
     pub path: String,
-    /// Bytes.
+    /// Size in bytes.
     pub size: u64,
     /// SHA-256 in hex.
     pub sha256: String,
 }
 
+/// An item that could not be collected from a node, and the reason.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Missing {
+pub struct MissingBundleItem {
     pub node: String,
-    pub what: String,
-    pub why: String,
+    #[serde(rename = "what")]
+    pub item: String,
+    #[serde(rename = "why")]
+    pub reason: String,
 }
 
-/// An archive being written. Nothing stands at its path before it is finished; dropped, nothing ever does.
-pub struct Bundle {
+/// A support bundle that is being written. It appears at its path only in [`SupportBundle::finish`]; dropping it earlier leaves nothing
+/// behind.
+pub struct SupportBundle {
     path: PathBuf,
     root: String,
     tar: tar::Builder<GzEncoder<NamedTempFile>>,
-    contents: Contents,
-    /// Its files' time, seconds since 1970.
+    manifest: BundleManifest,
+    /// Modification time of all archived files, in seconds since the Unix epoch.
     mtime: u64,
 }
 
-impl Bundle {
-    /// Begins an archive at `path`, readable for its owner only, with the one directory `root` in it.
-    pub fn begin(path: &Path, root: &str, cluster: &str, now: Timestamp) -> Result<Self, ArchiveError> {
+impl SupportBundle {
+    /// Starts a bundle that will be stored at `path`, readable only by its owner, with `root` as its only top-level directory. Fails if
+    /// `path` exists.
+    pub fn create(path: &Path, root: &str, cluster: &str, now: Timestamp) -> Result<Self, ArchiveError> {
         if path.symlink_metadata().is_ok() {
-            return Err(damaged(path, "there is a file already"));
+            return Err(damaged_error(path, "there is a file already"));
         }
-        let parent = directory_of(path);
-        // Made with mode 0600.
-        let draft = tempfile::Builder::new().prefix(".mfsctl-").tempfile_in(parent).map_err(at(parent))?;
-        let tar = tar::Builder::new(GzEncoder::new(draft, Compression::default()));
+        let parent = parent_directory(path);
+        // The temporary file is created with mode 0600.
+        let temp_file = tempfile::Builder::new().prefix(".mfsctl-").tempfile_in(parent).map_err(io_error_at(parent))?;
+        let tar = tar::Builder::new(GzEncoder::new(temp_file, Compression::default()));
         let (cluster, mfsctl) = (cluster.to_owned(), env!("CARGO_PKG_VERSION").to_owned());
-        let contents = Contents { format: 1, cluster, time: now.to_string(), mfsctl, files: Vec::new(), missing: Vec::new() };
+        let contents = BundleManifest { format: 1, cluster, time: now.to_string(), mfsctl, files: Vec::new(), missing: Vec::new() };
         let mtime = u64::try_from(now.as_second()).unwrap_or(0);
-        Ok(Self { path: path.to_owned(), root: root.to_owned(), tar, contents, mtime })
+        Ok(Self { path: path.to_owned(), root: root.to_owned(), tar, manifest: contents, mtime })
     }
 
-    /// Adds a file. A path with `..` or of nothing is refused: it comes from what a node said.
-    pub fn add(&mut self, path: &str, text: &str) -> Result<(), ArchiveError> {
+    /// Adds a text file to the bundle. A path with an empty, `.` or `..` component is rejected, because paths come from the output of
+    /// nodes.
+    pub fn add_file(&mut self, path: &str, text: &str) -> Result<(), ArchiveError> {
         let path = path.trim_start_matches('/');
         if path.split('/').any(|part| part.is_empty() || part == "." || part == "..") {
-            return Err(damaged(&self.path, format!("{path:?} cannot be the path of a file in it")));
+            return Err(damaged_error(&self.path, format!("{path:?} cannot be the path of a file in it")));
         }
-        self.put(path, text.as_bytes()).map_err(at(&self.path))?;
-        self.contents.files.push(Entry { path: path.to_owned(), size: text.len() as u64, sha256: checksum(text.as_bytes()) });
+        self.append_to_tar(path, text.as_bytes()).map_err(io_error_at(&self.path))?;
+        self.manifest.files.push(BundleEntry { path: path.to_owned(), size: text.len() as u64, sha256: sha256_hex(text.as_bytes()) });
         Ok(())
     }
 
-    pub fn missing(&mut self, node: &str, what: &str, why: &str) {
-        self.contents.missing.push(Missing { node: node.to_owned(), what: what.to_owned(), why: why.to_owned() });
+    /// Records in the manifest that `item` could not be collected from `node`.
+    pub fn record_missing(&mut self, node: &str, item: &str, reason: &str) {
+        self.manifest.missing.push(MissingBundleItem { node: node.to_owned(), item: item.to_owned(), reason: reason.to_owned() });
     }
 
-    /// Writes the manifest, and puts the archive in its place at once.
-    pub fn finish(mut self) -> Result<Contents, ArchiveError> {
-        self.put(CONTENTS, json(&self.contents).as_bytes()).map_err(at(&self.path))?;
-        let Self { path, tar, contents, .. } = self;
-        let draft = tar.into_inner().and_then(GzEncoder::finish).map_err(at(&path))?;
-        draft.as_file().sync_all().map_err(at(&path))?;
-        draft.persist_noclobber(&path).map_err(|e| at(&path)(e.error))?;
-        sync(directory_of(&path))?;
+    /// Appends the manifest, syncs the archive and moves it to its final path atomically. Returns the manifest.
+    pub fn finish(mut self) -> Result<BundleManifest, ArchiveError> {
+        self.append_to_tar(BUNDLE_MANIFEST_FILE, to_pretty_json(&self.manifest).as_bytes()).map_err(io_error_at(&self.path))?;
+        let Self { path, tar, manifest: contents, .. } = self;
+        let temp_file = tar.into_inner().and_then(GzEncoder::finish).map_err(io_error_at(&path))?;
+        temp_file.as_file().sync_all().map_err(io_error_at(&path))?;
+        temp_file.persist_noclobber(&path).map_err(|e| io_error_at(&path)(e.error))?;
+        sync_directory(parent_directory(&path))?;
         Ok(contents)
     }
 
-    fn put(&mut self, path: &str, bytes: &[u8]) -> io::Result<()> {
+    /// Appends a file with mode 0600 below the top-level directory, without listing it in the manifest.
+    fn append_to_tar(&mut self, path: &str, bytes: &[u8]) -> io::Result<()> {
         let mut header = tar::Header::new_gnu();
         header.set_size(bytes.len() as u64);
         header.set_mode(0o600);
@@ -113,41 +124,41 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;
-    use crate::archive::testing::unpacked;
+    use crate::archive::testing::unpack_bundle;
 
     #[test]
-    fn what_was_added_is_read_back_with_its_sums() {
+    fn added_files_are_read_back_with_their_checksums() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("b.tar.gz");
-        let mut bundle = Bundle::begin(&path, "root", "c", Timestamp::now()).unwrap();
+        let mut bundle = SupportBundle::create(&path, "root", "c", Timestamp::now()).unwrap();
         let long = format!("nodes/n/{}/x.txt", "a".repeat(150));
-        bundle.add("/etc/mfs/a.cfg", "hello\n").unwrap();
-        bundle.add(&long, "").unwrap();
-        bundle.missing("n2", "everything", "no route to host");
+        bundle.add_file("/etc/mfs/a.cfg", "hello\n").unwrap();
+        bundle.add_file(&long, "").unwrap();
+        bundle.record_missing("n2", "everything", "no route to host");
         for wrong in ["../x", "a//b", "", "/", "a/./b"] {
-            assert!(bundle.add(wrong, "x").is_err(), "{wrong}");
+            assert!(bundle.add_file(wrong, "x").is_err(), "{wrong}");
         }
         assert!(!path.exists(), "nothing is there before it is whole");
         let written = bundle.finish().unwrap();
         assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o7777, 0o600);
-        let files = unpacked(&path);
+        let files = unpack_bundle(&path);
         assert_eq!(files["root/etc/mfs/a.cfg"], "hello\n");
         assert!(files.contains_key(&format!("root/{long}")));
-        let manifest: Contents = serde_json::from_str(&files["root/MANIFEST.json"]).unwrap();
+        let manifest: BundleManifest = serde_json::from_str(&files["root/MANIFEST.json"]).unwrap();
         assert_eq!((manifest.files.len(), manifest.missing[0].node.as_str()), (2, "n2"));
         assert_eq!(manifest.files[0].sha256, "5891b5b522d5df086d0ff0b110fbd9d21bb4fc7163af34d08286a2e846f6be03");
         assert_eq!(manifest, written);
-        let taken = Bundle::begin(&path, "root", "c", Timestamp::UNIX_EPOCH).err().unwrap();
+        let taken = SupportBundle::create(&path, "root", "c", Timestamp::UNIX_EPOCH).err().unwrap();
         assert!(taken.to_string().contains("already"), "{taken}");
     }
 
     #[test]
-    fn one_that_is_given_up_leaves_nothing() {
+    fn dropped_bundle_leaves_no_file() {
         let dir = tempfile::tempdir().unwrap();
-        let mut bundle = Bundle::begin(&dir.path().join("b"), "r", "c", Timestamp::UNIX_EPOCH).unwrap();
-        bundle.add("a", "x").unwrap();
+        let mut bundle = SupportBundle::create(&dir.path().join("b"), "r", "c", Timestamp::UNIX_EPOCH).unwrap();
+        bundle.add_file("a", "x").unwrap();
         drop(bundle);
         assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
-        assert!(Bundle::begin(Path::new("/no/such/dir/b"), "r", "c", Timestamp::UNIX_EPOCH).is_err());
+        assert!(SupportBundle::create(Path::new("/no/such/dir/b"), "r", "c", Timestamp::UNIX_EPOCH).is_err());
     }
 }

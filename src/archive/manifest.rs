@@ -1,111 +1,113 @@
-//! What a backup says of itself.
+//! The files that describe a backup: its [`BackupManifest`] and its [`RestoreProof`].
 
 use std::fs;
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use super::{ArchiveError, at, damaged};
+use super::{ArchiveError, damaged_error, io_error_at};
 
 /// Name of the manifest in a backup.
-pub const MANIFEST: &str = "manifest.json";
-/// Name of the proof beside it, written when a restore of it worked.
-pub(super) const PROOF: &str = "restored.json";
+pub const MANIFEST_FILE: &str = "manifest.json";
+/// Name of the file next to the manifest that is written after a successful test restore.
+pub(super) const PROOF_FILE: &str = "restored.json";
 
-/// Which program's files were copied.
+/// The daemon whose files a backup was copied from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Role {
-    /// The active master's own.
+pub enum BackupSourceRole {
+    /// The files of the active master.
     Master,
     /// A metalogger's copy.
     Metalogger,
 }
 
-/// A change's number and time.
+/// The id and time of one changelog entry.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangeTime {
     pub id: u64,
-    /// RFC 3339.
+    /// In RFC 3339 format.
     pub time: String,
 }
 
-/// What a backup is of.
+/// The description of a backup: where it was copied from and which metadata version it restores to.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Manifest {
-    /// Form of this file: 1.
+pub struct BackupManifest {
+    /// Format version of this file, currently 1.
     pub format: u32,
     pub cluster: String,
-    /// Node the files are from.
+    /// The node from which the files were copied.
     pub node: String,
-    /// Whose they are there.
-    pub role: Role,
-    /// Directory there.
+    /// The daemon on that node to which the files belong.
+    pub role: BackupSourceRole,
+    /// The source directory on that node.
     pub path: String,
-    /// The file system's id, 16 hex digits; `None` in a cluster that never stored metadata.
+    /// The file system's id as 16 hex digits; `None` in a cluster that has never saved its metadata.
     pub id: Option<String>,
-    /// Version a restore reaches: the id of the next change.
+    /// The metadata version that a restore reaches, which is the id of the next change.
     pub version: u64,
-    /// The metadata file a restore begins from.
+    /// The metadata file from which a restore starts.
     pub base: String,
     /// Version of that file.
     pub base_version: u64,
-    /// The last change, when a changelog has it.
+    /// The last change, if a changelog contains it.
     pub last_change: Option<ChangeTime>,
-    /// Version the master told before copying began.
+    /// The metadata version that the master reported before the copy began.
     pub master_version: Option<u64>,
-    /// MooseFS of the master, as it writes it.
+    /// The master's MooseFS version, as the master reports it.
     pub moosefs: Option<String>,
-    /// Why this backup is less than it should be; empty for a sound one.
+    /// Reasons why the backup is degraded; empty if it is sound.
     pub degraded: Vec<String>,
-    /// When it was finished, RFC 3339.
+    /// When the backup was finished, in RFC 3339 format.
     pub time: String,
     /// Version of mfsctl.
     pub mfsctl: String,
 }
 
-impl Manifest {
-    pub fn read(backup: &Path) -> Result<Self, ArchiveError> {
-        let path = backup.join(MANIFEST);
-        let text = fs::read(&path).map_err(at(&path))?;
-        let manifest: Self = serde_json::from_slice(&text).map_err(|e| damaged(&path, format!("not the manifest of a backup: {e}")))?;
+impl BackupManifest {
+    /// Reads the manifest of a backup. Fails if it is unreadable, is not a manifest, or has an unknown format version.
+    pub fn read(backup_dir: &Path) -> Result<Self, ArchiveError> {
+        let path = backup_dir.join(MANIFEST_FILE);
+        let text = fs::read(&path).map_err(io_error_at(&path))?;
+        let manifest: Self =
+            serde_json::from_slice(&text).map_err(|e| damaged_error(&path, format!("not the manifest of a backup: {e}")))?;
         match manifest.format {
             1 => Ok(manifest),
-            other => Err(damaged(&path, format!("format {other} is unknown to this version of mfsctl"))),
+            other => Err(damaged_error(&path, format!("format {other} is unknown to this version of mfsctl"))),
         }
     }
 }
 
-/// That a backup was restored, and with what.
+/// The record that a backup was restored successfully in a test.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Proof {
-    /// When, RFC 3339.
+pub struct RestoreProof {
+    /// When the test ran, in RFC 3339 format.
     pub time: String,
     pub node: String,
-    /// The mfsmaster that did it, as it names itself.
+    /// The version of the mfsmaster that restored it, as that program reports it.
     pub mfsmaster: String,
-    /// Version reached.
+    /// The metadata version that was reached.
     pub version: u64,
 }
 
-impl Proof {
-    /// The proof kept beside a backup, if there is one.
-    pub fn read(backup: &Path) -> Option<Self> {
-        serde_json::from_slice(&fs::read(backup.join(PROOF)).ok()?).ok()
+impl RestoreProof {
+    /// Reads the proof in a backup's directory. Returns `None` if it is absent or unreadable.
+    pub fn read(backup_dir: &Path) -> Option<Self> {
+        serde_json::from_slice(&fs::read(backup_dir.join(PROOF_FILE)).ok()?).ok()
     }
 
-    /// Whether a backup has a proof file, readable or not. Only "not found" counts as having none.
-    pub fn may_exist(backup: &Path) -> bool {
-        !fs::symlink_metadata(backup.join(PROOF)).is_err_and(|error| error.kind() == std::io::ErrorKind::NotFound)
+    /// Returns whether a backup has a proof file, readable or not. Only "not found" counts as having none.
+    pub fn may_exist(backup_dir: &Path) -> bool {
+        !fs::symlink_metadata(backup_dir.join(PROOF_FILE)).is_err_and(|error| error.kind() == std::io::ErrorKind::NotFound)
     }
 
-    /// Keeps it beside the backup; it is no part of what the checksums cover.
-    pub fn write(&self, backup: &Path) -> Result<(), ArchiveError> {
-        super::last::replace(&backup.join(PROOF), self)
+    /// Writes the proof into the backup's directory. The backup's checksums do not cover it.
+    pub fn write(&self, backup_dir: &Path) -> Result<(), ArchiveError> {
+        super::records::write_json_atomically(&backup_dir.join(PROOF_FILE), self)
     }
 
-    /// Removes it from a backup that was damaged since; where that cannot be written, it stays.
-    pub fn remove(backup: &Path) {
-        let _ = fs::remove_file(backup.join(PROOF));
+    /// Removes the proof of a backup that has been damaged since its test. Errors are ignored, so the proof remains on read-only storage.
+    pub fn remove(backup_dir: &Path) {
+        let _ = fs::remove_file(backup_dir.join(PROOF_FILE));
     }
 }

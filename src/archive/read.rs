@@ -1,27 +1,31 @@
-//! Reads a metadata directory on this machine, as `fact::metadata_dir` reads one on a node.
+//! Reads a metadata directory on this machine, as `fact::metadata_dir` does on a node. The entry point is [`read_metadata_directory`].
 
 use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use crate::metadata::{Changelog, Content, Directory, File, Kind, Metadata, Range, digest};
+use crate::metadata::{
+    ChangeRange, ChangelogSummary, FileSummary, MetadataDirectory, MetadataDirectoryEntry, MetadataFileKind, MetadataSummary,
+    hash_change_range,
+};
 
-/// Whether mfsmaster may take a file of that name for one of its own.
+/// Returns whether mfsmaster could take a file with this name for a metadata file or a changelog.
 pub fn is_metadata_or_changelog(name: &str) -> bool {
     name.starts_with("metadata") || name.starts_with("changelog")
 }
 
-pub fn is_plain_name(name: &str) -> bool {
+/// Returns whether `name` consists only of ASCII letters, digits, `.`, `_` and `-`.
+pub fn is_safe_file_name(name: &str) -> bool {
     name.bytes().all(|b| b.is_ascii_alphanumeric() || b"._-".contains(&b))
 }
 
-/// Reads all metadata and changelogs of a directory to their ends.
+/// Reads all metadata files and changelogs of a local directory completely. A directory that does not exist is returned as not present.
 ///
 /// # Errors
-/// When the directory cannot be listed. A file that cannot be read is [`Content::Unread`].
-pub fn read_directory(path: &Path) -> io::Result<Directory> {
-    let mut directory = Directory { path: path.display().to_string(), ..Directory::default() };
+/// Fails if the directory cannot be listed. A file that cannot be read is returned as [`FileSummary::Unread`].
+pub fn read_metadata_directory(path: &Path) -> io::Result<MetadataDirectory> {
+    let mut directory = MetadataDirectory { path: path.display().to_string(), ..MetadataDirectory::default() };
     let entries = match fs::read_dir(path) {
         Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(directory),
         entries => entries?,
@@ -30,51 +34,59 @@ pub fn read_directory(path: &Path) -> io::Result<Directory> {
     for entry in entries {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy().into_owned();
-        if !is_metadata_or_changelog(&name) || !is_plain_name(&name) {
+        if !is_metadata_or_changelog(&name) || !is_safe_file_name(&name) {
             continue;
         }
-        // A link is followed, as mfsmaster follows it.
-        let Some(about) = fs::metadata(entry.path()).ok().filter(fs::Metadata::is_file) else { continue };
-        let kind = Kind::of(&name);
-        let content = content(&entry.path(), kind, &about).unwrap_or_else(|e| Content::Unread(e.to_string()));
-        directory.files.push(File { name, kind, size: about.len(), modified: about.mtime(), content });
+        // Symbolic links are followed, as mfsmaster follows them.
+        let Some(stat) = fs::metadata(entry.path()).ok().filter(fs::Metadata::is_file) else { continue };
+        let kind = MetadataFileKind::from_name(&name);
+        let content = read_file_content(&entry.path(), kind, &stat).unwrap_or_else(|e| FileSummary::Unread(e.to_string()));
+        directory.files.push(MetadataDirectoryEntry { name, kind, size: stat.len(), modified: stat.mtime(), content });
     }
     directory.files.sort_by(|a, b| a.name.cmp(&b.name));
     Ok(directory)
 }
 
-/// Changes that two changelogs of a directory both have, but not alike, from `from` on; mfsmaster would take either
-/// without a word. Names the two files and the range both have.
-pub fn differing(directory: &Directory, from: u64) -> io::Result<Vec<(String, String, Range)>> {
-    let whole = |log: &Changelog| Some(Range { from: log.first?.id.max(from), to: log.last?.id }).filter(|r| r.from <= r.to);
-    let logs: Vec<(&File, Range)> = directory.changelogs().filter_map(|(file, log)| Some((file, whole(log)?))).collect();
-    let hash = |file: &File, range| digest(fs::File::open(Path::new(&directory.path).join(&file.name))?, file.size, range);
-    let mut found = Vec::new();
+/// Finds pairs of changelogs in a directory that disagree about changes they both contain, from the change id `first_change` on. Returns
+/// the two file names and their common range for each pair.
+///
+/// mfsmaster would silently use either of them.
+pub fn find_conflicting_changelogs(directory: &MetadataDirectory, first_change: u64) -> io::Result<Vec<(String, String, ChangeRange)>> {
+    let range_of =
+        |log: &ChangelogSummary| Some(ChangeRange { from: log.first?.id.max(first_change), to: log.last?.id }).filter(|r| r.from <= r.to);
+    let logs: Vec<(&MetadataDirectoryEntry, ChangeRange)> =
+        directory.scanned_changelogs().filter_map(|(file, log)| Some((file, range_of(log)?))).collect();
+    let hash = |file: &MetadataDirectoryEntry, range| {
+        hash_change_range(fs::File::open(Path::new(&directory.path).join(&file.name))?, file.size, range)
+    };
+    let mut conflicts = Vec::new();
     for (n, (first, range)) in logs.iter().enumerate() {
         for (second, other) in logs.iter().skip(n + 1) {
-            if let Some(both) = range.common(*other)
-                && hash(first, both)? != hash(second, both)?
+            if let Some(overlap) = range.intersection(*other)
+                && hash(first, overlap)? != hash(second, overlap)?
             {
-                found.push((first.name.clone(), second.name.clone(), both));
+                conflicts.push((first.name.clone(), second.name.clone(), overlap));
             }
         }
     }
-    Ok(found)
+    Ok(conflicts)
 }
 
-/// A longer changelog of which most is in no disk block is not read: terabytes of holes take hours. Blocks say nothing of a shorter one: ZFS
-/// compresses, and tells hardly any for seconds after a write.
-const SPARSE_FROM: u64 = 8 << 30;
+/// Size above which a changelog is skipped if most of it is not allocated on disk, because reading terabytes of holes takes hours.
+///
+/// The block count of a smaller file proves nothing: ZFS compresses, and reports hardly any blocks for some seconds after a write.
+const SPARSE_CHECK_MIN_SIZE: u64 = 8 << 30;
 
-fn content(path: &Path, kind: Kind, about: &fs::Metadata) -> io::Result<Content> {
+/// Parses one file as a changelog or as metadata, according to `kind`. Huge sparse changelogs and other kinds of files are not read.
+fn read_file_content(path: &Path, kind: MetadataFileKind, stat: &fs::Metadata) -> io::Result<FileSummary> {
     if kind.is_changelog() {
-        if about.len() > SPARSE_FROM && about.blocks() * 512 < about.len() / 2 {
-            return Ok(Content::Unread("sparse: most of it is not on the disk".to_owned()));
+        if stat.len() > SPARSE_CHECK_MIN_SIZE && stat.blocks() * 512 < stat.len() / 2 {
+            return Ok(FileSummary::Unread("sparse: most of it is not on the disk".to_owned()));
         }
-        return Ok(Content::Changelog(Box::new(Changelog::read(fs::File::open(path)?, about.len())?)));
+        return Ok(FileSummary::Changelog(Box::new(ChangelogSummary::read(fs::File::open(path)?, stat.len())?)));
     }
     match kind {
-        Kind::Checksums | Kind::Other => Ok(Content::Other),
-        _ => Ok(Content::Metadata(Metadata::read(fs::File::open(path)?)?)),
+        MetadataFileKind::Checksums | MetadataFileKind::Other => Ok(FileSummary::Other),
+        _ => Ok(FileSummary::Metadata(MetadataSummary::read(fs::File::open(path)?)?)),
     }
 }

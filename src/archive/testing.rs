@@ -1,4 +1,4 @@
-//! What tests of backups and bundles begin with, and how they look at the result.
+//! Fixtures and inspection helpers for tests of backups and support bundles. Start with [`empty_store`] and [`create_sample_backup`].
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -6,22 +6,22 @@ use std::path::{Path, PathBuf};
 
 use tempfile::TempDir;
 
-use super::{BackupStore, ChangeTime, Manifest, Proof, Role};
+use super::{BackupManifest, BackupSourceRole, BackupStore, ChangeTime, RestoreProof};
 
-/// An empty store, and its directory.
-pub fn store() -> (TempDir, BackupStore) {
+/// Returns a temporary directory and an empty store in it.
+pub fn empty_store() -> (TempDir, BackupStore) {
     let dir = tempfile::tempdir().unwrap();
     let store = BackupStore::open(dir.path()).unwrap();
     (dir, store)
 }
 
-/// Of a sound backup of `prod`.
-pub fn manifest() -> Manifest {
-    Manifest {
+/// Returns the manifest of a sound backup of the cluster `prod`.
+pub fn sample_manifest() -> BackupManifest {
+    BackupManifest {
         format: 1,
         cluster: "prod".to_owned(),
         node: "node1".to_owned(),
-        role: Role::Master,
+        role: BackupSourceRole::Master,
         path: "/data/drbd/mfs".to_owned(),
         id: Some("6b02c020d883eb1c".to_owned()),
         version: 203,
@@ -36,26 +36,26 @@ pub fn manifest() -> Manifest {
     }
 }
 
-pub fn proof() -> Proof {
-    Proof { time: "t".into(), node: "n".into(), mfsmaster: "3.0.117".into(), version: 203 }
+pub fn sample_proof() -> RestoreProof {
+    RestoreProof { time: "t".into(), node: "n".into(), mfsmaster: "3.0.117".into(), version: 203 }
 }
 
-/// Makes a backup with the metadata of a new file system.
-pub fn backup(store: &BackupStore, manifest: &Manifest) -> PathBuf {
-    let partial = store.begin().unwrap();
-    super::write(&partial.path().join("metadata.mfs.back"), "MFSM NEW").unwrap();
-    store.finish(partial, manifest).unwrap()
+/// Creates a backup that holds the metadata of a new file system, and returns its directory.
+pub fn create_sample_backup(store: &BackupStore, manifest: &BackupManifest) -> PathBuf {
+    let partial = store.begin_backup().unwrap();
+    super::write_private_file(&partial.path().join("metadata.mfs.back"), "MFSM NEW").unwrap();
+    store.finish_backup(partial, manifest).unwrap()
 }
 
-/// What is in a directory, sorted.
-pub fn names(dir: &Path) -> Vec<String> {
+/// Returns the names of the entries of `dir`, sorted.
+pub fn sorted_file_names(dir: &Path) -> Vec<String> {
     let mut names: Vec<String> = fs::read_dir(dir).unwrap().map(|e| e.unwrap().file_name().into_string().unwrap()).collect();
     names.sort();
     names
 }
 
-/// The files of a bundle, by their paths.
-pub fn unpacked(path: &Path) -> BTreeMap<String, String> {
+/// Returns the contents of a support bundle's files, by path.
+pub fn unpack_bundle(path: &Path) -> BTreeMap<String, String> {
     let mut archive = tar::Archive::new(flate2::read::GzDecoder::new(fs::File::open(path).unwrap()));
     let entries = archive.entries().unwrap().map(Result::unwrap);
     entries.map(|mut entry| (entry.path().unwrap().display().to_string(), std::io::read_to_string(&mut entry).unwrap())).collect()

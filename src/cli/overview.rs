@@ -1,13 +1,15 @@
-//! What help shows: all commands, grouped by what people want to do, and which command somebody means who types another word.
+//! The layout of the help, which groups the commands by task, and suggestions for unknown command names. The entry points are
+//! [`apply_help_layout`] and [`add_command_suggestions`].
 
 use clap::Command;
 use clap::builder::StyledStr;
 use clap::error::{ContextKind, ContextValue};
 
-use crate::report::format::wrap;
+use crate::report::format::wrap_paragraph;
 
-/// Groups in the order of the manual's pages. What has no place here is not shown.
-const GROUPS: &[(&str, &str)] = &[
+/// The title and the commands of each help group, in the order of the manual's pages. A command that is not listed here does not appear in
+/// the help.
+const COMMAND_GROUPS: &[(&str, &str)] = &[
     ("Something is broken", "status doctor logs failover restore-meta split-brain trash file support-bundle docs"),
     ("A new cluster", "inventory provision adopt lab"),
     (
@@ -19,8 +21,8 @@ const GROUPS: &[(&str, &str)] = &[
     ("More", "playbook completions"),
 ];
 
-/// Commands, and the words that people try for them.
-const WORDS: &[(&str, &str)] = &[
+/// Commands, each with the words that operators may type instead of its name.
+const COMMAND_SYNONYMS: &[(&str, &str)] = &[
     ("status", "health info list monitor show watch"),
     ("doctor", "check diagnose verify"),
     ("doctor --fix", "fix heal repair"),
@@ -67,41 +69,48 @@ const WORDS: &[(&str, &str)] = &[
     ("history", "audit journal"),
 ];
 
-/// The commands that somebody may mean by a word.
-pub fn meant(word: &str) -> impl Iterator<Item = &'static str> {
-    WORDS.iter().filter(move |(_, words)| words.split(' ').any(|known| known == word)).map(|(command, _)| *command)
+/// Returns the commands for which `word` is a known synonym.
+pub fn commands_for_synonym(word: &str) -> impl Iterator<Item = &'static str> {
+    COMMAND_SYNONYMS.iter().filter(move |(_, words)| words.split(' ').any(|known| known == word)).map(|(command, _)| *command)
 }
 
-/// Names the commands that are meant, where clap offers what is spelled alike.
-pub fn advise(wrong: &mut clap::Error, root: &Command) {
-    let Some(ContextValue::String(word)) = wrong.get(ContextKind::InvalidSubcommand) else { return };
+/// Replaces clap's spelling suggestions for an unknown subcommand with the commands for which the typed word is a synonym. Leaves the error
+/// unchanged if there are none.
+pub fn add_command_suggestions(usage_error: &mut clap::Error, root: &Command) {
+    let Some(ContextValue::String(word)) = usage_error.get(ContextKind::InvalidSubcommand) else { return };
     let about = |command: &str| {
         let mut names = command.split(' ').take_while(|word| !word.starts_with('-'));
-        // What is no command is an argument of the one before it.
+        // A word that is not a subcommand is an argument of the command before it.
         names.try_fold(root, |at, name| at.find_subcommand(name).or(Some(at)))?.get_about().map(ToString::to_string)
     };
     let tip = |command| StyledStr::from(format!("`mfsctl {command}`: {}", about(command).unwrap_or_default()));
-    let tips: Vec<StyledStr> = meant(&word.to_lowercase()).map(tip).collect();
+    let tips: Vec<StyledStr> = commands_for_synonym(&word.to_lowercase()).map(tip).collect();
     if !tips.is_empty() {
-        wrong.remove(ContextKind::SuggestedSubcommand);
-        wrong.insert(ContextKind::Suggested, ContextValue::StyledStrs(tips));
+        usage_error.remove(ContextKind::SuggestedSubcommand);
+        usage_error.insert(ContextKind::Suggested, ContextValue::StyledStrs(tips));
     }
 }
 
-/// Columns that every terminal has.
-const WIDTH: usize = 80;
+/// The width of the help in columns, which fits every terminal.
+const HELP_WIDTH: usize = 80;
 
-/// Gives `-h` what is typed most, and `--help` everything. The program's own help has the groups, which clap does not know.
-pub fn grouped(root: Command) -> Command {
+/// Configures the help of `root` and its subcommands: `-h` shows the essentials and `--help` shows everything. The top-level help lists the
+/// commands in groups, which clap does not support by itself.
+pub fn apply_help_layout(root: Command) -> Command {
     let (header, name_style) = (*root.get_styles().get_header(), *root.get_styles().get_literal());
     let (mut list, mut names_only) = (String::new(), String::new());
-    for (title, names) in GROUPS {
+    for (title, names) in COMMAND_GROUPS {
         let first = format!("  {:<22}", format!("{title}:"));
-        names_only += &wrap(&first, &names.replace(' ', ", "), WIDTH).replacen(title, &format!("{header}{title}{header:#}"), 1);
+        names_only +=
+            &wrap_paragraph(&first, &names.replace(' ', ", "), HELP_WIDTH).replacen(title, &format!("{header}{title}{header:#}"), 1);
         list += &format!("{header}{title}:{header:#}\n");
         for command in names.split(' ').filter_map(|name| root.find_subcommand(name)) {
             let (name, about) = (command.get_name(), command.get_about().map(ToString::to_string).unwrap_or_default());
-            list += &wrap(&format!("  {name:<16}"), &about, WIDTH).replacen(name, &format!("{name_style}{name}{name_style:#}"), 1);
+            list += &wrap_paragraph(&format!("  {name:<16}"), &about, HELP_WIDTH).replacen(
+                name,
+                &format!("{name_style}{name}{name_style:#}"),
+                1,
+            );
         }
         list.push('\n');
     }
@@ -111,19 +120,20 @@ pub fn grouped(root: Command) -> Command {
          Something is broken? `mfsctl status`, then `mfsctl docs emergency`."
     );
     let names_only = format!("{}\n\n`mfsctl --help` says what each command does.", names_only.trim_end());
-    let root = root.mut_subcommands(|command| brief(command, None));
+    let root = root.mut_subcommands(|command| add_help_footers(command, None));
     root.after_help(names_only).after_long_help(list.trim_end().to_owned()).help_template(template)
 }
 
-/// `-h` of a command and of those below it: its own options and its examples.
-fn brief(command: Command, page: Option<&str>) -> Command {
+/// Adds the help footers to a command and its subcommands: the examples for `-h`, and a pointer to the manual for `--help`. `page` is the
+/// manual page, by default the name of the command.
+fn add_help_footers(command: Command, page: Option<&str>) -> Command {
     let page = page.unwrap_or(command.get_name()).to_owned();
     let header = *command.get_styles().get_header();
     let about = command.get_long_about().map(ToString::to_string).unwrap_or_default();
     let examples = about.split_once("Examples:\n").map_or("", |(_, examples)| examples).trim_end();
     let examples = if examples.is_empty() { String::new() } else { format!("{header}Examples:{header:#}\n{examples}\n\n") };
     let common = "Options of every command, such as -i FILE and --format json: `--help`.";
-    let command = command.mut_subcommands(|below| brief(below, Some(&page)));
+    let command = command.mut_subcommands(|below| add_help_footers(below, Some(&page)));
     command.after_help(format!("{examples}{common}")).after_long_help(format!("The manual has more: `mfsctl docs {page}`."))
 }
 
@@ -136,20 +146,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_command_has_one_place() {
+    fn every_command_is_in_exactly_one_group() {
         let root = crate::command::Cli::command();
-        let shown: Vec<&str> = GROUPS.iter().flat_map(|(_, names)| names.split(' ')).collect();
+        let shown: Vec<&str> = COMMAND_GROUPS.iter().flat_map(|(_, names)| names.split(' ')).collect();
         let unique: BTreeSet<&str> = shown.iter().copied().collect();
         let all: BTreeSet<&str> = root.get_subcommands().filter(|c| !c.is_hide_set()).map(Command::get_name).collect();
         assert_eq!((shown.len(), unique), (all.len(), all));
     }
 
     #[test]
-    fn words_lead_to_commands_that_exist() {
-        for (command, words) in WORDS {
+    fn synonyms_refer_to_existing_commands() {
+        for (command, words) in COMMAND_SYNONYMS {
             let line = ["mfsctl"].into_iter().chain(command.split(' ')).chain(["--help"]);
-            let told = crate::command::parse(line.map(Into::into)).unwrap_err();
-            assert_eq!(told.kind(), clap::error::ErrorKind::DisplayHelp, "{command}: {told}");
+            let error = crate::command::parse_command_line(line.map(Into::into)).unwrap_err();
+            assert_eq!(error.kind(), clap::error::ErrorKind::DisplayHelp, "{command}: {error}");
             let root = crate::command::Cli::command();
             let taken: Vec<&str> = words.split(' ').filter(|word| root.find_subcommand(word).is_some()).collect();
             assert!(taken.is_empty(), "{taken:?} are commands themselves");

@@ -1,13 +1,13 @@
-//! `mfsctl adopt`: a cluster that was built by hand becomes one that mfsctl runs.
+//! `mfsctl adopt`: brings an unmanaged (hand-built) cluster under the control of mfsctl. The entry point is [`run_adopt`].
 
-mod back;
 mod discover;
-mod rest;
-mod take_over;
+mod finish;
+mod migrate;
+mod undo;
 
 use std::path::PathBuf;
 
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::error::Result;
 use crate::step::RunOptions;
 
@@ -34,7 +34,7 @@ use crate::step::RunOptions;
 ///   mfsctl -i inventory.yaml adopt --undo
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub struct Args {
+pub struct AdoptArgs {
     /// Every machine of the cluster: [user@]host[:port], as for ssh
     #[arg(value_name = "HOST", requires = "output")]
     pub hosts: Vec<String>,
@@ -61,14 +61,15 @@ pub struct Args {
     pub yes: bool,
 }
 
-/// What the steps may do.
-fn options() -> RunOptions {
+/// Returns the run options that tell the steps that an adoption is in progress.
+fn adoption_run_options() -> RunOptions {
     RunOptions { adopting: true, ..RunOptions::default() }
 }
 
-pub fn run(context: &Context, args: &Args) -> Result<()> {
+/// Runs `mfsctl adopt`. With `--output` it only writes an inventory for the given hosts; otherwise it adopts the cluster of the inventory.
+pub fn run_adopt(context: &CommandContext, args: &AdoptArgs) -> Result<()> {
     match &args.output {
-        Some(output) => discover::write(context, &args.hosts, &args.name, output),
-        None => take_over::run(context, args),
+        Some(output) => discover::write_discovered_inventory(context, &args.hosts, &args.name, output),
+        None => migrate::adopt_cluster(context, args),
     }
 }

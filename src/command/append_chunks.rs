@@ -1,17 +1,18 @@
-//! `mfsctl append-chunks`: a file grows by others without a copy of their data.
+//! `mfsctl append-chunks`: appends files to another file by sharing their chunks, without copying data. The entry point is
+//! [`run_append_chunks`].
 
 use std::ffi::OsString;
 
 use serde_json::json;
 
-use crate::context::Context;
-use crate::error::{Error, Kind, Result};
+use crate::context::CommandContext;
+use crate::error::{Error, ErrorKind, Result};
 use crate::fact::capability;
-use crate::files::access::Need;
+use crate::files::access::RequiredAccess;
 use crate::files::path;
-use crate::protocol::files::{CHUNK, Counts, FilesError, How, Inode, MARK, Status};
+use crate::protocol::files::{CHUNK_SIZE, CopyHistogram, FilesError, Inode, MasterStatus, SNAPSHOT_EATTR, SetMode};
 use crate::report::{self, format};
-use crate::workflow::files::{self, about, object};
+use crate::workflow::files::{self, error_with_path, json_with_paths};
 
 /// Append files to another file without copying: they share their chunks
 ///
@@ -24,7 +25,7 @@ use crate::workflow::files::{self, about, object};
 ///   mfsctl append-chunks /business1/all.log /business1/1.log /business1/2.log
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub struct Args {
+pub struct AppendChunksArgs {
     /// The file that grows
     target: OsString,
     /// Files to append, in this order
@@ -32,74 +33,98 @@ pub struct Args {
     sources: Vec<OsString>,
 }
 
-pub fn run(context: &Context, args: &Args) -> Result<()> {
-    let (target, sources) = (files::parse(&args.target)?, files::paths(&args.sources)?);
-    let cluster = context.cluster()?;
-    let grown = files::change(context, &cluster, Need::Change, |files| {
-        let entries = files::find_all(files, &sources)?;
+/// Runs `mfsctl append-chunks`: appends the chunks of each source to the target, in order. A target that does not exist is created as a
+/// snapshot of the first source.
+pub fn run_append_chunks(context: &CommandContext, args: &AppendChunksArgs) -> Result<()> {
+    let (target, sources) = (files::parse_path(&args.target)?, files::parse_paths(&args.sources)?);
+    let cluster = context.load_cluster()?;
+    let grown = files::change_in_session(context, &cluster, RequiredAccess::Write, |files| {
+        let entries = files::lookup_paths(files, &sources)?;
         if let Some((path, _)) = sources.iter().zip(&entries).find(|(_, e)| !e.attr.is_file()) {
-            return Err(Error::input(format!("{}: not a file", path::show(path))).nothing_changed());
+            return Err(Error::input(format!("{}: not a file", path::display_path(path))).nothing_changed());
         }
-        let chunks: Vec<u64> = entries.iter().map(|e| e.attr.length.div_ceil(CHUNK)).collect();
-        if !capability::APPEND_UNWRITTEN.is_in(files.version()) {
+        let chunk_counts: Vec<u64> = entries.iter().map(|e| e.attr.length.div_ceil(CHUNK_SIZE)).collect();
+        if !capability::APPEND_UNWRITTEN.is_supported_by(files.version()) {
             let inodes: Vec<Inode> = entries.iter().map(|e| e.inode).collect();
-            if let Some(at) = unwritten(&chunks, &files.counts(&inodes)?) {
-                let why = format!("it ends with a hole, and appending it may crash MooseFS before {}", capability::APPEND_UNWRITTEN.since);
-                return Err(Error::new(Kind::Refused, format!("{}: {why}", path::show(&sources[at])))
+            if let Some(index) = find_file_with_trailing_hole(&chunk_counts, &files.count_copies(&inodes)?) {
+                let reason =
+                    format!("it ends with a hole, and appending it may crash MooseFS before {}", capability::APPEND_UNWRITTEN.since);
+                return Err(Error::new(ErrorKind::Refused, format!("{}: {reason}", path::display_path(&sources[index])))
                     .nothing_changed()
                     .hint("append a copy made by `cp --sparse=never`"));
             }
         }
-        let (grown, begun) = match files.find(&target) {
+        let (grown, first_pending) = match files.lookup_path(&target) {
             Ok(entry) if entry.attr.is_file() => (entry, 0),
-            Ok(_) => return Err(Error::input(format!("{}: not a file", path::show(&target))).nothing_changed()),
-            Err(FilesError::Status(Status::ENOENT)) => {
-                let (above, name) = path::split(&target).ok_or_else(|| Error::input("/: not a file"))?;
-                let above = files.find(above).map_err(|e| about(above, e))?;
-                files.snapshot(entries[0].inode, above.inode, name).map_err(|e| stopped(&target, &sources, 0, 0, e))?;
-                let grown = files.find(&target).and_then(|grown| files.set_eattrs(grown.inode, MARK, How::Lower, false).map(|_| grown));
-                (grown.map_err(|e| stopped(&target, &sources, 1, chunks[0], e))?, 1)
+            Ok(_) => return Err(Error::input(format!("{}: not a file", path::display_path(&target))).nothing_changed()),
+            Err(FilesError::Status(MasterStatus::ENOENT)) => {
+                let (parent, name) = path::split_parent(&target).ok_or_else(|| Error::input("/: not a file"))?;
+                let parent = files.lookup_path(parent).map_err(|e| error_with_path(parent, e))?;
+                files
+                    .create_snapshot(entries[0].inode, parent.inode, name)
+                    .map_err(|e| error_with_resume_hint(&target, &sources, 0, 0, e))?;
+                let grown = files
+                    .lookup_path(&target)
+                    .and_then(|grown| files.set_eattrs(grown.inode, SNAPSHOT_EATTR, SetMode::Lower, false).map(|_| grown));
+                (grown.map_err(|e| error_with_resume_hint(&target, &sources, 1, chunk_counts[0], e))?, 1)
             }
-            Err(error) => return Err(about(&target, error)),
+            Err(error) => return Err(error_with_path(&target, error)),
         };
-        let mut place = grown.attr.length.div_ceil(CHUNK);
-        for at in begun..sources.len() {
-            files.append(grown.inode, entries[at].inode).map_err(|e| stopped(&target, &sources, at, place, e))?;
-            place += chunks[at];
+        let mut next_chunk = grown.attr.length.div_ceil(CHUNK_SIZE);
+        for index in first_pending..sources.len() {
+            files
+                .append_chunks(grown.inode, entries[index].inode)
+                .map_err(|e| error_with_resume_hint(&target, &sources, index, next_chunk, e))?;
+            next_chunk += chunk_counts[index];
         }
-        files.find(&target).map_err(|e| stopped(&target, &sources, sources.len(), place, e))
+        files.lookup_path(&target).map_err(|e| error_with_resume_hint(&target, &sources, sources.len(), next_chunk, e))
     })?;
-    if context.json() {
-        report::json(&object(&[("path", &target)], json!({ "length": grown.attr.length })));
+    if context.is_json() {
+        report::print_json(&json_with_paths(&[("path", &target)], json!({ "length": grown.attr.length })));
     } else {
-        report::say(&format!("{} has {} now", path::show(&target), format::bytes(grown.attr.length)));
+        report::print_message(&format!("{} has {} now", path::display_path(&target), format::format_bytes(grown.attr.length)));
     }
     Ok(())
 }
 
-/// The first file that is longer than the master's table of its chunks.
-fn unwritten(chunks: &[u64], known: &[Option<Counts>]) -> Option<usize> {
-    let entries = |counts: &Counts| u64::from(counts.chunks()) + u64::from(counts.holes);
-    chunks.iter().zip(known).position(|(chunks, known)| known.as_ref().is_some_and(|counts| entries(counts) < *chunks))
+/// Returns the index of the first file that ends in a hole, that is, whose length needs more chunks than the master's chunk table has for
+/// it.
+fn find_file_with_trailing_hole(chunks_by_length: &[u64], master_counts: &[Option<CopyHistogram>]) -> Option<usize> {
+    let entries = |counts: &CopyHistogram| u64::from(counts.total_chunks()) + u64::from(counts.holes);
+    chunks_by_length
+        .iter()
+        .zip(master_counts)
+        .position(|(chunks_by_length, master_counts)| master_counts.as_ref().is_some_and(|counts| entries(counts) < *chunks_by_length))
 }
 
-/// An error at one of the sources, whose chunks would begin at that place of the target. The same command run again would append
-/// those before it twice, so the one for the rest is told.
-fn stopped(target: &[u8], sources: &[Vec<u8>], at: usize, place: u64, error: FilesError) -> Error {
-    let go_on = |from: usize| match &sources[from..] {
+/// Builds the error for a failure at `sources[failed_index]`, with a hint on how to resume.
+///
+/// Repeating the original command would append the earlier sources twice, so the hint gives the command for the remaining ones.
+/// `start_chunk` is the index in the target at which the chunks of the failed source would begin; it lets the operator check an append
+/// whose outcome is unknown.
+fn error_with_resume_hint(target: &[u8], sources: &[Vec<u8>], failed_index: usize, start_chunk: u64, error: FilesError) -> Error {
+    let resume_hint = |from: usize| match &sources[from..] {
         [] => "nothing is left to do".to_owned(),
-        rest => format!("go on with `mfsctl append-chunks {} {}`", path::word(target), path::words(rest)),
+        rest => format!("go on with `mfsctl append-chunks {} {}`", path::quote_path(target), path::quote_paths(rest)),
     };
-    let is_known = error.status().is_some();
-    let Some(source) = sources.get(at) else {
-        return about(target, error).with_hints(["all files are appended: do not run the command again".to_owned()]);
+    let is_outcome_known = error.status().is_some();
+    let Some(source) = sources.get(failed_index) else {
+        return error_with_path(target, error).with_hints(["all files are appended: do not run the command again".to_owned()]);
     };
-    let error = about(source, error);
-    if is_known {
-        return if at == 0 { error } else { error.hint(format!("the files before it are appended: {}", go_on(at))) };
+    let error = error_with_path(source, error);
+    if is_outcome_known {
+        return if failed_index == 0 {
+            error
+        } else {
+            error.hint(format!("the files before it are appended: {}", resume_hint(failed_index)))
+        };
     }
-    let (source, look) = (path::show(source), format!("`mfsctl file info {}`", path::word(target)));
-    let hint = format!("{source} is appended if {look} shows a place {place}: then {}, else {}", go_on(at + 1), go_on(at));
+    let (source, info_command) = (path::display_path(source), format!("`mfsctl file info {}`", path::quote_path(target)));
+    let hint = format!(
+        "{source} is appended if {info_command} shows a place {start_chunk}: then {}, else {}",
+        resume_hint(failed_index + 1),
+        resume_hint(failed_index)
+    );
     error.with_hints([hint])
 }
 
@@ -109,24 +134,28 @@ mod tests {
     use crate::protocol::ProtocolError;
 
     #[test]
-    fn a_file_whose_end_nobody_wrote_is_noticed() {
+    fn file_that_ends_in_a_hole_is_detected() {
         let counts = |copies: u32, holes: u32| {
-            let mut counts = Counts { holes, ..Counts::default() };
+            let mut counts = CopyHistogram { holes, ..CopyHistogram::default() };
             counts.by_copies[2] = copies;
             Some(counts)
         };
-        assert_eq!(unwritten(&[0, 3, 3], &[counts(0, 0), counts(3, 0), counts(1, 2)]), None, "holes in the middle are known");
-        assert_eq!(unwritten(&[3, 3], &[counts(3, 0), counts(1, 0)]), Some(1));
-        assert_eq!(unwritten(&[1, 1], &[None, counts(0, 0)]), Some(1));
+        assert_eq!(
+            find_file_with_trailing_hole(&[0, 3, 3], &[counts(0, 0), counts(3, 0), counts(1, 2)]),
+            None,
+            "holes in the middle are known"
+        );
+        assert_eq!(find_file_with_trailing_hole(&[3, 3], &[counts(3, 0), counts(1, 0)]), Some(1));
+        assert_eq!(find_file_with_trailing_hole(&[1, 1], &[None, counts(0, 0)]), Some(1));
     }
 
     #[test]
-    fn after_an_error_nothing_is_appended_twice() {
+    fn resume_hint_never_appends_a_source_twice() {
         let sources = [b"/a b".to_vec(), b"/2".to_vec(), b"/3".to_vec()];
-        let hints = |at, error| stopped(b"/all", &sources, at, 7, error).hints.join("\n");
+        let hints = |at, error| error_with_resume_hint(b"/all", &sources, at, 7, error).hints.join("\n");
         let cut = || FilesError::Protocol(ProtocolError::Closed { message: "FUSE_APPEND_SLICE" });
-        assert_eq!(hints(0, FilesError::Status(Status::ENOENT)), "", "nothing was done");
-        assert!(hints(1, FilesError::Status(Status::ENOENT)).ends_with("are appended: go on with `mfsctl append-chunks /all /2 /3`"));
+        assert_eq!(hints(0, FilesError::Status(MasterStatus::ENOENT)), "", "nothing was done");
+        assert!(hints(1, FilesError::Status(MasterStatus::ENOENT)).ends_with("are appended: go on with `mfsctl append-chunks /all /2 /3`"));
         let unsure = hints(0, cut());
         assert!(unsure.contains("`mfsctl file info /all` shows a place 7: then go on with `mfsctl append-chunks /all /2 /3`"), "{unsure}");
         assert!(unsure.ends_with("else go on with `mfsctl append-chunks /all '/a b' /2 /3`"), "{unsure}");

@@ -1,13 +1,14 @@
-//! `mfsctl backup-meta`: metadata and changelogs to this machine, and the proof that a backup restores.
+//! `mfsctl backup-meta`: copies the metadata and changelogs to this machine, or verifies that a backup can be restored. The entry point is
+//! [`run_backup_meta`].
 
 pub mod verify;
 
 use std::path::PathBuf;
 
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::error::{Error, Result};
 use crate::report;
-use crate::report::backup::made;
+use crate::report::backup::render_backup_summary;
 use crate::workflow::backup;
 
 /// Back up the metadata, or prove that a backup can be restored
@@ -34,7 +35,7 @@ use crate::workflow::backup;
 ///   mfsctl backup-meta --verify /backup/mfs/prod-20261123T221500Z
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub struct Args {
+pub struct BackupMetaArgs {
     /// Directory for the backups; it is created when it is missing
     #[arg(long, value_name = "DIR", required_unless_present = "verify")]
     pub to: Option<PathBuf>,
@@ -58,18 +59,22 @@ pub struct Args {
     pub quiet: bool,
 }
 
-/// Makes or proves a backup.
-pub fn run(context: &Context, args: &Args) -> Result<()> {
-    let cluster = context.cluster()?;
+/// Runs `mfsctl backup-meta`: creates a metadata backup, or verifies an existing one with `--verify`.
+pub fn run_backup_meta(context: &CommandContext, args: &BackupMetaArgs) -> Result<()> {
+    let cluster = context.load_cluster()?;
     if let Some(backup) = &args.verify {
-        return verify::run(context, args, &cluster, backup);
+        return verify::run_backup_verify(context, args, &cluster, backup);
     }
     let to = args.to.clone().ok_or_else(|| Error::input("--to is missing"))?;
-    let backup = backup::back_up(context, &cluster, &backup::Request { to, from: args.from.clone(), keep: args.keep, quiet: args.quiet })?;
-    if context.json() {
-        report::data(&serde_json::to_string_pretty(&backup.made()).map_err(|e| Error::failed(e.to_string()))?);
+    let backup = backup::create_backup(
+        context,
+        &cluster,
+        &backup::BackupRequest { to, from: args.from.clone(), keep: args.keep, quiet: args.quiet },
+    )?;
+    if context.is_json() {
+        report::print_data(&serde_json::to_string_pretty(&backup.summary()).map_err(|e| Error::failed(e.to_string()))?);
     } else if !args.quiet {
-        report::data(&made(&backup.made()));
+        report::print_data(&render_backup_summary(&backup.summary()));
     }
-    backup.judged()
+    backup.ensure_sound()
 }

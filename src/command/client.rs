@@ -1,24 +1,24 @@
-//! `mfsctl client`: mounts of MooseFS on the clients: seen, made, and taken away for now.
+//! `mfsctl client`: lists, mounts and temporarily unmounts MooseFS on the clients. The entry point is [`run_client`].
 
 pub mod umount;
 
 use std::collections::BTreeSet;
 
-use crate::cli::Change;
-use crate::context::Context;
-use crate::engine::converge::Job;
-use crate::error::{Error, Kind, Result};
-use crate::health::MasterAnswer;
-use crate::health::clients::{self, Row};
+use crate::cli::ChangeOptions;
+use crate::context::CommandContext;
+use crate::engine::converge::PlaybookJob;
+use crate::error::{Error, ErrorKind, Result};
+use crate::health::MasterQueryResult;
+use crate::health::clients::{self, ClientMountStatus};
 use crate::inventory::layout::SIGNATURE;
 use crate::inventory::layout::moosefs::{EXPORTS_CFG, MOUNTS_DIR};
-use crate::inventory::model::{Cluster, Role};
+use crate::inventory::model::{Cluster, NodeRole};
 use crate::inventory::secret::Secret;
-use crate::playbook::plan::{HostPlan, Plan, Scope};
+use crate::playbook::plan::{ClusterPlan, HostPlan, PlanScope};
 use crate::report::{self, table};
-use crate::step::moosefs::leaving;
+use crate::step::moosefs::departure;
 use crate::step::{ClusterState, RunOptions, active_master, facts_of};
-use crate::workflow::mounts::until;
+use crate::workflow::mounts::wait_for_mounts;
 use crate::workflow::observe;
 use crate::workflow::{change, nodes, outcome};
 
@@ -30,13 +30,13 @@ use crate::workflow::{change, nodes, outcome};
 ///   mfsctl client mount node7
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub struct Args {
+pub struct ClientArgs {
     #[command(subcommand)]
-    command: Sub,
+    command: ClientCommand,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum Sub {
+enum ClientCommand {
     /// Show every mount of the inventory, and every session of the master
     ///
     /// Changes nothing. It also lists mounts that the inventory does not have, and
@@ -50,8 +50,8 @@ enum Sub {
     ///   mfsctl client list --format json | jq '.clients[] | select(.state != "well")'
     #[command(verbatim_doc_comment)]
     List,
-    Mount(MountArgs),
-    Umount(umount::UmountArgs),
+    Mount(ClientMountArgs),
+    Umount(umount::ClientUmountArgs),
 }
 
 /// Mount what is missing on clients, as the inventory says
@@ -70,72 +70,78 @@ enum Sub {
 ///   mfsctl client mount node6 node7 --yes
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub struct MountArgs {
+pub struct ClientMountArgs {
     /// Only these clients: names, globs, groups, !exceptions
     pub nodes: Vec<String>,
     #[command(flatten)]
-    change: Change,
+    change: ChangeOptions,
 }
 
-pub fn run(context: &Context, args: &Args) -> Result<()> {
+/// Dispatches the subcommands of `mfsctl client`.
+pub fn run_client(context: &CommandContext, args: &ClientArgs) -> Result<()> {
     match &args.command {
-        Sub::List => list(context),
-        Sub::Mount(args) => mount(context, args),
-        Sub::Umount(args) => umount::umount(context, args),
+        ClientCommand::List => run_client_list(context),
+        ClientCommand::Mount(args) => run_client_mount(context, args),
+        ClientCommand::Umount(args) => umount::run_client_umount(context, args),
     }
 }
 
-fn list(context: &Context) -> Result<()> {
-    let cluster = context.cluster()?;
+/// Runs `mfsctl client list`: prints all mounts and master sessions. Fails if a mount of the inventory is unhealthy.
+fn run_client_list(context: &CommandContext) -> Result<()> {
+    let cluster = context.load_cluster()?;
     let mut fleet = context.fleet(&cluster);
-    let (report, state) = observe::observe_cluster(&cluster, &mut fleet, &observe::survey, None, &|_| {});
-    let rows = clients::rows(&cluster, &report, &state);
-    if context.json() {
-        report::json(&report::clients::document(&cluster.name, &rows));
+    let (report, state) = observe::observe_cluster(&cluster, &mut fleet, &observe::survey_node, None, &|_| {});
+    let rows = clients::compare_client_mounts(&cluster, &report, &state);
+    if context.is_json() {
+        report::print_json(&report::clients::client_list_json(&cluster.name, &rows));
     } else {
-        report::data(&report::clients::render(&rows, context.color, table::terminal_width()));
+        report::print_data(&report::clients::render_client_list(&rows, context.color, table::terminal_width()));
     }
-    if let MasterAnswer::Silent { reason } = &report.master {
-        report::say(&format!("the master does not answer, so no session is known: {reason}"));
+    if let MasterQueryResult::Silent { reason } = &report.master {
+        report::print_message(&format!("the master does not answer, so no session is known: {reason}"));
     }
-    for node in report.with_role(Role::Client).filter(|n| !n.reachable) {
-        report::say(&format!("{}: {}", node.name, node.unreachable_reason.as_deref().unwrap_or_default()));
+    for node in report.with_role(NodeRole::Client).filter(|n| !n.reachable) {
+        report::print_message(&format!("{}: {}", node.name, node.unreachable_reason.as_deref().unwrap_or_default()));
     }
-    let unhealthy = rows.iter().filter(|r| r.wanted && r.state.is_unhealthy()).count();
+    let unhealthy = rows.iter().filter(|r| r.expected && r.state.is_unhealthy()).count();
     match unhealthy {
         0 => Ok(()),
-        n => Err(Error::failed(format!("{n} of {} mounts are not as they should be", rows.iter().filter(|r| r.wanted).count()))
+        n => Err(Error::failed(format!("{n} of {} mounts are not as they should be", rows.iter().filter(|r| r.expected).count()))
             .hint("`mfsctl client mount` mounts what is missing and remounts what hangs")),
     }
 }
 
-/// The clients named, all when none is.
-fn named(cluster: &Cluster, nodes: &[String]) -> Result<BTreeSet<String>> {
-    let clients = cluster.names(Role::Client);
-    if nodes.is_empty() {
+/// Returns the names of the clients that `selectors` match, or of all clients if it is empty. Fails if a selector names a node that is not
+/// a client, or if no client matches.
+fn select_clients(cluster: &Cluster, selectors: &[String]) -> Result<BTreeSet<String>> {
+    let clients = cluster.names_with_role(NodeRole::Client);
+    if selectors.is_empty() {
         return Ok(clients);
     }
-    let chosen = nodes::named(cluster, &nodes.join(","))?;
-    if let Some(other) = nodes.iter().find(|n| chosen.contains(*n) && !clients.contains(*n)) {
+    let chosen = nodes::select_nodes(cluster, &selectors.join(","))?;
+    if let Some(other) = selectors.iter().find(|n| chosen.contains(*n) && !clients.contains(*n)) {
         let known: Vec<&str> = clients.iter().map(String::as_str).collect();
         return Err(Error::input(format!("{other} is not a client")).hint(format!("the clients are {}", known.join(", "))));
     }
     let chosen: BTreeSet<String> = chosen.intersection(&clients).cloned().collect();
-    if chosen.is_empty() { Err(Error::input(format!("{} matches no client", nodes.join(", ")))) } else { Ok(chosen) }
+    if chosen.is_empty() { Err(Error::input(format!("{} matches no client", selectors.join(", ")))) } else { Ok(chosen) }
 }
 
-fn mount(context: &Context, args: &MountArgs) -> Result<()> {
-    let cluster = context.cluster()?;
-    let hosts = named(&cluster, &args.nodes)?;
-    let (mut operation, seen) = observe::begin(context, &cluster, "client mount", args.change.dry_run)?;
-    if let MasterAnswer::Silent { reason } = &seen.report.master {
+/// Runs `mfsctl client mount`: mounts what is missing on the selected clients, and waits until the master serves each mount.
+///
+/// Refuses if no master responds, or if a mount would get a password that the master does not accept.
+fn run_client_mount(context: &CommandContext, args: &ClientMountArgs) -> Result<()> {
+    let cluster = context.load_cluster()?;
+    let hosts = select_clients(&cluster, &args.nodes)?;
+    let (mut operation, snapshot) = observe::start_operation_with_snapshot(context, &cluster, "client mount", args.change.dry_run)?;
+    if let MasterQueryResult::Silent { reason } = &snapshot.report.master {
         return Err(Error::refused(format!("no master answers, mounts would hang: {reason}"))
             .hint("`mfsctl status` shows what to do about the master"));
     }
-    let hosts = staying(&hosts, &seen.state)?;
-    let before = clients::rows(&cluster, &seen.report, &seen.state);
-    let job = Job::new("client-mount", &cluster, Scope::of(hosts.clone(), &[]), RunOptions::default(), seen.state)?;
-    let shut_out = shut_out(&cluster, &job.state, &job.plan);
+    let hosts = exclude_removed_clients(&hosts, &snapshot.state)?;
+    let before = clients::compare_client_mounts(&cluster, &snapshot.report, &snapshot.state);
+    let job = PlaybookJob::new("client-mount", &cluster, PlanScope::for_hosts(hosts.clone(), &[]), RunOptions::default(), snapshot.state)?;
+    let shut_out = clients_with_rejected_password(&cluster, &job.state, &job.plan);
     if !shut_out.is_empty() {
         let message = format!("the master does not know the password that the inventory has for mounts of {}", shut_out.join(", "));
         return Err(Error::refused(message).hint(
@@ -144,31 +150,32 @@ fn mount(context: &Context, args: &MountArgs) -> Result<()> {
         ));
     }
     if args.change.dry_run {
-        return change::dry_run(&operation, &job.plan, false);
+        return change::report_dry_run(&operation, &job.plan, false);
     }
-    let (acted, size) = (!job.plan.is_empty(), change::size(&job.plan));
+    let (has_changes, size) = (!job.plan.is_empty(), change::format_plan_size(&job.plan));
     let results = change::confirm_and_apply(&mut operation, job, false, args.change.yes, &size)?;
-    let unhealthy = |rows: &[Row]| -> Vec<String> {
+    let unhealthy = |rows: &[ClientMountStatus]| -> Vec<String> {
         rows.iter()
-            .filter(|r| r.node.as_ref().is_some_and(|n| hosts.contains(n)) && r.wanted && r.state.is_unhealthy())
-            .map(words)
+            .filter(|r| r.node.as_ref().is_some_and(|n| hosts.contains(n)) && r.expected && r.state.is_unhealthy())
+            .map(format_mount_problem)
             .collect()
     };
-    let rows = if acted { until(&mut operation, |rows| unhealthy(rows).is_empty()) } else { before };
+    let rows = if has_changes { wait_for_mounts(&mut operation, |rows| unhealthy(rows).is_empty()) } else { before };
     outcome::finish_convergence(&mut operation, &results, "mounted as the inventory says")?;
     match unhealthy(&rows).as_slice() {
         [] => Ok(()),
-        unhealthy => Err(Error::new(Kind::Incomplete, format!("some mounts are still not right:\n{}", unhealthy.join("\n"))).hint(
+        unhealthy => Err(Error::new(ErrorKind::Incomplete, format!("some mounts are still not right:\n{}", unhealthy.join("\n"))).hint(
             "`mfsctl client list` shows them; the node must reach the virtual address on the master's port, and an export of \
                  `mfsexports.cfg` must allow it",
         )),
     }
 }
 
-/// Without clients that were removed, or are being removed: nothing is mounted there. Refused where no other one is meant.
-fn staying(hosts: &BTreeSet<String>, state: &ClusterState) -> Result<BTreeSet<String>> {
-    let leaves = |name: &str| facts_of(state, name).is_some_and(|facts| leaving::noted(facts).stage(None).is_some());
-    let staying: BTreeSet<String> = hosts.iter().filter(|name| !leaves(name)).cloned().collect();
+/// Returns `hosts` without the clients that were removed or are being removed, because nothing may be mounted there. Refuses if no other
+/// client remains.
+fn exclude_removed_clients(hosts: &BTreeSet<String>, state: &ClusterState) -> Result<BTreeSet<String>> {
+    let is_leaving = |name: &str| facts_of(state, name).is_some_and(|facts| departure::recorded_departures(facts).stage(None).is_some());
+    let staying: BTreeSet<String> = hosts.iter().filter(|name| !is_leaving(name)).cloned().collect();
     match hosts.first() {
         Some(name) if staying.is_empty() => Err(Error::refused(format!("{name} was removed from the cluster, or is being removed"))
             .hint(format!("`mfsctl node add {name}` takes it back"))),
@@ -176,49 +183,53 @@ fn staying(hosts: &BTreeSet<String>, state: &ClusterState) -> Result<BTreeSet<St
     }
 }
 
-/// Clients that would get another password than the master takes from them: a mount that works would be lost for it.
-fn shut_out<'a>(cluster: &Cluster, state: &ClusterState, plan: &'a Plan) -> Vec<&'a str> {
+/// Returns the clients for which `plan` writes a mount password that the master's exports do not contain. Applying the plan would cost them
+/// a working mount.
+fn clients_with_rejected_password<'a>(cluster: &Cluster, state: &ClusterState, plan: &'a ClusterPlan) -> Vec<&'a str> {
     let exports = facts_of(state, &active_master(cluster, state).name).and_then(|facts| facts.files.content(EXPORTS_CFG));
-    // Others may write digests of passwords.
+    // A file that mfsctl did not write may contain digests instead of passwords.
     let Some(exports) = exports.filter(|text| text.contains(SIGNATURE)) else { return Vec::new() };
     let is_needed = |password: &Secret| cluster.exports.iter().any(|export| export.password.as_ref() == Some(password));
     let is_unknown = |password: &Secret| is_needed(password) && !exports.contains(&format!("password={}", password.expose()));
-    let loses = |host: &&HostPlan| host.writes().any(|file| file.path.starts_with(MOUNTS_DIR) && file.secrets.iter().any(is_unknown));
-    plan.hosts.iter().filter(loses).map(|host| host.node.as_str()).collect()
+    let would_lose_mount =
+        |host: &&HostPlan| host.files_to_write().any(|file| file.path.starts_with(MOUNTS_DIR) && file.secrets.iter().any(is_unknown));
+    plan.hosts.iter().filter(would_lose_mount).map(|host| host.node.as_str()).collect()
 }
 
-fn words(row: &Row) -> String {
-    format!("{}: {}: {}", row.who(), row.path, row.why())
+/// Formats a mount as `client: path: problem`.
+fn format_mount_problem(row: &ClientMountStatus) -> String {
+    format!("{}: {}: {}", row.host_label(), row.path, row.failure_reason())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::inventory::layout::moosefs::LEAVING_FILE;
-    use crate::step::testing::{World, step};
+    use crate::step::testing::{StepFixture, step_planner};
 
     #[test]
-    fn a_removed_client_is_not_said_to_be_mounted() {
-        let mut world = World::new();
-        world.file("node6", LEAVING_FILE, "left node\n", 0o644);
+    fn removed_clients_are_excluded_from_mounting() {
+        let mut world = StepFixture::new();
+        world.set_file("node6", LEAVING_FILE, "left node\n", 0o644);
         let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<BTreeSet<String>>();
-        assert_eq!(staying(&names(&["node6", "node7"]), &world.state).unwrap(), names(&["node7"]));
-        assert!(staying(&names(&["node6"]), &world.state).unwrap_err().hints[0].contains("`mfsctl node add node6`"));
+        assert_eq!(exclude_removed_clients(&names(&["node6", "node7"]), &world.state).unwrap(), names(&["node7"]));
+        assert!(exclude_removed_clients(&names(&["node6"]), &world.state).unwrap_err().hints[0].contains("`mfsctl node add node6`"));
     }
 
     /// The inventory is older than the last `rotate-secrets`, or newer than the last `provision`.
     #[test]
     fn no_mount_gets_a_password_that_the_master_does_not_know() {
-        let mut world = World::new();
-        let lost = |world: &World| {
-            let job = Job::new("client-mount", &world.cluster, Scope::default(), RunOptions::default(), world.state.clone()).unwrap();
-            shut_out(&world.cluster, &world.state, &job.plan).join(" ")
+        let mut world = StepFixture::new();
+        let lost = |world: &StepFixture| {
+            let job =
+                PlaybookJob::new("client-mount", &world.cluster, PlanScope::default(), RunOptions::default(), world.state.clone()).unwrap();
+            clients_with_rejected_password(&world.cluster, &world.state, &job.plan).join(" ")
         };
         for node in ["node6", "node7", "node8"] {
-            world.file(node, "/etc/fstab", "LABEL=root / ext4 defaults 0 1\n", 0o644);
+            world.set_file(node, "/etc/fstab", "LABEL=root / ext4 defaults 0 1\n", 0o644);
         }
         assert_eq!(lost(&world), "", "there are no exports yet");
-        world.act("node1", step("exports"));
+        world.plan_and_apply("node1", step_planner("exports"));
         assert_eq!(lost(&world), "");
         let other = Secret::new("another-password");
         world.cluster.exports.iter_mut().for_each(|export| export.password = Some(other.clone()));

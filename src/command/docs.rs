@@ -1,15 +1,16 @@
-//! `mfsctl docs`: the manual, carried in the program, so that it is there wherever a hint is printed.
+//! `mfsctl docs`: prints and searches the manual. It is embedded in the program, so that it is available wherever a hint refers to it. The
+//! entry point is [`run_docs`].
 
 mod search;
 
-pub use search::anchor;
+pub use search::heading_anchor;
 
 use std::sync::LazyLock;
 
 use clap::CommandFactory;
 
-use crate::cli::overview::meant;
-use crate::context::Context;
+use crate::cli::overview::commands_for_synonym;
+use crate::context::CommandContext;
 use crate::error::{Error, Result};
 use crate::report;
 
@@ -17,7 +18,7 @@ macro_rules! pages {
     ($($name:literal)*) => { &[$(($name, include_str!(concat!("../../docs/", $name, ".md")))),*] };
 }
 
-/// Every page of `docs/`, in the order of the README.
+/// The name and text of every page in `docs/`, in the order of the README.
 pub const PAGES: &[(&str, &str)] = pages![
     "install" "systems" "first-cluster" "first-cluster-zh" "adopt-and-try"
     "emergency" "emergency-zh" "disasters" "backup"
@@ -25,25 +26,27 @@ pub const PAGES: &[(&str, &str)] = pages![
     "inventory" "inventory-keys" "findings" "reference"
 ];
 
-/// Names that pages had, where searching for them does not find what they said. Scripts on nodes, and people, know them.
-const EARLIER: &[(&str, &str)] =
+/// Pairs of a page and its former names, for those names that a search would not lead to the right page. Operators and scripts on the nodes
+/// still use them.
+const FORMER_PAGE_NAMES: &[(&str, &str)] =
     &[("disasters", "drbd"), ("nodes-and-disks", "storage"), ("planned-work", "start-stop"), ("reference", "design behaviour")];
 
-/// Pages that name every command once.
-const LISTS: &[&str] = &["emergency", "findings", "inventory-keys", "reference"];
+/// Pages that mention every command once, and are therefore not about any particular command.
+const OVERVIEW_PAGES: &[&str] = &["emergency", "findings", "inventory-keys", "reference"];
 
-/// What `--help` says of every command, as a page.
-static COMMANDS: LazyLock<String> = LazyLock::new(|| {
+/// A generated page with the `--help` text of every command.
+static COMMANDS_PAGE: LazyLock<String> = LazyLock::new(|| {
     let root = crate::command::Cli::command();
-    let all: String = root.get_subcommands().filter(|command| !command.is_hide_set()).map(|command| help(command, "mfsctl")).collect();
+    let all: String =
+        root.get_subcommands().filter(|command| !command.is_hide_set()).map(|command| render_command_help(command, "mfsctl")).collect();
     format!("# Commands\n\n`mfsctl --help` lists all commands, `mfsctl status -h` shows the options of one.\n{all}")
 });
 
-static INDEX: LazyLock<search::Index> = LazyLock::new(|| search::Index::new(&all().collect::<Vec<_>>()));
+static SEARCH_INDEX: LazyLock<search::SearchIndex> = LazyLock::new(|| search::SearchIndex::new(&all_pages().collect::<Vec<_>>()));
 
-/// With the page that is made here.
-fn all() -> impl Iterator<Item = (&'static str, &'static str)> {
-    PAGES.iter().copied().chain([("commands", COMMANDS.as_str())])
+/// Returns the name and text of every page, including the generated page `commands`.
+fn all_pages() -> impl Iterator<Item = (&'static str, &'static str)> {
+    PAGES.iter().copied().chain([("commands", COMMANDS_PAGE.as_str())])
 }
 
 /// Read the manual: what to do in an emergency, and every task step by step
@@ -58,92 +61,101 @@ fn all() -> impl Iterator<Item = (&'static str, &'static str)> {
 ///   mfsctl docs volume full
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub struct Args {
+pub struct DocsArgs {
     /// The page, a command, or what you look for
     pub page: Vec<String>,
 }
 
-/// Prints a page, a part of one, or the list of them.
-pub fn run(context: &Context, args: &Args) -> Result<()> {
+/// Runs `mfsctl docs`: prints the page or section that best matches the given words, or the list of pages if there are none.
+pub fn run_docs(context: &CommandContext, args: &DocsArgs) -> Result<()> {
     if args.page.is_empty() {
         let title = |text: &'static str| text.lines().next().unwrap_or_default().trim_start_matches("# ");
         let lines: Vec<String> = PAGES.iter().map(|(name, text)| format!("  {name:<18}{}", title(text))).collect();
-        report::data(&format!(
+        report::print_data(&format!(
             "{}\n\n`mfsctl docs NAME` prints one of them. `mfsctl docs` and any words, a question or a message say what helps.",
             lines.join("\n")
         ));
         return Ok(());
     }
-    let words = args.page.join(" ").trim().to_lowercase();
+    let query = args.page.join(" ").trim().to_lowercase();
     let hint = "use other words, or fewer; `mfsctl docs` lists the pages";
-    let (name, mut text) = find(&words).ok_or_else(|| Error::input(format!("no page says {words:?}")).hint(hint))?;
-    if name != words {
-        report::say(&format!("`mfsctl docs {name}` has more"));
-        text = with_others(&words, text);
+    let (name, mut text) = find_in_manual(&query).ok_or_else(|| Error::input(format!("no page says {query:?}")).hint(hint))?;
+    if name != query {
+        report::print_message(&format!("`mfsctl docs {name}` has more"));
+        text = add_related_sections(&query, text);
     }
-    let page = report::manual::page(&text, report::table::terminal_width(), context.color);
-    if !report::pager::show(&page) {
-        report::data(&page);
+    let page = report::manual::render_manual_page(&text, report::table::terminal_width(), context.color);
+    if !report::pager::show_in_pager(&page) {
+        report::print_data(&page);
     }
     Ok(())
 }
 
-/// A command and those below it: what they do, their examples, and what else one must know.
-fn help(command: &clap::Command, above: &str) -> String {
-    let name = format!("{above} {}", command.get_name());
-    let said = command.get_long_about().or(command.get_about()).map(ToString::to_string).unwrap_or_default();
-    let (said, examples) = said.split_once("Examples:\n").unwrap_or((&said, ""));
+/// Renders a command and its subcommands as Markdown sections, each with the summary, the examples and the first paragraph of details.
+fn render_command_help(command: &clap::Command, parent_name: &str) -> String {
+    let name = format!("{parent_name} {}", command.get_name());
+    let description = command.get_long_about().or(command.get_about()).map(ToString::to_string).unwrap_or_default();
+    let (description, examples) = description.split_once("Examples:\n").unwrap_or((&description, ""));
     let examples: String = examples.trim_end().lines().map(|line| format!("  {line}\n")).collect();
-    let (about, more) = said.trim_end().split_once("\n\n").unwrap_or((said.trim_end(), ""));
-    let more = more.split("\n\n").find(|paragraph| !paragraph.starts_with("Exit status")).unwrap_or_default();
-    let below: String = command.get_subcommands().map(|command| help(command, &name)).collect();
-    format!("\n## {name}\n\n{about}\n\n{examples}\n{more}\n{below}")
+    let (about, details) = description.trim_end().split_once("\n\n").unwrap_or((description.trim_end(), ""));
+    let details = details.split("\n\n").find(|paragraph| !paragraph.starts_with("Exit status")).unwrap_or_default();
+    let subcommands: String = command.get_subcommands().map(|command| render_command_help(command, &name)).collect();
+    format!("\n## {name}\n\n{about}\n\n{examples}\n{details}\n{subcommands}")
 }
 
-/// The next best parts by their headings: those that may as well be meant before a text, all others behind it.
-fn with_others(words: &str, shown: String) -> String {
-    let command = |heading: &str| match heading.strip_prefix("mfsctl ") {
+/// Adds pointers to up to four other sections that match `query`: those that score nearly as well before `excerpt`, and the others after
+/// it.
+fn add_related_sections(query: &str, excerpt: String) -> String {
+    let command_for = |heading: &str| match heading.strip_prefix("mfsctl ") {
         Some(name) => format!("`mfsctl {name} --help`"),
-        None => format!("`mfsctl docs {}`", search::typed(heading)),
+        None => format!("`mfsctl docs {}`", search::heading_as_shell_words(heading)),
     };
-    let others = INDEX.others(words).into_iter().filter(|(_, heading)| !shown.contains(heading)).take(4);
+    let others = SEARCH_INDEX.related_headings(query).into_iter().filter(|(_, heading)| !excerpt.contains(heading)).take(4);
     let (near, far): (Vec<_>, Vec<_>) = others.partition(|(is_near, _)| *is_near);
-    let near: Vec<String> = near.into_iter().map(|(_, heading)| command(heading)).collect();
-    let far: String = far.into_iter().map(|(_, heading)| format!("- {}\n", command(heading))).collect();
+    let near: Vec<String> = near.into_iter().map(|(_, heading)| command_for(heading)).collect();
+    let far: String = far.into_iter().map(|(_, heading)| format!("- {}\n", command_for(heading))).collect();
     let before = if near.is_empty() { String::new() } else { format!("Or do you mean {}?\n\n", near.join(", ")) };
-    let behind = if far.is_empty() { String::new() } else { format!("\nIf that is not it:\n\n{far}") };
-    before + &shown + &behind
+    let after = if far.is_empty() { String::new() } else { format!("\nIf that is not it:\n\n{far}") };
+    before + &excerpt + &after
 }
 
-/// The page or heading of that name; else the part of a page with most about that command, or about these words.
-pub fn find(words: &str) -> Option<(&'static str, String)> {
-    let words = words.trim().to_lowercase();
-    if words.is_empty() {
+/// Returns the page name and the text that best match `query`, or `None` if nothing does.
+///
+/// It tries, in order, a page of that name, the section about a command of that name, a heading, the section about a command that the word
+/// is an alias for, and a full-text search.
+pub fn find_in_manual(query: &str) -> Option<(&'static str, String)> {
+    let query = query.trim().to_lowercase();
+    if query.is_empty() {
         return None;
     }
-    let earlier = EARLIER.iter().find(|(_, names)| names.split(' ').any(|name| name == words)).map(|(page, _)| *page);
-    let page = all().find(|(name, _)| *name == earlier.unwrap_or(&words)).map(|(name, text)| (name, text.to_owned()));
-    let said = || INDEX.answer(&words);
-    page.or_else(|| about(&words)).or_else(|| INDEX.headed(&words)).or_else(|| meant(&words).find_map(about)).or_else(said)
+    let renamed_page = FORMER_PAGE_NAMES.iter().find(|(_, names)| names.split(' ').any(|name| name == query)).map(|(page, _)| *page);
+    let page = all_pages().find(|(name, _)| *name == renamed_page.unwrap_or(&query)).map(|(name, text)| (name, text.to_owned()));
+    let full_text_match = || SEARCH_INDEX.best_excerpt(&query);
+    page.or_else(|| find_section_about_command(&query))
+        .or_else(|| SEARCH_INDEX.find_by_heading(&query))
+        .or_else(|| commands_for_synonym(&query).find_map(find_section_about_command))
+        .or_else(full_text_match)
 }
 
-/// The part of a page that says most about a command. A page that begins with it comes first.
-fn about(command: &str) -> Option<(&'static str, String)> {
-    let typed = format!("mfsctl {command}");
-    let of_line = |line: &str, begins: bool| match line.to_lowercase().split("  #").next() {
-        Some(said) if !said.contains(&typed) => 0,
-        _ if line.starts_with("    ") && begins => 10,
+/// Returns the page name and the section that mention `mfsctl <command>` most. Examples count more than prose, and most of all in the
+/// opening section of a page.
+fn find_section_about_command(command: &str) -> Option<(&'static str, String)> {
+    let invocation = format!("mfsctl {command}");
+    let line_weight = |line: &str, is_page_start: bool| match line.to_lowercase().split("  #").next() {
+        Some(code) if !code.contains(&invocation) => 0,
+        _ if line.starts_with("    ") && is_page_start => 10,
         _ if line.starts_with("    ") => 3,
         _ => 1,
     };
-    let parts = PAGES
+    let page_sections = PAGES
         .iter()
-        .filter(|(name, _)| !LISTS.contains(name) && !name.ends_with("-zh"))
-        .flat_map(|(name, text)| search::sections(text).map(move |part| (*name, part)));
-    let weights = parts.map(|(name, part)| (part.lines().map(|line| of_line(line, part.starts_with("# "))).sum::<usize>(), (name, part)));
-    // Of equals the first.
+        .filter(|(name, _)| !OVERVIEW_PAGES.contains(name) && !name.ends_with("-zh"))
+        .flat_map(|(name, text)| search::split_into_sections(text).map(move |section| (*name, section)));
+    let weights = page_sections
+        .map(|(name, section)| (section.lines().map(|line| line_weight(line, section.starts_with("# "))).sum::<usize>(), (name, section)));
+    // On a tie, the first section wins.
     let best = weights.filter(|(weight, _)| *weight > 0).reduce(|best, next| if next.0 > best.0 { next } else { best });
-    best.map(|(_, (name, part))| (name, part.to_owned()))
+    best.map(|(_, (name, section))| (name, section.to_owned()))
 }
 
 #[cfg(test)]
@@ -151,29 +163,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_page_is_carried() {
-        let mut files = crate::archive::testing::names("docs".as_ref());
+    fn every_page_is_embedded() {
+        let mut files = crate::archive::testing::sorted_file_names("docs".as_ref());
         files.retain(|f| f.ends_with(".md"));
         let mut carried: Vec<String> = PAGES.iter().map(|(name, _)| format!("{name}.md")).collect();
         carried.sort();
         assert_eq!(files, carried);
     }
 
-    /// A link that has its page's name becomes the command that prints it.
+    /// A link whose text is the name of its page is rendered as the command that prints that page.
     #[test]
-    fn links_are_part_of_their_sentences() {
+    fn links_rendered_as_commands_follow_no_article() {
         for (name, text) in PAGES {
-            let shown = report::manual::page(text, None, false).split_whitespace().collect::<Vec<_>>().join(" ");
+            let shown = report::manual::render_manual_page(text, None, false).split_whitespace().collect::<Vec<_>>().join(" ");
             assert!(!shown.contains(" a `mfsctl docs ") && !shown.contains(" the `mfsctl docs "), "{name}");
         }
     }
 
-    /// Each command has its page, and so has each name that a page had.
+    /// Every command, and every former name of a page, leads to a page.
     #[test]
-    fn commands_and_earlier_names_lead_to_a_page() {
+    fn commands_and_former_page_names_find_a_page() {
         let root = crate::command::Cli::command();
         let lost: Vec<&str> =
-            root.get_subcommands().map(clap::Command::get_name).filter(|name| *name != "man" && find(name).is_none()).collect();
+            root.get_subcommands().map(clap::Command::get_name).filter(|name| *name != "man" && find_in_manual(name).is_none()).collect();
         assert!(lost.is_empty(), "{lost:?}");
         for (page, names) in [
             ("masters", "failover takeover split-brain PAUSE switchover"),
@@ -189,14 +201,14 @@ mod tests {
             ("upgrade", "upgrade update"),
             ("first-cluster", "deploy provision"),
         ] {
-            let found: Vec<_> = names.split(' ').map(|name| (name, find(name).map(|(page, _)| page))).collect();
+            let found: Vec<_> = names.split(' ').map(|name| (name, find_in_manual(name).map(|(page, _)| page))).collect();
             assert!(found.iter().all(|(_, found)| *found == Some(page)), "{page}: {found:?}");
         }
-        assert!(find("xyzzy").is_none() && find(" ").is_none());
+        assert!(find_in_manual("xyzzy").is_none() && find_in_manual(" ").is_none());
     }
 
-    /// Words as people type them, and how the heading begins of what answers them.
-    const ASKED: &[(&str, &[&str])] = &[
+    /// Pairs of a text that the result must contain, usually the start of a heading, and queries as operators type them.
+    const SAMPLE_QUERIES: &[(&str, &[&str])] = &[
         ("# Your first cluster", &["what do I need", "how do I begin", "getting started", "how many servers"]),
         ("# Take a cluster over", &["try it out", "uninstall"]),
         ("# The inventory", &["config file"]),
@@ -233,12 +245,12 @@ mod tests {
         ("| virtual IP", &["what is a virtual IP and which address do I pick"]),
         ("| chunkserver, chunk |", &["what is a chunkserver"]),
         ("| mfsctl", &["what is mfsctl"]),
-        // Pasted, with what varies.
+        // Pasted messages, including their variable parts.
         ("`Transport endpoint", &["ls: cannot access '/mnt/mfs': Transport endpoint is not connected"]),
         ("`chunkserver disconnected`", &["mfsmaster[7027]: chunkserver disconnected - ip: 10.0.0.14 / port: 9422"]),
         ("`Read-only file system`", &["cp: cannot create regular file '/mnt/mfs/a': Read-only file system"]),
         ("`mountpoint … is not empty`", &["fuse: mountpoint is not empty"]),
-        // Mistyped, or said in other words than those of the manual.
+        // Typos, and wording that differs from the manual's.
         ("a chunkserver is away", &["chnukserver offline", "a storage server crashed"]),
         ("# Stop, restart, work on machines", &["reboot a server safely"]),
         ("### A machine outside the inventory", &["mount it on a machine that is not in the inventory"]),
@@ -248,18 +260,18 @@ mod tests {
     ];
 
     #[test]
-    fn questions_are_answered_by_the_first_part() {
+    fn sample_queries_find_the_expected_section() {
         let mut wrong = Vec::new();
-        for (heading, questions) in ASKED {
+        for (heading, questions) in SAMPLE_QUERIES {
             for question in *questions {
-                let found = find(question).map(|(_, text)| text).unwrap_or_default();
+                let found = find_in_manual(question).map(|(_, text)| text).unwrap_or_default();
                 wrong.extend((!found.contains(heading)).then(|| format!("{question}: not {heading:?} but {:?}", found.lines().next())));
             }
         }
         assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-        assert!(with_others("quota", String::new()).contains("`mfsctl quota get --help`"));
-        // A shell would wait for the other apostrophe.
-        assert!(with_others("replace master disk", String::new()).contains("`mfsctl docs Replace a masters disk`"));
-        assert_eq!(find("replace a masters disk").map(|(page, _)| page), Some("nodes-and-disks"));
+        assert!(add_related_sections("quota", String::new()).contains("`mfsctl quota get --help`"));
+        // The apostrophe is dropped, because a shell would wait for the closing one.
+        assert!(add_related_sections("replace master disk", String::new()).contains("`mfsctl docs Replace a masters disk`"));
+        assert_eq!(find_in_manual("replace a masters disk").map(|(page, _)| page), Some("nodes-and-disks"));
     }
 }

@@ -1,4 +1,5 @@
-//! `mfsctl doctor`: every known fault of such a cluster, each with its id, what was measured, and its fix.
+//! `mfsctl doctor`: checks the cluster for every known fault, and reports each with its id, the measurement and the fix. The entry point is
+//! [`run_doctor`].
 
 mod examine;
 mod fix;
@@ -6,13 +7,13 @@ mod slow;
 
 use serde_json::json;
 
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::engine::fleet::Fleet;
-use crate::error::{Error, Result, word};
+use crate::error::{Error, Result, quote_if_needed};
 use crate::health::{catalogue, is_healthy};
 use crate::inventory::model::Cluster;
-use crate::report::mask::Masker;
-use crate::report::status::headline;
+use crate::report::mask::SecretMasker;
+use crate::report::status::health_headline;
 use crate::report::{self, table};
 
 /// Look for every known fault, and show how to fix it
@@ -47,10 +48,10 @@ use crate::report::{self, table};
 ///   mfsctl doctor --fix --yes
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub struct Args {
+pub struct DoctorArgs {
     /// Look only for what makes it slow
     #[arg(value_enum, value_name = "slow", conflicts_with_all = ["explain", "list", "fix"], hide_possible_values = true)]
-    pub about: Option<About>,
+    pub about: Option<DoctorTopic>,
     /// Explain a finding and how to fix it; needs no cluster
     #[arg(long, value_name = "ID", conflicts_with_all = ["list", "fix"])]
     pub explain: Option<String>,
@@ -70,64 +71,71 @@ pub struct Args {
 
 /// What else it can look for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-pub enum About {
+pub enum DoctorTopic {
     Slow,
 }
 
-pub fn run(context: &Context, args: &Args) -> Result<()> {
+/// Runs `mfsctl doctor`: diagnoses the cluster, or dispatches to `--explain`, `--list`, `--fix` or `slow`.
+pub fn run_doctor(context: &CommandContext, args: &DoctorArgs) -> Result<()> {
     if let Some(id) = &args.explain {
-        return explain(context, id);
+        return explain_finding(context, id);
     }
     if args.list {
-        list(context);
+        print_finding_catalogue(context);
         return Ok(());
     }
-    let cluster = context.cluster()?;
-    if args.about == Some(About::Slow) {
-        return slow::run(context, &cluster);
+    let cluster = context.load_cluster()?;
+    if args.about == Some(DoctorTopic::Slow) {
+        return slow::run_doctor_slow(context, &cluster);
     }
     if args.fix {
-        return fix::run(context, args, &cluster);
+        return fix::run_doctor_fix(context, args, &cluster);
     }
-    diagnose(context, &cluster, &mut context.fleet(&cluster), &[])
+    diagnose_and_print(context, &cluster, &mut context.fleet(&cluster), &[])
 }
 
-/// Examines the cluster and prints what was found; the verdict is its result. `fixed` is what was done on which node before.
-fn diagnose(context: &Context, cluster: &Cluster, fleet: &mut Fleet, fixed: &[(String, String)]) -> Result<()> {
-    let (findings, attempts) = examine::examine(cluster, fleet)?;
+/// Examines the cluster and prints the findings. Returns an error if the cluster is not healthy.
+///
+/// `fixed` lists the repairs made beforehand, as pairs of node and action, for the JSON document.
+fn diagnose_and_print(context: &CommandContext, cluster: &Cluster, fleet: &mut Fleet, fixed: &[(String, String)]) -> Result<()> {
+    let (findings, attempts) = examine::examine_cluster(cluster, fleet)?;
     let name = &cluster.name;
-    let text = if context.json() {
-        format!("{:#}", report::doctor::document(name, &findings, &attempts, fixed))
+    let text = if context.is_json() {
+        format!("{:#}", report::doctor::diagnosis_json(name, &findings, &attempts, fixed))
     } else {
         let width = table::terminal_width().unwrap_or(80);
         let verbose = context.global.verbose > 0;
-        report::doctor::render(name, &findings, &attempts, verbose, context.color, Some(width))
+        report::doctor::render_diagnosis(name, &findings, &attempts, verbose, context.color, Some(width))
     };
-    report::data(&Masker::new(cluster).mask(&text));
+    report::print_data(&SecretMasker::new(cluster).mask(&text));
     if is_healthy(&findings) {
         return Ok(());
     }
-    Err(Error::failed(format!("{name}: {}", headline(&findings))))
+    Err(Error::failed(format!("{name}: {}", health_headline(&findings))))
 }
 
-fn explain(context: &Context, id: &str) -> Result<()> {
-    let Some(entry) = catalogue::find(id) else {
-        let near = catalogue::near(id);
-        let meant = if near.is_empty() { String::new() } else { format!("did you mean {}? ", near.join(", ")) };
-        return Err(Error::input(format!("there is no finding {}", word(id))).hint(meant + "`mfsctl doctor --list` lists them all"));
+/// Prints the explanation and the fix of the finding `id`. For an unknown id, the error suggests similar ones.
+fn explain_finding(context: &CommandContext, id: &str) -> Result<()> {
+    let Some(entry) = catalogue::find_definition(id) else {
+        let similar_ids = catalogue::similar_ids(id);
+        let suggestion = if similar_ids.is_empty() { String::new() } else { format!("did you mean {}? ", similar_ids.join(", ")) };
+        return Err(
+            Error::input(format!("there is no finding {}", quote_if_needed(id))).hint(suggestion + "`mfsctl doctor --list` lists them all")
+        );
     };
-    if context.json() {
-        report::json(&json!(entry));
+    if context.is_json() {
+        report::print_json(&json!(entry));
     } else {
-        report::data(&report::doctor::explained(entry, usize::from(table::terminal_width().unwrap_or(80))));
+        report::print_data(&report::doctor::render_finding_explanation(entry, usize::from(table::terminal_width().unwrap_or(80))));
     }
     Ok(())
 }
 
-fn list(context: &Context) {
-    if context.json() {
-        report::json(&json!(catalogue::all().collect::<Vec<_>>()));
+/// Prints the list of all findings that mfsctl can report.
+fn print_finding_catalogue(context: &CommandContext) {
+    if context.is_json() {
+        report::print_json(&json!(catalogue::all_definitions().collect::<Vec<_>>()));
     } else {
-        report::data(&report::doctor::listed(context.color, table::terminal_width()));
+        report::print_data(&report::doctor::render_finding_catalogue(context.color, table::terminal_width()));
     }
 }

@@ -1,4 +1,5 @@
-//! `mfsctl drill`: the takeover is tried for real, there and back, while a client writes and reads.
+//! `mfsctl drill`: moves the service to the standby and back while a client writes and reads, to test the cluster's availability. The entry
+//! point is [`run_drill`].
 
 mod crash;
 mod lab;
@@ -11,27 +12,27 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 
-use crate::cli::Change;
-use crate::context::Context;
-use crate::engine::run::{self, Results};
-use crate::error::{Error, Kind, Result};
-use crate::fact::journal::{Drill, RunResult};
+use crate::cli::ChangeOptions;
+use crate::context::CommandContext;
+use crate::engine::run::{self, HostResults};
+use crate::error::{Error, ErrorKind, Result};
+use crate::fact::journal::{DrillRecord, RunResult};
 use crate::health::ClusterReport;
-use crate::health::gate::Answer;
-use crate::health::repair::way_to_whole;
-use crate::health::view::whys;
-use crate::inventory::model::Role;
+use crate::health::node_view::join_obstacle_reasons;
+use crate::health::preflight::CheckResult;
+use crate::health::repair::incomplete_chunks_fix;
+use crate::inventory::model::NodeRole;
 use crate::playbook::{self, Playbook};
 use crate::report;
-use crate::workflow::change::refuse_closed;
-use crate::workflow::observe::{ClusterSnapshot, begin, look};
+use crate::workflow::change::ensure_preflight_passed;
+use crate::workflow::observe::{ClusterSnapshot, start_operation_with_snapshot, take_snapshot};
 use crate::workflow::operation::{Operation, RunRecord};
 use crate::workflow::outcome::{RunReport, finish_run};
-use crate::workflow::switchover::receipt::forecast;
-use crate::workflow::switchover::{Direction, Moved, StopOnDrop, perform_switchover};
+use crate::workflow::switchover::timings::describe_expected_pause;
+use crate::workflow::switchover::{StopOnDrop, SwitchoverDirection, SwitchoverOutcome, perform_switchover};
 
-/// Longest time the node that gave the service away gets to be a standby again: a server's restart and a resync.
-const READY_WITHIN: Duration = Duration::from_secs(1800);
+/// Maximum time for the former active master to become a ready standby again. It allows for a reboot and a resync.
+const STANDBY_READY_TIMEOUT: Duration = Duration::from_secs(1800);
 
 /// Test the takeover: move the master to the standby and back while a client writes
 ///
@@ -59,9 +60,9 @@ const READY_WITHIN: Duration = Duration::from_secs(1800);
 ///   mfsctl drill --lab -i prod.yaml -- upgrade all --yes
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub struct Args {
+pub struct DrillArgs {
     #[command(flatten)]
-    change: Change,
+    change: ChangeOptions,
     /// Restart the active master at once, like a power cut, instead of a planned switchover
     #[arg(long)]
     crash: bool,
@@ -73,150 +74,183 @@ pub struct Args {
     operation: Vec<String>,
 }
 
-/// What is known so far.
+/// The results that a drill has collected so far.
 #[derive(Default)]
 struct DrillState {
-    drill: Drill,
-    checks: Vec<Answer>,
-    hosts: Results,
+    drill: DrillRecord,
+    checks: Vec<CheckResult>,
+    hosts: HostResults,
 }
 
-pub fn run(context: &Context, args: &Args) -> Result<()> {
+/// Runs `mfsctl drill`: after the preflight checks and confirmation, moves the service to the standby and back while a client writes
+/// records, and reports the pauses and any lost records.
+pub fn run_drill(context: &CommandContext, args: &DrillArgs) -> Result<()> {
     if args.lab {
-        return lab::run(context, args);
+        return lab::run_drill_in_lab(context, args);
     }
-    let cluster = context.cluster()?;
+    let cluster = context.load_cluster()?;
     if args.crash && cluster.ha.witnesses.is_empty() {
         return Err(Error::input("--crash: without witnesses the standby never takes over by itself")
             .hint("name three nodes under ha.witnesses, or run the drill without --crash"));
     }
-    let playbook = playbook::embedded("failover")?;
+    let playbook = playbook::load_embedded_playbook("failover")?;
     let connector = context.connector();
-    let (mut operation, seen) = begin(context, &cluster, "drill", args.change.dry_run)?;
-    let way = Direction::away(&cluster, &seen.state);
-    let gates = way.ask(&playbook.gates, &seen);
-    let writer = writer::place(&cluster, &seen.state);
-    let words = question(&operation, way, &seen, args.crash, writer.as_ref());
-    if args.change.dry_run && context.json() {
+    let (mut operation, snapshot) = start_operation_with_snapshot(context, &cluster, "drill", args.change.dry_run)?;
+    let direction = SwitchoverDirection::from_active(&cluster, &snapshot.state);
+    let preflight = direction.run_preflight_checks(&playbook.gates, &snapshot);
+    let writer = writer::choose_writer_mount(&cluster, &snapshot.state);
+    let prompt = format_drill_prompt(&operation, direction, &snapshot, args.crash, writer.as_ref());
+    if args.change.dry_run && context.is_json() {
         let client = writer.as_ref().map(|w| json!({ "node": w.node.name, "mount": w.mount }));
-        let all = json!({ "from": way.from.name, "to": way.to.name, "crash": args.crash, "gates": gates, "client": client });
-        report::json(&all);
-    } else if !context.json() {
-        report::data(&report::gate::answers("Pre-checks", &gates, context.color));
+        let document =
+            json!({ "from": direction.from.name, "to": direction.to.name, "crash": args.crash, "gates": preflight, "client": client });
+        report::print_json(&document);
+    } else if !context.is_json() {
+        report::print_data(&report::preflight::render_check_results("Pre-checks", &preflight, context.color));
     }
-    refuse_closed(&operation, &gates, &[])?;
+    ensure_preflight_passed(&operation, &preflight, &[])?;
     if args.crash {
-        refuse_unready(&seen.report, &way.to.name)?;
-        refuse_last_copies(&seen.report, &way.from.name)?;
+        check_standby_can_fail_over(&snapshot.report, &direction.to.name)?;
+        check_crash_risks_no_chunks(&snapshot.report, &direction.from.name)?;
     }
     if args.change.dry_run {
-        report::say(&words);
+        report::print_message(&prompt);
         return Ok(());
     }
-    operation.confirm(args.change.yes, &words)?;
-    operation.begin()?;
+    operation.confirm(args.change.yes, &prompt)?;
+    operation.journal_start()?;
     let stop = AtomicBool::new(false);
-    let mut state = DrillState { drill: Drill { crash: args.crash, ..Drill::default() }, ..DrillState::default() };
-    let (ended, client) = thread::scope(|scope| {
-        let ((begun, writes), stop) = (mpsc::channel(), &stop);
-        let client = writer.map(move |place| scope.spawn(move || writer::write(connector, place, &begun, stop)));
-        let until_done = StopOnDrop(stop);
-        // A client that still logs in when the master goes sees only the end of the gap.
-        let _ = writes.recv();
-        let ended = state.there_and_back(&mut operation, &playbook, way, &seen);
-        drop(until_done);
-        (ended, client.and_then(|c| c.join().ok()))
+    let mut state = DrillState { drill: DrillRecord { crash: args.crash, ..DrillRecord::default() }, ..DrillState::default() };
+    let (outcome, client) = thread::scope(|scope| {
+        let ((started_sender, started_receiver), stop) = (mpsc::channel(), &stop);
+        let client =
+            writer.map(move |mount| scope.spawn(move || writer::write_and_verify_records(connector, mount, &started_sender, stop)));
+        let stop_guard = StopOnDrop(stop);
+        // Wait for the first write. A client that is still logging in when the master goes away would see only the end of the pause.
+        let _ = started_receiver.recv();
+        let outcome = state.move_service_and_return(&mut operation, &playbook, direction, &snapshot);
+        drop(stop_guard);
+        (outcome, client.and_then(|c| c.join().ok()))
     });
     state.drill.client = client;
-    end(&mut operation, &state, ended)
+    conclude_drill(&mut operation, &state, outcome)
 }
 
-/// The pre-checks are those of a planned move, which needs no votes; a standby whose peer is gone does.
-fn refuse_unready(report: &ClusterReport, standby: &str) -> Result<()> {
+/// Refuses if the standby's HA agent reports that it could not take over by itself.
+///
+/// The preflight checks do not cover this: they are those of a switchover, which needs no votes, whereas a standby whose peer is gone does.
+fn check_standby_can_fail_over(report: &ClusterReport, standby: &str) -> Result<()> {
     let agent = report.node(standby).and_then(|n| n.agent.as_ref());
-    let Some(agent) = agent.filter(|a| !a.lacks.is_empty()) else { return Ok(()) };
-    let message = format!("{standby} could not take over by itself: {}", whys(&agent.lacks));
+    let Some(agent) = agent.filter(|a| !a.obstacles.is_empty()) else { return Ok(()) };
+    let message = format!("{standby} could not take over by itself: {}", join_obstacle_reasons(&agent.obstacles));
     Err(Error::refused(message).hint(format!("fix that first; `mfs-ha prove` on {standby} checks again at once")))
 }
 
-/// The active master may be a chunkserver too. What its disks have not written yet is lost, and perhaps the last copy of a chunk with it.
-fn refuse_last_copies(report: &ClusterReport, active: &str) -> Result<()> {
-    let has_chunks = report.node(active).is_some_and(|node| node.is(Role::Chunkserver));
-    let Some(told) = report.master_report().filter(|told| has_chunks && told.chunks.all.endangered > 0) else { return Ok(()) };
-    let message = format!("{active} is a chunkserver too, and may have the only copy of {} chunks", told.chunks.all.endangered);
-    Err(Error::refused(message).hint(way_to_whole(&told.chunks)))
+/// Refuses to crash an active master that is also a chunkserver while chunks are endangered.
+///
+/// A crash loses whatever its disks have not written yet, which may include the last copy of a chunk.
+fn check_crash_risks_no_chunks(report: &ClusterReport, active: &str) -> Result<()> {
+    let has_chunks = report.node(active).is_some_and(|node| node.has_role(NodeRole::Chunkserver));
+    let Some(master_report) = report.master_report().filter(|master_report| has_chunks && master_report.chunks.all.endangered > 0) else {
+        return Ok(());
+    };
+    let message = format!("{active} is a chunkserver too, and may have the only copy of {} chunks", master_report.chunks.all.endangered);
+    Err(Error::refused(message).hint(incomplete_chunks_fix(&master_report.chunks)))
 }
 
-fn question(operation: &Operation, way: Direction, seen: &ClusterSnapshot, crash: bool, writer: Option<&writer::Place>) -> String {
-    let (from, to) = (&way.from.name, &way.to.name);
-    let single = seen.report.master_report().filter(|_| way.from.is(Role::Chunkserver)).map_or(0, |told| told.chunks.all.single_copy);
-    let first = if crash {
-        let unread = match single {
+/// Describes what the drill will do and how long clients will wait, for the confirmation prompt and the dry run.
+fn format_drill_prompt(
+    operation: &Operation,
+    direction: SwitchoverDirection,
+    snapshot: &ClusterSnapshot,
+    crash: bool,
+    writer: Option<&writer::WriterMount>,
+) -> String {
+    let (from, to) = (&direction.from.name, &direction.to.name);
+    let single_copy_chunks = snapshot
+        .report
+        .master_report()
+        .filter(|_| direction.from.has_role(NodeRole::Chunkserver))
+        .map_or(0, |master_report| master_report.chunks.all.single_copy);
+    let first_move = if crash {
+        let unreadable_note = match single_copy_chunks {
             0 => String::new(),
-            _ => format!("; until {from} is back, {single} chunks with goal 1 may be unreadable"),
+            _ => format!("; until {from} is back, {single_copy_chunks} chunks with goal 1 may be unreadable"),
         };
-        format!("{from} restarts at once, as after a power cut, and {to} takes over{unread}")
+        format!("{from} restarts at once, as after a power cut, and {to} takes over{unreadable_note}")
     } else {
         format!("{to} takes over from {from}")
     };
-    let probe = match writer {
-        Some(place) => format!("{} writes to {} meanwhile", place.node.name, place.mount),
+    let writer_note = match writer {
+        Some(mount) => format!("{} writes to {} meanwhile", mount.node.name, mount.mount),
         None => "no client has a mount to write to: only the master's answers are measured".to_owned(),
     };
     format!(
-        "{first}; then the service moves back to {from}. Each time {}. {probe}",
-        forecast(&operation.receipts(), seen.report.master_report())
+        "{first_move}; then the service moves back to {from}. Each time {}. {writer_note}",
+        describe_expected_pause(&operation.past_switchover_timings(), snapshot.report.master_report())
     )
 }
 
 impl DrillState {
-    /// The two moves; where the first does not end as wanted there is no second.
-    fn there_and_back(&mut self, operation: &mut Operation, playbook: &Playbook, way: Direction, seen: &ClusterSnapshot) -> Result<()> {
-        let first = if self.drill.crash { crash::fall(operation, way, seen) } else { perform_switchover(operation, playbook, way, seen) };
-        self.add(first?, way)?;
-        let back = way.back();
-        let seen = ready(operation, playbook, back)?;
-        let second = perform_switchover(operation, playbook, back, &seen)?;
-        self.add(second, back)
+    /// Moves the service to the standby, by a switchover or a crash, and then switches back. The second move is skipped if the first one
+    /// does not succeed.
+    fn move_service_and_return(
+        &mut self,
+        operation: &mut Operation,
+        playbook: &Playbook,
+        direction: SwitchoverDirection,
+        snapshot: &ClusterSnapshot,
+    ) -> Result<()> {
+        let first = if self.drill.crash {
+            crash::crash_active_master(operation, direction, snapshot)
+        } else {
+            perform_switchover(operation, playbook, direction, snapshot)
+        };
+        self.record_move(first?, direction)?;
+        let return_direction = direction.reversed();
+        let snapshot = wait_for_switchback_ready(operation, playbook, return_direction)?;
+        let second = perform_switchover(operation, playbook, return_direction, &snapshot)?;
+        self.record_move(second, return_direction)
     }
 
-    /// Adds a move; an error where it did not end as wanted.
-    fn add(&mut self, moved: Moved, way: Direction) -> Result<()> {
-        let judged = moved.judged(way);
-        if let Some(receipt) = moved.receipt {
-            self.drill.gap_ms = self.drill.gap_ms.max(receipt.gap_ms);
-            self.drill.moves.push(receipt);
+    /// Records the timings, checks and host results of one move of the service. Returns an error if the move did not succeed.
+    fn record_move(&mut self, move_outcome: SwitchoverOutcome, direction: SwitchoverDirection) -> Result<()> {
+        let result = move_outcome.to_result(direction);
+        if let Some(timings) = move_outcome.timings {
+            self.drill.gap_ms = self.drill.gap_ms.max(timings.gap_ms);
+            self.drill.moves.push(timings);
         }
-        self.checks = moved.checks;
-        run::add(&mut self.hosts, moved.results);
-        judged
+        self.checks = move_outcome.checks;
+        run::merge_results(&mut self.hosts, move_outcome.results);
+        result
     }
 }
 
-/// Waits until the service may go home: every gate passes in that direction.
-fn ready(operation: &mut Operation, playbook: &Playbook, back: Direction) -> Result<ClusterSnapshot> {
-    let end = Instant::now() + READY_WITHIN;
-    let mut said = None;
+/// Waits until every preflight check passes for the switchover back to the original master, and returns the last snapshot. Fails on a
+/// timeout or an interrupt.
+fn wait_for_switchback_ready(operation: &mut Operation, playbook: &Playbook, direction: SwitchoverDirection) -> Result<ClusterSnapshot> {
+    let deadline = Instant::now() + STANDBY_READY_TIMEOUT;
+    let mut last_reported = None;
     loop {
-        let seen = look(operation);
-        let gates = back.ask(&playbook.gates, &seen);
-        let Some(closed) = gates.iter().find(|g| !g.passed) else { return Ok(seen) };
-        let why = format!("{}: {}", closed.name, closed.measured);
-        if operation.interrupt.requested() || Instant::now() > end {
-            let message = format!("{} serves; {} cannot take the service back yet: {why}", back.from.name, back.to.name);
-            let kind = if operation.interrupt.requested() { Kind::Interrupted } else { Kind::Incomplete };
-            return Err(Error::new(kind, message).hint(closed.fix.clone()).hint("then `mfsctl failover` moves the service back"));
+        let snapshot = take_snapshot(operation);
+        let preflight = direction.run_preflight_checks(&playbook.gates, &snapshot);
+        let Some(failed_check) = preflight.iter().find(|g| !g.passed) else { return Ok(snapshot) };
+        let reason = format!("{}: {}", failed_check.name, failed_check.measured);
+        if operation.interrupt.is_requested() || Instant::now() > deadline {
+            let message = format!("{} serves; {} cannot take the service back yet: {reason}", direction.from.name, direction.to.name);
+            let kind = if operation.interrupt.is_requested() { ErrorKind::Interrupted } else { ErrorKind::Incomplete };
+            return Err(Error::new(kind, message).hint(failed_check.fix.clone()).hint("then `mfsctl failover` moves the service back"));
         }
-        if Some(closed.name) != said {
-            operation.monitor.note(&format!("waiting for {}: {why}", back.to.name));
-            said = Some(closed.name);
+        if Some(failed_check.name) != last_reported {
+            operation.monitor.print_note(&format!("waiting for {}: {reason}", direction.to.name));
+            last_reported = Some(failed_check.name);
         }
         thread::sleep(Duration::from_secs(1));
     }
 }
 
 /// Fails unless the client has read back every record that was acknowledged.
-fn verify_records(client: &crate::fact::journal::Writes) -> Result<()> {
+fn verify_records(client: &crate::fact::journal::ClientWriteStats) -> Result<()> {
     if let Some(reason) = &client.read_back_error {
         let message = format!("{} could not read its records back, so it is unknown whether any is missing: {reason}", client.node);
         return Err(Error::failed(message).hint(format!("check {} there (`mfsctl status`), then run the drill again", client.mount)));
@@ -228,21 +262,21 @@ fn verify_records(client: &crate::fact::journal::Writes) -> Result<()> {
     Ok(())
 }
 
-/// Keeps the result, tells it, and judges what the client saw.
-fn end(operation: &mut Operation, state: &DrillState, ended: Result<()>) -> Result<()> {
+/// Records the result of the drill in the history and prints it. Returns `outcome`, or an error if acknowledged records are missing.
+fn conclude_drill(operation: &mut Operation, state: &DrillState, outcome: Result<()>) -> Result<()> {
     let DrillState { drill, checks, hosts } = state;
-    let ended = match ended {
+    let outcome = match outcome {
         Ok(()) => drill.client.as_ref().map_or(Ok(()), verify_records),
         other => other,
     };
-    let result = ended.as_ref().err().map_or(RunResult::Done, |error| error.kind.into());
+    let result = outcome.as_ref().err().map_or(RunResult::Done, |error| error.kind.into());
     // The last move of a drill counts as a switchover, too.
     finish_run(operation, &RunRecord { result, hosts, receipt: drill.moves.last(), drill: Some(drill) }, |operation| {
-        let seconds = operation.seconds();
+        let seconds = operation.elapsed_seconds();
         Ok(RunReport {
             document: Some(json!({ "run": operation.run_id, "result": result, "seconds": seconds, "checks": checks, "drill": drill })),
-            text: vec![report::drill::text(drill, checks, operation.context.color)],
-            verdict: ended.map(|()| Vec::new()),
+            text: vec![report::drill::render_drill_result(drill, checks, operation.context.color)],
+            verdict: outcome.map(|()| Vec::new()),
         })
     })
 }
@@ -253,35 +287,37 @@ mod tests {
 
     #[test]
     fn a_drill_succeeds_only_if_every_record_was_read_back() {
-        use crate::fact::journal::Writes;
-        let complete = Writes { records: 5, ..Writes::default() };
+        use crate::fact::journal::ClientWriteStats;
+        let complete = ClientWriteStats { records: 5, ..ClientWriteStats::default() };
         assert!(verify_records(&complete).is_ok());
-        let failure = |writes: Writes| verify_records(&writes).unwrap_err().document().to_string();
-        assert!(failure(Writes { missing: 2, ..complete.clone() }).contains("2 records are missing"));
+        let failure = |writes: ClientWriteStats| verify_records(&writes).unwrap_err().to_json().to_string();
+        assert!(failure(ClientWriteStats { missing: 2, ..complete.clone() }).contains("2 records are missing"));
         assert!(
-            failure(Writes { read_back_error: Some("timeout".into()), ..complete }).contains("unknown whether any is missing: timeout")
+            failure(ClientWriteStats { read_back_error: Some("timeout".into()), ..complete })
+                .contains("unknown whether any is missing: timeout")
         );
     }
 
     #[test]
-    fn a_standby_without_votes_is_not_left_alone() {
-        let mut report = crate::health::testing::healthy();
-        assert!(refuse_unready(&report, "node2").is_ok());
-        let lack = crate::fact::ha_report::Lack::read("votes 1 of 3 witnesses answer, no majority", &Default::default()).unwrap();
-        report.node_mut("node2").agent.as_mut().unwrap().lacks.push(lack);
-        let refused = refuse_unready(&report, "node2").unwrap_err();
-        assert!(matches!(refused.kind, Kind::Refused) && refused.message().contains("1 of 3 witnesses"), "{}", refused.message());
+    fn crash_drill_is_refused_if_the_standby_has_no_quorum() {
+        let mut report = crate::health::testing::healthy_report();
+        assert!(check_standby_can_fail_over(&report, "node2").is_ok());
+        let lack =
+            crate::fact::ha_report::PromotionObstacle::parse("votes 1 of 3 witnesses answer, no majority", &Default::default()).unwrap();
+        report.node_mut("node2").agent.as_mut().unwrap().obstacles.push(lack);
+        let refused = check_standby_can_fail_over(&report, "node2").unwrap_err();
+        assert!(matches!(refused.kind, ErrorKind::Refused) && refused.message().contains("1 of 3 witnesses"), "{}", refused.message());
     }
 
     #[test]
-    fn the_last_copy_of_a_chunk_is_not_risked() {
-        let mut report = crate::health::testing::healthy();
+    fn crash_drill_is_refused_if_it_risks_the_last_copy_of_a_chunk() {
+        let mut report = crate::health::testing::healthy_report();
         report.master_report_mut().chunks.all.endangered = 4;
-        assert!(refuse_last_copies(&report, "node1").is_ok(), "it has no chunks");
-        report.node_mut("node1").roles.insert(Role::Chunkserver);
-        let refused = refuse_last_copies(&report, "node1").unwrap_err();
-        assert!(matches!(refused.kind, Kind::Refused) && refused.message().contains("only copy of 4 chunks"), "{}", refused.message());
+        assert!(check_crash_risks_no_chunks(&report, "node1").is_ok(), "it has no chunks");
+        report.node_mut("node1").roles.insert(NodeRole::Chunkserver);
+        let refused = check_crash_risks_no_chunks(&report, "node1").unwrap_err();
+        assert!(matches!(refused.kind, ErrorKind::Refused) && refused.message().contains("only copy of 4 chunks"), "{}", refused.message());
         report.master_report_mut().chunks.all.endangered = 0;
-        assert!(refuse_last_copies(&report, "node1").is_ok());
+        assert!(check_crash_risks_no_chunks(&report, "node1").is_ok());
     }
 }

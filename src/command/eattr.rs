@@ -1,10 +1,10 @@
-//! `mfsctl eattr`: MooseFS' extra attributes.
+//! `mfsctl eattr`: shows and changes MooseFS's extra attributes of files and directories. The entry point is [`run_eattr`].
 
-use crate::context::Context;
-use crate::error::{Error, Result, word};
-use crate::files::access::Need;
-use crate::protocol::files::{EATTRS, How, PROTECTION};
-use crate::workflow::file_settings::{self, Targets};
+use crate::context::CommandContext;
+use crate::error::{Error, Result, quote_if_needed};
+use crate::files::access::RequiredAccess;
+use crate::protocol::files::{EATTR_NAMES, PROTECTION_EATTRS, SetMode};
+use crate::workflow::file_settings::{self, PathTargetArgs};
 
 /// Show or set extra attributes of files and folders
 ///
@@ -18,13 +18,13 @@ use crate::workflow::file_settings::{self, Targets};
 ///   mfsctl eattr set noowner /business1/shared --recursive
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub struct Args {
+pub struct EattrArgs {
     #[command(subcommand)]
-    command: Sub,
+    command: EattrCommand,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum Sub {
+enum EattrCommand {
     /// Show the extra attributes of files and folders
     ///
     /// Changes nothing.
@@ -35,7 +35,7 @@ enum Sub {
     /// Examples:
     ///   mfsctl eattr get /business1 --recursive
     #[command(verbatim_doc_comment)]
-    Get(Targets),
+    Get(PathTargetArgs),
     /// Add extra attributes to files and folders
     ///
     /// Attributes that are already set stay.
@@ -46,7 +46,7 @@ enum Sub {
     /// Examples:
     ///   mfsctl eattr set noowner,nodatacache /business1/shared
     #[command(verbatim_doc_comment)]
-    Set(ChangeArgs),
+    Set(EattrChangeArgs),
     /// Remove extra attributes from files and folders
     ///
     /// All others stay.
@@ -56,38 +56,50 @@ enum Sub {
     /// Examples:
     ///   mfsctl eattr delete noowner /business1/shared --recursive
     #[command(verbatim_doc_comment)]
-    Delete(ChangeArgs),
+    Delete(EattrChangeArgs),
 }
 
 #[derive(Debug, clap::Args)]
-struct ChangeArgs {
+struct EattrChangeArgs {
     /// One or more, with commas between them
     #[arg(value_name = "ATTRIBUTES")]
     attributes: String,
     #[command(flatten)]
-    targets: Targets,
+    targets: PathTargetArgs,
 }
 
-pub fn run(context: &Context, args: &Args) -> Result<()> {
+/// Dispatches the subcommands of `mfsctl eattr`.
+pub fn run_eattr(context: &CommandContext, args: &EattrArgs) -> Result<()> {
     match &args.command {
-        Sub::Get(targets) => file_settings::get(context, targets, "eattr", |files, inode, all| files.eattrs(inode, all), shown),
-        Sub::Set(args) => change(context, args, How::Raise),
-        Sub::Delete(args) => change(context, args, How::Lower),
+        EattrCommand::Get(targets) => file_settings::print_settings(
+            context,
+            targets,
+            "eattr",
+            |files, inode, recursive| files.query_eattrs(inode, recursive),
+            format_eattrs,
+        ),
+        EattrCommand::Set(args) => change_eattrs(context, args, SetMode::Raise),
+        EattrCommand::Delete(args) => change_eattrs(context, args, SetMode::Lower),
     }
 }
 
-fn shown(bits: &u8) -> (serde_json::Value, String) {
-    let names: Vec<&str> = (0..8).filter(|bit| bits & 1 << bit != 0).map(|bit| EATTRS[bit]).collect();
+/// Returns the names of the extra attributes in `bits`, as a JSON array and as text for the terminal.
+fn format_eattrs(bits: &u8) -> (serde_json::Value, String) {
+    let names: Vec<&str> = (0..8).filter(|bit| bits & 1 << bit != 0).map(|bit| EATTR_NAMES[bit]).collect();
     (names.clone().into(), if names.is_empty() { "-".to_owned() } else { names.join(", ") })
 }
 
-fn change(context: &Context, args: &ChangeArgs, how: How) -> Result<()> {
+/// Sets or clears, depending on `mode`, the extra attributes named in `args` on its paths. Attributes that protect a file require an export
+/// with the `admin` option.
+fn change_eattrs(context: &CommandContext, args: &EattrChangeArgs, mode: SetMode) -> Result<()> {
     let mut bits = 0;
     for name in args.attributes.split(',').map(str::trim) {
-        let bit = EATTRS.iter().position(|known| *known == name);
-        let unknown = || Error::input(format!("{}: not an extra attribute", word(name))).hint(format!("they are: {}", EATTRS.join(", ")));
+        let bit = EATTR_NAMES.iter().position(|known| *known == name);
+        let unknown = || {
+            Error::input(format!("{}: not an extra attribute", quote_if_needed(name))).hint(format!("they are: {}", EATTR_NAMES.join(", ")))
+        };
         bits |= 1 << bit.ok_or_else(unknown)?;
     }
-    let need = if bits & PROTECTION == 0 { Need::Change } else { Need::Admin };
-    file_settings::change(context, &args.targets, need, |files, inode, recursive| files.set_eattrs(inode, bits, how, recursive))
+    let access = if bits & PROTECTION_EATTRS == 0 { RequiredAccess::Write } else { RequiredAccess::Admin };
+    file_settings::change_settings(context, &args.targets, access, |files, inode, recursive| files.set_eattrs(inode, bits, mode, recursive))
 }

@@ -1,16 +1,16 @@
-//! `mfsctl exec`: one command on many nodes.
+//! `mfsctl exec`: runs one command on many nodes in parallel. The entry point is [`run_exec`].
 
 use std::io::Read;
 use std::time::Duration;
 
 use serde_json::json;
 
-use crate::context::Context;
-use crate::error::{Error, Kind, Result};
+use crate::context::CommandContext;
+use crate::error::{Error, ErrorKind, Result};
 use crate::inventory::unit;
-use crate::remote::{Exit, LogDetail, Output, RemoteError, Request};
+use crate::remote::{CommandExit, CommandOutput, CommandRequest, LogDetail, RemoteError};
 use crate::report;
-use crate::report::format::clean_lines;
+use crate::report::format::sanitize_lines;
 use crate::workflow::nodes;
 
 /// Run a command as root on nodes of the cluster
@@ -36,12 +36,12 @@ use crate::workflow::nodes;
 ///   mfsctl exec node3 --stdin -- sh -s < repair.sh
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub struct Args {
+pub struct ExecArgs {
     /// Nodes: names, globs, roles, groups, !exceptions; default: all
     #[arg(value_name = "HOSTS")]
     pub nodes: Option<String>,
     /// Time limit on each node
-    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = time)]
+    #[arg(long, value_name = "TIME", default_value = "1h", value_parser = parse_timeout)]
     pub timeout: Duration,
     /// Give standard input to the command, the same on every node
     #[arg(long)]
@@ -51,113 +51,125 @@ pub struct Args {
     pub command: Vec<String>,
 }
 
-fn time(text: &str) -> std::result::Result<Duration, String> {
-    unit::duration(text).filter(|time| !time.is_zero()).ok_or_else(|| "write 30s, 5m or 1h".to_owned())
+/// Parses the value of `--timeout`, which must be a non-zero duration such as `30s` or `5m`.
+fn parse_timeout(text: &str) -> std::result::Result<Duration, String> {
+    unit::parse_duration(text).filter(|time| !time.is_zero()).ok_or_else(|| "write 30s, 5m or 1h".to_owned())
 }
 
-type End = std::result::Result<Output, RemoteError>;
+/// The output of the command on one node, or the reason why it did not run to completion.
+type ExecResult = std::result::Result<CommandOutput, RemoteError>;
 
-/// Statuses of ssh(1) and timeout(1) for what is no end of the command's own.
-const NOT_REACHED: u8 = 255;
-const TIME_OVER: u8 = 124;
-/// What a shell adds to a signal's number; the numbers of the few signals that have one everywhere.
-const SIGNALLED: u8 = 128;
-const SIGNALS: [(&str, u8); 6] = [("HUP", 1), ("INT", 2), ("ABRT", 6), ("KILL", 9), ("SEGV", 11), ("TERM", 15)];
+/// Exit status for a node that could not be reached, as in ssh(1).
+const EXIT_UNREACHABLE: u8 = 255;
+/// Exit status for a command that timed out, as in timeout(1).
+const EXIT_TIMEOUT: u8 = 124;
+/// The offset that a shell adds to a signal number to form an exit status.
+const EXIT_SIGNAL_BASE: u8 = 128;
+/// The few signals that have the same number on every system.
+const SIGNAL_NUMBERS: [(&str, u8); 6] = [("HUP", 1), ("INT", 2), ("ABRT", 6), ("KILL", 9), ("SEGV", 11), ("TERM", 15)];
 
-/// Runs it.
+/// Runs `mfsctl exec`: executes the command on the selected nodes in parallel, and prints each node's output.
 ///
 /// # Errors
-/// A wrong selector; else the exit status of the command.
-pub fn run(context: &Context, args: &Args) -> Result<()> {
-    let cluster = context.cluster()?;
-    let names = nodes::named(&cluster, args.nodes.as_deref().unwrap_or("all"))?;
-    let mut request = Request::new(args.command.clone()).within(args.timeout).with_log_detail(LogDetail::SizesOnly);
+/// Fails for an invalid node selector. Otherwise the error carries the first non-zero exit status, in inventory order.
+pub fn run_exec(context: &CommandContext, args: &ExecArgs) -> Result<()> {
+    let cluster = context.load_cluster()?;
+    let names = nodes::select_nodes(&cluster, args.nodes.as_deref().unwrap_or("all"))?;
+    let mut request = CommandRequest::new(args.command.clone()).with_timeout(args.timeout).with_log_detail(LogDetail::SizesOnly);
     if args.stdin {
         std::io::stdin().lock().read_to_end(&mut request.stdin).map_err(|e| Error::failed(format!("cannot read standard input: {e}")))?;
     }
     let connector = context.connector();
     let mut fleet = context.fleet(&cluster);
-    let alone = names.len() == 1;
+    let is_single_node = names.len() == 1;
     let width = names.iter().map(String::len).max().unwrap_or_default();
-    let ends = fleet.each(&names, |node, slot, gate| {
-        let mut end = gate.pass(|| slot.connect(connector, node)?.run(&request));
-        if !context.json() {
-            show(&node.name, (!alone).then_some(width), &end);
-            // Hundreds of nodes may print megabytes each.
-            if let Ok(output) = &mut end {
+    let results = fleet.for_each_host(&names, |node, slot, semaphore| {
+        let mut result = semaphore.with_permit(|| slot.connect(connector, node)?.run(&request));
+        if !context.is_json() {
+            print_node_output(&node.name, (!is_single_node).then_some(width), &result);
+            // Free the printed output, because hundreds of nodes may produce megabytes each.
+            if let Ok(output) = &mut result {
                 (output.stdout, output.stderr) = (Vec::new(), Vec::new());
             }
         }
-        end
+        result
     });
-    let ends: Vec<(&str, &End)> = cluster.nodes.iter().filter_map(|n| Some((n.name.as_str(), ends.get(&n.name)?))).collect();
-    if context.json() {
-        let all: Vec<_> = ends.iter().map(|(node, end)| document(node, end)).collect();
-        report::json(&json!({ "nodes": all }));
+    let results: Vec<(&str, &ExecResult)> = cluster.nodes.iter().filter_map(|n| Some((n.name.as_str(), results.get(&n.name)?))).collect();
+    if context.is_json() {
+        let documents: Vec<_> = results.iter().map(|(node, result)| result_to_json(node, result)).collect();
+        report::print_json(&json!({ "nodes": documents }));
     }
-    match ends.iter().map(|(_, end)| status(end)).find(|status| *status != 0) {
-        Some(status) => Err(Error::new(Kind::Verdict(status), "")),
+    match results.iter().map(|(_, result)| exit_status_of(result)).find(|status| *status != 0) {
+        Some(status) => Err(Error::new(ErrorKind::ExitStatus(status), "")),
         None => Ok(()),
     }
 }
 
-fn status(end: &End) -> u8 {
-    match end {
-        Ok(Output { exit: Exit::Code(code), .. }) => u8::try_from(*code).unwrap_or(u8::MAX),
-        Ok(Output { exit: Exit::Signal(name), .. }) => {
-            SIGNALLED + SIGNALS.iter().find(|(known, _)| known == name).map_or(0, |(_, number)| *number)
+/// Maps a node's result to a shell-style exit status: the command's own, 128 plus the signal number, 124 for a timeout, or 255 for a
+/// connection error.
+fn exit_status_of(result: &ExecResult) -> u8 {
+    match result {
+        Ok(CommandOutput { exit: CommandExit::Code(code), .. }) => u8::try_from(*code).unwrap_or(u8::MAX),
+        Ok(CommandOutput { exit: CommandExit::Signal(name), .. }) => {
+            EXIT_SIGNAL_BASE + SIGNAL_NUMBERS.iter().find(|(known, _)| known == name).map_or(0, |(_, number)| *number)
         }
-        Err(RemoteError::Timeout { .. }) => TIME_OVER,
-        Err(_) => NOT_REACHED,
+        Err(RemoteError::Timeout { .. }) => EXIT_TIMEOUT,
+        Err(_) => EXIT_UNREACHABLE,
     }
 }
 
-/// An error with its next step. What mfsctl does itself can be done again; of this command only its author knows.
-fn with_advice(error: &RemoteError) -> Error {
+/// Converts a remote error into a command error with a hint.
+///
+/// After a lost connection, the hint does not recommend a retry: mfsctl's own actions can be repeated safely, but only the operator knows
+/// whether this command can.
+fn error_with_hint(error: &RemoteError) -> Error {
     match error {
         RemoteError::Lost { node, .. } => Error::failed(error.to_string())
-            .node(node)
+            .with_node(node)
             .hint("it is not known how far the command came, and it may still run there: look before you run it again"),
         _ => error.clone().into(),
     }
 }
 
-/// One node's output as it is; of several, each line with the node's name in a column of that width.
-fn show(node: &str, width: Option<usize>, end: &End) {
-    let output = match end {
+/// Prints one node's output or error. If `name_width` is given, each line is prefixed with the node's name, padded to that width; otherwise
+/// the output is passed through unchanged.
+fn print_node_output(node: &str, name_width: Option<usize>, result: &ExecResult) {
+    let output = match result {
         Ok(output) => output,
-        Err(error) => return report::say(&clean_lines(&format!("error: {}", with_advice(error)))),
+        Err(error) => return report::print_message(&sanitize_lines(&format!("error: {}", error_with_hint(error)))),
     };
-    let Some(width) = width else {
-        // A reader who has had enough ends nothing: the command is over.
-        let _ = report::bytes(&output.stdout);
-        report::raw_talk(&output.stderr);
+    let Some(name_width) = name_width else {
+        // A closed pipe can be ignored: the command has already finished, so there is nothing to stop.
+        let _ = report::stream_bytes(&output.stdout);
+        report::print_raw_stderr(&output.stderr);
         return;
     };
-    let named = |text: String| -> String { text.lines().map(|line| format!("{node:width$}  {}\n", clean_lines(line))).collect() };
-    let _ = report::flow(&named(output.text()));
-    report::raw_talk(named(output.error_text()).as_bytes());
+    let prefix_lines =
+        |text: String| -> String { text.lines().map(|line| format!("{node:name_width$}  {}\n", sanitize_lines(line))).collect() };
+    let _ = report::stream_text(&prefix_lines(output.stdout_text()));
+    report::print_raw_stderr(prefix_lines(output.stderr_text()).as_bytes());
     match &output.exit {
-        Exit::Code(0) => {}
-        Exit::Code(code) => report::say(&format!("{node:width$}  exit status {code}")),
-        Exit::Signal(name) => report::say(&format!("{node:width$}  ended by SIG{name}")),
+        CommandExit::Code(0) => {}
+        CommandExit::Code(code) => report::print_message(&format!("{node:name_width$}  exit status {code}")),
+        CommandExit::Signal(name) => report::print_message(&format!("{node:name_width$}  ended by SIG{name}")),
     }
 }
 
-fn document(node: &str, end: &End) -> serde_json::Value {
-    match end {
+/// Returns one node's result as a JSON object, which has the same keys whether or not the command ran.
+fn result_to_json(node: &str, result: &ExecResult) -> serde_json::Value {
+    match result {
         Ok(output) => {
             let (code, signal) = match &output.exit {
-                Exit::Code(code) => (Some(*code), None),
-                Exit::Signal(name) => (None, Some(name)),
+                CommandExit::Code(code) => (Some(*code), None),
+                CommandExit::Signal(name) => (None, Some(name)),
             };
             json!({
-                "node": node, "exit": code, "signal": signal, "stdout": output.text(), "stderr": output.error_text(),
+                "node": node, "exit": code, "signal": signal, "stdout": output.stdout_text(), "stderr": output.stderr_text(),
                 "seconds": output.elapsed.as_secs_f64(), "error": null,
             })
         }
         Err(error) => {
-            let error = with_advice(error).document();
+            let error = error_with_hint(error).to_json();
             json!({ "node": node, "exit": null, "signal": null, "stdout": "", "stderr": "", "seconds": null, "error": error })
         }
     }
@@ -167,31 +179,31 @@ fn document(node: &str, end: &End) -> serde_json::Value {
 mod tests {
     use super::*;
 
-    fn ended(exit: Exit) -> End {
-        Ok(Output { exit, stdout: b"a\n".to_vec(), stderr: Vec::new(), elapsed: Duration::from_millis(1500) })
+    fn result_with_exit(exit: CommandExit) -> ExecResult {
+        Ok(CommandOutput { exit, stdout: b"a\n".to_vec(), stderr: Vec::new(), elapsed: Duration::from_millis(1500) })
     }
 
     #[test]
-    fn ends_keep_their_status() {
-        assert_eq!(status(&ended(Exit::Code(3))), 3);
-        assert_eq!(status(&ended(Exit::Signal("KILL".to_owned()))), 137);
+    fn results_map_to_shell_exit_statuses() {
+        assert_eq!(exit_status_of(&result_with_exit(CommandExit::Code(3))), 3);
+        assert_eq!(exit_status_of(&result_with_exit(CommandExit::Signal("KILL".to_owned()))), 137);
         let (node, command, deadline) = ("a".to_owned(), "x".to_owned(), Duration::from_secs(1));
-        let late = RemoteError::Timeout { node, command, deadline, printed: crate::remote::Printed::default() };
-        assert_eq!(status(&Err(late)), 124);
-        assert_eq!(status(&Err(RemoteError::Lost { node: "a".to_owned(), reason: "x".to_owned() })), 255);
+        let late = RemoteError::Timeout { node, command, deadline, partial_stdout: crate::remote::PartialStdout::default() };
+        assert_eq!(exit_status_of(&Err(late)), 124);
+        assert_eq!(exit_status_of(&Err(RemoteError::Lost { node: "a".to_owned(), reason: "x".to_owned() })), 255);
     }
 
     #[test]
-    fn programs_get_every_end_in_one_form() {
-        let told = document("a", &ended(Exit::Code(0)));
-        assert_eq!((&told["exit"], &told["stdout"], &told["error"]), (&json!(0), &json!("a\n"), &json!(null)));
-        let told = document("a", &Err(RemoteError::Refused { node: "a".to_owned(), address: "a:22".to_owned() }));
-        assert_eq!((&told["exit"], &told["error"]["kind"], &told["error"]["node"]), (&json!(null), &json!("failed"), &json!("a")));
+    fn json_has_the_same_keys_for_output_and_errors() {
+        let json = result_to_json("a", &result_with_exit(CommandExit::Code(0)));
+        assert_eq!((&json["exit"], &json["stdout"], &json["error"]), (&json!(0), &json!("a\n"), &json!(null)));
+        let json = result_to_json("a", &Err(RemoteError::Refused { node: "a".to_owned(), address: "a:22".to_owned() }));
+        assert_eq!((&json["exit"], &json["error"]["kind"], &json["error"]["node"]), (&json!(null), &json!("failed"), &json!("a")));
     }
 
     #[test]
-    fn a_command_cut_off_is_not_advised_to_be_run_twice() {
-        let error = with_advice(&RemoteError::Lost { node: "a".to_owned(), reason: "no answer for 20 s".to_owned() });
+    fn lost_connection_does_not_advise_a_blind_retry() {
+        let error = error_with_hint(&RemoteError::Lost { node: "a".to_owned(), reason: "no answer for 20 s".to_owned() });
         assert_eq!(error.node.as_deref(), Some("a"));
         assert!(error.hints.iter().all(|hint| hint.contains("look before you run it again")) && !error.hints.is_empty());
     }

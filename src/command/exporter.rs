@@ -1,18 +1,18 @@
-//! `mfsctl exporter`: the cluster's metrics over HTTP, for Prometheus.
+//! `mfsctl exporter`: serves the cluster's metrics over HTTP for Prometheus. The entry point is [`run_exporter`].
 
-mod gatherer;
+mod collector;
 mod server;
 
 use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::context::Context;
-use crate::engine::interrupt::Interrupt;
+use crate::context::CommandContext;
+use crate::engine::interrupt::InterruptFlag;
 use crate::error::{Error, Result};
 use crate::report;
 
-use gatherer::Gatherer;
+use collector::MetricsCollector;
 
 /// Serve the cluster's metrics over HTTP, for Prometheus
 ///
@@ -31,7 +31,7 @@ use gatherer::Gatherer;
 ///   curl -s http://127.0.0.1:9426/metrics | grep mfs_cluster_healthy
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub struct Args {
+pub struct ExporterArgs {
     /// Address and port to listen on
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:9426")]
     pub listen: SocketAddr,
@@ -40,23 +40,24 @@ pub struct Args {
     pub interval: u32,
 }
 
-/// Serves until told to end.
-pub fn run(context: &Context, args: &Args) -> Result<()> {
-    let cluster = context.cluster()?;
+/// Runs `mfsctl exporter`: collects metrics in the background and serves them over HTTP until a signal arrives.
+pub fn run_exporter(context: &CommandContext, args: &ExporterArgs) -> Result<()> {
+    let cluster = context.load_cluster()?;
     let listener = TcpListener::bind(args.listen).map_err(|e| {
         Error::failed(format!("{}: {e}", args.listen)).hint("another program may listen there: --listen names another address")
     })?;
     let address = listener.local_addr().unwrap_or(args.listen);
-    let interrupt = Interrupt::listen().map_err(|e| Error::failed(format!("signals: {e}")))?;
+    let interrupt = InterruptFlag::listen().map_err(|e| Error::failed(format!("signals: {e}")))?;
     let interval = Duration::from_secs(u64::from(args.interval));
-    let gatherer = Gatherer::start(cluster, Arc::clone(&context.connector), usize::from(context.global.jobs), interval, interrupt.clone());
-    report::say(&format!("metrics of {} on http://{address}/metrics, gathered every {} s", gatherer.cluster, args.interval));
+    let collector =
+        MetricsCollector::start(cluster, Arc::clone(&context.connector), usize::from(context.global.jobs), interval, interrupt.clone());
+    report::print_message(&format!("metrics of {} on http://{address}/metrics, gathered every {} s", collector.cluster, args.interval));
     if !address.ip().is_loopback() {
-        report::say("warning: everybody who can reach this address can read names, addresses and state of the cluster");
+        report::print_message("warning: everybody who can reach this address can read names, addresses and state of the cluster");
     }
-    server::serve(&listener, &|path| gatherer.answer(path), &|| interrupt.requested() || gatherer.ended())
+    server::serve_http(&listener, &|path| collector.handle_get(path), &|| interrupt.is_requested() || collector.has_stopped())
         .map_err(|e| Error::failed(format!("{address}: {e}")))?;
-    if interrupt.requested() {
+    if interrupt.is_requested() {
         Ok(())
     } else {
         Err(Error::failed("the background collection stopped unexpectedly").hint("this is a fault of mfsctl: please report it"))

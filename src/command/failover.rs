@@ -1,12 +1,13 @@
-//! `mfsctl failover` and `failback`: the service moves to the other master, planned.
+//! `mfsctl failover` and `mfsctl failback`: a planned switchover of the service to the other master, or a forced failover with `--force`.
+//! The entry points are [`run_failover`] and [`run_failback`].
 
 mod force;
 
-use crate::cli::Change;
-use crate::context::Context;
+use crate::cli::ChangeOptions;
+use crate::context::CommandContext;
 use crate::error::Result;
 
-use crate::workflow::switchover::{Request, switchover};
+use crate::workflow::switchover::{SwitchoverRequest, run_switchover};
 
 /// Move the metadata master to the standby
 ///
@@ -39,7 +40,7 @@ use crate::workflow::switchover::{Request, switchover};
 ///   mfsctl failover --force --dead node1
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub struct Args {
+pub struct FailoverArgs {
     /// The master to move to [default: the one that does not serve]
     #[arg(long, value_name = "NODE")]
     pub to: Option<String>,
@@ -48,7 +49,7 @@ pub struct Args {
     #[arg(long, value_name = "CHECK", conflicts_with = "force")]
     accept: Vec<String>,
     #[command(flatten)]
-    change: Change,
+    change: ChangeOptions,
     /// The active master is dead: let the other one take over without it
     #[arg(long)]
     pub force: bool,
@@ -72,7 +73,7 @@ pub struct Args {
 ///   mfsctl failback --wait --yes
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub struct BackArgs {
+pub struct FailbackArgs {
     /// Wait until a running resync has ended
     #[arg(long)]
     pub wait: bool,
@@ -81,23 +82,38 @@ pub struct BackArgs {
     #[arg(long, value_name = "CHECK")]
     accept: Vec<String>,
     #[command(flatten)]
-    change: Change,
+    change: ChangeOptions,
 }
 
-pub fn run(context: &Context, args: &Args) -> Result<()> {
+/// Runs `mfsctl failover`: a planned switchover to the other master or, with `--force`, a failover without the active master.
+pub fn run_failover(context: &CommandContext, args: &FailoverArgs) -> Result<()> {
     if args.force {
-        return force::force(context, args);
+        return force::run_forced_failover(context, args);
     }
-    let request = Request { what: "failover", to: args.to.clone(), accept: args.accept.clone(), change: args.change, ..Request::default() };
-    switchover(context, &request)
+    let request = SwitchoverRequest {
+        command_name: "failover",
+        to: args.to.clone(),
+        accept: args.accept.clone(),
+        change: args.change,
+        ..SwitchoverRequest::default()
+    };
+    run_switchover(context, &request)
 }
 
-pub fn back(context: &Context, args: &BackArgs) -> Result<()> {
-    let cluster = context.cluster()?;
+/// Runs `mfsctl failback`: a planned switchover to the preferred master.
+pub fn run_failback(context: &CommandContext, args: &FailbackArgs) -> Result<()> {
+    let cluster = context.load_cluster()?;
     let preferred = cluster.masters()[0].name.clone();
     let accept = args.accept.clone();
-    switchover(
+    run_switchover(
         context,
-        &Request { what: "failback", to: Some(preferred), wait: args.wait, accept, change: args.change, ..Request::default() },
+        &SwitchoverRequest {
+            command_name: "failback",
+            to: Some(preferred),
+            wait_for_resync: args.wait,
+            accept,
+            change: args.change,
+            ..SwitchoverRequest::default()
+        },
     )
 }

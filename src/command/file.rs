@@ -1,4 +1,5 @@
-//! `mfsctl file` and `mfsctl dir`: what the master knows of files and folders, their missing chunks, and the repair.
+//! `mfsctl file` and `mfsctl dir`: show what the master knows about files and directories, find missing chunks, and repair files. The entry
+//! points are [`run_file`] and [`run_dir`].
 
 mod check;
 mod repair;
@@ -7,12 +8,12 @@ use std::ffi::OsString;
 
 use serde_json::json;
 
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::error::{Error, Result};
-use crate::files::access::Need;
+use crate::files::access::RequiredAccess;
 use crate::files::path;
 use crate::report::{self, table};
-use crate::workflow::files::{self, about};
+use crate::workflow::files::{self, error_with_path};
 
 /// Show the chunks of files, find missing ones, repair files
 ///
@@ -23,13 +24,13 @@ use crate::workflow::files::{self, about};
 ///   mfsctl file repair /business1/db/data.ibd
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub struct Args {
+pub struct FileArgs {
     #[command(subcommand)]
-    command: Sub,
+    command: FileCommand,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum Sub {
+enum FileCommand {
     /// Show files with their chunks and the chunkservers that have them
     ///
     /// Changes nothing.
@@ -46,8 +47,8 @@ enum Sub {
         #[arg(required = true, value_name = "PATH")]
         paths: Vec<OsString>,
     },
-    Check(check::CheckArgs),
-    Repair(repair::RepairArgs),
+    Check(check::FileCheckArgs),
+    Repair(repair::FileRepairArgs),
 }
 
 /// Count what is in folders
@@ -58,11 +59,11 @@ enum Sub {
 #[command(verbatim_doc_comment)]
 pub struct DirArgs {
     #[command(subcommand)]
-    command: DirSub,
+    command: DirCommand,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum DirSub {
+enum DirCommand {
     /// Count files, folders, chunks and bytes in folders
     ///
     /// Changes nothing. The master always knows these sums, so it is fast for any size.
@@ -80,58 +81,65 @@ enum DirSub {
     },
 }
 
-pub fn run(context: &Context, args: &Args) -> Result<()> {
+/// Dispatches the subcommands of `mfsctl file`.
+pub fn run_file(context: &CommandContext, args: &FileArgs) -> Result<()> {
     match &args.command {
-        Sub::Info { paths } => info(context, paths),
-        Sub::Check(args) => check::check(context, args),
-        Sub::Repair(args) => repair::repair(context, args),
+        FileCommand::Info { paths } => run_file_info(context, paths),
+        FileCommand::Check(args) => check::run_file_check(context, args),
+        FileCommand::Repair(args) => repair::run_file_repair(context, args),
     }
 }
 
-pub fn dir(context: &Context, args: &DirArgs) -> Result<()> {
-    let DirSub::Info { paths } = &args.command;
-    let paths = files::paths(paths)?;
-    let cluster = context.cluster()?;
-    let all = files::look(context, &cluster, Need::Look, |files| {
-        let entries = files::find_all(files, &paths)?;
-        let stats = paths.iter().zip(&entries).map(|(path, e)| files.stats(e.inode).map_err(|e| about(path, e)));
+/// Runs `mfsctl dir info`: prints the numbers of files, directories, chunks and bytes below each path.
+pub fn run_dir(context: &CommandContext, args: &DirArgs) -> Result<()> {
+    let DirCommand::Info { paths } = &args.command;
+    let paths = files::parse_paths(paths)?;
+    let cluster = context.load_cluster()?;
+    let totals = files::read_in_session(context, &cluster, RequiredAccess::Read, |files| {
+        let entries = files::lookup_paths(files, &paths)?;
+        let stats = paths.iter().zip(&entries).map(|(path, e)| files.query_stats(e.inode).map_err(|e| error_with_path(path, e)));
         stats.collect::<Result<Vec<_>>>()
     })?;
-    if context.json() {
-        files::json_list(&cluster.name, "paths", paths.iter().zip(&all).map(|(path, stats)| (path, json!({ "sums": stats }))));
+    if context.is_json() {
+        files::print_path_list_json(
+            &cluster.name,
+            "paths",
+            paths.iter().zip(&totals).map(|(path, stats)| (path, json!({ "sums": stats }))),
+        );
     } else {
-        report::data(&report::files::folders(&paths, &all, context.color, table::terminal_width()));
+        report::print_data(&report::files::render_directory_stats(&paths, &totals, context.color, table::terminal_width()));
     }
     Ok(())
 }
 
-fn info(context: &Context, typed: &[OsString]) -> Result<()> {
-    let paths = files::paths(typed)?;
-    let cluster = context.cluster()?;
-    let all = files::look(context, &cluster, Need::Look, |files| {
-        let entries = files::find_all(files, &paths)?;
+/// Runs `mfsctl file info`: prints each file's attributes, goal and chunks, and the chunkservers that hold them.
+fn run_file_info(context: &CommandContext, path_args: &[OsString]) -> Result<()> {
+    let paths = files::parse_paths(path_args)?;
+    let cluster = context.load_cluster()?;
+    let file_infos = files::read_in_session(context, &cluster, RequiredAccess::Read, |files| {
+        let entries = files::lookup_paths(files, &paths)?;
         if let Some((path, _)) = paths.iter().zip(&entries).find(|(_, e)| !e.attr.is_file()) {
-            return Err(Error::input(format!("{}: not a file", path::show(path))).hint("for folders use `mfsctl dir info PATH`"));
+            return Err(Error::input(format!("{}: not a file", path::display_path(path))).hint("for folders use `mfsctl dir info PATH`"));
         }
-        let mut all = Vec::new();
+        let mut file_infos = Vec::new();
         for (path, entry) in paths.iter().zip(entries) {
-            let chunks = files.chunks(entry.inode, entry.attr.length).map_err(|e| about(path, e))?;
-            let policy = files.policies(entry.inode, false).map_err(|e| about(path, e))?;
-            all.push((path.clone(), entry, policy.into_iter().next().map(|p| p.value), chunks));
+            let chunks = files.list_chunks(entry.inode, entry.attr.length).map_err(|e| error_with_path(path, e))?;
+            let policy = files.query_policies(entry.inode, false).map_err(|e| error_with_path(path, e))?;
+            file_infos.push((path.clone(), entry, policy.into_iter().next().map(|p| p.value), chunks));
         }
-        Ok(all)
+        Ok(file_infos)
     })?;
-    if context.json() {
-        let list = all.iter().map(|(path, entry, policy, chunks)| {
+    if context.is_json() {
+        let list = file_infos.iter().map(|(path, entry, policy, chunks)| {
             (path, json!({ "inode": entry.inode, "attributes": entry.attr, "goal": policy, "chunks": chunks }))
         });
-        files::json_list(&cluster.name, "files", list);
+        files::print_path_list_json(&cluster.name, "files", list);
         return Ok(());
     }
     let now = jiff::Zoned::now();
-    for (path, entry, policy, chunks) in &all {
-        let name = |address| cluster.nodes.iter().find(|n| n.address == address).map(|n| n.name.clone());
-        report::data(&report::files::file(path, entry, policy.as_ref(), chunks, &name, &now, context.color));
+    for (path, entry, policy, chunks) in &file_infos {
+        let node_name = |address| cluster.nodes.iter().find(|n| n.address == address).map(|n| n.name.clone());
+        report::print_data(&report::files::render_file_chunks(path, entry, policy.as_ref(), chunks, &node_name, &now, context.color));
     }
     Ok(())
 }

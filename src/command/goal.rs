@@ -1,24 +1,26 @@
-//! `mfsctl goal` and `mfsctl class`: how many copies are kept, and where. One command either way: a goal is a number of
-//! copies where the version has goals, and the storage class that keeps so many where it has those.
+//! `mfsctl goal` and `mfsctl class`: how many copies of a file are kept, and where. The entry points are [`run_goal`] and [`run_class`].
+//!
+//! The same command works with every MooseFS version: a number is a goal if the version has goals, and otherwise the storage class with
+//! that many copies.
 
 mod create;
-mod follow;
+mod wait;
 
 use serde_json::json;
 
-use crate::context::Context;
-use crate::error::{Error, Kind, Result, word};
-use crate::files::access::Need;
+use crate::context::CommandContext;
+use crate::error::{Error, ErrorKind, Result, quote_if_needed};
+use crate::files::access::RequiredAccess;
 use crate::files::path;
-use crate::health::copies;
-use crate::health::gate::classes;
-use crate::protocol::files::{DirStats, FilesError, NewClass, Policy, Settings, Status};
-use crate::protocol::{StorageClass, Version};
+use crate::health::copy_loss;
+use crate::health::preflight::classes;
+use crate::protocol::files::{DirStats, FilesError, MasterStatus, NewStorageClass, SettingCount, StoragePolicy};
+use crate::protocol::{ReleaseVersion, StorageClass};
 use crate::report::{self, format, table};
-use crate::workflow::change::acceptable;
-use crate::workflow::copies::refuse;
-use crate::workflow::file_settings::{self, Targets};
-use crate::workflow::files::{self, about_entry};
+use crate::workflow::change::parse_accepted_checks;
+use crate::workflow::copies::ensure_passed_or_accepted;
+use crate::workflow::file_settings::{self, PathTargetArgs};
+use crate::workflow::files::{self, error_with_entry};
 use crate::workflow::operation::Operation;
 
 /// Show or set how many copies of files are kept
@@ -28,13 +30,13 @@ use crate::workflow::operation::Operation;
 ///   mfsctl goal set 3 /business1/db --recursive --wait
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub struct Args {
+pub struct GoalArgs {
     #[command(subcommand)]
-    command: Sub,
+    command: GoalCommand,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum Sub {
+enum GoalCommand {
     /// Show the goal of files and folders
     ///
     /// Changes nothing. New files get the goal of their folder.
@@ -45,8 +47,8 @@ enum Sub {
     /// Examples:
     ///   mfsctl goal get /business1 --recursive
     #[command(verbatim_doc_comment)]
-    Get(Targets),
-    Set(SetArgs),
+    Get(PathTargetArgs),
+    Set(GoalSetArgs),
 }
 
 /// Set the goal of files and folders
@@ -66,12 +68,12 @@ enum Sub {
 ///   mfsctl goal set 3 /business1/db --recursive --wait
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub struct SetArgs {
+pub struct GoalSetArgs {
     /// Copies, 1 to 9, or a storage class
     #[arg(value_name = "GOAL")]
     goal: String,
     #[command(flatten)]
-    targets: Targets,
+    targets: PathTargetArgs,
     /// Wait until every chunk has its copies; if you stop it, the copying continues
     #[arg(long)]
     wait: bool,
@@ -90,11 +92,11 @@ pub struct SetArgs {
 #[command(verbatim_doc_comment)]
 pub struct ClassArgs {
     #[command(subcommand)]
-    command: ClassSub,
+    command: ClassCommand,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum ClassSub {
+enum ClassCommand {
     /// List storage classes, what uses them, and whether there are enough servers
     ///
     /// Changes nothing. In MooseFS 3 the goals 1 to 9 are listed too.
@@ -106,213 +108,246 @@ enum ClassSub {
     ///   mfsctl class list
     #[command(verbatim_doc_comment)]
     List,
-    Create(create::CreateArgs),
+    Create(create::ClassCreateArgs),
     /// Set the storage class of files and folders; the same as `mfsctl goal set`
     ///
     /// Exit status: as for `mfsctl goal set`.
     #[command(verbatim_doc_comment)]
-    Set(SetArgs),
+    Set(GoalSetArgs),
 }
 
-pub fn run(context: &Context, args: &Args) -> Result<()> {
+/// Dispatches the subcommands of `mfsctl goal`.
+pub fn run_goal(context: &CommandContext, args: &GoalArgs) -> Result<()> {
     match &args.command {
-        Sub::Get(targets) => file_settings::get(context, targets, "goal", |files, inode, all| files.policies(inode, all), shown),
-        Sub::Set(args) => set(context, args),
+        GoalCommand::Get(targets) => file_settings::print_settings(
+            context,
+            targets,
+            "goal",
+            |files, inode, recursive| files.query_policies(inode, recursive),
+            format_policy,
+        ),
+        GoalCommand::Set(args) => run_goal_set(context, args),
     }
 }
 
-fn shown(policy: &Policy) -> (serde_json::Value, String) {
+/// Returns a goal or the name of a storage class as a JSON value and as text for the terminal.
+fn format_policy(policy: &StoragePolicy) -> (serde_json::Value, String) {
     match policy {
-        Policy::Goal(goal) => (json!(goal), goal.to_string()),
-        Policy::Class(name) => (json!(name), name.clone()),
+        StoragePolicy::Goal(goal) => (json!(goal), goal.to_string()),
+        StoragePolicy::Class(name) => (json!(name), name.clone()),
     }
 }
 
-pub fn class(context: &Context, args: &ClassArgs) -> Result<()> {
+/// Dispatches the subcommands of `mfsctl class`.
+pub fn run_class(context: &CommandContext, args: &ClassArgs) -> Result<()> {
     match &args.command {
-        ClassSub::List => list(context),
-        ClassSub::Create(args) => create::create(context, args),
-        ClassSub::Set(args) => set(context, args),
+        ClassCommand::List => run_class_list(context),
+        ClassCommand::Create(args) => create::run_class_create(context, args),
+        ClassCommand::Set(args) => run_goal_set(context, args),
     }
 }
 
-/// What a goal or class name means to a master.
+/// A goal or class name from the command line, resolved for a particular master.
 #[derive(Debug, PartialEq, Eq)]
 struct GoalRequest {
-    policy: Policy,
+    policy: StoragePolicy,
     class: StorageClass,
-    /// The class, when the master has none for that number yet.
-    new: Option<NewClass>,
+    /// The class that must be created first, if the master has none for that number of copies.
+    class_to_create: Option<NewStorageClass>,
 }
 
-/// As many copies as a chunk has at least when all is done: archived ones may have fewer.
-fn least(class: &StorageClass) -> u8 {
-    class.archive.as_ref().map_or(class.copies, |a| a.on.copies().min(class.copies))
+/// Returns the fewest copies that a chunk of this class has once replication is complete. Archived chunks may have fewer copies than
+/// others.
+fn min_copies(class: &StorageClass) -> u8 {
+    class.archive.as_ref().map_or(class.copies, |a| a.placement.copies().min(class.copies))
 }
 
-/// The class of so many copies anywhere: what a goal is.
-fn of_copies(copies: u8) -> Result<NewClass> {
-    NewClass::of_copies(copies).map_err(|error| Error::input(error.to_string()))
+/// Returns the storage class that is equivalent to a goal: that many copies, on any chunkservers.
+fn class_with_copies(copies: u8) -> Result<NewStorageClass> {
+    NewStorageClass::with_copies(copies).map_err(|error| Error::input(error.to_string()))
 }
 
-fn request(typed: &str, version: Version, classes: &[StorageClass]) -> Result<GoalRequest> {
-    let number = typed.parse::<u8>().ok().filter(|n| (1..=9).contains(n));
+/// Resolves a number of copies or a class name to the policy to set on a master of this version, given its existing `classes`. Fails for an
+/// unknown class name.
+fn resolve_goal(goal_arg: &str, version: ReleaseVersion, classes: &[StorageClass]) -> Result<GoalRequest> {
+    let number = goal_arg.parse::<u8>().ok().filter(|n| (1..=9).contains(n));
     if let Some(goal) = number.filter(|_| version.major < 4) {
-        return Ok(GoalRequest { policy: Policy::Goal(goal), class: of_copies(goal)?.into(), new: None });
+        return Ok(GoalRequest { policy: StoragePolicy::Goal(goal), class: class_with_copies(goal)?.into(), class_to_create: None });
     }
-    // 4.x calls its own ones 2CP and 3CP, and those of an upgraded file system 1 to 9.
-    let called = |name: &str| classes.iter().find(|c| c.name == name);
-    if let Some(class) = called(typed).or_else(|| number.and_then(|n| called(&format!("{n}CP")))) {
-        return Ok(GoalRequest { policy: Policy::Class(class.name.clone()), class: StorageClass { files: 0, ..class.clone() }, new: None });
+    // MooseFS 4 names its built-in classes 2CP and 3CP, and those of an upgraded file system 1 to 9.
+    let find_class = |name: &str| classes.iter().find(|c| c.name == name);
+    if let Some(class) = find_class(goal_arg).or_else(|| number.and_then(|n| find_class(&format!("{n}CP")))) {
+        return Ok(GoalRequest {
+            policy: StoragePolicy::Class(class.name.clone()),
+            class: StorageClass { files: 0, ..class.clone() },
+            class_to_create: None,
+        });
     }
     if let Some(copies) = number {
-        let new = of_copies(copies)?;
-        return Ok(GoalRequest { policy: Policy::Class(new.name.clone()), class: new.clone().into(), new: Some(new) });
+        let new = class_with_copies(copies)?;
+        return Ok(GoalRequest { policy: StoragePolicy::Class(new.name.clone()), class: new.clone().into(), class_to_create: Some(new) });
     }
     let names: Vec<&str> = classes.iter().map(|c| c.name.as_str()).collect();
-    Err(Error::input(format!("{}: there is no storage class of that name", word(typed))).hint(format!("there are: {}", names.join(", "))))
+    Err(Error::input(format!("{}: there is no storage class of that name", quote_if_needed(goal_arg)))
+        .hint(format!("there are: {}", names.join(", "))))
 }
 
-/// The classes that files have now, with the number of these files.
-fn found(settings: Vec<Settings<Policy>>, classes: &[StorageClass]) -> Vec<StorageClass> {
-    let class = |policy: Policy| match policy {
-        Policy::Class(name) => classes.iter().find(|c| c.name == name).cloned(),
-        Policy::Goal(goal) => of_copies(goal).ok().map(|class| StorageClass { name: format!("goal {goal}"), ..class.into() }),
+/// Converts the current policies of files into storage classes, each with the number of files that use it.
+fn classes_in_use(settings: Vec<SettingCount<StoragePolicy>>, classes: &[StorageClass]) -> Vec<StorageClass> {
+    let class = |policy: StoragePolicy| match policy {
+        StoragePolicy::Class(name) => classes.iter().find(|c| c.name == name).cloned(),
+        StoragePolicy::Goal(goal) => {
+            class_with_copies(goal).ok().map(|class| StorageClass { name: format!("goal {goal}"), ..class.into() })
+        }
     };
-    settings.into_iter().filter_map(|one| Some(StorageClass { files: one.files, ..class(one.value)? })).collect()
+    settings.into_iter().filter_map(|setting| Some(StorageClass { files: setting.files, ..class(setting.value)? })).collect()
 }
 
-fn set(context: &Context, args: &SetArgs) -> Result<()> {
-    let paths = files::paths(&args.targets.paths)?;
-    let accepted = acceptable(&args.accept, &[classes::GATE])?;
-    let cluster = context.cluster()?;
+/// Runs `mfsctl goal set` and `class set`: checks the number of chunkservers and the free space, and sets the goal or class on the paths,
+/// creating the class if necessary. With `--wait`, waits for the copies.
+fn run_goal_set(context: &CommandContext, args: &GoalSetArgs) -> Result<()> {
+    let paths = files::parse_paths(&args.targets.paths)?;
+    let accepted = parse_accepted_checks(&args.accept, &[classes::STORAGE_CLASSES_CHECK])?;
+    let cluster = context.load_cluster()?;
     let mut operation = Operation::new(context, &cluster)?;
-    let (request, told, sums, before) = files::within(&mut operation, Need::Change, |files| {
-        let entries = files::find_all(files, &paths)?;
-        let folder = paths.iter().zip(&entries).find(|(_, e)| args.wait && !args.targets.recursive && e.attr.is_folder());
-        if let Some((folder, _)) = folder {
-            return Err(Error::input(format!("{}: only new files get the goal of a folder", path::show(folder)))
+    let (request, master_report, sums, before) = files::with_operation_session(&mut operation, RequiredAccess::Write, |files| {
+        let entries = files::lookup_paths(files, &paths)?;
+        let directory = paths.iter().zip(&entries).find(|(_, e)| args.wait && !args.targets.recursive && e.attr.is_directory());
+        if let Some((directory, _)) = directory {
+            return Err(Error::input(format!("{}: only new files get the goal of a folder", path::display_path(directory)))
                 .nothing_changed()
                 .hint("add --recursive to change its files and wait for them, or leave out --wait"));
         }
-        let told = files.cluster()?;
-        let classes = told.further.classes.as_deref().unwrap_or_default();
-        let request = request(&args.goal, told.version, classes)?;
+        let master_report = files.query_master_report()?;
+        let classes = master_report.optional_stats.classes.as_deref().unwrap_or_default();
+        let request = resolve_goal(&args.goal, master_report.version, classes)?;
         let (mut sums, mut before) = (DirStats::default(), Vec::new());
-        for (path, entry) in paths.iter().zip(&entries).filter(|(_, e)| args.targets.recursive || !e.attr.is_folder()) {
-            let stats = files.stats(entry.inode).map_err(|e| about_entry(path, entry, e))?;
+        for (path, entry) in paths.iter().zip(&entries).filter(|(_, e)| args.targets.recursive || !e.attr.is_directory()) {
+            let stats = files.query_stats(entry.inode).map_err(|e| error_with_entry(path, entry, e))?;
             sums.size = sums.size.saturating_add(stats.size);
             sums.real_size = sums.real_size.saturating_add(stats.real_size);
-            let settings = files.policies(entry.inode, args.targets.recursive).map_err(|e| about_entry(path, entry, e))?;
-            before.extend(found(settings, classes));
+            let settings = files.query_policies(entry.inode, args.targets.recursive).map_err(|e| error_with_entry(path, entry, e))?;
+            before.extend(classes_in_use(settings, classes));
         }
-        Ok((request, told, sums, before))
+        Ok((request, master_report, sums, before))
     })?;
-    let servers = &told.chunkservers;
-    // Who types a number of copies wants so many, also where files have more.
+    let servers = &master_report.chunkservers;
+    // An operator who gives a number wants exactly that many copies, even if files have more now.
     let is_number = args.goal.parse::<u8>().is_ok();
-    let mut losses = if is_number { Vec::new() } else { copies::by_class(&before, &request.class, servers) };
-    losses.extend(copies::by_labels(&request.class, servers).filter(|_| losses.is_empty()));
-    refuse(&classes::answer(&losses), &accepted)?;
+    let mut losses = if is_number { Vec::new() } else { copy_loss::losses_from_class_change(&before, &request.class, servers) };
+    losses.extend(copy_loss::loss_from_class_labels(&request.class, servers).filter(|_| losses.is_empty()));
+    ensure_passed_or_accepted(&classes::check_no_copy_loss(&losses), &accepted)?;
     let fit = request.class.keep_on.fit(request.class.modes[0], servers);
-    let copies = fit.wanted;
-    if fit.made < copies {
-        let message = format!("{copies} copies are wanted, but only {} can be made", fit.made);
+    let copies = fit.required;
+    if fit.placed < copies {
+        let message = format!("{copies} copies are wanted, but only {} can be made", fit.placed);
         if args.wait {
-            return Err(Error::new(Kind::Refused, format!("{message}: there is nothing to wait for"))
+            return Err(Error::new(ErrorKind::Refused, format!("{message}: there is nothing to wait for"))
                 .nothing_changed()
                 .hint("without --wait the goal is set now, and the copies are made when there are more chunkservers"));
         }
-        report::say(&format!("warning: {message}: each chunk gets {} until there are more", fit.made));
+        report::print_message(&format!("warning: {message}: each chunk gets {} until there are more", fit.placed));
     }
     if copies == 1 {
-        report::say("warning: with one copy these files are lost with a disk, and cannot be read while their chunkserver is away");
+        report::print_message(
+            "warning: with one copy these files are lost with a disk, and cannot be read while their chunkserver is away",
+        );
     }
-    let more = sums.size.saturating_mul(u64::from(copies)).saturating_sub(sums.real_size);
-    if more > 0 {
-        report::say(&space(more, told.info.total_space, told.info.available_space));
+    let extra_bytes = sums.size.saturating_mul(u64::from(copies)).saturating_sub(sums.real_size);
+    if extra_bytes > 0 {
+        report::print_message(&format_space_forecast(extra_bytes, master_report.info.total_space, master_report.info.available_space));
     }
-    let need = if request.new.is_some() { Need::Admin } else { Need::Change };
+    let access = if request.class_to_create.is_some() { RequiredAccess::Admin } else { RequiredAccess::Write };
     let recursive = args.targets.recursive;
-    file_settings::set(&mut operation, need, &paths, |files, entry| {
+    file_settings::apply_to_paths(&mut operation, access, &paths, |files, entry| {
         let result = files.set_policy(entry.inode, &request.policy, recursive);
-        let Some(class) = request.new.as_ref().filter(|_| matches!(result, Err(FilesError::Status(Status::NOSUCHCLASS)))) else {
+        let Some(class) = request.class_to_create.as_ref().filter(|_| matches!(result, Err(FilesError::Status(MasterStatus::NOSUCHCLASS))))
+        else {
             return result;
         };
         files.create_class(class)?;
-        report::say(&format!("created the storage class {} with {copies} copies", class.name));
+        report::print_message(&format!("created the storage class {} with {copies} copies", class.name));
         files.set_policy(entry.inode, &request.policy, recursive)
     })?;
-    if args.wait { follow::until_copied(&mut operation, &paths, least(&request.class)) } else { Ok(()) }
+    if args.wait { wait::wait_for_copies(&mut operation, &paths, min_copies(&request.class)) } else { Ok(()) }
 }
 
-/// A master adds up the space once a second: no total means that it has just started, not that everything is full.
-fn space(more: u64, total: u64, free: u64) -> String {
-    let (need, left) = (format::bytes(more), format::bytes(free));
+/// Describes how much more space the copies need, as a warning if that exceeds `free`.
+///
+/// The master sums up the space once a second, so a `total` of zero means that it has just started, not that everything is full.
+fn format_space_forecast(extra_bytes: u64, total: u64, free: u64) -> String {
+    let (needed, available) = (format::format_bytes(extra_bytes), format::format_bytes(free));
     if total == 0 {
-        format!("the copies need {need} more; the master does not know yet how much is free")
-    } else if more > free {
-        format!("warning: the copies need {need} more, but only {left} are free: not all of them can be made")
+        format!("the copies need {needed} more; the master does not know yet how much is free")
+    } else if extra_bytes > free {
+        format!("warning: the copies need {needed} more, but only {available} are free: not all of them can be made")
     } else {
-        format!("the copies need {need} more; {left} are free")
+        format!("the copies need {needed} more; {available} are free")
     }
 }
 
-fn list(context: &Context) -> Result<()> {
-    let cluster = context.cluster()?;
-    let told = files::look(context, &cluster, Need::Look, |files| Ok(files.cluster()?))?;
-    let classes = told.further.classes.unwrap_or_default();
-    if context.json() {
-        report::json(&json!({ "cluster": cluster.name, "classes": classes }));
+/// Runs `mfsctl class list`: prints the master's storage classes, their usage, and whether there are enough chunkservers for each.
+fn run_class_list(context: &CommandContext) -> Result<()> {
+    let cluster = context.load_cluster()?;
+    let master_report = files::read_in_session(context, &cluster, RequiredAccess::Read, |files| Ok(files.query_master_report()?))?;
+    let classes = master_report.optional_stats.classes.unwrap_or_default();
+    if context.is_json() {
+        report::print_json(&json!({ "cluster": cluster.name, "classes": classes }));
         return Ok(());
     }
     let mut rows = Vec::new();
     for c in &classes {
-        let count = |n: u32| format::grouped(u64::from(n));
+        let count = |n: u32| format::format_number(u64::from(n));
         let labels = c.create_on.as_ref().map_or_else(|| c.keep_on.to_string(), |first| format!("{first}, then {}", c.keep_on));
-        let archive = c.archive.as_ref().map(|a| format!("{} after {}", a.on, report::files::span(u64::from(a.after_hours) * 3600)));
+        let archive = c
+            .archive
+            .as_ref()
+            .map(|a| format!("{} after {}", a.placement, report::files::format_short_duration(u64::from(a.after_hours) * 3600)));
         let archive = archive.unwrap_or_else(|| "-".to_owned());
-        let texts = [format::clean(&c.name), c.copies.to_string(), labels, archive, count(c.files), count(c.directories)];
-        rows.push(texts.map(table::plain).into_iter().chain([report::files::fulfilled(c.keep)]).collect());
+        let texts = [format::sanitize_line(&c.name), c.copies.to_string(), labels, archive, count(c.files), count(c.directories)];
+        rows.push(texts.map(table::plain_cell).into_iter().chain([report::files::class_fulfillment_cell(c.keep_fulfillment)]).collect());
     }
     let headers = ["class", "copies", "labels", "archive", "files", "folders", "chunkservers"];
-    report::data(&table::render("Storage classes", &headers, &rows, context.color));
+    report::print_data(&table::render_table("Storage classes", &headers, &rows, context.color));
     Ok(())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::protocol::{Archive, Places};
+    use crate::protocol::{ArchiveRule, ChunkPlacement};
 
-    fn class(name: &str, labels: &str) -> StorageClass {
-        StorageClass::new(name, Places::parse(labels).unwrap())
+    fn storage_class(name: &str, labels: &str) -> StorageClass {
+        StorageClass::new(name, ChunkPlacement::parse(labels).unwrap())
     }
 
     #[test]
-    fn space_is_called_short_only_where_it_is_known() {
-        assert!(space(2048, 0, 0).ends_with("does not know yet how much is free"));
-        assert!(space(2048, 4096, 1024).starts_with("warning: the copies need 2 KiB more, but only 1 KiB are free"));
-        assert_eq!(space(2048, 4096, 4096), "the copies need 2 KiB more; 4 KiB are free");
+    fn space_warning_requires_a_known_total() {
+        assert!(format_space_forecast(2048, 0, 0).ends_with("does not know yet how much is free"));
+        assert!(format_space_forecast(2048, 4096, 1024).starts_with("warning: the copies need 2 KiB more, but only 1 KiB are free"));
+        assert_eq!(format_space_forecast(2048, 4096, 4096), "the copies need 2 KiB more; 4 KiB are free");
     }
 
     #[test]
     fn a_number_means_copies_in_every_version() {
-        let (old, new) = (Version::new(3, 0, 97), Version::new(4, 59, 2));
-        let mut classes = [class("2CP", "2"), class("3CP", "3"), class("rooms", "A,B,C")];
+        let (old, new) = (ReleaseVersion::new(3, 0, 97), ReleaseVersion::new(4, 59, 2));
+        let mut classes = [storage_class("2CP", "2"), storage_class("3CP", "3"), storage_class("rooms", "A,B,C")];
         let meant = |typed: &str, version, classes: &[StorageClass]| {
-            request(typed, version, classes).map(|w| (w.policy, w.class.copies, least(&w.class)))
+            resolve_goal(typed, version, classes).map(|w| (w.policy, w.class.copies, min_copies(&w.class)))
         };
-        let upgraded = [class("1", "1"), class("2", "2")];
-        assert_eq!(meant("2", old, &[]).unwrap(), (Policy::Goal(2), 2, 2));
-        assert_eq!(meant("2", new, &classes).unwrap(), (Policy::Class("2CP".into()), 2, 2));
-        assert_eq!(meant("2", new, &upgraded).unwrap(), (Policy::Class("2".into()), 2, 2));
-        classes[2].archive = Some(Archive { on: Places::parse("EC4+1").unwrap(), after_hours: 24 });
-        assert_eq!(meant("rooms", old, &classes).unwrap(), (Policy::Class("rooms".into()), 3, 2));
-        let made = request("4", new, &classes).unwrap();
-        assert_eq!((made.policy, made.new), (Policy::Class("4CP".into()), Some(NewClass::of_copies(4).unwrap())));
+        let upgraded = [storage_class("1", "1"), storage_class("2", "2")];
+        assert_eq!(meant("2", old, &[]).unwrap(), (StoragePolicy::Goal(2), 2, 2));
+        assert_eq!(meant("2", new, &classes).unwrap(), (StoragePolicy::Class("2CP".into()), 2, 2));
+        assert_eq!(meant("2", new, &upgraded).unwrap(), (StoragePolicy::Class("2".into()), 2, 2));
+        classes[2].archive = Some(ArchiveRule { placement: ChunkPlacement::parse("EC4+1").unwrap(), after_hours: 24 });
+        assert_eq!(meant("rooms", old, &classes).unwrap(), (StoragePolicy::Class("rooms".into()), 3, 2));
+        let made = resolve_goal("4", new, &classes).unwrap();
+        assert_eq!(
+            (made.policy, made.class_to_create),
+            (StoragePolicy::Class("4CP".into()), Some(NewStorageClass::with_copies(4).unwrap()))
+        );
         for wrong in ["0", "10", "", "none"] {
-            assert!(request(wrong, new, &classes).unwrap_err().to_string().contains("no storage class"), "{wrong}");
+            assert!(resolve_goal(wrong, new, &classes).unwrap_err().to_string().contains("no storage class"), "{wrong}");
         }
     }
 }

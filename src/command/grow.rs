@@ -1,35 +1,38 @@
-//! `mfsctl grow`: the metadata volume becomes larger on both masters, while it is in use.
+//! `mfsctl grow`: enlarges the metadata volume on both masters while it is in use. The entry point is [`run_grow`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde_json::json;
 
-use crate::cli::Change;
-use crate::context::Context;
-use crate::engine::run::{self, Results};
-use crate::error::{Error, Kind, Result};
-use crate::fact::growth::{self, Layers};
+use crate::cli::ChangeOptions;
+use crate::context::CommandContext;
+use crate::engine::run::{self, HostResults};
+use crate::error::{Error, ErrorKind, Result};
 use crate::fact::journal::RunResult;
+use crate::fact::volume_sizes::{self, VolumeSizes};
 use crate::fact::{HostFacts, block, capability};
-use crate::health::gate::Gate;
-use crate::inventory::model::{Cluster, Node, Role};
+use crate::health::preflight::PreflightCheck;
+use crate::inventory::model::{Cluster, Node, NodeRole};
 use crate::inventory::unit;
-use crate::playbook::plan::{self, Plan, Scope};
+use crate::playbook::plan::{self, ClusterPlan, PlanScope};
 use crate::playbook::{self, Playbook};
 use crate::report;
 use crate::step::storage::enlarge;
-use crate::step::storage::grow::{self, GrowRequest, Growing};
-use crate::step::{self, ClusterState, RunOptions, View};
+use crate::step::storage::grow::{self, GrowRequest, VolumeGrowth};
+use crate::step::{self, ClusterState, RunOptions, StepView};
 use crate::survey;
-use crate::workflow::change::{agree, preview, refusal, refuse_closed, refuse_refused, show_gates};
-use crate::workflow::observe::{ClusterSnapshot, first_look};
+use crate::workflow::change::{
+    confirm_and_begin, describe_refusal, ensure_no_refused_or_unknown_hosts, ensure_preflight_passed, print_preflight_results,
+    print_preview,
+};
+use crate::workflow::observe::{ClusterSnapshot, lock_and_take_snapshot};
 use crate::workflow::operation::{Operation, RunRecord};
-use crate::workflow::outcome::{RunReport, finish_run, interrupted, unfinished};
-use crate::workflow::switchover::Direction;
+use crate::workflow::outcome::{RunReport, finish_run, interrupted_error, unfinished_error};
+use crate::workflow::switchover::SwitchoverDirection;
 
-/// Longest time the sizes of one master may take to tell.
-const SIZES_WITHIN: Duration = Duration::from_secs(60);
+/// Maximum time for probing the storage sizes of one master.
+const SIZE_PROBE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Make the metadata volume larger, online, on both masters
 ///
@@ -60,7 +63,7 @@ const SIZES_WITHIN: Duration = Duration::from_secs(60);
 ///   mfsctl grow --disk node1:/dev/sdc --disk node2:/dev/sdd --size 60GiB --yes
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub struct Args {
+pub struct GrowArgs {
     /// New size of the volume, e.g. 40GiB, or `all` for all free space [default: masters.size, otherwise all]
     #[arg(long, value_name = "SIZE")]
     pub size: Option<String>,
@@ -71,170 +74,198 @@ pub struct Args {
     #[arg(long, value_name = "NODE:DISK")]
     pub overwrite: Vec<String>,
     #[command(flatten)]
-    change: Change,
+    change: ChangeOptions,
 }
 
-pub fn run(context: &Context, args: &Args) -> Result<()> {
-    let cluster = context.cluster()?;
-    let request = request(&cluster, args)?;
-    let playbook = playbook::embedded("grow")?;
+/// Runs `mfsctl grow`: after the preflight checks and confirmation, enlarges the logical volumes, the DRBD device and the file system
+/// online, and verifies the result.
+pub fn run_grow(context: &CommandContext, args: &GrowArgs) -> Result<()> {
+    let cluster = context.load_cluster()?;
+    let request = parse_grow_request(&cluster, args)?;
+    let playbook = playbook::load_embedded_playbook("grow")?;
     let mut operation = Operation::new(context, &cluster)?;
-    let (seen, layers) = look(&mut operation, &request, args.change.dry_run)?;
-    let way = Direction::away(&cluster, &seen.state);
-    let gates = way.ask(&playbook.gates, &seen);
-    let bytes = target(way, &seen.state, &request, &layers)?;
-    let plan = planned(&playbook, &cluster, &seen, &request, &layers, bytes)?;
-    refuse_refused(&operation, &[&plan])?;
+    let (snapshot, layers) = observe_storage(&mut operation, &request, args.change.dry_run)?;
+    let direction = SwitchoverDirection::from_active(&cluster, &snapshot.state);
+    let preflight = direction.run_preflight_checks(&playbook.gates, &snapshot);
+    let target_bytes = compute_target_size(direction, &snapshot.state, &request, &layers)?;
+    let plan = plan_growth(&playbook, &cluster, &snapshot, &request, &layers, target_bytes)?;
+    ensure_no_refused_or_unknown_hosts(&operation, &[&plan])?;
     if plan.is_empty() {
-        if request.all {
-            report::say("the masters have no free space that both could use: enlarge the disks of both, or add one to each with --disk");
+        if request.use_all_space {
+            report::print_message(
+                "the masters have no free space that both could use: enlarge the disks of both, or add one to each with --disk",
+            );
             for (node, layers) in &layers {
-                enlarge::unused(layers).iter().for_each(|unused| report::say(&format!("{node}: {unused}")));
+                enlarge::describe_unusable_space(layers).iter().for_each(|unused| report::print_message(&format!("{node}: {unused}")));
             }
         }
-        let summary = format!("nothing to do: the volumes, the device and the file system have {}", report::format::bytes(bytes));
-        return growth_report(&cluster, RunResult::NothingToDo, bytes, &layers, summary).print(context);
+        let summary =
+            format!("nothing to do: the volumes, the device and the file system have {}", report::format::format_bytes(target_bytes));
+        return growth_report(&cluster, RunResult::NothingToDo, target_bytes, &layers, summary).print(context);
     }
-    let drbd = step::facts_of(&seen.state, &way.from.name).and_then(|facts| facts.drbd.status.version.as_deref());
-    if let Some(version) = drbd.filter(|version| capability::loses_log(version)) {
-        report::say(&format!(
+    let drbd_version = step::facts_of(&snapshot.state, &direction.from.name).and_then(|facts| facts.drbd.status.version.as_deref());
+    if let Some(version) = drbd_version.filter(|version| capability::drbd_resize_loses_activity_log(version)) {
+        report::print_message(&format!(
             "WARNING: DRBD {version} has an error: if the active master loses its power soon after this, it may not attach its disk again. \
              Install DRBD 9.2.19 or 9.3.3 first: see `mfsctl docs grow`"
         ));
     }
-    if let Some(version) = drbd.filter(|version| capability::may_hang(version)) {
-        report::say(&format!(
+    if let Some(version) = drbd_version.filter(|version| capability::drbd_resize_may_deadlock(version)) {
+        report::print_message(&format!(
             "WARNING: DRBD {version} has an error: if much is written during this, the active master may hang until it is rebooted. \
              Install DRBD 9.2.19 or 9.3.3 first, or choose a quiet time, not a full hour: see `mfsctl docs grow`"
         ));
     }
     if args.change.dry_run {
-        preview(&operation, &gates, &plan, false, |plan| json!({ "bytes": bytes, "gates": gates, "plan": plan }));
-        return refuse_closed(&operation, &gates, &[]);
+        print_preview(&operation, &preflight, &plan, false, |plan| json!({ "bytes": target_bytes, "gates": preflight, "plan": plan }));
+        return ensure_preflight_passed(&operation, &preflight, &[]);
     }
-    show_gates(&operation, &gates);
-    refuse_closed(&operation, &gates, &[])?;
-    agree(&mut operation, &plan, false, args.change.yes, &question(way, bytes, &layers))?;
-    let results = operation.run(&plan);
-    let record = RunRecord::new(operation.run_result(run::well(&results)), &results);
-    finish_run(&mut operation, &record, |operation| verify_growth(operation, &playbook, &request, bytes, &results))
+    print_preflight_results(&operation, &preflight);
+    ensure_preflight_passed(&operation, &preflight, &[])?;
+    confirm_and_begin(&mut operation, &plan, false, args.change.yes, &format_grow_prompt(direction, target_bytes, &layers))?;
+    let results = operation.run_plan(&plan);
+    let record = RunRecord::new(operation.run_result(run::all_succeeded(&results)), &results);
+    finish_run(&mut operation, &record, |operation| verify_growth(operation, &playbook, &request, target_bytes, &results))
 }
 
-/// What is to be done until the masters have that size.
-fn planned(
+/// Plans the actions that bring the metadata volume of both masters to `target_bytes`.
+fn plan_growth(
     playbook: &Playbook,
     cluster: &Cluster,
-    seen: &ClusterSnapshot,
+    snapshot: &ClusterSnapshot,
     request: &GrowRequest,
-    layers: &BTreeMap<String, Layers>,
-    bytes: u64,
-) -> Result<Plan> {
-    let growing = Growing { bytes, disks: request.disks.clone(), layers: layers.clone() };
-    let options = RunOptions { growing: Some(growing), overwrite: request.overwrite.clone(), ..RunOptions::default() };
-    plan::plan(playbook, cluster, &seen.state, &Scope::of(cluster.names(Role::Master), &[]), &options)
+    layers: &BTreeMap<String, VolumeSizes>,
+    target_bytes: u64,
+) -> Result<ClusterPlan> {
+    let growing = VolumeGrowth { target_bytes, disks: request.disks.clone(), sizes: layers.clone() };
+    let options = RunOptions { volume_growth: Some(growing), overwrite: request.overwrite.clone(), ..RunOptions::default() };
+    plan::build_plan(playbook, cluster, &snapshot.state, &PlanScope::for_hosts(cluster.names_with_role(NodeRole::Master), &[]), &options)
 }
 
-/// What the flags ask for.
-fn request(cluster: &Cluster, args: &Args) -> Result<GrowRequest> {
-    let masters: Vec<&Node> = cluster.with_role(Role::Master).collect();
+/// Validates `--size`, `--disk` and `--overwrite` and converts them into a request. If disks are added, each master must get exactly one.
+fn parse_grow_request(cluster: &Cluster, args: &GrowArgs) -> Result<GrowRequest> {
+    let masters: Vec<&Node> = cluster.nodes_with_role(NodeRole::Master).collect();
     let all = args.size.as_deref() == Some("all");
     let size = args.size.as_deref().filter(|_| !all).map(|text| {
-        unit::size(text).ok_or_else(|| Error::input(format!("--size {text}: not a size")).hint("write it as 40GiB or 500M, or `all`"))
+        unit::parse_size(text).ok_or_else(|| Error::input(format!("--size {text}: not a size")).hint("write it as 40GiB or 500M, or `all`"))
     });
     let mut disks = BTreeMap::new();
-    for word in &args.disk {
-        let named = word.split_once(':').filter(|(node, path)| path.starts_with('/') && masters.iter().any(|n| n.name == *node));
-        let nodes: Vec<(&str, &str)> = match named {
+    for disk_arg in &args.disk {
+        let node_and_path =
+            disk_arg.split_once(':').filter(|(node, path)| path.starts_with('/') && masters.iter().any(|n| n.name == *node));
+        let nodes: Vec<(&str, &str)> = match node_and_path {
             Some((node, path)) => vec![(node, path)],
-            None if word.starts_with('/') => masters.iter().map(|n| (n.name.as_str(), word.as_str())).collect(),
+            None if disk_arg.starts_with('/') => masters.iter().map(|n| (n.name.as_str(), disk_arg.as_str())).collect(),
             None => {
-                return Err(
-                    Error::input(format!("--disk {word}: not a path, and not a disk of a master")).hint("write /dev/sdc or node1:/dev/sdc")
-                );
+                return Err(Error::input(format!("--disk {disk_arg}: not a path, and not a disk of a master"))
+                    .hint("write /dev/sdc or node1:/dev/sdc"));
             }
         };
         for (node, path) in nodes {
             if disks.insert(node.to_owned(), path.to_owned()).is_some() {
-                return Err(Error::input(format!("--disk {word}: a second disk for {node}")).hint("add one disk for each master at a time"));
+                return Err(
+                    Error::input(format!("--disk {disk_arg}: a second disk for {node}")).hint("add one disk for each master at a time")
+                );
             }
         }
     }
-    if let Some(without) = masters.iter().find(|n| !disks.is_empty() && !disks.contains_key(&n.name)) {
-        return Err(Error::input(format!("--disk: none for {}", without.name))
+    if let Some(missing) = masters.iter().find(|n| !disks.is_empty() && !disks.contains_key(&n.name)) {
+        return Err(Error::input(format!("--disk: none for {}", missing.name))
             .hint("both masters' volumes grow by the same size: name a disk for each"));
     }
     let is_added = |item: &&String| item.split_once(':').is_some_and(|(node, path)| disks.get(node).is_some_and(|disk| disk == path));
     if let Some(item) = args.overwrite.iter().find(|item| !is_added(item)) {
         return Err(Error::input(format!("--overwrite {item}: --disk names no such disk")).hint("write NODE:DISK as in node1:/dev/sdc"));
     }
-    Ok(GrowRequest { size: size.transpose()?, all, disks, overwrite: args.overwrite.iter().cloned().collect() })
+    Ok(GrowRequest { size: size.transpose()?, use_all_space: all, disks, overwrite: args.overwrite.iter().cloned().collect() })
 }
 
-/// Looks at every node, at the sizes on both masters, and at the disks to be added.
-fn look(operation: &mut Operation, request: &GrowRequest, unlocked: bool) -> Result<(ClusterSnapshot, BTreeMap<String, Layers>)> {
+/// Observes the cluster, and probes the sizes of each master's storage layers and the disks to be added. Refuses if a master or one of its
+/// disks does not respond.
+fn observe_storage(
+    operation: &mut Operation,
+    request: &GrowRequest,
+    skip_lock: bool,
+) -> Result<(ClusterSnapshot, BTreeMap<String, VolumeSizes>)> {
     let cluster = operation.cluster;
-    let mut seen = first_look(operation, "grow", unlocked)?;
-    let masters = cluster.names(Role::Master);
-    let asked = operation.fleet.ask(&masters, |node, transport| {
-        let mut questions: Vec<_> = growth::ask(cluster, node).into_iter().collect();
-        questions.extend(request.disks.get(&node.name).map(|disk| block::ask(std::slice::from_ref(disk), false)));
-        survey::ask(node, transport, &questions, SIZES_WITHIN)
+    let mut snapshot = lock_and_take_snapshot(operation, "grow", skip_lock)?;
+    let masters = cluster.names_with_role(NodeRole::Master);
+    let probed = operation.fleet.query_hosts(&masters, |node, transport| {
+        let mut probes: Vec<_> = volume_sizes::volume_size_probe(cluster, node).into_iter().collect();
+        probes.extend(request.disks.get(&node.name).map(|disk| block::block_device_probe(std::slice::from_ref(disk), false)));
+        survey::run_probes(node, transport, &probes, SIZE_PROBE_TIMEOUT)
     });
     let mut layers = BTreeMap::new();
-    for (node, answers) in asked {
-        let unknown = |reason: String| {
-            Error::new(Kind::Refused, format!("{node}: {reason}")).nothing_changed().hint("both masters must be reached to grow the volume")
+    for (node, outputs) in probed {
+        let refusal_for = |reason: String| {
+            Error::new(ErrorKind::Refused, format!("{node}: {reason}"))
+                .nothing_changed()
+                .hint("both masters must be reached to grow the volume")
         };
-        let answers = answers.map_err(unknown)?;
-        if let Some(answer) = answers.get("growth") {
-            layers.insert(node.clone(), growth::parse(&answer.text).map_err(|e| unknown(e.to_string()))?);
+        let outputs = outputs.map_err(refusal_for)?;
+        if let Some(output) = outputs.get("growth") {
+            layers.insert(node.clone(), volume_sizes::parse_volume_sizes(&output.text).map_err(|e| refusal_for(e.to_string()))?);
         }
-        if let (Some(answer), Some(Ok(facts))) = (answers.get("block"), seen.state.get_mut(&node)) {
-            add_probes(facts, block::parse(&answer.text).map_err(|e| unknown(e.to_string()))?);
+        if let (Some(output), Some(Ok(facts))) = (outputs.get("block"), snapshot.state.get_mut(&node)) {
+            merge_block_facts(facts, block::parse_block_devices(&output.text).map_err(|e| refusal_for(e.to_string()))?);
         }
-        if step::facts_of(&seen.state, &node).is_some_and(|facts| facts.blocks.hangs) {
-            return Err(unknown("a disk there does not answer".to_owned()));
+        if step::facts_of(&snapshot.state, &node).is_some_and(|facts| facts.blocks.timed_out) {
+            return Err(refusal_for("a disk there does not answer".to_owned()));
         }
     }
-    Ok((seen, layers))
+    Ok((snapshot, layers))
 }
 
-fn add_probes(facts: &mut HostFacts, found: block::Blocks) {
-    facts.blocks.probes.extend(found.probes);
-    facts.blocks.hangs |= found.hangs;
-    if !found.devices.is_empty() {
-        facts.blocks.devices = found.devices;
+/// Merges a later probe of block devices into a host's facts.
+fn merge_block_facts(facts: &mut HostFacts, blocks: block::BlockDeviceFacts) {
+    facts.blocks.scans.extend(blocks.scans);
+    facts.blocks.timed_out |= blocks.timed_out;
+    if !blocks.devices.is_empty() {
+        facts.blocks.devices = blocks.devices;
     }
 }
 
-fn target(way: Direction, state: &ClusterState, request: &GrowRequest, layers: &BTreeMap<String, Layers>) -> Result<u64> {
+/// Returns the size in bytes that the volume is to have on both masters. Refuses if a master is unreachable or the request cannot be met.
+fn compute_target_size(
+    direction: SwitchoverDirection,
+    state: &ClusterState,
+    request: &GrowRequest,
+    layers: &BTreeMap<String, VolumeSizes>,
+) -> Result<u64> {
     let (pending, options) = (BTreeSet::new(), RunOptions::default());
     let mut views = Vec::new();
-    for node in [way.from, way.to] {
+    for node in [direction.from, direction.to] {
         let facts = step::facts_of(state, &node.name).ok_or_else(|| {
-            let reason = step::why_unknown(state, &node.name);
-            Error::new(Kind::Refused, format!("{}: {reason}", node.name)).nothing_changed().hint("both masters must be reached")
+            let reason = step::survey_failure_reason(state, &node.name);
+            Error::new(ErrorKind::Refused, format!("{}: {reason}", node.name)).nothing_changed().hint("both masters must be reached")
         })?;
-        views.push(View { cluster: way.cluster, node, facts, state, pending: &pending, options: &options });
+        views.push(StepView { cluster: direction.cluster, node, facts, state, pending_markers: &pending, options: &options });
     }
-    grow::target(&views, request, layers).map_err(|r| Error::refused(r.found).hint(r.fix))
+    grow::compute_target_size(&views, request, layers).map_err(|r| Error::refused(r.found).hint(r.fix))
 }
 
-fn question(way: Direction, bytes: u64, layers: &BTreeMap<String, Layers>) -> String {
-    let device = layers.get(&way.from.name).and_then(|l| l.device).unwrap_or(0);
-    let new = report::format::bytes(bytes.saturating_sub(device));
+/// Builds the confirmation prompt, which states the new size and that the standby cannot take over until the added space is synchronised.
+fn format_grow_prompt(direction: SwitchoverDirection, target_bytes: u64, layers: &BTreeMap<String, VolumeSizes>) -> String {
+    let device_bytes = layers.get(&direction.from.name).and_then(|l| l.device).unwrap_or(0);
+    let added = report::format::format_bytes(target_bytes.saturating_sub(device_bytes));
     format!(
-        "the volume grows to {}; until the new {new} are synchronised (at most {} a second), {} cannot take over",
-        report::format::bytes(bytes),
-        way.cluster.drbd.resync_rate,
-        way.to.name
+        "the volume grows to {}; until the new {added} are synchronised (at most {} a second), {} cannot take over",
+        report::format::format_bytes(target_bytes),
+        direction.cluster.drbd.resync_rate,
+        direction.to.name
     )
 }
 
 /// Builds the report of a volume that has the requested size: the line that the inventory lacks, if any, and then `summary`.
-fn growth_report(cluster: &Cluster, result: RunResult, bytes: u64, layers: &BTreeMap<String, Layers>, summary: String) -> RunReport {
-    let line = grow::line(cluster, bytes);
-    let document = json!({ "result": result, "bytes": bytes, "layers": layers, "inventory": line });
+fn growth_report(
+    cluster: &Cluster,
+    result: RunResult,
+    target_bytes: u64,
+    layers: &BTreeMap<String, VolumeSizes>,
+    summary: String,
+) -> RunReport {
+    let line = grow::inventory_size_line(cluster, target_bytes);
+    let document = json!({ "result": result, "bytes": target_bytes, "layers": layers, "inventory": line });
     let reminder = line.map(|line| format!("write this into the inventory, under masters (until then `mfsctl provision` refuses): {line}"));
     RunReport { document: Some(document), text: Vec::new(), verdict: Ok(reminder.into_iter().chain([summary]).collect()) }
 }
@@ -244,26 +275,27 @@ fn verify_growth(
     operation: &mut Operation,
     playbook: &Playbook,
     request: &GrowRequest,
-    bytes: u64,
-    results: &Results,
+    target_bytes: u64,
+    results: &HostResults,
 ) -> Result<RunReport> {
-    let seen = look(operation, request, true);
-    if operation.interrupt.requested() {
-        return Err(interrupted());
+    let snapshot = observe_storage(operation, request, true);
+    if operation.interrupt.is_requested() {
+        return Err(interrupted_error());
     }
-    let (cluster, mut left) = (operation.cluster, run::stopped(results));
-    let (seen, layers) = seen.map_err(|error| unfinished(operation, &format!("{}\n{}", left.join("\n"), error.message())))?;
-    let plan = planned(playbook, cluster, &seen, request, &layers, bytes)?;
-    let sync = Direction::away(cluster, &seen.state).ask(&[Gate::ReplicationInSync], &seen);
+    let (cluster, mut left) = (operation.cluster, run::format_stop_reasons(results));
+    let (snapshot, layers) = snapshot.map_err(|error| unfinished_error(operation, &format!("{}\n{}", left.join("\n"), error.message())))?;
+    let plan = plan_growth(playbook, cluster, &snapshot, request, &layers, target_bytes)?;
+    let sync =
+        SwitchoverDirection::from_active(cluster, &snapshot.state).run_preflight_checks(&[PreflightCheck::ReplicationInSync], &snapshot);
     for host in &plan.hosts {
-        left.extend(refusal(host));
+        left.extend(describe_refusal(host));
         left.extend(host.actions().map(|action| format!("{}: not seen to be done: {}", host.node, action.title)));
     }
     left.extend(sync.iter().filter(|g| !g.passed).map(|g| format!("{}: {}", g.name, g.measured)));
     if !left.is_empty() {
-        return Err(unfinished(operation, &left.join("\n")));
+        return Err(unfinished_error(operation, &left.join("\n")));
     }
-    let (size, seconds) = (report::format::bytes(bytes), operation.seconds());
+    let (size, seconds) = (report::format::format_bytes(target_bytes), operation.elapsed_seconds());
     let summary = format!("done: volumes, device and file system have {size} on both masters ({seconds} s)");
-    Ok(growth_report(cluster, RunResult::Done, bytes, &layers, summary))
+    Ok(growth_report(cluster, RunResult::Done, target_bytes, &layers, summary))
 }

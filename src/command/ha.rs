@@ -1,14 +1,15 @@
-//! `mfsctl ha`: the takeover itself: its layers, and its suspension for work on the masters.
+//! `mfsctl ha`: shows the state of the HA agents, and suspends automatic failover during work on the masters. The entry point is
+//! [`run_ha`].
 
 mod hold;
 
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::error::{Error, Result};
+use crate::health::ha_agent::evaluate_agent_reports;
 use crate::health::is_healthy;
-use crate::health::takeover::judge;
-use crate::report::status::headline;
+use crate::report::status::health_headline;
 use crate::report::{self, table};
-use crate::workflow::takeover::confirmed_layers;
+use crate::workflow::ha_agent::query_ha_reports_rechecking_quorum;
 
 /// Show the state of the takeover, or pause it for a while
 ///
@@ -18,15 +19,15 @@ use crate::workflow::takeover::confirmed_layers;
 ///   mfsctl ha release
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub struct Args {
+pub struct HaArgs {
     #[command(subcommand)]
-    command: Sub,
+    command: HaCommand,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum Sub {
-    Hold(hold::HoldArgs),
-    Release(hold::ReleaseArgs),
+enum HaCommand {
+    Hold(hold::HaHoldArgs),
+    Release(hold::HaReleaseArgs),
     /// Show every part of the takeover, both masters side by side
     ///
     /// The role that keepalived requests, DRBD, the volume, mfsmaster, the virtual
@@ -42,27 +43,29 @@ enum Sub {
     Status,
 }
 
-pub fn run(context: &Context, args: &Args) -> Result<()> {
+/// Dispatches the subcommands of `mfsctl ha`.
+pub fn run_ha(context: &CommandContext, args: &HaArgs) -> Result<()> {
     match &args.command {
-        Sub::Hold(args) => hold::hold(context, args),
-        Sub::Release(args) => hold::release(context, args),
-        Sub::Status => status(context),
+        HaCommand::Hold(args) => hold::run_ha_hold(context, args),
+        HaCommand::Release(args) => hold::run_ha_release(context, args),
+        HaCommand::Status => run_ha_status(context),
     }
 }
 
-fn status(context: &Context) -> Result<()> {
-    let cluster = context.cluster()?;
+/// Runs `mfsctl ha status`: prints the HA state of both masters side by side, with the findings. Fails if it is not healthy.
+fn run_ha_status(context: &CommandContext) -> Result<()> {
+    let cluster = context.load_cluster()?;
     let mut fleet = context.fleet(&cluster);
-    let layers = confirmed_layers(&cluster, &mut fleet);
-    let findings = judge(&layers);
-    if context.json() {
-        report::json(&report::ha::document(&cluster, &layers, &findings));
+    let agent_reports = query_ha_reports_rechecking_quorum(&cluster, &mut fleet);
+    let findings = evaluate_agent_reports(&agent_reports);
+    if context.is_json() {
+        report::print_json(&report::ha::ha_status_json(&cluster, &agent_reports, &findings));
     } else {
         let width = table::terminal_width().unwrap_or(100);
-        report::data(&report::ha::render(&cluster, &layers, &findings, context.color, Some(width)));
+        report::print_data(&report::ha::render_ha_status(&cluster, &agent_reports, &findings, context.color, Some(width)));
     }
     if is_healthy(&findings) {
         return Ok(());
     }
-    Err(Error::failed(format!("{}: takeover {}", cluster.name, headline(&findings))))
+    Err(Error::failed(format!("{}: takeover {}", cluster.name, health_headline(&findings))))
 }

@@ -1,18 +1,18 @@
-//! `mfsctl history`: the journal of runs.
+//! `mfsctl history`: prints the journal of past runs. The entry point is [`run_history`].
 
 use serde_json::json;
 
-use crate::context::Context;
-use crate::engine::fleet::target;
-use crate::engine::history::{self, Run};
-use crate::error::{Error, Result, word};
+use crate::context::CommandContext;
+use crate::engine::fleet::ssh_target;
+use crate::engine::history::{self, RecordedRun};
+use crate::error::{Error, Result, quote_if_needed};
 use crate::fact::journal::RunResult;
 use crate::inventory::layout::JOURNAL_FILE;
-use crate::remote::Request;
+use crate::remote::CommandRequest;
 use crate::report;
-use crate::report::format::{clean, duration, seconds, talk};
-use crate::report::table::{self, Cell, Tone, plain};
-use crate::workflow::nodes::master;
+use crate::report::format::{format_duration, format_ms_as_seconds, sanitize_keeping_colors, sanitize_line};
+use crate::report::table::{self, CellTone, TableCell, plain_cell};
+use crate::workflow::nodes::require_master;
 
 /// Show what mfsctl did, on this machine or on a master
 ///
@@ -29,7 +29,7 @@ use crate::workflow::nodes::master;
 ///   mfsctl history 20261122T131000-1a2b
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub struct Args {
+pub struct HistoryArgs {
     /// Show all details of this run
     pub run: Option<String>,
     /// Number of runs, the latest ones
@@ -40,105 +40,121 @@ pub struct Args {
     pub from: Option<String>,
 }
 
-pub fn run(context: &Context, args: &Args) -> Result<()> {
-    let (runs, unreadable) = match &args.from {
-        Some(node) => from_master(context, node)?,
+/// Runs `mfsctl history`: lists the latest runs, or prints one run in detail, from the journal of this machine or of a master.
+pub fn run_history(context: &CommandContext, args: &HistoryArgs) -> Result<()> {
+    let (runs, damaged_lines) = match &args.from {
+        Some(node) => read_master_journal(context, node)?,
         None => {
-            let path = history::path().map_err(Error::failed)?;
-            history::read(&path).map_err(|e| Error::failed(format!("{}: {e}", path.display())))?
+            let path = history::history_path().map_err(Error::failed)?;
+            history::read_runs(&path).map_err(|e| Error::failed(format!("{}: {e}", path.display())))?
         }
     };
-    if unreadable > 0 {
-        report::say(&format!("warning: {unreadable} lines of the journal are damaged and left out"));
+    if damaged_lines > 0 {
+        report::print_message(&format!("warning: {damaged_lines} lines of the journal are damaged and left out"));
     }
     if let Some(id) = &args.run {
-        let found = runs.iter().find(|r| r.begin.run == *id);
-        let found = found.ok_or_else(|| Error::input(format!("there is no run {}", word(id))).hint("`mfsctl history` lists all runs"))?;
-        report::data(&if context.json() { format!("{:#}", document(found)) } else { whole(found, context.color) });
+        let selected = runs.iter().find(|r| r.begin.run == *id);
+        let selected = selected
+            .ok_or_else(|| Error::input(format!("there is no run {}", quote_if_needed(id))).hint("`mfsctl history` lists all runs"))?;
+        report::print_data(&if context.is_json() {
+            format!("{:#}", history_entry_to_json(selected))
+        } else {
+            render_run_details(selected, context.color)
+        });
         return Ok(());
     }
-    let shown = &runs[runs.len().saturating_sub(args.last)..];
-    if context.json() {
-        report::json(&json!(shown.iter().map(document).collect::<Vec<_>>()));
+    let latest = &runs[runs.len().saturating_sub(args.last)..];
+    if context.is_json() {
+        report::print_json(&json!(latest.iter().map(history_entry_to_json).collect::<Vec<_>>()));
         return Ok(());
     }
-    let rows: Vec<Vec<Cell>> = shown.iter().map(row).collect();
+    let rows: Vec<Vec<TableCell>> = latest.iter().map(history_table_row).collect();
     let headers = ["run", "operator", "cluster", "command", "outcome", "took", "gap"];
-    report::data(&table::render(&title(args.from.as_deref()), &headers, &rows, context.color));
+    report::print_data(&table::render_table(&history_table_title(args.from.as_deref()), &headers, &rows, context.color));
     Ok(())
 }
 
-/// Whose runs are listed: who takes over from somebody looks for theirs.
-fn title(from: Option<&str>) -> String {
+/// Returns the title of the list, which states whose runs it contains. An operator who takes over from a colleague needs to know where to
+/// find that colleague's runs.
+fn history_table_title(from: Option<&str>) -> String {
     from.map_or_else(
         || "Runs from this computer; those of others are on the masters: `mfsctl history --from NODE`".to_owned(),
         |node| format!("Runs noted on {node}, from all computers"),
     )
 }
 
-fn from_master(context: &Context, name: &str) -> Result<(Vec<Run>, usize)> {
-    let cluster = context.cluster()?;
-    let node = master(&cluster, "--from", name)?;
-    let mut transport = context.connector().connect(&target(node))?;
+/// Reads the journal of the master `name` over SSH. Returns its runs and the number of damaged lines.
+fn read_master_journal(context: &CommandContext, name: &str) -> Result<(Vec<RecordedRun>, usize)> {
+    let cluster = context.load_cluster()?;
+    let node = require_master(&cluster, "--from", name)?;
+    let mut transport = context.connector().connect(&ssh_target(node))?;
     let script = format!("[ ! -e {JOURNAL_FILE} ] || cat {JOURNAL_FILE}");
-    let output = transport.run(&Request::new(["sh", "-c", &script]))?;
+    let output = transport.run(&CommandRequest::new(["sh", "-c", &script]))?;
     if !output.success() {
-        return Err(Error::failed(format!("{name}: {}", output.error_text())));
+        return Err(Error::failed(format!("{name}: {}", output.stderr_text())));
     }
-    history::parse(output.stdout.as_slice()).map_err(|e| Error::failed(format!("{name}: {e}")))
+    history::parse_runs(output.stdout.as_slice()).map_err(|e| Error::failed(format!("{name}: {e}")))
 }
 
-/// A run with what a program would have to look for.
-fn document(run: &Run) -> serde_json::Value {
+/// Returns a run as JSON, with its outcome, duration and client pause as top-level keys for the convenience of scripts.
+fn history_entry_to_json(run: &RecordedRun) -> serde_json::Value {
     json!({
         "begin": run.begin,
         "end": run.end,
         "outcome": run.end.as_ref().map_or("cut off or running", |end| end.result.as_str()),
         "seconds": run.end.as_ref().map(|e| e.seconds),
-        "gap_ms": gap(run),
+        "gap_ms": client_pause_ms(run),
     })
 }
 
-fn outcome(run: &Run) -> Cell {
+/// Returns the table cell for a run's outcome, coloured by severity.
+fn outcome_cell(run: &RecordedRun) -> TableCell {
     match &run.end {
-        None => ("interrupted or still running".to_owned(), Tone::Warn),
+        None => ("interrupted or still running".to_owned(), CellTone::Warn),
         Some(end) => {
             let tone = match RunResult::parse(&end.result) {
-                Some(RunResult::Done) => Tone::Good,
-                Some(RunResult::NothingToDo) => Tone::Dim,
-                Some(RunResult::Refused | RunResult::Interrupted | RunResult::RolledBack) => Tone::Warn,
-                _ => Tone::Bad,
+                Some(RunResult::Done) => CellTone::Good,
+                Some(RunResult::NothingToDo) => CellTone::Dim,
+                Some(RunResult::Refused | RunResult::Interrupted | RunResult::RolledBack) => CellTone::Warn,
+                _ => CellTone::Bad,
             };
             (end.result.clone(), tone)
         }
     }
 }
 
-fn row(run: &Run) -> Vec<Cell> {
-    let took = run.end.as_ref().map_or_else(|| "-".to_owned(), |e| duration(e.seconds));
+/// Returns the cells of a run's row in the history table.
+fn history_table_row(run: &RecordedRun) -> Vec<TableCell> {
+    let took = run.end.as_ref().map_or_else(|| "-".to_owned(), |e| format_duration(e.seconds));
     let begin = &run.begin;
-    let words = [&begin.run, &begin.operator, &begin.cluster, &begin.command].map(|text| plain(clean(text)));
-    words.into_iter().chain([outcome(run), plain(took), plain(gap(run).map_or_else(|| "-".to_owned(), seconds))]).collect()
+    let cells = [&begin.run, &begin.operator, &begin.cluster, &begin.command].map(|text| plain_cell(sanitize_line(text)));
+    cells
+        .into_iter()
+        .chain([outcome_cell(run), plain_cell(took), plain_cell(client_pause_ms(run).map_or_else(|| "-".to_owned(), format_ms_as_seconds))])
+        .collect()
 }
 
-/// How long clients waited, milliseconds; of a switchover where that was measured.
-fn gap(run: &Run) -> Option<u64> {
-    run.end.as_ref()?.receipt.as_ref()?.gap_ms
+/// Returns how many milliseconds clients had to wait, if the run was a switchover in which that was measured.
+fn client_pause_ms(run: &RecordedRun) -> Option<u64> {
+    run.end.as_ref()?.timings.as_ref()?.gap_ms
 }
 
-/// Commands name files, and failures have the words of nodes: neither may steer the terminal.
-fn whole(run: &Run, color: bool) -> String {
+/// Renders one run in full: its command, outcome, switchover timings and the actions on each host.
+///
+/// Control characters are replaced, because commands contain file names and failures contain the output of nodes, and neither may control
+/// the terminal.
+fn render_run_details(run: &RecordedRun, color: bool) -> String {
     let begin = &run.begin;
-    let mut out = format!("{}  {}  {}\n  {}\n  {}", begin.run, begin.time, begin.operator, begin.command, outcome(run).0);
-    let Some(end) = &run.end else { return talk(&out) };
-    out.push_str(&format!(" after {}\n", duration(end.seconds)));
-    out.extend(end.receipt.as_ref().map(|receipt| report::switchover::receipt(receipt, color)));
+    let mut out = format!("{}  {}  {}\n  {}\n  {}", begin.run, begin.time, begin.operator, begin.command, outcome_cell(run).0);
+    let Some(end) = &run.end else { return sanitize_keeping_colors(&out) };
+    out.push_str(&format!(" after {}\n", format_duration(end.seconds)));
+    out.extend(end.timings.as_ref().map(|timings| report::switchover::render_switchover_timings(timings, color)));
     for (node, host) in &end.hosts {
         out.push_str(&format!("{node}:\n"));
         out.extend(host.done.iter().map(|d| format!("  + {d}\n")));
         out.extend(host.stopped.iter().map(|s| format!("  ! {s}\n")));
     }
-    talk(&out)
+    sanitize_keeping_colors(&out)
 }
 
 #[cfg(test)]
@@ -151,22 +167,22 @@ mod tests {
 "#;
 
     #[test]
-    fn outcome_duration_and_gap_are_told() {
-        let (runs, _) = history::parse(JOURNAL.as_bytes()).unwrap();
-        let words = |run: &Run| row(run).into_iter().map(|(text, _)| text).collect::<Vec<_>>()[4..].to_vec();
+    fn outcome_duration_and_client_pause_are_shown() {
+        let (runs, _) = history::parse_runs(JOURNAL.as_bytes()).unwrap();
+        let words = |run: &RecordedRun| history_table_row(run).into_iter().map(|(text, _)| text).collect::<Vec<_>>()[4..].to_vec();
         assert_eq!(words(&runs[0]), ["done", "1:12", "17.2 s"]);
         assert_eq!(words(&runs[1]), ["interrupted or still running", "-", "-"]);
-        let first = document(&runs[0]);
+        let first = history_entry_to_json(&runs[0]);
         assert_eq!(
             (first["outcome"].as_str(), first["seconds"].as_u64(), first["gap_ms"].as_u64()),
             (Some("done"), Some(72), Some(17_240))
         );
         assert_eq!(first["begin"]["run"], "20261122T131000-1a2b", "the journal's own entry stays as it was");
-        assert_eq!(document(&runs[1])["outcome"], "cut off or running", "programs compare this word: it stays");
-        assert!(document(&runs[1])["gap_ms"].is_null() && document(&runs[1])["end"].is_null());
-        let text = whole(&runs[0], false);
+        assert_eq!(history_entry_to_json(&runs[1])["outcome"], "cut off or running", "programs compare this word: it stays");
+        assert!(history_entry_to_json(&runs[1])["gap_ms"].is_null() && history_entry_to_json(&runs[1])["end"].is_null());
+        let text = render_run_details(&runs[0], false);
         assert!(text.contains("done after 1:12") && text.contains("probe: 17.2 s") && text.contains("promote: begin"), "{text}");
-        let (runs, _) = history::parse(JOURNAL.replace("mfsctl provision", r"mfsctl file info '/\u001b[2J'").as_bytes()).unwrap();
-        assert!(whole(&runs[1], true).contains("mfsctl file info '/?[2J'"));
+        let (runs, _) = history::parse_runs(JOURNAL.replace("mfsctl provision", r"mfsctl file info '/\u001b[2J'").as_bytes()).unwrap();
+        assert!(render_run_details(&runs[1], true).contains("mfsctl file info '/?[2J'"));
     }
 }

@@ -1,4 +1,4 @@
-//! `mfsctl inventory`: looks at inventories, and writes new ones.
+//! `mfsctl inventory`: checks, shows and creates inventories. The entry point is [`run_inventory`].
 
 mod address;
 mod discover;
@@ -8,15 +8,15 @@ mod init;
 
 use serde_json::json;
 
-use crate::context::{Context, error_count};
+use crate::context::{CommandContext, format_error_count};
 use crate::error::{Error, Result};
 use crate::inventory::model::Cluster;
-use crate::inventory::select::ROLES;
-use crate::inventory::suggest::listed;
+use crate::inventory::select::ROLE_SELECTORS;
+use crate::inventory::suggest::format_word_list;
 use crate::inventory::{self, Diagnostic, LoadOptions};
 use crate::report;
-use crate::report::format::count;
-use crate::report::mask::Masker;
+use crate::report::format::format_count;
+use crate::report::mask::SecretMasker;
 
 /// Check, show or write inventories
 ///
@@ -26,15 +26,15 @@ use crate::report::mask::Masker;
 ///   mfsctl -i prod.yaml inventory show --node a
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub struct Args {
+pub struct InventoryArgs {
     /// What to do with it
     #[command(subcommand)]
-    pub action: Action,
+    pub action: InventoryCommand,
 }
 
 /// What to do with an inventory.
 #[derive(Debug, clap::Subcommand)]
-pub enum Action {
+pub enum InventoryCommand {
     /// Check the inventory, and show every error with its place and its fix
     ///
     /// Exit status: 0 no errors (warnings are allowed), 2 errors.
@@ -43,14 +43,14 @@ pub enum Action {
     ///   mfsctl -i prod.yaml inventory check
     ///   mfsctl -i prod.yaml inventory check --without-secrets
     #[command(verbatim_doc_comment)]
-    Check(Reading),
+    Check(InventoryReadArgs),
     /// Show the complete inventory, with defaults and group settings, secrets masked
     ///
     /// Examples:
     ///   mfsctl -i prod.yaml inventory show
     ///   mfsctl -i prod.yaml inventory show --node node3 --format json
     #[command(verbatim_doc_comment)]
-    Show(Show),
+    Show(InventoryShowArgs),
     /// Print the JSON Schema of inventories, for editors
     ///
     /// Examples:
@@ -77,12 +77,12 @@ pub enum Action {
     ///   mfsctl inventory init --vip 10.0.0.10 --masters a=10.0.0.11,b=10.0.0.12
     ///   mfsctl inventory init --from hosts.ini --vip 10.0.0.10 --disk /dev/sdb
     #[command(verbatim_doc_comment)]
-    Init(flags::Args),
+    Init(flags::InventoryInitArgs),
 }
 
 /// How an inventory is read.
 #[derive(Debug, clap::Args)]
-pub struct Reading {
+pub struct InventoryReadArgs {
     /// Do not read secrets from !env, !file, !command and !age
     #[arg(long)]
     pub without_secrets: bool,
@@ -90,68 +90,72 @@ pub struct Reading {
 
 /// Arguments of `show`.
 #[derive(Debug, clap::Args)]
-pub struct Show {
+pub struct InventoryShowArgs {
     /// Only this node
     #[arg(long, value_name = "NAME")]
     pub node: Option<String>,
     /// How the inventory is read.
     #[command(flatten)]
-    pub reading: Reading,
+    pub reading: InventoryReadArgs,
 }
 
-pub fn run(context: &Context, args: &Args) -> Result<()> {
+/// Dispatches the subcommands of `mfsctl inventory`.
+pub fn run_inventory(context: &CommandContext, args: &InventoryArgs) -> Result<()> {
     match &args.action {
-        Action::Check(reading) => check(context, reading),
-        Action::Show(args) => show(context, args),
-        Action::Schema => {
-            report::json(&inventory::schema::schema());
+        InventoryCommand::Check(read_args) => run_inventory_check(context, read_args),
+        InventoryCommand::Show(args) => run_inventory_show(context, args),
+        InventoryCommand::Schema => {
+            report::print_json(&inventory::schema::inventory_json_schema());
             Ok(())
         }
-        Action::Init(args) => init::run(context, args),
+        InventoryCommand::Init(args) => init::run_inventory_init(context, args),
     }
 }
 
-fn check(context: &Context, reading: &Reading) -> Result<()> {
-    if !context.json() {
-        let loaded = context.load(reading.without_secrets)?;
-        report::data(&format!("ok: {}", summary(&loaded.cluster)));
+/// Runs `mfsctl inventory check`: loads the inventory, and prints a summary or its errors and warnings.
+fn run_inventory_check(context: &CommandContext, args: &InventoryReadArgs) -> Result<()> {
+    if !context.is_json() {
+        let loaded = context.load_inventory(args.without_secrets)?;
+        report::print_data(&format!("ok: {}", format_node_summary(&loaded.cluster)));
         return Ok(());
     }
-    let (path, overlays) = context.inventory()?;
-    let (age_identities, without_secrets) = (context.global.age_identity.clone(), reading.without_secrets);
+    let (path, overlays) = context.resolve_inventory()?;
+    let (age_identities, without_secrets) = (context.global.age_identity.clone(), args.without_secrets);
     let options = LoadOptions { overlays, age_identities, without_secrets, ..LoadOptions::default() };
-    let result = inventory::load(&path, &options);
-    let (nodes, told) = match &result {
+    let result = inventory::load_inventory(&path, &options);
+    let (nodes, diagnostics) = match &result {
         Ok(loaded) => (loaded.cluster.nodes.len(), &loaded.warnings),
         Err(errors) => (0, errors),
     };
-    let one = |d: &Diagnostic| json!({ "file": d.file, "line": d.line, "column": d.column, "message": d.message, "hint": d.hint });
-    let list = |warning: bool| told.iter().filter(|d| d.warning == warning).map(one).collect::<Vec<_>>();
-    report::json(&json!({ "ok": result.is_ok(), "nodes": nodes, "errors": list(false), "warnings": list(true) }));
-    result.map(drop).map_err(|errors| Error::input(error_count(&errors)))
+    let to_json = |d: &Diagnostic| json!({ "file": d.file, "line": d.line, "column": d.column, "message": d.message, "hint": d.hint });
+    let list = |warning: bool| diagnostics.iter().filter(|d| d.warning == warning).map(to_json).collect::<Vec<_>>();
+    report::print_json(&json!({ "ok": result.is_ok(), "nodes": nodes, "errors": list(false), "warnings": list(true) }));
+    result.map(drop).map_err(|errors| Error::input(format_error_count(&errors)))
 }
 
-fn show(context: &Context, args: &Show) -> Result<()> {
-    let cluster = context.load(args.reading.without_secrets)?.cluster;
-    let Some(name) = &args.node else { return print(context, &cluster, &cluster) };
+/// Runs `mfsctl inventory show`: prints the resolved inventory, or one of its nodes, with secrets masked.
+fn run_inventory_show(context: &CommandContext, args: &InventoryShowArgs) -> Result<()> {
+    let cluster = context.load_inventory(args.reading.without_secrets)?.cluster;
+    let Some(name) = &args.node else { return print_masked(context, &cluster, &cluster) };
     let nodes: Vec<&str> = cluster.nodes.iter().map(|n| n.name.as_str()).collect();
-    let unknown = || Error::input(format!("no node {name:?} in the inventory")).hint(format!("nodes: {}", listed(&nodes)));
-    print(context, &cluster, cluster.node(name).ok_or_else(unknown)?)
+    let unknown = || Error::input(format!("no node {name:?} in the inventory")).hint(format!("nodes: {}", format_word_list(&nodes)));
+    print_masked(context, &cluster, cluster.node(name).ok_or_else(unknown)?)
 }
 
-/// Secrets mask themselves, but for logins in the addresses of mirrors.
-fn print(context: &Context, cluster: &Cluster, value: &impl serde::Serialize) -> Result<()> {
-    let text = if context.json() {
+/// Prints `value` as YAML or JSON. Secrets mask themselves when they are serialised, except for the credentials in mirror URLs, which are
+/// masked here.
+fn print_masked(context: &CommandContext, cluster: &Cluster, value: &impl serde::Serialize) -> Result<()> {
+    let text = if context.is_json() {
         format!("{:#}", json!(value))
     } else {
         serde_yaml::to_string(value).map_err(|e| Error::failed(format!("cannot write YAML: {e}")))?
     };
-    report::data(&Masker::of(cluster.repositories.secrets()).mask(&text));
+    report::print_data(&SecretMasker::from_secrets(cluster.repositories.secrets()).mask(&text));
     Ok(())
 }
 
-/// `8 nodes (2 masters, 2 metaloggers, 3 chunkservers, 3 clients)`.
-fn summary(cluster: &Cluster) -> String {
-    let parts = ROLES.map(|(_, role)| count(cluster.with_role(role).count(), role.word()));
-    format!("{} ({})", count(cluster.nodes.len(), "node"), parts.join(", "))
+/// Summarises the cluster's nodes by role, as in `8 nodes (2 masters, 2 metaloggers, 3 chunkservers, 3 clients)`.
+fn format_node_summary(cluster: &Cluster) -> String {
+    let parts = ROLE_SELECTORS.map(|(_, role)| format_count(cluster.nodes_with_role(role).count(), role.as_str()));
+    format!("{} ({})", format_count(cluster.nodes.len(), "node"), parts.join(", "))
 }

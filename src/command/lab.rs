@@ -1,4 +1,4 @@
-//! `mfsctl lab`: a virtual cluster of real machines on this computer.
+//! `mfsctl lab`: runs a cluster of virtual machines on this computer. The entry point is [`run_lab`].
 
 mod from_inventory;
 mod progress;
@@ -10,13 +10,13 @@ use std::time::{Duration, Instant};
 
 use clap::Subcommand;
 
-use crate::context::Context;
-use crate::error::{Error, Kind, Result};
-use crate::lab::{self, Dirs, Lab, LabError, MASTER_MEMORY, Suite};
+use crate::context::CommandContext;
+use crate::error::{Error, ErrorKind, Result};
+use crate::lab::{self, DebianSuite, Lab, LabDirs, LabError, MASTER_MEMORY_MIB};
 use crate::report::{self, table};
 
-/// Heading of the options that every action of `lab` has.
-const OPTIONS: &str = "Lab options";
+/// The help heading of the options that all subcommands of `lab` share.
+const OPTIONS_HEADING: &str = "Lab options";
 
 /// Run a virtual cluster on this computer
 ///
@@ -31,34 +31,34 @@ const OPTIONS: &str = "Lab options";
 ///   mfsctl lab down                 # stop and remove everything
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub struct Args {
+pub struct LabArgs {
     /// Name of the lab; several can run at once
-    #[arg(long, global = true, env = "MFSCTL_LAB", default_value = "lab", value_name = "NAME", help_heading = OPTIONS)]
+    #[arg(long, global = true, env = "MFSCTL_LAB", default_value = "lab", value_name = "NAME", help_heading = OPTIONS_HEADING)]
     name: String,
     /// Cache for kernel, image and packages [default: /var/cache/mfsctl]
-    #[arg(long, global = true, env = "MFSCTL_LAB_CACHE", value_name = "DIR", help_heading = OPTIONS)]
+    #[arg(long, global = true, env = "MFSCTL_LAB_CACHE", value_name = "DIR", help_heading = OPTIONS_HEADING)]
     cache: Option<PathBuf>,
     /// Directory for the disks, keys and state of labs [default: /var/lib/mfsctl/lab]
-    #[arg(long, global = true, env = "MFSCTL_LAB_STATE", value_name = "DIR", help_heading = OPTIONS)]
+    #[arg(long, global = true, env = "MFSCTL_LAB_STATE", value_name = "DIR", help_heading = OPTIONS_HEADING)]
     state: Option<PathBuf>,
     /// What to do.
     #[command(subcommand)]
-    action: Action,
+    action: LabCommand,
 }
 
 /// What `up` makes.
 #[derive(Debug, clap::Args)]
-struct Wanted {
+struct LabUpArgs {
     /// Another empty disk on a node (512 MiB), for tests
     #[arg(long, value_name = "NODE:DEVICE")]
     spare: Vec<String>,
     /// Memory of each master; a million files need 350 MiB more
-    #[arg(long, value_name = "MIB", default_value_t = MASTER_MEMORY)]
-    #[arg(value_parser = clap::value_parser!(u32).range(i64::from(MASTER_MEMORY)..=65_536))]
+    #[arg(long, value_name = "MIB", default_value_t = MASTER_MEMORY_MIB)]
+    #[arg(value_parser = clap::value_parser!(u32).range(i64::from(MASTER_MEMORY_MIB)..=65_536))]
     master_memory: u32,
     /// Debian release of the nodes, with its MooseFS, keepalived, systemd and OpenSSH [default: bookworm, or what the lab has]
     #[arg(long)]
-    suite: Option<Suite>,
+    suite: Option<DebianSuite>,
     /// Also offer the .deb files of this directory, in component `extra` of the lab's repository
     #[arg(long, value_name = "DIR")]
     packages: Option<PathBuf>,
@@ -72,9 +72,9 @@ struct Wanted {
 }
 
 #[derive(Debug, Subcommand)]
-enum Action {
+enum LabCommand {
     /// Boot a twin of the inventory, or the reference cluster without an inventory
-    Up(Wanted),
+    Up(LabUpArgs),
     /// Stop the lab and remove it: machines, network, disks
     Down {
         /// Keep the disks: the next `up` boots the same machines
@@ -160,7 +160,7 @@ enum Action {
         /// Node
         node: String,
         /// How far, e.g. +90s, -2m, +1h
-        #[arg(value_parser = lab::parse_shift, allow_hyphen_values = true)]
+        #[arg(value_parser = lab::parse_clock_shift, allow_hyphen_values = true)]
         shift: i64,
     },
     /// Build a signed rpm repository of empty stand-in packages, to try the yum and dnf family with
@@ -187,77 +187,84 @@ enum Action {
 impl From<LabError> for Error {
     fn from(error: LabError) -> Self {
         let kind = match error {
-            LabError::Spec { .. }
-            | LabError::NoNode { .. }
-            | LabError::NoLab { .. }
-            | LabError::Packages { .. }
-            | LabError::Missing { .. }
-            | LabError::Unsupported { .. }
-            | LabError::NotRoot => Kind::Input,
-            LabError::Differs { .. } => Kind::Refused,
-            _ => Kind::Failed,
+            LabError::InvalidSpec { .. }
+            | LabError::NodeNotFound { .. }
+            | LabError::LabNotFound { .. }
+            | LabError::InvalidPackages { .. }
+            | LabError::MissingPrerequisites { .. }
+            | LabError::UnsupportedHost { .. }
+            | LabError::NotRoot => ErrorKind::Input,
+            LabError::SpecMismatch { .. } => ErrorKind::Refused,
+            _ => ErrorKind::Failed,
         };
         error.hint().into_iter().fold(Self::new(kind, error.to_string()), Self::hint)
     }
 }
 
-pub fn run(context: &Context, args: Args) -> Result<()> {
-    let usual = Dirs::from_env();
-    // Programs are run in other directories than this one.
+/// Dispatches the subcommands of `mfsctl lab`.
+pub fn run_lab(context: &CommandContext, args: LabArgs) -> Result<()> {
+    let default_dirs = LabDirs::from_env();
+    // The paths must be absolute, because child processes run in other working directories.
     let absolute = |dir: PathBuf| std::path::absolute(&dir).map_err(|e| Error::input(format!("{}: {e}", dir.display())));
-    let dirs = Dirs { cache: absolute(args.cache.unwrap_or(usual.cache))?, state: absolute(args.state.unwrap_or(usual.state))? };
+    let dirs =
+        LabDirs { cache: absolute(args.cache.unwrap_or(default_dirs.cache))?, state: absolute(args.state.unwrap_or(default_dirs.state))? };
     let name = &args.name;
-    let open = || Lab::open_in(&dirs, name).map_err(Error::from);
+    let open = || Lab::open(&dirs, name).map_err(Error::from);
     match args.action {
-        Action::Up(wanted) => up(context, &dirs, name, wanted),
-        Action::Down { keep_disks } => down(&dirs, name, keep_disks),
-        Action::List => list(context, &dirs),
-        Action::Ssh { node, user } => passed_on(open()?.attach(&user, &node, &[], None)?),
-        Action::Exec { node, user, timeout, command } => {
+        LabCommand::Up(up_args) => run_lab_up(context, &dirs, name, up_args),
+        LabCommand::Down { keep_disks } => run_lab_down(&dirs, name, keep_disks),
+        LabCommand::List => run_lab_list(context, &dirs),
+        LabCommand::Ssh { node, user } => forward_exit_code(open()?.ssh_interactive(&user, &node, &[], None)?),
+        LabCommand::Exec { node, user, timeout, command } => {
             let argv: Vec<&str> = command.iter().map(String::as_str).collect();
-            passed_on(open()?.attach(&user, &node, &argv, Some(Duration::from_secs(timeout)))?)
+            forward_exit_code(open()?.ssh_interactive(&user, &node, &argv, Some(Duration::from_secs(timeout)))?)
         }
-        Action::Crash { nodes } => each(&open()?, &nodes, "power cut", |lab, node| lab.crash(node).map(|ended| ended > 0)),
-        Action::Boot { nodes } => each(&open()?, &nodes, "booted", |lab, node| lab.boot(node)),
-        Action::Reboot { nodes } => each(&open()?, &nodes, "rebooted", |lab, node| lab.reboot(node).map(|()| true)),
-        Action::Cut { nodes, from } => cut(&open()?, &nodes, &from),
-        Action::Heal { node } => open()?.heal(node.as_deref()).map_err(Error::from),
-        Action::Console { node, follow } => console(&open()?, &node, follow),
-        Action::Fill { node, path, undo } => open()?.fill(&node, &path, undo).map_err(Error::from),
-        Action::Clock { node, shift } => open()?.shift_clock(&node, shift).map_err(Error::from),
-        Action::RpmRepository { directory } => {
-            let key = lab::rpm_repository(&directory)?;
-            report::say(&format!("repository: {}, key: {}", directory.display(), key.display()));
+        LabCommand::Crash { nodes } => {
+            apply_to_nodes(&open()?, &nodes, "power cut", |lab, node| lab.cut_power(node).map(|ended| ended > 0))
+        }
+        LabCommand::Boot { nodes } => apply_to_nodes(&open()?, &nodes, "booted", |lab, node| lab.boot(node)),
+        LabCommand::Reboot { nodes } => apply_to_nodes(&open()?, &nodes, "rebooted", |lab, node| lab.reboot(node).map(|()| true)),
+        LabCommand::Cut { nodes, from } => run_lab_cut(&open()?, &nodes, &from),
+        LabCommand::Heal { node } => open()?.reconnect(node.as_deref()).map_err(Error::from),
+        LabCommand::Console { node, follow } => run_lab_console(&open()?, &node, follow),
+        LabCommand::Fill { node, path, undo } => open()?.fill_file_system(&node, &path, undo).map_err(Error::from),
+        LabCommand::Clock { node, shift } => open()?.shift_clock(&node, shift).map_err(Error::from),
+        LabCommand::RpmRepository { directory } => {
+            let key = lab::build_rpm_repository(&directory)?;
+            report::print_message(&format!("repository: {}, key: {}", directory.display(), key.display()));
             Ok(())
         }
-        Action::Serve { address, root, .. } => lab::serve(address, &root).map_err(Error::from),
+        LabCommand::Serve { address, root, .. } => lab::serve_packages(address, &root).map_err(Error::from),
     }
 }
 
-fn up(context: &Context, dirs: &Dirs, name: &str, wanted: Wanted) -> Result<()> {
-    let begun = Instant::now();
-    let (mut spec, inventory) = from_inventory::wanted(&context.named_inventory(), name)?;
-    from_inventory::add_spares(&mut spec, &wanted.spare)?;
-    spec.nodes.iter_mut().filter(|node| node.is_master()).for_each(|master| master.memory_mb = wanted.master_memory);
+/// Runs `mfsctl lab up`: boots a virtual twin of the inventory, and prints how to use it.
+fn run_lab_up(context: &CommandContext, dirs: &LabDirs, name: &str, args: LabUpArgs) -> Result<()> {
+    let started_at = Instant::now();
+    let (mut spec, inventory) = from_inventory::load_lab_spec(&context.inventory_argument(), name)?;
+    from_inventory::add_spare_disks(&mut spec, &args.spare)?;
+    spec.nodes.iter_mut().filter(|node| node.is_master()).for_each(|master| master.memory_mb = args.master_memory);
     let program = std::env::current_exe().map_err(|e| Error::failed(format!("cannot find mfsctl itself: {e}")))?;
-    let shown = progress::Shown::new(context.interactive);
-    let tell = |event: lab::Event<'_>| shown.show(&event);
-    let Wanted { suite, packages, lived_in, kernel, .. } = wanted;
+    let display = progress::LabProgressDisplay::new(context.interactive);
+    let on_event = |event: lab::LabEvent<'_>| display.show_event(&event);
+    let LabUpArgs { suite, packages, lived_in, kernel, .. } = args;
     let kernel =
         kernel.filter(|dir| !dir.as_os_str().is_empty()).map(std::path::absolute).transpose().map_err(|e| Error::input(e.to_string()))?;
-    let done = lab::up(dirs, lab::UpOptions { spec, suite, packages, kernel, lived_in, inventory, program, progress: &tell })?;
-    let nodes = done.lab.spec().nodes.len();
-    let seconds = begun.elapsed().as_secs_f64();
-    report::say(&match done.booted.len() {
+    let started =
+        lab::bring_up_lab(dirs, lab::LabUpOptions { spec, suite, packages, kernel, lived_in, inventory, program, progress: &on_event })?;
+    let nodes = started.lab.spec().nodes.len();
+    let seconds = started_at.elapsed().as_secs_f64();
+    report::print_message(&match started.booted.len() {
         0 => format!("lab {name}: all {nodes} nodes run already ({seconds:.1} s)"),
         booted => format!("lab {name}: {booted} of {nodes} nodes booted, all answer ssh ({seconds:.1} s)"),
     });
-    report::say(&how_to_use(name, &done.lab.inventory()));
+    report::print_message(&format_lab_usage(name, &started.lab.inventory_file()));
     Ok(())
 }
 
-/// A twin has the inventory of real machines: whoever goes on with its file alone changes those.
-fn how_to_use(name: &str, inventory: &Path) -> String {
+/// Explains how to direct commands at the lab. A twin uses the inventory of real machines, so a command that is given only that file would
+/// change the real ones.
+fn format_lab_usage(name: &str, inventory: &Path) -> String {
     let option = lab::inventory_option(name);
     format!(
         "inventory: {}\n`mfsctl {option} provision` works on the lab; with the file alone, mfsctl works on real machines",
@@ -265,58 +272,61 @@ fn how_to_use(name: &str, inventory: &Path) -> String {
     )
 }
 
-fn down(dirs: &Dirs, name: &str, keep_disks: bool) -> Result<()> {
-    let there = lab::down(dirs, name, keep_disks, &|event| progress::Shown::new(false).show(&event))?;
-    report::say(&format!("lab {name}: {}", if there { "ended, nothing is left running" } else { "was not there" }));
+/// Runs `mfsctl lab down`: stops the lab and removes it, except for its disks if `keep_disks` is set.
+fn run_lab_down(dirs: &LabDirs, name: &str, keep_disks: bool) -> Result<()> {
+    let existed = lab::tear_down_lab(dirs, name, keep_disks, &|event| progress::LabProgressDisplay::new(false).show_event(&event))?;
+    report::print_message(&format!("lab {name}: {}", if existed { "ended, nothing is left running" } else { "was not there" }));
     Ok(())
 }
 
-fn list(context: &Context, dirs: &Dirs) -> Result<()> {
-    let labs = dirs.labs()?.iter().map(|name| Lab::open_in(dirs, name)).collect::<lab::Result<Vec<_>>>()?;
-    if context.json() {
+/// Runs `mfsctl lab list`: prints every lab with the state of its nodes.
+fn run_lab_list(context: &CommandContext, dirs: &LabDirs) -> Result<()> {
+    let labs = dirs.list_labs()?.iter().map(|name| Lab::open(dirs, name)).collect::<lab::Result<Vec<_>>>()?;
+    if context.is_json() {
         let value: Vec<_> = labs
             .iter()
-            .map(|l| serde_json::json!({ "name": l.spec().name, "suite": l.suite(), "directory": l.dir(), "inventory": l.inventory(), "nodes": l.nodes() }))
+            .map(|l| serde_json::json!({ "name": l.spec().name, "suite": l.suite(), "directory": l.dir(), "inventory": l.inventory_file(), "nodes": l.node_statuses() }))
             .collect();
-        report::json(&value.into());
+        report::print_json(&value.into());
         return Ok(());
     }
     if labs.is_empty() {
-        report::say(&format!("no labs in {}", dirs.state.display()));
+        report::print_message(&format!("no labs in {}", dirs.state.display()));
     }
     for lab in &labs {
-        let row = |n: &lab::NodeState| {
+        let row = |n: &lab::LabNodeStatus| {
             let state = match n.pid {
-                Some(pid) => (format!("runs (pid {pid})"), table::Tone::Good),
-                None => ("off".to_owned(), table::Tone::Bad),
+                Some(pid) => (format!("runs (pid {pid})"), table::CellTone::Good),
+                None => ("off".to_owned(), table::CellTone::Bad),
             };
             let network = match n.cut_from.as_slice() {
-                _ if n.cut => ("cut off".to_owned(), table::Tone::Warn),
-                [] => table::plain("whole"),
-                some => (format!("cut from {}", some.join(", ")), table::Tone::Warn),
+                _ if n.cut => ("cut off".to_owned(), table::CellTone::Warn),
+                [] => table::plain_cell("whole"),
+                peers => (format!("cut from {}", peers.join(", ")), table::CellTone::Warn),
             };
             let memory = format!("{} MiB", n.memory_mb);
-            vec![table::plain(&n.name), table::plain(n.address.to_string()), state, network, table::plain(memory)]
+            vec![table::plain_cell(&n.name), table::plain_cell(n.address.to_string()), state, network, table::plain_cell(memory)]
         };
-        let rows: Vec<_> = lab.nodes().iter().map(row).collect();
+        let rows: Vec<_> = lab.node_statuses().iter().map(row).collect();
         let headers = ["node", "address", "state", "network", "memory"];
-        report::data(&table::render(&format!("lab {}", lab.spec().name), &headers, &rows, context.color));
+        report::print_data(&table::render_table(&format!("lab {}", lab.spec().name), &headers, &rows, context.color));
     }
     Ok(())
 }
 
-/// Does something to several nodes at once; all failures are told.
-fn each(lab: &Lab, nodes: &[String], done: &str, work: impl Fn(&Lab, &str) -> lab::Result<bool> + Sync) -> Result<()> {
-    let work = &work;
+/// Runs `action` for all `nodes` in parallel, and prints `done_message` for each node on which it returns true. All failures are combined
+/// into one error.
+fn apply_to_nodes(lab: &Lab, nodes: &[String], done_message: &str, action: impl Fn(&Lab, &str) -> lab::Result<bool> + Sync) -> Result<()> {
+    let action = &action;
     let results: Vec<_> = std::thread::scope(|scope| {
-        let threads: Vec<_> = nodes.iter().map(|node| scope.spawn(move || work(lab, node))).collect();
+        let threads: Vec<_> = nodes.iter().map(|node| scope.spawn(move || action(lab, node))).collect();
         threads.into_iter().map(|t| t.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))).collect()
     });
     let mut failed: Option<Error> = None;
     for (node, result) in nodes.iter().zip(results) {
         match result {
-            Ok(true) => report::say(&format!("{node}: {done}")),
-            Ok(false) => report::say(&format!("{node}: nothing to do")),
+            Ok(true) => report::print_message(&format!("{node}: {done_message}")),
+            Ok(false) => report::print_message(&format!("{node}: nothing to do")),
             Err(error) => {
                 failed = Some(match failed {
                     Some(first) => first.with_details(&format!("\n{error}")),
@@ -328,28 +338,31 @@ fn each(lab: &Lab, nodes: &[String], done: &str, work: impl Fn(&Lab, &str) -> la
     failed.map_or(Ok(()), Err)
 }
 
-fn cut(lab: &Lab, nodes: &[String], from: &[String]) -> Result<()> {
-    // Several are cut from each other; a node's pair with itself counts for nothing.
+/// Runs `mfsctl lab cut`: cuts the network between `nodes` and `from`. If `from` is empty, a single node is isolated completely, and
+/// several nodes are cut off from each other.
+fn run_lab_cut(lab: &Lab, nodes: &[String], from: &[String]) -> Result<()> {
+    // Several nodes are cut off from each other. The pair of a node with itself is ignored.
     let from = if from.is_empty() && nodes.len() > 1 { nodes } else { from };
     let from: Vec<&str> = from.iter().map(String::as_str).collect();
-    nodes.iter().try_for_each(|node| lab.cut(node, &from)).map_err(Error::from)
+    nodes.iter().try_for_each(|node| lab.disconnect(node, &from)).map_err(Error::from)
 }
 
-fn console(lab: &Lab, node: &str, follow: bool) -> Result<()> {
-    let path = lab.console(node)?;
-    let failed = |e: std::io::Error| Error::failed(format!("{}: {e}", path.display()));
-    let mut seen = 0;
+/// Runs `mfsctl lab console`: prints a node's console log and, with `follow`, keeps printing new output.
+fn run_lab_console(lab: &Lab, node: &str, follow: bool) -> Result<()> {
+    let path = lab.console_log_path(node)?;
+    let io_error = |e: std::io::Error| Error::failed(format!("{}: {e}", path.display()));
+    let mut offset = 0;
     loop {
-        let mut file = std::fs::File::open(&path).map_err(failed)?;
-        // A new boot begins a new file.
-        if file.metadata().map_err(failed)?.len() < seen {
-            seen = 0;
+        let mut file = std::fs::File::open(&path).map_err(io_error)?;
+        // Each boot starts a new file.
+        if file.metadata().map_err(io_error)?.len() < offset {
+            offset = 0;
         }
-        file.seek(SeekFrom::Start(seen)).map_err(failed)?;
+        file.seek(SeekFrom::Start(offset)).map_err(io_error)?;
         let mut bytes = Vec::new();
-        seen += file.read_to_end(&mut bytes).map_err(failed)? as u64;
+        offset += file.read_to_end(&mut bytes).map_err(io_error)? as u64;
         if !bytes.is_empty() {
-            report::data(&String::from_utf8_lossy(&bytes));
+            report::print_data(&String::from_utf8_lossy(&bytes));
         }
         if !follow {
             return Ok(());
@@ -358,9 +371,9 @@ fn console(lab: &Lab, node: &str, follow: bool) -> Result<()> {
     }
 }
 
-/// Ends mfsctl with the exit code of the command run on the node.
-fn passed_on(code: i32) -> Result<()> {
-    if code == 0 { Ok(()) } else { Err(Error::new(Kind::Verdict(u8::try_from(code).unwrap_or(255)), "")) }
+/// Converts the exit code of a command on a node into a result that makes mfsctl exit with the same code, without a message.
+fn forward_exit_code(code: i32) -> Result<()> {
+    if code == 0 { Ok(()) } else { Err(Error::new(ErrorKind::ExitStatus(u8::try_from(code).unwrap_or(255)), "")) }
 }
 
 #[cfg(test)]
@@ -368,9 +381,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_says_how_commands_reach_the_lab_and_not_the_real_machines() {
-        let told = |name| how_to_use(name, Path::new("/etc/prod.yaml"));
-        assert!(told("lab").contains("/etc/prod.yaml\n`mfsctl -i lab provision` works on the lab;"), "{}", told("lab"));
-        assert!(told("twin").contains("`mfsctl -i lab:twin provision` works on the lab;"), "{}", told("twin"));
+    fn usage_hint_names_the_option_that_selects_the_lab() {
+        let usage = |name| format_lab_usage(name, Path::new("/etc/prod.yaml"));
+        assert!(usage("lab").contains("/etc/prod.yaml\n`mfsctl -i lab provision` works on the lab;"), "{}", usage("lab"));
+        assert!(usage("twin").contains("`mfsctl -i lab:twin provision` works on the lab;"), "{}", usage("twin"));
     }
 }

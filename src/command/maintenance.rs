@@ -1,24 +1,25 @@
-//! `mfsctl maintenance`: a chunkserver may be away for a while without the others copying what it holds.
+//! `mfsctl maintenance`: lets a chunkserver be offline for a limited time without its chunks being replicated to others. The entry point is
+//! [`run_maintenance`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::cli::when::duration;
-use crate::context::Context;
-use crate::error::{Error, Kind, Result};
+use crate::cli::time_args::parse_duration_arg;
+use crate::context::CommandContext;
+use crate::error::{Error, ErrorKind, Result};
 use crate::fact::journal::RunResult;
 use crate::health::ClusterReport;
 use crate::health::ok_to_stop::{self, StopRequest};
-use crate::inventory::model::{Cluster, Node, Role};
-use crate::protocol::{Chunkserver, Maintenance};
+use crate::inventory::model::{Cluster, Node, NodeRole};
+use crate::protocol::{ChunkserverInfo, MaintenanceMode};
 use crate::report;
-use crate::report::table::{self, plain};
+use crate::report::table::{self, plain_cell};
 use crate::workflow::maintenance;
 use crate::workflow::master;
 use crate::workflow::nodes;
-use crate::workflow::observe::{ClusterSnapshot, answered, first_look, look};
+use crate::workflow::observe::{ClusterSnapshot, lock_and_take_snapshot, require_master_report, take_snapshot};
 use crate::workflow::operation::{self, Operation};
 
 /// Take a chunkserver away for a while, without copying its chunks to others
@@ -29,15 +30,15 @@ use crate::workflow::operation::{self, Operation};
 ///   mfsctl maintenance show
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub struct Args {
+pub struct MaintenanceArgs {
     #[command(subcommand)]
-    command: Sub,
+    command: MaintenanceCommand,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum Sub {
-    On(OnArgs),
-    Off(OffArgs),
+enum MaintenanceCommand {
+    On(MaintenanceOnArgs),
+    Off(MaintenanceOffArgs),
     /// Show which chunkservers are in maintenance, until when, and who began it
     ///
     /// Exit status: 0 shown, 2 wrong inventory, 3 the master does not answer.
@@ -71,12 +72,12 @@ enum Sub {
 ///   mfsctl maintenance on node3 --for 2h --reason "disk swap"
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub struct OnArgs {
+pub struct MaintenanceOnArgs {
     /// The chunkserver
     #[arg(value_name = "NODE", required = true)]
     nodes: Vec<String>,
     /// How long: 90s, 30m, 2h; from one minute to one day
-    #[arg(long = "for", default_value = "30m", value_name = "TIME", value_parser = duration)]
+    #[arg(long = "for", default_value = "30m", value_name = "TIME", value_parser = parse_duration_arg)]
     time: Duration,
     /// Reason, shown in the status
     #[arg(long, default_value = "maintenance", value_name = "TEXT")]
@@ -97,96 +98,104 @@ pub struct OnArgs {
 ///   mfsctl maintenance off node3 node4
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub struct OffArgs {
+pub struct MaintenanceOffArgs {
     /// Chunkservers
     #[arg(value_name = "NODE", required = true)]
     nodes: Vec<String>,
 }
 
-pub fn run(context: &Context, args: &Args) -> Result<()> {
-    let cluster = context.cluster()?;
+/// Dispatches the subcommands of `mfsctl maintenance`.
+pub fn run_maintenance(context: &CommandContext, args: &MaintenanceArgs) -> Result<()> {
+    let cluster = context.load_cluster()?;
     let mut operation = Operation::new(context, &cluster)?;
     match &args.command {
-        Sub::On(args) => on(&mut operation, args),
-        Sub::Off(args) => off(&mut operation, args),
-        Sub::Show => {
-            let seen = look(&mut operation);
-            answered(&seen.report)?;
-            show(&operation, &seen.report);
+        MaintenanceCommand::On(args) => run_maintenance_on(&mut operation, args),
+        MaintenanceCommand::Off(args) => run_maintenance_off(&mut operation, args),
+        MaintenanceCommand::Show => {
+            let snapshot = take_snapshot(&mut operation);
+            require_master_report(&snapshot.report)?;
+            print_maintenance_state(&operation, &snapshot.report);
             Ok(())
         }
     }
 }
 
-fn on(operation: &mut Operation, args: &OnArgs) -> Result<()> {
+/// Runs `mfsctl maintenance on`: puts chunkservers into maintenance mode for a limited time, and warns if it is not safe to stop them.
+fn run_maintenance_on(operation: &mut Operation, args: &MaintenanceOnArgs) -> Result<()> {
     let cluster = operation.cluster;
-    let nodes = named(cluster, &args.nodes)?;
-    let seen = first_look(operation, "maintenance on", false)?;
-    let wanted = known(cluster, &seen.report, &nodes)?;
+    let nodes = select_chunkservers(cluster, &args.nodes)?;
+    let snapshot = lock_and_take_snapshot(operation, "maintenance on", false)?;
+    let targets = find_registered_chunkservers(cluster, &snapshot.report, &nodes)?;
     if !args.more_than_one {
-        refuse_others(&seen.report, &wanted)?;
+        check_only_one_in_maintenance(&snapshot.report, &targets)?;
     }
-    refuse_shorter(&seen.report, &wanted, &operation::operator(), args.time)?;
-    let warning = unsafe_to_stop(cluster, &seen.report, &wanted);
-    operation.begin()?;
-    operation.fleet.leave_unknown(&seen.state, |node| !node.is(Role::Master));
+    check_maintenance_not_shortened(&snapshot.report, &targets, &operation::operator_identity(), args.time)?;
+    let warning = unsafe_to_stop_warning(cluster, &snapshot.report, &targets);
+    operation.journal_start()?;
+    operation.fleet.abandon_unreachable(&snapshot.state, |node| !node.has_role(NodeRole::Master));
     let note: String = args.reason.chars().map(|c| if c.is_control() { ' ' } else { c }).collect();
-    let prepared = maintenance::prepare(operation, &seen);
-    switch(operation, &wanted, |operation, server| {
+    let prepared = maintenance::install_maintenance_expiry(operation, &snapshot);
+    apply_maintenance_change(operation, &targets, |operation, server| {
         prepared.clone()?;
-        maintenance::on(operation, server, args.time, &note)
+        maintenance::start_maintenance(operation, server, args.time, &note)
     })?;
-    warning.as_deref().into_iter().for_each(report::say);
+    warning.as_deref().into_iter().for_each(report::print_message);
     Ok(())
 }
 
-fn off(operation: &mut Operation, args: &OffArgs) -> Result<()> {
+/// Runs `mfsctl maintenance off`: ends the maintenance mode of chunkservers.
+fn run_maintenance_off(operation: &mut Operation, args: &MaintenanceOffArgs) -> Result<()> {
     let cluster = operation.cluster;
-    let nodes = named(cluster, &args.nodes)?;
-    let seen = first_look(operation, "maintenance off", false)?;
-    let wanted = known(cluster, &seen.report, &nodes)?;
-    operation.begin()?;
-    operation.fleet.leave_unknown(&seen.state, |node| !node.is(Role::Master));
-    switch(operation, &wanted, maintenance::off)
+    let nodes = select_chunkservers(cluster, &args.nodes)?;
+    let snapshot = lock_and_take_snapshot(operation, "maintenance off", false)?;
+    let targets = find_registered_chunkservers(cluster, &snapshot.report, &nodes)?;
+    operation.journal_start()?;
+    operation.fleet.abandon_unreachable(&snapshot.state, |node| !node.has_role(NodeRole::Master));
+    apply_maintenance_change(operation, &targets, maintenance::end_maintenance)
 }
 
-/// Switches each, and shows what stands then.
-fn switch(
+/// Applies `change` to each chunkserver, ends the operation, and prints the resulting maintenance state. Fails if any change failed.
+fn apply_maintenance_change(
     operation: &mut Operation,
-    wanted: &[(&Node, Chunkserver)],
-    one: impl Fn(&mut Operation, &Chunkserver) -> std::result::Result<(), String>,
+    targets: &[(&Node, ChunkserverInfo)],
+    change: impl Fn(&mut Operation, &ChunkserverInfo) -> std::result::Result<(), String>,
 ) -> Result<()> {
     let mut failed = Vec::new();
-    for (node, server) in wanted {
-        failed.extend(one(operation, server).err().map(|reason| format!("{}: {reason}", node.name)));
+    for (node, server) in targets {
+        failed.extend(change(operation, server).err().map(|reason| format!("{}: {reason}", node.name)));
     }
-    let ClusterSnapshot { report, .. } = look(operation);
-    operation.end_as(RunResult::from_success(failed.is_empty()), &BTreeMap::new());
-    show(operation, &report);
+    let ClusterSnapshot { report, .. } = take_snapshot(operation);
+    operation.journal_end_as(RunResult::from_success(failed.is_empty()), &BTreeMap::new());
+    print_maintenance_state(operation, &report);
     if failed.is_empty() {
         return Ok(());
     }
-    let kind = if failed.len() < wanted.len() { Kind::Incomplete } else { Kind::Failed };
+    let kind = if failed.len() < targets.len() { ErrorKind::Incomplete } else { ErrorKind::Failed };
     Err(Error::new(kind, failed.join("\n")).hint("run it again; `mfsctl maintenance show` shows the current state"))
 }
 
-/// Nodes by name; each must be a chunkserver.
-fn named<'a>(cluster: &'a Cluster, names: &[String]) -> Result<Vec<&'a Node>> {
-    let chosen = nodes::named(cluster, &names.join(","))?;
+/// Returns the nodes that `selectors` match, in inventory order. Fails if one of them is not a chunkserver.
+fn select_chunkservers<'a>(cluster: &'a Cluster, selectors: &[String]) -> Result<Vec<&'a Node>> {
+    let chosen = nodes::select_nodes(cluster, &selectors.join(","))?;
     let nodes: Vec<&Node> = cluster.nodes.iter().filter(|n| chosen.contains(&n.name)).collect();
-    match nodes.iter().find(|n| !n.is(Role::Chunkserver)) {
+    match nodes.iter().find(|n| !n.has_role(NodeRole::Chunkserver)) {
         Some(n) => Err(Error::input(format!("{} is not a chunkserver: only chunkservers can be in maintenance", n.name))),
         None => Ok(nodes),
     }
 }
 
-/// Their entries in the master's list.
-fn known<'a>(cluster: &Cluster, report: &ClusterReport, nodes: &[&'a Node]) -> Result<Vec<(&'a Node, Chunkserver)>> {
-    let told = answered(report)?;
+/// Pairs each node with its entry in the master's list of chunkservers. Refuses if the master does not respond or does not know one of
+/// them.
+fn find_registered_chunkservers<'a>(
+    cluster: &Cluster,
+    report: &ClusterReport,
+    nodes: &[&'a Node],
+) -> Result<Vec<(&'a Node, ChunkserverInfo)>> {
+    let master_status = require_master_report(report)?;
     let entry = |node: &&'a Node| {
-        let server = master::of_node(told, node, cluster).cloned();
+        let server = master::find_chunkserver_of_node(master_status, node, cluster).cloned();
         server.map(|s| (*node, s)).ok_or_else(|| {
-            Error::new(Kind::Refused, format!("{}: the master knows no chunkserver at {}", node.name, node.address))
+            Error::new(ErrorKind::Refused, format!("{}: the master knows no chunkserver at {}", node.name, node.address))
                 .nothing_changed()
                 .hint("see `mfsctl status`")
         })
@@ -194,123 +203,149 @@ fn known<'a>(cluster: &Cluster, report: &ClusterReport, nodes: &[&'a Node]) -> R
     nodes.iter().map(entry).collect()
 }
 
-/// One at a time: another one that is away or in maintenance may hold the only other copy.
-fn refuse_others(report: &ClusterReport, wanted: &[(&Node, Chunkserver)]) -> Result<()> {
-    let told = answered(report)?;
-    let is_wanted = |s: &Chunkserver| wanted.iter().any(|(_, w)| (w.address, w.port) == (s.address, s.port));
-    let others: Vec<String> = told
+/// Refuses if there are several `targets`, or if another chunkserver is offline or in maintenance, because that one may hold the only other
+/// copy of a chunk.
+fn check_only_one_in_maintenance(report: &ClusterReport, targets: &[(&Node, ChunkserverInfo)]) -> Result<()> {
+    let master_status = require_master_report(report)?;
+    let is_target = |s: &ChunkserverInfo| targets.iter().any(|(_, w)| (w.address, w.port) == (s.address, s.port));
+    let others: Vec<String> = master_status
         .chunkservers
         .iter()
-        .filter(|s| !is_wanted(s) && (!s.connected || s.maintenance == Maintenance::On))
+        .filter(|s| !is_target(s) && (!s.connected || s.maintenance == MaintenanceMode::On))
         .map(|s| format!("{} is {}", report.name_of(s.address), if s.connected { "in maintenance" } else { "away" }))
         .collect();
-    if others.is_empty() && wanted.len() < 2 {
+    if others.is_empty() && targets.len() < 2 {
         return Ok(());
     }
-    let why = if others.is_empty() { "more than one chunkserver named".to_owned() } else { others.join(", ") };
-    Err(Error::new(Kind::Refused, why)
+    let reason = if others.is_empty() { "more than one chunkserver named".to_owned() } else { others.join(", ") };
+    Err(Error::new(ErrorKind::Refused, reason)
         .nothing_changed()
         .hint("put one at a time into maintenance; with --more-than-one, chunks whose copies are on both cannot be read meanwhile"))
 }
 
-/// Whoever began a maintenance counts on it to its end.
-fn refuse_shorter(report: &ClusterReport, wanted: &[(&Node, Chunkserver)], by: &str, time: Duration) -> Result<()> {
-    let longer = |server: &Chunkserver| {
-        let limit = report.limit_of(server).filter(|l| server.maintenance == Maintenance::On && l.by != by);
-        limit.is_some_and(|l| u64::try_from(l.left).is_ok_and(|left| left > time.as_secs()))
+/// Refuses if the new maintenance would end earlier than one that another operator began, because that operator relies on its full
+/// duration.
+fn check_maintenance_not_shortened(
+    report: &ClusterReport,
+    targets: &[(&Node, ChunkserverInfo)],
+    operator_name: &str,
+    new_duration: Duration,
+) -> Result<()> {
+    let lasts_longer = |server: &ChunkserverInfo| {
+        let limit =
+            report.maintenance_expiry(server).filter(|l| server.maintenance == MaintenanceMode::On && l.started_by != operator_name);
+        limit.is_some_and(|l| u64::try_from(l.seconds_left).is_ok_and(|left| left > new_duration.as_secs()))
     };
-    let Some((node, server)) = wanted.iter().find(|(_, server)| longer(server)) else { return Ok(()) };
-    let message = format!("{} is in maintenance already; yours would end earlier", report.kept(server));
-    Err(Error::new(Kind::Refused, message)
+    let Some((node, server)) = targets.iter().find(|(_, server)| lasts_longer(server)) else { return Ok(()) };
+    let message = format!("{} is in maintenance already; yours would end earlier", report.describe_maintenance(server));
+    Err(Error::new(ErrorKind::Refused, message)
         .nothing_changed()
         .hint(format!("give it at least as long; or ask that person, then `mfsctl maintenance off {}` first", node.name)))
 }
 
-/// Why those that still run must not be switched off now: the last copy of a chunk may be there. While one in maintenance is away, no chunk
-/// at all gets a new copy (mfsmaster/csdb.c, `csdb_replicate_undergoals`).
-fn unsafe_to_stop(cluster: &Cluster, report: &ClusterReport, wanted: &[(&Node, Chunkserver)]) -> Option<String> {
-    let run: BTreeSet<String> = wanted.iter().filter(|(_, server)| server.connected).map(|(node, _)| node.name.clone()).collect();
-    let judgement = ok_to_stop::judge(cluster, report, &StopRequest::services(&run, [Role::Chunkserver]));
-    let against: Vec<String> = judgement.against().map(|reason| format!("  {}: {}", reason.name, reason.measured)).collect();
-    let (headline, names) = (report::ok_to_stop::headline(&judgement), judgement.nodes.join(" "));
-    (!against.is_empty()).then(|| format!("WARNING: {headline}\n{}\n`mfsctl ok-to-stop {names}` shows what to do", against.join("\n")))
+/// Returns a warning if the `targets` that are still connected must not be stopped now, because they may hold the last copy of a chunk.
+///
+/// While a chunkserver in maintenance is offline, no chunk at all gets a new copy (`csdb_replicate_undergoals` in `mfsmaster/csdb.c`).
+fn unsafe_to_stop_warning(cluster: &Cluster, report: &ClusterReport, targets: &[(&Node, ChunkserverInfo)]) -> Option<String> {
+    let running: BTreeSet<String> = targets.iter().filter(|(_, server)| server.connected).map(|(node, _)| node.name.clone()).collect();
+    let assessment = ok_to_stop::assess_stop(cluster, report, &StopRequest::services(&running, [NodeRole::Chunkserver]));
+    let objections: Vec<String> = assessment.failed_checks().map(|reason| format!("  {}: {}", reason.name, reason.measured)).collect();
+    let (headline, names) = (report::ok_to_stop::stop_assessment_headline(&assessment), assessment.nodes.join(" "));
+    (!objections.is_empty())
+        .then(|| format!("WARNING: {headline}\n{}\n`mfsctl ok-to-stop {names}` shows what to do", objections.join("\n")))
 }
 
-fn show(operation: &Operation, report: &ClusterReport) {
-    let Some(told) = report.master_report() else { return };
-    if operation.context.json() {
-        let rows: Vec<Value> = told
+/// Prints the maintenance state of every chunkserver, with its end, operator and reason. Prints nothing if the master did not respond.
+fn print_maintenance_state(operation: &Operation, report: &ClusterReport) {
+    let Some(master_status) = report.master_report() else { return };
+    if operation.context.is_json() {
+        let rows: Vec<Value> = master_status
             .chunkservers
             .iter()
             .map(|s| {
-                let limit = report.limit_of(s);
+                let limit = report.maintenance_expiry(s);
                 json!({ "node": report.name_of(s.address), "address": s.address, "port": s.port, "connected": s.connected,
                     "maintenance": s.maintenance, "limit": limit })
             })
             .collect();
-        return report::json(&json!({ "cluster": operation.cluster.name, "chunkservers": rows }));
+        return report::print_json(&json!({ "cluster": operation.cluster.name, "chunkservers": rows }));
     }
-    let row = |s: &Chunkserver| {
-        let limit = report.limit_of(s).filter(|_| s.maintenance == Maintenance::On);
+    let row = |s: &ChunkserverInfo| {
+        let limit = report.maintenance_expiry(s).filter(|_| s.maintenance == MaintenanceMode::On);
         let (state, ends) = match s.maintenance {
-            Maintenance::Off => ("off".to_owned(), String::new()),
-            Maintenance::On => ("on".to_owned(), limit.map_or_else(|| "never by itself".to_owned(), |l| l.remaining())),
-            Maintenance::Temporary(left) => {
+            MaintenanceMode::Off => ("off".to_owned(), String::new()),
+            MaintenanceMode::On => ("on".to_owned(), limit.map_or_else(|| "never by itself".to_owned(), |l| l.format_remaining())),
+            MaintenanceMode::Temporary(left) => {
                 ("temporary".to_owned(), left.map_or_else(|| "by itself".to_owned(), |l| format!("in {} min", l.div_ceil(60))))
             }
         };
-        let link = if s.connected { "connected" } else { "away" };
-        let (by, note) = limit.map(|l| (l.by.as_str(), l.note.as_str())).unwrap_or_default();
-        vec![plain(report.name_of(s.address)), plain(link), plain(state), plain(ends), plain(by), plain(note)]
+        let connection = if s.connected { "connected" } else { "away" };
+        let (by, note) = limit.map(|l| (l.started_by.as_str(), l.note.as_str())).unwrap_or_default();
+        vec![
+            plain_cell(report.name_of(s.address)),
+            plain_cell(connection),
+            plain_cell(state),
+            plain_cell(ends),
+            plain_cell(by),
+            plain_cell(note),
+        ]
     };
-    let rows: Vec<_> = told.chunkservers.iter().map(row).collect();
-    report::data(&table::render("Maintenance", &["chunkserver", "", "maintenance", "ends", "by", "why"], &rows, operation.context.color));
+    let rows: Vec<_> = master_status.chunkservers.iter().map(row).collect();
+    report::print_data(&table::render_table(
+        "Maintenance",
+        &["chunkserver", "", "maintenance", "ends", "by", "why"],
+        &rows,
+        operation.context.color,
+    ));
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fact::maintenance::Limit;
-    use crate::step::testing::cluster;
+    use crate::fact::maintenance::MaintenanceExpiry;
+    use crate::step::testing::reference_cluster;
 
     #[test]
-    fn the_maintenance_of_somebody_else_is_not_shortened() {
-        let (cluster, mut report) = (cluster(), crate::health::testing::healthy());
-        let told = report.master_report_mut();
-        told.chunkservers[0].maintenance = Maintenance::On;
-        let server = told.chunkservers[0].clone();
-        let key = std::net::SocketAddrV4::new(server.registered, server.port);
-        let limit = Limit { left: 3000, by: "ann@desk".to_owned(), note: "new memory".to_owned() };
-        report.node_mut("node1").limits.insert(key, limit);
-        let wanted = [(cluster.node("node3").unwrap(), server)];
+    fn maintenance_of_another_operator_is_not_shortened() {
+        let (cluster, mut report) = (reference_cluster(), crate::health::testing::healthy_report());
+        let master_status = report.master_report_mut();
+        master_status.chunkservers[0].maintenance = MaintenanceMode::On;
+        let server = master_status.chunkservers[0].clone();
+        let key = std::net::SocketAddrV4::new(server.registered_address, server.port);
+        let limit = MaintenanceExpiry { seconds_left: 3000, started_by: "ann@desk".to_owned(), note: "new memory".to_owned() };
+        report.node_mut("node1").maintenance_expiries.insert(key, limit);
+        let targets = [(cluster.node("node3").unwrap(), server)];
         let minutes = |n: u64| Duration::from_secs(60 * n);
-        let error = refuse_shorter(&report, &wanted, "bob@desk", minutes(30)).unwrap_err();
-        assert!(error.kind == Kind::Refused && error.message().starts_with("node3 (by ann@desk: new memory; ends in 50 min)"), "{error}");
-        assert!(refuse_shorter(&report, &wanted, "bob@desk", minutes(60)).is_ok());
-        assert!(refuse_shorter(&report, &wanted, "ann@desk", minutes(30)).is_ok(), "one's own may end earlier");
+        let error = check_maintenance_not_shortened(&report, &targets, "bob@desk", minutes(30)).unwrap_err();
+        assert!(
+            error.kind == ErrorKind::Refused && error.message().starts_with("node3 (by ann@desk: new memory; ends in 50 min)"),
+            "{error}"
+        );
+        assert!(check_maintenance_not_shortened(&report, &targets, "bob@desk", minutes(60)).is_ok());
+        assert!(check_maintenance_not_shortened(&report, &targets, "ann@desk", minutes(30)).is_ok(), "one's own may end earlier");
     }
 
     #[test]
-    fn whoever_is_about_to_switch_off_the_last_copies_is_warned() {
-        let (cluster, mut seen) = (cluster(), crate::health::testing::healthy());
-        let warning = |seen: &ClusterReport| {
-            let server = seen.master_report().unwrap().chunkservers[0].clone();
-            unsafe_to_stop(&cluster, seen, &[(cluster.node("node3").unwrap(), server)])
+    fn warns_if_the_chunkserver_may_hold_last_copies() {
+        let (cluster, mut report) = (reference_cluster(), crate::health::testing::healthy_report());
+        let warning = |report: &ClusterReport| {
+            let server = report.master_report().unwrap().chunkservers[0].clone();
+            unsafe_to_stop_warning(&cluster, report, &[(cluster.node("node3").unwrap(), server)])
         };
-        assert_eq!(warning(&seen), None);
-        seen.master_report_mut().chunks.all.endangered = 4;
-        let said = warning(&seen).unwrap();
-        assert!(said.starts_with("WARNING: node3: NOT safe to stop now\n  chunks: 0 missing, 4 endangered"), "{said}");
-        seen.master_report_mut().chunkservers[0].connected = false;
-        assert_eq!(warning(&seen), None, "its own chunks lack copies because it is away");
+        assert_eq!(warning(&report), None);
+        report.master_report_mut().chunks.all.endangered = 4;
+        let message = warning(&report).unwrap();
+        assert!(message.starts_with("WARNING: node3: NOT safe to stop now\n  chunks: 0 missing, 4 endangered"), "{message}");
+        report.master_report_mut().chunkservers[0].connected = false;
+        assert_eq!(warning(&report), None, "its own chunks lack copies because it is away");
     }
 
     #[test]
     fn only_chunkservers_can_be_named() {
-        let cluster = cluster();
-        let names = |list: &[&str]| named(&cluster, &list.iter().map(|s| (*s).to_owned()).collect::<Vec<_>>());
+        let cluster = reference_cluster();
+        let names = |list: &[&str]| select_chunkservers(&cluster, &list.iter().map(|s| (*s).to_owned()).collect::<Vec<_>>());
         assert_eq!(names(&["node3", "node3"]).unwrap().len(), 1);
-        assert_eq!(names(&["node1"]).unwrap_err().kind, Kind::Input);
-        assert_eq!(names(&["node99"]).unwrap_err().kind, Kind::Input);
+        assert_eq!(names(&["node1"]).unwrap_err().kind, ErrorKind::Input);
+        assert_eq!(names(&["node99"]).unwrap_err().kind, ErrorKind::Input);
     }
 }

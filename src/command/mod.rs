@@ -1,5 +1,7 @@
-//! One file a subcommand: its `Args`, whose doc comments are the help, and `run`.
-//! A command wires the layers below and decides nothing itself.
+//! The subcommands of mfsctl. The entry point is [`run_cli`], which parses the command line and dispatches it with [`run_command`].
+//!
+//! Each subcommand has a module with a `<Command>Args` type, whose doc comments are the help text, and a `run_<command>` function. A
+//! command connects the layers below it and makes no decisions of its own.
 
 pub mod adopt;
 pub mod append_chunks;
@@ -49,9 +51,9 @@ use std::ffi::OsString;
 use clap::parser::ValueSource;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
-use crate::cli::{self, Format, Global, When};
-use crate::context::{Context, can_color};
-use crate::error::{Error, Kind, Result};
+use crate::cli::{self, ColorMode, GlobalOptions, OutputFormat};
+use crate::context::{CommandContext, can_color};
+use crate::error::{Error, ErrorKind, Result};
 use crate::report::{self, debug_log};
 
 /// Provisions and runs MooseFS high-availability clusters over SSH.
@@ -60,182 +62,187 @@ use crate::report::{self, debug_log};
 pub struct Cli {
     /// Settings every command understands.
     #[command(flatten)]
-    pub global: Global,
+    pub global: GlobalOptions,
     /// What to do.
     #[command(subcommand)]
-    pub command: Command,
+    pub command: CliCommand,
 }
 
 /// Subcommands; each is a file under `command/`, whose `Args` carry the help text.
 #[derive(Debug, Subcommand)]
-pub enum Command {
-    Provision(provision::Args),
-    Adopt(adopt::Args),
-    Status(status::Args),
-    Top(top::Args),
-    Doctor(doctor::Args),
-    OkToStop(ok_to_stop::Args),
+pub enum CliCommand {
+    Provision(provision::ProvisionArgs),
+    Adopt(adopt::AdoptArgs),
+    Status(status::StatusArgs),
+    Top(top::TopArgs),
+    Doctor(doctor::DoctorArgs),
+    OkToStop(ok_to_stop::OkToStopArgs),
     Stop(start_stop::StopArgs),
     Start(start_stop::StartArgs),
     Restart(start_stop::RestartArgs),
-    Failover(failover::Args),
-    Failback(failover::BackArgs),
-    Drill(drill::Args),
-    Grow(grow::Args),
+    Failover(failover::FailoverArgs),
+    Failback(failover::FailbackArgs),
+    Drill(drill::DrillArgs),
+    Grow(grow::GrowArgs),
     Node(scale::NodeArgs),
     Disk(scale::DiskArgs),
-    RemoveCluster(remove_cluster::Args),
-    Notify(notify::Args),
-    Ha(ha::Args),
-    RestoreMeta(restore::Args),
-    SplitBrain(split_brain::Args),
-    RotateSecrets(rotate_secrets::Args),
-    BackupMeta(backup_meta::Args),
-    Maintenance(maintenance::Args),
-    Client(client::Args),
-    Tenant(tenant::Args),
-    Trash(trash::Args),
-    File(file::Args),
+    RemoveCluster(remove_cluster::RemoveClusterArgs),
+    Notify(notify::NotifyArgs),
+    Ha(ha::HaArgs),
+    RestoreMeta(restore::RestoreMetaArgs),
+    SplitBrain(split_brain::SplitBrainArgs),
+    RotateSecrets(rotate_secrets::RotateSecretsArgs),
+    BackupMeta(backup_meta::BackupMetaArgs),
+    Maintenance(maintenance::MaintenanceArgs),
+    Client(client::ClientArgs),
+    Tenant(tenant::TenantArgs),
+    Trash(trash::TrashArgs),
+    File(file::FileArgs),
     Dir(file::DirArgs),
-    Snapshot(snapshot::Args),
-    AppendChunks(append_chunks::Args),
-    Goal(goal::Args),
+    Snapshot(snapshot::SnapshotArgs),
+    AppendChunks(append_chunks::AppendChunksArgs),
+    Goal(goal::GoalArgs),
     Class(goal::ClassArgs),
-    Trashtime(trashtime::Args),
-    Eattr(eattr::Args),
-    Quota(quota::Args),
+    Trashtime(trashtime::TrashtimeArgs),
+    Eattr(eattr::EattrArgs),
+    Quota(quota::QuotaArgs),
     Sustained(trash::SustainedArgs),
-    Upgrade(upgrade::Args),
-    Exporter(exporter::Args),
-    Logs(logs::Args),
-    Exec(exec::Args),
-    Ssh(ssh::Args),
-    SupportBundle(support_bundle::Args),
-    History(history::Args),
-    Inventory(inventory::Args),
-    Playbook(playbook::Args),
-    Lab(lab::Args),
-    Docs(docs::Args),
-    Completions(completions::Args),
+    Upgrade(upgrade::UpgradeArgs),
+    Exporter(exporter::ExporterArgs),
+    Logs(logs::LogsArgs),
+    Exec(exec::ExecArgs),
+    Ssh(ssh::SshArgs),
+    SupportBundle(support_bundle::SupportBundleArgs),
+    History(history::HistoryArgs),
+    Inventory(inventory::InventoryArgs),
+    Playbook(playbook::PlaybookArgs),
+    Lab(lab::LabArgs),
+    Docs(docs::DocsArgs),
+    Completions(completions::CompletionsArgs),
     #[command(hide = true)]
-    Man(man::Args),
+    Man(man::ManArgs),
 }
 
-/// Parses a command line. An empty variable of the environment is one that is not set.
-pub fn parse(words: impl IntoIterator<Item = OsString>) -> std::result::Result<Cli, clap::Error> {
-    let mut command = cli::overview::grouped(Cli::command());
-    let words: Vec<OsString> = words.into_iter().collect();
-    if words.iter().take_while(|word| *word != "--").any(|word| word == "-inventory") {
+/// Parses a command line, including the program name. An empty environment variable counts as unset.
+pub fn parse_command_line(argv: impl IntoIterator<Item = OsString>) -> std::result::Result<Cli, clap::Error> {
+    let mut command = cli::overview::apply_help_layout(Cli::command());
+    let argv: Vec<OsString> = argv.into_iter().collect();
+    if argv.iter().take_while(|word| *word != "--").any(|word| word == "-inventory") {
         let message = "-inventory names the file `nventory`: write --inventory, or -i";
         return Err(command.error(clap::error::ErrorKind::UnknownArgument, message));
     }
-    let matches = command.try_get_matches_from_mut(words).map_err(|mut wrong| {
-        cli::overview::advise(&mut wrong, &command);
-        wrong
+    let matches = command.try_get_matches_from_mut(argv).map_err(|mut error| {
+        cli::overview::add_command_suggestions(&mut error, &command);
+        error
     })?;
     let cli = Cli::from_arg_matches(&matches).map_err(|e| e.format(&mut command))?;
     if cli.global.inventory.as_os_str().is_empty() && matches.value_source("inventory") == Some(ValueSource::CommandLine) {
         return Err(command.error(clap::error::ErrorKind::InvalidValue, "--inventory names no file"));
     }
-    Ok(Cli { global: cli.global.without_empty(), ..cli })
+    Ok(Cli { global: cli.global.without_empty_values(), ..cli })
 }
 
-/// Parses a command line, runs it, and says how it ended: the exit status.
-pub fn start(words: Vec<OsString>, context: impl FnOnce(Global) -> Context) -> u8 {
-    let cli = match parse(words.clone()) {
+/// Parses the command line, runs the command, prints its error if there is one, and returns the exit status of the process.
+pub fn run_cli(argv: Vec<OsString>, make_context: impl FnOnce(GlobalOptions) -> CommandContext) -> u8 {
+    let cli = match parse_command_line(argv.clone()) {
         Ok(cli) => cli,
-        Err(wrong) => return refuse(&wrong, words),
+        Err(parse_error) => return print_usage_error(&parse_error, argv),
     };
-    if cli.global.format == Format::Json {
-        report::hold_document();
+    if cli.global.format == OutputFormat::Json {
+        report::enable_json_mode();
     }
-    // `logs` prints an object a line: a document after them would break who reads it line by line.
-    let json = cli.global.format == Format::Json && !matches!(cli.command, Command::Logs(_));
+    // `logs` prints one JSON object per line. A trailing error document would break programs that read it line by line.
+    let json = cli.global.format == OutputFormat::Json && !matches!(cli.command, CliCommand::Logs(_));
     let result = debug_log::init(cli.global.verbose, std::env::var_os(debug_log::FILTER_VARIABLE).as_deref()).and_then(|()| {
         tracing::debug!(target: "mfsctl", version = env!("CARGO_PKG_VERSION"), "started");
-        run(&context(cli.global), cli.command).inspect_err(|error| tracing::debug!(target: "mfsctl", exit = error.exit_code(), "failed"))
+        run_command(&make_context(cli.global), cli.command)
+            .inspect_err(|error| tracing::debug!(target: "mfsctl", exit = error.exit_code(), "failed"))
     });
-    let told = result.as_ref().err().filter(|e| !matches!(e.kind, Kind::Verdict(_)));
-    if let Some(error) = told {
-        report::say(&report::format::clean_lines(&format!("error: {error}")));
+    let error_to_print = result.as_ref().err().filter(|e| !matches!(e.kind, ErrorKind::ExitStatus(_)));
+    if let Some(error) = error_to_print {
+        report::print_message(&report::format::sanitize_lines(&format!("error: {error}")));
     }
-    let written = report::end(told.filter(|_| json).map(Error::document));
+    let written = report::finish_output(error_to_print.filter(|_| json).map(Error::to_json));
     let code = result.as_ref().err().map_or(0, Error::exit_code);
     match written {
         Err(error) => {
-            report::say(&format!("error: standard output could not be written: {error}"));
+            report::print_message(&format!("error: standard output could not be written: {error}"));
             code.max(1)
         }
         Ok(()) => code,
     }
 }
 
-/// Help and version are no errors; wrong words are told as clap does, and as JSON where that was asked for.
-fn refuse(wrong: &clap::Error, words: Vec<OsString>) -> u8 {
-    let text = wrong.render();
-    let text = if can_color(When::Auto) { text.ansi().to_string() } else { text.to_string() };
-    if wrong.use_stderr() || !report::pager::show(&text) {
-        let _ = wrong.print();
+/// Prints the result of a command line that clap did not accept, and returns the exit status.
+///
+/// `--help` and `--version` also arrive here, but are not errors. A real usage error is printed in clap's format, and also as JSON if
+/// `argv` requests JSON.
+fn print_usage_error(error: &clap::Error, argv: Vec<OsString>) -> u8 {
+    let text = error.render();
+    let text = if can_color(ColorMode::Auto) { text.ansi().to_string() } else { text.to_string() };
+    if error.use_stderr() || !report::pager::show_in_pager(&text) {
+        let _ = error.print();
     }
-    if wrong.use_stderr() && cli::wants_json(words) {
-        let _ = report::end(Some(cli::as_error(wrong).document()));
+    if error.use_stderr() && cli::wants_json(argv) {
+        let _ = report::finish_output(Some(cli::convert_usage_error(error).to_json()));
     }
-    u8::try_from(wrong.exit_code()).unwrap_or(2)
+    u8::try_from(error.exit_code()).unwrap_or(2)
 }
 
-pub fn run(context: &Context, command: Command) -> Result<()> {
-    if context.global.format == Format::Prometheus && !matches!(command, Command::Status(_)) {
+/// Dispatches a parsed subcommand to its `run_<command>` function. Rejects `--format prometheus` for every command except `status`.
+pub fn run_command(context: &CommandContext, command: CliCommand) -> Result<()> {
+    if context.global.format == OutputFormat::Prometheus && !matches!(command, CliCommand::Status(_)) {
         return Err(Error::input("--format prometheus: only `status` has metrics").hint("use table or json here"));
     }
     match command {
-        Command::Provision(args) => provision::run(context, &args),
-        Command::Adopt(args) => adopt::run(context, &args),
-        Command::Status(args) => status::run(context, &args),
-        Command::Top(args) => top::run(context, &args),
-        Command::Doctor(args) => doctor::run(context, &args),
-        Command::OkToStop(args) => ok_to_stop::run(context, &args),
-        Command::Stop(args) => start_stop::stop(context, &args),
-        Command::Start(args) => start_stop::start(context, &args),
-        Command::Restart(args) => start_stop::restart(context, &args),
-        Command::Failover(args) => failover::run(context, &args),
-        Command::Failback(args) => failover::back(context, &args),
-        Command::Drill(args) => drill::run(context, &args),
-        Command::Grow(args) => grow::run(context, &args),
-        Command::Node(args) => scale::node(context, &args),
-        Command::Disk(args) => scale::disk(context, &args),
-        Command::RemoveCluster(args) => remove_cluster::run(context, &args),
-        Command::Notify(args) => notify::run(context, &args),
-        Command::Ha(args) => ha::run(context, &args),
-        Command::RestoreMeta(args) => restore::run(context, &args),
-        Command::SplitBrain(args) => split_brain::run(context, &args),
-        Command::RotateSecrets(args) => rotate_secrets::run(context, &args),
-        Command::BackupMeta(args) => backup_meta::run(context, &args),
-        Command::Client(args) => client::run(context, &args),
-        Command::Tenant(args) => tenant::run(context, &args),
-        Command::Exporter(args) => exporter::run(context, &args),
-        Command::Exec(args) => exec::run(context, &args),
-        Command::Ssh(args) => ssh::run(context, &args),
-        Command::Logs(args) => logs::run(context, &args),
-        Command::SupportBundle(args) => support_bundle::run(context, &args),
-        Command::History(args) => history::run(context, &args),
-        Command::Playbook(args) => playbook::run(context, &args),
-        Command::Maintenance(args) => maintenance::run(context, &args),
-        Command::Trash(args) => trash::run(context, &args),
-        Command::File(args) => file::run(context, &args),
-        Command::Dir(args) => file::dir(context, &args),
-        Command::Snapshot(args) => snapshot::run(context, &args),
-        Command::AppendChunks(args) => append_chunks::run(context, &args),
-        Command::Goal(args) => goal::run(context, &args),
-        Command::Class(args) => goal::class(context, &args),
-        Command::Trashtime(args) => trashtime::run(context, &args),
-        Command::Eattr(args) => eattr::run(context, &args),
-        Command::Quota(args) => quota::run(context, &args),
-        Command::Sustained(args) => trash::sustained(context, &args),
-        Command::Upgrade(args) => upgrade::run(context, &args),
-        Command::Man(args) => man::run(&args, Cli::command()),
-        Command::Lab(args) => lab::run(context, args),
-        Command::Docs(args) => docs::run(context, &args),
-        Command::Completions(args) => completions::run(context, &args),
-        Command::Inventory(args) => inventory::run(context, &args),
+        CliCommand::Provision(args) => provision::run_provision(context, &args),
+        CliCommand::Adopt(args) => adopt::run_adopt(context, &args),
+        CliCommand::Status(args) => status::run_status(context, &args),
+        CliCommand::Top(args) => top::run_top(context, &args),
+        CliCommand::Doctor(args) => doctor::run_doctor(context, &args),
+        CliCommand::OkToStop(args) => ok_to_stop::run_ok_to_stop(context, &args),
+        CliCommand::Stop(args) => start_stop::run_stop(context, &args),
+        CliCommand::Start(args) => start_stop::run_start(context, &args),
+        CliCommand::Restart(args) => start_stop::run_restart(context, &args),
+        CliCommand::Failover(args) => failover::run_failover(context, &args),
+        CliCommand::Failback(args) => failover::run_failback(context, &args),
+        CliCommand::Drill(args) => drill::run_drill(context, &args),
+        CliCommand::Grow(args) => grow::run_grow(context, &args),
+        CliCommand::Node(args) => scale::run_node(context, &args),
+        CliCommand::Disk(args) => scale::run_disk(context, &args),
+        CliCommand::RemoveCluster(args) => remove_cluster::run_remove_cluster(context, &args),
+        CliCommand::Notify(args) => notify::run_notify(context, &args),
+        CliCommand::Ha(args) => ha::run_ha(context, &args),
+        CliCommand::RestoreMeta(args) => restore::run_restore_meta(context, &args),
+        CliCommand::SplitBrain(args) => split_brain::run_split_brain(context, &args),
+        CliCommand::RotateSecrets(args) => rotate_secrets::run_rotate_secrets(context, &args),
+        CliCommand::BackupMeta(args) => backup_meta::run_backup_meta(context, &args),
+        CliCommand::Client(args) => client::run_client(context, &args),
+        CliCommand::Tenant(args) => tenant::run_tenant(context, &args),
+        CliCommand::Exporter(args) => exporter::run_exporter(context, &args),
+        CliCommand::Exec(args) => exec::run_exec(context, &args),
+        CliCommand::Ssh(args) => ssh::run_ssh(context, &args),
+        CliCommand::Logs(args) => logs::run_logs(context, &args),
+        CliCommand::SupportBundle(args) => support_bundle::run_support_bundle(context, &args),
+        CliCommand::History(args) => history::run_history(context, &args),
+        CliCommand::Playbook(args) => playbook::run_playbook(context, &args),
+        CliCommand::Maintenance(args) => maintenance::run_maintenance(context, &args),
+        CliCommand::Trash(args) => trash::run_trash(context, &args),
+        CliCommand::File(args) => file::run_file(context, &args),
+        CliCommand::Dir(args) => file::run_dir(context, &args),
+        CliCommand::Snapshot(args) => snapshot::run_snapshot(context, &args),
+        CliCommand::AppendChunks(args) => append_chunks::run_append_chunks(context, &args),
+        CliCommand::Goal(args) => goal::run_goal(context, &args),
+        CliCommand::Class(args) => goal::run_class(context, &args),
+        CliCommand::Trashtime(args) => trashtime::run_trashtime(context, &args),
+        CliCommand::Eattr(args) => eattr::run_eattr(context, &args),
+        CliCommand::Quota(args) => quota::run_quota(context, &args),
+        CliCommand::Sustained(args) => trash::run_sustained(context, &args),
+        CliCommand::Upgrade(args) => upgrade::run_upgrade(context, &args),
+        CliCommand::Man(args) => man::run_man(&args, Cli::command()),
+        CliCommand::Lab(args) => lab::run_lab(context, args),
+        CliCommand::Docs(args) => docs::run_docs(context, &args),
+        CliCommand::Completions(args) => completions::run_completions(context, &args),
+        CliCommand::Inventory(args) => inventory::run_inventory(context, &args),
     }
 }

@@ -1,24 +1,24 @@
-//! `mfsctl notify`: whether alerts reach the people they are for.
+//! `mfsctl notify test`: sends a test alert from each master to every recipient. The entry point is [`run_notify`].
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Subcommand;
 
-use crate::context::Context;
-use crate::engine::fleet::without_name;
-use crate::error::{Error, Kind, Result};
+use crate::context::CommandContext;
+use crate::engine::fleet::strip_node_prefix;
+use crate::error::{Error, ErrorKind, Result};
 use crate::fact::alert;
-use crate::inventory::layout::alerts as at;
-use crate::inventory::model::{Cluster, Node, Notify, Role};
-use crate::remote::{Exit, Request, Transport};
-use crate::report::mask::Masker;
-use crate::report::notify::{NodeResult, document, text};
+use crate::inventory::layout::alerts as alert_layout;
+use crate::inventory::model::{Cluster, Node, NodeRole, NotifyConfig};
+use crate::remote::{CommandExit, CommandRequest, Transport};
+use crate::report::mask::SecretMasker;
+use crate::report::notify::{NodeAlertTests, alert_tests_json, render_alert_tests};
 use crate::report::{self, table};
 use crate::workflow::nodes;
 
-/// Every way is tried at once, each for 40 s at most.
-const DEADLINE: Duration = Duration::from_secs(90);
+/// Maximum duration of the test on one master. All channels are tested in parallel, each for at most 40 s.
+const ALERT_TEST_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Test whether alerts reach their receivers
 ///
@@ -30,14 +30,14 @@ const DEADLINE: Duration = Duration::from_secs(90);
 ///   mfsctl notify test
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub struct Args {
+pub struct NotifyArgs {
     #[command(subcommand)]
-    command: Sub,
+    command: NotifyCommand,
 }
 
 #[derive(Debug, Subcommand)]
-enum Sub {
-    Test(TestArgs),
+enum NotifyCommand {
+    Test(NotifyTestArgs),
 }
 
 /// Send a test alert from each master to every receiver
@@ -55,43 +55,49 @@ enum Sub {
 ///   mfsctl notify test --format json | jq '.results[] | select(.ok | not)'
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-struct TestArgs {
+struct NotifyTestArgs {
     /// Only from these masters
     #[arg(long, value_name = "HOSTS")]
     limit: Option<String>,
 }
 
-pub fn run(context: &Context, args: &Args) -> Result<()> {
-    let Sub::Test(args) = &args.command;
-    let cluster = context.cluster()?;
+/// Runs `mfsctl notify test`: sends test alerts from the selected masters and prints the result of each channel. Fails unless every channel
+/// of the inventory works.
+pub fn run_notify(context: &CommandContext, args: &NotifyArgs) -> Result<()> {
+    let NotifyCommand::Test(args) = &args.command;
+    let cluster = context.load_cluster()?;
     if cluster.notify.is_empty() {
         let hint = "add `notify:` with `smtp` and `to`, or `webhook`, and run `mfsctl provision`; see `mfsctl docs alerts`";
         return Err(Error::input("the inventory has no receivers of alerts").hint(hint));
     }
-    let masters = masters(&cluster, args.limit.as_deref())?;
+    let masters = select_masters(&cluster, args.limit.as_deref())?;
     let connector = context.connector();
     let mut fleet = context.fleet(&cluster);
-    report::say(&format!("sending test alerts from {} …", masters.iter().cloned().collect::<Vec<_>>().join(" and ")));
-    let mut said = fleet.each(&masters, |node, slot, gate| {
-        gate.pass(|| match slot.connect(connector, node) {
-            Ok(transport) => ask(node, transport),
-            Err(error) => Err(without_name(node, &error.to_string())),
+    report::print_message(&format!("sending test alerts from {} …", masters.iter().cloned().collect::<Vec<_>>().join(" and ")));
+    let mut results_by_node = fleet.for_each_host(&masters, |node, slot, semaphore| {
+        semaphore.with_permit(|| match slot.connect(connector, node) {
+            Ok(transport) => send_test_alerts(node, transport),
+            Err(error) => Err(strip_node_prefix(node, &error.to_string())),
         })
     });
-    let masker = Masker::new(&cluster);
-    let results: Vec<NodeResult> =
-        cluster.nodes.iter().filter_map(|n| said.remove(&n.name).map(|tried| mask(&masker, &n.name, tried))).collect();
-    if context.json() {
-        report::json(&document(&results));
+    let masker = SecretMasker::new(&cluster);
+    let results: Vec<NodeAlertTests> = cluster
+        .nodes
+        .iter()
+        .filter_map(|n| results_by_node.remove(&n.name).map(|tried| mask_test_results(&masker, &n.name, tried)))
+        .collect();
+    if context.is_json() {
+        report::print_json(&alert_tests_json(&results));
     } else {
-        report::data(&text(&results, context.color, table::terminal_width()));
+        report::print_data(&render_alert_tests(&results, context.color, table::terminal_width()));
     }
-    verdict(&cluster.notify, &results)
+    check_test_results(&cluster.notify, &results)
 }
 
-fn masters(cluster: &Cluster, limit: Option<&str>) -> Result<BTreeSet<String>> {
-    let chosen = limit.map(|limit| nodes::limited(cluster, limit)).transpose()?;
-    let mut masters = cluster.names(Role::Master);
+/// Returns the names of the masters that `--limit` selects, or of both without it. Fails if it selects no master.
+fn select_masters(cluster: &Cluster, limit: Option<&str>) -> Result<BTreeSet<String>> {
+    let chosen = limit.map(|limit| nodes::select_nodes_by_limit(cluster, limit)).transpose()?;
+    let mut masters = cluster.names_with_role(NodeRole::Master);
     masters.retain(|name| chosen.as_ref().is_none_or(|chosen| chosen.contains(name)));
     if masters.is_empty() {
         return Err(Error::input("--limit matches no master").hint("alerts are sent from the masters only"));
@@ -99,49 +105,62 @@ fn masters(cluster: &Cluster, limit: Option<&str>) -> Result<BTreeSet<String>> {
     Ok(masters)
 }
 
-fn ask(node: &Node, transport: &mut dyn Transport) -> std::result::Result<Vec<alert::Tried>, String> {
-    let output = transport.run(&Request::new([at::SCRIPT, "test"]).within(DEADLINE)).map_err(|e| without_name(node, &e.to_string()))?;
+/// Runs `mfs-alert test` on a master, and returns the result of each channel or the reason why the test could not run.
+fn send_test_alerts(node: &Node, transport: &mut dyn Transport) -> std::result::Result<Vec<alert::AlertTestResult>, String> {
+    let output = transport
+        .run(&CommandRequest::new([alert_layout::SCRIPT, "test"]).with_timeout(ALERT_TEST_TIMEOUT))
+        .map_err(|e| strip_node_prefix(node, &e.to_string()))?;
     match output.exit {
-        Exit::Code(0) => alert::parse(&output.text()).map_err(|e| e.to_string()),
-        // env(1) and sh(1): no such program; mfs-alert: no settings.
-        Exit::Code(78 | 126 | 127) => Err("alerts are not installed there: run `mfsctl provision`".to_owned()),
+        CommandExit::Code(0) => alert::parse_alert_test(&output.stdout_text()).map_err(|e| e.to_string()),
+        // env(1) and sh(1) exit with 126 or 127 if they cannot run the program. mfs-alert exits with 78 if it has no settings.
+        CommandExit::Code(78 | 126 | 127) => Err("alerts are not installed there: run `mfsctl provision`".to_owned()),
         ref exit => {
-            let said = output.error_text();
-            Err(format!("mfs-alert ended with {exit:?}: {}", said.lines().last().unwrap_or("no message")))
+            let stderr = output.stderr_text();
+            Err(format!("mfs-alert ended with {exit:?}: {}", stderr.lines().last().unwrap_or("no message")))
         }
     }
 }
 
-/// A server may repeat what it was told.
-fn mask(masker: &Masker, node: &str, tried: std::result::Result<Vec<alert::Tried>, String>) -> NodeResult {
-    let tried = tried
-        .map(|all| all.into_iter().map(|t| alert::Tried { words: masker.mask(&t.words), account: masker.mask(&t.account), ..t }).collect())
+/// Masks secrets in the test results of one node, because a server's reply may quote the credentials that it received.
+fn mask_test_results(
+    masker: &SecretMasker,
+    node: &str,
+    results: std::result::Result<Vec<alert::AlertTestResult>, String>,
+) -> NodeAlertTests {
+    let results = results
+        .map(|all| {
+            all.into_iter()
+                .map(|t| alert::AlertTestResult { response: masker.mask(&t.response), account: masker.mask(&t.account), ..t })
+                .collect()
+        })
         .map_err(|reason| masker.mask(&reason));
-    NodeResult { node: node.to_owned(), tried }
+    NodeAlertTests { node: node.to_owned(), tests: results }
 }
 
-/// Ways of the inventory that this node said nothing of: it has other settings, or no room to tell.
-fn unreported(notify: &Notify, tried: &[alert::Tried]) -> Vec<String> {
+/// Returns the inventory's alert channels that are missing from a node's test results. Either the node has other settings, or it had no
+/// disk space to record the result.
+fn find_untested_channels(notify: &NotifyConfig, results: &[alert::AlertTestResult]) -> Vec<String> {
     let mail = notify.smtp.iter().flat_map(|account| notify.to.iter().map(move |to| (account, to)));
     let unreported = mail.filter(|(account, to)| {
         let host = if account.host.contains(':') { format!("[{}]", account.host) } else { account.host.clone() };
-        let at = format!("://{host}:{}, ", account.port);
-        !tried.iter().any(|t| t.way == "mail" && t.to == **to && (t.account.contains(&at) || t.curl == -1))
+        let endpoint = format!("://{host}:{}, ", account.port);
+        !results.iter().any(|t| t.channel == "mail" && t.to == **to && (t.account.contains(&endpoint) || t.curl_status == -1))
     });
     let mut unreported: Vec<String> = unreported.map(|(account, to)| format!("{to} by {}:{}", account.host, account.port)).collect();
-    if notify.webhook.is_some() && !tried.iter().any(|t| t.way == "webhook") {
+    if notify.webhook.is_some() && !results.iter().any(|t| t.channel == "webhook") {
         unreported.push("the webhook".to_owned());
     }
     unreported
 }
 
-fn verdict(notify: &Notify, results: &[NodeResult]) -> Result<()> {
-    let unknown: Vec<&str> = results.iter().filter(|r| r.tried.is_err()).map(|r| r.node.as_str()).collect();
+/// Returns an error if a master could not run the test, a channel of the inventory was not tested, or a channel failed.
+fn check_test_results(notify: &NotifyConfig, results: &[NodeAlertTests]) -> Result<()> {
+    let unknown: Vec<&str> = results.iter().filter(|r| r.tests.is_err()).map(|r| r.node.as_str()).collect();
     if !unknown.is_empty() {
-        return Err(Error::new(Kind::Incomplete, format!("not known: {}", unknown.join(", "))));
+        return Err(Error::new(ErrorKind::Incomplete, format!("not known: {}", unknown.join(", "))));
     }
-    let missing = |r: &NodeResult| {
-        let unreported = unreported(notify, r.tried.as_deref().unwrap_or_default());
+    let missing = |r: &NodeAlertTests| {
+        let unreported = find_untested_channels(notify, r.tests.as_deref().unwrap_or_default());
         (!unreported.is_empty()).then(|| format!("{}: {}", r.node, unreported.join(", ")))
     };
     let missing: Vec<String> = results.iter().filter_map(missing).collect();
@@ -149,7 +168,7 @@ fn verdict(notify: &Notify, results: &[NodeResult]) -> Result<()> {
         return Err(Error::failed(format!("not tested, because the node's settings lack it: {}", missing.join("; ")))
             .hint("run `mfsctl provision`: the node's settings differ from the inventory"));
     }
-    let all: Vec<bool> = results.iter().flat_map(|r| r.tried.iter().flatten()).map(|t| t.ok).collect();
+    let all: Vec<bool> = results.iter().flat_map(|r| r.tests.iter().flatten()).map(|t| t.ok).collect();
     match all.iter().filter(|ok| !**ok).count() {
         0 => Ok(()),
         n => Err(Error::failed(format!("{n} of {} ways to send alerts do not work", all.len()))),
@@ -159,16 +178,16 @@ fn verdict(notify: &Notify, results: &[NodeResult]) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::inventory::model::Smtp;
+    use crate::inventory::model::SmtpAccount;
 
     #[test]
-    fn a_way_of_the_inventory_that_was_not_tried_is_a_failure() {
+    fn untested_inventory_channel_fails_the_test() {
         let line = |way: &str, account: &str, to: &str, curl: i32| {
             format!(r#"{{"way":"{way}","account":"{account}","to":"{to}","ok":true,"curl":{curl},"words":"250 ok","seconds":0.1}}"#)
         };
         let worker = line("worker", "", "", 0);
         let mail = line("mail", "smtp://mail.example.com:25, none, as mfs", "ops@example.com", 0);
-        let account = Smtp {
+        let account = SmtpAccount {
             host: "mail.example.com".to_owned(),
             port: 25,
             security: "none".to_owned(),
@@ -178,13 +197,13 @@ mod tests {
         };
         let results = |lines: &[&String]| {
             let text: Vec<&str> = lines.iter().map(|l| l.as_str()).collect();
-            [NodeResult { node: "m1".to_owned(), tried: Ok(alert::parse(&text.join("\n")).unwrap()) }]
+            [NodeAlertTests { node: "m1".to_owned(), tests: Ok(alert::parse_alert_test(&text.join("\n")).unwrap()) }]
         };
-        let mut notify = Notify { to: vec!["ops@example.com".to_owned()], smtp: vec![account], ..Notify::default() };
-        assert!(verdict(&notify, &results(&[&worker, &mail])).is_ok());
-        let error = verdict(&notify, &results(&[&worker])).unwrap_err();
+        let mut notify = NotifyConfig { to: vec!["ops@example.com".to_owned()], smtp: vec![account], ..NotifyConfig::default() };
+        assert!(check_test_results(&notify, &results(&[&worker, &mail])).is_ok());
+        let error = check_test_results(&notify, &results(&[&worker])).unwrap_err();
         assert!(error.to_string().contains("m1: ops@example.com by mail.example.com:25"), "{error}");
         notify.to.push("new@example.com".to_owned());
-        assert!(verdict(&notify, &results(&[&worker, &mail])).unwrap_err().to_string().contains("new@example.com"));
+        assert!(check_test_results(&notify, &results(&[&worker, &mail])).unwrap_err().to_string().contains("new@example.com"));
     }
 }

@@ -1,12 +1,13 @@
-//! `mfsctl ok-to-stop`: may these nodes stop, and what would suffer.
+//! `mfsctl ok-to-stop`: reports whether a set of nodes can be stopped safely, and what would be affected. The entry point is
+//! [`run_ok_to_stop`].
 
 use serde_json::json;
 
-use crate::context::Context;
-use crate::error::{Error, Kind, Result};
-use crate::health::ok_to_stop::{self, StopRequest, Verdict};
+use crate::context::CommandContext;
+use crate::error::{Error, ErrorKind, Result};
+use crate::health::ok_to_stop::{self, StopRequest, StopSafety};
 use crate::report;
-use crate::workflow::nodes::named;
+use crate::workflow::nodes::select_nodes;
 use crate::workflow::observe;
 
 /// Show whether it is safe to stop these nodes now, all together
@@ -29,26 +30,27 @@ use crate::workflow::observe;
 ///   mfsctl ok-to-stop node3 && mfsctl stop node3 --yes
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub struct Args {
+pub struct OkToStopArgs {
     /// Nodes, roles or patterns
     #[arg(required = true, value_name = "NODE")]
     pub nodes: Vec<String>,
 }
 
-pub fn run(context: &Context, args: &Args) -> Result<()> {
-    let cluster = context.cluster()?;
-    let nodes = named(&cluster, &args.nodes.join(","))?;
-    let seen = observe::gather_for(context, &cluster);
-    let judgement = ok_to_stop::judge(&cluster, &seen, &StopRequest::machines(&nodes));
-    if context.json() {
-        report::json(&json!(judgement));
+/// Runs `mfsctl ok-to-stop`: evaluates and prints whether the named nodes can be stopped together. Fails if that is unsafe or unknown.
+pub fn run_ok_to_stop(context: &CommandContext, args: &OkToStopArgs) -> Result<()> {
+    let cluster = context.load_cluster()?;
+    let nodes = select_nodes(&cluster, &args.nodes.join(","))?;
+    let cluster_report = observe::collect_status_report(context, &cluster);
+    let assessment = ok_to_stop::assess_stop(&cluster, &cluster_report, &StopRequest::machines(&nodes));
+    if context.is_json() {
+        report::print_json(&json!(assessment));
     } else {
-        report::data(&report::ok_to_stop::render(&judgement, context.color));
+        report::print_data(&report::ok_to_stop::render_stop_assessment(&assessment, context.color));
     }
-    let kind = match judgement.verdict {
-        Verdict::Safe => return Ok(()),
-        Verdict::Unknown => Kind::Failed,
-        Verdict::Unsafe => Kind::Refused,
+    let kind = match assessment.safety {
+        StopSafety::Safe => return Ok(()),
+        StopSafety::Unknown => ErrorKind::Failed,
+        StopSafety::Unsafe => ErrorKind::Refused,
     };
-    Err(Error::new(kind, report::ok_to_stop::headline(&judgement)))
+    Err(Error::new(kind, report::ok_to_stop::stop_assessment_headline(&assessment)))
 }

@@ -1,27 +1,27 @@
-//! `mfsctl provision`: bare servers become the cluster of the inventory.
+//! `mfsctl provision`: turns bare servers into the cluster that the inventory describes. The entry point is [`run_provision`].
 
 use std::collections::BTreeSet;
 
-use crate::context::Context;
-use crate::engine::converge::Job;
+use crate::context::CommandContext;
+use crate::engine::converge::PlaybookJob;
 use crate::error::{Error, Result};
-use crate::health::gate::CheckName;
-use crate::health::gate::classes::GATE;
-use crate::inventory::layout::takeover::{KEEPALIVED_CONF, drbd_resource};
-use crate::inventory::model::{ChunkDisk, Cluster, Node, Role};
-use crate::playbook::plan::{Plan, Scope};
+use crate::health::preflight::CheckName;
+use crate::health::preflight::classes::STORAGE_CLASSES_CHECK;
+use crate::inventory::layout::high_availability::{KEEPALIVED_CONF, drbd_resource_file};
+use crate::inventory::model::{ChunkDisk, Cluster, Node, NodeRole};
+use crate::playbook::plan::{ClusterPlan, PlanScope};
+use crate::step::ha_agent::installation;
 use crate::step::moosefs::exports;
 use crate::step::storage::drbd;
-use crate::step::takeover::ha;
 use crate::step::{ClusterState, RunOptions, facts_of};
-use crate::workflow::change::{self, other_secrets};
-use crate::workflow::copies::refuse_fewer;
-use crate::workflow::mounts::refuse_renamed;
-use crate::workflow::newest;
+use crate::workflow::change::{self, secret_replacement_warning};
+use crate::workflow::copies::ensure_no_copy_loss;
+use crate::workflow::mounts::ensure_no_renamed_tenant_directory;
 use crate::workflow::nodes;
-use crate::workflow::operation::{Operation, operator};
+use crate::workflow::operation::{Operation, operator_identity};
 use crate::workflow::outcome::finish_convergence;
-use crate::workflow::vip_probe::refuse_conflict_of_unassigned_vip;
+use crate::workflow::resync_source;
+use crate::workflow::vip_probe::ensure_unassigned_vip_is_free;
 
 /// Turn bare servers into the cluster that the inventory describes
 ///
@@ -50,7 +50,7 @@ use crate::workflow::vip_probe::refuse_conflict_of_unassigned_vip;
 ///   mfsctl provision --overwrite node1:/dev/sdb
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub struct Args {
+pub struct ProvisionArgs {
     /// Print the plan and stop
     #[arg(long)]
     pub dry_run: bool,
@@ -84,73 +84,79 @@ pub struct Args {
     pub accept_loss: Option<String>,
 }
 
-pub fn run(context: &Context, args: &Args) -> Result<()> {
-    let cluster = context.cluster()?;
-    let hosts = args.limit.as_deref().map(|limit| nodes::limited(&cluster, limit)).transpose()?;
-    let scope = Scope { hosts, only: args.only.clone(), skip: args.skip.clone() };
-    let accepted = change::acceptable(&args.accept, &[GATE, CheckName::VirtualIp])?;
+/// Runs `mfsctl provision`: observes the hosts, plans the changes, runs the safety checks, asks for confirmation, and applies the plan
+/// until the hosts match the inventory.
+pub fn run_provision(context: &CommandContext, args: &ProvisionArgs) -> Result<()> {
+    let cluster = context.load_cluster()?;
+    let hosts = args.limit.as_deref().map(|limit| nodes::select_nodes_by_limit(&cluster, limit)).transpose()?;
+    let scope = PlanScope { hosts, only: args.only.clone(), skip: args.skip.clone() };
+    let accepted = change::parse_accepted_checks(&args.accept, &[STORAGE_CLASSES_CHECK, CheckName::VirtualIp])?;
     let options = RunOptions { overwrite: args.overwrite.iter().cloned().collect(), ..RunOptions::default() };
-    check_overwrites(&cluster, &options)?;
-    let observed = scope.observed(&cluster);
-    // Names a stage that there is not, before anybody is asked.
-    let mut job = Job::new("provision", &cluster, scope, options, ClusterState::new())?;
+    validate_overwrite_args(&cluster, &options)?;
+    let observed = scope.hosts_to_observe(&cluster);
+    // Creating the job first rejects unknown stage names before any host is contacted.
+    let mut job = PlaybookJob::new("provision", &cluster, scope, options, ClusterState::new())?;
     let mut operation = Operation::new(context, &cluster)?;
-    job.see(operation.observe_first("provision", args.dry_run, &observed)?)?;
-    let unseen = unseen_chunks(&cluster, &job.state, &job.plan);
-    if !unseen.is_empty() {
-        job.see(operation.observe(&unseen))?;
+    job.replan(operation.lock_and_observe("provision", args.dry_run, &observed)?)?;
+    let unobserved = find_unobserved_chunkservers(&cluster, &job.state, &job.plan);
+    if !unobserved.is_empty() {
+        job.replan(operation.observe_hosts(&unobserved))?;
     }
     let (state, plan) = (&job.state, &job.plan);
-    refuse_half_a_pair(&cluster, state, plan)?;
-    refuse_renamed(&mut operation, state, plan)?;
-    let others = [change::others_inventory(&cluster, state, &operator()), change::other_name(&cluster, state)];
-    let notes = [exports::old_passwords(&cluster, state), other_secrets(&cluster, plan)];
-    let notes = notes.into_iter().chain(others.into_iter().filter(|_| !plan.is_empty()));
-    notes.flatten().for_each(|note| operation.monitor.note(&note));
-    let older = if args.accept_older { Ok(()) } else { change::refuse_older(&operation, state, &[plan]) };
-    let fewer = refuse_fewer(&mut operation, state, &[plan], &accepted);
-    let unsure = newest::check(&mut operation, state, plan);
+    ensure_masters_stay_compatible(&cluster, state, plan)?;
+    ensure_no_renamed_tenant_directory(&mut operation, state, plan)?;
+    let mismatch_notes =
+        [change::other_operator_warning(&cluster, state, &operator_identity()), change::foreign_cluster_warning(&cluster, state)];
+    let notes = [exports::old_passwords_notice(&cluster, state), secret_replacement_warning(&cluster, plan)];
+    let notes = notes.into_iter().chain(mismatch_notes.into_iter().filter(|_| !plan.is_empty()));
+    notes.flatten().for_each(|note| operation.monitor.print_note(&note));
+    let version_check = if args.accept_older { Ok(()) } else { change::ensure_no_downgrade(&operation, state, &[plan]) };
+    let copy_loss_check = ensure_no_copy_loss(&mut operation, state, &[plan], &accepted);
+    let possible_loss = resync_source::check_resync_source(&mut operation, state, plan);
     if args.dry_run {
-        let told = unsure.map(|unsure| unsure.iter().for_each(|unsure| operation.monitor.note(&unsure.what)));
-        let shown = change::dry_run(&operation, plan, args.diff);
-        // A master that refuses its plan says more exactly what is wrong with its network than a probe that fails there.
-        if change::refuse_before_harm(&operation, plan).is_ok() {
-            refuse_conflict_of_unassigned_vip(&mut operation, state, plan, &accepted)?;
+        let loss_check = possible_loss
+            .map(|possible_loss| possible_loss.iter().for_each(|possible_loss| operation.monitor.print_note(&possible_loss.warning)));
+        let dry_run_result = change::report_dry_run(&operation, plan, args.diff);
+        // If a master refuses its plan, that refusal describes its network problem more precisely than a failed ARP probe would.
+        if change::ensure_no_blocking_refusal(&operation, plan).is_ok() {
+            ensure_unassigned_vip_is_free(&mut operation, state, plan, &accepted)?;
         }
-        return shown.and(older).and(fewer).and(told);
+        return dry_run_result.and(version_check).and(copy_loss_check).and(loss_check);
     }
-    older.and(fewer)?;
-    change::refuse_before_harm(&operation, plan)?;
-    refuse_conflict_of_unassigned_vip(&mut operation, state, plan, &accepted)?;
-    if let Some(unsure) = unsure? {
-        operation.confirm_typed(&unsure.kept, args.accept_loss.as_deref(), "--accept-loss", &unsure.what)?;
+    version_check.and(copy_loss_check)?;
+    change::ensure_no_blocking_refusal(&operation, plan)?;
+    ensure_unassigned_vip_is_free(&mut operation, state, plan, &accepted)?;
+    if let Some(possible_loss) = possible_loss? {
+        operation.confirm_by_typing(&possible_loss.survivor, args.accept_loss.as_deref(), "--accept-loss", &possible_loss.warning)?;
     }
-    let size = change::size(plan);
+    let size = change::format_plan_size(plan);
     let results = change::confirm_and_apply(&mut operation, job, args.diff, args.yes, &size)?;
     finish_convergence(&mut operation, &results, "as the inventory says")
 }
 
-/// Chunkservers that `--limit` leaves out, where metadata would be made: chunks on their disks tell of a file system that is lost.
-fn unseen_chunks(cluster: &Cluster, state: &ClusterState, plan: &Plan) -> BTreeSet<String> {
-    if !plan.hosts.iter().any(|host| host.does("first-metadata")) {
+/// Returns the chunkservers that `--limit` left unobserved if the plan would create new metadata, and otherwise an empty set.
+///
+/// They must be observed too, because chunks on their disks show that a file system existed whose metadata is lost.
+fn find_unobserved_chunkservers(cluster: &Cluster, state: &ClusterState, plan: &ClusterPlan) -> BTreeSet<String> {
+    if !plan.hosts.iter().any(|host| host.has_work_in_step("first-metadata")) {
         return BTreeSet::new();
     }
-    cluster.names(Role::Chunkserver).into_iter().filter(|name| !state.contains_key(name)).collect()
+    cluster.names_with_role(NodeRole::Chunkserver).into_iter().filter(|name| !state.contains_key(name)).collect()
 }
 
-/// `--overwrite` must name a node and a disk of that node's in full.
-fn check_overwrites(cluster: &Cluster, options: &RunOptions) -> Result<()> {
-    // A logical volume is refused by its own path.
+/// Returns an input error unless each `--overwrite` value names a node and the full path of one of its disks in the inventory.
+fn validate_overwrite_args(cluster: &Cluster, options: &RunOptions) -> Result<()> {
+    // A refusal names a logical volume by its own path, so that path must be valid here too.
     let volume = |d: &ChunkDisk| d.lvm.as_ref().map(|(vg, lv)| format!("/dev/{vg}/{lv}"));
     for item in &options.overwrite {
-        let known = item.split_once(':').is_some_and(|(node, disk)| {
+        let is_known = item.split_once(':').is_some_and(|(node, disk)| {
             // A data directory without a device is named by its path.
             let is_on = |d: &ChunkDisk| d.device.as_deref().unwrap_or(&d.path) == disk || volume(d).as_deref() == Some(disk);
             cluster
                 .node(node)
                 .is_some_and(|n| n.storage.as_ref().is_some_and(|s| s.disk == disk || s.lv_path() == disk) || n.disks.iter().any(is_on))
         });
-        if !known {
+        if !is_known {
             return Err(
                 Error::input(format!("--overwrite {item}: the inventory has no such disk")).hint("write NODE:DISK as in node1:/dev/sdb")
             );
@@ -159,31 +165,35 @@ fn check_overwrites(cluster: &Cluster, options: &RunOptions) -> Result<()> {
     Ok(())
 }
 
-/// Whether two masters with these files would not hear each other.
-type Apart = fn(&str, &str) -> bool;
+/// A function that returns whether two masters with these two configuration texts could not communicate.
+type IncompatibilityTest = fn(&str, &str) -> bool;
 
-/// Refuses a change on one master that would keep the two from hearing each other: the other one is left out, or cannot be seen.
-fn refuse_half_a_pair(cluster: &Cluster, state: &ClusterState, plan: &Plan) -> Result<()> {
-    let resource = drbd_resource(cluster);
-    let pairs: [(&str, &str, Apart); 2] = [("keepalived", KEEPALIVED_CONF, ha::are_apart), ("DRBD", &resource, drbd::are_apart)];
+/// Refuses a change of the keepalived or DRBD configuration on one master that would cut it off from its peer, when the peer is out of
+/// scope or unreachable.
+fn ensure_masters_stay_compatible(cluster: &Cluster, state: &ClusterState, plan: &ClusterPlan) -> Result<()> {
+    let resource = drbd_resource_file(cluster);
+    let pairs: [(&str, &str, IncompatibilityTest); 2] = [
+        ("keepalived", KEEPALIVED_CONF, installation::are_keepalived_configs_incompatible),
+        ("DRBD", &resource, drbd::are_resource_files_incompatible),
+    ];
     for host in &plan.hosts {
         let takes_part = |peer: &&Node| plan.host(&peer.name).is_some_and(|host| host.unknown.is_none());
         let Some(peer) = cluster.node(&host.node).map(|node| cluster.peer(node)).filter(|peer| !takes_part(peer)) else { continue };
-        for (what, path, are_apart) in pairs {
-            let written = host.writes().find(|write| write.path == path);
-            let seen = facts_of(state, &peer.name).and_then(|facts| facts.files.content(path));
-            // What cannot be seen is what both had.
-            let theirs = seen.or(written.and_then(|write| write.before.as_deref()));
-            if written.zip(theirs).is_some_and(|(ours, theirs)| are_apart(&ours.content, theirs)) {
-                let message = format!("{what} on {} and {} would not hear each other", host.node, peer.name);
-                let why = "its secret, or another setting that both must have, changes";
+        for (service, path, are_incompatible) in pairs {
+            let written = host.files_to_write().find(|write| write.path == path);
+            let observed_config = facts_of(state, &peer.name).and_then(|facts| facts.files.content(path));
+            // If the peer's file cannot be read, assume that it equals this master's file before the change.
+            let peer_config = observed_config.or(written.and_then(|write| write.previous_content.as_deref()));
+            if written.zip(peer_config).is_some_and(|(own_write, peer_config)| are_incompatible(&own_write.content, peer_config)) {
+                let message = format!("{service} on {} and {} would not hear each other", host.node, peer.name);
+                let reason = "its secret, or another setting that both must have, changes";
                 let hint = match plan.host(&peer.name) {
                     Some(_) => format!(
-                        "{why}, and {} cannot be reached: run this again when it is back or replaced; until then \
+                        "{reason}, and {} cannot be reached: run this again when it is back or replaced; until then \
                          `mfsctl provision --skip drbd,master-config,takeover` does the rest",
                         peer.name
                     ),
-                    None => format!("{why}: provision both masters in one run, without --limit"),
+                    None => format!("{reason}: provision both masters in one run, without --limit"),
                 };
                 return Err(Error::refused(message).hint(hint));
             }
@@ -195,90 +205,96 @@ fn refuse_half_a_pair(cluster: &Cluster, state: &ClusterState, plan: &Plan) -> R
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fact::journal::Begin;
+    use crate::fact::journal::RunBegin;
     use crate::inventory::layout::moosefs::MASTER_CFG;
-    use crate::step::testing::{World, step};
+    use crate::step::testing::{StepFixture, step_planner};
 
     #[test]
-    fn every_disk_that_can_be_refused_can_be_named() {
-        let mut cluster = crate::step::testing::cluster();
+    fn overwrite_accepts_every_inventory_disk_and_no_other() {
+        let mut cluster = crate::step::testing::reference_cluster();
         let node = cluster.nodes.iter_mut().find(|n| n.name == "node3").unwrap();
         node.disks[0].lvm = Some(("vg-chunks".into(), "c1".into()));
         let known = |item: &str| {
             let options = RunOptions { overwrite: [item.to_owned()].into(), ..RunOptions::default() };
-            check_overwrites(&cluster, &options).is_ok()
+            validate_overwrite_args(&cluster, &options).is_ok()
         };
         assert!(known("node1:/dev/ubdb") && known("node3:/dev/ubdb") && known("node3:/dev/vg-chunks/c1"));
         assert!(!known("node4:/dev/vg-chunks/c1") && !known("node3:/dev/sda") && !known("/dev/ubdb"));
     }
 
     #[test]
-    fn the_plan_says_where_secrets_are_replaced() {
-        let mut world = World::new();
-        let scope = Scope::only(&["drbd", "master-config"]);
-        let plan =
-            |world: &World| Job::new("provision", &world.cluster, scope.clone(), RunOptions::default(), world.state.clone()).unwrap().plan;
-        assert_eq!(other_secrets(&world.cluster, &plan(&world)), None, "there are none yet");
+    fn plan_notes_nodes_whose_secrets_are_replaced() {
+        let mut world = StepFixture::new();
+        let scope = PlanScope::for_stages(&["drbd", "master-config"]);
+        let plan = |world: &StepFixture| {
+            PlaybookJob::new("provision", &world.cluster, scope.clone(), RunOptions::default(), world.state.clone()).unwrap().plan
+        };
+        assert_eq!(secret_replacement_warning(&world.cluster, &plan(&world)), None, "there are none yet");
         for node in ["node1", "node2"] {
-            let written = world.plan(node, step("drbd-config"));
+            let written = world.plan(node, step_planner("drbd-config"));
             world.apply_writes(node, &written);
         }
-        assert_eq!(other_secrets(&world.cluster, &plan(&world)), None);
-        let written = world.plan("node1", step("master-config"));
+        assert_eq!(secret_replacement_warning(&world.cluster, &plan(&world)), None);
+        let written = world.plan("node1", step_planner("master-config"));
         world.apply_writes("node1", &written);
-        let lines = world.facts("node1").files.content(MASTER_CFG).unwrap().lines();
+        let lines = world.facts_mut("node1").files.content(MASTER_CFG).unwrap().lines();
         let text = lines.filter(|line| !line.starts_with("AUTH_CODE")).collect::<Vec<_>>().join("\n");
-        world.file("node1", MASTER_CFG, &text, 0o640);
-        assert_eq!(other_secrets(&world.cluster, &plan(&world)), None, "a change of moosefs.auth is finished");
+        world.set_file("node1", MASTER_CFG, &text, 0o640);
+        assert_eq!(secret_replacement_warning(&world.cluster, &plan(&world)), None, "a change of moosefs.auth is finished");
         world.cluster.drbd.secret = crate::inventory::secret::Secret::new("another-secret");
-        let note = other_secrets(&world.cluster, &plan(&world)).unwrap();
+        let note = secret_replacement_warning(&world.cluster, &plan(&world)).unwrap();
         assert!(note.starts_with("node1, node2 have other secrets"), "{note}");
-        assert!(refuse_half_a_pair(&world.cluster, &world.state, &plan(&world)).is_ok());
-        // A rotation that was cut off, and the other master is gone.
+        assert!(ensure_masters_stay_compatible(&world.cluster, &world.state, &plan(&world)).is_ok());
+        // A secret rotation was interrupted, and the other master is unreachable.
         world.state.insert("node1".to_owned(), Err("no route".to_owned()));
-        let refused = refuse_half_a_pair(&world.cluster, &world.state, &plan(&world)).unwrap_err();
+        let refused = ensure_masters_stay_compatible(&world.cluster, &world.state, &plan(&world)).unwrap_err();
         assert!(refused.hints[0].contains("node1 cannot be reached"), "{:?}", refused.hints);
     }
 
     #[test]
-    fn the_plan_says_when_the_masters_are_those_of_another_cluster() {
-        let mut world = World::new();
+    fn plan_notes_masters_of_another_cluster() {
+        let mut world = StepFixture::new();
         for (node, name) in [("node1", "master-config"), ("node3", "chunkserver-config")] {
-            world.act(node, step(name));
+            world.plan_and_apply(node, step_planner(name));
         }
-        assert_eq!(change::other_name(&world.cluster, &world.state), None);
+        assert_eq!(change::foreign_cluster_warning(&world.cluster, &world.state), None);
         world.cluster.name = "staging".to_owned();
-        let note = change::other_name(&world.cluster, &world.state).unwrap();
+        let note = change::foreign_cluster_warning(&world.cluster, &world.state).unwrap();
         assert!(note.starts_with("node1 belongs to the cluster reference, but this is the inventory of staging"), "{note}");
         world.state.remove("node1");
-        assert_eq!(change::other_name(&world.cluster, &world.state), None, "a chunkserver may have been away when the name changed");
+        assert_eq!(
+            change::foreign_cluster_warning(&world.cluster, &world.state),
+            None,
+            "a chunkserver may have been away when the name changed"
+        );
     }
 
     #[test]
-    fn the_plan_says_who_else_changed_the_cluster_last() {
-        let mut world = World::new();
-        let mut ran = |node: &str, operator: &str, time: &str| {
+    fn plan_notes_last_change_by_another_operator() {
+        let mut world = StepFixture::new();
+        let mut record_run = |node: &str, operator: &str, time: &str| {
             let text = |s: &str| s.to_owned();
             let (run, cluster, command, version) = (text("r"), text("c"), text("mfsctl provision"), text("0"));
-            world.facts(node).applied = Some(Begin { run, time: text(time), operator: text(operator), cluster, command, version });
-            change::others_inventory(&world.cluster, &world.state, "ann@desk")
+            world.facts_mut(node).last_applied =
+                Some(RunBegin { run, time: text(time), operator: text(operator), cluster, command, version });
+            change::other_operator_warning(&world.cluster, &world.state, "ann@desk")
         };
-        assert_eq!(ran("node1", "ann@desk", "2026-11-20T14:00:00Z"), None);
-        assert!(ran("node2", "ben@desk", "2026-11-20T14:00:00.5Z").unwrap().starts_with("ben@desk was the last"));
-        assert_eq!(ran("node1", "ann@desk", "2026-11-20T14:00:01Z"), None, "ben's was before it");
+        assert_eq!(record_run("node1", "ann@desk", "2026-11-20T14:00:00Z"), None);
+        assert!(record_run("node2", "ben@desk", "2026-11-20T14:00:00.5Z").unwrap().starts_with("ben@desk was the last"));
+        assert_eq!(record_run("node1", "ann@desk", "2026-11-20T14:00:01Z"), None, "ben's was before it");
     }
 
     #[test]
-    fn new_metadata_wants_a_look_at_all_chunkservers() {
-        let mut world = World::new();
+    fn creating_metadata_requires_observing_all_chunkservers() {
+        let mut world = StepFixture::new();
         let masters = ["node1".to_owned(), "node2".to_owned()];
         world.state.retain(|name, _| masters.contains(name));
-        let unseen = |stage: &str| {
-            let scope = Scope::of(masters.clone(), &[stage]);
-            let job = Job::new("provision", &world.cluster, scope, RunOptions::default(), world.state.clone()).unwrap();
-            unseen_chunks(&world.cluster, &world.state, &job.plan)
+        let unobserved = |stage: &str| {
+            let scope = PlanScope::for_hosts(masters.clone(), &[stage]);
+            let job = PlaybookJob::new("provision", &world.cluster, scope, RunOptions::default(), world.state.clone()).unwrap();
+            find_unobserved_chunkservers(&world.cluster, &world.state, &job.plan)
         };
-        assert_eq!(unseen("metadata"), ["node3", "node4", "node5"].map(str::to_owned).into());
-        assert!(unseen("packages").is_empty(), "no time is spent on them");
+        assert_eq!(unobserved("metadata"), ["node3", "node4", "node5"].map(str::to_owned).into());
+        assert!(unobserved("packages").is_empty(), "no time is spent on them");
     }
 }

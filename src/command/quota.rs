@@ -1,22 +1,22 @@
-//! `mfsctl quota`: limits of folders.
+//! `mfsctl quota`: shows, sets and deletes the quotas of directories. The entry point is [`run_quota`].
 
 use std::ffi::OsString;
 
 use serde_json::json;
 
-use crate::context::Context;
-use crate::error::{Error, Result, word};
-use crate::files::access::Need;
+use crate::context::CommandContext;
+use crate::error::{Error, Result, quote_if_needed};
+use crate::files::access::RequiredAccess;
 use crate::files::path;
 use crate::inventory::model::Cluster;
 use crate::inventory::unit;
-use crate::protocol::files::{Files, FilesError, Inode, Limits, NEXT_CHUNK, QuotaState};
-use crate::protocol::{Place, Quota};
+use crate::protocol::files::{FileSystemSession, FilesError, Inode, QuotaLimits, QuotaState, WRITE_QUOTA_RESERVE};
+use crate::protocol::{DirectoryQuota, InodeLocation};
 use crate::report::{self, format, table};
-use crate::workflow::files::{self, about};
+use crate::workflow::files::{self, error_with_path};
 
-/// Longest grace period, 24855 days: a master adds it to the time of day in 32 bits, and a longer one is over at once.
-const LONGEST_GRACE: u32 = i32::MAX as u32;
+/// Longest grace period, 24855 days. The master adds it to the current time in 32 bits, so a longer one overflows and expires at once.
+const MAX_GRACE_SECONDS: u32 = i32::MAX as u32;
 
 /// Limit folders in bytes and files (quotas)
 ///
@@ -25,13 +25,13 @@ const LONGEST_GRACE: u32 = i32::MAX as u32;
 ///   mfsctl quota set /business1 --size 500GiB
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub struct Args {
+pub struct QuotaArgs {
     #[command(subcommand)]
-    command: Sub,
+    command: QuotaCommand,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum Sub {
+enum QuotaCommand {
     /// Show the quotas of folders, and what is used
     ///
     /// Changes nothing. Without a path it shows all folders with a quota.
@@ -48,7 +48,7 @@ enum Sub {
         #[arg(value_name = "PATH")]
         paths: Vec<OsString>,
     },
-    Set(SetArgs),
+    Set(QuotaSetArgs),
     /// Remove all limits of folders
     ///
     /// Exit status: as for `mfsctl quota set`.
@@ -77,7 +77,7 @@ enum Sub {
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
 #[group(skip)]
-struct SetArgs {
+struct QuotaSetArgs {
     /// Folders
     #[arg(required = true, value_name = "PATH")]
     paths: Vec<OsString>,
@@ -110,116 +110,130 @@ struct SetArgs {
     grace: Option<String>,
 }
 
-pub fn run(context: &Context, args: &Args) -> Result<()> {
+/// Runs `mfsctl quota get`, `set` or `delete`.
+pub fn run_quota(context: &CommandContext, args: &QuotaArgs) -> Result<()> {
     match &args.command {
-        Sub::Get { paths } => get(context, paths),
-        Sub::Set(args) => set(context, args),
-        Sub::Delete { paths } => change(context, paths, |files, folder| files.remove_quota(folder)).map(drop),
+        QuotaCommand::Get { paths } => run_quota_get(context, paths),
+        QuotaCommand::Set(args) => run_quota_set(context, args),
+        QuotaCommand::Delete { paths } => change_quotas(context, paths, |files, directory| files.remove_quota(directory)).map(drop),
     }
 }
 
-fn get(context: &Context, typed: &[OsString]) -> Result<()> {
-    let paths = files::paths(typed)?;
-    let cluster = context.cluster()?;
-    let quotas = files::look(context, &cluster, Need::Look, |files| {
+/// Runs `mfsctl quota get`: prints the quotas of the given directories, or of all directories that have one if none is given.
+fn run_quota_get(context: &CommandContext, path_args: &[OsString]) -> Result<()> {
+    let paths = files::parse_paths(path_args)?;
+    let cluster = context.load_cluster()?;
+    let quotas = files::read_in_session(context, &cluster, RequiredAccess::Read, |files| {
         if paths.is_empty() {
-            let all = files.cluster()?.further.quotas.unwrap_or_default();
-            let places = files.places(&all.iter().map(|q| q.inode).collect::<Vec<_>>())?;
-            let path = |quota: &Quota| match places.get(&quota.inode).and_then(|places| places.first()) {
-                Some(Place::At(path)) => path.clone(),
+            let all = files.query_master_report()?.optional_stats.quotas.unwrap_or_default();
+            let places = files.resolve_paths(&all.iter().map(|q| q.inode).collect::<Vec<_>>())?;
+            let path = |quota: &DirectoryQuota| match places.get(&quota.inode).and_then(|places| places.first()) {
+                Some(InodeLocation::Live(path)) => path.clone(),
                 _ => quota.path.clone().into_bytes(),
             };
             return Ok(all.iter().map(|quota| (path(quota), quota.state)).collect());
         }
-        each(files, &paths, |files, folder| files.quota(folder))
+        run_for_each_directory(files, &paths, |files, directory| files.query_quota(directory))
     })?;
-    show(context, &cluster.name, &quotas);
+    print_quotas(context, &cluster.name, &quotas);
     Ok(())
 }
 
-/// What `order` gives for each folder.
-fn each(
-    files: &mut Files,
+/// Runs `request` on each of `paths`, and returns each path with the resulting quota. Fails before the first request if a path is not a
+/// directory.
+fn run_for_each_directory(
+    files: &mut FileSystemSession,
     paths: &[Vec<u8>],
-    order: impl Fn(&mut Files, Inode) -> std::result::Result<QuotaState, FilesError>,
+    request: impl Fn(&mut FileSystemSession, Inode) -> std::result::Result<QuotaState, FilesError>,
 ) -> Result<Vec<(Vec<u8>, QuotaState)>> {
-    let entries = files::find_all(files, paths)?;
-    if let Some((path, _)) = paths.iter().zip(&entries).find(|(_, e)| !e.attr.is_folder()) {
-        return Err(Error::input(format!("{}: only folders have quotas", path::show(path))).nothing_changed());
+    let entries = files::lookup_paths(files, paths)?;
+    if let Some((path, _)) = paths.iter().zip(&entries).find(|(_, e)| !e.attr.is_directory()) {
+        return Err(Error::input(format!("{}: only folders have quotas", path::display_path(path))).nothing_changed());
     }
-    paths.iter().zip(&entries).map(|(path, e)| Ok((path.clone(), order(files, e.inode).map_err(|e| about(path, e))?))).collect()
+    paths.iter().zip(&entries).map(|(path, e)| Ok((path.clone(), request(files, e.inode).map_err(|e| error_with_path(path, e))?))).collect()
 }
 
-fn show(context: &Context, cluster: &str, quotas: &[(Vec<u8>, QuotaState)]) {
-    if context.json() {
-        files::json_list(cluster, "paths", quotas.iter().map(|(path, quota)| (path, json!({ "quota": quota }))));
+/// Prints the limits and usage of directories as a table or as JSON.
+fn print_quotas(context: &CommandContext, cluster_name: &str, quotas: &[(Vec<u8>, QuotaState)]) {
+    if context.is_json() {
+        files::print_path_list_json(cluster_name, "paths", quotas.iter().map(|(path, quota)| (path, json!({ "quota": quota }))));
     } else {
-        report::data(&report::files::quotas(quotas, context.color, table::terminal_width()));
+        report::print_data(&report::files::render_quotas(quotas, context.color, table::terminal_width()));
     }
 }
 
-fn set(context: &Context, args: &SetArgs) -> Result<()> {
+/// Runs `mfsctl quota set`: parses the given limits and sets them on each directory. Limits that are not given stay unchanged.
+fn run_quota_set(context: &CommandContext, args: &QuotaSetArgs) -> Result<()> {
     let size = |flag: &str, text: &Option<String>| match text {
         None => Ok(None),
-        Some(text) => unit::size(text)
+        Some(text) => unit::parse_size(text)
             .map(Some)
-            .ok_or_else(|| Error::input(format!("{flag} {}: not a size", word(text))).hint("write 500GiB, 20TiB or bytes")),
+            .ok_or_else(|| Error::input(format!("{flag} {}: not a size", quote_if_needed(text))).hint("write 500GiB, 20TiB or bytes")),
     };
-    let limits = |[length, chunks, copies]: [(&str, &Option<String>); 3], inodes| -> Result<Limits> {
-        Ok(Limits { inodes, length: size(length.0, length.1)?, size: size(chunks.0, chunks.1)?, real_size: size(copies.0, copies.1)? })
+    let limits = |[length, chunks, copies]: [(&str, &Option<String>); 3], inodes| -> Result<QuotaLimits> {
+        Ok(QuotaLimits { inodes, length: size(length.0, length.1)?, size: size(chunks.0, chunks.1)?, real_size: size(copies.0, copies.1)? })
     };
     let hard = limits([("--length", &args.length), ("--size", &args.size), ("--real-size", &args.real_size)], args.inodes)?;
     let soft_flags = [("--soft-length", &args.soft_length), ("--soft-size", &args.soft_size), ("--soft-real-size", &args.soft_real_size)];
     let soft = limits(soft_flags, args.soft_inodes)?;
-    let time = |text: &String| match unit::trashtime(text) {
-        Some(seconds) if seconds <= LONGEST_GRACE => Ok(seconds),
-        Some(_) => Err(Error::input(format!("--grace {}: too long, the master would take it for over", word(text)))
+    let time = |text: &String| match unit::parse_trashtime(text) {
+        Some(seconds) if seconds <= MAX_GRACE_SECONDS => Ok(seconds),
+        Some(_) => Err(Error::input(format!("--grace {}: too long, the master would take it for over", quote_if_needed(text)))
             .hint("the longest grace period is 24855d")),
-        None => Err(Error::input(format!("--grace {}: not a time", word(text))).hint("write 36h, 7d or 2w")),
+        None => Err(Error::input(format!("--grace {}: not a time", quote_if_needed(text))).hint("write 36h, 7d or 2w")),
     };
     let grace = args.grace.as_ref().map(time).transpose()?;
-    if (hard, soft, grace) == (Limits::default(), Limits::default(), None) {
+    if (hard, soft, grace) == (QuotaLimits::default(), QuotaLimits::default(), None) {
         return Err(Error::input("no limit is given").hint("add --size 500GiB, or one of the others in mfsctl quota set --help"));
     }
-    let quotas = change(context, &args.paths, |files, folder| files.set_quota(folder, soft, hard, grace))?;
-    if grace.is_some() && !context.json() {
+    let quotas = change_quotas(context, &args.paths, |files, directory| files.set_quota(directory, soft, hard, grace))?;
+    if grace.is_some() && !context.is_json() {
         for (path, quota) in &quotas {
-            let time = quota.grace.map_or_else(|| "the master's usual time".to_owned(), |seconds| report::files::span(seconds.into()));
-            report::say(&format!("{}: soft limits may be exceeded for {time}", path::show(path)));
+            let time = quota
+                .grace
+                .map_or_else(|| "the master's usual time".to_owned(), |seconds| report::files::format_short_duration(seconds.into()));
+            report::print_message(&format!("{}: soft limits may be exceeded for {time}", path::display_path(path)));
         }
     }
     Ok(())
 }
 
-fn change(
-    context: &Context,
-    typed: &[OsString],
-    order: impl Fn(&mut Files, Inode) -> std::result::Result<QuotaState, FilesError>,
+/// Runs `request` on each directory in an admin session, and prints and returns the resulting quotas. Warns about hard limits that are
+/// already reached or that differ from the inventory.
+fn change_quotas(
+    context: &CommandContext,
+    path_args: &[OsString],
+    request: impl Fn(&mut FileSystemSession, Inode) -> std::result::Result<QuotaState, FilesError>,
 ) -> Result<Vec<(Vec<u8>, QuotaState)>> {
-    let paths = files::paths(typed)?;
-    let cluster = context.cluster()?;
-    let quotas = files::change(context, &cluster, Need::Admin, |files| each(files, &paths, order))?;
-    show(context, &cluster.name, &quotas);
-    quotas.iter().filter_map(|(path, quota)| reached(path, quota)).for_each(|warning| report::say(&warning));
-    quotas.iter().filter_map(|(path, quota)| passing(&cluster, path, quota.size.hard)).for_each(|warning| report::say(&warning));
+    let paths = files::parse_paths(path_args)?;
+    let cluster = context.load_cluster()?;
+    let quotas =
+        files::change_in_session(context, &cluster, RequiredAccess::Admin, |files| run_for_each_directory(files, &paths, request))?;
+    print_quotas(context, &cluster.name, &quotas);
+    quotas.iter().filter_map(|(path, quota)| hard_limit_reached_warning(path, quota)).for_each(|warning| report::print_message(&warning));
+    quotas
+        .iter()
+        .filter_map(|(path, quota)| tenant_quota_mismatch_warning(&cluster, path, quota.size.hard))
+        .for_each(|warning| report::print_message(&warning));
     Ok(quotas)
 }
 
-/// A warning where a hard limit leaves no room: from now on whoever writes there gets errors.
-fn reached(path: &[u8], quota: &QuotaState) -> Option<String> {
-    let needs = [(quota.size, NEXT_CHUNK), (quota.length, 1), (quota.real_size, 1), (quota.inodes, 1)];
+/// Returns a warning if a hard limit leaves no room for another write, because programs that write to the directory now get errors.
+fn hard_limit_reached_warning(path: &[u8], quota: &QuotaState) -> Option<String> {
+    let needs = [(quota.size, WRITE_QUOTA_RESERVE), (quota.length, 1), (quota.real_size, 1), (quota.inodes, 1)];
     let is_full = needs.iter().any(|(bound, next)| bound.hard.is_some_and(|hard| bound.used.saturating_add(*next) > hard));
-    let path = path::show(path);
+    let path = path::display_path(path);
     is_full.then(|| format!("WARNING: {path} has reached its hard limit: programs that write there get errors until it is raised"))
 }
 
-/// A warning where the inventory wants another limit for a tenant's folder: `provision` sets that again.
-fn passing(cluster: &Cluster, path: &[u8], limit: Option<u64>) -> Option<String> {
+/// Returns a warning if `path` is a tenant's directory and the inventory specifies a quota other than `limit`, because `mfsctl provision`
+/// would revert the change.
+fn tenant_quota_mismatch_warning(cluster: &Cluster, path: &[u8], limit: Option<u64>) -> Option<String> {
     let tenant = cluster.tenants.iter().find(|tenant| tenant.folder.as_bytes() == path)?;
-    let wanted = tenant.quota.filter(|wanted| Some(*wanted) != limit)?;
-    let (name, wanted) = (&tenant.name, format::bytes(wanted));
+    let expected = tenant.quota.filter(|expected| Some(*expected) != limit)?;
+    let (name, expected) = (&tenant.name, format::format_bytes(expected));
     Some(format!(
-        "warning: the inventory has a quota of {wanted} for the tenant {name}, and `mfsctl provision` sets it again: change it there too"
+        "warning: the inventory has a quota of {expected} for the tenant {name}, and `mfsctl provision` sets it again: change it there too"
     ))
 }
 
@@ -227,30 +241,30 @@ fn passing(cluster: &Cluster, path: &[u8], limit: Option<u64>) -> Option<String>
 mod tests {
     use super::*;
     use crate::inventory::model::Tenant;
-    use crate::protocol::Bound;
+    use crate::protocol::QuotaUsage;
 
     #[test]
-    fn a_hard_limit_below_what_is_used_is_warned_of() {
-        let free = Bound::default();
+    fn hard_limit_below_usage_causes_a_warning() {
+        let free = QuotaUsage::default();
         let none = QuotaState { grace: None, inodes: free, length: free, size: free, real_size: free };
-        let size = |used, hard| QuotaState { size: Bound { used, soft: None, hard: Some(hard) }, ..none };
-        let length = |used, hard| QuotaState { length: Bound { used, soft: Some(1), hard: Some(hard) }, ..none };
+        let size = |used, hard| QuotaState { size: QuotaUsage { used, soft: None, hard: Some(hard) }, ..none };
+        let length = |used, hard| QuotaState { length: QuotaUsage { used, soft: Some(1), hard: Some(hard) }, ..none };
         for full in [size(450 << 30, 400 << 30), size(0, 64 << 20), length(7, 7)] {
-            assert!(reached(b"/a", &full).is_some_and(|warning| warning.contains("/a has reached")), "{full:?}");
+            assert!(hard_limit_reached_warning(b"/a", &full).is_some_and(|warning| warning.contains("/a has reached")), "{full:?}");
         }
         for fine in [none, size(0, 65 << 20), size(300 << 30, 400 << 30), length(6, 7)] {
-            assert_eq!(reached(b"/a", &fine), None, "{fine:?}");
+            assert_eq!(hard_limit_reached_warning(b"/a", &fine), None, "{fine:?}");
         }
     }
 
     #[test]
-    fn a_limit_that_the_inventory_does_not_have_will_not_last() {
-        let mut cluster = crate::step::testing::cluster();
+    fn limit_that_differs_from_the_tenant_quota_causes_a_warning() {
+        let mut cluster = crate::step::testing::reference_cluster();
         cluster.tenants = vec![
             Tenant { name: "a".into(), folder: "/a".into(), quota: Some(500 << 30), ..Tenant::default() },
             Tenant { name: "b".into(), folder: "/b".into(), ..Tenant::default() },
         ];
-        let warned = |path: &[u8], limit| passing(&cluster, path, limit).is_some();
+        let warned = |path: &[u8], limit| tenant_quota_mismatch_warning(&cluster, path, limit).is_some();
         assert!(warned(b"/a", Some(1 << 40)) && warned(b"/a", None));
         assert!(!warned(b"/a", Some(500 << 30)) && !warned(b"/b", None) && !warned(b"/a/c", None));
     }

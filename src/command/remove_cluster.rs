@@ -1,24 +1,25 @@
-//! `mfsctl remove-cluster`: what mfsctl made on the nodes goes; the data only when the cluster's name was typed.
+//! `mfsctl remove-cluster`: removes what mfsctl installed on the nodes. Data is deleted only if the operator types the cluster's name. The
+//! entry point is [`run_remove_cluster`].
 
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
 use crate::archive;
-use crate::context::Context;
-use crate::engine::converge::Job;
+use crate::context::CommandContext;
+use crate::engine::converge::PlaybookJob;
 use crate::engine::history;
-use crate::error::{Error, Kind, Result, word};
-use crate::health::unknown_users::unknown_users;
-use crate::inventory::layout::takeover::BEING_REMOVED;
-use crate::inventory::model::{Cluster, Node, Role};
-use crate::playbook::plan::{Plan, Scope};
+use crate::error::{Error, ErrorKind, Result, quote_if_needed};
+use crate::health::unknown_users::find_unknown_users;
+use crate::inventory::layout::high_availability::CLUSTER_REMOVAL_REASON;
+use crate::inventory::model::{Cluster, Node, NodeRole};
+use crate::playbook::plan::{ClusterPlan, PlanScope};
 use crate::report;
-use crate::step::lifecycle::removal::{self, Data, Removal};
-use crate::step::lifecycle::start_stop::Stopping;
+use crate::step::lifecycle::removal::{self, ClusterDataLocation, ClusterRemovalOptions};
+use crate::step::lifecycle::start_stop::StopOptions;
 use crate::step::moosefs::unmount::UnmountRequest;
-use crate::step::{ClusterState, RunOptions, facts_of, vip_elsewhere, why_unknown};
-use crate::workflow::observe::{ClusterSnapshot, begin};
+use crate::step::{ClusterState, RunOptions, facts_of, non_master_with_vip, survey_failure_reason};
+use crate::workflow::observe::{ClusterSnapshot, start_operation_with_snapshot};
 use crate::workflow::operation::{self, Operation};
 use crate::workflow::{change, outcome};
 
@@ -52,7 +53,7 @@ use crate::workflow::{change, outcome};
 ///   mfsctl remove-cluster --delete-data reference --yes
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub struct Args {
+pub struct RemoveClusterArgs {
     /// Delete all files in the cluster, too; in scripts repeat its name
     #[arg(long, value_name = "CLUSTER", num_args = 0..=1, default_missing_value = "")]
     pub delete_data: Option<String>,
@@ -73,59 +74,63 @@ pub struct Args {
     pub accept: Option<String>,
 }
 
-/// Who uses the cluster that the inventory does not know, or why that cannot be seen.
-type Users = std::result::Result<Vec<String>, String>;
+/// Descriptions of the machines that use the cluster but are not in the inventory, or the reason why they cannot be determined.
+type UnknownUsers = std::result::Result<Vec<String>, String>;
 
-pub fn run(context: &Context, args: &Args) -> Result<()> {
-    let cluster = context.cluster()?;
-    check_names(&cluster, args)?;
-    let (mut operation, ClusterSnapshot { report, mut state }) = begin(context, &cluster, "remove-cluster", args.dry_run)?;
-    refuse_others(&cluster, &state)?;
-    let hosts = reached(&cluster, &state, args)?;
-    operation.fleet.see_holders(&hosts, &mut state);
-    let users = unknown_users(&cluster, &report, &state, args.lazy);
+/// Runs `mfsctl remove-cluster`: after safety checks and confirmation, stops all services, removes mfsctl's files from the nodes, and
+/// prints what remains.
+pub fn run_remove_cluster(context: &CommandContext, args: &RemoveClusterArgs) -> Result<()> {
+    let cluster = context.load_cluster()?;
+    validate_cluster_name_flags(&cluster, args)?;
+    let (mut operation, ClusterSnapshot { report, mut state }) =
+        start_operation_with_snapshot(context, &cluster, "remove-cluster", args.dry_run)?;
+    ensure_nodes_match_inventory(&cluster, &state)?;
+    let hosts = select_reachable_hosts(&cluster, &state, args)?;
+    operation.fleet.observe_mount_holders(&hosts, &mut state);
+    let users = find_unknown_users(&cluster, &report, &state, args.lazy);
     let options = RunOptions {
-        removal: Some(Removal { delete_data: args.delete_data.is_some() }),
-        stopping: Some(Stopping {
+        removal: Some(ClusterRemovalOptions { delete_data: args.delete_data.is_some() }),
+        stop: Some(StopOptions {
             lazy: args.lazy,
-            why: BEING_REMOVED.to_owned(),
-            version: report.master_report().map_or(0, |told| told.info.metadata_version),
-            restarts: false,
+            reason: CLUSTER_REMOVAL_REASON.to_owned(),
+            metadata_version: report.master_report().map_or(0, |master_report| master_report.info.metadata_version),
+            is_restart: false,
         }),
         unmount: UnmountRequest { lazy: args.lazy, ..UnmountRequest::default() },
-        operator: operation::operator(),
+        operator: operation::operator_identity(),
         ..RunOptions::default()
     };
-    let job = Job::new("remove-cluster", &cluster, Scope::of(hosts, &[]), options, state)?;
-    let (plan, data) = (&job.plan, removal::data(&cluster, &job.state));
+    let job = PlaybookJob::new("remove-cluster", &cluster, PlanScope::for_hosts(hosts, &[]), options, state)?;
+    let (plan, data) = (&job.plan, removal::find_data_locations(&cluster, &job.state));
     if args.dry_run {
-        show(&operation, args, plan, &users, &data);
+        print_removal_dry_run(&operation, args, plan, &users, &data);
     }
     if !plan.is_empty() && args.accept.is_none() {
-        refuse_users(&operation, &users)?;
+        ensure_no_unknown_users(&operation, &users)?;
     }
-    change::refuse_refused(&operation, &[plan])?;
+    change::ensure_no_refused_or_unknown_hosts(&operation, &[plan])?;
     if args.dry_run {
         return Ok(());
     }
     if !plan.is_empty() {
-        report::say(&operation.text(plan, false));
-        report::say(&places(&data, args.delete_data.is_some()));
-        ask(&mut operation, args, plan)?;
-        operation.begin()?;
+        report::print_message(&operation.render_plan(plan, false));
+        report::print_message(&format_data_locations(&data, args.delete_data.is_some()));
+        confirm_cluster_removal(&mut operation, args, plan)?;
+        operation.journal_start()?;
     }
     let results = operation.converge(job)?;
     outcome::finish_convergence(&mut operation, &results, "without it")?;
     print_leftovers(&mut operation, args)
 }
 
-/// A cluster named by a flag must be the inventory's: another one is not to be removed by a wrong `--inventory`.
-fn check_names(cluster: &Cluster, args: &Args) -> Result<()> {
+/// Returns an input error if `--unsafe` or `--delete-data` names a cluster other than the inventory's, so that a wrong `--inventory` cannot
+/// remove the wrong cluster.
+fn validate_cluster_name_flags(cluster: &Cluster, args: &RemoveClusterArgs) -> Result<()> {
     for (flag, given) in [("--unsafe", &args.accept), ("--delete-data", &args.delete_data)] {
-        // `--delete-data` without a name asks for it.
-        let asks = |name: &String| flag == "--delete-data" && name.is_empty();
-        if let Some(other) = given.as_ref().filter(|name| !asks(name) && **name != cluster.name) {
-            return Err(Error::input(format!("{flag} {}: the cluster of this inventory is {}", word(other), cluster.name))
+        // `--delete-data` without a value prompts for the name later.
+        let prompts_for_name = |name: &String| flag == "--delete-data" && name.is_empty();
+        if let Some(other) = given.as_ref().filter(|name| !prompts_for_name(name) && **name != cluster.name) {
+            return Err(Error::input(format!("{flag} {}: the cluster of this inventory is {}", quote_if_needed(other), cluster.name))
                 .nothing_changed_as_hint()
                 .hint("check which inventory you use (--inventory)"));
         }
@@ -133,15 +138,17 @@ fn check_names(cluster: &Cluster, args: &Args) -> Result<()> {
     Ok(())
 }
 
-/// Refuses machines that serve another cluster: the inventory is a copy with their addresses, or an old one of machines used again. So it
-/// refuses an inventory with other masters than those that serve: they would go on.
-fn refuse_others(cluster: &Cluster, state: &ClusterState) -> Result<()> {
-    if let Some(Node { name, .. }) = vip_elsewhere(cluster, state) {
+/// Refuses if a node belongs to another cluster, or if a node that is not a master in the inventory has the virtual IP.
+///
+/// In the first case, the inventory is a copy that still has the original's addresses, or an old one whose machines were reused. In the
+/// second, the real masters would keep serving.
+fn ensure_nodes_match_inventory(cluster: &Cluster, state: &ClusterState) -> Result<()> {
+    if let Some(Node { name, .. }) = non_master_with_vip(cluster, state) {
         let message = format!("{name} has the virtual address {}, but is no master in the inventory", cluster.vip.address);
         return Err(Error::refused(message)
             .hint("make those machines masters again in the inventory that were masters when the cluster was built, then run this again"));
     }
-    let others = removal::of_others(cluster, state);
+    let others = removal::nodes_of_other_clusters(cluster, state);
     if others.is_empty() {
         return Ok(());
     }
@@ -151,27 +158,29 @@ fn refuse_others(cluster: &Cluster, state: &ClusterState) -> Result<()> {
         .hint("if only the name was changed in it: write the earlier `name` there until the cluster is removed"))
 }
 
-/// The nodes that are to be changed: all, or those that can be reached. A master that cannot be reached may still serve.
-fn reached(cluster: &Cluster, state: &ClusterState, args: &Args) -> Result<BTreeSet<String>> {
-    let (mut hosts, mut against) = (BTreeSet::new(), Vec::new());
+/// Returns the nodes to change: all of them, or the reachable ones with `--skip-unreachable`.
+///
+/// Refuses if an unreachable node may not be skipped. Skipping a master also needs `--unsafe`, because it may still be serving.
+fn select_reachable_hosts(cluster: &Cluster, state: &ClusterState, args: &RemoveClusterArgs) -> Result<BTreeSet<String>> {
+    let (mut hosts, mut unreachable) = (BTreeSet::new(), Vec::new());
     for node in &cluster.nodes {
         if facts_of(state, &node.name).is_some() {
             hosts.insert(node.name.clone());
-        } else if !args.skip_unreachable || (node.is(Role::Master) && args.accept.is_none()) {
-            against.push(format!("{}: {}", node.name, why_unknown(state, &node.name)));
+        } else if !args.skip_unreachable || (node.has_role(NodeRole::Master) && args.accept.is_none()) {
+            unreachable.push(format!("{}: {}", node.name, survey_failure_reason(state, &node.name)));
         }
     }
-    if against.is_empty() {
+    if unreachable.is_empty() {
         return Ok(hosts);
     }
-    let message = format!("not all nodes can be reached\n{}", against.join("\n"));
+    let message = format!("not all nodes can be reached\n{}", unreachable.join("\n"));
     Err(Error::refused(message)
         .hint("bring them back, or leave them as they are with --skip-unreachable")
         .hint(format!("a master that cannot be reached may still serve: if it is off for good, add --unsafe {}", cluster.name)))
 }
 
-/// Refuses to take the cluster from those who use it and are not in the inventory.
-fn refuse_users(operation: &Operation, users: &Users) -> Result<()> {
+/// Refuses if machines outside the inventory use the cluster, or if that cannot be determined because no master responds.
+fn ensure_no_unknown_users(operation: &Operation, users: &UnknownUsers) -> Result<()> {
     let name = &operation.cluster.name;
     match users {
         Ok(users) if users.is_empty() => Ok(()),
@@ -190,73 +199,84 @@ fn refuse_users(operation: &Operation, users: &Users) -> Result<()> {
     }
 }
 
-fn ask(operation: &mut Operation, args: &Args, plan: &Plan) -> Result<()> {
-    let (name, size) = (operation.cluster.name.clone(), change::size(plan));
+/// Asks the operator to confirm the removal. With `--delete-data`, the cluster's name must be typed or given as the flag's value.
+fn confirm_cluster_removal(operation: &mut Operation, args: &RemoveClusterArgs, plan: &ClusterPlan) -> Result<()> {
+    let (name, size) = (operation.cluster.name.clone(), change::format_plan_size(plan));
     let Some(given) = &args.delete_data else {
         return operation.confirm(args.yes, &format!("remove cluster {name}, and keep its data: {size}"));
     };
-    operation.confirm_typed(&name, Some(given), "--delete-data", &format!("remove cluster {name} and DELETE ALL FILES in it: {size}"))
+    operation.confirm_by_typing(&name, Some(given), "--delete-data", &format!("remove cluster {name} and DELETE ALL FILES in it: {size}"))
 }
 
-fn show(operation: &Operation, args: &Args, plan: &Plan, users: &Users, data: &[Data]) {
+/// Prints the plan and the locations of the cluster's data for `--dry-run`.
+fn print_removal_dry_run(
+    operation: &Operation,
+    args: &RemoveClusterArgs,
+    plan: &ClusterPlan,
+    users: &UnknownUsers,
+    data: &[ClusterDataLocation],
+) {
     let deletes = args.delete_data.is_some();
     let document = |plan: Value| json!({ "plan": plan, "data": data, "data_deleted": deletes, "other_users": users.as_ref().ok() });
-    change::preview(operation, &[], plan, false, document);
-    if !operation.context.json() {
-        report::data(&places(data, deletes));
+    change::print_preview(operation, &[], plan, false, document);
+    if !operation.context.is_json() {
+        report::print_data(&format_data_locations(data, deletes));
     }
 }
 
-/// Where data lie, a line each.
-fn places(data: &[Data], deletes: bool) -> String {
-    let head = match (data.is_empty(), deletes) {
+/// Formats the locations of the cluster's data, one per line, under a heading that states whether they are deleted or kept.
+fn format_data_locations(data: &[ClusterDataLocation], deletes_data: bool) -> String {
+    let head = match (data.is_empty(), deletes_data) {
         (true, _) => return "no data of the cluster were found".to_owned(),
         (false, true) => "data that are DELETED:",
         (false, false) => "data that stay:",
     };
-    let lines = data.iter().map(|d| format!("  {}: {} on {}", d.node, d.what, d.place));
+    let lines = data.iter().map(|d| format!("  {}: {} on {}", d.node, d.kind, d.location));
     std::iter::once(head.to_owned()).chain(lines).collect::<Vec<_>>().join("\n")
 }
 
-/// Looks at the nodes again: what is left there, and how it is used or removed.
-fn print_leftovers(operation: &mut Operation, args: &Args) -> Result<()> {
+/// Observes the nodes again, and prints what remains after the removal and how to reuse or delete it. Fails if `--delete-data` left data
+/// behind.
+fn print_leftovers(operation: &mut Operation, args: &RemoveClusterArgs) -> Result<()> {
     let cluster = operation.cluster;
-    let state = operation.observe(&cluster.all_names());
-    let data = removal::data(cluster, &state);
-    let unseen: Vec<&str> = state.iter().filter(|(_, facts)| facts.is_err()).map(|(node, _)| node.as_str()).collect();
-    if !unseen.is_empty() {
-        let names = unseen.join(", ");
-        report::say(&format!(
+    let state = operation.observe_hosts(&cluster.all_names());
+    let data = removal::find_data_locations(cluster, &state);
+    let unreachable: Vec<&str> = state.iter().filter(|(_, facts)| facts.is_err()).map(|(node, _)| node.as_str()).collect();
+    if !unreachable.is_empty() {
+        let names = unreachable.join(", ");
+        report::print_message(&format!(
             "not reached, and left as they are: {names}; run this again when they are back, before you use them elsewhere"
         ));
     }
     if args.delete_data.is_some() && !data.is_empty() {
-        return Err(Error::new(Kind::Incomplete, format!("not all data are deleted\n{}", places(&data, false)))
+        return Err(Error::new(ErrorKind::Incomplete, format!("not all data are deleted\n{}", format_data_locations(&data, false)))
             .hint("if a disk is not mounted, mount it where the inventory says; then run the same command again"));
     }
-    report::say(&places(&data, false));
+    report::print_message(&format_data_locations(&data, false));
     if !data.is_empty() {
-        report::say("`mfsctl provision` with this inventory brings the cluster back; `mfsctl remove-cluster --delete-data` deletes them");
+        report::print_message(
+            "`mfsctl provision` with this inventory brings the cluster back; `mfsctl remove-cluster --delete-data` deletes them",
+        );
     }
-    let backup = history::state_dir().ok().and_then(|state| archive::last_backup(&state, &cluster.name));
+    let backup = history::state_dir().ok().and_then(|state| archive::read_last_backup(&state, &cluster.name));
     if let Some(last) = backup {
-        report::say(&format!("backups of the metadata on this computer stay; the last one is {}", last.path.display()));
+        report::print_message(&format!("backups of the metadata on this computer stay; the last one is {}", last.path.display()));
     }
-    report::say("packages stay installed: remove those that you do not need (moosefs-*, drbd-utils, keepalived)");
+    report::print_message("packages stay installed: remove those that you do not need (moosefs-*, drbd-utils, keepalived)");
     Ok(())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::step::testing::World;
+    use crate::step::testing::StepFixture;
 
     #[test]
-    fn a_cluster_is_not_removed_with_other_masters_in_the_inventory() {
-        let mut world = World::new();
-        assert!(refuse_others(&world.cluster, &world.state).is_ok());
-        world.facts("node3").moosefs.has_vip = true;
-        let refused = refuse_others(&world.cluster, &world.state).unwrap_err();
+    fn removal_is_refused_if_a_non_master_has_the_virtual_ip() {
+        let mut world = StepFixture::new();
+        assert!(ensure_nodes_match_inventory(&world.cluster, &world.state).is_ok());
+        world.facts_mut("node3").moosefs.has_vip = true;
+        let refused = ensure_nodes_match_inventory(&world.cluster, &world.state).unwrap_err();
         assert!(refused.message().contains("node3 has the virtual address 172.16.0.47"), "{}", refused.message());
     }
 }

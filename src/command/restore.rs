@@ -1,21 +1,21 @@
-//! `mfsctl restore-meta`: metadata that is damaged or gone, from the best of what is left.
+//! `mfsctl restore-meta`: restores damaged or lost metadata from the best remaining copy. The entry point is [`run_restore_meta`].
 
-mod act;
-mod carry;
-mod look;
+mod apply;
 mod rehearse;
 mod repair;
+mod sources;
 mod target;
+mod transfer;
 
 use std::path::PathBuf;
 
-use crate::context::Context;
-use crate::error::{Error, Kind, Result};
-use crate::health::restore::{Choice, Judgement, Source};
+use crate::context::CommandContext;
+use crate::error::{Error, ErrorKind, Result};
+use crate::health::restore::{RestoreAssessment, RestoreChoice, RestoreSource};
 use crate::report::{self, table};
 use crate::workflow::operation::Operation;
 
-use look::RestoreSnapshot;
+use sources::RestoreSnapshot;
 
 /// Restore the metadata from the best copy there is
 ///
@@ -58,7 +58,7 @@ use look::RestoreSnapshot;
 ///   mfsctl restore-meta --from /srv/mfs/2026-01-01 --accept-loss 120034 --yes
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub struct Args {
+pub struct RestoreMetaArgs {
     /// List everything that can be restored, the best copy first, and stop
     #[arg(long, conflicts_with_all = ["rehearse", "from", "dry_run", "accept_loss"])]
     pub list: bool,
@@ -94,71 +94,76 @@ pub struct Args {
     pub accept_loss: Option<u64>,
 }
 
-pub fn run(context: &Context, args: &Args) -> Result<()> {
-    let cluster = context.cluster()?;
+/// Runs `mfsctl restore-meta`: lists the restore sources (`--list`), rehearses a restore (`--rehearse`), or restores the metadata.
+pub fn run_restore_meta(context: &CommandContext, args: &RestoreMetaArgs) -> Result<()> {
+    let cluster = context.load_cluster()?;
     let mut operation = Operation::new(context, &cluster)?;
-    let backups = read(&mut operation, backups(args))?;
+    let backups = load_backups(&mut operation, backup_directories(args))?;
     if !args.list && !args.rehearse {
-        return act::restore(&mut operation, args, &backups);
+        return apply::repair_and_restore(&mut operation, args, &backups);
     }
-    let seen = see(&mut operation, &backups)?;
+    let snapshot = observe_without_lock(&mut operation, &backups)?;
     if args.rehearse {
-        return rehearse::rehearse(&mut operation, args, &seen);
+        return rehearse::rehearse_restore(&mut operation, args, &snapshot);
     }
-    let judgement = seen.judge(None)?;
-    choose(&operation, &seen, &judgement)?;
-    print(&operation, &seen, &judgement);
+    let assessment = snapshot.assess_sources(None)?;
+    require_restore_choice(&operation, &snapshot, &assessment)?;
+    print_restore_sources(&operation, &snapshot, &assessment);
     Ok(())
 }
 
-/// The directories named, and the one `--from` names, if it is one.
-fn backups(args: &Args) -> Vec<PathBuf> {
+/// Returns the local directories to search for backups: those of `--backups`, and the value of `--from` if it is a local path.
+fn backup_directories(args: &RestoreMetaArgs) -> Vec<PathBuf> {
     let from = args.from.as_ref().filter(|from| from.contains('/') && !from.contains(':')).map(PathBuf::from);
     args.backups.iter().cloned().chain(from).collect()
 }
 
-/// Reads the backups here, once and before anything else: many large ones take longer than the operator lock waits for a sign of life, and
+/// Reads the local backups in `dirs` on a background thread, and returns them as restore sources.
+///
+/// This is done once, before anything else: reading many large backups takes longer than the operator lock's keep-alive timeout, and longer
 /// than clients should wait.
-fn read(operation: &mut Operation, dirs: Vec<PathBuf>) -> Result<Vec<Source>> {
-    operation.meanwhile(move || look::of_backups(&dirs))?
+fn load_backups(operation: &mut Operation, dirs: Vec<PathBuf>) -> Result<Vec<RestoreSource>> {
+    operation.run_with_keepalive(move || sources::read_backup_sources(&dirs))?
 }
 
-/// Looks at everything, without the operator lock.
-fn see(operation: &mut Operation, backups: &[Source]) -> Result<RestoreSnapshot> {
+/// Observes the cluster and the restore sources on its nodes without taking the operator lock. `backups` are added to the sources.
+fn observe_without_lock(operation: &mut Operation, backups: &[RestoreSource]) -> Result<RestoreSnapshot> {
     let monitor = &operation.monitor;
-    look::look(operation.cluster, &mut operation.fleet, backups.to_vec(), None, &|e| monitor.show(&e))
+    sources::observe_restore_sources(operation.cluster, &mut operation.fleet, backups.to_vec(), None, &|e| monitor.show_event(&e))
 }
 
-/// The choice, or everything there is and that nothing of it can be used.
-fn choose(operation: &Operation, seen: &RestoreSnapshot, judgement: &Judgement) -> Result<Choice> {
-    if let Some(choice) = &judgement.choice {
+/// Returns the source selection that the assessment recommends. If there is none, prints all sources and returns an error.
+fn require_restore_choice(operation: &Operation, snapshot: &RestoreSnapshot, assessment: &RestoreAssessment) -> Result<RestoreChoice> {
+    if let Some(choice) = &assessment.choice {
         return Ok(choice.clone());
     }
-    print(operation, seen, judgement);
-    if judgement.id.is_none() && judgement.sources.iter().any(|source| source.reach.is_some()) {
-        return Err(Error::new(Kind::Failed, judgement.id_from.clone())
+    print_restore_sources(operation, snapshot, assessment);
+    if assessment.id.is_none() && assessment.sources.iter().any(|source| source.reach.is_some()) {
+        return Err(Error::new(ErrorKind::Failed, assessment.id_origin.clone())
             .nothing_changed()
             .hint("a chunkserver that can be reached shows it; `--backups` with one backup leaves out the others"));
     }
-    Err(Error::new(Kind::Failed, "there is nothing to restore from")
+    Err(Error::new(ErrorKind::Failed, "there is nothing to restore from")
         .nothing_changed()
         .hint("bring back the nodes that could not be reached, or name backups with --backups DIR"))
 }
 
-/// The choice, without what `--before-change` leaves out.
-fn up_to(args: &Args, choice: Choice) -> Result<Choice> {
+/// Limits `choice` to the changes before `--before-change`, if that flag is given. Returns an input error if the source does not cover that
+/// change.
+fn apply_before_change(args: &RestoreMetaArgs, choice: RestoreChoice) -> Result<RestoreChoice> {
     let Some(change) = args.before_change else { return Ok(choice) };
-    choice.until(change).map_err(|why| Error::input(format!("--before-change {change}: {why}")))
+    choice.truncate_before(change).map_err(|reason| Error::input(format!("--before-change {change}: {reason}")))
 }
 
-fn print(operation: &Operation, seen: &RestoreSnapshot, judgement: &Judgement) {
-    if operation.context.json() {
-        report::json(&report::restore::document(operation.cluster, judgement, &seen.unreachable));
+/// Prints the assessed restore sources as a table or as JSON, followed by the unreachable nodes.
+fn print_restore_sources(operation: &Operation, snapshot: &RestoreSnapshot, assessment: &RestoreAssessment) {
+    if operation.context.is_json() {
+        report::print_json(&report::restore::restore_sources_json(operation.cluster, assessment, &snapshot.unreachable));
     } else {
         let width = table::terminal_width().unwrap_or(140);
-        report::data(&report::restore::render(operation.cluster, judgement, operation.context.color, Some(width)));
+        report::print_data(&report::restore::render_restore_sources(operation.cluster, assessment, operation.context.color, Some(width)));
     }
-    for (node, reason) in &seen.unreachable {
-        report::say(&format!("{node} could not be reached: {reason}"));
+    for (node, reason) in &snapshot.unreachable {
+        report::print_message(&format!("{node} could not be reached: {reason}"));
     }
 }

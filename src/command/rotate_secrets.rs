@@ -1,27 +1,28 @@
-//! `mfsctl rotate-secrets`: new secrets into the inventory, then onto the nodes by the stages of `provision`.
+//! `mfsctl rotate-secrets`: writes new secrets to the inventory and deploys them with stages of `provision`. The entry point is
+//! [`run_rotate_secrets`].
 
 mod draft;
 
 use std::collections::BTreeSet;
 
-use crate::cli::Change;
-use crate::context::Context;
-use crate::engine::converge::Job;
+use crate::cli::ChangeOptions;
+use crate::context::CommandContext;
+use crate::engine::converge::PlaybookJob;
 use crate::error::{Error, Result};
 use crate::health::clients;
-use crate::health::unknown_users::shut_out;
-use crate::inventory::model::{Cluster, Role};
-use crate::playbook::plan::Scope;
+use crate::health::unknown_users::mounts_cut_off_by_new_password;
+use crate::inventory::model::{Cluster, NodeRole};
+use crate::playbook::plan::PlanScope;
 use crate::report;
 use crate::step::{ClusterState, RunOptions, facts_of};
 use crate::workflow::observe::{self, ClusterSnapshot};
-use crate::workflow::vip_probe::refuse_conflict_of_changed_vip;
+use crate::workflow::vip_probe::ensure_changed_vip_is_free;
 use crate::workflow::{change, outcome};
 
-use draft::Draft;
+use draft::SecretRotationDraft;
 
-/// Mounts named in a warning; the rest is counted.
-const NAMED: usize = 8;
+/// Maximum number of mounts that a warning lists by name. The rest are only counted.
+const MAX_LISTED_MOUNTS: usize = 8;
 
 /// Replace secrets of the cluster by new ones while clients keep working
 ///
@@ -46,17 +47,17 @@ const NAMED: usize = 8;
 ///   mfsctl rotate-secrets exports tenants
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub struct Args {
+pub struct RotateSecretsArgs {
     /// Which secrets; default: auth, drbd, keepalived, witnesses
     #[arg(value_enum, value_name = "WHICH")]
-    pub which: Vec<Which>,
+    pub which: Vec<SecretGroup>,
     #[command(flatten)]
-    change: Change,
+    change: ChangeOptions,
 }
 
 /// Groups of secrets.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
-pub enum Which {
+pub enum SecretGroup {
     /// AUTH_CODE of chunkservers and master
     Auth,
     /// The masters' replication
@@ -71,12 +72,12 @@ pub enum Which {
     Tenants,
 }
 
-impl Which {
-    /// What only servers know.
-    const INNER: [Self; 4] = [Self::Auth, Self::Drbd, Self::Keepalived, Self::Witnesses];
+impl SecretGroup {
+    /// The secrets that only servers know, which are rotated by default.
+    const SERVER_ONLY: [Self; 4] = [Self::Auth, Self::Drbd, Self::Keepalived, Self::Witnesses];
 
-    /// Stages of `provision` that bring it to the nodes.
-    fn stages(self) -> &'static [&'static str] {
+    /// Returns the stages of `provision` that deploy these secrets.
+    fn provision_stages(self) -> &'static [&'static str] {
         match self {
             Self::Auth => &["master-config", "serving", "chunkservers", "auth-code", "joined"],
             Self::Drbd => &["drbd", "replication"],
@@ -86,66 +87,74 @@ impl Which {
         }
     }
 
-    /// Nodes that must know it, beside the masters.
-    fn nodes(self, cluster: &Cluster) -> BTreeSet<String> {
+    /// Returns the nodes that need these secrets in addition to the masters.
+    fn affected_nodes(self, cluster: &Cluster) -> BTreeSet<String> {
         match self {
-            Self::Auth => cluster.names(Role::Chunkserver),
+            Self::Auth => cluster.names_with_role(NodeRole::Chunkserver),
             Self::Witnesses => cluster.ha.witnesses.iter().cloned().collect(),
-            Self::Exports | Self::Tenants => cluster.names(Role::Client),
+            Self::Exports | Self::Tenants => cluster.names_with_role(NodeRole::Client),
             Self::Drbd | Self::Keepalived => BTreeSet::new(),
         }
     }
 }
 
-pub fn run(context: &Context, args: &Args) -> Result<()> {
-    let chosen: BTreeSet<Which> = if args.which.is_empty() { Which::INNER.into() } else { args.which.iter().copied().collect() };
-    let draft = Draft::new(context, &chosen, !args.which.is_empty())?;
+/// Runs `mfsctl rotate-secrets`: generates new secrets and, after confirmation, writes them to the inventory and deploys them to the nodes.
+pub fn run_rotate_secrets(context: &CommandContext, args: &RotateSecretsArgs) -> Result<()> {
+    let groups: BTreeSet<SecretGroup> =
+        if args.which.is_empty() { SecretGroup::SERVER_ONLY.into() } else { args.which.iter().copied().collect() };
+    let draft = SecretRotationDraft::new(context, &groups, !args.which.is_empty())?;
     let cluster = &draft.cluster;
-    let mut hosts = cluster.names(Role::Master);
-    hosts.extend(chosen.iter().flat_map(|which| which.nodes(cluster)));
-    let stages: BTreeSet<&str> = chosen.iter().flat_map(|which| which.stages()).copied().collect();
-    let scope = Scope::of(hosts.clone(), &stages.into_iter().collect::<Vec<_>>());
-    let mut operation = draft.operation(context)?;
-    let (state, unknown) = if chosen.contains(&Which::Exports) || chosen.contains(&Which::Tenants) {
-        let ClusterSnapshot { report, state } = observe::first_look(&mut operation, "rotate-secrets", args.change.dry_run)?;
-        let rows = clients::rows(cluster, &report, &state);
-        (state, shut_out(&draft.old.exports, &cluster.exports, &rows))
+    let mut hosts = cluster.names_with_role(NodeRole::Master);
+    hosts.extend(groups.iter().flat_map(|group| group.affected_nodes(cluster)));
+    let stages: BTreeSet<&str> = groups.iter().flat_map(|group| group.provision_stages()).copied().collect();
+    let scope = PlanScope::for_hosts(hosts.clone(), &stages.into_iter().collect::<Vec<_>>());
+    let mut operation = draft.new_operation(context)?;
+    let (state, unknown_mounts) = if groups.contains(&SecretGroup::Exports) || groups.contains(&SecretGroup::Tenants) {
+        let ClusterSnapshot { report, state } = observe::lock_and_take_snapshot(&mut operation, "rotate-secrets", args.change.dry_run)?;
+        let rows = clients::compare_client_mounts(cluster, &report, &state);
+        (state, mounts_cut_off_by_new_password(&draft.old_cluster.exports, &cluster.exports, &rows))
     } else {
-        (operation.observe_first("rotate-secrets", args.change.dry_run, &hosts)?, Vec::new())
+        (operation.lock_and_observe("rotate-secrets", args.change.dry_run, &hosts)?, Vec::new())
     };
-    refuse_unseen(cluster, &state, &hosts)?;
-    let job = Job::new("provision", cluster, scope, RunOptions::default(), state)?;
-    change::refuse_older(&operation, &job.state, &[&job.plan])?;
-    change::refuse_before_harm(&operation, &job.plan)?;
-    refuse_conflict_of_changed_vip(&mut operation, &job.state, &[&job.plan])?;
-    report::say(&draft.words());
-    if !unknown.is_empty() {
-        let more = if unknown.len() > NAMED { format!(", and {} more", unknown.len() - NAMED) } else { String::new() };
-        let named = unknown.iter().take(NAMED).cloned().collect::<Vec<_>>().join(", ");
-        report::say(&format!(
+    ensure_servers_reachable(cluster, &state, &hosts)?;
+    let job = PlaybookJob::new("provision", cluster, scope, RunOptions::default(), state)?;
+    change::ensure_no_downgrade(&operation, &job.state, &[&job.plan])?;
+    change::ensure_no_blocking_refusal(&operation, &job.plan)?;
+    ensure_changed_vip_is_free(&mut operation, &job.state, &[&job.plan])?;
+    report::print_message(&draft.format_changes());
+    if !unknown_mounts.is_empty() {
+        let more = if unknown_mounts.len() > MAX_LISTED_MOUNTS {
+            format!(", and {} more", unknown_mounts.len() - MAX_LISTED_MOUNTS)
+        } else {
+            String::new()
+        };
+        let listed = unknown_mounts.iter().take(MAX_LISTED_MOUNTS).cloned().collect::<Vec<_>>().join(", ");
+        report::print_message(&format!(
             "WARNING: these mounts are not in the inventory, and get input/output errors as soon as its clients have the new passwords: \
-             {named}{more}\n`mfsctl docs change secrets` says how they can keep the old ones\n"
+             {listed}{more}\n`mfsctl docs change secrets` says how they can keep the old ones\n"
         ));
     }
     if args.change.dry_run {
-        return change::dry_run(&operation, &job.plan, false);
+        return change::report_dry_run(&operation, &job.plan, false);
     }
-    let question = format!("{} new secrets on {} hosts", draft.count, hosts.len());
+    let question = format!("{} new secrets on {} hosts", draft.secret_count, hosts.len());
     change::confirm_plan(&mut operation, &job.plan, false, args.change.yes, &question)?;
-    draft.write()?;
+    draft.write_files()?;
     let results = operation.converge(job)?;
-    // The same command would make other secrets once more.
+    // Replace the usual hint to run the command again, which would generate yet another set of secrets.
     let hint = "the new secrets are in the inventory, old ones stay valid where they are in use: `mfsctl provision` finishes the change";
     outcome::finish_convergence(&mut operation, &results, "as the inventory says").map_err(|error| error.with_hints([hint.to_owned()]))
 }
 
-/// Whoever does not hear of a new secret now is shut out later. Clients are not: their old passwords stay valid.
-fn refuse_unseen(cluster: &Cluster, state: &ClusterState, hosts: &BTreeSet<String>) -> Result<()> {
-    let is_server = |name: &&String| cluster.node(name).is_some_and(|n| n.is(Role::Master) || n.is(Role::Chunkserver));
-    let unseen: Vec<&str> = hosts.iter().filter(|name| is_server(name) && facts_of(state, name).is_none()).map(String::as_str).collect();
-    if unseen.is_empty() {
+/// Refuses if a master or chunkserver among `hosts` is unreachable, because it would miss the new secret and be locked out later. Clients
+/// may be unreachable, since their old passwords stay valid.
+fn ensure_servers_reachable(cluster: &Cluster, state: &ClusterState, hosts: &BTreeSet<String>) -> Result<()> {
+    let is_server = |name: &&String| cluster.node(name).is_some_and(|n| n.has_role(NodeRole::Master) || n.has_role(NodeRole::Chunkserver));
+    let unreachable: Vec<&str> =
+        hosts.iter().filter(|name| is_server(name) && facts_of(state, name).is_none()).map(String::as_str).collect();
+    if unreachable.is_empty() {
         return Ok(());
     }
-    Err(Error::refused(format!("{} cannot be reached, and would be shut out", unseen.join(", ")))
+    Err(Error::refused(format!("{} cannot be reached, and would be shut out", unreachable.join(", ")))
         .hint("make them reachable, or delete those that are gone for good from the inventory"))
 }

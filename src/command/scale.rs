@@ -1,21 +1,22 @@
-//! `mfsctl node` and `mfsctl disk`: nodes and data directories join and leave, their data moved elsewhere first.
+//! `mfsctl node` and `mfsctl disk`: add and remove nodes and data directories. Before a removal, the data is moved elsewhere. The entry
+//! points are [`run_node`] and [`run_disk`].
 
-mod forget;
-mod join;
-mod leave;
+mod add;
+mod remove;
+mod unregister;
 
 use std::time::Instant;
 
 use serde_json::json;
 
-use crate::cli::Change;
-use crate::context::Context;
-use crate::error::{Error, Result, word};
-use crate::health::gate::CheckName;
-use crate::health::gate::leave::ACCEPTABLE;
-use crate::inventory::model::{Cluster, Node, Role};
+use crate::cli::ChangeOptions;
+use crate::context::CommandContext;
+use crate::error::{Error, Result, quote_if_needed};
+use crate::health::preflight::CheckName;
+use crate::health::preflight::removal::ACCEPTABLE_CHECKS;
+use crate::inventory::model::{Cluster, Node, NodeRole};
 use crate::report;
-use crate::workflow::change::acceptable;
+use crate::workflow::change::parse_accepted_checks;
 use crate::workflow::nodes;
 use crate::workflow::operation::Operation;
 
@@ -48,7 +49,7 @@ enum NodeCommand {
     ///   mfsctl node add node9 --dry-run
     ///   mfsctl node add node9 --yes
     #[command(verbatim_doc_comment)]
-    Add(NodeAdd),
+    Add(NodeAddArgs),
     /// Remove a node from the cluster: chunkserver, metalogger or client
     ///
     /// Mounts of a client are unmounted. Disks of a chunkserver are marked for removal.
@@ -80,29 +81,29 @@ enum NodeCommand {
     ///   mfsctl node remove node5 --accept witnesses --yes
     ///   mfsctl node remove 10.0.0.13
     #[command(verbatim_doc_comment)]
-    Remove(NodeRemove),
+    Remove(NodeRemoveArgs),
 }
 
 #[derive(Debug, clap::Args)]
-struct NodeAdd {
+struct NodeAddArgs {
     /// The node
     node: String,
     /// A pre-check that may fail: storage-classes, where files get fewer copies by other labels (may be repeated)
     #[arg(long, value_name = "CHECK")]
     accept: Vec<String>,
     #[command(flatten)]
-    change: Change,
+    change: ChangeOptions,
 }
 
 #[derive(Debug, clap::Args)]
-struct NodeRemove {
+struct NodeRemoveArgs {
     /// The node; or the address of a chunkserver that the inventory does not have
     node: String,
     /// A pre-check that may fail: storage-classes, witnesses, metaloggers-left (may be repeated)
     #[arg(long, value_name = "CHECK")]
     accept: Vec<String>,
     #[command(flatten)]
-    change: Change,
+    change: ChangeOptions,
 }
 
 /// Add a data directory to a chunkserver, or remove one safely
@@ -129,7 +130,7 @@ enum DiskCommand {
     /// Examples:
     ///   mfsctl disk add node5 /mnt/mfs2
     #[command(verbatim_doc_comment)]
-    Add(DiskOne),
+    Add(DiskTargetArgs),
     /// Remove a data directory when its chunks have their copies elsewhere
     ///
     /// Like `mfsctl node remove`, for one path: it is marked for removal and emptied,
@@ -142,69 +143,102 @@ enum DiskCommand {
     ///   mfsctl disk remove node5 /mnt/mfs2 --dry-run
     ///   mfsctl disk remove node5 /mnt/mfs2 --yes
     #[command(verbatim_doc_comment)]
-    Remove(DiskOne),
+    Remove(DiskTargetArgs),
 }
 
 #[derive(Debug, clap::Args)]
-struct DiskOne {
+struct DiskTargetArgs {
     /// The chunkserver
     node: String,
     /// Its data directory, as in the inventory
     path: String,
     #[command(flatten)]
-    change: Change,
+    change: ChangeOptions,
 }
 
-/// What is to join or leave.
-struct Request<'a> {
-    what: &'static str,
+/// A request to add or remove a node, or one data directory of a node.
+struct ScaleRequest<'a> {
+    /// The subcommand, such as `node add`, for the operator lock.
+    command_name: &'static str,
     node: &'a str,
+    /// The data directory, or `None` for the whole node.
     disk: Option<&'a str>,
-    accept: &'a [CheckName],
-    change: Change,
-    began: Instant,
+    /// The preflight checks that are allowed to fail.
+    accepted_checks: &'a [CheckName],
+    change: ChangeOptions,
+    started_at: Instant,
 }
 
-pub fn node(context: &Context, args: &NodeArgs) -> Result<()> {
-    let began = Instant::now();
+/// Runs `mfsctl node add` or `mfsctl node remove`.
+pub fn run_node(context: &CommandContext, args: &NodeArgs) -> Result<()> {
+    let started_at = Instant::now();
     match &args.command {
         NodeCommand::Add(a) => {
-            let accept = &acceptable(&a.accept, &[CheckName::StorageClasses])?;
-            join::join(context, &Request { what: "node add", node: &a.node, disk: None, accept, change: a.change, began })
+            let accept = &parse_accepted_checks(&a.accept, &[CheckName::StorageClasses])?;
+            add::add_node_or_disk(
+                context,
+                &ScaleRequest {
+                    command_name: "node add",
+                    node: &a.node,
+                    disk: None,
+                    accepted_checks: accept,
+                    change: a.change,
+                    started_at,
+                },
+            )
         }
         NodeCommand::Remove(a) => {
-            let accept = &acceptable(&a.accept, ACCEPTABLE)?;
-            leave::leave(context, &Request { what: "node remove", node: &a.node, disk: None, accept, change: a.change, began })
+            let accept = &parse_accepted_checks(&a.accept, ACCEPTABLE_CHECKS)?;
+            remove::remove_node_or_disk(
+                context,
+                &ScaleRequest {
+                    command_name: "node remove",
+                    node: &a.node,
+                    disk: None,
+                    accepted_checks: accept,
+                    change: a.change,
+                    started_at,
+                },
+            )
         }
     }
 }
 
-pub fn disk(context: &Context, args: &DiskArgs) -> Result<()> {
-    let (DiskCommand::Add(one) | DiskCommand::Remove(one)) = &args.command;
-    let (disk, began) = (Some(one.path.trim_end_matches('/')), Instant::now());
-    let request = Request { what: "disk add", node: &one.node, disk, accept: &[], change: one.change, began };
+/// Runs `mfsctl disk add` or `mfsctl disk remove`.
+pub fn run_disk(context: &CommandContext, args: &DiskArgs) -> Result<()> {
+    let (DiskCommand::Add(target) | DiskCommand::Remove(target)) = &args.command;
+    let (disk, started_at) = (Some(target.path.trim_end_matches('/')), Instant::now());
+    let request =
+        ScaleRequest { command_name: "disk add", node: &target.node, disk, accepted_checks: &[], change: target.change, started_at };
     match &args.command {
-        DiskCommand::Add(_) => join::join(context, &request),
-        DiskCommand::Remove(_) => leave::leave(context, &Request { what: "disk remove", ..request }),
+        DiskCommand::Add(_) => add::add_node_or_disk(context, &request),
+        DiskCommand::Remove(_) => remove::remove_node_or_disk(context, &ScaleRequest { command_name: "disk remove", ..request }),
     }
 }
 
-/// How it ended: a document for programs, a sentence for people, and what to change in the inventory.
-fn print_result(operation: &Operation, request: &Request, result: &str, what: &str, inventory: Option<&str>) -> Result<()> {
-    let seconds = request.began.elapsed().as_secs();
-    if operation.context.json() {
-        let Request { node, disk, .. } = request;
-        report::json(&json!({ "result": result, "node": node, "disk": disk, "seconds": seconds, "inventory": inventory }));
+/// Prints the result of an addition or removal: a JSON document if requested, a summary line, and the edit that the inventory still needs.
+fn print_scale_result(
+    operation: &Operation,
+    request: &ScaleRequest,
+    result: &str,
+    summary: &str,
+    inventory_hint: Option<&str>,
+) -> Result<()> {
+    let seconds = request.started_at.elapsed().as_secs();
+    if operation.context.is_json() {
+        let ScaleRequest { node, disk, .. } = request;
+        report::print_json(&json!({ "result": result, "node": node, "disk": disk, "seconds": seconds, "inventory": inventory_hint }));
     }
-    report::say(&format!("{result}: {what} ({seconds} s)"));
-    inventory.into_iter().for_each(report::say);
+    report::print_message(&format!("{result}: {summary} ({seconds} s)"));
+    inventory_hint.into_iter().for_each(report::print_message);
     Ok(())
 }
 
-/// The node asked for; it must not be a master when all of it is meant.
-fn wanted<'a>(cluster: &'a Cluster, request: &Request) -> Result<&'a Node> {
-    let node = nodes::one(cluster, request.node)?;
-    if request.disk.is_none() && node.is(Role::Master) {
+/// Returns the node that `request` names. Returns an input error if the inventory lacks that node or data directory, or if a whole master
+/// is to be added or removed.
+fn find_requested_node<'a>(cluster: &'a Cluster, request: &ScaleRequest) -> Result<&'a Node> {
+    let node = nodes::require_node(cluster, request.node)?;
+    if request.disk.is_none() && node.has_role(NodeRole::Master) {
         return Err(Error::input(format!(
             "{} is a master: masters cannot be added or removed, `mfsctl provision` sets up both",
             node.name
@@ -216,7 +250,7 @@ fn wanted<'a>(cluster: &'a Cluster, request: &Request) -> Result<&'a Node> {
     {
         let paths: Vec<&str> = node.disks.iter().map(|d| d.path.as_str()).collect();
         let has = if paths.is_empty() { "it has none".to_owned() } else { format!("it has {}", paths.join(", ")) };
-        return Err(Error::input(format!("{} has no data directory {} in the inventory", node.name, word(path))).hint(has));
+        return Err(Error::input(format!("{} has no data directory {} in the inventory", node.name, quote_if_needed(path))).hint(has));
     }
     Ok(node)
 }

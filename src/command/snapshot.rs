@@ -1,23 +1,26 @@
-//! `mfsctl snapshot`: copies of files and folders that share their chunks with the original until one changes.
+//! `mfsctl snapshot`: creates, lists and removes MooseFS snapshots, which are copies that share their chunks with the original until either
+//! changes. The entry point is [`run_snapshot`].
 
 use std::ffi::OsString;
 
 use serde_json::json;
 
-use crate::context::Context;
-use crate::error::{Error, Kind, Result};
+use crate::context::CommandContext;
+use crate::error::{Error, ErrorKind, Result};
 use crate::fact::capability;
-use crate::files::access::Need;
+use crate::files::access::RequiredAccess;
 use crate::files::path;
-use crate::protocol::files::{Entry, Files, FilesError, Inode, LONGEST_NAME, MARK, PROTECTION, Status};
+use crate::protocol::files::{
+    DirectoryEntry, FileSystemSession, FilesError, Inode, MAX_NAME_LENGTH, MasterStatus, PROTECTION_EATTRS, SNAPSHOT_EATTR,
+};
 use crate::report::{self, format, table};
-use crate::workflow::files::{self, about, object};
+use crate::workflow::files::{self, error_with_path, json_with_paths};
 use crate::workflow::operation::Operation;
 
-/// Where snapshots are put when nothing else is said: beside the original, hidden from most programs.
-const FOLDER: &[u8] = b".snapshots";
-/// When it was made, at the end of a snapshot's name, by the operator's clock.
-const STAMP: &str = "-%Y-%m-%d-%H%M%S";
+/// Name of the default directory for snapshots. It is next to the original, and hidden from most programs.
+const DEFAULT_SNAPSHOT_DIR: &[u8] = b".snapshots";
+/// Format of the creation time at the end of a snapshot's name, in the operator's local time.
+const TIMESTAMP_SUFFIX_FORMAT: &str = "-%Y-%m-%d-%H%M%S";
 
 /// Make snapshots: copies that need no space until something changes
 ///
@@ -27,13 +30,13 @@ const STAMP: &str = "-%Y-%m-%d-%H%M%S";
 ///   mfsctl snapshot remove /business1/.snapshots/db-2026-11-24-193000
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub struct Args {
+pub struct SnapshotArgs {
     #[command(subcommand)]
-    command: Sub,
+    command: SnapshotCommand,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum Sub {
+enum SnapshotCommand {
     /// Make a snapshot of a file or folder
     ///
     /// The master makes it in one step. Programs that are writing at that moment may
@@ -101,250 +104,277 @@ enum Sub {
     },
 }
 
-pub fn run(context: &Context, args: &Args) -> Result<()> {
+/// Dispatches the subcommands of `mfsctl snapshot`.
+pub fn run_snapshot(context: &CommandContext, args: &SnapshotArgs) -> Result<()> {
     match &args.command {
-        Sub::Create { path, to } => create(context, path, to.as_ref()),
-        Sub::List { folders } => list(context, folders),
-        Sub::Remove { paths, yes } => remove(context, paths, *yes),
+        SnapshotCommand::Create { path, to } => run_snapshot_create(context, path, to.as_ref()),
+        SnapshotCommand::List { folders } => run_snapshot_list(context, folders),
+        SnapshotCommand::Remove { paths, yes } => run_snapshot_remove(context, paths, *yes),
     }
 }
 
-fn create(context: &Context, typed: &OsString, to: Option<&OsString>) -> Result<()> {
-    let source = files::parse(typed)?;
-    let Some((folder, name)) = path::split(&source) else {
+/// Runs `mfsctl snapshot create`: makes a snapshot of `path_arg` at `to`, or by default under a timestamped name in `.snapshots` next to
+/// it. Never replaces an existing file.
+fn run_snapshot_create(context: &CommandContext, path_arg: &OsString, to: Option<&OsString>) -> Result<()> {
+    let source = files::parse_path(path_arg)?;
+    let Some((directory, name)) = path::split_parent(&source) else {
         return Err(Error::input("/: a snapshot of everything would contain itself").hint("make one of each folder in it"));
     };
-    let (above, names) = match to {
+    let (target_dir, names) = match to {
         Some(to) => {
-            let to = files::parse(to)?;
-            let (above, name) = path::split(&to).ok_or_else(|| Error::input("--to /: that exists already"))?;
-            (above.to_vec(), vec![name.to_vec()])
+            let to = files::parse_path(to)?;
+            let (target_dir, name) = path::split_parent(&to).ok_or_else(|| Error::input("--to /: that exists already"))?;
+            (target_dir.to_vec(), vec![name.to_vec()])
         }
-        None => (path::join(folder, FOLDER), names(name, &jiff::Zoned::now())),
+        None => (path::join_path(directory, DEFAULT_SNAPSHOT_DIR), candidate_snapshot_names(name, &jiff::Zoned::now())),
     };
-    let cluster = context.cluster()?;
-    let (target, limited) = files::change(context, &cluster, Need::Change, |files| {
-        let source_entry = files::find_all(files, std::slice::from_ref(&source))?.remove(0);
-        let into = match files.find(&above) {
-            Err(FilesError::Status(Status::ENOENT)) if to.is_none() => {
-                let parent = files.find(folder).map_err(|e| about(folder, e))?;
-                let made = files.make_folders(&[(parent.inode, FOLDER, parent.attr)])?.remove(0);
-                made.map_err(|s| about(&above, FilesError::Status(s)))?
+    let cluster = context.load_cluster()?;
+    let (target, quota_dirs) = files::change_in_session(context, &cluster, RequiredAccess::Write, |files| {
+        let source_entry = files::lookup_paths(files, std::slice::from_ref(&source))?.remove(0);
+        let target_dir_entry = match files.lookup_path(&target_dir) {
+            Err(FilesError::Status(MasterStatus::ENOENT)) if to.is_none() => {
+                let parent = files.lookup_path(directory).map_err(|e| error_with_path(directory, e))?;
+                let created = files.create_directories(&[(parent.inode, DEFAULT_SNAPSHOT_DIR, parent.attr)])?.remove(0);
+                created.map_err(|s| error_with_path(&target_dir, FilesError::Status(s)))?
             }
-            found => found.map_err(|e| about(&above, e))?,
+            found => found.map_err(|e| error_with_path(&target_dir, e))?,
         };
-        let (mut target, mut made) = (above.clone(), Err(FilesError::Status(Status::EEXIST)));
+        let (mut target, mut created) = (target_dir.clone(), Err(FilesError::Status(MasterStatus::EEXIST)));
         for name in &names {
-            target = path::join(&above, name);
-            made = files.snapshot(source_entry.inode, into.inode, name);
-            if !made.as_ref().is_err_and(|error| error.status() == Some(Status::EEXIST)) {
+            target = path::join_path(&target_dir, name);
+            created = files.create_snapshot(source_entry.inode, target_dir_entry.inode, name);
+            if !created.as_ref().is_err_and(|error| error.status() == Some(MasterStatus::EEXIST)) {
                 break;
             }
         }
-        made.map_err(|error| match error.status() {
-            Some(Status::EEXIST) => Error::new(Kind::Refused, format!("{} exists already", path::show(&target))).nothing_changed(),
-            Some(Status::EINVAL) => Error::input(format!("{} is inside the folder that is copied", path::show(&target))),
-            _ => about(&target, error),
+        created.map_err(|error| match error.status() {
+            Some(MasterStatus::EEXIST) => {
+                Error::new(ErrorKind::Refused, format!("{} exists already", path::display_path(&target))).nothing_changed()
+            }
+            Some(MasterStatus::EINVAL) => Error::input(format!("{} is inside the folder that is copied", path::display_path(&target))),
+            _ => error_with_path(&target, error),
         })?;
-        // The snapshot is made, whatever comes of this question.
-        let limited = limited_above(files, &target).unwrap_or_default();
-        Ok((target, limited))
+        // The snapshot already exists, so a failure of this query is ignored.
+        let quota_dirs = find_ancestors_with_quota(files, &target).unwrap_or_default();
+        Ok((target, quota_dirs))
     })?;
-    if context.json() {
-        report::json(&object(&[("path", &source), ("snapshot", &target)], json!({})));
+    if context.is_json() {
+        report::print_json(&json_with_paths(&[("path", &source), ("snapshot", &target)], json!({})));
     } else {
-        report::say(&format!("made {}", path::show(&target)));
+        report::print_message(&format!("made {}", path::display_path(&target)));
     }
-    for folder in limited {
-        report::say(&format!("it counts like any copy in a quota: `mfsctl quota get {}` shows what is left", path::word(&folder)));
+    for directory in quota_dirs {
+        report::print_message(&format!(
+            "it counts like any copy in a quota: `mfsctl quota get {}` shows what is left",
+            path::quote_path(&directory)
+        ));
     }
     Ok(())
 }
 
-/// Names for a snapshot that is made now; the first that is free is taken. There is one, except in the hour that comes twice when clocks
-/// are set back: the second time, other seconds of the same minute follow.
-fn names(name: &[u8], now: &jiff::Zoned) -> Vec<Vec<u8>> {
+/// Returns the timestamped names to try, in order, for a snapshot of `name` that is made at `now`.
+///
+/// There is only one, except during the second pass of the hour that repeats when clocks are set back. The other seconds of the same minute
+/// then follow as alternatives.
+fn candidate_snapshot_names(name: &[u8], now: &jiff::Zoned) -> Vec<Vec<u8>> {
     let time = now.datetime();
-    let is_second = time.to_zoned(now.time_zone().clone()).is_ok_and(|first| first.timestamp() != now.timestamp());
-    let seconds = (0..if is_second { 60 } else { 1 }).map(|later| (time.second() + later) % 60);
-    let stamps = seconds.filter_map(|second| Some(time.with().second(second).build().ok()?.strftime(STAMP).to_string()));
-    let named = |stamp: String| [path::beginning(name, LONGEST_NAME - stamp.len()), stamp.as_bytes()].concat();
-    stamps.map(named).collect()
+    let is_repeated_hour = time.to_zoned(now.time_zone().clone()).is_ok_and(|first| first.timestamp() != now.timestamp());
+    let seconds = (0..if is_repeated_hour { 60 } else { 1 }).map(|later| (time.second() + later) % 60);
+    let stamps = seconds.filter_map(|second| Some(time.with().second(second).build().ok()?.strftime(TIMESTAMP_SUFFIX_FORMAT).to_string()));
+    let append_stamp = |stamp: String| [path::truncate_name(name, MAX_NAME_LENGTH - stamp.len()), stamp.as_bytes()].concat();
+    stamps.map(append_stamp).collect()
 }
 
-/// Folders above a path that have a quota.
-fn limited_above(files: &mut Files, path: &[u8]) -> std::result::Result<Vec<Vec<u8>>, FilesError> {
-    let mut limited = Vec::new();
-    for folder in path::above(path) {
-        let inode = files.find(folder)?.inode;
-        if files.quota(inode)?.is_set() {
-            limited.push(folder.to_vec());
+/// Returns the ancestor directories of `path` that have a quota.
+fn find_ancestors_with_quota(files: &mut FileSystemSession, path: &[u8]) -> std::result::Result<Vec<Vec<u8>>, FilesError> {
+    let mut quota_dirs = Vec::new();
+    for directory in path::parent_directories(path) {
+        let inode = files.lookup_path(directory)?.inode;
+        if files.query_quota(inode)?.has_limits() {
+            quota_dirs.push(directory.to_vec());
         }
     }
-    Ok(limited)
+    Ok(quota_dirs)
 }
 
-fn list(context: &Context, typed: &[OsString]) -> Result<()> {
-    let folders = if typed.is_empty() { vec![b"/".to_vec()] } else { files::paths(typed)? };
-    let cluster = context.cluster()?;
+/// Runs `mfsctl snapshot list`: prints the snapshots in the given directories (`/` by default), in their immediate subdirectories, and in
+/// the `.snapshots` of both.
+fn run_snapshot_list(context: &CommandContext, directory_args: &[OsString]) -> Result<()> {
+    let directories = if directory_args.is_empty() { vec![b"/".to_vec()] } else { files::parse_paths(directory_args)? };
+    let cluster = context.load_cluster()?;
     let now = jiff::Zoned::now();
-    let mut found = files::look(context, &cluster, Need::Look, |files| {
-        let entries = files::find_all(files, &folders)?;
-        let mut at: Vec<(Vec<u8>, Inode)> = folders.iter().cloned().zip(entries.iter().map(|e| e.inode)).collect();
-        let mut found = Vec::new();
-        // The folders, what is in them, and the .snapshots of both.
-        for below in [true, false, false] {
-            let (marked, plain): (Vec<_>, Vec<_>) = inside(files, &at)?.into_iter().partition(|(_, _, marked)| *marked);
-            found.extend(marked.into_iter().map(|(path, entry, _)| (path, entry)));
-            let next = plain.into_iter().filter(|(_, e, _)| e.attr.is_folder() && (below || e.name == FOLDER));
-            at = next.map(|(path, entry, _)| (path, entry.inode)).collect();
+    let mut snapshots = files::read_in_session(context, &cluster, RequiredAccess::Read, |files| {
+        let entries = files::lookup_paths(files, &directories)?;
+        let mut current_level: Vec<(Vec<u8>, Inode)> = directories.iter().cloned().zip(entries.iter().map(|e| e.inode)).collect();
+        let mut snapshots = Vec::new();
+        // Three levels: the directories, their subdirectories, and the `.snapshots` of those.
+        for descends_into_all in [true, false, false] {
+            let (marked, plain): (Vec<_>, Vec<_>) =
+                list_subdirectories_and_snapshots(files, &current_level)?.into_iter().partition(|(_, _, marked)| *marked);
+            snapshots.extend(marked.into_iter().map(|(path, entry, _)| (path, entry)));
+            let next = plain.into_iter().filter(|(_, e, _)| e.attr.is_directory() && (descends_into_all || e.name == DEFAULT_SNAPSHOT_DIR));
+            current_level = next.map(|(path, entry, _)| (path, entry.inode)).collect();
         }
-        let of_its_own = !capability::SNAPSHOT_TIMES.is_in(files.version());
-        let inodes: Vec<Inode> = found.iter().map(|(_, entry)| entry.inode).collect();
-        let sums = files.all_stats(&inodes)?;
+        let has_own_ctime = !capability::SNAPSHOT_TIMES.is_supported_by(files.version());
+        let inodes: Vec<Inode> = snapshots.iter().map(|(_, entry)| entry.inode).collect();
+        let sums = files.query_stats_of_each(&inodes)?;
         // Another command may have removed some meanwhile.
-        let there = found.into_iter().zip(sums).filter(|(_, sums)| *sums != Err(Status::ENOENT));
-        let told = there.map(|((path, entry), sums)| {
-            let made = made(&entry.name, &now).or(of_its_own.then_some(entry.attr.changed));
-            (path, made, sums.unwrap_or_default())
+        let existing = snapshots.into_iter().zip(sums).filter(|(_, sums)| *sums != Err(MasterStatus::ENOENT));
+        let listed = existing.map(|((path, entry), sums)| {
+            let created_at = parse_snapshot_time(&entry.name, &now).or(has_own_ctime.then_some(entry.attr.changed));
+            (path, created_at, sums.unwrap_or_default())
         });
-        Ok(told.collect::<Vec<_>>())
+        Ok(listed.collect::<Vec<_>>())
     })?;
-    found.sort_by(|a, b| a.0.cmp(&b.0));
-    if context.json() {
-        let list = found.iter().map(|(path, made, stats)| (path, json!({ "made": made, "sums": stats })));
-        files::json_list(&cluster.name, "snapshots", list);
+    snapshots.sort_by(|a, b| a.0.cmp(&b.0));
+    if context.is_json() {
+        let list = snapshots.iter().map(|(path, created_at, stats)| (path, json!({ "made": created_at, "sums": stats })));
+        files::print_path_list_json(&cluster.name, "snapshots", list);
         return Ok(());
     }
-    let rows: Vec<_> = found
+    let rows: Vec<_> = snapshots
         .iter()
-        .map(|(path, made, stats)| {
-            let made = made.map_or_else(|| "-".to_owned(), |made| report::files::time(made, &now));
-            [path::show(path), made, format::grouped(u64::from(stats.files)), format::bytes(stats.length)].map(table::plain).to_vec()
+        .map(|(path, created_at, stats)| {
+            let created_at = created_at.map_or_else(|| "-".to_owned(), |created_at| report::files::format_master_time(created_at, &now));
+            [path::display_path(path), created_at, format::format_number(u64::from(stats.files)), format::format_bytes(stats.length)]
+                .map(table::plain_cell)
+                .to_vec()
         })
         .collect();
-    report::data(&table::render("Snapshots", &["path", "made", "files", "length"], &rows, context.color));
+    report::print_data(&table::render_table("Snapshots", &["path", "made", "files", "length"], &rows, context.color));
     Ok(())
 }
 
-/// When a snapshot of that name was made, seconds since 1970.
-fn made(name: &[u8], here: &jiff::Zoned) -> Option<u32> {
+/// Parses the timestamp at the end of a snapshot's name in the time zone of `now`, and returns it in Unix seconds. Returns `None` if the
+/// name has no valid timestamp.
+fn parse_snapshot_time(name: &[u8], now: &jiff::Zoned) -> Option<u32> {
     let stamp = name.len().checked_sub("-2026-11-24-193000".len()).and_then(|at| std::str::from_utf8(&name[at..]).ok())?;
-    let time = jiff::civil::DateTime::strptime(STAMP, stamp).ok()?.to_zoned(here.time_zone().clone()).ok()?;
+    let time = jiff::civil::DateTime::strptime(TIMESTAMP_SUFFIX_FORMAT, stamp).ok()?.to_zoned(now.time_zone().clone()).ok()?;
     time.timestamp().as_second().try_into().ok()
 }
 
-/// The folders in these folders, and all else that is marked as a snapshot; and whether it is.
-fn inside(files: &mut Files, folders: &[(Vec<u8>, Inode)]) -> Result<Vec<(Vec<u8>, Entry, bool)>> {
-    let inodes: Vec<Inode> = folders.iter().map(|(_, inode)| *inode).collect();
+/// Lists the entries of `directories` that are subdirectories or are marked as snapshots. Returns the path and entry of each, and whether
+/// it is a snapshot.
+fn list_subdirectories_and_snapshots(
+    files: &mut FileSystemSession,
+    directories: &[(Vec<u8>, Inode)],
+) -> Result<Vec<(Vec<u8>, DirectoryEntry, bool)>> {
+    let inodes: Vec<Inode> = directories.iter().map(|(_, inode)| *inode).collect();
     let mut found = Vec::new();
-    for part in files.parts(&inodes)? {
+    for batch in files.plan_listing_batches(&inodes)? {
         let mut entries = Vec::new();
-        for ((folder, _), list) in folders[part.clone()].iter().zip(files.list(&inodes[part])?) {
-            entries.extend(list.into_iter().map(|entry| (folder, entry)));
+        for ((directory, _), list) in directories[batch.clone()].iter().zip(files.list_directories(&inodes[batch])?) {
+            entries.extend(list.into_iter().map(|entry| (directory, entry)));
         }
-        let marks = files.marks(&entries.iter().map(|(_, entry)| entry.inode).collect::<Vec<_>>())?;
-        let all = entries.into_iter().zip(marks).map(|((folder, entry), bits)| (folder, entry, bits & MARK != 0));
-        let wanted = all.filter(|(_, entry, marked)| *marked || entry.attr.is_folder());
-        found.extend(wanted.map(|(folder, entry, marked)| (path::join(folder, &entry.name), entry, marked)));
+        let marks = files.query_eattrs_of_each(&entries.iter().map(|(_, entry)| entry.inode).collect::<Vec<_>>())?;
+        let all = entries.into_iter().zip(marks).map(|((directory, entry), bits)| (directory, entry, bits & SNAPSHOT_EATTR != 0));
+        let relevant = all.filter(|(_, entry, marked)| *marked || entry.attr.is_directory());
+        found.extend(relevant.map(|(directory, entry, marked)| (path::join_path(directory, &entry.name), entry, marked)));
     }
     Ok(found)
 }
 
-fn touched(path: &[u8]) -> Error {
-    let message = format!("{}: something in it was added or changed since it was made; it was not removed", path::show(path));
-    Error::new(Kind::Refused, message)
+/// Returns the refusal to remove a snapshot in which something was added or changed.
+fn modified_snapshot_error(path: &[u8]) -> Error {
+    let message = format!("{}: something in it was added or changed since it was made; it was not removed", path::display_path(path));
+    Error::new(ErrorKind::Refused, message)
 }
 
-/// Older masters mark what is added to a snapshot as a part of it, and would remove it for good. All of a snapshot is made in
-/// one moment: a later time is somebody's change.
-fn refuse_touched(files: &mut Files, path: &[u8], entry: &Entry) -> Result<()> {
-    if capability::SNAPSHOT_MARKS.is_in(files.version()) || !entry.attr.is_folder() {
+/// Refuses to remove a directory snapshot whose content was changed, on masters that do not detect this themselves.
+///
+/// Older masters mark files that are added to a snapshot as part of it, and would delete them permanently. A snapshot is created in one
+/// instant, so an entry with a different change time was modified later.
+fn ensure_snapshot_unmodified(files: &mut FileSystemSession, path: &[u8], entry: &DirectoryEntry) -> Result<()> {
+    if capability::SNAPSHOT_MARKS.is_supported_by(files.version()) || !entry.attr.is_directory() {
         return Ok(());
     }
-    let mut same = true;
-    files.walk::<Error>(entry.inode, &mut |_, found| {
-        same &= found.iter().all(|(_, below)| below.attr.changed == entry.attr.changed);
+    let mut is_unmodified = true;
+    files.walk_tree::<Error>(entry.inode, &mut |_, found| {
+        is_unmodified &= found.iter().all(|(_, below)| below.attr.changed == entry.attr.changed);
         Ok(())
     })?;
-    if same { Ok(()) } else { Err(touched(path)) }
+    if is_unmodified { Ok(()) } else { Err(modified_snapshot_error(path)) }
 }
 
-fn remove(context: &Context, typed: &[OsString], yes: bool) -> Result<()> {
-    let paths = files::paths(typed)?;
-    let cluster = context.cluster()?;
+/// Runs `mfsctl snapshot remove`: checks that every path is an unmodified snapshot, asks for confirmation, and deletes them permanently.
+fn run_snapshot_remove(context: &CommandContext, path_args: &[OsString], yes: bool) -> Result<()> {
+    let paths = files::parse_paths(path_args)?;
+    let cluster = context.load_cluster()?;
     let mut operation = Operation::new(context, &cluster)?;
-    let count = files::within(&mut operation, Need::Delete, |files| {
-        let entries = files::find_all(files, &paths)?;
+    let count = files::with_operation_session(&mut operation, RequiredAccess::Delete, |files| {
+        let entries = files::lookup_paths(files, &paths)?;
         let inodes: Vec<Inode> = entries.iter().map(|e| e.inode).collect();
-        let marks = files.marks(&inodes)?;
-        if let Some((path, _)) = paths.iter().zip(marks).find(|(_, bits)| bits & MARK == 0) {
-            return Err(Error::new(Kind::Refused, format!("{} is not a snapshot", path::show(path))).nothing_changed());
+        let marks = files.query_eattrs_of_each(&inodes)?;
+        if let Some((path, _)) = paths.iter().zip(marks).find(|(_, bits)| bits & SNAPSHOT_EATTR == 0) {
+            return Err(Error::new(ErrorKind::Refused, format!("{} is not a snapshot", path::display_path(path))).nothing_changed());
         }
         for (path, entry) in paths.iter().zip(&entries) {
-            refuse_touched(files, path, entry)?;
+            ensure_snapshot_unmodified(files, path, entry)?;
         }
-        Ok(files.all_stats(&inodes)?.iter().flatten().map(|sums| u64::from(sums.files)).sum::<u64>())
+        Ok(files.query_stats_of_each(&inodes)?.iter().flatten().map(|sums| u64::from(sums.files)).sum::<u64>())
     })?;
-    let what = format!("{} snapshots with {} files will be deleted for good", paths.len(), format::grouped(count));
-    files::confirm(&mut operation, yes, &what)?;
+    let prompt = format!("{} snapshots with {} files will be deleted for good", paths.len(), format::format_number(count));
+    files::confirm_file_change(&mut operation, yes, &prompt)?;
     let mut removed = 0;
-    let result = files::within(&mut operation, Need::Delete, |files| {
+    let result = files::with_operation_session(&mut operation, RequiredAccess::Delete, |files| {
         for path in &paths {
-            remove_one(files, path)?;
+            remove_single_snapshot(files, path)?;
             removed += 1;
         }
         Ok(())
     });
-    let result = result.map_err(|error| if removed == 0 { error } else { partly_removed(error, paths.split_at(removed)) });
-    files::finish(&mut operation, result)?;
-    if context.json() {
-        files::json_list(&cluster.name, "removed", paths.iter().map(|path| (path, json!({}))));
+    let result = result.map_err(|error| if removed == 0 { error } else { add_partial_removal_details(error, paths.split_at(removed)) });
+    files::finish_file_change(&mut operation, result)?;
+    if context.is_json() {
+        files::print_path_list_json(&cluster.name, "removed", paths.iter().map(|path| (path, json!({}))));
     } else {
-        report::say(&format!("{} snapshots removed", paths.len()));
+        report::print_message(&format!("{} snapshots removed", paths.len()));
     }
     Ok(())
 }
 
-fn remove_one(files: &mut Files, path: &[u8]) -> Result<()> {
-    let (folder, name) = path::split(path).ok_or_else(|| Error::input("/: not a snapshot"))?;
-    let above = files.find(folder).map_err(|e| about(folder, e))?;
-    let entry = files.child(above.inode, name).map_err(|e| about(path, e))?;
-    refuse_touched(files, path, &entry)?;
-    match files.remove_snapshot(above.inode, name) {
-        Err(FilesError::Status(Status::EPERM)) => {
-            let inside: Vec<u8> = files.eattrs(entry.inode, true)?.iter().map(|found| found.value).collect();
-            let around = files.marks(&[above.inode])?.remove(0);
-            Err(not_permitted(path, folder, &inside, around))
+/// Deletes the snapshot at `path` permanently. If the master does not permit that, the error explains the cause.
+fn remove_single_snapshot(files: &mut FileSystemSession, path: &[u8]) -> Result<()> {
+    let (parent_path, name) = path::split_parent(path).ok_or_else(|| Error::input("/: not a snapshot"))?;
+    let parent = files.lookup_path(parent_path).map_err(|e| error_with_path(parent_path, e))?;
+    let entry = files.lookup_child(parent.inode, name).map_err(|e| error_with_path(path, e))?;
+    ensure_snapshot_unmodified(files, path, &entry)?;
+    match files.remove_snapshot(parent.inode, name) {
+        Err(FilesError::Status(MasterStatus::EPERM)) => {
+            let content_eattrs: Vec<u8> = files.query_eattrs(entry.inode, true)?.iter().map(|found| found.value).collect();
+            let parent_eattrs = files.query_eattrs_of_each(&[parent.inode])?.remove(0);
+            Err(explain_denied_removal(path, parent_path, &content_eattrs, parent_eattrs))
         }
-        result => result.map_err(|e| about(path, e)),
+        result => result.map_err(|e| error_with_path(path, e)),
     }
 }
 
-/// Why a master does not permit a removal, by the extra attributes in the snapshot and those of the folder it is in. A snapshot of
-/// protected files is protected as they are.
-fn not_permitted(path: &[u8], folder: &[u8], inside: &[u8], around: u8) -> Error {
+/// Builds the error for a removal that the master denied, from the extra attributes of the snapshot's content and of its parent directory.
+/// A snapshot of protected files inherits their protection.
+fn explain_denied_removal(path: &[u8], parent_path: &[u8], content_eattrs: &[u8], parent_eattrs: u8) -> Error {
     const APPENDONLY_OR_IMMUTABLE: u8 = 0xC0;
-    if inside.iter().any(|bits| bits & MARK == 0) {
-        return touched(path);
+    if content_eattrs.iter().any(|bits| bits & SNAPSHOT_EATTR == 0) {
+        return modified_snapshot_error(path);
     }
-    let (what, command) = if inside.iter().any(|bits| bits & PROTECTION != 0) {
-        let command = format!("`mfsctl eattr delete undeletable,appendonly,immutable {} --recursive`", path::word(path));
+    let (cause, command) = if content_eattrs.iter().any(|bits| bits & PROTECTION_EATTRS != 0) {
+        let command = format!("`mfsctl eattr delete undeletable,appendonly,immutable {} --recursive`", path::quote_path(path));
         ("something in it is undeletable, appendonly or immutable", command)
-    } else if around & APPENDONLY_OR_IMMUTABLE != 0 {
-        ("its folder is appendonly or immutable", format!("`mfsctl eattr delete appendonly,immutable {}`", path::word(folder)))
+    } else if parent_eattrs & APPENDONLY_OR_IMMUTABLE != 0 {
+        ("its folder is appendonly or immutable", format!("`mfsctl eattr delete appendonly,immutable {}`", path::quote_path(parent_path)))
     } else {
-        return about(path, FilesError::Status(Status::EPERM));
+        return error_with_path(path, FilesError::Status(MasterStatus::EPERM));
     };
-    Error::new(Kind::Refused, format!("{}: {what}; it was not removed", path::show(path))).hint(format!("{command} ends the protection"))
+    Error::new(ErrorKind::Refused, format!("{}: {cause}; it was not removed", path::display_path(path)))
+        .hint(format!("{command} ends the protection"))
 }
 
-fn partly_removed(error: Error, (gone, rest): (&[Vec<u8>], &[Vec<u8>])) -> Error {
-    let gone: Vec<String> = gone.iter().map(|path| path::show(path)).collect();
+/// Marks `error` as incomplete, and adds the snapshots that were already removed and the command that removes the remaining ones.
+fn add_partial_removal_details(error: Error, (removed, remaining): (&[Vec<u8>], &[Vec<u8>])) -> Error {
+    let removed: Vec<String> = removed.iter().map(|path| path::display_path(path)).collect();
     error
-        .with_kind(Kind::Incomplete)
-        .with_details(&format!("\nremoved before that: {}", gone.join(", ")))
-        .hint(format!("for the rest: `mfsctl snapshot remove {}`", path::words(rest)))
+        .with_kind(ErrorKind::Incomplete)
+        .with_details(&format!("\nremoved before that: {}", removed.join(", ")))
+        .hint(format!("for the rest: `mfsctl snapshot remove {}`", path::quote_paths(remaining)))
 }
 
 #[cfg(test)]
@@ -352,19 +382,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_time_stands_in_the_name_or_is_not_known() {
+    fn creation_time_is_parsed_from_the_name_or_unknown() {
         let here: jiff::Zoned = "2026-12-24T00:00:00+01:00[Europe/Berlin]".parse().unwrap();
-        assert_eq!(made(b"db-2026-11-24-193000", &here), Some(1_795_545_000));
-        assert_eq!(made(b"\xC4\xE3-2026-11-24-193000", &here), Some(1_795_545_000));
+        assert_eq!(parse_snapshot_time(b"db-2026-11-24-193000", &here), Some(1_795_545_000));
+        assert_eq!(parse_snapshot_time(b"\xC4\xE3-2026-11-24-193000", &here), Some(1_795_545_000));
         for name in [&b"db"[..], b"-2026-11-24", b"db-2026-13-24-193000", b"2026-11-24-193000", "\u{fc}2026-11-24-193000".as_bytes()] {
-            assert_eq!(made(name, &here), None);
+            assert_eq!(parse_snapshot_time(name, &here), None);
         }
     }
 
     #[test]
-    fn in_the_hour_that_comes_twice_there_is_a_second_name() {
+    fn repeated_daylight_saving_hour_has_alternative_names() {
         let names = |time: &str| {
-            let names = names(b"db", &format!("{time}[Europe/Berlin]").parse().unwrap());
+            let names = candidate_snapshot_names(b"db", &format!("{time}[Europe/Berlin]").parse().unwrap());
             names.into_iter().map(|name| String::from_utf8(name).unwrap()).collect::<Vec<_>>()
         };
         assert_eq!(names("2026-10-25T02:00:59.5+02:00"), ["db-2026-10-25-020059"]);
@@ -374,21 +404,21 @@ mod tests {
     }
 
     #[test]
-    fn a_long_name_is_cut_between_two_characters() {
-        assert_eq!(names(&[b'x'; 255], &jiff::Zoned::now())[0].len(), LONGEST_NAME);
-        let name = names(format!("a{}", "文".repeat(84)).as_bytes(), &jiff::Zoned::now()).remove(0);
-        assert!(name.len() <= LONGEST_NAME && std::str::from_utf8(&name).is_ok(), "{}", path::show(&name));
+    fn long_name_is_truncated_at_a_character_boundary() {
+        assert_eq!(candidate_snapshot_names(&[b'x'; 255], &jiff::Zoned::now())[0].len(), MAX_NAME_LENGTH);
+        let name = candidate_snapshot_names(format!("a{}", "文".repeat(84)).as_bytes(), &jiff::Zoned::now()).remove(0);
+        assert!(name.len() <= MAX_NAME_LENGTH && std::str::from_utf8(&name).is_ok(), "{}", path::display_path(&name));
     }
 
     #[test]
-    fn a_removal_that_is_not_permitted_has_its_true_reason() {
-        let why = |inside: &[u8], around| {
-            let error = not_permitted(b"/s/a b", b"/s", inside, around);
+    fn denied_removal_reports_its_cause() {
+        let explain = |content_eattrs: &[u8], parent_eattrs| {
+            let error = explain_denied_removal(b"/s/a b", b"/s", content_eattrs, parent_eattrs);
             format!("{} {}", error.message(), error.hints.join(" "))
         };
-        assert!(why(&[0x10, 0x90, 0], 0).contains("added or changed"));
-        assert!(why(&[0x10, 0x90], 0).contains("undeletable,appendonly,immutable '/s/a b' --recursive`"));
-        assert!(why(&[0x10], 0x40).contains("its folder is appendonly or immutable"));
-        assert!(why(&[0x10], 0x20).contains("not permitted"));
+        assert!(explain(&[0x10, 0x90, 0], 0).contains("added or changed"));
+        assert!(explain(&[0x10, 0x90], 0).contains("undeletable,appendonly,immutable '/s/a b' --recursive`"));
+        assert!(explain(&[0x10], 0x40).contains("its folder is appendonly or immutable"));
+        assert!(explain(&[0x10], 0x20).contains("not permitted"));
     }
 }

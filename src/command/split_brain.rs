@@ -1,21 +1,22 @@
-//! `mfsctl split-brain`: both sides went on alone: see it for what it is, and heal it.
+//! `mfsctl split-brain`: diagnoses and resolves a split brain, in which both masters changed their copy of the volume independently. The
+//! entry point is [`run_split_brain`].
 
 mod backup;
 mod resolve;
 
 use std::time::Duration;
 
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::engine::fleet::Fleet;
 use crate::error::{Error, Result};
-use crate::fact::side::{self, Side};
-use crate::health::split_brain::{State, Verdict, judge};
+use crate::fact::volume_side::{self, VolumeSide};
+use crate::health::split_brain::{ReplicationDiagnosis, SplitBrainReport, diagnose_split_brain};
 use crate::inventory::model::Cluster;
 use crate::report::{self, table};
-use crate::workflow::takeover;
+use crate::workflow::ha_agent;
 
-/// Longest wait for a side; a snapshot whose journal is replayed takes seconds.
-const DEADLINE: Duration = Duration::from_secs(180);
+/// Maximum time for a master to describe its side of the volume. Replaying the journal of a snapshot takes seconds.
+const SIDE_PROBE_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Compare the data of both masters after a split brain, and repair it
 ///
@@ -24,13 +25,13 @@ const DEADLINE: Duration = Duration::from_secs(180);
 ///   mfsctl split-brain resolve --keep node1
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub struct Args {
+pub struct SplitBrainArgs {
     #[command(subcommand)]
-    command: Sub,
+    command: SplitBrainCommand,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum Sub {
+enum SplitBrainCommand {
     /// Show whether there is a split brain, and what each side has changed
     ///
     /// Changes nothing. The side that is not mounted is read through a snapshot,
@@ -46,44 +47,50 @@ enum Sub {
     ///   mfsctl split-brain show --format json | jq .verdict
     #[command(verbatim_doc_comment)]
     Show,
-    Resolve(resolve::ResolveArgs),
+    Resolve(resolve::SplitBrainResolveArgs),
 }
 
-pub fn run(context: &Context, args: &Args) -> Result<()> {
+/// Dispatches the subcommands of `mfsctl split-brain`.
+pub fn run_split_brain(context: &CommandContext, args: &SplitBrainArgs) -> Result<()> {
     match &args.command {
-        Sub::Show => show(context),
-        Sub::Resolve(args) => resolve::resolve(context, args),
+        SplitBrainCommand::Show => run_split_brain_show(context),
+        SplitBrainCommand::Resolve(args) => resolve::run_split_brain_resolve(context, args),
     }
 }
 
-fn show(context: &Context) -> Result<()> {
-    let cluster = context.cluster()?;
+/// Runs `mfsctl split-brain show`: compares and prints both sides of the volume. Fails unless they are in sync.
+fn run_split_brain_show(context: &CommandContext) -> Result<()> {
+    let cluster = context.load_cluster()?;
     let mut fleet = context.fleet(&cluster);
-    let sides = look(&cluster, &mut fleet)?;
-    let verdict = judge(&sides[0], &sides[1]);
-    print(context, &cluster, &sides, &verdict);
-    match verdict.state {
-        State::InSync => Ok(()),
-        state => Err(Error::failed(format!("{}: {}", cluster.name, state.words().0)).hint(state.words().1)),
+    let sides = probe_both_sides(&cluster, &mut fleet)?;
+    let diagnosis = diagnose_split_brain(&sides[0], &sides[1]);
+    print_sides(context, &cluster, &sides, &diagnosis);
+    match diagnosis.state {
+        ReplicationDiagnosis::InSync => Ok(()),
+        state => Err(Error::failed(format!("{}: {}", cluster.name, state.description_and_fix().0)).hint(state.description_and_fix().1)),
     }
 }
 
-fn print(context: &Context, cluster: &Cluster, sides: &[Side; 2], verdict: &Verdict) {
-    if context.json() {
-        report::json(&report::split_brain::document(cluster, sides, verdict));
+/// Prints both sides of the volume and the diagnosis, as text or as JSON.
+fn print_sides(context: &CommandContext, cluster: &Cluster, sides: &[VolumeSide; 2], diagnosis: &SplitBrainReport) {
+    if context.is_json() {
+        report::print_json(&report::split_brain::split_brain_json(cluster, sides, diagnosis));
     } else {
         let width = table::terminal_width().unwrap_or(100);
-        report::data(&report::split_brain::render(cluster, sides, verdict, context.color, Some(width)));
+        report::print_data(&report::split_brain::render_split_brain(cluster, sides, diagnosis, context.color, Some(width)));
     }
 }
 
-/// Asks both masters for their sides at once; the preferred one comes first.
-fn look(cluster: &Cluster, fleet: &mut Fleet) -> Result<[Side; 2]> {
-    let sides = takeover::ask(&cluster.masters(), fleet, "side", DEADLINE, side::parse);
-    let lost: Vec<String> =
+/// Probes both masters in parallel for the state of their side of the volume, and returns the preferred master's first. Fails unless both
+/// respond.
+fn probe_both_sides(cluster: &Cluster, fleet: &mut Fleet) -> Result<[VolumeSide; 2]> {
+    let sides = ha_agent::run_ha_query(&cluster.masters(), fleet, "side", SIDE_PROBE_TIMEOUT, volume_side::parse_volume_side);
+    let failures: Vec<String> =
         sides.iter().filter_map(|(node, side)| Some(format!("{node} could not be reached: {}", side.as_ref().err()?))).collect();
     let Ok([(_, Ok(first)), (_, Ok(second))]) = <[_; 2]>::try_from(sides) else {
-        return Err(Error::failed(lost.join("\n")).hint("both masters are needed to detect a split brain: make the other one reachable"));
+        return Err(
+            Error::failed(failures.join("\n")).hint("both masters are needed to detect a split brain: make the other one reachable")
+        );
     };
     Ok([first, second])
 }

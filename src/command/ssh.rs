@@ -1,9 +1,9 @@
-//! `mfsctl ssh`: a terminal on a node.
+//! `mfsctl ssh`: opens an interactive terminal on a node. The entry point is [`run_ssh`].
 
-use crate::context::Context;
-use crate::engine::fleet::target;
-use crate::error::{Error, Kind, Result};
-use crate::remote::{Exit, shell};
+use crate::context::CommandContext;
+use crate::engine::fleet::ssh_target;
+use crate::error::{Error, ErrorKind, Result};
+use crate::remote::{CommandExit, shell};
 use crate::workflow::nodes;
 
 /// Log in to a node of the cluster, with the settings of the inventory
@@ -19,7 +19,7 @@ use crate::workflow::nodes;
 ///   mfsctl ssh node1 -- top
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub struct Args {
+pub struct SshArgs {
     /// Node
     #[arg(value_name = "NODE")]
     pub node: String,
@@ -28,18 +28,18 @@ pub struct Args {
     pub command: Vec<String>,
 }
 
-/// Runs it.
+/// Runs `mfsctl ssh`: opens the login shell on a node, or runs the given command there, in this terminal.
 ///
 /// # Errors
-/// An unknown node, a connection that fails; else the exit status of the shell.
-pub fn run(context: &Context, args: &Args) -> Result<()> {
-    let cluster = context.cluster()?;
-    let node = nodes::one(&cluster, &args.node)?;
-    let mut transport = context.connector().log_in(&target(node))?;
-    let command = (!args.command.is_empty()).then(|| shell::join(&args.command));
-    match transport.terminal(command.as_deref())? {
-        Exit::Code(0) => Ok(()),
-        Exit::Code(code) => Err(Error::new(Kind::Verdict(u8::try_from(code).unwrap_or(u8::MAX)), "")),
-        Exit::Signal(name) => Err(Error::failed(format!("the shell was ended by SIG{name}")).node(&node.name)),
+/// Fails for an unknown node or a failed connection. A non-zero exit status of the remote shell is returned as an error with that status.
+pub fn run_ssh(context: &CommandContext, args: &SshArgs) -> Result<()> {
+    let cluster = context.load_cluster()?;
+    let node = nodes::require_node(&cluster, &args.node)?;
+    let mut transport = context.connector().connect_for_terminal(&ssh_target(node))?;
+    let command = (!args.command.is_empty()).then(|| shell::shell_join(&args.command));
+    match transport.attach_terminal(command.as_deref())? {
+        CommandExit::Code(0) => Ok(()),
+        CommandExit::Code(code) => Err(Error::new(ErrorKind::ExitStatus(u8::try_from(code).unwrap_or(u8::MAX)), "")),
+        CommandExit::Signal(name) => Err(Error::failed(format!("the shell was ended by SIG{name}")).with_node(&node.name)),
     }
 }

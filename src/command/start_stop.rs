@@ -1,19 +1,20 @@
-//! `mfsctl stop`, `start` and `restart`: the cluster, a role or nodes, in the order that keeps data safe.
+//! `mfsctl stop`, `start` and `restart`: control the whole cluster, a role or single nodes, in the order that keeps data safe. The entry
+//! points are [`run_stop`], [`run_start`] and [`run_restart`].
 
 mod busy;
-mod run;
+mod common;
 mod selection;
 
 mod restart;
 mod start;
 mod stop;
 
-use crate::cli::Change;
-use crate::context::Context;
+use crate::cli::ChangeOptions;
+use crate::context::CommandContext;
 use crate::error::Result;
 
-pub use restart::restart;
-pub use start::start;
+pub use restart::run_restart;
+pub use start::run_start;
 
 /// Stop the cluster, a role or nodes, in the safe order
 ///
@@ -42,7 +43,7 @@ pub struct StopArgs {
     /// Nodes, or roles: masters, metaloggers, chunkservers, clients [default: the whole cluster]
     pub what: Vec<String>,
     #[command(flatten)]
-    change: Change,
+    change: ChangeOptions,
     /// Detach mounts that are in use: their programs keep open files until they end
     #[arg(long)]
     pub lazy: bool,
@@ -78,7 +79,7 @@ pub struct StartArgs {
     /// Nodes, or roles: masters, metaloggers, chunkservers, clients [default: the whole cluster]
     pub what: Vec<String>,
     #[command(flatten)]
-    change: Change,
+    change: ChangeOptions,
     /// Leave out nodes that cannot be reached
     #[arg(long)]
     pub skip_unreachable: bool,
@@ -108,12 +109,13 @@ pub struct RestartArgs {
     /// Nodes, or roles: masters, metaloggers, chunkservers, clients [default: the whole cluster]
     pub what: Vec<String>,
     #[command(flatten)]
-    change: Change,
+    change: ChangeOptions,
     /// Restart although it is not safe: repeat the name of what is restarted
     #[arg(long = "unsafe", value_name = "NAME")]
     pub accept: Option<String>,
 }
 
-pub fn stop(context: &Context, args: &StopArgs) -> Result<()> {
-    stop::stop(context, args, run::Command::Stop)
+/// Runs `mfsctl stop`: stops the selected services in the safe order.
+pub fn run_stop(context: &CommandContext, args: &StopArgs) -> Result<()> {
+    stop::stop_services(context, args, common::ServiceCommand::Stop)
 }

@@ -1,4 +1,4 @@
-//! `mfsctl status`: how the cluster is, and what to do about what is wrong.
+//! `mfsctl status`: shows the state of the cluster, its problems and their remedies. The entry point is [`run_status`].
 
 mod records;
 mod watch;
@@ -7,14 +7,14 @@ use std::path::PathBuf;
 
 use indexmap::{IndexMap, IndexSet};
 
-use crate::cli::Format;
-use crate::context::Context;
-use crate::error::{Error, Kind, Result};
+use crate::cli::OutputFormat;
+use crate::context::CommandContext;
+use crate::error::{Error, ErrorKind, Result};
 use crate::health::{self, ClusterReport, Finding, NodeView, Severity};
-use crate::inventory::model::Role;
-use crate::report::status::{document, headline, render};
+use crate::inventory::model::NodeRole;
+use crate::report::status::{health_headline, render_status, status_json};
 use crate::report::{self, check, metrics, table};
-use crate::workflow::inventory_file::put;
+use crate::workflow::inventory_file::write_file_atomically;
 use crate::workflow::observe;
 
 /// Show the state of the cluster, what is wrong, and how to fix it
@@ -43,7 +43,7 @@ use crate::workflow::observe;
 ///   mfsctl status --format prometheus --to mfs.prom
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub struct Args {
+pub struct StatusArgs {
     /// Exit with 0 even if the cluster is not healthy
     #[arg(long)]
     pub exit_zero: bool,
@@ -65,33 +65,35 @@ pub struct Args {
     pub to: Option<PathBuf>,
 }
 
-pub fn run(context: &Context, args: &Args) -> Result<()> {
+/// Runs `mfsctl status`: observes the cluster and prints its state and findings, or runs the `--watch` or `--check` mode. Fails if the
+/// cluster is not healthy, unless `--exit-zero` is given.
+pub fn run_status(context: &CommandContext, args: &StatusArgs) -> Result<()> {
     if let Some(seconds) = args.watch {
-        return watch::run(context, seconds);
+        return watch::run_status_watch(context, seconds);
     }
     if args.check {
-        return check(context);
+        return run_status_check(context);
     }
-    let report = gather(context)?;
-    let findings = health::judge(&report);
-    let silence = silence(&report);
-    let is_silent = silence.is_some();
-    let unhealthy = silence.unwrap_or_else(|| most_urgent(&report, &findings));
+    let report = collect_status_report(context)?;
+    let findings = health::evaluate_health(&report);
+    let unreachable_error = all_nodes_unreachable_error(&report);
+    let is_unreachable = unreachable_error.is_some();
+    let unhealthy = unreachable_error.unwrap_or_else(|| unhealthy_cluster_error(&report, &findings));
     let text = match context.global.format {
-        // Tables of question marks help nobody.
-        Format::Table if is_silent && args.to.is_none() && !args.exit_zero => return Err(unhealthy),
-        Format::Json => format!("{:#}", document(&report, &findings)),
-        Format::Prometheus => metrics::render(&report, &findings),
-        Format::Table => {
+        // If no node is reachable, the tables would contain only question marks.
+        OutputFormat::Table if is_unreachable && args.to.is_none() && !args.exit_zero => return Err(unhealthy),
+        OutputFormat::Json => format!("{:#}", status_json(&report, &findings)),
+        OutputFormat::Prometheus => metrics::render_metrics(&report, &findings),
+        OutputFormat::Table => {
             let width = table::terminal_width().unwrap_or(80);
-            render(&report, &findings, context.color && args.to.is_none(), Some(width), context.global.verbose > 0)
+            render_status(&report, &findings, context.color && args.to.is_none(), Some(width), context.global.verbose > 0)
         }
     };
     match &args.to {
-        // Readable for all, as collectors run as other users.
-        Some(path) => put(path, &format!("{}\n", text.trim_end_matches('\n')), 0o644)
+        // The file is world-readable, because metrics collectors run as other users.
+        Some(path) => write_file_atomically(path, &format!("{}\n", text.trim_end_matches('\n')), 0o644)
             .map_err(|e| Error::failed(format!("{}: {e}", path.display())).hint("its directory must exist and be writable"))?,
-        None => report::data(&text),
+        None => report::print_data(&text),
     }
     if args.exit_zero || health::is_healthy(&findings) {
         return Ok(());
@@ -99,15 +101,16 @@ pub fn run(context: &Context, args: &Args) -> Result<()> {
     Err(unhealthy)
 }
 
-/// What a tired reader sees last: how it is, and what to do first.
-fn most_urgent(report: &ClusterReport, findings: &[Finding]) -> Error {
+/// Builds the error that ends the output for an unhealthy cluster: a one-line summary, with the remedy of the most severe finding as its
+/// hint.
+fn unhealthy_cluster_error(report: &ClusterReport, findings: &[Finding]) -> Error {
     let cluster = &report.cluster;
-    // All that is found then follows from that.
+    // If the masters are not provisioned, all findings follow from that.
     let is_bare = |master: &NodeView| master.drbd.is_none() && master.local.as_ref().is_some_and(|local| local.volume_bytes.is_none());
-    if report.with_role(Role::Master).all(is_bare) {
+    if report.with_role(NodeRole::Master).all(is_bare) {
         return Error::failed(format!("{cluster}: not provisioned yet")).hint("`mfsctl provision` shows what it would do, and asks");
     }
-    let error = Error::failed(format!("{cluster}: {}", headline(findings)));
+    let error = Error::failed(format!("{cluster}: {}", health_headline(findings)));
     let worst = findings.iter().filter(|finding| finding.severity > Severity::Notice && !finding.fix.is_empty()).rev();
     match worst.max_by_key(|finding| finding.severity) {
         Some(finding) => error.hint(format!("first, {}: {}", finding.subject, finding.fix)),
@@ -115,8 +118,8 @@ fn most_urgent(report: &ClusterReport, findings: &[Finding]) -> Error {
     }
 }
 
-/// Where no node can be asked: why, each reason once with its nodes.
-fn silence(report: &ClusterReport) -> Option<Error> {
+/// Returns an error that groups the nodes by the reason why they are unreachable, or `None` if any node is reachable.
+fn all_nodes_unreachable_error(report: &ClusterReport) -> Option<Error> {
     if report.nodes.iter().any(|node| node.reachable) {
         return None;
     }
@@ -124,58 +127,59 @@ fn silence(report: &ClusterReport) -> Option<Error> {
     for node in &report.nodes {
         reasons.entry(node.unreachable_reason.as_deref().unwrap_or("no reason known")).or_default().push(&node.name);
     }
-    let told: Vec<String> = reasons.iter().map(|(reason, nodes)| format!("{}: {reason}", nodes.join(", "))).collect();
-    let error = Error::failed(format!("{}: no node can be asked\n{}", report.cluster, told.join("\n")));
+    let lines: Vec<String> = reasons.iter().map(|(reason, nodes)| format!("{}: {reason}", nodes.join(", "))).collect();
+    let error = Error::failed(format!("{}: no node can be asked\n{}", report.cluster, lines.join("\n")));
     let fixes: IndexSet<&str> = report.nodes.iter().filter_map(|node| node.unreachable_fix.as_deref()).collect();
     Some(fixes.into_iter().fold(error, Error::hint))
 }
 
-/// The monitoring plugin: whatever happens, one line on standard output.
-fn check(context: &Context) -> Result<()> {
-    let report = if context.global.format == Format::Table {
-        gather(context)
+/// Runs `mfsctl status --check` as a monitoring plugin: always prints exactly one line to standard output, even after an error, and exits
+/// with the plugin's status.
+fn run_status_check(context: &CommandContext) -> Result<()> {
+    let report = if context.global.format == OutputFormat::Table {
+        collect_status_report(context)
     } else {
         Err(Error::input("--check has its own output: remove --format"))
     };
     let (verdict, line) = match report {
-        Ok(report) => check::line(&report, &health::judge(&report)),
-        Err(error) => check::unknown(&error.message()),
+        Ok(report) => check::render_plugin_output(&report, &health::evaluate_health(&report)),
+        Err(error) => check::render_unknown_plugin_output(&error.message()),
     };
-    report::data(&line);
+    report::print_data(&line);
     match verdict {
-        check::Verdict::Ok => Ok(()),
-        other => Err(Error::new(Kind::Verdict(other.status()), "")),
+        check::PluginStatus::Ok => Ok(()),
+        other => Err(Error::new(ErrorKind::ExitStatus(other.exit_code()), "")),
     }
 }
 
-/// Asks everybody.
+/// Observes all nodes and the master, and adds the latest backup, rehearsal, switchover and drill to the report.
 ///
 /// # Errors
-/// Only for a wrong inventory: nodes that cannot be asked are part of the report.
-fn gather(context: &Context) -> Result<ClusterReport> {
-    let cluster = context.cluster()?;
-    let mut report = observe::gather_for(context, &cluster);
-    report.records = Some(records::look(&report));
+/// Fails only for an invalid inventory. Unreachable nodes are part of the report.
+fn collect_status_report(context: &CommandContext) -> Result<ClusterReport> {
+    let cluster = context.load_cluster()?;
+    let mut report = observe::collect_status_report(context, &cluster);
+    report.records = Some(records::load_recent_records(&report));
     Ok(report)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::health::testing::healthy;
+    use crate::health::testing::healthy_report;
 
     #[test]
-    fn the_last_line_is_what_to_do_first() {
-        let mut report = healthy();
-        report.lose("node5");
-        let last = most_urgent(&report, &health::judge(&report)).to_string();
+    fn last_line_shows_the_most_urgent_remedy() {
+        let mut report = healthy_report();
+        report.make_unreachable("node5");
+        let last = unhealthy_cluster_error(&report, &health::evaluate_health(&report)).to_string();
         assert!(last.contains("NOT HEALTHY") && last.lines().last().unwrap().contains("hint: first, node5: "), "{last}");
         for master in ["node1", "node2"] {
             let view = report.node_mut(master);
             view.drbd = None;
             view.local.get_or_insert_default().volume_bytes = None;
         }
-        let last = most_urgent(&report, &health::judge(&report)).to_string();
+        let last = unhealthy_cluster_error(&report, &health::evaluate_health(&report)).to_string();
         assert!(last.contains("not provisioned yet") && last.contains("`mfsctl provision`"), "{last}");
     }
 }

@@ -1,4 +1,5 @@
-//! `mfsctl support-bundle`: everything somebody needs who is to help, without a secret, in one file.
+//! `mfsctl support-bundle`: collects diagnostic data from all nodes into one archive, with secrets masked. The entry point is
+//! [`run_support_bundle`].
 
 mod collect;
 mod write;
@@ -7,9 +8,9 @@ use std::path::PathBuf;
 
 use serde_json::json;
 
-use crate::archive::directory_of;
-use crate::cli::when;
-use crate::context::Context;
+use crate::archive::parent_directory;
+use crate::cli::time_args;
+use crate::context::CommandContext;
 use crate::error::{Error, Result};
 use crate::report::{self, format};
 
@@ -30,7 +31,7 @@ use crate::report::{self, format};
 ///   mfsctl support-bundle --format json | jq .missing
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub struct Args {
+pub struct SupportBundleArgs {
     /// File to write, or a directory, which gets a new file
     #[arg(long, value_name = "FILE", default_value = ".")]
     pub to: PathBuf,
@@ -42,35 +43,37 @@ pub struct Args {
     pub lines: u32,
 }
 
-pub fn run(context: &Context, args: &Args) -> Result<()> {
+/// Runs `mfsctl support-bundle`: collects the data of all nodes, writes it to a new `.tar.gz` file, and prints what is missing from it.
+/// Never overwrites an existing file.
+pub fn run_support_bundle(context: &CommandContext, args: &SupportBundleArgs) -> Result<()> {
     let now = jiff::Zoned::now();
-    let since = when::parse("--since", &args.since, &now)?;
-    let cluster = context.cluster()?;
-    let plain = |c: char| if c.is_ascii_alphanumeric() || "-_.".contains(c) { c } else { '_' };
-    let root = format!("mfsctl-support-{}-{}", cluster.name.chars().map(plain).collect::<String>(), now.strftime("%Y%m%dT%H%M%S"));
+    let since = time_args::parse_timestamp("--since", &args.since, &now)?;
+    let cluster = context.load_cluster()?;
+    let sanitize = |c: char| if c.is_ascii_alphanumeric() || "-_.".contains(c) { c } else { '_' };
+    let root = format!("mfsctl-support-{}-{}", cluster.name.chars().map(sanitize).collect::<String>(), now.strftime("%Y%m%dT%H%M%S"));
     let path = if args.to.is_dir() { args.to.join(format!("{root}.tar.gz")) } else { args.to.clone() };
     if path.symlink_metadata().is_ok() {
         return Err(Error::input(format!("{}: there is a file already", path.display())).hint("name another file with --to"));
     }
-    let parent = directory_of(&path);
+    let parent = parent_directory(&path);
     if !parent.is_dir() {
         return Err(Error::input(format!("{}: no such directory", parent.display())).hint("name a file in an existing directory with --to"));
     }
-    report::say(&format!("asking {} nodes …", cluster.nodes.len()));
-    let collected = collect::collect(&cluster, context.fleet(&cluster), since.as_second(), args.lines as usize);
-    let contents = write::write(&path, &root, &now, &cluster, &collected).map_err(|error| {
+    report::print_message(&format!("asking {} nodes …", cluster.nodes.len()));
+    let collected = collect::collect_support_data(&cluster, context.fleet(&cluster), since.as_second(), args.lines as usize);
+    let contents = write::write_support_bundle(&path, &root, &now, &cluster, &collected).map_err(|error| {
         Error::failed(error.to_string()).hint("its directory must be writable and have free space; choose another with --to")
     })?;
     let size = path.metadata().map_or(0, |m| m.len());
-    if context.json() {
-        report::json(&json!({ "path": path, "bytes": size, "files": contents.files.len(), "missing": contents.missing }));
+    if context.is_json() {
+        report::print_json(&json!({ "path": path, "bytes": size, "files": contents.files.len(), "missing": contents.missing }));
         return Ok(());
     }
-    let mut text = format!("{}  {}, {} files\n", path.display(), format::bytes(size), contents.files.len());
-    for one in &contents.missing {
-        text.push_str(&format!("  missing: {}: {}: {}\n", one.node, one.what, format::clean(&one.why)));
+    let mut text = format!("{}  {}, {} files\n", path.display(), format::format_bytes(size), contents.files.len());
+    for item in &contents.missing {
+        text.push_str(&format!("  missing: {}: {}: {}\n", item.node, item.item, format::sanitize_line(&item.reason)));
     }
     text.push_str("  secrets are masked, names and addresses are not: check it before you send it\n");
-    report::data(&text);
+    report::print_data(&text);
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! `mfsctl tenant`: a business's directory, export and mounts, made and taken away in one command.
+//! `mfsctl tenant`: lists, adds and removes tenants, each with its own directory, export and mounts. The entry point is [`run_tenant`].
 
 mod add;
 mod draft;
@@ -6,11 +6,11 @@ mod remove;
 
 use std::collections::BTreeSet;
 
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::error::{Error, Result};
-use crate::health::tenants::{self, Standing};
-use crate::health::{MasterAnswer, clients};
-use crate::inventory::model::{Cluster, Role, Tenant};
+use crate::health::tenants::{self, TenantStatus};
+use crate::health::{MasterQueryResult, clients};
+use crate::inventory::model::{Cluster, NodeRole, Tenant};
 use crate::report::{self, table};
 use crate::workflow::observe;
 
@@ -22,13 +22,13 @@ use crate::workflow::observe;
 ///   mfsctl tenant remove business1
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub struct Args {
+pub struct TenantArgs {
     #[command(subcommand)]
-    command: Sub,
+    command: TenantCommand,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum Sub {
+enum TenantCommand {
     /// Show the tenants of the inventory: folder, settings, export, mounts
     ///
     /// Changes nothing. Folders and their settings are read through a mount of / on the
@@ -42,56 +42,60 @@ enum Sub {
     ///   mfsctl tenant list --format json | jq '.tenants[].tenant.name'
     #[command(verbatim_doc_comment)]
     List,
-    Add(Box<add::AddArgs>),
-    Remove(remove::RemoveArgs),
+    Add(Box<add::TenantAddArgs>),
+    Remove(remove::TenantRemoveArgs),
 }
 
-pub fn run(context: &Context, args: &Args) -> Result<()> {
+/// Dispatches the subcommands of `mfsctl tenant`.
+pub fn run_tenant(context: &CommandContext, args: &TenantArgs) -> Result<()> {
     match &args.command {
-        Sub::List => list(context),
-        Sub::Add(args) => add::add(context, args),
-        Sub::Remove(args) => remove::remove(context, args),
+        TenantCommand::List => run_tenant_list(context),
+        TenantCommand::Add(args) => add::run_tenant_add(context, args),
+        TenantCommand::Remove(args) => remove::run_tenant_remove(context, args),
     }
 }
 
-fn list(context: &Context) -> Result<()> {
-    let cluster = context.cluster()?;
+/// Runs `mfsctl tenant list`: prints the state of each tenant's directory, export and mounts. Fails if one is unhealthy or unknown.
+fn run_tenant_list(context: &CommandContext) -> Result<()> {
+    let cluster = context.load_cluster()?;
     let mut fleet = context.fleet(&cluster);
-    let (report, state) = observe::observe_cluster(&cluster, &mut fleet, &observe::survey, None, &|_| {});
-    let rows = clients::rows(&cluster, &report, &state);
-    let all = tenants::standings(&cluster, &report, &state, &rows);
-    if context.json() {
-        report::json(&report::tenants::document(&cluster.name, &all));
+    let (report, state) = observe::observe_cluster(&cluster, &mut fleet, &observe::survey_node, None, &|_| {});
+    let rows = clients::compare_client_mounts(&cluster, &report, &state);
+    let statuses = tenants::tenant_statuses(&cluster, &report, &state, &rows);
+    if context.is_json() {
+        report::print_json(&report::tenants::tenant_list_json(&cluster.name, &statuses));
     } else {
-        report::data(&report::tenants::render(&all, context.color, table::terminal_width()));
+        report::print_data(&report::tenants::render_tenant_list(&statuses, context.color, table::terminal_width()));
     }
-    verdict(&all, &report.master)
+    ensure_tenants_healthy(&statuses, &report.master)
 }
 
-/// What is surely missing has its own way to be fixed; what could not be asked has another.
-fn verdict(all: &[Standing], master: &MasterAnswer) -> Result<()> {
-    let named =
-        |test: &dyn Fn(&Standing) -> bool| -> Vec<&str> { all.iter().filter(|t| test(t)).map(|t| t.tenant.name.as_str()).collect() };
-    let unhealthy = named(&|t| t.is_unhealthy());
+/// Returns an error if a tenant differs from the inventory, or else if a tenant's state is unknown. The two cases have different hints.
+fn ensure_tenants_healthy(statuses: &[TenantStatus], master: &MasterQueryResult) -> Result<()> {
+    let names_where = |test: &dyn Fn(&TenantStatus) -> bool| -> Vec<&str> {
+        statuses.iter().filter(|t| test(t)).map(|t| t.tenant.name.as_str()).collect()
+    };
+    let unhealthy = names_where(&|t| t.is_unhealthy());
     if !unhealthy.is_empty() {
         return Err(Error::failed(format!("not as they should be: {}", unhealthy.join(", ")))
             .hint("`mfsctl tenant add NAME` makes and sets it as the inventory says"));
     }
-    let unknown = named(&|t| t.is_unknown() || matches!(master, MasterAnswer::Silent { .. }));
+    let unknown = names_where(&|t| t.has_unknown_mount() || matches!(master, MasterQueryResult::Silent { .. }));
     if unknown.is_empty() {
         return Ok(());
     }
-    let why = match master {
-        MasterAnswer::Silent { reason } => format!("\nthe master does not answer: {reason}"),
-        MasterAnswer::Answered { .. } => String::new(),
+    let detail = match master {
+        MasterQueryResult::Silent { reason } => format!("\nthe master does not answer: {reason}"),
+        MasterQueryResult::Answered { .. } => String::new(),
     };
-    Err(Error::failed(format!("not known: {}{why}", unknown.join(", ")))
+    Err(Error::failed(format!("not known: {}{detail}", unknown.join(", ")))
         .hint("`mfsctl status` shows what cannot be reached, and what to do about it"))
 }
 
-/// The nodes a tenant's change is about: masters, its clients, and the client that makes directories.
-fn concerned(cluster: &Cluster, tenant: &Tenant) -> BTreeSet<String> {
-    let first = cluster.with_role(Role::Client).next();
-    let masters = cluster.with_role(Role::Master);
-    masters.chain(first).map(|n| n.name.clone()).chain(tenant.clients.iter().cloned()).collect()
+/// Returns the nodes that a change of `tenant` involves: the masters, the tenant's clients, and the first client, which creates
+/// directories.
+fn nodes_affected_by_tenant(cluster: &Cluster, tenant: &Tenant) -> BTreeSet<String> {
+    let first_client = cluster.nodes_with_role(NodeRole::Client).next();
+    let masters = cluster.nodes_with_role(NodeRole::Master);
+    masters.chain(first_client).map(|n| n.name.clone()).chain(tenant.clients.iter().cloned()).collect()
 }

@@ -1,4 +1,4 @@
-//! `mfsctl top`: who uses the cluster, and for what.
+//! `mfsctl top`: shows which clients, programs and disks put load on the cluster. The entry point is [`run_top`].
 
 mod live;
 
@@ -8,10 +8,10 @@ use clap::ValueEnum;
 use clap::builder::PossibleValuesParser;
 use serde_json::json;
 
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::error::Result;
 use crate::report::{self, table, top};
-use crate::workflow::usage::look_closely;
+use crate::workflow::usage::measure_usage;
 
 /// Show which clients, programs and disks keep the cluster busy
 ///
@@ -35,7 +35,7 @@ use crate::workflow::usage::look_closely;
 ///   mfsctl top --once --format json | jq '.clients[0]'
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub struct Args {
+pub struct TopArgs {
     /// Print it once, and end
     #[arg(long)]
     pub once: bool,
@@ -43,36 +43,37 @@ pub struct Args {
     #[arg(long, value_name = "SECONDS", default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=60))]
     pub interval: u16,
     /// With --once: sort the tables that have this column by it
-    #[arg(long, requires = "once", value_name = "COLUMN", value_parser = PossibleValuesParser::new(top::columns()))]
+    #[arg(long, requires = "once", value_name = "COLUMN", value_parser = PossibleValuesParser::new(top::sortable_column_names()))]
     pub sort: Option<String>,
     /// Sum up the clients of each tenant
     #[arg(long, value_enum, value_name = "WHAT")]
-    pub by: Option<By>,
+    pub by: Option<TopGrouping>,
 }
 
 /// What clients are summed up by.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub enum By {
+pub enum TopGrouping {
     /// Tenants of the inventory
     Tenant,
 }
 
-pub fn run(context: &Context, args: &Args) -> Result<()> {
+/// Runs `mfsctl top`: shows the cluster's load live, or with `--once` measures it over one interval and prints it.
+pub fn run_top(context: &CommandContext, args: &TopArgs) -> Result<()> {
     if !args.once {
-        return live::run(context, args);
+        return live::run_top_live(context, args);
     }
-    let cluster = context.cluster()?;
-    let mut usage = look_closely(context, &cluster, Duration::from_secs(u64::from(args.interval)))?;
-    if args.by == Some(By::Tenant) {
-        usage.clients = top::by_tenant(&usage.clients);
+    let cluster = context.load_cluster()?;
+    let mut usage = measure_usage(context, &cluster, Duration::from_secs(u64::from(args.interval)))?;
+    if args.by == Some(TopGrouping::Tenant) {
+        usage.clients = top::aggregate_by_tenant(&usage.clients);
     }
-    if context.json() {
+    if context.is_json() {
         let mut document = json!(usage);
         (document["format"], document["cluster"]) = (json!(1), json!(cluster.name));
-        report::json(&document);
+        report::print_json(&document);
     } else {
         let width = usize::from(table::terminal_width().unwrap_or(80));
-        report::data(&top::render(&usage, args.sort.as_deref(), width));
+        report::print_data(&top::render_top(&usage, args.sort.as_deref(), width));
     }
     Ok(())
 }

@@ -1,9 +1,9 @@
-//! `mfsctl trash` and `mfsctl sustained`: deleted files, seen, brought back, and removed for good.
+//! `mfsctl trash` and `mfsctl sustained`: list, restore and purge deleted files. The entry points are [`run_trash`] and [`run_sustained`].
 
 mod list;
 mod purge;
 mod restore;
-mod unfinished;
+mod resume;
 
 use std::ffi::OsString;
 use std::ops::ControlFlow;
@@ -11,14 +11,14 @@ use std::os::unix::ffi::OsStrExt;
 
 use jiff::Zoned;
 
-use crate::cli::when;
-use crate::context::Context;
+use crate::cli::time_args;
+use crate::context::CommandContext;
 use crate::error::{Error, Result};
-use crate::files::access::Need;
-use crate::files::trash::{self, Pattern, Pick, Window};
-use crate::inventory::suggest::listed;
+use crate::files::access::RequiredAccess;
+use crate::files::trash::{self, DeletionTimeRange, SelectedTrashFile, TrashPattern};
+use crate::inventory::suggest::format_word_list;
 use crate::report::format;
-use crate::report::monitor::Monitor;
+use crate::report::monitor::ProgressMonitor;
 use crate::workflow::files;
 use crate::workflow::operation::Operation;
 
@@ -35,17 +35,17 @@ use crate::workflow::operation::Operation;
 ///   mfsctl trash restore '*.xlsx' --since 2h --to /rescued
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub struct Args {
+pub struct TrashArgs {
     #[command(subcommand)]
-    command: Sub,
+    command: TrashCommand,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum Sub {
-    List(list::ListArgs),
-    Restore(restore::RestoreArgs),
-    Purge(purge::PurgeArgs),
-    Empty(purge::EmptyArgs),
+enum TrashCommand {
+    List(list::TrashListArgs),
+    Restore(restore::TrashRestoreArgs),
+    Purge(purge::TrashPurgeArgs),
+    Empty(purge::TrashEmptyArgs),
 }
 
 /// List deleted files that are still open on a client
@@ -58,11 +58,11 @@ enum Sub {
 #[command(verbatim_doc_comment)]
 pub struct SustainedArgs {
     #[command(subcommand)]
-    command: SustainedSub,
+    command: SustainedCommand,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum SustainedSub {
+enum SustainedCommand {
     /// List deleted files that are still open, and the clients that use them
     ///
     /// Changes nothing. A file is deleted for good when the last client closes it.
@@ -79,7 +79,7 @@ enum SustainedSub {
 
 /// When files were deleted.
 #[derive(Debug, clap::Args)]
-pub struct WindowArgs {
+pub struct DeletionWindowArgs {
     /// Only files deleted after this time: 2h (two hours ago), yesterday, 19:30, 2026-11-24
     #[arg(long, value_name = "WHEN")]
     since: Option<String>,
@@ -88,91 +88,114 @@ pub struct WindowArgs {
     until: Option<String>,
 }
 
-impl WindowArgs {
-    fn window(&self, now: &Zoned) -> Result<Window> {
-        let at = |flag: &str, text: &Option<String>| text.as_ref().map(|t| when::parse(flag, t, now).map(|t| t.as_second())).transpose();
-        Ok(Window { since: at("--since", &self.since)?, until: at("--until", &self.until)? })
+impl DeletionWindowArgs {
+    /// Parses `--since` and `--until` into a range of deletion times, with relative times counted from `now`.
+    fn parse_window(&self, now: &Zoned) -> Result<DeletionTimeRange> {
+        let at = |flag: &str, text: &Option<String>| {
+            text.as_ref().map(|t| time_args::parse_timestamp(flag, t, now).map(|t| t.as_second())).transpose()
+        };
+        Ok(DeletionTimeRange { since: at("--since", &self.since)?, until: at("--until", &self.until)? })
     }
 }
 
-pub fn run(context: &Context, args: &Args) -> Result<()> {
+/// Dispatches the subcommands of `mfsctl trash`.
+pub fn run_trash(context: &CommandContext, args: &TrashArgs) -> Result<()> {
     match &args.command {
-        Sub::List(args) => list::list(context, args),
-        Sub::Restore(args) => restore::restore(context, args),
-        Sub::Purge(args) => purge::purge(context, args),
-        Sub::Empty(args) => purge::empty(context, args),
+        TrashCommand::List(args) => list::run_trash_list(context, args),
+        TrashCommand::Restore(args) => restore::run_trash_restore(context, args),
+        TrashCommand::Purge(args) => purge::run_trash_purge(context, args),
+        TrashCommand::Empty(args) => purge::run_trash_empty(context, args),
     }
 }
 
-pub fn sustained(context: &Context, args: &SustainedArgs) -> Result<()> {
-    let SustainedSub::List = args.command;
-    list::sustained(context)
+/// Dispatches `mfsctl sustained`, whose only subcommand is `list`.
+pub fn run_sustained(context: &CommandContext, args: &SustainedArgs) -> Result<()> {
+    let SustainedCommand::List = args.command;
+    list::run_sustained_list(context)
 }
 
-fn patterns(typed: &[OsString]) -> Result<Vec<Pattern>> {
-    if let Some(word) = typed.iter().filter_map(|word| word.to_str()).find(|word| is_pasted_option(word)) {
-        return Err(Error::input(format!("{word} begins with a long dash, so it is no option"))
+/// Parses the command-line patterns that select deleted files. Rejects an argument that looks like an option with a typographic dash.
+fn parse_trash_patterns(args: &[OsString]) -> Result<Vec<TrashPattern>> {
+    if let Some(arg) = args.iter().filter_map(|arg| arg.to_str()).find(|arg| is_pasted_option(arg)) {
+        return Err(Error::input(format!("{arg} begins with a long dash, so it is no option"))
             .hint("type two hyphens: chat programs and Word make a long dash of them; for a file of that name write its path"));
     }
-    typed.iter().map(|p| Pattern::parse(p.as_bytes()).map_err(Error::input)).collect()
+    args.iter().map(|p| TrashPattern::parse(p.as_bytes()).map_err(Error::input)).collect()
 }
 
-/// Whether a word is an option as it comes out of a chat program or a document. As the name of deleted files, which any word can be,
-/// `—until 1d` would leave a purge without its limit.
-fn is_pasted_option(word: &str) -> bool {
-    let name = word.trim_start_matches(|c: char| matches!(c, '-' | '‐'..='―' | '−'));
-    let has_long_dash = !word[..word.len() - name.len()].is_ascii();
+/// Returns whether `arg` looks like an option whose hyphens a chat program or word processor replaced with a long dash.
+///
+/// Any argument is a valid name of deleted files, so `—until 1d` would otherwise leave a purge without its time limit.
+fn is_pasted_option(arg: &str) -> bool {
+    let name = arg.trim_start_matches(|c: char| matches!(c, '-' | '‐'..='―' | '−'));
+    let has_long_dash = !arg[..arg.len() - name.len()].is_ascii();
     let name = name.split('=').next().unwrap_or_default();
     has_long_dash && !name.is_empty() && name.chars().all(|c| c.is_ascii_lowercase() || c == '-')
 }
 
-/// The window by the clock that deletions are dated by. `typed` was read by this computer's, which may be ahead or behind; `window` reads
-/// it again, given the present time.
-fn by_master(operation: &mut Operation, typed: Window, window: &dyn Fn(&Zoned) -> Result<Window>) -> Result<Window> {
-    if typed.since.is_none() && typed.until.is_none() { Ok(typed) } else { window(&files::now(operation)?) }
+/// Returns the deletion time window according to the master's clock, which timestamps deletions.
+///
+/// `local_window` was computed with this machine's clock, which may be ahead or behind. If it has a bound, `parse_window` computes it again
+/// from the master's current time.
+fn window_by_master_clock(
+    operation: &mut Operation,
+    local_window: DeletionTimeRange,
+    parse_window: &dyn Fn(&Zoned) -> Result<DeletionTimeRange>,
+) -> Result<DeletionTimeRange> {
+    if local_window.since.is_none() && local_window.until.is_none() {
+        Ok(local_window)
+    } else {
+        parse_window(&files::query_master_time(operation)?)
+    }
 }
 
-/// Files whose attributes are asked at once: the first ones are shown after this many.
-const PART: usize = 8000;
+/// Number of files whose attributes are queried at once. Output starts after the first batch.
+const ATTRIBUTE_BATCH_SIZE: usize = 8000;
 
-/// Gets the next files, and how much of all has come; it says whether to go on.
-type Take<'a> = dyn FnMut(&Monitor, Vec<Pick>, f64) -> ControlFlow<()> + 'a;
+/// A callback that receives each batch of matching files and the completed fraction, and returns whether to continue.
+type BatchCallback<'a> = dyn FnMut(&ProgressMonitor, Vec<SelectedTrashFile>, f64) -> ControlFlow<()> + 'a;
 
-/// Looks through the trash with a bar, and hands on what was named, in parts, by path.
-fn read(operation: &mut Operation, patterns: &[Pattern], window: Window, take: &mut Take) -> Result<()> {
+/// Reads the trash with a progress bar, and passes the files that match `patterns` and `window` to `on_batch`, in batches sorted by path.
+/// No patterns match all files.
+fn scan_trash(operation: &mut Operation, patterns: &[TrashPattern], window: DeletionTimeRange, on_batch: &mut BatchCallback) -> Result<()> {
     let Operation { cluster, fleet, monitor, interrupt, .. } = operation;
     let stopped = || Error::interrupted_before_change();
-    let go_on = || if interrupt.requested() { Err(stopped()) } else { Ok(()) };
-    let found = files::enter(cluster, fleet, Need::Trash, |files| {
-        files.trash(&mut |count, fraction| {
-            files::progress(monitor, "looking through the trash", fraction, format!("{} files", format::grouped(count as u64)));
-            go_on()
+    let check_interrupt = || if interrupt.is_requested() { Err(stopped()) } else { Ok(()) };
+    let entries = files::with_session(cluster, fleet, RequiredAccess::Trash, |files| {
+        files.list_trash(&mut |count, fraction| {
+            files::show_file_progress(
+                monitor,
+                "looking through the trash",
+                fraction,
+                format!("{} files", format::format_number(count as u64)),
+            );
+            check_interrupt()
         })
     })?;
-    // Between two sessions: among millions of files this takes longer than a master waits for a client that says nothing.
-    let named = trash::select(found, patterns);
-    if named.cut > 0 {
-        let count = format::grouped(named.cut as u64);
-        monitor.note(&format!(
+    // Match between two sessions: for millions of files this takes longer than the master tolerates an idle client.
+    let selected = trash::select_deleted_files(entries, patterns);
+    if selected.truncated_paths > 0 {
+        let count = format::format_number(selected.truncated_paths as u64);
+        monitor.print_note(&format!(
             "note: of {count} other deleted files MooseFS has only the end of the path, which was too long: name the file or its last \
              folder, without slashes; `restore` needs --to for them"
         ));
     }
-    if named.files.is_empty() {
+    if selected.files.is_empty() {
         return Ok(());
     }
-    if !named.missed.is_empty() {
-        let missed: Vec<&str> = named.missed.iter().map(String::as_str).collect();
-        monitor.note(&format!("note: nothing in the trash matches {}", listed(&missed)));
+    if !selected.unmatched.is_empty() {
+        let missed: Vec<&str> = selected.unmatched.iter().map(String::as_str).collect();
+        monitor.print_note(&format!("note: nothing in the trash matches {}", format_word_list(&missed)));
     }
-    files::enter(cluster, fleet, Need::Trash, |files| {
+    files::with_session(cluster, fleet, RequiredAccess::Trash, |files| {
         let mut done = 0;
-        while done < named.files.len() {
-            go_on()?;
-            let part = named.part(done, PART);
-            let picks = named.picks(done, files.trash_files(part)?, window);
-            done += part.len();
-            if take(monitor, picks, done as f64 / named.files.len() as f64).is_break() {
+        while done < selected.files.len() {
+            check_interrupt()?;
+            let batch = selected.batch(done, ATTRIBUTE_BATCH_SIZE);
+            let matches = selected.resolve_batch(done, files.query_trash_details(batch)?, window);
+            done += batch.len();
+            if on_batch(monitor, matches, done as f64 / selected.files.len() as f64).is_break() {
                 break;
             }
         }
@@ -180,21 +203,24 @@ fn read(operation: &mut Operation, patterns: &[Pattern], window: Window, take: &
     })
 }
 
-fn look(operation: &mut Operation, patterns: &[Pattern], window: Window) -> Result<Vec<Pick>> {
+/// Returns all files in the trash that match `patterns` and `window`, sorted by path.
+fn find_in_trash(operation: &mut Operation, patterns: &[TrashPattern], window: DeletionTimeRange) -> Result<Vec<SelectedTrashFile>> {
     let mut all = Vec::new();
-    read(operation, patterns, window, &mut |monitor, picks, fraction| {
-        all.extend(picks);
-        files::progress(monitor, "reading the trash", fraction, format!("{} files", format::grouped(all.len() as u64)));
+    scan_trash(operation, patterns, window, &mut |monitor, matches, fraction| {
+        all.extend(matches);
+        files::show_file_progress(monitor, "reading the trash", fraction, format!("{} files", format::format_number(all.len() as u64)));
         ControlFlow::Continue(())
     })?;
     Ok(all)
 }
 
-fn bytes(picks: &[Pick]) -> u64 {
-    picks.iter().map(|p| p.file.attr.length).sum()
+/// Returns the sum of the files' lengths in bytes.
+fn total_length(matches: &[SelectedTrashFile]) -> u64 {
+    matches.iter().map(|p| p.file.attr.length).sum()
 }
 
-fn nothing_found(window: &WindowArgs) -> Error {
+/// Returns the error for a search of the trash that matched nothing, with hints on how to widen it.
+fn no_match_error(window: &DeletionWindowArgs) -> Error {
     let error = Error::failed("nothing in the trash matches");
     let error = if window.since.is_some() || window.until.is_some() { error.hint("try without --since and --until") } else { error };
     error
@@ -205,13 +231,13 @@ fn nothing_found(window: &WindowArgs) -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::inventory::model::Export;
-    use crate::remote::fake::{Call, FakeConnector};
-    use crate::step::testing::cluster;
-    use crate::workflow::testing::{answers, context, registration};
+    use crate::inventory::model::ExportRule;
+    use crate::remote::fake::{FakeConnector, RecordedCall};
+    use crate::step::testing::reference_cluster;
+    use crate::workflow::testing::{fake_context, registration_reply, respond_to_frames};
 
-    /// A master with one file in its trash.
-    fn master(command: u32, payload: &[u8]) -> Vec<u8> {
+    /// Returns the reply of a fake master that has one file in its trash.
+    fn fake_master_reply(command: u32, payload: &[u8]) -> Vec<u8> {
         let answer = |rest: &[u8]| [&payload[..4], rest].concat();
         match command {
             450 if payload[4..] == [0, 0, 0, 5] => answer(&[1, b'x', 0, 0, 0, 5]),
@@ -219,28 +245,28 @@ mod tests {
             536 => [&[0, 0, 0, 5, 0, 0, 0, 17, 0, 0, 0, 13][..], b"./TRASH (a/x)"].concat(),
             452 => answer(&[&[0, 0x11, 0xA4][..], &[0; 32]].concat()),
             442 => answer(&[[0, 0, 0, 1], [0; 4], [0, 0, 14, 16], [0, 0, 0, 1]].concat()),
-            _ => registration(command, payload),
+            _ => registration_reply(command, payload),
         }
     }
 
-    /// A master hangs up on a client that has said nothing for ten seconds.
+    /// The master disconnects a client that has been idle for ten seconds.
     #[test]
-    fn no_session_is_open_while_the_wanted_files_are_picked_out() {
-        let (mut cluster, fake) = (cluster(), FakeConnector::new());
-        cluster.exports = vec![Export { network: "*".into(), path: ".".into(), options: vec!["rw".into()], password: None }];
+    fn no_session_is_open_while_patterns_are_matched() {
+        let (mut cluster, fake) = (reference_cluster(), FakeConnector::new());
+        cluster.exports = vec![ExportRule { network: "*".into(), path: ".".into(), options: vec!["rw".into()], password: None }];
         for node in &cluster.nodes {
-            fake.host(&node.name).serve(9421, |asked| answers(asked, master));
+            fake.host(&node.name).serve_tcp(9421, |request| respond_to_frames(request, fake_master_reply));
         }
-        let context = context(&fake);
+        let context = fake_context(&fake);
         let mut operation = Operation::new(&context, &cluster).unwrap();
-        let found = look(&mut operation, &[], Window::default()).unwrap();
+        let found = find_in_trash(&mut operation, &[], DeletionTimeRange::default()).unwrap();
         assert_eq!(found.iter().map(|pick| pick.file.path.as_slice()).collect::<Vec<_>>(), [b"/a/x"]);
-        let sessions = |name: &str| fake.host(name).history().iter().filter(|call| matches!(call, Call::Tcp(..))).count();
+        let sessions = |name: &str| fake.host(name).history().iter().filter(|call| matches!(call, RecordedCall::Tcp(..))).count();
         assert_eq!(cluster.nodes.iter().map(|node| sessions(&node.name)).sum::<usize>(), 2);
     }
 
     #[test]
-    fn options_with_a_long_dash_are_told_from_names() {
+    fn options_with_a_long_dash_are_distinguished_from_file_names() {
         for option in ["—since", "–-until=1d", "–dry-run", "−y"] {
             assert!(is_pasted_option(option), "{option}");
         }

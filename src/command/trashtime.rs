@@ -1,13 +1,13 @@
-//! `mfsctl trashtime`: how long deleted files stay in the trash.
+//! `mfsctl trashtime`: shows and sets how long deleted files stay in the trash. The entry point is [`run_trashtime`].
 
-use crate::context::Context;
-use crate::error::{Error, Result, word};
-use crate::files::access::Need;
+use crate::context::CommandContext;
+use crate::error::{Error, Result, quote_if_needed};
+use crate::files::access::RequiredAccess;
 use crate::inventory::unit;
-use crate::protocol::files::How;
+use crate::protocol::files::SetMode;
 use crate::report;
-use crate::report::files::span;
-use crate::workflow::file_settings::{self, Targets};
+use crate::report::files::format_short_duration;
+use crate::workflow::file_settings::{self, PathTargetArgs};
 
 /// Show or set how long deleted files stay in the trash
 ///
@@ -16,13 +16,13 @@ use crate::workflow::file_settings::{self, Targets};
 ///   mfsctl trashtime set 7d /business1 --recursive
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub struct Args {
+pub struct TrashtimeArgs {
     #[command(subcommand)]
-    command: Sub,
+    command: TrashtimeCommand,
 }
 
 #[derive(Debug, clap::Subcommand)]
-enum Sub {
+enum TrashtimeCommand {
     /// Show the trash time of files and folders
     ///
     /// Changes nothing. New files get the trash time of their folder.
@@ -33,8 +33,8 @@ enum Sub {
     /// Examples:
     ///   mfsctl trashtime get /business1 --recursive
     #[command(verbatim_doc_comment)]
-    Get(Targets),
-    Set(SetArgs),
+    Get(PathTargetArgs),
+    Set(TrashtimeSetArgs),
 }
 
 /// Set the trash time of files and folders
@@ -51,42 +51,51 @@ enum Sub {
 ///   mfsctl trashtime set 30d /business1 --recursive --only-raise
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-struct SetArgs {
+struct TrashtimeSetArgs {
     /// 0, 3600, 36h, 7d, 2w
     #[arg(value_name = "TIME")]
     time: String,
     #[command(flatten)]
-    targets: Targets,
+    targets: PathTargetArgs,
     /// Only where it is shorter now
     #[arg(long)]
     only_raise: bool,
 }
 
-pub fn run(context: &Context, args: &Args) -> Result<()> {
+/// Runs `mfsctl trashtime get` or `set`.
+pub fn run_trashtime(context: &CommandContext, args: &TrashtimeArgs) -> Result<()> {
     match &args.command {
-        Sub::Get(targets) => file_settings::get(context, targets, "trashtime", |files, inode, all| files.trash_times(inode, all), shown),
-        Sub::Set(args) => set(context, args),
+        TrashtimeCommand::Get(targets) => file_settings::print_settings(
+            context,
+            targets,
+            "trashtime",
+            |files, inode, recursive| files.query_trash_times(inode, recursive),
+            format_trash_time,
+        ),
+        TrashtimeCommand::Set(args) => run_trashtime_set(context, args),
     }
 }
 
-fn shown(seconds: &u32) -> (serde_json::Value, String) {
-    ((*seconds).into(), if *seconds == 0 { "0 (deleted at once)".to_owned() } else { span(u64::from(*seconds)) })
+/// Returns a trash time as a JSON value and as text for the table.
+fn format_trash_time(seconds: &u32) -> (serde_json::Value, String) {
+    ((*seconds).into(), if *seconds == 0 { "0 (deleted at once)".to_owned() } else { format_short_duration(u64::from(*seconds)) })
 }
 
-fn set(context: &Context, args: &SetArgs) -> Result<()> {
-    let seconds = unit::trashtime(&args.time)
-        .ok_or_else(|| Error::input(format!("{}: not a trash time", word(&args.time))).hint("write 36h, 7d or 2w"))?;
-    if seconds > unit::LONGEST_TRASHTIME {
-        return Err(Error::input(format!("{}: the longest trash time is 2730d", word(&args.time))));
+/// Runs `mfsctl trashtime set`: validates the time and sets it on the given paths, or only raises it with `--only-raise`.
+fn run_trashtime_set(context: &CommandContext, args: &TrashtimeSetArgs) -> Result<()> {
+    let seconds = unit::parse_trashtime(&args.time)
+        .ok_or_else(|| Error::input(format!("{}: not a trash time", quote_if_needed(&args.time))).hint("write 36h, 7d or 2w"))?;
+    if seconds > unit::MAX_TRASHTIME_SECS {
+        return Err(Error::input(format!("{}: the longest trash time is 2730d", quote_if_needed(&args.time))));
     }
-    if unit::lacks_unit(&args.time) {
+    if unit::is_missing_time_unit(&args.time) {
         let time = &args.time;
-        report::say(&format!(
+        report::print_message(&format!(
             "warning: {time} has no unit: it is {time} seconds, and deleted files stay for an hour; for days run this again with {time}d"
         ));
     }
-    let how = if args.only_raise { How::Raise } else { How::Set };
-    file_settings::change(context, &args.targets, Need::Change, |files, inode, recursive| {
-        files.set_trash_time(inode, seconds, how, recursive)
+    let mode = if args.only_raise { SetMode::Raise } else { SetMode::Set };
+    file_settings::change_settings(context, &args.targets, RequiredAccess::Write, |files, inode, recursive| {
+        files.set_trash_time(inode, seconds, mode, recursive)
     })
 }

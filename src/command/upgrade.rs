@@ -1,8 +1,9 @@
-//! `mfsctl upgrade`: another release of MooseFS, one node at a time, in the one order that is safe.
+//! `mfsctl upgrade`: a rolling upgrade of MooseFS in the only safe order: masters, metaloggers, chunkservers, clients. The entry point is
+//! [`run_upgrade`].
 
 mod chunkservers;
 mod drbd;
-mod line;
+mod inventory_version;
 mod masters;
 mod nodes;
 mod state;
@@ -12,18 +13,18 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::cli::when::duration;
-use crate::context::Context;
-use crate::error::{Error, Kind, Result};
-use crate::fact::release::{self, Releases};
-use crate::health::upgrade::{self, Part};
+use crate::cli::time_args::parse_duration_arg;
+use crate::context::CommandContext;
+use crate::error::{Error, ErrorKind, Result};
+use crate::fact::release::{self, ReleaseFacts};
+use crate::health::upgrade::{self, UpgradePart};
 use crate::inventory::model::Cluster;
 use crate::playbook::{self, Playbook};
 use crate::report;
-use crate::workflow::change::refuse_closed;
+use crate::workflow::change::ensure_preflight_passed;
 use crate::workflow::operation::Operation;
 
-use state::{UpgradeState, Work};
+use state::{RoleUpgrade, UpgradeState};
 
 /// Upgrade MooseFS to another release, one node at a time
 ///
@@ -71,12 +72,12 @@ use state::{UpgradeState, Work};
 ///   mfsctl upgrade drbd --dry-run
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub struct Args {
+pub struct UpgradeArgs {
     /// What to upgrade
     #[arg(value_enum)]
-    what: Target,
+    what: UpgradeScope,
     /// Version: 4, 3.0.118 or the full version of a package [default: the newest one of the inventory's line that all nodes can install]
-    #[arg(long, value_name = "VERSION", value_parser = version)]
+    #[arg(long, value_name = "VERSION", value_parser = parse_version_arg)]
     to: Option<String>,
     /// Run the pre-checks, print the plan and stop; also updates the package lists
     #[arg(long)]
@@ -88,13 +89,13 @@ pub struct Args {
     #[arg(long)]
     accept_goal_1: bool,
     /// Time limit for a node to come back, and for the cluster to be healthy again
-    #[arg(long, default_value = "15m", value_name = "TIME", value_parser = duration)]
+    #[arg(long, default_value = "15m", value_name = "TIME", value_parser = parse_duration_arg)]
     wait: Duration,
     /// How long a daemon may take to stop before it is killed
-    #[arg(long, default_value = "10m", value_name = "TIME", value_parser = duration)]
+    #[arg(long, default_value = "10m", value_name = "TIME", value_parser = parse_duration_arg)]
     stop_within: Duration,
     /// When a chunkserver's maintenance ends by itself, if the upgrade does not finish
-    #[arg(long = "for", default_value = "1h", value_name = "TIME", value_parser = duration)]
+    #[arg(long = "for", default_value = "1h", value_name = "TIME", value_parser = parse_duration_arg)]
     time: Duration,
     /// Directory for the backup of the metadata [default: mfsctl's state directory]
     #[arg(long, value_name = "DIR")]
@@ -104,26 +105,27 @@ pub struct Args {
     playbooks: Option<PathBuf>,
 }
 
-/// What is said before a master gets the metadata whose format the present one cannot read.
-fn no_way_back(old: &str, new: &str) -> String {
+/// Formats the warning that is shown before an upgrade to a release whose metadata format the current release cannot read.
+fn format_irreversible_upgrade_warning(old_version: &str, new_version: &str) -> String {
     format!(
-        "There is no way back to MooseFS {old} once MooseFS {new} has stored the metadata: MooseFS {old} cannot read it. The old \
-         metadata is backed up first. Going back to it would need MooseFS {old} installed by hand, and everything written since the \
+        "There is no way back to MooseFS {old_version} once MooseFS {new_version} has stored the metadata: MooseFS {old_version} cannot read it. The old \
+         metadata is backed up first. Going back to it would need MooseFS {old_version} installed by hand, and everything written since the \
          upgrade would be lost, and also old files that were changed or deleted since."
     )
 }
 
-/// A version of MooseFS, or of a package: digits first, then what apt and dnf allow in one.
-fn version(text: &str) -> std::result::Result<String, String> {
-    let fits = text.starts_with(|c: char| c.is_ascii_digit())
+/// Validates the value of `--to`: a MooseFS or package version that starts with a digit and contains only characters that apt and dnf
+/// allow.
+fn parse_version_arg(text: &str) -> std::result::Result<String, String> {
+    let is_valid = text.starts_with(|c: char| c.is_ascii_digit())
         && (text.contains('.') || text.len() == 1)
         && text.chars().all(|c| c.is_ascii_alphanumeric() || ".+-~:_^".contains(c));
-    if fits { Ok(text.to_owned()) } else { Err("a version looks like 4, 3.0.118, or 3.0.118-1 for a package".to_owned()) }
+    if is_valid { Ok(text.to_owned()) } else { Err("a version looks like 4, 3.0.118, or 3.0.118-1 for a package".to_owned()) }
 }
 
 /// What can be upgraded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-enum Target {
+enum UpgradeScope {
     /// Both masters, with a switchover in between
     Masters,
     /// Metaloggers, one by one
@@ -138,186 +140,207 @@ enum Target {
     Drbd,
 }
 
-impl Target {
-    fn parts(self) -> Vec<Part> {
+impl UpgradeScope {
+    /// Returns the groups of nodes that this target upgrades, in order. The list is empty for DRBD.
+    fn parts(self) -> Vec<UpgradePart> {
         match self {
-            Self::Masters => vec![Part::Masters],
-            Self::Metaloggers => vec![Part::Metaloggers],
-            Self::Chunkservers => vec![Part::Chunkservers],
-            Self::Clients => vec![Part::Clients],
-            Self::All => Part::ALL.to_vec(),
+            Self::Masters => vec![UpgradePart::Masters],
+            Self::Metaloggers => vec![UpgradePart::Metaloggers],
+            Self::Chunkservers => vec![UpgradePart::Chunkservers],
+            Self::Clients => vec![UpgradePart::Clients],
+            Self::All => UpgradePart::ALL.to_vec(),
             Self::Drbd => Vec::new(),
         }
     }
 }
 
-pub fn run(context: &Context, args: &Args) -> Result<()> {
-    if args.what == Target::Drbd {
-        return drbd::run(context, args);
+/// Runs `mfsctl upgrade`: after the preflight checks and confirmation, upgrades each selected role in order, and then updates the version
+/// in the inventory if the release line changed.
+pub fn run_upgrade(context: &CommandContext, args: &UpgradeArgs) -> Result<()> {
+    if args.what == UpgradeScope::Drbd {
+        return drbd::run_upgrade_drbd(context, args);
     }
-    let mut cluster = context.cluster()?;
-    let written = cluster.moosefs.version;
-    if let Some(line) = args.to.as_deref().and_then(upgrade::line) {
+    let mut cluster = context.load_cluster()?;
+    let inventory_line = cluster.moosefs.version;
+    if let Some(line) = args.to.as_deref().and_then(upgrade::release_line_of) {
         cluster.moosefs.version = line;
     }
-    let playbook = load(args.playbooks.as_deref())?;
-    let parts: Vec<Part> = args.what.parts().into_iter().filter(|p| cluster.with_role(p.role()).next().is_some()).collect();
+    let playbook = load_upgrade_playbook(args.playbooks.as_deref())?;
+    let parts: Vec<UpgradePart> = args.what.parts().into_iter().filter(|p| cluster.nodes_with_role(p.role()).next().is_some()).collect();
     if parts.is_empty() {
         return Err(Error::input("the cluster has no such nodes"));
     }
-    let works = ask(context, args, &cluster, &playbook, &parts)?;
+    let role_upgrades = check_and_confirm_upgrade(context, args, &cluster, &playbook, &parts)?;
     if args.dry_run {
         return Ok(());
     }
-    if works.iter().all(Work::is_done) {
-        line::follow(context, &cluster, written)?;
-        return done(context, &works, "nothing to do");
+    if role_upgrades.iter().all(RoleUpgrade::is_done) {
+        inventory_version::update_inventory_version(context, &cluster, inventory_line)?;
+        return print_upgrade_result(context, &role_upgrades, "nothing to do");
     }
-    // Each part has a run, a lock and a line in the history of its own: between the masters there is a switchover.
+    // Each role has its own operation, operator lock and history entry, because a switchover takes place between the two masters.
     let mut changed = false;
     for part in parts {
-        let to = works.iter().find(|work| work.part == part).map(|work| work.version.as_str());
-        let job = Job { args, playbook: &playbook, part, to, operation: Operation::new(context, &cluster)? };
+        let to = role_upgrades.iter().find(|role_upgrade| role_upgrade.part == part).map(|role_upgrade| role_upgrade.version.as_str());
+        let job = UpgradeJob { args, playbook: &playbook, part, confirmed_version: to, operation: Operation::new(context, &cluster)? };
         let interrupt = job.operation.interrupt.clone();
-        let ended = match part {
-            Part::Masters => masters::run(job),
-            Part::Chunkservers => chunkservers::run(job),
-            Part::Metaloggers | Part::Clients => nodes::run(job),
+        let result = match part {
+            UpgradePart::Masters => masters::upgrade_masters(job),
+            UpgradePart::Chunkservers => chunkservers::upgrade_chunkservers(job),
+            UpgradePart::Metaloggers | UpgradePart::Clients => nodes::upgrade_metaloggers_or_clients(job),
         };
-        // A client whose mount is in use has the packages all the same.
-        if part == Part::Clients && !interrupt.requested() && ended.as_ref().is_err_and(|e| e.kind == Kind::Incomplete) {
-            let _ = line::follow(context, &cluster, written);
+        // A client whose mount is in use has the new packages anyway.
+        if part == UpgradePart::Clients && !interrupt.is_requested() && result.as_ref().is_err_and(|e| e.kind == ErrorKind::Incomplete) {
+            let _ = inventory_version::update_inventory_version(context, &cluster, inventory_line);
         }
-        ended.map_err(|e| if changed { halfway(e) } else { e })?;
-        changed |= works.iter().any(|work| work.part == part && !work.is_done());
+        result.map_err(|e| if changed { reword_after_partial_upgrade(e) } else { e })?;
+        changed |= role_upgrades.iter().any(|role_upgrade| role_upgrade.part == part && !role_upgrade.is_done());
     }
-    line::follow(context, &cluster, written)?;
-    done(context, &works, "done")
+    inventory_version::update_inventory_version(context, &cluster, inventory_line)?;
+    print_upgrade_result(context, &role_upgrades, "done")
 }
 
-struct Job<'a> {
-    args: &'a Args,
+/// The inputs and the operation for upgrading the nodes of one role.
+struct UpgradeJob<'a> {
+    args: &'a UpgradeArgs,
     playbook: &'a Playbook,
-    part: Part,
-    /// The version that was agreed to. In the hours that an upgrade takes, repositories may get a newer one.
-    to: Option<&'a str>,
+    part: UpgradePart,
+    /// The version that the operator confirmed. Repositories may get a newer one during the hours that an upgrade takes.
+    confirmed_version: Option<&'a str>,
     operation: Operation<'a>,
 }
 
-impl Job<'_> {
-    /// Looks at everything, and at what is left to do; with `lock` the operator lock is taken.
-    fn look(&mut self, lock: Option<&str>) -> Result<(UpgradeState, Work)> {
-        let state = UpgradeState::look(&mut self.operation, lock, false)?;
-        let work = state.work(self.operation.cluster, self.part, self.to, self.args.stop_within)?;
-        Ok((state, work))
+impl UpgradeJob<'_> {
+    /// Observes the cluster and its packages, and determines what remains to be upgraded for this role. Takes the operator lock if
+    /// `lock_name` is given.
+    fn observe(&mut self, lock_name: Option<&str>) -> Result<(UpgradeState, RoleUpgrade)> {
+        let state = UpgradeState::observe(&mut self.operation, lock_name, false)?;
+        let role_upgrade = state.remaining_upgrade(self.operation.cluster, self.part, self.confirmed_version, self.args.stop_within)?;
+        Ok((state, role_upgrade))
     }
 
-    /// Begins the part, unless a pre-check speaks against it.
-    fn begin(&mut self, state: &UpgradeState, work: &Work) -> Result<()> {
-        let gates = state.gates(self.operation.cluster, work, false, self.args.accept_goal_1);
-        refuse_closed(&self.operation, &gates, &[])?;
-        self.operation.begin()
+    /// Runs the role's preflight checks and begins the operation. Refuses if a check fails.
+    fn check_and_begin(&mut self, state: &UpgradeState, role_upgrade: &RoleUpgrade) -> Result<()> {
+        let preflight = state.evaluate_preflight(self.operation.cluster, role_upgrade, false, self.args.accept_goal_1);
+        ensure_preflight_passed(&self.operation, &preflight, &[])?;
+        self.operation.journal_start()
     }
 }
 
-/// All gates of all parts, before anything is touched; the plan; the question.
-fn ask<'a>(context: &'a Context, args: &'a Args, cluster: &'a Cluster, playbook: &'a Playbook, parts: &[Part]) -> Result<Vec<Work>> {
+/// Runs and prints the preflight checks of all roles before anything is changed, and returns what remains to be upgraded for each.
+///
+/// Refuses if a check fails. A dry run also prints the plans; otherwise the operator must confirm, unless there is nothing to do.
+fn check_and_confirm_upgrade<'a>(
+    context: &'a CommandContext,
+    args: &'a UpgradeArgs,
+    cluster: &'a Cluster,
+    playbook: &'a Playbook,
+    parts: &[UpgradePart],
+) -> Result<Vec<RoleUpgrade>> {
     let mut operation = Operation::new(context, cluster)?;
     let lock = (!args.dry_run).then_some("upgrade");
-    let mut state = UpgradeState::look(&mut operation, lock, true)?;
-    if parts.contains(&Part::Chunkservers) && !args.dry_run {
-        let work = state.work(cluster, Part::Chunkservers, args.to.as_deref(), args.stop_within)?;
-        if chunkservers::settle(&mut operation, &state, &work, args.wait) {
-            state = UpgradeState::look(&mut operation, None, false)?;
+    let mut state = UpgradeState::observe(&mut operation, lock, true)?;
+    if parts.contains(&UpgradePart::Chunkservers) && !args.dry_run {
+        let role_upgrade = state.remaining_upgrade(cluster, UpgradePart::Chunkservers, args.to.as_deref(), args.stop_within)?;
+        if chunkservers::settle_after_interrupted_upgrade(&mut operation, &state, &role_upgrade, args.wait) {
+            state = UpgradeState::observe(&mut operation, None, false)?;
         }
     }
-    let mut works = Vec::new();
-    let (mut closed, mut values) = (Vec::new(), Vec::new());
+    let mut role_upgrades = Vec::new();
+    let (mut required_checks, mut documents) = (Vec::new(), Vec::new());
     for part in parts {
-        let work = state.work(cluster, *part, args.to.as_deref(), args.stop_within)?;
-        let gates = state.gates(cluster, &work, parts.len() > 1, args.accept_goal_1);
-        let plan = work.plan_of(playbook, cluster, &state.seen.state, &work.left, |_| true)?;
-        let title = format!("Pre-checks of the {}", part.word());
-        if context.json() {
-            let plan = report::plan::json(&plan, false, &operation.masker);
-            values.push(json!({ "part": part.word(), "to": work.version, "left": work.left, "gates": gates, "plan": plan }));
+        let role_upgrade = state.remaining_upgrade(cluster, *part, args.to.as_deref(), args.stop_within)?;
+        let preflight = state.evaluate_preflight(cluster, &role_upgrade, parts.len() > 1, args.accept_goal_1);
+        let plan = role_upgrade.plan_for_nodes(playbook, cluster, &state.snapshot.state, &role_upgrade.remaining_nodes, |_| true)?;
+        let title = format!("Pre-checks of the {}", part.as_str());
+        if context.is_json() {
+            let plan = report::plan::plan_json(&plan, false, &operation.masker);
+            documents.push(json!({ "part": part.as_str(), "to": role_upgrade.version, "left": role_upgrade.remaining_nodes, "gates": preflight, "plan": plan }));
         } else {
-            let text = report::gate::answers(&title, &gates, context.color);
-            if args.dry_run { report::data(&text) } else { report::say(text.trim_end()) }
+            let text = report::preflight::render_check_results(&title, &preflight, context.color);
+            if args.dry_run { report::print_data(&text) } else { report::print_message(text.trim_end()) }
         }
-        if args.dry_run && !context.json() {
-            report::data(&format!("{}: {}", part.word(), work.words()));
-            report::data(&operation.text(&plan, false));
+        if args.dry_run && !context.is_json() {
+            report::print_data(&format!("{}: {}", part.as_str(), role_upgrade.summary()));
+            report::print_data(&operation.render_plan(&plan, false));
         }
-        // A part with nothing left has nothing to be afraid of.
-        if !work.is_done() {
-            closed.extend(gates);
+        // The checks of a role with nothing left to upgrade do not matter.
+        if !role_upgrade.is_done() {
+            required_checks.extend(preflight);
         }
-        works.push(work);
+        role_upgrades.push(role_upgrade);
     }
-    let one_way = works.iter().find(|w| w.part == Part::Masters).and_then(|w| {
-        let old = state.one_way(cluster, &w.version)?;
-        Some(no_way_back(&old, release::upstream(&w.version)))
+    let irreversible_warning = role_upgrades.iter().find(|w| w.part == UpgradePart::Masters).and_then(|w| {
+        let old = state.version_without_rollback(cluster, &w.version)?;
+        Some(format_irreversible_upgrade_warning(&old, release::upstream_version(&w.version)))
     });
-    if let Some(words) = one_way.as_ref().filter(|_| args.dry_run) {
-        report::say(words);
+    if let Some(lines) = irreversible_warning.as_ref().filter(|_| args.dry_run) {
+        report::print_message(lines);
     }
-    if args.dry_run && context.json() {
-        report::json(&Value::Array(values));
+    if args.dry_run && context.is_json() {
+        report::print_json(&Value::Array(documents));
     }
-    refuse_closed(&operation, &closed, &[])?;
-    if args.to.is_none() && works.iter().all(Work::is_done) {
+    ensure_preflight_passed(&operation, &required_checks, &[])?;
+    if args.to.is_none() && role_upgrades.iter().all(RoleUpgrade::is_done) {
         for (name, releases) in &state.releases {
-            if let Some(why) = releases.as_ref().ok().and_then(Releases::unread) {
-                report::say(&format!("{name} may not know the newest version, its repositories could not be read: {why}"));
+            if let Some(reason) = releases.as_ref().ok().and_then(ReleaseFacts::refresh_error) {
+                report::print_message(&format!("{name} may not know the newest version, its repositories could not be read: {reason}"));
             }
         }
-        if let Some((newest, names)) = parts.last().and_then(|last| upgrade::lacking(cluster, *last, &state.releases)) {
+        if let Some((newest, names)) = parts.last().and_then(|last| upgrade::nodes_without_newest_release(cluster, *last, &state.releases))
+        {
             let names = names.join(", ");
-            report::say(&format!("MooseFS {newest} is not in the repositories of {names}: an upgrade without --to waits for them"));
+            report::print_message(&format!(
+                "MooseFS {newest} is not in the repositories of {names}: an upgrade without --to waits for them"
+            ));
         }
     }
-    if args.dry_run || works.iter().all(Work::is_done) {
-        return Ok(works);
+    if args.dry_run || role_upgrades.iter().all(RoleUpgrade::is_done) {
+        return Ok(role_upgrades);
     }
-    let mut words: Vec<String> = works.iter().filter(|w| !w.is_done()).map(|w| format!("{}: {}", w.part.word(), w.words())).collect();
-    words.extend(one_way);
-    operation.confirm(args.yes, &words.join("\n"))?;
-    Ok(works)
+    let mut lines: Vec<String> =
+        role_upgrades.iter().filter(|w| !w.is_done()).map(|w| format!("{}: {}", w.part.as_str(), w.summary())).collect();
+    lines.extend(irreversible_warning);
+    operation.confirm(args.yes, &lines.join("\n"))?;
+    Ok(role_upgrades)
 }
 
-/// mfsctl's own playbook, or the site's, which adds to it.
-fn load(dir: Option<&Path>) -> Result<Playbook> {
-    let ours = playbook::embedded("upgrade")?;
-    let Some(dir) = dir else { return Ok(ours) };
+/// Returns the built-in `upgrade` playbook, or the site's `upgrade.yaml` from `dir`, which must extend the built-in one.
+fn load_upgrade_playbook(dir: Option<&Path>) -> Result<Playbook> {
+    let built_in = playbook::load_embedded_playbook("upgrade")?;
+    let Some(dir) = dir else { return Ok(built_in) };
     let path = dir.join("upgrade.yaml");
     let bytes = std::fs::read(&path).map_err(|e| {
         Error::input(format!("{}: {e}", path.display()))
             .hint("start with the output of `mfsctl playbook show upgrade --format json`, which is valid YAML")
     })?;
-    let site = playbook::read(&path.display().to_string(), bytes)?;
-    playbook::extends(&site, &ours)?;
+    let site = playbook::parse_playbook_file(&path.display().to_string(), bytes)?;
+    playbook::check_site_playbook(&site, &built_in)?;
     Ok(site)
 }
 
-fn done(context: &Context, works: &[Work], word: &str) -> Result<()> {
-    if context.json() {
-        let parts: Vec<Value> = works.iter().map(|w| json!({ "part": w.part.word(), "to": w.version, "upgraded": w.left })).collect();
-        report::json(&json!({ "result": word, "parts": parts }));
+/// Prints the overall result of the upgrade and the version of each role.
+fn print_upgrade_result(context: &CommandContext, role_upgrades: &[RoleUpgrade], result_name: &str) -> Result<()> {
+    if context.is_json() {
+        let parts: Vec<Value> =
+            role_upgrades.iter().map(|w| json!({ "part": w.part.as_str(), "to": w.version, "upgraded": w.remaining_nodes })).collect();
+        report::print_json(&json!({ "result": result_name, "parts": parts }));
     }
-    let versions: Vec<String> = works.iter().map(|w| format!("{} {}", w.part.word(), w.version)).collect();
-    report::say(&format!("{word}: {}", versions.join(", ")));
+    let versions: Vec<String> = role_upgrades.iter().map(|w| format!("{} {}", w.part.as_str(), w.version)).collect();
+    report::print_message(&format!("{result_name}: {}", versions.join(", ")));
     Ok(())
 }
 
-/// An end when something was upgraded already: it is no refusal any more, and not true that nothing was changed.
-fn halfway(error: Error) -> Error {
+/// Rewords an error that occurred after something was upgraded: a refusal becomes an incomplete run, and the message no longer claims that
+/// nothing was changed.
+fn reword_after_partial_upgrade(error: Error) -> Error {
     error.after_changes("what was upgraded so far stays")
 }
 
-/// The end of a part that halted: what stands, and what was left alone.
-fn halted(message: String) -> Error {
-    Error::new(Kind::Incomplete, message)
+/// Returns the error for an upgrade that halted, with a hint on how to resume. `message` describes the current state and the nodes that
+/// were not changed.
+fn halted_upgrade_error(message: String) -> Error {
+    Error::new(ErrorKind::Incomplete, message)
         .hint("fix it, then run the same command again: it continues there and restarts nothing that is done")
 }
 
@@ -325,22 +348,26 @@ fn halted(message: String) -> Error {
 mod tests {
     use super::*;
 
-    /// One that is killed before it wrote its list of chunks reads all its disks at the next start.
+    /// A chunkserver that is killed before it has written its chunk list rescans all its disks at the next start.
     #[test]
-    fn a_chunkserver_gets_as_long_for_its_stop_as_its_unit_allows() {
-        let command = <Args as clap::Args>::augment_args(clap::Command::new("upgrade"));
+    fn default_stop_timeout_matches_the_chunkserver_unit() {
+        let command = <UpgradeArgs as clap::Args>::augment_args(clap::Command::new("upgrade"));
         let matches = command.try_get_matches_from(["upgrade", "all"]).unwrap();
-        let args = <Args as clap::FromArgMatches>::from_arg_matches(&matches).unwrap();
+        let args = <UpgradeArgs as clap::FromArgMatches>::from_arg_matches(&matches).unwrap();
         assert_eq!(args.stop_within, Duration::from_secs(600));
     }
 
     #[test]
-    fn a_refusal_halfway_does_not_say_that_nothing_was_changed() {
-        let error = halfway(Error::refused("1 of 9 pre-checks failed").hint("order: first the masters"));
-        assert_eq!((error.kind, error.hints.len()), (Kind::Incomplete, 1));
+    fn refusal_after_partial_upgrade_does_not_claim_nothing_changed() {
+        let error = reword_after_partial_upgrade(Error::refused("1 of 9 pre-checks failed").hint("order: first the masters"));
+        assert_eq!((error.kind, error.hints.len()), (ErrorKind::Incomplete, 1));
         assert_eq!(error.message(), "stopped, what was upgraded so far stays: 1 of 9 pre-checks failed");
-        for (kind, then) in [(Kind::Refused, Kind::Incomplete), (Kind::Locked, Kind::Locked), (Kind::Interrupted, Kind::Interrupted)] {
-            let error = halfway(Error::new(kind, "m1: why").nothing_changed());
+        for (kind, then) in [
+            (ErrorKind::Refused, ErrorKind::Incomplete),
+            (ErrorKind::Locked, ErrorKind::Locked),
+            (ErrorKind::Interrupted, ErrorKind::Interrupted),
+        ] {
+            let error = reword_after_partial_upgrade(Error::new(kind, "m1: why").nothing_changed());
             assert_eq!((error.kind, error.message().as_str()), (then, "m1: why; what was upgraded so far stays"));
         }
     }

@@ -1,166 +1,190 @@
-//! One action on one host, with its repeats and deadline.
+//! Executes actions on one host, including their retries and deadlines. The entry point is [`execute_action`].
 
 use std::time::{Duration, Instant};
 
-use super::error::ActError;
-use super::interrupt::Interrupt;
+use super::error::ActionError;
+use super::interrupt::InterruptFlag;
 use super::program;
 use super::script::{self, FILE_CHANGED};
-use crate::remote::{Exit, Output, RemoteError, Request, Transport};
-use crate::step::{Action, ActionKind, Otherwise, Progress, Run};
+use crate::remote::{CommandExit, CommandOutput, CommandRequest, RemoteError, Transport};
+use crate::step::{ActionCommand, ActionKind, ActionProgress, GuardFailurePolicy, HostAction};
 
+/// How an action ended successfully.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Done {
+pub enum ActionOutcome {
     Changed,
-    /// Its guard said that it is not needed.
+    /// The guard found that the action is not needed. Holds the description of the guard's condition.
     Skipped(String),
 }
 
-pub fn act(action: &Action, transport: &mut dyn Transport, interrupt: &Interrupt, progress: &dyn Fn(Progress)) -> Result<Done, ActError> {
+/// Executes one action on a host. An action with a polling interval is repeated until it succeeds, and reports to `progress` meanwhile.
+pub fn execute_action(
+    action: &HostAction,
+    transport: &mut dyn Transport,
+    interrupt: &InterruptFlag,
+    progress: &dyn Fn(ActionProgress),
+) -> Result<ActionOutcome, ActionError> {
     match &action.kind {
-        ActionKind::Run(run @ Run { every: Some(every), .. }) => wait(action, run, *every, transport, interrupt, progress),
-        _ => judge(action, &once(action, transport)?),
+        ActionKind::Run(run @ ActionCommand { retry_interval: Some(every), .. }) => {
+            poll_until_success(action, run, *every, transport, interrupt, progress)
+        }
+        _ => classify_output(action, &run_once(action, transport)?),
     }
 }
 
-/// Carries out actions in order, files that follow each other in one command. Gives how those that ended well did, and why the
-/// next one did not.
-pub fn act_all(
-    actions: &[Action],
+/// Executes a batch of actions with one remote command. The batch is a single action or several file writes, as determined by
+/// [`batch_len`].
+///
+/// Returns the outcomes of the actions that succeeded, in order, and the error of the first action that failed.
+pub fn execute_batch(
+    actions: &[HostAction],
     transport: &mut dyn Transport,
-    interrupt: &Interrupt,
-    progress: &dyn Fn(Progress),
-) -> (Vec<Done>, Option<ActError>) {
+    interrupt: &InterruptFlag,
+    progress: &dyn Fn(ActionProgress),
+) -> (Vec<ActionOutcome>, Option<ActionError>) {
     if let [action] = actions {
-        return match act(action, transport, interrupt, progress) {
+        return match execute_action(action, transport, interrupt, progress) {
             Ok(done) => (vec![done], None),
             Err(error) => (Vec::new(), Some(error)),
         };
     }
-    let mut output = match transport.run(&script::write_files(actions.iter().filter_map(script::only_file))) {
+    let mut output = match transport.run(&script::build_write_request(actions.iter().filter_map(script::as_plain_write))) {
         Ok(output) => output,
         Err(error) => return (Vec::new(), Some(error.into())),
     };
-    let count = if output.success() { actions.len() } else { script::take_in_place(&mut output.stderr) };
-    let error = actions.get(count).and_then(|action| judge(action, &output).err());
-    (vec![Done::Changed; count], error)
+    let count = if output.success() { actions.len() } else { script::take_written_count(&mut output.stderr) };
+    let error = actions.get(count).and_then(|action| classify_output(action, &output).err());
+    (vec![ActionOutcome::Changed; count], error)
 }
 
-/// How many of these actions, from the first on, one command does.
-pub fn together(actions: &[Action]) -> usize {
-    actions.iter().take_while(|action| script::only_file(action).is_some()).count().max(1).min(actions.len())
+/// Returns how many of the leading actions can be executed by one remote command: a series of plain file writes, or otherwise one action.
+pub fn batch_len(actions: &[HostAction]) -> usize {
+    actions.iter().take_while(|action| script::as_plain_write(action).is_some()).count().max(1).min(actions.len())
 }
 
-/// Carries out an action and gives what it printed on standard output; nothing for what was waited for.
-pub fn heard(action: &Action, transport: &mut dyn Transport, interrupt: &Interrupt) -> Result<String, ActError> {
-    if matches!(&action.kind, ActionKind::Run(run) if run.every.is_some()) {
-        return act(action, transport, interrupt, &|_| {}).map(|_| String::new());
+/// Executes an action and returns its standard output. A polling action returns an empty string.
+pub fn execute_and_capture_stdout(
+    action: &HostAction,
+    transport: &mut dyn Transport,
+    interrupt: &InterruptFlag,
+) -> Result<String, ActionError> {
+    if matches!(&action.kind, ActionKind::Run(run) if run.retry_interval.is_some()) {
+        return execute_action(action, transport, interrupt, &|_| {}).map(|_| String::new());
     }
-    let output = once(action, transport)?;
-    judge(action, &output).map(|_| output.text())
+    let output = run_once(action, transport)?;
+    classify_output(action, &output).map(|_| output.stdout_text())
 }
 
-/// The action's command, which the node can run from now on.
-fn prepare(action: &Action, transport: &mut dyn Transport) -> Result<Request, ActError> {
-    if action.calls_program() {
-        program::provide(transport)?;
+/// Returns the remote request for an action, after uploading the node program if the action calls it.
+fn prepare_request(action: &HostAction, transport: &mut dyn Transport) -> Result<CommandRequest, ActionError> {
+    if action.calls_node_program() {
+        program::ensure_node_program(transport)?;
     }
-    Ok(script::request(action))
+    Ok(script::build_request(action))
 }
 
-fn once(action: &Action, transport: &mut dyn Transport) -> Result<Output, ActError> {
-    let request = prepare(action, transport)?;
+/// Runs the command of an action once and returns its output without evaluating it.
+fn run_once(action: &HostAction, transport: &mut dyn Transport) -> Result<CommandOutput, ActionError> {
+    let request = prepare_request(action, transport)?;
     Ok(transport.run(&request)?)
 }
 
-fn judge(action: &Action, output: &Output) -> Result<Done, ActError> {
-    if let Exit::Code(code) = output.exit
-        && script::good_ends(action).contains(&code)
+/// Classifies the output of an action's command as a success, a skip, a violated precondition or a failure.
+fn classify_output(action: &HostAction, output: &CommandOutput) -> Result<ActionOutcome, ActionError> {
+    if let CommandExit::Code(code) = output.exit
+        && script::success_codes(action).contains(&code)
     {
-        return Ok(Done::Changed);
+        return Ok(ActionOutcome::Changed);
     }
-    let stderr = output.error_text();
+    let stderr = output.stderr_text();
     let mut markers = action.guards.iter().enumerate().map(|(index, guard)| (guard, script::guard_failure_marker(index)));
     if let Some((guard, marker)) = markers.find(|(_, marker)| stderr.lines().any(|line| line == marker)) {
-        return match guard.otherwise {
-            Otherwise::Skip => Ok(Done::Skipped(guard.because.clone())),
-            Otherwise::Stop => Err(ActError::NotAsPlanned { because: guard.because.clone(), found: stderr.replace(&marker, "") }),
+        return match guard.on_failure {
+            GuardFailurePolicy::Skip => Ok(ActionOutcome::Skipped(guard.description.clone())),
+            GuardFailurePolicy::Stop => {
+                Err(ActionError::PreconditionFailed { because: guard.description.clone(), found: stderr.replace(&marker, "") })
+            }
         };
     }
     if stderr.lines().any(|line| line == FILE_CHANGED) {
         let because = "the file is unchanged since the plan was made".to_owned();
-        return Err(ActError::NotAsPlanned { because, found: String::new() });
+        return Err(ActionError::PreconditionFailed { because, found: String::new() });
     }
-    Err(ActError::Command { status: status_words(&output.exit), output: last_words(output) })
+    Err(ActionError::Command { status: format_exit_status(&output.exit), output: output_tail(output) })
 }
 
-fn wait(
-    action: &Action,
-    run: &Run,
-    every: Duration,
+/// Repeats the command of an action at the given interval until it succeeds.
+///
+/// Fails when the deadline passes, when the operator interrupts, or when the command has returned an exit status that is declared hopeless
+/// for longer than its allowed time.
+fn poll_until_success(
+    action: &HostAction,
+    run: &ActionCommand,
+    interval: Duration,
     transport: &mut dyn Transport,
-    interrupt: &Interrupt,
-    progress: &dyn Fn(Progress),
-) -> Result<Done, ActError> {
-    let mut request = prepare(action, transport)?;
-    let end = Instant::now() + run.deadline;
-    let (mut told, mut in_vain, mut since) = (String::new(), Duration::ZERO, Instant::now());
+    interrupt: &InterruptFlag,
+    progress: &dyn Fn(ActionProgress),
+) -> Result<ActionOutcome, ActionError> {
+    let mut request = prepare_request(action, transport)?;
+    let deadline = Instant::now() + run.timeout;
+    let (mut last_note, mut hopeless_time, mut since) = (String::new(), Duration::ZERO, Instant::now());
     loop {
-        let left = end.saturating_duration_since(Instant::now());
-        request.deadline = left.clamp(Duration::from_secs(1), Duration::from_secs(60));
+        let left = deadline.saturating_duration_since(Instant::now());
+        request.timeout = left.clamp(Duration::from_secs(1), Duration::from_secs(60));
         let output = match transport.run(&request) {
             Err(RemoteError::Timeout { .. }) => None,
             other => Some(other?),
         };
         if let Some(output) = &output {
             if run.shows_resync
-                && let Some(now) = Progress::of_resync(&output.text())
+                && let Some(now) = ActionProgress::from_drbd_status(&output.stdout_text())
             {
                 progress(now);
             }
-            if run.tells && !output.success() {
-                let now = output.text().lines().next().unwrap_or_default().to_owned();
-                if now != told {
-                    told.clone_from(&now);
-                    progress(Progress { fraction: None, note: now });
+            if run.shows_status_line && !output.success() {
+                let now = output.stdout_text().lines().next().unwrap_or_default().to_owned();
+                if now != last_note {
+                    last_note.clone_from(&now);
+                    progress(ActionProgress { fraction: None, note: now });
                 }
             }
-            let patience = match &output.exit {
-                Exit::Code(code) => run.hopeless.get(code),
-                Exit::Signal(_) => None,
+            let hopeless_timeout = match &output.exit {
+                CommandExit::Code(code) => run.fatal_codes.get(code),
+                CommandExit::Signal(_) => None,
             };
-            if patience.is_some() {
-                in_vain += since.elapsed();
+            if hopeless_timeout.is_some() {
+                hopeless_time += since.elapsed();
             }
-            match judge(action, output) {
-                Err(ActError::Command { .. }) if patience.is_none_or(|patience| in_vain < *patience) => {}
-                end => return end,
+            match classify_output(action, output) {
+                Err(ActionError::Command { .. }) if hopeless_timeout.is_none_or(|hopeless_timeout| hopeless_time < *hopeless_timeout) => {}
+                deadline => return deadline,
             }
         }
         since = Instant::now();
-        let left = end.saturating_duration_since(Instant::now());
+        let left = deadline.saturating_duration_since(Instant::now());
         if left.is_zero() {
-            let output = output.map(|o| last_words(&o)).unwrap_or_default();
-            return Err(ActError::Waited { deadline: run.deadline, output });
+            let output = output.map(|o| output_tail(&o)).unwrap_or_default();
+            return Err(ActionError::TimedOut { deadline: run.timeout, output });
         }
-        if interrupt.requested() {
-            return Err(ActError::Interrupted);
+        if interrupt.is_requested() {
+            return Err(ActionError::Interrupted);
         }
-        std::thread::sleep(every.min(left));
+        std::thread::sleep(interval.min(left));
         transport.keep_alive()?;
     }
 }
 
-fn status_words(exit: &Exit) -> String {
+fn format_exit_status(exit: &CommandExit) -> String {
     match exit {
-        Exit::Code(code) => format!("exit status {code}"),
-        Exit::Signal(signal) => format!("killed by SIG{signal}"),
+        CommandExit::Code(code) => format!("exit status {code}"),
+        CommandExit::Signal(signal) => format!("killed by SIG{signal}"),
     }
 }
 
-fn last_words(output: &Output) -> String {
-    let stderr = output.error_text();
-    let text = if stderr.trim().is_empty() { output.text() } else { stderr };
+/// Returns the last 12 non-blank lines of standard error, or of standard output if standard error is blank.
+fn output_tail(output: &CommandOutput) -> String {
+    let stderr = output.stderr_text();
+    let text = if stderr.trim().is_empty() { output.stdout_text() } else { stderr };
     let lines: Vec<&str> = text.lines().filter(|l| !l.trim().is_empty()).collect();
     lines[lines.len().saturating_sub(12)..].join("\n")
 }
@@ -172,37 +196,44 @@ mod tests {
 
     use super::*;
     use crate::playbook;
-    use crate::playbook::plan::{self, Scope};
-    use crate::remote::fake::{FakeConnector, Reply, output};
-    use crate::remote::{Connect, Target};
-    use crate::step::Outcome;
-    use crate::step::testing::World;
+    use crate::playbook::plan::{self, PlanScope};
+    use crate::remote::fake::{FakeConnector, FakeReply, fake_output};
+    use crate::remote::{ConnectionTarget, Connector};
+    use crate::step::StepOutcome;
+    use crate::step::testing::StepFixture;
 
-    fn on(reply: Reply, action: &Action) -> Result<Done, ActError> {
+    /// Executes an action on a fake host that answers every command with `reply`.
+    fn execute_with_reply(reply: FakeReply, action: &HostAction) -> Result<ActionOutcome, ActionError> {
         let fake = FakeConnector::new();
-        fake.host("n").otherwise(reply);
-        let mut transport = fake.connect(&Target { name: "n".to_owned(), ..Target::default() }).unwrap();
-        act(action, transport.as_mut(), &Interrupt::default(), &|_| {})
+        fake.host("n").set_default_reply(reply);
+        let mut transport = fake.connect(&ConnectionTarget { name: "n".to_owned(), ..ConnectionTarget::default() }).unwrap();
+        execute_action(action, transport.as_mut(), &InterruptFlag::default(), &|_| {})
     }
 
     #[test]
-    fn a_failure_tells_how_the_command_ended_and_what_it_said() {
-        let failure = |reply| on(reply, &Action::run("x", ["x"])).unwrap_err();
-        assert_eq!(failure(Reply::signal("KILL")).to_string(), "killed by SIGKILL");
-        assert_eq!(failure(Reply::exit(5, "mkfs.xfs: cannot open\n")).to_string(), "exit status 5\n    mkfs.xfs: cannot open");
-        assert!(matches!(failure(Reply::lose()), ActError::Remote(RemoteError::Lost { .. })), "that is no failure of the command");
+    fn failure_reports_exit_status_and_output() {
+        let failure = |reply| execute_with_reply(reply, &HostAction::run("x", ["x"])).unwrap_err();
+        assert_eq!(failure(FakeReply::signal("KILL")).to_string(), "killed by SIGKILL");
+        assert_eq!(failure(FakeReply::exit(5, "mkfs.xfs: cannot open\n")).to_string(), "exit status 5\n    mkfs.xfs: cannot open");
+        assert!(
+            matches!(failure(FakeReply::lose_connection()), ActionError::Remote(RemoteError::Lost { .. })),
+            "that is no failure of the command"
+        );
     }
 
     #[test]
     fn a_guard_skips_or_stops() {
-        let no = || Reply::exit(1, format!("ext4 found\n{}\n", script::GUARD_SAYS_NO));
-        assert_eq!(on(no(), &Action::run("x", ["x"]).only_if("it is empty", ["y"])).unwrap(), Done::Skipped("it is empty".to_owned()));
-        let error = on(no(), &Action::run("x", ["x"]).require("it is empty", ["y"])).unwrap_err().to_string();
+        let no = || FakeReply::exit(1, format!("ext4 found\n{}\n", script::GUARD_FAILED));
+        assert_eq!(
+            execute_with_reply(no(), &HostAction::run("x", ["x"]).only_if("it is empty", ["y"])).unwrap(),
+            ActionOutcome::Skipped("it is empty".to_owned())
+        );
+        let error = execute_with_reply(no(), &HostAction::run("x", ["x"]).require("it is empty", ["y"])).unwrap_err().to_string();
         assert!(error.contains("it is empty") && error.contains("ext4 found"), "{error}");
-        let failed = on(Reply::exit(1, "cannot open\n"), &Action::run("x", ["x"]).only_if("it is empty", ["y"]));
-        assert!(matches!(failed, Err(ActError::Command { .. })), "the command itself failed: {failed:?}");
-        let edited = on(Reply::exit(1, format!("{FILE_CHANGED}\n")), &Action::run("x", ["x"]));
-        assert!(matches!(edited, Err(ActError::NotAsPlanned { .. })), "{edited:?}");
+        let failed = execute_with_reply(FakeReply::exit(1, "cannot open\n"), &HostAction::run("x", ["x"]).only_if("it is empty", ["y"]));
+        assert!(matches!(failed, Err(ActionError::Command { .. })), "the command itself failed: {failed:?}");
+        let edited = execute_with_reply(FakeReply::exit(1, format!("{FILE_CHANGED}\n")), &HostAction::run("x", ["x"]));
+        assert!(matches!(edited, Err(ActionError::PreconditionFailed { .. })), "{edited:?}");
     }
 
     #[test]
@@ -211,81 +242,81 @@ mod tests {
         let file = dir.path().join("made");
         let run = |safe: &str, needed: &str| {
             let action =
-                Action::run("make", ["touch", file.to_str().unwrap()]).require("it is safe", [safe]).only_if("it is needed", [needed]);
-            act(&action, &mut crate::remote::local::LocalTransport::new("here"), &Interrupt::default(), &|_| {})
+                HostAction::run("make", ["touch", file.to_str().unwrap()]).require("it is safe", [safe]).only_if("it is needed", [needed]);
+            execute_action(&action, &mut crate::remote::local::LocalTransport::new("here"), &InterruptFlag::default(), &|_| {})
         };
         for safe in ["true", "false"] {
-            assert_eq!(run(safe, "false").unwrap(), Done::Skipped("it is needed".to_owned()));
+            assert_eq!(run(safe, "false").unwrap(), ActionOutcome::Skipped("it is needed".to_owned()));
         }
         let error = run("false", "true").unwrap_err();
         assert!(
-            matches!(&error, ActError::NotAsPlanned { because, found } if because == "it is safe" && found.trim().is_empty()),
+            matches!(&error, ActionError::PreconditionFailed { because, found } if because == "it is safe" && found.trim().is_empty()),
             "{error:?}"
         );
         assert!(!file.exists());
-        assert_eq!(run("true", "true").unwrap(), Done::Changed);
+        assert_eq!(run("true", "true").unwrap(), ActionOutcome::Changed);
         assert!(file.exists());
     }
 
     #[test]
-    fn waiting_ends_with_the_deadline_and_the_last_words() {
-        let action = Action::wait("w", ["x"], Duration::from_millis(5), Duration::from_millis(40));
-        let error = on(Reply::exit(1, "not yet\n"), &action).unwrap_err().to_string();
+    fn polling_timeout_reports_the_last_output() {
+        let action = HostAction::poll("w", ["x"], Duration::from_millis(5), Duration::from_millis(40));
+        let error = execute_with_reply(FakeReply::exit(1, "not yet\n"), &action).unwrap_err().to_string();
         assert!(error.contains("not yet"), "{error}");
     }
 
-    /// Masters that fail in turn: between two attempts none is on its way.
+    /// Models masters that fail in turn, so that no master is starting between two attempts.
     #[test]
-    fn what_is_hopeless_for_long_enough_ends_the_waiting() {
-        let patience = Duration::from_millis(60);
-        let waited = |in_vain: [i32; 2]| {
-            let asked = AtomicUsize::new(0);
-            let answer = move |_: &Request| {
-                let code = in_vain[asked.fetch_add(1, Ordering::Relaxed) % 2];
-                output(Exit::Code(code), b"nobody\n".to_vec(), Vec::new())
+    fn polling_stops_after_enough_time_in_a_hopeless_status() {
+        let timeout = Duration::from_millis(60);
+        let waited = |exit_codes: [i32; 2]| {
+            let calls = AtomicUsize::new(0);
+            let answer = move |_: &CommandRequest| {
+                let code = exit_codes[calls.fetch_add(1, Ordering::Relaxed) % 2];
+                fake_output(CommandExit::Code(code), b"nobody\n".to_vec(), Vec::new())
             };
-            let action = Action::wait("w", ["x"], Duration::from_millis(10), Duration::from_secs(1)).hopeless_after(4, patience);
+            let action = HostAction::poll("w", ["x"], Duration::from_millis(10), Duration::from_secs(1)).give_up_after(4, timeout);
             let began = Instant::now();
-            (on(Reply::from_fn(answer), &action).unwrap_err().to_string(), began.elapsed())
+            (execute_with_reply(FakeReply::from_fn(answer), &action).unwrap_err().to_string(), began.elapsed())
         };
         let (error, took) = waited([1, 4]);
-        assert!(error == "exit status 4\n    nobody" && took >= patience, "{error} {took:?}");
+        assert!(error == "exit status 4\n    nobody" && took >= timeout, "{error} {took:?}");
         assert!(waited([1, 1]).0.starts_with("not within 1 s"));
     }
 
     #[test]
-    fn what_is_waited_for_is_told_when_it_changes() {
+    fn polling_reports_its_note_only_when_it_changes() {
         let fake = FakeConnector::new();
-        let asked = AtomicUsize::new(0);
-        fake.host("n").otherwise(Reply::from_fn(move |_| {
-            let at = asked.fetch_add(1, Ordering::Relaxed);
-            let said = ["it checks\nmore\n", "it checks\n", "it loads\n"].get(at).copied();
-            output(Exit::Code(i32::from(said.is_some())), said.unwrap_or_default().into(), Vec::new())
+        let calls = AtomicUsize::new(0);
+        fake.host("n").set_default_reply(FakeReply::from_fn(move |_| {
+            let at = calls.fetch_add(1, Ordering::Relaxed);
+            let stdout = ["it checks\nmore\n", "it checks\n", "it loads\n"].get(at).copied();
+            fake_output(CommandExit::Code(i32::from(stdout.is_some())), stdout.unwrap_or_default().into(), Vec::new())
         }));
-        let mut transport = fake.connect(&Target { name: "n".to_owned(), ..Target::default() }).unwrap();
-        let told = RefCell::new(Vec::new());
-        let action = Action::wait("w", ["x"], Duration::from_millis(1), Duration::from_secs(10)).tells();
-        act(&action, transport.as_mut(), &Interrupt::default(), &|now| told.borrow_mut().push(now.note)).unwrap();
-        assert_eq!(told.into_inner(), ["it checks", "it loads"]);
+        let mut transport = fake.connect(&ConnectionTarget { name: "n".to_owned(), ..ConnectionTarget::default() }).unwrap();
+        let notes = RefCell::new(Vec::new());
+        let action = HostAction::poll("w", ["x"], Duration::from_millis(1), Duration::from_secs(10)).with_status_line();
+        execute_action(&action, transport.as_mut(), &InterruptFlag::default(), &|now| notes.borrow_mut().push(now.note)).unwrap();
+        assert_eq!(notes.into_inner(), ["it checks", "it loads"]);
     }
 
-    /// What a first provision costs, told by what does not depend on the machine: commands sent to a host, one after the other, and how
-    /// often its systemd reads all its units again, which takes a second or more.
+    /// Measures the cost of a first provision in machine-independent terms: the sequential commands sent to a host, and how often systemd
+    /// reloads all its units, which takes a second or more.
     #[test]
     fn a_first_provision_sends_few_commands() {
-        let world = World::new();
-        let playbook = playbook::embedded("provision").unwrap();
-        let plan = plan::plan(&playbook, &world.cluster, &world.state, &Scope::default(), &world.options).unwrap();
+        let world = StepFixture::new();
+        let playbook = playbook::load_embedded_playbook("provision").unwrap();
+        let plan = plan::build_plan(&playbook, &world.cluster, &world.state, &PlanScope::default(), &world.options).unwrap();
         let cost = |name: &str| {
             let (mut commands, mut reloads) = (0, 0);
             let host = plan.host(name).unwrap();
-            assert!(host.refusal().is_none(), "{:?}", host.refusal());
+            assert!(host.first_refusal().is_none(), "{:?}", host.first_refusal());
             for step in host.stages.iter().flat_map(|s| &s.steps) {
-                let Outcome::Do(actions) = &step.outcome else { continue };
+                let StepOutcome::Actions(actions) = &step.outcome else { continue };
                 let mut left = actions.as_slice();
                 while !left.is_empty() {
                     commands += 1;
-                    left = &left[together(left)..];
+                    left = &left[batch_len(left)..];
                 }
                 let reads_units =
                     |word: &String| ["enable", "disable", "daemon-reload"].iter().any(|verb| word.split(' ').any(|w| w == *verb));

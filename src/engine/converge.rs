@@ -1,140 +1,147 @@
-//! Plan, act, observe, and plan again until nothing is left: a command succeeds only when the last plan is empty.
+//! Repeats plan, act and observe until the plan is empty; only then has a command succeeded. The entry point is [`converge_cluster`].
 
 use std::collections::BTreeSet;
 
-use super::event::Sink;
+use super::event::EventSink;
 use super::fleet::Fleet;
-use super::interrupt::Interrupt;
-use super::run::{self, HostResult, Results, StopKind, Stopped};
+use super::interrupt::InterruptFlag;
+use super::run::{self, HostResult, HostResults, HostStop, StopKind};
 use crate::error::Result;
-use crate::inventory::model::{Cluster, Role};
-use crate::playbook::plan::{self, Plan, Scope};
+use crate::inventory::model::{Cluster, NodeRole};
+use crate::playbook::plan::{self, ClusterPlan, PlanScope};
 use crate::playbook::{self, Playbook};
-use crate::step::{ClusterState, RunOptions, facts_of, why_unknown};
+use crate::step::{ClusterState, RunOptions, facts_of, survey_failure_reason};
 
-/// Passes after which something that never holds is reported instead of tried again. A secret that two sides must know needs three:
-/// both are accepted, the new one is used, the old one is forgotten.
-const PASSES: usize = 5;
-/// The stage that is named for what is found when all have run.
-const VERIFY: &str = "verify";
+/// The number of passes after which a change that does not persist is reported instead of retried. Rotating a shared secret needs three
+/// passes: accept both secrets, use the new one, and forget the old one.
+const MAX_PASSES: usize = 5;
+/// The stage name under which problems are reported that are found after all stages have run.
+const VERIFY_STAGE: &str = "verify";
 
-/// What a playbook has to do with the nodes as they were seen.
-pub struct Job<'a> {
+/// A playbook together with the observed cluster state and the plan that results from both.
+pub struct PlaybookJob<'a> {
     playbook: Playbook,
     cluster: &'a Cluster,
-    scope: Scope,
+    scope: PlanScope,
     options: RunOptions,
     pub state: ClusterState,
-    pub plan: Plan,
+    pub plan: ClusterPlan,
 }
 
-impl<'a> Job<'a> {
-    /// Plans it, by mfsctl's own playbook of that name.
-    pub fn new(playbook: &str, cluster: &'a Cluster, scope: Scope, options: RunOptions, state: ClusterState) -> Result<Self> {
-        let playbook = playbook::embedded(playbook)?;
-        let plan = plan::plan(&playbook, cluster, &state, &scope, &options)?;
+impl<'a> PlaybookJob<'a> {
+    /// Creates a job for the embedded playbook of that name and computes its first plan.
+    pub fn new(playbook: &str, cluster: &'a Cluster, scope: PlanScope, options: RunOptions, state: ClusterState) -> Result<Self> {
+        let playbook = playbook::load_embedded_playbook(playbook)?;
+        let plan = plan::build_plan(&playbook, cluster, &state, &scope, &options)?;
         Ok(Self { playbook, cluster, scope, options, state, plan })
     }
 
-    /// Plans again with what was seen since.
-    pub fn see(&mut self, seen: ClusterState) -> Result<()> {
-        self.state.extend(seen);
-        self.plan = plan::plan(&self.playbook, self.cluster, &self.state, &self.scope, &self.options)?;
+    /// Merges newly observed hosts into the state and computes the plan again.
+    pub fn replan(&mut self, observed: ClusterState) -> Result<()> {
+        self.state.extend(observed);
+        self.plan = plan::build_plan(&self.playbook, self.cluster, &self.state, &self.scope, &self.options)?;
         Ok(())
     }
 }
 
+/// The result of [`converge_cluster`], accumulated over all passes.
 #[derive(Debug, Default)]
-pub struct Converged {
-    pub hosts: Results,
-    /// Notes of the last plan that the operator has not seen: with the first plan, which is shown when there is something to do.
+pub struct ConvergeResult {
+    pub hosts: HostResults,
+    /// The notes of the last plan that the operator has not seen yet. Those of the first plan were printed with it, unless it was empty.
     pub notes: Vec<String>,
 }
 
-/// Runs the first plan, then observes and plans again until nothing is left or nothing more can be done.
-pub fn converge(mut job: Job, fleet: &mut Fleet, interrupt: &Interrupt, sink: Sink) -> Result<Converged> {
-    let mut total = Results::new();
+/// Executes the job's plan, then observes and plans again until the plan is empty or no progress is made. Failures on hosts are part of the
+/// result; an error means that planning failed.
+pub fn converge_cluster(mut job: PlaybookJob, fleet: &mut Fleet, interrupt: &InterruptFlag, sink: EventSink) -> Result<ConvergeResult> {
+    let mut total = HostResults::new();
     let shown = if job.plan.is_empty() { Vec::new() } else { job.plan.notes.clone() };
-    for pass in 1..=PASSES {
-        let results = run::run(&job.plan, fleet, interrupt, sink);
-        let acted: BTreeSet<String> = results.iter().filter(|(_, r)| touched(r)).map(|(node, _)| node.clone()).collect();
+    for pass in 1..=MAX_PASSES {
+        let results = run::execute_plan(&job.plan, fleet, interrupt, sink);
+        let acted: BTreeSet<String> = results.iter().filter(|(_, r)| may_have_changed(r)).map(|(node, _)| node.clone()).collect();
         let progress = results.values().any(|r| !r.done.is_empty());
-        run::add(&mut total, results);
-        if acted.is_empty() || interrupt.requested() || (pass > 1 && !progress) {
+        run::merge_results(&mut total, results);
+        if acted.is_empty() || interrupt.is_requested() || (pass > 1 && !progress) {
             break;
         }
-        // Only hosts that were touched can have changed, and the masters, which others act upon.
-        let again: BTreeSet<String> = acted.into_iter().chain(job.cluster.names(Role::Master)).collect();
-        let seen = fleet.observe(&again, sink);
-        if is_unlocked(job.cluster, &job.state, &seen) {
-            note_unlocked(&mut total, job.cluster, &seen);
+        // Only the hosts that were acted on can have changed, and the masters, which are affected by actions on other hosts.
+        let to_observe: BTreeSet<String> = acted.into_iter().chain(job.cluster.names_with_role(NodeRole::Master)).collect();
+        let observed = fleet.observe(&to_observe, sink);
+        if has_lost_operator_lock(job.cluster, &job.state, &observed) {
+            record_lost_lock(&mut total, job.cluster, &observed);
             break;
         }
-        job.see(seen)?;
+        job.replan(observed)?;
         tracing::debug!(target: "check", pass, actions_left = job.plan.len(), "verified the result by planning again");
-        forget_repaired(&mut total, &job.plan);
+        clear_resolved_failures(&mut total, &job.plan);
         if job.plan.is_empty() {
-            note_unseen(&mut total, &job.plan);
+            record_unverified_hosts(&mut total, &job.plan);
             break;
         }
-        if pass == PASSES {
-            note_leftovers(&mut total, &job.plan);
+        if pass == MAX_PASSES {
+            record_unconverged_hosts(&mut total, &job.plan);
         }
     }
     let notes = job.plan.notes.into_iter().filter(|note| !shown.contains(note)).collect();
-    Ok(Converged { hosts: total, notes })
+    Ok(ConvergeResult { hosts: total, notes })
 }
 
-/// Whether the last master was lost, and the operator lock with it: on chunkservers and clients somebody else may be at work by now.
-fn is_unlocked(cluster: &Cluster, before: &ClusterState, now: &ClusterState) -> bool {
-    let any = |state: &ClusterState| cluster.with_role(Role::Master).any(|master| facts_of(state, &master.name).is_some());
+/// Returns whether the last reachable master was lost, and with it the operator lock. Another operator may then be working on the
+/// chunkservers and clients.
+fn has_lost_operator_lock(cluster: &Cluster, before: &ClusterState, now: &ClusterState) -> bool {
+    let any = |state: &ClusterState| cluster.nodes_with_role(NodeRole::Master).any(|master| facts_of(state, &master.name).is_some());
     any(before) && !any(now)
 }
 
-fn note_unlocked(total: &mut Results, cluster: &Cluster, now: &ClusterState) {
-    for master in cluster.with_role(Role::Master) {
+/// Records an unclear result for each master, with the reason why it cannot be observed. A more definite stop reason is kept.
+fn record_lost_lock(total: &mut HostResults, cluster: &Cluster, now: &ClusterState) {
+    for master in cluster.nodes_with_role(NodeRole::Master) {
         let result = total.entry(master.name.clone()).or_default();
         if result.stopped.as_ref().is_none_or(|s| s.kind == StopKind::Unclear) {
-            result.stopped = Some(Stopped::at(VERIFY, StopKind::Unclear, why_unknown(now, &master.name)));
+            result.stopped = Some(HostStop::in_stage(VERIFY_STAGE, StopKind::Unclear, survey_failure_reason(now, &master.name)));
         }
     }
 }
 
-/// Whether a host may be different now.
-fn touched(result: &HostResult) -> bool {
-    let begun = |s: &Stopped| s.action.is_some() && !matches!(s.kind, StopKind::Interrupted);
+/// Returns whether the host may have changed: an action completed, or one was started and then failed.
+fn may_have_changed(result: &HostResult) -> bool {
+    let begun = |s: &HostStop| s.action.is_some() && !matches!(s.kind, StopKind::Interrupted);
     !result.done.is_empty() || result.stopped.as_ref().is_some_and(begun)
 }
 
-/// What failed, or was unclear, and is now as it should be, did not fail after all: a wait that was too short, an answer that was lost.
-fn forget_repaired(total: &mut Results, plan: &Plan) {
+/// Clears the failed or unclear result of each host that the new plan finds in the desired state. The cause was then only a wait that was
+/// too short or a lost response.
+fn clear_resolved_failures(total: &mut HostResults, plan: &ClusterPlan) {
     for (node, result) in total {
-        let as_wanted = plan.host(node).is_some_and(|h| h.unknown.is_none() && h.refusal().is_none() && h.actions().next().is_none());
-        if as_wanted && result.stopped.as_ref().is_some_and(|s| matches!(s.kind, StopKind::Failed | StopKind::Unclear)) {
+        let is_converged =
+            plan.host(node).is_some_and(|h| h.unknown.is_none() && h.first_refusal().is_none() && h.actions().next().is_none());
+        if is_converged && result.stopped.as_ref().is_some_and(|s| matches!(s.kind, StopKind::Failed | StopKind::Unclear)) {
             result.stopped = None;
         }
     }
 }
 
-/// A host that cannot be looked at after its change has no plan, and is not as wanted for that.
-fn note_unseen(total: &mut Results, plan: &Plan) {
+/// Records an unclear result for each host that was changed but could not be observed afterwards. Its plan is empty, but that does not
+/// prove that it is in the desired state.
+fn record_unverified_hosts(total: &mut HostResults, plan: &ClusterPlan) {
     for host in &plan.hosts {
         let changed = total.get_mut(&host.node).filter(|result| result.stopped.is_none() && !result.done.is_empty());
         if let (Some(reason), Some(result)) = (&host.unknown, changed) {
             let reason = format!("it was changed, but could not be examined afterwards: {reason}");
-            result.stopped = Some(Stopped::at(VERIFY, StopKind::Unclear, reason));
+            result.stopped = Some(HostStop::in_stage(VERIFY_STAGE, StopKind::Unclear, reason));
         }
     }
 }
 
-/// What still is to be done after the last pass did not hold.
-fn note_leftovers(total: &mut Results, plan: &Plan) {
+/// Records a failure for each host that still has actions after the last pass, which means that its changes did not persist.
+fn record_unconverged_hosts(total: &mut HostResults, plan: &ClusterPlan) {
     for host in &plan.hosts {
         let left: Vec<&str> = host.actions().map(|a| a.title.as_str()).collect();
         let result = total.entry(host.node.clone()).or_default();
         if !left.is_empty() && result.stopped.is_none() {
-            let reason = format!("done {PASSES} times, but something undoes it: {}", left.join("; "));
-            result.stopped = Some(Stopped::at(VERIFY, StopKind::Failed, reason));
+            let reason = format!("done {MAX_PASSES} times, but something undoes it: {}", left.join("; "));
+            result.stopped = Some(HostStop::in_stage(VERIFY_STAGE, StopKind::Failed, reason));
         }
     }
 }
@@ -142,58 +149,59 @@ fn note_leftovers(total: &mut Results, plan: &Plan) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::playbook::Stage;
+    use crate::playbook::PlaybookStage;
     use crate::playbook::plan::{HostPlan, HostStage, PlannedStep};
     use crate::remote::fake::FakeConnector;
-    use crate::step::testing::World;
-    use crate::step::{Action, Outcome};
+    use crate::step::testing::StepFixture;
+    use crate::step::{HostAction, StepOutcome};
 
-    /// One step of node1.
-    fn plan_of(unknown: Option<&str>, outcome: Outcome) -> Plan {
+    /// Returns a plan with one step on node1.
+    fn single_step_plan(unknown: Option<&str>, outcome: StepOutcome) -> ClusterPlan {
         let stages = vec![HostStage { id: "a".to_owned(), steps: vec![PlannedStep { name: "x", outcome }], undo: Vec::new() }];
-        Plan {
+        ClusterPlan {
             playbook: "test".to_owned(),
-            stages: vec![Stage { id: "a".to_owned(), ..Stage::default() }],
+            stages: vec![PlaybookStage { id: "a".to_owned(), ..PlaybookStage::default() }],
             hosts: vec![HostPlan { node: "node1".to_owned(), unknown: unknown.map(str::to_owned), stages }],
             notes: Vec::new(),
         }
     }
 
-    fn to_do() -> Outcome {
-        Outcome::Do(vec![Action::run("do a", ["do", "a"])])
+    fn pending_outcome() -> StepOutcome {
+        StepOutcome::Actions(vec![HostAction::run("do a", ["do", "a"])])
     }
 
     #[test]
-    fn what_is_still_to_do_after_the_last_pass_is_a_failure() {
-        let mut total = Results::new();
-        note_leftovers(&mut total, &plan_of(None, to_do()));
+    fn actions_left_after_the_last_pass_are_a_failure() {
+        let mut total = HostResults::new();
+        record_unconverged_hosts(&mut total, &single_step_plan(None, pending_outcome()));
         assert_eq!(total["node1"].stopped.as_ref().map(|s| s.kind), Some(StopKind::Failed));
     }
 
     #[test]
-    fn a_failure_is_forgotten_only_where_nothing_is_left_to_do() {
-        let stays = |kind: StopKind, unknown: Option<&str>, outcome: Outcome| {
-            let result = HostResult { stopped: Some(Stopped::at("a", kind, "why".to_owned())), ..HostResult::default() };
-            let mut total = Results::from([("node1".to_owned(), result)]);
-            forget_repaired(&mut total, &plan_of(unknown, outcome));
+    fn failure_is_cleared_only_on_a_converged_host() {
+        let stays = |kind: StopKind, unknown: Option<&str>, outcome: StepOutcome| {
+            let result = HostResult { stopped: Some(HostStop::in_stage("a", kind, "why".to_owned())), ..HostResult::default() };
+            let mut total = HostResults::from([("node1".to_owned(), result)]);
+            clear_resolved_failures(&mut total, &single_step_plan(unknown, outcome));
             total["node1"].stopped.is_some()
         };
-        let well = || Outcome::Unchanged("it is as wanted".to_owned());
-        assert!(!stays(StopKind::Failed, None, well()) && !stays(StopKind::Unclear, None, well()));
-        assert!(stays(StopKind::Interrupted, None, well()));
-        assert!(stays(StopKind::Failed, Some("no route"), well()));
-        assert!(stays(StopKind::Failed, None, to_do()));
-        assert!(stays(StopKind::Failed, None, Outcome::refused("it is wrong", "mend it")));
+        let unchanged = || StepOutcome::Unchanged("it is as wanted".to_owned());
+        assert!(!stays(StopKind::Failed, None, unchanged()) && !stays(StopKind::Unclear, None, unchanged()));
+        assert!(stays(StopKind::Interrupted, None, unchanged()));
+        assert!(stays(StopKind::Failed, Some("no route"), unchanged()));
+        assert!(stays(StopKind::Failed, None, pending_outcome()));
+        assert!(stays(StopKind::Failed, None, StepOutcome::refused("it is wrong", "mend it")));
     }
 
     #[test]
     fn nothing_more_is_done_without_the_operator_lock() {
         // None of these nodes answers a survey.
-        let (world, fake) = (World::new(), FakeConnector::new());
-        let mut job = Job::new("provision", &world.cluster, Scope::default(), RunOptions::default(), world.state.clone()).unwrap();
-        job.plan = plan_of(None, to_do());
+        let (world, fake) = (StepFixture::new(), FakeConnector::new());
+        let mut job =
+            PlaybookJob::new("provision", &world.cluster, PlanScope::default(), RunOptions::default(), world.state.clone()).unwrap();
+        job.plan = single_step_plan(None, pending_outcome());
         let mut fleet = Fleet::new(&world.cluster, &fake, 8);
-        let done = converge(job, &mut fleet, &Interrupt::default(), &|_| {}).unwrap();
+        let done = converge_cluster(job, &mut fleet, &InterruptFlag::default(), &|_| {}).unwrap();
         let stopped = |name: &str| done.hosts[name].stopped.as_ref().map(|s| s.kind);
         assert_eq!((stopped("node1"), stopped("node2")), (Some(StopKind::Unclear), Some(StopKind::Unclear)));
         assert!(done.hosts.len() == 2 && fake.host("node3").commands().is_empty(), "{:?}", done.hosts);

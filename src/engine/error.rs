@@ -1,28 +1,32 @@
-//! Why an action did not end well.
+//! The ways in which an action can fail. See [`ActionError`].
 
 use std::time::Duration;
 
 use crate::remote::RemoteError;
 
+/// The reason why an action did not succeed.
 #[derive(Debug, thiserror::Error)]
-pub enum ActError {
-    /// The node could not be spoken to; whether the action took effect is unknown.
+pub enum ActionError {
+    /// Communication with the node failed, so it is unknown whether the action took effect.
     #[error("{0}")]
     Remote(#[from] RemoteError),
-    #[error("{status}{}", indented(.output))]
+    /// The command ended with an unexpected exit status or was killed.
+    #[error("{status}{}", indent_lines(.output))]
     Command { status: String, output: String },
-    /// The host is not as planned for; nothing was changed.
-    #[error("not done, because this is not true: {because}{}", indented(.found))]
-    NotAsPlanned { because: String, found: String },
-    #[error("not within {} s{}", .deadline.as_secs(), indented(.output))]
-    Waited { deadline: Duration, output: String },
-    /// The node cannot have this mfsctl's program; nothing was changed.
+    /// The host is not in the state that the plan assumed. Nothing was changed.
+    #[error("not done, because this is not true: {because}{}", indent_lines(.found))]
+    PreconditionFailed { because: String, found: String },
+    /// A polling action did not succeed before its deadline.
+    #[error("not within {} s{}", .deadline.as_secs(), indent_lines(.output))]
+    TimedOut { deadline: Duration, output: String },
+    /// The node program of this mfsctl could not be provided on the node. Nothing was changed.
     #[error("{0}")]
     NoProgram(String),
     #[error("stopped by the operator")]
     Interrupted,
 }
 
-fn indented(text: &str) -> String {
+/// Puts each line of `text` on a new, indented line, for appending to a message.
+fn indent_lines(text: &str) -> String {
     text.trim().lines().map(|line| format!("\n    {line}")).collect()
 }

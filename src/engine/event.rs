@@ -1,29 +1,32 @@
-//! What workers tell while they work. The report decides how it looks.
+//! The progress events that the engine emits for each host. The `report` module decides how to display them. Start with [`EngineEvent`].
 
 use std::time::Duration;
 
-use crate::step::Progress;
+use crate::step::ActionProgress;
 
+/// A progress event that concerns one node.
 #[derive(Debug, Clone)]
-pub struct Event {
+pub struct EngineEvent {
     pub node: String,
-    pub what: EventKind,
+    pub kind: EngineEventKind,
 }
 
+/// What has happened on a node.
 #[derive(Debug, Clone)]
-pub enum EventKind {
+pub enum EngineEventKind {
     Connecting,
     Connected(Duration),
-    /// It could not be reached or asked.
+    /// The host could not be reached, or its state is not known.
     Unknown(String),
-    /// The login worked, but its facts could not be read.
-    Unread(String),
-    /// What a person can do about that; follows it.
-    Advice(String),
+    /// The login succeeded, but the host's facts could not be read.
+    SurveyFailed(String),
+    /// Advice for the operator about the preceding failure.
+    Hint(String),
     Observed(Duration),
+    /// A stage waits for a stage on another host.
     Waiting {
         stage: String,
-        for_: String,
+        dependency: String,
     },
     Started {
         stage: String,
@@ -31,9 +34,9 @@ pub enum EventKind {
     },
     Progress {
         title: String,
-        progress: Progress,
+        progress: ActionProgress,
     },
-    /// No action, but the whole command waits: until what, and how that is now.
+    /// The whole command, rather than an action, waits for the condition `until`. `now` describes the current state.
     Awaiting {
         until: String,
         now: String,
@@ -41,17 +44,17 @@ pub enum EventKind {
     Done {
         stage: String,
         title: String,
-        /// Why nothing had to be done, when its guard said so.
+        /// The guard's description, if the guard found that the action is not needed.
         skipped: Option<String>,
         elapsed: Duration,
     },
-    /// An action or stage failed; nothing more is done on this host.
+    /// An action or a stage failed. Nothing more is done on this host.
     Failed {
         stage: String,
         title: String,
         reason: String,
     },
-    /// A stage cannot run because another host's failed.
+    /// A stage cannot run because a stage that it depends on failed on another host.
     Blocked {
         stage: String,
         by: String,
@@ -59,4 +62,5 @@ pub enum EventKind {
     Finished,
 }
 
-pub type Sink<'a> = &'a (dyn Fn(Event) + Sync);
+/// The callback that receives events from all worker threads.
+pub type EventSink<'a> = &'a (dyn Fn(EngineEvent) + Sync);

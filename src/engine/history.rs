@@ -1,4 +1,5 @@
-//! Writes the journal of runs and reads it; `fact/journal` has its lines.
+//! Writes and reads the journal of runs on the operator's machine. The entry points are [`append_entry`] and [`read_runs`]; `fact::journal`
+//! defines the entries.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{BufRead, BufReader, Read, Seek, SeekFrom, Write};
@@ -7,33 +8,35 @@ use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
-use crate::fact::journal::{Begin, End, Entry};
+use crate::fact::journal::{JournalEntry, RunBegin, RunEnd};
 
-/// How every line begins; inside a text its quotes would be escaped.
-const HEAD: &[u8] = b"{\"event\":";
+/// The bytes with which every entry begins. They cannot occur inside a JSON string, where the quotes would be escaped.
+const ENTRY_PREFIX: &[u8] = b"{\"event\":";
 
-/// A run put together from its lines.
+/// One run of mfsctl, assembled from its begin and end entries.
 #[derive(Debug, Clone, Serialize)]
-pub struct Run {
-    pub begin: Begin,
-    /// How it ended; `None` when it was cut off or still goes on.
-    pub end: Option<End>,
+pub struct RecordedRun {
+    pub begin: RunBegin,
+    /// The end entry, or `None` if the run was cut off or is still in progress.
+    pub end: Option<RunEnd>,
 }
 
-/// Where this machine keeps what mfsctl knows: `$XDG_STATE_HOME/mfsctl`.
+/// Returns mfsctl's state directory on this machine: `$XDG_STATE_HOME/mfsctl`, by default `~/.local/state/mfsctl`.
 pub fn state_dir() -> Result<PathBuf, String> {
     let state = std::env::var_os("XDG_STATE_HOME").map(PathBuf::from).filter(|p| p.is_absolute());
-    // A job may have no HOME: the password file knows it too.
+    // A scheduled job may have no HOME; `home_dir` then consults the password file.
     let state = state.or_else(|| Some(std::env::home_dir()?.join(".local/state")));
     Ok(state.ok_or("neither XDG_STATE_HOME nor HOME is set")?.join("mfsctl"))
 }
 
-pub fn path() -> Result<PathBuf, String> {
+/// Returns the path of the journal file on this machine.
+pub fn history_path() -> Result<PathBuf, String> {
     Ok(state_dir()?.join("history.jsonl"))
 }
 
-/// Appends one entry; whole lines only, also with several writers.
-pub fn append(path: &Path, entry: &Entry) -> std::io::Result<()> {
+/// Appends one entry to the journal and syncs it, creating the file if necessary. The line is written in one call, so concurrent writers do
+/// not interleave.
+pub fn append_entry(path: &Path, entry: &JournalEntry) -> std::io::Result<()> {
     if let Some(parent) = path.parent() {
         fs::DirBuilder::new().recursive(true).mode(0o700).create(parent)?;
     }
@@ -44,53 +47,54 @@ pub fn append(path: &Path, entry: &Entry) -> std::io::Result<()> {
     file.sync_data()
 }
 
-/// Reads a journal, oldest first. Lines that make no sense (a torn last one) are counted, not fatal.
-pub fn read(path: &Path) -> std::io::Result<(Vec<Run>, usize)> {
+/// Reads a journal file and returns its runs, oldest first, and the number of unreadable lines, such as a torn last line. A missing file is
+/// an empty journal.
+pub fn read_runs(path: &Path) -> std::io::Result<(Vec<RecordedRun>, usize)> {
     match File::open(path) {
-        Ok(file) => parse(BufReader::new(file)),
+        Ok(file) => parse_runs(BufReader::new(file)),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok((Vec::new(), 0)),
         Err(error) => Err(error),
     }
 }
 
-/// Reads the end of a journal, which is never trimmed, oldest first: until `enough` was found, but at most so many bytes. A run that began
-/// before that is left out.
-pub fn read_end(path: &Path, most: u64, enough: impl Fn(&[Run]) -> bool) -> std::io::Result<Vec<Run>> {
+/// Reads the runs at the end of a journal, oldest first. The journal is never trimmed, so this reads increasingly long tails until
+/// `is_enough` accepts the runs or `max_bytes` is reached. A run that began before the tail is omitted.
+pub fn read_recent_runs(path: &Path, max_bytes: u64, is_enough: impl Fn(&[RecordedRun]) -> bool) -> std::io::Result<Vec<RecordedRun>> {
     let mut file = match File::open(path) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Vec::new()),
         file => file?,
     };
     let length = file.metadata()?.len();
     let mut runs = Vec::new();
-    for size in [most / 16, most / 4, most].map(|part| part.min(length)) {
+    for size in [max_bytes / 16, max_bytes / 4, max_bytes].map(|part| part.min(length)) {
         file.seek(SeekFrom::Start(length - size))?;
-        // The line that is cut there is passed over like a damaged one.
-        (runs, _) = parse(BufReader::new(Read::take(&file, size)))?;
-        if size == length || enough(&runs) {
+        // The line that is cut at this offset is skipped like any damaged line.
+        (runs, _) = parse_runs(BufReader::new(Read::take(&file, size)))?;
+        if size == length || is_enough(&runs) {
             break;
         }
     }
     Ok(runs)
 }
 
-/// Reads journal lines, oldest first; gives the runs and the number of unreadable lines.
-pub fn parse(lines: impl BufRead) -> std::io::Result<(Vec<Run>, usize)> {
-    let mut runs: Vec<Run> = Vec::new();
+/// Parses journal lines and returns the runs, oldest first, and the number of unreadable lines.
+pub fn parse_runs(lines: impl BufRead) -> std::io::Result<(Vec<RecordedRun>, usize)> {
+    let mut runs: Vec<RecordedRun> = Vec::new();
     let mut unreadable = 0;
     for line in lines.split(b'\n') {
         let line = line?;
         if line.is_empty() {
             continue;
         }
-        let entry: serde_json::Result<Entry> = serde_json::from_slice(&line).or_else(|error| {
+        let entry: serde_json::Result<JournalEntry> = serde_json::from_slice(&line).or_else(|error| {
             unreadable += 1;
-            // What a full disk or a crash cut off has no line feed: the next entry stands behind it.
-            let begin = line.windows(HEAD.len()).rposition(|bytes| bytes == HEAD).ok_or(error)?;
+            // An entry that was cut off by a full disk or a crash has no line feed, so the next entry follows on the same line.
+            let begin = line.windows(ENTRY_PREFIX.len()).rposition(|bytes| bytes == ENTRY_PREFIX).ok_or(error)?;
             serde_json::from_slice(&line[begin..])
         });
         match entry {
-            Ok(Entry::Begin(begin)) => runs.push(Run { begin, end: None }),
-            Ok(Entry::End(end)) => {
+            Ok(JournalEntry::Begin(begin)) => runs.push(RecordedRun { begin, end: None }),
+            Ok(JournalEntry::End(end)) => {
                 if let Some(run) = runs.iter_mut().rev().find(|r| r.begin.run == end.run) {
                     run.end = Some(end);
                 }
@@ -101,8 +105,8 @@ pub fn parse(lines: impl BufRead) -> std::io::Result<(Vec<Run>, usize)> {
     Ok((runs, unreadable))
 }
 
-/// A new id: time to the second, and a random tail.
-pub fn new_id(now: &jiff::Zoned) -> String {
+/// Generates a run id from the time in seconds and a random suffix.
+pub fn new_run_id(now: &jiff::Zoned) -> String {
     format!("{}-{:04x}", now.strftime("%Y%m%dT%H%M%S"), rand::random::<u16>())
 }
 
@@ -112,59 +116,59 @@ mod tests {
 
     use super::*;
 
-    fn begin(run: &str) -> Entry {
+    fn begin_entry(run: &str) -> JournalEntry {
         let begin = json!({"event": "begin", "run": run, "time": "t", "operator": "a@b", "cluster": "c", "command": "x", "version": "0"});
         serde_json::from_value(begin).unwrap()
     }
 
-    fn end(run: &str) -> Entry {
+    fn end_entry(run: &str) -> JournalEntry {
         serde_json::from_value(json!({"event": "end", "run": run, "time": "t", "result": "done", "seconds": 1, "hosts": {}})).unwrap()
     }
 
     #[test]
-    fn runs_come_back_and_a_cut_one_has_no_end() {
+    fn runs_round_trip_and_survive_a_torn_line() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("a/b.jsonl");
-        for entry in [begin("1"), begin("2"), end("1")] {
-            append(&path, &entry).unwrap();
+        for entry in [begin_entry("1"), begin_entry("2"), end_entry("1")] {
+            append_entry(&path, &entry).unwrap();
         }
         let mut file = OpenOptions::new().append(true).open(&path).unwrap();
         file.write_all(b"{\"event\":\"beg").unwrap();
-        let (runs, unreadable) = read(&path).unwrap();
+        let (runs, unreadable) = read_runs(&path).unwrap();
         assert_eq!((runs.len(), unreadable), (2, 1));
         assert!(runs[0].end.is_some() && runs[1].end.is_none());
 
-        for entry in [begin("3"), end("3")] {
-            append(&path, &entry).unwrap();
+        for entry in [begin_entry("3"), end_entry("3")] {
+            append_entry(&path, &entry).unwrap();
         }
-        let (runs, unreadable) = read(&path).unwrap();
+        let (runs, unreadable) = read_runs(&path).unwrap();
         assert_eq!((runs.len(), unreadable), (3, 1), "the run after the cut line");
         assert!(runs[2].begin.run == "3" && runs[2].end.is_some());
     }
 
     #[test]
-    fn of_a_long_journal_only_the_end_is_read() {
+    fn only_the_tail_of_a_long_journal_is_read() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("long.jsonl");
-        let line = |entry: Entry| serde_json::to_string(&entry).unwrap() + "\n";
-        let lines: Vec<String> = (100..200).map(|n| line(begin(&n.to_string())) + &line(end(&n.to_string()))).collect();
+        let line = |entry: JournalEntry| serde_json::to_string(&entry).unwrap() + "\n";
+        let lines: Vec<String> = (100..200).map(|n| line(begin_entry(&n.to_string())) + &line(end_entry(&n.to_string()))).collect();
         fs::write(&path, lines.concat()).unwrap();
         let each = lines[0].len() as u64;
-        let found = |most: u64, wanted: &str| {
-            let runs = read_end(&path, most, |runs| runs.iter().any(|run| run.begin.run == wanted)).unwrap();
+        let read_until = |max_bytes: u64, run_id: &str| {
+            let runs = read_recent_runs(&path, max_bytes, |runs| runs.iter().any(|run| run.begin.run == run_id)).unwrap();
             assert!(runs.iter().all(|run| run.end.is_some()));
             (runs.len(), runs[0].begin.run.clone())
         };
-        assert_eq!(found(16 * each, "199"), (1, "199".to_owned()), "no more than is needed");
-        assert_eq!(found(16 * each, "197"), (4, "196".to_owned()));
-        assert_eq!(found(16 * each, "100"), (16, "184".to_owned()), "no more than was allowed");
-        assert_eq!(found(16 * each - 1, "100"), (15, "185".to_owned()), "the first line is cut");
-        assert_eq!(found(u64::MAX, "none"), (100, "100".to_owned()));
+        assert_eq!(read_until(16 * each, "199"), (1, "199".to_owned()), "no more than is needed");
+        assert_eq!(read_until(16 * each, "197"), (4, "196".to_owned()));
+        assert_eq!(read_until(16 * each, "100"), (16, "184".to_owned()), "no more than was allowed");
+        assert_eq!(read_until(16 * each - 1, "100"), (15, "185".to_owned()), "the first line is cut");
+        assert_eq!(read_until(u64::MAX, "none"), (100, "100".to_owned()));
     }
 
     #[test]
-    fn no_journal_is_an_empty_one() {
-        assert_eq!(read(Path::new("/nonexistent/x")).unwrap().0.len(), 0);
-        assert_eq!(read_end(Path::new("/nonexistent/x"), 1, |_| false).unwrap().len(), 0);
+    fn missing_journal_reads_as_empty() {
+        assert_eq!(read_runs(Path::new("/nonexistent/x")).unwrap().0.len(), 0);
+        assert_eq!(read_recent_runs(Path::new("/nonexistent/x"), 1, |_| false).unwrap().len(), 0);
     }
 }

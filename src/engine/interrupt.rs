@@ -1,15 +1,17 @@
-//! Ctrl-C: the first asks for an orderly stop between actions, the second ends at once.
+//! Handles Ctrl-C: the first signal requests an orderly stop between actions, and the second ends the process at once. Start with
+//! [`InterruptFlag`].
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 
+/// A shared flag that is set when the operator asks to stop. The default value is not connected to any signal.
 #[derive(Debug, Clone, Default)]
-pub struct Interrupt(Arc<AtomicBool>);
+pub struct InterruptFlag(Arc<AtomicBool>);
 
-impl Interrupt {
-    /// Listens for SIGINT, SIGTERM and SIGHUP, the last one unless `nohup` had it ignored.
+impl InterruptFlag {
+    /// Installs handlers that set the flag on SIGINT, SIGTERM and SIGHUP. SIGHUP is left alone if it is ignored, as under `nohup`.
     pub fn listen() -> std::io::Result<Self> {
         let flag = Arc::new(AtomicBool::new(false));
         for signal in [SIGINT, SIGTERM] {
@@ -17,24 +19,26 @@ impl Interrupt {
             signal_hook::flag::register_conditional_shutdown(signal, 130, Arc::clone(&flag))?;
             signal_hook::flag::register(signal, Arc::clone(&flag))?;
         }
-        // A terminal that is closed sends it twice: its shell does, and the kernel when that has ended.
-        if !is_ignored(&std::fs::read_to_string("/proc/self/status").unwrap_or_default(), SIGHUP) {
+        // Closing a terminal sends SIGHUP twice: once from its shell, and once from the kernel when the shell has ended.
+        if !is_signal_ignored(&std::fs::read_to_string("/proc/self/status").unwrap_or_default(), SIGHUP) {
             signal_hook::flag::register(SIGHUP, Arc::clone(&flag))?;
         }
         Ok(Self(flag))
     }
 
-    pub fn requested(&self) -> bool {
+    /// Returns whether a stop has been requested.
+    pub fn is_requested(&self) -> bool {
         self.0.load(Ordering::Relaxed)
     }
 
+    /// Requests a stop, as the first signal does.
     pub fn request(&self) {
         self.0.store(true, Ordering::Relaxed);
     }
 }
 
-/// Whether a process ignores a signal, by its `/proc/PID/status`.
-fn is_ignored(status: &str, signal: i32) -> bool {
+/// Returns whether a process ignores `signal`, given the content of its `/proc/PID/status`.
+fn is_signal_ignored(status: &str, signal: i32) -> bool {
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
     mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).is_some_and(|mask| (mask >> (signal - 1)) & 1 == 1)
 }
@@ -44,9 +48,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nohup_is_seen() {
+    fn ignored_sighup_is_detected() {
         let status = |mask: &str| format!("Name:\tmfsctl\nSigBlk:\t0000000000000001\nSigIgn:\t{mask}\n");
-        assert!(is_ignored(&status("0000000000001001"), SIGHUP));
-        assert!(!is_ignored(&status("0000000000001000"), SIGHUP) && !is_ignored("", SIGHUP));
+        assert!(is_signal_ignored(&status("0000000000001001"), SIGHUP));
+        assert!(!is_signal_ignored(&status("0000000000001000"), SIGHUP) && !is_signal_ignored("", SIGHUP));
     }
 }

@@ -1,32 +1,36 @@
-//! The operator lock: one operator at a time, told apart on the masters themselves.
+//! The operator lock, which lets only one operator change a cluster at a time. Start with [`OperatorLocks`].
 //!
-//! The lock is a `flock` held by a process on each master that lives as long as our connection:
-//! its input ends when the connection dies, and without a sign of life for half a minute it gives up.
+//! The lock is a `flock` that a process on each master holds for as long as our connection lives. The process ends when its input is
+//! closed, or after half a minute without a keep-alive.
 
 use std::sync::{Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use super::slot::Slot;
+use super::slot::ConnectionSlot;
 use crate::inventory::layout::{JOURNAL_FILE, LOCK_FILE};
-use crate::remote::{RemoteError, Request, Transport};
+use crate::remote::{CommandRequest, RemoteError, Transport};
 
-/// Longest time until the lock of a lost connection has ended: half a minute without a sign of life, and a busy node.
-const ENDS_WITHIN: Duration = Duration::from_secs(40);
+/// The longest time until the lock of a lost connection has expired: half a minute without a keep-alive, plus a margin for a busy node.
+const STALE_LOCK_TIMEOUT: Duration = Duration::from_secs(40);
 
-/// bash, because only its `read` has a time-out. Arguments: lock file, holder, journal file. With the lock it tells for how many seconds
-/// nobody else has had it: each end leaves its time, but for one that changed nothing (other versions leave that of their last line in the
-/// journal), and one that was killed leaves the name of its holder.
+/// The script that holds the lock on a master. It needs bash, because only bash's `read` has a timeout. Its arguments are the lock file,
+/// the holder and the journal file.
 ///
-/// With `again` as the fourth argument it is not given where the last end was somebody else's: what the holder agreed to may be undone
-/// since, as after a night in which its computer slept.
+/// When it obtains the lock, it prints for how many seconds nobody else has held it. Every run records the time of its end, except a run
+/// that changed nothing; other versions of mfsctl leave the time of their last journal line, and a run that was killed leaves the name of
+/// its holder.
 ///
-/// A restore, or the repair of a split brain, may take longer than the longest pause of the takeover, an hour: its own is renewed here on
-/// all masters, whichever of them works, and ends by itself when the operator is gone. A repair also renews the one that a person was
-/// advised to set on the second of two masters (`two-masters`), and that it leaves as it is.
+/// With `again` as the fourth argument, the lock is refused if another operator held it last. The state that the holder confirmed may have
+/// changed since then, for example while the holder's computer slept overnight.
 ///
-/// Somebody on the master can end it with the signal USR1, found by the second line: old versions of `pkill` see only how a command begins.
-/// The run that had it then does not get it again.
-const HOLD: &str = r#"umask 077
+/// A restore or a split-brain repair may take longer than the longest hold of the HA agent, which is one hour. The script therefore renews
+/// that operation's hold on all masters, whichever of them does the work, and the hold expires by itself when the operator is gone. A
+/// repair also renews the hold that the operator was advised to set on the second of two active masters (`two-masters`), which the repair
+/// leaves in place.
+///
+/// An administrator on the master can end the script with SIGUSR1, after which the run does not get the lock back. The marker for finding
+/// the process is on the second line, because old versions of `pkill` see only the beginning of a command line.
+const LOCK_SCRIPT: &str = r#"umask 077
 # mfsctl-lock
 lock=$1 holder=$2 journal=$3
 for dir in "${lock%/*}" "${journal%/*}"; do [ -d "$dir" ] || mkdir -p "$dir" || exit 1; done
@@ -71,44 +75,48 @@ while IFS= read -r -t 30 line; do
 done
 "#;
 
-/// A holder is told by who it is, since when, and doing what.
+/// The reason why the operator lock could not be taken. A `holder` states who holds the lock, for which command, and since when.
 #[derive(Debug, thiserror::Error)]
 pub enum LockError {
+    /// Another operator holds the lock.
     #[error("{node}: another operator is at work: {holder}")]
     Busy { node: String, holder: String },
-    /// Another operator had it since it was lost.
+    /// Another operator has held the lock since this run lost it.
     #[error("{node}: another operator has been at work since: {holder}")]
-    Passed { node: String, holder: String },
+    TakenMeanwhile { node: String, holder: String },
     #[error(transparent)]
     Remote(#[from] RemoteError),
+    /// The lock script printed something unexpected.
     #[error("{node}: the operator lock cannot be taken: {answer}")]
-    Odd { node: String, answer: String },
+    UnexpectedResponse { node: String, answer: String },
 }
 
-/// Takes the lock on one master for as long as the connection lives; gives the time for which nobody else has had it. `again`: not where
-/// somebody else had it last.
-pub fn acquire(node: &str, transport: &mut dyn Transport, holder: &str, again: bool) -> Result<Duration, LockError> {
+/// Takes the operator lock on one master for as long as the connection lives, and returns for how long nobody else has held it. With
+/// `is_reacquire`, it fails if another operator held the lock last.
+pub fn acquire_lock(node: &str, transport: &mut dyn Transport, holder: &str, is_reacquire: bool) -> Result<Duration, LockError> {
     let holder = holder.replace('\n', " ");
-    let words = ["bash", "-c", HOLD, "mfsctl-lock", LOCK_FILE, &holder, JOURNAL_FILE].into_iter().chain(again.then_some("again"));
-    let answer = transport.hold(&Request::new(words).within(Duration::from_secs(20)))?;
-    tracing::debug!(target: "lock", node, again, answer, "requested the operator lock");
+    let argv =
+        ["bash", "-c", LOCK_SCRIPT, "mfsctl-lock", LOCK_FILE, &holder, JOURNAL_FILE].into_iter().chain(is_reacquire.then_some("again"));
+    let answer = transport.start_held_command(&CommandRequest::new(argv).with_timeout(Duration::from_secs(20)))?;
+    tracing::debug!(target: "lock", node, is_reacquire, answer, "requested the operator lock");
     match answer.trim_end().split_once(' ').unwrap_or((answer.trim_end(), "")) {
-        // Whole seconds of two times: one second less is certain.
+        // The value is a difference of two whole seconds, so only one second less is certain.
         ("held", free) => Ok(Duration::from_secs(free.parse::<u64>().unwrap_or_default().saturating_sub(1))),
         ("busy", holder) => {
             let holder = if holder.is_empty() { "somebody who has just started" } else { holder };
             Err(LockError::Busy { node: node.to_owned(), holder: holder.to_owned() })
         }
-        ("passed", holder) => Err(LockError::Passed { node: node.to_owned(), holder: holder.to_owned() }),
-        _ => Err(LockError::Odd { node: node.to_owned(), answer }),
+        ("passed", holder) => Err(LockError::TakenMeanwhile { node: node.to_owned(), holder: holder.to_owned() }),
+        _ => Err(LockError::UnexpectedResponse { node: node.to_owned(), answer }),
     }
 }
 
-/// Takes the lock on the connection that follows a lost one, whose own lock may not have ended yet. Not where somebody else had it since.
-fn acquire_again(node: &str, transport: &mut dyn Transport, holder: &str) -> Result<(), RemoteError> {
-    let until = Instant::now() + ENDS_WITHIN;
+/// Takes the operator lock on a connection that replaces a lost one, waiting for the old connection's lock to expire. Fails if another
+/// operator has held the lock in between.
+fn reacquire_lock(node: &str, transport: &mut dyn Transport, holder: &str) -> Result<(), RemoteError> {
+    let until = Instant::now() + STALE_LOCK_TIMEOUT;
     loop {
-        match acquire(node, transport, holder, true) {
+        match acquire_lock(node, transport, holder, true) {
             Ok(_) => return Ok(()),
             Err(LockError::Remote(error)) => return Err(error),
             Err(LockError::Busy { holder: still, .. }) if still == holder && Instant::now() < until => {}
@@ -119,89 +127,97 @@ fn acquire_again(node: &str, transport: &mut dyn Transport, holder: &str) -> Res
     }
 }
 
-/// The locks of several masters, taken from a thread each, always one after the other in the same order:
-/// two operators who start at once meet at the first master, and only one of them goes on.
-pub struct Locks<'a> {
+/// Coordinates the threads that take the operator lock on the masters, so that the locks are always taken one after the other in the same
+/// order. Two operators who start at once thus meet at the first master, and only one continues.
+pub struct OperatorLocks<'a> {
     began: Instant,
     holder: &'a str,
     order: Vec<&'a str>,
-    turn: Mutex<Turn>,
-    next: Condvar,
+    progress: Mutex<LockProgress>,
+    advanced: Condvar,
 }
 
+/// The results of the lock attempts so far.
 #[derive(Default)]
-pub struct Turn {
-    asked: usize,
+pub struct LockProgress {
+    /// How many masters have had their turn.
+    attempted: usize,
+    /// The masters on which the lock is held.
     pub held: Vec<String>,
-    /// Whether somebody else may have had one of them since these locks were begun with.
-    pub disturbed: bool,
-    /// Why masters could not be asked: nothing depends on their lock then.
-    pub passed: Vec<RemoteError>,
-    /// Why no lock was taken from there on.
+    /// Whether another operator may have held one of the locks since locking began.
+    pub contended: bool,
+    /// The errors of the masters that could not be reached. Nothing depends on their lock then.
+    pub unreachable: Vec<RemoteError>,
+    /// The refusal after which no further lock was taken.
     pub refused: Option<LockError>,
 }
 
-impl<'a> Locks<'a> {
-    /// Nothing is taken yet. Each of `order` must come to [`Locks::take`], or those after it wait for ever.
+impl<'a> OperatorLocks<'a> {
+    /// Prepares locking without taking any lock. [`OperatorLocks::acquire_in_order`] must be called for every node in `order`, or the nodes
+    /// after it wait forever.
     pub fn new(holder: &'a str, order: Vec<&'a str>) -> Self {
-        Self { began: Instant::now(), holder, order, turn: Mutex::default(), next: Condvar::new() }
+        Self { began: Instant::now(), holder, order, progress: Mutex::default(), advanced: Condvar::new() }
     }
 
-    /// Takes a master's lock when it is its turn. Any other node waits for the first, which decides between operators:
-    /// it is not observed before.
-    pub fn take(&self, node: &str, slot: &mut Slot) -> Result<(), String> {
-        let place = self.order.iter().position(|n| *n == node);
-        let before = place.unwrap_or(1).min(self.order.len());
-        let turn = self.turn.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut turn = self.next.wait_while(turn, |turn| turn.asked < before).unwrap_or_else(PoisonError::into_inner);
-        if place.is_none() {
-            return turn.refused.as_ref().map_or(Ok(()), |refused| Err(refused.to_string()));
+    /// Waits for a master's turn and takes its lock; a master without a connection is skipped. Any other node only waits for the first
+    /// master, which decides between operators, and must not be observed before that. Fails if this or an earlier lock was refused.
+    pub fn acquire_in_order(&self, node: &str, slot: &mut ConnectionSlot) -> Result<(), String> {
+        let position = self.order.iter().position(|n| *n == node);
+        let before = position.unwrap_or(1).min(self.order.len());
+        let progress = self.progress.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut progress =
+            self.advanced.wait_while(progress, |progress| progress.attempted < before).unwrap_or_else(PoisonError::into_inner);
+        if position.is_none() {
+            return progress.refused.as_ref().map_or(Ok(()), |refused| Err(refused.to_string()));
         }
-        let taken = match (&turn.refused, slot.open()) {
+        let taken = match (&progress.refused, slot.transport()) {
             (Some(refused), _) => Err(refused.to_string()),
             (None, None) => Ok(()),
-            (None, Some(transport)) => match acquire(node, transport, self.holder, false) {
+            (None, Some(transport)) => match acquire_lock(node, transport, self.holder, false) {
                 Ok(free) => {
                     let holder = self.holder.to_owned();
-                    slot.locked(Box::new(move |node, transport| acquire_again(node, transport, &holder)));
-                    turn.held.push(node.to_owned());
-                    turn.disturbed |= free <= self.began.elapsed();
+                    slot.set_relock(Box::new(move |node, transport| reacquire_lock(node, transport, &holder)));
+                    progress.held.push(node.to_owned());
+                    progress.contended |= free <= self.began.elapsed();
                     Ok(())
                 }
                 Err(error) => {
                     let reason = error.to_string();
                     match error {
-                        // One that cannot be asked. Where only the lock is refused, the master would be changed without it.
+                        // An unreachable master is skipped. If only the lock is refused, the master would otherwise be changed without it.
                         LockError::Remote(error) if !matches!(error, RemoteError::Settings { .. }) => {
                             slot.close();
-                            turn.passed.push(error);
+                            progress.unreachable.push(error);
                         }
-                        refused => turn.refused = Some(refused),
+                        refused => progress.refused = Some(refused),
                     }
                     Err(reason)
                 }
             },
         };
-        turn.asked += 1;
-        self.next.notify_all();
+        progress.attempted += 1;
+        self.advanced.notify_all();
         taken
     }
 
-    pub fn are_disturbed(&self) -> bool {
-        self.turn.lock().unwrap_or_else(PoisonError::into_inner).disturbed
+    /// Returns whether another operator may have held one of the locks since locking began.
+    pub fn is_contended(&self) -> bool {
+        self.progress.lock().unwrap_or_else(PoisonError::into_inner).contended
     }
 
-    pub fn names(&self, node: &str) -> bool {
+    /// Returns whether `node` is one of the masters to lock.
+    pub fn includes(&self, node: &str) -> bool {
         self.order.contains(&node)
     }
 
-    pub fn into_turn(self) -> Turn {
-        self.turn.into_inner().unwrap_or_else(PoisonError::into_inner)
+    /// Returns the final results of the lock attempts.
+    pub fn into_progress(self) -> LockProgress {
+        self.progress.into_inner().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// Appends a line of JSON to the journal on a master where the lock is held.
-pub fn journal(transport: &mut dyn Transport, line: &str) -> Result<(), RemoteError> {
+/// Appends a JSON line to the journal on a master, through the process that holds the lock on this connection.
+pub fn append_to_master_journal(transport: &mut dyn Transport, line: &str) -> Result<(), RemoteError> {
     transport.send_line(&format!("journal {line}"))
 }
 
@@ -210,52 +226,54 @@ mod tests {
     use std::path::Path;
 
     use super::*;
-    use crate::inventory::layout::takeover::HA_SCRIPT;
+    use crate::inventory::layout::high_availability::HA_SCRIPT;
     use crate::remote::local::LocalTransport;
+    use crate::step::ha_agent::split_brain::{HOLD_REASON as REPAIR_HOLD_REASON, TWO_MASTERS_HOLD_REASON};
     use crate::step::lifecycle::restore::HOLD_REASON;
-    use crate::step::takeover::split_brain::{ADVISED, HOLD_REASON as REPAIR};
 
-    fn ask(transport: &mut LocalTransport, script: &str, dir: &Path, who: &str, again: &str) -> String {
+    /// Starts a lock script with its files in `dir` and returns its first line.
+    fn start_lock_script(transport: &mut LocalTransport, script: &str, dir: &Path, holder: &str, again: &str) -> String {
         let [lock, log] = ["lock", "history"].map(|name| dir.join(name).display().to_string());
-        let words = ["bash", "-c", script, "test", &lock, who, &log, again];
-        transport.hold(&Request::new(words).within(Duration::from_secs(20))).unwrap()
+        let words = ["bash", "-c", script, "test", &lock, holder, &log, again];
+        transport.start_held_command(&CommandRequest::new(words).with_timeout(Duration::from_secs(20))).unwrap()
     }
 
-    fn end(transport: &mut LocalTransport, word: &str) {
-        let _ = transport.send_line(word);
+    /// Sends the final command to the lock script and waits until it has ended.
+    fn release_lock(transport: &mut LocalTransport, command: &str) {
+        let _ = transport.send_line(command);
         while transport.keep_alive().is_ok() {
             std::thread::sleep(Duration::from_millis(5));
         }
     }
 
     #[test]
-    fn whoever_comes_next_finds_the_lock_free_after_the_last_word() {
+    fn lock_is_free_after_release_and_reports_its_idle_time() {
         let dir = tempfile::tempdir().unwrap();
-        let age = |transport: &mut LocalTransport, who: &str| {
-            ask(transport, HOLD, dir.path(), who, "").strip_prefix("held ").unwrap().parse::<u64>().unwrap()
+        let age = |transport: &mut LocalTransport, holder: &str| {
+            start_lock_script(transport, LOCK_SCRIPT, dir.path(), holder, "").strip_prefix("held ").unwrap().parse::<u64>().unwrap()
         };
         let mut idle = LocalTransport::new("a");
         assert!(age(&mut idle, "anna") > 1_000_000, "nobody had it before");
-        end(&mut idle, "unchanged");
+        release_lock(&mut idle, "unchanged");
         let mut first = LocalTransport::new("a");
         assert!(age(&mut first, "anna") > 1_000_000, "nothing has changed");
-        journal(&mut first, "{}").unwrap();
-        end(&mut first, "end");
+        append_to_master_journal(&mut first, "{}").unwrap();
+        release_lock(&mut first, "end");
         assert!(age(&mut LocalTransport::new("b"), "ben") < 60, "anna had it just now");
         assert_eq!(std::fs::read_to_string(dir.path().join("history")).unwrap(), "{}\n");
     }
 
     #[test]
-    fn a_lost_lock_does_not_come_back_after_somebody_else_s() {
+    fn lost_lock_is_not_reacquired_after_another_operator_held_it() {
         let dir = tempfile::tempdir().unwrap();
-        // Each has it for a moment.
-        let take = |who: &str, again: &str, word: &str| {
+        // Each holder takes the lock and releases it at once.
+        let take = |holder: &str, again: &str, command: &str| {
             let mut transport = LocalTransport::new("a");
-            let answer = ask(&mut transport, HOLD, dir.path(), who, again);
-            end(&mut transport, word);
+            let answer = start_lock_script(&mut transport, LOCK_SCRIPT, dir.path(), holder, again);
+            release_lock(&mut transport, command);
             answer
         };
-        for (who, again, word, wanted) in [
+        for (holder, again, command, expected) in [
             ("ann@desk, provision", "", "end", "held "),
             ("ann@desk, provision", "again", "end", "held "),
             ("ben@desk, provision", "", "unchanged", "held "),
@@ -263,54 +281,54 @@ mod tests {
             ("ben@desk, provision", "", "end", "held "),
             ("ann@desk, provision", "again", "end", "passed ben@desk, provision"),
         ] {
-            let answer = take(who, again, word);
-            assert!(answer.starts_with(wanted), "{who} {again}: {answer}");
+            let answer = take(holder, again, command);
+            assert!(answer.starts_with(expected), "{holder} {again}: {answer}");
         }
         std::fs::write(dir.path().join("lock.holder"), "eve@desk, grow\n").unwrap();
         assert_eq!(take("ben@desk, provision", "again", "end"), "passed eve@desk, grow", "killed, and so without an end");
     }
 
-    /// Its computer may be out of reach, and the run go on for hours.
+    /// The operator's computer may be out of reach while the run continues for hours.
     #[test]
-    fn a_run_that_was_ended_on_the_master_does_not_go_on() {
+    fn run_ended_by_sigusr1_cannot_reacquire_the_lock() {
         let dir = tempfile::tempdir().unwrap();
         let pid = dir.path().join("pid");
-        let script = format!("echo $$ >{}\n{HOLD}", pid.display());
+        let script = format!("echo $$ >{}\n{LOCK_SCRIPT}", pid.display());
         let mut transport = LocalTransport::new("a");
-        assert!(ask(&mut transport, &script, dir.path(), "ben@desk, upgrade", "").starts_with("held "));
+        assert!(start_lock_script(&mut transport, &script, dir.path(), "ben@desk, upgrade", "").starts_with("held "));
         let pid = std::fs::read_to_string(pid).unwrap();
         assert!(std::process::Command::new("sh").args(["-c", &format!("kill -USR1 {pid}")]).status().unwrap().success());
         while transport.keep_alive().is_ok() {
             std::thread::sleep(Duration::from_millis(5));
         }
-        let answer = |again: &str| ask(&mut LocalTransport::new("a"), HOLD, dir.path(), "ben@desk, upgrade", again);
+        let answer = |again: &str| start_lock_script(&mut LocalTransport::new("a"), LOCK_SCRIPT, dir.path(), "ben@desk, upgrade", again);
         assert!(answer("again").starts_with("passed "));
         assert!(answer("").starts_with("held "), "a new run may");
-        assert_eq!(HOLD.lines().nth(1), Some("# mfsctl-lock"), "for `pkill -f`");
+        assert_eq!(LOCK_SCRIPT.lines().nth(1), Some("# mfsctl-lock"), "for `pkill -f`");
     }
 
     #[test]
-    fn the_pause_of_a_restore_lasts_as_long_as_it_works() {
+    fn hold_of_a_restore_or_repair_is_renewed_while_it_runs() {
         let dir = tempfile::tempdir().unwrap();
         let file = |name: &str| dir.path().join(name).display().to_string();
         std::fs::write(file("mfs-ha"), format!("echo \"$*\" >>{}\n", file("asked"))).unwrap();
-        let script = HOLD.replace("/run/mfs-ha/hold", &file("hold")).replace(HA_SCRIPT, &format!("sh {}", file("mfs-ha")));
+        let script = LOCK_SCRIPT.replace("/run/mfs-ha/hold", &file("hold")).replace(HA_SCRIPT, &format!("sh {}", file("mfs-ha")));
         let up = std::fs::read_to_string("/proc/uptime").unwrap();
         let up: u64 = up.split('.').next().unwrap().parse().unwrap();
         let renewed = |holder: &str, left: u64, hold: &str| {
             let _ = std::fs::remove_file(file("asked"));
             std::fs::write(file("hold"), format!("{} {hold}\n", up + left)).unwrap();
             let mut transport = LocalTransport::new("a");
-            ask(&mut transport, &script, dir.path(), holder, "");
+            start_lock_script(&mut transport, &script, dir.path(), holder, "");
             transport.send_line("").unwrap();
-            end(&mut transport, "end");
+            release_lock(&mut transport, "end");
             std::fs::read_to_string(file("asked")).unwrap_or_default()
         };
         let (restore, own) = ("ann@desk, restore-meta, since 2026", format!("{HOLD_REASON}\nann@desk"));
         assert_eq!(renewed(restore, 1800, &own), "hold 3600 restore-meta ann@desk\n");
-        let (repair, its) = ("ann@desk, split-brain resolve, since 2026", format!("{REPAIR}\nann@desk"));
+        let (repair, its) = ("ann@desk, split-brain resolve, since 2026", format!("{REPAIR_HOLD_REASON}\nann@desk"));
         assert_eq!(renewed(repair, 1800, &its), "hold 3600 split-brain resolve ann@desk\n");
-        let advised = format!("{ADVISED}\nroot@node2");
+        let advised = format!("{TWO_MASTERS_HOLD_REASON}\nroot@node2");
         assert_eq!(renewed(repair, 1800, &advised), "hold 3600 two-masters root@node2\n");
         for (holder, other) in [(repair, &own), (restore, &its), (restore, &advised)] {
             assert_eq!(renewed(holder, 1800, other), "");

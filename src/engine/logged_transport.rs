@@ -10,7 +10,9 @@ use std::time::{Duration, Instant};
 use tracing::{debug, trace};
 
 use self::protocol::LoggedStream;
-use crate::remote::{Exit, LogDetail, Output, RemoteError, Request, Stream, Streamed, Take, Transport, shell};
+use crate::remote::{
+    CommandExit, CommandOutput, CommandRequest, LogDetail, OutputSink, RemoteError, StreamOutcome, Transport, TunnelStream, shell,
+};
 
 /// An argument with more bytes, usually a script, is logged only at the level `trace`.
 const ARGUMENT_LIMIT: usize = 400;
@@ -36,32 +38,32 @@ impl LoggedTransport {
 /// A command whose start has been logged.
 struct RunningCommand<'a> {
     node: &'a str,
-    request: &'a Request,
+    request: &'a CommandRequest,
     id: u64,
     started: Instant,
 }
 
 impl<'a> RunningCommand<'a> {
-    fn log_start(node: &'a str, request: &'a Request) -> Self {
+    fn log_start(node: &'a str, request: &'a CommandRequest) -> Self {
         let id = NEXT_COMMAND_ID.fetch_add(1, Ordering::Relaxed);
-        let (stdin_bytes, timeout_s) = (request.stdin.len(), request.deadline.as_secs());
+        let (stdin_bytes, timeout_s) = (request.stdin.len(), request.timeout.as_secs());
         debug!(target: "command", node, id, argv = summarize_argv(request), stdin_bytes, timeout_s, "started");
         if request.log_detail != LogDetail::SizesOnly && request.argv.iter().any(|argument| argument.len() > ARGUMENT_LIMIT) {
-            trace!(target: "command", node, id, argv = shell::join(&request.argv), "full command line");
+            trace!(target: "command", node, id, argv = shell::shell_join(&request.argv), "full command line");
         }
         Self { node, request, id, started: Instant::now() }
     }
 
     /// Logs the end of the command. `stdout_bytes` includes what was streamed to the caller and is not in `output`.
-    fn log_exit(&self, output: &Output, stdout_bytes: usize) {
+    fn log_exit(&self, output: &CommandOutput, stdout_bytes: usize) {
         let detail = self.request.log_detail;
         debug!(
             target: "command",
             node = self.node,
             id = self.id,
             exit = match &output.exit {
-                Exit::Code(code) => code.to_string(),
-                Exit::Signal(name) => format!("SIG{name}"),
+                CommandExit::Code(code) => code.to_string(),
+                CommandExit::Signal(name) => format!("SIG{name}"),
             },
             elapsed_ms = output.elapsed.as_millis(),
             stdout_bytes,
@@ -84,11 +86,11 @@ impl<'a> RunningCommand<'a> {
 }
 
 /// Returns the command line as far as it may be logged, with long arguments replaced by their size.
-fn summarize_argv(request: &Request) -> String {
+fn summarize_argv(request: &CommandRequest) -> String {
     if request.log_detail == LogDetail::SizesOnly {
         return format!("<{} words>", request.argv.len());
     }
-    let summarize = |word: &String| if word.len() > ARGUMENT_LIMIT { format!("<{} bytes>", word.len()) } else { shell::quote(word) };
+    let summarize = |word: &String| if word.len() > ARGUMENT_LIMIT { format!("<{} bytes>", word.len()) } else { shell::shell_quote(word) };
     request.argv.iter().map(summarize).collect::<Vec<_>>().join(" ")
 }
 
@@ -100,7 +102,7 @@ fn loggable_text(output: &[u8]) -> Option<&str> {
 }
 
 impl Transport for LoggedTransport {
-    fn run(&mut self, request: &Request) -> Result<Output, RemoteError> {
+    fn run(&mut self, request: &CommandRequest) -> Result<CommandOutput, RemoteError> {
         let command = RunningCommand::log_start(&self.node, request);
         self.inner
             .run(request)
@@ -108,13 +110,13 @@ impl Transport for LoggedTransport {
             .inspect_err(|error| command.log_error(error))
     }
 
-    fn begin(&mut self, request: &Request) -> Result<(), RemoteError> {
-        let result = self.inner.begin(request);
+    fn start_in_background(&mut self, request: &CommandRequest) -> Result<(), RemoteError> {
+        let result = self.inner.start_in_background(request);
         debug!(target: "command", node = self.node, argv = summarize_argv(request), error = result.as_ref().err().map(display), "sent ahead");
         result
     }
 
-    fn stream(&mut self, request: &Request, take: Take) -> Result<Streamed, RemoteError> {
+    fn stream(&mut self, request: &CommandRequest, take: OutputSink) -> Result<StreamOutcome, RemoteError> {
         let command = RunningCommand::log_start(&self.node, request);
         let mut stdout_bytes = 0;
         let result = self.inner.stream(request, &mut |piece| {
@@ -122,8 +124,8 @@ impl Transport for LoggedTransport {
             take(piece)
         });
         match &result {
-            Ok(Streamed::Ended(output)) => command.log_exit(output, stdout_bytes),
-            Ok(Streamed::Stopped) => {
+            Ok(StreamOutcome::Ended(output)) => command.log_exit(output, stdout_bytes),
+            Ok(StreamOutcome::Stopped) => {
                 let elapsed_ms = command.started.elapsed().as_millis();
                 debug!(target: "command", node = self.node, id = command.id, elapsed_ms, stdout_bytes, "stopped by mfsctl");
             }
@@ -132,9 +134,9 @@ impl Transport for LoggedTransport {
         result
     }
 
-    fn hold(&mut self, request: &Request) -> Result<String, RemoteError> {
+    fn start_held_command(&mut self, request: &CommandRequest) -> Result<String, RemoteError> {
         let command = RunningCommand::log_start(&self.node, request);
-        let line = self.inner.hold(request).inspect_err(|error| command.log_error(error))?;
+        let line = self.inner.start_held_command(request).inspect_err(|error| command.log_error(error))?;
         let elapsed_ms = command.started.elapsed().as_millis();
         debug!(target: "command", node = self.node, id = command.id, elapsed_ms, stdout_bytes = line.len(), "keeps running");
         Ok(line)
@@ -150,13 +152,13 @@ impl Transport for LoggedTransport {
         self.inner.keep_alive().inspect_err(|error| debug!(target: "ssh", node = self.node, %error, "connection or held command ended"))
     }
 
-    fn terminal(&mut self, command: Option<&str>) -> Result<Exit, RemoteError> {
-        self.inner.terminal(command)
+    fn attach_terminal(&mut self, command: Option<&str>) -> Result<CommandExit, RemoteError> {
+        self.inner.attach_terminal(command)
     }
 
-    fn tcp<'a>(&'a mut self, host: &str, port: u16, deadline: Duration) -> Result<Box<dyn Stream + 'a>, RemoteError> {
+    fn open_tcp<'a>(&'a mut self, host: &str, port: u16, deadline: Duration) -> Result<Box<dyn TunnelStream + 'a>, RemoteError> {
         let (node, address, started) = (self.node.as_str(), format!("{host}:{port}"), Instant::now());
-        let result = self.inner.tcp(host, port, deadline);
+        let result = self.inner.open_tcp(host, port, deadline);
         let elapsed_ms = started.elapsed().as_millis();
         let stream = result.inspect_err(|error| debug!(target: "protocol", node, address, elapsed_ms, %error, "connection failed"))?;
         debug!(target: "protocol", node, address, elapsed_ms, "connected");
@@ -176,7 +178,7 @@ mod tests {
 
     #[test]
     fn long_and_confidential_arguments_are_replaced_by_their_size() {
-        let request = Request::new(["sh", "-c", &"x".repeat(500), "a b"]);
+        let request = CommandRequest::new(["sh", "-c", &"x".repeat(500), "a b"]);
         assert_eq!(summarize_argv(&request), "sh -c <500 bytes> 'a b'");
         assert_eq!(summarize_argv(&request.with_log_detail(LogDetail::SizesOnly)), "<4 words>");
     }

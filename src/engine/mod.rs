@@ -1,7 +1,8 @@
-//! Runs a plan: one connection a host, stages that wait only for what they need, events for whoever watches.
+//! Executes plans on the nodes. The entry points are [`converge::converge_cluster`] and, for a single pass, [`run::execute_plan`].
 //!
-//! Whatever a playbook changes on a host goes through here. Commands without a playbook speak to a host themselves: `ha hold`,
-//! `maintenance`, `exec`.
+//! The engine keeps one connection per host, lets each stage wait only for its dependencies, and reports progress as events. Every change
+//! that a playbook makes on a host goes through this module. Commands without a playbook (`ha hold`, `maintenance`, `exec`) talk to the
+//! hosts directly.
 
 pub mod act;
 pub mod converge;

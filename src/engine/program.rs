@@ -1,86 +1,93 @@
-//! Gives a node this mfsctl's program before a command of it. The node may have none, or an older one that its takeover still uses.
+//! Uploads the node program of this mfsctl before a command calls it. The entry point is [`ensure_node_program`].
+//!
+//! The node may have no program, or an older one that its HA agent still uses.
 
 use std::time::Duration;
 
-use super::error::ActError;
-use crate::fact::program;
-use crate::remote::{Output, Request, Transport};
+use super::error::ActionError;
+use crate::fact::node_program;
+use crate::remote::{CommandOutput, CommandRequest, Transport};
 
-const WITHIN: Duration = Duration::from_secs(300);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// Sends it where it is not there yet. Nothing else is changed. The node is asked, not its facts: an earlier stage may have installed it.
+/// Uploads the node program unless the node already has it, and changes nothing else. It probes the node instead of using its facts,
+/// because an earlier stage may have installed the program.
 ///
 /// # Errors
-/// Why the node cannot have it, with the way out.
-pub fn provide(transport: &mut dyn Transport) -> Result<(), ActError> {
+/// The node cannot be reached, the upload fails, or this mfsctl has no program for the node's architecture.
+pub fn ensure_node_program(transport: &mut dyn Transport) -> Result<(), ActionError> {
     let Some(bytes) = find_missing_program(transport)? else { return Ok(()) };
-    run_script(transport, Request { stdin: bytes.to_vec(), ..Request::new(program::sent(bytes)) }).map(drop)
+    run_script(transport, CommandRequest { stdin: bytes.to_vec(), ..CommandRequest::new(node_program::upload_command(bytes)) }).map(drop)
 }
 
 /// Runs the program with these arguments without installing it, for checks that must change nothing. A node that lacks it gets a temporary copy.
 ///
 /// # Errors
 /// The node cannot be reached, or this mfsctl has no program for it.
-pub fn run_without_installing(transport: &mut dyn Transport, words: &[String]) -> Result<Output, ActError> {
+pub fn run_without_installing(transport: &mut dyn Transport, args: &[String]) -> Result<CommandOutput, ActionError> {
     let request = match find_missing_program(transport)? {
-        Some(bytes) => Request { stdin: bytes.to_vec(), ..Request::new(program::run_from_stdin(bytes, words)) },
-        None => Request::new(program::on_node(&program::call(words))),
+        Some(bytes) => CommandRequest { stdin: bytes.to_vec(), ..CommandRequest::new(node_program::run_from_stdin_command(bytes, args)) },
+        None => CommandRequest::new(node_program::resolve_command(&node_program::node_program_call(args))),
     };
-    Ok(transport.run(&request.within(WITHIN))?)
+    Ok(transport.run(&request.with_timeout(COMMAND_TIMEOUT))?)
 }
 
 /// Returns the program for the node's architecture, or `None` if the node has it already.
-fn find_missing_program(transport: &mut dyn Transport) -> Result<Option<&'static [u8]>, ActError> {
-    let lacks = run_script(transport, Request::new(program::lacks()))?;
-    let Some(machine) = lacks.lines().next() else { return Ok(None) };
-    program::of(machine).map(Some).ok_or_else(|| {
-        ActError::NoProgram(format!(
+fn find_missing_program(transport: &mut dyn Transport) -> Result<Option<&'static [u8]>, ActionError> {
+    let probe_output = run_script(transport, CommandRequest::new(node_program::presence_check_command()))?;
+    let Some(machine) = probe_output.lines().next() else { return Ok(None) };
+    node_program::embedded_binary(machine).map(Some).ok_or_else(|| {
+        ActionError::NoProgram(format!(
             "it is a machine of the type {machine}, and this mfsctl has no program for that type: use an mfsctl that has one; \
              `mfsctl docs install` says how it is built"
         ))
     })
 }
 
-fn run_script(transport: &mut dyn Transport, request: Request) -> Result<String, ActError> {
-    let output = transport.run(&request.within(WITHIN))?;
-    if output.success() { Ok(output.text()) } else { Err(ActError::NoProgram(output.error_text().trim().to_owned())) }
+/// Runs a request and returns its standard output. A failure is reported as [`ActionError::NoProgram`] with the standard error.
+fn run_script(transport: &mut dyn Transport, request: CommandRequest) -> Result<String, ActionError> {
+    let output = transport.run(&request.with_timeout(COMMAND_TIMEOUT))?;
+    if output.success() { Ok(output.stdout_text()) } else { Err(ActionError::NoProgram(output.stderr_text().trim().to_owned())) }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::act::act;
-    use crate::engine::interrupt::Interrupt;
-    use crate::remote::fake::{FakeConnector, Reply};
-    use crate::remote::{Connect, Target};
-    use crate::step::Action;
+    use crate::engine::act::execute_action;
+    use crate::engine::interrupt::InterruptFlag;
+    use crate::remote::fake::{FakeConnector, FakeReply};
+    use crate::remote::{ConnectionTarget, Connector};
+    use crate::step::HostAction;
 
-    /// On a node that says this of what it lacks, and fails the first command after that: how it ended, and what was run.
-    fn done(action: &Action, lacks: &str) -> (Result<(), String>, Vec<Request>) {
+    /// Executes an action on a fake node that answers the probe for the node program with `probe_output` and fails the first command ending
+    /// in `again`. Returns the result and the requests that the node received.
+    fn execute_on_fake_node(action: &HostAction, probe_output: &str) -> (Result<(), String>, Vec<CommandRequest>) {
         let fake = FakeConnector::new();
         let host = fake.host("n");
-        host.on(|r| r.argv == program::lacks(), Reply::ok(lacks));
-        host.on_times(1, |r| r.argv.last().is_some_and(|word| word == "again"), Reply::exit(1, "not yet"));
-        let mut transport = fake.connect(&Target { name: "n".to_owned(), ..Target::default() }).unwrap();
-        let ended = act(action, transport.as_mut(), &Interrupt::default(), &|_| {});
-        (ended.map(drop).map_err(|error| error.to_string()), host.requests())
+        host.on(|r| r.argv == node_program::presence_check_command(), FakeReply::ok(probe_output));
+        host.on_times(1, |r| r.argv.last().is_some_and(|word| word == "again"), FakeReply::exit(1, "not yet"));
+        let mut transport = fake.connect(&ConnectionTarget { name: "n".to_owned(), ..ConnectionTarget::default() }).unwrap();
+        let result = execute_action(action, transport.as_mut(), &InterruptFlag::default(), &|_| {});
+        (result.map(drop).map_err(|error| error.to_string()), host.requests())
     }
 
     #[test]
-    fn it_is_sent_once_before_an_action_and_only_where_it_is_not() {
-        let call = || program::call(["chunks", "again"]);
-        let wait = Action::wait("x", call(), Duration::from_millis(1), Duration::from_secs(60));
-        let sent = |action: &Action, lacks: &str| {
-            let (ended, requests) = done(action, lacks);
-            assert_eq!(ended, Ok(()));
-            assert!(!requests.iter().flat_map(|r| &r.argv).any(|word| word.contains(&format!("{} chunks", program::CALL))));
+    fn program_is_uploaded_once_and_only_if_missing() {
+        let call = || node_program::node_program_call(["chunks", "again"]);
+        let wait = HostAction::poll("x", call(), Duration::from_millis(1), Duration::from_secs(60));
+        let sent = |action: &HostAction, probe_output: &str| {
+            let (result, requests) = execute_on_fake_node(action, probe_output);
+            assert_eq!(result, Ok(()));
+            assert!(
+                !requests.iter().flat_map(|r| &r.argv).any(|word| word.contains(&format!("{} chunks", node_program::PLACEHOLDER_COMMAND)))
+            );
             requests.iter().map(|request| !request.stdin.is_empty()).collect::<Vec<_>>()
         };
         assert_eq!(sent(&wait, std::env::consts::ARCH), [false, true, false, false]);
         assert_eq!(sent(&wait, ""), [false, false, false]);
-        assert_eq!(sent(&Action::run("x", ["true"]).require("so", call()), std::env::consts::ARCH), [false, true, false]);
-        assert_eq!(sent(&Action::run("x", ["true"]), std::env::consts::ARCH), [false]);
-        let (ended, requests) = done(&wait, "s390x");
-        assert!(ended.unwrap_err().contains("of the type s390x") && requests.len() == 1);
+        assert_eq!(sent(&HostAction::run("x", ["true"]).require("so", call()), std::env::consts::ARCH), [false, true, false]);
+        assert_eq!(sent(&HostAction::run("x", ["true"]), std::env::consts::ARCH), [false]);
+        let (result, requests) = execute_on_fake_node(&wait, "s390x");
+        assert!(result.unwrap_err().contains("of the type s390x") && requests.len() == 1);
     }
 }

@@ -1,30 +1,34 @@
-//! An action as one remote command: guard, change and bookkeeping.
+//! Turns an action into one remote command that contains its guard, its change and the handling of its markers. The entry point is
+//! [`build_request`].
 
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use crate::fact::{self, program};
+use crate::fact::{self, node_program};
 use crate::inventory::layout::PENDING_DIR;
-use crate::metadata::checksum;
-use crate::remote::{LogDetail, Request, shell};
+use crate::metadata::sha256_hex;
+use crate::remote::{CommandRequest, LogDetail, shell};
 use crate::step::config::file::ManagedFile;
-use crate::step::{Action, ActionKind};
+use crate::step::{ActionKind, HostAction};
 
-/// Line on standard error that tells a guard's "no" from the command's own failure.
-pub const GUARD_SAYS_NO: &str = "mfsctl: the guard says no";
-/// Line on standard error that tells that a file is not as planned for.
+/// The line on standard error that distinguishes a failed guard from a failure of the command itself.
+pub const GUARD_FAILED: &str = "mfsctl: the guard says no";
+/// The line on standard error which reports that a file has changed since the plan was made.
 pub const FILE_CHANGED: &str = "mfsctl: the file changed since it was read";
 
-/// Line on standard error that tells how many files a command that failed had put in place.
-const IN_PLACE: &str = "mfsctl: files in place before that: ";
+/// The prefix of the line on standard error which reports how many files a failed command had already written.
+const FILES_WRITTEN_PREFIX: &str = "mfsctl: files in place before that: ";
 
-/// Puts files in place, one after the other. Arguments are the directory of pending marks, then for each file path, mode, owner, group,
-/// length and sha256 of the new content, sha256 of the old (`-`: none), the number of marks to set, and these. The contents
-/// are standard input, one behind the other.
-/// Packages of MooseFS copy the sample beside a missing .cfg to it: one that appeared since the plan was made is nobody's.
-/// What people wrote is mostly readable for everybody, and its secrets stay in use: the copy that is kept of it is closed, but for the
-/// group that reads the new file.
-const WRITE: &str = concat!(
+/// The script that installs files, one after the other.
+///
+/// The first argument is the directory of pending markers. For each file follow its path, mode, owner and group, the length and sha256 of
+/// the new content, the sha256 of the old content (`-` for none), the number of markers to set, and those markers. Standard input holds the
+/// concatenated contents.
+///
+/// MooseFS packages copy the sample file to a missing `.cfg`, so a copy of the sample that appeared since planning may be replaced.
+/// Hand-written files are often world-readable and their secrets stay in use, so the backup of a file with secrets is closed to everyone
+/// but its owner and the group of the new file.
+const WRITE_FILES_SCRIPT: &str = concat!(
     "set -eu\n",
     include_str!("../../playbooks/files/replace.sh"),
     r#"sum_of() { sha256sum | cut -d' ' -f1; }
@@ -68,83 +72,88 @@ trap - EXIT
 "#
 );
 
-pub fn request(action: &Action) -> Request {
+/// Builds the remote request that executes an action, including its guard and the removal of its markers.
+pub fn build_request(action: &HostAction) -> CommandRequest {
     let mut request = match &action.kind {
         // An action prints messages, which the operator also sees when it fails.
-        ActionKind::Run(run) => {
-            Request { argv: program::on_node(&run.argv), stdin: run.stdin.clone(), deadline: run.deadline, log_detail: LogDetail::Full }
-        }
-        ActionKind::Write(write) => write_files([write]),
+        ActionKind::Run(run) => CommandRequest {
+            argv: node_program::resolve_command(&run.argv),
+            stdin: run.stdin.clone(),
+            timeout: run.timeout,
+            log_detail: LogDetail::Full,
+        },
+        ActionKind::Write(write) => build_write_request([write]),
     };
-    if action.is_guarded() || !action.clears.is_empty() {
-        request.argv = vec!["sh".to_owned(), "-c".to_owned(), with_bookkeeping(action, &shell::join(&request.argv))];
+    if action.is_guarded() || !action.cleared_markers.is_empty() {
+        request.argv = vec!["sh".to_owned(), "-c".to_owned(), wrap_with_guard_and_markers(action, &shell::shell_join(&request.argv))];
     }
     request
 }
 
-/// Exit statuses with which an action's command ends well.
-pub fn good_ends(action: &Action) -> &[i32] {
+/// Returns the exit statuses that count as success for an action.
+pub fn success_codes(action: &HostAction) -> &[i32] {
     match &action.kind {
-        ActionKind::Run(run) => &run.ok,
+        ActionKind::Run(run) => &run.success_codes,
         ActionKind::Write(_) => &[0],
     }
 }
 
-/// The file of an action that does nothing else: several such are put in place by one command.
-pub fn only_file(action: &Action) -> Option<&ManagedFile> {
+/// Returns the file of an action that only writes a file, without a guard or markers to clear. Several such actions can share one command.
+pub fn as_plain_write(action: &HostAction) -> Option<&ManagedFile> {
     match &action.kind {
-        ActionKind::Write(write) if !action.is_guarded() && action.clears.is_empty() => Some(write),
+        ActionKind::Write(write) if !action.is_guarded() && action.cleared_markers.is_empty() => Some(write),
         _ => None,
     }
 }
 
-/// The command that puts files in place, in order. Where it fails, [`take_in_place`] tells how many are.
-pub fn write_files<'a>(files: impl IntoIterator<Item = &'a ManagedFile>) -> Request {
-    let script = WRITE.replace("$CHANGED", FILE_CHANGED).replace("$IN_PLACE", IN_PLACE);
+/// Builds the request that writes the given files in order. If it fails, [`take_written_count`] returns how many were written.
+pub fn build_write_request<'a>(files: impl IntoIterator<Item = &'a ManagedFile>) -> CommandRequest {
+    let script = WRITE_FILES_SCRIPT.replace("$CHANGED", FILE_CHANGED).replace("$IN_PLACE", FILES_WRITTEN_PREFIX);
     let mut argv = vec!["sh".to_owned(), "-c".to_owned(), script, "mfsctl-write".to_owned(), PENDING_DIR.to_owned()];
     let (mut stdin, mut deadline) = (Vec::new(), Duration::from_secs(50));
     for write in files {
-        let content = fact::raw(&write.content);
+        let content = fact::unescape_bytes(&write.content);
         argv.extend([write.path.clone(), format!("{:04o}", write.mode), write.owner.clone(), write.group.clone()]);
-        argv.extend([content.len().to_string(), checksum(&content)]);
-        argv.push(write.before.as_deref().map_or_else(|| "-".to_owned(), |text| checksum(&fact::raw(text))));
-        argv.push(write.marks.len().to_string());
-        argv.extend(write.marks.iter().cloned());
+        argv.extend([content.len().to_string(), sha256_hex(&content)]);
+        argv.push(write.previous_content.as_deref().map_or_else(|| "-".to_owned(), |text| sha256_hex(&fact::unescape_bytes(text))));
+        argv.push(write.markers.len().to_string());
+        argv.extend(write.markers.iter().cloned());
         stdin.extend(content);
         deadline += Duration::from_secs(10);
     }
-    Request { argv, stdin, deadline, log_detail: LogDetail::Full }
+    CommandRequest { argv, stdin, timeout: deadline, log_detail: LogDetail::Full }
 }
 
-/// Takes out of a failed command's standard error how many files it had put in place.
-pub fn take_in_place(stderr: &mut Vec<u8>) -> usize {
+/// Removes the line with the number of written files from a failed command's standard error, and returns that number, or 0 if there is no
+/// such line.
+pub fn take_written_count(stderr: &mut Vec<u8>) -> usize {
     let text = String::from_utf8_lossy(stderr).into_owned();
-    let count = text.lines().find_map(|line| line.strip_prefix(IN_PLACE)?.parse().ok());
+    let count = text.lines().find_map(|line| line.strip_prefix(FILES_WRITTEN_PREFIX)?.parse().ok());
     if count.is_some() {
-        let rest = text.lines().filter(|line| !line.starts_with(IN_PLACE));
+        let rest = text.lines().filter(|line| !line.starts_with(FILES_WRITTEN_PREFIX));
         *stderr = rest.fold(String::new(), |rest, line| rest + line + "\n").into_bytes();
     }
     count.unwrap_or_default()
 }
 
-/// Returns the line on standard error that reports the failure of the guard at this index of [`Action::guards`].
+/// Returns the line on standard error that reports the failure of the guard at this index of [`HostAction::guards`].
 pub fn guard_failure_marker(index: usize) -> String {
-    if index == 0 { GUARD_SAYS_NO.to_owned() } else { format!("{GUARD_SAYS_NO} ({index})") }
+    if index == 0 { GUARD_FAILED.to_owned() } else { format!("{GUARD_FAILED} ({index})") }
 }
 
 /// `command` behind the action's guards, its marks removed after a good end.
-fn with_bookkeeping(action: &Action, command: &str) -> String {
+fn wrap_with_guard_and_markers(action: &HostAction, command: &str) -> String {
     let mut script = String::new();
     for (index, guard) in action.guards.iter().enumerate() {
         let marker = guard_failure_marker(index);
-        let condition = shell::join(&program::on_node(&guard.argv));
+        let condition = shell::shell_join(&node_program::resolve_command(&guard.argv));
         let _ = writeln!(script, "{condition} </dev/null >&2 || {{ echo '{marker}' >&2; exit 1; }}");
     }
     let _ = writeln!(script, "{command}\nstatus=$?");
-    if !action.clears.is_empty() {
-        let marks: Vec<String> = action.clears.iter().map(|mark| format!("{PENDING_DIR}/{mark}")).collect();
-        let codes: Vec<String> = good_ends(action).iter().map(ToString::to_string).collect();
-        let _ = writeln!(script, "case $status in {}) rm -f -- {} ;; esac", codes.join("|"), shell::join(&marks));
+    if !action.cleared_markers.is_empty() {
+        let markers: Vec<String> = action.cleared_markers.iter().map(|mark| format!("{PENDING_DIR}/{mark}")).collect();
+        let codes: Vec<String> = success_codes(action).iter().map(ToString::to_string).collect();
+        let _ = writeln!(script, "case $status in {}) rm -f -- {} ;; esac", codes.join("|"), shell::shell_join(&markers));
     }
     script.push_str("exit $status\n");
     script
@@ -156,37 +165,38 @@ mod tests {
 
     use super::*;
     use crate::remote::local::LocalTransport;
-    use crate::remote::{Output, Transport};
+    use crate::remote::{CommandOutput, Transport};
 
     #[test]
-    fn what_a_package_made_of_its_sample_is_replaced() {
+    fn copy_of_a_package_sample_is_replaced() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("mfsmaster.cfg");
         for name in ["mfsmaster.cfg", "mfsmaster.cfg.sample"] {
             std::fs::write(dir.path().join(name), "# BACK_LOGS = 50\n").unwrap();
         }
-        assert!(act(&write(&path, "ours\n", None)).success());
+        assert!(run_locally(&write_action(&path, "ours\n", None)).success());
         assert_eq!(std::fs::read_to_string(&path).unwrap(), "ours\n");
         std::fs::write(&path, "somebody's\n").unwrap();
-        assert!(!act(&write(&path, "ours\n", None)).success());
+        assert!(!run_locally(&write_action(&path, "ours\n", None)).success());
     }
 
-    fn write(path: &std::path::Path, content: &str, before: Option<&str>) -> Action {
-        let mut write = ManagedFile::new(path.display().to_string(), content).mode(0o640);
-        write.before = before.map(str::to_owned);
-        Action { title: "write".to_owned(), kind: ActionKind::Write(write), guards: Vec::new(), clears: Vec::new() }
+    /// Returns an action that writes `content` to `path` and expects the old content `before`.
+    fn write_action(path: &std::path::Path, content: &str, before: Option<&str>) -> HostAction {
+        let mut write = ManagedFile::new(path.display().to_string(), content).with_mode(0o640);
+        write.previous_content = before.map(str::to_owned);
+        HostAction { title: "write".to_owned(), kind: ActionKind::Write(write), guards: Vec::new(), cleared_markers: Vec::new() }
     }
 
-    fn act(action: &Action) -> Output {
-        LocalTransport::new("here").run(&request(action)).unwrap()
+    fn run_locally(action: &HostAction) -> CommandOutput {
+        LocalTransport::new("here").run(&build_request(action)).unwrap()
     }
 
     #[test]
-    fn a_file_arrives_whole_with_mode_and_the_old_one_kept() {
+    fn file_is_written_with_its_mode_and_a_backup() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("sub dir/it's.conf");
-        assert!(act(&write(&path, "one\n", None)).success());
-        assert!(act(&write(&path, "two\n", Some("one\n"))).success());
+        assert!(run_locally(&write_action(&path, "one\n", None)).success());
+        assert!(run_locally(&write_action(&path, "two\n", Some("one\n"))).success());
         assert_eq!(std::fs::read_to_string(&path).unwrap(), "two\n");
         assert_eq!(std::fs::metadata(&path).unwrap().permissions().mode() & 0o7777, 0o640);
         assert_eq!(std::fs::read_to_string(dir.path().join("sub dir/it's.conf.mfsctl-previous")).unwrap(), "one\n");
@@ -194,19 +204,19 @@ mod tests {
     }
 
     #[test]
-    fn a_link_stays_one_and_what_nobody_told_stays_too() {
+    fn write_preserves_symlinks_xattrs_and_unnamed_owners() {
         let dir = tempfile::tempdir().unwrap();
         let (path, real) = (dir.path().join("etc/hosts"), dir.path().join("data/hosts"));
         for file in [&path, &real] {
             std::fs::create_dir(file.parent().unwrap()).unwrap();
         }
         std::fs::write(&real, "old\n").unwrap();
-        // A label, as SELinux and people set them.
+        // An extended attribute, as SELinux or an administrator may set it.
         let label =
             |words: &[&str]| std::process::Command::new("setfattr").args(words).arg(&real).status().is_ok_and(|ended| ended.success());
         let is_labelled = label(&["-n", "user.note", "-v", "keep"]);
         symlink("../data/hosts", &path).unwrap();
-        assert!(act(&write(&path, "new\n", Some("old\n"))).success());
+        assert!(run_locally(&write_action(&path, "new\n", Some("old\n"))).success());
         assert_eq!(std::fs::read_link(&path).unwrap(), std::path::Path::new("../data/hosts"));
         assert_eq!(std::fs::read_to_string(&real).unwrap(), "new\n");
         assert_eq!(std::fs::metadata(&real).unwrap().permissions().mode() & 0o7777, 0o640);
@@ -216,66 +226,66 @@ mod tests {
         // An owner without a name, as on files that came from another machine.
         if std::fs::metadata(&real).unwrap().uid() == 0 {
             std::os::unix::fs::chown(&real, Some(54321), Some(54321)).unwrap();
-            let mut file = write(&path, "newer\n", Some("new\n"));
+            let mut file = write_action(&path, "newer\n", Some("new\n"));
             let ActionKind::Write(wanted) = &mut file.kind else { unreachable!() };
-            *wanted = wanted.clone().owned("UNKNOWN", "UNKNOWN");
-            assert!(act(&file).success());
+            *wanted = wanted.clone().with_owner("UNKNOWN", "UNKNOWN");
+            assert!(run_locally(&file).success());
             assert_eq!(std::fs::metadata(&real).unwrap().uid(), 54321);
         }
         std::fs::remove_file(&path).unwrap();
         symlink("/dev/null", &path).unwrap();
-        let output = act(&write(&path, "x", None));
-        assert!(!output.success() && output.error_text().contains("is no file"), "{}", output.error_text());
+        let output = run_locally(&write_action(&path, "x", None));
+        assert!(!output.success() && output.stderr_text().contains("is no file"), "{}", output.stderr_text());
     }
 
     #[test]
-    fn who_protected_a_file_is_asked_first() {
+    fn immutable_file_is_refused_with_a_hint() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("fstab");
         std::fs::write(&path, "old\n").unwrap();
         let chattr = |change: &str| std::process::Command::new("chattr").arg(change).arg(&path).status().is_ok_and(|ended| ended.success());
-        // Not all file systems know this, and not every container may do it.
+        // Not every file system supports this attribute, and not every container may set it.
         if chattr("+i") {
-            let output = act(&write(&path, "new\n", Some("old\n")));
+            let output = run_locally(&write_action(&path, "new\n", Some("old\n")));
             assert!(chattr("-i") && !output.success());
-            assert!(output.error_text().contains(&format!("`chattr -ia {}` allows them", path.display())), "{}", output.error_text());
+            assert!(output.stderr_text().contains(&format!("`chattr -ia {}` allows them", path.display())), "{}", output.stderr_text());
             assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 2, "the file and its earlier version");
         }
     }
 
     #[test]
-    fn a_copy_with_a_secret_is_closed() {
+    fn backup_with_a_secret_is_not_world_readable() {
         let dir = tempfile::tempdir().unwrap();
-        let kept = |name: &str, found: &str| {
+        let backup_mode = |name: &str, old_content: &str| {
             let path = dir.path().join(name);
-            std::fs::write(&path, found).unwrap();
+            std::fs::write(&path, old_content).unwrap();
             std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o644)).unwrap();
-            assert!(act(&write(&path, "new\n", Some(found))).success());
+            assert!(run_locally(&write_action(&path, "new\n", Some(old_content))).success());
             std::fs::metadata(dir.path().join(format!("{name}.mfsctl-previous"))).unwrap().permissions().mode() & 0o7777
         };
-        assert_eq!(kept("fstab", "mfsmount /data fuse mfsmaster=m,mfspassword=x 0 0\n"), 0o640);
-        assert_eq!(kept("global_common.conf", "common {\n  net { shared-secret \"x\"; }\n}\n"), 0o640);
-        assert_eq!(kept("hosts", "# no secret\n127.0.0.1 localhost\n"), 0o644);
+        assert_eq!(backup_mode("fstab", "mfsmount /data fuse mfsmaster=m,mfspassword=x 0 0\n"), 0o640);
+        assert_eq!(backup_mode("global_common.conf", "common {\n  net { shared-secret \"x\"; }\n}\n"), 0o640);
+        assert_eq!(backup_mode("hosts", "# no secret\n127.0.0.1 localhost\n"), 0o644);
     }
 
     #[test]
-    fn bytes_that_are_no_utf8_stay() {
+    fn non_utf8_bytes_are_preserved() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("hosts");
-        let found = b"# \xd6\xf7\xbb\xfa\n127.0.0.1 localhost\n";
-        std::fs::write(&path, found).unwrap();
-        let before = fact::text(found);
-        let output = act(&write(&path, &format!("{before}10.0.0.1 node1\n"), Some(&before)));
-        assert!(output.success(), "{}", output.error_text());
-        assert_eq!(std::fs::read(&path).unwrap(), [&found[..], b"10.0.0.1 node1\n"].concat());
+        let old_content = b"# \xd6\xf7\xbb\xfa\n127.0.0.1 localhost\n";
+        std::fs::write(&path, old_content).unwrap();
+        let before = fact::escape_bytes(old_content);
+        let output = run_locally(&write_action(&path, &format!("{before}10.0.0.1 node1\n"), Some(&before)));
+        assert!(output.success(), "{}", output.stderr_text());
+        assert_eq!(std::fs::read(&path).unwrap(), [&old_content[..], b"10.0.0.1 node1\n"].concat());
     }
 
     #[test]
-    fn what_a_killed_run_left_half_written_is_swept_away() {
+    fn temporary_files_of_a_killed_run_are_removed() {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join(".mfsctl.aB3xYz"), "half").unwrap();
         std::fs::write(dir.path().join(".mfsctl-site"), "not ours").unwrap();
-        assert!(act(&write(&dir.path().join("f"), "whole\n", None)).success());
+        assert!(run_locally(&write_action(&dir.path().join("f"), "whole\n", None)).success());
         assert!(!dir.path().join(".mfsctl.aB3xYz").exists() && dir.path().join(".mfsctl-site").exists());
     }
 
@@ -284,49 +294,51 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("f");
         std::fs::write(&path, "somebody else's\n").unwrap();
-        let output = act(&write(&path, "mine\n", Some("what was read\n")));
-        assert!(!output.success() && output.error_text().contains(FILE_CHANGED));
+        let output = run_locally(&write_action(&path, "mine\n", Some("what was read\n")));
+        assert!(!output.success() && output.stderr_text().contains(FILE_CHANGED));
         assert_eq!(std::fs::read_to_string(&path).unwrap(), "somebody else's\n");
-        assert!(!act(&write(&path, "mine\n", None)).success(), "a file that appeared meanwhile too");
+        assert!(!run_locally(&write_action(&path, "mine\n", None)).success(), "a file that appeared meanwhile too");
         assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 1);
     }
 
     #[test]
-    fn several_files_are_one_command_and_a_failure_tells_how_many_are_in_place() {
+    fn failed_batch_reports_how_many_files_were_written() {
         let dir = tempfile::tempdir().unwrap();
         let at = |name: &str| dir.path().join(name);
         let files = |before: Option<&str>| {
-            let binary = write(&at("one"), &fact::text(b"\xd6\0\n"), None);
-            [binary, write(&at("sub/two"), "no newline", before), write(&at("three"), "", None)]
+            let binary = write_action(&at("one"), &fact::escape_bytes(b"\xd6\0\n"), None);
+            [binary, write_action(&at("sub/two"), "no newline", before), write_action(&at("three"), "", None)]
         };
-        let put = |actions: &[Action]| LocalTransport::new("here").run(&write_files(actions.iter().filter_map(only_file))).unwrap();
+        let put = |actions: &[HostAction]| {
+            LocalTransport::new("here").run(&build_write_request(actions.iter().filter_map(as_plain_write))).unwrap()
+        };
         let mut output = put(&files(Some("what was read")));
         assert!(!output.success());
-        assert_eq!(take_in_place(&mut output.stderr), 1);
-        assert_eq!(output.error_text(), format!("{FILE_CHANGED}\n"));
+        assert_eq!(take_written_count(&mut output.stderr), 1);
+        assert_eq!(output.stderr_text(), format!("{FILE_CHANGED}\n"));
         assert_eq!((std::fs::read(at("one")).unwrap(), at("sub/two").exists(), at("three").exists()), (vec![0xd6, 0, b'\n'], false, false));
         let output = put(&files(None));
-        assert!(output.success() && output.stdout.is_empty() && output.stderr.is_empty(), "{}", output.error_text());
+        assert!(output.success() && output.stdout.is_empty() && output.stderr.is_empty(), "{}", output.stderr_text());
         assert_eq!((std::fs::read(at("sub/two")).unwrap(), std::fs::read(at("three")).unwrap()), (b"no newline".to_vec(), Vec::new()));
-        let guarded = write(&at("four"), "x", None).only_if("always", ["true"]);
-        assert!(only_file(&guarded).is_none() && act(&guarded).success() && at("four").exists());
+        let guarded = write_action(&at("four"), "x", None).only_if("always", ["true"]);
+        assert!(as_plain_write(&guarded).is_none() && run_locally(&guarded).success() && at("four").exists());
     }
 
     #[test]
-    fn a_guard_that_says_no_keeps_the_command_from_running() {
+    fn failed_guard_prevents_the_command() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("made").display().to_string();
-        let guarded = Action::run("make", ["touch", &file]).only_if("never", ["sh", "-c", "echo found this; exit 2"]);
-        let output = act(&guarded);
-        assert!(output.error_text().contains(GUARD_SAYS_NO) && output.error_text().contains("found this"));
+        let guarded = HostAction::run("make", ["touch", &file]).only_if("never", ["sh", "-c", "echo found this; exit 2"]);
+        let output = run_locally(&guarded);
+        assert!(output.stderr_text().contains(GUARD_FAILED) && output.stderr_text().contains("found this"));
         assert!(!std::path::Path::new(&file).exists());
-        assert!(act(&Action::run("make", ["touch", &file]).only_if("always", ["true"])).success());
+        assert!(run_locally(&HostAction::run("make", ["touch", &file]).only_if("always", ["true"])).success());
         assert!(std::path::Path::new(&file).exists());
     }
 
     #[test]
     fn input_reaches_the_command_and_not_the_guard() {
-        let action = Action::run("cat", ["cat"]).input("secret").only_if("x", ["cat"]);
-        assert_eq!(act(&action).text(), "secret");
+        let action = HostAction::run("cat", ["cat"]).with_stdin("secret").only_if("x", ["cat"]);
+        assert_eq!(run_locally(&action).stdout_text(), "secret");
     }
 }

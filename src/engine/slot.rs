@@ -1,30 +1,32 @@
-//! The connection of one host.
+//! The connection to one host, which is opened on demand. Start with [`ConnectionSlot`].
 
 use super::logged_transport::LoggedTransport;
 use crate::inventory::model::Node;
-use crate::remote::{Connect, RemoteError, Target, Transport};
+use crate::remote::{ConnectionTarget, Connector, RemoteError, Transport};
 
-/// What has to be done on a connection that follows a lost one.
-pub type Renew = Box<dyn Fn(&str, &mut dyn Transport) -> Result<(), RemoteError> + Send>;
+/// A callback that takes the operator lock on a connection that replaces a lost one. It receives the node's name.
+pub type RelockFn = Box<dyn Fn(&str, &mut dyn Transport) -> Result<(), RemoteError> + Send>;
 
+/// Holds the connection to one host, if there is one, and what is needed to replace it.
 #[derive(Default)]
-pub struct Slot {
+pub struct ConnectionSlot {
     transport: Option<Box<dyn Transport>>,
-    /// Why no connection is to be made any more.
-    left_alone: Option<String>,
-    /// Takes the operator lock again: it ended with the connection that it was taken on.
-    lock_again: Option<Renew>,
+    /// The reason why no new connection may be opened, if any.
+    abandoned: Option<String>,
+    /// Takes the operator lock again, because the lock ends with the connection on which it was taken.
+    relock: Option<RelockFn>,
 }
 
-impl Slot {
-    /// The connection, made when there is none. One that follows a lost one has the operator lock too, or is none.
-    pub fn connect(&mut self, connector: &dyn Connect, node: &Node) -> Result<&mut (dyn Transport + 'static), RemoteError> {
-        let transport = match (self.transport.take(), &self.left_alone) {
+impl ConnectionSlot {
+    /// Returns the connection, opening one if there is none. If the lost connection held the operator lock, the new one must obtain it too,
+    /// or the call fails.
+    pub fn connect(&mut self, connector: &dyn Connector, node: &Node) -> Result<&mut (dyn Transport + 'static), RemoteError> {
+        let transport = match (self.transport.take(), &self.abandoned) {
             (Some(open), _) => open,
             (None, Some(reason)) => return Err(RemoteError::Unreachable { node: node.name.clone(), reason: reason.clone() }),
             (None, None) => {
-                let mut new: Box<dyn Transport> = Box::new(LoggedTransport::new(&node.name, connector.connect(&target(node))?));
-                if let Some(lock) = &self.lock_again {
+                let mut new: Box<dyn Transport> = Box::new(LoggedTransport::new(&node.name, connector.connect(&ssh_target(node))?));
+                if let Some(lock) = &self.relock {
                     lock(&node.name, new.as_mut())?;
                 }
                 new
@@ -33,38 +35,41 @@ impl Slot {
         Ok(self.transport.insert(transport).as_mut())
     }
 
-    pub fn open(&mut self) -> Option<&mut (dyn Transport + 'static)> {
+    /// Returns the current connection without opening one.
+    pub fn transport(&mut self) -> Option<&mut (dyn Transport + 'static)> {
         self.transport.as_deref_mut()
     }
 
-    /// The operator lock was taken on this connection; `again` takes it on the next one.
-    pub fn locked(&mut self, again: Renew) {
-        self.lock_again = Some(again);
+    /// Records that this connection holds the operator lock. `relock` takes it on any later connection.
+    pub fn set_relock(&mut self, relock: RelockFn) {
+        self.relock = Some(relock);
     }
 
-    /// Makes no new connection from now on: a host that is off takes every look as long as an attempt to connect does.
-    pub fn leave_alone(&mut self, reason: &str) {
-        self.left_alone = Some(reason.to_owned());
+    /// Makes all further connection attempts fail at once with `reason`. A host that is switched off would otherwise delay every
+    /// observation by the connection timeout.
+    pub fn abandon(&mut self, reason: &str) {
+        self.abandoned = Some(reason.to_owned());
     }
 
-    /// Tells the other side that the connection, if there is one, is still wanted, and forgets one that is dead.
+    /// Sends a keep-alive if there is a connection, and drops the connection if that fails.
     pub fn keep_alive(&mut self) -> Result<(), RemoteError> {
-        let kept = self.open().map_or(Ok(()), |transport| transport.keep_alive());
-        if kept.is_err() {
+        let result = self.transport().map_or(Ok(()), |transport| transport.keep_alive());
+        if result.is_err() {
             self.close();
         }
-        kept
+        result
     }
 
-    /// Forgets a connection that is dead.
+    /// Drops the connection.
     pub fn close(&mut self) {
         self.transport = None;
     }
 }
 
-pub fn target(node: &Node) -> Target {
+/// Builds the SSH connection parameters for a node from its inventory settings.
+pub fn ssh_target(node: &Node) -> ConnectionTarget {
     let ssh = &node.ssh;
-    Target {
+    ConnectionTarget {
         name: node.name.clone(),
         host: ssh.host.clone().unwrap_or_else(|| node.address.to_string()),
         port: ssh.port,
@@ -78,7 +83,7 @@ pub fn target(node: &Node) -> Target {
     }
 }
 
-/// A reason without the node's name in front, which stands next to it anyway.
-pub fn without_name(node: &Node, reason: &str) -> String {
+/// Removes the leading `NODE: ` from a message, for places that already show the node's name.
+pub fn strip_node_prefix(node: &Node, reason: &str) -> String {
     reason.strip_prefix(&format!("{}: ", node.name)).unwrap_or(reason).to_owned()
 }

@@ -1,4 +1,5 @@
-//! The ARP probe for the virtual IP, which the node program sends from a master: its arguments, and the parser of its output.
+//! The ARP probe for the virtual IP, which the node program sends from a master. The entry point is [`ArpProbeRequest`], which builds the
+//! arguments and parses the output.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -29,7 +30,7 @@ pub struct ArpProbeResult {
 }
 
 impl ArpProbeRequest {
-    /// The arguments of the node program.
+    /// Returns the arguments with which the node program sends this probe.
     pub fn arguments(&self) -> Vec<String> {
         vec!["probe-address".to_owned(), self.interface.clone(), self.vip.to_string(), self.peer.to_string()]
     }

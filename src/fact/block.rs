@@ -1,29 +1,29 @@
-//! Disks, their partitions, signatures and users, and LVM: everything needed to tell
-//! "empty", "ours already" and "holds something" apart.
+//! Probes block devices: disks, partitions, signatures, users and LVM. These facts distinguish an empty device from one that mfsctl has set
+//! up and from one that holds other data. The entry points are [`block_device_probe`] and [`parse_block_devices`].
 
 mod lvm;
 
 use std::collections::BTreeMap;
 
-use super::drbd::IS_NINE;
-use super::mount::BOUNDED;
-use super::{FactError, Question};
+use super::drbd::IS_DRBD9_FUNCTION;
+use super::mount::BOUNDED_FUNCTION;
+use super::{FactError, ShellProbe};
 use crate::remote::shell;
-use lvm::lvm_line;
-pub use lvm::{Lv, Pv, Vg};
+use lvm::add_lvm_line;
+pub use lvm::{LogicalVolume, PhysicalVolume, VolumeGroup};
 
 const NAME: &str = "block";
-/// Seconds that all disks together may take: reading one that is busy with a hundred chunks takes a while.
-const LIMIT: u32 = 40;
-/// The answer where that time was over.
-const HANGS: &str = "a disk hangs";
+/// Timeout for all disks together. Reading a disk that is busy with a hundred chunks takes a while.
+const PROBE_TIMEOUT_SECS: u32 = 40;
+/// The probe's whole output after a timeout.
+const TIMEOUT_OUTPUT: &str = "a disk hangs";
 
 /// Type of a GPT partition for Linux LVM (UEFI partition type registered for it).
 pub const GPT_LVM: &str = "e6d6d379-f507-44c2-a23c-238f2a3df928";
 
-/// Shell function `read_ends DEVICE`: fails where its first or last 4 MiB cannot be read. There `blkid` and `wipefs` look for signatures,
-/// end at the first error, and say that there are none (libblkid's probe.c, `read_buffer`).
-pub const READ_ENDS: &str = r#"read_ends() {
+/// Shell function `read_ends DEVICE`, which fails if the first or last 4 MiB of the device cannot be read. `blkid` and `wipefs` look for
+/// signatures there, stop at the first error, and then report that there are none (libblkid's probe.c, `read_buffer`).
+pub const READ_ENDS_FUNCTION: &str = r#"read_ends() {
   bytes=$(blockdev --getsize64 "$1") && dd if="$1" of=/dev/null bs=1048576 count=4 || return
   [ "$bytes" -lt 4194304 ] || dd if="$1" of=/dev/null bs=1048576 skip=$((bytes / 1048576 - 4))
 } 2>/dev/null
@@ -32,9 +32,10 @@ pub const READ_ENDS: &str = r#"read_ends() {
 /// Shell functions that check a device for users and for data, before it is formatted.
 pub const DEVICE_CHECKS: &str = include_str!("../../playbooks/files/block-device.sh");
 
-/// Shell function `inspect DEVICE`: prints `DEVICE user|data|unreadable TEXT` for a device that is not known to be in use. DRBD's device and
-/// the volume under it are not opened exclusively, which could make a mount or an attach fail. Needs [`DEVICE_CHECKS`] and [`IS_NINE`].
-const INSPECT: &str = r#"inspect() {
+/// Shell function `inspect DEVICE`, which prints `DEVICE user|data|unreadable TEXT` for a device that is not known to be in use. DRBD's
+/// device and its backing volume are not opened exclusively, because that could make a mount or an attach fail. Needs [`DEVICE_CHECKS`] and
+/// [`IS_DRBD9_FUNCTION`].
+const INSPECT_FUNCTION: &str = r#"inspect() {
   case $1 in
     /dev/drbd*) ! grep -q "^$1 " /proc/mounts || return ;;
     *) held=$(is_mounted_or_held "$1"); case $? in 0) return ;; 2) echo "$1 user $held" ;; esac ;;
@@ -48,14 +49,14 @@ const INSPECT: &str = r#"inspect() {
 }
 "#;
 
-/// One line of `lsblk -P -b`.
+/// A block device, as one line of `lsblk -P -b` describes it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Device {
+pub struct BlockDevice {
     /// Kernel name: `sdb1`, `dm-0`.
     pub kname: String,
     /// Name as `lsblk` shows it: `sdb1`, `vgdrbr-mfs`.
     pub name: String,
-    /// Kernel name of the device it lies on; empty for disks.
+    /// Kernel name of the parent device; empty for disks.
     pub parent: String,
     /// `disk`, `part`, `lvm`, `raid1`, `crypt`, `rom`, `loop`…
     pub kind: String,
@@ -67,16 +68,16 @@ pub struct Device {
     pub mountpoint: String,
 }
 
-/// What low-level probing finds on a device, past all caches.
+/// The signatures, partitions and users found by reading a device directly, bypassing all caches.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Probe {
+pub struct DeviceScan {
     /// Name with links resolved: `/dev/sdb` for `/dev/disk/by-id/…`.
     pub path: String,
     /// `blkid -p`: `TYPE`, `LABEL`, `UUID`, `PTTYPE`, `PART_ENTRY_TYPE`, `PART_ENTRY_NAME`…
     pub tags: BTreeMap<String, String>,
     /// Several signatures contradict each other (blkid's status 8).
     pub ambivalent: bool,
-    /// The device could not be read, in blkid's words (a DRBD secondary: "Wrong medium type").
+    /// blkid's error message if the device could not be read. On a DRBD Secondary it is "Wrong medium type".
     pub unreadable: Option<String>,
     /// Types of all signatures `wipefs` lists; it sees more than blkid does (a lone backup GPT, remains of RAID).
     pub signatures: Vec<String>,
@@ -84,56 +85,56 @@ pub struct Probe {
     pub start: u64,
     /// Sectors of 512 bytes; 0 when unknown.
     pub sectors: u64,
-    /// Bytes of the disk's own sectors, in which tools for partitions count; 0 when unknown.
-    pub sector: u64,
-    /// Its name in the world, where a storage system (SAN, iSCSI) gave it one: several hosts may see the same disk.
+    /// The disk's logical sector size in bytes, which is the unit of partitioning tools; 0 when unknown.
+    pub sector_size: u64,
+    /// The world-wide identifier, if a storage system (SAN, iSCSI) assigned one. Several hosts may see such a disk.
     pub wwid: Option<String>,
-    pub partitions: Vec<Probe>,
-    /// On a disk that looks empty: type of a file system that stands again as soon as a partition over all of it is made.
-    pub buried: Option<String>,
-    /// Users that `lsblk` does not show, in words: processes, exclusive opens, loop devices, and checks that failed.
+    pub partitions: Vec<DeviceScan>,
+    /// On a disk that looks empty: the type of a file system that would reappear as soon as a partition spanning the disk is created.
+    pub buried_fs: Option<String>,
+    /// Descriptions of users that `lsblk` does not show: processes, exclusive opens, loop devices, and checks that failed.
     pub users: Vec<String>,
     /// On a device without a signature: a description of sampled data that mfsctl did not write.
     pub foreign_data: Option<String>,
 }
 
-/// Facts of block devices.
+/// The block devices and LVM objects of a host.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Blocks {
-    pub devices: Vec<Device>,
-    /// The devices asked for that exist, by the name asked for.
-    pub probes: BTreeMap<String, Probe>,
+pub struct BlockDeviceFacts {
+    pub devices: Vec<BlockDevice>,
+    /// Scans of the requested devices that exist, by the requested name.
+    pub scans: BTreeMap<String, DeviceScan>,
     /// Whether LVM's tools are installed; without them the lists below are empty whatever the disks hold.
-    pub lvm: bool,
+    pub has_lvm_tools: bool,
     /// Whether `pvs` or `lvs` failed: the lists below may then be incomplete.
     pub lvm_failed: bool,
-    pub pvs: Vec<Pv>,
-    pub vgs: Vec<Vg>,
-    pub lvs: Vec<Lv>,
-    /// A disk does not answer: nothing of all this is known.
-    pub hangs: bool,
+    pub pvs: Vec<PhysicalVolume>,
+    pub vgs: Vec<VolumeGroup>,
+    pub lvs: Vec<LogicalVolume>,
+    /// The probe timed out because a disk hangs, so all other fields are unknown.
+    pub timed_out: bool,
 }
 
-impl Probe {
-    /// Type of file system, RAID or LVM signature.
-    pub fn fs(&self) -> Option<&str> {
+impl DeviceScan {
+    /// Returns the type of the file system, RAID or LVM signature that blkid found.
+    pub fn signature_type(&self) -> Option<&str> {
         self.tags.get("TYPE").map(String::as_str)
     }
 
-    /// Label of the file system.
+    /// Returns the label of the file system.
     pub fn label(&self) -> Option<&str> {
         self.tags.get("LABEL").map(String::as_str)
     }
 
-    /// Type of partition table on it: `gpt`, `dos`.
-    pub fn table(&self) -> Option<&str> {
+    /// Returns the type of the partition table: `gpt` or `dos`.
+    pub fn partition_table(&self) -> Option<&str> {
         self.tags.get("PTTYPE").map(String::as_str)
     }
 
-    /// Whether it has neither a signature nor foreign data.
+    /// Returns whether the device was readable and has no signature, no partitions and no foreign data.
     pub fn is_empty(&self) -> bool {
-        self.fs().is_none()
-            && self.table().is_none()
+        self.signature_type().is_none()
+            && self.partition_table().is_none()
             && !self.ambivalent
             && self.unreadable.is_none()
             && self.signatures.is_empty()
@@ -142,73 +143,81 @@ impl Probe {
     }
 }
 
-impl Blocks {
-    /// A device by path (`/dev/sdb1`, links resolved).
-    pub fn device(&self, path: &str) -> Option<&Device> {
+impl BlockDeviceFacts {
+    /// Returns the device at `path`, such as `/dev/sdb1`. Symbolic links must already be resolved.
+    pub fn device(&self, path: &str) -> Option<&BlockDevice> {
         let name = path.strip_prefix("/dev/").unwrap_or(path);
         let mapped = name.strip_prefix("mapper/").unwrap_or(name);
         self.devices.iter().find(|d| d.kname == name || d.name == mapped)
     }
 
-    /// Everything that lies on a device, itself first.
-    pub fn tree(&self, path: &str) -> Vec<&Device> {
-        let mut found: Vec<&Device> = self.device(path).into_iter().collect();
+    /// Returns the device at `path`, followed by all devices stacked on it, such as partitions and volumes.
+    pub fn device_tree(&self, path: &str) -> Vec<&BlockDevice> {
+        let mut devices: Vec<&BlockDevice> = self.device(path).into_iter().collect();
         let mut at = 0;
-        while let Some(parent) = found.get(at).map(|d| d.kname.clone()) {
+        while let Some(parent) = devices.get(at).map(|d| d.kname.clone()) {
             for device in self.devices.iter().filter(|d| d.parent == parent) {
-                if !found.iter().any(|f| f.kname == device.kname) {
-                    found.push(device);
+                if !devices.iter().any(|f| f.kname == device.kname) {
+                    devices.push(device);
                 }
             }
             at += 1;
         }
-        found
+        devices
     }
 
-    /// Paths of all whole disks, for messages.
-    pub fn disks(&self) -> Vec<String> {
+    /// Returns the paths of all whole disks, for use in messages.
+    pub fn disk_paths(&self) -> Vec<String> {
         let mut disks: Vec<String> =
             self.devices.iter().filter(|d| d.kind == "disk" && d.parent.is_empty()).map(|d| format!("/dev/{}", d.kname)).collect();
         disks.dedup();
         disks
     }
 
-    /// Whether two paths are of one device: LVM and mount say `/dev/mapper/mpatha` where the kernel says `dm-3`.
-    pub fn same(&self, one: &str, other: &str) -> bool {
-        one == other || self.device(one).zip(self.device(other)).is_some_and(|(one, other)| self.real_name(one) == self.real_name(other))
+    /// Returns whether two paths name the same device. LVM and mount print `/dev/mapper/mpatha` where the kernel prints `dm-3`.
+    pub fn is_same_device(&self, left: &str, right: &str) -> bool {
+        left == right
+            || self
+                .device(left)
+                .zip(self.device(right))
+                .is_some_and(|(left, right)| self.canonical_kernel_name(left) == self.canonical_kernel_name(right))
     }
 
-    /// A disk that is itself a file system has no partitions. Some kernels see them there: one XFS superblock in 256 has the checksum of an
-    /// Acorn's partition table (block/partitions/acorn.c), and the disk is then mounted by the name of such a partition.
-    fn real_name<'a>(&self, device: &'a Device) -> &'a str {
+    /// Returns the kernel name of `device`, or that of its disk if it is a phantom partition.
+    ///
+    /// A disk that holds a file system directly has no partitions, but some kernels see some: one XFS superblock in 256 has the checksum of
+    /// an Acorn partition table (block/partitions/acorn.c), and the disk is then mounted by the name of such a partition.
+    fn canonical_kernel_name<'a>(&self, device: &'a BlockDevice) -> &'a str {
         let disk = format!("/dev/{}", device.parent);
-        let no_part = device.kind == "part" && self.probes.values().any(|p| p.path == disk && p.fs().is_some() && p.table().is_none());
-        if no_part { &device.parent } else { &device.kname }
+        let is_phantom_partition = device.kind == "part"
+            && self.scans.values().any(|p| p.path == disk && p.signature_type().is_some() && p.partition_table().is_none());
+        if is_phantom_partition { &device.parent } else { &device.kname }
     }
 }
 
-/// Asks about the given devices (disks, partitions, volumes), and about LVM when `lvm` is set.
-/// Nothing is asked when there is nothing to ask about. `blkid -p` and `wipefs` read the
-/// devices themselves: udev's and blkid's caches may be stale or absent. Of a disk that hangs neither they nor LVM come back, LVM not
-/// even after SIGKILL: nobody waits for them, and the rest of the survey is there.
+/// Builds the probe that scans `devices` (disks, partitions, volumes), and lists LVM's objects if `include_lvm` is set. With no devices and
+/// no LVM, the probe does nothing.
 ///
-/// Each device is also checked for users and sampled for data, as one that may be formatted.
-pub fn ask(devices: &[String], lvm: bool) -> Question {
-    ask_and_inspect(devices, devices, lvm)
+/// `blkid -p` and `wipefs` read the devices directly, because the caches of udev and blkid may be stale or absent. On a disk that hangs,
+/// neither they nor LVM return, LVM not even after SIGKILL. The probe does not wait for them, so the rest of the survey still arrives.
+///
+/// Each device is also checked for users and sampled for data, because it may be about to be formatted.
+pub fn block_device_probe(devices: &[String], include_lvm: bool) -> ShellProbe {
+    block_device_probe_inspecting(devices, devices, include_lvm)
 }
 
-/// Like [`ask`], but checks only the devices in `inspected` for users and data.
-pub fn ask_and_inspect(devices: &[String], inspected: &[String], lvm: bool) -> Question {
+/// Builds the same probe as [`block_device_probe`], but checks only the devices in `inspected` for users and data.
+pub fn block_device_probe_inspecting(devices: &[String], inspected: &[String], include_lvm: bool) -> ShellProbe {
     let mut script = String::new();
     if !devices.is_empty() {
         script += "lsblk -P -b -o NAME,KNAME,PKNAME,TYPE,SIZE,RO,MOUNTPOINT 2>/dev/null\n";
-        // lsblk 2.34 and 2.35 name what lies on several devices only with the first of them.
+        // lsblk 2.34 and 2.35 list a device that spans several others only under the first of them.
         script += "for s in /sys/class/block/*/slaves/*; do\n\
                    [ -e \"$s\" ] || continue\n\
                    k=${s#/sys/class/block/}\n\
                    echo \"on ${k%%/*} ${s##*/}\"\n\
                    done\n";
-        script += READ_ENDS;
+        script += READ_ENDS_FUNCTION;
         // blkid and wipefs of Enterprise Linux 7 are older than Ceph's BlueStore.
         script += "probe() {\n\
                    echo \"$1 $2\"\n\
@@ -218,7 +227,8 @@ pub fn ask_and_inspect(devices: &[String], inspected: &[String], lvm: bool) -> Q
                    read_ends \"$2\" || echo 'blkid: read errors at its beginning or end'\n\
                    ! dd if=\"$2\" bs=512 count=1 2>/dev/null | grep -qa '^bluestore block device' || echo '0x0,,,ceph_bluestore'\n\
                    }\n";
-        // Left out are names that different disks may share: tgtd's own, and those of VMware's and Hyper-V's disks, which their copies keep.
+        // Identifiers that different disks may share are left out: tgtd's own, and those of VMware and Hyper-V disks, which their copies
+        // keep.
         script += &format!(
             "for d in {}; do\n\
              [ -b \"$d\" ] || continue\n\
@@ -245,18 +255,18 @@ pub fn ask_and_inspect(devices: &[String], inspected: &[String], lvm: bool) -> Q
              read -r b <\"$p/start\" && read -r n <\"$p/size\" && echo \"place $b $n\"\n\
              done\n\
              done\n",
-            shell::join(devices)
+            shell::shell_join(devices)
         );
     }
     if !inspected.is_empty() {
         // In parallel, because each hard disk needs half a second. The pipe keeps the lines whole.
-        let list = shell::join(inspected);
-        script += &format!("{DEVICE_CHECKS}{IS_NINE}{INSPECT}echo '@ use'\n");
+        let list = shell::shell_join(inspected);
+        script += &format!("{DEVICE_CHECKS}{IS_DRBD9_FUNCTION}{INSPECT_FUNCTION}echo '@ use'\n");
         script += &format!("for d in {list}; do if [ -b \"$d\" ]; then inspect \"$d\" & fi; done 2>/dev/null | cat\n");
     }
-    if lvm {
-        // LVM may name a device by a link to it; probes have links resolved.
-        // Of a RAID, a thin or a cached volume only hidden parts lie on a disk, in brackets.
+    if include_lvm {
+        // LVM may name a device by a link to it, whereas scans have links resolved. Of a RAID, thin or cached volume, `pvs` lists only the
+        // hidden parts, in brackets.
         script += "if command -v pvs >/dev/null 2>&1; then\n\
                    echo '@ lvm'\n\
                    set -- --noheadings --separator '|' --units b --nosuffix -o\n\
@@ -272,77 +282,82 @@ pub fn ask_and_inspect(devices: &[String], inspected: &[String], lvm: bool) -> Q
                    fi\n";
     }
     if !script.is_empty() {
-        // dash's own `echo` reads backslashes, and names may have some.
-        let all = shell::quote(&format!("echo() {{ printf '%s\\n' \"$*\"; }}\n{script}:\n"));
-        script = format!("{BOUNDED}if said=$(bounded {LIMIT} sh -c {all}); then printf '%s\\n' \"$said\"; else echo '{HANGS}'; fi\n");
+        // dash's built-in `echo` interprets backslashes, which names may contain.
+        let all = shell::shell_quote(&format!("echo() {{ printf '%s\\n' \"$*\"; }}\n{script}:\n"));
+        script = format!(
+            "{BOUNDED_FUNCTION}if said=$(bounded {PROBE_TIMEOUT_SECS} sh -c {all}); then printf '%s\\n' \"$said\"; else echo '{TIMEOUT_OUTPUT}'; fi\n"
+        );
     }
-    Question { name: NAME.to_owned(), script: script + ":\n" }
+    ShellProbe { name: NAME.to_owned(), script: script + ":\n" }
 }
 
-pub fn parse(answer: &str) -> Result<Blocks, FactError> {
-    if answer.trim() == HANGS {
-        return Ok(Blocks { hangs: true, ..Blocks::default() });
+/// Parses the output of [`block_device_probe`].
+pub fn parse_block_devices(output: &str) -> Result<BlockDeviceFacts, FactError> {
+    if output.trim() == TIMEOUT_OUTPUT {
+        return Ok(BlockDeviceFacts { timed_out: true, ..BlockDeviceFacts::default() });
     }
     let error = |what: &str, found: &str| FactError::new(NAME, what, found);
-    let mut blocks = Blocks::default();
-    // Each begins a line: names and labels may have the same signs in them.
-    let answer = format!("\n{answer}");
-    let mut sections = answer.split("\n@ ");
+    let mut blocks = BlockDeviceFacts::default();
+    // A section marker counts only at the beginning of a line, because names and labels may contain the same characters.
+    let output = format!("\n{output}");
+    let mut sections = output.split("\n@ ");
     // Without disks and LVM only a line end is left.
     for line in sections.next().unwrap_or_default().lines().filter(|line| !line.is_empty()) {
         if let Some((kname, parent)) = line.strip_prefix("on ").and_then(|pair| pair.split_once(' ')) {
-            lies_on(&mut blocks.devices, kname, parent);
+            add_parent_link(&mut blocks.devices, kname, parent);
         } else {
-            blocks.devices.push(device(line).ok_or_else(|| error("a line of lsblk -P", line))?);
+            blocks.devices.push(parse_lsblk_line(line).ok_or_else(|| error("a line of lsblk -P", line))?);
         }
     }
     for section in sections {
         let (name, body) = section.split_once('\n').unwrap_or((section, ""));
         if name == "lvm" {
-            blocks.lvm = true;
+            blocks.has_lvm_tools = true;
             for line in body.lines() {
-                lvm_line(&mut blocks, line).ok_or_else(|| error("a line of pvs", line))?;
+                add_lvm_line(&mut blocks, line).ok_or_else(|| error("a line of pvs", line))?;
             }
         } else if name == "use" {
             for line in body.lines().filter(|line| !line.is_empty()) {
                 add_inspection(&mut blocks, line).ok_or_else(|| error("the use of a device", line))?;
             }
         } else {
-            let probe = probes(body).ok_or_else(|| error("a probe", section))?;
-            blocks.probes.insert(name.to_owned(), probe);
+            let scan = parse_device_scan(body).ok_or_else(|| error("a probe", section))?;
+            blocks.scans.insert(name.to_owned(), scan);
         }
     }
     Ok(blocks)
 }
 
-/// Adds a line of [`INSPECT`] to the probe of its device.
-fn add_inspection(blocks: &mut Blocks, line: &str) -> Option<()> {
+/// Adds a line printed by [`INSPECT_FUNCTION`] to the scan of its device. Returns `None` if the line is malformed.
+fn add_inspection(blocks: &mut BlockDeviceFacts, line: &str) -> Option<()> {
     let (device, rest) = line.split_once(' ')?;
     let (kind, text) = rest.split_once(' ')?;
-    // A device that appeared during the survey has no probe, and is not formatted.
-    let Some(probe) = blocks.probes.get_mut(device) else { return Some(()) };
+    // A device that appeared during the survey has no scan, and is not formatted.
+    let Some(scan) = blocks.scans.get_mut(device) else { return Some(()) };
     match kind {
-        "user" => probe.users.push(text.to_owned()),
-        "data" => probe.foreign_data = Some(text.to_owned()),
-        "unreadable" => probe.unreadable = probe.unreadable.take().or_else(|| Some(text.to_owned())),
+        "user" => scan.users.push(text.to_owned()),
+        "data" => scan.foreign_data = Some(text.to_owned()),
+        "unreadable" => scan.unreadable = scan.unreadable.take().or_else(|| Some(text.to_owned())),
         _ => return None,
     }
     Some(())
 }
 
-/// Adds a device once more, with this parent, unless it stands there so. Older versions of lsblk leave out a RAID that was found and not
-/// started: it has no size, and holds its disks all the same.
-fn lies_on(devices: &mut Vec<Device>, kname: &str, parent: &str) {
-    let is_told = devices.iter().any(|d| d.kname == kname && d.parent == parent);
-    let idle = || Device { kname: kname.to_owned(), name: kname.to_owned(), kind: "raid".to_owned(), ..Device::default() };
-    let found = devices.iter().find(|d| d.kname == kname).cloned().or_else(|| kname.starts_with("md").then(idle));
-    let known = found.filter(|_| !is_told);
-    devices.extend(known.map(|device| Device { parent: parent.to_owned(), ..device }));
+/// Records that the device `kname` is stacked on `parent` by adding another entry for it, unless such an entry exists. Older versions of
+/// lsblk omit a RAID that was detected but not started: it has no size, but still holds its disks.
+fn add_parent_link(devices: &mut Vec<BlockDevice>, kname: &str, parent: &str) {
+    let is_listed = devices.iter().any(|d| d.kname == kname && d.parent == parent);
+    let inactive_raid =
+        || BlockDevice { kname: kname.to_owned(), name: kname.to_owned(), kind: "raid".to_owned(), ..BlockDevice::default() };
+    let device_entry = devices.iter().find(|d| d.kname == kname).cloned().or_else(|| kname.starts_with("md").then(inactive_raid));
+    let missing_entry = device_entry.filter(|_| !is_listed);
+    devices.extend(missing_entry.map(|device| BlockDevice { parent: parent.to_owned(), ..device }));
 }
 
-/// `NAME="sdb1" KNAME="sdb1" …`; values escape as `\x20`.
-fn device(line: &str) -> Option<Device> {
-    let mut device = Device::default();
+/// Parses a line of `lsblk -P`, such as `NAME="sdb1" KNAME="sdb1" …`. Escapes like `\x20` in values are kept. Returns `None` if the line is
+/// malformed.
+fn parse_lsblk_line(line: &str) -> Option<BlockDevice> {
+    let mut device = BlockDevice::default();
     let mut rest = line;
     while let Some((key, after)) = rest.split_once("=\"") {
         let (value, after) = after.split_once('"')?;
@@ -361,53 +376,53 @@ fn device(line: &str) -> Option<Device> {
     if device.kname.is_empty() { None } else { Some(device) }
 }
 
-/// The probe of one device asked for, its partitions with it.
-fn probes(body: &str) -> Option<Probe> {
-    let mut whole: Option<Probe> = None;
+/// Parses the output section of one requested device, including its partitions. Returns `None` if it is malformed.
+fn parse_device_scan(body: &str) -> Option<DeviceScan> {
+    let mut whole: Option<DeviceScan> = None;
     let mut reading_tags = false;
     for line in body.lines() {
         let pair = line.split_once(' ');
         if let Some((kind @ ("disk" | "volume" | "part"), path)) = pair {
-            let probe = Probe { path: path.to_owned(), ..Probe::default() };
+            let scan = DeviceScan { path: path.to_owned(), ..DeviceScan::default() };
             match &mut whole {
-                Some(disk) if kind == "part" => disk.partitions.push(probe),
-                None => whole = Some(probe),
+                Some(disk) if kind == "part" => disk.partitions.push(scan),
+                None => whole = Some(scan),
                 Some(_) => return None,
             }
             reading_tags = true;
             continue;
         }
         let disk = whole.as_mut()?;
-        let probe = if disk.partitions.is_empty() { disk } else { disk.partitions.last_mut()? };
+        let scan = if disk.partitions.is_empty() { disk } else { disk.partitions.last_mut()? };
         match pair {
             Some(("status", status)) => {
-                (probe.ambivalent, reading_tags) = (status == "8", false);
+                (scan.ambivalent, reading_tags) = (status == "8", false);
                 if !["0", "2", "8"].contains(&status) {
-                    probe.unreadable.get_or_insert_with(|| format!("blkid failed with status {status}"));
+                    scan.unreadable.get_or_insert_with(|| format!("blkid failed with status {status}"));
                 }
             }
-            Some(("buried", kind)) => probe.buried = Some(kind.to_owned()),
-            // The kernel's own word: blkid before 2.24 prints nothing for an empty partition.
+            Some(("buried", kind)) => scan.buried_fs = Some(kind.to_owned()),
+            // The name comes from the kernel, because blkid before 2.24 prints nothing for an empty partition.
             Some(("name", name)) => {
-                probe.tags.entry("PART_ENTRY_NAME".to_owned()).or_insert_with(|| name.to_owned());
+                scan.tags.entry("PART_ENTRY_NAME".to_owned()).or_insert_with(|| name.to_owned());
             }
             Some(("place", place)) => {
                 let (start, sectors) = place.split_once(' ')?;
-                (probe.start, probe.sectors) = (start.parse().ok()?, sectors.parse().ok()?);
+                (scan.start, scan.sectors) = (start.parse().ok()?, sectors.parse().ok()?);
             }
-            Some(("wwid", wwid)) => probe.wwid = Some(wwid.to_owned()),
-            Some(("sector", bytes)) => probe.sector = bytes.parse().ok()?,
-            // That of Enterprise Linux 7 does not name itself.
-            // "ambivalent result" is told by the status; everything else is a device that cannot be read.
+            Some(("wwid", wwid)) => scan.wwid = Some(wwid.to_owned()),
+            Some(("sector", bytes)) => scan.sector_size = bytes.parse().ok()?,
+            // The blkid of Enterprise Linux 7 does not prefix messages with its name. An "ambivalent result" is recognized by the exit
+            // status; any other message means that the device cannot be read.
             Some(("blkid:" | "error:", message)) if message.contains("ambivalent") => {}
-            // The first one is blkid's own, and says more than that there are errors.
+            // The first message is blkid's own, which is more specific than the later "read errors".
             Some(("blkid:" | "error:", message)) => {
-                probe.unreadable.get_or_insert_with(|| message.trim_start_matches("error: ").to_owned());
+                scan.unreadable.get_or_insert_with(|| message.trim_start_matches("error: ").to_owned());
             }
-            _ if reading_tags => probe.tags.extend(line.split_once('=').map(|(key, value)| (key.to_owned(), value.replace("\\ ", " ")))),
+            _ if reading_tags => scan.tags.extend(line.split_once('=').map(|(key, value)| (key.to_owned(), value.replace("\\ ", " ")))),
             _ if line.starts_with('#') || line.is_empty() => {}
             // wipefs -p: offset,uuid,label,type
-            _ => probe.signatures.extend(line.rsplit(',').next().map(str::to_owned)),
+            _ => scan.signatures.extend(line.rsplit(',').next().map(str::to_owned)),
         }
     }
     whole
@@ -416,167 +431,188 @@ fn probes(body: &str) -> Option<Probe> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fact::testing::{Folder, printed, printed_soon};
+    use crate::fact::testing::{FakeNodeDir, run_shell, run_shell_promptly};
 
-    fn of(text: &str) -> Blocks {
-        parse(text).unwrap()
+    fn parse_ok(text: &str) -> BlockDeviceFacts {
+        parse_block_devices(text).unwrap()
     }
 
     #[test]
     fn a_bare_disk_is_empty() {
-        let blocks = of(include_str!("../../tests/fixtures/block/bare.txt"));
-        assert!(blocks.probes["/dev/ubdb"].is_empty() && !blocks.lvm);
-        assert_eq!(blocks.disks(), ["/dev/ubda", "/dev/ubdb"]);
-        assert_eq!(blocks.probes["/dev/ubdb"].sectors, 6_291_456);
+        let blocks = parse_ok(include_str!("../../tests/fixtures/block/bare.txt"));
+        assert!(blocks.scans["/dev/ubdb"].is_empty() && !blocks.has_lvm_tools);
+        assert_eq!(blocks.disk_paths(), ["/dev/ubda", "/dev/ubdb"]);
+        assert_eq!(blocks.scans["/dev/ubdb"].sectors, 6_291_456);
         assert_eq!(blocks.device("/dev/ubda").unwrap().mountpoint, "/");
     }
 
     #[test]
-    fn a_finished_master() {
-        let blocks = of(include_str!("../../tests/fixtures/block/drbd-up.txt"));
-        let disk = &blocks.probes["/dev/ubdb"];
-        assert_eq!((disk.table(), disk.partitions.len()), (Some("gpt"), 1));
+    fn parses_devices_of_a_provisioned_master() {
+        let blocks = parse_ok(include_str!("../../tests/fixtures/block/drbd-up.txt"));
+        let disk = &blocks.scans["/dev/ubdb"];
+        assert_eq!((disk.partition_table(), disk.partitions.len()), (Some("gpt"), 1));
         let part = &disk.partitions[0];
-        assert_eq!((part.fs(), part.start, part.sectors), (Some("LVM2_member"), 2048, 6_287_360));
+        assert_eq!((part.signature_type(), part.start, part.sectors), (Some("LVM2_member"), 2048, 6_287_360));
         assert_eq!(part.tags["PART_ENTRY_TYPE"], GPT_LVM);
-        assert_eq!(blocks.pv("/dev/ubdb1").unwrap().vg, "vgdrbr");
-        assert_eq!(blocks.vg("vgdrbr").unwrap().extent, 4 << 20);
-        let lv = blocks.lv("vgdrbr", "mfs").unwrap();
+        assert_eq!(blocks.physical_volume("/dev/ubdb1").unwrap().vg, "vgdrbr");
+        assert_eq!(blocks.volume_group("vgdrbr").unwrap().extent, 4 << 20);
+        let lv = blocks.logical_volume("vgdrbr", "mfs").unwrap();
         assert!(lv.is_active() && lv.size == 536_870_912);
-        assert_eq!(blocks.probes["/dev/vgdrbr/mfs"].fs(), Some("drbd"));
-        assert_eq!(blocks.probes["/dev/drbd0"].unreadable.as_deref(), Some("/dev/drbd0: Wrong medium type"));
-        let names: Vec<&str> = blocks.tree("/dev/ubdb").iter().map(|d| d.name.as_str()).collect();
+        assert_eq!(blocks.scans["/dev/vgdrbr/mfs"].signature_type(), Some("drbd"));
+        assert_eq!(blocks.scans["/dev/drbd0"].unreadable.as_deref(), Some("/dev/drbd0: Wrong medium type"));
+        let names: Vec<&str> = blocks.device_tree("/dev/ubdb").iter().map(|d| d.name.as_str()).collect();
         assert_eq!(names, ["ubdb", "ubdb1", "vgdrbr-mfs", "drbd0"]);
     }
 
-    /// A line of lsblk.
-    fn line(name: &str, parent: &str, kind: &str) -> String {
+    /// Formats a line of `lsblk -P`.
+    fn lsblk_line(name: &str, parent: &str, kind: &str) -> String {
         format!("NAME=\"{name}\" KNAME=\"{name}\" PKNAME=\"{parent}\" TYPE=\"{kind}\" SIZE=\"100\" RO=\"0\" MOUNTPOINT=\"\"\n")
     }
 
-    /// Names of what lies on a disk, itself first.
-    fn on<'a>(blocks: &'a Blocks, disk: &str) -> Vec<&'a str> {
-        blocks.tree(&format!("/dev/{disk}")).iter().map(|d| d.kname.as_str()).collect()
+    /// Returns the kernel names of a disk and of all devices stacked on it.
+    fn stacked_names<'a>(blocks: &'a BlockDeviceFacts, disk: &str) -> Vec<&'a str> {
+        blocks.device_tree(&format!("/dev/{disk}")).iter().map(|d| d.kname.as_str()).collect()
     }
 
     /// lsblk 2.34, of Ubuntu 20.04.
     #[test]
-    fn what_lies_on_several_disks_is_found_from_each() {
-        let lines = [line("sda", "", "disk"), line("dm-0", "sda", "mpath"), line("dm-1", "dm-0", "lvm"), line("sdb", "", "disk")].concat();
-        let blocks = of(&format!("{lines}on dm-0 sda\non dm-0 sdb\non dm-1 dm-0\non dm-9 sdb\n"));
+    fn device_spanning_several_disks_is_found_from_each() {
+        let lines = [
+            lsblk_line("sda", "", "disk"),
+            lsblk_line("dm-0", "sda", "mpath"),
+            lsblk_line("dm-1", "dm-0", "lvm"),
+            lsblk_line("sdb", "", "disk"),
+        ]
+        .concat();
+        let blocks = parse_ok(&format!("{lines}on dm-0 sda\non dm-0 sdb\non dm-1 dm-0\non dm-9 sdb\n"));
         for disk in ["sda", "sdb"] {
-            assert_eq!(on(&blocks, disk), [disk, "dm-0", "dm-1"]);
+            assert_eq!(stacked_names(&blocks, disk), [disk, "dm-0", "dm-1"]);
         }
-        assert_eq!((blocks.devices.len(), blocks.disks().len()), (5, 2));
+        assert_eq!((blocks.devices.len(), blocks.disk_paths().len()), (5, 2));
     }
 
     /// lsblk 2.32, of Enterprise Linux 8.
     #[test]
     fn a_raid_that_was_not_started_holds_its_disks() {
-        let blocks = of(&format!("{}{}on md127 sdb\non md127 sdc\n", line("sdb", "", "disk"), line("sdc", "", "disk")));
+        let blocks = parse_ok(&format!("{}{}on md127 sdb\non md127 sdc\n", lsblk_line("sdb", "", "disk"), lsblk_line("sdc", "", "disk")));
         for disk in ["sdb", "sdc"] {
-            assert_eq!(on(&blocks, disk), [disk, "md127"]);
+            assert_eq!(stacked_names(&blocks, disk), [disk, "md127"]);
         }
-        assert_eq!(blocks.disks(), ["/dev/sdb", "/dev/sdc"]);
+        assert_eq!(blocks.disk_paths(), ["/dev/sdb", "/dev/sdc"]);
     }
 
     #[test]
-    fn a_partition_that_only_the_kernel_sees_is_its_disk() {
-        let lines = [line("sdb", "", "disk"), line("sdb4", "sdb", "part"), line("sdc", "", "disk"), line("sdc4", "sdc", "part")].concat();
+    fn phantom_partition_is_the_same_device_as_its_disk() {
+        let lines = [
+            lsblk_line("sdb", "", "disk"),
+            lsblk_line("sdb4", "sdb", "part"),
+            lsblk_line("sdc", "", "disk"),
+            lsblk_line("sdc4", "sdc", "part"),
+        ]
+        .concat();
         let blocks =
-            of(&format!("{lines}@ /dev/sdb\ndisk /dev/sdb\nTYPE=xfs\nstatus 0\n@ /dev/sdc\ndisk /dev/sdc\nPTTYPE=gpt\nstatus 0\n"));
-        assert_eq!([("/dev/sdb", "/dev/sdb4"), ("/dev/sdc", "/dev/sdc4")].map(|(disk, part)| blocks.same(disk, part)), [true, false]);
+            parse_ok(&format!("{lines}@ /dev/sdb\ndisk /dev/sdb\nTYPE=xfs\nstatus 0\n@ /dev/sdc\ndisk /dev/sdc\nPTTYPE=gpt\nstatus 0\n"));
+        assert_eq!(
+            [("/dev/sdb", "/dev/sdb4"), ("/dev/sdc", "/dev/sdc4")].map(|(disk, part)| blocks.is_same_device(disk, part)),
+            [true, false]
+        );
     }
 
     #[test]
     fn an_orphan_pv_and_an_ambivalent_disk() {
-        let blocks = of(
+        let blocks = parse_ok(
             "@ /dev/sdb\ndisk /dev/sdb\nblkid: /dev/sdb: ambivalent result (probably more filesystems on the device, use wipefs(8) to see more details)\nstatus 8\n\
                          # offset,uuid,label,type\n0x218,abc,,LVM2_member\n0x438,,my label,ext4\nplace 0 204800\n\
                          @ lvm\n  /dev/sdb|||0|0|||\n  /dev/sdb|||0|0|[pvmove0]|0|pwi\n",
         );
-        let probe = &blocks.probes["/dev/sdb"];
+        let probe = &blocks.scans["/dev/sdb"];
         assert!(probe.ambivalent && probe.unreadable.is_none() && !probe.is_empty());
         assert_eq!(probe.signatures, ["LVM2_member", "ext4"]);
-        assert_eq!((blocks.pv("/dev/sdb").unwrap().vg.as_str(), blocks.vgs.len(), blocks.lvs.len()), ("", 0, 0));
+        assert_eq!((blocks.physical_volume("/dev/sdb").unwrap().vg.as_str(), blocks.vgs.len(), blocks.lvs.len()), ("", 0, 0));
     }
 
     #[test]
     fn a_device_that_el7_cannot_open_is_not_empty() {
-        let blocks = of("@ /dev/drbd0\nvolume /dev/drbd0\nerror: /dev/drbd0: Wrong medium type\nstatus 2\n");
-        let probe = &blocks.probes["/dev/drbd0"];
+        let blocks = parse_ok("@ /dev/drbd0\nvolume /dev/drbd0\nerror: /dev/drbd0: Wrong medium type\nstatus 2\n");
+        let probe = &blocks.scans["/dev/drbd0"];
         assert_eq!((probe.unreadable.as_deref(), probe.is_empty()), (Some("/dev/drbd0: Wrong medium type"), false));
     }
 
     #[test]
     fn a_volume_whose_parts_are_hidden_is_seen() {
-        let blocks = of("@ lvm\n/dev/sdb|vg|wz--n-|0|4194304|[mfs_rimage_0]|83886080|iwi-aor---\n\
+        let blocks = parse_ok(
+            "@ lvm\n/dev/sdb|vg|wz--n-|0|4194304|[mfs_rimage_0]|83886080|iwi-aor---\n\
                          /dev/sdb|vg|wz--n-|0|4194304|plain|4194304|-wi-a-----\n\
-                         \x20 vg|mfs|83886080|rwi-aor---\n  vg|plain|4194304|-wi-a-----\n");
+                         \x20 vg|mfs|83886080|rwi-aor---\n  vg|plain|4194304|-wi-a-----\n",
+        );
         let names: Vec<&str> = blocks.lvs.iter().map(|lv| lv.name.as_str()).collect();
         assert_eq!(names, ["plain", "mfs"]);
-        assert!(blocks.lv("vg", "mfs").is_some_and(|lv| lv.is_active() && lv.size == 83_886_080));
+        assert!(blocks.logical_volume("vg", "mfs").is_some_and(|lv| lv.is_active() && lv.size == 83_886_080));
     }
 
     #[test]
-    fn a_name_with_the_signs_of_a_section_begins_none() {
-        let head = line("sdb", "", "disk").replace("MOUNTPOINT=\"\"", "MOUNTPOINT=\"/data@ x\"");
-        let blocks = of(&format!(
+    fn section_marker_inside_a_name_starts_no_section() {
+        let head = lsblk_line("sdb", "", "disk").replace("MOUNTPOINT=\"\"", "MOUNTPOINT=\"/data@ x\"");
+        let blocks = parse_ok(&format!(
             "{head}@ /dev/sdb\ndisk /dev/sdb\nPTTYPE=gpt\nstatus 0\nplace 0 8192\npart /dev/sdb1\nstatus 2\nname data@ x\nplace 2048 4096\n@ lvm\n"
         ));
-        assert_eq!(blocks.probes["/dev/sdb"].partitions[0].tags["PART_ENTRY_NAME"], "data@ x");
-        assert!(blocks.lvm && blocks.devices[0].mountpoint == "/data@ x");
+        assert_eq!(blocks.scans["/dev/sdb"].partitions[0].tags["PART_ENTRY_NAME"], "data@ x");
+        assert!(blocks.has_lvm_tools && blocks.devices[0].mountpoint == "/data@ x");
     }
 
     #[test]
     fn garbage_is_an_error() {
         for text in ["what\n", "@ /dev/sdb\nnothing\n", "@ lvm\n a|b\n"] {
-            assert!(parse(text).is_err(), "{text}");
+            assert!(parse_block_devices(text).is_err(), "{text}");
         }
         for nothing in ["", "\n"] {
-            assert_eq!(of(nothing), Blocks::default());
+            assert_eq!(parse_ok(nothing), BlockDeviceFacts::default());
         }
     }
 
     #[test]
-    fn the_question_is_valid_shell_and_skips_what_is_missing() {
-        let question = ask(&["/dev/no-such-disk".to_owned(), "/etc/passwd".to_owned()], true);
-        assert!(of(&printed(&question.script)).probes.is_empty());
-        assert_eq!(ask(&[], false).script, ":\n");
+    fn probe_is_valid_shell_and_skips_missing_devices() {
+        let probe = block_device_probe(&["/dev/no-such-disk".to_owned(), "/etc/passwd".to_owned()], true);
+        assert!(parse_ok(&run_shell(&probe.script)).scans.is_empty());
+        assert_eq!(block_device_probe(&[], false).script, ":\n");
     }
 
-    /// A plain file `disk`, which stands in for a device, and the question about it with a blkid that does this.
-    fn of_a_file(blkid: &str) -> (Folder, String) {
-        let dir = Folder::with_programs(&[("lsblk", ":"), ("blkid", blkid), ("wipefs", ":")]);
-        dir.put("disk", [0; 1024]);
-        let script = format!("PATH={dir}:$PATH\n{}", ask(&[dir.at("disk")], false).script.replace("[ -b ", "[ -f "));
+    /// Creates a plain file `disk` that stands in for a device, and returns the script that probes it. `blkid` is the body of a fake blkid.
+    fn probe_for_fake_disk(blkid: &str) -> (FakeNodeDir, String) {
+        let dir = FakeNodeDir::with_programs(&[("lsblk", ":"), ("blkid", blkid), ("wipefs", ":")]);
+        dir.write("disk", [0; 1024]);
+        let script = format!("PATH={dir}:$PATH\n{}", block_device_probe(&[dir.path_of("disk")], false).script.replace("[ -b ", "[ -f "));
         (dir, script)
     }
 
     #[test]
-    fn a_disk_that_hangs_holds_no_survey_up() {
-        // A child outside the killed group keeps the output, as a process in the kernel does.
-        let (_dir, script) = of_a_file("echo TYPE=xfs; setsid sleep 60 & sleep 60");
-        assert_eq!(of(&printed_soon(&script.replace("bounded 40", "bounded 1"))), Blocks { hangs: true, ..Blocks::default() });
+    fn hanging_disk_does_not_block_the_survey() {
+        // A child outside the killed process group keeps stdout open, like a process that is stuck in the kernel.
+        let (_dir, script) = probe_for_fake_disk("echo TYPE=xfs; setsid sleep 60 & sleep 60");
+        assert_eq!(
+            parse_ok(&run_shell_promptly(&script.replace("bounded 40", "bounded 1"))),
+            BlockDeviceFacts { timed_out: true, ..BlockDeviceFacts::default() }
+        );
     }
 
     #[test]
     fn a_disk_of_ceph_is_not_empty_to_an_old_blkid() {
-        let (dir, script) = of_a_file("exit 2");
+        let (dir, script) = probe_for_fake_disk("exit 2");
         let holds = |content: &[u8]| {
-            dir.put("disk", content);
-            printed(&script).lines().any(|line| line == "0x0,,,ceph_bluestore")
+            dir.write("disk", content);
+            run_shell(&script).lines().any(|line| line == "0x0,,,ceph_bluestore")
         };
         assert!(holds(b"bluestore block device\n0a1b\0") && !holds(&[0; 1024]) && !holds(b"a bluestore block device"));
-        let blocks = of("@ /dev/sdb\ndisk /dev/sdb\nstatus 2\n0x0,,,ceph_bluestore\nplace 0 8192\n");
-        assert!(!blocks.probes["/dev/sdb"].is_empty());
+        let blocks = parse_ok("@ /dev/sdb\ndisk /dev/sdb\nstatus 2\n0x0,,,ceph_bluestore\nplace 0 8192\n");
+        assert!(!blocks.scans["/dev/sdb"].is_empty());
     }
 
     #[test]
     fn a_disk_with_read_errors_is_not_empty() {
         let probe = |blkid: &str, dd: &str| {
-            let (dir, script) = of_a_file(blkid);
-            of(&printed(&script.replace("blockdev --getsize64", "stat -c %s").replace("dd if=", dd))).probes[&dir.at("disk")].clone()
+            let (dir, script) = probe_for_fake_disk(blkid);
+            parse_ok(&run_shell(&script.replace("blockdev --getsize64", "stat -c %s").replace("dd if=", dd))).scans[&dir.path_of("disk")]
+                .clone()
         };
         assert!(probe("exit 2", "dd if=").is_empty() && !probe("exit 2", "false if=").is_empty());
         let without_card = probe("echo 'blkid: error: /dev/sdc: No medium found' >&2; exit 2", "false if=");
@@ -585,17 +621,17 @@ mod tests {
 
     #[test]
     fn a_probe_that_fails_does_not_make_a_disk_empty() {
-        assert!(!of("@ /dev/sdb\ndisk /dev/sdb\nstatus 137\n").probes["/dev/sdb"].is_empty());
-        let dir = Folder::with_programs(&[("pvs", "exit 5")]);
-        assert!(of(&printed(&format!("PATH={dir}:$PATH\n{}", ask(&[], true).script))).lvm_failed);
+        assert!(!parse_ok("@ /dev/sdb\ndisk /dev/sdb\nstatus 137\n").scans["/dev/sdb"].is_empty());
+        let dir = FakeNodeDir::with_programs(&[("pvs", "exit 5")]);
+        assert!(parse_ok(&run_shell(&format!("PATH={dir}:$PATH\n{}", block_device_probe(&[], true).script))).lvm_failed);
     }
 
     #[test]
-    fn a_disk_of_a_storage_system_tells_its_wwid() {
+    fn san_disk_reports_its_wwid() {
         let wwid = |file: &str, text: &str| {
-            let (dir, script) = of_a_file("exit 2");
-            dir.put(&format!("class/disk/{file}"), text);
-            of(&printed(&script.replace("/sys/class/block", &dir.at("class")))).probes[&dir.at("disk")].wwid.clone()
+            let (dir, script) = probe_for_fake_disk("exit 2");
+            dir.write(&format!("class/disk/{file}"), text);
+            parse_ok(&run_shell(&script.replace("/sys/class/block", &dir.path_of("class")))).scans[&dir.path_of("disk")].wwid.clone()
         };
         let known = Some("naa.600a098038303634".to_owned());
         assert_eq!(wwid("device/wwid", "naa.600a098038303634\n"), known);
@@ -607,10 +643,12 @@ mod tests {
 
     #[test]
     fn an_empty_partition_has_its_name_from_the_kernel() {
-        let blocks = of("@ /dev/sdb\ndisk /dev/sdb\nPTTYPE=gpt\nstatus 0\nplace 0 8192\nsector 4096\n\
-                         part /dev/sdb1\nstatus 2\nname mfsctl\nplace 2048 4096\n");
-        let part = &blocks.probes["/dev/sdb"].partitions[0];
+        let blocks = parse_ok(
+            "@ /dev/sdb\ndisk /dev/sdb\nPTTYPE=gpt\nstatus 0\nplace 0 8192\nsector 4096\n\
+                         part /dev/sdb1\nstatus 2\nname mfsctl\nplace 2048 4096\n",
+        );
+        let part = &blocks.scans["/dev/sdb"].partitions[0];
         assert!(part.is_empty() && part.tags["PART_ENTRY_NAME"] == "mfsctl");
-        assert_eq!((blocks.probes["/dev/sdb"].sector, part.sector), (4096, 0));
+        assert_eq!((blocks.scans["/dev/sdb"].sector_size, part.sector_size), (4096, 0));
     }
 }

@@ -1,5 +1,5 @@
-//! What only `doctor` asks of a node: how the network is, units as they are in force, who else may start a master,
-//! damaged changelogs, secrets in copies. One question, read-only.
+//! The read-only probe that only `doctor` runs. It examines the network, the effective settings of units, other things that may start a
+//! master, damaged changelogs, and secrets in backup copies. The entry points are [`checkup_probe`] and [`parse_checkup`].
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -8,46 +8,53 @@ use jiff::civil::date;
 use jiff::{Span, Unit};
 use serde::Serialize;
 
-use super::{FactError, Question};
+use super::{FactError, ShellProbe};
+use crate::inventory::layout::high_availability::MASTER_UNIT;
 use crate::inventory::layout::moosefs::metalogger_dir;
-use crate::inventory::layout::takeover::MASTER_UNIT;
 use crate::inventory::layout::{self};
-use crate::inventory::model::{Cluster, Node, Role};
+use crate::inventory::model::{Cluster, Node, NodeRole};
 use crate::remote::shell;
 
 const NAME: &str = "checkup";
 
-/// A node examined.
+/// The additional facts that `doctor` collects on one node.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
-pub struct Checkup {
+pub struct CheckupFacts {
     /// Interface of the node's address and its MTU.
     pub mtu: Option<(String, u32)>,
-    /// Masters: whether a small packet, and one of full size that must not be split, reach the peer; absent without `ping`.
+    /// Masters: whether a small packet and an unfragmented full-size packet reach the peer. `None` without `ping`.
     pub pings: Option<(bool, bool)>,
-    /// Address that the virtual address' name has on the node.
-    pub vip_name: Option<Ipv4Addr>,
-    /// Masters: properties of moosefs-master in force (man systemd.service).
+    /// The address to which the virtual IP's host name resolves on this node.
+    #[serde(rename = "vip_name")]
+    pub resolved_vip: Option<Ipv4Addr>,
+    /// Masters: the effective properties of the moosefs-master unit (man systemd.service).
     pub master_unit: BTreeMap<String, String>,
-    /// Masters: what else than its unit would start mfsmaster: `rc PATH` or `line PATH`.
-    pub starters: Vec<String>,
-    /// Finished changelogs that do not end with a whole line.
-    pub torn: Vec<String>,
-    /// Metaloggers: changes that follow missing ones in a changelog, and its path.
+    /// Masters: what would start mfsmaster other than its unit, as `rc PATH` or `line PATH`.
+    #[serde(rename = "starters")]
+    pub other_starters: Vec<String>,
+    /// Rotated changelogs that end with an incomplete line.
+    #[serde(rename = "torn")]
+    pub torn_changelogs: Vec<String>,
+    /// Metaloggers: for each gap in a changelog, the id of the first change after it and the changelog's path.
     #[serde(skip)]
     pub gaps: Vec<(u64, String)>,
-    /// Copies with secrets of files that hold some, and files MooseFS writes secrets to, that everybody may read.
-    pub readable: Vec<String>,
-    /// What SELinux denied today to programs of the cluster, without ids of processes and files.
-    pub denials: Vec<String>,
-    /// Masters: rules of packets that come in, as `iptables -S INPUT` and `nft list ruleset` print them.
+    /// World-readable files that contain secrets: backup copies of configuration files, and files that MooseFS writes.
+    #[serde(rename = "readable")]
+    pub world_readable_secrets: Vec<String>,
+    /// Today's SELinux denials for programs of the cluster, without process ids and inode numbers.
+    #[serde(rename = "denials")]
+    pub selinux_denials: Vec<String>,
+    /// Masters: the rules for incoming packets, as `iptables -S INPUT` and `nft list ruleset` print them.
     #[serde(skip)]
     pub firewall: Vec<String>,
 }
 
-/// `$1` address, `$2` name of the virtual address, `$3` peer or empty, `$4` unit of the master or empty, `$5` metadata
-/// directory or empty, `$6` metalogger's directory or empty; then files with secrets. For the pattern with two parentheses see `firewall`.
-/// What SELinux refuses to keepalived without harm is not told: to raise its priority, which systemd does on Enterprise Linux 7
-/// (keepalived-mfs-ha.conf), and to end its scripts, which end by themselves.
+/// The probe's script. Its arguments are `$1` the node's address, `$2` the virtual IP's host name, `$3` the peer's address, `$4` the
+/// master's unit, `$5` the metadata directory, `$6` the metalogger's directory, and then the files with secrets. `$3` to `$6` may be empty.
+/// See `firewall` for why a `case` pattern has two parentheses.
+///
+/// Harmless SELinux denials for keepalived are omitted: raising its priority, which systemd does on Enterprise Linux 7
+/// (keepalived-mfs-ha.conf), and terminating its scripts, which exit by themselves.
 const SCRIPT: &str = r#"interface=$(ip -o -4 addr show 2>/dev/null | while read -r _ name _ address _; do case $address in ("$1"/*) echo "$name"; break; esac; done)
 mtu=
 if [ -n "$interface" ] && [ -r "/sys/class/net/$interface/mtu" ]; then read -r mtu <"/sys/class/net/$interface/mtu"; echo "mtu $interface $mtu"; fi
@@ -100,56 +107,59 @@ done
 :
 "#;
 
-pub fn ask(cluster: &Cluster, node: &Node) -> Question {
-    let master = node.is(Role::Master);
-    let peer = if master { cluster.peer(node).address.to_string() } else { String::new() };
-    let mut words = vec![node.address.to_string(), cluster.vip.name.clone(), peer];
-    words.push(if master { MASTER_UNIT.to_owned() } else { String::new() });
-    words.push(if master { cluster.data_path() } else { String::new() });
-    words.push(if node.is(Role::Metalogger) { metalogger_dir(node).to_owned() } else { String::new() });
-    words.extend(layout::secrets(cluster, node));
-    // What stood there before mfsctl may have one, too.
-    words.extend([layout::storage::FSTAB, layout::takeover::DRBD_COMMON].map(str::to_owned));
-    Question { name: NAME.to_owned(), script: format!("set -- {}\n{SCRIPT}", shell::join(&words)) }
+/// Builds the probe that collects the [`CheckupFacts`] relevant to the roles of `node`.
+pub fn checkup_probe(cluster: &Cluster, node: &Node) -> ShellProbe {
+    let is_master = node.has_role(NodeRole::Master);
+    let peer = if is_master { cluster.peer(node).address.to_string() } else { String::new() };
+    let mut args = vec![node.address.to_string(), cluster.vip.name.clone(), peer];
+    args.push(if is_master { MASTER_UNIT.to_owned() } else { String::new() });
+    args.push(if is_master { cluster.data_path() } else { String::new() });
+    args.push(if node.has_role(NodeRole::Metalogger) { metalogger_dir(node).to_owned() } else { String::new() });
+    args.extend(layout::secret_files(cluster, node));
+    // The versions of these files from before mfsctl may contain a secret too.
+    args.extend([layout::storage::FSTAB, layout::high_availability::DRBD_COMMON].map(str::to_owned));
+    ShellProbe { name: NAME.to_owned(), script: format!("set -- {}\n{SCRIPT}", shell::shell_join(&args)) }
 }
 
-pub fn parse(answer: &str) -> Result<Checkup, FactError> {
-    let mut found = Checkup::default();
-    for line in answer.lines().filter(|l| !l.is_empty()) {
-        let wrong = |what: &str| FactError::new(NAME, what, line);
-        let (key, value) = line.split_once(' ').ok_or_else(|| wrong("a key and a value"))?;
-        let words: Vec<&str> = value.split(' ').collect();
-        match (key, words.as_slice()) {
-            ("mtu", [interface, mtu]) => found.mtu = Some(((*interface).to_owned(), mtu.parse().map_err(|_| wrong("an MTU"))?)),
-            ("ping", [small, full]) => found.pings = Some((*small == "ok", *full == "ok")),
-            ("name", [address]) => found.vip_name = Some(address.parse().map_err(|_| wrong("an address"))?),
+/// Parses the output of [`checkup_probe`].
+pub fn parse_checkup(output: &str) -> Result<CheckupFacts, FactError> {
+    let mut facts = CheckupFacts::default();
+    for line in output.lines().filter(|l| !l.is_empty()) {
+        let error = |what: &str| FactError::new(NAME, what, line);
+        let (key, value) = line.split_once(' ').ok_or_else(|| error("a key and a value"))?;
+        let fields: Vec<&str> = value.split(' ').collect();
+        match (key, fields.as_slice()) {
+            ("mtu", [interface, mtu]) => facts.mtu = Some(((*interface).to_owned(), mtu.parse().map_err(|_| error("an MTU"))?)),
+            ("ping", [small, full]) => facts.pings = Some((*small == "ok", *full == "ok")),
+            ("name", [address]) => facts.resolved_vip = Some(address.parse().map_err(|_| error("an address"))?),
             ("file", [mode, path @ ..]) => {
-                let mode = u32::from_str_radix(mode, 8).map_err(|_| wrong("an octal mode"))?;
+                let mode = u32::from_str_radix(mode, 8).map_err(|_| error("an octal mode"))?;
                 if mode & 0o004 != 0 {
-                    found.readable.push(path.join(" "));
+                    facts.world_readable_secrets.push(path.join(" "));
                 }
             }
             ("unit", _) => {
-                let (name, value) = value.split_once('=').ok_or_else(|| wrong("KEY=VALUE"))?;
-                found.master_unit.insert(name.to_owned(), value.to_owned());
+                let (name, value) = value.split_once('=').ok_or_else(|| error("KEY=VALUE"))?;
+                facts.master_unit.insert(name.to_owned(), value.to_owned());
             }
-            ("starter", _) => found.starters.push(value.to_owned()),
-            ("torn", _) => found.torn.push(value.to_owned()),
-            ("gap", [id, path @ ..]) => found.gaps.push((id.parse().unwrap_or(u64::MAX), path.join(" "))),
-            ("denial", _) => found.denials.push(value.to_owned()),
-            ("rule", _) => found.firewall.push(value.to_owned()),
-            _ => return Err(wrong("a known line")),
+            ("starter", _) => facts.other_starters.push(value.to_owned()),
+            ("torn", _) => facts.torn_changelogs.push(value.to_owned()),
+            ("gap", [id, path @ ..]) => facts.gaps.push((id.parse().unwrap_or(u64::MAX), path.join(" "))),
+            ("denial", _) => facts.selinux_denials.push(value.to_owned()),
+            ("rule", _) => facts.firewall.push(value.to_owned()),
+            _ => return Err(error("a known line")),
         }
     }
-    Ok(found)
+    Ok(facts)
 }
 
-/// Seconds of a time span as systemd prints it (`1min 30s`, `infinity`; man systemd.time); `None` for no limit.
-pub fn span(text: &str) -> Result<Option<f64>, FactError> {
+/// Parses a time span as systemd prints it (`1min 30s`; see systemd.time(7)) into seconds. Returns `None` for `infinity` and `0`, which
+/// mean no limit.
+pub fn parse_systemd_timespan(text: &str) -> Result<Option<f64>, FactError> {
     if text == "infinity" || text == "0" {
         return Ok(None);
     }
-    // A month has no length of its own.
+    // The length of a month depends on a reference date.
     let seconds = text.parse::<Span>().and_then(|span| span.total((Unit::Second, date(2000, 1, 1))));
     seconds.map(Some).map_err(|_| FactError::new(NAME, "a time span", text))
 }

@@ -1,70 +1,73 @@
-//! The facts of all nodes together, and which master serves by them.
+//! The facts of all nodes together, and which master is active according to them. Start with [`ClusterState`] and [`active_master`].
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
 use super::HostFacts;
-use super::drbd_status::{Disk, DrbdRole};
-use super::takeover::known_vip;
+use super::drbd_status::{DrbdDataState, DrbdResourceRole};
+use super::ha_agent::configured_vip;
 use crate::inventory::model::{Cluster, Node};
 
-/// What a survey gave for each node: facts, or why there are none.
+/// The result of a survey by node name: the node's facts, or the reason why there are none.
 pub type ClusterState = BTreeMap<String, Result<HostFacts, String>>;
 
-/// Facts of a node, if it could be asked.
+/// Returns the facts of `node`, or `None` if it was not surveyed or the survey failed.
 pub fn facts_of<'a>(state: &'a ClusterState, node: &str) -> Option<&'a HostFacts> {
     state.get(node).and_then(|facts| facts.as_ref().ok())
 }
 
-/// Why there are no facts of a node.
-pub fn why_unknown<'a>(state: &'a ClusterState, node: &str) -> &'a str {
+/// Returns the reason why `state` has no facts for `node`.
+pub fn survey_failure_reason<'a>(state: &'a ClusterState, node: &str) -> &'a str {
     state.get(node).and_then(|facts| facts.as_ref().err()).map_or("it was not asked", String::as_str)
 }
 
-/// Whether a node is Primary, as far as it could be asked.
+/// Returns whether `node` is the DRBD Primary. A node without facts is not.
 pub fn is_primary(cluster: &Cluster, state: &ClusterState, node: &str) -> bool {
-    facts_of(state, node).is_some_and(|facts| serves_volume(cluster, facts))
+    facts_of(state, node).is_some_and(|facts| is_primary_by_facts(cluster, facts))
 }
 
-/// `drbdsetup status` of DRBD 9 may hang while the device works, and only a Primary's can be mounted.
-fn serves_volume(cluster: &Cluster, facts: &HostFacts) -> bool {
+/// Returns whether the facts show the node as DRBD Primary. Without a DRBD status, a mounted DRBD device counts as proof: `drbdsetup
+/// status` of DRBD 9 may hang while the device works, and only a Primary's device can be mounted.
+fn is_primary_by_facts(cluster: &Cluster, facts: &HostFacts) -> bool {
     match facts.drbd.resource(cluster) {
-        Some(resource) => resource.role == DrbdRole::Primary,
-        None => facts.mounts.at(&cluster.mount_point).is_some_and(|mounted| mounted.source == cluster.drbd.device),
+        Some(resource) => resource.role == DrbdResourceRole::Primary,
+        None => facts.mounts.mounted_at(&cluster.mount_point).is_some_and(|mounted| mounted.source == cluster.drbd.device),
     }
 }
 
-/// A node that has the virtual address and is no master in the inventory: often one of an earlier cluster of these machines, which serves.
-pub fn vip_elsewhere<'a>(cluster: &'a Cluster, state: &ClusterState) -> Option<&'a Node> {
+/// Returns a node that has the virtual IP although the inventory does not list it as a master. Often it is the still active master of an
+/// earlier cluster on these machines.
+pub fn non_master_with_vip<'a>(cluster: &'a Cluster, state: &ClusterState) -> Option<&'a Node> {
     cluster.nodes.iter().find(|node| facts_of(state, &node.name).is_some_and(|facts| facts.moosefs.has_vip))
 }
 
-/// The earlier virtual address that a master has, while none has the inventory's: whoever was sent to that would find nobody.
-pub fn earlier_vip(cluster: &Cluster, state: &ClusterState) -> Option<Ipv4Addr> {
+/// Returns a previous virtual IP that a master still has while neither has the inventory's. In that state, clients sent to the inventory's
+/// address would find no master.
+pub fn previous_vip_in_use(cluster: &Cluster, state: &ClusterState) -> Option<Ipv4Addr> {
     let vip = cluster.vip.address;
     let masters: Vec<(&Node, &HostFacts)> =
         cluster.masters().into_iter().filter_map(|node| Some((node, facts_of(state, &node.name)?))).collect();
-    if masters.iter().any(|(_, facts)| facts.network.has(vip)) {
+    if masters.iter().any(|(_, facts)| facts.network.has_address(vip)) {
         return None;
     }
     masters.iter().find_map(|(node, facts)| {
-        // The latest first: one of before may still be there for machines outside the inventory.
-        let mut known = known_vip(facts).into_iter().chain(facts.takeover.addresses.iter().rev().copied());
-        known.find(|old| *old != vip && *old != node.address && facts.network.has(*old))
+        // Try the latest first, because an older one may remain for machines outside the inventory.
+        let mut known = configured_vip(facts).into_iter().chain(facts.ha_agent.addresses.iter().rev().copied());
+        known.find(|old| *old != vip && *old != node.address && facts.network.has_address(*old))
     })
 }
 
-/// The node that is, or is about to be, the active master: the DRBD Primary when there is exactly one, else the holder of the VIP, else
-/// the preferred master. Pure: the same facts give the same node on every host.
+/// Returns the node that is, or is about to be, the active master. That is the only DRBD Primary, else the only holder of the virtual IP,
+/// else the only master with an UpToDate disk, else the preferred master. The same facts give the same node on every host.
 pub fn active_master<'a>(cluster: &'a Cluster, state: &ClusterState) -> &'a Node {
     let masters = cluster.masters();
-    let only = |test: &dyn Fn(&HostFacts) -> bool| {
-        let mut holding = masters.iter().filter(|n| facts_of(state, &n.name).is_some_and(test));
-        holding.next().filter(|_| holding.next().is_none()).copied()
+    let sole_master_where = |test: &dyn Fn(&HostFacts) -> bool| {
+        let mut matching = masters.iter().filter(|n| facts_of(state, &n.name).is_some_and(test));
+        matching.next().filter(|_| matching.next().is_none()).copied()
     };
-    only(&|facts| serves_volume(cluster, facts))
-        .or_else(|| only(&|facts| facts.network.has(cluster.vip.address)))
-        .or_else(|| only(&|facts| facts.drbd.resource(cluster).is_some_and(|r| r.disk == Disk::UpToDate)))
+    sole_master_where(&|facts| is_primary_by_facts(cluster, facts))
+        .or_else(|| sole_master_where(&|facts| facts.network.has_address(cluster.vip.address)))
+        .or_else(|| sole_master_where(&|facts| facts.drbd.resource(cluster).is_some_and(|r| r.disk == DrbdDataState::UpToDate)))
         .unwrap_or(masters[0])
 }
 
@@ -72,18 +75,18 @@ pub fn active_master<'a>(cluster: &'a Cluster, state: &ClusterState) -> &'a Node
 mod tests {
     use super::*;
     use crate::fact::drbd_status;
-    use crate::step::testing::World;
+    use crate::step::testing::StepFixture;
 
     /// `failover --force` refuses to take over from a living Primary.
     #[test]
     fn a_master_whose_drbd_does_not_answer_is_primary_where_the_volume_is_mounted() {
-        let mut world = World::new();
+        let mut world = StepFixture::new();
         assert!(!is_primary(&world.cluster, &world.state, "node2"));
-        world.mounted("node2", "/dev/drbd0", "/data/drbd", "xfs");
+        world.add_mount("node2", "/dev/drbd0", "/data/drbd", "xfs");
         assert!(is_primary(&world.cluster, &world.state, "node2"));
         assert_eq!(active_master(&world.cluster, &world.state).name, "node2");
         let secondary = "version: 8.4.11\n 0: cs:Connected ro:Secondary/Primary ds:UpToDate/UpToDate C r-----\n";
-        world.facts("node2").drbd.status = drbd_status::parse(secondary, "").unwrap();
+        world.facts_mut("node2").drbd.status = drbd_status::parse_drbd_status(secondary, "").unwrap();
         assert!(!is_primary(&world.cluster, &world.state, "node2"), "DRBD's own word counts");
     }
 }

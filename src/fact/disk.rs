@@ -1,19 +1,20 @@
-//! The disks of a machine that nothing is known of: their lasting names, sizes and models.
+//! Lists the disks of a machine that no inventory describes yet, with their stable names, sizes and models. The entry points are
+//! [`disk_probe`] and [`parse_disks`].
 
-use super::{FactError, Question};
+use super::{FactError, ShellProbe};
 
 const NAME: &str = "disks";
 
-/// A whole disk, or one that several paths lead to.
+/// A whole disk or a multipath device found on a machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Disk {
-    /// The kernel's name: `/dev/sdb`. It may be another disk's after a boot.
+pub struct DiscoveredDisk {
+    /// The kernel's name, such as `/dev/sdb`. After a reboot it may refer to another disk.
     pub path: String,
-    /// A name that stays: `/dev/disk/by-id/…`, where there is one.
+    /// A stable name under `/dev/disk/by-id`, if there is one.
     pub id: Option<String>,
     /// Bytes.
     pub size: u64,
-    /// Maker's name for it; may be empty.
+    /// The manufacturer's model name; may be empty.
     pub model: String,
     /// Where its blocks are stored.
     pub origin: DiskOrigin,
@@ -46,23 +47,23 @@ impl DiskOrigin {
     }
 }
 
-impl Disk {
-    /// The name to write down.
-    pub fn lasting(&self) -> &str {
+impl DiscoveredDisk {
+    /// Returns the path to write into an inventory: the stable name if there is one, else the kernel's name.
+    pub fn stable_path(&self) -> &str {
         self.id.as_deref().unwrap_or(&self.path)
     }
 
-    /// Whether a cloud empties it when the machine is stopped, by its model at Amazon, Azure and Google. What lasts at Google is
-    /// `nvme_card-pd` or `PersistentDisk`.
-    pub fn is_temporary(&self) -> bool {
-        let local = ["Amazon EC2 NVMe Instance Storage", "Microsoft NVMe Direct Disk", "EphemeralDisk"];
+    /// Returns whether the model is an instance store of Amazon, Azure or Google, which is erased when the machine stops. Google's
+    /// persistent models are `nvme_card-pd` and `PersistentDisk`.
+    pub fn is_ephemeral(&self) -> bool {
+        let ephemeral_models = ["Amazon EC2 NVMe Instance Storage", "Microsoft NVMe Direct Disk", "EphemeralDisk"];
         let number = self.model.strip_prefix("nvme_card");
-        local.iter().any(|model| self.model.starts_with(model)) || number.is_some_and(|n| n.chars().all(|c| c.is_ascii_digit()))
+        ephemeral_models.iter().any(|model| self.model.starts_with(model)) || number.is_some_and(|n| n.chars().all(|c| c.is_ascii_digit()))
     }
 }
 
-/// Asks. Of a disk with several paths (multipath) only the whole is told.
-pub fn ask() -> Question {
+/// Builds the probe that lists all whole disks. A multipath disk is listed once, without its individual paths.
+pub fn disk_probe() -> ShellProbe {
     let script = r#"many() { read -r u 2>/dev/null <"$1/dm/uuid" && case $u in mpath-*) true ;; *) false ;; esac; }
 origin() {
   held=
@@ -94,40 +95,41 @@ for l in /dev/mapper/*; do
 done
 :
 "#;
-    Question { name: NAME.to_owned(), script: script.to_owned() }
+    ShellProbe { name: NAME.to_owned(), script: script.to_owned() }
 }
 
-pub fn parse(answer: &str) -> Result<Vec<Disk>, FactError> {
-    let (mut disks, mut ids, mut same) = (Vec::<Disk>::new(), Vec::new(), Vec::new());
-    for line in answer.lines() {
+/// Parses the output of [`disk_probe`] and gives each disk its most descriptive stable name.
+pub fn parse_disks(output: &str) -> Result<Vec<DiscoveredDisk>, FactError> {
+    let (mut disks, mut ids, mut mapper_links) = (Vec::<DiscoveredDisk>::new(), Vec::new(), Vec::new());
+    for line in output.lines() {
         let error = || FactError::new(NAME, "a disk or its name", line);
-        let mut words = line.splitn(4, ' ');
-        match (words.next(), words.next(), words.next()) {
+        let mut fields = line.splitn(4, ' ');
+        match (fields.next(), fields.next(), fields.next()) {
             (Some("disk"), Some(path), Some(sectors)) => {
                 let size = sectors.parse::<u64>().map_err(|_| error())? * 512;
-                let model = words.next().unwrap_or_default().trim().to_owned();
-                disks.push(Disk { path: path.to_owned(), id: None, size, model, origin: DiskOrigin::Local });
+                let model = fields.next().unwrap_or_default().trim().to_owned();
+                disks.push(DiscoveredDisk { path: path.to_owned(), id: None, size, model, origin: DiskOrigin::Local });
             }
             // A RAID or a multipath disk has a line for each device under it.
             (Some("origin"), Some(path), Some(sysfs)) => {
                 let disk = disks.iter_mut().find(|disk| disk.path == path).ok_or_else(error)?;
-                disk.origin = disk.origin.max(DiskOrigin::classify(sysfs, words.next().unwrap_or_default()));
+                disk.origin = disk.origin.max(DiskOrigin::classify(sysfs, fields.next().unwrap_or_default()));
             }
             (Some("id"), Some(path), Some(name)) => ids.push((path, name)),
-            (Some("same"), Some(path), Some(name)) => same.push((path, name)),
+            (Some("same"), Some(path), Some(name)) => mapper_links.push((path, name)),
             _ => return Err(error()),
         }
     }
     for disk in &mut disks {
-        let real = same.iter().find(|(_, name)| *name == disk.path).map_or(disk.path.as_str(), |(path, _)| path);
+        let real = mapper_links.iter().find(|(_, name)| *name == disk.path).map_or(disk.path.as_str(), |(path, _)| path);
         let names = ids.iter().filter(|(path, _)| *path == real).map(|(_, name)| *name);
-        disk.id = names.min_by_key(|name| (rank(name), *name)).map(str::to_owned);
+        disk.id = names.min_by_key(|name| (stable_name_rank(name), *name)).map(str::to_owned);
     }
     Ok(disks)
 }
 
-/// Names with the model and the serial number come before bare numbers.
-fn rank(id: &str) -> u8 {
+/// Returns the sort key of a `/dev/disk/by-id` name: 0 for one with model and serial number, which is preferred, and 1 for a bare number.
+fn stable_name_rank(id: &str) -> u8 {
     let name = id.rsplit('/').next().unwrap_or_default();
     let bare = ["wwn-", "nvme-eui.", "nvme-nvme.", "scsi-3", "lvm-pv-uuid-", "md-uuid-", "dm-uuid-"];
     u8::from(bare.iter().any(|start| name.starts_with(start)))
@@ -136,45 +138,45 @@ fn rank(id: &str) -> u8 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fact::testing::{Folder, printed};
+    use crate::fact::testing::{FakeNodeDir, run_shell};
 
     #[test]
-    fn disks_get_the_name_that_says_most() {
-        let disks = parse(
+    fn disks_get_their_most_descriptive_stable_name() {
+        let disks = parse_disks(
             "disk /dev/sda 1000 QEMU HARDDISK\ndisk /dev/sdb 2000 \ndisk /dev/mapper/mpatha 4000 multipath\n\
              id /dev/sda /dev/disk/by-id/wwn-0x5\nid /dev/sda /dev/disk/by-id/ata-QEMU_1\nid /dev/sda1 /dev/disk/by-id/ata-QEMU_1-part1\n\
              id /dev/dm-3 /dev/disk/by-id/dm-name-mpatha\nsame /dev/dm-3 /dev/mapper/mpatha\n",
         )
         .unwrap();
-        let told: Vec<_> = disks.iter().map(|d| (d.path.as_str(), d.lasting(), d.size, d.model.as_str())).collect();
+        let actual: Vec<_> = disks.iter().map(|d| (d.path.as_str(), d.stable_path(), d.size, d.model.as_str())).collect();
         assert_eq!(
-            told,
+            actual,
             [
                 ("/dev/sda", "/dev/disk/by-id/ata-QEMU_1", 512_000, "QEMU HARDDISK"),
                 ("/dev/sdb", "/dev/sdb", 1_024_000, ""),
                 ("/dev/mapper/mpatha", "/dev/disk/by-id/dm-name-mpatha", 2_048_000, "multipath"),
             ]
         );
-        assert!(parse("disk /dev/sda much\n").is_err() && parse("hello\n").is_err());
+        assert!(parse_disks("disk /dev/sda much\n").is_err() && parse_disks("hello\n").is_err());
     }
 
     #[test]
-    fn disks_that_a_stop_empties_are_known_by_their_model() {
-        let disks = parse(
+    fn ephemeral_disks_are_recognized_by_model() {
+        let disks = parse_disks(
             "disk /dev/nvme0n1 9 Amazon Elastic Block Store\ndisk /dev/nvme1n1 9 Amazon EC2 NVMe Instance Storage\n\
              disk /dev/nvme0n2 9 MSFT NVMe Accelerator v1.0\ndisk /dev/nvme2n1 9 Microsoft NVMe Direct Disk v2\n\
              disk /dev/nvme3n1 9 nvme_card-pd\ndisk /dev/nvme4n1 9 nvme_card\ndisk /dev/nvme5n1 9 nvme_card1\n\
              disk /dev/sda 9 PersistentDisk\ndisk /dev/sdb 9 EphemeralDisk\ndisk /dev/vda 9 \n",
         )
         .unwrap();
-        let temporary: Vec<&str> = disks.iter().filter(|disk| disk.is_temporary()).map(|disk| disk.path.as_str()).collect();
+        let temporary: Vec<&str> = disks.iter().filter(|disk| disk.is_ephemeral()).map(|disk| disk.path.as_str()).collect();
         assert_eq!(temporary, ["/dev/nvme1n1", "/dev/nvme2n1", "/dev/nvme4n1", "/dev/nvme5n1", "/dev/sdb"]);
     }
 
     #[test]
     fn disks_of_guests_and_of_other_machines_are_not_local() {
-        let sys = Folder::with(&[("devices/virtual/nvme-subsystem/nvme-subsys1/nvme1n1/device/nvme1/transport", "tcp\n")]);
-        sys.put("devices/virtual/nvme-subsystem/nvme-subsys0/nvme0n1/device/nvme0/transport", "pcie\n");
+        let sys = FakeNodeDir::with_files(&[("devices/virtual/nvme-subsystem/nvme-subsys1/nvme1n1/device/nvme1/transport", "tcp\n")]);
+        sys.write("devices/virtual/nvme-subsystem/nvme-subsys0/nvme0n1/device/nvme0/transport", "pcie\n");
         let cases = [
             ("pci0000:00/ata1/host0/target0:0:0/0:0:0:0/block/sda", DiskOrigin::Local),
             ("platform/host3/session1/target3:0:0/3:0:0:1/block/sdb", DiskOrigin::Network),
@@ -189,20 +191,20 @@ mod tests {
         ];
         let name = |path: &'static str| path.rsplit('/').next().unwrap();
         for (path, _) in cases {
-            sys.put(&format!("devices/{path}/size"), "2048\n");
-            sys.link(&format!("block/{}", name(path)), &sys.at(&format!("devices/{path}")));
+            sys.write(&format!("devices/{path}/size"), "2048\n");
+            sys.symlink(&format!("block/{}", name(path)), &sys.path_of(&format!("devices/{path}")));
         }
         for (raid, member) in [("md0", "sda"), ("md1", "sda"), ("md1", "sdb")] {
-            sys.link(&format!("block/{raid}/slaves/{member}"), &sys.at(&format!("block/{member}")));
+            sys.symlink(&format!("block/{raid}/slaves/{member}"), &sys.path_of(&format!("block/{member}")));
         }
-        let disks = parse(&printed(&ask().script.replace("/sys/block", &sys.at("block")))).unwrap();
+        let disks = parse_disks(&run_shell(&disk_probe().script.replace("/sys/block", &sys.path_of("block")))).unwrap();
         for (path, origin) in cases {
             assert_eq!(disks.iter().find(|disk| disk.path == format!("/dev/{}", name(path))).unwrap().origin, origin, "{path}");
         }
     }
 
     #[test]
-    fn this_machine_answers() {
-        parse(&printed(&ask().script)).unwrap();
+    fn probe_runs_on_this_machine() {
+        parse_disks(&run_shell(&disk_probe().script)).unwrap();
     }
 }

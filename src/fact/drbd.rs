@@ -1,11 +1,12 @@
-//! DRBD on a master, and what lies under it: module, resource, backing volume.
+//! Probes DRBD on a master: the kernel module, the resource and its backing volume. The entry points are [`drbd_probe`] and
+//! [`parse_drbd_facts`].
 //!
-//! A healthy pair is told by `/proc` and `/sys` alone, one of DRBD 9 by `drbdsetup status`; other programs are asked only
-//! where something is wrong, so that a survey of a finished cluster stays quick.
+//! A healthy pair is recognized from `/proc` and `/sys` alone, or with DRBD 9 from `drbdsetup status`. Other programs run only if something
+//! is wrong, so that a survey of a provisioned cluster stays quick.
 
 use super::drbd_status::{self, DrbdResource, DrbdStatus};
-use super::mount::BOUNDED;
-use super::{FactError, Question};
+use super::mount::BOUNDED_FUNCTION;
+use super::{FactError, ShellProbe};
 use crate::inventory::model::{Cluster, Node};
 use crate::remote::shell;
 
@@ -13,11 +14,11 @@ const NAME: &str = "drbd";
 
 /// Generation identifiers of a volume whose metadata was just made and that never held data
 /// (`UUID_JUST_CREATED` in the kernel's drbd.h), as `drbdadm get-gi` prints them.
-const JUST_CREATED: &str = "0000000000000004:0000000000000000:";
+const JUST_CREATED_GENERATION: &str = "0000000000000004:0000000000000000:";
 
-/// What lies on the backing volume.
+/// What DRBD's backing volume contains.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub enum Backing {
+pub enum BackingContent {
     /// There is no such block device (not made yet, or inactive).
     #[default]
     Absent,
@@ -31,62 +32,63 @@ pub enum Backing {
     Unreadable,
 }
 
-/// DRBD's facts of one master.
+/// The facts about DRBD on one master.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct Drbd {
+pub struct DrbdFacts {
     /// Resources as the kernel has them.
     pub status: DrbdStatus,
-    /// Version of the module on disk: another one may have been installed beside the one that runs.
-    pub available: Option<String>,
-    /// The newest kernel installed, where the next boot starts it, and it has no module of the DRBD that the running one has.
-    pub next_without: Option<String>,
-    pub backing: Backing,
+    /// Version of the module on disk, which may differ from the loaded one.
+    pub module_on_disk: Option<String>,
+    /// The newest installed kernel, if the next boot starts it and it lacks a module of the running kernel's DRBD major version.
+    pub next_kernel_without_drbd: Option<String>,
+    pub backing: BackingContent,
     /// Size of the backing volume in bytes.
     pub bytes: Option<u64>,
-    /// Files of other resources, which may be other people's.
-    pub others: Vec<String>,
-    /// What these files say, without secrets; empty once the cluster's own resource has its file.
-    pub defined: String,
-    /// Generation identifiers (`drbdadm get-gi`); not asked when all is well.
+    /// The configuration files of other resources, which may belong to other applications.
+    pub other_resource_files: Vec<String>,
+    /// The content of those files, without secrets. Empty once the cluster's own resource has its file.
+    pub other_resource_config: String,
+    /// Generation identifiers (`drbdadm get-gi`). They are not probed while the pair is healthy.
     pub generation: Option<String>,
-    /// The kernel's last words about a refused connection, newest last; none when the peers have agreed since.
+    /// The kernel's latest messages about a refused connection, newest last. Empty if the peers have connected since.
     pub kernel_log: Vec<String>,
 }
 
-impl Drbd {
-    /// The cluster's resource in the kernel.
+impl DrbdFacts {
+    /// Returns the status of the cluster's resource, or `None` if the kernel reports none.
     pub fn resource(&self, cluster: &Cluster) -> Option<&DrbdResource> {
         self.status.resource(&cluster.drbd.resource, cluster.drbd.minor())
     }
 
-    /// Whether the backing volume never held data: it has no metadata, or metadata just made. Not where nobody could read its generation.
+    /// Returns whether the backing volume never held data: it is absent or blank, or its DRBD metadata was just created. Returns `false`
+    /// for metadata whose generation identifiers are unknown.
     pub fn is_fresh(&self) -> bool {
         match &self.generation {
-            Some(generation) => generation.starts_with(JUST_CREATED),
-            None => matches!(self.backing, Backing::Absent | Backing::Blank),
+            Some(generation) => generation.starts_with(JUST_CREATED_GENERATION),
+            None => matches!(self.backing, BackingContent::Absent | BackingContent::Blank),
         }
     }
 
-    /// Whether DRBD is of generation 9, by the module loaded or on disk; `None` when neither is known.
-    pub fn is_nine(&self) -> Option<bool> {
-        Some(!self.module()?.starts_with("8."))
+    /// Returns whether the loaded module, or else the one on disk, is DRBD 9 rather than 8. Returns `None` if neither version is known.
+    pub fn is_drbd9(&self) -> Option<bool> {
+        Some(!self.module_version()?.starts_with("8."))
     }
 
-    /// Version of the module that the next load takes: of the one on disk, where that may be another one than runs.
-    pub fn installed(&self) -> Option<&str> {
-        self.available.as_deref().or(self.status.version.as_deref())
+    /// Returns the version of the module that would be loaded next: the one on disk, or else the loaded one.
+    pub fn installed_version(&self) -> Option<&str> {
+        self.module_on_disk.as_deref().or(self.status.version.as_deref())
     }
 
-    /// Version of the module that runs, else of the one on disk.
-    pub fn module(&self) -> Option<&str> {
-        self.status.version.as_deref().or(self.available.as_deref())
+    /// Returns the version of the loaded module, or else that of the module on disk.
+    pub fn module_version(&self) -> Option<&str> {
+        self.status.version.as_deref().or(self.module_on_disk.as_deref())
     }
 }
 
-/// Shell function `is_nine VOLUME`: 0 when metadata of DRBD 9 end it, 1 when not, 2 when its end cannot be read;
-/// sets `sectors`. `blkid` knows them since 2.34, and Enterprise
-/// Linux 8 has 2.32: there such a volume looks blank, or like what DRBD replicates.
-pub const IS_NINE: &str = r#"is_nine() {
+/// Shell function `is_nine VOLUME`, which returns 0 if the volume ends with DRBD 9 metadata, 1 if not, and 2 if its end cannot be read. It
+/// also sets `sectors`. `blkid` recognizes such metadata only since 2.34, and Enterprise Linux 8 has 2.32: there the volume looks blank, or
+/// like the replicated content.
+pub const IS_DRBD9_FUNCTION: &str = r#"is_nine() {
   sectors=$(blockdev --getsz "$1" 2>/dev/null) || return 2
   [ "$sectors" -gt 8 ] || return 1
   magic=$(dd if="$1" bs=4096 skip=$((sectors / 8 - 1)) count=1 2>/dev/null | od -An -tx1 -j60 -N4 2>/dev/null)
@@ -95,16 +97,17 @@ pub const IS_NINE: &str = r#"is_nine() {
 }
 "#;
 
-/// Asks a master; other nodes have nothing to say.
-pub fn ask(cluster: &Cluster, node: &Node) -> Option<Question> {
+/// Builds the probe for DRBD on a master. Returns `None` for a node without metadata storage.
+pub fn drbd_probe(cluster: &Cluster, node: &Node) -> Option<ShellProbe> {
     let storage = node.storage.as_ref()?;
     let drbd = &cluster.drbd;
-    let words = [drbd.resource.clone(), drbd.minor().to_string(), storage.lv_path()];
-    let script = format!("set -- {}\n{IS_NINE}{BOUNDED}{SCRIPT}", shell::join(&words));
-    Some(Question { name: NAME.to_owned(), script })
+    let args = [drbd.resource.clone(), drbd.minor().to_string(), storage.lv_path()];
+    let script = format!("set -- {}\n{IS_DRBD9_FUNCTION}{BOUNDED_FUNCTION}{SCRIPT}", shell::shell_join(&args));
+    Some(ShellProbe { name: NAME.to_owned(), script })
 }
 
-/// Sections `@name` with lines; `$1` resource, `$2` minor, `$3` volume.
+/// The probe's script, which prints sections that begin with `@name`. Its arguments are `$1` the resource, `$2` the minor and `$3` the
+/// backing volume.
 const SCRIPT: &str = r#"echo @proc; well=no nine=no
 if [ -r /proc/drbd ]; then
   while IFS= read -r line; do
@@ -178,46 +181,49 @@ dmesg 2>/dev/null | grep -E "drbd $1[:/ ]|drbd$2[: ]" |
 return 0
 "#;
 
-pub fn parse(answer: &str) -> Result<Drbd, FactError> {
-    if !answer.starts_with("@proc") {
-        return Err(FactError::new(NAME, "the section @proc", answer));
+/// Parses the output of [`drbd_probe`].
+pub fn parse_drbd_facts(output: &str) -> Result<DrbdFacts, FactError> {
+    if !output.starts_with("@proc") {
+        return Err(FactError::new(NAME, "the section @proc", output));
     }
     let section = |name: &str| {
-        let mut lines = answer.lines().skip_while(|l| l.strip_prefix('@') != Some(name));
+        let mut lines = output.lines().skip_while(|l| l.strip_prefix('@') != Some(name));
         lines.next()?;
         let body: Vec<&str> = lines.take_while(|l| !l.starts_with('@')).collect();
         Some(body.join("\n")).filter(|t| !t.trim().is_empty())
     };
     let line = |name: &str| section(name).and_then(|t| t.lines().next().map(|l| l.trim().to_owned()));
-    let status = drbd_status::parse(&section("proc").unwrap_or_default(), &section("setup").unwrap_or_default())?;
+    let status = drbd_status::parse_drbd_status(&section("proc").unwrap_or_default(), &section("setup").unwrap_or_default())?;
     let sectors = line("sectors").map(|s| s.parse::<u64>().map_err(|_| FactError::new(NAME, "a number of sectors", &s))).transpose()?;
     let backing = match line("backing").as_deref() {
-        None => Backing::Absent,
-        Some("blank") => Backing::Blank,
-        Some("drbd") => Backing::Drbd,
-        Some("no answer") => Backing::Unreadable,
-        Some(other) => Backing::Other(other.to_owned()),
+        None => BackingContent::Absent,
+        Some("blank") => BackingContent::Blank,
+        Some("drbd") => BackingContent::Drbd,
+        Some("no answer") => BackingContent::Unreadable,
+        Some(other) => BackingContent::Other(other.to_owned()),
     };
-    Ok(Drbd {
+    Ok(DrbdFacts {
         status,
-        available: line("available"),
-        next_without: line("next-without"),
+        module_on_disk: line("available"),
+        next_kernel_without_drbd: line("next-without"),
         backing,
         bytes: sectors.map(|s| s * 512),
-        others: section("others").map(|t| t.lines().map(str::to_owned).collect()).unwrap_or_default(),
-        defined: section("defined").unwrap_or_default(),
+        other_resource_files: section("others").map(|t| t.lines().map(str::to_owned).collect()).unwrap_or_default(),
+        other_resource_config: section("defined").unwrap_or_default(),
         generation: line("generation"),
-        kernel_log: section("kernel").map(|t| refusals(&t)).unwrap_or_default(),
+        kernel_log: section("kernel").map(|t| unresolved_refusals(&t)).unwrap_or_default(),
     })
 }
 
-/// What was refused since the peers last agreed. `Peer authenticated` comes before sizes and generations are compared
-/// (drbd_receiver.c); a split brain that is healed is told as `solved.` or `resolved.`, one that is not as `unresolved,`.
-fn refusals(log: &str) -> Vec<String> {
-    let over = |line: &str| line.contains("Peer authenticated") || line.contains("solved.");
+/// Returns the kernel log lines about refused connections since the last successful handshake or resolved split brain.
+///
+/// `Peer authenticated` is logged before sizes and generations are compared (drbd_receiver.c). A resolved split brain is logged with
+/// `solved.` or `resolved.`, an unresolved one with `unresolved,`.
+fn unresolved_refusals(log: &str) -> Vec<String> {
+    let is_resolution = |line: &str| line.contains("Peer authenticated") || line.contains("solved.");
     let lines: Vec<&str> = log.lines().collect();
-    let since = lines.iter().rposition(|line| over(line)).map_or(0, |at| at + 1);
-    // A line that broke off while they compared their secrets is no refusal: `failed, trying again`.
+    let since = lines.iter().rposition(|line| is_resolution(line)).map_or(0, |at| at + 1);
+    // A connection that broke during authentication (`failed, trying again`) is not a refusal.
     lines.iter().skip(since).filter(|line| !line.contains("trying again")).map(|line| (*line).to_owned()).collect()
 }
 

@@ -1,8 +1,8 @@
-//! How DRBD is doing, in one shape for both generations.
+//! DRBD's status in one representation for versions 8.4 and 9. The entry point is [`parse_drbd_status`].
 //!
-//! 8.4 tells it in `/proc/drbd`; 9 keeps only its version there and tells the rest through `drbdsetup status --json`.
-//! The words are 8.4's: 9's `Connecting` is [`Connection::WFConnection`], and a replication
-//! state of 9 (`SyncSource`) takes the place of its `Connected`, as 8.4 shows it.
+//! DRBD 8.4 reports its status in `/proc/drbd`. DRBD 9 keeps only its version there and reports the rest through `drbdsetup status --json`.
+//! The state names are those of 8.4: DRBD 9's `Connecting` becomes [`DrbdConnectionState::WFConnection`], and its replication state (such
+//! as `SyncSource`) replaces `Connected`, as in 8.4.
 
 mod json;
 mod proc;
@@ -11,28 +11,28 @@ use serde::{Serialize, Serializer};
 
 use super::FactError;
 
-/// An enum of words that DRBD prints, keeping unknown ones as they are.
-macro_rules! words {
+/// Defines an enum of state names that DRBD prints, with a variant that preserves unknown names.
+macro_rules! drbd_state_enum {
     ($(#[$meta:meta])* $name:ident { $($(#[$vmeta:meta])* $variant:ident),+ $(,)? }) => {
         $(#[$meta])*
         #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd)]
         pub enum $name {
             $($(#[$vmeta])* $variant,)+
-            /// A word this program does not know, kept as printed.
+            /// A state that mfsctl does not know, exactly as DRBD printed it.
             Other(String),
         }
 
         impl $name {
-            /// Reads DRBD's word.
-            pub fn from_word(word: &str) -> Self {
+            /// Parses a state name as DRBD prints it.
+            pub fn from_drbd_name(word: &str) -> Self {
                 match word {
                     $(stringify!($variant) => Self::$variant,)+
                     other => Self::Other(other.to_owned()),
                 }
             }
 
-            /// DRBD's word.
-            pub fn word(&self) -> &str {
+            /// Returns the state name as DRBD prints it.
+            pub fn as_str(&self) -> &str {
                 match self {
                     $(Self::$variant => stringify!($variant),)+
                     Self::Other(word) => word,
@@ -42,21 +42,21 @@ macro_rules! words {
 
         impl std::fmt::Display for $name {
             fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-                f.pad(self.word())
+                f.pad(self.as_str())
             }
         }
 
         impl Serialize for $name {
             fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-                serializer.serialize_str(self.word())
+                serializer.serialize_str(self.as_str())
             }
         }
     };
 }
 
-words! {
+drbd_state_enum! {
     /// State of the connection to the peer, replication included (`cs:` of `/proc/drbd`).
-    Connection {
+    DrbdConnectionState {
         /// The minor exists but nothing is attached or connected.
         #[default]
         Unconfigured,
@@ -72,7 +72,7 @@ words! {
         BrokenPipe,
         /// The connection broke.
         NetworkFailure,
-        /// The peer spoke nonsense.
+        /// The peer violated the protocol.
         ProtocolError,
         /// The peer is closing the connection.
         TearDown,
@@ -111,9 +111,9 @@ words! {
     }
 }
 
-words! {
+drbd_state_enum! {
     /// Role of a node for a resource.
-    DrbdRole {
+    DrbdResourceRole {
         /// May write; at most one node.
         Primary,
         /// Receives only.
@@ -124,24 +124,24 @@ words! {
     }
 }
 
-words! {
+drbd_state_enum! {
     /// State of the data on one side.
-    Disk {
+    DrbdDataState {
         /// No backing device, or it was detached after an error.
         Diskless,
         /// Reading the metadata.
         Attaching,
-        /// Letting the backing device go.
+        /// Releasing the backing device.
         Detaching,
         /// The backing device failed.
         Failed,
-        /// Talking about which side has the newer data.
+        /// Negotiating which side has the newer data.
         Negotiating,
         /// Not usable: never synced, or in the middle of a sync.
         Inconsistent,
         /// Usable but old.
         Outdated,
-        /// The peer's, while there is no connection.
+        /// The peer's state while there is no connection.
         #[default]
         DUnknown,
         /// Usable, not known whether newest.
@@ -163,47 +163,47 @@ pub struct DrbdStatus {
 /// One volume of one resource, seen from one node.
 #[derive(Debug, Clone, Default, PartialEq, Serialize)]
 pub struct DrbdResource {
-    /// Resource name; `/proc/drbd` alone does not tell it.
+    /// Resource name. `/proc/drbd` does not contain it.
     pub name: Option<String>,
     /// Minor number of `/dev/drbdN`.
     pub minor: Option<u32>,
     /// Volume number in the resource, 0 for the first.
     pub volume: u32,
     /// Connection, replication included.
-    pub connection: Connection,
-    pub role: DrbdRole,
-    pub peer_role: DrbdRole,
+    pub connection: DrbdConnectionState,
+    pub role: DrbdResourceRole,
+    pub peer_role: DrbdResourceRole,
     /// This node's data.
-    pub disk: Disk,
+    pub disk: DrbdDataState,
     /// The peer's data.
-    pub peer_disk: Disk,
-    /// Replication protocol `A`, `B` or `C`; told only while 8.4 is connected or waiting.
+    pub peer_disk: DrbdDataState,
+    /// Replication protocol `A`, `B` or `C`. Only 8.4 reports it, while it is connected or waiting.
     pub protocol: Option<char>,
     /// I/O state flags of `/proc/drbd` (`r-----`), empty for DRBD 9.
     pub flags: String,
     /// Whether I/O is frozen (fencing under way, or no quorum on DRBD 9).
     pub suspended: bool,
-    /// Why it is frozen or fails, where that is not the loss of the peer; DRBD 9 alone tells it.
+    /// Why I/O is suspended or fails, if the cause is not the loss of the peer. Only DRBD 9 reports it.
     #[serde(skip)]
-    pub frozen_by: Option<Freeze>,
-    /// What holds up a resync, the present one or the next.
+    pub frozen_by: Option<IoSuspendReason>,
+    /// What pauses the current or the next resync.
     #[serde(skip)]
-    pub paused_by: Option<Pause>,
-    /// Quorum, where DRBD 9 tells it.
+    pub paused_by: Option<ResyncPauseReason>,
+    /// Whether the volume has quorum. Only DRBD 9 reports it.
     pub quorum: Option<bool>,
     /// A resync or verification under way.
-    pub sync: Option<Sync>,
+    pub sync: Option<SyncProgress>,
     /// KiB known to differ from the peer's.
     pub out_of_sync_kib: u64,
-    /// The peer's name, where DRBD 9 tells it.
+    /// The peer's name. Only DRBD 9 reports it.
     pub peer_name: Option<String>,
     /// Other connections of a DRBD 9 resource, e.g. to a diskless tiebreaker.
-    pub other_peers: Vec<OtherPeer>,
+    pub other_peers: Vec<DrbdPeer>,
 }
 
-/// What stops I/O although nothing is asked of the witnesses.
+/// A reason other than fencing for which DRBD suspends or fails I/O.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Freeze {
+pub enum IoSuspendReason {
     /// `drbdadm suspend-io`.
     User,
     /// No side has data that can be used.
@@ -214,28 +214,28 @@ pub enum Freeze {
     Forced,
 }
 
-/// What holds up a resync. Of several, the first counts: nothing else ends it.
+/// The reason why a resync is paused. If several apply, the first variant counts, because ending the others does not resume the resync.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Pause {
+pub enum ResyncPauseReason {
     /// `drbdadm pause-sync` on this side.
     User,
     /// Another resync comes first, or the source has no usable data.
-    Turn,
+    Dependency,
     /// One of these on the other side.
     Peer,
 }
 
-/// A further connection of a DRBD 9 resource.
+/// A peer of a DRBD 9 resource and the connection to it.
 #[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct OtherPeer {
+pub struct DrbdPeer {
     pub name: String,
-    pub connection: Connection,
-    pub role: DrbdRole,
+    pub connection: DrbdConnectionState,
+    pub role: DrbdResourceRole,
     /// Its data; `Diskless` for a tiebreaker.
-    pub disk: Disk,
+    pub disk: DrbdDataState,
 }
 
-/// What a progress belongs to.
+/// The kind of operation that a [`SyncProgress`] describes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum SyncKind {
@@ -247,7 +247,7 @@ pub enum SyncKind {
 
 /// Progress of a resync or an online verification.
 #[derive(Debug, Clone, PartialEq, Serialize)]
-pub struct Sync {
+pub struct SyncProgress {
     pub kind: SyncKind,
     /// 0.0–100.0.
     pub percent: f64,
@@ -262,7 +262,7 @@ pub struct Sync {
 }
 
 impl DrbdStatus {
-    /// The resource of that name; where names are not told, the one of that minor.
+    /// Returns the resource called `name`, or else the one with this `minor` among those whose name DRBD does not report.
     pub fn resource(&self, name: &str, minor: u32) -> Option<&DrbdResource> {
         let named = self.resources.iter().find(|r| r.name.as_deref() == Some(name));
         named.or_else(|| self.resources.iter().find(|r| r.name.is_none() && r.minor == Some(minor)))
@@ -270,42 +270,44 @@ impl DrbdStatus {
 }
 
 impl DrbdResource {
-    /// Connected with both sides' data newest: the only state without a fault.
-    pub fn in_sync(&self) -> bool {
-        matches!(self.connection, Connection::Connected | Connection::VerifyS | Connection::VerifyT)
-            && self.disk == Disk::UpToDate
-            && self.peer_disk == Disk::UpToDate
+    /// Returns whether the peers are connected and both disks are UpToDate, which is the only healthy state. An online verification may be
+    /// running.
+    pub fn is_in_sync(&self) -> bool {
+        matches!(self.connection, DrbdConnectionState::Connected | DrbdConnectionState::VerifyS | DrbdConnectionState::VerifyT)
+            && self.disk == DrbdDataState::UpToDate
+            && self.peer_disk == DrbdDataState::UpToDate
     }
 }
 
-impl Connection {
-    /// Whether the peers speak to each other (8.4: `Connected` and every state after it).
+impl DrbdConnectionState {
+    /// Returns whether the peers are connected. In 8.4's order that is `Connected` and every later state.
     pub fn is_connected(&self) -> bool {
         *self >= Self::Connected && !matches!(self, Self::Other(_))
     }
 
-    /// Joins DRBD 9's two words into 8.4's one.
-    fn joined(connection: &str, replication: Option<&str>) -> Self {
+    /// Combines DRBD 9's connection state and replication state into the single state that 8.4 would report.
+    fn from_drbd9_states(connection: &str, replication: Option<&str>) -> Self {
         match (connection, replication) {
             ("Connecting", _) => Self::WFConnection,
             ("Connected", Some("Established")) => Self::Connected,
-            // The machines have agreed, their volumes not yet: no write is replicated.
+            // The nodes have completed their handshake but the volumes have not, so no write is replicated yet.
             ("Connected", None | Some("Off")) => Self::WFReportParams,
-            ("Connected", Some(replication)) => Self::from_word(replication),
-            (other, _) => Self::from_word(other),
+            ("Connected", Some(replication)) => Self::from_drbd_name(replication),
+            (other, _) => Self::from_drbd_name(other),
         }
     }
 }
 
-/// Reads the status of one node.
+/// Parses the DRBD status of one node.
 ///
-/// `proc` is the text of `/proc/drbd` (empty without the module), `setup` what `drbdsetup status --json` printed of DRBD 9 (empty when it
-/// failed, or of 8.4).
-pub fn parse(proc: &str, setup: &str) -> Result<DrbdStatus, FactError> {
-    let mut status = proc::parse(proc)?;
-    // A comment says that there is no resource. In `proc`, 9.3 shows those alone that were made with the utilities of 8.4.
-    if !setup.is_empty() && !setup.starts_with('#') {
-        status.resources = json::parse(setup)?;
+/// `proc_drbd` is the content of `/proc/drbd`, which is empty without the module. `status_json` is the output of `drbdsetup status --json`
+/// on DRBD 9; it is empty on 8.4 or if the command failed.
+pub fn parse_drbd_status(proc_drbd: &str, status_json: &str) -> Result<DrbdStatus, FactError> {
+    let mut status = proc::parse_proc_drbd(proc_drbd)?;
+    // drbdsetup prints a comment if there is no resource. In `/proc/drbd`, 9.3 shows only the resources that were created with the 8.4
+    // utilities.
+    if !status_json.is_empty() && !status_json.starts_with('#') {
+        status.resources = json::parse_status_json(status_json)?;
     }
     Ok(status)
 }

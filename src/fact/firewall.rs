@@ -1,42 +1,48 @@
-//! Which firewall is active on a node, and what it lets in. Where none drops anything there is nothing to know.
+//! Probes which firewall is active on a node and what it allows. If no firewall drops packets, no rules are collected. The entry points are
+//! [`firewall_probe`] and [`parse_firewall`].
 
 use std::net::Ipv4Addr;
 
-use super::{FactError, Question};
+use super::{FactError, ShellProbe};
 
-/// The section's name.
+/// The probe's name.
 pub const NAME: &str = "firewall";
 
-/// What keeps the rules.
+/// The program that manages a node's firewall rules.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub enum Keeper {
+pub enum FirewallBackend {
     /// Nothing is dropped.
     #[default]
-    Nobody,
+    Inactive,
     /// firewalld, and the zone of the node's interface.
     Firewalld(String),
     Ufw,
-    /// nftables' own rules, and the chain that drops: `inet filter input`.
+    /// Native nftables rules, with the chain that drops packets: `inet filter input`.
     Nftables(String),
-    /// Rules made with iptables, by whatever.
+    /// iptables rules, whichever tool created them.
     Iptables,
 }
 
+/// A node's active firewall and its rules.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Firewall {
-    pub keeper: Keeper,
-    /// What is in force, as they print it: firewalld's zones, ufw's status, or nftables' rules of ours and those by which its chain lets
-    /// in addresses.
-    pub now: Vec<String>,
-    /// What comes back after a boot, where that is told apart.
-    pub kept: Vec<String>,
+pub struct FirewallFacts {
+    pub backend: FirewallBackend,
+    /// The rules in force as the backend prints them: firewalld's zones, ufw's status, or for nftables mfsctl's own rules and those that
+    /// accept source addresses.
+    pub runtime_rules: Vec<String>,
+    /// The rules that apply after a reboot, if the backend reports them separately.
+    pub permanent_rules: Vec<String>,
 }
 
-/// `$1` address of the node. firewalld and ufw write their rules with iptables or nftables, so they are asked first. What is in the sets
-/// that firewalld's zones are bound to (`sources: ipset:NAME`) follows as one more line of sources. Each firewall-cmd starts
-/// Python, which is slow: no more of them than needed, and the two that always are run side by side. What ufw and nftables let in through
-/// the interface of the node's address is told as from 0.0.0.0/0: nothing of the cluster comes another way. Within `$(…)` a pattern of
-/// `case` has both parentheses: bash 4.2 can take a single one for the end of it.
+/// The probe's script; `$1` is the node's address.
+///
+/// firewalld and ufw write their rules with iptables or nftables, so they are checked first. The entries of a set that a firewalld zone is
+/// bound to (`sources: ipset:NAME`) follow as another line of sources. Each firewall-cmd starts Python, which is slow, so there are as few
+/// calls as possible, and the two that are always needed run in parallel.
+///
+/// What ufw and nftables allow on the interface of the node's address is reported as allowed from 0.0.0.0/0, because all cluster traffic
+/// arrives there. Within `$(…)`, a `case` pattern has both parentheses, because bash 4.2 can mistake a single one for the end of the
+/// substitution.
 const SCRIPT: &str = r#"name=$(ip -o -4 addr show 2>/dev/null | while read -r _ name _ address _; do case $address in ("$1"/*) echo "$name"; break; esac; done)
 if command -v firewall-cmd >/dev/null 2>&1 && systemctl is-active --quiet firewalld 2>/dev/null; then
   firewall-cmd --permanent --list-all-zones | {
@@ -88,85 +94,94 @@ fi
 :
 "#;
 
-pub fn ask(address: Ipv4Addr) -> Question {
-    Question { name: NAME.to_owned(), script: format!("set -- {address}\n{SCRIPT}") }
+/// Builds the probe that detects the active firewall and lists its rules for the node with this `address`.
+pub fn firewall_probe(address: Ipv4Addr) -> ShellProbe {
+    ShellProbe { name: NAME.to_owned(), script: format!("set -- {address}\n{SCRIPT}") }
 }
 
-pub fn parse(answer: &str) -> Result<Firewall, FactError> {
-    let mut found = Firewall::default();
-    for line in answer.lines() {
+/// Parses the output of [`firewall_probe`].
+pub fn parse_firewall(output: &str) -> Result<FirewallFacts, FactError> {
+    let mut firewall = FirewallFacts::default();
+    for line in output.lines() {
         let (key, value) = line.split_once(' ').unwrap_or((line, ""));
         match key {
-            "now" => found.now.push(value.to_owned()),
-            "kept" => found.kept.push(value.to_owned()),
-            "firewalld" => found.keeper = Keeper::Firewalld(value.to_owned()),
-            "ufw" => found.keeper = Keeper::Ufw,
-            "nftables" => found.keeper = Keeper::Nftables(value.to_owned()),
-            "iptables" => found.keeper = Keeper::Iptables,
+            "now" => firewall.runtime_rules.push(value.to_owned()),
+            "kept" => firewall.permanent_rules.push(value.to_owned()),
+            "firewalld" => firewall.backend = FirewallBackend::Firewalld(value.to_owned()),
+            "ufw" => firewall.backend = FirewallBackend::Ufw,
+            "nftables" => firewall.backend = FirewallBackend::Nftables(value.to_owned()),
+            "iptables" => firewall.backend = FirewallBackend::Iptables,
             _ => return Err(FactError::new(NAME, "the keeper of the rules, or a rule", line)),
         }
     }
-    Ok(found)
+    Ok(firewall)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fact::testing::{Folder, printed};
+    use crate::fact::testing::{FakeNodeDir, run_shell};
 
-    /// What the question finds with these programs, and with `ufw.conf` and `names` (of iptables' tables) beside them.
-    fn asked(dir: &Folder) -> Firewall {
-        let script = ask("10.0.0.1".parse().unwrap()).script.replace("/etc/ufw/ufw.conf", &dir.at("ufw.conf"));
-        let script = script.replace("/proc/net/ip_tables_names", &dir.at("names"));
-        parse(&printed(&format!("PATH={dir}:/usr/bin:/bin\n{script}"))).unwrap()
+    /// Runs the probe with the fake programs in `dir`, which also holds `ufw.conf` and `names` (the list of iptables' tables).
+    fn run_probe_in(dir: &FakeNodeDir) -> FirewallFacts {
+        let script = firewall_probe("10.0.0.1".parse().unwrap()).script.replace("/etc/ufw/ufw.conf", &dir.path_of("ufw.conf"));
+        let script = script.replace("/proc/net/ip_tables_names", &dir.path_of("names"));
+        parse_firewall(&run_shell(&format!("PATH={dir}:/usr/bin:/bin\n{script}"))).unwrap()
     }
 
-    /// What the question makes of a ruleset, told by a stand-in for nft.
-    fn ruleset(nft: &str, iptables: &str) -> Firewall {
-        let says = |text: &str| if text.is_empty() { "exit 1".to_owned() } else { format!("cat <<'END'\n{text}\nEND") };
-        let dir = Folder::with_programs(&[("nft", &says(nft)), ("iptables", &says(iptables)), ("iptables-legacy", &says(iptables))]);
-        dir.put("names", if iptables.is_empty() { "" } else { "filter\n" });
-        asked(&dir)
+    /// Runs the probe with a fake nft and a fake iptables that print these rules, or fail if the rules are empty.
+    fn probe_ruleset(nft: &str, iptables: &str) -> FirewallFacts {
+        let script_printing = |text: &str| if text.is_empty() { "exit 1".to_owned() } else { format!("cat <<'END'\n{text}\nEND") };
+        let dir = FakeNodeDir::with_programs(&[
+            ("nft", &script_printing(nft)),
+            ("iptables", &script_printing(iptables)),
+            ("iptables-legacy", &script_printing(iptables)),
+        ]);
+        dir.write("names", if iptables.is_empty() { "" } else { "filter\n" });
+        run_probe_in(&dir)
     }
 
     #[test]
     fn only_a_chain_that_drops_counts() {
         let open = "table inet filter {\n\tchain input {\n\t\ttype filter hook input priority filter; policy accept;\n\t\ttcp dport 25 drop\n\t}\n}";
-        assert_eq!(ruleset(open, "").keeper, Keeper::Nobody);
+        assert_eq!(probe_ruleset(open, "").backend, FirewallBackend::Inactive);
         let strict = "table inet filter {\n\tchain input {\n\t\ttype filter hook input priority filter; policy drop;\n\
                       \t\ttcp dport 9421 accept comment \"mfsctl: 9421/tcp\"\n\t}\n}";
-        let found = ruleset(strict, "");
-        assert_eq!(found.keeper, Keeper::Nftables("inet filter input".into()));
-        assert_eq!(found.now, ["tcp dport 9421 accept comment \"mfsctl: 9421/tcp\""]);
+        let firewall = probe_ruleset(strict, "");
+        assert_eq!(firewall.backend, FirewallBackend::Nftables("inet filter input".into()));
+        assert_eq!(firewall.runtime_rules, ["tcp dport 9421 accept comment \"mfsctl: 9421/tcp\""]);
         let theirs = "\t\tip saddr 10.0.0.0/24 tcp dport 9421 counter packets 3 bytes 180 accept\n\t\tip saddr 10.0.0.9 drop\n\t}";
-        let found = ruleset(&strict.replacen("\t}", theirs, 1), "");
-        assert_eq!(found.now[1..], ["ip saddr 10.0.0.0/24 tcp dport 9421 accept"]);
-        // As Enterprise Linux has them, in a chain of their own; what stands after the last rule never counts.
+        let firewall = probe_ruleset(&strict.replacen("\t}", theirs, 1), "");
+        assert_eq!(firewall.runtime_rules[1..], ["ip saddr 10.0.0.0/24 tcp dport 9421 accept"]);
+        // Enterprise Linux keeps these rules in a separate chain. A rule after the final reject never applies.
         let apart = "table inet filter {\n\tchain allow {\n\t\ttcp dport 9421 ip saddr 10.0.0.0/24 accept\n\t}\n\tchain input {\n\
                      \t\ttype filter hook input priority filter; policy accept;\n\t\tjump allow\n\t\treject\n\t\tip saddr 10.1.0.0/24 accept\n\t}\n\
                      \tchain forward {\n\t\ttype filter hook forward priority filter; policy drop;\n\t\tip saddr 10.2.0.0/24 accept\n\t}\n}";
-        assert_eq!(ruleset(apart, "").now, ["tcp dport 9421 ip saddr 10.0.0.0/24 accept"]);
+        assert_eq!(probe_ruleset(apart, "").runtime_rules, ["tcp dport 9421 ip saddr 10.0.0.0/24 accept"]);
         let last = "table inet fw {\n\tchain in4 {\n\t\ttype filter hook input priority 0; policy accept;\n\t\tcounter packets 3 bytes 180 reject with icmpx admin-prohibited\n\t}\n}";
-        assert_eq!(ruleset(last, "").keeper, Keeper::Nftables("inet fw in4".into()));
+        assert_eq!(probe_ruleset(last, "").backend, FirewallBackend::Nftables("inet fw in4".into()));
         let legacy = "table ip filter {\n\tchain INPUT {\n\t\ttype filter hook input priority filter; policy drop;\n\t}\n}";
-        assert_eq!(ruleset(legacy, "").keeper, Keeper::Iptables);
+        assert_eq!(probe_ruleset(legacy, "").backend, FirewallBackend::Iptables);
         // As Enterprise Linux ships it in /etc/nftables/main.nft.
         let svc = "table inet nftables_svc {\n\tchain INPUT {\n\t\ttype filter hook input priority filter + 20; policy accept;\n\
                    \t\tjump allow\n\t\treject with icmpx port-unreachable\n\t}\n}";
-        assert_eq!(ruleset(svc, "").keeper, Keeper::Nftables("inet nftables_svc INPUT".into()));
+        assert_eq!(probe_ruleset(svc, "").backend, FirewallBackend::Nftables("inet nftables_svc INPUT".into()));
         let chain = |family: &str| {
             format!("table {family} filter {{\n\tchain input {{\n\t\ttype filter hook input priority 0; policy drop;\n\t}}\n}}\n")
         };
-        assert_eq!(ruleset(&(chain("ip") + &chain("ip6")), "").keeper, Keeper::Nftables("ip filter input".into()));
-        assert_eq!(ruleset(&chain("ip6"), "").keeper, Keeper::Nobody, "nothing here goes over IPv6");
-        assert_eq!(ruleset("", "-P INPUT ACCEPT\n-A INPUT -j REJECT --reject-with icmp-host-prohibited").keeper, Keeper::Iptables);
-        assert_eq!(ruleset("", "-P INPUT ACCEPT").keeper, Keeper::Nobody);
-        assert_eq!(ruleset("\n", "-P INPUT DROP").keeper, Keeper::Iptables, "nft is there, and knows nothing of them");
-        assert_eq!(ruleset("", "").keeper, Keeper::Nobody);
+        assert_eq!(probe_ruleset(&(chain("ip") + &chain("ip6")), "").backend, FirewallBackend::Nftables("ip filter input".into()));
+        assert_eq!(probe_ruleset(&chain("ip6"), "").backend, FirewallBackend::Inactive, "nothing here goes over IPv6");
+        assert_eq!(
+            probe_ruleset("", "-P INPUT ACCEPT\n-A INPUT -j REJECT --reject-with icmp-host-prohibited").backend,
+            FirewallBackend::Iptables
+        );
+        assert_eq!(probe_ruleset("", "-P INPUT ACCEPT").backend, FirewallBackend::Inactive);
+        assert_eq!(probe_ruleset("\n", "-P INPUT DROP").backend, FirewallBackend::Iptables, "nft is there, and knows nothing of them");
+        assert_eq!(probe_ruleset("", "").backend, FirewallBackend::Inactive);
     }
 
     #[test]
-    fn sets_of_addresses_are_told_with_the_zones() {
+    fn ipset_entries_are_reported_with_their_zones() {
         let programs = [
             ("systemctl", "exit 0"),
             ("ip", "echo '2: eth0 inet 10.0.0.1/24 brd 10.0.0.255'"),
@@ -179,35 +194,35 @@ mod tests {
                  printf 'public (active)\\n  interfaces: eth1 eth0\\n' ;;\nesac",
             ),
         ];
-        let found = asked(&Folder::with_programs(&programs));
-        assert_eq!(found.keeper, Keeper::Firewalld("public".into()));
+        let firewall = run_probe_in(&FakeNodeDir::with_programs(&programs));
+        assert_eq!(firewall.backend, FirewallBackend::Firewalld("public".into()));
         let internal = ["internal (active)", "  sources: 10.1.0.0/16 ipset:nodes", "  sources: 10.0.0.1 10.0.0.2 ", "  ports: "];
-        assert_eq!(found.now, [&internal[..], &["public (active)", "  interfaces: eth1 eth0"]].concat());
-        assert_eq!(found.kept, ["internal", "  ports: "]);
+        assert_eq!(firewall.runtime_rules, [&internal[..], &["public (active)", "  interfaces: eth1 eth0"]].concat());
+        assert_eq!(firewall.permanent_rules, ["internal", "  ports: "]);
     }
 
     /// Servers on the internet often have a second interface for their own network, and let in everything there.
     #[test]
-    fn what_comes_through_the_nodes_interface_is_let_in_from_everywhere() {
+    fn rule_for_the_node_interface_counts_as_allowing_any_source() {
         let chain = "type filter hook input priority 0; policy drop;\niifname \"eth0\" accept\niifname \"eth1\" tcp dport 9421 accept";
-        let dir = Folder::with_programs(&[
+        let dir = FakeNodeDir::with_programs(&[
             ("ip", "echo '3: eth1 inet 10.0.0.1/24 brd 10.0.0.255'"),
             ("ufw", "printf 'Anywhere on eth1           ALLOW       Anywhere\\n22/tcp on eth0 ALLOW Anywhere\\n'"),
             ("nft", &format!("cat <<'END'\ntable inet filter {{\nchain input {{\n{chain}\n}}\n}}\nEND")),
         ]);
         let rules = |ufw: &str| {
-            dir.put("ufw.conf", format!("ENABLED={ufw}\n"));
-            asked(&dir).now
+            dir.write("ufw.conf", format!("ENABLED={ufw}\n"));
+            run_probe_in(&dir).runtime_rules
         };
         assert_eq!(rules("yes"), ["Anywhere ALLOW 0.0.0.0/0", "22/tcp on eth0 ALLOW Anywhere"]);
         assert_eq!(rules("no"), ["ip saddr 0.0.0.0/0 tcp dport 9421 accept"]);
     }
 
     #[test]
-    fn what_firewalld_says() {
-        let found = parse("firewalld public\nnow public (active)\nnow   ports: 22/tcp\nkept   ports: \n").unwrap();
-        assert_eq!(found.keeper, Keeper::Firewalld("public".into()));
-        assert_eq!((found.now.len(), found.kept), (2, vec!["  ports: ".to_owned()]));
-        assert!(parse("surprise\n").is_err());
+    fn parses_firewalld_output() {
+        let firewall = parse_firewall("firewalld public\nnow public (active)\nnow   ports: 22/tcp\nkept   ports: \n").unwrap();
+        assert_eq!(firewall.backend, FirewallBackend::Firewalld("public".into()));
+        assert_eq!((firewall.runtime_rules.len(), firewall.permanent_rules), (2, vec!["  ports: ".to_owned()]));
+        assert!(parse_firewall("surprise\n").is_err());
     }
 }

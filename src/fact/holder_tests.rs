@@ -1,9 +1,9 @@
-//! Holders: from text, and of real processes of this machine.
+//! Tests the search for holders of a mount, with sample output and with real processes on this machine.
 
 use std::process::{Command, Stdio};
 
 use super::*;
-use crate::fact::testing::printed;
+use crate::fact::testing::run_shell;
 
 const TEXT: &str = "== links
 /proc/812/cwd|/mnt/mfs/a|b
@@ -38,17 +38,17 @@ tmpfs /mnt/mfs/my\\040tmp tmpfs rw 0 0
 tmpfs /mnt/mfs2/tmp tmpfs rw 0 0
 ";
 
-fn paths(paths: &[&str]) -> Vec<String> {
+fn owned_paths(paths: &[&str]) -> Vec<String> {
     paths.iter().map(|p| (*p).to_owned()).collect()
 }
 
 #[test]
-fn everybody_is_named() {
-    let paths = paths(&["/mnt/mfs", "/mnt/idle"]);
-    let holders = parse(&paths, TEXT).unwrap();
-    let told: Vec<String> = holders["/mnt/mfs"].iter().map(ToString::to_string).collect();
+fn every_kind_of_holder_is_reported() {
+    let paths = owned_paths(&["/mnt/mfs", "/mnt/idle"]);
+    let holders = parse_holders(&paths, TEXT).unwrap();
+    let descriptions: Vec<String> = holders["/mnt/mfs"].iter().map(ToString::to_string).collect();
     assert_eq!(
-        told,
+        descriptions,
         [
             "/dev/loop0 of the kernel uses /mnt/mfs/disk.img",
             "the NFS server exports /mnt/mfs, until you run `systemctl stop nfs-server` there",
@@ -62,19 +62,19 @@ fn everybody_is_named() {
         ]
     );
     assert!(holders["/mnt/idle"].is_empty());
-    assert_eq!(super::summary(&holders["/mnt/mfs"][4..], 1), "x y (pid 9, 4711) has its root at /mnt/mfs; and 4 more");
+    assert_eq!(super::summarize_holders(&holders["/mnt/mfs"][4..], 1), "x y (pid 9, 4711) has its root at /mnt/mfs; and 4 more");
 }
 
 #[test]
-fn an_answer_cut_off_is_an_error_and_nothing_asked_is_nothing_held() {
+fn truncated_output_is_an_error_and_no_mounts_have_no_holders() {
     let cut = TEXT.split("== swaps").next().unwrap();
-    assert!(parse(&paths(&["/mnt/mfs"]), cut).is_err());
-    assert!(parse(&[], "").unwrap().is_empty());
-    assert_eq!(ask(&[]).script, ":");
+    assert!(parse_holders(&owned_paths(&["/mnt/mfs"]), cut).is_err());
+    assert!(parse_holders(&[], "").unwrap().is_empty());
+    assert_eq!(holder_probe(&[]).script, ":");
 }
 
 #[test]
-fn the_question_finds_real_processes() {
+fn probe_finds_real_processes() {
     let dir = tempfile::tempdir().unwrap();
     let base = dir.path().canonicalize().unwrap();
     let (held, idle, twin) = (base.join("held [1]*"), base.join("idle"), base.join("held [1]*x"));
@@ -88,22 +88,22 @@ fn the_question_finds_real_processes() {
         Command::new("sleep").arg("60").current_dir(at).stdin(input).spawn().unwrap()
     };
     let (mut one, mut other) = (sleep(&held, &file), sleep(&twin, std::path::Path::new("/dev/null")));
-    let asked: Vec<String> = [&held, &idle].iter().map(|p| p.display().to_string()).collect();
-    let text = printed(&ask(&asked).script);
+    let mount_points: Vec<String> = [&held, &idle].iter().map(|p| p.display().to_string()).collect();
+    let text = run_shell(&holder_probe(&mount_points).script);
     for child in [&mut one, &mut other] {
         child.kill().unwrap();
         child.wait().unwrap();
     }
-    let holders = parse(&asked, &text).unwrap();
-    let found: Vec<(u32, How)> = holders[&asked[0]].iter().map(|h| (h.pid, h.how)).collect();
-    assert_eq!(found, [(one.id(), How::Directory), (one.id(), How::Open)], "{text}");
-    assert!(holders[&asked[0]].iter().all(|h| h.process == "sleep" && !h.user.is_empty() && h.user != "?"), "{holders:?}");
-    assert!(holders[&asked[1]].is_empty(), "{holders:?}");
+    let holders = parse_holders(&mount_points, &text).unwrap();
+    let uses: Vec<(u32, MountUse)> = holders[&mount_points[0]].iter().map(|h| (h.pid, h.kind)).collect();
+    assert_eq!(uses, [(one.id(), MountUse::Directory), (one.id(), MountUse::Open)], "{text}");
+    assert!(holders[&mount_points[0]].iter().all(|h| h.process == "sleep" && !h.user.is_empty() && h.user != "?"), "{holders:?}");
+    assert!(holders[&mount_points[1]].is_empty(), "{holders:?}");
 }
 
 proptest::proptest! {
     #[test]
-    fn no_text_makes_it_panic(text in "(== (links|processes|users|loops|swaps|mounts)\n|[ -~\t]{0,40}\n|/proc/[0-9]{1,12}/(maps:|fd/1[|]|status:)[ -~]{0,20}\n){0,12}") {
-        let _ = parse(&paths(&["/mnt/mfs", "/"]), &text);
+    fn parser_never_panics(text in "(== (links|processes|users|loops|swaps|mounts)\n|[ -~\t]{0,40}\n|/proc/[0-9]{1,12}/(maps:|fd/1[|]|status:)[ -~]{0,20}\n){0,12}") {
+        let _ = parse_holders(&owned_paths(&["/mnt/mfs", "/"]), &text);
     }
 }

@@ -1,34 +1,35 @@
-//! The journal of runs: what was asked, by whom, and what became of it; one JSON object a line. Of the one kept on a master the
-//! last drill, the last switchover and the last use of an inventory are asked for, and a line that makes no sense is none.
+//! The format of the journal of runs, which records each command, its operator and its result as one JSON object per line. Start with
+//! [`JournalEntry`].
 //!
-//! Each run writes a line when it begins and one when it ends; a run without the second was cut off.
+//! Each run writes one line when it begins and one when it ends; a run without the second was interrupted. [`journal_probe`] reads the last
+//! drill, the last switchover and the last application of an inventory from the journal on a master. Malformed lines are ignored.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use super::Question;
-use crate::error::Kind;
+use super::ShellProbe;
+use crate::error::ErrorKind;
 use crate::inventory::layout::JOURNAL_FILE;
 
-/// Bytes of the journal's end that are looked through: thousands of runs.
-const TAIL: u32 = 1 << 20;
-/// The beginning of a run that brings an inventory to the nodes. Before the command's name may stand options, some with a value.
-const APPLIES: &str =
+/// How much of the journal's end is searched, which is enough for thousands of runs.
+const TAIL_BYTES: u32 = 1 << 20;
+/// Matches the first entry of a run that applies an inventory to the nodes. Options, some with a value, may precede the subcommand.
+const APPLYING_RUN_PATTERN: &str =
     r#"^[{]"event":"begin".*"command":"[^ ]+( -[^ ]+( [^- ][^ ]*)?)* (provision|adopt|rotate-secrets|upgrade|tenant|node|disk)[ "]"#;
 
 /// One line of the journal.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase", tag = "event")]
-pub enum Entry {
-    Begin(Begin),
-    End(End),
+pub enum JournalEntry {
+    Begin(RunBegin),
+    End(RunEnd),
 }
 
-/// A run's beginning.
+/// The journal entry that is written when a run begins.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Begin {
-    /// Id of the run, in order of time.
+pub struct RunBegin {
+    /// The run's id. Ids sort by time.
     pub run: String,
     /// RFC 3339.
     pub time: String,
@@ -40,8 +41,9 @@ pub struct Begin {
     pub version: String,
 }
 
+/// The journal entry that is written when a run ends.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct End {
+pub struct RunEnd {
     /// Id of the run.
     pub run: String,
     /// RFC 3339.
@@ -51,12 +53,13 @@ pub struct End {
     /// Seconds it took.
     pub seconds: u64,
     /// What was done on each host: `stage: title`.
-    pub hosts: BTreeMap<String, HostEnd>,
-    /// What a switchover took.
+    pub hosts: BTreeMap<String, HostRunRecord>,
+    /// The timings of the switchover, if the run performed one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub receipt: Option<Receipt>,
+    #[serde(rename = "receipt")]
+    pub timings: Option<SwitchoverTimings>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub drill: Option<Box<Drill>>,
+    pub drill: Option<Box<DrillRecord>>,
 }
 
 /// The result of a run, as the history and the `result` field of JSON output name it.
@@ -115,18 +118,18 @@ impl RunResult {
     }
 }
 
-impl From<Kind> for RunResult {
-    fn from(kind: Kind) -> Self {
+impl From<ErrorKind> for RunResult {
+    fn from(kind: ErrorKind) -> Self {
         match kind {
             // Only commands that record no run end with a verdict.
-            Kind::Failed | Kind::Verdict(_) => Self::Failed,
-            Kind::Input => Self::InvalidInput,
-            Kind::Refused => Self::Refused,
-            Kind::Incomplete => Self::Incomplete,
-            Kind::Locked => Self::Locked,
-            Kind::RolledBack => Self::RolledBack,
-            Kind::Unknown => Self::Unknown,
-            Kind::Interrupted => Self::Interrupted,
+            ErrorKind::Failed | ErrorKind::ExitStatus(_) => Self::Failed,
+            ErrorKind::Input => Self::InvalidInput,
+            ErrorKind::Refused => Self::Refused,
+            ErrorKind::Incomplete => Self::Incomplete,
+            ErrorKind::Locked => Self::Locked,
+            ErrorKind::RolledBack => Self::RolledBack,
+            ErrorKind::Unknown => Self::Unknown,
+            ErrorKind::Interrupted => Self::Interrupted,
         }
     }
 }
@@ -137,22 +140,22 @@ impl Serialize for RunResult {
     }
 }
 
-/// What a drill showed; times in milliseconds.
+/// The measurements of a drill. Times are in milliseconds.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Drill {
-    /// Whether the active master was made to fall.
+pub struct DrillRecord {
+    /// Whether the active master was crashed on purpose.
     pub crash: bool,
     /// The longest gap of all moves.
     pub gap_ms: Option<u64>,
     /// Each move, in order.
-    pub moves: Vec<Receipt>,
-    /// What a client saw that wrote and read meanwhile.
-    pub client: Option<Writes>,
+    pub moves: Vec<SwitchoverTimings>,
+    /// The results of a client that wrote and read during the drill.
+    pub client: Option<ClientWriteStats>,
 }
 
-/// What a writing client saw; times in milliseconds.
+/// The results of a client that wrote during a drill. Times are in milliseconds.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Writes {
+pub struct ClientWriteStats {
     /// The client.
     pub node: String,
     /// Where it wrote.
@@ -173,9 +176,9 @@ pub struct Writes {
     pub note: Option<String>,
 }
 
-/// What a switchover took; times in milliseconds.
+/// The timings of a switchover in milliseconds.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Receipt {
+pub struct SwitchoverTimings {
     /// The node that served before.
     pub from: String,
     /// The node that serves now.
@@ -184,26 +187,26 @@ pub struct Receipt {
     pub total_ms: u64,
     /// Longest time without an answer at the virtual address, as a probe on another node saw it.
     pub gap_ms: Option<u64>,
-    /// How many files, folders and so on there were: most of a long gap is for these.
+    /// The number of files, directories and other inodes, which accounts for most of a long gap.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub inodes: Option<u32>,
     /// Each step with the time since the request.
-    pub phases: Vec<Phase>,
+    pub phases: Vec<SwitchoverPhase>,
 }
 
 /// One step of a switchover.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Phase {
+pub struct SwitchoverPhase {
     pub node: String,
-    /// The step, in the takeover's words.
+    /// The step as the HA agent names it.
     pub step: String,
     /// Since the request.
     pub at_ms: u64,
 }
 
-/// What became of one host.
+/// What a run did on one host.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct HostEnd {
+pub struct HostRunRecord {
     /// Actions carried out.
     pub done: Vec<String>,
     /// Where it stopped, and why.
@@ -211,9 +214,9 @@ pub struct HostEnd {
     pub stopped: Option<String>,
 }
 
-/// A switchover that was carried out.
+/// A summary of the latest switchover in the journal.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Switchover {
+pub struct LastSwitchover {
     /// When it ended, RFC 3339.
     pub time: String,
     /// Id of the run.
@@ -230,7 +233,7 @@ pub struct Switchover {
     pub total_ms: u64,
 }
 
-/// A drill that was carried out.
+/// A summary of the latest drill in the journal.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct LastDrill {
     /// When it ended, RFC 3339.
@@ -239,28 +242,28 @@ pub struct LastDrill {
     pub run: String,
     /// How it ended: `done`, or what was wrong.
     pub result: String,
-    /// Whether the active master was made to fall.
+    /// Whether the active master was crashed on purpose.
     pub crash: bool,
     /// Longest time without an answer at the virtual address, milliseconds.
     pub gap_ms: Option<u64>,
 }
 
-impl End {
-    /// The switchover that the run carried out, if it did.
-    pub fn switchover(&self) -> Option<Switchover> {
-        let receipt = self.receipt.as_ref()?;
-        Some(Switchover {
+impl RunEnd {
+    /// Returns a summary of the switchover that this run performed, if any.
+    pub fn switchover(&self) -> Option<LastSwitchover> {
+        let timings = self.timings.as_ref()?;
+        Some(LastSwitchover {
             time: self.time.clone(),
             run: self.run.clone(),
             result: self.result.clone(),
-            from: receipt.from.clone(),
-            to: receipt.to.clone(),
-            gap_ms: receipt.gap_ms,
-            total_ms: receipt.total_ms,
+            from: timings.from.clone(),
+            to: timings.to.clone(),
+            gap_ms: timings.gap_ms,
+            total_ms: timings.total_ms,
         })
     }
 
-    /// The drill that the run was, if it was one.
+    /// Returns a summary of the drill, if this run was one.
     pub fn last_drill(&self) -> Option<LastDrill> {
         let drill = self.drill.as_ref()?;
         Some(LastDrill {
@@ -273,88 +276,93 @@ impl End {
     }
 }
 
-/// Asks a master.
-pub fn ask() -> Question {
+/// Builds the probe that prints three lines of a master's journal: the last drill, the last run that applied an inventory, and the last
+/// switchover.
+pub fn journal_probe() -> ShellProbe {
     let find = r#"/"receipt":[{]/ { last = $0 } /"drill":[{]/ { drill = $0 } END { print drill; print applied; print last }"#;
-    let script = format!("[ -s {JOURNAL_FILE} ] && tail -c {TAIL} {JOURNAL_FILE} | awk '/{APPLIES}/ {{ applied = $0 }} {find}'");
-    Question { name: "journal".to_owned(), script }
+    let script =
+        format!("[ -s {JOURNAL_FILE} ] && tail -c {TAIL_BYTES} {JOURNAL_FILE} | awk '/{APPLYING_RUN_PATTERN}/ {{ applied = $0 }} {find}'");
+    ShellProbe { name: "journal".to_owned(), script }
 }
 
-/// Reads the answer's first line: the last drill, or none.
-pub fn parse_drill(answer: &str) -> Option<LastDrill> {
-    serde_json::from_str::<End>(answer.lines().next()?).ok()?.last_drill()
+/// Returns the last drill from the first line of the output of [`journal_probe`], if there was one.
+pub fn parse_last_drill(output: &str) -> Option<LastDrill> {
+    serde_json::from_str::<RunEnd>(output.lines().next()?).ok()?.last_drill()
 }
 
-/// Reads the answer's second line: the last run that brought an inventory to the nodes, or none.
-pub fn parse_applied(answer: &str) -> Option<Begin> {
-    match serde_json::from_str(answer.lines().nth(1)?) {
-        Ok(Entry::Begin(begin)) => Some(begin),
+/// Returns the last run that applied an inventory from the second line of the output of [`journal_probe`], if there was one.
+pub fn parse_last_applied(output: &str) -> Option<RunBegin> {
+    match serde_json::from_str(output.lines().nth(1)?) {
+        Ok(JournalEntry::Begin(begin)) => Some(begin),
         _ => None,
     }
 }
 
-/// Reads the answer's last line: the last switchover, or none.
-pub fn parse(answer: &str) -> Option<Switchover> {
-    serde_json::from_str::<End>(answer.lines().last()?).ok()?.switchover()
+/// Returns the last switchover from the last line of the output of [`journal_probe`], if there was one.
+pub fn parse_last_switchover(output: &str) -> Option<LastSwitchover> {
+    serde_json::from_str::<RunEnd>(output.lines().last()?).ok()?.switchover()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fact::testing::{Folder, printed};
+    use crate::fact::testing::{FakeNodeDir, run_shell};
 
     const LINE: &str = r#"{"event":"end","run":"20261122T131000-1a2b","time":"2026-11-22T13:10:19Z","result":"done","seconds":19,"hosts":{},"receipt":{"from":"node1","to":"node2","total_ms":17300,"gap_ms":5200,"phases":[{"node":"node1","step":"yield","at_ms":0}]}}"#;
 
     #[test]
-    fn the_receipt_of_the_last_switchover() {
-        let seen = parse(&format!("{LINE}\n")).unwrap();
-        assert_eq!((seen.from.as_str(), seen.to.as_str(), seen.gap_ms, seen.total_ms), ("node1", "node2", Some(5200), 17_300));
-        assert_eq!((seen.run.as_str(), seen.result.as_str()), ("20261122T131000-1a2b", "done"));
-        assert_eq!(parse(&LINE.replace("5200", "null")).unwrap().gap_ms, None);
+    fn parses_timings_of_the_last_switchover() {
+        let switchover = parse_last_switchover(&format!("{LINE}\n")).unwrap();
+        assert_eq!(
+            (switchover.from.as_str(), switchover.to.as_str(), switchover.gap_ms, switchover.total_ms),
+            ("node1", "node2", Some(5200), 17_300)
+        );
+        assert_eq!((switchover.run.as_str(), switchover.result.as_str()), ("20261122T131000-1a2b", "done"));
+        assert_eq!(parse_last_switchover(&LINE.replace("5200", "null")).unwrap().gap_ms, None);
     }
 
     #[test]
-    fn nothing_and_nonsense_are_no_switchover() {
+    fn empty_or_malformed_output_has_no_switchover() {
         for text in ["", "\n", "ots\":{},\"receipt\":{\"from\":\"a\"}", "{\"receipt\":{}}", "{}"] {
-            assert_eq!(parse(text), None, "{text}");
+            assert_eq!(parse_last_switchover(text), None, "{text}");
         }
     }
 
     #[test]
-    fn it_reads_what_a_run_writes() {
-        let receipt = Receipt { from: "a".into(), to: "b".into(), total_ms: 3, gap_ms: None, inodes: None, phases: Vec::new() };
-        let end = End {
+    fn serialized_entries_are_parsed_back() {
+        let timings = SwitchoverTimings { from: "a".into(), to: "b".into(), total_ms: 3, gap_ms: None, inodes: None, phases: Vec::new() };
+        let end = RunEnd {
             run: "r".into(),
             time: "t".into(),
             result: "done".into(),
             seconds: 1,
             hosts: BTreeMap::new(),
-            receipt: Some(receipt),
-            drill: Some(Box::new(Drill { crash: true, gap_ms: Some(9), ..Drill::default() })),
+            timings: Some(timings),
+            drill: Some(Box::new(DrillRecord { crash: true, gap_ms: Some(9), ..DrillRecord::default() })),
         };
-        let line = serde_json::to_string(&Entry::End(end)).unwrap();
-        let drill = parse_drill(&format!("{line}\n{LINE}\n")).unwrap();
+        let line = serde_json::to_string(&JournalEntry::End(end)).unwrap();
+        let drill = parse_last_drill(&format!("{line}\n{LINE}\n")).unwrap();
         assert_eq!((drill.crash, drill.gap_ms, line.contains("\"drill\":{")), (true, Some(9), true));
-        assert_eq!(parse_drill(&format!("\n{LINE}\n")), None);
+        assert_eq!(parse_last_drill(&format!("\n{LINE}\n")), None);
         assert!(line.contains("\"receipt\":{"), "what grep looks for: {line}");
-        assert_eq!(parse(&line).unwrap().to, "b");
+        assert_eq!(parse_last_switchover(&line).unwrap().to, "b");
     }
 
     #[test]
-    fn the_last_run_that_brought_an_inventory_to_the_nodes() {
+    fn probe_finds_the_last_run_that_applied_an_inventory() {
         let begin = |command: &str| {
             let text = |s: &str| s.to_owned();
             let (run, time, operator) = (text("r"), text("t"), text("ann@desk"));
-            let begin = Begin { run, time, operator, cluster: text("c"), command: text(command), version: text("0") };
-            serde_json::to_string(&Entry::Begin(begin)).unwrap()
+            let begin = RunBegin { run, time, operator, cluster: text("c"), command: text(command), version: text("0") };
+            serde_json::to_string(&JournalEntry::Begin(begin)).unwrap()
         };
         let others = ["mfsctl failover --yes", "mfsctl -i a.yaml ha hold --reason 'new disk in node 4'", "mfsctl exec node3 -- node x"];
         for command in ["mfsctl provision", "/usr/bin/mfsctl -v -i a.yaml tenant add b", "mfsctl --inventory=a.yaml node remove n5"] {
             let lines: Vec<String> = std::iter::once(command).chain(others).map(begin).chain([LINE.to_owned()]).collect();
-            let dir = Folder::with(&[("history.jsonl", &(lines.join("\n") + "\n"))]);
-            let answer = printed(&ask().script.replace(JOURNAL_FILE, &dir.at("history.jsonl")));
-            assert_eq!(parse_applied(&answer).unwrap().command, command, "{answer}");
-            assert_eq!((parse(&answer).unwrap().to, parse_drill(&answer)), ("node2".to_owned(), None));
+            let dir = FakeNodeDir::with_files(&[("history.jsonl", &(lines.join("\n") + "\n"))]);
+            let output = run_shell(&journal_probe().script.replace(JOURNAL_FILE, &dir.path_of("history.jsonl")));
+            assert_eq!(parse_last_applied(&output).unwrap().command, command, "{output}");
+            assert_eq!((parse_last_switchover(&output).unwrap().to, parse_last_drill(&output)), ("node2".to_owned(), None));
         }
     }
 
@@ -365,8 +373,8 @@ mod tests {
         assert_eq!(serde_json::json!(RunResult::ALL), serde_json::json!(texts));
         assert_eq!(texts.map(RunResult::parse), RunResult::ALL.map(Some));
         assert_eq!(RunResult::parse("postponed"), None);
-        for kind in (1..=7).chain([130]).map(|status| Kind::of_status(Some(status))) {
-            assert_eq!(RunResult::from(kind).as_str(), kind.word().replace('-', " "));
+        for kind in (1..=7).chain([130]).map(|status| ErrorKind::from_exit_code(Some(status))) {
+            assert_eq!(RunResult::from(kind).as_str(), kind.as_str().replace('-', " "));
         }
     }
 }

@@ -1,4 +1,5 @@
-//! What a node's journal says, or its log files where there is no journal: in one question, bounded in lines and bytes.
+//! Reads a node's systemd journal, or its syslog files if it has no journal. The entry points are [`log_probe`] for past lines, which is
+//! limited in lines and bytes, and [`follow_command`] for new ones.
 
 mod journal;
 mod order;
@@ -6,268 +7,279 @@ mod syslog;
 
 use std::fmt::Write;
 
-use super::{FactError, Question};
-use crate::inventory::layout::logs::Source;
+use super::{FactError, ShellProbe};
+use crate::inventory::layout::logs::LogSource;
 use crate::remote::shell;
 
-pub use order::{Clock, misplaced};
+pub use order::{ClockOffset, count_misordered_lines};
 
 const NAME: &str = "logs";
-/// Bytes of each part of an answer; the beginning is cut off beyond that.
-pub const LARGEST: usize = 8 << 20;
-/// Kernel messages looked through when no time limits them.
-const KERNEL_LINES: usize = 20_000;
+/// The maximum size of each part of the output. Beyond it, the oldest lines are cut off.
+pub const MAX_PART_BYTES: usize = 8 << 20;
+/// How many kernel messages are searched if no start time limits them.
+const MAX_KERNEL_LINES: usize = 20_000;
 /// The journal's fields that are read (systemd.journal-fields(7)).
-const FIELDS: &str = "MESSAGE,PRIORITY,_PID,SYSLOG_PID,SYSLOG_IDENTIFIER,_SYSTEMD_UNIT,UNIT,_TRANSPORT";
-/// Parts of an answer.
-const KERNEL: &str = "\n@kernel\n";
-const END: &str = "\n@end ";
-/// The node's clock, offset and year, and its zone's rules, with which the file of that ends (tzfile(5)).
-const CLOCK: &str = "date \"+clock %s.%N %z %Y $(tail -n 1 /etc/localtime 2>/dev/null | tr -cd '!-~')\"\n";
-/// True where there is a journal to read.
+const JOURNAL_FIELDS: &str = "MESSAGE,PRIORITY,_PID,SYSLOG_PID,SYSLOG_IDENTIFIER,_SYSTEMD_UNIT,UNIT,_TRANSPORT";
+/// Separates the kernel's messages from the others in the output.
+const KERNEL_MARKER: &str = "\n@kernel\n";
+const END_MARKER: &str = "\n@end ";
+/// Shell that prints the node's time, UTC offset and year, and its time zone's rules, which are the last line of the zone file (tzfile(5)).
+const CLOCK_SCRIPT: &str = "date \"+clock %s.%N %z %Y $(tail -n 1 /etc/localtime 2>/dev/null | tr -cd '!-~')\"\n";
+/// A shell condition that is true if the node has a journal to read.
 const HAS_JOURNAL: &str = "command -v journalctl >/dev/null && { [ -d /run/log/journal ] || [ -d /var/log/journal ]; }";
 
+/// One log message from a node's journal or syslog file.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Line {
+pub struct NodeLogLine {
     /// By the node's clock: microseconds since 1970.
     pub time: i64,
     /// The program's name as syslog knows it; `kernel` for the kernel.
     pub name: String,
-    /// The systemd unit it is of or about.
+    /// The systemd unit that logged the message, or that it is about.
     pub unit: Option<String>,
     pub pid: Option<u32>,
     /// 0 (emergency) to 7 (debug), where known (syslog(3)).
     pub priority: Option<u8>,
     pub message: String,
-    /// The journal's own name of the line.
+    /// The journal's cursor for this message.
     pub cursor: Option<String>,
 }
 
-/// Which lines are wanted.
+/// Selects log lines by source, time and number.
 #[derive(Debug, Clone)]
-pub struct Wanted<'a> {
-    pub sources: &'a [Source],
+pub struct LogQuery<'a> {
+    pub sources: &'a [LogSource],
     /// Not before; seconds since 1970.
     pub since: Option<i64>,
     /// Not after; seconds since 1970.
     pub until: Option<i64>,
-    /// The last ones only, for the kernel and for all others each.
+    /// The maximum number of latest lines, applied separately to the kernel and to all other sources.
     pub lines: usize,
 }
 
-/// What a node answered.
+/// The log lines of one node and how they were obtained.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct HostLog {
     /// In the order of time.
-    pub lines: Vec<Line>,
-    /// The node's clock when it began and ended, seconds since 1970.
+    pub lines: Vec<NodeLogLine>,
+    /// The node's clock when the probe began and ended, in seconds since 1970.
     pub clock: (f64, f64),
     /// There was no journal: times are whole seconds, and priorities are not known.
     pub from_files: bool,
     /// Older lines were left out.
-    pub cut: bool,
-    /// Lines that make no sense.
-    pub odd: usize,
+    pub truncated: bool,
+    /// The number of lines that could not be parsed.
+    pub unparsed_lines: usize,
 }
 
-/// Matches for journalctl, quoted for the shell: what a program prints, what systemd says of it, what it tells syslog.
-fn matches(sources: &[Source]) -> Vec<String> {
+/// Returns the shell-quoted journalctl matches for `sources`. They cover a program's output, systemd's messages about it, and what it sends
+/// to syslog.
+fn journal_matches(sources: &[LogSource]) -> Vec<String> {
     let units = sources.iter().flat_map(|s| &s.units).flat_map(|u| [format!("_SYSTEMD_UNIT={u}"), format!("UNIT={u}")]);
     let names = sources.iter().flat_map(|s| &s.identifiers).map(|i| format!("SYSLOG_IDENTIFIER={i}"));
-    units.chain(names).map(|one| shell::quote(&one)).collect()
+    units.chain(names).map(|filter| shell::shell_quote(&filter)).collect()
 }
 
-/// The word in kernel messages that is of interest, if any is.
-fn kernel(sources: &[Source]) -> Option<&'static str> {
+/// Returns the keyword that selects kernel messages, if any of the sources includes the kernel.
+fn kernel_keyword(sources: &[LogSource]) -> Option<&'static str> {
     sources.iter().find_map(|s| s.kernel)
 }
 
-/// What lines of these sources are called in a file syslog writes.
-fn names(sources: &[Source]) -> Vec<&str> {
+/// Returns the program names under which `sources` appear in a syslog file.
+fn syslog_tags(sources: &[LogSource]) -> Vec<&str> {
     let mut names: Vec<&str> = sources.iter().flat_map(|s| s.identifiers.iter().copied()).collect();
     names.extend(sources.iter().flat_map(|s| &s.units).map(|u| u.split(['.', '@']).next().unwrap_or(u)));
     names
 }
 
-/// An extended regular expression for lines of these sources in a file syslog writes.
-fn pattern(sources: &[Source]) -> String {
-    let mut names = names(sources);
+/// Returns an extended regular expression that matches the lines of `sources` in a syslog file.
+fn syslog_pattern(sources: &[LogSource]) -> String {
+    let mut names = syslog_tags(sources);
     names.sort_unstable();
     names.dedup();
-    // A word that fits nothing, so that the expression is never empty.
+    // `@nobody` matches no program, and keeps the expression from being empty.
     let mut parts = vec![format!(" ({})(\\[[0-9]+\\])?: ", if names.is_empty() { "@nobody".to_owned() } else { names.join("|") })];
-    parts.extend(kernel(sources).map(|word| format!(" kernel: .*{word}")));
+    parts.extend(kernel_keyword(sources).map(|keyword| format!(" kernel: .*{keyword}")));
     parts.join("|")
 }
 
-/// A further condition for reading the journal: it goes back to that time, or for a day. On Enterprise Linux 7 it is in memory and begins
-/// with the boot; what was before is in /var/log/messages.
-fn reaches_back(time: Option<i64>) -> String {
+/// Returns a shell condition, starting with ` && `, that the journal reaches back to `time`, or one day without it. On Enterprise Linux 7
+/// the journal is in memory and begins at boot; earlier messages are in /var/log/messages.
+fn journal_coverage_condition(time: Option<i64>) -> String {
     let time = time.map_or_else(|| "$(($(date +%s) - 86400))".to_owned(), |time| time.to_string());
     format!(" && {{ [ -d /var/log/journal ] || [ ! -s /var/log/messages ] || [ {time} -ge \"$(sed -n 's/^btime //p' /proc/stat)\" ]; }}")
 }
 
-/// Asks for log lines of the past.
-pub fn ask(wanted: &Wanted) -> Question {
-    let mut words = vec!["--no-pager".to_owned(), "-o".to_owned(), "json".to_owned()];
-    words.extend(wanted.since.map(|t| format!("--since=@{t}")));
-    words.extend(wanted.until.map(|t| format!("--until=@{t}")));
-    let mut script = CLOCK.to_owned();
-    let reaches = reaches_back(wanted.since.or(wanted.until));
-    let _ = writeln!(script, "if {HAS_JOURNAL}{reaches}; then\necho journal\nset -- {}", shell::join(&words));
-    // Older ones do not know the option, and print all fields.
+/// Builds the probe that reads the past log lines that `query` selects, from the journal or else from syslog files.
+pub fn log_probe(query: &LogQuery) -> ShellProbe {
+    let mut args = vec!["--no-pager".to_owned(), "-o".to_owned(), "json".to_owned()];
+    args.extend(query.since.map(|t| format!("--since=@{t}")));
+    args.extend(query.until.map(|t| format!("--until=@{t}")));
+    let mut script = CLOCK_SCRIPT.to_owned();
+    let coverage = journal_coverage_condition(query.since.or(query.until));
+    let _ = writeln!(script, "if {HAS_JOURNAL}{coverage}; then\necho journal\nset -- {}", shell::shell_join(&args));
+    // Older versions of journalctl do not know `--output-fields`, and print all fields.
     script.push_str("v=$(journalctl --version 2>/dev/null | sed -n '1s/[^0-9]*\\([0-9]*\\).*/\\1/p')\n");
-    let _ = writeln!(script, "[ \"${{v:-0}}\" -lt 236 ] || set -- \"$@\" --output-fields={FIELDS}");
-    // Not -n: before systemd 254 that gives the first lines after --since, and none before an --until of long ago.
-    let (lines, own) = (wanted.lines, matches(wanted.sources));
-    if !own.is_empty() {
-        let _ = writeln!(script, "journalctl \"$@\" -r {} | head -n {lines} | tac | tail -c {LARGEST}", own.join(" + "));
+    let _ = writeln!(script, "[ \"${{v:-0}}\" -lt 236 ] || set -- \"$@\" --output-fields={JOURNAL_FIELDS}");
+    // `-n` is not used: before systemd 254 it gives the first lines after --since, and none before an --until that is long past.
+    let (lines, filters) = (query.lines, journal_matches(query.sources));
+    if !filters.is_empty() {
+        let _ = writeln!(script, "journalctl \"$@\" -r {} | head -n {lines} | tac | tail -c {MAX_PART_BYTES}", filters.join(" + "));
     }
     script.push_str("printf '\\n@kernel\\n'\n");
-    if let Some(word) = kernel(wanted.sources) {
-        let most = if wanted.since.is_some() { KERNEL_LINES.saturating_mul(10) } else { KERNEL_LINES };
+    if let Some(keyword) = kernel_keyword(query.sources) {
+        let max_scanned = if query.since.is_some() { MAX_KERNEL_LINES.saturating_mul(10) } else { MAX_KERNEL_LINES };
         let _ = writeln!(
             script,
-            "journalctl \"$@\" -r _TRANSPORT=kernel | head -n {most} | grep -ai {word} | head -n {lines} | tac | tail -c {LARGEST}"
+            "journalctl \"$@\" -r _TRANSPORT=kernel | head -n {max_scanned} | grep -ai {keyword} | head -n {lines} | tac | tail -c {MAX_PART_BYTES}"
         );
     }
-    // The file before the last rotation too, so that the beginning of a day is not empty.
-    let pattern = shell::quote(&pattern(wanted.sources));
+    // Read the files from before the last rotation too, so that the result is not empty early in the day.
+    let pattern = shell::shell_quote(&syslog_pattern(query.sources));
     let _ = writeln!(
         script,
         "else\necho files\nset --\n\
          for f in $(ls -tr /var/log/messages* /var/log/syslog* 2>/dev/null | grep -Ev '[.](gz|xz|bz2|zst)$' | tail -n 3); do set -- \"$@\" \"$f\"; done\n\
-         [ $# -eq 0 ] || cat -- \"$@\" | grep -aE {pattern} | tail -n {lines} | tail -c {LARGEST}\n\
+         [ $# -eq 0 ] || cat -- \"$@\" | grep -aE {pattern} | tail -n {lines} | tail -c {MAX_PART_BYTES}\n\
          printf '\\n@kernel\\n'\nfi"
     );
     script.push_str("date '+%n@end %s.%N'\n");
-    Question { name: NAME.to_owned(), script }
+    ShellProbe { name: NAME.to_owned(), script }
 }
 
-pub fn parse(wanted: &Wanted, answer: &str) -> Result<HostLog, FactError> {
+/// Parses the output of [`log_probe`] for the same `query`, and sorts the lines by time.
+pub fn parse_host_log(query: &LogQuery, output: &str) -> Result<HostLog, FactError> {
     let error = |what: &str, found: &str| FactError::new(NAME, what, found);
-    let (head, rest) = answer.split_once('\n').ok_or_else(|| error("the clock", answer))?;
+    let (head, rest) = output.split_once('\n').ok_or_else(|| error("the clock", output))?;
     let fields: Vec<&str> = head.splitn(4, ' ').collect();
     let ["clock", began, zone, year] = fields[..] else { return Err(error("the clock", head)) };
     let (kind, rest) = rest.split_once('\n').ok_or_else(|| error("journal or files", rest))?;
-    let (body, end) = rest.rsplit_once(END).ok_or_else(|| error("the end", ""))?;
-    let (own, kernel) = body.split_once(KERNEL).or_else(|| body.split_once(&KERNEL[1..])).ok_or_else(|| error("the kernel's part", ""))?;
+    let (body, end) = rest.rsplit_once(END_MARKER).ok_or_else(|| error("the end", ""))?;
+    let (service_part, kernel) =
+        body.split_once(KERNEL_MARKER).or_else(|| body.split_once(&KERNEL_MARKER[1..])).ok_or_else(|| error("the kernel's part", ""))?;
     let seconds = |text: &str| text.trim().parse::<f64>().map_err(|_| error("a time", text));
     let mut log = HostLog { clock: (seconds(began)?, seconds(end)?), from_files: kind == "files", ..HostLog::default() };
-    let place = syslog::Place::new(zone, year, log.clock.0).ok_or_else(|| error("zone and year", head))?;
-    for part in [own, kernel] {
+    let syslog_parser = syslog::SyslogParser::new(zone, year, log.clock.0).ok_or_else(|| error("zone and year", head))?;
+    for part in [service_part, kernel] {
         let mut count = 0;
         for text in part.lines().filter(|l| !l.trim().is_empty()) {
             count += 1;
-            let read = if log.from_files { place.line(text) } else { journal::line(text) };
-            match read {
+            let parsed = if log.from_files { syslog_parser.parse_line(text) } else { journal::parse_journal_line(text) };
+            match parsed {
                 Some(line) => log.lines.push(line),
-                None => log.odd += 1,
+                None => log.unparsed_lines += 1,
             }
         }
-        let full = part.len() >= LARGEST;
-        // The line the cut went through.
-        log.odd -= usize::from(full && log.odd > 0);
-        log.cut |= full || count >= wanted.lines;
+        let full = part.len() >= MAX_PART_BYTES;
+        // The line that the size limit cut in two does not count as unparsed.
+        log.unparsed_lines -= usize::from(full && log.unparsed_lines > 0);
+        log.truncated |= full || count >= query.lines;
     }
     if log.from_files {
         let inside =
-            |l: &Line| wanted.since.is_none_or(|t| l.time >= t * 1_000_000) && wanted.until.is_none_or(|t| l.time <= t * 1_000_000);
-        // The files go further back than what is wanted: then nothing of that was left out.
-        log.cut &= !log.lines.iter().any(|l| wanted.since.is_some_and(|t| l.time < t * 1_000_000));
+            |l: &NodeLogLine| query.since.is_none_or(|t| l.time >= t * 1_000_000) && query.until.is_none_or(|t| l.time <= t * 1_000_000);
+        // If the lines reach back further than requested, none of the requested ones was left out.
+        log.truncated &= !log.lines.iter().any(|l| query.since.is_some_and(|t| l.time < t * 1_000_000));
         log.lines.retain(inside);
     }
-    // The node searched whole records for the kernel's word, and a host may have it in its name.
-    let word = self::kernel(wanted.sources).unwrap_or_default();
-    log.lines.retain(|l| l.name != "kernel" || l.message.to_ascii_lowercase().contains(word));
+    // The node searched whole records for the kernel keyword, which may also occur in its host name.
+    let keyword = self::kernel_keyword(query.sources).unwrap_or_default();
+    log.lines.retain(|l| l.name != "kernel" || l.message.to_ascii_lowercase().contains(keyword));
     log.lines.sort_by_key(|l| l.time);
     Ok(log)
 }
 
-/// From where on lines are followed.
+/// The position from which a log is followed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum From {
+pub enum FollowStart {
     /// Seconds since 1970, by the node's clock.
     Time(i64),
     /// After this line.
     Cursor(String),
 }
 
-/// The command that prints lines as they come, until its input ends: its first line says whether it reads the journal or files.
-pub fn follow(sources: &[Source], from: &From) -> Vec<String> {
-    let mut words = ["--no-pager", "-o", "json", "-f", "--no-tail"].map(str::to_owned).to_vec();
-    words.push(match from {
-        From::Time(time) => format!("--since=@{time}"),
-        From::Cursor(cursor) => format!("--after-cursor={cursor}"),
+/// Returns the command line that prints new log lines of `sources` until its standard input closes. It first prints the node's clock, and
+/// then whether it reads the journal or files.
+pub fn follow_command(sources: &[LogSource], start: &FollowStart) -> Vec<String> {
+    let mut args = ["--no-pager", "-o", "json", "-f", "--no-tail"].map(str::to_owned).to_vec();
+    args.push(match start {
+        FollowStart::Time(time) => format!("--since=@{time}"),
+        FollowStart::Cursor(cursor) => format!("--after-cursor={cursor}"),
     });
-    let mut own = matches(sources);
-    own.extend(kernel(sources).map(|_| "_TRANSPORT=kernel".to_owned()));
+    let mut filters = journal_matches(sources);
+    filters.extend(kernel_keyword(sources).map(|_| "_TRANSPORT=kernel".to_owned()));
     let script = format!(
-        "exec 3<&0 </dev/null\n{CLOCK}if {HAS_JOURNAL}; then\necho journal\njournalctl {} {} &\n\
+        "exec 3<&0 </dev/null\n{CLOCK_SCRIPT}if {HAS_JOURNAL}; then\necho journal\njournalctl {} {} &\n\
          else\necho files\nset --\nfor f in /var/log/messages /var/log/syslog; do [ ! -f \"$f\" ] || set -- \"$@\" \"$f\"; done\n\
          [ $# -gt 0 ] || exit 3\ntail -q -n 0 -F -- \"$@\" 2>/dev/null &\nfi\n\
          log=$!\n(while IFS= read -r _; do :; done; kill \"$log\") <&3 >/dev/null 2>&1 &\nwait \"$log\"\nstatus=$?\nkill $! 2>/dev/null\nexit $status\n",
-        shell::join(&words),
-        own.join(" + "),
+        shell::shell_join(&args),
+        filters.join(" + "),
     );
     ["sh", "-c", &script, "mfsctl-logs"].map(str::to_owned).to_vec()
 }
 
-/// Reads what [`follow`] prints, in pieces of any size.
+/// An incremental parser for the output of [`follow_command`], which accepts chunks of any size.
 #[derive(Debug, Default)]
-pub struct Follower {
-    rest: Vec<u8>,
-    place: Option<syslog::Place>,
-    journal: Option<bool>,
+pub struct LogStreamParser {
+    buffer: Vec<u8>,
+    syslog_parser: Option<syslog::SyslogParser>,
+    is_journal: Option<bool>,
     names: Vec<String>,
-    kernel: Option<&'static str>,
+    kernel_keyword: Option<&'static str>,
 }
 
-/// Longest line kept while it is not whole yet.
-const LONGEST: usize = 1 << 20;
+/// The size beyond which an incomplete line is discarded.
+const MAX_LINE_BYTES: usize = 1 << 20;
 
-impl Follower {
-    /// For lines of these sources.
-    pub fn new(sources: &[Source]) -> Self {
-        Self { names: names(sources).into_iter().map(str::to_owned).collect(), kernel: kernel(sources), ..Self::default() }
+impl LogStreamParser {
+    /// Creates a parser that keeps the lines of `sources`.
+    pub fn new(sources: &[LogSource]) -> Self {
+        Self {
+            names: syslog_tags(sources).into_iter().map(str::to_owned).collect(),
+            kernel_keyword: kernel_keyword(sources),
+            ..Self::default()
+        }
     }
 
-    /// Takes a piece; gives the lines that are whole now and of interest.
-    pub fn take(&mut self, piece: &[u8]) -> Vec<Line> {
-        self.rest.extend_from_slice(piece);
+    /// Appends a chunk of output, and returns the lines of the selected sources that are now complete.
+    pub fn feed(&mut self, chunk: &[u8]) -> Vec<NodeLogLine> {
+        self.buffer.extend_from_slice(chunk);
         let mut lines = Vec::new();
-        while let Some(end) = self.rest.iter().position(|b| *b == b'\n') {
-            let line: Vec<u8> = self.rest.drain(..=end).collect();
-            lines.extend(self.line(String::from_utf8_lossy(&line).trim_end_matches('\n')));
+        while let Some(end) = self.buffer.iter().position(|b| *b == b'\n') {
+            let line: Vec<u8> = self.buffer.drain(..=end).collect();
+            lines.extend(self.parse_line(String::from_utf8_lossy(&line).trim_end_matches('\n')));
         }
-        if self.rest.len() > LONGEST {
-            self.rest.clear();
+        if self.buffer.len() > MAX_LINE_BYTES {
+            self.buffer.clear();
         }
         lines
     }
 
-    fn line(&mut self, text: &str) -> Option<Line> {
-        match (self.journal, text) {
-            (None, "journal") => self.journal = Some(true),
-            (None, "files") => self.journal = Some(false),
+    /// Parses one line of output. Returns `None` for the header lines, which set up the parser, and for malformed or unselected lines.
+    fn parse_line(&mut self, text: &str) -> Option<NodeLogLine> {
+        match (self.is_journal, text) {
+            (None, "journal") => self.is_journal = Some(true),
+            (None, "files") => self.is_journal = Some(false),
             (None, _) => {
                 let fields: Vec<&str> = text.splitn(4, ' ').collect();
                 if let ["clock", began, zone, year] = fields[..] {
-                    self.place = syslog::Place::new(zone, year, began.parse().unwrap_or_default());
+                    self.syslog_parser = syslog::SyslogParser::new(zone, year, began.parse().unwrap_or_default());
                 }
             }
-            (Some(true), _) => return journal::line(text).filter(|l| self.wanted_of_kernel(l)),
+            (Some(true), _) => return journal::parse_journal_line(text).filter(|l| self.passes_kernel_filter(l)),
             (Some(false), _) => {
-                let line = self.place.as_ref()?.line(text)?;
-                let ours = line.name == "kernel" || self.names.contains(&line.name);
-                return (ours && self.wanted_of_kernel(&line)).then_some(line);
+                let line = self.syslog_parser.as_ref()?.parse_line(text)?;
+                let is_selected = line.name == "kernel" || self.names.contains(&line.name);
+                return (is_selected && self.passes_kernel_filter(&line)).then_some(line);
             }
         }
         None
     }
 
-    fn wanted_of_kernel(&self, line: &Line) -> bool {
-        line.name != "kernel" || self.kernel.is_some_and(|word| line.message.to_ascii_lowercase().contains(word))
+    /// Returns whether `line` is not a kernel message, or contains the kernel keyword.
+    fn passes_kernel_filter(&self, line: &NodeLogLine) -> bool {
+        line.name != "kernel" || self.kernel_keyword.is_some_and(|keyword| line.message.to_ascii_lowercase().contains(keyword))
     }
 }
 

@@ -1,30 +1,33 @@
-//! The times of chunkservers in maintenance, as a master keeps them for the day when nobody ends it by hand.
+//! Probes the expiry times that a master keeps for chunkservers in maintenance mode, in case no operator ends it. The entry points are
+//! [`maintenance_probe`] and [`parse_maintenance_expiries`].
 
 use std::collections::BTreeMap;
 use std::net::SocketAddrV4;
 
 use serde::Serialize;
 
-use super::{FactError, Question};
-use crate::inventory::layout::maintenance as at;
+use super::{FactError, ShellProbe};
+use crate::inventory::layout::maintenance as maintenance_layout;
 
 const NAME: &str = "maintenance";
 
-/// When a maintenance ends by itself.
+/// When a chunkserver's maintenance mode expires, and who started it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Limit {
+pub struct MaintenanceExpiry {
     /// Seconds left; negative when it should have ended.
-    pub left: i64,
+    #[serde(rename = "left")]
+    pub seconds_left: i64,
     /// Who began it, `user@host`.
-    pub by: String,
-    /// Why.
+    #[serde(rename = "by")]
+    pub started_by: String,
+    /// The reason that the operator gave.
     pub note: String,
 }
 
-impl Limit {
-    /// The time left, for people.
-    pub fn remaining(&self) -> String {
-        match self.left {
+impl MaintenanceExpiry {
+    /// Formats the time until expiry as `now`, `in 59 s` or `in 24 min`.
+    pub fn format_remaining(&self) -> String {
+        match self.seconds_left {
             ..=0 => "now".to_owned(),
             seconds @ ..120 => format!("in {seconds} s"),
             seconds => format!("in {} min", (seconds + 59) / 60),
@@ -32,30 +35,30 @@ impl Limit {
     }
 }
 
-/// Limits by the chunkserver's address and port.
-pub type Limits = BTreeMap<SocketAddrV4, Limit>;
+/// Maintenance expiries by the chunkserver's address and port.
+pub type MaintenanceExpiries = BTreeMap<SocketAddrV4, MaintenanceExpiry>;
 
-/// Asks a master. Without a file it costs no process.
-pub fn ask() -> Question {
+/// Builds the probe that lists the maintenance expiries stored on a master. It starts no process if there are none.
+pub fn maintenance_probe() -> ShellProbe {
     let script = format!(
         "now=; for f in {}/*:*; do [ -f \"$f\" ] || continue; read -r end _ _ rest <\"$f\"\n\
          [ -n \"$now\" ] || now=$(date +%s); echo \"${{f##*/}} $((end - now)) $rest\"; done",
-        at::DIR
+        maintenance_layout::DIR
     );
-    Question { name: NAME.to_owned(), script }
+    ShellProbe { name: NAME.to_owned(), script }
 }
 
-/// Reads the answer: lines of `IP:PORT LEFT BY|NOTE`.
-pub fn parse(answer: &str) -> Result<Limits, FactError> {
+/// Parses the output of [`maintenance_probe`], whose lines are `IP:PORT LEFT BY|NOTE`.
+pub fn parse_maintenance_expiries(output: &str) -> Result<MaintenanceExpiries, FactError> {
     let error = |line: &str| FactError::new(NAME, "IP:PORT LEFT BY|NOTE", line);
-    let read = |line: &str| -> Option<(SocketAddrV4, Limit)> {
-        let mut words = line.splitn(3, ' ');
-        let server = words.next()?.parse().ok()?;
-        let left = words.next()?.parse().ok()?;
-        let (by, note) = words.next()?.split_once('|')?;
-        Some((server, Limit { left, by: by.to_owned(), note: note.to_owned() }))
+    let parse_line = |line: &str| -> Option<(SocketAddrV4, MaintenanceExpiry)> {
+        let mut fields = line.splitn(3, ' ');
+        let server = fields.next()?.parse().ok()?;
+        let seconds_left = fields.next()?.parse().ok()?;
+        let (by, note) = fields.next()?.split_once('|')?;
+        Some((server, MaintenanceExpiry { seconds_left, started_by: by.to_owned(), note: note.to_owned() }))
     };
-    answer.lines().map(|line| read(line).ok_or_else(|| error(line))).collect()
+    output.lines().map(|line| parse_line(line).ok_or_else(|| error(line))).collect()
 }
 
 #[cfg(test)]
@@ -65,12 +68,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn times_are_read() {
-        let limits = parse("172.16.0.43:9422 1700 ann@desk|new disk\n172.16.0.44:9422 -5 |\n").unwrap();
+    fn parses_expiry_times() {
+        let limits = parse_maintenance_expiries("172.16.0.43:9422 1700 ann@desk|new disk\n172.16.0.44:9422 -5 |\n").unwrap();
         let of = |last, port| &limits[&SocketAddrV4::new(Ipv4Addr::new(172, 16, 0, last), port)];
-        assert_eq!(of(43, 9422), &Limit { left: 1700, by: "ann@desk".into(), note: "new disk".into() });
-        assert_eq!((of(43, 9422).remaining(), of(44, 9422).remaining()), ("in 29 min".to_owned(), "now".to_owned()));
-        assert!(parse("x\n").is_err());
-        assert!(parse("").unwrap().is_empty());
+        assert_eq!(of(43, 9422), &MaintenanceExpiry { seconds_left: 1700, started_by: "ann@desk".into(), note: "new disk".into() });
+        assert_eq!((of(43, 9422).format_remaining(), of(44, 9422).format_remaining()), ("in 29 min".to_owned(), "now".to_owned()));
+        assert!(parse_maintenance_expiries("x\n").is_err());
+        assert!(parse_maintenance_expiries("").unwrap().is_empty());
     }
 }

@@ -1,8 +1,8 @@
-//! What is true of a host: one file a subject, each with the shell that asks and the parser of its answer.
+//! Facts about a host. Each submodule covers one subject, with the shell probe that collects the facts and the parser of its output. Start
+//! with [`ShellProbe`] and [`HostFacts`].
 //!
-//! Pure: this module formats read-only shell and parses text. `survey` carries both.
-//! A question is a fragment of POSIX sh; it must work on dash and on EL7's bash,
-//! change nothing, and answer quickly also where the thing it asks about is absent.
+//! This module is pure: it formats read-only shell and parses text, and `survey` runs the probes. A probe is a fragment of POSIX sh. It
+//! must work on dash and on EL7's bash, change nothing, and finish quickly even if its subject is absent.
 
 #![cfg_attr(not(test), deny(clippy::disallowed_methods, clippy::disallowed_types))]
 
@@ -19,9 +19,8 @@ pub mod drbd_status;
 pub mod drbd_versions;
 pub mod file;
 pub mod firewall;
-pub mod growth;
+pub mod ha_agent;
 pub mod ha_report;
-pub mod handmade;
 pub mod holder;
 pub mod identity;
 pub mod journal;
@@ -32,71 +31,75 @@ pub mod metadata_dir;
 pub mod moosefs;
 pub mod mount;
 pub mod network;
+pub mod network_location;
+pub mod node_program;
 pub mod oplog;
 pub mod package;
-pub mod place;
-pub mod program;
-pub mod reach;
+pub mod reachability;
 pub mod release;
 pub mod restore;
-pub mod side;
 pub mod support;
 pub mod system;
-pub mod takeover;
 #[cfg(test)]
 pub mod testing;
 pub mod unit;
+pub mod unmanaged;
+pub mod volume_side;
+pub mod volume_sizes;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+/// A named, read-only shell fragment that collects facts on a host.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Question {
+pub struct ShellProbe {
     /// Section name, unique within a survey, `[a-z0-9-]+`.
     pub name: String,
     /// Shell fragment, run in a subshell of its own.
     pub script: String,
 }
 
-/// A host's answer to one question.
+/// The output and exit status of one [`ShellProbe`] on one host.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Answer {
+pub struct ProbeOutput {
     /// Standard output, without the framing.
     pub text: String,
     /// Exit status of the fragment.
     pub status: i32,
 }
 
-/// The bytes of an answer that has a character for each (see `survey::frame::split`); other characters are none of it.
-pub fn bytes(raw: &str) -> Vec<u8> {
-    raw.chars().filter_map(|c| u8::try_from(c).ok()).collect()
+/// Converts probe output that holds one character per byte (see `survey::frame::split`) back to bytes. Characters above U+00FF are dropped.
+pub fn latin1_to_bytes(text: &str) -> Vec<u8> {
+    text.chars().filter_map(|c| u8::try_from(c).ok()).collect()
 }
 
-/// Where bytes stand that are no UTF-8: characters of a private plane, one for each byte.
-const RAW: u32 = 0x10_FE00;
+/// First of the 256 private-use code points that represent bytes which are not valid UTF-8.
+const ESCAPED_BYTE_BASE: u32 = 0x10_FE00;
 
-/// A file's bytes as text that [`raw`] turns into the same bytes again, whatever encoding they have.
-pub fn text(bytes: &[u8]) -> String {
-    let keep = |byte: u8| char::from_u32(RAW + u32::from(byte)).unwrap_or(char::REPLACEMENT_CHARACTER);
+/// Converts a file's bytes, in any encoding, to a string without loss. Bytes that are not valid UTF-8 become private-use characters, which
+/// [`unescape_bytes`] converts back.
+pub fn escape_bytes(bytes: &[u8]) -> String {
+    let escape = |byte: u8| char::from_u32(ESCAPED_BYTE_BASE + u32::from(byte)).unwrap_or(char::REPLACEMENT_CHARACTER);
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
         for c in chunk.valid().chars() {
-            // A character that stands for a byte here is kept by its own bytes.
-            if is_raw(c) { text.extend(c.encode_utf8(&mut [0; 4]).bytes().map(keep)) } else { text.push(c) }
+            // A character from the escape range is itself escaped byte by byte, so that it survives the round trip.
+            if is_escaped_byte(c) { text.extend(c.encode_utf8(&mut [0; 4]).bytes().map(escape)) } else { text.push(c) }
         }
-        text.extend(chunk.invalid().iter().copied().map(keep));
+        text.extend(chunk.invalid().iter().copied().map(escape));
     }
     text
 }
 
-fn is_raw(c: char) -> bool {
-    (RAW..RAW + 256).contains(&u32::from(c))
+/// Returns whether `c` is one of the private-use characters with which [`escape_bytes`] represents a byte.
+fn is_escaped_byte(c: char) -> bool {
+    (ESCAPED_BYTE_BASE..ESCAPED_BYTE_BASE + 256).contains(&u32::from(c))
 }
 
-/// The bytes of a text made by [`text`].
-pub fn raw(text: &str) -> Vec<u8> {
+/// Restores the original bytes of a string that [`escape_bytes`] produced.
+pub fn unescape_bytes(text: &str) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(text.len());
     for c in text.chars() {
-        match u8::try_from(u32::from(c).wrapping_sub(RAW)) {
+        match u8::try_from(u32::from(c).wrapping_sub(ESCAPED_BYTE_BASE)) {
             Ok(byte) => bytes.push(byte),
             Err(_) => bytes.extend_from_slice(c.encode_utf8(&mut [0; 4]).as_bytes()),
         }
@@ -104,13 +107,14 @@ pub fn raw(text: &str) -> Vec<u8> {
     bytes
 }
 
-/// A text made by [`text`] for people: what is no UTF-8 shows as such.
-pub fn shown(text: &str) -> String {
-    text.chars().map(|c| if is_raw(c) { char::REPLACEMENT_CHARACTER } else { c }).collect()
+/// Makes a string from [`escape_bytes`] printable by replacing each escaped byte with U+FFFD.
+pub fn to_display_text(text: &str) -> String {
+    text.chars().map(|c| if is_escaped_byte(c) { char::REPLACEMENT_CHARACTER } else { c }).collect()
 }
 
-/// Lines by section: each begins with `== ` and its name. What stands before the first has no name.
-fn sections(text: &str) -> BTreeMap<&str, Vec<&str>> {
+/// Groups the non-empty lines of `text` by section. A section begins with a line `== NAME`; lines before the first one belong to the empty
+/// name.
+fn split_sections(text: &str) -> BTreeMap<&str, Vec<&str>> {
     let mut sections: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     let mut current = "";
     for line in text.lines().filter(|l| !l.is_empty()) {
@@ -124,30 +128,31 @@ fn sections(text: &str) -> BTreeMap<&str, Vec<&str>> {
     sections
 }
 
-/// Shell function `listed PATH`: 0 when the parent directory has that entry. `[ -e ]` also fails on an I/O error, so a path that is listed and fails
-/// `[ -e ]` is unreadable, not absent. It starts no process.
-const LISTED: &str = r#"listed() { for entry in "${1%/*}"/*; do [ "$entry" != "$1" ] || return 0; done; return 1; }
+/// Shell function `listed PATH`, which succeeds if the parent directory has that entry. `[ -e ]` also fails on an I/O error, so a path that
+/// is listed but fails `[ -e ]` is unreadable, not absent. The function starts no process.
+const IS_LISTED_FUNCTION: &str = r#"listed() { for entry in "${1%/*}"/*; do [ "$entry" != "$1" ] || return 0; done; return 1; }
 "#;
 
-/// The parts of an answer between lines of `---`. The last one is all the rest.
-fn parts<'a, const N: usize>(question: &str, answer: &'a str) -> Result<[&'a str; N], FactError> {
-    const LINE: &str = "---\n";
-    let mut lines = answer.match_indices(LINE).map(|(at, _)| at).filter(|at| *at == 0 || answer[..*at].ends_with('\n'));
+/// Splits probe output into `N` parts at lines that consist of `---`. The last part is all the rest. Fails if there are fewer than `N`
+/// parts.
+fn split_parts<'a, const N: usize>(probe_name: &str, output: &'a str) -> Result<[&'a str; N], FactError> {
+    const SEPARATOR: &str = "---\n";
+    let mut lines = output.match_indices(SEPARATOR).map(|(at, _)| at).filter(|at| *at == 0 || output[..*at].ends_with('\n'));
     let (mut parts, mut from) = ([""; N], 0);
     for part in &mut parts[..N - 1] {
-        let to = lines.next().ok_or_else(|| FactError::new(question, &format!("{N} parts"), answer))?;
-        (*part, from) = (&answer[from..to], to + LINE.len());
+        let to = lines.next().ok_or_else(|| FactError::new(probe_name, &format!("{N} parts"), output))?;
+        (*part, from) = (&output[from..to], to + SEPARATOR.len());
     }
-    parts[N - 1] = &answer[from..];
+    parts[N - 1] = &output[from..];
     Ok(parts)
 }
 
-/// The variant that has this word in JSON.
-fn variant<T: serde::de::DeserializeOwned>(word: &str) -> Option<T> {
-    serde_json::from_value(word.into()).ok()
+/// Returns the unit variant of `T` that serde knows by `name`, or `None` if there is none.
+fn parse_enum_variant<T: serde::de::DeserializeOwned>(name: &str) -> Option<T> {
+    serde_json::from_value(name.into()).ok()
 }
 
-/// An answer that could not be understood.
+/// Probe output that could not be parsed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{question}: cannot read {what}: {found:?}")]
 pub struct FactError {
@@ -160,61 +165,62 @@ pub struct FactError {
 }
 
 impl FactError {
-    /// Names the section, what was expected, and the text found (shortened to 120 characters).
-    pub fn new(question: &str, what: &str, found: &str) -> Self {
-        Self { question: question.to_owned(), what: what.to_owned(), found: found.chars().take(120).collect() }
+    /// Creates an error from the probe's name, a description of what was expected, and the text found, which is shortened to 120
+    /// characters.
+    pub fn new(probe_name: &str, expected: &str, found: &str) -> Self {
+        Self { question: probe_name.to_owned(), what: expected.to_owned(), found: found.chars().take(120).collect() }
     }
 }
 
-/// All answers of one host, by section name.
-pub type Answers = BTreeMap<String, Answer>;
+/// The outputs of all probes of one host, by probe name.
+pub type ProbeOutputs = BTreeMap<String, ProbeOutput>;
 
-/// Everything known of one host; each field is one file of this module.
+/// All facts that a survey collected on one host. Most fields correspond to one submodule.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct HostFacts {
     /// Managed files.
-    pub files: file::Files,
-    pub units: unit::Units,
+    pub files: file::FileFacts,
+    pub units: unit::UnitFactsByName,
     /// MooseFS daemons, directories and mounts.
-    pub moosefs: moosefs::MooseFs,
+    pub moosefs: moosefs::MooseFsFacts,
     /// Distribution, name, clock, memory, free space.
-    pub system: system::System,
-    pub packages: package::Packages,
-    /// Chunkservers: which MooseFS they belong to.
-    pub identity: identity::Identity,
+    pub system: system::SystemFacts,
+    pub packages: package::PackageFacts,
+    /// Chunkservers only: the ids of the MooseFS file system that they belong to.
+    pub identity: identity::ChunkserverIdentity,
     /// Disks and volumes.
-    pub blocks: block::Blocks,
-    pub mounts: mount::Mounts,
+    pub blocks: block::BlockDeviceFacts,
+    pub mounts: mount::MountFacts,
     /// Addresses and listening ports.
-    pub network: network::Network,
-    /// Which firewall drops what is not named, and what it lets in; only where a plan is made.
-    pub firewall: firewall::Firewall,
-    /// DRBD and what lies under it; masters only.
-    pub drbd: drbd::Drbd,
-    /// The program that the takeover's script calls; masters only.
-    pub program: program::Program,
-    /// The takeover's own state; masters only.
-    pub takeover: takeover::Takeover,
-    /// When maintenances of chunkservers end by themselves; masters only.
-    pub maintenance: maintenance::Limits,
+    pub network: network::NetworkFacts,
+    /// The active firewall and what it allows. Collected only when a plan is made.
+    pub firewall: firewall::FirewallFacts,
+    /// Masters only: DRBD and its backing volume.
+    pub drbd: drbd::DrbdFacts,
+    /// Masters only: the installed node program, which the HA agent's script calls.
+    pub node_program: node_program::NodeProgramFacts,
+    /// Masters only: the state of the HA agent.
+    pub ha_agent: ha_agent::HaAgentFacts,
+    /// Masters only: when the maintenance mode of each chunkserver expires.
+    pub maintenance: maintenance::MaintenanceExpiries,
     /// The last switchover in the journal; masters only.
-    pub switchover: Option<journal::Switchover>,
+    pub switchover: Option<journal::LastSwitchover>,
     /// The last drill in the journal; masters only.
     pub drill: Option<journal::LastDrill>,
-    /// The last run in the journal that brought an inventory to the nodes; masters only.
-    pub applied: Option<journal::Begin>,
-    /// Who holds mounts, where that was asked (see [`crate::survey::holders`]).
-    pub holders: holder::Holders,
-    /// Marks of work begun and not finished (see [`crate::inventory::layout::PENDING_DIR`]).
+    /// Masters only: the last run in the journal that applied an inventory to the nodes.
+    pub last_applied: Option<journal::RunBegin>,
+    /// What keeps each mount busy, if that was probed (see [`crate::survey::holders`]).
+    pub holders: holder::HoldersByMount,
+    /// Markers of work that was begun and not finished (see [`crate::inventory::layout::PENDING_DIR`]).
     pub pending: BTreeSet<String>,
     /// Temporary files that interrupted runs left beside files they wrote.
     pub leftovers: BTreeSet<String>,
 }
 
 impl HostFacts {
-    /// The MooseFS mount on that mount point.
-    pub fn client_mount(&self, path: &str) -> Option<&mount::Mounted> {
-        self.mounts.at(path).filter(|m| m.is_moosefs())
+    /// Returns the topmost mount at `path` if it is a MooseFS mount.
+    pub fn client_mount(&self, path: &str) -> Option<&mount::MountEntry> {
+        self.mounts.mounted_at(path).filter(|m| m.is_moosefs())
     }
 }
 
@@ -223,23 +229,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_line_of_its_own_parts_an_answer() {
-        assert_eq!(parts("q", "---\nr-----\n/a---\n---\nb\n---\n"), Ok(["", "r-----\n/a---\n", "b\n---\n"]));
-        assert!(parts::<2>("q", "a---\nb\n").is_err());
+    fn only_a_whole_separator_line_splits_output() {
+        assert_eq!(split_parts("q", "---\nr-----\n/a---\n---\nb\n---\n"), Ok(["", "r-----\n/a---\n", "b\n---\n"]));
+        assert!(split_parts::<2>("q", "a---\nb\n").is_err());
     }
 
     #[test]
     fn bytes_of_any_encoding_survive() {
         let gbk = b"# \xd6\xf7\xbb\xfa\n10.0.0.1 node1 # Z\xfcrich, Z\xc3\xbcrich\n";
-        assert_eq!(raw(&text(gbk)), gbk);
-        assert_eq!(shown(&text(gbk)).lines().nth(1), Some("10.0.0.1 node1 # Z\u{fffd}rich, Zürich"));
+        assert_eq!(unescape_bytes(&escape_bytes(gbk)), gbk);
+        assert_eq!(to_display_text(&escape_bytes(gbk)).lines().nth(1), Some("10.0.0.1 node1 # Z\u{fffd}rich, Zürich"));
     }
 
     proptest::proptest! {
         #[test]
-        fn text_and_back(bytes in proptest::collection::vec(proptest::num::u8::ANY, 0..64), odd in "[\u{10fdfe}-\u{10ff02}a]{0,8}") {
+        fn escaping_bytes_round_trips(bytes in proptest::collection::vec(proptest::num::u8::ANY, 0..64), odd in "[\u{10fdfe}-\u{10ff02}a]{0,8}") {
             let bytes = [bytes, odd.into_bytes()].concat();
-            proptest::prop_assert_eq!(raw(&text(&bytes)), bytes);
+            proptest::prop_assert_eq!(unescape_bytes(&escape_bytes(&bytes)), bytes);
         }
     }
 }

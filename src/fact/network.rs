@@ -1,13 +1,15 @@
-//! Addresses and listening TCP ports, with the processes that hold them.
+//! Probes a host's addresses and listening TCP ports, with the processes that own them. The entry points are [`network_probe`] and
+//! [`parse_network`].
 
 use std::net::{IpAddr, Ipv4Addr};
 
-use super::{FactError, Question};
+use super::{FactError, ShellProbe};
 
 const NAME: &str = "network";
 
+/// An IPv4 address on a network interface.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Address {
+pub struct InterfaceAddress {
     /// `eth0`, `vec0`.
     pub interface: String,
     pub address: Ipv4Addr,
@@ -17,43 +19,48 @@ pub struct Address {
 
 /// One listening TCP socket.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Listener {
+pub struct ListeningSocket {
     /// Address it is bound to; unspecified when all.
     pub address: IpAddr,
     pub port: u16,
-    /// Name of a process that holds it; none for the kernel's own (DRBD), or where `ss` is missing.
+    /// The name of a process that owns the socket. `None` for the kernel's own sockets (DRBD), or if `ss` was not used.
     pub process: Option<String>,
     pub pid: Option<u32>,
 }
 
+/// A host's IPv4 addresses and listening TCP sockets.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Network {
+pub struct NetworkFacts {
     /// All IPv4 addresses, loopback included.
-    pub addresses: Vec<Address>,
+    pub addresses: Vec<InterfaceAddress>,
     /// All listening TCP sockets.
-    pub listeners: Vec<Listener>,
+    pub listeners: Vec<ListeningSocket>,
 }
 
-impl Network {
+impl NetworkFacts {
+    /// Returns the name of the interface that has `address`.
     pub fn interface_of(&self, address: Ipv4Addr) -> Option<&str> {
         self.addresses.iter().find(|a| a.address == address).map(|a| a.interface.as_str())
     }
 
-    pub fn has(&self, address: Ipv4Addr) -> bool {
+    /// Returns whether any interface has `address`.
+    pub fn has_address(&self, address: Ipv4Addr) -> bool {
         self.interface_of(address).is_some()
     }
 
-    /// Who listens on a port at an address (or at all addresses).
-    pub fn listener(&self, address: Ipv4Addr, port: u16) -> Option<&Listener> {
+    /// Returns the socket that listens on `port`, either at `address` or at all addresses.
+    pub fn listener(&self, address: Ipv4Addr, port: u16) -> Option<&ListeningSocket> {
         self.listeners.iter().find(|l| l.port == port && (l.address.is_unspecified() || l.address == IpAddr::V4(address)))
     }
 }
 
-/// Asks a master; of other nodes nobody wants to know. At most two processes. Whose a port is takes a look at every
-/// process: asked only while replication does not own its own, which DRBD 9 shows by its device alone. Without `ss`,
-/// /proc/net/tcp tells the ports alone.
-pub fn ask() -> Question {
-    Question { name: NAME.to_owned(), script: SCRIPT.to_owned() }
+/// Builds the probe for addresses and listening ports, which starts at most two processes. The survey of a managed cluster runs it only on
+/// masters.
+///
+/// Finding a port's owner means examining every process, so that is done only while DRBD is not up and may not own its port; for DRBD 9
+/// only its device shows that. Otherwise, and without `ss`, /proc/net/tcp gives the ports without owners.
+pub fn network_probe() -> ShellProbe {
+    ShellProbe { name: NAME.to_owned(), script: SCRIPT.to_owned() }
 }
 
 const SCRIPT: &str = r#"ip -o -4 addr show 2>/dev/null
@@ -64,10 +71,11 @@ if [ $up = no ] && command -v ss >/dev/null 2>&1; then echo ss; ss -ltnp; else e
 :
 "#;
 
-pub fn parse(answer: &str) -> Result<Network, FactError> {
+/// Parses the output of [`network_probe`].
+pub fn parse_network(output: &str) -> Result<NetworkFacts, FactError> {
     let error = |what: &str, found: &str| FactError::new(NAME, what, found);
-    let [ip, tcp] = super::parts(NAME, answer)?;
-    let mut network = Network::default();
+    let [ip, tcp] = super::split_parts(NAME, output)?;
+    let mut network = NetworkFacts::default();
     for line in ip.lines() {
         // "2: eth0    inet 172.16.0.41/24 brd 172.16.0.255 scope global eth0\       valid_lft …"
         let fields: Vec<&str> = line.split_whitespace().collect();
@@ -79,18 +87,19 @@ pub fn parse(answer: &str) -> Result<Network, FactError> {
         let address = address.parse().map_err(|_| error("an address", line))?;
         // A point-to-point address names its peer's prefix: "10.0.0.1 peer 10.0.0.2/32".
         let prefix = prefix.parse().map_err(|_| error("a prefix length", line))?;
-        network.addresses.push(Address { interface: (*interface).to_owned(), address, prefix });
+        network.addresses.push(InterfaceAddress { interface: (*interface).to_owned(), address, prefix });
     }
-    let (how, lines) = tcp.split_once('\n').unwrap_or((tcp, ""));
+    let (source, lines) = tcp.split_once('\n').unwrap_or((tcp, ""));
     for line in lines.lines() {
-        let listener = if how == "ss" { ss_line(line) } else { proc_line(line) };
+        let listener = if source == "ss" { parse_ss_line(line) } else { parse_proc_tcp_line(line) };
         network.listeners.extend(listener);
     }
     Ok(network)
 }
 
-/// `LISTEN 0 128 0.0.0.0:22 0.0.0.0:* users:(("sshd",pid=1,fd=3))`; the header and other states give none.
-fn ss_line(line: &str) -> Option<Listener> {
+/// Parses a line of `ss -ltnp`, such as `LISTEN 0 128 0.0.0.0:22 0.0.0.0:* users:(("sshd",pid=1,fd=3))`. Returns `None` for the header and
+/// for other states.
+fn parse_ss_line(line: &str) -> Option<ListeningSocket> {
     let mut fields = line.split_whitespace();
     if fields.next() != Some("LISTEN") {
         return None;
@@ -101,15 +110,15 @@ fn ss_line(line: &str) -> Option<Listener> {
     let address = address.split('%').next().unwrap_or(address);
     let address = if address == "*" { IpAddr::V4(Ipv4Addr::UNSPECIFIED) } else { address.parse().ok()? };
     let process = line.split_once("((\"").and_then(|(_, rest)| rest.split_once('"')).map(|(name, _)| name.to_owned());
-    // Bare behind the name in iproute 3.10: `(("sshd",1,3))`.
+    // iproute 3.10 prints the process id without `pid=`: `(("sshd",1,3))`.
     let pid = line.split_once("pid=").or_else(|| line.split_once("\","));
     let pid = pid.and_then(|(_, rest)| rest.split([',', ')']).next()).and_then(|pid| pid.parse().ok());
-    Some(Listener { address, port: port.parse().ok()?, process, pid })
+    Some(ListeningSocket { address, port: port.parse().ok()?, process, pid })
 }
 
-/// /proc/net/tcp: `0: 0100007F:1F40 00000000:0000 0A …`; state 0A is LISTEN (kernel: `TCP_LISTEN`).
-/// Words of an address are in the host's byte order; all supported hosts are little-endian.
-fn proc_line(line: &str) -> Option<Listener> {
+/// Parses a line of /proc/net/tcp or tcp6, such as `0: 0100007F:1F40 00000000:0000 0A …`. Returns `None` unless the state is 0A
+/// (`TCP_LISTEN`). The 32-bit words of an address are in host byte order, and all supported hosts are little-endian.
+fn parse_proc_tcp_line(line: &str) -> Option<ListeningSocket> {
     let fields: Vec<&str> = line.split_whitespace().collect();
     if fields.get(3) != Some(&"0A") {
         return None;
@@ -122,29 +131,31 @@ fn proc_line(line: &str) -> Option<Listener> {
         let bits = (0..4).try_fold(0_u128, |bits, i| Some((bits << 32) | u128::from(word(i * 8)?)))?;
         IpAddr::V6(bits.into())
     };
-    Some(Listener { address, port: u16::from_str_radix(port, 16).ok()?, process: None, pid: None })
+    Some(ListeningSocket { address, port: u16::from_str_radix(port, 16).ok()?, process: None, pid: None })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fact::testing::printed;
+    use crate::fact::testing::run_shell;
 
     const IP: &str = "1: lo    inet 127.0.0.1/8 scope host lo\\       valid_lft forever preferred_lft forever\n\
                       2: vec0    inet 172.16.0.41/24 brd 172.16.0.255 scope global vec0\\       valid_lft forever preferred_lft forever\n\
                       2: vec0    inet 172.16.0.47/32 scope global vec0\\       valid_lft forever preferred_lft forever\n";
 
-    fn of(tcp: &str) -> Network {
-        parse(&format!("{IP}---\n{tcp}")).unwrap()
+    fn parse_with_listeners(tcp: &str) -> NetworkFacts {
+        parse_network(&format!("{IP}---\n{tcp}")).unwrap()
     }
 
     #[test]
-    fn addresses_and_listeners() {
-        let network = of("ss\nState  Recv-Q Send-Q Local Address:Port  Peer Address:Port Process\n\
+    fn parses_addresses_and_listeners() {
+        let network = parse_with_listeners(
+            "ss\nState  Recv-Q Send-Q Local Address:Port  Peer Address:Port Process\n\
                           LISTEN 0      128    0.0.0.0:22     0.0.0.0:*    users:((\"sshd\",pid=412,fd=3))\n\
                           LISTEN 0      5      172.16.0.41:7788  0.0.0.0:*  users:((\"python3\",pid=77,fd=4),(\"x\",pid=78,fd=4))\n\
                           LISTEN 0      5      127.0.0.53%lo:53  0.0.0.0:*\n\
-                          LISTEN 0      128    [::]:9425  [::]:*\n");
+                          LISTEN 0      128    [::]:9425  [::]:*\n",
+        );
         assert_eq!(network.interface_of([172, 16, 0, 47].into()), Some("vec0"));
         let taken = network.listener([172, 16, 0, 41].into(), 7788).unwrap();
         assert_eq!((taken.process.as_deref(), taken.pid), (Some("python3"), Some(77)));
@@ -156,28 +167,31 @@ mod tests {
     #[test]
     fn el7_prints_a_star_for_all_addresses() {
         for user in ["\"nc\",pid=5,fd=3", "\"nc\",5,3"] {
-            let network = of(&format!("ss\nLISTEN     0      128          *:7788                     *:*      users:(({user}))\n"));
+            let network =
+                parse_with_listeners(&format!("ss\nLISTEN     0      128          *:7788                     *:*      users:(({user}))\n"));
             let taken = network.listener([172, 16, 0, 41].into(), 7788).unwrap();
             assert_eq!((taken.process.as_deref(), taken.pid), (Some("nc"), Some(5)), "{user}");
         }
     }
 
     #[test]
-    fn without_ss_the_kernel_tells_the_ports() {
-        let network = of("proc\n  sl  local_address rem_address   st tx_queue\n\
+    fn without_ss_ports_come_from_proc() {
+        let network = parse_with_listeners(
+            "proc\n  sl  local_address rem_address   st tx_queue\n\
                           0: 0100007F:1E6C 00000000:0000 0A 00000000:00000000\n\
                           1: 290010AC:0016 0B0010AC:C350 01 00000000:00000000\n\
-                          0: 00000000000000000000000001000000:1E6D 00000000000000000000000000000000:0000 0A 0\n");
+                          0: 00000000000000000000000001000000:1E6D 00000000000000000000000000000000:0000 0A 0\n",
+        );
         assert_eq!(network.listeners.len(), 2);
         assert_eq!((network.listeners[0].address.to_string().as_str(), network.listeners[0].port), ("127.0.0.1", 7788));
         assert_eq!((network.listeners[1].address.to_string().as_str(), network.listeners[1].port), ("::1", 7789));
     }
 
     #[test]
-    fn the_question_works_here() {
+    fn probe_runs_on_this_machine() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();
-        let network = parse(&printed(SCRIPT)).unwrap();
+        let network = parse_network(&run_shell(SCRIPT)).unwrap();
         assert!(network.listener(Ipv4Addr::LOCALHOST, port).is_some());
     }
 }

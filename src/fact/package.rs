@@ -1,87 +1,92 @@
-//! Installed packages among those mfsctl cares about, imported rpm keys, and what an interrupted install left.
+//! Probes the installed packages that matter to mfsctl, the imported rpm keys, and what an interrupted installation left behind. The entry
+//! points are [`package_probe`] and [`parse_packages`].
 
 use std::collections::BTreeMap;
 
-use super::{FactError, Question, release};
+use super::{FactError, ShellProbe, release};
 use crate::remote::shell;
 
 const NAME: &str = "packages";
 /// First comment of the policy-rc.d that keeps daemons from starting while packages are installed.
-pub const POLICY_MARK: &str = "# mfsctl: no daemon starts while packages are installed";
-/// Both forms of sources.list(5), without mfsctl's own list.
-const SOURCES: &str = r#"set --
+pub const POLICY_MARKER: &str = "# mfsctl: no daemon starts while packages are installed";
+/// Shell that prints the host's apt sources in both formats of sources.list(5), without mfsctl's own list.
+const APT_SOURCES_SCRIPT: &str = r#"set --
 for f in /etc/apt/sources.list /etc/apt/sources.list.d/*.list /etc/apt/sources.list.d/*.sources; do
   [ ! -f "$f" ] || [ "${f##*/}" = mfsctl-moosefs.list ] || set -- "$@" "$f"
 done
 awk '$1 ~ /^(deb|URIs:|Suites:|Components:|Enabled:)$/ { gsub("//[^/ ]*@", "//"); sub("[#|].*", ""); print "source|" FILENAME "|" $0 }' "$@" </dev/null"#;
 
-/// What stands at /usr/sbin/policy-rc.d.
+/// Whether /usr/sbin/policy-rc.d exists, and who created it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum Policy {
+pub enum PolicyRcState {
     /// Nothing.
     #[default]
     None,
-    /// Left behind by an interrupted install of ours.
+    /// Left behind by an interrupted installation by mfsctl.
     Stale,
-    /// Somebody else's.
+    /// Not created by mfsctl.
     Foreign,
 }
 
+/// A host's installed packages and the state of its package manager.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Packages {
-    /// Versions of the fully installed packages, of those asked for: `3.0.117-1`; on rpm systems `VERSION-RELEASE`.
+pub struct PackageFacts {
+    /// The versions of those probed packages that are fully installed: `3.0.117-1`, or `VERSION-RELEASE` on rpm systems.
     pub installed: BTreeMap<String, String>,
     /// Packages that the administrator holds back (`apt-mark hold`) and that are not installed.
     pub held: Vec<String>,
     /// Keys imported into rpm, as `KEYID-TIME`, both hexadecimal (`rpm -q gpg-pubkey`).
     pub rpm_keys: Vec<String>,
     /// policy-rc.d.
-    pub policy: Policy,
+    pub policy: PolicyRcState,
     /// The words in the host's own lists of apt sources, by file; URLs are without logins.
     pub sources: BTreeMap<String, Vec<String>>,
 }
 
-impl Packages {
+impl PackageFacts {
+    /// Returns the installed version of the package `name`.
     pub fn version(&self, name: &str) -> Option<&str> {
         self.installed.get(name).map(String::as_str)
     }
 
-    /// Whether a mount's own options count before those of mfsmount.cfg: up to MooseFS 3 that file beats them (mfsmount.c, `main`).
-    pub fn mounts_by_own_options(&self) -> bool {
-        self.version("moosefs-client").is_some_and(|version| release::upstream(version).starts_with("4."))
+    /// Returns whether a mount's own options take precedence over mfsmount.cfg, as they do with a MooseFS 4 client. Up to MooseFS 3 the
+    /// file wins (mfsmount.c, `main`).
+    pub fn mount_options_override_config(&self) -> bool {
+        self.version("moosefs-client").is_some_and(|version| release::upstream_version(version).starts_with("4."))
     }
 
-    pub fn has(&self, name: &str) -> bool {
+    pub fn is_installed(&self, name: &str) -> bool {
         self.installed.contains_key(name)
     }
 }
 
-/// Asks for packages by name; two processes.
-pub fn ask(names: &[String]) -> Question {
-    let names = if names.is_empty() { "mfsctl-none".to_owned() } else { shell::join(names) };
+/// Builds the probe for the packages with these names, the apt sources or rpm keys, and policy-rc.d. It starts two processes.
+pub fn package_probe(names: &[String]) -> ShellProbe {
+    let names = if names.is_empty() { "mfsctl-none".to_owned() } else { shell::shell_join(names) };
     let script = format!(
         "if command -v dpkg-query >/dev/null 2>&1 && [ -e /var/lib/dpkg/status ] && [ ! -e /etc/redhat-release ]; then\n\
          dpkg-query -W -f '${{Package}}|${{Version}}|${{Status}}\\n' {names} 2>/dev/null\n\
-         {SOURCES}\n\
+         {APT_SOURCES_SCRIPT}\n\
          else\n\
          rpm -q --qf '%{{NAME}}|%{{VERSION}}-%{{RELEASE}}|rpm\\n' gpg-pubkey {names} 2>/dev/null\n\
          fi\n\
          if [ -e /usr/sbin/policy-rc.d ]; then\n\
          {{ read -r _; read -r line; }} </usr/sbin/policy-rc.d\n\
-         [ \"$line\" = '{POLICY_MARK}' ] && echo 'policy|stale' || echo 'policy|foreign'\n\
+         [ \"$line\" = '{POLICY_MARKER}' ] && echo 'policy|stale' || echo 'policy|foreign'\n\
          fi\n\
          :\n"
     );
-    Question { name: NAME.to_owned(), script }
+    ShellProbe { name: NAME.to_owned(), script }
 }
 
-pub fn parse(answer: &str) -> Result<Packages, FactError> {
-    let mut packages = Packages::default();
-    for line in answer.lines() {
+/// Parses the output of [`package_probe`].
+pub fn parse_packages(output: &str) -> Result<PackageFacts, FactError> {
+    let mut packages = PackageFacts::default();
+    for line in output.lines() {
         let fields: Vec<&str> = line.split('|').collect();
         match fields[..] {
-            ["policy", "stale"] => packages.policy = Policy::Stale,
-            ["policy", _] => packages.policy = Policy::Foreign,
+            ["policy", "stale"] => packages.policy = PolicyRcState::Stale,
+            ["policy", _] => packages.policy = PolicyRcState::Foreign,
             ["source", file, words] => {
                 packages.sources.entry(file.to_owned()).or_default().extend(words.split_whitespace().map(str::to_owned))
             }
@@ -109,55 +114,57 @@ pub fn parse(answer: &str) -> Result<Packages, FactError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fact::testing::{Folder, printed};
+    use crate::fact::testing::{FakeNodeDir, run_shell};
 
-    fn of(text: &str) -> Packages {
-        parse(text).unwrap()
+    fn parse_ok(text: &str) -> PackageFacts {
+        parse_packages(text).unwrap()
     }
 
     #[test]
-    fn dpkg() {
-        let packages = of("drbd-utils|9.22.0-1|install ok installed\nkeepalived|1:2.2.7-1+b2|hold ok installed\n\
+    fn parses_dpkg_output() {
+        let packages = parse_ok(
+            "drbd-utils|9.22.0-1|install ok installed\nkeepalived|1:2.2.7-1+b2|hold ok installed\n\
                            moosefs-cli||unknown ok not-installed\nmoosefs-cgi|3.0.117-1|deinstall ok config-files\n\
-                           moosefs-master|3.0.117-1|install ok half-configured\nlvm2||hold ok not-installed\npolicy|stale\n");
+                           moosefs-master|3.0.117-1|install ok half-configured\nlvm2||hold ok not-installed\npolicy|stale\n",
+        );
         assert_eq!(packages.version("drbd-utils"), Some("9.22.0-1"));
         assert_eq!(packages.version("keepalived"), Some("1:2.2.7-1+b2"));
         assert_eq!(packages.version("moosefs-cgi"), None);
         assert_eq!(packages.version("moosefs-master"), None);
-        assert_eq!((packages.held, packages.policy), (vec!["lvm2".to_owned()], Policy::Stale));
+        assert_eq!((packages.held, packages.policy), (vec!["lvm2".to_owned()], PolicyRcState::Stale));
     }
 
     #[test]
-    fn rpm() {
+    fn parses_rpm_output() {
         let packages =
-            of("gpg-pubkey|f4a80eb5-53a7ff4b|rpm\npackage moosefs-cli is not installed\nmoosefs-master|3.0.97-1.rhsystemd|rpm\n");
+            parse_ok("gpg-pubkey|f4a80eb5-53a7ff4b|rpm\npackage moosefs-cli is not installed\nmoosefs-master|3.0.97-1.rhsystemd|rpm\n");
         assert_eq!(packages.version("moosefs-master"), Some("3.0.97-1.rhsystemd"));
-        assert_eq!((packages.rpm_keys, packages.policy), (vec!["f4a80eb5-53a7ff4b".to_owned()], Policy::None));
+        assert_eq!((packages.rpm_keys, packages.policy), (vec!["f4a80eb5-53a7ff4b".to_owned()], PolicyRcState::None));
     }
 
     #[test]
     fn a_malformed_line_is_an_error() {
-        assert!(parse("a|b|c|d\n").is_err());
-        assert!(parse("a|b|one two\n").is_err());
+        assert!(parse_packages("a|b|c|d\n").is_err());
+        assert!(parse_packages("a|b|one two\n").is_err());
     }
 
     #[test]
-    fn the_question_works_here() {
+    fn probe_runs_on_this_machine() {
         let names = vec!["dpkg".to_owned(), "no-such-package".to_owned()];
-        let packages = of(&printed(&ask(&names).script));
+        let packages = parse_ok(&run_shell(&package_probe(&names).script));
         assert!(packages.version("dpkg").is_some() && packages.version("no-such-package").is_none());
     }
 
     #[test]
-    fn the_sources_of_others_are_told_without_their_logins() {
-        let dir = Folder::with(&[
+    fn foreign_apt_sources_are_reported_without_credentials() {
+        let dir = FakeNodeDir::with_files(&[
             ("sources.list.d/a.list", "# deb http://old/ x main\ndeb [arch=amd64] https://me:secret@mirror/debian bookworm main # ours\n"),
             ("sources.list.d/b.sources", "Types: deb\nSuites: trixie\nURIs: http://other/\n"),
             ("sources.list.d/b.list.save", "deb http://old/ x main\n"),
             ("sources.list.d/mfsctl-moosefs.list", "deb http://ours/ x main\n"),
         ]);
-        let packages = of(&printed(&SOURCES.replace("/etc/apt", &dir.to_string())));
-        let told: Vec<String> = packages.sources.values().map(|words| words.join(" ")).collect();
-        assert_eq!(told, ["deb [arch=amd64] https://mirror/debian bookworm main", "Suites: trixie URIs: http://other/"]);
+        let packages = parse_ok(&run_shell(&APT_SOURCES_SCRIPT.replace("/etc/apt", &dir.to_string())));
+        let sources: Vec<String> = packages.sources.values().map(|words| words.join(" ")).collect();
+        assert_eq!(sources, ["deb [arch=amd64] https://mirror/debian bookworm main", "Suites: trixie URIs: http://other/"]);
     }
 }

@@ -1,15 +1,15 @@
-//! The system itself: distribution, name, clock, memory, free space.
+//! Probes a host's distribution, name, clock, memory and free space. The entry points are [`system_probe`] and [`parse_system`].
 
 use std::collections::BTreeMap;
 
-use super::{FactError, Question};
+use super::{FactError, ShellProbe};
 use crate::remote::shell;
 
 const NAME: &str = "system";
 
-/// How packages are managed.
+/// A family of distributions, named after its package manager.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Family {
+pub enum PackageFamily {
     /// Debian, Ubuntu.
     Apt,
     /// Enterprise Linux up to 7.
@@ -20,7 +20,7 @@ pub enum Family {
 
 /// The distribution, from os-release(5); EL6 has none, there `/etc/redhat-release` is read.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Os {
+pub struct OsRelease {
     /// `ID`: `debian`, `ubuntu`, `centos`, `rocky`…
     pub id: String,
     /// `ID_LIKE`.
@@ -33,9 +33,9 @@ pub struct Os {
     pub pretty: String,
 }
 
-/// Who starts services.
+/// The init system that starts a host's services.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum Init {
+pub enum InitSystem {
     /// systemd is process 1.
     #[default]
     Systemd,
@@ -43,16 +43,17 @@ pub enum Init {
     Sysv,
 }
 
+/// A host's operating system, identity, clock, memory and free space.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct System {
-    pub os: Os,
+pub struct SystemFacts {
+    pub os: OsRelease,
     /// `uname -n`.
     pub hostname: String,
-    /// The same only for one running machine: id of its boot, start of its first process (containers of a host share the boot), host name.
-    /// Empty where it is not known.
-    pub machine: String,
-    pub init: Init,
-    /// The node's clock, seconds since 1970; compare with when the question was sent and answered.
+    /// Identifies one running machine by its boot id, the start time of its first process (containers on a host share the boot id), and its
+    /// host name. Empty if unknown.
+    pub instance_id: String,
+    pub init: InitSystem,
+    /// The node's clock in seconds since 1970, to be compared with the times at which the probe was sent and answered.
     pub epoch: f64,
     /// Memory, bytes.
     pub memory: u64,
@@ -60,31 +61,31 @@ pub struct System {
     pub free_root: u64,
     /// Free bytes of the file system under `/var`.
     pub free_var: u64,
-    /// Free bytes of file systems by mount point: those of `/`, `/var`, `/run` and the directories asked for.
+    /// Free bytes by mount point, for the file systems of `/`, `/var`, `/run` and the probed directories.
     pub free: BTreeMap<String, u64>,
 }
 
-impl Os {
-    /// How packages are managed; `None` on a distribution mfsctl does not know.
-    pub fn family(&self) -> Option<Family> {
+impl OsRelease {
+    /// Returns the distribution's package manager family, or `None` if mfsctl does not know the distribution.
+    pub fn family(&self) -> Option<PackageFamily> {
         let is = |names: &[&str]| std::iter::once(self.id.as_str()).chain(self.like.split_whitespace()).any(|w| names.contains(&w));
         if is(&["debian", "ubuntu"]) {
-            Some(Family::Apt)
+            Some(PackageFamily::Apt)
         } else if is(&["rhel", "centos", "fedora"]) {
-            Some(if self.major() >= 8 { Family::Dnf } else { Family::Yum })
+            Some(if self.major() >= 8 { PackageFamily::Dnf } else { PackageFamily::Yum })
         } else {
             None
         }
     }
 
-    /// First number of the version: 12, 22, 7; 0 when there is none.
+    /// Returns the major version, such as 12, 22 or 7, or 0 if there is none.
     pub fn major(&self) -> u32 {
         self.version.split('.').next().and_then(|v| v.parse().ok()).unwrap_or(0)
     }
 }
 
-/// Asks; three processes.
-pub fn ask(directories: &[String]) -> Question {
+/// Builds the probe for [`SystemFacts`], including the free space in `directories`. It starts three processes.
+pub fn system_probe(directories: &[String]) -> ShellProbe {
     let script = "read -r n </proc/sys/kernel/hostname; echo \"$n\"\n\
                   date +%s.%N\n\
                   [ -d /run/systemd/system ] && echo systemd || echo sysv\n\
@@ -97,21 +98,22 @@ pub fn ask(directories: &[String]) -> Question {
                   ---\n\
                   END\n\
                   :\n";
-    Question { name: NAME.to_owned(), script: script.replace("@DIRECTORIES", &shell::join(directories)) }
+    ShellProbe { name: NAME.to_owned(), script: script.replace("@DIRECTORIES", &shell::shell_join(directories)) }
 }
 
-pub fn parse(answer: &str) -> Result<System, FactError> {
+/// Parses the output of [`system_probe`].
+pub fn parse_system(output: &str) -> Result<SystemFacts, FactError> {
     let error = |what: &str, found: &str| FactError::new(NAME, what, found);
-    let [host, memory, release] = super::parts(NAME, answer)?;
+    let [host, memory, release] = super::split_parts(NAME, output)?;
     let mut lines = host.lines();
     let mut next = |what: &str| lines.next().ok_or_else(|| error(what, host));
     let hostname = next("uname")?.to_owned();
     let clock = next("the clock")?;
     // A date without nanoseconds (busybox) prints the letter N or nothing after the point.
     let epoch = clock.trim_end_matches(['N', '%']).trim_end_matches('.').parse().map_err(|_| error("seconds since 1970", clock))?;
-    let init = if next("init")? == "systemd" { Init::Systemd } else { Init::Sysv };
-    let free = lines.filter_map(df_line).collect::<Vec<_>>();
-    let machine = host.lines().find_map(|line| line.strip_prefix("machine ")).map_or_else(String::new, |id| format!("{id} {hostname}"));
+    let init = if next("init")? == "systemd" { InitSystem::Systemd } else { InitSystem::Sysv };
+    let free = lines.filter_map(parse_df_line).collect::<Vec<_>>();
+    let instance_id = host.lines().find_map(|line| line.strip_prefix("machine ")).map_or_else(String::new, |id| format!("{id} {hostname}"));
     let bytes = |at: usize| free.get(at).map(|(_, bytes)| *bytes);
     let (Some(free_root), Some(free_var)) = (bytes(0), bytes(1).or(bytes(0))) else {
         return Err(error("free space of / and /var", host));
@@ -119,17 +121,29 @@ pub fn parse(answer: &str) -> Result<System, FactError> {
 
     let total = memory.lines().find_map(|line| line.strip_prefix("MemTotal:")?.split_whitespace().next()?.parse::<u64>().ok());
     let memory = total.ok_or_else(|| error("MemTotal", memory))? * 1024;
-    Ok(System { os: os(release), hostname, machine, init, epoch, memory, free_root, free_var, free: free.into_iter().collect() })
+    Ok(SystemFacts {
+        os: parse_os_release(release),
+        hostname,
+        instance_id,
+        init,
+        epoch,
+        memory,
+        free_root,
+        free_var,
+        free: free.into_iter().collect(),
+    })
 }
 
-/// Mount point and free bytes of a line of `df -P -k`: device, blocks, used, available, percent, mount point.
-fn df_line(line: &str) -> Option<(String, u64)> {
+/// Returns the mount point and free bytes from a line of `df -P -k`, whose columns are device, blocks, used, available, percent and mount
+/// point.
+fn parse_df_line(line: &str) -> Option<(String, u64)> {
     let fields: Vec<&str> = line.split_whitespace().collect();
     let kib: u64 = fields.get(3)?.parse().ok()?;
     Some((fields.get(5..)?.join(" "), kib * 1024))
 }
 
-fn os(text: &str) -> Os {
+/// Parses the content of /etc/os-release, or that of /etc/redhat-release if it has no `ID`.
+fn parse_os_release(text: &str) -> OsRelease {
     let value = |key: &str| {
         let line = text.lines().find_map(|l| l.strip_prefix(key)?.strip_prefix('='))?;
         Some(line.trim().trim_matches(['"', '\'']).to_owned())
@@ -138,59 +152,59 @@ fn os(text: &str) -> Os {
         let codename = value("VERSION_CODENAME").or_else(|| value("UBUNTU_CODENAME")).unwrap_or_default();
         let version = value("VERSION_ID").unwrap_or_default();
         let pretty = value("PRETTY_NAME").unwrap_or_else(|| format!("{id} {version}"));
-        return Os { like: value("ID_LIKE").unwrap_or_default(), id, version, codename, pretty };
+        return OsRelease { like: value("ID_LIKE").unwrap_or_default(), id, version, codename, pretty };
     }
     // "CentOS release 6.10 (Final)"
     let line = text.lines().next().unwrap_or_default();
     let version = line.split_whitespace().find(|w| w.starts_with(|c: char| c.is_ascii_digit())).unwrap_or_default().to_owned();
     let id = line.split_whitespace().next().unwrap_or_default().to_lowercase();
     let like = if version.is_empty() { String::new() } else { "rhel".to_owned() };
-    Os { id, like, version, codename: String::new(), pretty: line.to_owned() }
+    OsRelease { id, like, version, codename: String::new(), pretty: line.to_owned() }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fact::testing::printed;
+    use crate::fact::testing::run_shell;
 
     #[test]
-    fn debian_12() {
-        let system = parse(include_str!("../../tests/fixtures/system/debian12.txt")).unwrap();
-        assert_eq!((system.hostname.as_str(), system.os.major(), system.os.family()), ("node1", 12, Some(Family::Apt)));
-        assert_eq!((system.os.codename.as_str(), system.init), ("bookworm", Init::Systemd));
+    fn parses_debian_12() {
+        let system = parse_system(include_str!("../../tests/fixtures/system/debian12.txt")).unwrap();
+        assert_eq!((system.hostname.as_str(), system.os.major(), system.os.family()), ("node1", 12, Some(PackageFamily::Apt)));
+        assert_eq!((system.os.codename.as_str(), system.init), ("bookworm", InitSystem::Systemd));
         assert_eq!((system.memory, system.free_root, system.free_var), (1_009_032 * 1024, 2_831_676 * 1024, 2_831_676 * 1024));
         assert!((system.epoch - 1_764_000_000.25).abs() < 1e-6);
     }
 
     #[test]
-    fn enterprise_linux() {
-        let el7 = parse(include_str!("../../tests/fixtures/system/centos7.txt")).unwrap();
-        assert_eq!((el7.os.family(), el7.os.major()), (Some(Family::Yum), 7));
+    fn parses_enterprise_linux() {
+        let el7 = parse_system(include_str!("../../tests/fixtures/system/centos7.txt")).unwrap();
+        assert_eq!((el7.os.family(), el7.os.major()), (Some(PackageFamily::Yum), 7));
         assert!(el7.free_var > el7.free_root);
-        let el9 = parse(include_str!("../../tests/fixtures/system/rocky9.txt")).unwrap();
-        assert_eq!((el9.os.family(), el9.os.version.as_str()), (Some(Family::Dnf), "9.3"));
-        let el6 = parse(include_str!("../../tests/fixtures/system/centos6.txt")).unwrap();
-        assert_eq!((el6.os.family(), el6.os.version.as_str(), el6.init), (Some(Family::Yum), "6.10", Init::Sysv));
+        let el9 = parse_system(include_str!("../../tests/fixtures/system/rocky9.txt")).unwrap();
+        assert_eq!((el9.os.family(), el9.os.version.as_str()), (Some(PackageFamily::Dnf), "9.3"));
+        let el6 = parse_system(include_str!("../../tests/fixtures/system/centos6.txt")).unwrap();
+        assert_eq!((el6.os.family(), el6.os.version.as_str(), el6.init), (Some(PackageFamily::Yum), "6.10", InitSystem::Sysv));
     }
 
     #[test]
     fn an_unknown_distribution_has_no_family() {
-        assert_eq!(os("ID=alpine\nVERSION_ID=3.20\n").family(), None);
-        assert_eq!(os("").family(), None);
+        assert_eq!(parse_os_release("ID=alpine\nVERSION_ID=3.20\n").family(), None);
+        assert_eq!(parse_os_release("").family(), None);
     }
 
     #[test]
-    fn a_cut_answer_is_an_error() {
-        assert!(parse("node1\n1.5\nsystemd\n").is_err());
-        assert!(parse("node1\n---\n---\n").is_err());
+    fn truncated_output_is_an_error() {
+        assert!(parse_system("node1\n1.5\nsystemd\n").is_err());
+        assert!(parse_system("node1\n---\n---\n").is_err());
     }
 
     #[test]
-    fn the_question_works_here() {
-        let system = parse(&printed(&ask(&["/no/such".to_owned()]).script)).unwrap();
+    fn probe_runs_on_this_machine() {
+        let system = parse_system(&run_shell(&system_probe(&["/no/such".to_owned()]).script)).unwrap();
         assert!(system.memory > 0 && system.free_root > 0 && system.epoch > 1.7e9 && !system.hostname.is_empty());
-        let words: Vec<&str> = system.machine.split(' ').collect();
+        let words: Vec<&str> = system.instance_id.split(' ').collect();
         assert!(words.len() == 3 && words[0].len() == 36 && words[1].parse::<u64>().is_ok(), "{words:?}");
-        assert_eq!(parse(&printed(&ask(&[]).script)).unwrap().machine, system.machine);
+        assert_eq!(parse_system(&run_shell(&system_probe(&[]).script)).unwrap().instance_id, system.instance_id);
     }
 }

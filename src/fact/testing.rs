@@ -1,67 +1,75 @@
-//! What tests of questions share.
+//! Helpers for tests that run probes on this machine. Start with [`run_shell`] and [`FakeNodeDir`].
 
 use std::fmt;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
-/// What a fragment of shell prints on this machine, asked as in a survey: it may return early.
-pub fn printed(script: &str) -> String {
+/// Runs a shell fragment on this machine and returns its standard output. As in a survey, it runs inside a function, so it may `return`
+/// early.
+pub fn run_shell(script: &str) -> String {
     let script = format!("q() {{\n{script}\n}}\nq </dev/null");
     let out = std::process::Command::new("sh").arg("-c").arg(script).env("LC_ALL", "C").output().unwrap();
     String::from_utf8(out.stdout).unwrap()
 }
 
-/// The same of one in which a program hangs for a minute: nobody may wait for that.
-pub fn printed_soon(script: &str) -> String {
+/// Runs a shell fragment like [`run_shell`], and asserts that it finishes within 30 seconds. It is meant for scripts in which a program
+/// hangs for a minute.
+pub fn run_shell_promptly(script: &str) -> String {
     let begin = std::time::Instant::now();
-    let text = printed(script);
+    let text = run_shell(script);
     assert!(begin.elapsed().as_secs() < 30, "{:?}", begin.elapsed());
     text
 }
 
-/// Puts a program of shell into a directory.
-pub fn program(dir: &Path, name: &str, body: &str) {
+/// Writes an executable shell script called `name` into `dir`.
+pub fn write_shell_program(dir: &Path, name: &str, body: &str) {
     let path = dir.join(name);
     std::fs::write(&path, format!("#!/bin/sh\n{body}\n")).unwrap();
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o755)).unwrap();
 }
 
-/// Files and programs that stand in for those of a node. It shows as its path.
-pub struct Folder(tempfile::TempDir);
+/// A temporary directory with files and programs that stand in for those of a node. It is displayed as its path.
+pub struct FakeNodeDir(tempfile::TempDir);
 
-impl Folder {
-    pub fn with(files: &[(&str, &str)]) -> Self {
+impl FakeNodeDir {
+    /// Creates a directory with these files, given as relative path and content.
+    pub fn with_files(files: &[(&str, &str)]) -> Self {
         let folder = Self(tempfile::tempdir().unwrap());
-        files.iter().for_each(|(name, text)| folder.put(name, text));
+        files.iter().for_each(|(name, text)| folder.write(name, text));
         folder
     }
 
+    /// Creates a directory with these executable shell scripts, given as name and body.
     pub fn with_programs(programs: &[(&str, &str)]) -> Self {
-        let folder = Self::with(&[]);
-        programs.iter().for_each(|(name, body)| program(folder.0.path(), name, body));
+        let folder = Self::with_files(&[]);
+        programs.iter().for_each(|(name, body)| write_shell_program(folder.0.path(), name, body));
         folder
     }
 
-    pub fn at(&self, name: &str) -> String {
+    /// Returns the absolute path of `name` in this directory.
+    pub fn path_of(&self, name: &str) -> String {
         format!("{self}/{name}")
     }
 
-    pub fn put(&self, name: &str, content: impl AsRef<[u8]>) {
-        std::fs::write(self.room_for(name), content).unwrap();
+    /// Writes the file `name`, creating its parent directories.
+    pub fn write(&self, name: &str, content: impl AsRef<[u8]>) {
+        std::fs::write(self.create_parent_dirs(name), content).unwrap();
     }
 
-    pub fn link(&self, name: &str, target: &str) {
-        std::os::unix::fs::symlink(target, self.room_for(name)).unwrap();
+    /// Creates the symbolic link `name` to `target`, and its parent directories.
+    pub fn symlink(&self, name: &str, target: &str) {
+        std::os::unix::fs::symlink(target, self.create_parent_dirs(name)).unwrap();
     }
 
-    fn room_for(&self, name: &str) -> PathBuf {
+    /// Creates the parent directories of `name` and returns its absolute path.
+    fn create_parent_dirs(&self, name: &str) -> PathBuf {
         let path = self.0.path().join(name);
         std::fs::create_dir_all(path.parent().unwrap()).unwrap();
         path
     }
 }
 
-impl fmt::Display for Folder {
+impl fmt::Display for FakeNodeDir {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}", self.0.path().display())
     }

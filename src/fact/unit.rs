@@ -1,15 +1,16 @@
-//! systemd units: loaded, active, enabled; all in one `systemctl show`.
+//! Probes whether systemd units are loaded, active and enabled, with a single `systemctl show`. The entry points are [`unit_probe`] and
+//! [`parse_units`].
 
 use std::collections::BTreeMap;
 
-use super::{FactError, Question};
+use super::{FactError, ShellProbe};
 use crate::remote::shell;
 
 const NAME: &str = "units";
 
-/// One unit, in systemd's own words (`man systemctl`, properties of units).
+/// The state of one systemd unit, as `systemctl show` reports it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Unit {
+pub struct UnitFacts {
     /// `loaded`, `not-found`, `masked`…
     pub load: String,
     /// `active`, `inactive`, `failed`, `activating`…
@@ -22,51 +23,53 @@ pub struct Unit {
     pub needs_reload: bool,
 }
 
-impl Unit {
+impl UnitFacts {
     pub fn is_active(&self) -> bool {
         self.active == "active"
     }
 
-    /// Whether it starts at boot.
+    /// Returns whether the unit starts at boot.
     pub fn is_enabled(&self) -> bool {
         self.enabled == "enabled"
     }
 
+    /// Returns whether systemd knows the unit. A unit that was not probed does not exist.
     pub fn exists(&self) -> bool {
         self.load != "not-found" && !self.load.is_empty()
     }
 }
 
-/// Facts of all units asked for, by full name (`keepalived.service`).
+/// The states of all probed units, by full name (`keepalived.service`).
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Units(pub BTreeMap<String, Unit>);
+pub struct UnitFactsByName(pub BTreeMap<String, UnitFacts>);
 
-impl Units {
-    /// A unit by full name; one that was not found or not asked for is all empty.
-    pub fn get(&self, name: &str) -> Unit {
+impl UnitFactsByName {
+    /// Returns the state of the unit with this full name. All fields are empty for a unit that was not reported.
+    pub fn get(&self, name: &str) -> UnitFacts {
         self.0.get(name).cloned().unwrap_or_default()
     }
 }
 
-/// Asks for units by their full names.
-pub fn ask(names: &[String]) -> Question {
+/// Builds the probe for the state of the units with these full names.
+pub fn unit_probe(names: &[String]) -> ShellProbe {
     let show = "systemctl show -p Id,LoadState,ActiveState,SubState,UnitFileState,NeedDaemonReload --";
     // Without a name systemctl would show the manager itself.
-    let mut script = if names.is_empty() { ":\n".to_owned() } else { format!("{show} {}\n", shell::join(names)) };
-    // An instance is enabled by a link of its own. To systemd 219 (Enterprise Linux 7) it is so when any instance of its template is.
+    let mut script = if names.is_empty() { ":\n".to_owned() } else { format!("{show} {}\n", shell::shell_join(names)) };
+    // An instance is enabled by its own link. systemd 219 (Enterprise Linux 7) reports it as enabled if any instance of its template is.
     let instances: Vec<&str> = names.iter().map(String::as_str).filter(|name| name.contains('@')).collect();
     if !instances.is_empty() {
-        let look = "do set -- /etc/systemd/system/*/\"$u\"; [ -L \"$1\" ] || echo \"Off=$u\"; done; echo";
-        script = format!("for u in {}; {look}\n{script}", shell::join(&instances));
+        let check_link = "do set -- /etc/systemd/system/*/\"$u\"; [ -L \"$1\" ] || echo \"Off=$u\"; done; echo";
+        script = format!("for u in {}; {check_link}\n{script}", shell::shell_join(&instances));
     }
-    Question { name: NAME.to_owned(), script }
+    ShellProbe { name: NAME.to_owned(), script }
 }
 
-pub fn parse(answer: &str) -> Result<Units, FactError> {
-    let mut units: BTreeMap<String, Unit> = BTreeMap::new();
-    let mut off = Vec::new();
-    for block in answer.split("\n\n").filter(|b| !b.trim().is_empty()) {
-        let mut unit = Unit::default();
+/// Parses the output of [`unit_probe`]. A template instance without its own link counts as disabled.
+pub fn parse_units(output: &str) -> Result<UnitFactsByName, FactError> {
+    let mut units: BTreeMap<String, UnitFacts> = BTreeMap::new();
+    let mut unlinked_instances = Vec::new();
+    for block in output.split("\n\n").filter(|b| !b.trim().is_empty()) {
+        let mut unit = UnitFacts::default();
         let mut id = String::new();
         for line in block.lines().filter(|l| !l.is_empty()) {
             let (key, value) = line.split_once('=').ok_or_else(|| FactError::new(NAME, "KEY=VALUE", line))?;
@@ -78,7 +81,7 @@ pub fn parse(answer: &str) -> Result<Units, FactError> {
                 "SubState" => unit.sub = value,
                 "UnitFileState" => unit.enabled = value,
                 "NeedDaemonReload" => unit.needs_reload = value == "yes",
-                "Off" => off.push(value),
+                "Off" => unlinked_instances.push(value),
                 _ => {}
             }
         }
@@ -86,37 +89,37 @@ pub fn parse(answer: &str) -> Result<Units, FactError> {
             units.insert(id, unit);
         }
     }
-    for (_, unit) in units.iter_mut().filter(|(name, unit)| unit.is_enabled() && off.contains(name)) {
+    for (_, unit) in units.iter_mut().filter(|(name, unit)| unit.is_enabled() && unlinked_instances.contains(name)) {
         "disabled".clone_into(&mut unit.enabled);
     }
-    Ok(Units(units))
+    Ok(UnitFactsByName(units))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fact::testing::{Folder, printed};
+    use crate::fact::testing::{FakeNodeDir, run_shell};
 
     #[test]
-    fn blocks_become_units() {
+    fn parses_one_unit_per_block() {
         let text = "Id=a.service\nLoadState=loaded\nActiveState=active\nSubState=running\nUnitFileState=enabled\nNeedDaemonReload=no\n\n\
                     Id=b.service\nLoadState=not-found\nActiveState=inactive\nSubState=dead\nUnitFileState=\nNeedDaemonReload=no\n";
-        let units = parse(text).unwrap();
+        let units = parse_units(text).unwrap();
         assert!(units.get("a.service").is_active() && units.get("a.service").is_enabled());
         assert!(!units.get("b.service").exists());
         assert!(!units.get("never-asked.service").exists());
     }
 
-    /// As systemd 219 tells it where only `drbd@other.target` is enabled.
+    /// The fake answers like systemd 219 when only `drbd@other.target` is enabled.
     #[test]
     fn an_instance_is_enabled_by_its_own_link() {
         let names = ["drbd@mfs.target", "drbd@other.target", "a.service"].map(str::to_owned);
-        let dir = Folder::with(&[]);
-        dir.link("multi-user.target.wants/drbd@other.target", "/usr/lib/systemd/system/drbd@.target");
-        let tell =
+        let dir = FakeNodeDir::with_files(&[]);
+        dir.symlink("multi-user.target.wants/drbd@other.target", "/usr/lib/systemd/system/drbd@.target");
+        let fake_systemctl =
             r#"systemctl() { for u do case $u in *.*) printf 'Id=%s\nLoadState=loaded\nUnitFileState=enabled\n\n' "$u" ;; esac; done; }"#;
-        let script = ask(&names).script.replace("/etc/systemd/system", &dir.to_string());
-        let units = parse(&printed(&format!("{tell}\n{script}"))).unwrap();
+        let script = unit_probe(&names).script.replace("/etc/systemd/system", &dir.to_string());
+        let units = parse_units(&run_shell(&format!("{fake_systemctl}\n{script}"))).unwrap();
         let enabled: Vec<&str> = units.0.iter().filter(|(_, unit)| unit.is_enabled()).map(|(name, _)| name.as_str()).collect();
         assert_eq!((units.0.len(), enabled), (3, vec!["a.service", "drbd@other.target"]));
     }

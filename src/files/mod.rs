@@ -1,4 +1,5 @@
-//! Paths of the file system as people write and read them, who may open it, and what a command on the trash means.
+//! Pure logic for the commands that work on files in MooseFS. Start with [`path`], which parses and displays paths; [`access`] chooses an
+//! export, and [`trash`] selects deleted files.
 
 #![cfg_attr(not(test), deny(clippy::disallowed_methods, clippy::disallowed_types))]
 

@@ -1,4 +1,4 @@
-//! What is known of a whole cluster at one moment: each node's state, and the master's word.
+//! A snapshot of the whole cluster: the state of each node and the MooseFS master's report. The entry point is [`ClusterReport`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddrV4};
@@ -7,65 +7,69 @@ use std::sync::Arc;
 use agent_status::UnhealthyReason;
 use serde::Serialize;
 
-use super::local::Local;
+use super::local::NodeLocalState;
 use crate::archive::{LastBackup, LastRehearsal};
 use crate::fact::HostFacts;
-use crate::fact::drbd_status::{DrbdResource, DrbdRole};
-use crate::fact::ha_report::{Lack, Pause, Space};
-use crate::fact::journal::{LastDrill, Switchover};
-use crate::fact::maintenance::{Limit, Limits};
-use crate::inventory::model::{Cluster, Mount, Node, Role, VersionLine};
+use crate::fact::drbd_status::{DrbdResource, DrbdResourceRole};
+use crate::fact::ha_report::{MetadataVolumeSpace, PromotionObstacle, TimedSuspension};
+use crate::fact::journal::{LastDrill, LastSwitchover};
+use crate::fact::maintenance::{MaintenanceExpiries, MaintenanceExpiry};
+use crate::inventory::model::{ClientMount, Cluster, Node, NodeRole, VersionLine};
 use crate::inventory::setting;
-use crate::protocol::{Chunkserver, Disk, MasterReport, Metalogger, Session};
+use crate::protocol::{ChunkserverDisk, ChunkserverInfo, ClientSession, MasterReport, MetaloggerInfo};
 
-/// How long a master keeps an absent client's session unless told otherwise (mfsmaster.cfg, SESSION_SUSTAIN_TIME), seconds.
-const SUSTAIN: u32 = 86_400;
+/// How long the master keeps the session of an absent client by default (`SESSION_SUSTAIN_TIME` in mfsmaster.cfg).
+const DEFAULT_SESSION_SUSTAIN_SECS: u32 = 86_400;
 
-/// A whole cluster at one moment. Its serialised form is that of `mfsctl status --format json`.
+/// A snapshot of the whole cluster. Its serialised form is the output of `mfsctl status --format json`.
 #[derive(Debug, Clone, Serialize)]
 pub struct ClusterReport {
-    /// What the rules hold the facts against.
+    /// The expected state, with which the rules compare the facts.
     #[serde(skip)]
     pub(super) inventory: Cluster,
     pub cluster: String,
     pub vip: Ipv4Addr,
-    /// Where the metadata volume belongs.
+    /// The mount point of the metadata volume.
     pub mount_point: String,
     pub resource: String,
-    /// MooseFS release line wanted.
+    /// The MooseFS release line that the inventory expects.
     pub version_line: VersionLine,
     /// How many witnesses hold votes.
     pub witnesses: usize,
     /// All nodes, in inventory order.
     pub nodes: Vec<NodeView>,
-    pub master: MasterAnswer,
-    /// The operator's clock when it was asked, seconds since 1970; 0 when nobody noted it.
-    pub asked_at: i64,
+    pub master: MasterQueryResult,
+    /// The time of the snapshot by the operator's clock, in seconds since 1970. 0 if it was not recorded.
+    #[serde(rename = "asked_at")]
+    pub observed_at: i64,
     /// Seconds for which the master keeps the session of an absent client (SESSION_SUSTAIN_TIME).
     pub session_sustain: u32,
     /// What is known of backups, rehearsals and switchovers; `None` where that was not looked up.
-    pub records: Option<Records>,
+    pub records: Option<OperationRecords>,
 }
 
-/// What was done lately, as far as it is noted anywhere that was looked at.
+/// The most recent backup, restore rehearsal, switchover and drill that are recorded in the places that were searched.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
-pub struct Records {
+pub struct OperationRecords {
     pub backup: Option<LastBackup>,
-    /// The last time metadata was restored for trial.
+    /// The most recent trial restore of the metadata.
     pub rehearsal: Option<LastRehearsal>,
-    pub switchover: Option<Switchover>,
+    pub switchover: Option<LastSwitchover>,
     pub drill: Option<LastDrill>,
-    /// Where backups and rehearsals are noted.
-    pub looked_for_backups: String,
-    /// Where switchovers were looked for: this machine's journal, and the masters that could be asked.
-    pub looked_for_switchovers: Vec<String>,
+    /// The place where backups and rehearsals are recorded.
+    #[serde(rename = "looked_for_backups")]
+    pub backup_location: String,
+    /// The places that were searched for switchovers: this machine's journal and the reachable masters.
+    #[serde(rename = "looked_for_switchovers")]
+    pub switchover_sources: Vec<String>,
 }
 
+/// The MooseFS master's report, or the reason why it did not answer.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[serde(rename_all = "lowercase", tag = "answer")]
-pub enum MasterAnswer {
+pub enum MasterQueryResult {
     Answered {
-        /// Node through which it was asked.
+        /// The node through which the master was queried.
         through: String,
         address: Ipv4Addr,
         report: Box<MasterReport>,
@@ -87,36 +91,36 @@ pub enum MasterQueryError {
     Failed(String),
 }
 
-/// One node at one moment. `None` means not known: the node was not reached, or it has no such role.
+/// A snapshot of one node. `None` in a field means unknown: the node was not reached, or it does not have that role.
 ///
-/// Its fields are what is shown, in JSON or on a screen. What only a rule wants to know gets none: the rule reads `facts`.
+/// The fields hold what is displayed, in JSON or on the screen. Data that only a rule needs gets no field; the rule reads it from `facts`.
 #[derive(Debug, Clone, Serialize)]
 pub struct NodeView {
     pub name: String,
     pub address: Ipv4Addr,
-    pub roles: BTreeSet<Role>,
-    /// All that it answered; empty where it was not asked. Secrets are among the contents of its files.
+    pub roles: BTreeSet<NodeRole>,
+    /// All facts of the node, or empty facts if it was not surveyed. The file contents in them include secrets.
     #[serde(skip)]
     pub facts: Arc<HostFacts>,
     /// Whether it was removed from the cluster.
     #[serde(skip)]
-    pub left: bool,
-    /// Whether it could be asked.
+    pub removed: bool,
+    /// Whether the node could be surveyed.
     pub reachable: bool,
-    /// Why not.
+    /// Why the node could not be surveyed.
     pub unreachable_reason: Option<String>,
-    /// What to do about it, where the reason tells.
+    /// How to make the node reachable, if the reason suggests a remedy.
     #[serde(skip)]
     pub unreachable_fix: Option<String>,
-    /// What `uname -n` says.
+    /// The output of `uname -n`.
     pub uname: Option<String>,
-    /// Its clock less the operator's, milliseconds.
+    /// The node's clock minus the operator's, in milliseconds.
     pub clock_offset_ms: Option<i64>,
     /// Masters: whether the virtual address is on an interface.
     pub vip_present: Option<bool>,
     /// Masters: the DRBD resource; `None` also when it is not up.
     pub drbd: Option<DrbdResource>,
-    /// Masters: the kernel's last word about a refused connection.
+    /// Masters: the kernel's most recent message about a refused DRBD connection.
     pub drbd_log: Option<String>,
     /// Masters: whether the metadata volume is mounted at its place.
     pub volume_mounted: Option<bool>,
@@ -124,42 +128,45 @@ pub struct NodeView {
     pub master_running: Option<bool>,
     /// Masters: whether the MooseFS master would start at boot.
     pub master_enabled: Option<bool>,
-    /// Masters: what the takeover agent says of this node.
-    pub agent: Option<AgentView>,
-    /// Masters: when maintenances of chunkservers end by themselves.
-    #[serde(skip_serializing_if = "Limits::is_empty")]
-    pub limits: Limits,
+    /// Masters: the HA agent's report about this node.
+    pub agent: Option<HaAgentView>,
+    /// Masters: when the maintenance modes of chunkservers end automatically.
+    #[serde(skip_serializing_if = "MaintenanceExpiries::is_empty")]
+    #[serde(rename = "limits")]
+    pub maintenance_expiries: MaintenanceExpiries,
     /// Masters: the last switchover in the journal kept there.
     #[serde(skip)]
-    pub switchover: Option<Switchover>,
+    pub switchover: Option<LastSwitchover>,
     /// Masters: the last drill in the journal kept there.
     #[serde(skip)]
     pub drill: Option<LastDrill>,
     /// Metaloggers: whether the daemon runs.
     pub metalogger_running: Option<bool>,
-    /// Metaloggers: what they have of the metadata.
-    pub metalogger_copy: Option<CopyView>,
+    /// Metaloggers: the state of their copy of the metadata.
+    pub metalogger_copy: Option<MetaloggerCopyView>,
     /// Chunkservers: whether the daemon runs.
     pub chunkserver_running: Option<bool>,
     /// Chunkservers: data directories the inventory wants.
-    pub disks_wanted: Vec<String>,
-    /// Chunkservers: disks as the daemon tells them.
-    pub disks: Option<Vec<Disk>>,
+    #[serde(rename = "disks_wanted")]
+    pub expected_disks: Vec<String>,
+    /// Chunkservers: the disks that the daemon reports.
+    pub disks: Option<Vec<ChunkserverDisk>>,
     /// Chunkservers: why the disks are not known.
-    pub disks_reason: Option<String>,
+    #[serde(rename = "disks_reason")]
+    pub disks_unknown_reason: Option<String>,
     /// Clients: the mounts the inventory wants.
     pub mounts: Vec<MountView>,
-    /// Its own files, units and packages, held against the inventory.
+    /// The node's own files, units and packages, compared with the inventory.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub local: Option<Local>,
+    pub local: Option<NodeLocalState>,
 }
 
-/// What a takeover agent says of its node.
+/// The HA agent's report about its node.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct AgentView {
+pub struct HaAgentView {
     /// Whether the node may serve, or take over.
     pub healthy: bool,
-    /// Its words.
+    /// The agent's description of its state.
     pub note: String,
     /// Why the node is unhealthy; `None` if it is healthy or the agent does not run.
     #[serde(skip)]
@@ -167,33 +174,34 @@ pub struct AgentView {
     /// Whether the agent runs and its node holds the witnesses' votes.
     #[serde(skip)]
     pub holds_votes: bool,
-    pub hold: Option<Pause>,
+    pub hold: Option<TimedSuspension>,
     /// Space of the metadata volume, on the active node.
-    pub space: Option<Space>,
-    /// On a healthy standby: what a promotion would lack, by its own look and by keepalived's state.
-    pub lacks: Vec<Lack>,
+    pub space: Option<MetadataVolumeSpace>,
+    /// On a healthy standby: what would prevent a promotion, according to its own readiness check and the state of keepalived.
+    #[serde(rename = "lacks")]
+    pub obstacles: Vec<PromotionObstacle>,
 }
 
-impl AgentView {
+impl HaAgentView {
     /// Whether an operator has stopped the node.
     pub fn is_stopped_by_operator(&self) -> bool {
         self.unhealthy_reason == Some(UnhealthyReason::StoppedByOperator)
     }
 
-    /// Whether the node may serve or take over, and lacks nothing for it.
-    pub fn ready(&self) -> bool {
-        self.healthy && self.lacks.is_empty()
+    /// Returns whether the node is healthy and nothing would prevent its promotion.
+    pub fn is_ready(&self) -> bool {
+        self.healthy && self.obstacles.is_empty()
     }
 }
 
-/// What a metalogger has of the metadata. Ages are by its node's clock.
+/// The state of a metalogger's copy of the metadata. Ages are measured with the clock of its node.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
-pub struct CopyView {
+pub struct MetaloggerCopyView {
     /// The id after the last change it has: the version a restore from it reaches.
     pub next_change: Option<u64>,
     /// Seconds since it received a change.
     pub change_age: Option<i64>,
-    /// Version of its whole copy, from which a restore begins.
+    /// The version of its full copy of the metadata, from which a restore starts.
     pub saved_version: Option<u64>,
     /// Seconds since that was downloaded.
     pub saved_age: Option<i64>,
@@ -202,42 +210,46 @@ pub struct CopyView {
     pub oldest_age: Option<i64>,
 }
 
-impl CopyView {
-    /// Changes the master has made and this copy has not; both were asked at nearly, not exactly, the same time.
-    pub fn behind(&self, master: u64) -> Option<u64> {
-        self.next_change.map(|next| master.saturating_sub(next))
+impl MetaloggerCopyView {
+    /// Returns how many of the master's changes this copy lacks, or `None` if its last change is unknown. The number is approximate,
+    /// because the two versions were not read at exactly the same time.
+    pub fn changes_behind(&self, master_version: u64) -> Option<u64> {
+        self.next_change.map(|next| master_version.saturating_sub(next))
     }
 }
 
+/// A mount that the inventory expects on a client, and its observed state.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct MountView {
     pub path: String,
-    /// Folder of the file system.
-    pub folder: String,
-    /// Whether it is mounted, or systemd mounts it as soon as somebody looks: the master has no session of it then.
+    /// The MooseFS directory that is mounted.
+    #[serde(rename = "folder")]
+    pub directory: String,
+    /// Whether the path is mounted, or systemd mounts it on first access. In the second case the master has no session for it.
     pub mounted: Option<bool>,
     /// Whether it answered within the survey's time limit.
-    pub answers: Option<bool>,
-    /// Whether the master surely serves it, though it may see the client at another address than the inventory's.
+    #[serde(rename = "answers")]
+    pub responds: Option<bool>,
+    /// Whether the master certainly serves this mount, even though it may see the client at another address than the inventory's.
     #[serde(skip)]
     pub served: bool,
 }
 
-/// What the master answered a node and at which address, or why there is no answer.
+/// The address at which the master answered and its report, or the reason why it did not answer.
 pub type MasterReply = Result<(Ipv4Addr, Box<MasterReport>), MasterQueryError>;
 
-/// An answer of the master through one node: its name, whether it has the virtual address, and the answer.
-pub type ReplyThrough = (String, Option<bool>, MasterReply);
+/// A reply of the master that was obtained through one node: the node's name, whether it holds the virtual IP, and the reply.
+pub type MasterReplyViaNode = (String, Option<bool>, MasterReply);
 
-impl MasterAnswer {
+impl MasterQueryResult {
     /// Creates the answer for a master that could not be queried for `reason`.
     pub fn silent(reason: impl Into<String>) -> Self {
         Self::Silent { reason: MasterQueryError::Failed(reason.into()) }
     }
 
-    /// The one that counts of several: that through the holder of the virtual address when both masters answer. `None`
-    /// when there is none.
-    pub fn choose(mut replies: Vec<ReplyThrough>) -> Option<Self> {
+    /// Selects the authoritative reply. A report is preferred to an error, and if both masters answer, the one through the holder of the
+    /// virtual IP wins. Returns `None` if there are no replies.
+    pub fn from_replies(mut replies: Vec<MasterReplyViaNode>) -> Option<Self> {
         replies.sort_by_key(|(_, vip, reply)| (reply.is_err(), *vip != Some(true)));
         Some(match replies.into_iter().next()? {
             (through, _, Ok((address, report))) => Self::Answered { through, address, report },
@@ -247,15 +259,15 @@ impl MasterAnswer {
 }
 
 impl NodeView {
-    /// A node of the inventory of which nothing is known yet, taken as reached.
+    /// Creates the view of an inventory node that counts as reachable and of which nothing else is known yet.
     pub fn new(node: &Node) -> Self {
-        let mount = |m: &Mount| MountView { path: m.path.clone(), folder: m.folder.clone(), ..MountView::default() };
+        let mount = |m: &ClientMount| MountView { path: m.path.clone(), directory: m.folder.clone(), ..MountView::default() };
         Self {
             name: node.name.clone(),
             address: node.address,
             roles: node.roles.clone(),
             facts: Arc::default(),
-            left: false,
+            removed: false,
             reachable: true,
             unreachable_reason: None,
             unreachable_fix: None,
@@ -268,44 +280,44 @@ impl NodeView {
             master_running: None,
             master_enabled: None,
             agent: None,
-            limits: Limits::new(),
+            maintenance_expiries: MaintenanceExpiries::new(),
             switchover: None,
             drill: None,
             metalogger_running: None,
             metalogger_copy: None,
             chunkserver_running: None,
-            disks_wanted: node.disks.iter().map(|d| d.path.clone()).collect(),
+            expected_disks: node.disks.iter().map(|d| d.path.clone()).collect(),
             disks: None,
-            disks_reason: None,
+            disks_unknown_reason: None,
             mounts: node.mounts.iter().filter(|m| m.present).map(mount).collect(),
             local: None,
         }
     }
 
-    /// A node that could not be asked.
+    /// Creates the view of a node that could not be surveyed.
     pub fn unreachable(node: &Node, reason: impl Into<String>) -> Self {
         Self { reachable: false, unreachable_reason: Some(reason.into()), ..Self::new(node) }
     }
 
-    pub fn is(&self, role: Role) -> bool {
+    pub fn has_role(&self, role: NodeRole) -> bool {
         self.roles.contains(&role)
     }
 
-    /// Whether it is Primary of the metadata volume; `None` when that is not known.
+    /// Returns whether the node is DRBD Primary of the metadata volume, or `None` if that is unknown.
     pub fn is_primary(&self) -> Option<bool> {
         match &self.drbd {
-            Some(drbd) => Some(drbd.role == DrbdRole::Primary),
-            // drbdsetup of DRBD 9 may hang while the device works, and only a Primary's can be mounted.
+            Some(drbd) => Some(drbd.role == DrbdResourceRole::Primary),
+            // DRBD 9's drbdsetup may hang while the device works. Only a Primary can mount the device, so the mount decides.
             None => self.reachable.then_some(self.volume_mounted == Some(true)),
         }
     }
 }
 
 impl ClusterReport {
-    /// Joins what was learnt of the nodes and from the master.
-    pub fn new(cluster: &Cluster, nodes: Vec<NodeView>, master: MasterAnswer) -> Self {
+    /// Combines the views of the nodes with the master's status.
+    pub fn new(cluster: &Cluster, nodes: Vec<NodeView>, master: MasterQueryResult) -> Self {
         const KEY: &str = "SESSION_SUSTAIN_TIME";
-        let sustain = cluster.moosefs.master.get(KEY).and_then(|text| setting::number(cluster.moosefs.version, KEY, text));
+        let sustain = cluster.moosefs.master.get(KEY).and_then(|text| setting::effective_number(cluster.moosefs.version, KEY, text));
         Self {
             inventory: cluster.clone(),
             cluster: cluster.name.clone(),
@@ -316,89 +328,94 @@ impl ClusterReport {
             witnesses: cluster.ha.witnesses.len(),
             nodes,
             master,
-            asked_at: 0,
-            session_sustain: sustain.and_then(|seconds| seconds.try_into().ok()).unwrap_or(SUSTAIN),
+            observed_at: 0,
+            session_sustain: sustain.and_then(|seconds| seconds.try_into().ok()).unwrap_or(DEFAULT_SESSION_SUSTAIN_SECS),
             records: None,
         }
     }
 
+    /// Returns the view of the node with this name.
     pub fn node(&self, name: &str) -> Option<&NodeView> {
         self.nodes.iter().find(|n| n.name == name)
     }
 
-    /// A node as the inventory has it.
-    pub(super) fn wanted(&self, node: &NodeView) -> Option<&Node> {
+    /// Returns the inventory's definition of a node.
+    pub(super) fn inventory_node(&self, node: &NodeView) -> Option<&Node> {
         self.inventory.node(&node.name)
     }
 
-    /// Nodes with a role, in inventory order; without those that were removed and are still in the inventory.
-    pub fn with_role(&self, role: Role) -> impl Iterator<Item = &NodeView> {
-        self.nodes.iter().filter(move |n| n.is(role) && !n.left)
+    /// Returns the nodes with this role, in inventory order. Nodes that were removed from the cluster but are still in the inventory are
+    /// left out.
+    pub fn with_role(&self, role: NodeRole) -> impl Iterator<Item = &NodeView> {
+        self.nodes.iter().filter(move |n| n.has_role(role) && !n.removed)
     }
 
-    /// The nodes that answered, each with the state of its own files, units and disks.
-    pub fn locals(&self) -> impl Iterator<Item = (&NodeView, &Local)> {
+    /// Returns the nodes that were surveyed, each with the state of its own files, units and disks.
+    pub fn local_states(&self) -> impl Iterator<Item = (&NodeView, &NodeLocalState)> {
         self.nodes.iter().filter_map(|n| Some((n, n.local.as_ref()?)))
     }
 
-    /// The masters among them.
-    pub fn master_locals(&self) -> impl Iterator<Item = (&NodeView, &Local)> {
-        self.locals().filter(|(n, _)| n.is(Role::Master))
+    /// Returns the masters that were surveyed, each with the state of its own files, units and disks.
+    pub fn master_local_states(&self) -> impl Iterator<Item = (&NodeView, &NodeLocalState)> {
+        self.local_states().filter(|(n, _)| n.has_role(NodeRole::Master))
     }
 
-    /// What the master reported, if it answered.
+    /// Returns the MooseFS master's report, or `None` if it did not answer.
     pub fn master_report(&self) -> Option<&MasterReport> {
         match &self.master {
-            MasterAnswer::Answered { report, .. } => Some(report),
-            MasterAnswer::Silent { .. } => None,
+            MasterQueryResult::Answered { report, .. } => Some(report),
+            MasterQueryResult::Silent { .. } => None,
         }
     }
 
-    /// Whether a connection that the master sees from `address` comes from this node. The holder of the
-    /// virtual address speaks to itself from that address; a master that cannot be asked may be the holder.
-    pub fn comes_from(&self, node: &NodeView, address: Ipv4Addr) -> bool {
-        let may_hold = |n: &NodeView| n.is(Role::Master) && n.vip_present.is_none();
+    /// Returns whether a connection that the master sees from `address` comes from `node`.
+    ///
+    /// The holder of the virtual IP connects to itself from that address. If no node is known to hold it, a master that could not be
+    /// surveyed counts as the holder.
+    pub fn is_source_address(&self, node: &NodeView, address: Ipv4Addr) -> bool {
+        let may_hold = |n: &NodeView| n.has_role(NodeRole::Master) && n.vip_present.is_none();
         let held = self.nodes.iter().any(|n| n.vip_present == Some(true));
         address == node.address || (address == self.vip && (node.vip_present == Some(true) || (!held && may_hold(node))))
     }
 
-    /// The session of a node's mount, one with a connection if there is one.
-    pub fn session(&self, node: &NodeView, path: &str) -> Option<&Session> {
-        let mine = self.master_report()?.sessions.iter().filter(|s| self.comes_from(node, s.address) && s.mount_point == path);
-        mine.max_by_key(|s| s.connections)
+    /// Returns the master's session for the node's mount at `path`, preferring a connected session.
+    pub fn session(&self, node: &NodeView, path: &str) -> Option<&ClientSession> {
+        let sessions = self.master_report()?.sessions.iter().filter(|s| self.is_source_address(node, s.address) && s.mount_point == path);
+        sessions.max_by_key(|s| s.connections)
     }
 
-    /// The master's entry of a chunkserver, by the node's address.
-    pub fn chunkserver(&self, node: &NodeView) -> Option<&Chunkserver> {
-        let mut all = self.master_report()?.chunkservers.iter().filter(|s| self.comes_from(node, s.address));
-        let first = all.next()?;
-        // the same address may also have an old entry under another port: a connected one counts
-        if first.connected { Some(first) } else { all.find(|s| s.connected).or(Some(first)) }
+    /// Returns the master's entry for the node's chunkserver, which is found by address.
+    pub fn chunkserver(&self, node: &NodeView) -> Option<&ChunkserverInfo> {
+        let mut entries = self.master_report()?.chunkservers.iter().filter(|s| self.is_source_address(node, s.address));
+        let first = entries.next()?;
+        // The same address may also have an old entry under another port. A connected entry takes precedence.
+        if first.connected { Some(first) } else { entries.find(|s| s.connected).or(Some(first)) }
     }
 
-    /// Whether the master sees the node's chunkserver connected.
-    pub fn serves_chunks(&self, node: &NodeView) -> bool {
+    /// Returns whether the node's chunkserver is connected to the master.
+    pub fn is_chunkserver_connected(&self, node: &NodeView) -> bool {
         self.chunkserver(node).is_some_and(|s| s.connected)
     }
 
-    /// Chunkservers of the inventory that the master does not see connected.
-    pub fn away_chunkservers(&self) -> impl Iterator<Item = &NodeView> {
-        self.with_role(Role::Chunkserver).filter(|node| !self.serves_chunks(node))
+    /// Returns the chunkservers of the inventory that the master does not report as connected.
+    pub fn disconnected_chunkservers(&self) -> impl Iterator<Item = &NodeView> {
+        self.with_role(NodeRole::Chunkserver).filter(|node| !self.is_chunkserver_connected(node))
     }
 
-    /// Chunkservers that the master knows and the inventory does not.
-    pub fn unknown_chunkservers(&self) -> impl Iterator<Item = &Chunkserver> {
-        let all = self.master_report().into_iter().flat_map(|told| told.chunkservers.iter());
-        all.filter(move |s| !self.with_role(Role::Chunkserver).any(|n| self.comes_from(n, s.address)))
+    /// Returns the chunkservers that the master knows but the inventory does not.
+    pub fn unknown_chunkservers(&self) -> impl Iterator<Item = &ChunkserverInfo> {
+        let all = self.master_report().into_iter().flat_map(|master_report| master_report.chunkservers.iter());
+        all.filter(move |s| !self.with_role(NodeRole::Chunkserver).any(|n| self.is_source_address(n, s.address)))
     }
 
-    /// What to do where a master still has an earlier virtual address, and none the inventory's.
-    pub fn vip_to_move(&self) -> Option<String> {
-        let masters: Vec<&NodeView> = self.nodes.iter().filter(|n| n.is(Role::Master) && n.reachable).collect();
-        let old = masters.iter().find_map(|n| n.local.as_ref()?.earlier_addresses.first())?;
-        // `provision` does not reach the takeover's settings while a master cannot be seen.
-        let away = self.nodes.iter().find(|n| n.is(Role::Master) && !n.reachable);
-        let when = away.map_or_else(String::new, |n| format!(" when {} is back", n.name));
+    /// Returns advice if a master still holds a previous virtual IP and no reachable master holds the inventory's. Otherwise returns
+    /// `None`.
+    pub fn pending_vip_change_fix(&self) -> Option<String> {
+        let masters: Vec<&NodeView> = self.nodes.iter().filter(|n| n.has_role(NodeRole::Master) && n.reachable).collect();
+        let old = masters.iter().find_map(|n| n.local.as_ref()?.previous_vips.first())?;
+        // `provision` does not get as far as the HA agent's settings while a master is unreachable.
+        let unreachable = self.nodes.iter().find(|n| n.has_role(NodeRole::Master) && !n.reachable);
+        let when = unreachable.map_or_else(String::new, |n| format!(" when {} is back", n.name));
         masters.iter().all(|n| n.vip_present == Some(false)).then(|| {
             format!(
                 "{old} is still in use: if `vip` was changed in the inventory, run `mfsctl provision`{when}; if somebody else changed it, \
@@ -407,40 +424,42 @@ impl ClusterReport {
         })
     }
 
-    /// What to do where a node looks for the master at an earlier virtual address that is still there. The node alone must not change: the
-    /// standby may take over the earlier one.
-    pub fn vip_half_moved(&self, named: Ipv4Addr) -> Option<String> {
-        let has = |n: &NodeView| n.local.as_ref().is_some_and(|local| local.earlier_addresses.contains(&named));
+    /// Returns advice for a node that resolves the master's name to `resolved`, if that is a previous virtual IP which a master still
+    /// holds.
+    ///
+    /// That node must not be changed on its own, because the standby may take over the previous address.
+    pub fn unfinished_vip_change_fix(&self, resolved: Ipv4Addr) -> Option<String> {
+        let holds_address = |n: &NodeView| n.local.as_ref().is_some_and(|local| local.previous_vips.contains(&resolved));
         let finish = || "`mfsctl provision` finishes the change of the virtual address".to_owned();
-        self.nodes.iter().any(has).then(|| self.vip_to_move().unwrap_or_else(finish))
+        self.nodes.iter().any(holds_address).then(|| self.pending_vip_change_fix().unwrap_or_else(finish))
     }
 
-    /// The master's entry of a metalogger: it has one while that is connected.
-    pub fn metalogger(&self, node: &NodeView) -> Option<&Metalogger> {
-        self.master_report()?.metaloggers.iter().find(|m| self.comes_from(node, m.address))
+    /// Returns the master's entry for the node's metalogger. The entry only exists while the metalogger is connected.
+    pub fn metalogger(&self, node: &NodeView) -> Option<&MetaloggerInfo> {
+        self.master_report()?.metaloggers.iter().find(|m| self.is_source_address(node, m.address))
     }
 
-    /// Chunkservers the master knows by the name of their node, or by address where the inventory has none. One beside the active
-    /// master may have connected from the virtual address.
+    /// Returns the name of the node with this address, or the address as text if the inventory has no such node. The virtual IP maps to its
+    /// holder, because a chunkserver on the active master's machine may connect from it.
     pub fn name_of(&self, address: Ipv4Addr) -> String {
-        let there = |n: &&NodeView| n.address == address || (address == self.vip && n.vip_present == Some(true));
-        self.nodes.iter().find(there).map_or_else(|| address.to_string(), |n| n.name.clone())
+        let has_address = |n: &&NodeView| n.address == address || (address == self.vip && n.vip_present == Some(true));
+        self.nodes.iter().find(has_address).map_or_else(|| address.to_string(), |n| n.name.clone())
     }
 
-    /// When the maintenance of a chunkserver ends by itself: the first end that a master keeps.
-    pub fn limit_of(&self, server: &Chunkserver) -> Option<&Limit> {
-        let key = SocketAddrV4::new(server.registered, server.port);
-        self.nodes.iter().filter_map(|n| n.limits.get(&key)).min_by_key(|l| l.left)
+    /// Returns when the chunkserver's maintenance mode ends automatically: the earliest expiry that a master has recorded.
+    pub fn maintenance_expiry(&self, server: &ChunkserverInfo) -> Option<&MaintenanceExpiry> {
+        let key = SocketAddrV4::new(server.registered_address, server.port);
+        self.nodes.iter().filter_map(|n| n.maintenance_expiries.get(&key)).min_by_key(|l| l.seconds_left)
     }
 
-    /// A chunkserver in maintenance: its name, and by whom, why and how long, as far as a master keeps that.
-    pub fn kept(&self, server: &Chunkserver) -> String {
+    /// Describes a chunkserver in maintenance mode: its name and, if a master has recorded them, who set the mode, why, and when it ends.
+    pub fn describe_maintenance(&self, server: &ChunkserverInfo) -> String {
         let name = self.name_of(server.address);
-        let limit = self.limit_of(server).map(|l| format!(" (by {}: {}; ends {})", l.by, l.note, l.remaining()));
-        name + &limit.unwrap_or_default()
+        let details = self.maintenance_expiry(server).map(|l| format!(" (by {}: {}; ends {})", l.started_by, l.note, l.format_remaining()));
+        name + &details.unwrap_or_default()
     }
 
-    /// Clock offsets less their median, by node: the operator's own clock does not matter.
+    /// Returns each node's clock offset minus the median of all offsets, so that the operator's own clock does not matter.
     pub fn clock_skew_ms(&self) -> BTreeMap<&str, i64> {
         let mut offsets: Vec<i64> = self.nodes.iter().filter_map(|n| n.clock_offset_ms).collect();
         offsets.sort_unstable();
@@ -451,17 +470,17 @@ impl ClusterReport {
 
 #[cfg(test)]
 mod tests {
-    use crate::health::testing::heard;
+    use crate::health::testing::report_from_master_only;
     use crate::inventory::model::VersionLine;
-    use crate::step::testing::World;
+    use crate::step::testing::StepFixture;
 
     #[test]
-    fn how_long_a_session_is_kept_is_read_as_the_master_reads_it() {
+    fn session_sustain_time_is_parsed_like_the_master_does() {
         for (version, text, seconds) in [(VersionLine::V4, "2h", 7200), (VersionLine::V3, "2h", 60), (VersionLine::V4, "1 day", 86_400)] {
-            let mut world = World::new();
+            let mut world = StepFixture::new();
             world.cluster.moosefs.version = version;
             world.cluster.moosefs.master.insert("SESSION_SUSTAIN_TIME".into(), text.into());
-            assert_eq!(heard(&world, None).session_sustain, seconds, "{text}");
+            assert_eq!(report_from_master_only(&world, None).session_sustain, seconds, "{text}");
         }
     }
 }

@@ -1,103 +1,110 @@
-//! What `doctor` finds beyond `status`: every rule of the survey and of the takeover's layers told once, and rules about
-//! what only it asks: clocks, ports, MTU, units in force, what provision would still change.
+//! The diagnosis of `mfsctl doctor`. The entry point is [`evaluate_doctor_rules`].
+//!
+//! It merges the findings of `status` and of the HA agents without duplicates, and adds rules for what only `doctor` probes: names, ports,
+//! MTU, the effective unit settings, and what `provision` would still change.
 
-mod beyond;
+mod extra_rules;
 mod growth;
-mod guards;
+mod security;
 
 use std::collections::BTreeMap;
 
 use super::catalogue::{node, pair, takeover};
-use super::ports::Attempt;
-use super::takeover::Layers;
+use super::ha_agent::NamedAgentReport;
+use super::ports::PortProbe;
 use super::vip_conflict::VipUsage;
-use super::{ClusterReport, Finding, Found, Severity};
-use crate::fact::checkup::Checkup;
+use super::{ClusterReport, Finding, Findings, Severity};
+use crate::fact::checkup::CheckupFacts;
 use crate::inventory::model::Cluster;
-use crate::step::{ClusterState, Refusal};
+use crate::step::{ClusterState, StepRefusal};
 
-const RULE: &str = "doctor";
+const DOCTOR_RULE: &str = "doctor";
 
-/// What provision would still do on a node.
+/// How a node differs from the inventory: what `mfsctl provision` would still do there.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Drift {
+pub struct InventoryDrift {
     pub node: String,
-    /// Stages with something to do, and what, in words.
+    /// The stages that have work to do, each with the descriptions of its actions.
     pub stages: Vec<(String, Vec<String>)>,
-    /// Why it would not go on.
-    pub refused: Option<Refusal>,
+    /// Why `provision` would refuse the node.
+    pub refusal: Option<StepRefusal>,
 }
 
+/// Everything that `mfsctl doctor` has observed.
 pub struct DoctorContext<'a> {
     pub cluster: &'a Cluster,
-    /// What `status` knows.
+    /// The snapshot that `mfsctl status` uses too.
     pub report: &'a ClusterReport,
     /// The survey's facts.
     pub state: &'a ClusterState,
-    /// The takeover's layers on both masters.
-    pub layers: &'a [Layers],
-    /// What only doctor asked, by node, or why it could not.
-    pub examined: &'a BTreeMap<String, Result<Checkup, String>>,
-    pub attempts: &'a [Attempt],
-    /// What provision would do.
-    pub drift: &'a [Drift],
+    /// The reports of the HA agents on both masters.
+    pub agent_reports: &'a [NamedAgentReport],
+    /// The facts that only `doctor` collects, by node, or the reason why they could not be collected.
+    pub checkups: &'a BTreeMap<String, Result<CheckupFacts, String>>,
+    pub port_probes: &'a [PortProbe],
+    /// What `provision` would still do on each node.
+    pub drift: &'a [InventoryDrift],
     /// Bytes by which mfsmaster's memory grows a day.
     pub memory_growth: Option<u64>,
     /// The result of the ARP probes for the virtual IP.
     pub vip_usage: &'a VipUsage,
 }
 
-/// All findings, the worst first; nothing is told twice.
-pub fn judge(seen: &DoctorContext) -> Vec<Finding> {
-    let mut all = super::judge(seen.report);
-    let layers = super::takeover::judge(seen.layers);
-    let new: Vec<Finding> = layers.into_iter().filter(|f| !all.iter().any(|known| same(known, f))).collect();
-    all.extend(new);
-    // Each node that was examined has looked the name up.
-    all.retain(|f| f.id != Some(node::VIP_NAME_WRONG.id) || !matches!(seen.examined.get(&f.subject), Some(Ok(_))));
-    all.extend(super::ports::judge(seen.report, seen.attempts));
-    all.extend(beyond(seen));
-    all.sort_by_key(|f| std::cmp::Reverse(f.severity));
-    all
+/// Applies all rules of `mfsctl doctor` and returns the findings without duplicates, the most severe first.
+pub fn evaluate_doctor_rules(context: &DoctorContext) -> Vec<Finding> {
+    let mut findings = super::evaluate_health(context.report);
+    let agent_findings = super::ha_agent::evaluate_agent_reports(context.agent_reports);
+    let additional: Vec<Finding> =
+        agent_findings.into_iter().filter(|f| !findings.iter().any(|known| is_duplicate_finding(known, f))).collect();
+    findings.extend(additional);
+    // A node with a checkup has resolved the virtual IP's name itself, and that result replaces the survey's.
+    findings.retain(|f| f.id != Some(node::VIP_NAME_WRONG.id) || !matches!(context.checkups.get(&f.subject), Some(Ok(_))));
+    findings.extend(super::ports::evaluate_port_probes(context.report, context.port_probes));
+    findings.extend(evaluate_extra_rules(context));
+    findings.sort_by_key(|f| std::cmp::Reverse(f.severity));
+    findings
 }
 
-/// Whether the takeover's layers tell what the survey told: the same of the same subject, or another word for the same
-/// connection of DRBD.
-fn same(known: &Finding, layer: &Finding) -> bool {
-    let connection = known.rule == "drbd-connection" && known.severity > Severity::Ok;
-    let of_drbd = layer.id.is_some_and(|id| id.starts_with("drbd-"));
-    let off = known.id == Some(node::MASTER_UNREACHABLE.id) && layer.id == Some(takeover::TAKEOVER_UNASKED.id);
-    // Only the survey knows how much room the next metadata needs.
-    let space = known.id == Some(takeover::VOLUME_FULL.id) && layer.id == Some(takeover::VOLUME_LOW.id);
-    known.subject == layer.subject && (known.id == layer.id || (connection && of_drbd) || off || space)
+/// Returns whether a finding from an HA agent's report repeats one from the survey: the same id for the same subject, or another finding
+/// about the same DRBD connection, unreachable master or full volume.
+fn is_duplicate_finding(survey_finding: &Finding, agent_finding: &Finding) -> bool {
+    let connection = survey_finding.rule == "drbd-connection" && survey_finding.severity > Severity::Ok;
+    let of_drbd = agent_finding.id.is_some_and(|id| id.starts_with("drbd-"));
+    let unreachable = survey_finding.id == Some(node::MASTER_UNREACHABLE.id) && agent_finding.id == Some(takeover::TAKEOVER_UNASKED.id);
+    // Only the survey knows how much space the next metadata save needs.
+    let space = survey_finding.id == Some(takeover::VOLUME_FULL.id) && agent_finding.id == Some(takeover::VOLUME_LOW.id);
+    survey_finding.subject == agent_finding.subject
+        && (survey_finding.id == agent_finding.id || (connection && of_drbd) || unreachable || space)
 }
 
-/// Whether `--fix` repairs it: the steps of playbook doctor-fix act on what the survey saw.
-pub fn fixable(finding: &Finding) -> bool {
+/// Returns whether `mfsctl doctor --fix` repairs this finding. The steps of the playbook `doctor-fix` act on the survey's facts, so
+/// findings that come from a checkup do not qualify.
+pub fn is_auto_fixable(finding: &Finding) -> bool {
     let ids = [pair::MASTER_AT_BOOT, node::NOT_AT_BOOT, node::UNITS_STALE, node::SECRET_READABLE, node::LEFTOVERS].map(|e| e.id);
-    finding.rule != RULE && finding.id.is_some_and(|id| ids.contains(&id))
+    finding.rule != DOCTOR_RULE && finding.id.is_some_and(|id| ids.contains(&id))
 }
 
-fn beyond(seen: &DoctorContext) -> Vec<Finding> {
-    let mut found = Found { rule: RULE, findings: Vec::new() };
-    for (name, examined) in seen.examined {
-        match examined {
+/// Applies the rules that only `doctor` has, except those for ports.
+fn evaluate_extra_rules(context: &DoctorContext) -> Vec<Finding> {
+    let mut findings = Findings { rule: DOCTOR_RULE, items: Vec::new() };
+    for (name, result) in context.checkups {
+        match result {
             Ok(checkup) => {
-                let Some(node) = seen.cluster.node(name) else { continue };
-                beyond::node(seen, node, checkup, &mut found);
-                guards::node(seen, node, checkup, &mut found);
+                let Some(node) = context.cluster.node(name) else { continue };
+                extra_rules::check_node(context, node, checkup, &mut findings);
+                security::check_firewall_and_selinux(context, node, checkup, &mut findings);
             }
             Err(reason) => {
-                found.say(&node::NOT_EXAMINED, name, format!("could not be examined: {reason}"), "an answer");
+                findings.add(&node::NOT_EXAMINED, name, format!("could not be examined: {reason}"), "an answer");
             }
         }
     }
-    beyond::network(seen, &mut found);
-    seen.vip_usage.add_finding(seen.cluster.vip.address, &mut found);
-    beyond::exposed(seen, &mut found);
-    beyond::drift(seen, &mut found);
-    growth::ends(seen, &mut found);
-    found.findings
+    extra_rules::check_mtu(context, &mut findings);
+    context.vip_usage.add_finding(context.cluster.vip.address, &mut findings);
+    extra_rules::check_unauthenticated_access(context, &mut findings);
+    extra_rules::check_inventory_drift(context, &mut findings);
+    growth::check_capacity_forecast(context, &mut findings);
+    findings.items
 }
 
 #[cfg(test)]

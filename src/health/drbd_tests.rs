@@ -1,20 +1,21 @@
-//! What `status` says of DRBD 9: in every state that 9.1 to 9.3 have a word for, and in those recorded on the lab.
+//! Tests the findings of `mfsctl status` for DRBD 9: in every state that 9.1 to 9.3 can report, and in the states recorded in the lab.
 
 use serde_json::{Value, json};
 
-use super::testing::{drbd, healthy};
+use super::testing::{drbd_resource, healthy_report};
 use super::*;
 use crate::fact::drbd_status::{self, DrbdResource};
 
-const RULES: [&str; 3] = ["drbd-connection", "drbd-disk", "drbd-io"];
+const DRBD_RULES: [&str; 3] = ["drbd-connection", "drbd-disk", "drbd-io"];
 
-/// The faults that DRBD's rules find of a node.
-fn faults(report: &ClusterReport, node: &str) -> Vec<Finding> {
-    judge(report).into_iter().filter(|f| f.subject == node && RULES.contains(&f.rule) && f.id.is_some()).collect()
+/// Returns the problems that the DRBD rules find on a node.
+fn drbd_problems(report: &ClusterReport, node: &str) -> Vec<Finding> {
+    evaluate_health(report).into_iter().filter(|f| f.subject == node && DRBD_RULES.contains(&f.rule) && f.id.is_some()).collect()
 }
 
-/// A healthy Primary's answer with other values: `key=value …`, by the keys of `drbdsetup status --json`.
-fn nine(changes: &str) -> DrbdResource {
+/// Returns the status of a healthy DRBD 9 Primary with some values changed. `changes` is a list of `key=value` with the keys of `drbdsetup
+/// status --json`.
+fn drbd9_resource(changes: &str) -> DrbdResource {
     let mut text = json!([{
         "name": "mfs", "role": "Primary", "suspended": false, "suspended-user": false, "suspended-no-data": false,
         "suspended-fencing": false, "suspended-quorum": false, "force-io-failures": false,
@@ -33,10 +34,11 @@ fn nine(changes: &str) -> DrbdResource {
         *text.pointer_mut(place).unwrap() = serde_json::from_str::<Value>(value).unwrap_or_else(|_| json!(value));
     }
     let text = format!("{text:#}").replace("\"-inf\"", "-inf").replace("\"-nan\"", "-nan");
-    drbd_status::parse("version: 9.3.3 (api:2/proto:118-124)\n", &text).unwrap().resources.remove(0)
+    drbd_status::parse_drbd_status("version: 9.3.3 (api:2/proto:118-124)\n", &text).unwrap().resources.remove(0)
 }
 
-/// Values, in which `*` stands for each of the words that follow; then the one finding, and a part of its message or fix.
+/// Test cases: the changed values, the words that replace `*` in them one at a time, the expected finding, and a part of its message or
+/// fix.
 const STATES: &[(&str, &str, &str, &str)] = &[
     ("connection-state=*", "Connected", "", ""),
     ("connection-state=* replication-state=Off", "StandAlone", "critical drbd-standalone", "does not try to connect"),
@@ -86,45 +88,45 @@ const STATES: &[(&str, &str, &str, &str)] = &[
 ];
 
 #[test]
-fn every_state_of_nine_is_judged_and_explained() {
-    for (values, words, wanted, part) in STATES {
+fn every_drbd9_state_is_rated_and_explained() {
+    for (values, words, expected, part) in STATES {
         for changes in words.split(' ').map(|word| values.replace('*', word)) {
-            let mut report = healthy();
-            report.node_mut("node1").drbd = Some(nine(&changes));
-            let found = faults(&report, "node1");
-            let ids: Vec<String> = found.iter().map(|f| format!("{} {}", f.severity.word(), f.id.unwrap())).collect();
-            assert_eq!(ids.join(", "), *wanted, "{changes}");
-            assert!(found.iter().all(|f| f.message.contains(part) || f.fix.contains(part)), "{changes}: {found:?}");
+            let mut report = healthy_report();
+            report.node_mut("node1").drbd = Some(drbd9_resource(&changes));
+            let findings = drbd_problems(&report, "node1");
+            let ids: Vec<String> = findings.iter().map(|f| format!("{} {}", f.severity.as_str(), f.id.unwrap())).collect();
+            assert_eq!(ids.join(", "), *expected, "{changes}");
+            assert!(findings.iter().all(|f| f.message.contains(part) || f.fix.contains(part)), "{changes}: {findings:?}");
         }
     }
 }
 
 #[test]
-fn the_roles_of_nine_say_who_serves() {
-    for (own, peer, wanted) in [
+fn drbd9_roles_determine_the_primary_finding() {
+    for (own, peer, expected) in [
         ("Primary", "Secondary", None),
         ("Secondary", "Secondary", Some("drbd-no-primary")),
         ("Secondary", "Unknown", Some("drbd-no-primary")),
         ("Secondary", "Primary", Some("drbd-primary-unseen")),
     ] {
-        let mut report = healthy();
-        report.node_mut("node1").drbd = Some(nine(&format!("role={own} peer-role={peer}")));
-        report.node_mut("node2").drbd = Some(nine("role=Secondary peer-role=Unknown"));
-        assert_eq!(judge(&report).iter().find(|f| f.rule == "drbd-primary").unwrap().id, wanted, "{own}/{peer}");
+        let mut report = healthy_report();
+        report.node_mut("node1").drbd = Some(drbd9_resource(&format!("role={own} peer-role={peer}")));
+        report.node_mut("node2").drbd = Some(drbd9_resource("role=Secondary peer-role=Unknown"));
+        assert_eq!(evaluate_health(&report).iter().find(|f| f.rule == "drbd-primary").unwrap().id, expected, "{own}/{peer}");
     }
 }
 
 #[test]
-fn eight_tells_the_same_reasons_for_a_pause() {
+fn drbd8_and_drbd9_report_the_same_pause_reasons() {
     for (flags, reasons) in [("r-----", "no"), ("r---a-", "no"), ("rapu--", "user"), ("r-p---", "peer"), ("rap---", "dependency")] {
-        let eight = drbd(&format!("cs:PausedSyncS ro:Primary/Secondary ds:UpToDate/Inconsistent C {flags}"));
-        assert_eq!(eight.paused_by, nine(&format!("resync-suspended={reasons}")).paused_by, "{flags}");
+        let eight = drbd_resource(&format!("cs:PausedSyncS ro:Primary/Secondary ds:UpToDate/Inconsistent C {flags}"));
+        assert_eq!(eight.paused_by, drbd9_resource(&format!("resync-suspended={reasons}")).paused_by, "{flags}");
     }
 }
 
 #[test]
-fn masters_that_refuse_each_other_for_a_known_reason_have_no_split_brain() {
-    for (log, module, wanted) in [
+fn refusal_with_known_cause_is_not_reported_as_split_brain() {
+    for (log, module, expected) in [
         ("incompatible DRBD dialects: I support 110-121, peer supports 86-101", "8.4.11", "drbd-versions-refuse"),
         ("", "9.1.7", "drbd-versions-refuse"),
         ("The peer's device size is too small! (8 < 16 sectors); demote me first!", "8.4.11", "drbd-peer-too-small"),
@@ -132,33 +134,34 @@ fn masters_that_refuse_each_other_for_a_known_reason_have_no_split_brain() {
         ("Split-Brain detected during attach but unresolved, dropping connection!", "8.4.11", "split-brain"),
         ("", "8.4.11", "split-brain"),
     ] {
-        let mut report = healthy();
+        let mut report = healthy_report();
         for node in ["node1", "node2"] {
-            report.node_mut(node).drbd = Some(nine("connection-state=StandAlone replication-state=Off"));
+            report.node_mut(node).drbd = Some(drbd9_resource("connection-state=StandAlone replication-state=Off"));
         }
         let node = report.node_mut("node2");
         node.drbd_log = (!log.is_empty()).then(|| log.to_owned());
         node.local.as_mut().unwrap().drbd_version = Some(module.to_owned());
-        for found in [faults(&report, "node1"), faults(&report, "node2")] {
-            assert_eq!(found[0].id, Some(wanted), "{log}");
-            assert_eq!(found[0].message.contains("may be a split brain"), wanted == "split-brain", "{found:?}");
+        for findings in [drbd_problems(&report, "node1"), drbd_problems(&report, "node2")] {
+            assert_eq!(findings[0].id, Some(expected), "{log}");
+            assert_eq!(findings[0].message.contains("may be a split brain"), expected == "split-brain", "{findings:?}");
         }
     }
 }
 
-/// Each file is what `drbdsetup status --json` printed on a master with 9.3.3; the other master is taken for healthy.
+/// Each file holds the output of `drbdsetup status --json` on a master with DRBD 9.3.3. The other master is assumed to be healthy.
 #[test]
 fn every_recorded_state_of_nine() {
     let dir = std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/tests/fixtures/drbd/9.3.3")).unwrap();
     let mut table = String::new();
     for path in dir.map(|entry| entry.unwrap().path()).collect::<std::collections::BTreeSet<_>>() {
-        let told = drbd_status::parse("", &std::fs::read_to_string(&path).unwrap()).unwrap().resources.pop();
-        let node = if told.as_ref().is_some_and(|r| r.role == drbd_status::DrbdRole::Primary) { "node1" } else { "node2" };
-        table += &format!("{}: in sync: {}\n", path.file_stem().unwrap().display(), told.as_ref().is_some_and(DrbdResource::in_sync));
-        let mut report = healthy();
-        report.node_mut(node).drbd = told;
-        for found in faults(&report, node) {
-            table += &format!("  {} {}: {}\n", found.severity.word(), found.id.unwrap(), found.message);
+        let resource = drbd_status::parse_drbd_status("", &std::fs::read_to_string(&path).unwrap()).unwrap().resources.pop();
+        let node = if resource.as_ref().is_some_and(|r| r.role == drbd_status::DrbdResourceRole::Primary) { "node1" } else { "node2" };
+        table +=
+            &format!("{}: in sync: {}\n", path.file_stem().unwrap().display(), resource.as_ref().is_some_and(DrbdResource::is_in_sync));
+        let mut report = healthy_report();
+        report.node_mut(node).drbd = resource;
+        for finding in drbd_problems(&report, node) {
+            table += &format!("  {} {}: {}\n", finding.severity.as_str(), finding.id.unwrap(), finding.message);
         }
     }
     insta::assert_snapshot!(table);

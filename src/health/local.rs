@@ -1,5 +1,5 @@
-//! A node's own files, units and packages, held against the inventory, as `mfsctl status --format json` shows them.
-//! No secret is in it.
+//! A node's own files, units and packages, compared with the inventory, as `mfsctl status --format json` shows them. The entry point is
+//! [`NodeLocalState::from_facts`]. The result contains no secrets.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -9,28 +9,33 @@ use serde::Serialize;
 use crate::fact::HostFacts;
 use crate::fact::capability;
 use crate::fact::file::FileFact;
-use crate::fact::moosefs::{DAEMONS, Header};
-use crate::fact::mount::Mounted;
+use crate::fact::moosefs::{DAEMON_UNITS, MetadataHeader};
+use crate::fact::mount::MountEntry;
 use crate::inventory::layout;
-use crate::inventory::layout::moosefs as mfs;
-use crate::inventory::layout::takeover as ha;
-use crate::inventory::model::{Cluster, Node, Role};
-use crate::step::lifecycle::doctor::{not_at_boot, readable_secrets, stale_units};
-use crate::step::moosefs::chunk_disk::{named_disk, unmounted_disks};
-use crate::step::moosefs::mfs_keys::setting;
-use crate::step::takeover::ha::{GENERATION, SCRIPT, WITNESS_SCRIPT, address, generation, program};
+use crate::inventory::layout::high_availability as ha_layout;
+use crate::inventory::layout::moosefs as moosefs_layout;
+use crate::inventory::model::{Cluster, Node, NodeRole};
+use crate::step::ha_agent::installation::{
+    GENERATION_LINE, HA_WRAPPER_SCRIPT, WITNESS_WRAPPER_SCRIPT, node_program, old_vip, script_generation,
+};
+use crate::step::lifecycle::doctor::{running_but_disabled_units, units_needing_daemon_reload, world_readable_secret_files};
+use crate::step::moosefs::chunk_disk::{parse_hdd_line_path, unmounted_disks};
+use crate::step::moosefs::daemon_config::read_setting;
 
-/// A node's own state. Lists are empty, and options `None`, where the node has no such role.
+/// The state of a node's own files, units and packages. Lists are empty and options are `None` if the node does not have the role that they
+/// belong to.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
-pub struct Local {
+pub struct NodeLocalState {
     /// Masters: metadata found in the DATA_PATH while the volume is not mounted over it.
     pub stale_metadata: Vec<String>,
-    /// Masters: what else lies directly under the mount point then.
+    /// Masters: the entries directly under the mount point while the volume is not mounted.
     pub under_mount_point: Vec<String>,
     /// Masters: `metadata.mfs.empty` is in the DATA_PATH.
-    pub template: bool,
+    #[serde(rename = "template")]
+    pub has_metadata_template: bool,
     /// Masters: files with saved metadata in the package's own directory.
-    pub elsewhere: Vec<String>,
+    #[serde(rename = "elsewhere")]
+    pub metadata_in_package_dir: Vec<String>,
     /// Masters: size of the logical volume, bytes.
     pub volume_bytes: Option<u64>,
     /// Masters: version of the DRBD module loaded.
@@ -39,36 +44,42 @@ pub struct Local {
     pub drbd_secret_matches: Option<bool>,
     /// Masters: CHANGELOG_SAVE_MODE as written; empty when the file has none.
     pub changelog_mode: Option<String>,
-    /// Masters: the version that cannot flush changes before it answers, in a sentence.
+    /// Masters: a sentence about the installed version, if that cannot flush changes to disk before it acknowledges them.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub unsynced: Option<String>,
-    /// Masters: the version with which changelogs grow without end.
+    #[serde(rename = "unsynced")]
+    pub unsynced_changes_reason: Option<String>,
+    /// Masters: the installed version, if that never rotates its changelogs.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub never_rotates: Option<String>,
+    #[serde(rename = "never_rotates")]
+    pub non_rotating_version: Option<String>,
     /// Masters: mfsmaster.cfg is there and mfsexports.cfg is not.
     pub exports_missing: bool,
-    /// Masters: agent and worker of the takeover, and keepalived, where they do not run.
+    /// Masters: which of the HA agent, its worker and keepalived are not running.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub stopped_units: Vec<String>,
-    /// Masters: earlier virtual addresses that are still there.
+    /// Masters: previous virtual IPs that are still on an interface.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub earlier_addresses: Vec<Ipv4Addr>,
+    #[serde(rename = "earlier_addresses")]
+    pub previous_vips: Vec<Ipv4Addr>,
     /// Chunkservers: whether the AUTH_CODE in its file is the inventory's.
     pub auth_matches: Option<bool>,
     /// Chunkservers: how many directories mfshdd.cfg names.
-    pub directories: Option<usize>,
+    #[serde(rename = "directories")]
+    pub directory_count: Option<usize>,
     /// Chunkservers: directories with a device of their own that are not mounted.
     pub unmounted_disks: Vec<String>,
-    /// Daemons told another master than the inventory's, by file.
-    pub master_hosts: BTreeMap<String, String>,
+    /// The `MASTER_HOST` of daemons that are configured with another master than the inventory's, by configuration file.
+    #[serde(rename = "master_hosts")]
+    pub wrong_master_hosts: BTreeMap<String, String>,
     /// Bytes free of `/`, `/var`, and of `/run` where that is a file system of its own.
-    pub free: BTreeMap<String, u64>,
-    /// Those of `/` and `/var` that take no writes.
+    #[serde(rename = "free")]
+    pub free_bytes: BTreeMap<String, u64>,
+    /// Which of `/` and `/var` are mounted read-only.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub read_only: Vec<String>,
     /// Files with secrets that everybody may read.
     pub readable_secrets: Vec<String>,
-    /// Lines of fstab, from 1, with an export's password.
+    /// The numbers of the fstab lines that contain an export's password, counted from 1.
     pub fstab_passwords: Vec<usize>,
     /// Scripts that are not this version's: older ones, or changed by hand.
     pub old_scripts: Vec<String>,
@@ -79,20 +90,22 @@ pub struct Local {
     pub not_at_boot: Vec<String>,
     /// Daemons that run outside their units.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub strays: Vec<Stray>,
+    #[serde(rename = "strays")]
+    pub stray_daemons: Vec<StrayDaemonView>,
     /// Units whose changed files systemd has not read.
     pub stale_units: Vec<String>,
-    /// Marks of work begun and not finished.
-    pub pending: BTreeSet<String>,
+    /// The markers of work that was begun but not finished.
+    #[serde(rename = "pending")]
+    pub pending_markers: BTreeSet<String>,
     /// Temporary files that interrupted runs left.
     pub leftovers: BTreeSet<String>,
     /// Versions of MooseFS packages, by package.
     pub installed: BTreeMap<String, String>,
 }
 
-/// A daemon that somebody started by hand.
+/// A daemon that was started by hand, outside its systemd unit.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Stray {
+pub struct StrayDaemonView {
     /// Its name: `mfsmaster`, `keepalived`…
     pub process: String,
     pub pid: u32,
@@ -100,158 +113,177 @@ pub struct Stray {
     pub unit: &'static str,
 }
 
-impl Local {
-    /// A node as its facts show it.
-    pub fn of(cluster: &Cluster, node: &Node, facts: &HostFacts) -> Self {
-        let (old_scripts, newer_scripts) = other_scripts(facts);
+impl NodeLocalState {
+    /// Derives the state from a node's facts and the inventory.
+    pub fn from_facts(cluster: &Cluster, node: &Node, facts: &HostFacts) -> Self {
+        let (old_scripts, newer_scripts) = find_mismatched_scripts(facts);
         let mut local = Self {
-            free: free(facts),
-            read_only: read_only(facts),
-            readable_secrets: readable_secrets(cluster, node, facts),
-            fstab_passwords: fstab_passwords(facts.files.content(mfs::FSTAB).unwrap_or_default()),
+            free_bytes: free_bytes_by_path(facts),
+            read_only: read_only_system_mounts(facts),
+            readable_secrets: world_readable_secret_files(cluster, node, facts),
+            fstab_passwords: find_fstab_password_lines(facts.files.content(moosefs_layout::FSTAB).unwrap_or_default()),
             old_scripts,
             newer_scripts,
-            not_at_boot: not_at_boot(cluster, node, facts),
-            strays: strays(cluster, node, facts),
-            stale_units: stale_units(facts),
-            pending: facts.pending.iter().filter(|mark| *mark != ha::MARK_COMPARE).cloned().collect(),
+            not_at_boot: running_but_disabled_units(cluster, node, facts),
+            stray_daemons: find_stray_daemons(cluster, node, facts),
+            stale_units: units_needing_daemon_reload(facts),
+            pending_markers: facts.pending.iter().filter(|marker| *marker != ha_layout::DRBD_COMPARE_MARKER).cloned().collect(),
             leftovers: facts.leftovers.clone(),
-            installed: installed(facts),
-            master_hosts: master_hosts(cluster, node, facts),
+            installed: moosefs_package_versions(facts),
+            wrong_master_hosts: find_wrong_master_hosts(cluster, node, facts),
             ..Self::default()
         };
-        if node.is(Role::Master) {
-            local.master(cluster, node, facts);
+        if node.has_role(NodeRole::Master) {
+            local.fill_master_fields(cluster, node, facts);
         }
-        if node.is(Role::Chunkserver) {
-            local.chunkserver(cluster, node, facts);
+        if node.has_role(NodeRole::Chunkserver) {
+            local.fill_chunkserver_fields(cluster, node, facts);
         }
         local
     }
 
-    fn master(&mut self, cluster: &Cluster, node: &Node, facts: &HostFacts) {
+    /// Fills in the fields that apply to masters.
+    fn fill_master_fields(&mut self, cluster: &Cluster, node: &Node, facts: &HostFacts) {
         let data = &facts.moosefs.data;
-        if facts.mounts.at(&cluster.mount_point).is_none() {
-            self.stale_metadata = data.metadata().map(str::to_owned).collect();
-            let listed = facts.mounts.listed.get(&cluster.mount_point).map(Vec::as_slice).unwrap_or_default();
+        if facts.mounts.mounted_at(&cluster.mount_point).is_none() {
+            self.stale_metadata = data.master_file_names().map(str::to_owned).collect();
+            let listed = facts.mounts.dir_entries.get(&cluster.mount_point).map(Vec::as_slice).unwrap_or_default();
             let names: BTreeSet<&String> = facts.moosefs.under_mount_point.iter().chain(listed).collect();
             self.under_mount_point = names.into_iter().cloned().collect();
         }
-        // Before that keepalived has its package's own configuration, and must not be started.
-        let is_set_up = facts.units.get(ha::HA_UNIT).exists();
+        // Until the HA agent is installed, keepalived has its package's default configuration and must not be started.
+        let is_set_up = facts.units.get(ha_layout::HA_UNIT).exists();
         let stopped = |unit: &&str| {
             let fact = facts.units.get(unit);
-            // One that was started by hand works, and is told as such.
-            is_set_up && fact.exists() && !fact.is_active() && facts.moosefs.in_the_way(unit, &fact).is_none()
+            // A daemon that was started by hand works, and it gets a finding of its own.
+            is_set_up && fact.exists() && !fact.is_active() && facts.moosefs.process_blocking_unit(unit, &fact).is_none()
         };
-        self.stopped_units = [ha::HA_AGENT_UNIT, ha::HA_UNIT, ha::KEEPALIVED_UNIT].into_iter().filter(stopped).map(str::to_owned).collect();
-        self.earlier_addresses = address::left_over(cluster, node, facts);
-        self.template = data.files.contains_key("metadata.mfs.empty");
-        let saved = |(path, header): (&String, &Header)| matches!(header, Header::Saved { .. }).then(|| path.clone());
-        self.elsewhere = facts.moosefs.elsewhere.iter().filter_map(saved).collect();
+        self.stopped_units = [ha_layout::HA_AGENT_UNIT, ha_layout::HA_UNIT, ha_layout::KEEPALIVED_UNIT]
+            .into_iter()
+            .filter(stopped)
+            .map(str::to_owned)
+            .collect();
+        self.previous_vips = old_vip::leftover_vips(cluster, node, facts);
+        self.has_metadata_template = data.files.contains_key("metadata.mfs.empty");
+        let saved = |(path, header): (&String, &MetadataHeader)| matches!(header, MetadataHeader::Saved { .. }).then(|| path.clone());
+        self.metadata_in_package_dir = facts.moosefs.default_dir_headers.iter().filter_map(saved).collect();
         self.volume_bytes = facts.drbd.bytes;
         self.drbd_version = facts.drbd.status.version.clone();
-        let resource = facts.files.content(&ha::drbd_resource(cluster));
-        self.drbd_secret_matches = resource.and_then(shared_secret).map(|found| found == cluster.drbd.secret.expose());
-        let config = facts.files.content(mfs::MASTER_CFG);
-        self.changelog_mode = config.map(|text| setting(text, "CHANGELOG_SAVE_MODE").unwrap_or_default().to_owned());
-        let lack = facts.lack(&capability::SYNCED_CHANGES);
-        self.unsynced = lack.map(|lack| format!("{lack}: {}", lack.capability.without));
-        let version = facts.version_of(capability::Program::Master);
-        self.never_rotates = version.filter(|version| capability::never_rotates(*version)).map(|version| version.to_string());
-        self.exports_missing = config.is_some() && facts.files.get(mfs::EXPORTS_CFG) == Some(&FileFact::Missing);
+        let resource = facts.files.content(&ha_layout::drbd_resource_file(cluster));
+        self.drbd_secret_matches = resource.and_then(parse_shared_secret).map(|secret| secret == cluster.drbd.secret.expose());
+        let config = facts.files.content(moosefs_layout::MASTER_CFG);
+        self.changelog_mode = config.map(|text| read_setting(text, "CHANGELOG_SAVE_MODE").unwrap_or_default().to_owned());
+        let lack = facts.missing_capability(&capability::SYNCED_CHANGES);
+        self.unsynced_changes_reason = lack.map(|lack| format!("{lack}: {}", lack.capability.without));
+        let version = facts.version_of(capability::ExternalProgram::Master);
+        self.non_rotating_version =
+            version.filter(|version| capability::master_never_rotates_changelogs(*version)).map(|version| version.to_string());
+        self.exports_missing = config.is_some() && facts.files.get(moosefs_layout::EXPORTS_CFG) == Some(&FileFact::Missing);
     }
 
-    fn chunkserver(&mut self, cluster: &Cluster, node: &Node, facts: &HostFacts) {
-        let config = facts.files.content(mfs::CHUNKSERVER_CFG);
-        self.auth_matches = config.map(|text| setting(text, "AUTH_CODE") == Some(cluster.moosefs.auth.expose()));
-        self.directories = facts.files.content(mfs::HDD_CFG).map(|text| entries(text).count());
-        if self.directories.is_some() {
+    /// Fills in the fields that apply to chunkservers.
+    fn fill_chunkserver_fields(&mut self, cluster: &Cluster, node: &Node, facts: &HostFacts) {
+        let config = facts.files.content(moosefs_layout::CHUNKSERVER_CFG);
+        self.auth_matches = config.map(|text| read_setting(text, "AUTH_CODE") == Some(cluster.moosefs.auth.expose()));
+        self.directory_count = facts.files.content(moosefs_layout::HDD_CFG).map(|text| hdd_cfg_entries(text).count());
+        if self.directory_count.is_some() {
             self.unmounted_disks = unmounted_disks(node, facts);
         }
     }
 }
 
-/// Lines of mfshdd.cfg that count.
-fn entries(hdd: &str) -> impl Iterator<Item = &str> {
-    hdd.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'))
+/// Returns the lines of mfshdd.cfg that are neither empty nor comments.
+fn hdd_cfg_entries(hdd_cfg: &str) -> impl Iterator<Item = &str> {
+    hdd_cfg.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'))
 }
 
-/// The directories that a chunkserver's mfshdd.cfg names.
-pub fn named_disks(facts: &HostFacts) -> impl Iterator<Item = &str> {
-    entries(facts.files.content(mfs::HDD_CFG).unwrap_or_default()).filter_map(named_disk)
+/// Returns the directories that a chunkserver's mfshdd.cfg lists.
+pub fn configured_disk_paths(facts: &HostFacts) -> impl Iterator<Item = &str> {
+    hdd_cfg_entries(facts.files.content(moosefs_layout::HDD_CFG).unwrap_or_default()).filter_map(parse_hdd_line_path)
 }
 
-/// The secret in a DRBD resource's file.
-fn shared_secret(text: &str) -> Option<&str> {
+/// Extracts the value of `shared-secret` from a DRBD resource file.
+fn parse_shared_secret(text: &str) -> Option<&str> {
     let line = text.lines().map(str::trim).find_map(|l| l.strip_prefix("shared-secret"))?;
     Some(line.trim().trim_end_matches(';').trim().trim_matches('"'))
 }
 
-/// Mount options with a password (man mfsmount: `mfspassword`, `mfsmd5pass`), on lines of MooseFS.
-fn fstab_passwords(fstab: &str) -> Vec<usize> {
-    let has = |line: &str| {
+/// Returns the numbers, counted from 1, of the MooseFS lines in fstab that have a password option (`mfspassword` or `mfsmd5pass`, see man
+/// mfsmount).
+fn find_fstab_password_lines(fstab: &str) -> Vec<usize> {
+    let has_password = |line: &str| {
         let fields: Vec<&str> = line.split_whitespace().collect();
-        let ours = fields.first().is_some_and(|f| f.contains("mfs")) || fields.get(2).is_some_and(|f| *f == "moosefs");
+        let is_moosefs = fields.first().is_some_and(|f| f.contains("mfs")) || fields.get(2).is_some_and(|f| *f == "moosefs");
         let secret = |option: &str| ["mfspassword=", "mfsmd5pass="].iter().any(|s| option.starts_with(s));
-        ours && fields.iter().any(|field| field.split(',').any(secret))
+        is_moosefs && fields.iter().any(|field| field.split(',').any(secret))
     };
-    fstab.lines().enumerate().filter(|(_, l)| !l.trim_start().starts_with('#') && has(l)).map(|(at, _)| at + 1).collect()
+    fstab.lines().enumerate().filter(|(_, l)| !l.trim_start().starts_with('#') && has_password(l)).map(|(index, _)| index + 1).collect()
 }
 
-fn free(facts: &HostFacts) -> BTreeMap<String, u64> {
+/// Returns the free bytes of `/`, `/var` and, if it was measured, `/run`.
+fn free_bytes_by_path(facts: &HostFacts) -> BTreeMap<String, u64> {
     let disks = [("/".to_owned(), facts.system.free_root), ("/var".to_owned(), facts.system.free_var)];
     let run = facts.system.free.get("/run").map(|free| ("/run".to_owned(), *free));
     disks.into_iter().chain(run).collect()
 }
 
-fn read_only(facts: &HostFacts) -> Vec<String> {
-    let refuses = |path: &&str| facts.mounts.at(path).is_some_and(Mounted::is_read_only);
-    ["/", "/var"].into_iter().filter(refuses).map(str::to_owned).collect()
+/// Returns which of `/` and `/var` are mounted read-only.
+fn read_only_system_mounts(facts: &HostFacts) -> Vec<String> {
+    let is_read_only = |path: &&str| facts.mounts.mounted_at(path).is_some_and(MountEntry::is_read_only);
+    ["/", "/var"].into_iter().filter(is_read_only).map(str::to_owned).collect()
 }
 
-fn strays(cluster: &Cluster, node: &Node, facts: &HostFacts) -> Vec<Stray> {
-    let units = layout::units(cluster, node);
-    let ours = DAEMONS.into_iter().filter(|(_, unit)| units.iter().any(|own| own == unit));
+/// Returns the daemons of the node's roles that run outside their systemd units.
+fn find_stray_daemons(cluster: &Cluster, node: &Node, facts: &HostFacts) -> Vec<StrayDaemonView> {
+    let units = layout::managed_units(cluster, node);
+    let expected_daemons = DAEMON_UNITS.into_iter().filter(|(_, unit)| units.iter().any(|own| own == unit));
     let stray = |(_, unit): (&str, &'static str)| {
-        let found = facts.moosefs.in_the_way(unit, &facts.units.get(unit))?;
-        Some(Stray { process: found.name.clone(), pid: found.pid, unit })
+        let process = facts.moosefs.process_blocking_unit(unit, &facts.units.get(unit))?;
+        Some(StrayDaemonView { process: process.name.clone(), pid: process.pid, unit })
     };
-    ours.filter_map(stray).collect()
+    expected_daemons.filter_map(stray).collect()
 }
 
-/// Scripts that are not this version's: those that are older or changed, and those of a newer one.
-fn other_scripts(facts: &HostFacts) -> (Vec<String>, Vec<String>) {
+/// Returns the paths of the HA and witness scripts that differ from this version's: first those that are older or edited, then those of a
+/// newer mfsctl. The first list includes the node program if a current script calls another version of it.
+fn find_mismatched_scripts(facts: &HostFacts) -> (Vec<String>, Vec<String>) {
     let (mut old, mut newer) = (Vec::new(), Vec::new());
-    let scripts = [(ha::HA_SCRIPT, SCRIPT), (ha::WITNESS_SCRIPT, WITNESS_SCRIPT)];
-    for (path, wanted) in scripts {
-        let Some(found) = facts.files.content(path).filter(|found| *found != wanted) else { continue };
-        let list = if generation(found) > generation(GENERATION) { &mut newer } else { &mut old };
+    let scripts = [(ha_layout::HA_SCRIPT, HA_WRAPPER_SCRIPT), (ha_layout::WITNESS_SCRIPT, WITNESS_WRAPPER_SCRIPT)];
+    for (path, expected) in scripts {
+        let Some(actual) = facts.files.content(path).filter(|actual| *actual != expected) else { continue };
+        let list = if script_generation(actual) > script_generation(GENERATION_LINE) { &mut newer } else { &mut old };
         list.push(path.to_owned());
     }
-    let calls_it = scripts.into_iter().any(|(path, wanted)| facts.files.content(path) == Some(wanted));
-    if calls_it && facts.program.version.as_deref() != Some(program::VERSION) {
-        old.push(ha::HA_PROGRAM.to_owned());
+    let has_current_script = scripts.into_iter().any(|(path, expected)| facts.files.content(path) == Some(expected));
+    if has_current_script && facts.node_program.version.as_deref() != Some(node_program::VERSION) {
+        old.push(ha_layout::HA_PROGRAM.to_owned());
     }
     (old, newer)
 }
 
-fn installed(facts: &HostFacts) -> BTreeMap<String, String> {
-    let ours = facts.packages.installed.iter().filter(|(name, _)| name.starts_with("moosefs-"));
-    ours.map(|(name, version)| (name.clone(), version.clone())).collect()
+/// Returns the versions of the installed MooseFS packages, by package name.
+fn moosefs_package_versions(facts: &HostFacts) -> BTreeMap<String, String> {
+    let packages = facts.packages.installed.iter().filter(|(name, _)| name.starts_with("moosefs-"));
+    packages.map(|(name, version)| (name.clone(), version.clone())).collect()
 }
 
-fn master_hosts(cluster: &Cluster, node: &Node, facts: &HostFacts) -> BTreeMap<String, String> {
-    let right = |host: &str, settings: &crate::inventory::model::Settings| {
-        host == cluster.vip.name || host == cluster.vip.address.to_string() || settings.get("MASTER_HOST").is_some_and(|own| own == host)
+/// Returns, by configuration file, each `MASTER_HOST` that is neither the virtual IP, its name, nor the inventory's explicit setting.
+fn find_wrong_master_hosts(cluster: &Cluster, node: &Node, facts: &HostFacts) -> BTreeMap<String, String> {
+    let is_expected = |host: &str, settings: &crate::inventory::model::DaemonSettings| {
+        host == cluster.vip.name
+            || host == cluster.vip.address.to_string()
+            || settings.get("MASTER_HOST").is_some_and(|configured| configured == host)
     };
-    let files = [(Role::Metalogger, mfs::METALOGGER_CFG, &node.metalogger), (Role::Chunkserver, mfs::CHUNKSERVER_CFG, &node.chunkserver)];
+    let files = [
+        (NodeRole::Metalogger, moosefs_layout::METALOGGER_CFG, &node.metalogger),
+        (NodeRole::Chunkserver, moosefs_layout::CHUNKSERVER_CFG, &node.chunkserver),
+    ];
     let mut wrong = BTreeMap::new();
-    for (_, path, settings) in files.into_iter().filter(|(role, ..)| node.is(*role)) {
+    for (_, path, settings) in files.into_iter().filter(|(role, ..)| node.has_role(*role)) {
         let Some(text) = facts.files.content(path) else { continue };
         // The daemons' own default (man mfschunkserver.cfg).
-        let host = setting(text, "MASTER_HOST").unwrap_or("mfsmaster");
-        if !right(host, settings) {
+        let host = read_setting(text, "MASTER_HOST").unwrap_or("mfsmaster");
+        if !is_expected(host, settings) {
             wrong.insert(path.to_owned(), host.to_owned());
         }
     }

@@ -1,196 +1,209 @@
-//! The connections the roles need, pair by pair: who must reach whom on which port, which are rightly closed now,
-//! and what was found when each node tried.
+//! The TCP connections that the roles need: which node must reach which port, which ports are expected to be closed now, and the results of
+//! probing them. Start with [`required_port_probes`] and [`evaluate_port_probes`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use serde::Serialize;
 
-use super::catalogue::{Entry, node};
-use super::{ClusterReport, Finding, Found, NodeView};
-use crate::fact::drbd_status::Connection;
-use crate::fact::reach::{Reach, Reached};
+use super::catalogue::{FindingDefinition, node};
+use super::{ClusterReport, Finding, Findings, NodeView};
+use crate::fact::drbd_status::DrbdConnectionState;
+use crate::fact::reachability::{PortReachability, ReachabilityByTarget};
 use crate::inventory::layout::moosefs;
-use crate::inventory::model::{Cluster, Node, Role};
+use crate::inventory::model::{Cluster, Node, NodeRole};
 
-/// What a port should be at this moment.
+/// The state that a port should have at this moment.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase", tag = "state", content = "why")]
-pub enum Expect {
-    /// Somebody must accept.
+pub enum ExpectedPortState {
+    /// A daemon must accept the connection.
     Open,
-    /// Nobody listens now, for that reason; the machine must answer all the same.
+    /// Nothing listens now, for the given reason. The machine must still refuse the connection instead of dropping it.
     Closed(String),
-    /// It is not known what should be.
+    /// The expected state is unknown, for the given reason.
     Either(String),
-    /// Not tried: the connection in use proves it.
+    /// The port is not probed, because an established connection proves that it works.
     InUse,
 }
 
+/// One connection from a node to a port that must be tested, with its expected and actual result.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Attempt {
+pub struct PortProbe {
     pub from: String,
-    /// Node it wants, or `mfsmaster`, the virtual address by its name.
+    /// The target node's name, or the name of the virtual IP, such as `mfsmaster`.
     pub to: String,
     pub address: Ipv4Addr,
     pub port: u16,
     pub service: &'static str,
-    pub expected: Expect,
-    /// What it was; `None` when the node could not try.
-    pub found: Option<Reach>,
+    pub expected: ExpectedPortState,
+    /// The result of the probe. `None` if it was not run.
+    #[serde(rename = "found")]
+    pub actual: Option<PortReachability>,
 }
 
-impl Attempt {
-    /// Whether it was as it should be; `None` when that cannot be said.
-    pub fn as_expected(&self) -> Option<bool> {
-        match (&self.expected, self.found) {
-            (Expect::InUse, _) => Some(true),
-            (_, None | Some(Reach::Unknown)) | (Expect::Either(_), _) => None,
-            (Expect::Open, Some(found)) => Some(found == Reach::Open),
-            // Something else listens there: not this room's to judge.
-            (Expect::Closed(_), Some(Reach::Open)) => None,
-            (Expect::Closed(_), Some(found)) => Some(found == Reach::Refused),
+impl PortProbe {
+    /// Returns whether the result matches the expectation, or `None` if that cannot be decided.
+    pub fn is_as_expected(&self) -> Option<bool> {
+        match (&self.expected, self.actual) {
+            (ExpectedPortState::InUse, _) => Some(true),
+            (_, None | Some(PortReachability::Unknown)) | (ExpectedPortState::Either(_), _) => None,
+            (ExpectedPortState::Open, Some(actual)) => Some(actual == PortReachability::Open),
+            // Something else listens there, which is not a matter for this rule.
+            (ExpectedPortState::Closed(_), Some(PortReachability::Open)) => None,
+            (ExpectedPortState::Closed(_), Some(actual)) => Some(actual == PortReachability::Refused),
         }
     }
 }
 
-/// Every connection the roles need, in the order of the nodes.
-pub fn wanted(cluster: &Cluster, report: &ClusterReport) -> Vec<Attempt> {
-    let mut all = Vec::new();
+/// Returns a probe without a result for every connection that the reachable nodes need, in the order of the nodes.
+pub fn required_port_probes(cluster: &Cluster, report: &ClusterReport) -> Vec<PortProbe> {
+    let mut probes = Vec::new();
     for node in &cluster.nodes {
         let Some(view) = report.node(&node.name).filter(|v| v.reachable) else { continue };
-        let mut add = |to: &str, address: Ipv4Addr, port: u16, service: &'static str, expected: Expect| {
-            all.push(Attempt { from: node.name.clone(), to: to.to_owned(), address, port, service, expected, found: None });
+        let mut add = |to: &str, address: Ipv4Addr, port: u16, service: &'static str, expected: ExpectedPortState| {
+            probes.push(PortProbe { from: node.name.clone(), to: to.to_owned(), address, port, service, expected, actual: None });
         };
         for (role, key, default, service) in MASTER_PORTS {
-            if node.is(role) {
+            if node.has_role(role) {
                 let port = moosefs::master_port(cluster, key, default);
-                add(&cluster.vip.name, cluster.vip.address, port, service, at_the_address(report));
-                // What is refused by the standby is not filtered: after a takeover it will do.
-                for standby in standbys(cluster, report).filter(|s| s.name != node.name) {
-                    add(&standby.name, standby.address, port, service, Expect::Closed("no master runs on the standby".to_owned()));
+                add(&cluster.vip.name, cluster.vip.address, port, service, expected_at_vip(report));
+                // If the standby refuses the connection, the port is not filtered and will work after a failover.
+                for standby in known_standbys(cluster, report).filter(|s| s.name != node.name) {
+                    add(
+                        &standby.name,
+                        standby.address,
+                        port,
+                        service,
+                        ExpectedPortState::Closed("no master runs on the standby".to_owned()),
+                    );
                 }
             }
         }
-        if node.is(Role::Master) {
+        if node.has_role(NodeRole::Master) {
             let peer = cluster.peer(node);
-            add(&peer.name, peer.address, cluster.drbd.port, "replication", replication(report, view, peer));
+            add(&peer.name, peer.address, cluster.drbd.port, "replication", expected_at_drbd_port(report, view, peer));
             if view.vip_present != Some(true) {
-                add(&cluster.vip.name, cluster.vip.address, cluster.moosefs.cgi_port, "web monitor", at_the_address(report));
+                add(&cluster.vip.name, cluster.vip.address, cluster.moosefs.cgi_port, "web monitor", expected_at_vip(report));
             }
         }
-        if node.is(Role::Client) || node.is(Role::Chunkserver) {
-            for server in cluster.with_role(Role::Chunkserver).filter(|s| s.name != node.name) {
-                add(&server.name, server.address, moosefs::chunkserver_port(server), "chunks", chunkserver(report, server));
+        if node.has_role(NodeRole::Client) || node.has_role(NodeRole::Chunkserver) {
+            for server in cluster.nodes_with_role(NodeRole::Chunkserver).filter(|s| s.name != node.name) {
+                add(&server.name, server.address, moosefs::chunkserver_port(server), "chunks", expected_at_chunkserver(report, server));
             }
         }
     }
-    all
+    probes
 }
 
-/// Role that connects to the master, the setting of the port, its default (man mfsmaster.cfg), and what it is for.
-const MASTER_PORTS: [(Role, &str, u16, &str); 3] = [
-    (Role::Metalogger, "MATOML_LISTEN_PORT", 9419, "metaloggers"),
-    (Role::Chunkserver, "MATOCS_LISTEN_PORT", 9420, "chunkservers"),
-    (Role::Client, "MATOCL_LISTEN_PORT", moosefs::CLIENT_PORT, "clients"),
+/// The master's ports: the role that connects, the name of the setting, its default (man mfsmaster.cfg), and a label.
+const MASTER_PORTS: [(NodeRole, &str, u16, &str); 3] = [
+    (NodeRole::Metalogger, "MATOML_LISTEN_PORT", 9419, "metaloggers"),
+    (NodeRole::Chunkserver, "MATOCS_LISTEN_PORT", 9420, "chunkservers"),
+    (NodeRole::Client, "MATOCL_LISTEN_PORT", moosefs::CLIENT_PORT, "clients"),
 ];
 
-fn at_the_address(report: &ClusterReport) -> Expect {
-    let holder = report.with_role(Role::Master).find(|n| n.vip_present == Some(true));
+/// Returns the expected state of the master's ports at the virtual IP: open if its holder runs mfsmaster, otherwise unknown.
+fn expected_at_vip(report: &ClusterReport) -> ExpectedPortState {
+    let holder = report.with_role(NodeRole::Master).find(|n| n.vip_present == Some(true));
     match holder {
-        Some(holder) if holder.master_running == Some(true) => Expect::Open,
-        Some(holder) => Expect::Either(format!("no MooseFS master runs on {}", holder.name)),
-        None => Expect::Either("it is not known who holds the virtual address".to_owned()),
+        Some(holder) if holder.master_running == Some(true) => ExpectedPortState::Open,
+        Some(holder) => ExpectedPortState::Either(format!("no MooseFS master runs on {}", holder.name)),
+        None => ExpectedPortState::Either("it is not known who holds the virtual address".to_owned()),
     }
 }
 
-/// Masters that are surely not active.
-fn standbys<'a>(cluster: &'a Cluster, report: &'a ClusterReport) -> impl Iterator<Item = &'a Node> {
-    let passive = |v: &NodeView| v.vip_present == Some(false) && v.master_running == Some(false);
-    cluster.with_role(Role::Master).filter(move |n| report.node(&n.name).is_some_and(passive))
+/// Returns the masters that are known to hold no virtual IP and to run no mfsmaster.
+fn known_standbys<'a>(cluster: &'a Cluster, report: &'a ClusterReport) -> impl Iterator<Item = &'a Node> {
+    let is_passive = |v: &NodeView| v.vip_present == Some(false) && v.master_running == Some(false);
+    cluster.nodes_with_role(NodeRole::Master).filter(move |n| report.node(&n.name).is_some_and(is_passive))
 }
 
-fn replication(report: &ClusterReport, own: &NodeView, peer: &Node) -> Expect {
-    if own.drbd.as_ref().is_some_and(|d| d.connection.is_connected()) {
-        return Expect::InUse;
+/// Returns the expected state of the peer's DRBD port, as seen from the master `view`.
+fn expected_at_drbd_port(report: &ClusterReport, view: &NodeView, peer: &Node) -> ExpectedPortState {
+    if view.drbd.as_ref().is_some_and(|d| d.connection.is_connected()) {
+        return ExpectedPortState::InUse;
     }
     match report.node(&peer.name).filter(|p| p.reachable) {
-        None => Expect::Either(format!("{} cannot be reached", peer.name)),
+        None => ExpectedPortState::Either(format!("{} cannot be reached", peer.name)),
         // DRBD 8.4 listens only while it waits for its peer (drbd_receiver.c, conn_connect).
         Some(peer) => match &peer.drbd {
-            Some(drbd) if drbd.connection == Connection::WFConnection => Expect::Open,
-            Some(drbd) => Expect::Closed(format!("DRBD on {} is {}", peer.name, drbd.connection)),
-            None => Expect::Closed(format!("DRBD is not up on {}", peer.name)),
+            Some(drbd) if drbd.connection == DrbdConnectionState::WFConnection => ExpectedPortState::Open,
+            Some(drbd) => ExpectedPortState::Closed(format!("DRBD on {} is {}", peer.name, drbd.connection)),
+            None => ExpectedPortState::Closed(format!("DRBD is not up on {}", peer.name)),
         },
     }
 }
 
-fn chunkserver(report: &ClusterReport, server: &Node) -> Expect {
+/// Returns the expected state of a chunkserver's port, depending on whether its daemon runs.
+fn expected_at_chunkserver(report: &ClusterReport, server: &Node) -> ExpectedPortState {
     match report.node(&server.name).and_then(|v| v.chunkserver_running) {
-        Some(true) => Expect::Open,
-        Some(false) => Expect::Closed(format!("the chunkserver on {} does not run", server.name)),
-        None => Expect::Either(format!("{} cannot be reached", server.name)),
+        Some(true) => ExpectedPortState::Open,
+        Some(false) => ExpectedPortState::Closed(format!("the chunkserver on {} does not run", server.name)),
+        None => ExpectedPortState::Either(format!("{} cannot be reached", server.name)),
     }
 }
 
-/// What each node has to try, once each.
-pub fn targets(attempts: &[Attempt]) -> BTreeMap<String, Vec<(Ipv4Addr, u16)>> {
-    let mut all: BTreeMap<String, BTreeSet<(Ipv4Addr, u16)>> = BTreeMap::new();
-    for attempt in attempts.iter().filter(|a| a.expected != Expect::InUse) {
-        all.entry(attempt.from.clone()).or_default().insert((attempt.address, attempt.port));
+/// Returns the distinct addresses and ports that each node must probe. Connections that are in use are left out.
+pub fn probe_targets_by_node(probes: &[PortProbe]) -> BTreeMap<String, Vec<(Ipv4Addr, u16)>> {
+    let mut by_node: BTreeMap<String, BTreeSet<(Ipv4Addr, u16)>> = BTreeMap::new();
+    for probe in probes.iter().filter(|a| a.expected != ExpectedPortState::InUse) {
+        by_node.entry(probe.from.clone()).or_default().insert((probe.address, probe.port));
     }
-    all.into_iter().map(|(node, targets)| (node, targets.into_iter().collect())).collect()
+    by_node.into_iter().map(|(node, targets)| (node, targets.into_iter().collect())).collect()
 }
 
-/// Notes what the nodes found.
-pub fn fill(attempts: &mut [Attempt], reached: &BTreeMap<String, Reached>) {
-    for attempt in attempts {
-        attempt.found = reached.get(&attempt.from).and_then(|r| r.get(&(attempt.address, attempt.port)).copied());
+/// Stores the results that the nodes reported in the matching probes.
+pub fn record_probe_results(probes: &mut [PortProbe], results: &BTreeMap<String, ReachabilityByTarget>) {
+    for probe in probes {
+        probe.actual = results.get(&probe.from).and_then(|r| r.get(&(probe.address, probe.port)).copied());
     }
 }
 
-/// Findings: one a port, with all nodes that do not reach it.
-pub fn judge(report: &ClusterReport, attempts: &[Attempt]) -> Vec<Finding> {
-    let mut found = Found { rule: "ports", findings: Vec::new() };
-    let mut groups: BTreeMap<(&str, Ipv4Addr, u16), Vec<&Attempt>> = BTreeMap::new();
-    for attempt in attempts {
-        groups.entry((&attempt.to, attempt.address, attempt.port)).or_default().push(attempt);
+/// Returns one finding for each port and kind of failure, naming all nodes that cannot reach the port.
+pub fn evaluate_port_probes(report: &ClusterReport, probes: &[PortProbe]) -> Vec<Finding> {
+    let mut findings = Findings { rule: "ports", items: Vec::new() };
+    let mut groups: BTreeMap<(&str, Ipv4Addr, u16), Vec<&PortProbe>> = BTreeMap::new();
+    for probe in probes {
+        groups.entry((&probe.to, probe.address, probe.port)).or_default().push(probe);
     }
     for ((to, address, port), group) in groups {
-        let wrong = |reach: Reach| -> Vec<&str> {
-            let is = |a: &&&Attempt| a.as_expected() == Some(false) && a.found == Some(reach);
-            group.iter().filter(is).map(|a| a.from.as_str()).collect()
+        let failing_nodes = |reach: PortReachability| -> Vec<&str> {
+            let fails_so = |a: &&&PortProbe| a.is_as_expected() == Some(false) && a.actual == Some(reach);
+            group.iter().filter(fails_so).map(|a| a.from.as_str()).collect()
         };
         let service = group.first().map_or("", |a| a.service);
-        let rows: [(&Entry, Reach, &str); 3] = [
-            (&node::PORT_CLOSED, Reach::Refused, "is refused"),
-            (&node::PORT_BLOCKED, Reach::Timeout, "gets no answer"),
-            (&node::PORT_BLOCKED, Reach::Unreachable, "finds no route"),
+        let rows: [(&FindingDefinition, PortReachability, &str); 3] = [
+            (&node::PORT_CLOSED, PortReachability::Refused, "is refused"),
+            (&node::PORT_BLOCKED, PortReachability::Timeout, "gets no answer"),
+            (&node::PORT_BLOCKED, PortReachability::Unreachable, "finds no route"),
         ];
-        // The virtual address is where its holder is.
+        // A finding about the virtual IP is attributed to its holder.
         let holder = report.nodes.iter().find(|n| address == report.vip && n.vip_present == Some(true)).map(|n| n.name.as_str());
         let subject = holder.unwrap_or(to);
-        for (entry, reach, how) in rows {
-            let from = wrong(reach);
+        for (definition, reach, how) in rows {
+            let from = failing_nodes(reach);
             if from.is_empty() {
                 continue;
             }
-            let closed = group.iter().any(|a| from.contains(&a.from.as_str()) && matches!(a.expected, Expect::Closed(_)));
+            let closed = group.iter().any(|a| from.contains(&a.from.as_str()) && matches!(a.expected, ExpectedPortState::Closed(_)));
             let later = if closed { "; nothing listens there now, but the port would be blocked when it is needed" } else { "" };
             let message = format!("{} {how} at {address}:{port} ({service}){later}", from.join(", "));
-            let wanted = if closed { "refused now, open when the node serves" } else { "open" };
+            let expected = if closed { "refused now, open when the node serves" } else { "open" };
             let fix = match reach {
-                Reach::Refused => format!("on {subject}: `ss -ltnp | grep :{port}`; start the daemon, or make it listen on {address}"),
+                PortReachability::Refused => {
+                    format!("on {subject}: `ss -ltnp | grep :{port}`; start the daemon, or make it listen on {address}")
+                }
                 _ => format!(
                     "allow {} to connect to {address} port {port}/tcp in the firewalls between them, also for outgoing packets (on {subject} \
                      and the sender: `iptables -S`, `nft list ruleset`)",
                     from.join(", ")
                 ),
             };
-            found.tell(entry, subject, message, wanted, fix);
+            findings.add_with_fix(definition, subject, message, expected, fix);
         }
     }
-    found.findings
+    findings.items
 }
 
 #[cfg(test)]

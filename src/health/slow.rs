@@ -1,170 +1,203 @@
-//! What makes a cluster slow, the first cause first: a fault of a machine explains what follows from it, so it comes before a load.
+//! Finds the causes of a slow cluster for `mfsctl doctor slow`. The entry point is [`diagnose_slowness`].
+//!
+//! Faults of a machine are listed before heavy load, because a fault explains the symptoms that follow from it.
 
 use super::catalogue::{moosefs, slow};
-use super::usage::{ClientUsage, NodeUsage, Program, Usage};
-use super::{Finding, Found, Severity};
-use crate::inventory::model::{Cluster, Role};
+use super::usage::{ClientUsage, ClusterUsage, NodeUsage, ProgramUsage};
+use super::{Finding, Findings, Severity};
+use crate::inventory::model::{Cluster, NodeRole};
 
-const RULE: &str = "slow";
+const SLOW_RULE: &str = "slow";
 
-/// Pages a second from and to swap space: half a MiB.
-const SWAPS: f64 = 128.0;
-/// Percent of the packets. TCP's speed falls to a fraction with more.
-const LOSES: f64 = 2.0;
-/// Percent of a server's processors that others than MooseFS take, and how busy these are then.
-const FOREIGN: f64 = 40.0;
-const FULL: f64 = 90.0;
-/// How many times longer than its siblings a disk takes, and how many milliseconds longer at least.
-const SLOWER: (f64, f64) = (4.0, 20.0);
-/// Files in snapshots of a minute: mfsmaster copies some 500,000 a second.
-const SNAPSHOT_FILES: u64 = 50_000;
-/// Percent of a processor from which on mfsmaster holds up its clients.
-const MASTER_FULL: f64 = 80.0;
-const MASTER_BUSY: f64 = 40.0;
-/// Percent of a processor from which on mfsmount holds up the programs of its client.
-const MOUNT_BUSY: f64 = 40.0;
-/// A client's operations and bytes a second that are worth a word.
-const OPERATIONS: f64 = 100.0;
-/// The same of files that it creates, deletes and renames. A small file is six changes, and both masters flush each before the next one: a third
-/// of what a spinning disk can do.
-const CHANGES: f64 = 5.0;
-const BYTES: f64 = 4e6;
-/// Percent of all that one client must have to be the cause.
-const MOST: f64 = 50.0;
-/// Chunks copied in a minute.
-const COPIES: u64 = 60;
+/// The rate of swapping that is reported: half a MiB per second.
+const SWAP_PAGES_PER_SECOND: f64 = 128.0;
+/// The packet loss that is reported. With more, TCP's throughput drops to a fraction.
+const PACKET_LOSS_PERCENT: f64 = 2.0;
+/// The share of a server's processors that a process outside MooseFS must use to be reported.
+const FOREIGN_CPU_PERCENT: f64 = 40.0;
+/// How busy the server's processors must be in total for such a process to be reported.
+const CPU_SATURATED_PERCENT: f64 = 90.0;
+/// By what factor, and by at least how many milliseconds, a disk must be slower than the others to be reported.
+const SLOW_DISK_FACTOR_AND_MS: (f64, f64) = (4.0, 20.0);
+/// The number of files in one minute's snapshots that is reported. mfsmaster copies about 500,000 per second.
+const SNAPSHOT_FILES_PER_MINUTE: u64 = 50_000;
+/// The share of one processor at which mfsmaster delays its clients.
+const MASTER_SATURATED_PERCENT: f64 = 80.0;
+/// While mfsmaster uses less of a processor than this, a busy client is only a notice.
+const MASTER_BUSY_PERCENT: f64 = 40.0;
+/// The share of one processor at which mfsmount delays the programs on its client.
+const MOUNT_BUSY_PERCENT: f64 = 40.0;
+/// The rate of operations at which a client is worth reporting.
+const BUSY_OPERATIONS_PER_SECOND: f64 = 100.0;
+/// The rate of created, deleted and renamed files at which a client is worth reporting. A small file takes six changes, and both masters
+/// flush each before the next, so this is a third of what a spinning disk can do.
+const BUSY_CHANGES_PER_SECOND: f64 = 5.0;
+/// The data rate at which a client is worth reporting.
+const BUSY_BYTES_PER_SECOND: f64 = 4e6;
+/// The share of the total load that one client must have to count as the cause.
+const DOMINANT_CLIENT_PERCENT: f64 = 50.0;
+/// The rate of chunk replication that is reported.
+const REPLICATED_CHUNKS_PER_MINUTE: u64 = 60;
 
-/// Processes that belong to MooseFS, its volume and its clients' files, as far as they take a processor.
-const OWN: [&str; 10] = ["mfs", "drbd", "kworker", "ksoftirqd", "xfs", "jbd2", "kswapd", "sshd", "keepalived", "ksmd"];
+/// The name prefixes of the processes that use processor time on behalf of MooseFS, its volume and its clients' files.
+const CLUSTER_PROCESS_PREFIXES: [&str; 10] = ["mfs", "drbd", "kworker", "ksoftirqd", "xfs", "jbd2", "kswapd", "sshd", "keepalived", "ksmd"];
 
-/// The causes, the first one first; nothing where nothing is slow.
-pub fn judge(cluster: &Cluster, usage: &Usage) -> Vec<Finding> {
-    let mut found = Found { rule: RULE, findings: Vec::new() };
-    usage.nodes.iter().for_each(|node| machine(cluster, node, &mut found));
-    network(usage, &mut found);
-    disks(usage, &mut found);
-    background(usage, &mut found);
-    clients(usage, &mut found);
-    found.findings
+/// Returns the causes of slowness, the most fundamental first. It is empty if nothing is slow.
+pub fn diagnose_slowness(cluster: &Cluster, usage: &ClusterUsage) -> Vec<Finding> {
+    let mut findings = Findings { rule: SLOW_RULE, items: Vec::new() };
+    usage.nodes.iter().for_each(|node| check_swap_and_cpu(cluster, node, &mut findings));
+    check_packet_loss(usage, &mut findings);
+    check_disk_latency(usage, &mut findings);
+    check_background_work(usage, &mut findings);
+    check_client_load(usage, &mut findings);
+    findings.items
 }
 
-fn machine(cluster: &Cluster, usage: &NodeUsage, found: &mut Found) {
+/// Reports a node that swaps, and a master or chunkserver whose processors are saturated by a process outside MooseFS.
+fn check_swap_and_cpu(cluster: &Cluster, usage: &NodeUsage, findings: &mut Findings) {
     let name = &usage.node;
-    if usage.swapped_pages_per_second >= SWAPS {
+    if usage.swapped_pages_per_second >= SWAP_PAGES_PER_SECOND {
         let speed = usage.swapped_pages_per_second / 256.0;
-        found.say(&slow::SLOW_SWAP, name, format!("it moves {speed:.1} MiB a second between memory and swap space"), "none");
+        findings.add(&slow::SLOW_SWAP, name, format!("it moves {speed:.1} MiB a second between memory and swap space"), "none");
     }
-    // A client that is full slows only itself.
-    let serves = cluster.node(name).is_some_and(|node| node.is(Role::Master) || node.is(Role::Chunkserver));
-    if let Some((process, percent)) = usage.process.as_ref().filter(|(process, _)| !OWN.iter().any(|own| process.starts_with(own)))
+    // A saturated client only slows itself down.
+    let serves = cluster.node(name).is_some_and(|node| node.has_role(NodeRole::Master) || node.has_role(NodeRole::Chunkserver));
+    if let Some((process, percent)) =
+        usage.process.as_ref().filter(|(process, _)| !CLUSTER_PROCESS_PREFIXES.iter().any(|prefix| process.starts_with(prefix)))
         && serves
-        && usage.busy_percent >= FULL
-        && *percent >= FOREIGN * f64::from(usage.processors)
+        && usage.busy_percent >= CPU_SATURATED_PERCENT
+        && *percent >= FOREIGN_CPU_PERCENT * f64::from(usage.processors)
     {
         let message = format!("its processors are {:.0} % busy, {process} takes {percent:.0} % of one", usage.busy_percent);
-        found.say(&slow::SLOW_PROCESSOR, name, message, "time for MooseFS's daemons");
+        findings.add(&slow::SLOW_PROCESSOR, name, message, "time for MooseFS's daemons");
     }
 }
 
-/// A bad link is seen at both of its ends, and so by all who speak with that node: where several see what one does, it is that one's.
-fn network(usage: &Usage, found: &mut Found) {
+/// Reports the nodes that lose packets.
+///
+/// A bad link shows at both ends, and so on every node that talks to the affected one. The direction of loss that fewer nodes report
+/// therefore identifies the culprit.
+fn check_packet_loss(usage: &ClusterUsage, findings: &mut Findings) {
     let losing = |lost: fn(&NodeUsage) -> f64| -> Vec<(&String, f64)> {
-        usage.nodes.iter().map(|node| (&node.node, lost(node))).filter(|(_, lost)| *lost >= LOSES).collect()
+        usage.nodes.iter().map(|node| (&node.node, lost(node))).filter(|(_, lost)| *lost >= PACKET_LOSS_PERCENT).collect()
     };
     let (from, to) = (losing(|node| node.lost_out_percent), losing(|node| node.lost_in_percent));
-    let (way, nodes) = if from.is_empty() || (!to.is_empty() && to.len() < from.len()) { ("to", to) } else { ("from", from) };
+    let (direction, nodes) = if from.is_empty() || (!to.is_empty() && to.len() < from.len()) { ("to", to) } else { ("from", from) };
     for (node, lost) in nodes {
-        found.say(&slow::SLOW_NETWORK, node, format!("{lost:.0} % of the packets {way} it are lost"), format!("fewer than {LOSES:.0} %"));
+        findings.add(
+            &slow::SLOW_NETWORK,
+            node,
+            format!("{lost:.0} % of the packets {direction} it are lost"),
+            format!("fewer than {PACKET_LOSS_PERCENT:.0} %"),
+        );
     }
 }
 
-fn disks(usage: &Usage, found: &mut Found) {
+/// Reports disks that are much slower than the other disks of the cluster.
+fn check_disk_latency(usage: &ClusterUsage, findings: &mut Findings) {
     for disk in &usage.disks {
         let Some(slower) = &disk.slower else { continue };
-        if slower.times >= SLOWER.0 && slower.milliseconds - slower.others_milliseconds >= SLOWER.1 {
+        if slower.factor >= SLOW_DISK_FACTOR_AND_MS.0 && slower.milliseconds - slower.others_milliseconds >= SLOW_DISK_FACTOR_AND_MS.1 {
             let (own, others) = (slower.milliseconds, slower.others_milliseconds);
             let message = format!("{} takes {own:.0} ms for a {}, the other disks {others:.0} ms", disk.path, slower.operation);
-            found.say(&moosefs::DISK_SLOW, &disk.node, message, "as fast as the others");
+            findings.add(&moosefs::DISK_SLOW, &disk.node, message, "as fast as the others");
         }
     }
 }
 
-fn background(usage: &Usage, found: &mut Found) {
+/// Reports a DRBD resync, large snapshots and heavy chunk replication.
+fn check_background_work(usage: &ClusterUsage, findings: &mut Findings) {
     if let Some(sync) = &usage.resync {
         let speed = sync.bytes_per_second / f64::from(1 << 20);
         let message = format!(
             "a resync copies {speed:.1} MiB a second, {:.0} % of the network between the masters; {:.0} % is done",
             sync.network_percent, sync.done_percent
         );
-        found.say(&slow::SLOW_RESYNC, &sync.from, message, "no resync");
+        findings.add(&slow::SLOW_RESYNC, &sync.from, message, "no resync");
     }
     let Some(master) = &usage.master else { return };
     let name = master.node.as_deref().unwrap_or(super::CLUSTER);
-    if let Some(files) = master.snapshot_files_last_minute.filter(|files| *files >= SNAPSHOT_FILES) {
-        found.say(&slow::SLOW_SNAPSHOT, name, format!("snapshots of {files} files and folders within a minute"), "smaller ones");
+    if let Some(files) = master.snapshot_files_last_minute.filter(|files| *files >= SNAPSHOT_FILES_PER_MINUTE) {
+        findings.add(&slow::SLOW_SNAPSHOT, name, format!("snapshots of {files} files and folders within a minute"), "smaller ones");
     }
-    if let Some(copied) = master.copied_last_minute.filter(|copied| *copied >= COPIES) {
-        found.say(&slow::SLOW_COPIES, name, format!("{copied} chunks were copied in the last minute"), "few copies");
+    if let Some(copied) = master.copied_last_minute.filter(|copied| *copied >= REPLICATED_CHUNKS_PER_MINUTE) {
+        findings.add(&slow::SLOW_COPIES, name, format!("{copied} chunks were copied in the last minute"), "few copies");
     }
 }
 
-fn clients(usage: &Usage, found: &mut Found) {
-    let full = usage.master.as_ref().map_or(0.0, |master| master.processor_percent);
-    let moved: f64 = usage.clients.iter().filter_map(|client| client.bytes_per_second).sum();
+/// Reports the client that transfers most of the data, clients that cause most of the master's work or saturate their own mfsmount, and a
+/// saturated mfsmaster.
+fn check_client_load(usage: &ClusterUsage, findings: &mut Findings) {
+    let master_cpu_percent = usage.master.as_ref().map_or(0.0, |master| master.processor_percent);
+    let total_bytes: f64 = usage.clients.iter().filter_map(|client| client.bytes_per_second).sum();
     let bytes = |client: &ClientUsage| client.bytes_per_second.unwrap_or(0.0);
-    let mover = usage.clients.iter().max_by(|a, b| bytes(a).total_cmp(&bytes(b)));
-    if let Some(client) = mover.filter(|client| bytes(client) >= BYTES.max(moved * MOST / 100.0)) {
+    let top_transfer = usage.clients.iter().max_by(|a, b| bytes(a).total_cmp(&bytes(b)));
+    if let Some(client) =
+        top_transfer.filter(|client| bytes(client) >= BUSY_BYTES_PER_SECOND.max(total_bytes * DOMINANT_CLIENT_PERCENT / 100.0))
+    {
         let program = client.programs.iter().max_by(|a, b| a.bytes_per_second.total_cmp(&b.bytes_per_second));
-        let percent = 100.0 * bytes(client) / moved;
-        let message = format!("{}: {:.0} MB a second, {percent:.0} % of all data", who(program), bytes(client) / 1e6);
-        found.say(&slow::SLOW_TRANSFER, &client.client, message, "room for the others");
+        let percent = 100.0 * bytes(client) / total_bytes;
+        let message = format!("{}: {:.0} MB a second, {percent:.0} % of all data", describe_program(program), bytes(client) / 1e6);
+        findings.add(&slow::SLOW_TRANSFER, &client.client, message, "room for the others");
     }
-    // The first one has most work for the master; a slow client may be full with less.
-    let loads = |client: &&ClientUsage| {
-        let changes: f64 = CHANGING.iter().map(|(_, kinds)| rate(client, kinds)).sum();
-        client.master_work_percent >= MOST && (client.operations_per_second >= OPERATIONS || changes >= CHANGES)
+    // The first client causes the most work for the master, but a slow client may be saturated with less.
+    let dominates_master = |client: &&ClientUsage| {
+        let changes: f64 = MODIFYING_OPERATIONS.iter().map(|(_, kinds)| operation_rate(client, kinds)).sum();
+        client.master_work_percent >= DOMINANT_CLIENT_PERCENT
+            && (client.operations_per_second >= BUSY_OPERATIONS_PER_SECOND || changes >= BUSY_CHANGES_PER_SECOND)
     };
-    let is_full = |client: &&ClientUsage| client.processor_percent.is_some_and(|percent| percent >= MOUNT_BUSY);
-    let moves = found.findings.last().filter(|last| last.id == Some(slow::SLOW_TRANSFER.id)).map(|last| last.subject.clone());
-    for client in usage.clients.iter().filter(|c| (loads(c) || is_full(c)) && moves.as_ref() != Some(&c.client)) {
-        let mut message =
-            format!("{}: {}, {:.0} % of the master's work", who(client.programs.first()), asks(client), client.master_work_percent);
-        if let Some(percent) = client.processor_percent.filter(|_| is_full(&client)) {
+    let is_saturated = |client: &&ClientUsage| client.processor_percent.is_some_and(|percent| percent >= MOUNT_BUSY_PERCENT);
+    let reported_client = findings.items.last().filter(|last| last.id == Some(slow::SLOW_TRANSFER.id)).map(|last| last.subject.clone());
+    for client in usage.clients.iter().filter(|c| (dominates_master(c) || is_saturated(c)) && reported_client.as_ref() != Some(&c.client)) {
+        let mut message = format!(
+            "{}: {}, {:.0} % of the master's work",
+            describe_program(client.programs.first()),
+            describe_client_operations(client),
+            client.master_work_percent
+        );
+        if let Some(percent) = client.processor_percent.filter(|_| is_saturated(&client)) {
             message += &format!("; mfsmount there takes {percent:.0} % of a processor");
         }
-        found.say(&slow::SLOW_CLIENT, &client.client, message, "room for the others");
-        if full < MASTER_BUSY && !is_full(&client) {
-            found.milder(Severity::Notice);
+        findings.add(&slow::SLOW_CLIENT, &client.client, message, "room for the others");
+        if master_cpu_percent < MASTER_BUSY_PERCENT && !is_saturated(&client) {
+            findings.cap_last_severity(Severity::Notice);
         }
     }
-    if let Some(master) = usage.master.as_ref().filter(|_| full >= MASTER_FULL) {
-        let message = format!("mfsmaster takes {full:.0} % of the only processor that it can use");
-        found.say(&slow::SLOW_MASTER, master.node.as_deref().unwrap_or(super::CLUSTER), message, format!("less than {MASTER_FULL:.0} %"));
+    if let Some(master) = usage.master.as_ref().filter(|_| master_cpu_percent >= MASTER_SATURATED_PERCENT) {
+        let message = format!("mfsmaster takes {master_cpu_percent:.0} % of the only processor that it can use");
+        findings.add(
+            &slow::SLOW_MASTER,
+            master.node.as_deref().unwrap_or(super::CLUSTER),
+            message,
+            format!("less than {MASTER_SATURATED_PERCENT:.0} %"),
+        );
     }
 }
 
-/// `backup (user www) in /shop/cache`.
-fn who(program: Option<&Program>) -> String {
+/// Describes a client's program, for example `backup (user www) in /shop/cache`.
+fn describe_program(program: Option<&ProgramUsage>) -> String {
     let Some(program) = program else { return "programs there".to_owned() };
     let process = if program.process.is_empty() { "short processes" } else { &program.process };
-    let place = program.folder.as_ref().map_or_else(String::new, |folder| format!(" in {folder}"));
-    format!("{process} (user {}){place}", program.user)
+    let location = program.directory.as_ref().map_or_else(String::new, |directory| format!(" in {directory}"));
+    format!("{process} (user {}){location}", program.user)
 }
 
-/// Operations that change files, by what they do.
-const CHANGING: [(&str, &[&str]); 3] =
+/// The operations that modify files, grouped by the verb that describes them.
+const MODIFYING_OPERATIONS: [(&str, &[&str]); 3] =
     [("deleted", &["unlink", "rmdir"]), ("created", &["mknod", "create", "mkdir", "symlink", "link"]), ("renamed", &["rename"])];
 
-fn rate(client: &ClientUsage, kinds: &[&str]) -> f64 {
+/// Returns how many operations of these kinds the client performs per second.
+fn operation_rate(client: &ClientUsage, kinds: &[&str]) -> f64 {
     kinds.iter().filter_map(|kind| client.operations.get(*kind)).sum()
 }
 
-/// What it asks the master for: what changes files is dear and tells more than the questions around it.
-fn asks(client: &ClientUsage) -> String {
-    let all = client.operations_per_second;
-    match CHANGING.iter().find(|(_, kinds)| all > 0.0 && rate(client, kinds) * 10.0 >= all) {
-        Some((word, kinds)) => format!("{:.0} files {word} a second", rate(client, kinds)),
-        None => format!("{all:.0} questions about files a second"),
+/// Describes a client's requests to the master. Modifications are named if they make up a tenth or more, because they are expensive and
+/// more informative than the lookups around them.
+fn describe_client_operations(client: &ClientUsage) -> String {
+    let total = client.operations_per_second;
+    match MODIFYING_OPERATIONS.iter().find(|(_, kinds)| total > 0.0 && operation_rate(client, kinds) * 10.0 >= total) {
+        Some((verb, kinds)) => format!("{:.0} files {verb} a second", operation_rate(client, kinds)),
+        None => format!("{total:.0} questions about files a second"),
     }
 }
 

@@ -1,23 +1,24 @@
-//! Whether the two sides of the replicated volume diverged, what each has that the other lacks, and which to keep.
+//! Determines whether the two sides of the replicated volume have diverged, which changes only one side has, and which side to keep. The
+//! entry point is [`diagnose_split_brain`].
 
 use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use crate::fact::drbd_status::Connection;
-use crate::fact::side::{Generation, Side};
+use crate::fact::drbd_status::DrbdConnectionState;
+use crate::fact::volume_side::{GenerationIds, VolumeSide};
 
-/// What the two sides are to each other.
+/// How the DRBD data generations of the two sides relate to each other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Relation {
+pub enum GenerationRelation {
     /// Both hold the same generation.
     Same,
-    /// The first is newer, and DRBD can bring the second up to it.
+    /// The first side is newer, and DRBD can resync the second from it.
     FirstNewer,
     /// The second is newer.
     SecondNewer,
-    /// Both went on alone: each has changes the other lacks.
+    /// Both sides continued alone, and each has changes that the other lacks.
     Diverged,
     /// They never belonged together.
     Unrelated,
@@ -25,29 +26,29 @@ pub enum Relation {
     Unknown,
 }
 
-/// Compares generations as DRBD does at a handshake (`drbd_uuid_compare` in drbd_receiver.c).
-pub fn compare(first: Option<&Generation>, second: Option<&Generation>) -> Relation {
-    let (Some(a), Some(b)) = (first, second) else { return Relation::Unknown };
-    let knows = |g: &Generation, id: u64| id != 0 && (g.bitmap == id || g.history.contains(&id));
+/// Compares two sets of generation ids as DRBD does at a handshake (`drbd_uuid_compare` in drbd_receiver.c).
+pub fn compare_generations(first: Option<&GenerationIds>, second: Option<&GenerationIds>) -> GenerationRelation {
+    let (Some(a), Some(b)) = (first, second) else { return GenerationRelation::Unknown };
+    let has_ancestor = |g: &GenerationIds, id: u64| id != 0 && (g.bitmap == id || g.history.contains(&id));
     if a.current == b.current {
-        return Relation::Same;
+        return GenerationRelation::Same;
     }
-    match (knows(a, b.current), knows(b, a.current)) {
-        (true, false) => return Relation::FirstNewer,
-        (false, true) => return Relation::SecondNewer,
+    match (has_ancestor(a, b.current), has_ancestor(b, a.current)) {
+        (true, false) => return GenerationRelation::FirstNewer,
+        (false, true) => return GenerationRelation::SecondNewer,
         _ => {}
     }
-    let older = |g: &Generation| std::iter::once(g.bitmap).chain(g.history.iter().copied()).collect::<Vec<u64>>();
-    if older(a).into_iter().any(|id| knows(b, id)) { Relation::Diverged } else { Relation::Unrelated }
+    let ancestors = |g: &GenerationIds| std::iter::once(g.bitmap).chain(g.history.iter().copied()).collect::<Vec<u64>>();
+    if ancestors(a).into_iter().any(|id| has_ancestor(b, id)) { GenerationRelation::Diverged } else { GenerationRelation::Unrelated }
 }
 
-/// What keeps the sides apart.
+/// The state of the replication between the two sides, and the cause if they are disconnected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum State {
+pub enum ReplicationDiagnosis {
     /// Connected and equal.
     InSync,
-    /// Connected, and one side is being brought up to the other.
+    /// The sides are connected, and one is being resynced from the other.
     Resyncing,
     /// Connected, but a side has no disk under DRBD.
     NoDisk,
@@ -57,15 +58,15 @@ pub enum State {
     Unrelated,
     WrongSecret,
     SizesDiffer,
-    /// They are not connected; once they are, DRBD knows what to do.
+    /// The sides are not connected, but DRBD will resync them correctly once they are.
     Disconnected,
-    /// It cannot be told.
+    /// The state cannot be determined.
     Unknown,
 }
 
-impl State {
-    /// What it is, and what to do, in a sentence each.
-    pub fn words(self) -> (&'static str, &'static str) {
+impl ReplicationDiagnosis {
+    /// Returns a description of the state and the advice for it, one sentence each.
+    pub fn description_and_fix(self) -> (&'static str, &'static str) {
         match self {
             Self::InSync => ("no split brain: both sides are connected and hold the same data", "nothing"),
             Self::Resyncing => ("no split brain: one side is being synchronised from the other", "wait until the resync ends"),
@@ -101,41 +102,47 @@ impl State {
     }
 }
 
-/// What one side has that the other lacks.
+/// A summary of the metadata changes that only one side has.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
-pub struct Own {
+pub struct ExclusiveChanges {
     /// First and last change id.
     pub ids: Option<(u64, u64)>,
     /// Times of these two, seconds since 1970.
     pub times: Option<(u64, u64)>,
-    /// How many changes. When the common version is not known: how many are at hand, which tells nothing of how many both have.
+    /// The number of changes. If the common version is unknown, it counts all available changes, including those that both sides may have.
     pub count: usize,
-    /// How many of them change files or directories, not only sessions, chunks or access times.
-    pub files: usize,
+    /// How many of the changes affect files or directories, as opposed to sessions, chunks or access times.
+    #[serde(rename = "files")]
+    pub file_changes: usize,
     /// How often each operation occurs.
     pub operations: BTreeMap<String, usize>,
 }
 
+/// The comparison of both sides of the volume, with a recommendation in case of a split brain.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Verdict {
-    /// What keeps the sides apart.
-    pub state: State,
-    /// What the generations say.
-    pub relation: Relation,
-    /// What was seen that tells so.
-    pub because: Vec<String>,
-    /// The last version both had (the id of the first change that differs); `None` when it is not in reach.
-    pub common: Option<u64>,
-    /// What each side has that the other lacks, in the order of the sides; `None` where its data could not be read.
-    pub own: [Option<Own>; 2],
-    /// The node to keep, if that can be told.
+pub struct SplitBrainReport {
+    /// The state of the replication.
+    pub state: ReplicationDiagnosis,
+    /// How the DRBD generations relate.
+    pub relation: GenerationRelation,
+    /// The observations that lead to this diagnosis.
+    #[serde(rename = "because")]
+    pub evidence: Vec<String>,
+    /// The last version that both sides had, which is the id of the first change that differs. `None` if the changelogs do not reach back
+    /// that far.
+    #[serde(rename = "common")]
+    pub common_version: Option<u64>,
+    /// The changes that only one side has, in the order of the sides. `None` for a side whose data could not be read.
+    #[serde(rename = "own")]
+    pub exclusive_changes: [Option<ExclusiveChanges>; 2],
+    /// The node whose data should be kept, if there is a clear recommendation.
     pub keep: Option<String>,
-    /// Why, or why it cannot be told.
+    /// The reason for the recommendation, or for the lack of one.
     pub reason: String,
 }
 
-/// Operations that only keep the books: none of them makes, changes or removes a file.
-const BOOKKEEPING: &[&str] = &[
+/// The changelog operations that neither create, modify nor remove a file.
+const BOOKKEEPING_OPERATIONS: &[&str] = &[
     "ACCESS",
     "AMTIME",
     "CHUNKADD",
@@ -163,119 +170,142 @@ const BOOKKEEPING: &[&str] = &[
     "RENUMERATEEDGES",
 ];
 
-/// Connected, and no side lacks data of the other.
-const TOGETHER: &[Connection] = &[Connection::Connected, Connection::VerifyS, Connection::VerifyT];
+/// The DRBD states in which the sides are connected and no resync is running.
+const SYNCED_CONNECTION_STATES: &[DrbdConnectionState] =
+    &[DrbdConnectionState::Connected, DrbdConnectionState::VerifyS, DrbdConnectionState::VerifyT];
 
-pub fn judge(first: &Side, second: &Side) -> Verdict {
-    let relation = compare(first.generation.as_ref(), second.generation.as_ref());
-    let (state, because) = state(first, second, relation);
-    let common = common(first, second);
-    let own = [own(first, common), own(second, common)];
-    let (keep, reason) = if state == State::SplitBrain { recommend([first, second], &own, common) } else { (None, String::new()) };
-    Verdict { state, relation, because, common, own, keep, reason }
+/// Compares both sides of the volume. For a split brain it also recommends which side to keep.
+pub fn diagnose_split_brain(first: &VolumeSide, second: &VolumeSide) -> SplitBrainReport {
+    let relation = compare_generations(first.generation.as_ref(), second.generation.as_ref());
+    let (state, evidence) = diagnose_replication(first, second, relation);
+    let common_version = find_common_version(first, second);
+    let exclusive = [summarize_exclusive_changes(first, common_version), summarize_exclusive_changes(second, common_version)];
+    let (keep, reason) = if state == ReplicationDiagnosis::SplitBrain {
+        recommend_side_to_keep([first, second], &exclusive, common_version)
+    } else {
+        (None, String::new())
+    };
+    SplitBrainReport { state, relation, evidence, common_version, exclusive_changes: exclusive, keep, reason }
 }
 
-fn state(first: &Side, second: &Side, relation: Relation) -> (State, Vec<String>) {
+/// Classifies the replication from the DRBD states, the generations and the kernel log, and returns the observations that support the
+/// result.
+fn diagnose_replication(first: &VolumeSide, second: &VolumeSide, relation: GenerationRelation) -> (ReplicationDiagnosis, Vec<String>) {
     let sides = [first, second];
-    let links = sides.map(|s| Connection::from_word(&s.connection));
-    let together = links.iter().all(|link| TOGETHER.contains(link));
-    let seen: Vec<String> = sides.iter().map(|s| format!("{} is {}, {}, {}", s.node, s.role, s.connection, s.disk)).collect();
-    if together && sides.iter().all(|s| s.disk == "UpToDate" && s.peer_disk == "UpToDate") {
-        return (State::InSync, seen);
+    let links = sides.map(|s| DrbdConnectionState::from_drbd_name(&s.connection));
+    let both_connected = links.iter().all(|link| SYNCED_CONNECTION_STATES.contains(link));
+    let observations: Vec<String> = sides.iter().map(|s| format!("{} is {}, {}, {}", s.node, s.role, s.connection, s.disk)).collect();
+    if both_connected && sides.iter().all(|s| s.disk == "UpToDate" && s.peer_disk == "UpToDate") {
+        return (ReplicationDiagnosis::InSync, observations);
     }
-    if together && sides.iter().any(|s| matches!(s.disk.as_str(), "Diskless" | "Failed" | "Detaching")) {
-        return (State::NoDisk, seen);
+    if both_connected && sides.iter().any(|s| matches!(s.disk.as_str(), "Diskless" | "Failed" | "Detaching")) {
+        return (ReplicationDiagnosis::NoDisk, observations);
     }
-    if together || links.iter().any(|link| link.is_connected() && !TOGETHER.contains(link)) {
-        return (State::Resyncing, seen);
+    if both_connected || links.iter().any(|link| link.is_connected() && !SYNCED_CONNECTION_STATES.contains(link)) {
+        return (ReplicationDiagnosis::Resyncing, observations);
     }
-    // One has seen already that the line is lost, or is back, and the other has not.
-    if links.iter().any(Connection::is_connected) {
-        return (State::Disconnected, seen);
+    // One side has already noticed that the link is lost or back, and the other has not.
+    if links.iter().any(DrbdConnectionState::is_connected) {
+        return (ReplicationDiagnosis::Disconnected, observations);
     }
-    let last = |word: &str| sides.iter().find_map(|s| s.kernel.last().filter(|l| l.contains(word)).map(|l| format!("{}: {l}", s.node)));
-    let with = |state: State, line: Option<String>| (state, seen.iter().cloned().chain(line).collect());
+    let last_kernel_message =
+        |pattern: &str| sides.iter().find_map(|s| s.kernel_log.last().filter(|l| l.contains(pattern)).map(|l| format!("{}: {l}", s.node)));
+    let with_evidence = |state: ReplicationDiagnosis, line: Option<String>| (state, observations.iter().cloned().chain(line).collect());
     match relation {
-        Relation::Diverged => {
-            let line =
-                sides.iter().find_map(|s| s.kernel.iter().rev().find(|l| l.contains("Split-Brain")).map(|l| format!("{}: {l}", s.node)));
-            return with(State::SplitBrain, line);
+        GenerationRelation::Diverged => {
+            let line = sides
+                .iter()
+                .find_map(|s| s.kernel_log.iter().rev().find(|l| l.contains("Split-Brain")).map(|l| format!("{}: {l}", s.node)));
+            return with_evidence(ReplicationDiagnosis::SplitBrain, line);
         }
-        Relation::Unrelated => return with(State::Unrelated, last("nrelated data")),
-        Relation::Unknown => return with(State::Unknown, None),
+        GenerationRelation::Unrelated => return with_evidence(ReplicationDiagnosis::Unrelated, last_kernel_message("nrelated data")),
+        GenerationRelation::Unknown => return with_evidence(ReplicationDiagnosis::Unknown, None),
         _ => {}
     }
-    let secret = last("Authentication").or_else(|| last("cram-hmac")).or_else(|| last("AuthChallenge"));
-    let alone = links.contains(&Connection::StandAlone);
-    match (alone, secret, last("size is too small")) {
-        (true, Some(line), _) => with(State::WrongSecret, Some(line)),
-        (true, None, Some(line)) => with(State::SizesDiffer, Some(line)),
-        _ => with(State::Disconnected, None),
+    let secret =
+        last_kernel_message("Authentication").or_else(|| last_kernel_message("cram-hmac")).or_else(|| last_kernel_message("AuthChallenge"));
+    let is_standalone = links.contains(&DrbdConnectionState::StandAlone);
+    match (is_standalone, secret, last_kernel_message("size is too small")) {
+        (true, Some(line), _) => with_evidence(ReplicationDiagnosis::WrongSecret, Some(line)),
+        (true, None, Some(line)) => with_evidence(ReplicationDiagnosis::SizesDiffer, Some(line)),
+        _ => with_evidence(ReplicationDiagnosis::Disconnected, None),
     }
 }
 
-/// The first id whose change is not the same on both sides, if both tell a change before it that is.
-fn common(first: &Side, second: &Side) -> Option<u64> {
-    if first.unread.is_some() || second.unread.is_some() || (first.id().is_some() && second.id().is_some() && first.id() != second.id()) {
+/// Returns the id after the last change that both sides have in common. Returns `None` if a side is unreadable, the file systems differ, or
+/// the changelogs share no change.
+fn find_common_version(first: &VolumeSide, second: &VolumeSide) -> Option<u64> {
+    if first.read_error.is_some()
+        || second.read_error.is_some()
+        || (first.filesystem_id().is_some() && second.filesystem_id().is_some() && first.filesystem_id() != second.filesystem_id())
+    {
         return None;
     }
     let from = *first.changes.keys().next()?.max(second.changes.keys().next()?);
-    let mut same = None;
+    let mut version = None;
     for (id, change) in first.changes.range(from..) {
         match second.changes.get(id) {
-            Some(other) if other.line == change.line => same = Some(id + 1),
+            Some(other) if other.line == change.line => version = Some(id + 1),
             _ => break,
         }
     }
-    same
+    version
 }
 
-fn own(side: &Side, common: Option<u64>) -> Option<Own> {
-    if side.unread.is_some() {
+/// Summarizes a side's changes from the common version on, or all available changes if that version is unknown. Returns `None` if the side
+/// could not be read.
+fn summarize_exclusive_changes(side: &VolumeSide, common_version: Option<u64>) -> Option<ExclusiveChanges> {
+    if side.read_error.is_some() {
         return None;
     }
-    let mut own = Own::default();
-    for (id, change) in side.changes.range(common.unwrap_or(0)..) {
-        own.count += 1;
-        own.files += usize::from(!BOOKKEEPING.contains(&change.operation.as_str()));
-        *own.operations.entry(change.operation.clone()).or_default() += 1;
-        own.ids = Some((own.ids.map_or(*id, |(from, _)| from), *id));
-        own.times = Some((own.times.map_or(change.time, |(from, _)| from), change.time));
+    let mut summary = ExclusiveChanges::default();
+    for (id, change) in side.changes.range(common_version.unwrap_or(0)..) {
+        summary.count += 1;
+        summary.file_changes += usize::from(!BOOKKEEPING_OPERATIONS.contains(&change.operation.as_str()));
+        *summary.operations.entry(change.operation.clone()).or_default() += 1;
+        summary.ids = Some((summary.ids.map_or(*id, |(from, _)| from), *id));
+        summary.times = Some((summary.times.map_or(change.time, |(from, _)| from), change.time));
     }
-    Some(own)
+    Some(summary)
 }
 
-/// The side whose loss costs least, if everything points the same way.
-fn recommend(sides: [&Side; 2], own: &[Option<Own>; 2], common: Option<u64>) -> (Option<String>, String) {
-    let [Some(a), Some(b)] = own else {
-        let unread: Vec<&str> = sides.iter().filter(|s| s.unread.is_some()).map(|s| s.node.as_str()).collect();
+/// Returns the node to keep and the reason. It recommends the side with more changes to files, and no node if the evidence is incomplete or
+/// contradictory.
+fn recommend_side_to_keep(
+    sides: [&VolumeSide; 2],
+    exclusive: &[Option<ExclusiveChanges>; 2],
+    common_version: Option<u64>,
+) -> (Option<String>, String) {
+    let [Some(a), Some(b)] = exclusive else {
+        let unread: Vec<&str> = sides.iter().filter(|s| s.read_error.is_some()).map(|s| s.node.as_str()).collect();
         return (None, format!("the data of {} could not be read, so nothing can be compared", unread.join(" and ")));
     };
     let name = |n: usize| sides[n].node.clone();
-    if sides[0].id().is_some() && sides[1].id().is_some() && sides[0].id() != sides[1].id() {
+    if sides[0].filesystem_id().is_some() && sides[1].filesystem_id().is_some() && sides[0].filesystem_id() != sides[1].filesystem_id() {
         return (None, "the sides have metadata of different file systems: only you can know which is the right one".to_owned());
     }
-    if common.is_none() {
-        let why = "the changelogs do not reach back to the split: the changes of each side cannot be counted";
-        return (None, why.to_owned());
+    if common_version.is_none() {
+        let reason = "the changelogs do not reach back to the split: the changes of each side cannot be counted";
+        return (None, reason.to_owned());
     }
-    let better = match a.files.cmp(&b.files).then(a.count.cmp(&b.count)) {
+    let better = match a.file_changes.cmp(&b.file_changes).then(a.count.cmp(&b.count)) {
         std::cmp::Ordering::Greater => 0,
         std::cmp::Ordering::Less => 1,
         std::cmp::Ordering::Equal => return (None, format!("both sides made equally many changes ({}) on their own", a.count)),
     };
     let worse = 1 - better;
     let (more, less) = if better == 0 { (a, b) } else { (b, a) };
-    let why = format!("{} made {} changes to files on its own, {} made {}", name(better), more.files, name(worse), less.files);
+    let reason =
+        format!("{} made {} changes to files on its own, {} made {}", name(better), more.file_changes, name(worse), less.file_changes);
     let serves = |n: usize| sides[n].vip && sides[n].listening;
-    if less.files == 0 {
-        return (Some(name(better)), format!("{why}: discarding {} loses no change of a file", name(worse)));
+    if less.file_changes == 0 {
+        return (Some(name(better)), format!("{reason}: discarding {} loses no change of a file", name(worse)));
     }
     if serves(worse) && !serves(better) {
-        return (None, format!("{why}, but {} serves clients now: compare both sides before you choose", name(worse)));
+        return (None, format!("{reason}, but {} serves clients now: compare both sides before you choose", name(worse)));
     }
     let served = if serves(better) { ", and it serves clients now" } else { "" };
-    (Some(name(better)), format!("{why}{served}"))
+    (Some(name(better)), format!("{reason}{served}"))
 }
 
 #[cfg(test)]

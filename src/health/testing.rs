@@ -1,50 +1,57 @@
-//! The reference cluster in good health: what tests of rules and of their display start from.
+//! Test fixtures: the reference cluster in a healthy state, from which the tests of the rules and of their display start. The entry point
+//! is [`healthy_report`].
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
-use super::local::Local;
-use super::{AgentView, ClusterReport, CopyView, MasterAnswer, NodeView};
-use crate::fact::file::{FileFact, Meta};
-use crate::fact::firewall::{Firewall, Keeper};
-use crate::fact::ha_report::{self, HaReport, Space, SpaceState, Tried};
-use crate::fact::moosefs::Header;
-use crate::fact::unit::Unit;
+use super::local::NodeLocalState;
+use super::{ClusterReport, HaAgentView, MasterQueryResult, MetaloggerCopyView, NodeView};
+use crate::fact::file::{FileAttributes, FileFact};
+use crate::fact::firewall::{FirewallBackend, FirewallFacts};
+use crate::fact::ha_report::{self, HaReport, MasterTrialResult, MetadataVolumeSpace, SpaceState};
+use crate::fact::moosefs::MetadataHeader;
+use crate::fact::unit::UnitFacts;
 use crate::fact::{HostFacts, drbd_status};
-use crate::inventory::model::Role;
+use crate::inventory::model::NodeRole;
 use crate::protocol::*;
-use crate::step::testing::{self, World};
+use crate::step::testing::{self, StepFixture};
 
-/// The DRBD resource as `/proc/drbd` shows it in these words: `cs:… ro:… ds:… C r-----`.
-pub fn drbd(words: &str) -> drbd_status::DrbdResource {
-    drbd_status::parse(&format!("version: 8.4.11\n 0: {words}\n    oos:0\n"), "").unwrap().resources.remove(0)
+/// Returns the DRBD resource that `/proc/drbd` describes with this line: `cs:… ro:… ds:… C r-----`.
+pub fn drbd_resource(status_line: &str) -> drbd_status::DrbdResource {
+    drbd_status::parse_drbd_status(&format!("version: 8.4.11\n 0: {status_line}\n    oos:0\n"), "").unwrap().resources.remove(0)
 }
 
-/// The header of a file system's saved metadata.
-pub fn saved(id: u64) -> Header {
-    Header::Saved { format: "MFSM 2.0".to_owned(), version: 1, id }
+/// Returns the header of saved metadata of the file system `id`.
+pub fn saved_header(id: u64) -> MetadataHeader {
+    MetadataHeader::Saved { format: "MFSM 2.0".to_owned(), version: 1, id }
 }
 
-/// A master's view in good health.
-fn master(view: NodeView, active: bool) -> NodeView {
+/// Fills in the view of a healthy active or standby master.
+fn healthy_master_view(view: NodeView, active: bool) -> NodeView {
     let roles = if active { "Primary/Secondary" } else { "Secondary/Primary" };
     NodeView {
         vip_present: Some(active),
-        drbd: Some(drbd(&format!("cs:Connected ro:{roles} ds:UpToDate/UpToDate C r-----"))),
+        drbd: Some(drbd_resource(&format!("cs:Connected ro:{roles} ds:UpToDate/UpToDate C r-----"))),
         volume_mounted: Some(active),
         master_running: Some(active),
         master_enabled: Some(false),
-        agent: Some(AgentView {
+        agent: Some(HaAgentView {
             healthy: true,
             note: if active { "serving" } else { "ready to take over" }.to_owned(),
             unhealthy_reason: None,
             holds_votes: false,
             hold: None,
-            space: active.then_some(Space { state: SpaceState::Ok, free_mib: 7012, total_mib: 7894, reserve_mib: 394, needed_mib: None }),
-            lacks: Vec::new(),
+            space: active.then_some(MetadataVolumeSpace {
+                state: SpaceState::Ok,
+                free_mib: 7012,
+                total_mib: 7894,
+                reserve_mib: 394,
+                needed_mib: None,
+            }),
+            obstacles: Vec::new(),
         }),
         metalogger_running: Some(true),
-        metalogger_copy: Some(CopyView {
+        metalogger_copy: Some(MetaloggerCopyView {
             next_change: Some(10_413),
             change_age: Some(4),
             saved_version: Some(10_120),
@@ -55,25 +62,25 @@ fn master(view: NodeView, active: bool) -> NodeView {
     }
 }
 
-/// What a node has of its own in good health.
-fn local(master: bool) -> Local {
+/// Returns the local state of a healthy node.
+fn healthy_local_state(is_master: bool) -> NodeLocalState {
     let free = [("/".to_owned(), 3 << 30), ("/var".to_owned(), 3 << 30)].into();
-    if !master {
-        return Local { free, ..Local::default() };
+    if !is_master {
+        return NodeLocalState { free_bytes: free, ..NodeLocalState::default() };
     }
-    Local {
-        free,
+    NodeLocalState {
+        free_bytes: free,
         volume_bytes: Some(8 << 30),
         drbd_version: Some("8.4.11".to_owned()),
         drbd_secret_matches: Some(true),
         changelog_mode: Some("2".to_owned()),
-        ..Local::default()
+        ..NodeLocalState::default()
     }
 }
 
-/// A disk in good health.
-pub fn disk(path: &str) -> Disk {
-    Disk {
+/// Returns a healthy chunkserver disk.
+pub fn healthy_disk(path: &str) -> ChunkserverDisk {
+    ChunkserverDisk {
         path: path.to_owned(),
         marked_for_removal: false,
         damaged: false,
@@ -84,20 +91,20 @@ pub fn disk(path: &str) -> Disk {
         used: 18_841_600,
         total: 629_145_600,
         chunks: 5,
-        last_minute: Reads::default(),
-        work: DiskWork::default(),
-        hour_before: Reads::default(),
+        last_minute_reads: DiskReadStats::default(),
+        last_minute_io: DiskIoStats::default(),
+        earlier_reads: DiskReadStats::default(),
     }
 }
 
-pub fn chunkserver(address: Ipv4Addr, id: u16) -> Chunkserver {
-    Chunkserver {
+pub fn healthy_chunkserver(address: Ipv4Addr, id: u16) -> ChunkserverInfo {
+    ChunkserverInfo {
         address,
-        registered: address,
+        registered_address: address,
         port: 9422,
         id,
         labels: "A".to_owned(),
-        version: Some(Version::new(3, 0, 117)),
+        version: Some(ReleaseVersion::new(3, 0, 117)),
         connected: true,
         used: 18_841_600,
         total: 629_145_600,
@@ -105,34 +112,34 @@ pub fn chunkserver(address: Ipv4Addr, id: u16) -> Chunkserver {
         removal_used: 0,
         removal_total: 0,
         removal_chunks: 0,
-        removal: Removal::None,
+        removal: DiskRemovalState::None,
         errors: 0,
         queue: 0,
-        load: Load::Normal,
-        maintenance: Maintenance::Off,
+        load: ChunkserverLoad::Normal,
+        maintenance: MaintenanceMode::Off,
     }
 }
 
-/// The session of a client's mount.
-pub fn session(address: Ipv4Addr, id: u32) -> Session {
-    Session {
+/// Returns the connected session of a client's mount at `/mnt/mfs`.
+pub fn client_session(address: Ipv4Addr, id: u32) -> ClientSession {
+    ClientSession {
         id,
         address,
-        version: Version::new(3, 0, 117),
+        version: ReleaseVersion::new(3, 0, 117),
         mount_point: "/mnt/mfs".to_owned(),
-        folder: "/".to_owned(),
+        directory: "/".to_owned(),
         open_files: 2,
         connections: 1,
         expires: 0,
-        allowed: Allowed { all: (999, 999), ..Allowed::default() },
+        options: ExportAccessOptions { all: (999, 999), ..ExportAccessOptions::default() },
         operations: (120, 340),
     }
 }
 
-/// A master's answer in good health.
-pub fn master_report() -> MasterReport {
-    let version = Version::new(3, 0, 117);
-    let summary = Summary { stable: 1234, ..Summary::default() };
+/// Returns the report of a healthy MooseFS master.
+pub fn healthy_master_report() -> MasterReport {
+    let version = ReleaseVersion::new(3, 0, 117);
+    let summary = ChunkHealthSummary { stable: 1234, ..ChunkHealthSummary::default() };
     MasterReport {
         version,
         version_text: "3.0.117-1".to_owned(),
@@ -153,79 +160,82 @@ pub fn master_report() -> MasterReport {
             files: 1900,
             chunks: 1234,
             chunk_copies: 2468,
-            last_store_time: Some(1_795_346_000),
-            last_store_duration_ms: 210,
-            last_store_status: StoreStatus::Background,
-            last_store_metadata_version: None,
+            last_save_time: Some(1_795_346_000),
+            last_save_duration_ms: 210,
+            last_save_status: MetadataSaveStatus::Background,
+            last_save_metadata_version: None,
             serving: true,
             metadata_version: 10_413,
             metadata_id: None,
             exports_checksum: Some(0x4450_9134_0B49_5209),
             clock_us: Some(1_795_346_817_366_899),
         },
-        chunkservers: (1..=3_u8).map(|n| chunkserver(Ipv4Addr::new(172, 16, 0, 42 + n), u16::from(n))).collect(),
+        chunkservers: (1..=3_u8).map(|n| healthy_chunkserver(Ipv4Addr::new(172, 16, 0, 42 + n), u16::from(n))).collect(),
         chunks: ChunkMatrix {
-            needs_marked: false,
-            progress: Progress { disconnecting: false, connecting: false },
+            needs_marked_disks: false,
+            progress: RecountProgress { disconnecting: false, connecting: false },
             all: summary,
             regular: summary,
             table: [[0; 11]; 11],
-            parts: 0,
+            max_erasure_parts: 0,
         },
-        sessions: (1..=3_u8).map(|n| session(Ipv4Addr::new(172, 16, 0, 10 + n), u32::from(n))).collect(),
-        // the active master's metalogger speaks to the virtual address from that address
-        metaloggers: [47, 42].map(|last| Metalogger { address: Ipv4Addr::new(172, 16, 0, last), version }).to_vec(),
+        sessions: (1..=3_u8).map(|n| client_session(Ipv4Addr::new(172, 16, 0, 10 + n), u32::from(n))).collect(),
+        // The active master's metalogger connects from the virtual IP.
+        metaloggers: [47, 42].map(|last| MetaloggerInfo { address: Ipv4Addr::new(172, 16, 0, last), version }).to_vec(),
         exports: None,
-        further: OptionalStats {
+        optional_stats: OptionalStats {
             quotas: Some(Vec::new()),
             classes: Some(vec![StorageClass {
                 id: 2,
                 files: 1900,
                 directories: 100,
                 exact: 1234,
-                ..StorageClass::new("2", Places::parse("2").unwrap())
+                ..StorageClass::new("2", ChunkPlacement::parse("2").unwrap())
             }]),
             ..OptionalStats::default()
         },
     }
 }
 
-/// The reference cluster, node1 active.
-pub fn healthy() -> ClusterReport {
-    let cluster = testing::cluster();
-    let nodes = cluster.nodes.iter().enumerate().map(|(at, node)| {
+/// Returns the healthy reference cluster with node1 active.
+pub fn healthy_report() -> ClusterReport {
+    let cluster = testing::reference_cluster();
+    let nodes = cluster.nodes.iter().enumerate().map(|(index, node)| {
         let mut view = NodeView {
             uname: Some(node.name.clone()),
-            clock_offset_ms: Some(i64::try_from(at).unwrap() * 10),
-            local: Some(local(node.is(Role::Master))),
+            clock_offset_ms: Some(i64::try_from(index).unwrap() * 10),
+            local: Some(healthy_local_state(node.has_role(NodeRole::Master))),
             ..NodeView::new(node)
         };
-        if node.is(Role::Master) {
-            view = master(view, at == 0);
-            Arc::make_mut(&mut view.facts).takeover.tried = Some(Tried::default());
+        if node.has_role(NodeRole::Master) {
+            view = healthy_master_view(view, index == 0);
+            Arc::make_mut(&mut view.facts).ha_agent.trial = Some(MasterTrialResult::default());
         }
-        if node.is(Role::Chunkserver) {
+        if node.has_role(NodeRole::Chunkserver) {
             view.chunkserver_running = Some(true);
-            view.disks = Some(vec![disk("/mnt/mfs1/")]);
+            view.disks = Some(vec![healthy_disk("/mnt/mfs1/")]);
         }
         for mount in &mut view.mounts {
-            (mount.mounted, mount.answers) = (Some(true), Some(true));
+            (mount.mounted, mount.responds) = (Some(true), Some(true));
         }
         view
     });
     let nodes = nodes.collect();
-    let master =
-        MasterAnswer::Answered { through: "node1".to_owned(), address: Ipv4Addr::new(172, 16, 0, 47), report: Box::new(master_report()) };
+    let master = MasterQueryResult::Answered {
+        through: "node1".to_owned(),
+        address: Ipv4Addr::new(172, 16, 0, 47),
+        report: Box::new(healthy_master_report()),
+    };
     ClusterReport::new(&cluster, nodes, master)
 }
 
-/// What the takeover's scripts report of two masters in good health: of the active one, then of its standby.
-pub fn reports(active: &str, standby: &str) -> (HaReport, HaReport) {
-    let told = ha_report::parse(include_str!("../../tests/fixtures/ha/report-active.txt")).unwrap();
-    let active = HaReport { node: active.to_owned(), hold: None, ..told };
+/// Returns the HA agents' reports of two healthy masters with these names: first the active one's, then the standby's.
+pub fn healthy_agent_reports(active: &str, standby: &str) -> (HaReport, HaReport) {
+    let recorded = ha_report::parse_ha_report(include_str!("../../tests/fixtures/ha/report-active.txt")).unwrap();
+    let active = HaReport { node: active.to_owned(), hold: None, ..recorded };
     let standby = HaReport {
         node: standby.to_owned(),
-        wish: "backup".to_owned(),
+        requested_role: "backup".to_owned(),
         role: "Secondary".to_owned(),
         peer_role: "Primary".to_owned(),
         mounted: false,
@@ -237,63 +247,66 @@ pub fn reports(active: &str, standby: &str) -> (HaReport, HaReport) {
     (active, standby)
 }
 
-/// A cluster of which only the master reports something, or nobody.
-pub fn heard(world: &World, master: Option<MasterReport>) -> ClusterReport {
+/// Returns a report in which nothing is known about the nodes. The master answers with `master`, or is silent if that is `None`.
+pub fn report_from_master_only(world: &StepFixture, master: Option<MasterReport>) -> ClusterReport {
     let (through, address) = ("node1".to_owned(), world.cluster.vip.address);
-    let answered = |report| MasterAnswer::Answered { through, address, report: Box::new(report) };
-    let master = master.map_or_else(|| MasterAnswer::silent("no answer"), answered);
+    let answered = |report| MasterQueryResult::Answered { through, address, report: Box::new(report) };
+    let master = master.map_or_else(|| MasterQueryResult::silent("no answer"), answered);
     ClusterReport::new(&world.cluster, world.cluster.nodes.iter().map(NodeView::new).collect(), master)
 }
 
 impl ClusterReport {
-    /// A node to change.
+    /// Returns a node's view for modification.
     pub fn node_mut(&mut self, name: &str) -> &mut NodeView {
         self.nodes.iter_mut().find(|n| n.name == name).unwrap()
     }
 
-    /// A node's facts to change. What its view shows stays as it is.
+    /// Returns a node's facts for modification. The fields of its view are not updated.
     pub fn facts_mut(&mut self, name: &str) -> &mut HostFacts {
         Arc::make_mut(&mut self.node_mut(name).facts)
     }
 
-    /// Has a file among a node's facts.
-    pub fn file(&mut self, name: &str, path: &str, content: &str) {
-        let meta = Meta { mode: 0o600, owner: "root".into(), group: "root".into() };
+    /// Adds a file to a node's facts.
+    pub fn set_file(&mut self, name: &str, path: &str, content: &str) {
+        let meta = FileAttributes { mode: 0o600, owner: "root".into(), group: "root".into() };
         self.facts_mut(name).files.insert(path, FileFact::Regular { content: content.to_owned(), meta });
     }
 
-    /// Has an installed unit among a node's facts, in systemd's word: `active`, `failed`.
-    pub fn unit(&mut self, name: &str, unit: &str, active: &str) {
-        self.facts_mut(name).units.0.insert(unit.to_owned(), Unit { load: "loaded".into(), active: active.into(), ..Unit::default() });
+    /// Adds an installed unit to a node's facts. `active` is systemd's state, such as `active` or `failed`.
+    pub fn set_unit(&mut self, name: &str, unit: &str, active: &str) {
+        self.facts_mut(name)
+            .units
+            .0
+            .insert(unit.to_owned(), UnitFacts { load: "loaded".into(), active: active.into(), ..UnitFacts::default() });
     }
 
-    /// Has a master's firewall let in all that it needs but the clients.
-    pub fn shut_out_clients(&mut self, name: &str) {
+    /// Gives a master a firewall that allows everything it needs except the client port.
+    pub fn block_client_port(&mut self, name: &str) {
         let now = ["9419:9420/tcp ALLOW Anywhere", "Anywhere ALLOW 172.16.0.41", "Anywhere ALLOW 172.16.0.42"].map(str::to_owned).into();
-        self.facts_mut(name).firewall = Firewall { keeper: Keeper::Ufw, now, kept: Vec::new() };
+        self.facts_mut(name).firewall = FirewallFacts { backend: FirewallBackend::Ufw, runtime_rules: now, permanent_rules: Vec::new() };
     }
 
-    /// Has DRBD on a master in this state: see [`drbd`].
-    pub fn drbd_is(&mut self, name: &str, words: &str) {
-        self.node_mut(name).drbd = Some(drbd(words));
+    /// Sets a master's DRBD state from a line of `/proc/drbd`. See [`drbd_resource`].
+    pub fn set_drbd_state(&mut self, name: &str, status_line: &str) {
+        self.node_mut(name).drbd = Some(drbd_resource(status_line));
     }
 
-    /// What a master's agent says, to change.
-    pub fn agent_mut(&mut self, name: &str) -> &mut AgentView {
+    /// Returns a master's HA agent view for modification.
+    pub fn agent_mut(&mut self, name: &str) -> &mut HaAgentView {
         self.node_mut(name).agent.as_mut().unwrap()
     }
 
-    /// The master's answer to change.
+    /// Returns the MooseFS master's report for modification.
     pub fn master_report_mut(&mut self) -> &mut MasterReport {
         match &mut self.master {
-            MasterAnswer::Answered { report, .. } => report,
-            MasterAnswer::Silent { .. } => unreachable!("the test made the master silent"),
+            MasterQueryResult::Answered { report, .. } => report,
+            MasterQueryResult::Silent { .. } => unreachable!("the test made the master silent"),
         }
     }
 
-    /// A node that cannot be asked any more.
-    pub fn lose(&mut self, name: &str) {
-        let cluster = testing::cluster();
+    /// Replaces a node's view with that of an unreachable node.
+    pub fn make_unreachable(&mut self, name: &str) {
+        let cluster = testing::reference_cluster();
         *self.node_mut(name) = NodeView::unreachable(cluster.node(name).unwrap(), "no route to host");
     }
 }

@@ -1,142 +1,156 @@
-//! What an upgrade is about: its parts and their order, the version to go to, and what each node lacks of it.
+//! The decisions of a MooseFS upgrade: its parts and their order, the target version, and the packages that each node still needs. Start
+//! with [`UpgradePart`] and [`choose_target_version`].
 
-mod gates;
+mod preflight;
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 use super::ClusterReport;
-use crate::fact::capability::version_of_package;
-use crate::fact::release::{self, Releases};
-use crate::inventory::model::{Cluster, Node, Role, VersionLine};
-use crate::protocol::{ChunkMatrix, Version};
+use crate::fact::capability::parse_package_version;
+use crate::fact::release::{self, ReleaseFacts};
+use crate::inventory::model::{Cluster, Node, NodeRole, VersionLine};
+use crate::protocol::{ChunkMatrix, ReleaseVersion};
 use crate::step::ClusterState;
 use crate::step::lifecycle::upgrade as step;
-pub use gates::{gates, unsafe_chunks};
+pub use preflight::{describe_unsafe_chunks, run_upgrade_checks};
 
-/// What is upgraded in one go; the order of an upgrade.
+/// The group of nodes that is upgraded in one phase. The variants are in the order of an upgrade.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Part {
+pub enum UpgradePart {
     Masters,
     Metaloggers,
     Chunkservers,
     Clients,
 }
 
-impl Part {
+impl UpgradePart {
     pub const ALL: [Self; 4] = [Self::Masters, Self::Metaloggers, Self::Chunkservers, Self::Clients];
 
-    /// Its word, the role of its nodes, the program that runs there, and its packages.
-    fn row(self) -> (&'static str, Role, &'static str, &'static [&'static str]) {
+    /// Returns the part's name, the role of its nodes, the program that runs on them, and its packages.
+    fn properties(self) -> (&'static str, NodeRole, &'static str, &'static [&'static str]) {
         match self {
-            Self::Masters => ("masters", Role::Master, "mfsmaster", step::MASTER),
-            Self::Metaloggers => ("metaloggers", Role::Metalogger, "mfsmetalogger", step::METALOGGER),
-            Self::Chunkservers => ("chunkservers", Role::Chunkserver, "mfschunkserver", step::CHUNKSERVER),
-            Self::Clients => ("clients", Role::Client, "mfsmount", step::CLIENT),
+            Self::Masters => ("masters", NodeRole::Master, "mfsmaster", step::MASTER_PACKAGES),
+            Self::Metaloggers => ("metaloggers", NodeRole::Metalogger, "mfsmetalogger", step::METALOGGER_PACKAGES),
+            Self::Chunkservers => ("chunkservers", NodeRole::Chunkserver, "mfschunkserver", step::CHUNKSERVER_PACKAGES),
+            Self::Clients => ("clients", NodeRole::Client, "mfsmount", step::CLIENT_PACKAGES),
         }
     }
 
-    pub fn word(self) -> &'static str {
-        self.row().0
+    /// Returns the part's name as the command line takes it.
+    pub fn as_str(self) -> &'static str {
+        self.properties().0
     }
 
-    pub fn role(self) -> Role {
-        self.row().1
+    /// Returns the role of the part's nodes.
+    pub fn role(self) -> NodeRole {
+        self.properties().1
     }
 
+    /// Returns the name of the MooseFS program that runs on the part's nodes.
     pub fn program(self) -> &'static str {
-        self.row().2
+        self.properties().2
     }
 
-    /// The package that names its version.
-    fn package(self) -> &'static str {
+    /// Returns the package whose version counts as the part's version.
+    fn main_package(self) -> &'static str {
         self.packages()[0]
     }
 
-    /// Packages it upgrades where they are installed.
+    /// Returns the packages that the part upgrades where they are installed.
     pub fn packages(self) -> &'static [&'static str] {
-        self.row().3
+        self.properties().3
     }
 
-    /// The same on one node. A master is installed with the metalogger's package, also where it is none; where it is one, that package waits
-    /// for its own part: replaced before the switchover, the metalogger would be without a copy of the metadata.
+    /// Returns the packages that the part upgrades on this node.
+    ///
+    /// Every master has the metalogger's package. If the master is not a metalogger, that package is upgraded with the masters. Otherwise
+    /// it waits for its own part, because replacing it before the switchover would leave the metalogger without a copy of the metadata.
     fn packages_on(self, node: &Node) -> impl Iterator<Item = &'static str> {
-        let idle = (self == Self::Masters && !node.is(Role::Metalogger)).then_some(step::METALOGGER[0]);
-        self.packages().iter().copied().chain(idle)
+        let unused_metalogger = (self == Self::Masters && !node.has_role(NodeRole::Metalogger)).then_some(step::METALOGGER_PACKAGES[0]);
+        self.packages().iter().copied().chain(unused_metalogger)
     }
 
-    /// A version of the part as that host's packages write it.
-    pub fn spelled<'a>(self, releases: &'a Releases, version: &'a str) -> &'a str {
-        releases.spelled(self.package(), version)
+    /// Returns `version` in the form that this host's packages use, including its distribution's suffix.
+    pub fn package_version_on_host<'a>(self, releases: &'a ReleaseFacts, version: &'a str) -> &'a str {
+        releases.local_version_string(self.main_package(), version)
     }
 
-    /// Whether a node runs the program installed; `None` when it runs none. Of a client the inventory's mounts count.
-    pub fn is_current(self, node: &Node, releases: &Releases) -> Option<bool> {
+    /// Returns whether the node's running process is the installed version of the part's program, or `None` if none runs. On a client, only
+    /// the inventory's mounts count.
+    pub fn runs_installed_version(self, node: &Node, releases: &ReleaseFacts) -> Option<bool> {
         if self != Self::Clients {
-            return releases.current(self.program());
+            return releases.all_run_installed_binary(self.program());
         }
-        let places: Vec<&str> = node.mounts.iter().map(|m| m.path.as_str()).collect();
-        releases.mounts_current(&places)
+        let mount_points: Vec<&str> = node.mounts.iter().map(|m| m.path.as_str()).collect();
+        releases.mounts_run_installed_binary(&mount_points)
     }
 }
 
-/// What the hosts said of their packages, or why they could not be asked.
-pub type AllReleases = BTreeMap<String, Result<Releases, String>>;
+/// The installed and offered package versions of each node, or the reason why it could not be probed.
+pub type ReleasesByNode = BTreeMap<String, Result<ReleaseFacts, String>>;
 
-pub struct Look<'a> {
+/// The input of the preflight checks for one part of an upgrade.
+pub struct UpgradeContext<'a> {
     pub cluster: &'a Cluster,
     pub report: &'a ClusterReport,
     pub state: &'a ClusterState,
-    /// Packages of all nodes.
-    pub releases: &'a AllReleases,
-    /// The chunks as counted some seconds before.
-    pub earlier: Option<&'a ChunkMatrix>,
-    pub part: Part,
+    /// The package versions of all nodes.
+    pub releases: &'a ReleasesByNode,
+    /// The chunk counters from some seconds earlier.
+    pub earlier_chunks: Option<&'a ChunkMatrix>,
+    pub part: UpgradePart,
     /// Version of the packages to upgrade to.
     pub version: &'a str,
-    /// Earlier parts come first in the same run: their order is no question.
-    pub in_order: bool,
-    /// Chunks with one wanted copy are accepted: they cannot be read while their server restarts.
-    pub accept_single: bool,
-    /// The chunkserver an earlier run was at work on.
-    pub under_way: Option<&'a str>,
+    /// Whether the same run upgrades the earlier parts first, so that the order need not be checked.
+    pub earlier_parts_in_same_run: bool,
+    /// Whether the operator accepts that chunks with goal 1 are unreadable while their chunkserver restarts.
+    pub accept_single_copy: bool,
+    /// The chunkserver that an earlier run was upgrading when it ended.
+    pub interrupted_chunkserver: Option<&'a str>,
 }
 
-/// The nodes of a part that could be asked, with what they said.
-fn known<'c, 'r>(cluster: &'c Cluster, part: Part, releases: &'r AllReleases) -> impl Iterator<Item = (&'c Node, &'r Releases)> {
-    cluster.with_role(part.role()).filter_map(|node| Some((node, releases.get(&node.name)?.as_ref().ok()?)))
+/// Returns the nodes of a part that could be probed, each with its package versions.
+fn reachable_part_nodes<'c, 'r>(
+    cluster: &'c Cluster,
+    part: UpgradePart,
+    releases: &'r ReleasesByNode,
+) -> impl Iterator<Item = (&'c Node, &'r ReleaseFacts)> {
+    cluster.nodes_with_role(part.role()).filter_map(|node| Some((node, releases.get(&node.name)?.as_ref().ok()?)))
 }
 
-/// The versions that they have.
-fn installed<'r>(cluster: &Cluster, part: Part, releases: &'r AllReleases) -> impl Iterator<Item = &'r str> {
-    known(cluster, part, releases).filter_map(move |(_, releases)| releases.installed.get(part.package())).map(String::as_str)
+/// Returns the version of the part's main package on each of its reachable nodes.
+fn installed_versions<'r>(cluster: &Cluster, part: UpgradePart, releases: &'r ReleasesByNode) -> impl Iterator<Item = &'r str> {
+    reachable_part_nodes(cluster, part, releases)
+        .filter_map(move |(_, releases)| releases.installed.get(part.main_package()))
+        .map(String::as_str)
 }
 
-/// The versions of a part that a node has or is offered.
-fn available(releases: &Releases, part: Part) -> impl Iterator<Item = &str> {
-    releases.offers.get(part.package()).into_iter().flatten().chain(releases.installed.get(part.package())).map(String::as_str)
+/// Returns the versions of the part's main package that a node has installed or is offered.
+fn available_versions(releases: &ReleaseFacts, part: UpgradePart) -> impl Iterator<Item = &str> {
+    releases.offers.get(part.main_package()).into_iter().flatten().chain(releases.installed.get(part.main_package())).map(String::as_str)
 }
 
-/// Packages of the part that a node has in another version, by the names they have in that one.
-pub fn missing(node: &Node, releases: &Releases, part: Part, version: &str) -> Vec<String> {
-    let version = part.spelled(releases, version);
-    let other = |name: &&str| releases.installed.get(*name).is_some_and(|v| v != version);
-    let names = part.packages_on(node).filter(other).map(|name| releases.successor(name, version));
-    let mut names: Vec<String> = names.filter(|name| !releases.drops(name, version)).map(str::to_owned).collect();
+/// Returns the part's packages that the node has in another version than `version`, under the names that they have in that version.
+pub fn packages_to_install(node: &Node, releases: &ReleaseFacts, part: UpgradePart, version: &str) -> Vec<String> {
+    let version = part.package_version_on_host(releases, version);
+    let has_other_version = |name: &&str| releases.installed.get(*name).is_some_and(|v| v != version);
+    let names = part.packages_on(node).filter(has_other_version).map(|name| releases.package_name_in(name, version));
+    let mut names: Vec<String> = names.filter(|name| !releases.is_dropped_in(name, version)).map(str::to_owned).collect();
     names.dedup();
     names
 }
 
-/// Packages of the part that have no place in that version and go with the old ones.
-pub fn dropped(releases: &Releases, part: Part, version: &str) -> Vec<String> {
-    let version = part.spelled(releases, version);
-    let gone = |name: &&&str| releases.installed.contains_key(**name) && releases.drops(name, version);
-    part.packages().iter().filter(gone).map(|n| (*n).to_owned()).collect()
+/// Returns the part's installed packages that no longer exist in `version` and are removed by the upgrade.
+pub fn packages_to_remove(releases: &ReleaseFacts, part: UpgradePart, version: &str) -> Vec<String> {
+    let version = part.package_version_on_host(releases, version);
+    let is_obsolete = |name: &&&str| releases.installed.contains_key(**name) && releases.is_dropped_in(name, version);
+    part.packages().iter().filter(is_obsolete).map(|n| (*n).to_owned()).collect()
 }
 
-/// The line of versions that a version belongs to.
-pub fn line(version: &str) -> Option<VersionLine> {
-    match release::upstream(version).split('.').next() {
+/// Returns the MooseFS release line of a version, or `None` if its major version is not 2, 3 or 4.
+pub fn release_line_of(version: &str) -> Option<VersionLine> {
+    match release::upstream_version(version).split('.').next() {
         Some("2") => Some(VersionLine::V2),
         Some("3") => Some(VersionLine::V3),
         Some("4") => Some(VersionLine::V4),
@@ -144,95 +158,121 @@ pub fn line(version: &str) -> Option<VersionLine> {
     }
 }
 
-/// Nodes that do not have that line yet. What an upgrade leaves alone, a client's tools on a chunkserver say, keeps none behind.
-pub fn behind<'a>(cluster: &'a Cluster, releases: &AllReleases, wanted: VersionLine) -> Vec<&'a str> {
+/// Returns the nodes that are not on `target_line` yet, or could not be probed. Packages that an upgrade does not touch, such as client
+/// tools on a chunkserver, do not count.
+pub fn nodes_not_on_line<'a>(cluster: &'a Cluster, releases: &ReleasesByNode, target_line: VersionLine) -> Vec<&'a str> {
     let is_behind = |node: &&Node| match releases.get(&node.name) {
         Some(Ok(releases)) => {
-            let parts = Part::ALL.into_iter().filter(|part| node.is(part.role()));
-            parts.filter_map(|part| releases.installed.get(part.package())).any(|version| line(version) != Some(wanted))
+            let parts = UpgradePart::ALL.into_iter().filter(|part| node.has_role(part.role()));
+            parts
+                .filter_map(|part| releases.installed.get(part.main_package()))
+                .any(|version| release_line_of(version) != Some(target_line))
         }
         _ => true,
     };
     cluster.nodes.iter().filter(is_behind).map(|node| node.name.as_str()).collect()
 }
 
-/// The version of a master that cannot do this with what one of the version to upgrade to leaves: `capability::reads_metadata`, without
-/// which there is no way back, or `takes_over`, without which it is no standby.
-pub fn too_old<'a>(can: fn(Version, Version) -> bool, cluster: &Cluster, releases: &'a AllReleases, version: &str) -> Option<&'a str> {
-    let later = version_of_package(version)?;
-    let cannot = |there: &&str| version_of_package(there).is_some_and(|own| !can(own, later));
-    installed(cluster, Part::Masters, releases).find(cannot).map(release::upstream)
+/// Returns a version installed on a master that is not compatible with the metadata of `version`, if there is one.
+///
+/// `is_compatible` is either `capability::can_read_metadata_of`, without which there is no way back, or `can_take_over_from`, without which
+/// that master cannot be a standby.
+pub fn find_incompatible_master_version<'a>(
+    is_compatible: fn(ReleaseVersion, ReleaseVersion) -> bool,
+    cluster: &Cluster,
+    releases: &'a ReleasesByNode,
+    version: &str,
+) -> Option<&'a str> {
+    let target = parse_package_version(version)?;
+    let is_incompatible = |installed: &&str| parse_package_version(installed).is_some_and(|current| !is_compatible(current, target));
+    installed_versions(cluster, UpgradePart::Masters, releases).find(is_incompatible).map(release::upstream_version)
 }
 
-/// Whether one is of a newer release; what a distribution adds to it does not count.
+/// Returns whether `left` is a newer upstream release than `right`. A distribution's suffix does not count.
 fn is_newer(left: &str, right: &str) -> bool {
-    release::order(release::upstream(left), release::upstream(right)) == Ordering::Greater
+    release::compare_versions(release::upstream_version(left), release::upstream_version(right)) == Ordering::Greater
 }
 
-/// Whether a node of the part has a newer one already.
-fn goes_back(cluster: &Cluster, part: Part, releases: &AllReleases, version: &str) -> bool {
-    installed(cluster, part, releases).any(|there| is_newer(there, version))
+/// Returns whether a node of the part already has a newer release than `version`.
+fn would_downgrade(cluster: &Cluster, part: UpgradePart, releases: &ReleasesByNode, version: &str) -> bool {
+    installed_versions(cluster, part, releases).any(|installed| is_newer(installed, version))
 }
 
-/// The version to upgrade to: the newest that fits what was asked for (`3.0.118`, `4`, or a package's whole version), else the newest
-/// that all repositories offer in the inventory's line. Where the parts before are offered less, it is no newer than theirs. Clients that
-/// are all switched off are to get the masters' release.
-pub fn target(cluster: &Cluster, part: Part, releases: &AllReleases, to: Option<&str>) -> Result<String, String> {
-    let package = part.package();
-    let known: Vec<(&Node, &Releases)> = known(cluster, part, releases).collect();
-    if known.is_empty() && part == Part::Clients {
-        return target(cluster, Part::Masters, releases, to).map(|version| release::upstream(&version).to_owned());
+/// Chooses the package version to which a part is upgraded. Fails with a message if no suitable version is offered, or a node cannot read
+/// its repositories.
+///
+/// It is the newest version that matches `to` (`3.0.118`, `4`, or a complete package version), or without `to` the newest that all
+/// repositories offer in the inventory's release line. It is no newer than what the earlier parts can get, where possible. If all clients
+/// are switched off, their target is the masters' release.
+pub fn choose_target_version(cluster: &Cluster, part: UpgradePart, releases: &ReleasesByNode, to: Option<&str>) -> Result<String, String> {
+    let package = part.main_package();
+    let nodes: Vec<(&Node, &ReleaseFacts)> = reachable_part_nodes(cluster, part, releases).collect();
+    if nodes.is_empty() && part == UpgradePart::Clients {
+        return choose_target_version(cluster, UpgradePart::Masters, releases, to)
+            .map(|version| release::upstream_version(&version).to_owned());
     }
-    let mut all: Vec<&str> = known.iter().flat_map(|(_, r)| available(r, part)).collect();
-    all.sort_by(|l, r| release::order(l, r));
-    all.dedup();
-    // The one host that spells it this way may be away just now.
-    let other_spelling = |version: &str, to: &str| !all.contains(&to) && release::same_release(version, to);
+    let mut versions: Vec<&str> = nodes.iter().flat_map(|(_, r)| available_versions(r, part)).collect();
+    versions.sort_by(|l, r| release::compare_versions(l, r));
+    versions.dedup();
+    // The only host that uses this form of the version may be offline at the moment.
+    let other_spelling = |version: &str, to: &str| !versions.contains(&to) && release::is_same_release(version, to);
     let fits = |version: &&str| match to {
         Some(to) => {
-            let upstream = release::upstream(version);
+            let upstream = release::upstream_version(version);
             *version == to || upstream == to || upstream.starts_with(&format!("{to}.")) || other_spelling(version, to)
         }
-        None => line(version) == Some(cluster.moosefs.version),
+        None => release_line_of(version) == Some(cluster.moosefs.version),
     };
-    // The highest that every host reaches; else the highest of all, which the gate then refuses host by host.
-    let fitting: Vec<&str> = all.iter().copied().filter(|v| fits(v)).collect();
-    // A host without any list knows what is installed alone, which would pass for the newest.
-    let blind = known.iter().find_map(|(node, r)| {
-        let why = r.unread().filter(|_| r.offers.is_empty())?;
-        Some(format!("{} cannot read its repositories: {why}", node.name))
+    // Prefer the highest version that every host can get. Otherwise take the highest of all, which the preflight check then refuses host by
+    // host.
+    let fitting: Vec<&str> = versions.iter().copied().filter(|v| fits(v)).collect();
+    // A host without any package lists only knows its installed version, which would look like the newest.
+    let repository_error = nodes.iter().find_map(|(node, r)| {
+        let reason = r.refresh_error().filter(|_| r.offers.is_empty())?;
+        Some(format!("{} cannot read its repositories: {reason}", node.name))
     });
-    if let Some(why) = blind.filter(|_| to.is_none() || fitting.is_empty()) {
-        return Err(why);
+    if let Some(reason) = repository_error.filter(|_| to.is_none() || fitting.is_empty()) {
+        return Err(reason);
     }
-    let before = Part::ALL.into_iter().filter(|p| *p < part).filter_map(|p| Some((p, target(cluster, p, releases, to).ok()?)));
-    let before: Vec<String> = before.filter(|(p, v)| !goes_back(cluster, *p, releases, v)).map(|(_, v)| v).collect();
-    let in_order = |v: &str| !before.iter().any(|b| is_newer(v, b)) && !goes_back(cluster, part, releases, v);
-    let reached = |v: &str| known.iter().all(|(_, r)| r.reaches(package, part.spelled(r, v)));
-    let everywhere = fitting.iter().rev().find(|v| in_order(v) && reached(v)).or_else(|| fitting.iter().rev().find(|v| reached(v)));
+    let earlier_targets =
+        UpgradePart::ALL.into_iter().filter(|p| *p < part).filter_map(|p| Some((p, choose_target_version(cluster, p, releases, to).ok()?)));
+    let earlier_targets: Vec<String> =
+        earlier_targets.filter(|(p, v)| !would_downgrade(cluster, *p, releases, v)).map(|(_, v)| v).collect();
+    let in_order = |v: &str| !earlier_targets.iter().any(|b| is_newer(v, b)) && !would_downgrade(cluster, part, releases, v);
+    let is_available_everywhere = |v: &str| nodes.iter().all(|(_, r)| r.is_available(package, part.package_version_on_host(r, v)));
+    let everywhere = fitting
+        .iter()
+        .rev()
+        .find(|v| in_order(v) && is_available_everywhere(v))
+        .or_else(|| fitting.iter().rev().find(|v| is_available_everywhere(v)));
     let chosen = if to.is_some() { everywhere.or(fitting.last()) } else { everywhere };
     chosen.map(|v| (*v).to_owned()).ok_or_else(|| {
-        let offered = if all.is_empty() { "nothing".to_owned() } else { all.join(", ") };
-        format!("{package}: {} is not offered: the repositories of {} offer {offered}", to.unwrap_or("a version for all"), part.word())
+        let offered = if versions.is_empty() { "nothing".to_owned() } else { versions.join(", ") };
+        format!("{package}: {} is not offered: the repositories of {} offer {offered}", to.unwrap_or("a version for all"), part.as_str())
     })
 }
 
-/// The newest release in the inventory's line that a node can have, and the nodes whose repositories lack it: an upgrade without a version
-/// waits for them. Parts after the last one asked for do not count.
-pub fn lacking<'a>(cluster: &'a Cluster, last: Part, releases: &'a AllReleases) -> Option<(&'a str, Vec<&'a str>)> {
-    let mut known: Vec<(&str, Vec<&str>)> = Vec::new();
+/// Returns the newest release in the inventory's line that any node can get, and the nodes whose repositories lack it. An upgrade without
+/// `--to` is held back by these nodes. Returns `None` if there are none. Parts after `last` do not count.
+pub fn nodes_without_newest_release<'a>(
+    cluster: &'a Cluster,
+    last: UpgradePart,
+    releases: &'a ReleasesByNode,
+) -> Option<(&'a str, Vec<&'a str>)> {
+    let mut versions_by_node: Vec<(&str, Vec<&str>)> = Vec::new();
     for node in &cluster.nodes {
-        let Some(Ok(told)) = releases.get(&node.name) else { continue };
-        for part in Part::ALL.into_iter().filter(|part| *part <= last && node.is(part.role())) {
-            known.push((node.name.as_str(), available(told, part).collect()));
+        let Some(Ok(node_releases)) = releases.get(&node.name) else { continue };
+        for part in UpgradePart::ALL.into_iter().filter(|part| *part <= last && node.has_role(part.role())) {
+            versions_by_node.push((node.name.as_str(), available_versions(node_releases, part).collect()));
         }
     }
-    let fits = |version: &&str| line(version) == Some(cluster.moosefs.version);
-    let newest = known.iter().flat_map(|(_, all)| all).copied().filter(fits).max_by(|l, r| release::order(l, r))?;
-    let lacks = |all: &[&str]| all.iter().all(|version| is_newer(newest, version));
-    let mut names: Vec<&str> = known.iter().filter(|(_, all)| lacks(all)).map(|(name, _)| *name).collect();
+    let fits = |version: &&str| release_line_of(version) == Some(cluster.moosefs.version);
+    let newest =
+        versions_by_node.iter().flat_map(|(_, versions)| versions).copied().filter(fits).max_by(|l, r| release::compare_versions(l, r))?;
+    let lacks_newest = |versions: &[&str]| versions.iter().all(|version| is_newer(newest, version));
+    let mut names: Vec<&str> = versions_by_node.iter().filter(|(_, versions)| lacks_newest(versions)).map(|(name, _)| *name).collect();
     names.dedup();
-    (!names.is_empty()).then(|| (release::upstream(newest), names))
+    (!names.is_empty()).then(|| (release::upstream_version(newest), names))
 }
 
 #[cfg(test)]

@@ -1,100 +1,105 @@
-//! Who uses the cluster, and for what: two looks at its counters become rates. Pure.
+//! Computes who uses the cluster and for what, by turning two samples of its counters into rates. All functions are pure. The entry point
+//! is [`compute_usage`].
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::fact::drbd_status::{Connection, DrbdResource, DrbdRole};
-use crate::fact::load::{Load, MountLoad};
-use crate::fact::oplog::Doing;
+use crate::fact::drbd_status::{DrbdConnectionState, DrbdResource, DrbdResourceRole};
+use crate::fact::load::{LoadSample, MountLoad};
+use crate::fact::oplog::OperationRate;
 use crate::inventory::layout::moosefs::ADMIN_MOUNT;
-use crate::inventory::model::{Cluster, below};
-use crate::protocol::{Activity, Disk, Session, Timed};
+use crate::inventory::model::{Cluster, relative_path};
+use crate::protocol::{ChunkserverDisk, ClientSession, LatencyStats, MasterActivity};
 
-/// What was counted at one moment.
+/// The counters of the nodes and the master at one moment.
 #[derive(Debug, Clone, Default)]
-pub struct Sample {
-    pub loads: BTreeMap<String, Load>,
+pub struct UsageSample {
+    pub loads: BTreeMap<String, LoadSample>,
     pub drbd: BTreeMap<String, DrbdResource>,
-    pub disks: BTreeMap<String, Vec<Disk>>,
-    /// What the master told, and when: seconds on a clock that is never set.
-    pub master: Option<(f64, Activity)>,
-    /// Who could not be asked, and why.
+    pub disks: BTreeMap<String, Vec<ChunkserverDisk>>,
+    /// The time of the master's report, in seconds on a monotonic clock, and the report.
+    pub master: Option<(f64, MasterActivity)>,
+    /// The nodes that could not be probed, with the reasons.
     pub unknown: BTreeMap<String, String>,
 }
 
-/// Rates between two samples. Its serialised form is that of `mfsctl top --once --format json`.
+/// The rates between two samples. Its serialised form is the output of `mfsctl top --once --format json`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub struct Usage {
+pub struct ClusterUsage {
     pub master: Option<MasterUsage>,
-    /// Mounts, those with most work for the master first.
+    /// The mounts, those that cause the most work for the master first.
     pub clients: Vec<ClientUsage>,
     pub disks: Vec<DiskUsage>,
     pub nodes: Vec<NodeUsage>,
     /// What DRBD copies between the masters; `None` without a resync.
-    pub resync: Option<Resync>,
-    /// Who could not be asked, and why.
+    pub resync: Option<ResyncUsage>,
+    /// The nodes that could not be probed, with the reasons.
     pub unknown: BTreeMap<String, String>,
 }
 
+/// The load of mfsmaster.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct MasterUsage {
-    /// Where it runs.
+    /// The node on which it runs.
     pub node: Option<String>,
-    /// Time of mfsmaster, percent of one processor: it uses no more than one.
+    /// mfsmaster's processor time, in percent of one processor. It cannot use more than one.
     pub processor_percent: f64,
     pub memory_bytes: u64,
     pub operations_per_second: f64,
     /// Chunks that were copied and deleted in the last full minute.
     pub copied_last_minute: Option<u64>,
     pub deleted_last_minute: Option<u64>,
-    /// Files and folders that snapshots copied in the last minute; `None` where that was not asked.
+    /// The files and directories that snapshots copied in the last minute. `None` if that was not queried.
     pub snapshot_files_last_minute: Option<u64>,
 }
 
+/// The load that one client mount causes.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct ClientUsage {
     /// Its node, or its address where the inventory has none.
     pub client: String,
     pub mount: String,
-    /// Folder of the file system that is mounted.
-    pub folder: String,
+    /// The MooseFS directory that is mounted.
+    #[serde(rename = "folder")]
+    pub directory: String,
     pub tenant: Option<String>,
     pub operations_per_second: f64,
-    /// The same by kind, in MooseFS's words.
+    /// The operations per second by kind, under MooseFS's names.
     pub operations: BTreeMap<String, f64>,
     /// Share of the master's work, percent.
     pub master_work_percent: f64,
-    /// Time of its mfsmount, percent of one processor; `None` on machines that the inventory does not have.
+    /// The processor time of its mfsmount, in percent of one processor. `None` on machines outside the inventory.
     pub processor_percent: Option<f64>,
     /// Bytes of files read and written.
     pub bytes_per_second: Option<f64>,
-    /// The last time that a question to the master took.
+    /// The round-trip time of its last request to the master.
     pub ping_milliseconds: Option<f64>,
-    /// What its programs do, the busiest first; only of the busiest clients.
+    /// The activity of its programs, the busiest first. It is only collected for the busiest clients.
     #[serde(skip_serializing_if = "Vec::is_empty", default)]
-    pub programs: Vec<Program>,
+    pub programs: Vec<ProgramUsage>,
 }
 
-/// Programs of one name and one user.
+/// The activity on a client of all processes with the same name and user.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub struct Program {
-    /// Empty where the processes ended too soon to be looked up.
+pub struct ProgramUsage {
+    /// The process name. Empty if the processes exited before they could be looked up.
     pub process: String,
     pub user: String,
-    /// The folder that all it does is in, as far as it was seen.
-    pub folder: Option<String>,
-    /// What it does most, in MooseFS's word.
+    /// The directory that contains all of the observed activity.
+    #[serde(rename = "folder")]
+    pub directory: Option<String>,
+    /// The most frequent operation, under MooseFS's name.
     pub operation: String,
     pub operations_per_second: f64,
     pub bytes_per_second: f64,
-    /// Some of the inodes that it used, and whether it did something in them: then they are folders.
+    /// Some of the inodes that it used, each with whether the operation was inside the inode, which makes it a directory.
     #[serde(skip)]
     pub inodes: Vec<(u32, bool)>,
 }
 
-/// A disk in the last full minute, as its chunkserver measured it. Times are averages.
+/// The activity of a disk in the last full minute, as its chunkserver measured it. Times are averages.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct DiskUsage {
     pub node: String,
@@ -104,20 +109,22 @@ pub struct DiskUsage {
     pub fsync_milliseconds: Option<f64>,
     pub longest_milliseconds: f64,
     pub bytes_per_second: f64,
-    /// The kind of operation in which it differs most from the cluster's other disks, how many times it takes longer, and what they take.
+    /// The kind of operation in which the disk lags furthest behind the cluster's other disks, if it is slower at all.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub slower: Option<Slower>,
+    pub slower: Option<DiskSlowdown>,
 }
 
+/// How much slower a disk is than the median of the other disks for one kind of operation.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Slower {
+pub struct DiskSlowdown {
     pub operation: String,
-    pub times: f64,
+    #[serde(rename = "times")]
+    pub factor: f64,
     pub milliseconds: f64,
     pub others_milliseconds: f64,
 }
 
-/// A machine by its own figures: what the machine below took from it counts for nothing.
+/// The load of a machine by its own counters. Time that a hypervisor stole from it does not count.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 pub struct NodeUsage {
     pub node: String,
@@ -125,76 +132,87 @@ pub struct NodeUsage {
     pub busy_percent: f64,
     pub waiting_percent: f64,
     pub swapped_pages_per_second: f64,
-    /// Segments that it had to send again, and those that came out of order.
+    /// The share of TCP segments that it retransmitted.
     pub lost_out_percent: f64,
+    /// The share of TCP segments that it received out of order.
     pub lost_in_percent: f64,
     pub sent_bytes_per_second: f64,
     pub received_bytes_per_second: f64,
-    /// The process that takes most of a processor, and how much.
+    /// The process that uses the most processor time, and its percentage of one processor.
     pub process: Option<(String, f64)>,
 }
 
+/// The progress and network load of a running DRBD resync.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub struct Resync {
+pub struct ResyncUsage {
     pub from: String,
     pub done_percent: f64,
     pub bytes_per_second: f64,
-    /// Its share of all that the node sends.
+    /// The resync's share of everything that the source node sends.
     pub network_percent: f64,
 }
 
-/// Bytes from the master that cost it about as much as an operation: so long lists count.
-const BYTES_OF_OPERATION: f64 = 4096.0;
-/// Segments in a look below which a share of them says nothing.
-const FEW_SEGMENTS: u64 = 200;
-/// Work a second that is none: each mount says something every minute.
-const IDLE: f64 = 1.0;
-/// Operations in a minute below which an average time says nothing.
-const FEW_OPERATIONS: u32 = 5;
+/// The bytes of replies that cost the master about as much as one operation. This makes long directory listings count.
+const BYTES_PER_OPERATION: f64 = 4096.0;
+/// With fewer TCP segments between two samples, a loss rate is meaningless.
+const MIN_SEGMENTS_FOR_SHARE: u64 = 200;
+/// The amount of work that counts as none. Even an idle mount sends something every minute.
+const IDLE_WORK_PER_SECOND: f64 = 1.0;
+/// With fewer operations in a minute, an average time is meaningless.
+const MIN_OPERATIONS_FOR_AVERAGE: u32 = 5;
 
-/// What happened between two samples.
-pub fn usage(cluster: &Cluster, before: &Sample, now: &Sample) -> Usage {
-    let nodes: Vec<NodeUsage> = now.loads.iter().filter_map(|(name, load)| node(name, before.loads.get(name)?, load)).collect();
-    let clients = clients(cluster, before, now);
-    let active = now.drbd.iter().find(|(_, drbd)| drbd.role == DrbdRole::Primary).map(|(name, _)| name.clone());
-    let master = now.master.as_ref().map(|(_, told)| {
+/// Computes the rates of the master, clients, disks and nodes between two samples.
+pub fn compute_usage(cluster: &Cluster, before: &UsageSample, now: &UsageSample) -> ClusterUsage {
+    let nodes: Vec<NodeUsage> =
+        now.loads.iter().filter_map(|(name, load)| compute_node_usage(name, before.loads.get(name)?, load)).collect();
+    let clients = compute_client_usage(cluster, before, now);
+    let active = now.drbd.iter().find(|(_, drbd)| drbd.role == DrbdResourceRole::Primary).map(|(name, _)| name.clone());
+    let master = now.master.as_ref().map(|(_, activity)| {
         let loads = active.as_ref().and_then(|name| Some((before.loads.get(name)?, now.loads.get(name)?)));
         let measured = loads.and_then(|(before, now)| {
-            span(before, now)?;
-            let spent = process_times(before, now).get("mfsmaster").copied().unwrap_or(0.0);
-            Some(100.0 * spent / own_time(before, now))
+            elapsed_seconds(before, now)?;
+            let spent = cpu_seconds_by_process(before, now).get("mfsmaster").copied().unwrap_or(0.0);
+            Some(100.0 * spent / available_cpu_seconds(before, now))
         });
         MasterUsage {
             node: active.clone(),
-            // Its own figure is that of the last minute.
-            processor_percent: measured.unwrap_or(told.info.cpu_system_percent + told.info.cpu_user_percent),
-            memory_bytes: told.info.memory,
-            operations_per_second: total(clients.iter().map(|client| &client.operations_per_second)),
-            copied_last_minute: told.copied,
-            deleted_last_minute: told.deleted,
+            // mfsmaster's own figure covers the last minute.
+            processor_percent: measured.unwrap_or(activity.info.cpu_system_percent + activity.info.cpu_user_percent),
+            memory_bytes: activity.info.memory,
+            operations_per_second: sum_rates(clients.iter().map(|client| &client.operations_per_second)),
+            copied_last_minute: activity.copied,
+            deleted_last_minute: activity.deleted,
             snapshot_files_last_minute: None,
         }
     });
-    Usage { master, clients, disks: disks(&now.disks), resync: resync(now, &nodes), nodes, unknown: now.unknown.clone() }
+    ClusterUsage {
+        master,
+        clients,
+        disks: compute_disk_usage(&now.disks),
+        resync: compute_resync_usage(now, &nodes),
+        nodes,
+        unknown: now.unknown.clone(),
+    }
 }
 
-/// `sum` gives -0 for nothing, and so it would be printed.
-fn total<'a>(rates: impl Iterator<Item = &'a f64>) -> f64 {
+/// Adds up rates. `Iterator::sum` returns -0 for no values, which would be printed with its sign.
+fn sum_rates<'a>(rates: impl Iterator<Item = &'a f64>) -> f64 {
     rates.fold(0.0, |sum, rate| sum + rate)
 }
 
-/// Seconds that each of its processors had between two looks: a virtual machine may get little of the time that passes.
-fn own_time(before: &Load, now: &Load) -> f64 {
-    ((now.passed - now.stolen) - (before.passed - before.stolen)).max(0.01) / f64::from(now.processors.max(1))
+/// Returns the seconds that each processor was available between two samples. A virtual machine may get only a small part of the elapsed
+/// time.
+fn available_cpu_seconds(before: &LoadSample, now: &LoadSample) -> f64 {
+    ((now.total - now.stolen) - (before.total - before.stolen)).max(0.01) / f64::from(now.processors.max(1))
 }
 
-/// Seconds between two looks at a node; `None` when it was started again meanwhile.
-fn span(before: &Load, now: &Load) -> Option<f64> {
+/// Returns the seconds between two samples of a node, or `None` if it rebooted meanwhile or almost no time has passed.
+fn elapsed_seconds(before: &LoadSample, now: &LoadSample) -> Option<f64> {
     Some(now.uptime - before.uptime).filter(|seconds| *seconds > 0.1)
 }
 
-/// Processor time between two looks, by the names of the processes.
-fn process_times<'a>(before: &Load, now: &'a Load) -> BTreeMap<&'a str, f64> {
+/// Returns the processor time that was used between two samples, by process name.
+fn cpu_seconds_by_process<'a>(before: &LoadSample, now: &'a LoadSample) -> BTreeMap<&'a str, f64> {
     let mut times = BTreeMap::new();
     for (pid, (name, time)) in &now.processes {
         *times.entry(name.as_str()).or_default() += (time - before.processes.get(pid).map_or(0.0, |(_, before)| *before)).max(0.0);
@@ -202,56 +220,62 @@ fn process_times<'a>(before: &Load, now: &'a Load) -> BTreeMap<&'a str, f64> {
     times
 }
 
-fn node(name: &str, before: &Load, now: &Load) -> Option<NodeUsage> {
-    let seconds = span(before, now)?;
-    let own = own_time(before, now);
-    let of_all = |spent: f64| (100.0 * spent / own / f64::from(now.processors.max(1))).clamp(0.0, 100.0);
-    let grown = |count: fn(&Load) -> u64| count(now).saturating_sub(count(before));
-    let share = |part: u64, whole: u64| if whole < FEW_SEGMENTS { 0.0 } else { 100.0 * part as f64 / whole as f64 };
-    let times = process_times(before, now).into_iter().map(|(name, spent)| (name.to_owned(), 100.0 * spent / own));
+/// Computes a node's load between two samples, or returns `None` if it rebooted meanwhile.
+fn compute_node_usage(name: &str, before: &LoadSample, now: &LoadSample) -> Option<NodeUsage> {
+    let seconds = elapsed_seconds(before, now)?;
+    let available = available_cpu_seconds(before, now);
+    let percent_of_all_cpus = |spent: f64| (100.0 * spent / available / f64::from(now.processors.max(1))).clamp(0.0, 100.0);
+    let increase = |count: fn(&LoadSample) -> u64| count(now).saturating_sub(count(before));
+    let share = |part: u64, whole: u64| if whole < MIN_SEGMENTS_FOR_SHARE { 0.0 } else { 100.0 * part as f64 / whole as f64 };
+    let times = cpu_seconds_by_process(before, now).into_iter().map(|(name, spent)| (name.to_owned(), 100.0 * spent / available));
     Some(NodeUsage {
         node: name.to_owned(),
         processors: now.processors,
-        busy_percent: of_all(now.busy - before.busy),
-        waiting_percent: of_all(now.waiting - before.waiting),
-        swapped_pages_per_second: (grown(|l| l.swapped_in) + grown(|l| l.swapped_out)) as f64 / seconds,
-        lost_out_percent: share(grown(|l| l.tcp.sent_again), grown(|l| l.tcp.sent)),
-        lost_in_percent: share(grown(|l| l.tcp.out_of_order), grown(|l| l.tcp.received)),
-        sent_bytes_per_second: grown(|l| l.interfaces.values().map(|(_, sent)| sent).sum()) as f64 / seconds,
-        received_bytes_per_second: grown(|l| l.interfaces.values().map(|(received, _)| received).sum()) as f64 / seconds,
+        busy_percent: percent_of_all_cpus(now.busy - before.busy),
+        waiting_percent: percent_of_all_cpus(now.io_wait - before.io_wait),
+        swapped_pages_per_second: (increase(|l| l.swapped_in) + increase(|l| l.swapped_out)) as f64 / seconds,
+        lost_out_percent: share(increase(|l| l.tcp.retransmitted), increase(|l| l.tcp.sent)),
+        lost_in_percent: share(increase(|l| l.tcp.out_of_order), increase(|l| l.tcp.received)),
+        sent_bytes_per_second: increase(|l| l.interfaces.values().map(|(_, sent)| sent).sum()) as f64 / seconds,
+        received_bytes_per_second: increase(|l| l.interfaces.values().map(|(received, _)| received).sum()) as f64 / seconds,
         process: times.max_by(|a, b| a.1.total_cmp(&b.1)).filter(|(_, percent)| *percent >= 1.0),
     })
 }
 
-fn clients(cluster: &Cluster, before: &Sample, now: &Sample) -> Vec<ClientUsage> {
-    let (Some((earlier, then)), Some((later, told))) = (&before.master, &now.master) else { return Vec::new() };
+/// Computes the load of each connected mount between two samples, the one with the most work for the master first. It is empty unless the
+/// master answered both times.
+fn compute_client_usage(cluster: &Cluster, before: &UsageSample, now: &UsageSample) -> Vec<ClientUsage> {
+    let (Some((earlier, earlier_activity)), Some((later, activity))) = (&before.master, &now.master) else { return Vec::new() };
     let seconds = (later - earlier).max(0.1);
-    let known: BTreeMap<u32, _> = then.sessions.iter().map(|(session, operations)| (session.id, operations)).collect();
-    let none = crate::protocol::Operations::default();
+    let earlier_counters: BTreeMap<u32, _> =
+        earlier_activity.sessions.iter().map(|(session, operations)| (session.id, operations)).collect();
+    let none = crate::protocol::OperationCounters::default();
     let mut all: Vec<(f64, ClientUsage)> = Vec::new();
-    for (session, operations) in told.sessions.iter().filter(|(s, _)| s.connections > 0 && s.mount_point != ADMIN_MOUNT) {
-        // One that came meanwhile had asked for nothing; counters that fit nothing say nothing.
-        let grown = operations.since(known.get(&session.id).copied().unwrap_or(&none)).unwrap_or_default();
-        let operations: BTreeMap<String, f64> = grown.into_iter().map(|(kind, count)| (kind.to_owned(), count as f64 / seconds)).collect();
-        let node = node_at(cluster, now, session.address);
+    for (session, operations) in activity.sessions.iter().filter(|(s, _)| s.connections > 0 && s.mount_point != ADMIN_MOUNT) {
+        // A session that is new since the first sample starts from zero. Counters that are inconsistent with the earlier ones are ignored.
+        let increase = operations.counts_since(earlier_counters.get(&session.id).copied().unwrap_or(&none)).unwrap_or_default();
+        let operations: BTreeMap<String, f64> =
+            increase.into_iter().map(|(kind, count)| (kind.to_owned(), count as f64 / seconds)).collect();
+        let node = node_name_at(cluster, now, session.address);
         let mounts = node.and_then(|node| Some((before.loads.get(node)?, now.loads.get(node)?)));
-        let mount = mounts.and_then(|(b, n)| Some((b.mounts.get(&session.mount_point)?, n.mounts.get(&session.mount_point)?, span(b, n)?)));
+        let mount = mounts
+            .and_then(|(b, n)| Some((b.mounts.get(&session.mount_point)?, n.mounts.get(&session.mount_point)?, elapsed_seconds(b, n)?)));
         let rate = |count: fn(&MountLoad) -> Option<u64>| {
             let (before, now, seconds) = mount?;
             Some(count(now)?.checked_sub(count(before)?)? as f64 / seconds)
         };
         let processor = || {
             let (loads, (_, mount, _)) = (mounts?, mount?);
-            let time = |load: &Load| load.processes.get(&u32::try_from(mount.pid?).ok()?).map(|(_, time)| *time);
-            Some(100.0 * (time(loads.1)? - time(loads.0).unwrap_or(0.0)).max(0.0) / own_time(loads.0, loads.1))
+            let time = |load: &LoadSample| load.processes.get(&u32::try_from(mount.pid?).ok()?).map(|(_, time)| *time);
+            Some(100.0 * (time(loads.1)? - time(loads.0).unwrap_or(0.0)).max(0.0) / available_cpu_seconds(loads.0, loads.1))
         };
-        let operations_per_second = total(operations.values());
-        let work = operations_per_second + rate(|m| m.from_master).unwrap_or(0.0) / BYTES_OF_OPERATION;
+        let operations_per_second = sum_rates(operations.values());
+        let work = operations_per_second + rate(|m| m.from_master).unwrap_or(0.0) / BYTES_PER_OPERATION;
         let usage = ClientUsage {
             client: node.cloned().unwrap_or_else(|| session.address.to_string()),
             mount: session.mount_point.clone(),
-            folder: session.folder.clone(),
-            tenant: tenant(cluster, session),
+            directory: session.directory.clone(),
+            tenant: tenant_of_session(cluster, session),
             operations_per_second,
             operations,
             master_work_percent: 0.0,
@@ -264,61 +288,66 @@ fn clients(cluster: &Cluster, before: &Sample, now: &Sample) -> Vec<ClientUsage>
     }
     let sum: f64 = all.iter().map(|(work, _)| work).sum();
     all.sort_by(|(a, _), (b, _)| b.total_cmp(a));
-    let share = |(work, usage)| ClientUsage { master_work_percent: if sum > IDLE { 100.0 * work / sum } else { 0.0 }, ..usage };
+    let share =
+        |(work, usage)| ClientUsage { master_work_percent: if sum > IDLE_WORK_PER_SECOND { 100.0 * work / sum } else { 0.0 }, ..usage };
     all.into_iter().map(share).collect()
 }
 
-/// The name of the node that has an address.
-fn node_at<'a>(cluster: &'a Cluster, now: &Sample, address: Ipv4Addr) -> Option<&'a String> {
-    let is_primary = |name: &str| now.drbd.get(name).is_some_and(|drbd| drbd.role == DrbdRole::Primary);
+/// Returns the name of the node with this address. The virtual IP belongs to the DRBD Primary.
+fn node_name_at<'a>(cluster: &'a Cluster, now: &UsageSample, address: Ipv4Addr) -> Option<&'a String> {
+    let is_primary = |name: &str| now.drbd.get(name).is_some_and(|drbd| drbd.role == DrbdResourceRole::Primary);
     cluster.nodes.iter().find(|n| n.address == address || (address == cluster.vip.address && is_primary(&n.name))).map(|n| &n.name)
 }
 
-/// The tenant whose folder a session has mounted.
-fn tenant(cluster: &Cluster, session: &Session) -> Option<String> {
-    let of = cluster.tenants.iter().find(|tenant| below(&session.folder, &tenant.folder).is_some());
-    of.map(|tenant| tenant.name.clone())
+/// Returns the name of the tenant whose directory, or a subdirectory of it, the session has mounted.
+fn tenant_of_session(cluster: &Cluster, session: &ClientSession) -> Option<String> {
+    let owner = cluster.tenants.iter().find(|tenant| relative_path(&session.directory, &tenant.folder).is_some());
+    owner.map(|tenant| tenant.name.clone())
 }
 
-/// A kind of operation, and how long it took.
-type Kind = (&'static str, fn(&Disk) -> Timed);
+/// The name of a kind of disk operation, and the function that reads its timings from a disk.
+type DiskOperationKind = (&'static str, fn(&ChunkserverDisk) -> LatencyStats);
 
-fn disks(all: &BTreeMap<String, Vec<Disk>>) -> Vec<DiskUsage> {
-    const KINDS: [Kind; 3] = [("read", |d| d.work.read), ("write", |d| d.work.write), ("fsync", |d| d.work.fsync)];
-    let milliseconds = |timed: Timed| timed.average().filter(|_| timed.count >= FEW_OPERATIONS).map(|micros| micros as f64 / 1000.0);
-    let every: Vec<(&String, &Disk)> = all.iter().flat_map(|(node, disks)| disks.iter().map(move |disk| (node, disk))).collect();
-    // In order, once for all disks.
+/// Computes the activity of each disk and compares it with the other disks. The disk with the highest latency comes first.
+fn compute_disk_usage(all: &BTreeMap<String, Vec<ChunkserverDisk>>) -> Vec<DiskUsage> {
+    const KINDS: [DiskOperationKind; 3] =
+        [("read", |d| d.last_minute_io.read), ("write", |d| d.last_minute_io.write), ("fsync", |d| d.last_minute_io.fsync)];
+    let milliseconds = |timed: LatencyStats| {
+        timed.average_micros().filter(|_| timed.count >= MIN_OPERATIONS_FOR_AVERAGE).map(|micros| micros as f64 / 1000.0)
+    };
+    let every: Vec<(&String, &ChunkserverDisk)> = all.iter().flat_map(|(node, disks)| disks.iter().map(move |disk| (node, disk))).collect();
+    // Sort the times of each kind once for all disks.
     let sorted = KINDS.map(|(_, timed)| {
         let mut times: Vec<f64> = every.iter().filter_map(|(_, disk)| milliseconds(timed(disk))).collect();
         times.sort_by(f64::total_cmp);
         times
     });
-    let slower = |disk: &Disk| {
+    let slower = |disk: &ChunkserverDisk| {
         let compared = KINDS.iter().zip(&sorted).filter_map(|((operation, timed), all)| {
-            // One stall that took most of the time makes no slow disk.
+            // A single stall that took most of the time does not make a disk slow.
             let own = milliseconds(timed(disk)).filter(|_| u64::from(timed(disk).longest) <= timed(disk).sum / 2)?;
-            // The one in the middle of the others.
+            // The median of the other disks.
             let (middle, own_place) = ((all.len() - 1) / 2, all.partition_point(|time| *time < own));
             let others = *all.get(if middle < own_place { middle } else { middle + 1 })?;
-            Some(Slower {
+            Some(DiskSlowdown {
                 operation: (*operation).to_owned(),
-                times: own / others.max(0.1),
+                factor: own / others.max(0.1),
                 milliseconds: own,
                 others_milliseconds: others,
             })
         });
-        // By the time that programs lose, not by the factor: a cache answers in microseconds.
-        let lost = |slower: &Slower| slower.milliseconds - slower.others_milliseconds;
-        compared.max_by(|a, b| lost(a).total_cmp(&lost(b))).filter(|slower| slower.times > 1.0)
+        // Compare by the time that programs lose instead of the factor, because a cache answers in microseconds.
+        let lost = |slower: &DiskSlowdown| slower.milliseconds - slower.others_milliseconds;
+        compared.max_by(|a, b| lost(a).total_cmp(&lost(b))).filter(|slower| slower.factor > 1.0)
     };
-    let row = |(node, disk): &(&String, &Disk)| DiskUsage {
+    let row = |(node, disk): &(&String, &ChunkserverDisk)| DiskUsage {
         node: (*node).clone(),
         path: disk.path.trim_end_matches('/').to_owned(),
-        read_milliseconds: milliseconds(disk.work.read),
-        write_milliseconds: milliseconds(disk.work.write),
-        fsync_milliseconds: milliseconds(disk.work.fsync),
+        read_milliseconds: milliseconds(disk.last_minute_io.read),
+        write_milliseconds: milliseconds(disk.last_minute_io.write),
+        fsync_milliseconds: milliseconds(disk.last_minute_io.fsync),
         longest_milliseconds: KINDS.iter().map(|(_, timed)| f64::from(timed(disk).longest) / 1000.0).fold(0.0, f64::max),
-        bytes_per_second: (disk.work.bytes_read + disk.work.bytes_written) as f64 / 60.0,
+        bytes_per_second: (disk.last_minute_io.bytes_read + disk.last_minute_io.bytes_written) as f64 / 60.0,
         slower: slower(disk),
     };
     let mut rows: Vec<DiskUsage> = every.iter().map(row).collect();
@@ -327,51 +356,57 @@ fn disks(all: &BTreeMap<String, Vec<Disk>>) -> Vec<DiskUsage> {
 }
 
 impl DiskUsage {
-    /// The longest of its average times, milliseconds.
+    /// Returns the largest of the disk's average read, write and fsync times, in milliseconds.
     pub fn latency(&self) -> f64 {
         [self.read_milliseconds, self.write_milliseconds, self.fsync_milliseconds].into_iter().flatten().fold(0.0, f64::max)
     }
 }
 
-fn resync(now: &Sample, nodes: &[NodeUsage]) -> Option<Resync> {
-    let (from, drbd) = now.drbd.iter().find(|(_, drbd)| drbd.connection == Connection::SyncSource)?;
+/// Returns the progress and network share of the running DRBD resync, if there is one.
+fn compute_resync_usage(now: &UsageSample, nodes: &[NodeUsage]) -> Option<ResyncUsage> {
+    let (from, drbd) = now.drbd.iter().find(|(_, drbd)| drbd.connection == DrbdConnectionState::SyncSource)?;
     let sync = drbd.sync.as_ref()?;
     let bytes_per_second = sync.speed_kib_s.unwrap_or(0) as f64 * 1024.0;
     let sent = nodes.iter().find(|node| node.node == *from).map_or(0.0, |node| node.sent_bytes_per_second);
     let network_percent = if sent > 0.0 { (100.0 * bytes_per_second / sent).min(100.0) } else { 0.0 };
-    Some(Resync { from: from.clone(), done_percent: sync.percent, bytes_per_second, network_percent })
+    Some(ResyncUsage { from: from.clone(), done_percent: sync.percent, bytes_per_second, network_percent })
 }
 
-/// What a client's programs do, by process and user: the busiest first. Folders are still inodes.
-pub fn programs(rows: &[Doing]) -> Vec<Program> {
-    let mut programs: BTreeMap<(&str, &str), Program> = BTreeMap::new();
+/// Groups a client's operations by process and user, and returns the five busiest programs. Their directories are not resolved yet; only
+/// the inodes are set.
+pub fn busiest_programs(rows: &[OperationRate]) -> Vec<ProgramUsage> {
+    let mut programs: BTreeMap<(&str, &str), ProgramUsage> = BTreeMap::new();
     // The most frequent operation comes first.
     for row in rows {
-        let program = programs.entry((&row.process, &row.user)).or_insert_with(|| Program {
+        let program = programs.entry((&row.process, &row.user)).or_insert_with(|| ProgramUsage {
             process: row.process.clone(),
             user: row.user.clone(),
             operation: row.operation.clone(),
-            ..Program::default()
+            ..ProgramUsage::default()
         });
-        program.inodes.extend(row.inodes.iter().map(|inode| (*inode, row.is_in_folder())));
+        program.inodes.extend(row.inodes.iter().map(|inode| (*inode, row.is_directory_operation())));
         program.operations_per_second += row.operations;
         program.bytes_per_second += row.bytes;
     }
-    let mut programs: Vec<Program> = programs.into_values().collect();
-    let weight = |program: &Program| program.operations_per_second + program.bytes_per_second / 65536.0;
+    let mut programs: Vec<ProgramUsage> = programs.into_values().collect();
+    let weight = |program: &ProgramUsage| program.operations_per_second + program.bytes_per_second / 65536.0;
     programs.sort_by(|a, b| weight(b).total_cmp(&weight(a)));
     programs.truncate(5);
     programs
 }
 
-/// The folder that holds all of these paths, each with whether it is a folder itself. Those above another one are only the way there.
-pub fn common_folder<'a>(paths: impl Iterator<Item = (&'a str, bool)>) -> Option<String> {
-    let parts = |(path, is_folder): (&'a str, bool)| {
-        let folder = if is_folder { path } else { path.rsplit_once('/').map_or("", |(folder, _)| folder) };
-        folder.split('/').filter(|part| !part.is_empty()).collect::<Vec<_>>()
+/// Returns the deepest directory that contains all of these paths, or `None` if there are none. Each path comes with whether it is a
+/// directory itself.
+///
+/// A path that is an ancestor of another one is ignored, because it was only traversed.
+pub fn common_directory<'a>(paths: impl Iterator<Item = (&'a str, bool)>) -> Option<String> {
+    let parts = |(path, is_directory): (&'a str, bool)| {
+        let directory = if is_directory { path } else { path.rsplit_once('/').map_or("", |(directory, _)| directory) };
+        directory.split('/').filter(|part| !part.is_empty()).collect::<Vec<_>>()
     };
     let all: Vec<Vec<&str>> = paths.map(parts).collect();
-    let deepest = all.iter().filter(|one| !all.iter().any(|other| other.len() > one.len() && other.starts_with(one))).cloned();
+    let deepest =
+        all.iter().filter(|path_parts| !all.iter().any(|other| other.len() > path_parts.len() && other.starts_with(path_parts))).cloned();
     let common = deepest.reduce(|a, b| a.into_iter().zip(b).take_while(|(a, b)| a == b).map(|(a, _)| a).collect())?;
     Some(format!("/{}", common.join("/")))
 }

@@ -1,14 +1,14 @@
-//! Decides from the masters' ARP probes whether another host uses the virtual IP.
+//! Decides from the masters' ARP probes whether another host uses the virtual IP. The entry point is [`VipUsage::from_probes`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
 use super::catalogue::pair;
-use super::gate::{Answer, CheckName};
-use super::{CLUSTER, Found, Severity};
+use super::preflight::{CheckName, CheckResult};
+use super::{CLUSTER, Findings, Severity};
 use crate::fact::arp::ArpProbeResult;
 
-const WANTED: &str = "only the masters answer ARP for the virtual IP";
+const EXPECTED: &str = "only the masters answer ARP for the virtual IP";
 
 /// Each master's probe by node name, or why it could not run.
 pub type ArpProbes = BTreeMap<String, Result<ArpProbeResult, String>>;
@@ -37,45 +37,46 @@ impl VipUsage {
         };
         let (mut ours, peer_owners) = (union(|result| &result.own), union(|result| &result.peer_owners));
         if results.len() == 1 {
-            // The other master did not list its interfaces: it is whoever answers for its address.
+            // The other master did not list its interfaces, so identify it by the hardware addresses that answer for its IP address.
             ours.extend(peer_owners.iter().cloned());
         }
         let owners = &union(|result| &result.vip_owners) - &ours;
         if owners.is_empty() { Self::NoConflict } else { Self::Conflict { proxy_arp: owners.is_subset(&peer_owners), owners } }
     }
 
-    /// The pre-check. `accept_command` is the mfsctl command that takes `--accept` for it.
-    pub fn to_answer(&self, vip: Ipv4Addr, accept_command: &str) -> Answer {
+    /// Returns the result of the preflight check for the virtual IP. `accept_command` is the mfsctl command that takes `--accept` for it.
+    pub fn to_check_result(&self, vip: Ipv4Addr, accept_command: &str) -> CheckResult {
         let accept = format!("`mfsctl {accept_command}` with --accept {}", CheckName::VirtualIp);
         let measured = self.describe(vip);
-        let answer = match self {
-            Self::NoConflict => Answer::when(true, measured, WANTED, ""),
+        let result = match self {
+            Self::NoConflict => CheckResult::new(true, measured, EXPECTED, ""),
             Self::Conflict { .. } => {
                 let fix =
                     format!("choose a virtual IP that no host uses; if this is a router with proxy ARP and {vip} is free, run {accept}");
-                Answer::when(false, measured, WANTED, fix)
+                CheckResult::new(false, measured, EXPECTED, fix)
             }
             Self::Unknown(_) => {
-                Answer::unsure(measured, WANTED, format!("fix that, or make sure that no host uses {vip} and run {accept}"))
+                CheckResult::inconclusive(measured, EXPECTED, format!("fix that, or make sure that no host uses {vip} and run {accept}"))
             }
         };
-        answer.named(CheckName::VirtualIp)
+        result.with_name(CheckName::VirtualIp)
     }
 
-    /// Adds the finding of `doctor`.
-    pub(super) fn add_finding(&self, vip: Ipv4Addr, found: &mut Found) {
+    /// Adds the finding about the virtual IP that `mfsctl doctor` reports.
+    pub(super) fn add_finding(&self, vip: Ipv4Addr, findings: &mut Findings) {
         match self {
-            Self::NoConflict => found.ok(CLUSTER, self.describe(vip), WANTED),
+            Self::NoConflict => findings.add_ok(CLUSTER, self.describe(vip), EXPECTED),
             Self::Conflict { proxy_arp, .. } => {
-                found.say(&pair::VIP_CONFLICT, CLUSTER, self.describe(vip), WANTED);
+                findings.add(&pair::VIP_CONFLICT, CLUSTER, self.describe(vip), EXPECTED);
                 if *proxy_arp {
-                    found.milder(Severity::Notice);
+                    findings.cap_last_severity(Severity::Notice);
                 }
             }
-            Self::Unknown(_) => found.say(&pair::VIP_NOT_PROBED, CLUSTER, self.describe(vip), WANTED),
+            Self::Unknown(_) => findings.add(&pair::VIP_NOT_PROBED, CLUSTER, self.describe(vip), EXPECTED),
         }
     }
 
+    /// Describes the result of the probes for the operator.
     fn describe(&self, vip: Ipv4Addr) -> String {
         match self {
             Self::NoConflict => format!("no other host answers ARP for the virtual IP {vip}"),
@@ -93,39 +94,43 @@ impl VipUsage {
 mod tests {
     use super::*;
 
-    fn probe(own: &str, vip_owners: &str, peer_owners: &str) -> Result<ArpProbeResult, String> {
+    fn arp_result(own: &str, vip_owners: &str, peer_owners: &str) -> Result<ArpProbeResult, String> {
         let set = |macs: &str| macs.split_whitespace().map(str::to_owned).collect();
         Ok(ArpProbeResult { own: set(own), vip_owners: set(vip_owners), peer_owners: set(peer_owners) })
     }
 
-    fn usage(first: Result<ArpProbeResult, String>, second: Result<ArpProbeResult, String>) -> VipUsage {
+    fn usage_from(first: Result<ArpProbeResult, String>, second: Result<ArpProbeResult, String>) -> VipUsage {
         VipUsage::from_probes(&[("m1".to_owned(), first), ("m2".to_owned(), second)].into())
     }
 
-    fn conflict(owner: &str, proxy_arp: bool) -> VipUsage {
+    fn conflict_with(owner: &str, proxy_arp: bool) -> VipUsage {
         VipUsage::Conflict { owners: [owner.to_owned()].into(), proxy_arp }
     }
 
     #[test]
     fn only_answers_of_the_masters_pass() {
-        assert_eq!(usage(probe("a", "", "b"), probe("b", "", "a")), VipUsage::NoConflict);
-        assert_eq!(usage(probe("a a2", "", "b"), probe("b", "a a2", "a")), VipUsage::NoConflict, "m1 has two interfaces in the network");
-        assert_eq!(usage(probe("a", "", "b"), probe("b", "a x", "a")), conflict("x", false));
-        assert_eq!(usage(probe("a", "x", "b x"), probe("b", "x", "a x")), conflict("x", true));
+        assert_eq!(usage_from(arp_result("a", "", "b"), arp_result("b", "", "a")), VipUsage::NoConflict);
+        assert_eq!(
+            usage_from(arp_result("a a2", "", "b"), arp_result("b", "a a2", "a")),
+            VipUsage::NoConflict,
+            "m1 has two interfaces in the network"
+        );
+        assert_eq!(usage_from(arp_result("a", "", "b"), arp_result("b", "a x", "a")), conflict_with("x", false));
+        assert_eq!(usage_from(arp_result("a", "x", "b x"), arp_result("b", "x", "a x")), conflict_with("x", true));
     }
 
     #[test]
     fn an_unreachable_master_is_recognized_by_its_own_address() {
         let unreachable = || Err("m2: no route".to_owned());
-        assert_eq!(usage(probe("a", "b", "b"), unreachable()), VipUsage::NoConflict);
-        assert_eq!(usage(probe("a", "x", "b"), unreachable()), conflict("x", false));
+        assert_eq!(usage_from(arp_result("a", "b", "b"), unreachable()), VipUsage::NoConflict);
+        assert_eq!(usage_from(arp_result("a", "x", "b"), unreachable()), conflict_with("x", false));
     }
 
     #[test]
     fn a_probe_that_could_not_run_does_not_pass() {
-        for usage in [usage(Err("m1: down".to_owned()), Err("m2: down".to_owned())), VipUsage::from_probes(&ArpProbes::new())] {
-            let answer = usage.to_answer([10, 0, 0, 10].into(), "provision");
-            assert!(!answer.passed && answer.unsure, "{answer}");
+        for usage in [usage_from(Err("m1: down".to_owned()), Err("m2: down".to_owned())), VipUsage::from_probes(&ArpProbes::new())] {
+            let answer = usage.to_check_result([10, 0, 0, 10].into(), "provision");
+            assert!(!answer.passed && answer.inconclusive, "{answer}");
         }
     }
 }

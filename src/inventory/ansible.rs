@@ -1,4 +1,4 @@
-//! Inventories of Ansible, in INI form and in YAML: their groups, and each host with the variables that count for it.
+//! Parses Ansible inventories in INI and YAML format into hosts with their groups and effective variables. Start with [`AnsibleInventory`].
 
 use std::collections::BTreeMap;
 use std::num::NonZeroUsize;
@@ -6,59 +6,61 @@ use std::num::NonZeroUsize;
 use indexmap::IndexMap;
 
 use super::rule;
-use super::tree::{Kind, Tree};
-use super::workstation::words;
+use super::tree::{YamlNode, YamlValue};
+use super::workstation::split_command_line;
 
-type Variables = BTreeMap<String, String>;
+/// Ansible variables by name.
+type AnsibleVariables = BTreeMap<String, String>;
 
+/// A group of an Ansible inventory: its direct hosts, child groups and variables.
 #[derive(Debug, Default)]
-struct Group {
+struct AnsibleGroup {
     hosts: Vec<String>,
     children: Vec<String>,
-    variables: Variables,
+    variables: AnsibleVariables,
 }
 
-/// What an inventory of Ansible says.
+/// A parsed Ansible inventory.
 #[derive(Debug, Default)]
-pub struct Ansible {
-    groups: IndexMap<String, Group>,
+pub struct AnsibleInventory {
+    groups: IndexMap<String, AnsibleGroup>,
     /// Every host, in the order written, with its own variables.
-    hosts: IndexMap<String, Variables>,
+    hosts: IndexMap<String, AnsibleVariables>,
 }
 
-/// A host, with all groups that it is in and the variables of them all.
+/// A host with all groups that contain it, directly or indirectly, and its effective variables.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Host {
+pub struct AnsibleHost {
     pub name: String,
     pub groups: Vec<String>,
-    pub variables: Variables,
+    pub variables: AnsibleVariables,
 }
 
-impl Ansible {
-    /// Reads the INI form; `None` where a line is neither a host nor a variable.
-    pub fn ini(text: &str) -> Option<Self> {
-        let mut all = Self::default();
+impl AnsibleInventory {
+    /// Parses the INI format. Returns `None` if a line is neither a host nor a variable, or if there are no hosts.
+    pub fn parse_ini(text: &str) -> Option<Self> {
+        let mut inventory = Self::default();
         let (mut group, mut kind) = ("ungrouped".to_owned(), "hosts".to_owned());
         for line in text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with(['#', ';'])) {
             let line = line.split(" #").next().unwrap_or(line).trim();
             if let Some(head) = line.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).filter(|head| !head.contains(' ')) {
                 let (name, of) = head.split_once(':').unwrap_or((head, "hosts"));
                 (group, kind) = (name.to_owned(), of.to_owned());
-                all.groups.entry(group.clone()).or_default();
+                inventory.groups.entry(group.clone()).or_default();
                 continue;
             }
-            let here = all.groups.entry(group.clone()).or_default();
+            let here = inventory.groups.entry(group.clone()).or_default();
             match kind.as_str() {
                 "hosts" => {
-                    let words = words(line)?;
+                    let words = split_command_line(line)?;
                     let variables = words[1..].iter().map(|word| word.split_once('=').map(|(k, v)| (k.to_owned(), v.to_owned())));
-                    let variables: Variables = variables.collect::<Option<_>>()?;
-                    for name in expanded(&words[0]) {
-                        if rule::node_name(&name).is_err() && rule::destination(&name).is_err() {
+                    let variables: AnsibleVariables = variables.collect::<Option<_>>()?;
+                    for name in expand_host_range(&words[0]) {
+                        if rule::validate_node_name(&name).is_err() && rule::parse_ssh_destination(&name).is_err() {
                             return None;
                         }
                         here.hosts.push(name.clone());
-                        all.hosts.entry(name).or_default().extend(variables.clone());
+                        inventory.hosts.entry(name).or_default().extend(variables.clone());
                     }
                 }
                 "children" => here.children.push(line.to_owned()),
@@ -69,34 +71,35 @@ impl Ansible {
                 _ => return None,
             }
         }
-        (!all.hosts.is_empty()).then_some(all)
+        (!inventory.hosts.is_empty()).then_some(inventory)
     }
 
-    /// Reads the YAML form; `None` where a group has anything but hosts, groups and variables.
-    pub fn yaml(tree: &Tree) -> Option<Self> {
-        let mut all = Self::default();
-        for (name, group) in entries(tree)? {
-            all.group(name, group)?;
+    /// Reads the YAML format. Returns `None` if a group has keys other than `hosts`, `children` and `vars`, or if there are no hosts.
+    pub fn from_yaml(tree: &YamlNode) -> Option<Self> {
+        let mut inventory = Self::default();
+        for (name, group) in mapping_entries(tree)? {
+            inventory.read_group(name, group)?;
         }
-        (!all.hosts.is_empty()).then_some(all)
+        (!inventory.hosts.is_empty()).then_some(inventory)
     }
 
-    fn group(&mut self, name: &str, tree: &Tree) -> Option<()> {
-        let mut group = Group::default();
-        for (key, part) in entries(tree)? {
-            for (name, inner) in entries(part)? {
+    /// Adds a YAML group and, recursively, its children. Returns `None` if the group is malformed.
+    fn read_group(&mut self, name: &str, tree: &YamlNode) -> Option<()> {
+        let mut group = AnsibleGroup::default();
+        for (key, part) in mapping_entries(tree)? {
+            for (name, inner) in mapping_entries(part)? {
                 match key {
                     "hosts" => {
-                        for name in expanded(name) {
+                        for name in expand_host_range(name) {
                             group.hosts.push(name.clone());
-                            self.hosts.entry(name).or_default().extend(variables(inner)?);
+                            self.hosts.entry(name).or_default().extend(read_variables(inner)?);
                         }
                     }
                     "children" => {
                         group.children.push(name.to_owned());
-                        self.group(name, inner)?;
+                        self.read_group(name, inner)?;
                     }
-                    "vars" => group.variables.extend([variable((name, inner))]),
+                    "vars" => group.variables.extend([read_variable((name, inner))]),
                     _ => return None,
                 }
             }
@@ -108,46 +111,49 @@ impl Ansible {
         Some(())
     }
 
-    /// Every host. What is nearer to it counts more: its own variables, then those of its groups, then those of the groups around them.
-    pub fn hosts(self) -> Vec<Host> {
-        let host = |(name, own): (&String, &Variables)| {
+    /// Returns all hosts with their effective variables. A host's own variables override those of its groups, which override those of the
+    /// enclosing groups.
+    pub fn into_hosts(self) -> Vec<AnsibleHost> {
+        let host = |(name, host_variables): (&String, &AnsibleVariables)| {
             let mut groups: Vec<String> =
                 self.groups.iter().filter(|(_, g)| g.hosts.contains(name)).map(|(name, _)| name.clone()).collect();
             let mut at = 0;
             while let Some(inner) = groups.get(at).cloned() {
-                let around = self.groups.iter().filter(|(name, g)| g.children.contains(&inner) && !groups.contains(name));
-                let around: Vec<String> = around.map(|(name, _)| name.clone()).collect();
-                groups.extend(around);
+                let parents = self.groups.iter().filter(|(name, g)| g.children.contains(&inner) && !groups.contains(name));
+                let parents: Vec<String> = parents.map(|(name, _)| name.clone()).collect();
+                groups.extend(parents);
                 at += 1;
             }
-            let all =
+            let groups_by_precedence =
                 self.groups.get("all").into_iter().chain(groups.iter().rev().filter(|name| *name != "all").map(|name| &self.groups[name]));
-            let mut variables: Variables = all.flat_map(|group| group.variables.clone()).collect();
-            variables.extend(own.clone());
-            Host { name: name.clone(), groups, variables }
+            let mut variables: AnsibleVariables = groups_by_precedence.flat_map(|group| group.variables.clone()).collect();
+            variables.extend(host_variables.clone());
+            AnsibleHost { name: name.clone(), groups, variables }
         };
         self.hosts.iter().map(host).collect()
     }
 }
 
-fn entries(tree: &Tree) -> Option<Vec<(&str, &Tree)>> {
+/// Returns the entries of a YAML mapping, where null counts as empty. Returns `None` for any other value.
+fn mapping_entries(tree: &YamlNode) -> Option<Vec<(&str, &YamlNode)>> {
     match &tree.kind {
-        Kind::Map(entries) => Some(entries.iter().map(|(key, value)| (key.value.as_str(), value)).collect()),
+        YamlValue::Map(entries) => Some(entries.iter().map(|(key, value)| (key.value.as_str(), value)).collect()),
         _ => tree.is_null().then(Vec::new),
     }
 }
 
-fn variables(tree: &Tree) -> Option<Variables> {
-    Some(entries(tree)?.into_iter().map(variable).collect())
+/// Reads a YAML mapping as variables. Returns `None` if the value is not a mapping.
+fn read_variables(tree: &YamlNode) -> Option<AnsibleVariables> {
+    Some(mapping_entries(tree)?.into_iter().map(read_variable).collect())
 }
 
-/// One that is no plain text, such as `!vault`, is empty.
-fn variable((name, value): (&str, &Tree)) -> (String, String) {
-    (name.to_owned(), value.plain_text().unwrap_or_default().to_owned())
+/// Converts a mapping entry to a variable. A value that is not plain text, such as `!vault`, becomes empty.
+fn read_variable((name, value): (&str, &YamlNode)) -> (String, String) {
+    (name.to_owned(), value.untagged_text().unwrap_or_default().to_owned())
 }
 
-/// `node[1:3]` and `node[01:03].lan` are three hosts each, `db-[a:c]` and `node[1:5:2]` too.
-fn expanded(name: &str) -> Vec<String> {
+/// Expands the ranges in a host pattern. `node[1:3]`, `node[01:03].lan`, `db-[a:c]` and `node[1:5:2]` each give three hosts.
+fn expand_host_range(name: &str) -> Vec<String> {
     let parts = || {
         let (before, rest) = name.split_once('[')?;
         let (range, after) = rest.split_once(']')?;
@@ -163,40 +169,40 @@ fn expanded(name: &str) -> Vec<String> {
         (_, _, [first], [last]) if first.is_ascii_alphabetic() => (*first..=*last).map(|letter| char::from(letter).to_string()).collect(),
         _ => return vec![name.to_owned()],
     };
-    middle.iter().step_by(step.get()).flat_map(|middle| expanded(&format!("{before}{middle}{after}"))).collect()
+    middle.iter().step_by(step.get()).flat_map(|middle| expand_host_range(&format!("{before}{middle}{after}"))).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::inventory::diagnostic::Findings;
+    use crate::inventory::diagnostic::DiagnosticCollector;
     use crate::inventory::tree;
 
-    fn shown(hosts: &[Host]) -> Vec<String> {
-        let variables = |host: &Host| host.variables.iter().map(|(key, value)| format!(" {key}={value}")).collect::<String>();
+    fn format_hosts(hosts: &[AnsibleHost]) -> Vec<String> {
+        let variables = |host: &AnsibleHost| host.variables.iter().map(|(key, value)| format!(" {key}={value}")).collect::<String>();
         hosts.iter().map(|host| format!("{} [{}]{}", host.name, host.groups.join(" "), variables(host))).collect()
     }
 
     #[test]
-    fn both_forms_say_the_same() {
+    fn ini_and_yaml_give_the_same_hosts() {
         let ini = "# all of them\n[masters]\nm[1:2] ansible_port=2222 ; no comment\n";
-        assert!(Ansible::ini(ini).is_none(), "a word without = is no variable");
+        assert!(AnsibleInventory::parse_ini(ini).is_none(), "a word without = is no variable");
         let ini = "[masters]\nm1 ansible_port=2222 # first\nm2\n\n[mfs:children]\nmasters\n\n[mfs:vars]\nansible_user = ops\nansible_port=22\n\
                    [all:vars]\nansible_user=root\n";
         let yaml = "all:\n  vars: {ansible_user: root}\n  children:\n    mfs:\n      vars: {ansible_user: ops, ansible_port: 22}\n      \
                     children:\n        masters:\n          hosts:\n            m1: {ansible_port: 2222}\n            m2:\n";
-        let wanted = ["m1 [masters mfs] ansible_port=2222 ansible_user=ops", "m2 [masters mfs] ansible_port=22 ansible_user=ops"];
-        assert_eq!(shown(&Ansible::ini(ini).unwrap().hosts()), wanted);
-        let tree = tree::parse(yaml, 0, &mut Findings::default()).unwrap();
-        let told = shown(&Ansible::yaml(&tree).unwrap().hosts());
-        assert_eq!(told.iter().map(|host| host.replace(" all]", "]")).collect::<Vec<_>>(), wanted);
+        let expected = ["m1 [masters mfs] ansible_port=2222 ansible_user=ops", "m2 [masters mfs] ansible_port=22 ansible_user=ops"];
+        assert_eq!(format_hosts(&AnsibleInventory::parse_ini(ini).unwrap().into_hosts()), expected);
+        let tree = tree::parse_yaml(yaml, 0, &mut DiagnosticCollector::default()).unwrap();
+        let actual = format_hosts(&AnsibleInventory::from_yaml(&tree).unwrap().into_hosts());
+        assert_eq!(actual.iter().map(|host| host.replace(" all]", "]")).collect::<Vec<_>>(), expected);
     }
 
     #[test]
-    fn ranges_are_many_hosts() {
-        assert_eq!(expanded("cs[08:10].lan"), ["cs08.lan", "cs09.lan", "cs10.lan"]);
-        assert_eq!(expanded("cs[01:06:2]"), ["cs01", "cs03", "cs05"]);
-        assert_eq!(expanded("r[1:2]-[a:b]"), ["r1-a", "r1-b", "r2-a", "r2-b"]);
-        assert_eq!([expanded("node"), expanded("[fd00::13]")], [["node"], ["[fd00::13]"]]);
+    fn host_ranges_are_expanded() {
+        assert_eq!(expand_host_range("cs[08:10].lan"), ["cs08.lan", "cs09.lan", "cs10.lan"]);
+        assert_eq!(expand_host_range("cs[01:06:2]"), ["cs01", "cs03", "cs05"]);
+        assert_eq!(expand_host_range("r[1:2]-[a:b]"), ["r1-a", "r1-b", "r2-a", "r2-b"]);
+        assert_eq!([expand_host_range("node"), expand_host_range("[fd00::13]")], [["node"], ["[fd00::13]"]]);
     }
 }

@@ -1,26 +1,26 @@
-//! The settings of MooseFS's daemons: which each knows, and which mfsctl writes itself.
+//! The settings that each MooseFS daemon knows, and those that mfsctl manages itself. The entry point is [`MooseFsDaemon::check_setting`].
 //!
-//! The daemons ignore unknown keys without a word, so a typing error would change nothing and
-//! nobody would see it. A name is in the lists if any release of the line reads it: some were renamed on the way.
+//! The daemons silently ignore unknown keys, so a typing error would have no effect and go unnoticed. Some keys were renamed over time; a
+//! key is listed if any release of the version line reads it.
 
 use std::collections::BTreeSet;
 
-use super::rule::{self, Fault};
-use super::suggest::distance;
+use super::rule::{self, InputProblem};
+use super::suggest::edit_distance;
 use super::version_line::VersionLine;
 
-/// A daemon with a `.cfg` file.
+/// A MooseFS daemon that has a `.cfg` file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Daemon {
+pub enum MooseFsDaemon {
     Master,
     Metalogger,
     Chunkserver,
 }
 
-/// Keys of the process itself, the same for all daemons; read once at start.
-pub const RUNTIME: &str = "WORKING_USER WORKING_GROUP SYSLOG_IDENT LOCK_MEMORY LIMIT_GLIBC_MALLOC_ARENAS DISABLE_OOM_KILLER \
+/// The keys that configure the process itself. All daemons have them and read them only at startup.
+pub const PROCESS_KEYS: &str = "WORKING_USER WORKING_GROUP SYSLOG_IDENT LOCK_MEMORY LIMIT_GLIBC_MALLOC_ARENAS DISABLE_OOM_KILLER \
     NICE_LEVEL FILE_UMASK DATA_PATH";
-const MASTER: &str = "EXPORTS_FILENAME TOPOLOGY_FILENAME BACK_LOGS METADATA_SAVE_FREQ BACK_META_KEEP_PREVIOUS \
+const MASTER_KEYS: &str = "EXPORTS_FILENAME TOPOLOGY_FILENAME BACK_LOGS METADATA_SAVE_FREQ BACK_META_KEEP_PREVIOUS \
     CHANGELOG_PRESERVE_SECONDS CHANGELOG_SAVE_MODE MISSING_LOG_CAPACITY MATOML_LISTEN_HOST MATOML_LISTEN_PORT \
     MATOCS_LISTEN_HOST MATOCS_LISTEN_PORT MATOCS_TIMEOUT AUTH_CODE REMAP_BITS REMAP_SOURCE_IP_CLASS \
     REMAP_DESTINATION_IP_CLASS REPLICATIONS_DELAY_INIT REPLICATIONS_RESPECT_TOPOLOGY CREATIONS_RESPECT_TOPOLOGY \
@@ -30,86 +30,89 @@ const MASTER: &str = "EXPORTS_FILENAME TOPOLOGY_FILENAME BACK_LOGS METADATA_SAVE
     CS_MAINTENANCE_MODE_TIMEOUT CS_TEMP_MAINTENANCE_MODE_TIMEOUT CS_DAYS_TO_REMOVE_UNUSED MATOCL_LISTEN_HOST \
     MATOCL_LISTEN_PORT MATOCU_LISTEN_HOST MATOCU_LISTEN_PORT SESSION_SUSTAIN_TIME QUOTA_DEFAULT_GRACE_PERIOD QUOTA_TIME_LIMIT \
     ATIME_MODE RESERVE_SPACE MAX_ALLOWED_HARD_LINKS INODE_REUSE_DELAY REPLICATIONS_DELAY_DISCONNECT";
-const MASTER_4: &str = "LONG_CALL_TRIGGER_MS DEBUG_LOOP_SLEEP_MS SYSLOG_MIN_LEVEL SYSLOG_ELEVATE_TO MULTILAN_IPMAP_FILENAME \
+const MASTER_KEYS_V4: &str = "LONG_CALL_TRIGGER_MS DEBUG_LOOP_SLEEP_MS SYSLOG_MIN_LEVEL SYSLOG_ELEVATE_TO MULTILAN_IPMAP_FILENAME \
     CHANGELOG_PRESERVE_MB DEFAULT_EC_DATA_PARTS KEEP_EMPTY_FILES_IN_TRASH JOBS_TIMER_MILLISECONDS JOBS_TIMER_MILISECONDS MAX_FAILS_PER_CLASS \
     FAIL_CLASS_COUNTER_RESET_CALLS MAX_REBALANCE_FAILS FAIL_REBALANCE_COUNTER_RESET_CALLS CHUNK_PROTECTION_SECONDS \
     EXTRA_DEBUG_INFO FLOCK_MODE METADATA_SAVE_OFFSET MATOML_TIMEOUT MATOML_FORCE_TIMEOUT MATOCS_CHUNK_SERVER_CHECK_MODE \
     MATOCS_FORCE_TIMEOUT INSTANCE_NAME RESTRICT_INCOMPATIBLE_CLIENT_VERSIONS MATOCL_TIMEOUT MATOCL_FORCE_TIMEOUT MULTILAN_BITS MULTILAN_CLASSES";
-const CHUNKSERVER_4: &str = "CAN_USE_MMAP WORKERS_HLOAD_HIMARK WORKERS_HLOAD_LOMARK";
-/// The name of `LIMIT_GLIBC_MALLOC_ARENAS` in releases 2.
-const RUNTIME_2: &str = "CHANGE_GLIBC_MALLOC_ARENAS";
-const METALOGGER: &str = "BACK_LOGS BACK_META_KEEP_PREVIOUS META_DOWNLOAD_FREQ MASTER_RECONNECTION_DELAY BIND_HOST \
+const CHUNKSERVER_KEYS_V4: &str = "CAN_USE_MMAP WORKERS_HLOAD_HIMARK WORKERS_HLOAD_LOMARK";
+/// The name of `LIMIT_GLIBC_MALLOC_ARENAS` in MooseFS 2.
+const PROCESS_KEYS_V2: &str = "CHANGE_GLIBC_MALLOC_ARENAS";
+const METALOGGER_KEYS: &str = "BACK_LOGS BACK_META_KEEP_PREVIOUS META_DOWNLOAD_FREQ MASTER_RECONNECTION_DELAY BIND_HOST \
     MASTER_HOST MASTER_PORT MASTER_TIMEOUT";
-const CHUNKSERVER: &str = "HDD_CONF_FILENAME HDD_TEST_SPEED HDD_TEST_FREQ HDD_MIN_TEST_INTERVAL HDD_FADVISE_MIN_TIME \
+const CHUNKSERVER_KEYS: &str = "HDD_CONF_FILENAME HDD_TEST_SPEED HDD_TEST_FREQ HDD_MIN_TEST_INTERVAL HDD_FADVISE_MIN_TIME \
     HDD_LEAVE_SPACE_DEFAULT HDD_REBALANCE_UTILIZATION HDD_HIGH_SPEED_REBALANCE_LIMIT HDD_ERROR_TOLERANCE_COUNT \
     HDD_ERROR_TOLERANCE_PERIOD HDD_FSYNC_BEFORE_CLOSE HDD_SPARSIFY_ON_WRITE HDD_RR_CHUNK_COUNT HDD_KEEP_DUPLICATES_HOURS \
     ALLOW_STARTING_WITH_INVALID_DISKS WORKERS_MAX WORKERS_MAX_IDLE LABELS BIND_HOST MASTER_HOST MASTER_PORT MASTER_TIMEOUT \
     MASTER_RECONNECTION_DELAY AUTH_CODE CHUNKS_PER_REGISTER_PACKET CSSERV_LISTEN_HOST CSSERV_LISTEN_PORT \
     WORKERS_QUEUE_LENGTH";
 
-/// The labels that a chunkserver with this LABELS has, in their order (mfschunkserver/masterconn.c, `masterconn_parselabels`).
-pub fn labels(value: &str) -> String {
+/// Returns the labels that a chunkserver derives from a `LABELS` value, as sorted, unique upper-case letters (`masterconn_parselabels` in
+/// mfschunkserver/masterconn.c).
+pub fn normalize_labels(value: &str) -> String {
     let letters: BTreeSet<char> = value.chars().filter(char::is_ascii_alphabetic).map(|c| c.to_ascii_uppercase()).collect();
     letters.into_iter().collect()
 }
 
-/// A setting that has a key of its own in the inventory: its name, and where to write it instead.
-type Own = (&'static str, &'static str);
+/// A setting that mfsctl manages itself: its name, and a hint about what to write in the inventory instead.
+type ManagedSetting = (&'static str, &'static str);
 
-/// Those of every daemon.
-const OWN: &[Own] = &[
+/// The managed settings that all daemons have.
+const COMMON_MANAGED_SETTINGS: &[ManagedSetting] = &[
     ("AUTH_CODE", "set moosefs.auth"),
     ("WORKING_USER", "mfsctl needs the packages' user mfs"),
     ("WORKING_GROUP", "mfsctl needs the packages' group mfs"),
     ("LOCK_FILE", "mfsctl needs the lock file in the data directory"),
 ];
-const MASTER_OWN: &[Own] = &[
+const MASTER_MANAGED_SETTINGS: &[ManagedSetting] = &[
     ("DATA_PATH", "set masters.mount_point and moosefs.data_dir"),
     ("EXPORTS_FILENAME", "write `exports:`"),
     ("TOPOLOGY_FILENAME", "write `topology:`"),
 ];
-const METALOGGER_OWN: &[Own] = &[("MASTER_HOST", "it is always the vip's name"), ("DATA_PATH", "mfsctl needs the packages' directory")];
-const CHUNKSERVER_OWN: &[Own] = &[
+const METALOGGER_MANAGED_SETTINGS: &[ManagedSetting] =
+    &[("MASTER_HOST", "it is always the vip's name"), ("DATA_PATH", "mfsctl needs the packages' directory")];
+const CHUNKSERVER_MANAGED_SETTINGS: &[ManagedSetting] = &[
     ("MASTER_HOST", "it is always the vip's name"),
     ("DATA_PATH", "mfsctl needs the packages' directory"),
     ("HDD_CONF_FILENAME", "write `disks:`"),
 ];
 
-impl Daemon {
-    /// Its name, the keys that it has in every line, and those that mfsctl writes itself.
-    fn parts(self) -> (&'static str, &'static str, &'static [Own]) {
+impl MooseFsDaemon {
+    /// Returns the program name, the keys that the daemon has in every version line, and its managed settings.
+    fn definition(self) -> (&'static str, &'static str, &'static [ManagedSetting]) {
         match self {
-            Self::Master => ("mfsmaster", MASTER, MASTER_OWN),
-            Self::Metalogger => ("mfsmetalogger", METALOGGER, METALOGGER_OWN),
-            Self::Chunkserver => ("mfschunkserver", CHUNKSERVER, CHUNKSERVER_OWN),
+            Self::Master => ("mfsmaster", MASTER_KEYS, MASTER_MANAGED_SETTINGS),
+            Self::Metalogger => ("mfsmetalogger", METALOGGER_KEYS, METALOGGER_MANAGED_SETTINGS),
+            Self::Chunkserver => ("mfschunkserver", CHUNKSERVER_KEYS, CHUNKSERVER_MANAGED_SETTINGS),
         }
     }
 
+    /// Returns the name of the daemon's executable, such as `mfsmaster`.
     pub fn program(self) -> &'static str {
-        self.parts().0
+        self.definition().0
     }
 
-    /// Keys the daemon of a version line is known to have.
-    pub fn keys(self, version: VersionLine) -> impl Iterator<Item = &'static str> {
-        let newer = match (self, version) {
-            (_, VersionLine::V2) => RUNTIME_2,
-            (Self::Master, VersionLine::V4) => MASTER_4,
-            (Self::Chunkserver, VersionLine::V4) => CHUNKSERVER_4,
+    /// Returns the keys that the daemon is known to have in a version line.
+    pub fn known_keys(self, version: VersionLine) -> impl Iterator<Item = &'static str> {
+        let version_specific = match (self, version) {
+            (_, VersionLine::V2) => PROCESS_KEYS_V2,
+            (Self::Master, VersionLine::V4) => MASTER_KEYS_V4,
+            (Self::Chunkserver, VersionLine::V4) => CHUNKSERVER_KEYS_V4,
             _ => "",
         };
-        [RUNTIME, self.parts().1, newer].into_iter().flat_map(str::split_whitespace)
+        [PROCESS_KEYS, self.definition().1, version_specific].into_iter().flat_map(str::split_whitespace)
     }
 
-    /// Where a setting that mfsctl writes itself is set instead.
-    pub fn instead(self, key: &str) -> Option<&'static str> {
-        OWN.iter().chain(self.parts().2).find(|(name, _)| *name == key).map(|(_, instead)| *instead)
+    /// Returns a hint about what to write instead if mfsctl manages the setting `key` itself, and `None` otherwise.
+    pub fn managed_setting_hint(self, key: &str) -> Option<&'static str> {
+        COMMON_MANAGED_SETTINGS.iter().chain(self.definition().2).find(|(name, _)| *name == key).map(|(_, instead)| *instead)
     }
 
-    /// What to write instead of a value with which mfsmaster does not start. One that runs only ignores it when it reads its settings
-    /// again, so nobody notices before the next takeover (mfsmaster/chunks.c, `chunk_strinit` and `chunk_reload`).
-    pub fn keeps_from_starting(version: VersionLine, key: &str, value: &str) -> Option<&'static str> {
+    /// Returns a fix if the value would prevent mfsmaster from starting, and `None` otherwise. A running master merely ignores such a value
+    /// on reload, so nobody would notice before the next failover (`chunk_strinit` and `chunk_reload` in mfsmaster/chunks.c).
+    pub fn fix_for_fatal_value(version: VersionLine, key: &str, value: &str) -> Option<&'static str> {
         match key {
-            // Of a word it reads 0.
+            // mfsmaster reads a word as 0.
             "CHUNKS_SOFT_DEL_LIMIT" | "CHUNKS_HARD_DEL_LIMIT" => {
                 let is_zero = value.bytes().all(|b| b == b'0') || value.starts_with(|c: char| c.is_ascii_alphabetic());
                 is_zero.then_some("write 1 or more")
@@ -117,7 +120,7 @@ impl Daemon {
             "CHUNKS_WRITE_REP_LIMIT" | "CHUNKS_READ_REP_LIMIT" => {
                 let parts: Vec<&str> = value.split(',').map(str::trim).collect();
                 let fits = matches!(parts.len(), 1 | 4) || (parts.len() == 5 && version == VersionLine::V4);
-                // Nothing between or behind commas is 0.
+                // An empty part between or after commas is read as 0.
                 let are_numbers = parts.iter().all(|part| part.is_empty() || part.parse::<f64>().is_ok());
                 (!fits || !are_numbers).then_some("write one number, or four: 2,1,1,4")
             }
@@ -125,36 +128,36 @@ impl Daemon {
         }
     }
 
-    /// Refuses a setting the daemon would ignore, one set elsewhere, and a value its parser cannot read.
+    /// Rejects a setting that the daemon would ignore, that mfsctl manages itself, or whose value the daemon cannot parse.
     ///
-    /// For 3.0 every unknown key is refused. The lists for 2.0 and 4.x are not complete, so there only a
-    /// key that looks like a slip of a known one is.
+    /// For 3.0, every unknown key is rejected. The lists for 2.0 and 4.x are incomplete, so for these only a key that looks like a
+    /// misspelling of a known one is rejected.
     ///
     /// # Errors
-    /// Names the key and the nearest known one.
-    pub fn check(self, version: VersionLine, key: &str, value: &str) -> Result<(), Fault> {
+    /// The error names the key and, if there is one, the closest known key.
+    pub fn check_setting(self, version: VersionLine, key: &str, value: &str) -> Result<(), InputProblem> {
         let program = self.program();
-        let fault = |found: String, fix: String| Err(Fault { found: format!("{program}.cfg: {found}"), fix });
-        if let Some(instead) = self.instead(key) {
+        let fault = |message: String, fix: String| Err(InputProblem { message: format!("{program}.cfg: {message}"), fix });
+        if let Some(instead) = self.managed_setting_hint(key) {
             return fault(format!("{key} cannot be set here"), format!("remove it there: {instead}"));
         }
-        if rule::setting_value(value).is_err() || value.chars().any(char::is_control) {
+        if rule::validate_setting_value(value).is_err() || value.chars().any(char::is_control) {
             return fault(
                 format!("the value of {key} is empty, or has control characters, `#`, or spaces at the beginning or end"),
                 "write it on one line, without these characters: MooseFS would cut such values".to_owned(),
             );
         }
-        // The whole value is one name, or one port (`tcpresolve` in mfscommon/sockets.c).
+        // The whole value is taken as one host name or one port (`tcpresolve` in mfscommon/sockets.c).
         if self == Self::Master && key.contains("_LISTEN_") && value.contains([',', ';', ' ']) {
             let fix = "write one; without the setting it listens on all addresses";
             return fault(format!("{program} does not start with a list in {key}: {value}"), fix.to_owned());
         }
-        if self.keys(version).any(|known| known == key) {
+        if self.known_keys(version).any(|known| known == key) {
             return Ok(());
         }
-        // Settings have long names: `closest` allows three edits, and METADATA_SAVE_FREQUENCY has five.
+        // Settings have long names: `closest_match` allows three edits, but METADATA_SAVE_FREQUENCY needs five.
         let upper = key.to_ascii_uppercase();
-        let near = self.keys(version).map(|known| (distance(&upper, known), known)).min();
+        let near = self.known_keys(version).map(|known| (edit_distance(&upper, known), known)).min();
         let near = near.filter(|(distance, _)| *distance <= 1 + key.len() / 5).map(|(_, known)| known);
         if version != VersionLine::V3 && near.is_none() {
             return Ok(());
@@ -163,7 +166,7 @@ impl Daemon {
             Some(known) => format!("did you mean {known}?"),
             None => format!("remove it; the keys are listed in `man {program}.cfg`"),
         };
-        fault(format!("{program} {} does not know the key {key} and would ignore it", version.word()), fix)
+        fault(format!("{program} {} does not know the key {key} and would ignore it", version.as_str()), fix)
     }
 }
 
@@ -172,32 +175,32 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_slip_is_named_with_what_was_meant() {
-        let fault = Daemon::Master.check(VersionLine::V3, "BACK_LOG", "3").unwrap_err();
-        assert_eq!(fault.found, "mfsmaster.cfg: mfsmaster 3.0 does not know the key BACK_LOG and would ignore it");
+    fn misspelled_key_gets_a_suggestion() {
+        let fault = MooseFsDaemon::Master.check_setting(VersionLine::V3, "BACK_LOG", "3").unwrap_err();
+        assert_eq!(fault.message, "mfsmaster.cfg: mfsmaster 3.0 does not know the key BACK_LOG and would ignore it");
         assert_eq!(fault.fix, "did you mean BACK_LOGS?");
-        let fault = Daemon::Metalogger.check(VersionLine::V3, "ATIME_MODE", "2").unwrap_err();
+        let fault = MooseFsDaemon::Metalogger.check_setting(VersionLine::V3, "ATIME_MODE", "2").unwrap_err();
         assert!(fault.fix.contains("man mfsmetalogger.cfg"), "{fault:?}");
     }
 
     #[test]
-    fn lists_that_are_not_complete_refuse_slips_only() {
-        assert!(Daemon::Chunkserver.check(VersionLine::V4, "SOMETHING_OF_VERSION_FOUR", "1").is_ok());
-        assert!(Daemon::Chunkserver.check(VersionLine::V4, "LABEL", "A").is_err());
+    fn incomplete_key_lists_reject_only_misspellings() {
+        assert!(MooseFsDaemon::Chunkserver.check_setting(VersionLine::V4, "SOMETHING_OF_VERSION_FOUR", "1").is_ok());
+        assert!(MooseFsDaemon::Chunkserver.check_setting(VersionLine::V4, "LABEL", "A").is_err());
         for version in [VersionLine::V2, VersionLine::V4] {
-            let fault = Daemon::Master.check(version, "METADATA_SAVE_FREQUENCY", "1").unwrap_err();
+            let fault = MooseFsDaemon::Master.check_setting(version, "METADATA_SAVE_FREQUENCY", "1").unwrap_err();
             assert_eq!(fault.fix, "did you mean METADATA_SAVE_FREQ?");
         }
         // MooseFS spells it with one L up to 4.58.1.
         for key in ["DEFAULT_EC_DATA_PARTS", "JOBS_TIMER_MILISECONDS", "JOBS_TIMER_MILLISECONDS"] {
-            assert!(Daemon::Master.check(VersionLine::V4, key, "8").is_ok(), "{key}");
+            assert!(MooseFsDaemon::Master.check_setting(VersionLine::V4, key, "8").is_ok(), "{key}");
         }
-        assert!(Daemon::Master.check(VersionLine::V3, "DEFAULT_EC_DATA_PARTS", "8").is_err());
+        assert!(MooseFsDaemon::Master.check_setting(VersionLine::V3, "DEFAULT_EC_DATA_PARTS", "8").is_err());
     }
 
     #[test]
     fn values_that_keep_a_master_from_starting_are_known() {
-        let starts = |version, key: &str, value: &str| Daemon::keeps_from_starting(version, key, value).is_none();
+        let starts = |version, key: &str, value: &str| MooseFsDaemon::fix_for_fatal_value(version, key, value).is_none();
         for (value, three, four) in [
             ("2", true, true),
             ("0.5, 1,1,4", true, true),
@@ -217,11 +220,11 @@ mod tests {
 
     #[test]
     fn keys_set_elsewhere_and_broken_values_are_refused() {
-        let fault = Daemon::Master.check(VersionLine::V3, "DATA_PATH", "/x").unwrap_err();
+        let fault = MooseFsDaemon::Master.check_setting(VersionLine::V3, "DATA_PATH", "/x").unwrap_err();
         assert!(fault.fix.contains("mount_point"), "{fault:?}");
-        assert!(Daemon::Master.check(VersionLine::V3, "ATIME_MODE", "2\nAUTH_CODE = x").is_err());
-        assert!(Daemon::Master.check(VersionLine::V3, "ATIME_MODE", "2 ").is_err());
-        let list = |key: &str, value: &str| Daemon::Master.check(VersionLine::V4, key, value).map_err(|fault| fault.found);
+        assert!(MooseFsDaemon::Master.check_setting(VersionLine::V3, "ATIME_MODE", "2\nAUTH_CODE = x").is_err());
+        assert!(MooseFsDaemon::Master.check_setting(VersionLine::V3, "ATIME_MODE", "2 ").is_err());
+        let list = |key: &str, value: &str| MooseFsDaemon::Master.check_setting(VersionLine::V4, key, value).map_err(|fault| fault.message);
         assert!(
             list("MATOCL_LISTEN_HOST", "10.0.0.47,10.0.0.48").unwrap_err().contains("a list in MATOCL_LISTEN_HOST: 10.0.0.47,10.0.0.48")
         );

@@ -1,13 +1,13 @@
-//! What is wrong with an inventory, where, and what to do about it.
+//! The errors and warnings of an inventory, each with its position and a hint. Start with [`Diagnostic`] and [`DiagnosticCollector`].
 
 use std::collections::HashSet;
 use std::fmt;
 
-use super::sign::Sign;
+use super::confusables::ConfusableChar;
 
-/// A place in one of the texts an inventory is read from.
+/// A position in the inventory or in one of its overlays.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
-pub struct Pos {
+pub struct SourcePosition {
     /// Index of the text: 0 is the inventory, further ones are overlays.
     pub file: usize,
     /// Line, from 1.
@@ -16,31 +16,31 @@ pub struct Pos {
     pub column: usize,
 }
 
-impl Pos {
-    /// How many bytes of its text stand before it.
-    pub fn offset(self, text: &str) -> Option<usize> {
+impl SourcePosition {
+    /// Returns the byte offset of this position in `text`, or `None` if it lies outside the text.
+    pub fn byte_offset(self, text: &str) -> Option<usize> {
         let start: usize = text.split_inclusive('\n').take(self.line.checked_sub(1)?).map(str::len).sum();
         let (inside, _) = text.get(start..)?.char_indices().nth(self.column.checked_sub(1)?)?;
         Some(start + inside)
     }
 }
 
-/// A value and where it was written.
+/// A value together with the position at which it was written.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Placed<T> {
+pub struct Located<T> {
     pub value: T,
-    /// Where it starts.
-    pub at: Pos,
+    /// The position of its first character.
+    pub at: SourcePosition,
 }
 
-impl<T> Placed<T> {
-    /// Pairs a value with its place.
-    pub fn new(value: T, at: Pos) -> Self {
+impl<T> Located<T> {
+    /// Pairs a value with its position.
+    pub fn new(value: T, at: SourcePosition) -> Self {
         Self { value, at }
     }
 }
 
-/// One error or warning, shown as `inventory.yaml:12:5: unknown key "adress"` and a hint below.
+/// An error or warning about an inventory. It is displayed as `inventory.yaml:12:5: unknown key "adress"`, with a hint on the next line.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Diagnostic {
     /// File as the operator named it.
@@ -53,7 +53,7 @@ pub struct Diagnostic {
     pub message: String,
     /// What to do about it.
     pub hint: Option<String>,
-    /// Whether the inventory can be used all the same.
+    /// Whether this is only a warning, so that the inventory can still be used.
     pub warning: bool,
     /// Whether the text is not valid YAML at this place.
     pub is_syntax_error: bool,
@@ -73,103 +73,115 @@ impl fmt::Display for Diagnostic {
     }
 }
 
-/// So many errors, and as many warnings, are listed: nobody reads more, and a program that makes inventories repeats itself.
-pub const MOST: usize = 300;
-/// So many errors get a hint that is looked for among all names of the inventory.
-const HINTED: usize = 50;
-/// Longest message or hint, in characters; what is longer holds a value that nobody can read.
-const LONGEST: usize = 600;
+/// The maximum number of errors, and separately of warnings, that are listed. Nobody reads more, and a program that generates inventories
+/// repeats its mistakes.
+pub const MAX_DIAGNOSTICS: usize = 300;
+/// The number of errors after which suggestions are no longer searched among all names in the inventory.
+const MAX_SUGGESTED_ERRORS: usize = 50;
+/// The maximum length of a message or hint, in characters. A longer one would contain a value that nobody can read.
+const MAX_MESSAGE_CHARS: usize = 600;
 
-/// Errors and warnings gathered while reading; nothing stops at the first.
+/// Collects the errors and warnings while an inventory is read, so that reading does not stop at the first.
 #[derive(Debug, Default)]
-pub struct Findings {
-    /// Names of the texts, by [`Pos::file`].
+pub struct DiagnosticCollector {
+    /// The names of the texts, indexed by [`SourcePosition::file`].
     files: Vec<String>,
-    found: Vec<(Pos, Diagnostic)>,
-    /// The same said of the same place is one finding.
-    known: HashSet<(Pos, String)>,
+    diagnostics: Vec<(SourcePosition, Diagnostic)>,
+    /// The positions and messages recorded so far, for dropping duplicates.
+    seen: HashSet<(SourcePosition, String)>,
     errors: usize,
     warnings: usize,
 }
 
-impl Findings {
-    /// Starts with the names of the texts that will be read.
+impl DiagnosticCollector {
+    /// Creates an empty collector for the texts with these names.
     pub fn new(files: Vec<String>) -> Self {
         Self { files, ..Self::default() }
     }
 
-    pub fn error(&mut self, at: Pos, message: impl Into<String>, hint: impl Into<String>) {
+    /// Records an error. An empty `hint` means that there is none.
+    pub fn error(&mut self, at: SourcePosition, message: impl Into<String>, hint: impl Into<String>) {
         self.record(at, message.into(), hint.into(), false);
     }
 
     /// Records that the text is not valid YAML at `at`, for this `reason`.
-    pub fn syntax_error(&mut self, at: Pos, reason: &str, hint: impl Into<String>) {
-        let diagnostic = self.diagnostic(at, cut(format!("not valid YAML: {reason}")), cut(hint.into()), false);
-        self.keep(at, Diagnostic { is_syntax_error: true, ..diagnostic });
+    pub fn syntax_error(&mut self, at: SourcePosition, reason: &str, hint: impl Into<String>) {
+        let diagnostic =
+            self.build_diagnostic(at, truncate_message(format!("not valid YAML: {reason}")), truncate_message(hint.into()), false);
+        self.insert(at, Diagnostic { is_syntax_error: true, ..diagnostic });
     }
 
-    pub fn warn(&mut self, at: Pos, message: impl Into<String>, hint: impl Into<String>) {
+    /// Records a warning. An empty `hint` means that there is none.
+    pub fn warn(&mut self, at: SourcePosition, message: impl Into<String>, hint: impl Into<String>) {
         self.record(at, message.into(), hint.into(), true);
     }
 
-    /// How many errors were recorded so far.
-    pub fn errors(&self) -> usize {
+    /// Returns the number of errors recorded so far.
+    pub fn error_count(&self) -> usize {
         self.errors
     }
 
-    /// Whether no error was recorded so far.
-    pub fn clean(&self) -> bool {
+    /// Returns whether no error has been recorded so far.
+    pub fn is_error_free(&self) -> bool {
         self.errors == 0
     }
 
-    /// Whether there are so many errors that hints which take long to find are not worth it any more.
-    pub fn full(&self) -> bool {
-        self.errors >= HINTED
+    /// Returns whether there are so many errors that expensive suggestions are no longer worth computing.
+    pub fn has_many_errors(&self) -> bool {
+        self.errors >= MAX_SUGGESTED_ERRORS
     }
 
-    /// `line 12`, or `overlay.yaml line 3` when the place is not in the file of `from`.
-    pub fn place(&self, at: Pos, from: Pos) -> String {
+    /// Formats `at` for a message that is reported at `from`: `line 12`, or `overlay.yaml line 3` if they are in different files.
+    pub fn format_position(&self, at: SourcePosition, from: SourcePosition) -> String {
         match self.files.get(at.file) {
             Some(name) if at.file != from.file => format!("{name} line {}", at.line),
             _ => format!("line {}", at.line),
         }
     }
 
-    /// Names the sign that is not what it looks like first on each line with an error.
-    pub fn explain(&mut self, file: usize, signs: &[Sign]) {
-        let lines: HashSet<usize> = self.found.iter().filter(|(at, d)| at.file == file && !d.warning).map(|(at, _)| at.line).collect();
-        for sign in signs.iter().filter(|s| lines.contains(&s.line)) {
-            self.misread(file, sign);
+    /// Adds an error for each confusable character that is on a line which already has an error.
+    pub fn report_confusables(&mut self, file: usize, confusables: &[ConfusableChar]) {
+        let lines: HashSet<usize> =
+            self.diagnostics.iter().filter(|(at, d)| at.file == file && !d.warning).map(|(at, _)| at.line).collect();
+        for confusable in confusables.iter().filter(|s| lines.contains(&s.line)) {
+            self.report_confusable(file, confusable);
         }
     }
 
-    /// Records a sign that is not what it looks like, before all else on its line.
-    pub fn misread(&mut self, file: usize, sign: &Sign) {
-        let diagnostic = self.diagnostic(Pos { file, line: sign.line, column: sign.column }, sign.name.clone(), sign.fix.clone(), false);
-        self.keep(Pos { file, line: sign.line, column: 0 }, diagnostic);
+    /// Records an error for a confusable character. It sorts before all other diagnostics of its line.
+    pub fn report_confusable(&mut self, file: usize, confusable: &ConfusableChar) {
+        let diagnostic = self.build_diagnostic(
+            SourcePosition { file, line: confusable.line, column: confusable.column },
+            confusable.description.clone(),
+            confusable.fix.clone(),
+            false,
+        );
+        self.insert(SourcePosition { file, line: confusable.line, column: 0 }, diagnostic);
     }
 
-    /// All errors and warnings, sorted by place and without repetitions.
+    /// Returns all diagnostics sorted by position, followed by a note if some were omitted.
     pub fn finish(mut self) -> Vec<Diagnostic> {
-        self.found.sort_by_key(|(at, _)| *at);
-        let last = self.found.last().map(|(at, _)| *at).unwrap_or_default();
-        for (count, warning, word) in [(self.errors, false, "error"), (self.warnings, true, "warning")] {
-            if count > MOST {
-                let message = format!("{} more {word}s are not listed", count - MOST);
+        self.diagnostics.sort_by_key(|(at, _)| *at);
+        let last = self.diagnostics.last().map(|(at, _)| *at).unwrap_or_default();
+        for (count, warning, noun) in [(self.errors, false, "error"), (self.warnings, true, "warning")] {
+            if count > MAX_DIAGNOSTICS {
+                let message = format!("{} more {noun}s are not listed", count - MAX_DIAGNOSTICS);
                 let diagnostic =
-                    self.diagnostic(last, message, "correct these first: one mistake can cause many errors".to_owned(), warning);
-                self.found.push((last, diagnostic));
+                    self.build_diagnostic(last, message, "correct these first: one mistake can cause many errors".to_owned(), warning);
+                self.diagnostics.push((last, diagnostic));
             }
         }
-        self.found.into_iter().map(|(_, diagnostic)| diagnostic).collect()
+        self.diagnostics.into_iter().map(|(_, diagnostic)| diagnostic).collect()
     }
 
-    fn record(&mut self, at: Pos, message: String, hint: String, warning: bool) {
-        let diagnostic = self.diagnostic(at, cut(message), cut(hint), warning);
-        self.keep(at, diagnostic);
+    /// Records an error or warning after truncating its message and hint.
+    fn record(&mut self, at: SourcePosition, message: String, hint: String, warning: bool) {
+        let diagnostic = self.build_diagnostic(at, truncate_message(message), truncate_message(hint), warning);
+        self.insert(at, diagnostic);
     }
 
-    fn diagnostic(&self, at: Pos, message: String, hint: String, warning: bool) -> Diagnostic {
+    /// Builds a diagnostic with the name of the file that `at` refers to.
+    fn build_diagnostic(&self, at: SourcePosition, message: String, hint: String, warning: bool) -> Diagnostic {
         let file = self.files.get(at.file).cloned().unwrap_or_default();
         Diagnostic {
             file,
@@ -182,20 +194,22 @@ impl Findings {
         }
     }
 
-    fn keep(&mut self, at: Pos, diagnostic: Diagnostic) {
-        if !self.known.insert((at, diagnostic.message.clone())) {
+    /// Counts and stores a diagnostic unless it is a duplicate. Beyond [`MAX_DIAGNOSTICS`] it is only counted.
+    fn insert(&mut self, at: SourcePosition, diagnostic: Diagnostic) {
+        if !self.seen.insert((at, diagnostic.message.clone())) {
             return;
         }
         let count = if diagnostic.warning { &mut self.warnings } else { &mut self.errors };
         *count += 1;
-        if *count <= MOST {
-            self.found.push((at, diagnostic));
+        if *count <= MAX_DIAGNOSTICS {
+            self.diagnostics.push((at, diagnostic));
         }
     }
 }
 
-fn cut(text: String) -> String {
-    match text.char_indices().nth(LONGEST) {
+/// Truncates a text to [`MAX_MESSAGE_CHARS`] characters and appends an ellipsis if it was longer.
+fn truncate_message(text: String) -> String {
+    match text.char_indices().nth(MAX_MESSAGE_CHARS) {
         Some((end, _)) => format!("{}…", &text[..end]),
         None => text,
     }

@@ -1,92 +1,100 @@
-//! The inventory as written: typed, with places, nothing folded yet.
+//! The inventory as it is written: typed and with positions, but not yet merged. The entry point is [`InventoryDocument::read`].
 
-use super::daemon::Daemon;
-use super::diagnostic::{Findings, Placed, Pos};
-use super::fields::{self, Fields};
-use super::keys::{Section, Shape};
+use super::daemon::MooseFsDaemon;
+use super::diagnostic::{DiagnosticCollector, Located, SourcePosition};
+use super::fields::{self, FieldReader};
+use super::keys::{SectionSchema, ValueShape};
 use super::model::{
-    Drbd, Export, Group, HaPart, Keepalived, Layer, MooseFsPart, NodePart, Notify, Repositories, Ssh, StoragePart, TenantPart, Topology,
-    Vip,
+    DrbdConfig, ExportRule, KeepalivedConfig, NodeGroup, NodeSshConfig, NotifyConfig, RawHaConfig, RawMasterStorage, RawMooseFsConfig,
+    RawNode, RawTenant, RepositoryConfig, SettingsLayer, TopologyEntry, VirtualIp,
 };
-use super::reader::Reader;
-use super::tree::{Kind, Tree};
-use super::{Surroundings, rule};
+use super::reader::ValueReader;
+use super::tree::{YamlNode, YamlValue};
+use super::{LoadEnvironment, rule};
 
-/// Everything read from the texts.
+/// The typed content of an inventory, before group and cluster settings are merged into the nodes.
 #[derive(Debug)]
-pub struct Document {
+pub struct InventoryDocument {
     pub name: String,
-    pub vip: Option<Placed<Vip>>,
-    /// `ssh`, `masters`, `chunkservers`, `clients` and the cluster-wide daemon settings.
-    pub shared: Layer,
+    pub vip: Option<Located<VirtualIp>>,
+    /// The cluster-wide layer: `ssh`, `masters`, `chunkservers`, `clients` and the shared daemon settings.
+    pub shared: SettingsLayer,
     pub mount_point: String,
-    pub preferred: Option<Placed<String>>,
-    pub drbd: Option<Placed<Drbd>>,
-    pub moosefs: Option<MooseFsPart>,
-    pub keepalived: Keepalived,
-    pub ha: HaPart,
-    pub ha_at: Pos,
-    pub repositories: Repositories,
+    pub preferred: Option<Located<String>>,
+    pub drbd: Option<Located<DrbdConfig>>,
+    pub moosefs: Option<RawMooseFsConfig>,
+    pub keepalived: KeepalivedConfig,
+    pub ha: RawHaConfig,
+    pub ha_at: SourcePosition,
+    pub repositories: RepositoryConfig,
     pub firewall: bool,
-    pub exports: Option<Vec<Placed<Export>>>,
-    pub exports_at: Pos,
-    pub topology: Vec<Topology>,
-    pub tenants: Vec<TenantPart>,
-    pub notify: Notify,
-    pub groups: Vec<Group>,
-    pub nodes: Vec<NodePart>,
-    pub nodes_at: Pos,
+    pub exports: Option<Vec<Located<ExportRule>>>,
+    pub exports_at: SourcePosition,
+    pub topology: Vec<TopologyEntry>,
+    pub tenants: Vec<RawTenant>,
+    pub notify: NotifyConfig,
+    pub groups: Vec<NodeGroup>,
+    pub nodes: Vec<RawNode>,
+    pub nodes_at: SourcePosition,
 }
 
-/// Every key an inventory can have.
-pub fn keys() -> Section {
-    let none = Section { name: "inventory", fields: Vec::new() };
-    let (mut findings, around) = (Findings::default(), Surroundings::none());
-    Document::read(&mut Reader::new(&mut findings, &none, &[], &around), Err(Pos::default())).1
+/// Returns the description of every key that an inventory can have, by reading an absent document.
+pub fn inventory_keys() -> SectionSchema {
+    let none = SectionSchema { name: "inventory", fields: Vec::new() };
+    let (mut diagnostics, environment) = (DiagnosticCollector::default(), LoadEnvironment::detached());
+    InventoryDocument::read(&mut ValueReader::new(&mut diagnostics, &none, &[], &environment), Err(SourcePosition::default())).1
 }
 
-impl Document {
-    /// Reads the whole inventory, and tells its keys; every error is recorded in the reader's findings.
-    pub fn read<'a>(r: &mut Reader<'a>, tree: Result<&'a Tree, Pos>) -> (Self, Section) {
-        fields::read(r, ("inventory", None), "the inventory".to_owned(), tree, Self::whole)
+impl InventoryDocument {
+    /// Reads the whole inventory and returns it with the description of its keys. Errors are recorded in `reader`. `tree` is `Err` with a
+    /// position if there is no document.
+    pub fn read<'a>(reader: &mut ValueReader<'a>, tree: Result<&'a YamlNode, SourcePosition>) -> (Self, SectionSchema) {
+        fields::read_mapping(reader, ("inventory", None), "the inventory".to_owned(), tree, Self::read_fields)
     }
 
-    fn whole(f: &mut Fields<'_, '_>) -> Self {
-        let mut shared = Layer::default();
-        let name = f.must("name", "name of the cluster, shown in messages, the journal and the operator lock").text(rule::plain_name);
-        let vip =
-            f.must("vip", "virtual IP of the active master: an address, or a mapping").section_or(("vip", Some("address")), Vip::read);
-        shared.ssh = f.key("ssh", "how nodes are reached; unset keys fall back to ~/.ssh/config").section("ssh", Ssh::read);
+    /// Declares and reads the top-level keys.
+    fn read_fields(f: &mut FieldReader<'_, '_>) -> Self {
+        let mut shared = SettingsLayer::default();
+        let name = f
+            .required_key("name", "name of the cluster, shown in messages, the journal and the operator lock")
+            .text(rule::validate_plain_name);
+        let vip = f
+            .required_key("vip", "virtual IP of the active master: an address, or a mapping")
+            .section_or_shorthand(("vip", Some("address")), VirtualIp::read);
+        shared.ssh = f.key("ssh", "how nodes are reached; unset keys fall back to ~/.ssh/config").section("ssh", NodeSshConfig::read);
         let mount_point;
         let preferred;
         (shared.storage, mount_point, preferred) = f.key("masters", "storage of the two masters").section("masters", |f| {
-            let storage = StoragePart::read(f);
+            let storage = RawMasterStorage::read(f);
             let mount_point = f
                 .key("mount_point", "where the metadata volume is mounted on the active master; default /data/drbd")
-                .text(rule::mount_path);
-            let preferred = f.key("preferred", "the master that is active when both could be; default: the first one").placed(|_| Ok(()));
+                .text(rule::validate_mount_path);
+            let preferred =
+                f.key("preferred", "the master that is active when both could be; default: the first one").located_text(|_| Ok(()));
             (storage, mount_point, preferred)
         });
-        let drbd = f.must("drbd", "the DRBD resource under the metadata").section("drbd", Drbd::read);
+        let drbd = f.required_key("drbd", "the DRBD resource under the metadata").section("drbd", DrbdConfig::read);
         let moosefs;
         (moosefs, shared.metalogger, shared.chunkserver) =
-            f.must("moosefs", "version, secrets and daemon settings of MooseFS").section("moosefs", MooseFsPart::read);
-        let keepalived = f.key("keepalived", "VRRP between the masters").section("keepalived", Keepalived::read);
-        let ha = f.key("ha", "takeover: deadlines, and the witnesses that vote").section("ha", HaPart::read);
-        let repositories = f.key("repositories", "where packages come from").section("repositories", Repositories::read);
+            f.required_key("moosefs", "version, secrets and daemon settings of MooseFS").section("moosefs", RawMooseFsConfig::read);
+        let keepalived = f.key("keepalived", "VRRP between the masters").section("keepalived", KeepalivedConfig::read);
+        let ha = f.key("ha", "takeover: deadlines, and the witnesses that vote").section("ha", RawHaConfig::read);
+        let repositories = f.key("repositories", "where packages come from").section("repositories", RepositoryConfig::read);
         let firewall = f
             .key("firewall", "whether ports are opened in the nodes' firewalls; default true")
-            .by(Shape::Either(vec![Shape::Bool, Shape::Word(&["yes", "no"])]), firewall);
+            .read_with(ValueShape::AnyOf(vec![ValueShape::Bool, ValueShape::OneOf(&["yes", "no"])]), read_firewall_flag);
         let exports = f
             .key("exports", "lines of mfsexports.cfg; default: `* / rw,alldirs,maproot=0` and `* . rw`")
-            .open("every machine may mount everything")
-            .list(("export", None), "an export", Export::read);
-        let topology = f.key("topology", "lines of mfstopology.cfg").list(("topology", None), "a topology line", Topology::read);
+            .warn_if_empty("every machine may mount everything")
+            .list(("export", None), "an export", ExportRule::read);
+        let topology = f.key("topology", "lines of mfstopology.cfg").list(("topology", None), "a topology line", TopologyEntry::read);
         f.key("chunkservers", "what all chunkservers share").section("chunkservers", |f| {
-            let before = f.r.findings.errors();
+            let before = f.reader.diagnostics.error_count();
             shared.disks = f.key("disks", "data directories of each chunkserver").disks();
-            shared.disks_broken = f.r.findings.errors() > before;
-            let settings = f.key("settings", "further settings of mfschunkserver.cfg on every chunkserver").settings(Daemon::Chunkserver);
+            shared.has_invalid_disks = f.reader.diagnostics.error_count() > before;
+            let settings = f
+                .key("settings", "further settings of mfschunkserver.cfg on every chunkserver")
+                .daemon_settings(MooseFsDaemon::Chunkserver);
             shared.chunkserver.extend(settings);
         });
         shared.mounts = f
@@ -95,7 +103,7 @@ impl Document {
         let tenants = f.key("tenants", "businesses with a directory, an export and mounts of their own").list(
             ("tenant", None),
             "a tenant",
-            TenantPart::read,
+            RawTenant::read,
         );
         Self {
             name: name.unwrap_or_default(),
@@ -107,32 +115,31 @@ impl Document {
             moosefs,
             keepalived,
             ha,
-            ha_at: f.place("ha"),
+            ha_at: f.position_of("ha"),
             repositories,
             firewall: firewall.unwrap_or(true),
             exports,
-            exports_at: f.place("exports"),
+            exports_at: f.position_of("exports"),
             topology: topology.unwrap_or_default(),
             tenants: tenants.unwrap_or_default(),
-            notify: f.key("notify", "who gets alerts about takeovers and faults").section("notify", Notify::read),
-            groups: f.key("groups", "settings shared by some nodes: stronger than the cluster's, weaker than the node's own").named(
-                "group",
-                rule::plain_name,
-                Group::read,
-            ),
-            nodes: f.must("nodes", "the machines, by name; a master's name must be what `uname -n` says on it").named(
+            notify: f.key("notify", "who gets alerts about takeovers and faults").section("notify", NotifyConfig::read),
+            groups: f
+                .key("groups", "settings shared by some nodes: stronger than the cluster's, weaker than the node's own")
+                .named_sections("group", rule::validate_plain_name, NodeGroup::read),
+            nodes: f.required_key("nodes", "the machines, by name; a master's name must be what `uname -n` says on it").named_sections(
                 "node",
-                rule::node_name,
-                NodePart::read,
+                rule::validate_node_name,
+                RawNode::read,
             ),
-            nodes_at: f.place("nodes"),
+            nodes_at: f.position_of("nodes"),
         }
     }
 }
 
-fn firewall(r: &mut Reader<'_>, tree: &Tree, what: &str) -> Option<bool> {
+/// Reads the `firewall` key, which accepts `yes` and `no` as well as booleans.
+fn read_firewall_flag(reader: &mut ValueReader<'_>, tree: &YamlNode, label: &str) -> Option<bool> {
     match &tree.kind {
-        Kind::Scalar { text, plain: true } if text == "no" || text == "yes" => Some(text == "yes"),
-        _ => r.bool(tree, what),
+        YamlValue::Scalar { text, plain: true } if text == "no" || text == "yes" => Some(text == "yes"),
+        _ => reader.read_bool(tree, label),
     }
 }

@@ -1,68 +1,71 @@
-//! Texts as editors save them: UTF-8 and UTF-16, with or without a byte-order mark.
+//! Decodes text files as editors save them: UTF-8 or UTF-16, with or without a byte-order mark. The entry point is [`decode_text`].
 
 use std::fmt;
 
-/// Where a text stops being one.
+/// The position of the first byte of a file that cannot be decoded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Broken {
+pub struct DecodeError {
     pub line: usize,
     pub column: usize,
-    /// The encoding that it probably has, as iconv(1) names it; none where it is a document, an archive or the like.
-    pub probably: Option<&'static str>,
+    /// The probable encoding, as iconv(1) names it, or `None` for a binary file such as a document or an archive.
+    pub likely_encoding: Option<&'static str>,
 }
 
-impl fmt::Display for Broken {
+impl fmt::Display for DecodeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.probably {
+        match self.likely_encoding {
             Some(encoding) => write!(f, "not UTF-8 text, probably {encoding}"),
             None => f.write_str("not a text file"),
         }
     }
 }
 
-/// The text of a file; a byte-order mark is taken off.
-pub fn decode(bytes: Vec<u8>) -> Result<String, Broken> {
-    let wide = |little: bool, from: usize| {
-        let pairs = bytes[from..].chunks(2).map(|p| match (p, little) {
+/// Decodes UTF-8 or UTF-16 and removes a byte-order mark. UTF-8 text that ends its lines only with carriage returns gets line feeds
+/// instead.
+pub fn decode_text(bytes: Vec<u8>) -> Result<String, DecodeError> {
+    let decode_utf16 = |little_endian: bool, from: usize| {
+        let pairs = bytes[from..].chunks(2).map(|p| match (p, little_endian) {
             ([a, b], true) => u16::from_le_bytes([*a, *b]),
             ([a, b], false) => u16::from_be_bytes([*a, *b]),
-            // Half a character.
+            // An odd trailing byte becomes a lone surrogate, which fails to decode.
             _ => 0xd800,
         });
         let mut text = String::with_capacity(bytes.len() / 2);
         for character in char::decode_utf16(pairs) {
             match character {
                 Ok(c) => text.push(c),
-                Err(_) => return Err(place(&text, Some("UTF-16"))),
+                Err(_) => return Err(decode_error_after(&text, Some("UTF-16"))),
             }
         }
         Ok(text)
     };
     match bytes.as_slice() {
-        [0xff, 0xfe, ..] => return wide(true, 2),
-        [0xfe, 0xff, ..] => return wide(false, 2),
-        // An inventory begins with a plain character, which has a zero beside it there (YAML 1.2, section 5.2).
-        [a, 0, b, 0, ..] if *a != 0 && *b != 0 => return wide(true, 0),
-        [0, a, 0, b, ..] if *a != 0 && *b != 0 => return wide(false, 0),
+        [0xff, 0xfe, ..] => return decode_utf16(true, 2),
+        [0xfe, 0xff, ..] => return decode_utf16(false, 2),
+        // An inventory begins with ASCII characters, which have a zero byte next to them in UTF-16 (YAML 1.2, section 5.2).
+        [a, 0, b, 0, ..] if *a != 0 && *b != 0 => return decode_utf16(true, 0),
+        [0, a, 0, b, ..] if *a != 0 && *b != 0 => return decode_utf16(false, 0),
         _ => {}
     }
     let text = String::from_utf8(bytes).map_err(|error| {
         let end = error.utf8_error().valid_up_to();
         let bytes = error.as_bytes();
-        place(&String::from_utf8_lossy(&bytes[..end]), legacy(bytes))
+        decode_error_after(&String::from_utf8_lossy(&bytes[..end]), guess_legacy_encoding(bytes))
     })?;
     let text = text.strip_prefix('\u{feff}').map(str::to_owned).unwrap_or(text);
-    // Some programs on a Mac end lines so.
+    // Some programs on macOS end lines with a carriage return only.
     Ok(if text.contains('\n') { text } else { text.replace('\r', "\n") })
 }
 
-fn place(good: &str, probably: Option<&'static str>) -> Broken {
-    let last = good.rsplit('\n').next().unwrap_or_default();
-    Broken { line: good.matches('\n').count() + 1, column: last.chars().count() + 1, probably }
+/// Builds the error for the position directly after the successfully decoded text.
+fn decode_error_after(valid_prefix: &str, likely_encoding: Option<&'static str>) -> DecodeError {
+    let last = valid_prefix.rsplit('\n').next().unwrap_or_default();
+    DecodeError { line: valid_prefix.matches('\n').count() + 1, column: last.chars().count() + 1, likely_encoding }
 }
 
-/// Chinese characters take two bytes above ASCII each (GB18030, which GBK is a part of); western letters stand alone.
-fn legacy(bytes: &[u8]) -> Option<&'static str> {
+/// Guesses the encoding of bytes that are not UTF-8, or returns `None` for binary data. Chinese characters take two non-ASCII bytes each
+/// (GB18030, which includes GBK), whereas accented western letters occur singly.
+fn guess_legacy_encoding(bytes: &[u8]) -> Option<&'static str> {
     if bytes.contains(&0) {
         return None;
     }
@@ -78,10 +81,10 @@ mod tests {
     #[test]
     fn other_encodings_are_named() {
         let gbk = [b"a: 1\nb: ".as_slice(), &[0xbc, 0xaf, 0xc8, 0xba], b"\n"].concat();
-        assert_eq!(decode(gbk), Err(Broken { line: 2, column: 4, probably: Some("GB18030") }));
-        assert_eq!(decode(b"a: M\xfcller\n".to_vec()), Err(Broken { line: 1, column: 5, probably: Some("WINDOWS-1252") }));
-        assert_eq!(decode(b"a: \xe4 b\n".to_vec()), Err(Broken { line: 1, column: 4, probably: Some("WINDOWS-1252") }));
-        assert!(decode(vec![0xff, 0xfe, b'a']).is_err());
-        assert_eq!(decode(b"PK\x03\x04\x14\0\xe4".to_vec()), Err(Broken { line: 1, column: 7, probably: None }));
+        assert_eq!(decode_text(gbk), Err(DecodeError { line: 2, column: 4, likely_encoding: Some("GB18030") }));
+        assert_eq!(decode_text(b"a: M\xfcller\n".to_vec()), Err(DecodeError { line: 1, column: 5, likely_encoding: Some("WINDOWS-1252") }));
+        assert_eq!(decode_text(b"a: \xe4 b\n".to_vec()), Err(DecodeError { line: 1, column: 4, likely_encoding: Some("WINDOWS-1252") }));
+        assert!(decode_text(vec![0xff, 0xfe, b'a']).is_err());
+        assert_eq!(decode_text(b"PK\x03\x04\x14\0\xe4".to_vec()), Err(DecodeError { line: 1, column: 7, likely_encoding: None }));
     }
 }

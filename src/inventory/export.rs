@@ -1,71 +1,76 @@
-//! Which export lets a client do what.
+//! Evaluates which exports admit a client, and with which rights. Start with [`allows_mount`].
 
 use std::net::Ipv4Addr;
 
-use super::model::Export;
-use super::rule::network;
-use crate::protocol::Rights;
+use super::model::ExportRule;
+use super::rule::parse_network_range;
+use crate::protocol::SessionRights;
 
-impl Export {
-    /// What its options allow.
-    pub fn rights(&self) -> Rights {
+impl ExportRule {
+    /// Returns the rights that the export's options grant.
+    pub fn rights(&self) -> SessionRights {
         let option = |words: &[&str]| self.options.iter().any(|o| words.contains(&o.as_str()));
-        Rights {
+        SessionRights {
             write: option(&["rw", "readwrite"]),
-            root: self.options.iter().filter_map(|option| option.strip_prefix("maproot=")).any(is_root),
+            root: self.options.iter().filter_map(|option| option.strip_prefix("maproot=")).any(maps_to_root),
             admin: option(&["admin", "canchangequota"]),
-            delete: !disabled(self).any(|operation| ["unlink", "rmdir"].contains(&operation)),
+            delete: !disabled_operations(self).any(|operation| ["unlink", "rmdir"].contains(&operation)),
         }
     }
 }
 
-/// Whether the master takes the user of `USER[:GROUP]` for root: no digits are the number 0 too (`exports_parseuidgid` in exports.c).
-fn is_root(mapped: &str) -> bool {
-    let user = mapped.split(':').next().unwrap_or_default();
+/// Returns whether the master interprets a `USER[:GROUP]` value as root. An empty user also counts as uid 0 (`exports_parseuidgid` in
+/// exports.c).
+fn maps_to_root(maproot: &str) -> bool {
+    let user = maproot.split(':').next().unwrap_or_default();
     user == "root" || user.bytes().all(|digit| digit == b'0')
 }
 
-/// Operations that an export switches off: `disable=unlink:rmdir`.
-fn disabled(export: &Export) -> impl Iterator<Item = &str> {
+/// Returns the operations that an export disables, as in `disable=unlink:rmdir`.
+fn disabled_operations(export: &ExportRule) -> impl Iterator<Item = &str> {
     export.options.iter().filter_map(|option| option.strip_prefix("disable=")).flat_map(|operations| operations.split(':'))
 }
 
-/// The export through which a client may mount `/` as root, to make tenants' folders; with `quota` it may set quotas too.
-/// One without a password is preferred.
-pub fn for_folders(exports: &[Export], client: Ipv4Addr, quota: bool) -> Option<&Export> {
-    let fits = |e: &&Export| {
-        let may = e.rights();
-        may.write && may.root && (may.admin || !quota) && e.path == "/" && covers(&e.network, client)
+/// Returns an export through which `client` can mount `/` as root to create tenant directories, and with `needs_quota` also set quotas. An
+/// export without a password is preferred.
+pub fn find_tenant_admin_export(exports: &[ExportRule], client: Ipv4Addr, needs_quota: bool) -> Option<&ExportRule> {
+    let fits = |e: &&ExportRule| {
+        let rights = e.rights();
+        rights.write && rights.root && (rights.admin || !needs_quota) && e.path == "/" && network_contains(&e.network, client)
     };
     exports.iter().filter(fits).min_by_key(|e| e.password.is_some())
 }
 
-/// The options that such an export needs, for people.
-pub fn needed(quota: bool) -> &'static str {
-    if quota { "rw, maproot=0 and admin" } else { "rw and maproot=0" }
+/// Describes, for messages, the options that [`find_tenant_admin_export`] requires.
+pub fn tenant_admin_options(needs_quota: bool) -> &'static str {
+    if needs_quota { "rw, maproot=0 and admin" } else { "rw and maproot=0" }
 }
 
-/// Whether an export offers a folder to a client, whatever its password.
-pub fn offers(export: &Export, client: Ipv4Addr, folder: &str) -> bool {
-    let below = export.path == "/" || folder.strip_prefix(export.path.as_str()).is_some_and(|rest| rest.starts_with('/'));
+/// Returns whether an export lets `client` mount `directory`, disregarding its password.
+pub fn allows_mount(export: &ExportRule, client: Ipv4Addr, directory: &str) -> bool {
+    let below = export.path == "/" || directory.strip_prefix(export.path.as_str()).is_some_and(|rest| rest.starts_with('/'));
     let under = below && export.options.iter().any(|o| o == "alldirs");
-    // The network last: it is read from text, and asked of each mount and export.
-    export.path != "." && (export.path == folder || under) && covers(&export.network, client)
+    // The network is checked last, because it is parsed from text and this runs for every pair of mount and export.
+    export.path != "." && (export.path == directory || under) && network_contains(&export.network, client)
 }
 
-/// Whether a client that is connected to a folder keeps its access when the lines of `now` become those of `new`. Nobody knows by which one it
-/// came in, so each that can have let it in needs another that does so too and allows as much (`exports_check` in mfsmaster/exports.c).
-pub fn stays(now: &[Export], new: &[Export], client: Ipv4Addr, folder: &str) -> bool {
-    let offered = |e: &&Export| offers(e, client, folder);
-    let replaces = |e: &Export, old: &Export| {
-        let (may, could) = (e.rights(), old.rights());
-        (e.password.is_none() || e.password == old.password) && (may.write || !could.write) && (may.root || !could.root)
+/// Returns whether a client that has mounted `directory` keeps its access when the exports change from `current` to `new`.
+///
+/// It is unknown which export admitted the client, so every export that could have done so needs a replacement that admits it with at least
+/// the same rights (`exports_check` in mfsmaster/exports.c).
+pub fn keeps_access(current: &[ExportRule], new: &[ExportRule], client: Ipv4Addr, directory: &str) -> bool {
+    let offered = |e: &&ExportRule| allows_mount(e, client, directory);
+    let replaces = |e: &ExportRule, old: &ExportRule| {
+        let (new_rights, old_rights) = (e.rights(), old.rights());
+        (e.password.is_none() || e.password == old.password)
+            && (new_rights.write || !old_rights.write)
+            && (new_rights.root || !old_rights.root)
     };
-    let mut present = now.iter().filter(offered).peekable();
+    let mut present = current.iter().filter(offered).peekable();
     present.peek().is_some() && present.all(|old| new.iter().filter(offered).any(|e| replaces(e, old)))
 }
 
-/// Whether an export's network contains an address.
-pub fn covers(net: &str, address: Ipv4Addr) -> bool {
-    network(net).is_some_and(|(from, to)| (from..=to).contains(&u32::from(address)))
+/// Returns whether a network in the notation of mfsexports.cfg contains `address`.
+pub fn network_contains(net: &str, address: Ipv4Addr) -> bool {
+    parse_network_range(net).is_some_and(|(from, to)| (from..=to).contains(&u32::from(address)))
 }

@@ -1,60 +1,62 @@
-//! What keys there are: the table that reading an inventory leaves behind ([`super::fields`]). The JSON Schema and the manual's page of keys
-//! are written from it, and mistyped keys are looked for in it.
+//! Describes the keys of an inventory, as recorded by the `fields` module while reading. Start with [`SectionSchema`].
+//!
+//! The JSON Schema and the manual's page of keys are generated from this description, and misspelled keys are looked up in it.
 
-/// One key of a mapping.
+/// The description of one key of a mapping.
 #[derive(Debug, Clone)]
-pub struct Field {
+pub struct FieldSchema {
     pub key: &'static str,
-    /// Whether the mapping is wrong without it.
+    /// Whether the key must be present.
     pub required: bool,
-    /// What it is, with its default; shown as help by editors.
+    /// The description, including the default. Editors show it as help.
     pub about: &'static str,
-    /// What its value looks like.
-    pub shape: Shape,
+    /// The type of the value.
+    pub shape: ValueShape,
 }
 
-/// A mapping with a fixed set of keys.
+/// The description of a mapping with a fixed set of keys.
 #[derive(Debug, Clone)]
-pub struct Section {
+pub struct SectionSchema {
     /// Name of its definition in the schema.
     pub name: &'static str,
-    pub fields: Vec<Field>,
+    pub fields: Vec<FieldSchema>,
 }
 
-impl Section {
+impl SectionSchema {
+    /// Returns the keys in the order of their declaration.
     pub fn keys(&self) -> Vec<&'static str> {
         self.fields.iter().map(|f| f.key).collect()
     }
 
-    /// What the value of a key looks like.
-    pub fn shape(&self, key: &str) -> Option<&Shape> {
+    /// Returns the value type of a key, or `None` if the key is unknown.
+    pub fn shape(&self, key: &str) -> Option<&ValueShape> {
         self.fields.iter().find(|f| f.key == key).map(|f| &f.shape)
     }
 
-    /// Whether it has no such key.
-    pub fn unknown(&self, key: &str) -> bool {
+    /// Returns whether the section has no such key.
+    pub fn is_unknown_key(&self, key: &str) -> bool {
         self.shape(key).is_none()
     }
 
-    /// The key that a mistyped one means.
-    pub fn closest(&self, key: &str) -> Option<&'static str> {
-        super::suggest::closest(key, &self.keys())
+    /// Returns the key for which `key` is probably a misspelling.
+    pub fn closest_key(&self, key: &str) -> Option<&'static str> {
+        super::suggest::closest_match(key, &self.keys())
     }
 
-    /// The key that a text begins with where a colon, or the space behind it, is missing: `disk:/dev/sdb`, `disk = /dev/sdb`.
-    pub fn begun(&self, text: &str) -> Option<&'static str> {
+    /// Returns the key with which `text` begins if the colon or the space after it is missing, as in `disk:/dev/sdb` or `disk = /dev/sdb`.
+    pub fn leading_key(&self, text: &str) -> Option<&'static str> {
         self.keys().into_iter().find(|key| text.strip_prefix(*key).is_some_and(|rest| rest.starts_with([':', '=', ' '])))
     }
 
-    /// Its keys whose own mappings have this one.
-    pub fn homes(&self, key: &str) -> Vec<&'static str> {
-        self.fields.iter().filter(|f| f.shape.section().is_some_and(|s| !s.unknown(key))).map(|f| f.key).collect()
+    /// Returns the keys of this section whose nested mappings have `key`.
+    pub fn subsections_with_key(&self, key: &str) -> Vec<&'static str> {
+        self.fields.iter().filter(|f| f.shape.section().is_some_and(|s| !s.is_unknown_key(key))).map(|f| f.key).collect()
     }
 }
 
-/// What a value looks like.
+/// The type of an inventory value.
 #[derive(Debug, Clone)]
-pub enum Shape {
+pub enum ValueShape {
     Text,
     /// Text, or a tagged reference to one.
     Secret,
@@ -67,40 +69,41 @@ pub enum Shape {
     Duration,
     /// `20GiB`, `100M`.
     Size,
-    /// One of these words.
-    Word(&'static [&'static str]),
-    List(Box<Shape>),
+    /// One of these strings.
+    OneOf(&'static [&'static str]),
+    List(Box<ValueShape>),
     /// A mapping with fixed keys.
-    Of(Section),
-    /// A mapping from names to such mappings.
-    Named(Section),
-    /// Free `KEY: value` settings of a daemon.
+    Section(SectionSchema),
+    /// A mapping from arbitrary names to mappings with fixed keys.
+    NamedSections(SectionSchema),
+    /// Free-form `KEY: value` settings of a daemon.
     Settings,
-    /// Any of these.
-    Either(Vec<Shape>),
+    /// Any of these shapes.
+    AnyOf(Vec<ValueShape>),
 }
 
-impl Shape {
+impl ValueShape {
+    /// Returns the shape of a list of `item`.
     pub fn list(item: Self) -> Self {
         Self::List(Box::new(item))
     }
 
-    /// Texts in a list, or one text with commas.
-    pub fn texts() -> Self {
-        Self::Either(vec![Self::Text, Self::list(Self::Text)])
+    /// Returns the shape of a list of strings that may also be written as one comma-separated string.
+    pub fn text_or_list() -> Self {
+        Self::AnyOf(vec![Self::Text, Self::list(Self::Text)])
     }
 
-    /// The mapping with fixed keys that such a value can be.
-    fn section(&self) -> Option<&Section> {
+    /// Returns the section if this shape, or one of its alternatives, is a mapping with fixed keys.
+    fn section(&self) -> Option<&SectionSchema> {
         match self {
-            Self::Of(section) => Some(section),
-            Self::Either(shapes) => shapes.iter().find_map(Self::section),
+            Self::Section(section) => Some(section),
+            Self::AnyOf(shapes) => shapes.iter().find_map(Self::section),
             _ => None,
         }
     }
 
-    /// Whether such a value can be a mapping with this key.
-    pub fn has(&self, key: &str) -> bool {
-        matches!(self, Self::Named(_) | Self::Settings) || self.section().is_some_and(|s| !s.unknown(key))
+    /// Returns whether a value of this shape can be a mapping that contains `key`.
+    pub fn accepts_key(&self, key: &str) -> bool {
+        matches!(self, Self::NamedSections(_) | Self::Settings) || self.section().is_some_and(|s| !s.is_unknown_key(key))
     }
 }

@@ -1,97 +1,101 @@
-//! Each node with what defaults, cluster, groups and tenants give it: what checks look at, and the cluster is made of.
+//! Merges the defaults and the settings of the cluster, groups and tenants into each node. The checks and the resolved cluster build on the
+//! result. The entry point is [`merge_nodes`].
 
 use std::collections::{BTreeSet, HashMap};
 
-use super::diagnostic::{Placed, Pos};
-use super::document::Document;
-use super::model::{CLIENT_PORT, ChunkDisk, Export, Layer, Mount, NodePart, Role};
+use super::diagnostic::{Located, SourcePosition};
+use super::document::InventoryDocument;
+use super::model::{CLIENT_PORT, ChunkDisk, ClientMount, ExportRule, NodeRole, RawNode, SettingsLayer};
 
-/// A node with all that it is given, and the places its checks need.
+/// A node with all inherited settings, and with the positions that the checks need.
 pub struct MergedNode<'d> {
-    pub part: &'d NodePart,
-    /// Settings of cluster, groups and node, the nearest first.
-    pub layer: Layer,
+    /// The node as it is written in the inventory.
+    pub written: &'d RawNode,
+    /// The merged settings. The node overrides its groups, which override the cluster.
+    pub layer: SettingsLayer,
     /// Roles; empty when none were readable.
-    pub roles: BTreeSet<Role>,
+    pub roles: BTreeSet<NodeRole>,
     /// Mounts, tenants' mounts included.
-    pub mounts: Vec<Placed<Mount>>,
-    pub disks: Vec<Placed<ChunkDisk>>,
+    pub mounts: Vec<Located<ClientMount>>,
+    pub disks: Vec<Located<ChunkDisk>>,
 }
 
 impl MergedNode<'_> {
-    pub fn is(&self, role: Role) -> bool {
+    pub fn has_role(&self, role: NodeRole) -> bool {
         self.roles.contains(&role)
     }
 
     pub fn name(&self) -> &str {
-        &self.part.name.value
+        &self.written.name.value
     }
 
-    /// Where its name stands.
-    pub fn at(&self) -> Pos {
-        self.part.name.at
+    /// Returns the position of the node's name.
+    pub fn position(&self) -> SourcePosition {
+        self.written.name.at
     }
 }
 
-/// Every node, in the order written.
-pub fn nodes(doc: &Document) -> Vec<MergedNode<'_>> {
-    let mut given: HashMap<&str, Given<'_>> = HashMap::new();
+/// Returns every node with its inherited settings and mounts, in inventory order.
+pub fn merge_nodes(doc: &InventoryDocument) -> Vec<MergedNode<'_>> {
+    let mut inherited: HashMap<&str, InheritedSettings<'_>> = HashMap::new();
     for group in &doc.groups {
         for name in &group.nodes {
-            given.entry(&name.value).or_default().layers.push(&group.layer);
+            inherited.entry(&name.value).or_default().layers.push(&group.layer);
         }
     }
     for tenant in &doc.tenants {
-        // A name written twice is told of where it stands.
+        // A name that is listed twice is reported by the checks.
         for name in tenant.tenant.clients.iter().collect::<BTreeSet<_>>() {
-            given.entry(name).or_default().mounts.push(&tenant.mount);
+            inherited.entry(name).or_default().mounts.push(&tenant.mount);
         }
     }
-    doc.nodes.iter().map(|part| merge(doc, given.remove(part.name.value.as_str()).unwrap_or_default(), part)).collect()
+    doc.nodes.iter().map(|written| merge_node(doc, inherited.remove(written.name.value.as_str()).unwrap_or_default(), written)).collect()
 }
 
-/// What a node has of the groups and tenants that name it, in the order written.
+/// The layers and mounts that a node inherits from the groups and tenants that list it, in inventory order.
 #[derive(Default)]
-struct Given<'d> {
-    layers: Vec<&'d Layer>,
-    mounts: Vec<&'d Placed<Mount>>,
+struct InheritedSettings<'d> {
+    layers: Vec<&'d SettingsLayer>,
+    mounts: Vec<&'d Located<ClientMount>>,
 }
 
-fn merge<'d>(doc: &'d Document, given: Given<'d>, part: &'d NodePart) -> MergedNode<'d> {
-    let layer = given.layers.into_iter().chain([&part.layer]).fold(doc.shared.clone(), |layer, over| layer.under(over));
-    let roles: BTreeSet<Role> = layer.roles.iter().flatten().copied().collect();
+/// Merges the cluster's, the groups' and the node's own layer, and derives its mounts and disks from its roles.
+fn merge_node<'d>(doc: &'d InventoryDocument, inherited: InheritedSettings<'d>, written: &'d RawNode) -> MergedNode<'d> {
+    let layer = inherited.layers.into_iter().chain([&written.layer]).fold(doc.shared.clone(), |layer, over| layer.overridden_by(over));
+    let roles: BTreeSet<NodeRole> = layer.roles.iter().flatten().copied().collect();
     let mut mounts = Vec::new();
-    if roles.contains(&Role::Client) {
+    if roles.contains(&NodeRole::Client) {
         match &layer.mounts {
-            Some(own) => mounts.extend(own.iter().cloned()),
-            None if given.mounts.is_empty() => mounts.push(Placed::new(Mount::plain("/mnt/mfs".to_owned()), part.name.at)),
+            Some(configured) => mounts.extend(configured.iter().cloned()),
+            None if inherited.mounts.is_empty() => {
+                mounts.push(Located::new(ClientMount::with_defaults("/mnt/mfs".to_owned()), written.name.at))
+            }
             None => {}
         }
-        mounts.extend(given.mounts.into_iter().cloned());
-        // A tenant's mount has no key for it, and nothing answers clients at the usual port then.
-        let own: Option<u16> = doc.moosefs.as_ref().and_then(|m| m.master.get("MATOCL_LISTEN_PORT")?.value.parse().ok());
-        if let Some(port) = own {
+        mounts.extend(inherited.mounts.into_iter().cloned());
+        // A tenant's mount has no key for the port, and with MATOCL_LISTEN_PORT set nothing listens on the default port.
+        let configured: Option<u16> = doc.moosefs.as_ref().and_then(|m| m.master.get("MATOCL_LISTEN_PORT")?.value.parse().ok());
+        if let Some(port) = configured {
             mounts.iter_mut().filter(|m| m.value.port == CLIENT_PORT).for_each(|m| m.value.port = port);
         }
     }
-    let disks = if roles.contains(&Role::Chunkserver) { layer.disks.clone().unwrap_or_default() } else { Vec::new() };
-    MergedNode { part, layer, roles, mounts, disks }
+    let disks = if roles.contains(&NodeRole::Chunkserver) { layer.disks.clone().unwrap_or_default() } else { Vec::new() };
+    MergedNode { written, layer, roles, mounts, disks }
 }
 
-/// Lines of mfsexports.cfg, the tenants' last.
+/// Returns the lines of mfsexports.cfg: the configured or default exports, followed by those of the tenants.
 ///
-/// The master walks all lines that fit a client, whose password is right, and keeps a later one if it is
-/// read-write where the kept one is not, or leaves root alone where the kept one does not, or has `admin`
-/// where the kept one has not, or has a password where the kept one has none, or has the longer path
-/// (mfsmaster/exports.c). So a tenant's line wins over general ones for certain only when it comes after them.
-pub fn exports(doc: &Document) -> Vec<Export> {
-    let line = |path: &str, options: &[&str]| Export {
+/// The master goes through all lines that match a client and its password. A later line replaces the chosen one if it adds write access,
+/// root access, `admin` or a password, or if it has a longer path (mfsmaster/exports.c). A tenant's line is therefore only certain to win
+/// over general lines if it comes after them.
+pub fn effective_exports(doc: &InventoryDocument) -> Vec<ExportRule> {
+    let line = |path: &str, options: &[&str]| ExportRule {
         network: "*".to_owned(),
         path: path.to_owned(),
         options: options.iter().map(|o| (*o).to_owned()).collect(),
         password: None,
     };
-    let mut lines: Vec<Export> = match &doc.exports {
+    let mut lines: Vec<ExportRule> = match &doc.exports {
         Some(written) => written.iter().map(|e| e.value.clone()).collect(),
         None => vec![line("/", &["rw", "alldirs", "maproot=0"]), line(".", &["rw"])],
     };
@@ -99,22 +103,26 @@ pub fn exports(doc: &Document) -> Vec<Export> {
     lines
 }
 
-/// Names of the witnesses: those written, or chunkservers and metaloggers that are not masters.
-pub fn witnesses(doc: &Document, nodes: &[MergedNode<'_>]) -> Vec<String> {
+/// Returns the names of the witnesses: the configured ones, or by default all chunkservers and metaloggers that are not masters.
+pub fn effective_witnesses(doc: &InventoryDocument, nodes: &[MergedNode<'_>]) -> Vec<String> {
     match &doc.ha.witnesses {
         Some(written) => written.iter().map(|w| w.value.clone()).collect(),
         None => nodes
             .iter()
-            .filter(|n| !n.is(Role::Master) && (n.is(Role::Chunkserver) || n.is(Role::Metalogger)))
+            .filter(|n| !n.has_role(NodeRole::Master) && (n.has_role(NodeRole::Chunkserver) || n.has_role(NodeRole::Metalogger)))
             .map(|n| n.name().to_owned())
             .collect(),
     }
 }
 
-/// Priorities by node: the one written, else 150 for the preferred master and 100 for the other.
-pub fn priorities(doc: &Document, nodes: &[MergedNode<'_>]) -> Vec<Option<u8>> {
-    let first = nodes.iter().find(|n| n.is(Role::Master)).map(MergedNode::name);
+/// Returns the keepalived priority of each node, or `None` for a node that is not a master. The default is 150 for the preferred master and
+/// 100 for the other.
+pub fn effective_priorities(doc: &InventoryDocument, nodes: &[MergedNode<'_>]) -> Vec<Option<u8>> {
+    let first = nodes.iter().find(|n| n.has_role(NodeRole::Master)).map(MergedNode::name);
     let preferred = doc.preferred.as_ref().map(|p| p.value.as_str()).or(first);
-    let usual = |n: &MergedNode<'_>| if Some(n.name()) == preferred { 150 } else { 100 };
-    nodes.iter().map(|n| n.is(Role::Master).then(|| n.layer.priority.as_ref().map_or_else(|| usual(n), |p| p.value))).collect()
+    let default_priority = |n: &MergedNode<'_>| if Some(n.name()) == preferred { 150 } else { 100 };
+    nodes
+        .iter()
+        .map(|n| n.has_role(NodeRole::Master).then(|| n.layer.priority.as_ref().map_or_else(|| default_priority(n), |p| p.value)))
+        .collect()
 }

@@ -1,10 +1,12 @@
-//! The inventory: one YAML file describes a cluster; [`model::Cluster`] is what it resolves to.
+//! Loads the inventory, the YAML file that describes a cluster, and resolves it to a [`model::Cluster`]. The entry point is
+//! [`load_inventory`].
 //!
-//! text → [`tree`] (with places) → [`document`] (typed) → checks and merging → [`model`].
-//! Every error is kept and reported with its place; nothing stops at the first.
+//! The text is parsed into a YAML tree with positions (`tree`), read into a typed document (`document`), merged and checked (`merge`,
+//! `check`), and resolved to the [`model`]. Loading does not stop at the first error: all errors are reported with their positions.
 
 mod ansible;
 mod check;
+mod confusables;
 pub mod daemon;
 pub mod diagnostic;
 mod document;
@@ -13,13 +15,12 @@ pub mod encoding;
 pub mod export;
 mod fields;
 pub mod foreign;
-pub mod kept;
 pub mod keys;
 pub mod layout;
-mod line;
 mod merge;
 pub mod model;
 pub mod mount_option;
+mod native_line;
 pub mod pgp;
 mod reader;
 mod resolve;
@@ -28,9 +29,9 @@ pub mod schema;
 pub mod secret;
 pub mod select;
 pub mod setting;
-mod sign;
 pub mod source;
 pub mod starter;
+pub mod stored_secret;
 pub mod suggest;
 mod tree;
 pub mod unit;
@@ -41,170 +42,183 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 pub use diagnostic::Diagnostic;
-pub use document::keys;
+pub use document::inventory_keys;
 
-use diagnostic::{Findings, Pos};
-use document::Document;
-use kept::Kept;
+use diagnostic::{DiagnosticCollector, SourcePosition};
+use document::InventoryDocument;
 use model::Cluster;
-use reader::Reader;
+use reader::ValueReader;
 use secret::Secret;
-use tree::{Kind, Tree};
-use workstation::Workstation;
+use stored_secret::StoredSecret;
+use tree::{YamlNode, YamlValue};
+use workstation::SecretResolver;
 
-use crate::remote::shell::quote;
+use crate::remote::shell::shell_quote;
 
-/// A text and the name it is known by in messages.
+/// The content of an inventory or overlay, with the name that messages use for it.
 #[derive(Debug, Clone)]
-pub struct Text {
-    /// Name, usually the path as the operator gave it.
+pub struct SourceText {
+    /// The name, usually the path as the operator gave it.
     pub name: String,
     pub text: String,
 }
 
+/// The options of [`load_inventory`].
 #[derive(Debug, Clone, Default)]
 pub struct LoadOptions {
-    /// Texts laid over the inventory, in order; see [`parse`].
-    pub overlays: Vec<Text>,
+    /// Overlays that are applied to the inventory in order; see [`parse_inventory`].
+    pub overlays: Vec<SourceText>,
     /// Files with age identities, for `!age` secrets.
     pub age_identities: Vec<PathBuf>,
-    /// Read no secrets from outside the file: they become a stand-in.
+    /// Replace secrets that are stored outside the file by placeholders instead of reading them.
     pub without_secrets: bool,
-    /// The text is a draft that is not written as it is: nothing is said of secrets that stand in it in clear.
+    /// The text is a draft that will not be saved in this form, so plain-text secrets cause no warning.
     pub draft: bool,
-    /// Files that are not written yet, with the secrets that they will hold.
-    pub unwritten: BTreeMap<PathBuf, Secret>,
+    /// Secret files that have not been written yet, with the secrets that they will hold.
+    pub pending_secret_files: BTreeMap<PathBuf, Secret>,
 }
 
-/// A good inventory.
+/// A valid inventory: the resolved cluster, the warnings and the locations of its secrets.
 #[derive(Debug, Clone)]
-pub struct Loaded {
+pub struct LoadedInventory {
     pub cluster: Cluster,
-    /// What should be looked at all the same.
+    /// Problems that do not prevent the inventory from being used.
     pub warnings: Vec<Diagnostic>,
-    /// Where its secrets are kept, in the order they are read in.
-    pub secrets: Vec<Kept>,
+    /// The secrets and where they are stored, in the order in which they were read.
+    pub secrets: Vec<StoredSecret>,
 }
 
-/// Where an inventory is read from, and what reads its secrets.
-pub struct Surroundings<'a> {
-    /// Directory that relative paths start from.
+/// The environment in which an inventory is read: its base directories and its access to external secrets.
+pub struct LoadEnvironment<'a> {
+    /// The directory against which relative paths are resolved.
     pub base: &'a Path,
     /// What `~` stands for.
     pub home: Option<&'a Path>,
-    /// What reads secrets from outside the text; without it they become a stand-in.
-    pub workstation: Option<&'a Workstation>,
-    /// The inventory file, when others may read it: plain secrets in it are warned of.
+    /// Reads secrets that are stored outside the text. Without it, they are replaced by placeholders.
+    pub secret_resolver: Option<&'a SecretResolver>,
+    /// The inventory file, if other users can read it. Plain-text secrets in it then cause a warning.
     pub readable_file: Option<&'a Path>,
 }
 
-impl Surroundings<'_> {
-    /// Those of a text that stands in no file.
-    fn none() -> Self {
-        Self { base: Path::new(""), home: None, workstation: None, readable_file: None }
+impl LoadEnvironment<'_> {
+    /// Returns the environment for a text that does not come from a file.
+    fn detached() -> Self {
+        Self { base: Path::new(""), home: None, secret_resolver: None, readable_file: None }
     }
 }
 
-/// Reads an inventory file, its overlays and its secrets.
+/// Reads an inventory file, applies its overlays, reads its secrets and validates it.
 ///
 /// # Errors
-/// All that is wrong, warnings included, sorted by place.
-pub fn load(path: &Path, options: &LoadOptions) -> Result<Loaded, Vec<Diagnostic>> {
-    let text = workstation::read_text(path).map_err(|diagnostic| vec![*diagnostic])?;
-    load_text(path, text, options)
+/// All diagnostics, including warnings, sorted by position.
+pub fn load_inventory(path: &Path, options: &LoadOptions) -> Result<LoadedInventory, Vec<Diagnostic>> {
+    let text = workstation::read_inventory_file(path).map_err(|diagnostic| vec![*diagnostic])?;
+    load_inventory_text(path, text, options)
 }
 
-/// Reads an inventory as [`load`] does, but this text instead of what the file holds.
-pub fn load_text(path: &Path, text: String, options: &LoadOptions) -> Result<Loaded, Vec<Diagnostic>> {
+/// Works like [`load_inventory`], but uses `text` instead of the content of the file at `path`.
+pub fn load_inventory_text(path: &Path, text: String, options: &LoadOptions) -> Result<LoadedInventory, Vec<Diagnostic>> {
     let name = path.display().to_string();
-    let mut texts = vec![Text { name, text }];
+    let mut texts = vec![SourceText { name, text }];
     texts.extend(options.overlays.iter().cloned());
-    let workstation = Workstation { age_identities: options.age_identities.clone(), unwritten: options.unwritten.clone() };
+    let resolver =
+        SecretResolver { age_identities: options.age_identities.clone(), pending_secret_files: options.pending_secret_files.clone() };
     let home = std::env::home_dir();
-    let surroundings = Surroundings {
+    let environment = LoadEnvironment {
         base: path.parent().unwrap_or(Path::new("")),
         home: home.as_deref(),
-        workstation: (!options.without_secrets).then_some(&workstation),
-        readable_file: (!options.draft && workstation::others_can_read(path)).then_some(path),
+        secret_resolver: (!options.without_secrets).then_some(&resolver),
+        readable_file: (!options.draft && workstation::is_readable_by_others(path)).then_some(path),
     };
-    parse(&texts, &surroundings)
+    parse_inventory(&texts, &environment)
 }
 
-/// Reads a text that stands in no file, with stand-ins for the secrets that it refers to.
-pub fn parse_text(name: &str, text: &str) -> Result<Loaded, Vec<Diagnostic>> {
-    let text = Text { name: name.to_owned(), text: text.to_owned() };
-    parse(&[text], &Surroundings::none())
+/// Parses and validates an inventory that does not come from a file. External secrets are replaced by placeholders.
+pub fn parse_inventory_text(name: &str, text: &str) -> Result<LoadedInventory, Vec<Diagnostic>> {
+    let text = SourceText { name: name.to_owned(), text: text.to_owned() };
+    parse_inventory(&[text], &LoadEnvironment::detached())
 }
 
-/// Reads an inventory from texts: the first is the inventory, the others are laid over it.
+/// Parses and validates an inventory. The first text is the inventory, and the others are overlays.
 ///
-/// Overlays merge mappings key by key and replace everything else. Their `ssh` and `repositories` describe
-/// surroundings, not the cluster: those replace the inventory's own whole, `ssh` also that of groups and nodes.
+/// Overlays merge mappings key by key and replace everything else. Their `ssh` and `repositories` describe the environment rather than the
+/// cluster, so these replace the inventory's sections entirely; `ssh` also replaces that of groups and nodes.
 ///
 /// # Errors
-/// All that is wrong, warnings included, sorted by place.
-pub fn parse(texts: &[Text], surroundings: &Surroundings<'_>) -> Result<Loaded, Vec<Diagnostic>> {
-    let mut findings = Findings::new(texts.iter().map(|t| t.name.clone()).collect());
-    let result = read_all(texts, surroundings, &mut findings);
-    if !findings.clean() {
-        texts.iter().enumerate().for_each(|(file, text)| findings.explain(file, &sign::find(&text.text)));
+/// All diagnostics, including warnings, sorted by position.
+pub fn parse_inventory(texts: &[SourceText], environment: &LoadEnvironment<'_>) -> Result<LoadedInventory, Vec<Diagnostic>> {
+    let mut collector = DiagnosticCollector::new(texts.iter().map(|t| t.name.clone()).collect());
+    let result = read_cluster(texts, environment, &mut collector);
+    if !collector.is_error_free() {
+        texts.iter().enumerate().for_each(|(file, text)| collector.report_confusables(file, &confusables::find_confusables(&text.text)));
     }
-    let diagnostics = findings.finish();
+    let diagnostics = collector.finish();
     match result {
-        Some((cluster, secrets)) => Ok(Loaded { cluster, warnings: diagnostics, secrets }),
-        None => Err(texts.first().and_then(foreign_file).map_or(diagnostics, |diagnostic| vec![diagnostic])),
+        Some((cluster, secrets)) => Ok(LoadedInventory { cluster, warnings: diagnostics, secrets }),
+        None => Err(texts.first().and_then(diagnose_foreign_file).map_or(diagnostics, |diagnostic| vec![diagnostic])),
     }
 }
 
-/// One sentence for a file that is something else: its errors would help nobody.
-fn foreign_file(text: &Text) -> Option<Diagnostic> {
-    let foreign = foreign::recognise(&text.text)?;
+/// Returns a single diagnostic if the text is recognisably another kind of file. Listing its errors as an inventory would help nobody.
+fn diagnose_foreign_file(text: &SourceText) -> Option<Diagnostic> {
+    let foreign = foreign::recognise_foreign_file(&text.text)?;
     let hint = match foreign.machines.is_empty() {
         true => "name the right file with -i FILE; `mfsctl inventory init` writes one".to_owned(),
-        false => format!("`mfsctl -i NEW.yaml inventory init --from {}` makes an inventory of it", quote(&text.name)),
+        false => format!("`mfsctl -i NEW.yaml inventory init --from {}` makes an inventory of it", shell_quote(&text.name)),
     };
-    let message = format!("this is {}, not an inventory of mfsctl", foreign.what);
+    let message = format!("this is {}, not an inventory of mfsctl", foreign.description);
     Some(Diagnostic { file: text.name.clone(), line: 1, column: 1, message, hint: Some(hint), warning: false, is_syntax_error: false })
 }
 
-/// `None` when there are errors.
-fn read_all(texts: &[Text], surroundings: &Surroundings<'_>, findings: &mut Findings) -> Option<(Cluster, Vec<Kept>)> {
-    let mut tree = tree::parse(&texts.first()?.text, 0, findings)?;
+/// Parses the texts, applies the overlays and resolves the cluster and its secrets. Returns `None` if errors were recorded.
+fn read_cluster(
+    texts: &[SourceText],
+    environment: &LoadEnvironment<'_>,
+    diagnostics: &mut DiagnosticCollector,
+) -> Option<(Cluster, Vec<StoredSecret>)> {
+    let mut tree = tree::parse_yaml(&texts.first()?.text, 0, diagnostics)?;
     for (file, text) in texts.iter().enumerate().skip(1) {
-        lay_over(&mut tree, tree::parse(&text.text, file, findings)?);
+        apply_overlay(&mut tree, tree::parse_yaml(&text.text, file, diagnostics)?);
     }
-    let keys = keys();
-    let mut reader = Reader::new(findings, &keys, texts, surroundings);
-    let (document, _) = Document::read(&mut reader, Ok(&tree));
-    let Reader { secrets, plain_secrets, .. } = reader;
-    let plain: Vec<Pos> = plain_secrets.into_iter().filter(|at| at.file == 0).collect();
-    if let (Some(path), Some(first)) = (surroundings.readable_file, plain.iter().min()) {
+    let keys = inventory_keys();
+    let mut reader = ValueReader::new(diagnostics, &keys, texts, environment);
+    let (document, _) = InventoryDocument::read(&mut reader, Ok(&tree));
+    let ValueReader { secrets, plain_secrets, .. } = reader;
+    let plain: Vec<SourcePosition> = plain_secrets.into_iter().filter(|at| at.file == 0).collect();
+    if let (Some(path), Some(first)) = (environment.readable_file, plain.iter().min()) {
         let message = format!(
             "{} in plain text in a file that other users can read",
             if plain.len() == 1 { "a secret".to_owned() } else { format!("{} secrets", plain.len()) }
         );
-        findings.warn(*first, message, format!("chmod 600 {}, or use !env, !file, !command or !age", quote(&path.display().to_string())));
+        diagnostics.warn(
+            *first,
+            message,
+            format!("chmod 600 {}, or use !env, !file, !command or !age", shell_quote(&path.display().to_string())),
+        );
     }
-    resolve::resolve(&document, findings).map(|cluster| (cluster, secrets))
+    resolve::resolve_cluster(&document, diagnostics).map(|cluster| (cluster, secrets))
 }
 
-fn lay_over(base: &mut Tree, over: Tree) {
-    if let Kind::Map(entries) = &mut base.kind {
-        let has = |name: &str| over.get(name).is_some();
+/// Merges an overlay into the inventory's tree. The overlay's `ssh` and `repositories` replace the existing sections instead of being
+/// merged.
+fn apply_overlay(base: &mut YamlNode, overlay: YamlNode) {
+    if let YamlValue::Map(entries) = &mut base.kind {
+        let has = |name: &str| overlay.get(name).is_some();
         entries.retain(|(k, _)| !(matches!(k.value.as_str(), "ssh" | "repositories") && has(&k.value)));
         if has("ssh") {
             for (_, members) in entries.iter_mut().filter(|(k, _)| matches!(k.value.as_str(), "groups" | "nodes")) {
-                forget_ssh(members);
+                remove_ssh_sections(members);
             }
         }
     }
-    base.overlay(over);
+    base.overlay(overlay);
 }
 
-fn forget_ssh(members: &mut Tree) {
-    let Kind::Map(members) = &mut members.kind else { return };
+/// Removes the `ssh` key from every entry of a `groups` or `nodes` mapping.
+fn remove_ssh_sections(members: &mut YamlNode) {
+    let YamlValue::Map(members) = &mut members.kind else { return };
     for (_, member) in members {
-        if let Kind::Map(keys) = &mut member.kind {
+        if let YamlValue::Map(keys) = &mut member.kind {
             keys.retain(|(k, _)| k.value != "ssh");
         }
     }

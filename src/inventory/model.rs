@@ -1,8 +1,10 @@
-//! What an inventory says. Each section is a file: what it resolves to, and the keys that it is read from.
+//! The resolved model of an inventory. Start with [`Cluster`], against which all higher layers plan.
 //!
-//! [`Cluster`] is what every layer above plans against: defaults, groups and node overrides are folded in, secrets read, values validated.
+//! In a [`Cluster`], defaults, groups and node overrides are merged, secrets are read and values are validated. Each section of the
+//! inventory has its own file, with its types and the keys from which they are read.
 
 mod drbd;
+mod high_availability;
 mod layer;
 mod moosefs;
 mod mount;
@@ -11,11 +13,10 @@ mod repository;
 mod share;
 mod ssh;
 mod storage;
-mod takeover;
 mod tenant;
 mod vip;
 
-// The files of the sections take all of these.
+// The files of the sections import all of these with `use super::*`.
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
@@ -24,68 +25,68 @@ use std::time::Duration;
 use indexmap::IndexMap;
 use serde::Serialize;
 
-use super::daemon::Daemon;
-use super::diagnostic::{Placed, Pos};
-use super::fields::{Fields, Key};
-use super::keys::Shape;
-use super::reader::Reader;
+use super::daemon::MooseFsDaemon;
+use super::diagnostic::{Located, SourcePosition};
+use super::fields::{FieldReader, KeyReader};
+use super::keys::ValueShape;
+use super::reader::ValueReader;
 use super::secret::Secret;
-use super::suggest::closest;
-use super::tree::{Kind, Tree};
+use super::suggest::closest_match;
+use super::tree::{YamlNode, YamlValue};
 pub use super::version_line::VersionLine;
 use super::{mount_option, pgp, rule, unit};
-pub use drbd::Drbd;
-pub use layer::{Group, Layer, NodePart};
-pub use moosefs::{MooseFs, MooseFsPart, PlacedSettings, Settings, unplaced};
-pub use mount::{CLIENT_PORT, Mount, MountForm};
-pub use notify::{Notify, Smtp, Webhook};
-pub use repository::{Mirror, MooseFsSource, Repositories};
-pub use share::{Export, Topology};
-pub use ssh::Ssh;
-pub use storage::{ChunkDisk, Layout, MasterStorage, SMALLEST_VOLUME, StoragePart};
-pub use takeover::{Ha, HaPart, Keepalived};
-pub use tenant::{Tenant, TenantPart};
-pub use vip::Vip;
+pub use drbd::DrbdConfig;
+pub use high_availability::{HaConfig, KeepalivedConfig, RawHaConfig};
+pub use layer::{NodeGroup, RawNode, SettingsLayer};
+pub use moosefs::{DaemonSettings, LocatedSettings, MooseFsConfig, RawMooseFsConfig, strip_positions};
+pub use mount::{CLIENT_PORT, ClientMount, MountForm};
+pub use notify::{NotifyConfig, SmtpAccount, WebhookConfig};
+pub use repository::{MooseFsSource, PackageMirror, RepositoryConfig};
+pub use share::{ExportRule, TopologyEntry};
+pub use ssh::NodeSshConfig;
+pub use storage::{ChunkDisk, DiskLayout, MIN_VOLUME_BYTES, MasterStorage, RawMasterStorage};
+pub use tenant::{RawTenant, Tenant};
+pub use vip::VirtualIp;
 
-/// The rest of a path below another one; empty for the same.
-pub fn below<'a>(path: &'a str, above: &str) -> Option<&'a str> {
-    let rest = path.strip_prefix(above)?;
+/// Returns `path` relative to `ancestor`, which is empty if both are the same. Returns `None` if `path` lies outside `ancestor`.
+pub fn relative_path<'a>(path: &'a str, ancestor: &str) -> Option<&'a str> {
+    let rest = path.strip_prefix(ancestor)?;
     if rest.is_empty() { Some("") } else { rest.strip_prefix('/') }
 }
 
-/// A whole cluster, ready to be planned for.
+/// A validated cluster with all defaults and inherited settings resolved.
 #[derive(Debug, Clone, Serialize)]
 pub struct Cluster {
     /// Name of the cluster; used in the journal, lock and messages.
     pub name: String,
     /// All nodes, in inventory order.
     pub nodes: Vec<Node>,
-    /// Where the two masters stand among them.
+    /// The indices of the two masters in `nodes`.
     #[serde(skip)]
-    pub masters_at: [usize; 2],
-    pub vip: Vip,
-    pub drbd: Drbd,
+    pub master_indices: [usize; 2],
+    pub vip: VirtualIp,
+    pub drbd: DrbdConfig,
     /// Where the metadata volume is mounted while Primary, e.g. `/data/drbd`.
     pub mount_point: String,
-    pub moosefs: MooseFs,
-    pub keepalived: Keepalived,
-    pub ha: Ha,
-    pub repositories: Repositories,
+    pub moosefs: MooseFsConfig,
+    pub keepalived: KeepalivedConfig,
+    pub ha: HaConfig,
+    pub repositories: RepositoryConfig,
     pub firewall: bool,
     /// Lines of mfsexports.cfg, tenants' lines included, in order.
-    pub exports: Vec<Export>,
-    pub topology: Vec<Topology>,
+    pub exports: Vec<ExportRule>,
+    pub topology: Vec<TopologyEntry>,
     pub tenants: Vec<Tenant>,
-    pub notify: Notify,
-    /// Names of groups and of their nodes, for selectors; what groups set is folded into the nodes.
+    pub notify: NotifyConfig,
+    /// The node names of each group, for selectors. The settings of the groups are already merged into the nodes.
     #[serde(skip_serializing_if = "IndexMap::is_empty")]
     pub groups: IndexMap<String, Vec<String>>,
 }
 
-/// What a node is for.
+/// A function that a node performs in the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Role {
+pub enum NodeRole {
     /// One of the two metadata masters.
     Master,
     /// Keeps a running copy of metadata and changelogs.
@@ -96,49 +97,52 @@ pub enum Role {
     Client,
 }
 
+/// A machine of the cluster, with its roles and its resolved settings.
 #[derive(Debug, Clone, Serialize)]
 pub struct Node {
     /// Inventory name; must equal `uname -n` on masters (DRBD's `on` section).
     pub name: String,
     pub address: Ipv4Addr,
     /// Roles, never empty.
-    pub roles: BTreeSet<Role>,
-    pub ssh: Ssh,
+    pub roles: BTreeSet<NodeRole>,
+    pub ssh: NodeSshConfig,
     /// Masters only: the disk under the metadata volume.
     pub storage: Option<MasterStorage>,
-    /// Masters only: keepalived priority (1–253; the one that serves has 254); the higher one is preferred.
+    /// Masters only: the keepalived priority, from 1 to 253 (the active master uses 254). The master with the higher one is preferred.
     pub priority: Option<u8>,
     /// Chunkservers only: data directories.
     pub disks: Vec<ChunkDisk>,
     /// Clients only: mounts, tenants' mounts included.
-    pub mounts: Vec<Mount>,
-    /// Settings of mfschunkserver.cfg after cluster, group and node are folded.
-    pub chunkserver: Settings,
-    /// Settings of mfsmetalogger.cfg after folding.
-    pub metalogger: Settings,
+    pub mounts: Vec<ClientMount>,
+    /// The settings of mfschunkserver.cfg, merged from cluster, groups and node.
+    pub chunkserver: DaemonSettings,
+    /// The settings of mfsmetalogger.cfg, merged from cluster, groups and node.
+    pub metalogger: DaemonSettings,
 }
 
 impl Cluster {
-    /// Where a master may see a node: the machine that has the virtual address may speak to itself from there.
-    pub fn seen_at(&self, node: &Node) -> impl Iterator<Item = Ipv4Addr> {
-        [node.address].into_iter().chain(node.is(Role::Master).then_some(self.vip.address))
+    /// Returns the addresses from which a node may connect to the master: its own and, for a master, the virtual IP, which it may use when
+    /// it connects to itself.
+    pub fn source_addresses(&self, node: &Node) -> impl Iterator<Item = Ipv4Addr> {
+        [node.address].into_iter().chain(node.has_role(NodeRole::Master).then_some(self.vip.address))
     }
 
+    /// Returns the tenant with this name.
     pub fn tenant(&self, name: &str) -> Option<&Tenant> {
         self.tenants.iter().find(|t| t.name == name)
     }
 
-    /// The same cluster without a tenant: its export is gone, and its mounts are gone too, or, if `kept`, stand there
-    /// as those that must not be.
-    pub fn without(&self, tenant: &Tenant, kept: bool) -> Self {
+    /// Returns a copy of the cluster without a tenant and its export. The tenant's mounts are removed, or with `keep_absent_mounts` marked
+    /// as not present, so that a plan unmounts them.
+    pub fn without_tenant(&self, tenant: &Tenant, keep_absent_mounts: bool) -> Self {
         let mut cluster = self.clone();
         cluster.tenants.retain(|t| t.name != tenant.name);
-        // Tenants' lines stand after the general ones, so its own is the last of its folder.
+        // Tenant exports follow the general ones, so the last export of this directory is the tenant's.
         if let Some(at) = cluster.exports.iter().rposition(|e| e.path == tenant.folder) {
             cluster.exports.remove(at);
         }
         for node in cluster.nodes.iter_mut().filter(|n| tenant.clients.contains(&n.name)) {
-            match kept {
+            match keep_absent_mounts {
                 true => node.mounts.iter_mut().filter(|m| m.path == tenant.mount).for_each(|m| m.present = false),
                 false => node.mounts.retain(|m| m.path != tenant.mount),
             }
@@ -146,36 +150,40 @@ impl Cluster {
         cluster
     }
 
-    /// Nodes with a role, in inventory order.
-    pub fn with_role(&self, role: Role) -> impl Iterator<Item = &Node> {
+    /// Returns the nodes that have `role`, in inventory order.
+    pub fn nodes_with_role(&self, role: NodeRole) -> impl Iterator<Item = &Node> {
         self.nodes.iter().filter(move |n| n.roles.contains(&role))
     }
 
+    /// Returns the names of all nodes.
     pub fn all_names(&self) -> BTreeSet<String> {
         self.nodes.iter().map(|n| n.name.clone()).collect()
     }
 
-    pub fn names(&self, role: Role) -> BTreeSet<String> {
-        self.with_role(role).map(|n| n.name.clone()).collect()
+    /// Returns the names of the nodes that have `role`.
+    pub fn names_with_role(&self, role: NodeRole) -> BTreeSet<String> {
+        self.nodes_with_role(role).map(|n| n.name.clone()).collect()
     }
 
+    /// Returns the node with this name.
     pub fn node(&self, name: &str) -> Option<&Node> {
         self.nodes.iter().find(|n| n.name == name)
     }
 
-    /// Both masters, the preferred one (highest priority) first.
+    /// Returns both masters, the preferred one (with the higher priority) first.
     pub fn masters(&self) -> [&Node; 2] {
-        let mut masters = self.masters_at.map(|at| &self.nodes[at]);
+        let mut masters = self.master_indices.map(|at| &self.nodes[at]);
         masters.sort_by_key(|n| std::cmp::Reverse(n.priority));
         masters
     }
 
+    /// Returns the other master of the pair. `node` must be a master.
     pub fn peer(&self, node: &Node) -> &Node {
-        let [first, second] = self.masters_at.map(|at| &self.nodes[at]);
+        let [first, second] = self.master_indices.map(|at| &self.nodes[at]);
         if first.name == node.name { second } else { first }
     }
 
-    /// Every secret there is, for masking.
+    /// Returns all non-empty secrets of the cluster, for masking them in output.
     pub fn secrets(&self) -> Vec<Secret> {
         let mut all = vec![self.drbd.secret.clone(), self.moosefs.auth.clone(), self.ha.witness_secret.clone()];
         all.extend(self.keepalived.password.clone());
@@ -188,35 +196,35 @@ impl Cluster {
         all
     }
 
-    /// DATA_PATH of the master, e.g. `/data/drbd/mfs`.
+    /// Returns the master's `DATA_PATH`, such as `/data/drbd/mfs`.
     pub fn data_path(&self) -> String {
         format!("{}/{}", self.mount_point, self.moosefs.data_dir)
     }
 }
 
 impl Node {
-    pub fn is(&self, role: Role) -> bool {
+    pub fn has_role(&self, role: NodeRole) -> bool {
         self.roles.contains(&role)
     }
 }
 
-impl Role {
+impl NodeRole {
     pub const ALL: [Self; 4] = [Self::Master, Self::Metalogger, Self::Chunkserver, Self::Client];
-    /// The words used in inventories.
-    pub const WORDS: &[&str] = &[Self::Master.word(), Self::Metalogger.word(), Self::Chunkserver.word(), Self::Client.word()];
+    /// The names of the roles in an inventory.
+    pub const NAMES: &[&str] = &[Self::Master.as_str(), Self::Metalogger.as_str(), Self::Chunkserver.as_str(), Self::Client.as_str()];
 
-    /// The word used in inventories.
-    pub const fn word(self) -> &'static str {
+    /// Returns the name of the role in an inventory.
+    pub const fn as_str(self) -> &'static str {
         match self {
-            Role::Master => "master",
-            Role::Metalogger => "metalogger",
-            Role::Chunkserver => "chunkserver",
-            Role::Client => "client",
+            NodeRole::Master => "master",
+            NodeRole::Metalogger => "metalogger",
+            NodeRole::Chunkserver => "chunkserver",
+            NodeRole::Client => "client",
         }
     }
 
-    /// Several of them for people.
-    pub fn words(all: &BTreeSet<Self>) -> String {
-        all.iter().map(|role| role.word()).collect::<Vec<_>>().join(", ")
+    /// Formats a set of roles as a comma-separated list.
+    pub fn format_list(roles: &BTreeSet<Self>) -> String {
+        roles.iter().map(|role| role.as_str()).collect::<Vec<_>>().join(", ")
     }
 }

@@ -1,9 +1,11 @@
-//! Options of a client's mount: which can be asked for, and which mfsctl writes itself.
+//! The options of client mounts: which ones an inventory may use, and which ones mfsctl writes itself. The entry point is
+//! [`check_mount_option`].
 
 use serde::Serialize;
 
-use super::rule::{self, Fault};
+use super::rule::{self, InputProblem};
 
+/// The form of a mount's line in fstab.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum MountForm {
@@ -13,81 +15,82 @@ pub enum MountForm {
     Nfs,
 }
 
-/// What mfsctl has to know of an option.
+/// A property of a mount option that matters to mfsctl.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Is {
-    /// Not for `options:`; what to write instead.
-    Set(&'static str),
-    /// In the lines that mfsctl writes, or what counts without it: nobody has to ask for it.
-    Usual,
-    /// Only matters at boot: for that no mount in use is taken away.
-    AtBoot,
-    /// mount(8) hands it on, and FUSE does not know it: the mount fails.
-    NotFuse,
-    /// mount.fuse takes it away, and mount.moosefs hands it on as well.
-    NotNfs,
+enum MountOptionProperty {
+    /// mfsctl manages the option, so it is not allowed in `options:`. Holds what to write instead.
+    Managed(&'static str),
+    /// mfsctl writes the option anyway, or it is the default, so the inventory need not list it.
+    Implied,
+    /// The option only matters at boot, so changing it does not justify unmounting a mount that is in use.
+    BootOnly,
+    /// mount(8) passes the option on and FUSE does not know it, so the mount fails.
+    RejectedByFuse,
+    /// mount.fuse removes the option, but mount.moosefs passes it on, so it fails in the nfs form.
+    RejectedInNfsForm,
 }
-use Is::{AtBoot, NotFuse, NotNfs, Set, Usual};
+use MountOptionProperty::{BootOnly, Implied, Managed, RejectedByFuse, RejectedInNfsForm};
 
-/// All options that are more to mfsctl than a word for mfsmount.
-const OPTIONS: &[(&str, &[Is])] = &[
-    ("mfspassword", &[Set("write `password:`, which keeps it out of fstab")]),
-    ("mfsmd5pass", &[Set("write `password:`, which keeps it out of fstab")]),
-    ("mfspassfile", &[Set("write `password:`; some versions drop the last character of that file")]),
-    ("mfscfgfile", &[Set("write `password:`, for which mfsctl makes that file")]),
-    ("mfsmaster", &[Set("mounts always use the vip's name")]),
-    ("mfsport", &[Set("write `port:`")]),
-    ("mfssubfolder", &[Set("write `folder:`")]),
-    ("_netdev", &[Set("mfsctl always sets it"), Usual, AtBoot]),
-    ("nofail", &[Usual, AtBoot, NotNfs]),
-    ("mfsdelayedinit", &[Usual]),
-    ("defaults", &[Usual]),
-    ("rw", &[Usual]),
-    ("auto", &[Usual]),
-    ("user", &[NotNfs]),
-    ("users", &[NotNfs]),
-    ("relatime", &[NotFuse]),
-    ("norelatime", &[NotFuse]),
-    ("strictatime", &[NotFuse]),
-    ("diratime", &[NotFuse]),
-    ("lazytime", &[NotFuse]),
-    ("nolazytime", &[NotFuse]),
-    ("group", &[NotFuse]),
-    ("owner", &[NotFuse]),
+/// The options that mfsctl does not simply pass on to mfsmount.
+const SPECIAL_OPTIONS: &[(&str, &[MountOptionProperty])] = &[
+    ("mfspassword", &[Managed("write `password:`, which keeps it out of fstab")]),
+    ("mfsmd5pass", &[Managed("write `password:`, which keeps it out of fstab")]),
+    ("mfspassfile", &[Managed("write `password:`; some versions drop the last character of that file")]),
+    ("mfscfgfile", &[Managed("write `password:`, for which mfsctl makes that file")]),
+    ("mfsmaster", &[Managed("mounts always use the vip's name")]),
+    ("mfsport", &[Managed("write `port:`")]),
+    ("mfssubfolder", &[Managed("write `folder:`")]),
+    ("_netdev", &[Managed("mfsctl always sets it"), Implied, BootOnly]),
+    ("nofail", &[Implied, BootOnly, RejectedInNfsForm]),
+    ("mfsdelayedinit", &[Implied]),
+    ("defaults", &[Implied]),
+    ("rw", &[Implied]),
+    ("auto", &[Implied]),
+    ("user", &[RejectedInNfsForm]),
+    ("users", &[RejectedInNfsForm]),
+    ("relatime", &[RejectedByFuse]),
+    ("norelatime", &[RejectedByFuse]),
+    ("strictatime", &[RejectedByFuse]),
+    ("diratime", &[RejectedByFuse]),
+    ("lazytime", &[RejectedByFuse]),
+    ("nolazytime", &[RejectedByFuse]),
+    ("group", &[RejectedByFuse]),
+    ("owner", &[RejectedByFuse]),
 ];
 
-fn of(name: &str) -> &'static [Is] {
-    OPTIONS.iter().find(|(known, _)| *known == name).map_or(&[], |(_, is)| is)
+/// Returns the properties of a mount option, which are empty for an ordinary one.
+fn option_properties(name: &str) -> &'static [MountOptionProperty] {
+    SPECIAL_OPTIONS.iter().find(|(known, _)| *known == name).map_or(&[], |(_, properties)| properties)
 }
 
-/// Whether a mount that was made by hand needs no such word in the inventory.
-pub fn is_usual(name: &str) -> bool {
-    of(name).contains(&Usual)
+/// Returns whether a mount option is implied, so that the inventory need not list it for an unmanaged mount.
+pub fn is_implied_option(name: &str) -> bool {
+    option_properties(name).contains(&Implied)
 }
 
-/// A line of fstab without what only matters at boot.
-pub fn without_boot(line: &str) -> String {
-    let at_boot = OPTIONS.iter().filter(|(_, is)| is.contains(&AtBoot));
+/// Removes the options that only matter at boot from an fstab line.
+pub fn strip_boot_options(line: &str) -> String {
+    let at_boot = SPECIAL_OPTIONS.iter().filter(|(_, properties)| properties.contains(&BootOnly));
     at_boot.fold(line.to_owned(), |line, (name, _)| line.replace(&format!(",{name}"), ""))
 }
 
-/// Refuses an option that mfsctl writes itself, that fstab cannot carry, or that the form does not know.
+/// Rejects an option that mfsctl manages itself, that fstab cannot represent, or that would make a mount of this form fail.
 ///
 /// # Errors
-/// Names the option, never its value: it may be a secret.
-pub fn check(option: &str, form: MountForm) -> Result<(), Fault> {
+/// The error names the option but never its value, which may be a secret.
+pub fn check_mount_option(option: &str, form: MountForm) -> Result<(), InputProblem> {
     let name = option.split('=').next().unwrap_or_default();
-    let fault = |found: String, fix: &str| Err(Fault::new(found, fix));
-    if let Some(Set(instead)) = of(name).first() {
+    let fault = |message: String, fix: &str| Err(InputProblem::new(message, fix));
+    if let Some(Managed(instead)) = option_properties(name).first() {
         return fault(format!("mount option {name} cannot be set here"), instead);
     }
-    if let Err(rule) = rule::mount_option(option) {
+    if let Err(rule) = rule::validate_mount_option(option) {
         return fault(format!("unsafe mount option {name:?}"), rule);
     }
-    if of(name).contains(&NotFuse) {
+    if option_properties(name).contains(&RejectedByFuse) {
         return fault(format!("a mount of MooseFS does not take the option {name}"), "leave it out; noatime can be set");
     }
-    if form == MountForm::Nfs && of(name).contains(&NotNfs) {
+    if form == MountForm::Nfs && option_properties(name).contains(&RejectedInNfsForm) {
         return fault(format!("the nfs form does not take the option {name}"), "use `form: classic` for this mount");
     }
     Ok(())
@@ -100,9 +103,13 @@ mod tests {
     #[test]
     fn options_that_end_in_a_failed_mount_are_refused() {
         for form in [MountForm::Classic, MountForm::Nfs] {
-            assert!(check("relatime", form).is_err() && check("owner", form).is_err());
-            assert!(check("noatime", form).is_ok() && check("ro", form).is_ok() && check("nodiratime", form).is_ok());
+            assert!(check_mount_option("relatime", form).is_err() && check_mount_option("owner", form).is_err());
+            assert!(
+                check_mount_option("noatime", form).is_ok()
+                    && check_mount_option("ro", form).is_ok()
+                    && check_mount_option("nodiratime", form).is_ok()
+            );
         }
-        assert!(check("nofail", MountForm::Classic).is_ok() && check("nofail", MountForm::Nfs).is_err());
+        assert!(check_mount_option("nofail", MountForm::Classic).is_ok() && check_mount_option("nofail", MountForm::Nfs).is_err());
     }
 }

@@ -1,26 +1,27 @@
-//! Just enough of OpenPGP (RFC 9580) to tell a public key from something else, which it is, and when it was made.
+//! Parses just enough OpenPGP (RFC 9580) to recognise a public key and to read its id and creation time. The entry points are
+//! [`key_creation_time`] and [`matches_rpm_key_name`].
 
 use base64::Engine;
 use sha1::Sha1;
 use sha2::{Digest, Sha256};
 
-const BEGIN: &str = "-----BEGIN PGP PUBLIC KEY BLOCK-----";
-const END: &str = "-----END PGP PUBLIC KEY BLOCK-----";
+const PGP_BEGIN: &str = "-----BEGIN PGP PUBLIC KEY BLOCK-----";
+const PGP_END: &str = "-----END PGP PUBLIC KEY BLOCK-----";
 
-/// Creation time of an ASCII-armoured public key, seconds since 1970; `None` when the text is no such key.
-pub fn created(armoured: &str) -> Option<u32> {
-    Some(u32::from_be_bytes(key(armoured)?.get(1..5)?.try_into().ok()?))
+/// Returns the creation time of an ASCII-armoured public key in seconds since 1970, or `None` if the text is not such a key.
+pub fn key_creation_time(armoured: &str) -> Option<u32> {
+    Some(u32::from_be_bytes(public_key_packet(armoured)?.get(1..5)?.try_into().ok()?))
 }
 
-/// Whether this is rpm's name of an armoured public key once it is imported: `KEYID-TIME`, both hexadecimal. The time says nothing: rpm's
-/// versions take it from different places, and two keys may have the same.
-pub fn is_named(armoured: &str, name: &str) -> bool {
-    id(armoured).zip(name.split('-').next()).is_some_and(|(id, named)| named.contains(&format!("{id:08x}")))
+/// Returns whether `name`, which is `KEYID-TIME` in hexadecimal, is rpm's name for this armoured public key once it is imported. The time
+/// is ignored: rpm versions take it from different places, and two keys may have the same time.
+pub fn matches_rpm_key_name(armoured: &str, name: &str) -> bool {
+    short_key_id(armoured).zip(name.split('-').next()).is_some_and(|(id, named)| named.contains(&format!("{id:08x}")))
 }
 
-/// The second half of a key's ID, a part of its fingerprint (RFC 9580, 5.5.4).
-fn id(armoured: &str) -> Option<u32> {
-    let key = key(armoured)?;
+/// Returns the lower 32 bits of the key id, which is a part of the fingerprint (RFC 9580, 5.5.4).
+fn short_key_id(armoured: &str) -> Option<u32> {
+    let key = public_key_packet(armoured)?;
     let length = u32::try_from(key.len()).ok()?.to_be_bytes();
     let part = match key.first()? {
         4 => Sha1::digest([&[0x99], &length[2..], &key].concat())[16..].try_into(),
@@ -29,17 +30,18 @@ fn id(armoured: &str) -> Option<u32> {
     part.ok().map(u32::from_be_bytes)
 }
 
-/// The body of the first packet, if that is a public key of version 4 or 6.
-fn key(armoured: &str) -> Option<Vec<u8>> {
-    let bytes = unarmoured(armoured)?;
-    let (kind, header, length) = header(&bytes)?;
+/// Returns the body of the first packet if that is a public key of version 4 or 6.
+fn public_key_packet(armoured: &str) -> Option<Vec<u8>> {
+    let bytes = decode_armour(armoured)?;
+    let (kind, header, length) = parse_packet_header(&bytes)?;
     let key = bytes.get(header..)?.get(..length)?;
     (kind == 6 && matches!(key.first(), Some(4 | 6))).then(|| key.to_vec())
 }
 
-fn unarmoured(text: &str) -> Option<Vec<u8>> {
-    let (_, rest) = text.split_once(BEGIN)?;
-    let (body, _) = rest.split_once(END)?;
+/// Decodes the base64 body of an armoured public key block.
+fn decode_armour(text: &str) -> Option<Vec<u8>> {
+    let (_, rest) = text.split_once(PGP_BEGIN)?;
+    let (body, _) = rest.split_once(PGP_END)?;
     // Headers end at the first empty line; the checksum begins with "=".
     let lines: Vec<&str> = body.lines().map(str::trim).collect();
     let blank = lines.iter().skip(1).position(|l| l.is_empty()).map_or(0, |at| at + 2);
@@ -47,8 +49,8 @@ fn unarmoured(text: &str) -> Option<Vec<u8>> {
     base64::engine::general_purpose::STANDARD.decode(packed).ok()
 }
 
-/// Type of the first packet, and how long its header and its body are.
-fn header(bytes: &[u8]) -> Option<(u8, usize, usize)> {
+/// Returns the type, the header length and the body length of the first packet.
+fn parse_packet_header(bytes: &[u8]) -> Option<(u8, usize, usize)> {
     let number = |from: usize, to: usize| Some(bytes.get(from..to)?.iter().fold(0, |sum, byte| (sum << 8) | usize::from(*byte)));
     let tag = *bytes.first()?;
     if tag & 0xc0 == 0xc0 {
@@ -73,41 +75,41 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_tells_when_it_was_made() {
+    fn creation_time_is_read_from_a_key() {
         let key = include_str!("../../tests/fixtures/package/key.asc");
         // gpg --show-keys --with-colons key.asc: pub:…:1700000000
-        assert_eq!(created(key), Some(1_700_000_000));
+        assert_eq!(key_creation_time(key), Some(1_700_000_000));
     }
 
-    /// `rpm -q gpg-pubkey` of 4.18 has the first of these names for it, that of Enterprise Linux 7 the second.
+    /// `rpm -q gpg-pubkey` prints the first of these names in rpm 4.18, and the second on Enterprise Linux 7.
     #[test]
     fn a_key_with_a_new_expiry_has_two_names() {
         let key = include_str!("../../tests/fixtures/package/renewed.asc");
         for name in ["79238bdc-6553f100", "79238bdc-65ec8780"] {
-            assert!(is_named(key, name), "{name}");
+            assert!(matches_rpm_key_name(key, name), "{name}");
         }
-        assert!(!is_named(key, "edb065bf-6553f100"), "another key of the same second");
+        assert!(!matches_rpm_key_name(key, "edb065bf-6553f100"), "another key of the same second");
     }
 
     /// Its fingerprint begins with `f0ff26e87a94cb93`.
     #[test]
     fn a_key_of_version_6_has_its_id_at_the_beginning_of_its_fingerprint() {
-        let key = format!("{BEGIN}\n\nxioGZVPxABsAAAAgAAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=\n{END}\n");
-        assert_eq!((id(&key), created(&key)), (Some(0x7a94_cb93), Some(1_700_000_000)));
+        let key = format!("{PGP_BEGIN}\n\nxioGZVPxABsAAAAgAAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8=\n{PGP_END}\n");
+        assert_eq!((short_key_id(&key), key_creation_time(&key)), (Some(0x7a94_cb93), Some(1_700_000_000)));
     }
 
     #[test]
-    fn anything_else_is_no_key() {
-        let signature = format!("{BEGIN}\n\niQ==\n=abcd\n{END}\n");
-        for text in ["", "<html>404</html>", BEGIN, &signature, &format!("{BEGIN}\n{END}")] {
-            assert_eq!(created(text), None, "{text}");
+    fn other_text_is_not_a_key() {
+        let signature = format!("{PGP_BEGIN}\n\niQ==\n=abcd\n{PGP_END}\n");
+        for text in ["", "<html>404</html>", PGP_BEGIN, &signature, &format!("{PGP_BEGIN}\n{PGP_END}")] {
+            assert_eq!(key_creation_time(text), None, "{text}");
         }
     }
 
     proptest::proptest! {
         #[test]
         fn no_text_panics(body in "[A-Za-z0-9+/=\n: ]{0,80}") {
-            let _ = created(&format!("{BEGIN}\n{body}\n{END}"));
+            let _ = key_creation_time(&format!("{PGP_BEGIN}\n{body}\n{PGP_END}"));
         }
     }
 }

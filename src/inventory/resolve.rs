@@ -1,34 +1,36 @@
-//! The cluster that a document describes, when the checks find nothing wrong.
+//! Turns a parsed inventory into the [`Cluster`] that it describes. The entry point is [`resolve_cluster`].
 
 use super::check;
-use super::diagnostic::Findings;
-use super::document::Document;
+use super::diagnostic::DiagnosticCollector;
+use super::document::InventoryDocument;
 use super::merge::{self, MergedNode};
-use super::model::{Cluster, Ha, Layer, Layout, MasterStorage, Node, PlacedSettings, Role, Settings, unplaced};
+use super::model::{
+    Cluster, DaemonSettings, DiskLayout, HaConfig, LocatedSettings, MasterStorage, Node, NodeRole, SettingsLayer, strip_positions,
+};
 
-/// Checks the document as a whole and resolves it. `None` when there are errors.
-pub fn resolve(doc: &Document, findings: &mut Findings) -> Option<Cluster> {
-    let merged = merge::nodes(doc);
-    let witnesses = merge::witnesses(doc, &merged);
-    check::all(doc, &merged, &witnesses, findings);
-    if !findings.clean() {
+/// Merges the nodes, runs the cross-value checks and builds the cluster. Returns `None` if any error has been recorded.
+pub fn resolve_cluster(doc: &InventoryDocument, diagnostics: &mut DiagnosticCollector) -> Option<Cluster> {
+    let merged = merge::merge_nodes(doc);
+    let witnesses = merge::effective_witnesses(doc, &merged);
+    check::check_inventory(doc, &merged, &witnesses, diagnostics);
+    if !diagnostics.is_error_free() {
         return None;
     }
-    let masters: Vec<usize> = (0..merged.len()).filter(|at| merged[*at].is(Role::Master)).collect();
-    let priorities = merge::priorities(doc, &merged);
+    let masters: Vec<usize> = (0..merged.len()).filter(|at| merged[*at].has_role(NodeRole::Master)).collect();
+    let priorities = merge::effective_priorities(doc, &merged);
     Some(Cluster {
         name: doc.name.clone(),
-        nodes: merged.iter().zip(priorities).map(|(node, priority)| node_of(node, priority)).collect::<Option<_>>()?,
-        masters_at: masters.try_into().ok()?,
+        nodes: merged.iter().zip(priorities).map(|(node, priority)| resolve_node(node, priority)).collect::<Option<_>>()?,
+        master_indices: masters.try_into().ok()?,
         vip: doc.vip.as_ref()?.value.clone(),
         drbd: doc.drbd.as_ref()?.value.clone(),
         mount_point: doc.mount_point.clone(),
         moosefs: doc.moosefs.as_ref()?.values.clone(),
         keepalived: doc.keepalived.clone(),
-        ha: Ha { witnesses, ..doc.ha.values.clone() },
+        ha: HaConfig { witnesses, ..doc.ha.values.clone() },
         repositories: doc.repositories.clone(),
         firewall: doc.firewall,
-        exports: merge::exports(doc),
+        exports: merge::effective_exports(doc),
         topology: doc.topology.clone(),
         tenants: doc.tenants.iter().map(|t| t.tenant.clone()).collect(),
         notify: doc.notify.clone(),
@@ -36,30 +38,32 @@ pub fn resolve(doc: &Document, findings: &mut Findings) -> Option<Cluster> {
     })
 }
 
-fn node_of(node: &MergedNode<'_>, priority: Option<u8>) -> Option<Node> {
-    let own = |role, settings: &PlacedSettings| if node.is(role) { unplaced(settings) } else { Settings::new() };
+/// Converts a merged node to its final form, dropping the daemon settings of roles that it lacks. Returns `None` if it has no address.
+fn resolve_node(node: &MergedNode<'_>, priority: Option<u8>) -> Option<Node> {
+    let settings_for =
+        |role, settings: &LocatedSettings| if node.has_role(role) { strip_positions(settings) } else { DaemonSettings::new() };
     Some(Node {
         name: node.name().to_owned(),
-        address: node.part.address.as_ref()?.value,
+        address: node.written.address.as_ref()?.value,
         roles: node.roles.clone(),
         ssh: node.layer.ssh.clone(),
-        storage: node.is(Role::Master).then(|| storage(&node.layer)),
+        storage: node.has_role(NodeRole::Master).then(|| resolve_master_storage(&node.layer)),
         priority,
         disks: node.disks.iter().map(|d| d.value.clone()).collect(),
         mounts: node.mounts.iter().map(|m| m.value.clone()).collect(),
-        chunkserver: own(Role::Chunkserver, &node.layer.chunkserver),
-        metalogger: own(Role::Metalogger, &node.layer.metalogger),
+        chunkserver: settings_for(NodeRole::Chunkserver, &node.layer.chunkserver),
+        metalogger: settings_for(NodeRole::Metalogger, &node.layer.metalogger),
     })
 }
 
-/// Storage of a master with the defaults filled in.
-fn storage(layer: &Layer) -> MasterStorage {
-    let part = &layer.storage;
+/// Returns the storage settings of a master with the defaults filled in.
+fn resolve_master_storage(layer: &SettingsLayer) -> MasterStorage {
+    let written = &layer.storage;
     MasterStorage {
-        disk: part.disk.as_ref().map(|d| d.value.clone()).unwrap_or_default(),
-        layout: part.layout.unwrap_or(Layout::Partition),
-        vg: part.vg.clone().unwrap_or_else(|| "vgdrbr".to_owned()),
-        lv: part.lv.clone().unwrap_or_else(|| "mfs".to_owned()),
-        size: part.size.as_ref().and_then(|s| s.value),
+        disk: written.disk.as_ref().map(|d| d.value.clone()).unwrap_or_default(),
+        layout: written.layout.unwrap_or(DiskLayout::Partition),
+        vg: written.vg.clone().unwrap_or_else(|| "vgdrbr".to_owned()),
+        lv: written.lv.clone().unwrap_or_else(|| "mfs".to_owned()),
+        size: written.size.as_ref().and_then(|s| s.value),
     }
 }

@@ -1,13 +1,13 @@
-//! A value that must never be printed, logged or serialised in clear.
+//! [`Secret`], a string that must never be printed, logged or serialized in clear text.
 
 use std::fmt;
 
 use serde::{Serialize, Serializer};
 
-/// What stands where a secret would be shown.
+/// The text that is shown in place of a secret.
 pub const MASK: &str = "********";
 
-/// A secret text. `Debug`, `Display` and `Serialize` give [`MASK`]; only [`Secret::expose`] gives the text.
+/// A secret string. `Debug`, `Display` and `Serialize` produce [`MASK`], and only [`Secret::expose`] returns the content.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Secret(String);
 
@@ -16,7 +16,7 @@ impl Secret {
         Self(text.into())
     }
 
-    /// The text itself, for the one place that writes it where it belongs.
+    /// Returns the secret in clear text. Call this only where the secret is actually used.
     pub fn expose(&self) -> &str {
         &self.0
     }

@@ -1,6 +1,7 @@
-//! What MooseFS's daemons read of the text of a setting (mfscommon/cfg.c and timeparser.c, and what each does with the number).
+//! Models how the MooseFS daemons interpret the value of a setting (mfscommon/cfg.c and timeparser.c, and each daemon's limits). Start with
+//! [`effective_number`] and [`detect_misread_value`].
 //!
-//! They say little of a value that they cannot use: they take a part of it, the nearest one that they allow, or none.
+//! The daemons hardly complain about a value that they cannot use: they take a prefix of it, the nearest allowed value, or their default.
 
 use std::net::Ipv4Addr;
 
@@ -9,16 +10,17 @@ use ipnet::Ipv4Net;
 use super::rule;
 use super::version_line::VersionLine;
 
-/// Settings that are texts, or numbers with a fraction.
-const NO_WHOLE_NUMBER: &str = "ACCEPTABLE_DIFFERENCE ACCEPTABLE_PERCENTAGE_DIFFERENCE AUTH_CODE BIND_HOST CHUNKS_READ_REP_LIMIT \
+/// The settings whose values are strings or fractional numbers.
+const NON_INTEGER_KEYS: &str = "ACCEPTABLE_DIFFERENCE ACCEPTABLE_PERCENTAGE_DIFFERENCE AUTH_CODE BIND_HOST CHUNKS_READ_REP_LIMIT \
     CHUNKS_WRITE_REP_LIMIT CS_HEAVY_LOAD_RATIO_THRESHOLD CSSERV_LISTEN_HOST CSSERV_LISTEN_PORT DATA_PATH EXPORTS_FILENAME \
     HDD_CONF_FILENAME HDD_LEAVE_SPACE_DEFAULT HDD_TEST_SPEED INSTANCE_NAME LABELS LONG_CALL_TRIGGER_MS MASTER_HOST MASTER_PORT \
     MATOCL_LISTEN_HOST MATOCL_LISTEN_PORT MATOCS_LISTEN_HOST MATOCS_LISTEN_PORT MATOCU_LISTEN_HOST MATOCU_LISTEN_PORT \
     MATOML_LISTEN_HOST MATOML_LISTEN_PORT METADATA_SAVE_OFFSET MULTILAN_CLASSES MULTILAN_IPMAP_FILENAME REMAP_DESTINATION_IP_CLASS \
     REMAP_SOURCE_IP_CLASS RESERVE_SPACE SYSLOG_ELEVATE_TO SYSLOG_IDENT SYSLOG_MIN_LEVEL TOPOLOGY_FILENAME WORKING_GROUP WORKING_USER";
 
-/// Settings that releases 4 read with a unit of time, and the unit of a plain number, in seconds. All others are plain numbers there, too.
-const TIMES_4: &[(&str, u64)] = &[
+/// The settings that MooseFS 4 reads with a time unit, each with the unit of a plain number in seconds. All other numeric settings are
+/// plain numbers in MooseFS 4 too.
+const PERIOD_KEYS_V4: &[(&str, u64)] = &[
     ("CS_MAINTENANCE_MODE_TIMEOUT", 1),
     ("CS_TEMP_MAINTENANCE_MODE_TIMEOUT", 1),
     ("HDD_FADVISE_MIN_TIME", 1),
@@ -29,8 +31,8 @@ const TIMES_4: &[(&str, u64)] = &[
     ("SESSION_SUSTAIN_TIME", 1),
 ];
 
-/// The least and the most that a daemon takes; it has the nearer one instead of others.
-const LIMITS: &[(&str, u64, u64)] = &[
+/// The minimum and maximum of settings. The daemon clamps other values to this range.
+const VALUE_LIMITS: &[(&str, u64, u64)] = &[
     ("BACK_META_KEEP_PREVIOUS", 0, 99),
     ("CHUNKS_LOOP_MAX_CPS", 10_000, 10_000_000),
     ("CHUNKS_LOOP_MIN_TIME", 60, 7200),
@@ -43,30 +45,33 @@ const LIMITS: &[(&str, u64, u64)] = &[
     ("SESSION_SUSTAIN_TIME", 60, 604_800),
 ];
 
-fn limits(version: VersionLine, key: &str) -> (u64, u64) {
+/// Returns the minimum and maximum that a daemon of this version accepts for a setting.
+fn value_limits(version: VersionLine, key: &str) -> (u64, u64) {
     match (key, version) {
-        // Kept in 16 bits. Releases 3 up to 3.0.105 have the limit of releases 2.
+        // The value is stored in 16 bits. MooseFS 3 up to 3.0.105 has the limit of MooseFS 2.
         ("CHANGELOG_PRESERVE_SECONDS", VersionLine::V2) => (0, 3600),
         ("CHANGELOG_PRESERVE_SECONDS", VersionLine::V3) => (0, 15_000),
         ("CHANGELOG_PRESERVE_SECONDS", VersionLine::V4) => (0, 65_535),
-        _ => LIMITS.iter().find(|(name, ..)| *name == key).map_or((0, u64::MAX), |(_, low, high)| (*low, *high)),
+        _ => VALUE_LIMITS.iter().find(|(name, ..)| *name == key).map_or((0, u64::MAX), |(_, low, high)| (*low, *high)),
     }
 }
 
-/// The number that a daemon has of a setting; `None` where it is no whole number, or the daemon cannot read it and has its default.
-pub fn number(version: VersionLine, key: &str, value: &str) -> Option<u64> {
-    let (low, high) = limits(version, key);
-    whole(version, key, value).map(|number| number.clamp(low, high))
+/// Returns the integer that a daemon uses for a setting, after clamping it to its limits. Returns `None` if the setting is not an integer,
+/// or if the daemon cannot parse the value and uses its default.
+pub fn effective_number(version: VersionLine, key: &str, value: &str) -> Option<u64> {
+    let (low, high) = value_limits(version, key);
+    parse_integer_setting(version, key, value).map(|number| number.clamp(low, high))
 }
 
-fn whole(version: VersionLine, key: &str, value: &str) -> Option<u64> {
-    if NO_WHOLE_NUMBER.split_whitespace().any(|name| name == key) {
+/// Parses an integer setting as the daemon does, before clamping. Returns `None` if the setting is not an integer or cannot be parsed.
+fn parse_integer_setting(version: VersionLine, key: &str, value: &str) -> Option<u64> {
+    if NON_INTEGER_KEYS.split_whitespace().any(|name| name == key) {
         return None;
     }
-    if let Some((_, unit)) = TIMES_4.iter().find(|(name, _)| version == VersionLine::V4 && *name == key) {
-        return period(value, *unit);
+    if let Some((_, unit)) = PERIOD_KEYS_V4.iter().find(|(name, _)| version == VersionLine::V4 && *name == key) {
+        return parse_period(value, *unit);
     }
-    // As strtoul does it: a prefix names the system, and what is no digit ends the number.
+    // As in strtoul, a prefix selects the base and the first non-digit ends the number.
     let value = value.trim_start().trim_start_matches('+');
     let (digits, base) = match value.as_bytes() {
         [b'0', b'x' | b'X', ..] => (&value[2..], 16),
@@ -78,8 +83,9 @@ fn whole(version: VersionLine, key: &str, value: &str) -> Option<u64> {
     Some(if key == "CHANGELOG_PRESERVE_SECONDS" { number % 65_536 } else { number })
 }
 
-/// `90`, `1.5h`, `1d12h`: larger units first, each once; a plain number counts in the setting's own `unit`, which is the smallest, too.
-fn period(value: &str, unit: u64) -> Option<u64> {
+/// Parses a period such as `90`, `1.5h` or `1d12h` as MooseFS 4 does, and returns it in multiples of `unit` seconds. Larger units come
+/// first and occur once. A plain number counts in `unit`, which is also the smallest allowed unit.
+fn parse_period(value: &str, unit: u64) -> Option<u64> {
     const UNITS: [(char, u64); 5] = [('w', 604_800), ('d', 86_400), ('h', 3600), ('m', 60), ('s', 1)];
     let text: String = value.to_ascii_lowercase().split_whitespace().collect();
     if let Ok(plain) = text.parse() {
@@ -99,58 +105,61 @@ fn period(value: &str, unit: u64) -> Option<u64> {
     (total > 0).then_some(total / unit)
 }
 
-/// What the daemon reads where something else is written, and what to write instead.
-pub fn misread(version: VersionLine, key: &str, value: &str) -> Option<(String, String)> {
+/// Detects a value that the daemon would read differently from how it is written. Returns the value that the daemon would use and a fix, or
+/// `None` if the value is read as intended.
+pub fn detect_misread_value(version: VersionLine, key: &str, value: &str) -> Option<(String, String)> {
     if key == "HDD_LEAVE_SPACE_DEFAULT" {
         let unit = value.trim_start_matches(|c: char| c.is_ascii_digit() || c == '.');
-        // A plain number is bytes, however few.
-        let is_size = unit.len() < value.len() && (matches!(unit, "" | "B") || rule::disk_limit(&format!("1{unit}")).is_ok());
+        // A plain number means bytes, however small it is.
+        let is_size = unit.len() < value.len() && (matches!(unit, "" | "B") || rule::validate_disk_limit(&format!("1{unit}")).is_ok());
         return (!is_size).then(|| ("256MiB".to_owned(), "write a size with its unit: 5GiB".to_owned()));
     }
-    // Those that are below zero, and permissions, are written as they are read.
-    if matches!(key, "NICE_LEVEL" | "FILE_UMASK") || NO_WHOLE_NUMBER.split_whitespace().any(|name| name == key) {
+    // Negative numbers and octal permissions are read as they are written.
+    if matches!(key, "NICE_LEVEL" | "FILE_UMASK") || NON_INTEGER_KEYS.split_whitespace().any(|name| name == key) {
         return None;
     }
     let is_word = |words: &[&str]| words.iter().any(|word| value.eq_ignore_ascii_case(word));
-    let reads = number(version, key, value);
-    let fix = match (value.parse::<u64>().ok(), whole(version, key, value), reads) {
+    let effective = effective_number(version, key, value);
+    let fix = match (value.parse::<u64>().ok(), parse_integer_setting(version, key, value), effective) {
         _ if is_word(&["false", "no", "off"]) => return None,
         _ if is_word(&["true", "yes", "on"]) => "write 1".to_owned(),
-        (Some(written), _, Some(reads)) if written == reads => return None,
-        (Some(written), ..) if written > limits(version, key).1 => format!("write {} or less", limits(version, key).1),
-        (_, Some(whole), Some(reads)) if whole < reads => format!("write {reads} or more"),
-        (_, Some(whole), Some(reads)) if whole > reads => format!("write {reads} or less"),
-        // In another system, or with units that are read.
+        (Some(written), _, Some(effective)) if written == effective => return None,
+        (Some(written), ..) if written > value_limits(version, key).1 => format!("write {} or less", value_limits(version, key).1),
+        (_, Some(parsed), Some(effective)) if parsed < effective => format!("write {effective} or more"),
+        (_, Some(parsed), Some(effective)) if parsed > effective => format!("write {effective} or less"),
+        // The value is hexadecimal, or has time units that this version understands.
         (None, Some(_), Some(_))
-            if value.starts_with("0x") || (version == VersionLine::V4 && TIMES_4.iter().any(|(name, _)| *name == key)) =>
+            if value.starts_with("0x") || (version == VersionLine::V4 && PERIOD_KEYS_V4.iter().any(|(name, _)| *name == key)) =>
         {
             return None;
         }
         _ => "write the number alone, in the setting's own unit".to_owned(),
     };
-    Some((reads.map_or_else(|| "its default".to_owned(), |number| number.to_string()), fix))
+    Some((effective.map_or_else(|| "its default".to_owned(), |number| number.to_string()), fix))
 }
 
-/// Why a master does without its map of networks, and what to write instead: it wants their first addresses, and as many bits as all have.
-pub fn unusable_networks<'s>(get: impl Fn(&str) -> Option<&'s str>) -> Option<(&'static str, String, String)> {
+/// Checks the master's `REMAP_*` and `MULTILAN_*` settings, which it ignores unless all keys are present and each network is written as its
+/// first address for the common prefix length. Returns the offending key, a message and a fix.
+pub fn find_invalid_network_map<'s>(get_setting: impl Fn(&str) -> Option<&'s str>) -> Option<(&'static str, String, String)> {
     const MAPS: [(&str, &[&str]); 2] =
         [("REMAP_BITS", &["REMAP_SOURCE_IP_CLASS", "REMAP_DESTINATION_IP_CLASS"]), ("MULTILAN_BITS", &["MULTILAN_CLASSES"])];
     for (bits, classes) in MAPS {
-        let written: Vec<&'static str> = [bits].into_iter().chain(classes.iter().copied()).filter(|key| get(key).is_some()).collect();
+        let written: Vec<&'static str> =
+            [bits].into_iter().chain(classes.iter().copied()).filter(|key| get_setting(key).is_some()).collect();
         let Some(first) = written.first() else { continue };
-        if let Some(missing) = [bits].iter().chain(classes).find(|key| get(key).is_none()) {
+        if let Some(missing) = [bits].iter().chain(classes).find(|key| get_setting(key).is_none()) {
             return Some((first, format!("{first} has no effect without {missing}"), format!("add {missing}")));
         }
-        let length = get(bits).and_then(|bits| bits.parse::<u8>().ok()).filter(|bits| (1..=32).contains(bits));
+        let length = get_setting(bits).and_then(|bits| bits.parse::<u8>().ok()).filter(|bits| (1..=32).contains(bits));
         let Some(length) = length else {
             return Some((bits, format!("{bits} is no length of a network"), "write a number from 1 to 32".to_owned()));
         };
         for key in classes {
-            for network in get(key).unwrap_or_default().split([',', ';']).map(str::trim) {
+            for network in get_setting(key).unwrap_or_default().split([',', ';']).map(str::trim) {
                 let address = network.split('/').next().and_then(|address| address.parse::<Ipv4Addr>().ok());
-                let right = address.and_then(|address| Ipv4Net::new(address, length).ok()).map(|net| net.network().to_string());
-                if right.as_deref() != Some(network) {
-                    let example = right.unwrap_or_else(|| "10.0.0.0".to_owned());
+                let canonical = address.and_then(|address| Ipv4Net::new(address, length).ok()).map(|net| net.network().to_string());
+                if canonical.as_deref() != Some(network) {
+                    let example = canonical.unwrap_or_else(|| "10.0.0.0".to_owned());
                     let fix = format!("write {example}; how long the network is, {bits} says");
                     return Some((key, format!("mfsmaster cannot read {key} = {network}, and ignores the others with it"), fix));
                 }
@@ -164,15 +173,15 @@ pub fn unusable_networks<'s>(get: impl Fn(&str) -> Option<&'s str>) -> Option<(&
 mod tests {
     use super::*;
 
-    fn read(version: VersionLine, key: &str, value: &str) -> String {
-        misread(version, key, value).map_or_else(|| "as written".to_owned(), |(reads, fix)| format!("{reads}: {fix}"))
+    fn describe_reading(version: VersionLine, key: &str, value: &str) -> String {
+        detect_misread_value(version, key, value).map_or_else(|| "as written".to_owned(), |(reads, fix)| format!("{reads}: {fix}"))
     }
 
     #[test]
-    fn what_a_daemon_makes_of_a_number_is_known() {
+    fn misread_numbers_are_detected() {
         use VersionLine::{V2, V3, V4};
         const ALONE: &str = "write the number alone, in the setting's own unit";
-        for (version, key, value, wanted) in [
+        for (version, key, value, expected) in [
             (V3, "BACK_LOGS", "30", "as written"),
             (V3, "BACK_LOGS", "0x1e", "as written"),
             (V3, "BACK_LOGS", "030", &format!("24: {ALONE}")),
@@ -197,12 +206,12 @@ mod tests {
             (V4, "SESSION_SUSTAIN_TIME", "1 day", &format!("its default: {ALONE}")),
             (V4, "REPLICATIONS_DELAY_INIT", "5m", &format!("5: {ALONE}")),
         ] {
-            assert_eq!(read(version, key, value), wanted, "{version:?} {key} = {value}");
+            assert_eq!(describe_reading(version, key, value), expected, "{version:?} {key} = {value}");
         }
     }
 
     #[test]
-    fn periods_are_read_as_releases_4_do() {
+    fn periods_are_parsed_like_moosefs_4() {
         for (text, seconds) in [
             ("90", Some(90)),
             ("1.5h", Some(5400)),
@@ -214,14 +223,14 @@ mod tests {
             ("h", None),
             ("", None),
         ] {
-            assert_eq!(period(text, 1), seconds, "{text}");
+            assert_eq!(parse_period(text, 1), seconds, "{text}");
         }
-        assert_eq!([period("1w", 3600), period("36", 3600), period("30m", 3600)], [Some(168), Some(36), None]);
+        assert_eq!([parse_period("1w", 3600), parse_period("36", 3600), parse_period("30m", 3600)], [Some(168), Some(36), None]);
     }
 
     #[test]
     fn a_size_that_cannot_be_read_is_the_default() {
-        let read = |value: &str| misread(VersionLine::V3, "HDD_LEAVE_SPACE_DEFAULT", value).map(|(reads, _)| reads);
+        let read = |value: &str| detect_misread_value(VersionLine::V3, "HDD_LEAVE_SPACE_DEFAULT", value).map(|(reads, _)| reads);
         for size in ["256MiB", "0GiB", ".5T", "5", "0", "1024B", "5GB"] {
             assert_eq!(read(size), None, "{size}");
         }
@@ -232,18 +241,18 @@ mod tests {
 
     #[test]
     fn networks_that_a_master_cannot_read_are_named() {
-        let told = |settings: &[(&str, &'static str)]| {
+        let problem = |settings: &[(&str, &'static str)]| {
             let get = |key: &str| settings.iter().find(|(name, _)| *name == key).map(|(_, value)| *value);
-            unusable_networks(get).map(|(key, _, fix)| format!("{key}: {fix}"))
+            find_invalid_network_map(get).map(|(key, _, fix)| format!("{key}: {fix}"))
         };
-        let remap = |bits, from, to| told(&[("REMAP_BITS", bits), ("REMAP_SOURCE_IP_CLASS", from), ("REMAP_DESTINATION_IP_CLASS", to)]);
-        assert_eq!(told(&[]), None);
+        let remap = |bits, from, to| problem(&[("REMAP_BITS", bits), ("REMAP_SOURCE_IP_CLASS", from), ("REMAP_DESTINATION_IP_CLASS", to)]);
+        assert_eq!(problem(&[]), None);
         assert_eq!(remap("24", "10.0.0.0", "10.1.0.0"), None);
         let bits = "how long the network is, REMAP_BITS says";
         assert_eq!(remap("24", "10.0.0.0/24", "10.1.0.0"), Some(format!("REMAP_SOURCE_IP_CLASS: write 10.0.0.0; {bits}")));
         assert_eq!(remap("24", "10.0.0.0", "10.1.0.7"), Some(format!("REMAP_DESTINATION_IP_CLASS: write 10.1.0.0; {bits}")));
         assert_eq!(remap("/24", "10.0.0.0", "10.1.0.0").as_deref(), Some("REMAP_BITS: write a number from 1 to 32"));
-        assert_eq!(told(&[("REMAP_SOURCE_IP_CLASS", "10.0.0.0")]).as_deref(), Some("REMAP_SOURCE_IP_CLASS: add REMAP_BITS"));
-        assert_eq!(told(&[("MULTILAN_BITS", "24"), ("MULTILAN_CLASSES", "10.0.0.0, 10.1.0.0")]), None);
+        assert_eq!(problem(&[("REMAP_SOURCE_IP_CLASS", "10.0.0.0")]).as_deref(), Some("REMAP_SOURCE_IP_CLASS: add REMAP_BITS"));
+        assert_eq!(problem(&[("MULTILAN_BITS", "24"), ("MULTILAN_CLASSES", "10.0.0.0, 10.1.0.0")]), None);
     }
 }

@@ -1,9 +1,9 @@
-//! Where secrets come from.
+//! The sources from which a secret can be read. See [`SecretSource`].
 
-/// How the inventory refers to a secret.
+/// The source of a secret, as selected by its YAML tag.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Reference {
-    /// The text itself.
+pub enum SecretSource {
+    /// The secret is written inline.
     Plain,
     /// `!env NAME`
     Env,
@@ -11,6 +11,6 @@ pub enum Reference {
     File,
     /// `!command "argv words"`
     Command,
-    /// `!age |` and an armoured text
+    /// `!age |`, followed by armoured ciphertext
     Age,
 }

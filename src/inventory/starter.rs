@@ -1,59 +1,59 @@
-//! The commented inventory that `mfsctl inventory init` writes.
+//! Generates the commented inventory that `mfsctl inventory init` writes. The entry point is [`StarterInventory::render`].
 
 use std::collections::BTreeSet;
 use std::fmt::Write;
 use std::net::Ipv4Addr;
 
-use super::model::Role;
+use super::model::NodeRole;
 use super::rule;
 
-/// What a new inventory is made from.
+/// The parameters from which a new inventory is generated.
 #[derive(Debug, Clone)]
-pub struct Starter {
+pub struct StarterInventory {
     pub name: String,
     /// The virtual IP, where it is known.
     pub vip: Option<Ipv4Addr>,
     /// Length of its network's prefix.
     pub prefix: u8,
-    /// Login name; what ~/.ssh/config says when `None`.
+    /// The login name, or `None` to leave it to `~/.ssh/config`.
     pub user: Option<String>,
-    /// Disk of the masters, where they do not name their own.
+    /// The metadata disk of both masters, or `None` if each names its own.
     pub disk: Option<String>,
     /// Masters, which are metaloggers too.
-    pub masters: Vec<Member>,
-    pub chunkservers: Vec<Member>,
-    pub clients: Vec<Member>,
+    pub masters: Vec<StarterNode>,
+    pub chunkservers: Vec<StarterNode>,
+    pub clients: Vec<StarterNode>,
 }
 
-/// A machine of a new inventory.
+/// A node of a new inventory.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Member {
+pub struct StarterNode {
     pub name: String,
     /// Its address, where it is known.
     pub address: Option<Ipv4Addr>,
-    /// Its roles, where they are not the usual ones of its kind.
-    pub roles: BTreeSet<Role>,
-    /// Keys of its own besides these and its roles, as YAML: `ssh: {port: 2222}`.
-    pub more: Vec<String>,
+    /// Its roles, or empty for the default roles of the list that it is in.
+    pub roles: BTreeSet<NodeRole>,
+    /// Further keys of the node in YAML, such as `ssh: {port: 2222}`.
+    pub extra_keys: Vec<String>,
 }
 
-impl Member {
-    /// A machine without keys of its own.
+impl StarterNode {
+    /// Creates a node with default roles and no further keys.
     pub fn new(name: impl Into<String>, address: Ipv4Addr) -> Self {
-        Self { name: name.into(), address: Some(address), roles: BTreeSet::new(), more: Vec::new() }
+        Self { name: name.into(), address: Some(address), roles: BTreeSet::new(), extra_keys: Vec::new() }
     }
 }
 
-/// A fresh secret of 32 letters and digits (190 bits) from the system's random generator.
-pub fn secret() -> String {
+/// Generates a random secret of 32 letters and digits (190 bits) with a cryptographic generator that the system seeds.
+pub fn generate_secret() -> String {
     use rand::distr::{Alphanumeric, SampleString};
     Alphanumeric.sample_string(&mut rand::rng(), 32)
 }
 
-impl Default for Starter {
-    /// The reference cluster.
+impl Default for StarterInventory {
+    /// Returns the reference cluster of two masters, three chunkservers and three clients.
     fn default() -> Self {
-        let nodes = |list: &[(&str, u8)]| list.iter().map(|(n, last)| Member::new(*n, Ipv4Addr::new(172, 16, 0, *last))).collect();
+        let nodes = |list: &[(&str, u8)]| list.iter().map(|(n, last)| StarterNode::new(*n, Ipv4Addr::new(172, 16, 0, *last))).collect();
         Self {
             name: "mfs".to_owned(),
             vip: Some(Ipv4Addr::new(172, 16, 0, 47)),
@@ -67,30 +67,32 @@ impl Default for Starter {
     }
 }
 
-impl Starter {
-    /// What cannot stand in an inventory, or two machines have in common though none may.
-    pub fn fault(&self) -> Option<String> {
-        let nodes: Vec<&Member> = [&self.masters, &self.chunkservers, &self.clients].into_iter().flatten().collect();
-        let wrong = |what: &str, text: &str, verdict: rule::Verdict| verdict.err().map(|rule| format!("{what} {text:?}: {rule}"));
-        wrong("--name", &self.name, rule::plain_name(&self.name))
-            .or_else(|| self.disk.as_ref().and_then(|disk| wrong("--disk", disk, rule::device(disk))))
-            .or_else(|| nodes.iter().find_map(|n| wrong("node name", &n.name, rule::node_name(&n.name))))
-            .or_else(|| nodes.iter().enumerate().find_map(|(at, node)| self.clash(&nodes[..at], node)))
+impl StarterInventory {
+    /// Returns a message about the first invalid name or disk, or about a duplicate name or address. Returns `None` if there is no problem.
+    pub fn find_problem(&self) -> Option<String> {
+        let nodes: Vec<&StarterNode> = [&self.masters, &self.chunkservers, &self.clients].into_iter().flatten().collect();
+        let describe =
+            |label: &str, text: &str, result: rule::ValidationResult| result.err().map(|rule| format!("{label} {text:?}: {rule}"));
+        describe("--name", &self.name, rule::validate_plain_name(&self.name))
+            .or_else(|| self.disk.as_ref().and_then(|disk| describe("--disk", disk, rule::validate_device_path(disk))))
+            .or_else(|| nodes.iter().find_map(|n| describe("node name", &n.name, rule::validate_node_name(&n.name))))
+            .or_else(|| nodes.iter().enumerate().find_map(|(at, node)| self.find_conflict(&nodes[..at], node)))
     }
 
-    fn clash(&self, before: &[&Member], node: &Member) -> Option<String> {
-        let Member { name, address, .. } = node;
+    /// Returns a message if `node` has the virtual IP as its address, or shares a name or an address with an `earlier` node.
+    fn find_conflict(&self, earlier: &[&StarterNode], node: &StarterNode) -> Option<String> {
+        let StarterNode { name, address, .. } = node;
         if let Some(address) = address.filter(|address| self.vip == Some(*address)) {
             return Some(format!("the virtual IP {address} is the address of {name}"));
         }
-        let other = before.iter().find(|other| other.name == *name || (address.is_some() && other.address == *address))?;
+        let other = earlier.iter().find(|other| other.name == *name || (address.is_some() && other.address == *address))?;
         Some(match address {
             Some(address) if other.name != *name => format!("{} and {name} have one address, {address}", other.name),
             _ => format!("two nodes are named {name}"),
         })
     }
 
-    /// The text of the inventory, with these secrets.
+    /// Renders the inventory as commented YAML, with the given DRBD, MooseFS and witness secrets.
     pub fn render(&self, [drbd, auth, witness]: &[String; 3]) -> String {
         let Self { name, vip, prefix, .. } = self;
         let vip = match vip {
@@ -124,7 +126,7 @@ impl Starter {
              exports:\n"
         );
         text.push_str("  - {network: \"*\", path: /, options: [rw, alldirs, maproot=0]}\n");
-        if let Some(Member { name, address: Some(address), .. }) = self.clients.first().or(self.chunkservers.first()) {
+        if let Some(StarterNode { name, address: Some(address), .. }) = self.clients.first().or(self.chunkservers.first()) {
             let _ = writeln!(
                 text,
                 "  # Quotas, storage classes and protection can only be changed with `admin`. mfsctl does it through {name}.\n\
@@ -144,12 +146,14 @@ impl Starter {
              # Names of masters must be their host names (`uname -n`).\n\
              nodes:\n",
         );
-        for (nodes, usual) in [(&self.masters, "master, metalogger"), (&self.chunkservers, "chunkserver"), (&self.clients, "client")] {
-            for Member { name, address, roles, more } in nodes {
+        for (nodes, default_roles) in
+            [(&self.masters, "master, metalogger"), (&self.chunkservers, "chunkserver"), (&self.clients, "client")]
+        {
+            for StarterNode { name, address, roles, extra_keys } in nodes {
                 let address = address.map(|address| format!("address: {address}, ")).unwrap_or_default();
-                let roles = if roles.is_empty() { usual.to_owned() } else { Role::words(roles) };
-                let more: String = more.iter().map(|key| format!(", {key}")).collect();
-                let _ = writeln!(text, "  {name}: {{{address}roles: [{roles}]{more}}}");
+                let roles = if roles.is_empty() { default_roles.to_owned() } else { NodeRole::format_list(roles) };
+                let extra_keys: String = extra_keys.iter().map(|key| format!(", {key}")).collect();
+                let _ = writeln!(text, "  {name}: {{{address}roles: [{roles}]{extra_keys}}}");
             }
         }
         text

@@ -1,65 +1,67 @@
-//! YAML as a tree that remembers where everything was written.
+//! Parses YAML into a tree that records the position of every value. The entry point is [`parse_yaml`].
 //!
-//! Errors are wanted with line and column, also for duplicated keys, so the
-//! tree is built from the parser's events and nothing is thrown away early.
+//! Errors need a line and a column, even for duplicate keys, so the tree is built directly from the parser's events.
 
 use std::collections::HashMap;
 
 use saphyr_parser::{Event, Marker, Parser, ScalarStyle, Tag};
 
-use super::diagnostic::{Findings, Placed, Pos};
-use super::sign;
+use super::confusables;
+use super::diagnostic::{DiagnosticCollector, Located, SourcePosition};
 
-/// Deeper nesting than any inventory needs; keeps recursion over the tree bounded.
+/// The maximum nesting depth. It is more than any inventory needs, and bounds the recursion over the tree.
 const MAX_DEPTH: usize = 32;
-/// More values than any inventory needs; stops aliases that multiply.
+/// The maximum number of values. It is more than any inventory needs, and stops aliases that expand exponentially.
 const MAX_NODES: usize = 500_000;
 
+/// A YAML value with its position and tag.
 #[derive(Debug, Clone)]
-pub struct Tree {
-    pub at: Pos,
+pub struct YamlNode {
+    pub at: SourcePosition,
     /// A local tag without its `!`, e.g. `env`.
     pub tag: Option<String>,
-    pub kind: Kind,
+    pub kind: YamlValue,
 }
 
+/// The content of a [`YamlNode`].
 #[derive(Debug, Clone)]
-pub enum Kind {
+pub enum YamlValue {
     /// A scalar as written; `plain` when it was not quoted.
     Scalar {
         text: String,
         /// Written without quotes and not as a block.
         plain: bool,
     },
-    List(Vec<Tree>),
+    List(Vec<YamlNode>),
     /// A mapping in the order written, each key once.
-    Map(Vec<(Key, Tree)>),
+    Map(Vec<(YamlKey, YamlNode)>),
 }
 
-pub type Key = Placed<String>;
+/// The key of a mapping entry, with its position.
+pub type YamlKey = Located<String>;
 
-impl Tree {
-    /// Whether it is an unquoted nothing: empty, `~` or `null`.
+impl YamlNode {
+    /// Returns whether the value is an untagged YAML null: empty, `~` or `null` without quotes.
     pub fn is_null(&self) -> bool {
         self.tag.is_none()
-            && matches!(&self.kind, Kind::Scalar { text, plain: true } if matches!(text.as_str(), "" | "~" | "null" | "Null" | "NULL"))
+            && matches!(&self.kind, YamlValue::Scalar { text, plain: true } if matches!(text.as_str(), "" | "~" | "null" | "Null" | "NULL"))
     }
 
-    /// A text without a tag.
-    pub fn plain_text(&self) -> Option<&str> {
-        if let (Kind::Scalar { text, .. }, None) = (&self.kind, &self.tag) { Some(text) } else { None }
+    /// Returns the text of a scalar that has no tag.
+    pub fn untagged_text(&self) -> Option<&str> {
+        if let (YamlValue::Scalar { text, .. }, None) = (&self.kind, &self.tag) { Some(text) } else { None }
     }
 
-    /// What a mapping has for a key.
-    pub fn get(&self, key: &str) -> Option<&Tree> {
-        let Kind::Map(entries) = &self.kind else { return None };
+    /// Returns the value of `key` if this is a mapping that contains it.
+    pub fn get(&self, key: &str) -> Option<&YamlNode> {
+        let YamlValue::Map(entries) = &self.kind else { return None };
         entries.iter().find(|(k, _)| k.value == key).map(|(_, tree)| tree)
     }
 
-    /// Lays another tree over this one: mappings are merged key by key, anything else is replaced.
-    pub fn overlay(&mut self, over: Tree) {
+    /// Merges `over` into this tree. Mappings are merged key by key, and everything else is replaced.
+    pub fn overlay(&mut self, over: YamlNode) {
         match (&mut self.kind, over) {
-            (Kind::Map(base), Tree { kind: Kind::Map(entries), tag: None, .. }) if self.tag.is_none() => {
+            (YamlValue::Map(base), YamlNode { kind: YamlValue::Map(entries), tag: None, .. }) if self.tag.is_none() => {
                 for (key, value) in entries {
                     match base.iter_mut().find(|(k, _)| k.value == key.value) {
                         Some((_, old)) => old.overlay(value),
@@ -71,48 +73,53 @@ impl Tree {
         }
     }
 
-    fn count(&self) -> usize {
+    /// Returns the number of values and keys in this tree.
+    fn node_count(&self) -> usize {
         1 + match &self.kind {
-            Kind::Scalar { .. } => 0,
-            Kind::List(items) => items.iter().map(Tree::count).sum(),
-            Kind::Map(entries) => entries.iter().map(|(_, v)| v.count() + 1).sum(),
+            YamlValue::Scalar { .. } => 0,
+            YamlValue::List(items) => items.iter().map(YamlNode::node_count).sum(),
+            YamlValue::Map(entries) => entries.iter().map(|(_, v)| v.node_count() + 1).sum(),
         }
     }
 
+    /// Returns the nesting depth, which is 1 for a scalar.
     fn depth(&self) -> usize {
         1 + match &self.kind {
-            Kind::Scalar { .. } => 0,
-            Kind::List(items) => items.iter().map(Tree::depth).max().unwrap_or(0),
-            Kind::Map(entries) => entries.iter().map(|(_, v)| v.depth()).max().unwrap_or(0),
+            YamlValue::Scalar { .. } => 0,
+            YamlValue::List(items) => items.iter().map(YamlNode::depth).max().unwrap_or(0),
+            YamlValue::Map(entries) => entries.iter().map(|(_, v)| v.depth()).max().unwrap_or(0),
         }
     }
 }
 
-/// A collection whose end has not been seen yet.
-struct Open {
-    at: Pos,
+/// A list or mapping whose end has not been parsed yet.
+struct OpenCollection {
+    at: SourcePosition,
     tag: Option<String>,
     anchor: usize,
-    items: Vec<Tree>,
-    map: Option<Pairs>,
+    items: Vec<YamlNode>,
+    map: Option<OpenMapping>,
 }
 
+/// The entries of a mapping that is being parsed.
 #[derive(Default)]
-struct Pairs {
-    entries: Vec<(Key, Tree)>,
+struct OpenMapping {
+    entries: Vec<(YamlKey, YamlNode)>,
     /// Where each key was first written.
-    known: HashMap<String, Pos>,
-    key: Option<Key>,
-    /// Whether the key is `<<`, which takes the keys of other mappings over.
-    merges: bool,
-    merged: Vec<(Key, Tree)>,
+    key_positions: HashMap<String, SourcePosition>,
+    /// The key whose value comes next.
+    pending_key: Option<YamlKey>,
+    /// Whether the pending key is `<<`, which merges the keys of other mappings into this one.
+    is_merge_key: bool,
+    merged: Vec<(YamlKey, YamlNode)>,
 }
 
-impl Pairs {
-    /// All keys: those taken over stand back behind its own, and later ones behind earlier ones.
-    fn all(mut self) -> Vec<(Key, Tree)> {
+impl OpenMapping {
+    /// Returns the mapping's own entries followed by the merged ones. Its own keys override merged keys, and earlier merged keys override
+    /// later ones.
+    fn into_entries(mut self) -> Vec<(YamlKey, YamlNode)> {
         for (key, tree) in self.merged {
-            if self.known.insert(key.value.clone(), key.at).is_none() {
+            if self.key_positions.insert(key.value.clone(), key.at).is_none() {
                 self.entries.push((key, tree));
             }
         }
@@ -120,42 +127,48 @@ impl Pairs {
     }
 }
 
-/// Reads one document. `None` when it cannot be understood at all; errors are in `findings` then.
-pub fn parse(text: &str, file: usize, findings: &mut Findings) -> Option<Tree> {
+/// Parses one YAML document, whose positions refer to the text with the index `file`. Returns `None` if it cannot be parsed at all; the
+/// errors are then in `diagnostics`.
+pub fn parse_yaml(text: &str, file: usize, diagnostics: &mut DiagnosticCollector) -> Option<YamlNode> {
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-    let mut builder = Builder { findings, open: Vec::new(), anchors: HashMap::new(), root: None, nodes: 0 };
+    let mut builder = YamlTreeBuilder { diagnostics, open: Vec::new(), anchors: HashMap::new(), root: None, nodes: 0 };
     for event in Parser::new_from_str(text) {
         let (event, span) = match event {
             Ok(pair) => pair,
             Err(error) => {
-                syntax_error(text, file, *error.marker(), error.info(), builder.findings);
+                report_syntax_error(text, file, *error.marker(), error.info(), builder.diagnostics);
                 return None;
             }
         };
-        builder.event(event, pos(file, span.start))?;
+        builder.handle_event(event, marker_position(file, span.start))?;
     }
     if builder.root.is_none() {
-        builder.findings.error(Pos { file, line: 1, column: 1 }, "the inventory is empty", "write one with `mfsctl inventory init`");
+        builder.diagnostics.error(
+            SourcePosition { file, line: 1, column: 1 },
+            "the inventory is empty",
+            "write one with `mfsctl inventory init`",
+        );
     }
     builder.root
 }
 
-/// Column and line both counted from 1.
-fn pos(file: usize, marker: Marker) -> Pos {
-    Pos { file, line: marker.line().max(1), column: marker.col() + 1 }
+/// Converts a marker of the parser to a position whose line and column count from 1.
+fn marker_position(file: usize, marker: Marker) -> SourcePosition {
+    SourcePosition { file, line: marker.line().max(1), column: marker.col() + 1 }
 }
 
-fn syntax_error(text: &str, file: usize, marker: Marker, info: &str, findings: &mut Findings) {
-    let at = pos(file, marker);
-    // The marks of git are misread as a part of what follows, often lines further on.
+/// Records a YAML syntax error, with a position and a hint that point to its most likely cause.
+fn report_syntax_error(text: &str, file: usize, marker: Marker, info: &str, diagnostics: &mut DiagnosticCollector) {
+    let at = marker_position(file, marker);
+    // The parser takes git's conflict markers for a part of what follows, and often fails several lines later.
     let is_conflict = |line: &str| ["<<<<<<<", "=======", ">>>>>>>"].iter().any(|mark| line.starts_with(mark));
     if let Some(index) = text.lines().position(is_conflict) {
         let hint = "keep one of the two versions, and delete the lines with `<<<<<<<`, `=======` and `>>>>>>>`";
-        return findings.error(Pos { file, line: index + 1, column: 1 }, "a mark of a merge conflict", hint);
+        return diagnostics.error(SourcePosition { file, line: index + 1, column: 1 }, "a mark of a merge conflict", hint);
     }
-    // What follows a sign that is not what it looks like is misread, often lines further on.
-    if let Some(sign) = sign::find(text).into_iter().rfind(|s| s.line <= at.line && at.line - s.line <= 5) {
-        findings.misread(file, &sign);
+    // The text after a confusable character is misparsed, and the parser often fails several lines later.
+    if let Some(confusable) = confusables::find_confusables(text).into_iter().rfind(|s| s.line <= at.line && at.line - s.line <= 5) {
+        diagnostics.report_confusable(file, &confusable);
     }
     let line = text.lines().nth(at.line.saturating_sub(1)).unwrap_or("");
     let indent: String = line.chars().take_while(|c| c.is_whitespace()).collect();
@@ -163,13 +176,14 @@ fn syntax_error(text: &str, file: usize, marker: Marker, info: &str, findings: &
     let before = &line[..line.len() - rest.len()];
     let is_content = |line: &str| !line.trim().is_empty() && !line.trim().starts_with('#');
     let above = text.lines().enumerate().take(at.line - 1).filter(|(_, l)| is_content(l)).last();
-    // At the first colon of a line, the one above is to blame: it is a text that goes on, or its value is complete.
+    // An error at the first colon of a line may be caused by the line above: it is either a scalar that continues, or its value is already
+    // complete.
     let is_first_colon = info.starts_with("mapping values are not allowed") && !before.contains(": ");
-    let lacks_key = info.starts_with("simple key expect") || (is_first_colon && above.is_some_and(|(_, l)| !has_key(l)));
+    let lacks_key = info.starts_with("simple key expect") || (is_first_colon && above.is_some_and(|(_, l)| !looks_like_yaml_entry(l)));
     if let Some((index, above)) = above.filter(|_| lacks_key) {
         let column = above.chars().take_while(|c| c.is_whitespace()).count() + 1;
         let hint = "write a colon and a space between key and value; a comment begins with `#`";
-        return findings.syntax_error(Pos { file, line: index + 1, column }, "this line is not `key: value`", hint);
+        return diagnostics.syntax_error(SourcePosition { file, line: index + 1, column }, "this line is not `key: value`", hint);
     }
     let is_shifted = match above {
         Some((_, above)) if is_first_colon => indent.len() > above.len() - above.trim_start().len(),
@@ -178,7 +192,7 @@ fn syntax_error(text: &str, file: usize, marker: Marker, info: &str, findings: &
     let hint = if indent.contains('\t') || (info.contains("tab") && !info.contains("printable")) {
         "indent with spaces; YAML allows no tabs there"
     } else if ["{{", "{%", "{#"].iter().any(|mark| line.contains(mark)) {
-        TEMPLATE
+        TEMPLATE_HINT
     } else if info.starts_with("while parsing a quoted scalar") {
         "inside double quotes write `\\\\` for a backslash, or use single quotes"
     } else if is_shifted {
@@ -196,92 +210,95 @@ fn syntax_error(text: &str, file: usize, marker: Marker, info: &str, findings: &
     } else {
         "look at this line and the one above it: indentation, quotes, brackets"
     };
-    findings.syntax_error(at, info, hint);
+    diagnostics.syntax_error(at, info, hint);
 }
 
-const TEMPLATE: &str = "this is a template: give mfsctl the file that is made from it";
+const TEMPLATE_HINT: &str = "this is a template: give mfsctl the file that is made from it";
 
-/// Whether a line is `key: value`, `key:`, or a part of something in brackets or quotes.
-fn has_key(line: &str) -> bool {
+/// Returns whether a line is `key: value` or `key:`, or starts with a dash, a bracket or a quote.
+fn looks_like_yaml_entry(line: &str) -> bool {
     line.contains(": ") || line.trim_end().ends_with(':') || line.trim_start().starts_with(['-', '{', '}', '[', ']', '"', '\''])
 }
 
-struct Builder<'f> {
-    findings: &'f mut Findings,
-    open: Vec<Open>,
-    anchors: HashMap<usize, Tree>,
-    root: Option<Tree>,
+/// Builds a [`YamlNode`] from the events of the parser.
+struct YamlTreeBuilder<'f> {
+    diagnostics: &'f mut DiagnosticCollector,
+    open: Vec<OpenCollection>,
+    anchors: HashMap<usize, YamlNode>,
+    root: Option<YamlNode>,
     nodes: usize,
 }
 
-impl Builder<'_> {
-    /// Takes one event; `None` stops the reading (the error is recorded).
-    fn event(&mut self, event: Event<'_>, at: Pos) -> Option<()> {
+impl YamlTreeBuilder<'_> {
+    /// Processes one parser event. `None` means that a fatal error was recorded and parsing must stop.
+    fn handle_event(&mut self, event: Event<'_>, at: SourcePosition) -> Option<()> {
         match event {
             Event::Scalar(text, style, anchor, tag) => {
-                let tag = self.tag(tag.as_deref(), at);
-                let tree = Tree { at, tag, kind: Kind::Scalar { text: text.into_owned(), plain: style == ScalarStyle::Plain } };
-                self.close(tree, anchor)
+                let tag = self.read_tag(tag.as_deref(), at);
+                let tree = YamlNode { at, tag, kind: YamlValue::Scalar { text: text.into_owned(), plain: style == ScalarStyle::Plain } };
+                self.insert_value(tree, anchor)
             }
-            Event::SequenceStart(anchor, tag) => self.start(at, tag.as_deref(), anchor, None),
-            Event::MappingStart(anchor, tag) => self.start(at, tag.as_deref(), anchor, Some(Pairs::default())),
+            Event::SequenceStart(anchor, tag) => self.open_collection(at, tag.as_deref(), anchor, None),
+            Event::MappingStart(anchor, tag) => self.open_collection(at, tag.as_deref(), anchor, Some(OpenMapping::default())),
             Event::SequenceEnd | Event::MappingEnd => {
                 let open = self.open.pop()?;
                 let kind = match open.map {
-                    Some(pairs) => Kind::Map(pairs.all()),
-                    None => Kind::List(open.items),
+                    Some(pairs) => YamlValue::Map(pairs.into_entries()),
+                    None => YamlValue::List(open.items),
                 };
-                self.close(Tree { at: open.at, tag: open.tag, kind }, open.anchor)
+                self.insert_value(YamlNode { at: open.at, tag: open.tag, kind }, open.anchor)
             }
             Event::Alias(id) => {
                 let Some(tree) = self.anchors.get(&id).cloned() else {
-                    return self.stop(at, "this alias refers to the value that contains it", "write the value itself");
+                    return self.abort(at, "this alias refers to the value that contains it", "write the value itself");
                 };
-                self.nodes += tree.count();
+                self.nodes += tree.node_count();
                 if self.open.len() + tree.depth() > MAX_DEPTH {
-                    return self.stop(at, "nested too deeply", "an inventory needs only a few levels");
+                    return self.abort(at, "nested too deeply", "an inventory needs only a few levels");
                 }
-                self.close(tree, 0)
+                self.insert_value(tree, 0)
             }
-            // Every document has a value, if only an empty one.
+            // Every document has a value, even if it is empty, so an existing root means that this is a second document.
             Event::DocumentStart(_) if self.root.is_some() => {
-                self.stop(at, "a second document starts here", "an inventory is one document: remove this `---`")
+                self.abort(at, "a second document starts here", "an inventory is one document: remove this `---`")
             }
             Event::Nothing | Event::StreamStart | Event::StreamEnd | Event::DocumentStart(_) | Event::DocumentEnd => Some(()),
         }
     }
 
-    fn tag(&mut self, tag: Option<&Tag>, at: Pos) -> Option<String> {
+    /// Returns the name of a local tag such as `!env`. Standard YAML tags are ignored, and any other tag is recorded as an error.
+    fn read_tag(&mut self, tag: Option<&Tag>, at: SourcePosition) -> Option<String> {
         let tag = tag?;
         if tag.handle == "!" && !tag.suffix.is_empty() {
             return Some(tag.suffix.clone());
         }
-        // `!!str` and its kin only repeat what an inventory's keys say already.
+        // `!!str` and similar tags only repeat the type that the inventory's key already implies.
         let plain = tag.is_yaml_core_schema() || (tag.handle.is_empty() && tag.suffix == "!");
         if !plain {
-            self.findings.error(at, "unknown tag", "known tags: !env, !file, !command, !age; quote a text that starts with `!`");
+            self.diagnostics.error(at, "unknown tag", "known tags: !env, !file, !command, !age; quote a text that starts with `!`");
         }
         None
     }
 
-    fn start(&mut self, at: Pos, tag: Option<&Tag>, anchor: usize, map: Option<Pairs>) -> Option<()> {
+    /// Begins a mapping if `map` is given, and otherwise a list. Returns `None` after a fatal error.
+    fn open_collection(&mut self, at: SourcePosition, tag: Option<&Tag>, anchor: usize, map: Option<OpenMapping>) -> Option<()> {
         if self.open.len() >= MAX_DEPTH {
-            return self.stop(at, "nested too deeply", "an inventory needs only a few levels");
+            return self.abort(at, "nested too deeply", "an inventory needs only a few levels");
         }
-        if let Some(Open { map: Some(Pairs { key: None, .. }), at: outer, .. }) = self.open.last() {
+        if let Some(OpenCollection { map: Some(OpenMapping { pending_key: None, .. }), at: outer, .. }) = self.open.last() {
             let is_template = map.is_some() && (outer.line, outer.column + 1) == (at.line, at.column);
-            return self.stop(at, "a key must be one word", if is_template { TEMPLATE } else { "write `key: value`" });
+            return self.abort(at, "a key must be one word", if is_template { TEMPLATE_HINT } else { "write `key: value`" });
         }
-        let tag = self.tag(tag, at);
-        self.open.push(Open { at, tag, anchor, items: Vec::new(), map });
+        let tag = self.read_tag(tag, at);
+        self.open.push(OpenCollection { at, tag, anchor, items: Vec::new(), map });
         Some(())
     }
 
-    /// Puts a finished value where it belongs.
-    fn close(&mut self, tree: Tree, anchor: usize) -> Option<()> {
+    /// Inserts a finished value as the root, a list item, a mapping key or a mapping value. Returns `None` after a fatal error.
+    fn insert_value(&mut self, tree: YamlNode, anchor: usize) -> Option<()> {
         self.nodes += 1;
         if self.nodes > MAX_NODES {
-            return self.stop(
+            return self.abort(
                 tree.at,
                 "more than 500,000 values",
                 "this is not an inventory; if aliases (`*name`) multiply, write the values themselves",
@@ -298,28 +315,28 @@ impl Builder<'_> {
             open.items.push(tree);
             return Some(());
         };
-        let Some(key) = pairs.key.take() else {
+        let Some(key) = pairs.pending_key.take() else {
             if tree.tag.is_some() || anchor > 0 {
-                return self.stop(
+                return self.abort(
                     tree.at,
                     "a key cannot have a tag or an anchor",
                     "write `key: value`; quote a key that starts with `!` or `&`",
                 );
             }
             return match tree.kind {
-                Kind::Scalar { text, plain } => {
-                    pairs.merges = plain && text == "<<";
-                    pairs.key = Some(Key::new(text, tree.at));
+                YamlValue::Scalar { text, plain } => {
+                    pairs.is_merge_key = plain && text == "<<";
+                    pairs.pending_key = Some(YamlKey::new(text, tree.at));
                     Some(())
                 }
-                _ => self.stop(tree.at, "a key must be one word", "write `key: value`"),
+                _ => self.abort(tree.at, "a key must be one word", "write `key: value`"),
             };
         };
-        if std::mem::take(&mut pairs.merges) {
-            let all = if let Kind::List(items) = tree.kind { items } else { vec![tree] };
+        if std::mem::take(&mut pairs.is_merge_key) {
+            let all = if let YamlValue::List(items) = tree.kind { items } else { vec![tree] };
             for tree in all {
-                let Kind::Map(entries) = tree.kind else {
-                    return self.stop(
+                let YamlValue::Map(entries) = tree.kind else {
+                    return self.abort(
                         tree.at,
                         "`<<` takes the keys of a mapping over, and this is none",
                         "write `<<: *name`, or a list of such",
@@ -329,21 +346,22 @@ impl Builder<'_> {
             }
             return Some(());
         }
-        match pairs.known.get(&key.value) {
+        match pairs.key_positions.get(&key.value) {
             Some(first) => {
                 let message = format!("duplicate key {:?}, first written in line {} column {}", key.value, first.line, first.column);
-                self.findings.error(key.at, message, "keep one of the two");
+                self.diagnostics.error(key.at, message, "keep one of the two");
             }
             None => {
-                pairs.known.insert(key.value.clone(), key.at);
+                pairs.key_positions.insert(key.value.clone(), key.at);
                 pairs.entries.push((key, tree));
             }
         }
         Some(())
     }
 
-    fn stop(&mut self, at: Pos, message: &str, hint: &str) -> Option<()> {
-        self.findings.error(at, message, hint);
+    /// Records a fatal error and returns `None`, which stops the parsing.
+    fn abort(&mut self, at: SourcePosition, message: &str, hint: &str) -> Option<()> {
+        self.diagnostics.error(at, message, hint);
         None
     }
 }

@@ -1,9 +1,9 @@
-//! The supported lines of MooseFS releases.
+//! The supported lines of MooseFS releases ([`VersionLine`]), and the editing of the version in an inventory.
 
 use serde::Serialize;
 
-use super::diagnostic::Findings;
-use super::tree::{self, Kind};
+use super::diagnostic::DiagnosticCollector;
+use super::tree::{self, YamlValue};
 
 /// A supported line of MooseFS releases.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -17,8 +17,8 @@ pub enum VersionLine {
 }
 
 impl VersionLine {
-    /// The line as inventories write it.
-    pub fn word(self) -> &'static str {
+    /// Returns the version line as it is written in an inventory.
+    pub fn as_str(self) -> &'static str {
         match self {
             Self::V2 => "2.0",
             Self::V3 => "3.0",
@@ -27,31 +27,31 @@ impl VersionLine {
     }
 }
 
-/// An inventory's text with another `moosefs.version`; every other byte stays. Whoever edits loads the result and compares before it is
-/// written. `None` where `moosefs` is not written in a form that can be edited safely.
-pub fn set(text: &str, version: &str) -> Option<String> {
-    let tree = tree::parse(text, 0, &mut Findings::default())?;
+/// Returns the inventory text with `moosefs.version` set to `version` and all other bytes preserved. Returns `None` if `moosefs` is not
+/// written in a form that can be edited safely. The caller must load the result and compare it before writing it.
+pub fn replace_moosefs_version(text: &str, version: &str) -> Option<String> {
+    let tree = tree::parse_yaml(text, 0, &mut DiagnosticCollector::default())?;
     let moosefs = tree.get("moosefs")?;
-    let Kind::Map(entries) = &moosefs.kind else { return None };
+    let YamlValue::Map(entries) = &moosefs.kind else { return None };
     if let Some(old) = moosefs.get("version") {
-        let Kind::Scalar { text: written, plain } = &old.kind else { return None };
-        let at = old.at.offset(text)?;
+        let YamlValue::Scalar { text: written, plain } = &old.kind else { return None };
+        let at = old.at.byte_offset(text)?;
         let rest = &text[at..];
         let length = if *plain { written.len() } else { rest[1..].find(rest.chars().next()?)? + 2 };
-        let there = rest.get(..length)?.trim_matches(['"', '\'']);
-        return (old.tag.is_none() && there == written).then(|| format!("{}{version}{}", &text[..at], &rest[length..]));
+        let actual = rest.get(..length)?.trim_matches(['"', '\'']);
+        return (old.tag.is_none() && actual == written).then(|| format!("{}{version}{}", &text[..at], &rest[length..]));
     }
-    // In front of the first key, in its own form.
+    // Insert the version before the first key, in the same block or flow style.
     let (first, _) = entries.first()?;
-    let at = first.at.offset(text)?;
+    let at = first.at.byte_offset(text)?;
     let line = &text[..at][text[..at].rfind('\n').map_or(0, |end| end + 1)..];
-    let between = if line.trim().is_empty() { format!("\n{line}") } else { ", ".to_owned() };
-    Some(format!("{}version: {version}{between}{}", &text[..at], &text[at..]))
+    let separator = if line.trim().is_empty() { format!("\n{line}") } else { ", ".to_owned() };
+    Some(format!("{}version: {version}{separator}{}", &text[..at], &text[at..]))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::set;
+    use super::replace_moosefs_version;
 
     #[test]
     fn only_the_version_changes() {
@@ -62,10 +62,10 @@ mod tests {
             ("moosefs: {auth: x}\n", "moosefs: {version: 4, auth: x}\n"),
             ("# é\nmoosefs:\n    auth: x\n", "# é\nmoosefs:\n    version: 4\n    auth: x\n"),
         ] {
-            assert_eq!(set(before, "4").as_deref(), Some(after));
+            assert_eq!(replace_moosefs_version(before, "4").as_deref(), Some(after));
         }
         for text in ["a: 1\n", "moosefs: 3\n", "moosefs: {version: !env X, auth: x}\n"] {
-            assert_eq!(set(text, "4"), None, "{text}");
+            assert_eq!(replace_moosefs_version(text, "4"), None, "{text}");
         }
     }
 }

@@ -1,6 +1,7 @@
-//! Runbooks as data: YAML → typed playbook; playbook + cluster + facts → [`plan::Plan`].
+//! Playbooks, which describe runbooks as data. Start with [`Playbook`]; [`plan::build_plan`] combines one with the cluster and its facts
+//! into a plan.
 //!
-//! The fields are a closed set: no conditions, loops or variables. What needs an `if` is a step.
+//! The fields are a closed set without conditions, loops or variables. Anything that needs an `if` belongs in a step.
 
 #![cfg_attr(not(test), deny(clippy::disallowed_methods, clippy::disallowed_types))]
 
@@ -8,55 +9,57 @@ pub mod plan;
 
 use serde::{Deserialize, Serialize};
 
-use crate::error::{Error, Result, word};
-use crate::health::gate::{Check, Gate};
+use crate::error::{Error, Result, quote_if_needed};
+use crate::health::preflight::{PostChangeCheck, PreflightCheck};
 use crate::inventory::encoding;
-use crate::inventory::model::{Cluster, Node, Role};
+use crate::inventory::model::{Cluster, Node, NodeRole};
 use crate::step::{self, ClusterState};
 
+/// A runbook: preflight checks, an ordered list of stages, and checks that must pass afterwards.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Playbook {
     /// Name, as in `mfsctl playbook show NAME`.
     pub name: String,
     pub about: String,
-    /// Pre-checks, all evaluated before anything is changed.
+    /// The preflight checks, which are all evaluated before anything is changed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub gates: Vec<Gate>,
-    pub stages: Vec<Stage>,
+    pub gates: Vec<PreflightCheck>,
+    pub stages: Vec<PlaybookStage>,
     /// Checks that must pass afterwards.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub verify: Vec<Check>,
+    pub verify: Vec<PostChangeCheck>,
 }
 
+/// A list of steps that runs on a set of nodes, with its dependencies on earlier stages.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
-pub struct Stage {
+pub struct PlaybookStage {
     /// Name used by `--only`, `--skip` and `after`.
     pub id: String,
     pub title: String,
-    pub on: Selector,
+    pub on: StageSelector,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub steps: Vec<String>,
-    /// A command of the site's own, run after the steps: program and arguments, as they are, without a shell.
+    /// A site-specific command that runs after the steps, given as program and arguments and executed without a shell.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub run: Vec<String>,
     /// Earlier stages that must have succeeded on all their nodes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub after: Vec<String>,
-    /// Earlier stages that must have ended on all their nodes and succeeded on one at least.
+    /// Earlier stages that must have ended on all their nodes and succeeded on at least one.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub after_any: Vec<String>,
-    /// One host after the other, in the inventory's order; none after one that failed.
+    /// Whether the hosts run this stage one after the other in inventory order, stopping after the first failure.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub one_by_one: bool,
-    /// One of its steps: those before it need none of these stages, and are done while it waits.
+    /// The step before which the stage waits for its dependencies. The steps before it do not need them and run first.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub wait_before: Option<String>,
-    /// It needs no other host, and nothing of the stages that do: it is done while an earlier one waits.
+    /// Whether the stage may run early while a preceding stage waits. It must depend neither on other hosts nor on stages that do.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub aside: bool,
-    /// One of its steps: once that is done there is no way back, only forward.
+    /// The step whose completion is the point of no return.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub commit: Option<String>,
     /// Steps that undo this stage when the run fails before the point of no return.
@@ -64,10 +67,10 @@ pub struct Stage {
     pub undo: Vec<String>,
 }
 
-/// Groups of nodes a stage can name.
+/// The set of nodes on which a stage runs.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Selector {
+pub enum StageSelector {
     #[default]
     All,
     Masters,
@@ -80,24 +83,26 @@ pub enum Selector {
     Witnesses,
 }
 
-impl Selector {
+impl StageSelector {
+    /// Returns whether `node` belongs to this set. `state` determines which master is active.
     pub fn matches(self, cluster: &Cluster, state: &ClusterState, node: &Node) -> bool {
         let active = || step::active_master(cluster, state).name == node.name;
         match self {
             Self::All => true,
-            Self::Masters => node.is(Role::Master),
+            Self::Masters => node.has_role(NodeRole::Master),
             Self::Active => active(),
-            Self::Standby => node.is(Role::Master) && !active(),
-            Self::Metaloggers => node.is(Role::Metalogger),
-            Self::Chunkservers => node.is(Role::Chunkserver),
-            Self::Clients => node.is(Role::Client),
-            Self::FirstClient => cluster.with_role(Role::Client).next().is_some_and(|first| first.name == node.name),
+            Self::Standby => node.has_role(NodeRole::Master) && !active(),
+            Self::Metaloggers => node.has_role(NodeRole::Metalogger),
+            Self::Chunkservers => node.has_role(NodeRole::Chunkserver),
+            Self::Clients => node.has_role(NodeRole::Client),
+            Self::FirstClient => cluster.nodes_with_role(NodeRole::Client).next().is_some_and(|first| first.name == node.name),
             Self::Witnesses => cluster.ha.witnesses.contains(&node.name),
         }
     }
 }
 
-pub const EMBEDDED: &[(&str, &str)] = &[
+/// The name and the YAML source of each playbook that is built into mfsctl.
+pub const EMBEDDED_PLAYBOOKS: &[(&str, &str)] = &[
     ("provision", include_str!("../../playbooks/provision.yaml")),
     ("adopt", include_str!("../../playbooks/adopt.yaml")),
     ("failover", include_str!("../../playbooks/failover.yaml")),
@@ -118,82 +123,85 @@ pub const EMBEDDED: &[(&str, &str)] = &[
     ("doctor-fix", include_str!("../../playbooks/doctor-fix.yaml")),
 ];
 
-/// Reads a site's own playbook as editors save it.
-pub fn read(file: &str, bytes: Vec<u8>) -> Result<Playbook> {
-    let told = |broken: encoding::Broken| Error::input(format!("{file}:{}:{}: {broken}; save it as UTF-8", broken.line, broken.column));
-    parse(file, &encoding::decode(bytes).map_err(told)?)
+/// Decodes the content of a site's playbook file, which may be UTF-8 or UTF-16, and parses it. `file` names it in errors.
+pub fn parse_playbook_file(file: &str, bytes: Vec<u8>) -> Result<Playbook> {
+    let to_error =
+        |error: encoding::DecodeError| Error::input(format!("{file}:{}:{}: {error}; save it as UTF-8", error.line, error.column));
+    parse_playbook(file, &encoding::decode_text(bytes).map_err(to_error)?)
 }
 
-pub fn parse(name: &str, text: &str) -> Result<Playbook> {
-    let wrong = |reason: String| Error::input(format!("{name}: {reason}"));
-    let playbook: Playbook = serde_yaml::from_str(text).map_err(|e| wrong(e.to_string()))?;
-    let mut seen: Vec<&str> = Vec::new();
+/// Parses a playbook from YAML and validates its stages, step names and dependencies. `name` identifies it in errors.
+pub fn parse_playbook(name: &str, text: &str) -> Result<Playbook> {
+    let invalid = |reason: String| Error::input(format!("{name}: {reason}"));
+    let playbook: Playbook = serde_yaml::from_str(text).map_err(|e| invalid(e.to_string()))?;
+    let mut earlier_stages: Vec<&str> = Vec::new();
     for stage in &playbook.stages {
-        if seen.contains(&stage.id.as_str()) {
-            return Err(wrong(format!("stage {} is there twice", stage.id)));
+        if earlier_stages.contains(&stage.id.as_str()) {
+            return Err(invalid(format!("stage {} is there twice", stage.id)));
         }
-        if let Some(unknown) = stage.steps.iter().chain(&stage.undo).find(|s| step::find(s).is_none()) {
-            return Err(wrong(format!("stage {}: there is no step {}", stage.id, word(unknown))));
+        if let Some(unknown) = stage.steps.iter().chain(&stage.undo).find(|s| step::find_step(s).is_none()) {
+            return Err(invalid(format!("stage {}: there is no step {}", stage.id, quote_if_needed(unknown))));
         }
         if stage.run.first().is_some_and(|program| !program.starts_with('/')) {
-            return Err(wrong(format!("stage {}: run needs the absolute path of the program", stage.id)));
+            return Err(invalid(format!("stage {}: run needs the absolute path of the program", stage.id)));
         }
-        if let Some(later) = stage.after.iter().chain(&stage.after_any).find(|a| !seen.contains(&a.as_str())) {
-            return Err(wrong(format!("stage {}: waits for {later}, which is not an earlier stage", stage.id)));
+        if let Some(later) = stage.after.iter().chain(&stage.after_any).find(|a| !earlier_stages.contains(&a.as_str())) {
+            return Err(invalid(format!("stage {}: waits for {later}, which is not an earlier stage", stage.id)));
         }
         if let Some(commit) = stage.commit.as_ref().filter(|c| !stage.steps.contains(c)) {
-            return Err(wrong(format!("stage {}: commits at {commit}, which is not one of its steps", stage.id)));
+            return Err(invalid(format!("stage {}: commits at {commit}, which is not one of its steps", stage.id)));
         }
         if let Some(step) = stage.wait_before.as_ref().filter(|step| !stage.steps.contains(step)) {
-            return Err(wrong(format!("stage {}: waits before {step}, which is not one of its steps", stage.id)));
+            return Err(invalid(format!("stage {}: waits before {step}, which is not one of its steps", stage.id)));
         }
         if stage.aside && !(stage.after.is_empty() && stage.after_any.is_empty()) {
-            return Err(wrong(format!("stage {}: it is done aside, so it cannot wait for others", stage.id)));
+            return Err(invalid(format!("stage {}: it is done aside, so it cannot wait for others", stage.id)));
         }
-        seen.push(&stage.id);
+        earlier_stages.push(&stage.id);
     }
     if playbook.stages.iter().filter(|s| s.commit.is_some()).count() > 1 {
-        return Err(wrong("it has two points of no return".to_owned()));
+        return Err(invalid("it has two points of no return".to_owned()));
     }
     if let Some(empty) = playbook.stages.iter().find(|s| s.steps.is_empty() && s.run.is_empty()) {
-        return Err(wrong(format!("stage {} has neither steps nor run", empty.id)));
+        return Err(invalid(format!("stage {} has neither steps nor run", empty.id)));
     }
-    if seen.is_empty() { Err(wrong("it has no stages".to_owned())) } else { Ok(playbook) }
+    if earlier_stages.is_empty() { Err(invalid("it has no stages".to_owned())) } else { Ok(playbook) }
 }
 
-/// Checks that a site's own copy of a playbook only adds to it: every stage is there, in its order, as it is, and what
-/// was added are commands (`run`).
-pub fn extends(site: &Playbook, ours: &Playbook) -> Result<()> {
-    let compare = format!("compare it with `mfsctl playbook show {} --format json`", ours.name);
-    let wrong = |reason: String| Error::input(format!("{}: {reason}; {compare}", site.name));
-    let mut left = ours.stages.iter();
+/// Checks that a site's copy of a playbook only adds to the built-in one. Every built-in stage must be present, unchanged and in order, and
+/// added stages may only run commands (`run`).
+pub fn check_site_playbook(site: &Playbook, builtin: &Playbook) -> Result<()> {
+    let compare = format!("compare it with `mfsctl playbook show {} --format json`", builtin.name);
+    let invalid = |reason: String| Error::input(format!("{}: {reason}; {compare}", site.name));
+    let mut remaining = builtin.stages.iter();
     for stage in &site.stages {
-        if !ours.stages.iter().any(|s| s.id == stage.id) {
+        if !builtin.stages.iter().any(|s| s.id == stage.id) {
             if stage.steps.is_empty() {
                 continue;
             }
-            return Err(wrong(format!("stage {} is added: it may only run commands (run), not steps", stage.id)));
+            return Err(invalid(format!("stage {} is added: it may only run commands (run), not steps", stage.id)));
         }
-        match left.next() {
+        match remaining.next() {
             Some(expected) if expected.id != stage.id => {
-                return Err(wrong(format!("it lacks stage {} before {}", expected.id, stage.id)));
+                return Err(invalid(format!("it lacks stage {} before {}", expected.id, stage.id)));
             }
-            Some(expected) if expected != stage => return Err(wrong(format!("stage {} differs from mfsctl's own", stage.id))),
+            Some(expected) if expected != stage => return Err(invalid(format!("stage {} differs from mfsctl's own", stage.id))),
             _ => {}
         }
     }
-    match left.next() {
+    match remaining.next() {
         None => Ok(()),
-        Some(missing) => Err(wrong(format!("it lacks stage {}", missing.id))),
+        Some(missing) => Err(invalid(format!("it lacks stage {}", missing.id))),
     }
 }
 
-pub fn embedded(name: &str) -> Result<Playbook> {
-    let (name, text) = EMBEDDED.iter().find(|(n, _)| *n == name).ok_or_else(|| {
-        let known: Vec<&str> = EMBEDDED.iter().map(|(n, _)| *n).collect();
+/// Parses the built-in playbook with this name. The error for an unknown name lists the known ones.
+pub fn load_embedded_playbook(name: &str) -> Result<Playbook> {
+    let (name, text) = EMBEDDED_PLAYBOOKS.iter().find(|(n, _)| *n == name).ok_or_else(|| {
+        let known: Vec<&str> = EMBEDDED_PLAYBOOKS.iter().map(|(n, _)| *n).collect();
         Error::input(format!("there is no playbook {name}; known are: {}", known.join(", ")))
     })?;
-    parse(name, text)
+    parse_playbook(name, text)
 }
 
 #[cfg(test)]
@@ -201,8 +209,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn mistakes_are_named() {
-        let wrong = |text: &str| parse("p", text).unwrap_err().to_string();
+    fn invalid_playbooks_are_rejected_with_the_reason() {
+        let wrong = |text: &str| parse_playbook("p", text).unwrap_err().to_string();
         let stage = "name: p\nabout: x\nstages:\n";
         assert!(wrong(&format!("{stage}  - {{id: a, title: A, on: all, steps: [no-such]}}\n")).contains("there is no step no-such"));
         assert!(wrong(&format!("{stage}  - {{id: a, title: A, on: all, steps: [], after: [b]}}\n")).contains("waits for b"));
@@ -226,24 +234,24 @@ mod tests {
     }
 
     #[test]
-    fn a_site_adds_commands_and_takes_nothing_away() {
-        let ours = embedded("upgrade").unwrap();
+    fn site_playbook_may_only_add_commands() {
+        let ours = load_embedded_playbook("upgrade").unwrap();
         let mut site = ours.clone();
         let hook = "{id: told, title: Tell, on: chunkservers, run: [/usr/local/bin/told, \"a b\"]}";
         site.stages.insert(2, serde_yaml::from_str(hook).unwrap());
-        assert!(extends(&site, &ours).is_ok());
+        assert!(check_site_playbook(&site, &ours).is_ok());
         site.stages.remove(0);
-        assert!(extends(&site, &ours).unwrap_err().to_string().contains("lacks stage"));
+        assert!(check_site_playbook(&site, &ours).unwrap_err().to_string().contains("lacks stage"));
         let mut changed = ours.clone();
         changed.stages[0].steps.clear();
-        assert!(extends(&changed, &ours).unwrap_err().to_string().contains("differs"));
+        assert!(check_site_playbook(&changed, &ours).unwrap_err().to_string().contains("differs"));
         let mut more = ours.clone();
         more.stages[0].id = "own".to_owned();
-        assert!(extends(&more, &ours).is_err());
+        assert!(check_site_playbook(&more, &ours).is_err());
     }
 
     #[test]
-    fn an_unknown_name_lists_the_known() {
-        assert!(embedded("x").unwrap_err().to_string().contains("provision"));
+    fn unknown_playbook_name_lists_the_known_ones() {
+        assert!(load_embedded_playbook("x").unwrap_err().to_string().contains("provision"));
     }
 }

@@ -1,66 +1,72 @@
-//! The plan: the exact, ordered actions for each host. `--dry-run` prints it, the engine runs it: one value.
+//! Computes the plan: the exact, ordered actions for each host. `--dry-run` prints the same value that the engine executes. The entry point
+//! is [`build_plan`].
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::{Playbook, Stage};
-use crate::error::{Error, Result, word};
-use crate::inventory::model::{Cluster, Node, Role, Tenant};
+use super::{Playbook, PlaybookStage};
+use crate::error::{Error, Result, quote_if_needed};
+use crate::inventory::model::{Cluster, Node, NodeRole, Tenant};
 use crate::step::config::file::ManagedFile;
-use crate::step::{self, Action, ClusterState, Outcome, Refusal, Run, RunOptions, View};
+use crate::step::{self, ActionCommand, ClusterState, HostAction, RunOptions, StepOutcome, StepRefusal, StepView};
 
-/// Longest time a site's own command may take.
-const SITE_COMMAND: Duration = Duration::from_secs(600);
-/// The stage, and its step, that makes the folders of tenants through the first client.
-const TENANTS: &str = "tenants";
+/// The longest time that a site-specific command (`run`) may take.
+const SITE_COMMAND_TIMEOUT: Duration = Duration::from_secs(600);
+/// The name of the stage, and of its step, that creates the tenants' directories through the first client.
+const TENANTS_STAGE: &str = "tenants";
 
+/// Restricts a plan to some nodes and stages.
 #[derive(Debug, Clone, Default)]
-pub struct Scope {
-    /// Nodes; all when `None`.
+pub struct PlanScope {
+    /// The nodes to plan for, or `None` for all.
     pub hosts: Option<BTreeSet<String>>,
-    /// Stages; all when empty.
+    /// The stages to run, or empty for all.
     pub only: Vec<String>,
+    /// The stages to leave out.
     pub skip: Vec<String>,
 }
 
-impl Scope {
-    /// These stages on these nodes; all stages when none is named.
-    pub fn of(hosts: impl IntoIterator<Item = String>, only: &[&str]) -> Self {
-        Self { hosts: Some(hosts.into_iter().collect()), ..Self::only(only) }
+impl PlanScope {
+    /// Returns the scope of the given stages on the given hosts. An empty `stages` means all stages.
+    pub fn for_hosts(hosts: impl IntoIterator<Item = String>, stages: &[&str]) -> Self {
+        Self { hosts: Some(hosts.into_iter().collect()), ..Self::for_stages(stages) }
     }
 
-    /// These stages on all nodes.
-    pub fn only(stages: &[&str]) -> Self {
+    /// Returns the scope of the given stages on all nodes.
+    pub fn for_stages(stages: &[&str]) -> Self {
         Self { only: stages.iter().map(|s| (*s).to_owned()).collect(), ..Self::default() }
     }
 
-    /// Nodes whose facts are needed: those in scope, and the masters, which all else depends on.
-    pub fn observed(&self, cluster: &Cluster) -> BTreeSet<String> {
+    /// Returns the nodes whose facts are needed: those in scope, and the masters, on which everything else depends.
+    pub fn hosts_to_observe(&self, cluster: &Cluster) -> BTreeSet<String> {
         match &self.hosts {
             None => cluster.all_names(),
-            Some(hosts) => hosts.iter().cloned().chain(cluster.names(Role::Master)).collect(),
+            Some(hosts) => hosts.iter().cloned().chain(cluster.names_with_role(NodeRole::Master)).collect(),
         }
     }
 }
 
+/// The actions that a playbook has to execute on each host, with the stages that order them.
 #[derive(Debug, Clone)]
-pub struct Plan {
+pub struct ClusterPlan {
     pub playbook: String,
-    pub stages: Vec<Stage>,
-    /// One entry a node in scope, in inventory order.
+    pub stages: Vec<PlaybookStage>,
+    /// One entry for each node in scope, in inventory order.
     pub hosts: Vec<HostPlan>,
-    /// What no action of it can fix: what the installed versions lack.
+    /// Notes about what the installed versions lack, which no action of the plan can fix.
     pub notes: Vec<String>,
 }
 
+/// The part of a plan that concerns one host.
 #[derive(Debug, Clone)]
 pub struct HostPlan {
     pub node: String,
-    /// Why nothing is known of it, hence nothing planned.
+    /// The reason why the host's facts are unknown, in which case nothing is planned for it.
     pub unknown: Option<String>,
     pub stages: Vec<HostStage>,
 }
 
+/// The planned steps of one stage on one host, and the steps that undo them.
 #[derive(Debug, Clone)]
 pub struct HostStage {
     pub id: String,
@@ -68,158 +74,183 @@ pub struct HostStage {
     pub undo: Vec<PlannedStep>,
 }
 
+/// A step with the outcome of planning it for one host.
 #[derive(Debug, Clone)]
 pub struct PlannedStep {
     pub name: &'static str,
-    pub outcome: Outcome,
+    pub outcome: StepOutcome,
 }
 
 impl HostPlan {
-    pub fn actions(&self) -> impl Iterator<Item = &Action> {
+    /// Returns all planned actions of the host in order, without the undo steps.
+    pub fn actions(&self) -> impl Iterator<Item = &HostAction> {
         self.stages.iter().flat_map(|s| &s.steps).flat_map(|s| s.outcome.actions())
     }
 
-    /// The files that it is to get.
-    pub fn writes(&self) -> impl Iterator<Item = &ManagedFile> {
-        self.actions().filter_map(Action::file)
+    /// Returns the files that the plan writes on the host.
+    pub fn files_to_write(&self) -> impl Iterator<Item = &ManagedFile> {
+        self.actions().filter_map(HostAction::file)
     }
 
-    /// Whether the step of that name has something to do.
-    pub fn does(&self, name: &str) -> bool {
-        self.stages.iter().flat_map(|stage| &stage.steps).any(|step| step.name == name && matches!(step.outcome, Outcome::Do(_)))
+    /// Returns whether the step with this name has something to do on the host.
+    pub fn has_work_in_step(&self, step_name: &str) -> bool {
+        self.stages
+            .iter()
+            .flat_map(|stage| &stage.steps)
+            .any(|step| step.name == step_name && matches!(step.outcome, StepOutcome::Actions(_)))
     }
 
-    fn outcomes_in(&self, stage: &str) -> impl Iterator<Item = &Outcome> {
+    /// Returns the planning outcomes of the host's steps in a stage.
+    fn outcomes_in(&self, stage: &str) -> impl Iterator<Item = &StepOutcome> {
         self.stages.iter().filter(move |s| s.id == stage).flat_map(|s| &s.steps).map(|step| &step.outcome)
     }
 
-    pub fn acts_in(&self, stage: &str) -> bool {
-        self.outcomes_in(stage).any(|outcome| matches!(outcome, Outcome::Do(_)))
+    /// Returns whether the host has something to do in a stage.
+    pub fn has_work_in_stage(&self, stage: &str) -> bool {
+        self.outcomes_in(stage).any(|outcome| matches!(outcome, StepOutcome::Actions(_)))
     }
 
-    /// What it has to do in that stage that must not run on several hosts at the same time.
-    pub fn turns_in(&self, stage: &str) -> impl Iterator<Item = &Run> {
-        self.outcomes_in(stage).flat_map(Outcome::actions).filter_map(Action::command).filter(|run| run.in_turn)
+    /// Returns the host's commands in a stage that must not run on several hosts at the same time.
+    pub fn exclusive_commands_in(&self, stage: &str) -> impl Iterator<Item = &ActionCommand> {
+        self.outcomes_in(stage).flat_map(StepOutcome::actions).filter_map(HostAction::command).filter(|run| run.serialized)
     }
 
-    pub fn takes_turns_in(&self, stage: &str) -> bool {
-        self.turns_in(stage).next().is_some()
+    /// Returns whether the host has a command in a stage that must not run on several hosts at the same time.
+    pub fn has_exclusive_commands_in(&self, stage: &str) -> bool {
+        self.exclusive_commands_in(stage).next().is_some()
     }
 
-    /// The first refusal, with stage and step.
-    pub fn refusal(&self) -> Option<(&str, &'static str, &Refusal)> {
+    /// Returns the first refusal, together with the id of its stage and the name of its step.
+    pub fn first_refusal(&self) -> Option<(&str, &'static str, &StepRefusal)> {
         self.stages.iter().find_map(|stage| {
             stage.steps.iter().find_map(|step| match &step.outcome {
-                Outcome::Refused(refusal) => Some((stage.id.as_str(), step.name, refusal)),
+                StepOutcome::Refused(refusal) => Some((stage.id.as_str(), step.name, refusal)),
                 _ => None,
             })
         })
     }
 }
 
-impl Plan {
+impl ClusterPlan {
+    /// Returns the total number of actions on all hosts.
     pub fn len(&self) -> usize {
         self.hosts.iter().map(|h| h.actions().count()).sum()
     }
 
+    /// Returns whether no host has any action. There may still be refusals or unknown hosts.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
+    /// Returns the plan of the named host, if it is in scope.
     pub fn host(&self, node: &str) -> Option<&HostPlan> {
         self.hosts.iter().find(|h| h.node == node)
     }
 }
 
-pub fn plan(playbook: &Playbook, cluster: &Cluster, state: &ClusterState, scope: &Scope, options: &RunOptions) -> Result<Plan> {
+/// Plans a playbook for the nodes and stages in `scope`, given the observed `state`. Fails only if `scope` names an unknown stage; refusals
+/// and unknown hosts are part of the plan.
+pub fn build_plan(
+    playbook: &Playbook,
+    cluster: &Cluster,
+    state: &ClusterState,
+    scope: &PlanScope,
+    options: &RunOptions,
+) -> Result<ClusterPlan> {
     let known = |id: &String| playbook.stages.iter().any(|s| s.id == *id);
     if let Some(unknown) = scope.only.iter().chain(&scope.skip).find(|id| !known(id)) {
         let all: Vec<&str> = playbook.stages.iter().map(|s| s.id.as_str()).collect();
-        let message = format!("there is no stage {} in {}; its stages are: {}", word(unknown), playbook.name, all.join(", "));
+        let message = format!("there is no stage {} in {}; its stages are: {}", quote_if_needed(unknown), playbook.name, all.join(", "));
         return Err(Error::input(message));
     }
-    let wanted = |s: &&Stage| (scope.only.is_empty() || scope.only.contains(&s.id)) && !scope.skip.contains(&s.id);
-    let mut stages: Vec<Stage> = playbook.stages.iter().filter(wanted).cloned().collect();
+    let is_selected = |s: &&PlaybookStage| (scope.only.is_empty() || scope.only.contains(&s.id)) && !scope.skip.contains(&s.id);
+    let mut stages: Vec<PlaybookStage> = playbook.stages.iter().filter(is_selected).cloned().collect();
     let in_scope = |n: &&Node| scope.hosts.as_ref().is_none_or(|hosts| hosts.contains(&n.name));
-    let hosts: Vec<HostPlan> = cluster.nodes.iter().filter(in_scope).map(|n| host_plan(&stages, cluster, state, options, n)).collect();
-    let folders_first = playbook.name != "provision" || makes_folders(cluster, state, &hosts);
+    let hosts: Vec<HostPlan> =
+        cluster.nodes.iter().filter(in_scope).map(|n| build_host_plan(&stages, cluster, state, options, n)).collect();
+    let directories_first = playbook.name != "provision" || may_create_tenant_directories(cluster, state, &hosts);
     for stage in &mut stages {
-        // Else nobody would mount while the first client is switched off.
-        stage.after.retain(|id| id != TENANTS || folders_first);
+        // Otherwise no client could mount while the first client is switched off.
+        stage.after.retain(|id| id != TENANTS_STAGE || directories_first);
     }
-    let notes = if playbook.name == "provision" { step::moosefs::lacking::notes(cluster, state) } else { Vec::new() };
-    let plan = Plan { playbook: playbook.name.clone(), stages, hosts, notes };
+    let notes = if playbook.name == "provision" { step::moosefs::version_limits::version_limit_notes(cluster, state) } else { Vec::new() };
+    let plan = ClusterPlan { playbook: playbook.name.clone(), stages, hosts, notes };
     tracing::debug!(target: "plan", playbook = plan.playbook, hosts = plan.hosts.len(), actions = plan.len(), "plan complete");
     Ok(plan)
 }
 
-/// Whether folders of tenants are to be made, or may have to be. Where the first client does not answer, those in use are there.
-fn makes_folders(cluster: &Cluster, state: &ClusterState, hosts: &[HostPlan]) -> bool {
+/// Returns whether tenant directories have to be created, or may have to be. If the first client does not respond, directories that are in
+/// use are known to exist.
+fn may_create_tenant_directories(cluster: &Cluster, state: &ClusterState, hosts: &[HostPlan]) -> bool {
     let mut steps = hosts.iter().flat_map(|host| &host.stages).flat_map(|stage| &stage.steps);
-    match steps.find(|step| step.name == TENANTS) {
-        Some(step) => !matches!(step.outcome, Outcome::Unchanged(_)),
-        None => !cluster.tenants.iter().all(|tenant| is_in_use(state, tenant)),
+    match steps.find(|step| step.name == TENANTS_STAGE) {
+        Some(step) => !matches!(step.outcome, StepOutcome::Unchanged(_)),
+        None => !cluster.tenants.iter().all(|tenant| is_tenant_mounted(state, tenant)),
     }
 }
 
-fn is_in_use(state: &ClusterState, tenant: &Tenant) -> bool {
+/// Returns whether any client of the tenant has a mount of it that responds.
+fn is_tenant_mounted(state: &ClusterState, tenant: &Tenant) -> bool {
     let mut clients = tenant.clients.iter().filter_map(|name| step::facts_of(state, name));
-    clients.any(|facts| matches!(facts.moosefs.answers.get(&tenant.mount), Some(Some(_))))
+    clients.any(|facts| matches!(facts.moosefs.mount_space.get(&tenant.mount), Some(Some(_))))
 }
 
 /// Writes what a step has decided to the debug log.
-fn log_outcome(node: &str, stage: &str, step: &str, outcome: &Outcome) {
+fn log_outcome(node: &str, stage: &str, step: &str, outcome: &StepOutcome) {
     match outcome {
-        Outcome::Unchanged(reason) => tracing::trace!(target: "plan", node, stage, step, reason, "nothing to do"),
-        Outcome::Refused(refusal) => tracing::debug!(target: "plan", node, stage, step, reason = refusal.found, "refused"),
-        Outcome::Do(actions) => {
+        StepOutcome::Unchanged(reason) => tracing::trace!(target: "plan", node, stage, step, reason, "nothing to do"),
+        StepOutcome::Refused(refusal) => tracing::debug!(target: "plan", node, stage, step, reason = refusal.found, "refused"),
+        StepOutcome::Actions(actions) => {
             actions.iter().for_each(|action| tracing::debug!(target: "plan", node, stage, step, action = action.title, "planned"))
         }
     }
 }
 
-fn host_plan(stages: &[Stage], cluster: &Cluster, state: &ClusterState, options: &RunOptions, node: &Node) -> HostPlan {
-    let mine = stages.iter().filter(|s| s.on.matches(cluster, state, node));
+/// Plans the stages that apply to one node. After the first refusal no further steps are planned, and a node without facts gets stages
+/// without steps.
+fn build_host_plan(stages: &[PlaybookStage], cluster: &Cluster, state: &ClusterState, options: &RunOptions, node: &Node) -> HostPlan {
+    let applicable = stages.iter().filter(|s| s.on.matches(cluster, state, node));
     let Some(facts) = step::facts_of(state, &node.name) else {
-        let unknown = Some(step::why_unknown(state, &node.name).to_owned());
-        let stages = mine.map(|s| HostStage { id: s.id.clone(), steps: Vec::new(), undo: Vec::new() }).collect();
+        let unknown = Some(step::survey_failure_reason(state, &node.name).to_owned());
+        let stages = applicable.map(|s| HostStage { id: s.id.clone(), steps: Vec::new(), undo: Vec::new() }).collect();
         return HostPlan { node: node.name.clone(), unknown, stages };
     };
     let mut pending = facts.pending.clone();
     let mut refused = false;
-    let plan_stage = |stage: &Stage| {
+    let plan_stage = |stage: &PlaybookStage| {
         let mut steps = Vec::new();
-        for definition in stage.steps.iter().filter_map(|name| step::find(name)) {
+        for definition in stage.steps.iter().filter_map(|name| step::find_step(name)) {
             if refused {
                 break;
             }
-            let outcome = step::plan(definition, &View { cluster, node, facts, state, pending: &pending, options });
+            let outcome = step::plan_step(definition, &StepView { cluster, node, facts, state, pending_markers: &pending, options });
             log_outcome(&node.name, &stage.id, definition.name, &outcome);
-            refused = matches!(outcome, Outcome::Refused(_));
-            carry_marks(outcome.actions(), &mut pending);
+            refused = matches!(outcome, StepOutcome::Refused(_));
+            update_pending_markers(outcome.actions(), &mut pending);
             steps.push(PlannedStep { name: definition.name, outcome });
         }
         if !stage.run.is_empty() && !refused {
-            let action = Action::run(format!("run {}", crate::remote::shell::join(&stage.run)), stage.run.iter().cloned());
-            steps.push(PlannedStep { name: "run", outcome: Outcome::Do(vec![action.within(SITE_COMMAND)]) });
+            let action = HostAction::run(format!("run {}", crate::remote::shell::shell_join(&stage.run)), stage.run.iter().cloned());
+            steps.push(PlannedStep { name: "run", outcome: StepOutcome::Actions(vec![action.with_timeout(SITE_COMMAND_TIMEOUT)]) });
         }
-        let undo = |definition: &'static step::StepDef| {
-            let outcome = (definition.plan)(&View { cluster, node, facts, state, pending: &pending, options });
+        let undo = |definition: &'static step::StepDefinition| {
+            let outcome = (definition.plan)(&StepView { cluster, node, facts, state, pending_markers: &pending, options });
             PlannedStep { name: definition.name, outcome }
         };
-        let undo = stage.undo.iter().filter_map(|name| step::find(name)).map(undo).collect();
+        let undo = stage.undo.iter().filter_map(|name| step::find_step(name)).map(undo).collect();
         HostStage { id: stage.id.clone(), steps, undo }
     };
-    let stages = mine.map(plan_stage).collect();
+    let stages = applicable.map(plan_stage).collect();
     HostPlan { node: node.name.clone(), unknown: None, stages }
 }
 
-/// Marks that planned writes will set, and planned commands will clear, as later steps must see them.
-fn carry_marks(actions: &[Action], pending: &mut BTreeSet<String>) {
+/// Adds the markers that the planned writes will set to `pending`, and removes those that the actions will clear, so that later steps plan
+/// with them.
+fn update_pending_markers(actions: &[HostAction], pending: &mut BTreeSet<String>) {
     for action in actions {
-        pending.extend(action.file().into_iter().flat_map(|file| file.marks.iter().cloned()));
-        for mark in &action.clears {
-            pending.remove(mark);
+        pending.extend(action.file().into_iter().flat_map(|file| file.markers.iter().cloned()));
+        for marker in &action.cleared_markers {
+            pending.remove(marker);
         }
     }
 }
@@ -227,87 +258,87 @@ fn carry_marks(actions: &[Action], pending: &mut BTreeSet<String>) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fact::moosefs::Space;
-    use crate::step::testing::World;
+    use crate::fact::moosefs::FilesystemSpace;
+    use crate::step::testing::StepFixture;
 
-    impl World {
-        /// The plan of a playbook of mfsctl's; the tests of steps use it too.
-        pub fn playbook(&self, name: &str, scope: &Scope) -> Plan {
-            plan(&crate::playbook::embedded(name).unwrap(), &self.cluster, &self.state, scope, &self.options).unwrap()
+    impl StepFixture {
+        /// Plans a built-in playbook for this world. The tests of the steps use it too.
+        pub fn plan_playbook(&self, name: &str, scope: &PlanScope) -> ClusterPlan {
+            build_plan(&crate::playbook::load_embedded_playbook(name).unwrap(), &self.cluster, &self.state, scope, &self.options).unwrap()
         }
     }
 
-    /// The plan of `start` for chunkservers that run, are in use, and have to restart.
-    fn restart_of(world: &mut World, names: &[&str]) -> Plan {
-        world.joined(names);
+    /// Plans `start` for chunkservers that are running, are in use and need a restart.
+    fn plan_chunkserver_restart(world: &mut StepFixture, names: &[&str]) -> ClusterPlan {
+        world.connect_chunkservers(names);
         for name in names {
-            world.unit(name, "moosefs-chunkserver.service", "active", "enabled");
-            world.facts(name).pending.insert("moosefs-chunkserver:restart".to_owned());
+            world.set_unit(name, "moosefs-chunkserver.service", "active", "enabled");
+            world.facts_mut(name).pending.insert("moosefs-chunkserver:restart".to_owned());
         }
-        world.playbook("start", &Scope::only(&["chunkservers"]))
+        world.plan_playbook("start", &PlanScope::for_stages(&["chunkservers"]))
     }
 
     #[test]
     fn chunkservers_that_clients_use_restart_one_after_the_other() {
         for names in [&["node3"][..], &["node3", "node4"]] {
-            let plan = restart_of(&mut World::new(), names);
-            let hosts = plan.hosts.iter().filter(|host| host.takes_turns_in("chunkservers"));
+            let plan = plan_chunkserver_restart(&mut StepFixture::new(), names);
+            let hosts = plan.hosts.iter().filter(|host| host.has_exclusive_commands_in("chunkservers"));
             assert_eq!(hosts.map(|host| host.node.as_str()).collect::<Vec<_>>(), names);
         }
     }
 
-    /// The program waits for a chunkserver's turn.
+    /// The restart needs the node program, which waits for the chunkserver's turn.
     #[test]
-    fn what_calls_the_program_is_refused_on_a_machine_without_one() {
-        let mut world = World::new();
-        world.facts("node4").program.machine = "s390x".to_owned();
-        let plan = restart_of(&mut world, &["node3", "node4"]);
-        let refused = plan.hosts.iter().filter_map(|host| Some(host.refusal()?.2.found.as_str()));
+    fn step_that_needs_the_node_program_is_refused_on_an_unsupported_architecture() {
+        let mut world = StepFixture::new();
+        world.facts_mut("node4").node_program.architecture = "s390x".to_owned();
+        let plan = plan_chunkserver_restart(&mut world, &["node3", "node4"]);
+        let refused = plan.hosts.iter().filter_map(|host| Some(host.first_refusal()?.2.found.as_str()));
         assert_eq!(refused.collect::<Vec<_>>(), ["node4 is a machine of the type s390x, and this mfsctl has no program for that type"]);
     }
 
-    /// Else clients would be mounted while nobody serves yet.
+    /// Otherwise clients would be mounted before any master is active.
     #[test]
     fn a_start_without_the_preferred_master_waits_for_the_other_one() {
-        let mut world = World::new();
-        let waits = |world: &World, hosts: &[&str]| {
-            let plan = world.playbook("start", &Scope::of(hosts.iter().map(|name| (*name).to_owned()), &[]));
-            plan.host("node2").is_some_and(|host| host.acts_in("serving") && host.acts_in("connected"))
+        let mut world = StepFixture::new();
+        let waits = |world: &StepFixture, hosts: &[&str]| {
+            let plan = world.plan_playbook("start", &PlanScope::for_hosts(hosts.iter().map(|name| (*name).to_owned()), &[]));
+            plan.host("node2").is_some_and(|host| host.has_work_in_stage("serving") && host.has_work_in_stage("connected"))
         };
         assert!(!waits(&world, &["node1", "node2"]), "node1 waits");
         world.state.insert("node1".to_owned(), Err("no route".to_owned()));
         assert!(waits(&world, &["node2"]));
     }
 
-    /// It may be a computer that is switched off at night.
+    /// The first client may be a computer that is switched off at night.
     #[test]
-    fn clients_wait_for_the_first_one_only_for_folders_of_tenants() {
-        let mut world = World::new();
-        let waits = |world: &World| {
-            let plan = world.playbook("provision", &Scope::default());
+    fn clients_wait_for_the_first_client_only_for_tenant_directories() {
+        let mut world = StepFixture::new();
+        let waits = |world: &StepFixture| {
+            let plan = world.plan_playbook("provision", &PlanScope::default());
             let clients = plan.stages.iter().find(|stage| stage.id == "clients").unwrap();
             assert!(clients.after.iter().any(|id| id == "serving"));
-            clients.after.iter().any(|id| id == TENANTS)
+            clients.after.iter().any(|id| id == TENANTS_STAGE)
         };
         world.state.insert("node6".to_owned(), Err("no route".to_owned()));
         assert!(!waits(&world), "there are none");
         let clients = vec!["node7".into()];
         world.cluster.tenants.push(Tenant { name: "a".into(), folder: "/a".into(), mount: "/mnt/a".into(), clients, ..Tenant::default() });
         assert!(waits(&world), "nobody knows whether its folder is there");
-        world.facts("node7").moosefs.answers.insert("/mnt/a".into(), Some(Space::default()));
+        world.facts_mut("node7").moosefs.mount_space.insert("/mnt/a".into(), Some(FilesystemSpace::default()));
         assert!(!waits(&world), "somebody uses it");
     }
 
-    /// Nobody serves before a restore: what waits for that would fail.
+    /// No master is active before a restore, so a stage that waits for one would fail.
     #[test]
-    fn bare_masters_are_made_ready_for_a_restore_without_a_master_that_serves() {
+    fn provision_before_a_restore_needs_no_active_master() {
         let manual = include_str!("../../docs/disasters.md");
         let skipped = manual.split_once("--limit masters --skip ").unwrap().1.lines().next().unwrap();
         let hosts = Some(["node1".to_owned(), "node2".to_owned()].into());
-        let scope = Scope { hosts, skip: skipped.split(',').map(str::to_owned).collect(), ..Scope::default() };
-        let plan = World::new().playbook("provision", &scope);
-        let waits = |stage: &&Stage| stage.after.iter().any(|id| id == "serving" || id == "standby");
-        let acts = |stage: &&Stage| plan.hosts.iter().any(|host| host.acts_in(&stage.id));
+        let scope = PlanScope { hosts, skip: skipped.split(',').map(str::to_owned).collect(), ..PlanScope::default() };
+        let plan = StepFixture::new().plan_playbook("provision", &scope);
+        let waits = |stage: &&PlaybookStage| stage.after.iter().any(|id| id == "serving" || id == "standby");
+        let acts = |stage: &&PlaybookStage| plan.hosts.iter().any(|host| host.has_work_in_stage(&stage.id));
         let wrong: Vec<&str> = plan.stages.iter().filter(waits).filter(acts).map(|stage| stage.id.as_str()).collect();
         assert!(wrong.is_empty(), "{wrong:?}");
     }

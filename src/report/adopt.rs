@@ -1,34 +1,35 @@
-//! What was found of a cluster that was built by hand.
+//! Renders what was discovered about an unmanaged cluster. Start with [`render_discovered_machines`] and [`render_remarks`].
 
 use indexmap::IndexMap;
 use serde_json::{Value, json};
 
-use super::format::clean;
-use super::table::{self, plain};
-use crate::fact::handmade::draft::Draft;
-use crate::fact::handmade::remark::{Remark, Weight};
-use crate::inventory::model::Role;
+use super::format::sanitize_line;
+use super::table::{self, plain_cell};
+use crate::fact::unmanaged::draft::InventoryDraft;
+use crate::fact::unmanaged::remark::{AdoptionRemark, RemarkSeverity};
+use crate::inventory::model::NodeRole;
 
-pub fn machines(draft: &Draft, color: bool) -> String {
-    let rows = draft.nodes.iter().map(|part| {
-        let places = part.disks.iter().map(|d| d.path.clone()).chain(part.mounts.iter().map(|m| m.path.clone()));
-        let places: Vec<String> = places.collect();
-        [part.name.clone(), part.address.to_string(), Role::words(&part.roles), places.join(", ")].map(plain).to_vec()
+/// Renders a table of the discovered machines with their addresses, roles, data disks and mounts.
+pub fn render_discovered_machines(draft: &InventoryDraft, color: bool) -> String {
+    let rows = draft.nodes.iter().map(|node| {
+        let paths = node.disks.iter().map(|d| d.path.clone()).chain(node.mounts.iter().map(|m| m.path.clone()));
+        let paths: Vec<String> = paths.collect();
+        [node.name.clone(), node.address.to_string(), NodeRole::format_list(&node.roles), paths.join(", ")].map(plain_cell).to_vec()
     });
-    table::render("Machines", &["name", "address", "roles", "data, mounts"], &rows.collect::<Vec<_>>(), color)
+    table::render_table("Machines", &["name", "address", "roles", "data, mounts"], &rows.collect::<Vec<_>>(), color)
 }
 
-/// Remarks by their weight, the heaviest first; equal ones of several machines on one line.
-pub fn remarks(all: &[Remark]) -> String {
+/// Renders the remarks grouped by weight, the most serious first. Identical remarks about several machines share one line.
+pub fn render_remarks(remarks: &[AdoptionRemark]) -> String {
     let mut text = String::new();
     for (weight, title) in [
-        (Weight::Stops, "To be corrected before mfsctl takes over"),
-        (Weight::Risk, "At risk today"),
-        (Weight::Change, "What changes, or is left as it is"),
+        (RemarkSeverity::Blocker, "To be corrected before mfsctl takes over"),
+        (RemarkSeverity::Risk, "At risk today"),
+        (RemarkSeverity::Change, "What changes, or is left as it is"),
     ] {
         let mut lines: IndexMap<(&str, &str), Vec<&str>> = IndexMap::new();
-        for remark in all.iter().filter(|r| r.weight == weight) {
-            lines.entry((remark.found.as_str(), remark.then.as_str())).or_default().extend(remark.node.as_deref());
+        for remark in remarks.iter().filter(|r| r.severity == weight) {
+            lines.entry((remark.observation.as_str(), remark.advice.as_str())).or_default().extend(remark.node.as_deref());
         }
         if lines.is_empty() {
             continue;
@@ -37,20 +38,23 @@ pub fn remarks(all: &[Remark]) -> String {
         for ((found, then), mut nodes) in lines {
             nodes.sort_unstable();
             let nodes = if nodes.is_empty() { String::new() } else { format!("{}: ", nodes.join(", ")) };
-            text.push_str(&format!("- {nodes}{}\n    {}\n", clean(found), clean(then)));
+            text.push_str(&format!("- {nodes}{}\n    {}\n", sanitize_line(found), sanitize_line(then)));
         }
     }
     text
 }
 
-pub fn json(draft: &Draft, all: &[Remark], inventory: &str) -> Value {
+/// Builds the JSON document of a discovered cluster: the inventory, the nodes and the remarks.
+pub fn adoption_json(draft: &InventoryDraft, all_remarks: &[AdoptionRemark], inventory: &str) -> Value {
     let weight = |weight| match weight {
-        Weight::Stops => "stops",
-        Weight::Risk => "risk",
-        Weight::Change => "change",
+        RemarkSeverity::Blocker => "stops",
+        RemarkSeverity::Risk => "risk",
+        RemarkSeverity::Change => "change",
     };
-    let remarks: Vec<Value> =
-        all.iter().map(|r| json!({ "weight": weight(r.weight), "node": r.node, "found": r.found, "then": r.then })).collect();
+    let remarks: Vec<Value> = all_remarks
+        .iter()
+        .map(|r| json!({ "weight": weight(r.severity), "node": r.node, "found": r.observation, "then": r.advice }))
+        .collect();
     let nodes: Vec<Value> = draft.nodes.iter().map(|n| json!({ "name": n.name, "address": n.address, "roles": n.roles })).collect();
     json!({ "inventory": inventory, "nodes": nodes, "remarks": remarks })
 }

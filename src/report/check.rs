@@ -1,29 +1,33 @@
-//! `mfsctl status --check`: one line and an exit status as Nagios, Icinga and their kin want them
-//! (Monitoring Plugins Development Guidelines: 0 ok, 1 warning, 2 critical, 3 unknown; `| label=value;warn;crit;min;max`).
+//! Output of `mfsctl status --check`: one line and an exit status for Nagios, Icinga and compatible systems. The entry point is
+//! [`render_plugin_output`].
+//!
+//! It follows the Monitoring Plugins Development Guidelines: 0 is ok, 1 warning, 2 critical and 3 unknown, and performance data has the
+//! form `| label=value;warn;crit;min;max`.
 
-use super::format::clean;
-use super::status::headline;
-use crate::health::{ClusterReport, Finding, SPACE_CRITICAL, SPACE_WARNING, Severity};
-use crate::inventory::model::Role;
+use super::format::sanitize_line;
+use super::status::health_headline;
+use crate::health::{ClusterReport, Finding, SPACE_CRITICAL_PERCENT, SPACE_WARNING_PERCENT, Severity};
+use crate::inventory::model::NodeRole;
 
-/// With the exit statuses of the convention.
+/// The result of a monitoring plugin. The discriminants are the conventional exit statuses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Verdict {
+pub enum PluginStatus {
     /// Nothing worse than a notice.
     Ok = 0,
     /// Safety or redundancy is reduced.
     Warning = 1,
-    /// Data or service is lost, or the next fault loses it.
+    /// Data or service is lost, or will be with the next failure.
     Critical = 2,
     Unknown = 3,
 }
 
-impl Verdict {
-    pub fn status(self) -> u8 {
+impl PluginStatus {
+    pub fn exit_code(self) -> u8 {
         self as u8
     }
 
-    fn word(self) -> &'static str {
+    /// Returns the upper-case name that appears in the plugin's output.
+    fn label(self) -> &'static str {
         match self {
             Self::Ok => "OK",
             Self::Warning => "WARNING",
@@ -33,108 +37,118 @@ impl Verdict {
     }
 }
 
-/// How many findings the line names; the rest are counted.
-const NAMED: usize = 3;
+/// Number of findings that the line spells out. The rest are only counted and listed by id.
+const MAX_LISTED_FINDINGS: usize = 3;
 
-/// The verdict, and the line with its performance data.
-pub fn line(report: &ClusterReport, findings: &[Finding]) -> (Verdict, String) {
-    let verdict = if report.nodes.iter().all(|n| !n.reachable) {
-        Verdict::Unknown
+/// Returns the plugin status and the output line with its performance data. The worst finding decides; the status is unknown if no node is
+/// reachable.
+pub fn render_plugin_output(report: &ClusterReport, findings: &[Finding]) -> (PluginStatus, String) {
+    let status = if report.nodes.iter().all(|n| !n.reachable) {
+        PluginStatus::Unknown
     } else {
         match findings.iter().map(|f| f.severity).max() {
-            Some(Severity::Critical) => Verdict::Critical,
-            Some(Severity::Warning) => Verdict::Warning,
-            _ => Verdict::Ok,
+            Some(Severity::Critical) => PluginStatus::Critical,
+            Some(Severity::Warning) => PluginStatus::Warning,
+            _ => PluginStatus::Ok,
         }
     };
-    let bad: Vec<&Finding> = findings.iter().filter(|f| f.severity > Severity::Notice).collect();
+    let problems: Vec<&Finding> = findings.iter().filter(|f| f.severity > Severity::Notice).collect();
     let id = |f: &Finding| f.id.unwrap_or(f.rule);
-    let mut said = vec![headline(findings)];
-    said.extend(bad.iter().take(NAMED).map(|f| format!("{}: {} [{}]", f.subject, f.message, id(f))));
-    if bad.len() > NAMED {
-        let mut rest: Vec<&str> = bad[NAMED..].iter().map(|f| id(f)).collect();
+    let mut parts = vec![health_headline(findings)];
+    parts.extend(problems.iter().take(MAX_LISTED_FINDINGS).map(|f| format!("{}: {} [{}]", f.subject, f.message, id(f))));
+    if problems.len() > MAX_LISTED_FINDINGS {
+        let mut rest: Vec<&str> = problems[MAX_LISTED_FINDINGS..].iter().map(|f| id(f)).collect();
         rest.dedup();
-        said.push(format!("and {} more: {}", bad.len() - NAMED, rest.join(", ")));
+        parts.push(format!("and {} more: {}", problems.len() - MAX_LISTED_FINDINGS, rest.join(", ")));
     }
-    // The bar parts words from numbers, so none may stand among the words.
-    let words = clean(&said.join("; ")).replace('|', "/");
-    (verdict, format!("MFS {} - {}: {words} | {}", verdict.word(), clean(&report.cluster).replace('|', "/"), numbers(report).join(" ")))
+    // `|` separates the text from the performance data, so the text must not contain one.
+    let summary = sanitize_line(&parts.join("; ")).replace('|', "/");
+    (
+        status,
+        format!(
+            "MFS {} - {}: {summary} | {}",
+            status.label(),
+            sanitize_line(&report.cluster).replace('|', "/"),
+            performance_data(report).join(" ")
+        ),
+    )
 }
 
-/// The line of a check that could not be made at all.
-pub fn unknown(reason: &str) -> (Verdict, String) {
+/// Returns the status and the output line for a check that could not be run at all.
+pub fn render_unknown_plugin_output(reason: &str) -> (PluginStatus, String) {
     let words: Vec<&str> = reason.split_whitespace().collect();
-    (Verdict::Unknown, format!("MFS {} - {}", Verdict::Unknown.word(), clean(&words.join(" ")).replace('|', "/")))
+    (PluginStatus::Unknown, format!("MFS {} - {}", PluginStatus::Unknown.label(), sanitize_line(&words.join(" ")).replace('|', "/")))
 }
 
-/// Performance data; what is not known is left out.
-fn numbers(report: &ClusterReport) -> Vec<String> {
+/// Returns the `label=value;warn;crit;min;max` items of the performance data. Unknown values are omitted.
+fn performance_data(report: &ClusterReport) -> Vec<String> {
     let reachable = report.nodes.iter().filter(|n| n.reachable).count();
     let mut out = vec![format!("nodes={reachable};{all}:;;0;{all}", all = report.nodes.len())];
-    let Some(told) = report.master_report() else { return out };
-    let wanted = report.with_role(Role::Chunkserver).count();
-    let connected = report.with_role(Role::Chunkserver).filter(|n| report.serves_chunks(n)).count();
-    let (total, free) = (told.info.total_space, told.info.free());
-    let sum = &told.chunks.all;
-    out.push(format!("chunkservers={connected};;{wanted}:;0;{wanted}"));
-    out.push(format!("chunks={};;;0", sum.chunks()));
+    let Some(master) = report.master_report() else { return out };
+    let expected = report.with_role(NodeRole::Chunkserver).count();
+    let connected = report.with_role(NodeRole::Chunkserver).filter(|n| report.is_chunkserver_connected(n)).count();
+    let (total, free) = (master.info.total_space, master.info.free_bytes());
+    let sum = &master.chunks.all;
+    out.push(format!("chunkservers={connected};;{expected}:;0;{expected}"));
+    out.push(format!("chunks={};;;0", sum.live_chunks()));
     out.push(format!("missing={};;0;0", sum.missing));
     out.push(format!("endangered={};0;;0", sum.endangered));
     out.push(format!("undergoal={};0;;0", sum.undergoal));
-    let [warning, critical] = [SPACE_WARNING, SPACE_CRITICAL].map(|percent| total / 100 * u64::from(percent));
+    let [warning, critical] = [SPACE_WARNING_PERCENT, SPACE_CRITICAL_PERCENT].map(|percent| total / 100 * u64::from(percent));
     out.push(format!("used={}B;{warning};{critical};0;{total}", total.saturating_sub(free)));
-    out.push(format!("files={};;;0", told.info.files));
-    out.push(format!("sessions={};;;0", told.sessions.iter().filter(|s| s.connections > 0).count()));
-    out.push(format!("metadata_version={}c", told.info.metadata_version));
+    out.push(format!("files={};;;0", master.info.files));
+    out.push(format!("sessions={};;;0", master.sessions.iter().filter(|s| s.connections > 0).count()));
+    out.push(format!("metadata_version={}c", master.info.metadata_version));
     out
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::health::testing::healthy;
-    use crate::health::{MasterAnswer, judge};
+    use crate::health::testing::healthy_report;
+    use crate::health::{MasterQueryResult, evaluate_health};
 
-    fn checked(report: &ClusterReport) -> (Verdict, String) {
-        let (verdict, line) = line(report, &judge(report));
+    /// Renders the plugin output for `report`, and asserts that it is one line with one separator.
+    fn run_check(report: &ClusterReport) -> (PluginStatus, String) {
+        let (status, line) = render_plugin_output(report, &evaluate_health(report));
         assert_eq!(line.matches('|').count(), 1, "{line}");
         assert!(!line.contains('\n'), "{line}");
-        (verdict, line)
+        (status, line)
     }
 
     #[test]
     fn a_healthy_cluster_is_ok() {
-        let (verdict, line) = checked(&healthy());
-        assert_eq!(verdict, Verdict::Ok);
+        let (status, line) = run_check(&healthy_report());
+        assert_eq!(status, PluginStatus::Ok);
         insta::assert_snapshot!(line);
     }
 
     #[test]
     fn the_worst_finding_decides_and_the_first_three_are_named() {
-        let mut report = healthy();
+        let mut report = healthy_report();
         report.master_report_mut().chunks.all.endangered = 2;
-        let (verdict, line) = checked(&report);
-        assert_eq!((verdict.status(), line.starts_with("MFS WARNING - ")), (1, true), "{line}");
+        let (status, line) = run_check(&report);
+        assert_eq!((status.exit_code(), line.starts_with("MFS WARNING - ")), (1, true), "{line}");
         assert!(line.contains("endangered=2;0;;0") && line.contains("2 chunks are endangered"), "{line}");
 
-        report.lose("node3");
-        report.lose("node4");
-        report.lose("node2");
+        report.make_unreachable("node3");
+        report.make_unreachable("node4");
+        report.make_unreachable("node2");
         report.master_report_mut().chunks.all.missing = 7;
-        let (verdict, line) = checked(&report);
-        assert_eq!((verdict.status(), verdict.word()), (2, "CRITICAL"), "{line}");
+        let (status, line) = run_check(&report);
+        assert_eq!((status.exit_code(), status.label()), (2, "CRITICAL"), "{line}");
         assert!(line.contains("and 2 more") && line.contains("nodes=5;8:;;0;8"), "{line}");
     }
 
     #[test]
-    fn nobody_to_ask_is_unknown_and_a_silent_master_is_critical() {
-        let mut report = healthy();
-        report.master = MasterAnswer::silent("refused | by \u{1b}[2J\nall");
-        assert_eq!(checked(&report).0, Verdict::Critical);
+    fn unreachable_cluster_is_unknown_and_silent_master_is_critical() {
+        let mut report = healthy_report();
+        report.master = MasterQueryResult::silent("refused | by \u{1b}[2J\nall");
+        assert_eq!(run_check(&report).0, PluginStatus::Critical);
         for node in report.nodes.iter().map(|n| n.name.clone()).collect::<Vec<_>>() {
-            report.lose(&node);
+            report.make_unreachable(&node);
         }
-        assert_eq!(checked(&report).0.status(), 3);
-        assert_eq!(unknown("a\nb | c").1, "MFS UNKNOWN - a b / c");
+        assert_eq!(run_check(&report).0.exit_code(), 3);
+        assert_eq!(render_unknown_plugin_output("a\nb | c").1, "MFS UNKNOWN - a b / c");
     }
 }

@@ -1,42 +1,45 @@
-//! `mfsctl client list` for people and for programs.
+//! Output of `mfsctl client list`. See [`render_client_list`] and [`client_list_json`].
 
 use serde_json::{Value, json};
 
-use super::format::{clean, grouped};
-use super::status::dash;
-use super::table::{Cell, Tone, plain, render_within};
-use crate::health::clients::{Row, State};
+use super::format::{format_number, sanitize_line};
+use super::status::dash_cell;
+use super::table::{CellTone, TableCell, plain_cell, render_table_within};
+use crate::health::clients::{ClientMountState, ClientMountStatus};
 
-pub fn render(rows: &[Row], color: bool, width: Option<u16>) -> String {
+/// Renders a table with one row for each client mount.
+pub fn render_client_list(rows: &[ClientMountStatus], color: bool, width: Option<u16>) -> String {
     let headers = ["node", "mount", "folder", "state", "mounted", "answers", "session", "version", "open", "operations"];
-    render_within("Clients", &headers, &rows.iter().map(row).collect::<Vec<_>>(), color, width)
+    render_table_within("Clients", &headers, &rows.iter().map(client_cells).collect::<Vec<_>>(), color, width)
 }
 
-fn row(row: &Row) -> Vec<Cell> {
-    let yes = |value: Option<bool>| value.map_or_else(dash, |is| plain(if is { "yes" } else { "no" }));
+/// Returns the table cells of one mount.
+fn client_cells(row: &ClientMountStatus) -> Vec<TableCell> {
+    let yes_no_cell = |value: Option<bool>| value.map_or_else(dash_cell, |is| plain_cell(if is { "yes" } else { "no" }));
     let tone = match row.state {
-        State::Well => Tone::Good,
-        State::NotWanted | State::Foreign | State::LeftOver => Tone::Warn,
-        _ => Tone::Bad,
+        ClientMountState::Healthy => CellTone::Good,
+        ClientMountState::Unexpected | ClientMountState::Foreign | ClientMountState::StaleSession => CellTone::Warn,
+        _ => CellTone::Bad,
     };
     let session = row.session.as_ref();
-    let told = |read: &dyn Fn(&crate::protocol::Session) -> String| session.map_or_else(dash, |s| plain(read(s)));
+    let session_cell = |read: &dyn Fn(&crate::protocol::ClientSession) -> String| session.map_or_else(dash_cell, |s| plain_cell(read(s)));
     vec![
-        plain(row.who()),
-        // Any machine that mounts says these: a line break would look like another row.
-        plain(clean(&row.path)),
-        plain(clean(row.folder.as_deref().unwrap_or("-"))),
-        (row.state.words().to_owned(), tone),
-        yes(row.mounted),
-        yes(row.answers),
-        told(&|s| if s.connections > 0 { s.id.to_string() } else { format!("{}, away, expires in {} s", s.id, s.expires) }),
-        told(&|s| s.version.to_string()),
-        told(&|s| grouped(u64::from(s.open_files))),
-        told(&|s| format!("{} this hour, {} the last", grouped(s.operations.0), grouped(s.operations.1))),
+        plain_cell(row.host_label()),
+        // Any machine that mounts chooses these two values, and a line break in them would look like another row.
+        plain_cell(sanitize_line(&row.path)),
+        plain_cell(sanitize_line(row.directory.as_deref().unwrap_or("-"))),
+        (row.state.label().to_owned(), tone),
+        yes_no_cell(row.mounted),
+        yes_no_cell(row.responds),
+        session_cell(&|s| if s.connections > 0 { s.id.to_string() } else { format!("{}, away, expires in {} s", s.id, s.expires) }),
+        session_cell(&|s| s.version.to_string()),
+        session_cell(&|s| format_number(u64::from(s.open_files))),
+        session_cell(&|s| format!("{} this hour, {} the last", format_number(s.operations.0), format_number(s.operations.1))),
     ]
 }
 
-pub fn document(cluster: &str, rows: &[Row]) -> Value {
+/// Builds the JSON document of `mfsctl client list`.
+pub fn client_list_json(cluster: &str, rows: &[ClientMountStatus]) -> Value {
     json!({ "format": 1, "cluster": cluster, "clients": rows })
 }
 
@@ -45,35 +48,35 @@ mod tests {
     use std::net::Ipv4Addr;
 
     use super::*;
-    use crate::health::testing::session;
+    use crate::health::testing::client_session;
 
     #[test]
-    fn for_people_and_for_programs() {
+    fn client_list_renders_as_table_and_json() {
         let address = Ipv4Addr::new(172, 16, 0, 11);
-        let well = Row {
+        let healthy = ClientMountStatus {
             node: Some("node6".into()),
             address,
             path: "/mnt/mfs".into(),
-            folder: Some("/".into()),
-            wanted: true,
+            directory: Some("/".into()),
+            expected: true,
             mounted: Some(true),
-            answers: Some(true),
-            session: Some(session(address, 7)),
-            state: State::Well,
+            responds: Some(true),
+            session: Some(client_session(address, 7)),
+            state: ClientMountState::Healthy,
         };
-        let lost = Row {
+        let lost = ClientMountStatus {
             mounted: Some(false),
-            answers: None,
+            responds: None,
             session: None,
-            state: State::NotMounted,
+            state: ClientMountState::NotMounted,
             path: "/mnt/\u{1b}x\ny".into(),
-            ..well.clone()
+            ..healthy.clone()
         };
-        let text = render(&[well.clone(), lost], false, Some(160));
+        let text = render_client_list(&[healthy.clone(), lost], false, Some(160));
         for part in ["node6", "/mnt/mfs", "ok", "120 this hour, 340 the last", "NOT MOUNTED", "/mnt/?x?y"] {
             assert!(text.contains(part), "{part}:\n{text}");
         }
-        let document = document("c", &[well]);
+        let document = client_list_json("c", &[healthy]);
         assert_eq!((&document["clients"][0]["state"], &document["clients"][0]["session"]["id"]), (&json!("well"), &json!(7)));
     }
 }

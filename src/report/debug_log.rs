@@ -67,7 +67,9 @@ pub fn pause_on_terminal<T>(view: impl FnOnce() -> T) -> T {
     let result = view();
     let dropped = dropped_lines().take().unwrap_or_default();
     if dropped > 0 {
-        super::say(&format!("{dropped} lines of the debug log were dropped while the screen was in use; add 2>FILE to keep them"));
+        super::print_message(&format!(
+            "{dropped} lines of the debug log were dropped while the screen was in use; add 2>FILE to keep them"
+        ));
     }
     result
 }
@@ -164,7 +166,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::error::Kind;
+    use crate::error::ErrorKind;
 
     /// Collects formatted events instead of writing them.
     struct CapturingLayer(Scrubber, Arc<Mutex<Vec<String>>>);
@@ -211,7 +213,7 @@ mod tests {
     fn an_invalid_filter_is_an_input_error() {
         for filter in ["degub", "ssh=loud", "sssh=debug", "ssh=debug=trace", "=debug", "ssh[{node}]=debug"] {
             let error = select_filter(0, Some(OsStr::new(filter))).unwrap_err();
-            assert!(error.kind == Kind::Input && error.message().starts_with(&format!("MFSCTL_LOG={filter}: ")), "{error}");
+            assert!(error.kind == ErrorKind::Input && error.message().starts_with(&format!("MFSCTL_LOG={filter}: ")), "{error}");
         }
     }
 

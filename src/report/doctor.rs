@@ -1,106 +1,127 @@
-//! `mfsctl doctor` for people and for programs.
+//! Output of `mfsctl doctor`. The entry points are [`render_diagnosis`] and [`diagnosis_json`].
 
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use super::format::{clean, count, wrap};
-use super::status::{headline, painted, tone};
-use super::table::{Cell, Tone, plain, render_within};
-use crate::fact::reach::Reach;
-use crate::health::catalogue::{self, Entry};
-use crate::health::doctor::fixable;
-use crate::health::ports::{Attempt, Expect};
-use crate::health::usage::Usage;
+use super::format::{format_count, sanitize_line, wrap_paragraph};
+use super::status::{colorize_by_severity, health_headline, severity_tone};
+use super::table::{CellTone, TableCell, plain_cell, render_table_within};
+use crate::fact::reachability::PortReachability;
+use crate::health::catalogue::{self, FindingDefinition};
+use crate::health::doctor::is_auto_fixable;
+use crate::health::ports::{ExpectedPortState, PortProbe};
+use crate::health::usage::ClusterUsage;
 use crate::health::{Finding, Severity, is_healthy};
 
-/// Version of the document's form; raised when a field changes its meaning or goes away.
-const FORMAT: u32 = 1;
+/// Version of the JSON format. It is incremented when a field changes its meaning or is removed.
+const JSON_FORMAT_VERSION: u32 = 1;
 
-/// Renders a diagnosis: findings by severity, each with its fix, the ports, a summary. With `verbose` also why each
-/// matters, and every port tried.
-pub fn render(cluster: &str, findings: &[Finding], attempts: &[Attempt], verbose: bool, color: bool, width: Option<u16>) -> String {
-    let paragraph = usize::from(width.unwrap_or(100).max(60));
+/// Renders the findings by severity, each with its remedy, followed by the port tests and a summary. `verbose` adds why each finding
+/// matters and a table of all port tests.
+pub fn render_diagnosis(
+    cluster: &str,
+    findings: &[Finding],
+    attempts: &[PortProbe],
+    verbose: bool,
+    color: bool,
+    width: Option<u16>,
+) -> String {
+    let wrap_width = usize::from(width.unwrap_or(100).max(60));
     let mut out = String::new();
     for severity in [Severity::Critical, Severity::Warning, Severity::Notice] {
-        let of: Vec<&Finding> = findings.iter().filter(|f| f.severity == severity).collect();
-        if of.is_empty() {
+        let matching: Vec<&Finding> = findings.iter().filter(|f| f.severity == severity).collect();
+        if matching.is_empty() {
             continue;
         }
-        out += &format!("{}\n", painted(&format!("{} ({})", severity.word().to_uppercase(), of.len()), severity, color));
-        for finding in of {
-            out += &finding_text(finding, verbose, paragraph);
+        out +=
+            &format!("{}\n", colorize_by_severity(&format!("{} ({})", severity.as_str().to_uppercase(), matching.len()), severity, color));
+        for finding in matching {
+            out += &render_finding(finding, verbose, wrap_width);
         }
         out += "\n";
     }
     if verbose {
-        out += &render_within("Ports", &["from", "to", "port", "for", "expected", "found"], &rows(attempts), color, width);
+        out += &render_table_within("Ports", &["from", "to", "port", "for", "expected", "found"], &port_test_rows(attempts), color, width);
         out += "\n";
     }
-    out += &wrap("Ports: ", &port_line(attempts, verbose), paragraph);
+    out += &wrap_paragraph("Ports: ", &summarize_port_tests(attempts, verbose), wrap_width);
     let checked = findings.iter().filter(|f| f.severity == Severity::Ok).count();
-    out += &wrap("Checks: ", &format!("{checked} found nothing wrong"), paragraph);
-    let repairable = findings.iter().filter(|f| f.severity > Severity::Ok && fixable(f)).count();
+    out += &wrap_paragraph("Checks: ", &format!("{checked} found nothing wrong"), wrap_width);
+    let repairable = findings.iter().filter(|f| f.severity > Severity::Ok && is_auto_fixable(f)).count();
     if repairable > 0 {
-        out += &wrap("Repair: ", &format!("`mfsctl doctor --fix` repairs {repairable} of these (--dry-run shows how)"), paragraph);
+        out +=
+            &wrap_paragraph("Repair: ", &format!("`mfsctl doctor --fix` repairs {repairable} of these (--dry-run shows how)"), wrap_width);
     }
     if findings.iter().any(|f| f.severity > Severity::Ok) {
-        out += &wrap("More: ", "`mfsctl doctor --explain ID` explains a finding", paragraph);
+        out += &wrap_paragraph("More: ", "`mfsctl doctor --explain ID` explains a finding", wrap_width);
     }
-    out + &format!("{}: {}\n", clean(cluster), headline(findings))
+    out + &format!("{}: {}\n", sanitize_line(cluster), health_headline(findings))
 }
 
-/// Renders what makes a cluster slow, the first cause first.
-pub fn slow(cluster: &str, causes: &[Finding], unknown: &BTreeMap<String, String>, color: bool, width: Option<u16>) -> String {
-    let paragraph = usize::from(width.unwrap_or(100).max(60));
+/// Renders the causes of a slow cluster in the given order, and the nodes that could not be measured (`unknown`, with the reasons).
+pub fn render_slowness_causes(
+    cluster: &str,
+    causes: &[Finding],
+    unknown: &BTreeMap<String, String>,
+    color: bool,
+    width: Option<u16>,
+) -> String {
+    let wrap_width = usize::from(width.unwrap_or(100).max(60));
     let mut out = String::new();
     for cause in causes {
-        out += &format!("{} · {}\n", painted(cause.id.unwrap_or(cause.rule), cause.severity, color), clean(&cause.subject));
-        out += &wrap("    ", &clean(&cause.message), paragraph);
-        out += &wrap("    fix: ", &clean(&cause.fix), paragraph);
+        out += &format!(
+            "{} · {}\n",
+            colorize_by_severity(cause.id.unwrap_or(cause.rule), cause.severity, color),
+            sanitize_line(&cause.subject)
+        );
+        out += &wrap_paragraph("    ", &sanitize_line(&cause.message), wrap_width);
+        out += &wrap_paragraph("    fix: ", &sanitize_line(&cause.fix), wrap_width);
     }
     for (node, reason) in unknown {
-        out += &wrap("not known: ", &clean(&format!("{node}: {reason}")), paragraph);
+        out += &wrap_paragraph("not known: ", &sanitize_line(&format!("{node}: {reason}")), wrap_width);
     }
-    let verdict = match causes.len() {
+    let conclusion = match causes.len() {
         0 if unknown.is_empty() => "nothing is slow here".to_owned(),
         0 => "nothing slow was found".to_owned(),
-        number => format!("{}, the first one first", count(number, "cause")),
+        number => format!("{}, the first one first", format_count(number, "cause")),
     };
-    out + &format!("{}: {verdict}\n", clean(cluster))
+    out + &format!("{}: {conclusion}\n", sanitize_line(cluster))
 }
 
-/// The same for programs, with the figures that it was judged by; described in docs/reference.md.
-pub fn slow_document(cluster: &str, causes: &[Finding], usage: &Usage) -> Value {
-    let told = causes.iter().map(|f| {
-        let title = f.id.and_then(catalogue::find).map(|entry| entry.title);
-        json!({ "id": f.id, "severity": f.severity, "host": f.subject, "title": title, "measured": f.message, "threshold": f.wanted, "fix": f.fix })
+/// Builds the JSON document of the causes of slowness, with the measurements behind them. It is described in docs/reference.md.
+pub fn slowness_json(cluster: &str, causes: &[Finding], usage: &ClusterUsage) -> Value {
+    let entries = causes.iter().map(|f| {
+        let title = f.id.and_then(catalogue::find_definition).map(|entry| entry.title);
+        json!({ "id": f.id, "severity": f.severity, "host": f.subject, "title": title, "measured": f.message, "threshold": f.expected, "fix": f.fix })
     });
-    json!({ "format": FORMAT, "cluster": cluster, "causes": told.collect::<Vec<_>>(), "unknown": usage.unknown, "usage": usage })
+    json!({ "format": JSON_FORMAT_VERSION, "cluster": cluster, "causes": entries.collect::<Vec<_>>(), "unknown": usage.unknown, "usage": usage })
 }
 
-fn finding_text(finding: &Finding, verbose: bool, width: usize) -> String {
+/// Renders one finding: its id and subject, the measured and the expected value, and the remedy. `verbose` adds why it matters.
+fn render_finding(finding: &Finding, verbose: bool, width: usize) -> String {
     let id = finding.id.unwrap_or(finding.rule);
-    let mut out = wrap("  ", &format!("{id} · {}", clean(&finding.subject)), width);
-    out += &wrap("    measured: ", &clean(&finding.message), width);
-    out += &wrap("    wanted: ", &clean(&finding.wanted), width);
-    out += &wrap("    fix: ", &clean(&finding.fix), width);
-    if let Some(entry) = catalogue::find(id).filter(|_| verbose) {
-        out += &wrap("    why: ", entry.why, width);
+    let mut out = wrap_paragraph("  ", &format!("{id} · {}", sanitize_line(&finding.subject)), width);
+    out += &wrap_paragraph("    measured: ", &sanitize_line(&finding.message), width);
+    out += &wrap_paragraph("    wanted: ", &sanitize_line(&finding.expected), width);
+    out += &wrap_paragraph("    fix: ", &sanitize_line(&finding.fix), width);
+    if let Some(entry) = catalogue::find_definition(id).filter(|_| verbose) {
+        out += &wrap_paragraph("    why: ", entry.why, width);
     }
     out
 }
 
-fn port_line(attempts: &[Attempt], verbose: bool) -> String {
+/// Returns one line with the numbers of port tests that gave the expected result, gave another one, or could not be run.
+fn summarize_port_tests(attempts: &[PortProbe], verbose: bool) -> String {
     if attempts.is_empty() {
         return "none could be tested".to_owned();
     }
-    let right = attempts.iter().filter(|a| a.as_expected() == Some(true)).count();
-    let wrong = attempts.iter().filter(|a| a.as_expected() == Some(false)).count();
-    let unknown = attempts.len() - right - wrong;
-    let mut text = format!("{right} of {} as expected", attempts.len());
-    if wrong > 0 {
-        text += &format!(", {wrong} NOT");
+    let passed = attempts.iter().filter(|a| a.is_as_expected() == Some(true)).count();
+    let failed = attempts.iter().filter(|a| a.is_as_expected() == Some(false)).count();
+    let unknown = attempts.len() - passed - failed;
+    let mut text = format!("{passed} of {} as expected", attempts.len());
+    if failed > 0 {
+        text += &format!(", {failed} NOT");
     }
     if unknown > 0 {
         text += &format!(", {unknown} cannot be tested now");
@@ -108,68 +129,81 @@ fn port_line(attempts: &[Attempt], verbose: bool) -> String {
     if verbose { text } else { text + " (-v lists them)" }
 }
 
-fn rows(attempts: &[Attempt]) -> Vec<Vec<Cell>> {
-    let row = |a: &Attempt| {
-        let tone = match a.as_expected() {
-            Some(true) => Tone::Good,
-            Some(false) => Tone::Bad,
-            None => Tone::Dim,
+/// Returns one table row for each port test.
+fn port_test_rows(attempts: &[PortProbe]) -> Vec<Vec<TableCell>> {
+    let row = |a: &PortProbe| {
+        let tone = match a.is_as_expected() {
+            Some(true) => CellTone::Good,
+            Some(false) => CellTone::Bad,
+            None => CellTone::Dim,
         };
         let expected = match &a.expected {
-            Expect::Open | Expect::InUse => "open".to_owned(),
-            Expect::Closed(why) => format!("closed: {why}"),
-            Expect::Either(why) => format!("?: {why}"),
+            ExpectedPortState::Open | ExpectedPortState::InUse => "open".to_owned(),
+            ExpectedPortState::Closed(why) => format!("closed: {why}"),
+            ExpectedPortState::Either(why) => format!("?: {why}"),
         };
-        let found = match (&a.expected, a.found) {
-            (Expect::InUse, _) => "in use",
-            (_, found) => found.map_or("not tried", Reach::words),
+        let found = match (&a.expected, a.actual) {
+            (ExpectedPortState::InUse, _) => "in use",
+            (_, found) => found.map_or("not tried", PortReachability::description),
         };
-        vec![plain(&a.from), plain(&a.to), plain(a.port.to_string()), plain(a.service), plain(expected), (found.to_owned(), tone)]
+        vec![
+            plain_cell(&a.from),
+            plain_cell(&a.to),
+            plain_cell(a.port.to_string()),
+            plain_cell(a.service),
+            plain_cell(expected),
+            (found.to_owned(), tone),
+        ]
     };
     attempts.iter().map(row).collect()
 }
 
-/// The document of `--format json`; described in docs/reference.md. `fixed` are nodes and what was done there before.
-pub fn document(cluster: &str, findings: &[Finding], attempts: &[Attempt], fixed: &[(String, String)]) -> Value {
+/// Builds the JSON document of `mfsctl doctor`, which is described in docs/reference.md. `fixed` lists the repairs that were made
+/// beforehand, as pairs of node and action.
+pub fn diagnosis_json(cluster: &str, findings: &[Finding], attempts: &[PortProbe], fixed: &[(String, String)]) -> Value {
     let count = |severity| findings.iter().filter(|f| f.severity == severity).count();
-    let told = findings.iter().filter(|f| f.severity > Severity::Ok).map(|f| {
-        let entry = f.id.and_then(catalogue::find);
+    let entries = findings.iter().filter(|f| f.severity > Severity::Ok).map(|f| {
+        let entry = f.id.and_then(catalogue::find_definition);
         json!({
             "id": f.id, "severity": f.severity, "host": f.subject, "rule": f.rule,
-            "title": entry.map(|e| e.title), "measured": f.message, "threshold": f.wanted,
-            "why": entry.map(|e| e.why), "fix": f.fix, "fixable": fixable(f),
+            "title": entry.map(|e| e.title), "measured": f.message, "threshold": f.expected,
+            "why": entry.map(|e| e.why), "fix": f.fix, "fixable": is_auto_fixable(f),
         })
     });
     let ports = attempts.iter().map(|a| {
         json!({
             "from": a.from, "to": a.to, "address": a.address, "port": a.port, "service": a.service,
-            "expected": a.expected, "found": a.found, "as_expected": a.as_expected(),
+            "expected": a.expected, "found": a.actual, "as_expected": a.is_as_expected(),
         })
     });
     let fixed = fixed.iter().map(|(node, action)| json!({ "node": node, "action": action }));
     json!({
-        "format": FORMAT, "cluster": cluster, "healthy": is_healthy(findings),
+        "format": JSON_FORMAT_VERSION, "cluster": cluster, "healthy": is_healthy(findings),
         "summary": {
             "critical": count(Severity::Critical), "warning": count(Severity::Warning),
             "notice": count(Severity::Notice), "ok": count(Severity::Ok),
         },
-        "findings": told.collect::<Vec<_>>(), "ports": ports.collect::<Vec<_>>(), "fixed": fixed.collect::<Vec<_>>(),
+        "findings": entries.collect::<Vec<_>>(), "ports": ports.collect::<Vec<_>>(), "fixed": fixed.collect::<Vec<_>>(),
     })
 }
 
-pub fn explained(entry: &Entry, width: usize) -> String {
-    let mut out = format!("{} ({})\n", entry.id, entry.severity.word());
-    out += &wrap("  ", entry.title, width.max(60));
-    out += &wrap("  why: ", entry.why, width.max(60));
-    out + &wrap("  fix: ", entry.fix, width.max(60))
+/// Renders the catalogue entry of a finding for `--explain`: its title, why it matters, and the remedy.
+pub fn render_finding_explanation(entry: &FindingDefinition, width: usize) -> String {
+    let mut out = format!("{} ({})\n", entry.id, entry.severity.as_str());
+    out += &wrap_paragraph("  ", entry.title, width.max(60));
+    out += &wrap_paragraph("  why: ", entry.why, width.max(60));
+    out + &wrap_paragraph("  fix: ", entry.fix, width.max(60))
 }
 
-pub fn listed(color: bool, width: Option<u16>) -> String {
+/// Renders all findings that mfsctl knows, one table for each group.
+pub fn render_finding_catalogue(color: bool, width: Option<u16>) -> String {
     let mut out = String::new();
     for (title, entries) in catalogue::GROUPS {
-        let row = |e: &&Entry| vec![plain(e.id), (e.severity.word().to_owned(), tone(e.severity)), plain(e.title)];
-        let rows: Vec<Vec<Cell>> = entries.iter().map(row).collect();
-        out += &render_within(title, &["id", "severity", "finding"], &rows, color, width);
+        let row = |e: &&FindingDefinition| {
+            vec![plain_cell(e.id), (e.severity.as_str().to_owned(), severity_tone(e.severity)), plain_cell(e.title)]
+        };
+        let rows: Vec<Vec<TableCell>> = entries.iter().map(row).collect();
+        out += &render_table_within(title, &["id", "severity", "finding"], &rows, color, width);
         out += "\n";
     }
     out.trim_end().to_owned() + "\n"

@@ -1,59 +1,71 @@
-//! `mfsctl ha status` for people and for programs: the layers of both masters side by side.
+//! Output of `mfsctl ha status`: the layers of the HA stack on both masters, side by side. The entry point is [`render_ha_status`].
 
 use serde_json::{Value, json};
 
-use super::format::clean;
-use super::status::{dash, headline, listed, unknown, word};
-use super::table::{Cell, Tone, named_row, render_within};
-use crate::fact::ha_report::{HaReport, Pause, Space, SpaceState, Vote};
-use crate::health::takeover::Layers;
+use super::format::sanitize_line;
+use super::status::{dash_cell, health_headline, render_findings, text_cell, unknown_cell};
+use super::table::{CellTone, TableCell, named_row, render_table_within};
+use crate::fact::ha_report::{HaReport, MetadataVolumeSpace, SpaceState, TimedSuspension, WitnessVoteState};
+use crate::health::ha_agent::NamedAgentReport;
 use crate::health::{Finding, Severity, is_healthy};
 use crate::inventory::model::Cluster;
 
-/// One layer: its name, and how a node's state of it reads.
-type Row = (&'static str, fn(&Cluster, &HaReport) -> Cell);
+/// One row of the table: the layer's name, and a function that renders its state on one master.
+type HaStatusRow = (&'static str, fn(&Cluster, &HaReport) -> TableCell);
 
-const ROWS: &[Row] = &[
-    ("requested role", |_, r| word(&r.wish, if matches!(r.wish.as_str(), "master" | "backup") { Tone::Plain } else { Tone::Warn })),
-    ("keepalived", |_, r| unit(&r.keepalived)),
-    ("worker", |_, r| if r.busy { word("busy: a change is in progress", Tone::Warn) } else { unit(&r.worker) }),
-    ("agent", |_, r| unit(&r.agent)),
-    ("DRBD role", |_, r| word(&r.role, if r.role == "Primary" { Tone::Good } else { Tone::Plain })),
+const ROWS: &[HaStatusRow] = &[
+    ("requested role", |_, r| {
+        text_cell(
+            &r.requested_role,
+            if matches!(r.requested_role.as_str(), "master" | "backup") { CellTone::Plain } else { CellTone::Warn },
+        )
+    }),
+    ("keepalived", |_, r| unit_state_cell(&r.keepalived)),
+    ("worker", |_, r| if r.busy { text_cell("busy: a change is in progress", CellTone::Warn) } else { unit_state_cell(&r.worker) }),
+    ("agent", |_, r| unit_state_cell(&r.agent)),
+    ("DRBD role", |_, r| text_cell(&r.role, if r.role == "Primary" { CellTone::Good } else { CellTone::Plain })),
     ("connection", |_, r| match r.lost_seconds {
-        Some(seconds) => word(format!("{} for {seconds} s", r.connection), Tone::Bad),
-        None => word(&r.connection, if r.connection == "Connected" { Tone::Good } else { Tone::Bad }),
+        Some(seconds) => text_cell(format!("{} for {seconds} s", r.connection), CellTone::Bad),
+        None => text_cell(&r.connection, if r.connection == "Connected" { CellTone::Good } else { CellTone::Bad }),
     }),
     ("disk / peer's", |_, r| {
         let good = r.disk == "UpToDate" && r.peer_disk == "UpToDate";
-        word(format!("{} / {}", r.disk, r.peer_disk), if good { Tone::Good } else { Tone::Bad })
+        text_cell(format!("{} / {}", r.disk, r.peer_disk), if good { CellTone::Good } else { CellTone::Bad })
     }),
-    ("volume", |_, r| part(r, r.mounted, "mounted", "not mounted")),
-    ("space", |_, r| r.space.as_ref().map_or_else(dash, space)),
-    ("mfsmaster", |_, r| if r.restarting { word("is being restarted", Tone::Warn) } else { word(&r.master, Tone::Plain) }),
-    ("clients' port", |_, r| part(r, r.listening, "listens", "closed")),
-    ("virtual address", |_, r| part(r, r.vip, "here", "not here")),
+    ("volume", |_, r| primary_resource_cell(r, r.mounted, "mounted", "not mounted")),
+    ("space", |_, r| r.space.as_ref().map_or_else(dash_cell, volume_space_cell)),
+    (
+        "mfsmaster",
+        |_, r| if r.restarting { text_cell("is being restarted", CellTone::Warn) } else { text_cell(&r.master, CellTone::Plain) },
+    ),
+    ("clients' port", |_, r| primary_resource_cell(r, r.listening, "listens", "closed")),
+    ("virtual address", |_, r| primary_resource_cell(r, r.vip, "here", "not here")),
     ("health", |_, r| match r.healthy {
-        Some(true) => word("healthy", Tone::Good),
-        Some(false) => word(format!("NOT HEALTHY: {}", r.why), Tone::Bad),
-        None => word("not known", Tone::Bad),
+        Some(true) => text_cell("healthy", CellTone::Good),
+        Some(false) => text_cell(format!("NOT HEALTHY: {}", r.unhealthy_reason), CellTone::Bad),
+        None => text_cell("not known", CellTone::Bad),
     }),
-    ("fault", |_, r| pause(r.fault.as_ref())),
-    ("hold", |_, r| pause(r.hold.as_ref())),
-    ("holds the votes", |_, r| if r.holding { word("yes", Tone::Warn) } else { word("no", Tone::Plain) }),
-    ("witnesses", |c, r| word(witnesses(c, r), Tone::Plain)),
+    ("fault", |_, r| pause_cell(r.fault.as_ref())),
+    ("hold", |_, r| pause_cell(r.hold.as_ref())),
+    ("holds the votes", |_, r| if r.holds_votes { text_cell("yes", CellTone::Warn) } else { text_cell("no", CellTone::Plain) }),
+    ("witnesses", |c, r| text_cell(format_witness_votes(c, r), CellTone::Plain)),
 ];
 
-pub fn render(cluster: &Cluster, layers: &[Layers], findings: &[Finding], color: bool, width: Option<u16>) -> String {
+/// Renders a table with a column for each master and a row for each layer of the HA stack, followed by the findings.
+pub fn render_ha_status(cluster: &Cluster, layers: &[NamedAgentReport], findings: &[Finding], color: bool, width: Option<u16>) -> String {
     let width = width.map(|w| w.max(60));
     let mut headers = vec!["layer"];
     headers.extend(layers.iter().map(|(node, _)| node.as_str()));
-    let row = |(name, read): &Row| named_row(name, layers.iter().map(|(_, r)| r.as_ref().map_or_else(|_| unknown(), |r| read(cluster, r))));
-    let rows: Vec<Vec<Cell>> = ROWS.iter().map(row).collect();
-    let title = format!("{}: takeover {}", clean(&cluster.name), headline(findings));
-    render_within(&title, &headers, &rows, color, width) + &listed(findings, color, usize::from(width.unwrap_or(100)))
+    let row = |(name, read): &HaStatusRow| {
+        named_row(name, layers.iter().map(|(_, r)| r.as_ref().map_or_else(|_| unknown_cell(), |r| read(cluster, r))))
+    };
+    let rows: Vec<Vec<TableCell>> = ROWS.iter().map(row).collect();
+    let title = format!("{}: takeover {}", sanitize_line(&cluster.name), health_headline(findings));
+    render_table_within(&title, &headers, &rows, color, width) + &render_findings(findings, color, usize::from(width.unwrap_or(100)))
 }
 
-pub fn document(cluster: &Cluster, layers: &[Layers], findings: &[Finding]) -> Value {
+/// Builds the JSON document of `mfsctl ha status`.
+pub fn ha_status_json(cluster: &Cluster, layers: &[NamedAgentReport], findings: &[Finding]) -> Value {
     let nodes: Vec<Value> = layers
         .iter()
         .map(|(node, r)| match r {
@@ -61,36 +73,40 @@ pub fn document(cluster: &Cluster, layers: &[Layers], findings: &[Finding]) -> V
             Err(reason) => json!({ "node": node, "reachable": false, "reason": reason.to_string() }),
         })
         .collect();
-    let told: Vec<&Finding> = findings.iter().filter(|f| f.severity > Severity::Ok).collect();
-    json!({ "format": 1, "cluster": cluster.name, "healthy": is_healthy(findings), "nodes": nodes, "findings": told })
+    let problems: Vec<&Finding> = findings.iter().filter(|f| f.severity > Severity::Ok).collect();
+    json!({ "format": 1, "cluster": cluster.name, "healthy": is_healthy(findings), "nodes": nodes, "findings": problems })
 }
 
-fn unit(state: &str) -> Cell {
-    word(state, if state == "active" { Tone::Good } else { Tone::Bad })
+/// Returns the cell for a systemd unit's state. Any state but `active` is marked as bad.
+fn unit_state_cell(state: &str) -> TableCell {
+    text_cell(state, if state == "active" { CellTone::Good } else { CellTone::Bad })
 }
 
-/// A thing the active node has and the standby has not.
-fn part(report: &HaReport, has: bool, yes: &str, no: &str) -> Cell {
-    let right = has == (report.role == "Primary") || report.busy;
-    word(if has { yes } else { no }, if right { Tone::Plain } else { Tone::Bad })
+/// Returns the cell for a resource that only the DRBD Primary should have. A mismatch is marked as bad unless a role change is in progress.
+fn primary_resource_cell(report: &HaReport, present: bool, yes: &str, no: &str) -> TableCell {
+    let consistent = present == (report.role == "Primary") || report.busy;
+    text_cell(if present { yes } else { no }, if consistent { CellTone::Plain } else { CellTone::Bad })
 }
 
-fn space(space: &Space) -> Cell {
+/// Returns the cell for the metadata volume's free space, marked if it is low or full.
+fn volume_space_cell(space: &MetadataVolumeSpace) -> TableCell {
     let tone = match space.state {
-        SpaceState::Ok => Tone::Plain,
-        SpaceState::Low => Tone::Warn,
-        SpaceState::Full => Tone::Bad,
+        SpaceState::Ok => CellTone::Plain,
+        SpaceState::Low => CellTone::Warn,
+        SpaceState::Full => CellTone::Bad,
     };
-    word(space.words(), tone)
+    text_cell(space.describe(), tone)
 }
 
-fn pause(pause: Option<&Pause>) -> Cell {
-    let Some(pause) = pause else { return word("none", Tone::Plain) };
-    let by = if pause.by.is_empty() { String::new() } else { format!(", by {}", pause.by) };
-    word(format!("{} left{by}: {}", pause.remaining(), pause.why), Tone::Warn)
+/// Returns the cell for a hold or a fault: the remaining time, who set it and why, or `none`.
+fn pause_cell(pause: Option<&TimedSuspension>) -> TableCell {
+    let Some(pause) = pause else { return text_cell("none", CellTone::Plain) };
+    let by = if pause.set_by.is_empty() { String::new() } else { format!(", by {}", pause.set_by) };
+    text_cell(format!("{} left{by}: {}", pause.format_remaining(), pause.reason), CellTone::Warn)
 }
 
-fn witnesses(cluster: &Cluster, report: &HaReport) -> String {
+/// Lists each witness with the state of its vote as one master sees it: free, held by a master, or silent.
+fn format_witness_votes(cluster: &Cluster, report: &HaReport) -> String {
     let Some(votes) = &report.votes else { return "another query is running".to_owned() };
     if votes.is_empty() {
         return "none".to_owned();
@@ -98,33 +114,33 @@ fn witnesses(cluster: &Cluster, report: &HaReport) -> String {
     let name = |address: &std::net::Ipv4Addr| {
         cluster.nodes.iter().find(|n| n.address == *address).map_or_else(|| address.to_string(), |n| n.name.clone())
     };
-    let told = votes.iter().map(|(address, vote)| {
+    let entries = votes.iter().map(|(address, vote)| {
         let vote = match vote {
-            Vote::Free => "free".to_owned(),
-            Vote::Held(holder) => format!("held by {holder}"),
-            Vote::Silent => "SILENT".to_owned(),
+            WitnessVoteState::Free => "free".to_owned(),
+            WitnessVoteState::Held(holder) => format!("held by {holder}"),
+            WitnessVoteState::Silent => "SILENT".to_owned(),
         };
         format!("{}: {vote}", name(address))
     });
-    told.collect::<Vec<_>>().join(", ")
+    entries.collect::<Vec<_>>().join(", ")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fact::ha_report::parse;
-    use crate::health::takeover::judge;
+    use crate::fact::ha_report::parse_ha_report;
+    use crate::health::ha_agent::evaluate_agent_reports;
 
     #[test]
-    fn both_side_by_side_with_what_contradicts() {
-        let cluster = crate::step::testing::cluster();
-        let active = parse(include_str!("../../tests/fixtures/ha/report-active.txt")).unwrap();
-        let unfit = parse(include_str!("../../tests/fixtures/ha/report-unfit.txt")).unwrap();
+    fn both_masters_are_shown_side_by_side_with_findings() {
+        let cluster = crate::step::testing::reference_cluster();
+        let active = parse_ha_report(include_str!("../../tests/fixtures/ha/report-active.txt")).unwrap();
+        let unfit = parse_ha_report(include_str!("../../tests/fixtures/ha/report-unfit.txt")).unwrap();
         let layers = [("m1".to_owned(), Ok(active)), ("m2".to_owned(), Ok(unfit))];
-        insta::assert_snapshot!("layers", render(&cluster, &layers, &judge(&layers), false, Some(110)));
-        let document = document(&cluster, &layers, &judge(&layers));
+        insta::assert_snapshot!("layers", render_ha_status(&cluster, &layers, &evaluate_agent_reports(&layers), false, Some(110)));
+        let document = ha_status_json(&cluster, &layers, &evaluate_agent_reports(&layers));
         assert_eq!((&document["healthy"], &document["nodes"][0]["layers"]["hold"]["by"]), (&json!(false), &json!("ann@desk")));
         let lost = [("m1".to_owned(), Err(crate::fact::ha_report::AgentQueryError::Failed("unreachable".to_owned())))];
-        assert!(render(&cluster, &lost, &judge(&lost), false, None).contains('?'));
+        assert!(render_ha_status(&cluster, &lost, &evaluate_agent_reports(&lost), false, None).contains('?'));
     }
 }

@@ -1,11 +1,14 @@
+//! Tests of the Prometheus output, and of the dashboard and alert rules that depend on it.
+
 use std::collections::BTreeSet;
 
 use super::*;
-use crate::health::testing::healthy;
-use crate::health::{MasterAnswer, judge};
+use crate::health::testing::healthy_report;
+use crate::health::{MasterQueryResult, evaluate_health};
 
-/// Reads the format as a scraper does: each family once, with help and type before its samples; no series twice.
-fn series(text: &str) -> BTreeSet<String> {
+/// Parses metrics text as a scraper does and returns its series. Asserts that each family appears once, with help and type before its
+/// samples, and that no series is repeated.
+fn parse_series(text: &str) -> BTreeSet<String> {
     let (mut families, mut series) = (BTreeSet::new(), BTreeSet::new());
     let mut family = "";
     for line in text.lines() {
@@ -27,27 +30,27 @@ fn series(text: &str) -> BTreeSet<String> {
     series
 }
 
-/// One that a scraper can read.
-fn page(report: &ClusterReport) -> String {
-    let text = render(report, &judge(report));
-    series(&text);
+/// Renders the metrics of `report`, and asserts that a scraper can parse them.
+fn render_valid_metrics(report: &ClusterReport) -> String {
+    let text = render_metrics(report, &evaluate_health(report));
+    parse_series(&text);
     text
 }
 
 #[test]
 fn a_healthy_cluster() {
-    let text = page(&healthy());
+    let text = render_valid_metrics(&healthy_report());
     insta::assert_snapshot!(text);
 }
 
 #[test]
-fn what_is_not_known_has_no_sample() {
-    let mut report = healthy();
-    report.lose("node2");
-    report.lose("node7");
-    report.master = MasterAnswer::silent("connection refused");
-    let text = page(&report);
-    let series = series(&text);
+fn unknown_values_have_no_sample() {
+    let mut report = healthy_report();
+    report.make_unreachable("node2");
+    report.make_unreachable("node7");
+    report.master = MasterQueryResult::silent("connection refused");
+    let text = render_valid_metrics(&report);
+    let series = parse_series(&text);
     let of = |name: &str| series.iter().filter(|s| s.starts_with(&format!("{name}{{"))).count();
     assert_eq!((of("mfs_node_reachable"), of("mfs_vip_present"), of("mfs_drbd_primary"), of("mfs_mount_up")), (8, 1, 1, 2));
     assert_eq!((of("mfs_chunks_missing"), of("mfs_metadata_version"), of("mfs_metalogger_connected")), (0, 0, 0));
@@ -56,57 +59,65 @@ fn what_is_not_known_has_no_sample() {
 }
 
 #[test]
-fn labels_cannot_break_out() {
-    let mut report = healthy();
+fn label_values_are_escaped() {
+    let mut report = healthy_report();
     report.node_mut("node3").disks.as_mut().unwrap()[0].path = "/a\"} 1\nevil{x=\"\\".to_owned();
-    let text = page(&report);
+    let text = render_valid_metrics(&report);
     assert!(text.contains(r#"path="/a\"} 1\nevil{x=\"\\"} 1"#), "{text}");
 }
 
 #[test]
 fn findings_of_one_rule_and_subject_are_one_series() {
-    let mut report = healthy();
+    let mut report = healthy_report();
     let disks = report.node_mut("node3").disks.as_mut().unwrap();
     disks.push(disks[0].clone());
     disks.iter_mut().for_each(|d| d.damaged = true);
     disks[1].path = "/mnt/mfs2/".to_owned();
-    let text = page(&report);
+    let text = render_valid_metrics(&report);
     assert!(text.contains("rule=\"disks\",severity=\"critical\",subject=\"node3\"} 2"), "{text}");
 }
 
 #[test]
-fn the_exporters_own_figures() {
-    let own = exporter::Own { cluster: "a\"b".into(), age: Some(1.5), time: Some(1e9), took: None, gathers: 3, interval: 60.0 };
-    let text = exporter::render(&own);
+fn exporter_renders_its_own_statistics() {
+    let stats = exporter::ExporterStats {
+        cluster: "a\"b".into(),
+        snapshot_age: Some(1.5),
+        snapshot_time: Some(1e9),
+        collection_duration: None,
+        collections: 3,
+        interval: 60.0,
+    };
+    let text = exporter::render_exporter_metrics(&stats);
     assert!(text.contains("# TYPE mfs_exporter_gathers_total counter\nmfs_exporter_gathers_total{cluster=\"a\\\"b\"} 3\n"), "{text}");
     assert!(text.contains("mfs_exporter_snapshot_age_seconds{cluster=\"a\\\"b\"} 1.5\n") && !text.contains("gather_duration"), "{text}");
 }
 
-/// Every name that stands in the source of the metrics.
-fn declared() -> BTreeSet<String> {
+/// Returns every metric name that appears in the source code of the metrics.
+fn declared_metric_names() -> BTreeSet<String> {
     let source = concat!(include_str!("metrics.rs"), include_str!("metrics/exporter.rs"));
-    source.split('"').filter(|part| is_name(part)).map(str::to_owned).collect()
+    source.split('"').filter(|part| is_metric_name(part)).map(str::to_owned).collect()
 }
 
-fn is_name(word: &str) -> bool {
+fn is_metric_name(word: &str) -> bool {
     word.strip_prefix("mfs_").is_some_and(|rest| rest.chars().all(|c| c.is_ascii_lowercase() || c == '_' || c.is_ascii_digit()))
 }
 
-/// The metrics an expression names.
-fn named(expression: &str) -> Vec<String> {
+/// Returns the metric names that a PromQL expression uses.
+fn metric_names_in(expression: &str) -> Vec<String> {
     let words = expression.split(|c: char| !(c.is_ascii_alphanumeric() || c == '_'));
-    words.filter(|w| is_name(w)).map(str::to_owned).collect()
+    words.filter(|w| is_metric_name(w)).map(str::to_owned).collect()
 }
 
 #[test]
-fn the_shipped_dashboard_and_rules_name_only_metrics_there_are() {
-    let declared = declared();
-    let emitted: BTreeSet<String> = series(&page(&healthy())).iter().map(|s| s.split('{').next().unwrap().to_owned()).collect();
+fn shipped_dashboard_and_rules_use_only_existing_metrics() {
+    let declared = declared_metric_names();
+    let emitted: BTreeSet<String> =
+        parse_series(&render_valid_metrics(&healthy_report())).iter().map(|s| s.split('{').next().unwrap().to_owned()).collect();
     assert!(emitted.len() > 40 && emitted.is_subset(&declared), "{:?}", emitted.difference(&declared).collect::<Vec<_>>());
 
     let dashboard: serde_json::Value = serde_json::from_str(include_str!("../../monitoring/grafana/mfsctl.json")).unwrap();
     let panels = dashboard["panels"].as_array().unwrap();
-    // Of a time range they show the last value, however long ago the exporter ended.
+    // With a range query these panels would show the last value, however long ago the exporter stopped.
     for panel in panels.iter().filter(|p| matches!(p["type"].as_str(), Some("stat" | "bargauge" | "table"))) {
         assert!(panel["targets"].as_array().unwrap().iter().all(|t| t["instant"] == true), "{}", panel["title"]);
     }
@@ -116,8 +127,8 @@ fn the_shipped_dashboard_and_rules_name_only_metrics_there_are() {
         .extend(dashboard["templating"]["list"].as_array().unwrap().iter().filter_map(|v| Some(v["definition"].as_str()?.to_owned())));
     let ids: BTreeSet<u64> = panels.iter().map(|p| p["id"].as_u64().unwrap()).collect();
     assert_eq!(ids.len(), panels.len(), "ids of panels are unique");
-    let shown: BTreeSet<String> = expressions.iter().flat_map(|e| named(e)).collect();
-    assert!(expressions.iter().all(|e| !named(e).is_empty()) && shown.len() > 30, "{shown:?}");
+    let shown: BTreeSet<String> = expressions.iter().flat_map(|e| metric_names_in(e)).collect();
+    assert!(expressions.iter().all(|e| !metric_names_in(e).is_empty()) && shown.len() > 30, "{shown:?}");
 
     let rules: serde_yaml::Value = serde_yaml::from_str(include_str!("../../monitoring/prometheus/mfsctl.rules.yml")).unwrap();
     let rules = rules["groups"][0]["rules"].as_sequence().unwrap();
@@ -129,10 +140,10 @@ fn the_shipped_dashboard_and_rules_name_only_metrics_there_are() {
         assert!(matches!(rule["labels"]["severity"].as_str(), Some("critical" | "warning")), "{name}");
         assert!(rule["annotations"]["summary"].as_str().is_some_and(|s| !s.is_empty()), "{name}");
         let expression = rule["expr"].as_str().unwrap();
-        let used = named(expression);
-        // Two exporters, or one beside the node exporter's file, look at different times.
+        let used = metric_names_in(expression);
+        // Two exporters, or one exporter and a textfile, collect at different times.
         assert!(!expression.contains("sum by (cluster)"), "{name}: nodes are summed within one exporter");
-        // That of the node exporter's file, when nobody writes it any more.
+        // `MfsctlFileOld` uses a metric of the node exporter, to detect that the textfile is no longer written.
         assert!(!used.is_empty() || name == "MfsctlFileOld", "{name}");
         if used.iter().any(|metric| metric == "mfs_master_up" || metric == "mfs_vip_present") {
             assert_eq!(rule["for"].as_str(), Some("2m"), "{name}: a gathering in a takeover is shown for a minute and longer");

@@ -1,4 +1,7 @@
-//! The only printer: stdout is data, stderr is talk.
+//! All output of mfsctl. Data goes to standard output, and messages for the operator go to standard error. Start with [`print_data`],
+//! [`print_json`] and [`print_message`].
+//!
+//! Most submodules render the result of one command, as text for the operator and as a JSON document.
 
 pub mod adopt;
 pub mod backup;
@@ -9,7 +12,6 @@ pub mod doctor;
 pub mod drill;
 pub mod files;
 pub mod format;
-pub mod gate;
 pub mod ha;
 pub mod logs;
 pub mod manual;
@@ -21,6 +23,7 @@ pub mod ok_to_stop;
 mod output;
 pub mod pager;
 pub mod plan;
+pub mod preflight;
 pub mod redact;
 pub mod restore;
 pub mod split_brain;
@@ -31,4 +34,7 @@ pub mod tenants;
 pub mod top;
 pub mod watch;
 
-pub use output::{bytes, data, end, flow, hold_document, json, owe_document, raw_talk, say, text};
+pub use output::{
+    enable_json_mode, finish_output, print_data, print_human_text, print_json, print_message, print_raw_stderr, require_json_document,
+    stream_bytes, stream_text,
+};

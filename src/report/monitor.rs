@@ -1,4 +1,4 @@
-//! Events become bars on a terminal and plain lines elsewhere; one place decides.
+//! Shows the engine's events as progress bars on a terminal, and as plain lines elsewhere. The entry point is [`ProgressMonitor`].
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -7,225 +7,241 @@ use std::time::{Duration, Instant};
 use indexmap::IndexSet;
 use indicatif::{MultiProgress, ProgressBar, ProgressStyle};
 
-use super::format::clean_lines;
-use super::mask::Masker;
-use super::say;
-use crate::engine::event::{Event, EventKind};
-use crate::step::Progress;
+use super::format::sanitize_lines;
+use super::mask::SecretMasker;
+use super::print_message;
+use crate::engine::event::{EngineEvent, EngineEventKind};
+use crate::step::ActionProgress;
 
-/// Shortest time between two plain lines about a long action.
-const EVERY: Duration = Duration::from_secs(5);
-/// The longest, for what takes hours: the log of a nightly job shows that it goes on, and can still be read.
-const SELDOM: Duration = Duration::from_secs(300);
-/// Stands in the place of a node where all are waited for.
-const CLUSTER: &str = "cluster";
-/// Most pieces of advice at the end of a run: it has to fit on a screen.
-const MOST_ADVICE: usize = 4;
+/// Shortest interval between two plain progress lines about a long action.
+const MIN_LINE_INTERVAL: Duration = Duration::from_secs(5);
+/// Longest interval between two plain progress lines. The log of a nightly job that takes hours shows progress and remains readable.
+const MAX_LINE_INTERVAL: Duration = Duration::from_secs(300);
+/// Shown in place of a node's name when the whole command is waiting.
+const CLUSTER_LABEL: &str = "cluster";
+/// Maximum number of hints at the end of a run, so that they fit on a screen.
+const MAX_HINTS: usize = 4;
 
-/// The bars that are on the terminal: whatever else is printed takes them away first.
-static ON_SCREEN: Mutex<Weak<Mutex<Shown>>> = Mutex::new(Weak::new());
+/// The progress bars that are on the terminal. All other output clears them first.
+static ACTIVE_DISPLAY: Mutex<Weak<Mutex<ProgressDisplay>>> = Mutex::new(Weak::new());
 
-/// Takes the bars away; the next event brings them back. Only what goes on without a word after a wait calls it itself.
-pub fn clear() {
-    let shown = ON_SCREEN.lock().unwrap_or_else(PoisonError::into_inner).upgrade();
-    if let Some(shown) = shown
-        && let Shown::Bars { all, each } = &mut *shown.lock().unwrap_or_else(PoisonError::into_inner)
+/// Removes the progress bars from the terminal; the next event draws them again.
+///
+/// All printing does this implicitly, so only code that continues silently after a wait needs to call it.
+pub fn clear_progress_bars() {
+    let display = ACTIVE_DISPLAY.lock().unwrap_or_else(PoisonError::into_inner).upgrade();
+    if let Some(display) = display
+        && let ProgressDisplay::Bars { multi, bars } = &mut *display.lock().unwrap_or_else(PoisonError::into_inner)
     {
-        // The last line of a finished bar that is only dropped stays.
-        each.values().for_each(ProgressBar::finish_and_clear);
-        each.clear();
-        let _ = all.clear();
+        // A finished bar that is merely dropped would leave its last line on the terminal.
+        bars.values().for_each(ProgressBar::finish_and_clear);
+        bars.clear();
+        let _ = multi.clear();
     }
 }
 
 /// Hides the progress bars while `write` writes to standard error, and then draws them again below its text.
 pub(super) fn suspend_bars(write: impl FnOnce()) {
-    let Some(shown) = ON_SCREEN.lock().unwrap_or_else(PoisonError::into_inner).upgrade() else { return write() };
-    match &*shown.lock().unwrap_or_else(PoisonError::into_inner) {
-        Shown::Bars { all, .. } => all.suspend(write),
-        Shown::Lines { .. } => write(),
+    let Some(display) = ACTIVE_DISPLAY.lock().unwrap_or_else(PoisonError::into_inner).upgrade() else { return write() };
+    match &*display.lock().unwrap_or_else(PoisonError::into_inner) {
+        ProgressDisplay::Bars { multi, .. } => multi.suspend(write),
+        ProgressDisplay::Lines { .. } => write(),
     }
 }
 
-pub struct Monitor {
-    begin: Instant,
+/// Shows the progress of a command on each node, with secrets masked, and collects hints about unreachable hosts.
+pub struct ProgressMonitor {
+    started: Instant,
     verbose: u8,
-    masker: Masker,
-    width: usize,
-    shown: Arc<Mutex<Shown>>,
-    /// What to do about hosts that could not be reached, by name.
-    advice: Mutex<BTreeMap<String, String>>,
+    masker: SecretMasker,
+    name_width: usize,
+    display: Arc<Mutex<ProgressDisplay>>,
+    /// Hints about hosts that could not be reached, by node name.
+    hints: Mutex<BTreeMap<String, String>>,
 }
 
-enum Shown {
-    Bars { all: MultiProgress, each: BTreeMap<String, ProgressBar> },
-    Lines { last: BTreeMap<String, Line> },
+/// How progress is shown: one bar per node on a terminal, or rate-limited plain lines.
+enum ProgressDisplay {
+    Bars { multi: MultiProgress, bars: BTreeMap<String, ProgressBar> },
+    Lines { last: BTreeMap<String, LastProgressLine> },
 }
 
-/// The last plain line about a long action of a node.
-struct Line {
+/// The last plain progress line that was printed for a node.
+struct LastProgressLine {
     title: String,
-    /// When the first one with this title came.
-    begun: Instant,
-    at: Instant,
+    /// When the first line with this title was printed.
+    first_printed: Instant,
+    last_printed: Instant,
 }
 
-/// Time between two plain lines about what has taken so long already.
-fn pace(taken: Duration) -> Duration {
-    (taken / 10).clamp(EVERY, SELDOM)
+/// Returns the interval between two plain progress lines about an action that has run for `elapsed`: a tenth of that time, within fixed
+/// bounds.
+fn progress_line_interval(elapsed: Duration) -> Duration {
+    (elapsed / 10).clamp(MIN_LINE_INTERVAL, MAX_LINE_INTERVAL)
 }
 
-impl Monitor {
-    /// Bars when `interactive`, else lines. Names are padded to the longest of `nodes`.
-    pub fn new<'a>(interactive: bool, verbose: u8, masker: Masker, nodes: impl Iterator<Item = &'a str>) -> Self {
+impl ProgressMonitor {
+    /// Creates a monitor that shows bars if `interactive`, and plain lines otherwise. Node names are padded to the longest of `nodes`.
+    pub fn new<'a>(interactive: bool, verbose: u8, masker: SecretMasker, nodes: impl Iterator<Item = &'a str>) -> Self {
         let width = nodes.map(str::len).max().unwrap_or(0);
-        let shown = if interactive {
-            Shown::Bars { all: MultiProgress::new(), each: BTreeMap::new() }
+        let display = if interactive {
+            ProgressDisplay::Bars { multi: MultiProgress::new(), bars: BTreeMap::new() }
         } else {
-            Shown::Lines { last: BTreeMap::new() }
+            ProgressDisplay::Lines { last: BTreeMap::new() }
         };
-        let shown = Arc::new(Mutex::new(shown));
+        let display = Arc::new(Mutex::new(display));
         if interactive {
-            *ON_SCREEN.lock().unwrap_or_else(PoisonError::into_inner) = Arc::downgrade(&shown);
+            *ACTIVE_DISPLAY.lock().unwrap_or_else(PoisonError::into_inner) = Arc::downgrade(&display);
         }
-        Self { begin: Instant::now(), verbose, masker, width, shown, advice: Mutex::default() }
+        Self { started: Instant::now(), verbose, masker, name_width: width, display, hints: Mutex::default() }
     }
 
-    pub fn show(&self, event: &Event) {
-        if let EventKind::Advice(hint) = &event.what {
-            self.advice.lock().unwrap_or_else(PoisonError::into_inner).insert(event.node.clone(), hint.clone());
+    /// Shows one event. An event that carries a hint is only stored, for [`ProgressMonitor::hints_for`].
+    pub fn show_event(&self, event: &EngineEvent) {
+        if let EngineEventKind::Hint(hint) = &event.kind {
+            self.hints.lock().unwrap_or_else(PoisonError::into_inner).insert(event.node.clone(), hint.clone());
             return;
         }
-        let mut shown = self.shown.lock().unwrap_or_else(PoisonError::into_inner);
-        match &mut *shown {
-            Shown::Bars { all, each } => self.bar(all, each, event),
-            Shown::Lines { last } => self.line(last, event),
+        let mut display = self.display.lock().unwrap_or_else(PoisonError::into_inner);
+        match &mut *display {
+            ProgressDisplay::Bars { multi, bars } => self.update_bar(multi, bars, event),
+            ProgressDisplay::Lines { last } => self.print_plain_line(last, event),
         }
     }
 
-    /// Shows how far a node is with something.
-    pub fn progress(&self, node: &str, title: &str, fraction: f64, note: String) {
-        let progress = Progress { fraction: Some(fraction), note };
-        self.show(&Event { node: node.to_owned(), what: EventKind::Progress { title: title.to_owned(), progress } });
+    /// Shows that `node` has completed `fraction` (0 to 1) of the task `title`.
+    pub fn show_progress(&self, node: &str, title: &str, fraction: f64, note: String) {
+        let progress = ActionProgress { fraction: Some(fraction), note };
+        self.show_event(&EngineEvent { node: node.to_owned(), kind: EngineEventKind::Progress { title: title.to_owned(), progress } });
     }
 
-    /// Shows until when the whole command waits, and how that is now.
-    pub fn waits(&self, until: &str, now: &str) {
-        let now = now.lines().next().unwrap_or_default().to_owned();
-        self.show(&Event { node: CLUSTER.to_owned(), what: EventKind::Awaiting { until: until.to_owned(), now } });
+    /// Shows that the whole command is waiting for `condition`, with the first line of `current_state`.
+    pub fn show_waiting(&self, condition: &str, current_state: &str) {
+        let current_state = current_state.lines().next().unwrap_or_default().to_owned();
+        self.show_event(&EngineEvent {
+            node: CLUSTER_LABEL.to_owned(),
+            kind: EngineEventKind::Awaiting { until: condition.to_owned(), now: current_state },
+        });
     }
 
-    /// What to do about those of these hosts that could not be reached, each advice once.
-    pub fn advice<'n>(&self, nodes: impl Iterator<Item = &'n str>) -> Vec<String> {
-        let all = self.advice.lock().unwrap_or_else(PoisonError::into_inner);
-        let hints: IndexSet<&String> = nodes.filter_map(|node| all.get(node)).collect();
-        hints.into_iter().take(MOST_ADVICE).cloned().collect()
+    /// Returns the stored hints for those of `nodes` that could not be reached, without duplicates and at most `MAX_HINTS`.
+    pub fn hints_for<'n>(&self, nodes: impl Iterator<Item = &'n str>) -> Vec<String> {
+        let by_node = self.hints.lock().unwrap_or_else(PoisonError::into_inner);
+        let hints: IndexSet<&String> = nodes.filter_map(|node| by_node.get(node)).collect();
+        hints.into_iter().take(MAX_HINTS).cloned().collect()
     }
 
-    /// Says one line of the command's own, above the bars.
-    pub fn note(&self, text: &str) {
-        match &*self.shown.lock().unwrap_or_else(PoisonError::into_inner) {
-            Shown::Bars { all, .. } => drop(all.println(self.fit(text))),
-            Shown::Lines { .. } => say(&self.fit(text)),
+    /// Prints a message of the command itself on standard error, above the bars and with secrets masked.
+    pub fn print_note(&self, text: &str) {
+        match &*self.display.lock().unwrap_or_else(PoisonError::into_inner) {
+            ProgressDisplay::Bars { multi, .. } => drop(multi.println(self.mask_and_sanitize(text))),
+            ProgressDisplay::Lines { .. } => print_message(&self.mask_and_sanitize(text)),
         }
     }
 
-    /// Whether the last plain line of any node has this title.
+    /// Returns whether the last plain progress line of any node has this title.
     #[cfg(test)]
     pub fn has_line(&self, title: &str) -> bool {
-        let shown = self.shown.lock().unwrap_or_else(PoisonError::into_inner);
-        matches!(&*shown, Shown::Lines { last } if last.values().any(|line| line.title == title))
+        let display = self.display.lock().unwrap_or_else(PoisonError::into_inner);
+        matches!(&*display, ProgressDisplay::Lines { last } if last.values().any(|line| line.title == title))
     }
 
-    /// A text with parts from nodes, fit for the terminal and for everybody's eyes.
-    fn fit(&self, text: &str) -> String {
-        clean_lines(&self.masker.mask(text))
+    /// Masks secrets and control characters in text that may come from a node.
+    fn mask_and_sanitize(&self, text: &str) -> String {
+        sanitize_lines(&self.masker.mask(text))
     }
 
-    fn text(&self, event: &Event, text: &str) -> String {
-        let seconds = self.begin.elapsed().as_secs_f64();
-        self.fit(&format!("{seconds:6.1}s {:width$}  {text}", event.node, width = self.width))
+    /// Prefixes `text` with the elapsed time and the event's node, and masks and sanitizes the result.
+    fn format_event_line(&self, event: &EngineEvent, text: &str) -> String {
+        let seconds = self.started.elapsed().as_secs_f64();
+        self.mask_and_sanitize(&format!("{seconds:6.1}s {:width$}  {text}", event.node, width = self.name_width))
     }
 
-    /// The line worth keeping for an event, if any.
-    fn lasting(&self, event: &Event) -> Option<String> {
-        let words = match &event.what {
-            EventKind::Unknown(reason) => format!("UNREACHABLE: {reason}"),
-            EventKind::Unread(reason) => format!("STATE NOT KNOWN: {reason}"),
-            EventKind::Failed { stage, title, reason } => format!("FAILED {stage}: {title}\n    {reason}"),
-            EventKind::Blocked { stage, by } => format!("not done: {stage}, because of {by}"),
-            EventKind::Done { stage, title, skipped: None, elapsed } => format!("{stage}: {title} ({:.1} s)", elapsed.as_secs_f64()),
-            EventKind::Done { stage, title, skipped: Some(why), .. } if self.verbose > 0 => {
-                format!("{stage}: not needed: {title} (only if {why})")
+    /// Returns the line that an event leaves in the output permanently, or `None` if the event is only transient progress.
+    fn permanent_line(&self, event: &EngineEvent) -> Option<String> {
+        let text = match &event.kind {
+            EngineEventKind::Unknown(reason) => format!("UNREACHABLE: {reason}"),
+            EngineEventKind::SurveyFailed(reason) => format!("STATE NOT KNOWN: {reason}"),
+            EngineEventKind::Failed { stage, title, reason } => format!("FAILED {stage}: {title}\n    {reason}"),
+            EngineEventKind::Blocked { stage, by } => format!("not done: {stage}, because of {by}"),
+            EngineEventKind::Done { stage, title, skipped: None, elapsed } => format!("{stage}: {title} ({:.1} s)", elapsed.as_secs_f64()),
+            EngineEventKind::Done { stage, title, skipped: Some(condition), .. } if self.verbose > 0 => {
+                format!("{stage}: not needed: {title} (only if {condition})")
             }
-            EventKind::Progress { title, progress: Progress { fraction: None, note } } => format!("{title}: {note}"),
-            EventKind::Connected(elapsed) if self.verbose > 0 => format!("connected ({:.2} s)", elapsed.as_secs_f64()),
-            EventKind::Observed(elapsed) if self.verbose > 0 => format!("observed ({:.2} s)", elapsed.as_secs_f64()),
+            EngineEventKind::Progress { title, progress: ActionProgress { fraction: None, note } } => format!("{title}: {note}"),
+            EngineEventKind::Connected(elapsed) if self.verbose > 0 => format!("connected ({:.2} s)", elapsed.as_secs_f64()),
+            EngineEventKind::Observed(elapsed) if self.verbose > 0 => format!("observed ({:.2} s)", elapsed.as_secs_f64()),
             _ => return None,
         };
-        Some(self.text(event, &words))
+        Some(self.format_event_line(event, &text))
     }
 
-    fn bar(&self, all: &MultiProgress, each: &mut BTreeMap<String, ProgressBar>, event: &Event) {
-        let important = match &event.what {
-            EventKind::Unknown(_) | EventKind::Unread(_) | EventKind::Failed { .. } | EventKind::Blocked { .. } => true,
-            EventKind::Progress { progress, .. } => progress.fraction.is_none(),
+    /// Updates the bar of the event's node, creating it if necessary. Failures, notes and, in verbose mode, all permanent lines are also
+    /// printed above the bars.
+    fn update_bar(&self, multi: &MultiProgress, bars: &mut BTreeMap<String, ProgressBar>, event: &EngineEvent) {
+        let important = match &event.kind {
+            EngineEventKind::Unknown(_)
+            | EngineEventKind::SurveyFailed(_)
+            | EngineEventKind::Failed { .. }
+            | EngineEventKind::Blocked { .. } => true,
+            EngineEventKind::Progress { progress, .. } => progress.fraction.is_none(),
             _ => false,
         };
-        if let Some(line) = self.lasting(event).filter(|_| important || self.verbose > 0) {
-            let _ = all.println(line);
+        if let Some(line) = self.permanent_line(event).filter(|_| important || self.verbose > 0) {
+            let _ = multi.println(line);
         }
-        let bar = each.entry(event.node.clone()).or_insert_with(|| {
-            let bar = all.add(ProgressBar::new_spinner());
+        let bar = bars.entry(event.node.clone()).or_insert_with(|| {
+            let bar = multi.add(ProgressBar::new_spinner());
             if let Ok(style) = ProgressStyle::with_template("{spinner} {prefix}  {wide_msg}") {
                 bar.set_style(style);
             }
-            bar.set_prefix(format!("{:width$}", event.node, width = self.width));
+            bar.set_prefix(format!("{:width$}", event.node, width = self.name_width));
             bar.enable_steady_tick(Duration::from_millis(120));
             bar
         });
-        match &event.what {
-            EventKind::Connecting => bar.set_message("connecting"),
-            EventKind::Connected(_) => bar.set_message("reading facts"),
-            EventKind::Observed(_) => bar.set_message("facts known"),
-            EventKind::Waiting { stage, for_ } => bar.set_message(format!("{stage}: waits for {for_}")),
-            EventKind::Started { stage, title } => bar.set_message(self.fit(&format!("{stage}: {title}"))),
-            EventKind::Progress { title, progress: Progress { fraction: Some(fraction), note } } => {
+        match &event.kind {
+            EngineEventKind::Connecting => bar.set_message("connecting"),
+            EngineEventKind::Connected(_) => bar.set_message("reading facts"),
+            EngineEventKind::Observed(_) => bar.set_message("facts known"),
+            EngineEventKind::Waiting { stage, dependency: for_ } => bar.set_message(format!("{stage}: waits for {for_}")),
+            EngineEventKind::Started { stage, title } => bar.set_message(self.mask_and_sanitize(&format!("{stage}: {title}"))),
+            EngineEventKind::Progress { title, progress: ActionProgress { fraction: Some(fraction), note } } => {
                 let filled = (f64::clamp(*fraction, 0.0, 1.0) * 20.0) as usize;
-                bar.set_message(format!("[{}{}] {title}: {}", "█".repeat(filled), "░".repeat(20 - filled), self.fit(note)));
+                bar.set_message(format!("[{}{}] {title}: {}", "█".repeat(filled), "░".repeat(20 - filled), self.mask_and_sanitize(note)));
             }
-            EventKind::Progress { progress, .. } => bar.set_message(self.fit(&progress.note)),
-            EventKind::Awaiting { until, now } => bar.set_message(self.fit(&format!("waiting until {until}: {now}"))),
-            EventKind::Done { .. } | EventKind::Advice(_) => {}
-            EventKind::Unknown(_) => bar.abandon_with_message("unreachable"),
-            EventKind::Unread(_) => bar.abandon_with_message("state not known"),
-            EventKind::Failed { stage, .. } => bar.abandon_with_message(format!("failed at {stage}")),
-            EventKind::Blocked { stage, .. } => bar.abandon_with_message(format!("stopped before {stage}")),
-            EventKind::Finished => bar.finish(),
+            EngineEventKind::Progress { progress, .. } => bar.set_message(self.mask_and_sanitize(&progress.note)),
+            EngineEventKind::Awaiting { until, now } => bar.set_message(self.mask_and_sanitize(&format!("waiting until {until}: {now}"))),
+            EngineEventKind::Done { .. } | EngineEventKind::Hint(_) => {}
+            EngineEventKind::Unknown(_) => bar.abandon_with_message("unreachable"),
+            EngineEventKind::SurveyFailed(_) => bar.abandon_with_message("state not known"),
+            EngineEventKind::Failed { stage, .. } => bar.abandon_with_message(format!("failed at {stage}")),
+            EngineEventKind::Blocked { stage, .. } => bar.abandon_with_message(format!("stopped before {stage}")),
+            EngineEventKind::Finished => bar.finish(),
         }
     }
 
-    fn line(&self, last: &mut BTreeMap<String, Line>, event: &Event) {
-        if let Some(line) = self.lasting(event) {
-            return say(&line);
+    /// Prints an event as a plain line. Progress and waiting are rate-limited for each node by [`progress_line_interval`].
+    fn print_plain_line(&self, last: &mut BTreeMap<String, LastProgressLine>, event: &EngineEvent) {
+        if let Some(line) = self.permanent_line(event) {
+            return print_message(&line);
         }
-        let (title, note) = match &event.what {
-            EventKind::Progress { title, progress } => (title.clone(), &progress.note),
-            EventKind::Awaiting { until, now } => (format!("waiting until {until}"), now),
+        let (title, note) = match &event.kind {
+            EngineEventKind::Progress { title, progress } => (title.clone(), &progress.note),
+            EngineEventKind::Awaiting { until, now } => (format!("waiting until {until}"), now),
             _ => return,
         };
         let before = last.get(&event.node);
-        let begun = before.filter(|line| line.title == title).map_or_else(Instant::now, |line| line.begun);
-        if before.is_none_or(|line| line.at.elapsed() >= pace(begun.elapsed())) {
-            say(&self.text(event, &format!("{title}: {note}")));
-            last.insert(event.node.clone(), Line { title, begun, at: Instant::now() });
+        let begun = before.filter(|line| line.title == title).map_or_else(Instant::now, |line| line.first_printed);
+        if before.is_none_or(|line| line.last_printed.elapsed() >= progress_line_interval(begun.elapsed())) {
+            print_message(&self.format_event_line(event, &format!("{title}: {note}")));
+            last.insert(event.node.clone(), LastProgressLine { title, first_printed: begun, last_printed: Instant::now() });
         }
     }
 }
 
-impl Drop for Monitor {
+impl Drop for ProgressMonitor {
     fn drop(&mut self) {
-        clear();
+        clear_progress_bars();
     }
 }
 
@@ -234,11 +250,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_waited_for_stays_on_the_screen() {
-        let monitor = Monitor::new(false, 0, Masker::new(&crate::step::testing::cluster()), std::iter::once("node1"));
+    fn progress_without_a_fraction_leaves_a_permanent_line() {
+        let monitor =
+            ProgressMonitor::new(false, 0, SecretMasker::new(&crate::step::testing::reference_cluster()), std::iter::once("node1"));
         let line = |fraction| {
-            let progress = Progress { fraction, note: "node2 loads the metadata".to_owned() };
-            monitor.lasting(&Event { node: "node1".to_owned(), what: EventKind::Progress { title: "wait".to_owned(), progress } })
+            let progress = ActionProgress { fraction, note: "node2 loads the metadata".to_owned() };
+            monitor.permanent_line(&EngineEvent {
+                node: "node1".to_owned(),
+                kind: EngineEventKind::Progress { title: "wait".to_owned(), progress },
+            })
         };
         assert!(line(None).is_some_and(|line| line.ends_with("s node1  wait: node2 loads the metadata")));
         assert_eq!(line(Some(0.5)), None);
@@ -246,18 +266,18 @@ mod tests {
 
     #[test]
     fn a_node_whose_answer_cannot_be_read_is_not_called_unreachable() {
-        let cluster = crate::step::testing::cluster();
-        let monitor = Monitor::new(false, 0, Masker::new(&cluster), std::iter::once("node1"));
-        let sink = |event: Event| assert!(monitor.lasting(&event).unwrap().ends_with("node1  STATE NOT KNOWN: no JSON"));
+        let cluster = crate::step::testing::reference_cluster();
+        let monitor = ProgressMonitor::new(false, 0, SecretMasker::new(&cluster), std::iter::once("node1"));
+        let sink = |event: EngineEvent| assert!(monitor.permanent_line(&event).unwrap().ends_with("node1  STATE NOT KNOWN: no JSON"));
         crate::engine::fleet::report_facts(&cluster.nodes[0], &mut Default::default(), Instant::now(), &sink, &Err("no JSON".to_owned()));
     }
 
     #[test]
-    fn a_log_has_a_line_at_times_and_not_thousands() {
+    fn long_actions_print_a_bounded_number_of_lines() {
         let lines = |hours: u64| {
             let (mut count, mut last) = (0, None);
             for now in (0..hours * 3600).map(Duration::from_secs) {
-                if last.is_none_or(|last| now - last >= pace(now)) {
+                if last.is_none_or(|last| now - last >= progress_line_interval(now)) {
                     (count, last) = (count + 1, Some(now));
                 }
             }
@@ -267,9 +287,10 @@ mod tests {
     }
 
     #[test]
-    fn what_the_whole_command_waits_for_is_said() {
-        let monitor = Monitor::new(false, 0, Masker::new(&crate::step::testing::cluster()), std::iter::once("node1"));
-        monitor.waits("every chunk has its copies again", "9 under goal");
+    fn cluster_wide_wait_is_printed() {
+        let monitor =
+            ProgressMonitor::new(false, 0, SecretMasker::new(&crate::step::testing::reference_cluster()), std::iter::once("node1"));
+        monitor.show_waiting("every chunk has its copies again", "9 under goal");
         assert!(monitor.has_line("waiting until every chunk has its copies again"));
     }
 }

@@ -1,44 +1,46 @@
-//! The answer to "may these stop?", for people.
+//! Renders whether it is safe to stop some nodes. The entry point is [`render_stop_assessment`].
 
-use crate::health::ok_to_stop::{Between, Judgement, Verdict};
+use crate::health::ok_to_stop::{CountBounds, StopAssessment, StopSafety};
 
-/// Reasons as a table, what to do about those against it, and what would suffer.
-pub fn render(judgement: &Judgement, color: bool) -> String {
-    let nodes = judgement.nodes.join(", ");
-    let reasons = super::gate::judged(&format!("May {nodes} stop"), "reason", &judgement.reasons, color);
-    format!("{reasons}{}{}\n", suffers(judgement), headline(judgement))
+/// Renders the reasons for and against stopping the nodes, the remedies, the expected impact and the conclusion.
+pub fn render_stop_assessment(assessment: &StopAssessment, color: bool) -> String {
+    let nodes = assessment.nodes.join(", ");
+    let reasons = super::preflight::render_results_table(&format!("May {nodes} stop"), "reason", &assessment.checks, color);
+    format!("{reasons}{}{}\n", render_stop_impact(assessment), stop_assessment_headline(assessment))
 }
 
-pub fn headline(judgement: &Judgement) -> String {
-    let nodes = judgement.nodes.join(", ");
-    match judgement.verdict {
-        Verdict::Safe => format!("{nodes}: safe to stop now"),
-        Verdict::Unknown => format!("{nodes}: it is not known whether it is safe to stop"),
-        Verdict::Unsafe => format!("{nodes}: NOT safe to stop now"),
+/// Returns one line that states whether stopping the nodes is safe, unsafe or not known.
+pub fn stop_assessment_headline(assessment: &StopAssessment) -> String {
+    let nodes = assessment.nodes.join(", ");
+    match assessment.safety {
+        StopSafety::Safe => format!("{nodes}: safe to stop now"),
+        StopSafety::Unknown => format!("{nodes}: it is not known whether it is safe to stop"),
+        StopSafety::Unsafe => format!("{nodes}: NOT safe to stop now"),
     }
 }
 
-fn suffers(judgement: &Judgement) -> String {
-    let suffers = &judgement.suffers;
+/// Renders the impact of the stop: affected chunks, when replication would begin, and which mounts would disappear.
+fn render_stop_impact(assessment: &StopAssessment) -> String {
+    let impact = &assessment.impact;
     let mut lines = Vec::new();
-    let between = |b: Between| if b.least == b.most { b.most.to_string() } else { format!("{} to {}", b.least, b.most) };
-    if let Some(chunks) = suffers.chunks {
+    let format_range = |b: CountBounds| if b.min == b.max { b.max.to_string() } else { format!("{} to {}", b.min, b.max) };
+    if let Some(chunks) = impact.chunks {
         lines.push(format!(
             "chunks meanwhile: {} missing, up to {} endangered, up to {} under goal",
-            between(chunks.missing),
-            chunks.endangered_most,
-            chunks.undergoal_most
+            format_range(chunks.missing),
+            chunks.max_endangered,
+            chunks.max_undergoal
         ));
-        lines.push(match suffers.replication_held_seconds {
-            _ if suffers.in_maintenance => "new copies: none until the maintenance ends".to_owned(),
+        lines.push(match impact.replication_held_seconds {
+            _ if impact.in_maintenance => "new copies: none until the maintenance ends".to_owned(),
             Some(seconds) => {
                 format!("new copies: begin {seconds} s after a clean stop, but at once after a crash or power loss")
             }
             None => "new copies: begin at once (MooseFS before 3.0.75, or another chunkserver away without maintenance)".to_owned(),
         });
     }
-    if !suffers.mounts.is_empty() {
-        lines.push(format!("mounts that disappear: {} ({} files open)", suffers.mounts.join(", "), suffers.open_files));
+    if !impact.mounts.is_empty() {
+        lines.push(format!("mounts that disappear: {} ({} files open)", impact.mounts.join(", "), impact.open_files));
     }
     lines.iter().map(|line| format!("{line}\n")).collect()
 }
@@ -49,21 +51,21 @@ mod tests {
 
     use super::*;
     use crate::health::ClusterReport;
-    use crate::health::ok_to_stop::{StopRequest, judge};
-    use crate::protocol::{Maintenance, Version};
+    use crate::health::ok_to_stop::{StopRequest, assess_stop};
+    use crate::protocol::{MaintenanceMode, ReleaseVersion};
 
-    /// `maintenance on` sends its reader here.
+    /// `maintenance on` refers the operator to this output.
     #[test]
-    fn nobody_counts_on_copies_that_a_maintenance_prevents() {
-        let (cluster, mut report) = (crate::step::testing::cluster(), crate::health::testing::healthy());
+    fn no_replication_is_promised_during_maintenance() {
+        let (cluster, mut report) = (crate::step::testing::reference_cluster(), crate::health::testing::healthy_report());
         let nodes = BTreeSet::from(["node3".to_owned()]);
-        let said = |report: &ClusterReport| render(&judge(&cluster, report, &StopRequest::machines(&nodes)), false);
-        assert!(said(&report).contains("new copies: begin 1800 s after a clean stop"));
-        report.master_report_mut().chunkservers[0].maintenance = Maintenance::On;
-        assert!(said(&report).contains("new copies: none until the maintenance ends"));
-        report.master_report_mut().version = Version::new(3, 0, 72);
-        assert!(said(&report).contains("new copies: none until the maintenance ends"), "only a clean stop does not hold them there");
+        let output = |report: &ClusterReport| render_stop_assessment(&assess_stop(&cluster, report, &StopRequest::machines(&nodes)), false);
+        assert!(output(&report).contains("new copies: begin 1800 s after a clean stop"));
+        report.master_report_mut().chunkservers[0].maintenance = MaintenanceMode::On;
+        assert!(output(&report).contains("new copies: none until the maintenance ends"));
+        report.master_report_mut().version = ReleaseVersion::new(3, 0, 72);
+        assert!(output(&report).contains("new copies: none until the maintenance ends"), "only a clean stop does not hold them there");
         report.master_report_mut().chunkservers[1].connected = false;
-        assert!(said(&report).contains("new copies: begin at once"), "another one is away without maintenance");
+        assert!(output(&report).contains("new copies: begin at once"), "another one is away without maintenance");
     }
 }

@@ -1,4 +1,6 @@
-//! What reaches standard output and standard error. A write that fails is remembered and told at the end. Bars give way to all of it.
+//! Writes to standard output and standard error. Start with [`print_data`] and [`print_message`].
+//!
+//! A failed write to standard output is remembered and reported by [`finish_output`]. Progress bars are cleared before any write.
 
 use std::io::{self, Write};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -7,134 +9,146 @@ use serde_json::Value;
 
 use super::monitor;
 
-struct Out {
-    /// The last document of a command that speaks JSON: an error may still join it.
-    held: Option<String>,
-    holds: bool,
-    /// Whether an operation has begun and printed nothing yet.
-    owes: bool,
-    failed: Option<io::Error>,
+/// The process-wide state of standard output.
+struct StdoutState {
+    /// In JSON mode, the last document. It is held back because an error may still have to be merged into it.
+    buffered: Option<String>,
+    json_mode: bool,
+    /// Whether an operation has begun in JSON mode and has not printed anything yet.
+    document_required: bool,
+    first_error: Option<io::Error>,
 }
 
-static OUT: Mutex<Out> = Mutex::new(Out { held: None, holds: false, owes: false, failed: None });
+static STDOUT_STATE: Mutex<StdoutState> =
+    Mutex::new(StdoutState { buffered: None, json_mode: false, document_required: false, first_error: None });
 
-fn out() -> MutexGuard<'static, Out> {
-    monitor::clear();
-    OUT.lock().unwrap_or_else(PoisonError::into_inner)
+/// Clears the progress bars and locks the state of standard output.
+fn lock_stdout_state() -> MutexGuard<'static, StdoutState> {
+    monitor::clear_progress_bars();
+    STDOUT_STATE.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Out {
+impl StdoutState {
+    /// Writes and flushes `bytes`, and returns whether that succeeded. The first error is remembered.
     fn write(&mut self, bytes: &[u8]) -> bool {
-        self.owes = false;
+        self.document_required = false;
         let mut stdout = io::stdout().lock();
         let written = stdout.write_all(bytes).and_then(|()| stdout.flush());
-        let fine = written.is_ok();
+        let succeeded = written.is_ok();
         if let Err(error) = written {
-            self.failed.get_or_insert(error);
+            self.first_error.get_or_insert(error);
         }
-        fine
+        succeeded
     }
 
-    fn write_held(&mut self) {
-        if let Some(text) = self.held.take() {
+    /// Writes the buffered document, if there is one.
+    fn write_buffered(&mut self) {
+        if let Some(text) = self.buffered.take() {
             self.write(text.as_bytes());
         }
     }
 
-    /// Makes the last document whole: with the error the command ended with, and never none after an operation.
-    fn complete(&mut self, error: Option<Value>) {
+    /// Merges the command's final error into the buffered document. Without an error, supplies `{}` if an operation has produced no
+    /// document.
+    fn complete_document(&mut self, error: Option<Value>) {
         if let Some(error) = error {
-            self.held = Some(joined(self.held.take(), error));
-        } else if self.owes && self.held.is_none() {
-            self.held = Some("{}\n".to_owned());
+            self.buffered = Some(merge_error_into_document(self.buffered.take(), error));
+        } else if self.document_required && self.buffered.is_none() {
+            self.buffered = Some("{}\n".to_owned());
         }
     }
 }
 
-/// Keeps the last text of [`data`] back until [`end`]: for commands that speak JSON, whose error belongs into the same document.
-pub fn hold_document() {
-    out().holds = true;
+/// Makes [`print_data`] hold back its last text until [`finish_output`], so that a command's error becomes part of the same JSON document.
+pub fn enable_json_mode() {
+    lock_stdout_state().json_mode = true;
 }
 
-/// An operation begins: whoever reads JSON gets a document, also where there is nothing to do.
-pub fn owe_document() {
-    let mut out = out();
-    out.owes = out.holds;
+/// Marks the start of an operation. In JSON mode it guarantees that a document is printed, even if there is nothing to do.
+pub fn require_json_document() {
+    let mut state = lock_stdout_state();
+    state.document_required = state.json_mode;
 }
 
-/// Prints data: one line (or text block) on standard output.
-pub fn data(text: &str) {
-    let mut out = out();
-    out.write_held();
+/// Prints a line or a block of text on standard output, with a final newline. In JSON mode it is held back until the next output or the end
+/// of the command.
+pub fn print_data(text: &str) {
+    let mut state = lock_stdout_state();
+    state.write_buffered();
     let text = if text.ends_with('\n') { text.to_owned() } else { format!("{text}\n") };
-    if out.holds {
-        out.held = Some(text);
+    if state.json_mode {
+        state.buffered = Some(text);
     } else {
-        out.write(text.as_bytes());
+        state.write(text.as_bytes());
     }
 }
 
-/// Prints text for people that no document has: data, but only talk where JSON was asked for.
-pub fn text(text: &str) {
-    let holds = out().holds;
-    if holds { say(text) } else { data(text) }
+/// Prints text that has no JSON form: on standard output normally, but on standard error in JSON mode.
+pub fn print_human_text(text: &str) {
+    let json_mode = lock_stdout_state().json_mode;
+    if json_mode { print_message(text) } else { print_data(text) }
 }
 
-pub fn json(document: &Value) {
-    data(&format!("{document:#}"));
+/// Prints an indented JSON document on standard output.
+pub fn print_json(document: &Value) {
+    print_data(&format!("{document:#}"));
 }
 
-/// Prints a piece of data that more will follow, at once; `false` when nobody reads it any more.
-pub fn flow(text: &str) -> bool {
-    bytes(text.as_bytes())
+/// Writes part of a longer output to standard output immediately. Returns `false` if the write failed, as when the reader has closed the
+/// pipe.
+pub fn stream_text(text: &str) -> bool {
+    stream_bytes(text.as_bytes())
 }
 
-/// Prints bytes as they are, at once; `false` when nobody reads them any more.
-pub fn bytes(bytes: &[u8]) -> bool {
-    let mut out = out();
-    out.write_held();
-    out.write(bytes)
+/// Writes raw bytes to standard output immediately. Returns `false` if the write failed, as when the reader has closed the pipe.
+pub fn stream_bytes(bytes: &[u8]) -> bool {
+    let mut state = lock_stdout_state();
+    state.write_buffered();
+    state.write(bytes)
 }
 
-/// Prints what was held back, with the error the command ended with.
+/// Prints the held-back JSON document, merged with the `error` with which the command ended.
 ///
 /// # Errors
-/// When not all could be written, by now or earlier: a full disk. A closed pipe is none: its reader has had enough.
-pub fn end(error: Option<Value>) -> io::Result<()> {
-    let mut out = out();
-    out.complete(error);
-    out.write_held();
-    match out.failed.take() {
+/// Fails if this or any earlier write failed, for example on a full disk. A closed pipe is not an error, since its reader has all it
+/// wanted.
+pub fn finish_output(error: Option<Value>) -> io::Result<()> {
+    let mut state = lock_stdout_state();
+    state.complete_document(error);
+    state.write_buffered();
+    match state.first_error.take() {
         Some(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error),
         _ => Ok(()),
     }
 }
 
-/// The document with the error as a key of its own. A list stays as it is: programs expect the same keys in each of its entries. What is
-/// neither stays, too, and the error follows it.
-fn joined(document: Option<String>, error: Value) -> String {
-    let own = |error: Value| format!("{:#}\n", serde_json::json!({ "error": error }));
-    let Some(text) = document else { return own(error) };
+/// Returns the JSON `document` with `error` under the key `error`, unless it has that key already.
+///
+/// An array is returned unchanged, because programs expect the same keys in each of its entries. Any other text is followed by the error as
+/// a separate document.
+fn merge_error_into_document(document: Option<String>, error: Value) -> String {
+    let error_document = |error: Value| format!("{:#}\n", serde_json::json!({ "error": error }));
+    let Some(text) = document else { return error_document(error) };
     match serde_json::from_str(&text) {
         Ok(Value::Object(mut keys)) => {
             keys.entry("error").or_insert(error);
             format!("{:#}\n", Value::Object(keys))
         }
         Ok(Value::Array(_)) => text,
-        _ => text + &own(error),
+        _ => text + &error_document(error),
     }
 }
 
-/// Prints talk: one line on standard error. Of control signs only mfsctl's own colours reach it.
-pub fn say(text: &str) {
-    monitor::clear();
+/// Prints a message for the operator on standard error. Control characters other than newlines, tabs and colour sequences are replaced.
+pub fn print_message(text: &str) {
+    monitor::clear_progress_bars();
     let mut err = io::stderr().lock();
-    let _ = err.write_all(format!("{}\n", super::format::talk(text)).as_bytes());
+    let _ = err.write_all(format!("{}\n", super::format::sanitize_keeping_colors(text)).as_bytes());
 }
 
-/// Hands on what a command on a node wrote to its standard error, as it is.
-pub fn raw_talk(bytes: &[u8]) {
-    monitor::clear();
+/// Forwards the standard error of a command on a node to the local standard error, unchanged.
+pub fn print_raw_stderr(bytes: &[u8]) {
+    monitor::clear_progress_bars();
     let _ = io::stderr().lock().write_all(bytes);
 }
 
@@ -145,21 +159,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_error_joins_the_document_of_its_command() {
-        let with = |document: Option<&str>| serde_json::from_str::<Value>(&joined(document.map(str::to_owned), json!({"kind": "refused"})));
+    fn error_is_merged_into_the_json_document() {
+        let with = |document: Option<&str>| {
+            serde_json::from_str::<Value>(&merge_error_into_document(document.map(str::to_owned), json!({"kind": "refused"})))
+        };
         assert_eq!(with(None).unwrap(), json!({"error": {"kind": "refused"}}));
         assert_eq!(with(Some("{\"run\": 1}\n")).unwrap(), json!({"run": 1, "error": {"kind": "refused"}}));
         assert_eq!(with(Some("{\"error\": \"own\"}\n")).unwrap(), json!({"error": "own"}));
         assert_eq!(with(Some("[1]\n")).unwrap(), json!([1]));
-        assert!(joined(Some("text\n".to_owned()), json!(1)).starts_with("text\n{"));
+        assert!(merge_error_into_document(Some("text\n".to_owned()), json!(1)).starts_with("text\n{"));
     }
 
     #[test]
-    fn an_operation_without_a_document_has_an_empty_one() {
+    fn operation_without_output_prints_an_empty_document() {
         let last = |held: Option<&str>, owes| {
-            let mut out = Out { held: held.map(str::to_owned), holds: true, owes, failed: None };
-            out.complete(None);
-            out.held
+            let mut state = StdoutState { buffered: held.map(str::to_owned), json_mode: true, document_required: owes, first_error: None };
+            state.complete_document(None);
+            state.buffered
         };
         assert_eq!(last(None, true).as_deref(), Some("{}\n"));
         assert_eq!(last(Some("[]\n"), true).as_deref(), Some("[]\n"));

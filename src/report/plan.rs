@@ -1,20 +1,21 @@
-//! A plan and its results for people and for programs.
+//! Renders a plan and the results of running it, as text and as JSON. The entry points are [`render_plan`] and [`render_run_summary`].
 
 use serde_json::{Value, json};
 use similar::TextDiff;
 
-use super::format::{clean_lines, count};
-use super::mask::{Masker, mask_keys};
-use super::table::{self, Cell, Tone, plain};
+use super::format::{format_count, sanitize_lines};
+use super::mask::{SecretMasker, mask_values_after_keys};
+use super::table::{self, CellTone, TableCell, plain_cell};
 use crate::engine::run::{HostResult, StopKind};
-use crate::playbook::plan::{HostPlan, Plan};
+use crate::playbook::plan::{ClusterPlan, HostPlan};
 use crate::remote::shell;
 use crate::step::config::file::ManagedFile;
-use crate::step::{Action, ActionKind, Otherwise, Outcome};
+use crate::step::{ActionKind, GuardFailurePolicy, HostAction, StepOutcome};
 
-/// The plan as text: every host, stage and action; with `diff`, what changes in files; with `verbose`, commands and reasons.
-pub fn text(plan: &Plan, diff: bool, verbose: bool, masker: &Masker) -> String {
-    let mut out: String = plan.hosts.iter().map(|host| host_text(host, diff, verbose)).collect();
+/// Renders the actions of a plan by host and stage, with secrets masked. `diff` adds the changes to files; `verbose` adds commands, and
+/// steps that have nothing to do.
+pub fn render_plan(plan: &ClusterPlan, diff: bool, verbose: bool, masker: &SecretMasker) -> String {
+    let mut out: String = plan.hosts.iter().map(|host| render_host_plan(host, diff, verbose)).collect();
     out.extend(plan.notes.iter().map(|note| format!("note: {note}\n")));
     let hosts = plan.hosts.iter().filter(|h| h.actions().next().is_some()).count();
     let unknown = plan.hosts.iter().filter(|h| h.unknown.is_some()).count();
@@ -22,26 +23,29 @@ pub fn text(plan: &Plan, diff: bool, verbose: bool, masker: &Masker) -> String {
         0 if unknown > 0 && unknown == plan.hosts.len() => "no host could be reached: it is not known what there is to do\n".to_owned(),
         0 if unknown > 0 => format!("nothing to do on the hosts that could be reached; {unknown} could not\n"),
         0 => "nothing to do\n".to_owned(),
-        n => format!("{} on {}\n", count(n, "action"), count(hosts, "host")),
+        n => format!("{} on {}\n", format_count(n, "action"), format_count(hosts, "host")),
     });
-    clean_lines(&masker.mask(&out))
+    sanitize_lines(&masker.mask(&out))
 }
 
-fn host_text(host: &HostPlan, diff: bool, verbose: bool) -> String {
+/// Renders the actions and refusals of one host, or the reason why its state is not known.
+fn render_host_plan(host: &HostPlan, diff: bool, verbose: bool) -> String {
     if let Some(reason) = &host.unknown {
         return format!("{}: not known: {reason}\n", host.node);
     }
-    if host.actions().next().is_none() && host.refusal().is_none() && !verbose {
+    if host.actions().next().is_none() && host.first_refusal().is_none() && !verbose {
         return format!("{}: nothing to do\n", host.node);
     }
     let mut out = format!("{}:\n", host.node);
     for stage in &host.stages {
         for step in &stage.steps {
             match &step.outcome {
-                Outcome::Unchanged(why) if verbose => out.push_str(&format!("  = {}: {}: {why}\n", stage.id, step.name)),
-                Outcome::Unchanged(_) => {}
-                Outcome::Refused(r) => out.push_str(&format!("  ! {}: refused: {}\n      fix: {}\n", stage.id, r.found, r.fix)),
-                Outcome::Do(actions) => out.extend(actions.iter().map(|action| action_text(&stage.id, action, diff, verbose))),
+                StepOutcome::Unchanged(explanation) if verbose => {
+                    out.push_str(&format!("  = {}: {}: {explanation}\n", stage.id, step.name))
+                }
+                StepOutcome::Unchanged(_) => {}
+                StepOutcome::Refused(r) => out.push_str(&format!("  ! {}: refused: {}\n      fix: {}\n", stage.id, r.found, r.fix)),
+                StepOutcome::Actions(actions) => out.extend(actions.iter().map(|action| render_action(&stage.id, action, diff, verbose))),
             }
         }
     }
@@ -49,56 +53,61 @@ fn host_text(host: &HostPlan, diff: bool, verbose: bool) -> String {
 }
 
 /// Describes the guards of an action whose failure has this consequence; `None` if it has none.
-fn describe_guards(action: &Action, otherwise: Otherwise) -> Option<String> {
+fn describe_guards(action: &HostAction, otherwise: GuardFailurePolicy) -> Option<String> {
     let conditions: Vec<&str> =
-        action.guards.iter().filter(|guard| guard.otherwise == otherwise).map(|guard| guard.because.as_str()).collect();
+        action.guards.iter().filter(|guard| guard.on_failure == otherwise).map(|guard| guard.description.as_str()).collect();
     (!conditions.is_empty()).then(|| conditions.join(", and "))
 }
 
-fn action_text(stage: &str, action: &Action, diff: bool, verbose: bool) -> String {
-    let condition = describe_guards(action, Otherwise::Skip).map(|conditions| format!(" (only if {conditions})")).unwrap_or_default();
+/// Renders one action with its condition, and with its command (if `verbose`) or its file diff (if `diff`).
+fn render_action(stage: &str, action: &HostAction, diff: bool, verbose: bool) -> String {
+    let condition =
+        describe_guards(action, GuardFailurePolicy::Skip).map(|conditions| format!(" (only if {conditions})")).unwrap_or_default();
     let mut out = format!("  + {stage}: {}{condition}\n", action.title);
     match &action.kind {
-        ActionKind::Run(run) if verbose => out.extend(shell::join(&run.argv).lines().map(|line| format!("      $ {line}\n"))),
-        ActionKind::Write(write) if diff => out.push_str(&unified(write)),
+        ActionKind::Run(run) if verbose => out.extend(shell::shell_join(&run.argv).lines().map(|line| format!("      $ {line}\n"))),
+        ActionKind::Write(write) if diff => out.push_str(&render_file_diff(write)),
         _ => {}
     }
     out
 }
 
-/// The change of a file as a unified diff, its secrets masked.
-fn unified(write: &ManagedFile) -> String {
-    let masker = Masker::of(write.secrets.clone());
-    let before = write.before.as_deref().unwrap_or_default();
-    if before == write.content {
+/// Renders the change to a file as an indented unified diff with secrets masked. Returns an empty string if the content does not change.
+fn render_file_diff(file: &ManagedFile) -> String {
+    let masker = SecretMasker::from_secrets(file.secrets.clone());
+    let before = file.previous_content.as_deref().unwrap_or_default();
+    if before == file.content {
         return String::new();
     }
-    // Masked texts may be equal where only a secret changed: then that is what is said.
-    // What stands there may hold a secret that nobody here knows. Scripts hold none, but many of the words.
-    let secret = !write.secrets.is_empty() || !(before.is_empty() || before.starts_with("#!"));
-    let show = |text: &str| crate::fact::shown(&if secret { mask_keys(&masker.mask(text)) } else { text.to_owned() });
-    let (old, new) = (show(before), show(&write.content));
+    // If only a secret changes, the masked texts are equal, and that fact is reported instead of a diff. The existing file may hold a
+    // secret that is not in the inventory. Scripts hold no secrets, but contain many of the keys that precede one.
+    let may_hold_secrets = !file.secrets.is_empty() || !(before.is_empty() || before.starts_with("#!"));
+    let show = |text: &str| {
+        crate::fact::to_display_text(&if may_hold_secrets { mask_values_after_keys(&masker.mask(text)) } else { text.to_owned() })
+    };
+    let (old, new) = (show(before), show(&file.content));
     if old == new {
         return "      (only a secret changes)\n".to_owned();
     }
-    let from = if write.before.is_some() { write.path.as_str() } else { "/dev/null" };
-    let diff = TextDiff::from_lines(old.as_str(), new.as_str()).unified_diff().context_radius(2).header(from, &write.path).to_string();
+    let from = if file.previous_content.is_some() { file.path.as_str() } else { "/dev/null" };
+    let diff = TextDiff::from_lines(old.as_str(), new.as_str()).unified_diff().context_radius(2).header(from, &file.path).to_string();
     diff.lines().map(|line| format!("      {line}\n")).collect()
 }
 
-pub fn json(plan: &Plan, diff: bool, masker: &Masker) -> Value {
-    let action = |a: &Action| {
+/// Builds the JSON document of a plan, with secrets masked. `diff` adds the changes to files.
+pub fn plan_json(plan: &ClusterPlan, diff: bool, masker: &SecretMasker) -> Value {
+    let action = |a: &HostAction| {
         let mut value = json!({ "title": masker.mask(&a.title) });
         match &a.kind {
             ActionKind::Run(run) => value["run"] = json!(run.argv.iter().map(|w| masker.mask(w)).collect::<Vec<_>>()),
             ActionKind::Write(write) => {
                 value["write"] = json!(write.path);
                 if diff {
-                    value["diff"] = json!(masker.mask(&unified(write)));
+                    value["diff"] = json!(masker.mask(&render_file_diff(write)));
                 }
             }
         }
-        for (key, otherwise) in [("only_if", Otherwise::Skip), ("requires", Otherwise::Stop)] {
+        for (key, otherwise) in [("only_if", GuardFailurePolicy::Skip), ("requires", GuardFailurePolicy::Stop)] {
             if let Some(conditions) = describe_guards(a, otherwise) {
                 value[key] = json!(conditions);
             }
@@ -106,9 +115,9 @@ pub fn json(plan: &Plan, diff: bool, masker: &Masker) -> Value {
         value
     };
     let step = |s: &crate::playbook::plan::PlannedStep| match &s.outcome {
-        Outcome::Do(actions) => json!({ "step": s.name, "actions": actions.iter().map(action).collect::<Vec<_>>() }),
-        Outcome::Unchanged(why) => json!({ "step": s.name, "unchanged": masker.mask(why) }),
-        Outcome::Refused(r) => json!({ "step": s.name, "refused": masker.mask(&r.found), "fix": r.fix }),
+        StepOutcome::Actions(actions) => json!({ "step": s.name, "actions": actions.iter().map(action).collect::<Vec<_>>() }),
+        StepOutcome::Unchanged(explanation) => json!({ "step": s.name, "unchanged": masker.mask(explanation) }),
+        StepOutcome::Refused(r) => json!({ "step": s.name, "refused": masker.mask(&r.found), "fix": r.fix }),
     };
     let hosts = plan.hosts.iter().map(|h| {
         let stages: Vec<Value> =
@@ -118,40 +127,50 @@ pub fn json(plan: &Plan, diff: bool, masker: &Masker) -> Value {
     json!({ "playbook": plan.playbook, "actions": plan.len(), "hosts": hosts.collect::<Vec<_>>(), "notes": plan.notes })
 }
 
-pub fn hosts(rows: &[(String, String, HostResult)], masker: &Masker) -> Vec<Value> {
+/// Builds one JSON object for the result of each host. Each of `rows` is a node's name, its roles and its result.
+pub fn host_results_json(rows: &[(String, String, HostResult)], masker: &SecretMasker) -> Vec<Value> {
     let host = |(node, _, r): &(String, String, HostResult)| {
         let stopped = r.stopped.as_ref().map(|s| json!({ "stage": s.stage, "action": s.action, "reason": masker.mask(&s.reason) }));
-        json!({ "node": node, "result": verdict(r).0, "done": r.done, "skipped": r.skipped, "stopped": stopped })
+        json!({ "node": node, "result": host_result_label(r).0, "done": r.done, "skipped": r.skipped, "stopped": stopped })
     };
     rows.iter().map(host).collect()
 }
 
-fn verdict(result: &HostResult) -> (&'static str, Tone) {
+/// Returns the label and the tone for how a run ended on one host.
+fn host_result_label(result: &HostResult) -> (&'static str, CellTone) {
     match result.stopped.as_ref().map(|s| s.kind) {
-        None if result.done.is_empty() => ("nothing to do", Tone::Good),
-        None => ("done", Tone::Good),
-        Some(StopKind::Failed) => ("FAILED", Tone::Bad),
-        Some(StopKind::Refused) => ("REFUSED", Tone::Bad),
-        Some(StopKind::Unknown) => ("UNREACHABLE", Tone::Bad),
-        Some(StopKind::Unclear) => ("UNCLEAR", Tone::Bad),
-        Some(StopKind::Blocked) => ("not done", Tone::Warn),
-        Some(StopKind::Interrupted) => ("interrupted", Tone::Warn),
+        None if result.done.is_empty() => ("nothing to do", CellTone::Good),
+        None => ("done", CellTone::Good),
+        Some(StopKind::Failed) => ("FAILED", CellTone::Bad),
+        Some(StopKind::Refused) => ("REFUSED", CellTone::Bad),
+        Some(StopKind::Unknown) => ("UNREACHABLE", CellTone::Bad),
+        Some(StopKind::Unclear) => ("UNCLEAR", CellTone::Bad),
+        Some(StopKind::Blocked) => ("not done", CellTone::Warn),
+        Some(StopKind::Interrupted) => ("interrupted", CellTone::Warn),
     }
 }
 
-pub fn summary(rows: &[(String, String, HostResult)], color: bool, masker: &Masker) -> String {
-    let rows: Vec<Vec<Cell>> = rows
+/// Renders the table that ends a run: each host's roles, number of actions and result, and why it stopped. Each of `rows` is a node's name,
+/// its roles and its result.
+pub fn render_run_summary(rows: &[(String, String, HostResult)], color: bool, masker: &SecretMasker) -> String {
+    let rows: Vec<Vec<TableCell>> = rows
         .iter()
         .map(|(node, roles, result)| {
-            let (word, tone) = verdict(result);
-            let why = result.stopped.as_ref().map_or_else(String::new, |s| {
+            let (label, tone) = host_result_label(result);
+            let explanation = result.stopped.as_ref().map_or_else(String::new, |s| {
                 let first = s.reason.lines().next().unwrap_or_default();
                 format!("{}: {first}", s.stage)
             });
-            vec![plain(node), plain(roles), plain(result.done.len().to_string()), (word.to_owned(), tone), plain(masker.mask(&why))]
+            vec![
+                plain_cell(node),
+                plain_cell(roles),
+                plain_cell(result.done.len().to_string()),
+                (label.to_owned(), tone),
+                plain_cell(masker.mask(&explanation)),
+            ]
         })
         .collect();
-    table::render("Summary", &["node", "roles", "actions", "result", "why"], &rows, color)
+    table::render_table("Summary", &["node", "roles", "actions", "result", "why"], &rows, color)
 }
 
 #[cfg(test)]
@@ -159,22 +178,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_from_nodes_cannot_steer_the_terminal() {
+    fn text_from_nodes_cannot_inject_escape_sequences() {
         let host = HostPlan { node: "m1".to_owned(), unknown: Some("no\u{1b}[2J".to_owned()), stages: Vec::new() };
-        let plan = Plan { playbook: "p".to_owned(), stages: Vec::new(), hosts: vec![host], notes: Vec::new() };
-        assert!(text(&plan, false, false, &Masker::default()).starts_with("m1: not known: no?[2J\n"));
+        let plan = ClusterPlan { playbook: "p".to_owned(), stages: Vec::new(), hosts: vec![host], notes: Vec::new() };
+        assert!(render_plan(&plan, false, false, &SecretMasker::default()).starts_with("m1: not known: no?[2J\n"));
     }
 
     #[test]
-    fn secrets_that_go_are_masked_though_none_comes() {
+    fn old_secrets_are_masked_even_if_the_new_file_has_none() {
         for (before, content) in [
             ("* / rw,password=old-secret\n", "* / rw\n"),
             ("auth_pass old-secret\nversion 2\n", "version 3\n"),
             ("mfsmount /a fuse mfspassword=old-secret 0 0\n", "mfsmount /a fuse mfspassword=old-secret 0 0\n# more\n"),
         ] {
             let mut write = ManagedFile::new("/etc/x", content);
-            write.before = Some(before.to_owned());
-            let shown = unified(&write);
+            write.previous_content = Some(before.to_owned());
+            let shown = render_file_diff(&write);
             assert!(shown.contains("********") && !shown.contains("old-secret"), "{shown}");
         }
     }

@@ -1,93 +1,119 @@
-//! `mfsctl split-brain show` for people and for programs.
+//! Output of `mfsctl split-brain show`. The entry point is [`render_split_brain`].
 
 use serde_json::{Value, json};
 
-use super::format::{clean, grouped, time, wrap};
-use super::table::{Cell, named_row, plain, render_within};
-use crate::fact::side::Side;
-use crate::health::split_brain::{Own, Relation, State, Verdict};
+use super::format::{format_local_time, format_number, sanitize_line, wrap_paragraph};
+use super::table::{TableCell, named_row, plain_cell, render_table_within};
+use crate::fact::volume_side::VolumeSide;
+use crate::health::split_brain::{ExclusiveChanges, GenerationRelation, ReplicationDiagnosis, SplitBrainReport};
 use crate::inventory::model::Cluster;
 
-pub fn render(cluster: &Cluster, sides: &[Side; 2], verdict: &Verdict, color: bool, width: Option<u16>) -> String {
+/// Renders the diagnosis of the two DRBD copies. Unless they are in sync, adds a side-by-side comparison and the next step; in a split
+/// brain, also the side to keep.
+pub fn render_split_brain(
+    cluster: &Cluster,
+    sides: &[VolumeSide; 2],
+    diagnosis: &SplitBrainReport,
+    color: bool,
+    width: Option<u16>,
+) -> String {
     let width = width.map(|w| w.max(60));
-    let paragraph = usize::from(width.unwrap_or(100));
-    let mut out = wrap("", &format!("{}: {}", clean(&cluster.name), verdict.state.words().0), paragraph);
-    for line in &verdict.because {
-        out += &wrap("  ", &clean(line), paragraph);
+    let wrap_width = usize::from(width.unwrap_or(100));
+    let mut out = wrap_paragraph("", &format!("{}: {}", sanitize_line(&cluster.name), diagnosis.state.description_and_fix().0), wrap_width);
+    for line in &diagnosis.evidence {
+        out += &wrap_paragraph("  ", &sanitize_line(line), wrap_width);
     }
-    if verdict.state == State::InSync {
+    if diagnosis.state == ReplicationDiagnosis::InSync {
         return out;
     }
     let headers = ["", sides[0].node.as_str(), sides[1].node.as_str()];
-    let split = matches!(verdict.state, State::SplitBrain | State::Unrelated);
-    let mut rows = vec![row("DRBD", sides, |s| format!("{}, {}, {}", s.role, s.connection, s.disk)), row("serves", sides, serves)];
-    rows.push(row("generation", sides, generation));
-    rows.push(row("metadata's id", sides, |s| s.id().unwrap_or("not known").to_owned()));
-    rows.push(row("version", sides, |s| s.version().map_or_else(|| "not known".to_owned(), grouped)));
-    rows.push(row("last change", sides, |s| s.changes.values().next_back().map_or_else(|| "none seen".to_owned(), |c| time(c.time))));
+    let split = matches!(diagnosis.state, ReplicationDiagnosis::SplitBrain | ReplicationDiagnosis::Unrelated);
+    let mut rows = vec![
+        side_row("DRBD", sides, |s| format!("{}, {}, {}", s.role, s.connection, s.disk)),
+        side_row("serves", sides, describe_serving_state),
+    ];
+    rows.push(side_row("generation", sides, describe_generation));
+    rows.push(side_row("metadata's id", sides, |s| s.filesystem_id().unwrap_or("not known").to_owned()));
+    rows.push(side_row("version", sides, |s| s.version().map_or_else(|| "not known".to_owned(), format_number)));
+    rows.push(side_row("last change", sides, |s| {
+        s.changes.values().next_back().map_or_else(|| "none seen".to_owned(), |c| format_local_time(c.time))
+    }));
     if split {
-        let what = if verdict.common.is_some() { "own changes" } else { "known changes" };
-        rows.push(owns(what, verdict, changes));
-        rows.push(owns("of these on files", verdict, |o| grouped(o.files as u64)));
-        rows.push(owns("from", verdict, |o| o.times.map_or_else(|| "-".to_owned(), |(from, _)| time(from))));
-        rows.push(owns("to", verdict, |o| o.times.map_or_else(|| "-".to_owned(), |(_, to)| time(to))));
-        rows.push(owns("most often", verdict, most_often));
+        let label = if diagnosis.common_version.is_some() { "own changes" } else { "known changes" };
+        rows.push(diverged_changes_row(label, diagnosis, format_change_range));
+        rows.push(diverged_changes_row("of these on files", diagnosis, |o| format_number(o.file_changes as u64)));
+        rows.push(diverged_changes_row("from", diagnosis, |o| o.times.map_or_else(|| "-".to_owned(), |(from, _)| format_local_time(from))));
+        rows.push(diverged_changes_row("to", diagnosis, |o| o.times.map_or_else(|| "-".to_owned(), |(_, to)| format_local_time(to))));
+        rows.push(diverged_changes_row("most often", diagnosis, format_top_operations));
     }
-    rows.push(row("read from", sides, |s| s.unread.as_ref().map_or_else(|| s.read.clone(), |why| format!("NOT READ: {why}"))));
+    rows.push(side_row("read from", sides, |s| {
+        s.read_error.as_ref().map_or_else(|| s.read_method.clone(), |reason| format!("NOT READ: {reason}"))
+    }));
     out += "\n";
-    out += &render_within("", &headers, &rows, color, width);
+    out += &render_table_within("", &headers, &rows, color, width);
     if split {
         out += "\n";
-        out += &wrap("Split: ", &parted(verdict), paragraph);
+        out += &wrap_paragraph("Split: ", &describe_split_point(diagnosis), wrap_width);
     }
-    if verdict.state == State::SplitBrain {
-        let keep = verdict.keep.as_ref().map_or_else(|| "none".to_owned(), |keep| format!("keep {keep}"));
-        out += &wrap("Recommended: ", &clean(&format!("{keep}: {}", verdict.reason)), paragraph);
+    if diagnosis.state == ReplicationDiagnosis::SplitBrain {
+        let keep = diagnosis.keep.as_ref().map_or_else(|| "none".to_owned(), |keep| format!("keep {keep}"));
+        out += &wrap_paragraph("Recommended: ", &sanitize_line(&format!("{keep}: {}", diagnosis.reason)), wrap_width);
     }
-    out += &wrap("Next: ", verdict.state.words().1, paragraph);
+    out += &wrap_paragraph("Next: ", diagnosis.state.description_and_fix().1, wrap_width);
     out
 }
 
-pub fn document(cluster: &Cluster, sides: &[Side; 2], verdict: &Verdict) -> Value {
+/// Builds the JSON document with both sides and the diagnosis.
+pub fn split_brain_json(cluster: &Cluster, sides: &[VolumeSide; 2], diagnosis: &SplitBrainReport) -> Value {
     let sides: Vec<Value> = sides
         .iter()
         .map(|s| {
             json!({
                 "node": s.node, "role": s.role, "connection": s.connection, "disk": s.disk, "mounted": s.mounted,
-                "listening": s.listening, "vip": s.vip, "holding": s.holding, "generation": s.generation, "kernel": s.kernel,
+                "listening": s.listening, "vip": s.vip, "holding": s.holds_votes, "generation": s.generation, "kernel": s.kernel_log,
                 "metadata": s.metadata, "version": s.version(), "last_change": s.changes.values().next_back().map(|c| c.time),
-                "read": s.unread.is_none(), "how": s.read, "unread": s.unread,
+                "read": s.read_error.is_none(), "how": s.read_method, "unread": s.read_error,
             })
         })
         .collect();
-    json!({ "format": 1, "cluster": cluster.name, "sides": sides, "verdict": verdict })
+    json!({ "format": 1, "cluster": cluster.name, "sides": sides, "verdict": diagnosis })
 }
 
-/// What is lost when this side is discarded, in words; `None` when nothing is.
-pub fn loss(own: Option<&Own>, common: Option<u64>) -> Option<String> {
-    let Some(own) = own else { return Some("its data could not be read: it is not known what is lost".to_owned()) };
-    let (Some((from, to)), Some((begin, end))) = (own.ids, own.times) else {
-        return common.is_none().then(|| "how much is not known: it has no changelogs".to_owned());
+/// Describes what is lost if a side is discarded, or returns `None` if nothing is.
+///
+/// `changes` are those that only this side has, or `None` if it could not be read. `split_version` is the metadata version at which the
+/// sides diverged, if known.
+pub fn describe_discarded_changes(changes: Option<&ExclusiveChanges>, split_version: Option<u64>) -> Option<String> {
+    let Some(changes) = changes else { return Some("its data could not be read: it is not known what is lost".to_owned()) };
+    let (Some((from, to)), Some((begin, end))) = (changes.ids, changes.times) else {
+        return split_version.is_none().then(|| "how much is not known: it has no changelogs".to_owned());
     };
-    let about = if common.is_some() { "" } else { "how much is not known: the changelogs do not reach back to the split; they contain " };
+    let caveat =
+        if split_version.is_some() { "" } else { "how much is not known: the changelogs do not reach back to the split; they contain " };
     Some(format!(
-        "{about}{} changes ({} of them on files), {from} to {to}, made from {} to {}",
-        grouped(own.count as u64),
-        grouped(own.files as u64),
-        time(begin),
-        time(end)
+        "{caveat}{} changes ({} of them on files), {from} to {to}, made from {} to {}",
+        format_number(changes.count as u64),
+        format_number(changes.file_changes as u64),
+        format_local_time(begin),
+        format_local_time(end)
     ))
 }
 
-fn row(name: &str, sides: &[Side; 2], read: impl Fn(&Side) -> String) -> Vec<Cell> {
-    named_row(name, sides.iter().map(read).map(plain))
+/// Returns a table row with one value for each side.
+fn side_row(name: &str, sides: &[VolumeSide; 2], read: impl Fn(&VolumeSide) -> String) -> Vec<TableCell> {
+    named_row(name, sides.iter().map(read).map(plain_cell))
 }
 
-fn owns(name: &str, verdict: &Verdict, read: impl Fn(&Own) -> String) -> Vec<Cell> {
-    named_row(name, verdict.own.iter().map(|own| own.as_ref().map_or_else(|| "not known".to_owned(), &read)).map(plain))
+/// Returns a table row with one value about the changes that only each side has, or `not known` for a side that could not be read.
+fn diverged_changes_row(name: &str, diagnosis: &SplitBrainReport, read: impl Fn(&ExclusiveChanges) -> String) -> Vec<TableCell> {
+    named_row(
+        name,
+        diagnosis.exclusive_changes.iter().map(|changes| changes.as_ref().map_or_else(|| "not known".to_owned(), &read)).map(plain_cell),
+    )
 }
 
-fn serves(side: &Side) -> String {
+/// Describes whether a side serves clients, judging by its virtual IP, its mfsmaster and its mount.
+fn describe_serving_state(side: &VolumeSide) -> String {
     match (side.vip, side.listening) {
         (true, true) => "yes: virtual address and mfsmaster".to_owned(),
         (false, true) => "mfsmaster, without the virtual address".to_owned(),
@@ -97,7 +123,8 @@ fn serves(side: &Side) -> String {
     }
 }
 
-fn generation(side: &Side) -> String {
+/// Formats a side's current DRBD generation UUID and, if it has a bitmap UUID, the generation since which it has been writing alone.
+fn describe_generation(side: &VolumeSide) -> String {
     match &side.generation {
         None => "not known".to_owned(),
         Some(g) if g.bitmap == 0 => format!("{:016X}", g.current),
@@ -105,24 +132,27 @@ fn generation(side: &Side) -> String {
     }
 }
 
-fn changes(own: &Own) -> String {
-    own.ids.map_or_else(|| "0".to_owned(), |(from, to)| format!("{} ({from} to {to})", grouped(own.count as u64)))
+/// Formats the number of a side's changes and their range of ids.
+fn format_change_range(changes: &ExclusiveChanges) -> String {
+    changes.ids.map_or_else(|| "0".to_owned(), |(from, to)| format!("{} ({from} to {to})", format_number(changes.count as u64)))
 }
 
-fn most_often(own: &Own) -> String {
-    let mut all: Vec<(&String, &usize)> = own.operations.iter().collect();
+/// Lists the four most frequent operations among a side's changes, with their counts.
+fn format_top_operations(changes: &ExclusiveChanges) -> String {
+    let mut all: Vec<(&String, &usize)> = changes.operations.iter().collect();
     all.sort_by_key(|(name, count)| (std::cmp::Reverse(**count), (*name).clone()));
-    let told: Vec<String> = all.into_iter().take(4).map(|(name, count)| format!("{name} {count}")).collect();
-    if told.is_empty() { "-".to_owned() } else { told.join(", ") }
+    let top: Vec<String> = all.into_iter().take(4).map(|(name, count)| format!("{name} {count}")).collect();
+    if top.is_empty() { "-".to_owned() } else { top.join(", ") }
 }
 
-fn parted(verdict: &Verdict) -> String {
-    match (verdict.relation, verdict.common) {
-        (Relation::Unrelated, _) => "they have no generation in common".to_owned(),
+/// Describes the change at which the two sides diverged, or why that is not known.
+fn describe_split_point(diagnosis: &SplitBrainReport) -> String {
+    match (diagnosis.relation, diagnosis.common_version) {
+        (GenerationRelation::Unrelated, _) => "they have no generation in common".to_owned(),
         (_, Some(common)) => {
             format!("both have the same changes up to {}; from {common} on each side has its own", common.saturating_sub(1))
         }
-        (_, None) if verdict.own.iter().any(Option::is_none) => "not known: one side could not be read".to_owned(),
+        (_, None) if diagnosis.exclusive_changes.iter().any(Option::is_none) => "not known: one side could not be read".to_owned(),
         (_, None) => "before the changelogs begin: the changes of each side cannot be counted".to_owned(),
     }
 }
@@ -130,29 +160,33 @@ fn parted(verdict: &Verdict) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fact::side::parse;
-    use crate::health::split_brain::judge;
+    use crate::fact::volume_side::parse_volume_side;
+    use crate::health::split_brain::diagnose_split_brain;
 
     #[test]
-    fn a_real_one_on_the_screen() {
-        let cluster = crate::step::testing::cluster();
+    fn captured_split_brain_is_rendered() {
+        let cluster = crate::step::testing::reference_cluster();
         let sides = [
-            parse(include_str!("../../tests/fixtures/ha/side-split-m1.txt")).unwrap(),
-            parse(include_str!("../../tests/fixtures/ha/side-split-m2.txt")).unwrap(),
+            parse_volume_side(include_str!("../../tests/fixtures/ha/side-split-m1.txt")).unwrap(),
+            parse_volume_side(include_str!("../../tests/fixtures/ha/side-split-m2.txt")).unwrap(),
         ];
-        let verdict = judge(&sides[0], &sides[1]);
-        let text = render(&cluster, &sides, &verdict, false, Some(110));
+        let diagnosis = diagnose_split_brain(&sides[0], &sides[1]);
+        let text = render_split_brain(&cluster, &sides, &diagnosis, false, Some(110));
         for part in ["SPLIT BRAIN", "204 (31 to 234)", "55 (31 to 85)", "CREATE 40", "keep m1", "up to 30", "CA2E37B9C2722262"] {
             assert!(text.contains(part), "{part}:\n{text}");
         }
-        let document = document(&cluster, &sides, &verdict);
+        let document = split_brain_json(&cluster, &sides, &diagnosis);
         assert_eq!((&document["verdict"]["state"], &document["verdict"]["keep"]), (&json!("split-brain"), &json!("m1")));
-        assert!(loss(verdict.own[1].as_ref(), verdict.common).unwrap().starts_with("55 changes"));
-        assert_eq!(loss(Some(&Own::default()), Some(4)), None);
-        assert!(loss(None, None).unwrap().contains("not known"));
-        // Without the version at which they parted, the known changes are no measure of what is lost.
-        let unknown = loss(verdict.own[1].as_ref(), None).unwrap();
+        assert!(
+            describe_discarded_changes(diagnosis.exclusive_changes[1].as_ref(), diagnosis.common_version)
+                .unwrap()
+                .starts_with("55 changes")
+        );
+        assert_eq!(describe_discarded_changes(Some(&ExclusiveChanges::default()), Some(4)), None);
+        assert!(describe_discarded_changes(None, None).unwrap().contains("not known"));
+        // If the version at which the sides diverged is unknown, the known changes are no measure of the loss.
+        let unknown = describe_discarded_changes(diagnosis.exclusive_changes[1].as_ref(), None).unwrap();
         assert!(unknown.contains("how much is not known") && !unknown.contains("at most"), "{unknown}");
-        assert!(loss(Some(&Own::default()), None).unwrap().contains("not known"));
+        assert!(describe_discarded_changes(Some(&ExclusiveChanges::default()), None).unwrap().contains("not known"));
     }
 }

@@ -1,4 +1,4 @@
-//! `mfsctl status` for people and for programs.
+//! Output of `mfsctl status`, and table cells that other reports share. The entry points are [`render_status`] and [`status_json`].
 
 pub(super) mod members;
 pub(super) mod optional_stats;
@@ -8,138 +8,149 @@ pub(super) mod storage;
 
 use serde_json::{Value, json};
 
-use super::format::{clean, duration, wrap};
-use super::table::{Cell, Tone, render_within};
+use super::format::{format_duration, sanitize_line, wrap_paragraph};
+use super::table::{CellTone, TableCell, render_table_within};
 use crate::health::catalogue::takeover::STOPPED_ON_PURPOSE;
 use crate::health::{self, ClusterReport, Finding, NodeView, Severity};
-use crate::inventory::model::Role;
+use crate::inventory::model::NodeRole;
 
-/// Version of the document's form; raised when a field changes its meaning or goes away.
-const FORMAT: u32 = 1;
+/// Version of the JSON format. It is incremented when a field changes its meaning or is removed.
+const JSON_FORMAT_VERSION: u32 = 1;
 
-/// What `--format json` prints; described in docs/reference.md.
-pub fn document(report: &ClusterReport, findings: &[Finding]) -> Value {
-    json!({ "format": FORMAT, "healthy": health::is_healthy(findings), "findings": findings, "report": report })
+/// Builds the JSON document of `mfsctl status`, which is described in docs/reference.md.
+pub fn status_json(report: &ClusterReport, findings: &[Finding]) -> Value {
+    json!({ "format": JSON_FORMAT_VERSION, "healthy": health::is_healthy(findings), "findings": findings, "report": report })
 }
 
-/// One line on the whole: `healthy`, or how many of what was found.
-pub fn headline(findings: &[Finding]) -> String {
+/// Summarizes the findings in one line: `healthy` or `NOT HEALTHY`, with their numbers by severity.
+pub fn health_headline(findings: &[Finding]) -> String {
     let count = |severity| findings.iter().filter(|f| f.severity == severity).count();
     let (critical, warnings, notices) = (count(Severity::Critical), count(Severity::Warning), count(Severity::Notice));
     let mut parts = Vec::new();
-    for (number, one, many) in [(critical, "critical", "critical"), (warnings, "warning", "warnings"), (notices, "notice", "notices")] {
+    for (number, singular, plural) in
+        [(critical, "critical", "critical"), (warnings, "warning", "warnings"), (notices, "notice", "notices")]
+    {
         if number > 0 {
-            parts.push(format!("{number} {}", if number == 1 { one } else { many }));
+            parts.push(format!("{number} {}", if number == 1 { singular } else { plural }));
         }
     }
-    let word = if critical + warnings == 0 { "healthy" } else { "NOT HEALTHY" };
-    // What else is found then follows from that.
+    let state = if critical + warnings == 0 { "healthy" } else { "NOT HEALTHY" };
+    // If both masters were stopped on purpose, the other findings are consequences of that.
     let stopped = findings.iter().filter(|f| f.id == Some(STOPPED_ON_PURPOSE.id)).count() > 1;
-    let why = if stopped { ": stopped on purpose, `mfsctl start` starts it" } else { "" };
-    if parts.is_empty() { word.to_owned() } else { format!("{word} ({}){why}", parts.join(", ")) }
+    let explanation = if stopped { ": stopped on purpose, `mfsctl start` starts it" } else { "" };
+    if parts.is_empty() { state.to_owned() } else { format!("{state} ({}){explanation}", parts.join(", ")) }
 }
 
-/// From how many columns on tables say more.
-const WIDE: u16 = 120;
+/// Terminal width from which tables have additional columns.
+const WIDE_LAYOUT_MIN_WIDTH: u16 = 120;
 
-/// Renders everything, tables at most `width` columns wide (at least 60), else as wide as they need; from 120 columns on
-/// they have more of them. `verbose` adds the matrix of goals, classes, quotas, the master's own checks and every disk.
-pub fn render(report: &ClusterReport, findings: &[Finding], color: bool, width: Option<u16>, verbose: bool) -> String {
+/// Renders the complete status of the cluster. `verbose` adds the goal matrix, storage classes, quotas, the master's own checks and every
+/// disk.
+///
+/// Tables are at most `width` columns wide (60 at the least), or as wide as they need if it is `None`. From a width of 120 they have
+/// additional columns.
+pub fn render_status(report: &ClusterReport, findings: &[Finding], color: bool, width: Option<u16>, verbose: bool) -> String {
     let width = width.map(|w| w.max(60));
-    let wide = width.is_none_or(|w| w >= WIDE);
-    let paragraph = usize::from(width.unwrap_or(100));
-    let table = |title: &str, headers: &[&str], rows: &[Vec<Cell>]| render_within(title, headers, rows, color, width);
-    let masters: Vec<&NodeView> = report.with_role(Role::Master).collect();
+    let wide = width.is_none_or(|w| w >= WIDE_LAYOUT_MIN_WIDTH);
+    let wrap_width = usize::from(width.unwrap_or(100));
+    let table = |title: &str, headers: &[&str], rows: &[Vec<TableCell>]| render_table_within(title, headers, rows, color, width);
+    let masters: Vec<&NodeView> = report.with_role(NodeRole::Master).collect();
     let mut names = vec!["HA pair"];
     names.extend(masters.iter().map(|n| n.name.as_str()));
 
-    let mut out = format!("{}: {}\n\n", clean(&report.cluster), headline(findings));
-    out += &table("", &names, &pair::rows(report, &masters));
-    if let Some(words) = pair::replication(report) {
-        out += &wrap("Replication: ", &words, paragraph);
+    let mut out = format!("{}: {}\n\n", sanitize_line(&report.cluster), health_headline(findings));
+    out += &table("", &names, &pair::master_pair_rows(report, &masters));
+    if let Some(text) = pair::describe_running_sync(report) {
+        out += &wrap_paragraph("Replication: ", &text, wrap_width);
     }
     out += "\n";
-    out += &table("Chunkservers", storage::headers(wide), &storage::chunkservers(report, wide));
-    out += &wrap("Chunks: ", &storage::chunk_line(report), paragraph);
-    out += &wrap("Space: ", &storage::space_line(report), paragraph);
-    let disks = storage::disks(report, verbose, wide);
+    out += &table("Chunkservers", storage::chunkserver_headers(wide), &storage::chunkserver_rows(report, wide));
+    out += &wrap_paragraph("Chunks: ", &storage::summarize_chunks(report), wrap_width);
+    out += &wrap_paragraph("Space: ", &storage::summarize_space(report), wrap_width);
+    let disks = storage::disk_rows(report, verbose, wide);
     if !disks.is_empty() {
         out += "\n";
-        out += &table("Disks", storage::DISKS, &disks);
+        out += &table("Disks", storage::DISK_HEADERS, &disks);
     }
     out += "\n";
-    out += &table("Metaloggers", members::METALOGGERS, &members::metaloggers(report, wide));
+    out += &table("Metaloggers", members::METALOGGER_HEADERS, &members::metalogger_rows(report, wide));
     out += "\n";
-    out += &table("Clients", members::headers(wide), &members::clients(report, wide));
+    out += &table("Clients", members::client_headers(wide), &members::client_rows(report, wide));
     if verbose {
-        out += &optional_stats::render(report, color, width);
+        out += &optional_stats::render_optional_stats(report, color, width);
     }
     if let Some(records) = &report.records {
         out += "\n";
-        for (title, words) in records::lines(records, report.asked_at) {
-            out += &wrap(title, &words, paragraph);
+        for (title, text) in records::describe_records(records, report.observed_at) {
+            out += &wrap_paragraph(title, &text, wrap_width);
         }
     }
-    out += &listed(findings, color, paragraph);
+    out += &render_findings(findings, color, wrap_width);
     out
 }
 
-/// How long ago something was, `3:12 ago`; nothing when the present is not known.
-pub(super) fn ago(now: i64, then: i64) -> Option<String> {
-    (now > 0).then(|| format!("{} ago", duration(u64::try_from(now.saturating_sub(then)).unwrap_or(0))))
+/// Formats the time from `then` to `now` (both Unix times) as `3:12 ago`. Returns `None` if `now` is 0, which means unknown.
+pub(super) fn format_time_ago(now: i64, then: i64) -> Option<String> {
+    (now > 0).then(|| format!("{} ago", format_duration(u64::try_from(now.saturating_sub(then)).unwrap_or(0))))
 }
 
-pub(super) fn word(text: impl AsRef<str>, tone: Tone) -> Cell {
-    (clean(text.as_ref()), tone)
+/// Creates a table cell from untrusted text, whose control characters are replaced.
+pub(super) fn text_cell(text: impl AsRef<str>, tone: CellTone) -> TableCell {
+    (sanitize_line(text.as_ref()), tone)
 }
 
-pub(super) fn unknown() -> Cell {
-    word("?", Tone::Dim)
+/// Returns a dimmed `?`, for a value that is not known.
+pub(super) fn unknown_cell() -> TableCell {
+    text_cell("?", CellTone::Dim)
 }
 
-pub(super) fn dash() -> Cell {
-    word("-", Tone::Dim)
+/// Returns a dimmed `-`, for a value that does not apply.
+pub(super) fn dash_cell() -> TableCell {
+    text_cell("-", CellTone::Dim)
 }
 
-pub(super) fn tone(severity: Severity) -> Tone {
+/// Returns the tone in which a severity is shown.
+pub(super) fn severity_tone(severity: Severity) -> CellTone {
     match severity {
-        Severity::Ok => Tone::Good,
-        Severity::Notice => Tone::Plain,
-        Severity::Warning => Tone::Warn,
-        Severity::Critical => Tone::Bad,
+        Severity::Ok => CellTone::Good,
+        Severity::Notice => CellTone::Plain,
+        Severity::Warning => CellTone::Warn,
+        Severity::Critical => CellTone::Bad,
     }
 }
 
-/// Yes and no in words of their own, with the tone of `right` when it is as it should be.
-pub(super) fn either(value: Option<bool>, yes: &str, no: &str, right: Option<bool>) -> Cell {
-    let Some(value) = value else { return unknown() };
-    let tone = if right == Some(value) { Tone::Good } else { Tone::Bad };
-    word(if value { yes } else { no }, if right.is_none() { Tone::Plain } else { tone })
+/// Returns a cell with the text `yes` or `no`, or `?` if `value` is `None`. It is marked good or bad by comparison with `expected`, and
+/// plain if that is `None`.
+pub(super) fn boolean_cell(value: Option<bool>, yes: &str, no: &str, expected: Option<bool>) -> TableCell {
+    let Some(value) = value else { return unknown_cell() };
+    let tone = if expected == Some(value) { CellTone::Good } else { CellTone::Bad };
+    text_cell(if value { yes } else { no }, if expected.is_none() { CellTone::Plain } else { tone })
 }
 
-/// Findings that are not ok, the worst first, each with its fix.
-pub(super) fn listed(findings: &[Finding], color: bool, width: usize) -> String {
-    let bad: Vec<&Finding> = findings.iter().filter(|f| f.severity > Severity::Ok).collect();
-    if bad.is_empty() {
+/// Renders the findings that are not ok, in the given order, each with its expected value and remedy. Returns an empty string if there are
+/// none.
+pub(super) fn render_findings(findings: &[Finding], color: bool, width: usize) -> String {
+    let problems: Vec<&Finding> = findings.iter().filter(|f| f.severity > Severity::Ok).collect();
+    if problems.is_empty() {
         return String::new();
     }
     let mut out = "\nFindings\n".to_owned();
-    for finding in bad {
-        let label = finding.severity.word().to_uppercase();
-        let text = wrap(
+    for finding in problems {
+        let label = finding.severity.as_str().to_uppercase();
+        let text = wrap_paragraph(
             "  ",
-            &format!("{label} {}: {} [{}]", finding.subject, clean(&finding.message), finding.id.unwrap_or(finding.rule)),
+            &format!("{label} {}: {} [{}]", finding.subject, sanitize_line(&finding.message), finding.id.unwrap_or(finding.rule)),
             width,
         );
-        out += &text.replacen(&label, &painted(&label, finding.severity, color), 1);
-        out += &wrap("    wanted: ", &clean(&finding.wanted), width);
-        out += &wrap("    fix: ", &clean(&finding.fix), width);
+        out += &text.replacen(&label, &colorize_by_severity(&label, finding.severity, color), 1);
+        out += &wrap_paragraph("    wanted: ", &sanitize_line(&finding.expected), width);
+        out += &wrap_paragraph("    fix: ", &sanitize_line(&finding.fix), width);
     }
     out
 }
 
-/// The ANSI colour of a severity around a word (ECMA-48, SGR).
-pub(super) fn painted(label: &str, severity: Severity, color: bool) -> String {
+/// Wraps `label` in the ANSI colour (ECMA-48 SGR) of a severity if `color` is set.
+pub(super) fn colorize_by_severity(label: &str, severity: Severity, color: bool) -> String {
     let code = match severity {
         Severity::Critical => "1;31",
         Severity::Warning => "33",

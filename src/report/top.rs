@@ -1,139 +1,153 @@
-//! `mfsctl top` for people: one line a client, a disk and a node, in 80 columns.
+//! Output of `mfsctl top`: one line for each client, disk and node, within 80 columns. [`render_top`] prints it once, and [`TopScreen`] is
+//! the live view.
 
 mod screen;
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use super::format::{bytes, clean, grouped};
-use super::status::dash;
-use super::table::{Cell, Tone, plain};
-use super::watch::sheet::{Row, Sheet};
-use crate::health::usage::{ClientUsage, DiskUsage, NodeUsage, Program, Usage};
+use super::format::{format_bytes, format_number, sanitize_line};
+use super::status::dash_cell;
+use super::table::{CellTone, TableCell, plain_cell};
+use super::watch::grid::{GridRow, TextGrid};
+use crate::health::usage::{ClientUsage, ClusterUsage, DiskUsage, NodeUsage, ProgramUsage};
 
-pub use screen::Screen;
+pub use screen::TopScreen;
 
-/// Rows of a table that is printed once; JSON has all.
-const MOST: usize = 15;
-/// How many times slower than others a disk is shown to be.
-const SHOWN_SLOWER: f64 = 3.0;
+/// Maximum number of rows of a table that is printed once. The JSON document has all rows.
+const MAX_ROWS: usize = 15;
+/// Factor by which a disk must be slower than the others before that is shown.
+const MIN_SLOWDOWN_SHOWN: f64 = 3.0;
 
-/// A column of a table: its name, and what it has of a row.
-type Column<T> = (&'static str, fn(&T) -> Field);
+/// A table column: its header, and a function that extracts its field from a row.
+type TopColumn<T> = (&'static str, fn(&T) -> SortableField);
 
-/// What is shown, and what it is sorted by.
-type Field = (Cell, Key);
+/// A cell together with the key by which it is sorted.
+type SortableField = (TableCell, SortKey);
 
-/// The largest first, names in their order.
+/// A sort key. Numbers sort in descending order, names in ascending order.
 #[derive(Debug, PartialEq, PartialOrd)]
-enum Key {
+enum SortKey {
     Number(Reverse<f64>),
     Name(String),
 }
 
-const CLIENTS: [Column<ClientUsage>; 8] = [
-    ("client", |c| name(&c.client)),
-    ("mount", |c| name(&c.mount)),
-    ("ops/s", |c| count(c.operations_per_second)),
-    ("bytes/s", |c| known(c.bytes_per_second, speed)),
-    ("work", |c| share(c.master_work_percent)),
-    ("ping", |c| known(c.ping_milliseconds, time)),
-    ("program", |c| name(&c.programs.first().map(who).unwrap_or_default())),
-    ("in", |c| name(&c.programs.first().map(place).unwrap_or_default())),
+const CLIENT_COLUMNS: [TopColumn<ClientUsage>; 8] = [
+    ("client", |c| text_field(&c.client)),
+    ("mount", |c| text_field(&c.mount)),
+    ("ops/s", |c| count_field(c.operations_per_second)),
+    ("bytes/s", |c| optional_field(c.bytes_per_second, throughput_field)),
+    ("work", |c| percent_field(c.master_work_percent)),
+    ("ping", |c| optional_field(c.ping_milliseconds, latency_field)),
+    ("program", |c| text_field(&c.programs.first().map(program_label).unwrap_or_default())),
+    ("in", |c| text_field(&c.programs.first().map(program_directory).unwrap_or_default())),
 ];
 
-const DISKS: [Column<DiskUsage>; 8] = [
-    ("node", |d| name(&d.node)),
-    ("disk", |d| name(&d.path)),
-    ("read", |d| known(d.read_milliseconds, time)),
-    ("write", |d| known(d.write_milliseconds, time)),
-    ("fsync", |d| known(d.fsync_milliseconds, time)),
-    ("longest", |d| known(Some(d.longest_milliseconds).filter(|ms| *ms > 0.0), time)),
-    ("bytes/s", |d| speed(d.bytes_per_second)),
-    ("slower", |d| number(slower(d), d.slower.as_ref().map_or(0.0, |s| s.times))),
+const DISK_COLUMNS: [TopColumn<DiskUsage>; 8] = [
+    ("node", |d| text_field(&d.node)),
+    ("disk", |d| text_field(&d.path)),
+    ("read", |d| optional_field(d.read_milliseconds, latency_field)),
+    ("write", |d| optional_field(d.write_milliseconds, latency_field)),
+    ("fsync", |d| optional_field(d.fsync_milliseconds, latency_field)),
+    ("longest", |d| optional_field(Some(d.longest_milliseconds).filter(|ms| *ms > 0.0), latency_field)),
+    ("bytes/s", |d| throughput_field(d.bytes_per_second)),
+    ("slower", |d| numeric_field(slowdown_cell(d), d.slower.as_ref().map_or(0.0, |s| s.factor))),
 ];
 
-const NODES: [Column<NodeUsage>; 8] = [
-    ("node", |n| name(&n.node)),
-    ("busy", |n| share(n.busy_percent)),
-    ("disk", |n| share(n.waiting_percent)),
-    ("swap/s", |n| count(n.swapped_pages_per_second)),
-    ("lost", |n| share(n.lost_out_percent.max(n.lost_in_percent))),
-    ("sent/s", |n| speed(n.sent_bytes_per_second)),
-    ("received/s", |n| speed(n.received_bytes_per_second)),
+const NODE_COLUMNS: [TopColumn<NodeUsage>; 8] = [
+    ("node", |n| text_field(&n.node)),
+    ("busy", |n| percent_field(n.busy_percent)),
+    ("disk", |n| percent_field(n.waiting_percent)),
+    ("swap/s", |n| count_field(n.swapped_pages_per_second)),
+    ("lost", |n| percent_field(n.lost_out_percent.max(n.lost_in_percent))),
+    ("sent/s", |n| throughput_field(n.sent_bytes_per_second)),
+    ("received/s", |n| throughput_field(n.received_bytes_per_second)),
     ("process", |n| match &n.process {
-        Some((name, percent)) => number(plain(format!("{} {percent:.0} %", clean(name))), *percent),
-        None => number(plain(""), 0.0),
+        Some((name, percent)) => numeric_field(plain_cell(format!("{} {percent:.0} %", sanitize_line(name))), *percent),
+        None => numeric_field(plain_cell(""), 0.0),
     }),
 ];
 
-fn name(text: &str) -> Field {
-    (plain(clean(text)), Key::Name(text.to_owned()))
+/// Creates a field that shows sanitized text and sorts alphabetically.
+fn text_field(text: &str) -> SortableField {
+    (plain_cell(sanitize_line(text)), SortKey::Name(text.to_owned()))
 }
 
-fn number(cell: Cell, value: f64) -> Field {
-    (cell, Key::Number(Reverse(value)))
+/// Creates a field that shows `cell` and sorts by `value`, largest first.
+fn numeric_field(cell: TableCell, value: f64) -> SortableField {
+    (cell, SortKey::Number(Reverse(value)))
 }
 
-/// What is not known comes last.
-fn known(value: Option<f64>, field: fn(f64) -> Field) -> Field {
-    value.map_or_else(|| number(dash(), -1.0), field)
+/// Creates a field from an optional value. An unknown value is shown as `-` and sorts last.
+fn optional_field(value: Option<f64>, field: fn(f64) -> SortableField) -> SortableField {
+    value.map_or_else(|| numeric_field(dash_cell(), -1.0), field)
 }
 
-fn count(value: f64) -> Field {
+/// Creates a field that shows a rounded number with thousands separators.
+fn count_field(value: f64) -> SortableField {
     // `as` saturates
-    number(plain(grouped(value.round() as u64)), value)
+    numeric_field(plain_cell(format_number(value.round() as u64)), value)
 }
 
-fn speed(value: f64) -> Field {
-    number(plain(bytes(value.round() as u64)), value)
+/// Creates a field that shows a transfer rate in binary units.
+fn throughput_field(bytes_per_second: f64) -> SortableField {
+    numeric_field(plain_cell(format_bytes(bytes_per_second.round() as u64)), bytes_per_second)
 }
 
-fn share(percent: f64) -> Field {
-    number(plain(format!("{percent:.0} %")), percent)
+/// Creates a field that shows a percentage without decimals.
+fn percent_field(percent: f64) -> SortableField {
+    numeric_field(plain_cell(format!("{percent:.0} %")), percent)
 }
 
-fn time(ms: f64) -> Field {
-    number(plain(if ms < 10.0 { format!("{ms:.1} ms") } else { format!("{ms:.0} ms") }), ms)
+/// Creates a field that shows milliseconds, with one decimal below 10.
+fn latency_field(ms: f64) -> SortableField {
+    numeric_field(plain_cell(if ms < 10.0 { format!("{ms:.1} ms") } else { format!("{ms:.0} ms") }), ms)
 }
 
-fn slower(disk: &DiskUsage) -> Cell {
-    let shown = disk.slower.as_ref().filter(|slower| slower.times >= SHOWN_SLOWER);
-    shown.map_or_else(|| plain(""), |slower| (format!("{} {:.0}× longer", slower.operation, slower.times), Tone::Warn))
+/// Returns the cell that names the operation in which a disk is much slower than the others, or an empty cell.
+fn slowdown_cell(disk: &DiskUsage) -> TableCell {
+    let shown = disk.slower.as_ref().filter(|slower| slower.factor >= MIN_SLOWDOWN_SHOWN);
+    shown.map_or_else(|| plain_cell(""), |slower| (format!("{} {:.0}× longer", slower.operation, slower.factor), CellTone::Warn))
 }
 
-fn who(program: &Program) -> String {
+/// Formats a client program as `PROCESS (USER)`.
+fn program_label(program: &ProgramUsage) -> String {
     let process = if program.process.is_empty() { "short processes" } else { &program.process };
-    clean(&format!("{process} ({})", program.user))
+    sanitize_line(&format!("{process} ({})", program.user))
 }
 
-fn place(program: &Program) -> String {
-    clean(program.folder.as_deref().unwrap_or_default())
+/// Returns the directory in which a client program works, or an empty string if it is not known.
+fn program_directory(program: &ProgramUsage) -> String {
+    sanitize_line(program.directory.as_deref().unwrap_or_default())
 }
 
-/// Rows sorted by one of their columns; as they come without one.
-fn sorted<'a, T>(columns: &[Column<T>], rows: &'a [T], by: Option<&str>) -> Vec<&'a T> {
+/// Returns the rows sorted by the column named `sort_column`, or in their original order if there is no such column.
+fn sort_rows<'a, T>(columns: &[TopColumn<T>], rows: &'a [T], sort_column: Option<&str>) -> Vec<&'a T> {
     let mut rows: Vec<&T> = rows.iter().collect();
-    if let Some((_, field)) = columns.iter().find(|(name, _)| Some(*name) == by) {
+    if let Some((_, field)) = columns.iter().find(|(name, _)| Some(*name) == sort_column) {
         rows.sort_by(|a, b| field(a).1.partial_cmp(&field(b).1).unwrap_or(std::cmp::Ordering::Equal));
     }
     rows
 }
 
-fn sheet<T>(columns: &[Column<T>], rows: &[T], by: Option<&str>) -> Sheet {
-    let row = |row: &T| Row { cells: columns.iter().map(|(_, field)| field(row).0).collect(), ..Row::default() };
-    Sheet { headers: columns.iter().map(|(name, _)| *name).collect(), rows: sorted(columns, rows, by).into_iter().map(row).collect() }
+/// Builds a table of `rows` with these columns, sorted by the column named `sort_column`.
+fn build_grid<T>(columns: &[TopColumn<T>], rows: &[T], sort_column: Option<&str>) -> TextGrid {
+    let row = |row: &T| GridRow { cells: columns.iter().map(|(_, field)| field(row).0).collect(), ..GridRow::default() };
+    TextGrid {
+        headers: columns.iter().map(|(name, _)| *name).collect(),
+        rows: sort_rows(columns, rows, sort_column).into_iter().map(row).collect(),
+    }
 }
 
-/// The columns that `--sort` takes.
-pub fn columns() -> impl Iterator<Item = &'static str> {
+/// Returns the column names that `--sort` accepts, without duplicates.
+pub fn sortable_column_names() -> impl Iterator<Item = &'static str> {
     let mut seen = std::collections::BTreeSet::new();
-    let all = CLIENTS.iter().map(|c| c.0).chain(DISKS.iter().map(|c| c.0)).chain(NODES.iter().map(|c| c.0));
+    let all = CLIENT_COLUMNS.iter().map(|c| c.0).chain(DISK_COLUMNS.iter().map(|c| c.0)).chain(NODE_COLUMNS.iter().map(|c| c.0));
     all.filter(move |name| seen.insert(*name))
 }
 
-/// The clients of each tenant as one row; what belongs to no tenant is one too.
-pub fn by_tenant(clients: &[ClientUsage]) -> Vec<ClientUsage> {
+/// Merges the clients of each tenant into one row, sorted by their load on the master. Clients without a tenant form one more row.
+pub fn aggregate_by_tenant(clients: &[ClientUsage]) -> Vec<ClientUsage> {
     let mut tenants: BTreeMap<Option<&String>, ClientUsage> = BTreeMap::new();
     for client in clients {
         let name = client.tenant.as_deref().unwrap_or("no tenant");
@@ -152,18 +166,19 @@ pub fn by_tenant(clients: &[ClientUsage]) -> Vec<ClientUsage> {
     tenants
 }
 
-/// What stands above the tables: the master, what it has done in the background, and the way between the masters.
-pub fn head(usage: &Usage) -> Vec<String> {
+/// Returns the lines above the tables: the master's load and background work, any resync between the masters, and the nodes that could not
+/// be measured.
+pub fn summary_lines(usage: &ClusterUsage) -> Vec<String> {
     let mut lines = Vec::new();
     if let Some(master) = &usage.master {
         lines.push(format!(
             "mfsmaster on {}: {:.0} % of a processor, {} of memory, {} operations/s",
             master.node.as_deref().unwrap_or("?"),
             master.processor_percent,
-            bytes(master.memory_bytes),
-            grouped(master.operations_per_second.round() as u64)
+            format_bytes(master.memory_bytes),
+            format_number(master.operations_per_second.round() as u64)
         ));
-        let counted = |value: Option<u64>| value.map_or_else(|| "?".to_owned(), grouped);
+        let counted = |value: Option<u64>| value.map_or_else(|| "?".to_owned(), format_number);
         let (copied, deleted) = (counted(master.copied_last_minute), counted(master.deleted_last_minute));
         lines.push(format!("Chunks in the last minute: {copied} copied, {deleted} deleted"));
     }
@@ -172,37 +187,39 @@ pub fn head(usage: &Usage) -> Vec<String> {
             "Between the masters: resync from {}, {:.0} % done, {}/s, {:.0} % of what it sends",
             sync.from,
             sync.done_percent,
-            bytes(sync.bytes_per_second.round() as u64),
+            format_bytes(sync.bytes_per_second.round() as u64),
             sync.network_percent
         ),
         None if usage.master.as_ref().is_some_and(|master| master.node.is_some()) => "Between the masters: no resync".to_owned(),
         None => "Between the masters: not known".to_owned(),
     });
-    lines.extend(usage.unknown.iter().map(|(node, reason)| format!("{node}: {}", clean(reason))));
+    lines.extend(usage.unknown.iter().map(|(node, reason)| format!("{node}: {}", sanitize_line(reason))));
     lines
 }
 
-/// Everything, once.
-pub fn render(usage: &Usage, by: Option<&str>, width: usize) -> String {
-    let mut out = head(usage).join("\n") + "\n";
+/// Renders the summary and the tables of clients, disks and nodes for a single printout.
+pub fn render_top(usage: &ClusterUsage, sort_column: Option<&str>, width: usize) -> String {
+    let mut out = summary_lines(usage).join("\n") + "\n";
     let tables = [
-        ("Clients", sheet(&CLIENTS, &usage.clients, by)),
-        ("Disks in the last minute", sheet(&DISKS, &usage.disks, by)),
-        ("Nodes", sheet(&NODES, &usage.nodes, by)),
+        ("Clients", build_grid(&CLIENT_COLUMNS, &usage.clients, sort_column)),
+        ("Disks in the last minute", build_grid(&DISK_COLUMNS, &usage.disks, sort_column)),
+        ("Nodes", build_grid(&NODE_COLUMNS, &usage.nodes, sort_column)),
     ];
     for (title, sheet) in tables {
-        out += &format!("\n{title}\n{}", text(sheet, width));
+        out += &format!("\n{title}\n{}", render_grid(sheet, width));
     }
     out
 }
 
-fn text(mut sheet: Sheet, width: usize) -> String {
-    if sheet.rows.is_empty() {
+/// Renders a table as indented lines within `width`. Rows beyond [`MAX_ROWS`] are only counted.
+fn render_grid(mut grid: TextGrid, width: usize) -> String {
+    if grid.rows.is_empty() {
         return "  (none)\n".to_owned();
     }
-    let more = sheet.rows.len().saturating_sub(MOST);
-    sheet.rows.truncate(MOST);
-    let out: String = sheet.lines(width.saturating_sub(2)).iter().map(|line| format!("  {line}").trim_end().to_owned() + "\n").collect();
+    let more = grid.rows.len().saturating_sub(MAX_ROWS);
+    grid.rows.truncate(MAX_ROWS);
+    let out: String =
+        grid.render_lines(width.saturating_sub(2)).iter().map(|line| format!("  {line}").trim_end().to_owned() + "\n").collect();
     match more {
         0 => out,
         more => out + &format!("  and {more} more (`--format json` has them)\n"),

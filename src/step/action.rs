@@ -1,54 +1,59 @@
-//! One change on one host: a command or a file, with its guard.
+//! The unit of change in a plan: a command to run or a file to write on one host, with an optional guard. Start with [`HostAction`].
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::fact::{drbd_status, program};
+use crate::fact::{drbd_status, node_program};
 use crate::step::config::file::ManagedFile;
 
-/// One change on one host.
+/// One change on one host: a command to run or a file to write.
 #[derive(Debug, Clone, PartialEq)]
 #[must_use]
-pub struct Action {
-    /// One line for people, imperative: `create volume group vgdrbr on /dev/sdb1`.
+pub struct HostAction {
+    /// A one-line imperative description for the operator, such as `create volume group vgdrbr on /dev/sdb1`.
     pub title: String,
     pub kind: ActionKind,
     /// Conditions that are checked on the node in this order, in the same command as the change. The first one that fails decides.
-    pub guards: Vec<Guard>,
-    /// Pending marks removed in the same command after success.
-    pub clears: Vec<String>,
+    pub guards: Vec<ActionGuard>,
+    /// The pending markers that the same command removes after success.
+    pub cleared_markers: Vec<String>,
 }
 
-/// What an action does; there are only these two.
+/// What an action does: it either runs a command or writes a file.
 #[derive(Debug, Clone, PartialEq)]
 pub enum ActionKind {
-    Run(Run),
-    /// Puts a file in place, atomically.
+    Run(ActionCommand),
+    /// Writes a file atomically.
     Write(ManagedFile),
 }
 
+/// The command of an action, with its timeout and the rules for repeating and scheduling it.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct Run {
+pub struct ActionCommand {
     /// Program and arguments.
     pub argv: Vec<String>,
     /// Standard input; never shown (it may hold a secret).
     pub stdin: Vec<u8>,
-    /// Longest time it may take, all repeats included.
-    pub deadline: Duration,
-    /// Exit statuses that count as done.
-    pub ok: Vec<i32>,
-    /// Run again every so often until it succeeds (then it must be read-only or idempotent).
-    pub every: Option<Duration>,
-    /// Exit statuses with which a repeated command says that waiting is of no use, and for how long in all it has to say so.
-    pub hopeless: BTreeMap<i32, Duration>,
-    /// Whether the first line that a repeated command prints is what it waits for.
-    pub tells: bool,
-    /// Whether the output of a repeated command tells how far a resync of DRBD is: `/proc/drbd` (8.4) or `drbdsetup status --json` (9).
+    /// The longest time that the command may take, including all repetitions.
+    pub timeout: Duration,
+    /// The exit statuses that count as success.
+    pub success_codes: Vec<i32>,
+    /// If set, the command is repeated at this interval until it succeeds. It must then be read-only or idempotent.
+    pub retry_interval: Option<Duration>,
+    /// The exit statuses with which a repeated command reports that waiting is pointless. Each maps to the total time for which it must be
+    /// reported before the wait fails.
+    pub fatal_codes: BTreeMap<i32, Duration>,
+    /// Whether the first output line of a repeated command describes what it is waiting for, and is shown to the operator.
+    pub shows_status_line: bool,
+    /// Whether the output of a repeated command is DRBD's status, from which resync progress is shown: `/proc/drbd` (8.4) or `drbdsetup
+    /// status --json` (9).
     pub shows_resync: bool,
-    /// Not on several hosts at the same time: they do it one after the other, when all others have done what they have to do in its stage.
-    pub in_turn: bool,
-    /// What must succeed before its turn where another host has failed in its stage; without this it is left out then.
-    pub despite: Vec<String>,
+    /// Whether the command must not run on several hosts at once. Such hosts run it one after the other, after all other hosts have
+    /// finished the stage.
+    pub serialized: bool,
+    /// For a serialized command, a check that must succeed before it runs if another host has failed in the same stage. If this is empty,
+    /// the command is skipped after such a failure.
+    pub continue_condition: Vec<String>,
     /// What the command does to a daemon's unit, for the steps that plan further actions around it.
     pub unit_operation: Option<UnitOperation>,
 }
@@ -64,71 +69,76 @@ pub enum UnitOperation {
     Reload,
 }
 
-/// How far something is.
+/// The progress of a running action.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Progress {
-    /// 0.0–1.0; `None` where nobody can tell.
+pub struct ActionProgress {
+    /// The completed fraction from 0.0 to 1.0, or `None` if it is unknown.
     pub fraction: Option<f64>,
-    /// For people: `12.4 of 20.0 GiB, 0:40 left`.
+    /// Text for the operator, such as `12.4 of 20.0 GiB, 0:40 left`.
     pub note: String,
 }
 
-impl Progress {
-    /// How far the resync is that DRBD's status shows; `None` when it shows none.
-    pub fn of_resync(text: &str) -> Option<Self> {
-        // Of 9 /proc/drbd has the version alone, and drbdsetup's JSON follows it.
+impl ActionProgress {
+    /// Parses the progress of a resync from DRBD's status. Returns `None` if the text shows no resync or cannot be parsed.
+    pub fn from_drbd_status(text: &str) -> Option<Self> {
+        // With DRBD 9, /proc/drbd holds only the version, and the JSON of drbdsetup follows it.
         let (proc, setup) = text.split_at(text.find("\n[").map_or(text.len(), |end| end + 1));
-        let status = drbd_status::parse(proc, setup).ok()?;
+        let status = drbd_status::parse_drbd_status(proc, setup).ok()?;
         let sync = status.resources.iter().find_map(|r| r.sync.as_ref())?;
         let left = sync.finish_seconds.map(|s| format!(", {}:{:02} left", s / 60, s % 60)).unwrap_or_default();
         Some(Self { fraction: Some(sync.percent / 100.0), note: format!("{:.0} %{left}", sync.percent) })
     }
 }
 
-/// A cheap read-only condition, checked on the node right before the change, because facts age.
+/// A cheap read-only condition that is checked on the node right before a change, because the facts may be outdated by then.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Guard {
-    /// The condition: exit 0 means "go on".
+pub struct ActionGuard {
+    /// The command that checks the condition. Exit status 0 means that it holds.
     pub argv: Vec<String>,
-    /// What a failing condition means.
-    pub otherwise: Otherwise,
-    /// What the condition is, for people: `/dev/drbd0 is empty`.
-    pub because: String,
+    /// What happens if the condition does not hold.
+    pub on_failure: GuardFailurePolicy,
+    /// The condition in words for the operator, such as `/dev/drbd0 is empty`.
+    pub description: String,
 }
 
 /// What happens when a guard's condition does not hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Otherwise {
-    /// The change is not needed: skip it.
+pub enum GuardFailurePolicy {
+    /// The change is not needed, so the action is skipped.
     Skip,
-    /// The host is not as planned for: stop this host, change nothing.
+    /// The host is not in the state that the plan assumed, so the change is not made and the run stops on this host.
     Stop,
 }
 
-impl Action {
-    /// A plain command with a deadline of two minutes.
+impl HostAction {
+    /// Creates an action that runs a command once, with a timeout of two minutes.
     pub fn run<S: Into<String>>(title: impl Into<String>, argv: impl IntoIterator<Item = S>) -> Self {
         let argv = argv.into_iter().map(Into::into).collect();
-        let run = Run { argv, deadline: Duration::from_secs(120), ok: vec![0], ..Run::default() };
-        Self { title: title.into(), kind: ActionKind::Run(run), guards: Vec::new(), clears: Vec::new() }
+        let run = ActionCommand { argv, timeout: Duration::from_secs(120), success_codes: vec![0], ..ActionCommand::default() };
+        Self { title: title.into(), kind: ActionKind::Run(run), guards: Vec::new(), cleared_markers: Vec::new() }
     }
 
-    /// Repeats a read-only or idempotent command every `every` until it succeeds or `deadline` passes.
-    pub fn wait<S: Into<String>>(title: impl Into<String>, argv: impl IntoIterator<Item = S>, every: Duration, deadline: Duration) -> Self {
-        Self::run(title, argv).within(deadline).change(|run| run.every = Some(every))
+    /// Creates an action that repeats a read-only or idempotent command at `interval` until it succeeds or `timeout` expires.
+    pub fn poll<S: Into<String>>(
+        title: impl Into<String>,
+        argv: impl IntoIterator<Item = S>,
+        interval: Duration,
+        timeout: Duration,
+    ) -> Self {
+        Self::run(title, argv).with_timeout(timeout).modify_command(|run| run.retry_interval = Some(interval))
     }
 
-    /// Changes the command, where it is one.
-    fn change(mut self, how: impl FnOnce(&mut Run)) -> Self {
+    /// Applies `modify` to the action's command. An action that writes a file is returned unchanged.
+    fn modify_command(mut self, modify: impl FnOnce(&mut ActionCommand)) -> Self {
         if let ActionKind::Run(run) = &mut self.kind {
-            how(run);
+            modify(run);
         }
         self
     }
 
     /// Marks a command as this operation on a daemon's unit.
     pub fn with_unit_operation(self, operation: UnitOperation) -> Self {
-        self.change(|run| run.unit_operation = Some(operation))
+        self.modify_command(|run| run.unit_operation = Some(operation))
     }
 
     /// Returns what the action does to a daemon's unit, if it was marked with [`Self::with_unit_operation`].
@@ -144,75 +154,77 @@ impl Action {
         self.file().is_some_and(|file| file.path == path)
     }
 
-    /// Replaces the deadline of a command.
-    pub fn within(self, deadline: Duration) -> Self {
-        self.change(|run| run.deadline = deadline)
+    /// Sets the timeout of the command.
+    pub fn with_timeout(self, timeout: Duration) -> Self {
+        self.modify_command(|run| run.timeout = timeout)
     }
 
-    /// Ends the waiting of a repeated command at once when it exits with this status.
-    pub fn hopeless(self, status: i32) -> Self {
-        self.hopeless_after(status, Duration::ZERO)
+    /// Makes a repeated command fail as soon as it exits with `status`.
+    pub fn give_up_on(self, status: i32) -> Self {
+        self.give_up_after(status, Duration::ZERO)
     }
 
-    /// Ends the waiting of a repeated command when it has exited with this status for so long, all such times together.
-    pub fn hopeless_after(self, status: i32, patience: Duration) -> Self {
-        self.change(|run| {
-            run.hopeless.insert(status, patience);
+    /// Makes a repeated command fail once it has exited with `status` for `grace_period`, adding up all such periods.
+    pub fn give_up_after(self, status: i32, grace_period: Duration) -> Self {
+        self.modify_command(|run| {
+            run.fatal_codes.insert(status, grace_period);
         })
     }
 
-    /// Shows the first line that a repeated command prints, whenever it changes.
-    pub fn tells(self) -> Self {
-        self.change(|run| run.tells = true)
+    /// Shows the first output line of a repeated command to the operator whenever it changes.
+    pub fn with_status_line(self) -> Self {
+        self.modify_command(|run| run.shows_status_line = true)
     }
 
-    pub fn input(self, stdin: impl Into<Vec<u8>>) -> Self {
-        self.change(|run| run.stdin = stdin.into())
+    /// Sets the standard input of the command. It is never shown, so it may hold a secret.
+    pub fn with_stdin(self, stdin: impl Into<Vec<u8>>) -> Self {
+        self.modify_command(|run| run.stdin = stdin.into())
     }
 
-    /// Shows the progress of a resync from the output of a repeated command.
-    pub fn shows_resync(self) -> Self {
-        self.change(|run| run.shows_resync = true)
+    /// Shows the progress of a DRBD resync, parsed from the output of a repeated command.
+    pub fn with_resync_progress(self) -> Self {
+        self.modify_command(|run| run.shows_resync = true)
     }
 
-    /// Keeps a command from running on several hosts at the same time.
-    pub fn in_turn(self) -> Self {
-        self.change(|run| run.in_turn = true)
+    /// Makes the command run on one host at a time.
+    pub fn serialized(self) -> Self {
+        self.modify_command(|run| run.serialized = true)
     }
 
-    /// Lets a command have its turn though another host has failed, where this succeeds.
-    pub fn despite_others<S: Into<String>>(self, condition: impl IntoIterator<Item = S>) -> Self {
-        self.change(|run| run.despite = condition.into_iter().map(Into::into).collect())
+    /// Lets a serialized command run even though another host has failed in its stage, provided that the command `condition` succeeds.
+    pub fn continue_after_failure_if<S: Into<String>>(self, condition: impl IntoIterator<Item = S>) -> Self {
+        self.modify_command(|run| run.continue_condition = condition.into_iter().map(Into::into).collect())
     }
 
-    /// Whether it must not run on several hosts at the same time.
-    pub fn takes_turns(&self) -> bool {
-        self.command().is_some_and(|run| run.in_turn)
+    /// Returns whether the action must run on one host at a time.
+    pub fn is_serialized(&self) -> bool {
+        self.command().is_some_and(|run| run.serialized)
     }
 
-    /// Whether its command or one of its guards is a [`program::call`].
-    pub fn calls_program(&self) -> bool {
-        self.command().is_some_and(|run| program::is_call(&run.argv)) || self.guards.iter().any(|g| program::is_call(&g.argv))
+    /// Whether its command or one of its guards is a [`node_program::node_program_call`].
+    pub fn calls_node_program(&self) -> bool {
+        self.command().is_some_and(|run| node_program::is_node_program_call(&run.argv))
+            || self.guards.iter().any(|g| node_program::is_node_program_call(&g.argv))
     }
 
-    /// The command that it runs; none for a file.
-    pub fn command(&self) -> Option<&Run> {
+    /// Returns the command that the action runs, or `None` if it writes a file.
+    pub fn command(&self) -> Option<&ActionCommand> {
         if let ActionKind::Run(run) = &self.kind { Some(run) } else { None }
     }
 
-    /// The file that it writes; none for a command.
+    /// Returns the file that the action writes, or `None` if it runs a command.
     pub fn file(&self) -> Option<&ManagedFile> {
         if let ActionKind::Write(file) = &self.kind { Some(file) } else { None }
     }
 
-    /// Does it only if the condition holds, else skips it.
-    pub fn only_if<S: Into<String>>(self, because: impl Into<String>, argv: impl IntoIterator<Item = S>) -> Self {
-        self.guarded(because, argv, Otherwise::Skip)
+    /// Adds a guard that skips the action unless the command `argv` succeeds.
+    pub fn only_if<S: Into<String>>(self, description: impl Into<String>, argv: impl IntoIterator<Item = S>) -> Self {
+        self.with_guard(description, argv, GuardFailurePolicy::Skip)
     }
 
-    /// Stops the host if the condition does not hold.
-    pub fn require<S: Into<String>>(self, because: impl Into<String>, argv: impl IntoIterator<Item = S>) -> Self {
-        self.guarded(because, argv, Otherwise::Stop)
+    /// Adds a guard that stops the run on this host unless the command `argv` succeeds.
+    pub fn require<S: Into<String>>(self, description: impl Into<String>, argv: impl IntoIterator<Item = S>) -> Self {
+        self.with_guard(description, argv, GuardFailurePolicy::Stop)
     }
 
     /// Whether the action has at least one guard.
@@ -221,14 +233,20 @@ impl Action {
     }
 
     /// Adds a guard around the action: it is checked before the guards that the action already has, which stay in force.
-    fn guarded<S: Into<String>>(mut self, because: impl Into<String>, argv: impl IntoIterator<Item = S>, otherwise: Otherwise) -> Self {
-        self.guards.insert(0, Guard { argv: argv.into_iter().map(Into::into).collect(), otherwise, because: because.into() });
+    fn with_guard<S: Into<String>>(
+        mut self,
+        description: impl Into<String>,
+        argv: impl IntoIterator<Item = S>,
+        on_failure: GuardFailurePolicy,
+    ) -> Self {
+        self.guards
+            .insert(0, ActionGuard { argv: argv.into_iter().map(Into::into).collect(), on_failure, description: description.into() });
         self
     }
 
-    /// Removes a pending mark after success.
-    pub fn clears(mut self, mark: impl Into<String>) -> Self {
-        self.clears.push(mark.into());
+    /// Makes the action remove a pending marker after it has succeeded.
+    pub fn clears_marker(mut self, marker: impl Into<String>) -> Self {
+        self.cleared_markers.push(marker.into());
         self
     }
 }
@@ -238,12 +256,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_resync_shows_its_progress_with_either_generation_of_drbd() {
+    fn resync_progress_is_parsed_for_drbd_8_and_9() {
         let nine = "version: 9.2.8 (api:2/proto:86-122)\nGIT-hash: 0 build by x\nTransports (api:20): tcp (9.2.8)\n";
         let status = include_str!("../../tests/fixtures/drbd/json/sync-with-tiebreaker.json");
         let eight = include_str!("../../tests/fixtures/drbd/proc/initial-sync.node1.txt");
         for text in [format!("{nine}{status}"), eight.to_owned()] {
-            assert!(Progress::of_resync(&text).is_some_and(|progress| progress.fraction > Some(0.0)), "{text}");
+            assert!(ActionProgress::from_drbd_status(&text).is_some_and(|progress| progress.fraction > Some(0.0)), "{text}");
         }
     }
 }

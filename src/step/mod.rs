@@ -1,15 +1,17 @@
-//! What can be changed: a folder a subject, with a file for each part. A step is pure: facts → actions,
-//! "nothing to do: why", or "refused: why".
+//! The steps that playbooks are made of, with a directory for each subject and a file for each part of it.
+//!
+//! A step is a pure function from the facts of a node ([`StepView`]) to a [`StepOutcome`]: actions to run, a reason why nothing has to be
+//! done, or a refusal. The entry point is [`plan_step`], and [`ALL_STEPS`] lists every step.
 
 #![cfg_attr(not(test), deny(clippy::disallowed_methods, clippy::disallowed_types))]
 
 pub mod action;
 pub mod config;
+pub mod ha_agent;
 pub mod lifecycle;
 pub mod moosefs;
 pub mod os;
 pub mod storage;
-pub mod takeover;
 #[cfg(test)]
 pub mod testing;
 
@@ -18,74 +20,80 @@ use std::collections::BTreeSet;
 use serde::Serialize;
 
 use crate::fact::HostFacts;
-pub use crate::fact::cluster::{ClusterState, active_master, earlier_vip, facts_of, is_primary, vip_elsewhere, why_unknown};
-use crate::inventory::model::{Cluster, Node, Role};
-pub use action::{Action, ActionKind, Guard, Otherwise, Progress, Run};
+pub use crate::fact::cluster::{
+    ClusterState, active_master, facts_of, is_primary, non_master_with_vip, previous_vip_in_use, survey_failure_reason,
+};
+use crate::inventory::model::{Cluster, Node, NodeRole};
+pub use action::{ActionCommand, ActionGuard, ActionKind, ActionProgress, GuardFailurePolicy, HostAction};
 
-/// A named step of a playbook.
+/// A named step that playbooks can refer to, with the function that plans it.
 #[derive(Clone, Copy)]
-pub struct StepDef {
-    /// Name used in playbooks, `drbd-metadata`.
+pub struct StepDefinition {
+    /// The name used in playbooks, such as `drbd-metadata`.
     pub name: &'static str,
-    /// One line for people.
-    pub about: &'static str,
-    pub plan: fn(&View) -> Outcome,
+    /// A one-line description for the operator.
+    pub description: &'static str,
+    /// Plans the step for one node.
+    pub plan: fn(&StepView) -> StepOutcome,
 }
 
-/// What a step sees.
-pub struct View<'a> {
+/// The read-only input from which a step plans its actions for one node.
+pub struct StepView<'a> {
     pub cluster: &'a Cluster,
+    /// The node that is being planned.
     pub node: &'a Node,
+    /// The facts of that node.
     pub facts: &'a HostFacts,
     /// Facts of all nodes.
     pub state: &'a ClusterState,
-    /// Marks pending on this node: those found there, and those that earlier steps of this plan set.
-    pub pending: &'a BTreeSet<String>,
-    /// What this run was asked to do, and may do.
+    /// The markers that are pending on this node: those found there, and those that earlier steps of this plan set.
+    pub pending_markers: &'a BTreeSet<String>,
+    /// What the operator requested and permitted for this run.
     pub options: &'a RunOptions,
 }
 
-/// What the operator asked of this run beyond the inventory, and allowed in so many words.
+/// What the operator requested for this run beyond the inventory, and what they explicitly permitted.
 #[derive(Debug, Clone, Default)]
 pub struct RunOptions {
-    /// Disks, as `node:/dev/sdb`, that may be overwritten though they hold something.
+    /// Disks, written as `node:/dev/sdb`, that may be overwritten although they hold data.
     pub overwrite: BTreeSet<String>,
-    /// Split brain: the master whose data stay; the other one's changes are discarded.
-    pub keep: Option<String>,
-    /// What is to be done with the side that is not kept, where it is rebuilt.
-    pub foreign: Option<Foreign>,
-    /// The restore of the metadata that was agreed to.
-    pub restore: Option<lifecycle::restore::Restoring>,
-    /// The stop that was agreed to.
-    pub stopping: Option<lifecycle::start_stop::Stopping>,
+    /// In a split brain, the master whose data is kept. The other master's changes are discarded.
+    pub surviving_master: Option<String>,
+    /// Set if the discarded side of the volume has to be rebuilt with a full resync.
+    pub side_rebuild: Option<SideRebuild>,
+    /// The metadata restore that the operator confirmed.
+    pub restore: Option<lifecycle::restore::MetadataRestore>,
+    /// The stop that the operator confirmed.
+    pub stop: Option<lifecycle::start_stop::StopOptions>,
     /// How the metadata volume is to grow.
-    pub growing: Option<storage::grow::Growing>,
-    /// What is to leave the cluster, or to stay after all.
-    pub leaving: Option<moosefs::leaving::LeaveRequest>,
-    /// What is to be unmounted, and whether though it is in use.
+    pub volume_growth: Option<storage::grow::VolumeGrowth>,
+    /// The node or disk that is to leave the cluster, or whose removal is cancelled.
+    pub departure: Option<moosefs::departure::DepartureRequest>,
+    /// Which mounts to unmount, and whether to detach those that are in use.
     pub unmount: moosefs::unmount::UnmountRequest,
-    /// The removal of the cluster that was agreed to.
-    pub removal: Option<lifecycle::removal::Removal>,
-    /// Folder of a tenant whose data the operator gave up.
-    pub delete_folder: Option<String>,
-    /// The release to upgrade to, and what of it is missing where.
-    pub upgrade: Option<lifecycle::upgrade::Upgrading>,
-    /// A takeover that was built by hand makes way for mfsctl's.
+    /// The removal of the cluster that the operator confirmed.
+    pub removal: Option<lifecycle::removal::ClusterRemovalOptions>,
+    /// The directory of a tenant whose data the operator agreed to delete.
+    pub tenant_directory_to_delete: Option<String>,
+    /// The release to upgrade to, and what each node still needs for it.
+    pub upgrade: Option<lifecycle::upgrade::UpgradeTarget>,
+    /// Whether this run adopts an unmanaged cluster, replacing its hand-built failover setup with the HA agent.
     pub adopting: bool,
-    /// A release of MooseFS may start whose metadata the one before cannot read.
-    pub new_release: bool,
-    /// Who started the run, `user@host`; empty where it does not matter.
+    /// Whether a MooseFS release may start even though the previous release cannot read the metadata that it writes.
+    pub allow_new_release: bool,
+    /// Who started the run, as `user@host`. Empty where it does not matter.
     pub operator: String,
 }
 
-/// A side of the replicated volume that never belonged to the other, or whose file system may be damaged: it gets a full copy of the other.
+/// A request to rebuild one side of the replicated volume with a full resync from the other. It applies to a side whose data is unrelated
+/// to its peer's, or whose file system may be damaged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Foreign {
-    /// How it is saved first.
-    pub saved_as: SideBackup,
+pub struct SideRebuild {
+    /// How the side is backed up before it is overwritten.
+    pub backup: SideBackup,
 }
 
-/// How the discarded side of a split brain is saved. There is no variant for "not at all".
+/// How the discarded side of a split brain is backed up. There is deliberately no variant for skipping the backup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SideBackup {
     /// Its metadata files and changelogs, on its node and on the operator's machine.
@@ -94,184 +102,194 @@ pub enum SideBackup {
     Image,
 }
 
-/// What a step decided for one host.
+/// The result of planning one step for one host.
 #[derive(Debug, Clone, PartialEq)]
-pub enum Outcome {
-    /// These actions, in this order.
-    Do(Vec<Action>),
-    /// Nothing to do, and why.
+pub enum StepOutcome {
+    /// These actions have to run, in this order.
+    Actions(Vec<HostAction>),
+    /// Nothing has to be done. The text gives the reason.
     Unchanged(String),
-    /// It must not be done: nothing on this host after this step is done either.
-    Refused(Refusal),
+    /// The step must not run. All later steps on this host are skipped as well.
+    Refused(StepRefusal),
 }
 
-/// Why a step will not act.
+/// The reason why a step refuses to act, and the remedy.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Refusal {
-    /// What was found, with the value measured.
+pub struct StepRefusal {
+    /// The problem that was found, with the measured value.
     pub found: String,
-    /// What to do about it.
+    /// What the operator can do about it.
     pub fix: String,
 }
 
-impl Outcome {
-    /// Actions, or `Unchanged` with the reason when there are none.
-    pub fn from_actions(actions: Vec<Action>, unchanged: impl Into<String>) -> Self {
-        if actions.is_empty() { Self::Unchanged(unchanged.into()) } else { Self::Do(actions) }
+impl StepOutcome {
+    /// Returns an outcome with `actions`, or `Unchanged` with the given reason if there are none.
+    pub fn from_actions(actions: Vec<HostAction>, unchanged_reason: impl Into<String>) -> Self {
+        if actions.is_empty() { Self::Unchanged(unchanged_reason.into()) } else { Self::Actions(actions) }
     }
 
-    /// What was planned, or why nothing is.
-    pub fn planned(actions: Result<impl IntoIterator<Item = Action>, Refusal>, unchanged: impl Into<String>) -> Self {
-        actions.map(|actions| Self::from_actions(actions.into_iter().collect(), unchanged)).into()
+    /// Like [`Self::from_actions`], but turns an error into `Refused`.
+    pub fn from_result(actions: Result<impl IntoIterator<Item = HostAction>, StepRefusal>, unchanged_reason: impl Into<String>) -> Self {
+        actions.map(|actions| Self::from_actions(actions.into_iter().collect(), unchanged_reason)).into()
     }
 
+    /// Returns a refusal that describes the problem (`found`) and its remedy (`fix`).
     pub fn refused(found: impl Into<String>, fix: impl Into<String>) -> Self {
-        Self::Refused(Refusal { found: found.into(), fix: fix.into() })
+        Self::Refused(StepRefusal { found: found.into(), fix: fix.into() })
     }
 
-    /// None where nothing is to be done, or nothing may be.
-    pub fn actions(&self) -> &[Action] {
-        if let Self::Do(actions) = self { actions } else { &[] }
+    /// Returns the planned actions. The slice is empty if the step is unchanged or refused.
+    pub fn actions(&self) -> &[HostAction] {
+        if let Self::Actions(actions) = self { actions } else { &[] }
     }
 }
 
-/// For steps that end at the first refusal with `?`.
-impl From<Result<Outcome, Refusal>> for Outcome {
-    fn from(planned: Result<Self, Refusal>) -> Self {
+/// Lets a planning function return its first refusal with `?`.
+impl From<Result<StepOutcome, StepRefusal>> for StepOutcome {
+    fn from(planned: Result<Self, StepRefusal>) -> Self {
         planned.unwrap_or_else(Self::Refused)
     }
 }
 
-pub fn find(name: &str) -> Option<&'static StepDef> {
-    ALL.iter().flat_map(|group| group.iter()).find(|s| s.name == name)
+/// Returns the step with this playbook name, or `None` if there is no such step.
+pub fn find_step(name: &str) -> Option<&'static StepDefinition> {
+    ALL_STEPS.iter().flat_map(|group| group.iter()).find(|s| s.name == name)
 }
 
-/// Each file's steps.
-pub const ALL: &[&[StepDef]] = &[
-    os::names::STEPS,
+/// All steps, grouped by the file that defines them.
+pub const ALL_STEPS: &[&[StepDefinition]] = &[
+    os::host_names::STEPS,
     os::repository::STEPS,
     os::package::STEPS,
     os::firewall::STEPS,
     storage::lvm::STEPS,
     storage::filesystem::STEPS,
     storage::drbd::STEPS,
-    takeover::ha::STEPS,
-    takeover::switchover::STEPS,
+    ha_agent::installation::STEPS,
+    ha_agent::switchover::STEPS,
     moosefs::master::STEPS,
     moosefs::exports::STEPS,
-    moosefs::metadata::STEPS,
+    moosefs::first_metadata::STEPS,
     moosefs::cgi::STEPS,
-    takeover::alerts::STEPS,
+    ha_agent::alerts::STEPS,
     moosefs::metalogger::STEPS,
     moosefs::chunk_disk::STEPS,
     moosefs::chunkserver::STEPS,
     moosefs::tenant::STEPS,
     moosefs::client::STEPS,
     moosefs::unmount::STEPS,
-    takeover::split_brain::STEPS,
+    ha_agent::split_brain::STEPS,
     lifecycle::restore::STEPS,
     lifecycle::repair_volume::STEPS,
     lifecycle::start_stop::STEPS,
     lifecycle::maintenance::STEPS,
     storage::grow::STEPS,
-    moosefs::leaving::STEPS,
+    moosefs::departure::STEPS,
     lifecycle::removal::STEPS,
     lifecycle::upgrade::STEPS,
     lifecycle::adopt::STEPS,
     lifecycle::doctor::STEPS,
 ];
 
-/// Steps that go by what lies on disks.
-const OF_DISKS: &[&[StepDef]] = &[
+/// The steps whose plan depends on the content of disks.
+const DISK_DEPENDENT_STEPS: &[&[StepDefinition]] = &[
     storage::lvm::STEPS,
     storage::filesystem::STEPS,
     storage::drbd::STEPS,
     storage::grow::STEPS,
-    moosefs::metadata::STEPS,
+    moosefs::first_metadata::STEPS,
     moosefs::chunk_disk::STEPS,
     lifecycle::removal::STEPS,
 ];
 
-/// Plans a step. One that goes by what lies on disks is refused where one of them hangs: what cannot be seen would be taken for missing. A
-/// master's volume is made after that of its peer.
-pub fn plan(step: &StepDef, view: &View) -> Outcome {
-    let counts = |node: &&Node| node.name == view.node.name || (node.is(Role::Master) && view.node.is(Role::Master));
-    let hangs = |node: &&Node| facts_of(view.state, &node.name).is_some_and(|facts| facts.blocks.hangs);
-    let goes_by_disks = OF_DISKS.iter().flat_map(|group| group.iter()).any(|one| one.name == step.name);
-    match view.cluster.nodes.iter().filter(counts).find(hangs).filter(|_| goes_by_disks) {
+/// Plans `step` for the node of `view`, applying the checks that all steps share.
+///
+/// A step that depends on the content of disks is refused while a disk of the node hangs, because data that cannot be seen would be treated
+/// as missing. On a master the peer's disks count too, because a master's volume is modelled on its peer's.
+pub fn plan_step(step: &StepDefinition, view: &StepView) -> StepOutcome {
+    let is_relevant =
+        |node: &&Node| node.name == view.node.name || (node.has_role(NodeRole::Master) && view.node.has_role(NodeRole::Master));
+    let has_hung_disk = |node: &&Node| facts_of(view.state, &node.name).is_some_and(|facts| facts.blocks.timed_out);
+    let depends_on_disks = DISK_DEPENDENT_STEPS.iter().flat_map(|group| group.iter()).any(|candidate| candidate.name == step.name);
+    match view.cluster.nodes.iter().filter(is_relevant).find(has_hung_disk).filter(|_| depends_on_disks) {
         Some(node) => {
             let serves = is_primary(view.cluster, view.state, &node.name);
-            let first = if serves { "move the service away with `mfsctl failover`, then " } else { "" };
-            Outcome::refused(
+            let failover_advice = if serves { "move the service away with `mfsctl failover`, then " } else { "" };
+            StepOutcome::refused(
                 format!("a disk of {} does not answer", node.name),
-                format!("find it in the kernel's log there (`dmesg`); {first}pull it out or restart the machine, and run this again"),
+                format!(
+                    "find it in the kernel's log there (`dmesg`); {failover_advice}pull it out or restart the machine, and run this again"
+                ),
             )
         }
-        None => with_program((step.plan)(view), view),
+        None => require_node_program((step.plan)(view), view),
     }
 }
 
-/// What calls the program is refused in the plan where there is none for the node, not in the middle of a run.
-fn with_program(outcome: Outcome, view: &View) -> Outcome {
-    use takeover::ha::program::{carried, is_installed};
-    let calls = outcome.actions().iter().any(Action::calls_program);
-    let needs_it = calls && !view.facts.program.machine.is_empty() && !is_installed(view);
-    if needs_it && let Err(refusal) = carried(view) {
-        return Outcome::Refused(refusal);
+/// Replaces `outcome` with a refusal if its actions call the node program, which is not installed and of which mfsctl has no build for this
+/// node. The problem then shows in the plan and not in the middle of a run.
+fn require_node_program(outcome: StepOutcome, view: &StepView) -> StepOutcome {
+    use ha_agent::installation::node_program::{is_installed, require_embedded_binary};
+    let calls = outcome.actions().iter().any(HostAction::calls_node_program);
+    let needs_upload = calls && !view.facts.node_program.architecture.is_empty() && !is_installed(view);
+    if needs_upload && let Err(refusal) = require_embedded_binary(view) {
+        return StepOutcome::Refused(refusal);
     }
     outcome
 }
 
-impl<'a> View<'a> {
-    /// See [`active_master`].
-    pub fn active(&self) -> &'a Node {
+impl<'a> StepView<'a> {
+    /// Returns the master that is active or is to become active. See [`active_master`].
+    pub fn active_master(&self) -> &'a Node {
         active_master(self.cluster, self.state)
     }
 
-    /// Whether this node is that one.
+    /// Returns whether this node is the one that [`Self::active_master`] returns.
     pub fn is_active(&self) -> bool {
-        self.active().name == self.node.name
+        self.active_master().name == self.node.name
     }
 
-    /// Facts of the other master, where it could be asked.
+    /// Returns the facts of the other master, or `None` if it was not surveyed.
     pub fn peer_facts(&self) -> Option<&'a HostFacts> {
         facts_of(self.state, &self.cluster.peer(self.node).name)
     }
 
-    /// Facts of the masters that could be asked, in inventory order.
+    /// Returns the facts of the masters that could be surveyed, in inventory order.
     pub fn master_facts(&self) -> impl Iterator<Item = &'a HostFacts> {
-        self.cluster.with_role(Role::Master).filter_map(|node| facts_of(self.state, &node.name))
+        self.cluster.nodes_with_role(NodeRole::Master).filter_map(|node| facts_of(self.state, &node.name))
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use crate::step::testing::{World, refused};
+    use crate::step::testing::{StepFixture, expect_refusal};
     use crate::step::*;
 
-    /// On a disk that nobody can look at, data would be missing, and made again.
+    /// Data on an unreadable disk would appear to be missing, and would be created again.
     #[test]
-    fn nothing_is_made_on_disks_while_one_hangs() {
-        let mut world = World::new();
+    fn disk_dependent_steps_are_refused_while_a_disk_hangs() {
+        let mut world = StepFixture::new();
         for name in ["node1", "node3"] {
-            world.facts(name).blocks.hangs = true;
+            world.facts_mut(name).blocks.timed_out = true;
         }
-        let planned = |node: &str, step: &str| plan(find(step).unwrap(), &world.view(node));
+        let planned = |node: &str, step: &str| plan_step(find_step(step).unwrap(), &world.view(node));
         for (node, step, whose) in [("node1", "lvm", "node1"), ("node2", "lvm", "node1"), ("node3", "chunk-disks", "node3")] {
-            assert!(refused(&planned(node, step)).found.contains(&format!("a disk of {whose} ")), "{node} {step}");
+            assert!(expect_refusal(&planned(node, step)).found.contains(&format!("a disk of {whose} ")), "{node} {step}");
         }
-        assert!(!matches!(planned("node4", "chunk-disks"), Outcome::Refused(_)));
-        assert!(!matches!(planned("node3", "chunkserver-running"), Outcome::Refused(_)));
-        assert!(!matches!(planned("node1", "takeover-yield"), Outcome::Refused(_)), "the service can leave such a master");
-        let leaves = |world: &World| refused(&plan(find("lvm").unwrap(), &world.view("node1"))).fix.contains("`mfsctl failover`");
+        assert!(!matches!(planned("node4", "chunk-disks"), StepOutcome::Refused(_)));
+        assert!(!matches!(planned("node3", "chunkserver-running"), StepOutcome::Refused(_)));
+        assert!(!matches!(planned("node1", "takeover-yield"), StepOutcome::Refused(_)), "the service can leave such a master");
+        let leaves = |world: &StepFixture| {
+            expect_refusal(&plan_step(find_step("lvm").unwrap(), &world.view("node1"))).fix.contains("`mfsctl failover`")
+        };
         assert!(!leaves(&world));
-        world.mounted("node1", "/dev/drbd0", "/data/drbd", "xfs");
+        world.add_mount("node1", "/dev/drbd0", "/data/drbd", "xfs");
         assert!(leaves(&world));
     }
 
     #[test]
-    fn no_two_steps_have_one_name() {
-        let mut names: Vec<&str> = ALL.iter().flat_map(|group| group.iter()).map(|s| s.name).collect();
+    fn step_names_are_unique() {
+        let mut names: Vec<&str> = ALL_STEPS.iter().flat_map(|group| group.iter()).map(|s| s.name).collect();
         names.sort_unstable();
         let twice: Vec<&&str> = names.windows(2).filter(|w| w[0] == w[1]).map(|w| &w[0]).collect();
         assert!(twice.is_empty(), "{twice:?}");

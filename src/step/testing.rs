@@ -1,4 +1,4 @@
-//! The reference cluster, and facts to plan it against: what tests of steps start from.
+//! Fixtures for the tests of steps: the reference cluster, and facts to plan it against. The entry point is [`StepFixture`].
 
 #![allow(clippy::unwrap_used, clippy::panic, dead_code)]
 
@@ -7,22 +7,22 @@ use std::path::Path;
 use std::process::{Command, Output};
 
 use crate::fact::HostFacts;
-use crate::fact::block::{Device, Lv, Probe};
-use crate::fact::file::{FileFact, Meta};
-use crate::fact::moosefs::{Header, Process};
-use crate::fact::mount::Mounted;
-use crate::fact::network::{Address, Listener};
-use crate::fact::system::{Os, System};
-use crate::fact::unit::Unit;
-use crate::inventory::layout::takeover::HA_PROGRAM;
+use crate::fact::block::{BlockDevice, DeviceScan, LogicalVolume};
+use crate::fact::file::{FileAttributes, FileFact};
+use crate::fact::moosefs::{DaemonProcess, MetadataHeader};
+use crate::fact::mount::MountEntry;
+use crate::fact::network::{InterfaceAddress, ListeningSocket};
+use crate::fact::system::{OsRelease, SystemFacts};
+use crate::fact::unit::UnitFacts;
+use crate::inventory::layout::high_availability::HA_PROGRAM;
 use crate::inventory::model::{Cluster, Node};
-use crate::inventory::{layout, parse_text};
+use crate::inventory::{layout, parse_inventory_text};
+use crate::step::ha_agent::installation::node_program;
 use crate::step::storage::{disk, drbd};
-use crate::step::takeover::ha::program;
-use crate::step::{Action, ActionKind, ClusterState, Otherwise, Outcome, Refusal, RunOptions, View};
+use crate::step::{ActionKind, ClusterState, GuardFailurePolicy, HostAction, RunOptions, StepOutcome, StepRefusal, StepView};
 
-/// The reference cluster of eight nodes, Debian's own packages.
-const REFERENCE: &str = "
+/// The inventory of the reference cluster, which has eight nodes and uses Debian's own packages.
+const REFERENCE_INVENTORY: &str = "
 name: reference
 vip: 172.16.0.47
 masters: {disk: /dev/ubdb, preferred: node1}
@@ -48,90 +48,102 @@ nodes:
   node8: {address: 172.16.0.13, roles: [client]}
 ";
 
-pub fn cluster() -> Cluster {
-    parse_text("reference.yaml", REFERENCE).unwrap().cluster
+/// Parses the inventory of the reference cluster.
+pub fn reference_cluster() -> Cluster {
+    parse_inventory_text("reference.yaml", REFERENCE_INVENTORY).unwrap().cluster
 }
 
-/// Facts of a node on which nothing has been done: Debian 12, every managed file missing, empty disks of 3 GiB.
-pub fn bare(cluster: &Cluster, node: &Node) -> HostFacts {
+/// Returns the facts of an unprovisioned node: Debian 12, every managed file missing, and an empty disk of 3 GiB.
+pub fn unprovisioned_facts(cluster: &Cluster, node: &Node) -> HostFacts {
     let mut facts = HostFacts::default();
-    for path in layout::files(cluster, node) {
+    for path in layout::managed_files(cluster, node) {
         facts.files.insert(path, FileFact::Missing);
     }
-    let meta = Meta { mode: 0o644, owner: "root".into(), group: "root".into() };
+    let meta = FileAttributes { mode: 0o644, owner: "root".into(), group: "root".into() };
     facts.files.insert("/etc/hosts", FileFact::Regular { content: "127.0.0.1 localhost\n".into(), meta });
-    facts.system = System {
-        os: Os {
+    facts.system = SystemFacts {
+        os: OsRelease {
             id: "debian".into(),
             version: "12".into(),
             codename: "bookworm".into(),
             pretty: "Debian GNU/Linux 12 (bookworm)".into(),
-            ..Os::default()
+            ..OsRelease::default()
         },
         hostname: node.name.clone(),
         free_root: 3 << 30,
         free_var: 3 << 30,
         memory: 1 << 30,
-        ..System::default()
+        ..SystemFacts::default()
     };
-    facts.network.addresses.push(Address { interface: "vec0".into(), address: node.address, prefix: 24 });
-    facts.program.machine = std::env::consts::ARCH.into();
-    facts.blocks.lvm = true;
-    facts.blocks.devices.push(disk("ubda", 4 << 30, "/"));
-    facts.blocks.devices.push(disk("ubdb", 3 << 30, ""));
-    if layout::storage::devices(cluster, node).iter().any(|path| path == "/dev/ubdb") {
-        facts.blocks.probes.insert("/dev/ubdb".into(), Probe { path: "/dev/ubdb".into(), sectors: (3 << 30) / 512, ..Probe::default() });
+    facts.network.addresses.push(InterfaceAddress { interface: "vec0".into(), address: node.address, prefix: 24 });
+    facts.node_program.architecture = std::env::consts::ARCH.into();
+    facts.blocks.has_lvm_tools = true;
+    facts.blocks.devices.push(disk_device("ubda", 4 << 30, "/"));
+    facts.blocks.devices.push(disk_device("ubdb", 3 << 30, ""));
+    if layout::storage::surveyed_devices(cluster, node).iter().any(|path| path == "/dev/ubdb") {
+        facts
+            .blocks
+            .scans
+            .insert("/dev/ubdb".into(), DeviceScan { path: "/dev/ubdb".into(), sectors: (3 << 30) / 512, ..DeviceScan::default() });
     }
     facts
 }
 
-fn disk(name: &str, size: u64, mountpoint: &str) -> Device {
-    Device { kname: name.into(), name: name.into(), kind: "disk".into(), size, mountpoint: mountpoint.into(), ..Device::default() }
+fn disk_device(name: &str, size: u64, mountpoint: &str) -> BlockDevice {
+    BlockDevice {
+        kname: name.into(),
+        name: name.into(),
+        kind: "disk".into(),
+        size,
+        mountpoint: mountpoint.into(),
+        ..BlockDevice::default()
+    }
 }
 
-/// A cluster with the facts of all its nodes; change what the test is about, then plan.
-pub struct World {
+/// A cluster with the facts of all its nodes. A test changes what it is about and then plans a step.
+pub struct StepFixture {
     pub cluster: Cluster,
     /// Facts of all nodes.
     pub state: ClusterState,
-    /// What this run was asked to do, and may do.
+    /// What the operator requested and permitted for the run.
     pub options: RunOptions,
-    /// Marks pending, the same on whichever node is planned.
-    pub pending: BTreeSet<String>,
+    /// The pending markers, which apply to whichever node is planned.
+    pub pending_markers: BTreeSet<String>,
 }
 
-impl Default for World {
+impl Default for StepFixture {
     fn default() -> Self {
         Self::new()
     }
 }
 
-impl World {
-    /// The reference cluster, bare.
+impl StepFixture {
+    /// Creates the reference cluster with unprovisioned nodes.
     pub fn new() -> Self {
-        Self::of(cluster())
+        Self::for_cluster(reference_cluster())
     }
 
-    /// A given cluster, bare.
-    pub fn of(cluster: Cluster) -> Self {
-        let state = cluster.nodes.iter().map(|n| (n.name.clone(), Ok(bare(&cluster, n)))).collect::<BTreeMap<_, _>>();
-        Self { cluster, state, options: RunOptions::default(), pending: BTreeSet::new() }
+    /// Creates a fixture for `cluster` with unprovisioned nodes.
+    pub fn for_cluster(cluster: Cluster) -> Self {
+        let state = cluster.nodes.iter().map(|n| (n.name.clone(), Ok(unprovisioned_facts(&cluster, n)))).collect::<BTreeMap<_, _>>();
+        Self { cluster, state, options: RunOptions::default(), pending_markers: BTreeSet::new() }
     }
 
-    pub fn facts(&mut self, node: &str) -> &mut HostFacts {
+    /// Returns the facts of `node` for modification.
+    pub fn facts_mut(&mut self, node: &str) -> &mut HostFacts {
         self.state.get_mut(node).unwrap().as_mut().unwrap()
     }
 
-    /// A node of the inventory, to change.
-    pub fn node(&mut self, name: &str) -> &mut Node {
+    /// Returns a node of the inventory for modification.
+    pub fn node_mut(&mut self, name: &str) -> &mut Node {
         self.cluster.nodes.iter_mut().find(|n| n.name == name).unwrap()
     }
 
-    /// Lists as missing every managed file the facts do not mention yet: after the cluster was changed.
+    /// Records every managed file that the facts do not mention yet as missing. Call it after changing the inventory.
     pub fn resurvey(&mut self) {
         for node in &self.cluster.nodes {
             let Some(Ok(facts)) = self.state.get_mut(&node.name) else { continue };
-            for path in layout::files(&self.cluster, node) {
+            for path in layout::managed_files(&self.cluster, node) {
                 if facts.files.get(&path).is_none() {
                     facts.files.insert(path, FileFact::Missing);
                 }
@@ -139,228 +151,249 @@ impl World {
         }
     }
 
-    /// A root-owned regular file on a node.
-    pub fn file(&mut self, node: &str, path: &str, content: &str, mode: u32) {
-        let meta = Meta { mode, owner: "root".into(), group: "root".into() };
-        self.facts(node).files.insert(path, FileFact::Regular { content: content.to_owned(), meta });
+    /// Puts a regular file owned by root into the facts of `node`.
+    pub fn set_file(&mut self, node: &str, path: &str, content: &str, mode: u32) {
+        let meta = FileAttributes { mode, owner: "root".into(), group: "root".into() };
+        self.facts_mut(node).files.insert(path, FileFact::Regular { content: content.to_owned(), meta });
     }
 
-    /// A root-owned directory on a node.
-    pub fn dir(&mut self, node: &str, path: &str, mode: u32) {
-        let meta = Meta { mode, owner: "root".into(), group: "root".into() };
-        self.facts(node).files.insert(path, FileFact::Directory(meta));
+    /// Puts a directory owned by root into the facts of `node`.
+    pub fn set_directory(&mut self, node: &str, path: &str, mode: u32) {
+        let meta = FileAttributes { mode, owner: "root".into(), group: "root".into() };
+        self.facts_mut(node).files.insert(path, FileFact::Directory(meta));
     }
 
-    /// Has a program run on a node, as process 77.
-    pub fn runs(&mut self, node: &str, program: &str) {
-        self.facts(node).moosefs.processes.push(Process { pid: 77, name: program.to_owned(), age: 9.0 });
+    /// Records that `program` runs on `node`, with pid 77.
+    pub fn add_process(&mut self, node: &str, program: &str) {
+        self.facts_mut(node).moosefs.processes.push(DaemonProcess { pid: 77, name: program.to_owned(), age: 9.0 });
     }
 
-    pub fn installed(&mut self, node: &str, package: &str, version: &str) {
-        self.facts(node).packages.installed.insert(package.to_owned(), version.to_owned());
+    /// Records that `package` is installed on `node` in the given version.
+    pub fn install_package(&mut self, node: &str, package: &str, version: &str) {
+        self.facts_mut(node).packages.installed.insert(package.to_owned(), version.to_owned());
     }
 
-    /// Has a unit of systemd's on a node, in its words: `active`, `enabled`.
-    pub fn unit(&mut self, node: &str, name: &str, active: &str, enabled: &str) {
+    /// Sets the state of a systemd unit on `node`, in systemd's terms such as `active` and `enabled`.
+    pub fn set_unit(&mut self, node: &str, name: &str, active: &str, enabled: &str) {
         let load = if enabled == "masked" { "masked" } else { "loaded" };
-        let unit = Unit { load: load.into(), active: active.into(), enabled: enabled.into(), ..Unit::default() };
-        self.facts(node).units.0.insert(name.to_owned(), unit);
+        let unit = UnitFacts { load: load.into(), active: active.into(), enabled: enabled.into(), ..UnitFacts::default() };
+        self.facts_mut(node).units.0.insert(name.to_owned(), unit);
     }
 
-    pub fn mounted(&mut self, node: &str, source: &str, target: &str, fs: &str) {
-        let mounted = Mounted { source: source.into(), target: target.into(), fs: fs.into(), options: Vec::new() };
-        self.facts(node).mounts.mounted.push(mounted);
+    /// Records that `source` is mounted at `target` on `node`.
+    pub fn add_mount(&mut self, node: &str, source: &str, target: &str, fs: &str) {
+        let mounted = MountEntry { source: source.into(), target: target.into(), fs: fs.into(), options: Vec::new() };
+        self.facts_mut(node).mounts.mounted.push(mounted);
     }
 
-    /// Has a disk of a node hold what these words of blkid(8) say, and nothing else.
-    pub fn holds(&mut self, node: &str, disk: &str, tags: &[(&str, &str)]) {
-        self.probe(node, disk).tags = tags.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
+    /// Replaces the blkid(8) tags of a disk of `node`, which describe its content.
+    pub fn set_blkid_tags(&mut self, node: &str, disk: &str, tags: &[(&str, &str)]) {
+        self.device_probe_mut(node, disk).tags = tags.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
     }
 
-    /// A device of a node, to change; an empty one is attached where there is none.
-    pub fn probe(&mut self, node: &str, path: &str) -> &mut Probe {
-        self.facts(node).blocks.probes.entry(path.to_owned()).or_insert_with(|| Probe { path: path.to_owned(), ..Probe::default() })
+    /// Returns the probe result of a device of `node` for modification, and adds an empty device if there is none.
+    pub fn device_probe_mut(&mut self, node: &str, path: &str) -> &mut DeviceScan {
+        self.facts_mut(node)
+            .blocks
+            .scans
+            .entry(path.to_owned())
+            .or_insert_with(|| DeviceScan { path: path.to_owned(), ..DeviceScan::default() })
     }
 
-    /// Has the volume for the metadata on a master, with the attributes that lvs(8) shows.
-    pub fn volume(&mut self, node: &str, size: u64, attributes: &str) {
-        self.facts(node).blocks.lvs.push(Lv { name: "mfs".into(), vg: "vgdrbr".into(), size, attributes: attributes.into() });
+    /// Adds the logical volume for the metadata to a master, with attributes as lvs(8) shows them.
+    pub fn add_metadata_volume(&mut self, node: &str, size: u64, attributes: &str) {
+        self.facts_mut(node).blocks.lvs.push(LogicalVolume {
+            name: "mfs".into(),
+            vg: "vgdrbr".into(),
+            size,
+            attributes: attributes.into(),
+        });
     }
 
-    /// Has this text in /proc/drbd of a node.
-    pub fn replicates(&mut self, node: &str, proc: &str) {
-        self.facts(node).drbd.status = crate::fact::drbd_status::parse(proc, "").unwrap();
+    /// Sets the DRBD status of `node` from the text of `/proc/drbd`.
+    pub fn set_proc_drbd(&mut self, node: &str, proc: &str) {
+        self.facts_mut(node).drbd.status = crate::fact::drbd_status::parse_drbd_status(proc, "").unwrap();
     }
 
-    pub fn has_vip(&mut self, node: &str) {
-        let vip = Address { interface: "vec0".into(), address: self.cluster.vip.address, prefix: 24 };
-        self.facts(node).network.addresses.push(vip);
+    /// Adds the virtual IP to the addresses of `node`.
+    pub fn add_vip(&mut self, node: &str) {
+        let vip = InterfaceAddress { interface: "vec0".into(), address: self.cluster.vip.address, prefix: 24 };
+        self.facts_mut(node).network.addresses.push(vip);
     }
 
-    /// Has somebody listen on a port of a node, at all addresses.
-    pub fn listens(&mut self, node: &str, port: u16) {
-        let listener = Listener { address: std::net::Ipv4Addr::UNSPECIFIED.into(), port, process: None, pid: None };
-        self.facts(node).network.listeners.push(listener);
+    /// Records that a process listens on `port` on all addresses of `node`.
+    pub fn add_listener(&mut self, node: &str, port: u16) {
+        let listener = ListeningSocket { address: std::net::Ipv4Addr::UNSPECIFIED.into(), port, process: None, pid: None };
+        self.facts_mut(node).network.listeners.push(listener);
     }
 
-    /// Has these chunkservers connected to a master that serves on node1.
-    pub fn joined(&mut self, nodes: &[&str]) {
-        self.runs("node1", "mfsmaster");
+    /// Records that mfsmaster runs on node1 and that exactly these chunkservers are connected to it.
+    pub fn connect_chunkservers(&mut self, nodes: &[&str]) {
+        self.add_process("node1", "mfsmaster");
         let addresses = nodes.iter().map(|node| self.cluster.node(node).unwrap().address).collect();
-        self.facts("node1").moosefs.peers.insert(9420, addresses);
+        self.facts_mut("node1").moosefs.peers.insert(9420, addresses);
     }
 
-    /// Puts all nodes on CentOS.
-    pub fn centos(&mut self, version: &str) {
+    /// Sets the operating system of all nodes to this version of CentOS.
+    pub fn use_centos(&mut self, version: &str) {
         for facts in self.state.values_mut().flatten() {
-            facts.system.os =
-                Os { id: "centos".into(), version: version.into(), pretty: format!("CentOS Linux {version}"), ..Os::default() };
+            facts.system.os = OsRelease {
+                id: "centos".into(),
+                version: version.into(),
+                pretty: format!("CentOS Linux {version}"),
+                ..OsRelease::default()
+            };
         }
     }
 
-    /// What a step sees on a node.
-    pub fn view(&self, node: &str) -> View<'_> {
-        View {
+    /// Returns the input that a step gets on `node`.
+    pub fn view(&self, node: &str) -> StepView<'_> {
+        StepView {
             cluster: &self.cluster,
             node: self.cluster.node(node).unwrap(),
             facts: self.state[node].as_ref().unwrap(),
             state: &self.state,
-            pending: &self.pending,
+            pending_markers: &self.pending_markers,
             options: &self.options,
         }
     }
 
-    pub fn plan<R: Into<Outcome>>(&self, node: &str, step: impl Fn(&View) -> R) -> Outcome {
+    /// Plans `step` on `node` without changing the facts.
+    pub fn plan<R: Into<StepOutcome>>(&self, node: &str, step: impl Fn(&StepView) -> R) -> StepOutcome {
         step(&self.view(node)).into()
     }
 
-    /// Plans a step on a node, and takes the files it writes as written.
-    pub fn act<R: Into<Outcome>>(&mut self, node: &str, step: impl Fn(&View) -> R) -> Outcome {
+    /// Plans `step` on `node`, and applies the files that it writes to the facts.
+    pub fn plan_and_apply<R: Into<StepOutcome>>(&mut self, node: &str, step: impl Fn(&StepView) -> R) -> StepOutcome {
         let outcome = self.plan(node, step);
         self.apply_writes(node, &outcome);
         outcome
     }
 
-    /// The same, and sees that nothing is left to do then.
+    /// Like [`Self::plan_and_apply`], and asserts that planning the step again yields nothing to do.
     #[track_caller]
-    pub fn settle<R: Into<Outcome>>(&mut self, node: &str, step: impl Fn(&View) -> R) -> Outcome {
-        let outcome = self.act(node, &step);
+    pub fn apply_and_assert_converged<R: Into<StepOutcome>>(&mut self, node: &str, step: impl Fn(&StepView) -> R) -> StepOutcome {
+        let outcome = self.plan_and_apply(node, &step);
         let again = self.plan(node, &step);
-        assert!(matches!(again, Outcome::Unchanged(_)), "{node}: {}", show(&again));
+        assert!(matches!(again, StepOutcome::Unchanged(_)), "{node}: {}", render_outcome(&again));
         outcome
     }
 
-    /// Takes the files an outcome writes as written, so that the next plan sees them.
-    pub fn apply_writes(&mut self, node: &str, outcome: &Outcome) {
-        for action in actions(outcome) {
+    /// Applies the files that `outcome` writes to the facts of `node`, so that the next plan sees them.
+    pub fn apply_writes(&mut self, node: &str, outcome: &StepOutcome) {
+        for action in planned_actions(outcome) {
             if action.title.ends_with(HA_PROGRAM) {
-                self.facts(node).program.version = Some(program::VERSION.to_owned());
+                self.facts_mut(node).node_program.version = Some(node_program::VERSION.to_owned());
             }
             if let Some(write) = action.file() {
-                let meta = Meta { mode: write.mode, owner: write.owner.clone(), group: write.group.clone() };
-                self.facts(node).files.insert(write.path.clone(), FileFact::Regular { content: write.content.clone(), meta });
+                let meta = FileAttributes { mode: write.mode, owner: write.owner.clone(), group: write.group.clone() };
+                self.facts_mut(node).files.insert(write.path.clone(), FileFact::Regular { content: write.content.clone(), meta });
             }
         }
     }
 }
 
-/// The planner of a step, by the step's name.
-pub fn step(name: &str) -> fn(&View) -> Outcome {
-    crate::step::find(name).unwrap().plan
+/// Returns the planning function of the step with this name.
+pub fn step_planner(name: &str) -> fn(&StepView) -> StepOutcome {
+    crate::step::find_step(name).unwrap().plan
 }
 
-/// The actions of an outcome; none when it is another kind of outcome.
-pub fn actions(outcome: &Outcome) -> &[Action] {
+/// Returns the actions of `outcome`. There are none if it is unchanged or refused.
+pub fn planned_actions(outcome: &StepOutcome) -> &[HostAction] {
     outcome.actions()
 }
 
-pub fn titles(outcome: &Outcome) -> Vec<&str> {
-    actions(outcome).iter().map(|a| a.title.as_str()).collect()
+/// Returns the titles of the actions of `outcome`.
+pub fn action_titles(outcome: &StepOutcome) -> Vec<&str> {
+    planned_actions(outcome).iter().map(|a| a.title.as_str()).collect()
 }
 
-/// Why a step refused.
-pub fn refused(outcome: &Outcome) -> &Refusal {
-    let Outcome::Refused(refusal) = outcome else { panic!("not refused: {}", show(outcome)) };
+/// Returns the refusal of `outcome`, and panics if the step was not refused.
+pub fn expect_refusal(outcome: &StepOutcome) -> &StepRefusal {
+    let StepOutcome::Refused(refusal) = outcome else { panic!("not refused: {}", render_outcome(outcome)) };
     refusal
 }
 
-/// The words of the command that an action runs.
-pub fn argv(action: &Action) -> &[String] {
+/// Returns the command line of `action`, and panics if the action writes a file.
+pub fn action_argv(action: &HostAction) -> &[String] {
     &action.command().unwrap_or_else(|| panic!("no command: {action:?}")).argv
 }
 
-/// Sees that actions with these words in their titles come in this order.
-pub fn in_order(titles: &[impl AsRef<str> + std::fmt::Debug], words: &[&str]) {
-    let place = |word: &&str| titles.iter().position(|t| t.as_ref().contains(*word)).unwrap_or_else(|| panic!("{word}: {titles:#?}"));
-    let places: Vec<usize> = words.iter().map(place).collect();
-    assert!(places.is_sorted_by(|a, b| a < b), "{places:?} of {words:?}: {titles:#?}");
+/// Asserts that each of `fragments` occurs in a title, and that their first occurrences are in this order.
+pub fn assert_in_order(titles: &[impl AsRef<str> + std::fmt::Debug], fragments: &[&str]) {
+    let place =
+        |fragment: &&str| titles.iter().position(|t| t.as_ref().contains(*fragment)).unwrap_or_else(|| panic!("{fragment}: {titles:#?}"));
+    let places: Vec<usize> = fragments.iter().map(place).collect();
+    assert!(places.is_sorted_by(|a, b| a < b), "{places:?} of {fragments:?}: {titles:#?}");
 }
 
-/// Runs a planned command here.
-pub fn run(argv: &[String]) -> Output {
+/// Runs a planned command on the local machine.
+pub fn run_locally(argv: &[String]) -> Output {
     Command::new(&argv[0]).args(&argv[1..]).output().unwrap()
 }
 
-/// The same with programs of shell, by name and body, in place of the system's; they are put into `dir`. It has no other environment.
-pub fn run_with(dir: &Path, programs: &[(&str, &str)], argv: &[String]) -> Output {
-    programs.iter().for_each(|(name, body)| crate::fact::testing::program(dir, name, body));
+/// Runs a planned command locally with shell stubs in place of system programs. The stubs are pairs of name and body, and are written to
+/// `dir`. The environment holds only `PATH`.
+pub fn run_with_stubs(dir: &Path, stubs: &[(&str, &str)], argv: &[String]) -> Output {
+    stubs.iter().for_each(|(name, body)| crate::fact::testing::write_shell_program(dir, name, body));
     Command::new(&argv[0]).args(&argv[1..]).env_clear().env("PATH", format!("{}:/usr/bin:/bin", dir.display())).output().unwrap()
 }
 
-/// The beginning of metadata that a master has saved.
-pub fn saved(version: u64, id: u64) -> Header {
-    Header::Saved { format: "MFSM 2.0".into(), version, id }
+/// Returns the header of a metadata file that a master has saved.
+pub fn saved_metadata_header(version: u64, id: u64) -> MetadataHeader {
+    MetadataHeader::Saved { format: "MFSM 2.0".into(), version, id }
 }
 
-/// An outcome as text for snapshots: titles, commands, guards, marks; the content of files written.
-pub fn show(outcome: &Outcome) -> String {
+/// Renders an outcome as text for snapshots, with its titles, commands, guards, markers and the content of written files.
+pub fn render_outcome(outcome: &StepOutcome) -> String {
     match outcome {
-        Outcome::Unchanged(why) => format!("unchanged: {why}\n"),
-        Outcome::Refused(refusal) => format!("refused: {}\nfix: {}\n", refusal.found, refusal.fix),
-        Outcome::Do(actions) => actions.iter().map(show_action).collect(),
+        StepOutcome::Unchanged(reason) => format!("unchanged: {reason}\n"),
+        StepOutcome::Refused(refusal) => format!("refused: {}\nfix: {}\n", refusal.found, refusal.fix),
+        StepOutcome::Actions(actions) => actions.iter().map(render_action).collect(),
     }
 }
 
-/// The same for longer plans, without the texts that many scripts share.
-pub fn brief(outcome: &Outcome) -> String {
-    let guards = [disk::empty_guard(""), disk::own_partition_guard(""), disk::no_signature_guard(""), disk::idle_guard("")];
-    let scripts = guards.into_iter().chain([drbd::with_state(&cluster(), "")]).map(|mut argv| argv.swap_remove(2));
+/// Like [`render_outcome`], but abbreviates the shell text that many scripts share. It is meant for longer plans.
+pub fn render_outcome_briefly(outcome: &StepOutcome) -> String {
+    let guards = [disk::empty_device_guard(""), disk::new_partition_guard(""), disk::no_signature_guard(""), disk::unused_device_guard("")];
+    let scripts = guards.into_iter().chain([drbd::drbd_state_command(&reference_cluster(), "")]).map(|mut argv| argv.swap_remove(2));
     let shared = scripts.chain([crate::fact::block::DEVICE_CHECKS.to_owned()]);
-    shared.fold(show(outcome), |text, script| text.replace(&script.replace('\'', r"'\''"), "…"))
+    shared.fold(render_outcome(outcome), |text, script| text.replace(&script.replace('\'', r"'\''"), "…"))
 }
 
-fn show_action(action: &Action) -> String {
+/// Renders one action for [`render_outcome`].
+fn render_action(action: &HostAction) -> String {
     let mut text = format!("- {}\n", action.title);
     for guard in &action.guards {
-        let word = match guard.otherwise {
-            Otherwise::Skip => "only if",
-            Otherwise::Stop => "require",
+        let keyword = match guard.on_failure {
+            GuardFailurePolicy::Skip => "only if",
+            GuardFailurePolicy::Stop => "require",
         };
-        text += &format!("    {word} ({}): {}\n", guard.because, crate::remote::shell::join(&guard.argv));
+        text += &format!("    {keyword} ({}): {}\n", guard.description, crate::remote::shell::shell_join(&guard.argv));
     }
     match &action.kind {
         ActionKind::Run(run) => {
-            text += &format!("    run ({} s", run.deadline.as_secs());
-            if let Some(every) = run.every {
+            text += &format!("    run ({} s", run.timeout.as_secs());
+            if let Some(every) = run.retry_interval {
                 text += &format!(", every {every:?}");
             }
-            if run.ok != [0] {
-                text += &format!(", ok {:?}", run.ok);
+            if run.success_codes != [0] {
+                text += &format!(", ok {:?}", run.success_codes);
             }
-            text += &format!("): {}\n", crate::remote::shell::join(&run.argv));
+            text += &format!("): {}\n", crate::remote::shell::shell_join(&run.argv));
             if !run.stdin.is_empty() {
                 text += "    stdin: …\n";
             }
         }
         ActionKind::Write(write) => {
-            text += &format!("    write {:04o} {}:{} marks {:?}\n", write.mode, write.owner, write.group, write.marks);
+            text += &format!("    write {:04o} {}:{} marks {:?}\n", write.mode, write.owner, write.group, write.markers);
             for line in write.content.lines() {
                 text += &format!("    | {line}\n");
             }
         }
     }
-    if !action.clears.is_empty() {
-        text += &format!("    clears {:?}\n", action.clears);
+    if !action.cleared_markers.is_empty() {
+        text += &format!("    clears {:?}\n", action.cleared_markers);
     }
     text
 }

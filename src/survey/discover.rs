@@ -1,40 +1,41 @@
-//! What a machine is that no inventory describes yet: its name, its networks, its disks and what is on them.
+//! Inspects a machine that no inventory describes yet: its name, its networks, and its disks with their content. The entry point is
+//! [`discover_machine`].
 
 use std::net::Ipv4Addr;
 
-use super::{DEADLINE, ask, text};
+use super::{SURVEY_TIMEOUT, output_text, run_probes};
 use crate::fact::FactError;
-use crate::fact::block::{self, Blocks, Probe};
-use crate::fact::disk::{self, Disk, DiskOrigin};
-use crate::fact::network::{self, Address};
-use crate::fact::place::{self, Place};
+use crate::fact::block::{self, BlockDeviceFacts, DeviceScan};
+use crate::fact::disk::{self, DiscoveredDisk, DiskOrigin};
+use crate::fact::network::{self, InterfaceAddress};
+use crate::fact::network_location::{self, NetworkLocation};
 use crate::fact::system;
-use crate::inventory::model::{Node, SMALLEST_VOLUME, Ssh};
+use crate::inventory::model::{MIN_VOLUME_BYTES, Node, NodeSshConfig};
 use crate::remote::Transport;
 
-/// A machine as it was found.
+/// The facts about a machine that are needed to write an inventory for it.
 #[derive(Debug, Clone, PartialEq)]
-pub struct Machine {
-    /// What `uname -n` says.
+pub struct DiscoveredMachine {
+    /// The output of `uname -n`.
     pub hostname: String,
-    /// Its system, for people.
+    /// The display name of its operating system.
     pub system: String,
-    /// Its addresses, but for those that every machine has.
-    pub addresses: Vec<Address>,
-    pub place: Place,
-    pub disks: Vec<Found>,
+    /// Its addresses, except loopback and link-local ones.
+    pub addresses: Vec<InterfaceAddress>,
+    pub place: NetworkLocation,
+    pub disks: Vec<InspectedDisk>,
 }
 
-/// A disk as it was found.
+/// A disk of a discovered machine, with the reasons why it is not free.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Found {
-    pub disk: Disk,
-    /// What is on it; nothing at all when empty.
-    pub holds: Vec<String>,
+pub struct InspectedDisk {
+    pub disk: DiscoveredDisk,
+    /// What is on the disk or makes it unsuitable. It is empty if the disk is free to use.
+    pub usage: Vec<String>,
 }
 
-/// A node that only says where to connect to.
-pub fn bare_node(name: &str, ssh: Ssh) -> Node {
+/// Returns a node that has only a name and SSH settings, for connecting to a machine that is not in an inventory.
+pub fn bare_node(name: &str, ssh: NodeSshConfig) -> Node {
     Node {
         name: name.to_owned(),
         address: Ipv4Addr::UNSPECIFIED,
@@ -49,78 +50,85 @@ pub fn bare_node(name: &str, ssh: Ssh) -> Node {
     }
 }
 
-/// Looks at a machine, changing nothing.
-pub fn look(node: &Node, transport: &mut dyn Transport) -> Result<Machine, String> {
-    let fact = |e: FactError| format!("{}: {e}", node.name);
-    let answers = ask(node, transport, &[system::ask(&[]), disk::ask(), network::ask(), place::ask()], DEADLINE)?;
-    let system = system::parse(text(&answers, "system")).map_err(fact)?;
-    let disks = disk::parse(text(&answers, "disks")).map_err(fact)?;
-    let network = network::parse(text(&answers, "network")).map_err(fact)?;
-    let mut place = place::parse(text(&answers, "place")).map_err(fact)?;
-    // Whatever its ports look like: a login came in by it.
-    place.inner.retain(|bridge| place.reached.and_then(|address| network.interface_of(address)) != Some(bridge.as_str()));
+/// Collects the name, addresses and disks of a machine in two round trips, without changing anything.
+pub fn discover_machine(node: &Node, transport: &mut dyn Transport) -> Result<DiscoveredMachine, String> {
+    let with_node_name = |e: FactError| format!("{}: {e}", node.name);
+    let outputs = run_probes(
+        node,
+        transport,
+        &[system::system_probe(&[]), disk::disk_probe(), network::network_probe(), network_location::network_location_probe()],
+        SURVEY_TIMEOUT,
+    )?;
+    let system = system::parse_system(output_text(&outputs, "system")).map_err(with_node_name)?;
+    let disks = disk::parse_disks(output_text(&outputs, "disks")).map_err(with_node_name)?;
+    let network = network::parse_network(output_text(&outputs, "network")).map_err(with_node_name)?;
+    let mut place = network_location::parse_network_location(output_text(&outputs, "place")).map_err(with_node_name)?;
+    // A bridge through which the login arrived is not internal, whatever its ports look like.
+    place.host_only_bridges.retain(|bridge| place.ssh_address.and_then(|address| network.interface_of(address)) != Some(bridge.as_str()));
     let paths: Vec<String> = disks.iter().map(|d| d.path.clone()).collect();
-    let answers = ask(node, transport, &[block::ask(&paths, true)], DEADLINE)?;
-    let blocks = block::parse(text(&answers, "block")).map_err(fact)?;
-    Ok(Machine {
+    let outputs = run_probes(node, transport, &[block::block_device_probe(&paths, true)], SURVEY_TIMEOUT)?;
+    let blocks = block::parse_block_devices(output_text(&outputs, "block")).map_err(with_node_name)?;
+    Ok(DiscoveredMachine {
         hostname: system.hostname,
         system: system.os.pretty,
         addresses: network.addresses.into_iter().filter(|a| !a.address.is_loopback() && !a.address.is_link_local()).collect(),
         place,
-        disks: disks.into_iter().map(|disk| found(&blocks, disk)).collect(),
+        disks: disks.into_iter().map(|disk| inspect_disk(&blocks, disk)).collect(),
     })
 }
 
-/// A disk with what is on it. One that is of no use counts as taken, or the metadata and all chunks could lie on such disks: the
-/// boot areas of an eMMC and the virtual media of a server's controller are the smallest empty ones.
-fn found(blocks: &Blocks, disk: Disk) -> Found {
+/// Describes the content and the suitability of a disk. An unsuitable disk counts as used, or the metadata and all chunks could end up on
+/// it: the smallest empty disks are often eMMC boot areas and the virtual media of a server's management controller.
+fn inspect_disk(blocks: &BlockDeviceFacts, disk: DiscoveredDisk) -> InspectedDisk {
     let faults = [
         (disk.origin == DiskOrigin::Virtual, "virtual: it may belong to a guest"),
         (disk.origin == DiskOrigin::Network, "network storage: it may belong to another machine"),
-        (disk.is_temporary(), "temporary: emptied when the machine is stopped"),
+        (disk.is_ephemeral(), "temporary: emptied when the machine is stopped"),
         (blocks.device(&disk.path).is_some_and(|device| device.read_only), "read-only"),
-        (disk.size < SMALLEST_VOLUME, "too small"),
+        (disk.size < MIN_VOLUME_BYTES, "too small"),
     ];
     let faults = faults.into_iter().filter(|(has, _)| *has).map(|(_, fault)| fault.to_owned());
-    Found { holds: faults.chain(holds(blocks, &disk.path)).collect(), disk }
+    InspectedDisk { usage: faults.chain(describe_disk_usage(blocks, &disk.path)).collect(), disk }
 }
 
-/// What is on a disk, for people: mounts first, for they tell most.
-fn holds(blocks: &Blocks, path: &str) -> Vec<String> {
-    let Some(probe) = blocks.probes.get(path) else {
-        let why = if blocks.hangs { "not known: a disk of this machine does not answer" } else { "something unknown" };
-        return vec![why.to_owned()];
+/// Lists for the operator what is on a disk, starting with mounts, which are the most informative. The list is empty if the disk is known
+/// to be unused.
+fn describe_disk_usage(blocks: &BlockDeviceFacts, path: &str) -> Vec<String> {
+    let Some(probe) = blocks.scans.get(path) else {
+        let reason = if blocks.timed_out { "not known: a disk of this machine does not answer" } else { "something unknown" };
+        return vec![reason.to_owned()];
     };
-    let tree = blocks.tree(&probe.path);
+    let tree = blocks.device_tree(&probe.path);
     let mounted: Vec<&str> = tree.iter().map(|d| d.mountpoint.as_str()).filter(|m| !m.is_empty()).collect();
-    let mut all = Vec::new();
+    let mut usage = Vec::new();
     if !mounted.is_empty() {
-        all.push(format!("in use: {}", mounted.join(", ")));
+        usage.push(format!("in use: {}", mounted.join(", ")));
     }
-    all.extend(probe.users.iter().map(|user| format!("in use: {user}")));
-    let volumes = tree.iter().filter_map(|d| blocks.pv(&format!("/dev/{}", d.kname))).filter(|pv| !pv.vg.is_empty());
-    all.extend(volumes.map(|pv| format!("volume group {}", pv.vg)));
-    all.extend(signatures(probe));
-    if all.is_empty() {
+    usage.extend(probe.users.iter().map(|user| format!("in use: {user}")));
+    let volumes = tree.iter().filter_map(|d| blocks.physical_volume(&format!("/dev/{}", d.kname))).filter(|pv| !pv.vg.is_empty());
+    usage.extend(volumes.map(|pv| format!("volume group {}", pv.vg)));
+    usage.extend(describe_signatures(probe));
+    if usage.is_empty() {
         // Plain dm-crypt, for example, leaves no signature.
-        all.extend(tree.iter().skip(1).map(|device| format!("in use: {} ({})", device.name, device.kind)));
+        usage.extend(tree.iter().skip(1).map(|device| format!("in use: {} ({})", device.name, device.kind)));
     }
-    all
+    usage
 }
 
-fn signatures(probe: &Probe) -> Vec<String> {
+/// Lists the file system, partition table or other data on a probed device, followed by the file systems of its partitions.
+fn describe_signatures(probe: &DeviceScan) -> Vec<String> {
     if probe.is_empty() {
         return Vec::new();
     }
-    let own = match (probe.fs(), probe.table(), &probe.unreadable) {
+    let content = match (probe.signature_type(), probe.partition_table(), &probe.unreadable) {
         (Some(fs), _, _) => probe.label().map_or_else(|| fs.to_owned(), |label| format!("{fs} {label:?}")),
         (None, Some(table), _) => format!("{table} table, {} partitions", probe.partitions.len()),
         (None, None, Some(why)) => format!("not readable: {why}"),
         (None, None, None) => probe.foreign_data.clone().unwrap_or_else(|| format!("signatures: {}", probe.signatures.join(", "))),
     };
-    let mut parts: Vec<String> = probe.partitions.iter().filter_map(Probe::fs).map(str::to_owned).collect();
+    let mut parts: Vec<String> = probe.partitions.iter().filter_map(DeviceScan::signature_type).map(str::to_owned).collect();
     parts.dedup();
-    [own].into_iter().chain(parts).collect()
+    [content].into_iter().chain(parts).collect()
 }
 
 #[cfg(test)]
@@ -129,36 +137,45 @@ mod tests {
     use crate::remote::local::LocalTransport;
 
     #[test]
-    fn this_machine_can_be_looked_at() {
-        let machine = look(&bare_node("here", Ssh::default()), &mut LocalTransport::new("here")).unwrap();
+    fn local_machine_can_be_discovered() {
+        let machine = discover_machine(&bare_node("here", NodeSshConfig::default()), &mut LocalTransport::new("here")).unwrap();
         assert!(!machine.hostname.is_empty() && !machine.system.is_empty());
         assert!(machine.addresses.iter().all(|a| !a.address.is_loopback()));
     }
 
     #[test]
-    fn what_is_on_a_disk_is_told() {
+    fn disk_usage_is_described() {
         let text = "NAME=\"sda\" KNAME=\"sda\" PKNAME=\"\" TYPE=\"disk\" SIZE=\"4096\" RO=\"0\" MOUNTPOINT=\"\"\n\
                     NAME=\"sda1\" KNAME=\"sda1\" PKNAME=\"sda\" TYPE=\"part\" SIZE=\"2048\" RO=\"0\" MOUNTPOINT=\"/\"\n\
                     @ /dev/sda\ndisk /dev/sda\nPTTYPE=gpt\nstatus 0\nplace 0 8\npart /dev/sda1\nTYPE=ext4\nstatus 0\nplace 1 4\n\
                     @ /dev/sdb\ndisk /dev/sdb\nstatus 2\nplace 0 8\n";
-        let blocks = block::parse(text).unwrap();
-        assert_eq!(holds(&blocks, "/dev/sda"), ["in use: /", "gpt table, 1 partitions", "ext4"]);
-        assert!(holds(&blocks, "/dev/sdb").is_empty());
-        assert_eq!(holds(&blocks, "/dev/sdc").len(), 1);
-        assert!(holds(&Blocks { hangs: true, ..Blocks::default() }, "/dev/sdb")[0].contains("does not answer"));
+        let blocks = block::parse_block_devices(text).unwrap();
+        assert_eq!(describe_disk_usage(&blocks, "/dev/sda"), ["in use: /", "gpt table, 1 partitions", "ext4"]);
+        assert!(describe_disk_usage(&blocks, "/dev/sdb").is_empty());
+        assert_eq!(describe_disk_usage(&blocks, "/dev/sdc").len(), 1);
+        assert!(
+            describe_disk_usage(&BlockDeviceFacts { timed_out: true, ..BlockDeviceFacts::default() }, "/dev/sdb")[0]
+                .contains("does not answer")
+        );
         let empty = |model: &str| {
-            let disk = Disk { path: "/dev/sdb".to_owned(), id: None, size: 1 << 30, model: model.to_owned(), origin: Default::default() };
-            found(&blocks, disk).holds.is_empty()
+            let disk = DiscoveredDisk {
+                path: "/dev/sdb".to_owned(),
+                id: None,
+                size: 1 << 30,
+                model: model.to_owned(),
+                origin: Default::default(),
+            };
+            inspect_disk(&blocks, disk).usage.is_empty()
         };
         assert!(empty("Amazon Elastic Block Store") && !empty("Amazon EC2 NVMe Instance Storage"), "nobody takes the second by itself");
     }
 
     #[test]
-    fn a_disk_that_may_be_somebody_elses_is_not_empty() {
+    fn disk_that_may_belong_to_another_user_is_not_free() {
         let describe = |origin: DiskOrigin, devices: &str, inspection: &str| {
             let text = format!("KNAME=\"sdb\"\n{devices}@ /dev/sdb\ndisk /dev/sdb\nstatus 2\nplace 0 8\n@ use\n{inspection}");
-            let disk = Disk { path: "/dev/sdb".to_owned(), id: None, size: 1 << 30, model: String::new(), origin };
-            found(&block::parse(&text).unwrap(), disk).holds.join("; ")
+            let disk = DiscoveredDisk { path: "/dev/sdb".to_owned(), id: None, size: 1 << 30, model: String::new(), origin };
+            inspect_disk(&block::parse_block_devices(&text).unwrap(), disk).usage.join("; ")
         };
         assert_eq!(describe(DiskOrigin::Local, "", ""), "");
         assert!(describe(DiskOrigin::Virtual, "", "").contains("guest") && describe(DiskOrigin::Network, "", "").contains("network"));
@@ -169,16 +186,16 @@ mod tests {
     }
 
     #[test]
-    fn a_disk_of_no_use_is_not_empty() {
-        let told = |read_only: u8, size: u64| {
+    fn read_only_or_small_disk_is_not_free() {
+        let usage = |read_only: u8, size: u64| {
             let text = format!("KNAME=\"sdb\" RO=\"{read_only}\"\n@ /dev/sdb\ndisk /dev/sdb\nstatus 2\nplace 0 8\n");
-            found(
-                &block::parse(&text).unwrap(),
-                Disk { path: "/dev/sdb".to_owned(), id: None, size, model: String::new(), origin: Default::default() },
+            inspect_disk(
+                &block::parse_block_devices(&text).unwrap(),
+                DiscoveredDisk { path: "/dev/sdb".to_owned(), id: None, size, model: String::new(), origin: Default::default() },
             )
-            .holds
+            .usage
             .join("; ")
         };
-        assert_eq!([told(0, 1 << 30), told(1, 1 << 30), told(0, 4 << 20)], ["", "read-only", "too small"]);
+        assert_eq!([usage(0, 1 << 30), usage(1, 1 << 30), usage(0, 4 << 20)], ["", "read-only", "too small"]);
     }
 }

@@ -1,76 +1,78 @@
-//! Which facts a command needs, gathered in one round trip a host.
+//! Collects the facts of a host in one round trip. The entry point is [`survey_node`]; [`node_probes`] lists what is collected.
 
 pub mod discover;
 pub mod frame;
-pub mod handmade;
+pub mod unmanaged;
 
-use crate::fact::holder::{self, Holders};
+use crate::fact::holder::{self, HoldersByMount};
 use crate::fact::{
-    Answers, FactError, HostFacts, Question, block, drbd, file, firewall, identity, journal, maintenance, moosefs, mount, network, package,
-    program, system, takeover, unit,
+    FactError, HostFacts, ProbeOutputs, ShellProbe, block, drbd, file, firewall, ha_agent, identity, journal, maintenance, moosefs, mount,
+    network, node_program, package, system, unit,
 };
 use crate::inventory::layout;
-use crate::inventory::model::{Cluster, Node, Role};
-use crate::remote::{RemoteError, Request, Transport, shell};
+use crate::inventory::model::{Cluster, Node, NodeRole};
+use crate::remote::{CommandRequest, RemoteError, Transport, shell};
 use std::time::Duration;
 
-/// Longest time a survey of one host may take; a healthy host answers in well under a second.
-const DEADLINE: Duration = Duration::from_secs(60);
-/// Longest time a live view waits for a host.
-const GLANCE: Duration = Duration::from_secs(20);
-/// Answers that are files, byte for byte.
-const RAW: &[&str] = &["files"];
-/// What only plans look at.
-const FOR_PLANS: &[&str] = &["block", firewall::NAME];
-/// Questions a live view does without.
-const HEAVY: &[&str] = &["files", "packages", "block", "pending", "program", firewall::NAME];
+/// The longest time that the survey of one host may take. A healthy host responds in well under a second.
+const SURVEY_TIMEOUT: Duration = Duration::from_secs(60);
+/// The longest time that a live view waits for a host.
+const LIVE_SURVEY_TIMEOUT: Duration = Duration::from_secs(20);
+/// The probes whose output is file content and must be preserved byte for byte.
+const BINARY_PROBES: &[&str] = &["files"];
+/// The probes that only planning needs.
+const PLANNING_PROBES: &[&str] = &["block", firewall::NAME];
+/// The probes that a live view omits.
+const EXPENSIVE_PROBES: &[&str] = &["files", "packages", "block", "pending", "program", firewall::NAME];
 
 /// The probes whose output the debug log may show. The others read configuration files, mount options or repository addresses.
 const LOGGED_PROBES: &[&str] = &["block", "identity", "maintenance", "network", "pending", "program", "system", "units"];
 
-/// Everything asked of a node.
-pub fn questions(cluster: &Cluster, node: &Node) -> Vec<Question> {
+/// Returns all probes that apply to a node, according to its roles.
+pub fn node_probes(cluster: &Cluster, node: &Node) -> Vec<ShellProbe> {
     let paths: Vec<String> = node.disks.iter().map(|d| &d.path).chain(node.mounts.iter().map(|m| &m.path)).cloned().collect();
-    let mut questions = vec![
-        file::ask(&layout::files(cluster, node)),
-        unit::ask(&layout::units(cluster, node)),
-        moosefs::ask(cluster, node),
-        system::ask(&if node.is(Role::Master) { vec![cluster.mount_point.clone()] } else { Vec::new() }),
-        package::ask(&layout::storage::packages(cluster, node)),
-        block::ask(&layout::storage::devices(cluster, node), layout::storage::uses_lvm(node)),
-        mount::ask(&layout::storage::mount_points(cluster, node), &paths),
-        firewall::ask(node.address),
-        Question { name: "pending".to_owned(), script: unfinished(cluster, node) },
+    let mut probes = vec![
+        file::file_probe(&layout::managed_files(cluster, node)),
+        unit::unit_probe(&layout::managed_units(cluster, node)),
+        moosefs::moosefs_probe(cluster, node),
+        system::system_probe(&if node.has_role(NodeRole::Master) { vec![cluster.mount_point.clone()] } else { Vec::new() }),
+        package::package_probe(&layout::storage::surveyed_packages(cluster, node)),
+        block::block_device_probe(&layout::storage::surveyed_devices(cluster, node), layout::storage::uses_lvm(node)),
+        mount::mount_probe(&layout::storage::device_mount_points(cluster, node), &paths),
+        firewall::firewall_probe(node.address),
+        ShellProbe { name: "pending".to_owned(), script: pending_work_probe(cluster, node) },
     ];
-    if node.is(Role::Chunkserver) {
+    if node.has_role(NodeRole::Chunkserver) {
         let disks: Vec<&str> = node.disks.iter().map(|disk| disk.path.as_str()).collect();
-        questions.push(identity::ask(layout::moosefs::CHUNKSERVER_ID, &disks));
+        probes.push(identity::identity_probe(layout::moosefs::CHUNKSERVER_ID, &disks));
     }
-    if node.is(Role::Master) {
-        questions.extend(drbd::ask(cluster, node));
-        questions.extend([network::ask(), takeover::ask(), maintenance::ask(), journal::ask()]);
+    if node.has_role(NodeRole::Master) {
+        probes.extend(drbd::drbd_probe(cluster, node));
+        probes.extend([network::network_probe(), ha_agent::ha_agent_probe(), maintenance::maintenance_probe(), journal::journal_probe()]);
     }
-    if [Role::Master, Role::Metalogger, Role::Chunkserver].into_iter().any(|role| node.is(role))
-        || layout::takeover::is_witness(cluster, node)
+    if [NodeRole::Master, NodeRole::Metalogger, NodeRole::Chunkserver].into_iter().any(|role| node.has_role(role))
+        || layout::high_availability::is_witness(cluster, node)
     {
-        questions.push(program::ask());
+        probes.push(node_program::node_program_probe());
     }
-    questions
+    probes
 }
 
-/// The questions without some of them. Of the files one is always asked for: whether the node was removed.
-fn all_but(cluster: &Cluster, node: &Node, without: &[&str]) -> Vec<Question> {
-    let mut questions = questions(cluster, node);
-    questions.retain(|q| !without.contains(&q.name.as_str()));
-    if without.contains(&"files") {
-        questions.push(file::ask(&[layout::moosefs::LEAVING_FILE.to_owned()]));
+/// Returns the probes of a node without the `omitted` ones. The file that records whether the node was removed is always read.
+fn node_probes_except(cluster: &Cluster, node: &Node, omitted: &[&str]) -> Vec<ShellProbe> {
+    let mut probes = node_probes(cluster, node);
+    probes.retain(|q| !omitted.contains(&q.name.as_str()));
+    if omitted.contains(&"files") {
+        probes.push(file::file_probe(&[layout::moosefs::LEAVING_FILE.to_owned()]));
     }
-    questions
+    probes
 }
 
-/// Names of pending marks, and paths of temporary files that interrupted runs left (see `engine::script`); no process is started.
-fn unfinished(cluster: &Cluster, node: &Node) -> String {
-    let globs: Vec<String> = layout::written_dirs(cluster, node).iter().map(|d| format!("{}/.mfsctl.??????", shell::quote(d))).collect();
+/// Returns the script that lists the pending markers and the temporary files that interrupted runs have left (see `engine::script`). It
+/// starts no process.
+fn pending_work_probe(cluster: &Cluster, node: &Node) -> String {
+    let globs: Vec<String> =
+        layout::managed_directories(cluster, node).iter().map(|d| format!("{}/.mfsctl.??????", shell::shell_quote(d))).collect();
     format!(
         "for f in {}/*; do [ ! -e \"$f\" ] || echo \"${{f##*/}}\"; done\nfor f in {}; do [ ! -e \"$f\" ] || echo \"$f\"; done",
         layout::PENDING_DIR,
@@ -78,79 +80,83 @@ fn unfinished(cluster: &Cluster, node: &Node) -> String {
     )
 }
 
-pub fn facts(cluster: &Cluster, node: &Node, answers: &Answers) -> Result<HostFacts, FactError> {
-    let answer = |name: &str| answers.get(name).map(|a| a.text.as_str()).ok_or_else(|| FactError::new(name, "an answer", ""));
-    let (leftovers, pending) = answer("pending")?.lines().map(str::to_owned).partition(|line: &String| line.starts_with('/'));
+/// Parses the outputs of a node's probes into its facts. Fails if a required output is missing or malformed.
+pub fn parse_host_facts(cluster: &Cluster, node: &Node, outputs: &ProbeOutputs) -> Result<HostFacts, FactError> {
+    let output_of = |name: &str| outputs.get(name).map(|a| a.text.as_str()).ok_or_else(|| FactError::new(name, "an answer", ""));
+    let (leftovers, pending) = output_of("pending")?.lines().map(str::to_owned).partition(|line: &String| line.starts_with('/'));
     let mut facts = HostFacts {
-        files: file::parse(&layout::files(cluster, node), answer("files")?)?,
-        units: unit::parse(answer("units")?)?,
-        moosefs: moosefs::parse(cluster, node, answer("moosefs")?)?,
-        system: system::parse(answer("system")?)?,
-        packages: package::parse(answer("packages")?)?,
-        blocks: block::parse(answer("block")?)?,
-        mounts: mount::parse(answer("mounts")?)?,
-        firewall: firewall::parse(answer(firewall::NAME)?)?,
-        program: program::parse(text(answers, "program")),
+        files: file::parse_file_facts(&layout::managed_files(cluster, node), output_of("files")?)?,
+        units: unit::parse_units(output_of("units")?)?,
+        moosefs: moosefs::parse_moosefs_facts(cluster, node, output_of("moosefs")?)?,
+        system: system::parse_system(output_of("system")?)?,
+        packages: package::parse_packages(output_of("packages")?)?,
+        blocks: block::parse_block_devices(output_of("block")?)?,
+        mounts: mount::parse_mounts(output_of("mounts")?)?,
+        firewall: firewall::parse_firewall(output_of(firewall::NAME)?)?,
+        node_program: node_program::parse_node_program_facts(output_text(outputs, "program")),
         pending,
         leftovers,
         ..HostFacts::default()
     };
-    // Otherwise every unit would count as stopped, and steps would promote or mount beside a running takeover.
-    if let Some(units) = answers.get("units").filter(|units| units.status != 0 && facts.units.0.is_empty())
-        && facts.system.init == system::Init::Systemd
+    // Otherwise every unit would count as stopped, and steps would promote or mount while the HA agent is running.
+    if let Some(units) = outputs.get("units").filter(|units| units.status != 0 && facts.units.0.is_empty())
+        && facts.system.init == system::InitSystem::Systemd
     {
         return Err(FactError::new("units", "their states from systemd", &format!("systemctl show ended with {}", units.status)));
     }
-    if let Some(ids) = answers.get("identity") {
-        facts.identity = identity::parse(&ids.text)?;
+    if let Some(ids) = outputs.get("identity") {
+        facts.identity = identity::parse_identity(&ids.text)?;
     }
-    if node.is(Role::Master) {
-        facts.network = network::parse(answer("network")?)?;
-        facts.drbd = drbd::parse(answer("drbd")?)?;
-        facts.takeover = takeover::parse(answer("takeover")?)?;
-        facts.maintenance = maintenance::parse(answer("maintenance")?)?;
-        facts.switchover = journal::parse(answer("journal")?);
-        facts.drill = journal::parse_drill(answer("journal")?);
-        facts.applied = journal::parse_applied(answer("journal")?);
+    if node.has_role(NodeRole::Master) {
+        facts.network = network::parse_network(output_of("network")?)?;
+        facts.drbd = drbd::parse_drbd_facts(output_of("drbd")?)?;
+        facts.ha_agent = ha_agent::parse_ha_agent_facts(output_of("takeover")?)?;
+        facts.maintenance = maintenance::parse_maintenance_expiries(output_of("maintenance")?)?;
+        facts.switchover = journal::parse_last_switchover(output_of("journal")?);
+        facts.drill = journal::parse_last_drill(output_of("journal")?);
+        facts.last_applied = journal::parse_last_applied(output_of("journal")?);
     }
     Ok(facts)
 }
 
-/// The text of an answer; empty where there is none.
-fn text<'a>(answers: &'a Answers, question: &str) -> &'a str {
-    answers.get(question).map(|answer| answer.text.as_str()).unwrap_or_default()
+/// Returns the output of the named probe, or an empty string if there is none.
+fn output_text<'a>(outputs: &'a ProbeOutputs, probe_name: &str) -> &'a str {
+    outputs.get(probe_name).map(|answer| answer.text.as_str()).unwrap_or_default()
 }
 
-/// Asks a node some questions, in one command.
-pub fn ask(node: &Node, transport: &mut dyn Transport, questions: &[Question], within: Duration) -> Result<Answers, String> {
-    let nonce = frame::nonce();
-    answers(node, transport, &nonce, &Request::script(&frame::script(questions, &nonce)).within(within))
+/// Runs the given probes on a node in one remote command and returns their outputs by name.
+pub fn run_probes(node: &Node, transport: &mut dyn Transport, probes: &[ShellProbe], timeout: Duration) -> Result<ProbeOutputs, String> {
+    let nonce = frame::generate_nonce();
+    run_probe_request(node, transport, &nonce, &CommandRequest::script(&frame::build_survey_script(probes, &nonce)).with_timeout(timeout))
 }
 
-fn answers(node: &Node, transport: &mut dyn Transport, nonce: &str, request: &Request) -> Result<Answers, String> {
+/// Runs a prepared survey script and splits its output by probe. On a timeout, the error names what was not responding.
+fn run_probe_request(node: &Node, transport: &mut dyn Transport, nonce: &str, request: &CommandRequest) -> Result<ProbeOutputs, String> {
     let output = transport.run(request).map_err(|error| match &error {
-        RemoteError::Timeout { printed, deadline, .. } => frame::unanswered(&printed.0, nonce)
-            .map_or_else(|| error.to_string(), |question| format!("{}: {} within {} s", node.name, silent(&question), deadline.as_secs())),
+        RemoteError::Timeout { partial_stdout: printed, deadline, .. } => frame::find_unfinished_probe(&printed.0, nonce).map_or_else(
+            || error.to_string(),
+            |probe| format!("{}: {} within {} s", node.name, describe_hung_probe(&probe), deadline.as_secs()),
+        ),
         _ => error.to_string(),
     })?;
-    frame::split(&output.stdout, nonce, RAW).inspect(|answers| log_probe_results(&node.name, answers)).map_err(|reason| {
-        let stderr = output.error_text();
+    frame::split_outputs(&output.stdout, nonce, BINARY_PROBES).inspect(|outputs| log_probe_results(&node.name, outputs)).map_err(|reason| {
+        let stderr = output.stderr_text();
         let tail = stderr.lines().last().unwrap_or_default();
         format!("{}: the answer of the survey is damaged: {reason}; {tail}", node.name)
     })
 }
 
 /// Writes the exit status of each probe to the debug log, with its output if that cannot hold a secret.
-fn log_probe_results(node: &str, results: &Answers) {
+fn log_probe_results(node: &str, results: &ProbeOutputs) {
     for (probe, result) in results {
         let stdout = LOGGED_PROBES.contains(&probe.as_str()).then_some(result.text.as_str());
         tracing::trace!(target: "command", node, probe, exit = result.status, stdout_bytes = result.text.len(), stdout, "probe finished");
     }
 }
 
-/// What did not answer, for people, by the question that it kept from an answer.
-fn silent(question: &str) -> String {
-    match question {
+/// Describes for the operator which part of the system is not responding when the named probe hangs.
+fn describe_hung_probe(probe_name: &str) -> String {
+    match probe_name {
         "units" => "systemd does not answer `systemctl`".to_owned(),
         "packages" => "the package database (`rpm -q`, `dpkg-query`) does not answer".to_owned(),
         "drbd" => "DRBD, or the disk below it, does not answer".to_owned(),
@@ -160,63 +166,66 @@ fn silent(question: &str) -> String {
     }
 }
 
-/// Asks a node who holds these mount points, in one command; a mount that hangs is not touched.
-pub fn holders(node: &Node, transport: &mut dyn Transport, paths: &[String]) -> Result<Holders, String> {
-    let question = holder::ask(paths);
-    let answers = ask(node, transport, std::slice::from_ref(&question), DEADLINE)?;
-    holder::parse(paths, text(&answers, &question.name)).map_err(|e| format!("{}: {e}", node.name))
+/// Finds the processes that hold the given mount points on a node, in one remote command. A hung mount is not accessed.
+pub fn survey_mount_holders(node: &Node, transport: &mut dyn Transport, paths: &[String]) -> Result<HoldersByMount, String> {
+    let probe = holder::holder_probe(paths);
+    let outputs = run_probes(node, transport, std::slice::from_ref(&probe), SURVEY_TIMEOUT)?;
+    holder::parse_holders(paths, output_text(&outputs, &probe.name)).map_err(|e| format!("{}: {e}", node.name))
 }
 
-/// Asks a node what a live view needs again and again, in one command: not the files, packages and disks. The other facts stay empty.
-pub fn glance(cluster: &Cluster, node: &Node, transport: &mut dyn Transport) -> Result<HostFacts, String> {
-    observe_but(cluster, node, transport, HEAVY, GLANCE)
+/// Collects the facts that a live view polls repeatedly, in one remote command. Expensive facts such as files, packages and disks stay
+/// empty.
+pub fn survey_for_live_view(cluster: &Cluster, node: &Node, transport: &mut dyn Transport) -> Result<HostFacts, String> {
+    survey_node_except(cluster, node, transport, EXPENSIVE_PROBES, LIVE_SURVEY_TIMEOUT)
 }
 
-/// Asks a node what a report on the cluster needs, in one command: not what only plans look at, a quarter of the time.
-pub fn judged(cluster: &Cluster, node: &Node, transport: &mut dyn Transport) -> Result<HostFacts, String> {
-    // A standby's firewall decides whether it can serve.
-    observe_but(cluster, node, transport, if node.is(Role::Master) { &["block"] } else { FOR_PLANS }, DEADLINE)
+/// Collects the facts that a health report needs, in one remote command. It omits the facts that only planning needs, which take a quarter
+/// of the time.
+pub fn survey_for_health(cluster: &Cluster, node: &Node, transport: &mut dyn Transport) -> Result<HostFacts, String> {
+    // The firewall of a standby determines whether it could become active.
+    survey_node_except(cluster, node, transport, if node.has_role(NodeRole::Master) { &["block"] } else { PLANNING_PROBES }, SURVEY_TIMEOUT)
 }
 
-/// Asks a node everything, in one command.
-pub fn observe(cluster: &Cluster, node: &Node, transport: &mut dyn Transport) -> Result<HostFacts, String> {
-    observe_but(cluster, node, transport, &[], DEADLINE)
+/// Collects all facts of a node in one remote command.
+pub fn survey_node(cluster: &Cluster, node: &Node, transport: &mut dyn Transport) -> Result<HostFacts, String> {
+    survey_node_except(cluster, node, transport, &[], SURVEY_TIMEOUT)
 }
 
-/// A survey that is under way while its connection is used for something else.
+/// A survey that runs on the node while its connection is used for something else.
 pub struct PendingSurvey {
     nonce: String,
-    request: Request,
+    request: CommandRequest,
 }
 
-/// Asks a node everything without waiting for the answer.
-pub fn begin(cluster: &Cluster, node: &Node, transport: &mut dyn Transport) -> Result<PendingSurvey, String> {
-    let nonce = frame::nonce();
-    let request = Request::script(&frame::script(&questions(cluster, node), &nonce)).within(DEADLINE);
-    transport.begin(&request).map_err(|e| e.to_string())?;
+/// Starts a full survey of a node without waiting for its output.
+pub fn start_survey(cluster: &Cluster, node: &Node, transport: &mut dyn Transport) -> Result<PendingSurvey, String> {
+    let nonce = frame::generate_nonce();
+    let request = CommandRequest::script(&frame::build_survey_script(&node_probes(cluster, node), &nonce)).with_timeout(SURVEY_TIMEOUT);
+    transport.start_in_background(&request).map_err(|e| e.to_string())?;
     Ok(PendingSurvey { nonce, request })
 }
 
 impl PendingSurvey {
-    /// Waits for the answer.
-    pub fn end(self, cluster: &Cluster, node: &Node, transport: &mut dyn Transport) -> Result<HostFacts, String> {
-        let answers = answers(node, transport, &self.nonce, &self.request)?;
-        facts(cluster, node, &answers).map_err(|e| format!("{}: {e}", node.name))
+    /// Waits for the output of the survey and parses it into facts.
+    pub fn finish(self, cluster: &Cluster, node: &Node, transport: &mut dyn Transport) -> Result<HostFacts, String> {
+        let outputs = run_probe_request(node, transport, &self.nonce, &self.request)?;
+        parse_host_facts(cluster, node, &outputs).map_err(|e| format!("{}: {e}", node.name))
     }
 }
 
-fn observe_but(
+/// Collects the facts of a node without the `omitted` probes, whose facts stay empty.
+fn survey_node_except(
     cluster: &Cluster,
     node: &Node,
     transport: &mut dyn Transport,
-    without: &[&str],
-    within: Duration,
+    omitted: &[&str],
+    timeout: Duration,
 ) -> Result<HostFacts, String> {
-    let mut answers = ask(node, transport, &all_but(cluster, node, without), within)?;
-    for name in without {
-        answers.entry((*name).to_owned()).or_insert_with(|| crate::fact::Answer { text: String::new(), status: 0 });
+    let mut outputs = run_probes(node, transport, &node_probes_except(cluster, node, omitted), timeout)?;
+    for name in omitted {
+        outputs.entry((*name).to_owned()).or_insert_with(|| crate::fact::ProbeOutput { text: String::new(), status: 0 });
     }
-    facts(cluster, node, &answers).map_err(|e| format!("{}: {e}", node.name))
+    parse_host_facts(cluster, node, &outputs).map_err(|e| format!("{}: {e}", node.name))
 }
 
 #[cfg(test)]
@@ -224,49 +233,50 @@ mod tests {
     use super::*;
     use crate::remote::local::LocalTransport;
 
-    /// An operator who only reads `sh -s` looks in the wrong place.
+    /// An error that only mentions `sh -s` would send the operator to the wrong place.
     #[test]
-    fn what_hangs_is_named() {
-        let cluster = crate::step::testing::cluster();
+    fn timeout_names_the_hanging_subsystem() {
+        let cluster = crate::step::testing::reference_cluster();
         let (node, mut here) = (cluster.node("node3").unwrap(), LocalTransport::new("node3"));
-        let asked = |name: &str, script: &str| Question { name: name.to_owned(), script: script.to_owned() };
-        let script = frame::script(&[asked("files", "echo well"), asked("units", "echo half; sleep 60")], "n");
-        let late = answers(node, &mut here, "n", &Request::script(&script).within(Duration::from_secs(5))).unwrap_err();
-        assert_eq!(late, "node3: systemd does not answer `systemctl` within 5 s");
+        let make_probe = |name: &str, script: &str| ShellProbe { name: name.to_owned(), script: script.to_owned() };
+        let script = frame::build_survey_script(&[make_probe("files", "echo well"), make_probe("units", "echo half; sleep 60")], "n");
+        let error =
+            run_probe_request(node, &mut here, "n", &CommandRequest::script(&script).with_timeout(Duration::from_secs(5))).unwrap_err();
+        assert_eq!(error, "node3: systemd does not answer `systemctl` within 5 s");
     }
 
     #[test]
     fn units_do_not_count_as_stopped_when_systemctl_fails() {
-        let cluster = crate::step::testing::cluster();
+        let cluster = crate::step::testing::reference_cluster();
         let node = cluster.node("node3").unwrap();
-        let mut answers = ask(node, &mut LocalTransport::new("node3"), &questions(&cluster, node), DEADLINE).unwrap();
-        answers.insert("units".to_owned(), crate::fact::Answer { text: String::new(), status: 1 });
+        let mut outputs = run_probes(node, &mut LocalTransport::new("node3"), &node_probes(&cluster, node), SURVEY_TIMEOUT).unwrap();
+        outputs.insert("units".to_owned(), crate::fact::ProbeOutput { text: String::new(), status: 1 });
         let mut observe_with = |init: &str| {
-            let system = answers.get_mut("system").unwrap();
+            let system = outputs.get_mut("system").unwrap();
             system.text = system.text.lines().enumerate().flat_map(|(at, line)| [if at == 2 { init } else { line }, "\n"]).collect();
-            facts(&cluster, node, &answers)
+            parse_host_facts(&cluster, node, &outputs)
         };
         assert!(observe_with("systemd").unwrap_err().to_string().contains("systemctl show ended with 1"));
         observe_with("sysv").expect("a machine without systemd has no units");
     }
 
-    /// On this machine, which has nothing of a cluster: every question is asked and every answer makes sense.
+    /// Runs on the local machine, which is not part of any cluster: every probe must run and every output must parse.
     #[test]
-    fn a_glance_is_answered_and_lighter_than_a_report_and_that_than_a_survey() {
-        let cluster = crate::step::testing::cluster();
+    fn reduced_surveys_omit_their_probes_and_still_parse() {
+        let cluster = crate::step::testing::reference_cluster();
         for name in ["node1", "node3", "node6"] {
             let node = cluster.node(name).unwrap();
-            for without in [HEAVY, FOR_PLANS] {
-                let asked = all_but(&cluster, node, without);
-                let removed = asked.iter().filter(|q| q.name == "files" && q.script.contains(layout::moosefs::LEAVING_FILE)).count();
+            for omitted in [EXPENSIVE_PROBES, PLANNING_PROBES] {
+                let reduced = node_probes_except(&cluster, node, omitted);
+                let removed = reduced.iter().filter(|q| q.name == "files" && q.script.contains(layout::moosefs::LEAVING_FILE)).count();
                 assert_eq!(removed, 1, "{name}");
-                let all = questions(&cluster, node);
-                let left_out = all.iter().filter(|q| q.name != "files" && without.contains(&q.name.as_str())).count();
-                assert_eq!(all.len() - asked.len(), left_out, "{name}");
+                let all = node_probes(&cluster, node);
+                let left_out = all.iter().filter(|q| q.name != "files" && omitted.contains(&q.name.as_str())).count();
+                assert_eq!(all.len() - reduced.len(), left_out, "{name}");
             }
-            let facts = glance(&cluster, node, &mut LocalTransport::new(name)).unwrap();
+            let facts = survey_for_live_view(&cluster, node, &mut LocalTransport::new(name)).unwrap();
             assert!(!facts.system.hostname.is_empty() && facts.packages == Default::default(), "{name}");
-            let facts = judged(&cluster, node, &mut LocalTransport::new(name)).unwrap();
+            let facts = survey_for_health(&cluster, node, &mut LocalTransport::new(name)).unwrap();
             assert!(facts.packages != Default::default() && facts.blocks == Default::default(), "{name}");
         }
     }

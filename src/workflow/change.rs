@@ -1,168 +1,180 @@
-//! A change before anything is touched: what speaks against it, the plan shown, and the question.
+//! The phase of a change before anything is touched: refusing unsafe plans, showing the plan, and obtaining confirmation. Start with
+//! [`confirm_and_apply`].
 
 use serde_json::Value;
 
-use crate::engine::converge::Job;
-use crate::engine::run::Results;
-use crate::error::{Error, Kind, Result, word};
-use crate::health::gate::{Answer, CheckName};
+use crate::engine::converge::PlaybookJob;
+use crate::engine::run::HostResults;
+use crate::error::{Error, ErrorKind, Result, quote_if_needed};
+use crate::health::preflight::{CheckName, CheckResult};
 use crate::inventory::layout::SIGNATURE;
+use crate::inventory::layout::high_availability::{KEEPALIVED_CONF, WITNESS_CONF, drbd_resource_file};
 use crate::inventory::layout::moosefs::{MASTER_CFG, MOUNTS_DIR};
-use crate::inventory::layout::takeover::{KEEPALIVED_CONF, WITNESS_CONF, drbd_resource};
-use crate::inventory::model::{Cluster, Role};
-use crate::playbook::plan::{HostPlan, Plan};
+use crate::inventory::model::{Cluster, NodeRole};
+use crate::playbook::plan::{ClusterPlan, HostPlan};
 use crate::report;
-use crate::report::format::count;
+use crate::report::format::format_count;
 use crate::step::config::file::ManagedFile;
+use crate::step::ha_agent::installation;
 use crate::step::lifecycle::removal;
-use crate::step::takeover::ha;
 use crate::step::{ClusterState, facts_of};
 use crate::workflow::operation::Operation;
 
-/// Prints the pre-checks and the plan of a dry run: for people, or as the document that has this plan in it.
-pub fn preview(operation: &Operation, gates: &[Answer], plan: &Plan, diff: bool, document: impl FnOnce(Value) -> Value) {
-    if operation.context.json() {
-        return report::json(&document(report::plan::json(plan, diff, &operation.masker)));
+/// Prints the preflight results and the plan of a dry run. In JSON mode it prints the document that `build_document` makes from the plan
+/// instead.
+pub fn print_preview(
+    operation: &Operation,
+    checks: &[CheckResult],
+    plan: &ClusterPlan,
+    diff: bool,
+    build_document: impl FnOnce(Value) -> Value,
+) {
+    if operation.context.is_json() {
+        return report::print_json(&build_document(report::plan::plan_json(plan, diff, &operation.masker)));
     }
-    if !gates.is_empty() {
-        report::data(&report::gate::answers("Pre-checks", gates, operation.context.color));
+    if !checks.is_empty() {
+        report::print_data(&report::preflight::render_check_results("Pre-checks", checks, operation.context.color));
     }
-    report::data(&operation.text(plan, diff));
+    report::print_data(&operation.render_plan(plan, diff));
 }
 
-/// Prints a plan that is not to be run.
-pub fn dry_run(operation: &Operation, plan: &Plan, diff: bool) -> Result<()> {
-    preview(operation, &[], plan, diff, |plan| plan);
-    let refused = plan.hosts.iter().filter(|h| h.refusal().is_some()).count();
+/// Prints a plan without running it. Returns an error if a host would refuse it or could not be reached.
+pub fn report_dry_run(operation: &Operation, plan: &ClusterPlan, diff: bool) -> Result<()> {
+    print_preview(operation, &[], plan, diff, |plan| plan);
+    let refused = plan.hosts.iter().filter(|h| h.first_refusal().is_some()).count();
     let unknown: Vec<&str> = plan.hosts.iter().filter(|h| h.unknown.is_some()).map(|h| h.node.as_str()).collect();
     let error = match (refused, unknown.len()) {
         (0, 0) => return Ok(()),
-        (0, n) => Error::new(Kind::Incomplete, format!("{} could not be reached", count(n, "host"))),
-        (n, _) => Error::new(Kind::Refused, format!("{} would be refused", count(n, "host"))).nothing_changed(),
+        (0, n) => Error::new(ErrorKind::Incomplete, format!("{} could not be reached", format_count(n, "host"))),
+        (n, _) => Error::new(ErrorKind::Refused, format!("{} would be refused", format_count(n, "host"))).nothing_changed(),
     };
-    Err(operation.monitor.advice(unknown.into_iter()).into_iter().fold(error, Error::hint))
+    Err(operation.monitor.hints_for(unknown.into_iter()).into_iter().fold(error, Error::hint))
 }
 
-/// Shows what will be done, asks, and begins; a plan without actions needs neither.
-pub fn agree(operation: &mut Operation, plan: &Plan, diff: bool, yes: bool, question: &str) -> Result<()> {
+/// Shows the plan, prompts for confirmation unless `yes` is set, and writes the start of the run to the journal. Does nothing if the plan
+/// has no actions.
+pub fn confirm_and_begin(operation: &mut Operation, plan: &ClusterPlan, diff: bool, yes: bool, prompt: &str) -> Result<()> {
     if plan.is_empty() {
         return Ok(());
     }
-    confirm_plan(operation, plan, diff, yes, question)
+    confirm_plan(operation, plan, diff, yes, prompt)
 }
 
 /// Shows the plan, asks the operator to confirm it, and records the beginning of the run. It asks even if the plan is empty.
-pub fn confirm_plan(operation: &mut Operation, plan: &Plan, diff: bool, yes: bool, question: &str) -> Result<()> {
-    report::say(&operation.text(plan, diff));
-    operation.confirm(yes, question)?;
-    operation.begin()
+pub fn confirm_plan(operation: &mut Operation, plan: &ClusterPlan, diff: bool, yes: bool, prompt: &str) -> Result<()> {
+    report::print_message(&operation.render_plan(plan, diff));
+    operation.confirm(yes, prompt)?;
+    operation.journal_start()
 }
 
 /// Has the operator confirm the job's plan, unless it is empty, and applies it until the hosts have converged or can go no further.
-pub fn confirm_and_apply(operation: &mut Operation, job: Job, diff: bool, yes: bool, question: &str) -> Result<Results> {
-    agree(operation, &job.plan, diff, yes, question)?;
+pub fn confirm_and_apply(operation: &mut Operation, job: PlaybookJob, diff: bool, yes: bool, prompt: &str) -> Result<HostResults> {
+    confirm_and_begin(operation, &job.plan, diff, yes, prompt)?;
     operation.converge(job)
 }
 
-/// `12 actions on 3 hosts`.
-pub fn size(plan: &Plan) -> String {
+/// Formats the size of a plan: `12 actions on 3 hosts`.
+pub fn format_plan_size(plan: &ClusterPlan) -> String {
     let busy = plan.hosts.iter().filter(|h| h.actions().next().is_some()).count();
-    format!("{} on {}", count(plan.len(), "action"), count(busy, "host"))
+    format!("{} on {}", format_count(plan.len(), "action"), format_count(busy, "host"))
 }
 
-/// What a host refuses, and what to do about it.
-pub fn refusal(host: &HostPlan) -> Option<String> {
-    host.refusal().map(|(_, step, r)| format!("{}: {step}: {}\n  fix: {}", host.node, r.found, r.fix))
+/// Describes the refusal in a host's plan and its remedy, or returns `None` if no step refuses.
+pub fn describe_refusal(host: &HostPlan) -> Option<String> {
+    host.first_refusal().map(|(_, step, r)| format!("{}: {step}: {}\n  fix: {}", host.node, r.found, r.fix))
 }
 
-/// Ends everything before anything is touched when a host refuses, or is not known.
-pub fn refuse_refused(operation: &Operation, plans: &[&Plan]) -> Result<()> {
+/// Refuses the change if, in any of the plans, a host refuses a step or its state is not known.
+pub fn ensure_no_refused_or_unknown_hosts(operation: &Operation, plans: &[&ClusterPlan]) -> Result<()> {
     let line = |host: &HostPlan| match &host.unknown {
         Some(reason) => Some(format!("{}: not known: {reason}", host.node)),
-        None => refusal(host),
+        None => describe_refusal(host),
     };
-    refuse(operation, plans.iter().flat_map(|p| &p.hosts).filter_map(line).collect())
+    refuse_for_reasons(operation, plans.iter().flat_map(|p| &p.hosts).filter_map(line).collect())
 }
 
-/// Ends everything before anything is touched when a master refuses, on which everything else depends, or when nothing is left to do.
-pub fn refuse_before_harm(operation: &Operation, plan: &Plan) -> Result<()> {
-    let masters = operation.cluster.names(Role::Master);
-    let on_a_master = plan.hosts.iter().any(|host| host.refusal().is_some() && masters.contains(&host.node));
-    if on_a_master || plan.is_empty() { refuse_any(operation, plan) } else { Ok(()) }
+/// Refuses the change if a master refuses a step, since everything else depends on the masters, or if a host refuses and the plan has no
+/// actions at all. Other refusals let the run proceed.
+pub fn ensure_no_blocking_refusal(operation: &Operation, plan: &ClusterPlan) -> Result<()> {
+    let masters = operation.cluster.names_with_role(NodeRole::Master);
+    let on_a_master = plan.hosts.iter().any(|host| host.first_refusal().is_some() && masters.contains(&host.node));
+    if on_a_master || plan.is_empty() { ensure_no_refusal(operation, plan) } else { Ok(()) }
 }
 
-/// Ends everything before anything is touched when a host refuses.
-pub fn refuse_any(operation: &Operation, plan: &Plan) -> Result<()> {
-    refuse(operation, plan.hosts.iter().filter_map(refusal).collect())
+/// Refuses the change if any host refuses a step.
+pub fn ensure_no_refusal(operation: &Operation, plan: &ClusterPlan) -> Result<()> {
+    refuse_for_reasons(operation, plan.hosts.iter().filter_map(describe_refusal).collect())
 }
 
-/// Ends everything before anything is touched where a newer mfsctl provisioned the cluster: this one would bring older files back, with
-/// faults that were corrected since.
-pub fn refuse_older(operation: &Operation, state: &ClusterState, plans: &[&Plan]) -> Result<()> {
+/// Refuses a non-empty change if a newer mfsctl provisioned the cluster. This version would restore older files, with defects that have
+/// been fixed since.
+pub fn ensure_no_downgrade(operation: &Operation, state: &ClusterState, plans: &[&ClusterPlan]) -> Result<()> {
     let names = operation.cluster.nodes.iter().map(|node| node.name.as_str());
-    let newer: Vec<&str> = names.filter(|name| facts_of(state, name).is_some_and(ha::is_newer)).collect();
+    let newer: Vec<&str> = names.filter(|name| facts_of(state, name).is_some_and(installation::has_newer_scripts)).collect();
     if newer.is_empty() || plans.iter().all(|plan| plan.is_empty()) {
         return Ok(());
     }
-    let journal = operation.cluster.with_role(Role::Master).find(|master| facts_of(state, &master.name).is_some());
+    let journal = operation.cluster.nodes_with_role(NodeRole::Master).find(|master| facts_of(state, &master.name).is_some());
     let journal = journal.map_or("NODE", |master| master.name.as_str());
     Err(Error::refused(format!("this mfsctl is older than the one that provisioned {}", newer.join(", ")))
         .hint(format!("use that one, or a newer one: `mfsctl history --from {journal}` shows who ran it, and on which computer"))
         .hint("to go back to this one, with its older files: `mfsctl provision --accept-older`"))
 }
 
-/// The refusal for these reasons; none when there is none.
-fn refuse(operation: &Operation, reasons: Vec<String>) -> Result<()> {
+/// Returns a refusal that lists `reasons` with secrets masked, or `Ok` if there are none.
+fn refuse_for_reasons(operation: &Operation, reasons: Vec<String>) -> Result<()> {
     if reasons.is_empty() {
         return Ok(());
     }
     Err(Error::refused(operation.masker.mask(&format!("\n{}", reasons.join("\n")))))
 }
 
-/// Parses the values of `--accept`. Refuses an unknown name, and a pre-check that must pass.
-pub fn acceptable(accept: &[String], may_fail: &[CheckName]) -> Result<Vec<CheckName>> {
+/// Parses the values of `--accept`. Rejects any that does not name a preflight check in `skippable`.
+pub fn parse_accepted_checks(values: &[String], skippable: &[CheckName]) -> Result<Vec<CheckName>> {
     let parse = |text: &String| {
-        may_fail.iter().copied().find(|name| name.as_str() == text).ok_or_else(|| {
-            let names: Vec<&str> = may_fail.iter().map(|name| name.as_str()).collect();
-            Error::input(format!("--accept {}: this pre-check cannot be skipped", word(text))).hint(format!("only {}", names.join(", ")))
+        skippable.iter().copied().find(|name| name.as_str() == text).ok_or_else(|| {
+            let names: Vec<&str> = skippable.iter().map(|name| name.as_str()).collect();
+            Error::input(format!("--accept {}: this pre-check cannot be skipped", quote_if_needed(text)))
+                .hint(format!("only {}", names.join(", ")))
         })
     };
-    accept.iter().map(parse).collect()
+    values.iter().map(parse).collect()
 }
 
-/// Shows people the pre-checks of a change.
-pub fn show_gates(operation: &Operation, gates: &[Answer]) {
-    if !operation.context.json() && !gates.is_empty() {
-        report::say(report::gate::answers("Pre-checks", gates, operation.context.color).trim_end());
+/// Prints the results of the preflight checks on standard error, except in JSON mode.
+pub fn print_preflight_results(operation: &Operation, checks: &[CheckResult]) {
+    if !operation.context.is_json() && !checks.is_empty() {
+        report::print_message(report::preflight::render_check_results("Pre-checks", checks, operation.context.color).trim_end());
     }
 }
 
-/// Ends everything before anything is touched when a pre-check fails that is not accepted by name.
-pub fn refuse_closed(operation: &Operation, gates: &[Answer], accept: &[CheckName]) -> Result<()> {
-    let closed: Vec<&Answer> = gates.iter().filter(|g| !g.passed && !accept.contains(&g.name)).collect();
-    if closed.is_empty() {
+/// Refuses the change if a preflight check failed that is not in `accepted`.
+pub fn ensure_preflight_passed(operation: &Operation, checks: &[CheckResult], accepted: &[CheckName]) -> Result<()> {
+    let failed: Vec<&CheckResult> = checks.iter().filter(|g| !g.passed && !accepted.contains(&g.name)).collect();
+    if failed.is_empty() {
         return Ok(());
     }
-    let mut message = format!("{} of {} pre-checks failed", closed.len(), gates.len());
-    if operation.context.json() {
-        message.push_str(&report::gate::failed(gates));
+    let mut message = format!("{} of {} pre-checks failed", failed.len(), checks.len());
+    if operation.context.is_json() {
+        message.push_str(&report::preflight::format_failed_checks(checks));
     }
-    Err(closed.iter().fold(Error::refused(message), |error, g| error.hint(format!("{}: {}", g.name, g.fix))))
+    Err(failed.iter().fold(Error::refused(message), |error, g| error.hint(format!("{}: {}", g.name, g.fix))))
 }
 
-/// Where secrets on nodes would be replaced, in a sentence: an inventory that is older than the last change of them brings old ones back.
-pub fn other_secrets(cluster: &Cluster, plan: &Plan) -> Option<String> {
-    // What has none gets its first one, as masters do at the end of a change of moosefs.auth.
-    const BEFORE_ONE: [&str; 5] = ["AUTH_CODE = ", "auth_pass ", "shared-secret ", "SECRET=", "mfspassword="];
-    let resource = drbd_resource(cluster);
-    // Other files get secrets also when something is added to them.
-    let counts = |path: &str| [MASTER_CFG, KEEPALIVED_CONF, WITNESS_CONF, &resource].contains(&path) || path.starts_with(MOUNTS_DIR);
+/// Returns a warning if the plan would replace secrets on nodes, because an inventory from before the last rotation would restore the old
+/// ones.
+pub fn secret_replacement_warning(cluster: &Cluster, plan: &ClusterPlan) -> Option<String> {
+    // A file without a secret only gets its first one, as on the masters at the end of a change of `moosefs.auth`.
+    const SECRET_PREFIXES: [&str; 5] = ["AUTH_CODE = ", "auth_pass ", "shared-secret ", "SECRET=", "mfspassword="];
+    let resource = drbd_resource_file(cluster);
+    // Other files also get new secrets when an entry is merely added to them.
+    let is_relevant = |path: &str| [MASTER_CFG, KEEPALIVED_CONF, WITNESS_CONF, &resource].contains(&path) || path.starts_with(MOUNTS_DIR);
     let replaces = |write: &ManagedFile| {
-        let has_one = |before: &str| before.contains(SIGNATURE) && BEFORE_ONE.iter().any(|word| before.contains(word));
-        let before = write.before.as_deref().filter(|before| counts(&write.path) && has_one(before));
+        let has_secret = |before: &str| before.contains(SIGNATURE) && SECRET_PREFIXES.iter().any(|marker| before.contains(marker));
+        let before = write.previous_content.as_deref().filter(|before| is_relevant(&write.path) && has_secret(before));
         before.is_some_and(|before| write.secrets.iter().any(|secret| !before.contains(secret.expose())))
     };
-    let names: Vec<&str> = plan.hosts.iter().filter(|host| host.writes().any(replaces)).map(|host| host.node.as_str()).collect();
+    let names: Vec<&str> = plan.hosts.iter().filter(|host| host.files_to_write().any(replaces)).map(|host| host.node.as_str()).collect();
     (!names.is_empty()).then(|| {
         format!(
             "{} have other secrets than this inventory: if somebody else changed them, stop here and get the inventory with the new ones",
@@ -171,10 +183,10 @@ pub fn other_secrets(cluster: &Cluster, plan: &Plan) -> Option<String> {
     })
 }
 
-/// Masters that were set up for a cluster of another name, in a sentence: in a copied inventory their addresses may have been left.
-pub fn other_name(cluster: &Cluster, state: &ClusterState) -> Option<String> {
-    let is_master = |name: &str| cluster.node(name).is_some_and(|node| node.is(Role::Master));
-    let (master, name) = removal::of_others(cluster, state).into_iter().find(|(node, _)| is_master(node))?;
+/// Returns a warning if a master was set up for a cluster with another name. A copied inventory may still have the original's addresses.
+pub fn foreign_cluster_warning(cluster: &Cluster, state: &ClusterState) -> Option<String> {
+    let is_master = |name: &str| cluster.node(name).is_some_and(|node| node.has_role(NodeRole::Master));
+    let (master, name) = removal::nodes_of_other_clusters(cluster, state).into_iter().find(|(node, _)| is_master(node))?;
     Some(format!(
         "{master} belongs to the cluster {name}, but this is the inventory of {}: unless somebody renamed the cluster, stop here and correct \
          the addresses in it",
@@ -182,14 +194,15 @@ pub fn other_name(cluster: &Cluster, state: &ClusterState) -> Option<String> {
     ))
 }
 
-/// Who else was the last to bring an inventory to the nodes, in a sentence: the one here may be older.
-pub fn others_inventory(cluster: &Cluster, state: &ClusterState, operator: &str) -> Option<String> {
-    let runs = cluster.with_role(Role::Master).filter_map(|master| {
-        let run = facts_of(state, &master.name)?.applied.as_ref()?;
+/// Returns a warning if the last run that applied an inventory was by someone other than `operator`, in which case the local inventory may
+/// be outdated.
+pub fn other_operator_warning(cluster: &Cluster, state: &ClusterState, operator: &str) -> Option<String> {
+    let runs = cluster.nodes_with_role(NodeRole::Master).filter_map(|master| {
+        let run = facts_of(state, &master.name)?.last_applied.as_ref()?;
         Some((run.time.parse::<jiff::Timestamp>().ok()?, run))
     });
     let (time, run) = runs.max_by_key(|(time, _)| *time).filter(|(_, run)| run.operator != operator)?;
-    let (who, command) = (report::format::clean(&run.operator), report::format::clean(&run.command));
+    let (who, command) = (report::format::sanitize_line(&run.operator), report::format::sanitize_line(&run.command));
     let time = time.strftime("%Y-%m-%d %H:%M UTC");
     Some(format!(
         "{who} was the last to change this cluster, on {time} with `{command}`: if this inventory is older, stop here and get theirs"

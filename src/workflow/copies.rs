@@ -1,120 +1,128 @@
-//! Copies that files would lose by a plan: it gives chunkservers other labels, or folders of tenants another class.
+//! Detects plans that would leave files with fewer copies, by changing chunkserver labels or a tenant's storage class. The entry point is
+//! [`ensure_no_copy_loss`].
 
 use std::collections::BTreeMap;
 
 use super::master;
 use crate::error::{Error, Result};
-use crate::health::copies;
-use crate::health::gate::classes::answer;
-use crate::health::gate::{Answer, CheckName};
-use crate::inventory::daemon::labels;
+use crate::health::copy_loss;
+use crate::health::preflight::classes::check_no_copy_loss;
+use crate::health::preflight::{CheckName, CheckResult};
+use crate::inventory::daemon::normalize_labels;
 use crate::inventory::layout::moosefs::CHUNKSERVER_CFG;
-use crate::inventory::model::{Cluster, Role};
-use crate::playbook::plan::Plan;
+use crate::inventory::model::{Cluster, NodeRole};
+use crate::playbook::plan::ClusterPlan;
 use crate::protocol::MasterReport;
 use crate::report;
-use crate::step::moosefs::mfs_keys::setting;
+use crate::step::moosefs::daemon_config::read_setting;
 use crate::step::moosefs::tenant;
 use crate::step::{ClusterState, facts_of};
 use crate::workflow::operation::Operation;
 
-/// Refuses a plan by which files have fewer copies than now, unless that is accepted.
-pub fn refuse_fewer(operation: &mut Operation, state: &ClusterState, plans: &[&Plan], accept: &[CheckName]) -> Result<()> {
-    let (labels, classes) = (relabelled(plans), classes(operation.cluster, state, plans));
+/// Refuses plans whose label or storage class changes would leave files with fewer copies, unless that check is in `accepted`.
+pub fn ensure_no_copy_loss(operation: &mut Operation, state: &ClusterState, plans: &[&ClusterPlan], accepted: &[CheckName]) -> Result<()> {
+    let (labels, classes) = (planned_label_changes(plans), planned_tenant_classes(operation.cluster, state, plans));
     if labels.is_empty() && classes.is_empty() {
         return Ok(());
     }
-    // Without a master nothing can be lost by it: a new cluster has no files, and copies are made by a master alone.
-    let Ok(told) = master::report(operation.cluster, &mut operation.fleet) else { return Ok(()) };
-    refuse(&judge(operation.cluster, &told, &labels, &classes), accept)
+    // Without a master no copy can be lost: a new cluster has no files, and only a master manages copies.
+    let Ok(master) = master::fetch_master_report(operation.cluster, &mut operation.fleet) else { return Ok(()) };
+    ensure_passed_or_accepted(&check_copy_loss(operation.cluster, &master, &labels, &classes), accepted)
 }
 
-/// Refuses what that pre-check found, unless it is accepted.
-pub fn refuse(answer: &Answer, accept: &[CheckName]) -> Result<()> {
-    if answer.passed {
+/// Refuses the change if the preflight check failed. If the check is in `accepted`, prints a warning instead.
+pub fn ensure_passed_or_accepted(result: &CheckResult, accepted: &[CheckName]) -> Result<()> {
+    if result.passed {
         return Ok(());
     }
-    if accept.contains(&answer.name) {
-        report::say(&format!("warning: {}", answer.measured));
+    if accepted.contains(&result.name) {
+        report::print_message(&format!("warning: {}", result.measured));
         return Ok(());
     }
-    Err(Error::refused(&answer.measured).hint(&answer.fix))
+    Err(Error::refused(&result.measured).hint(&result.fix))
 }
 
-fn judge(cluster: &Cluster, told: &MasterReport, labels: &BTreeMap<&str, String>, names: &[&str]) -> Answer {
-    let mut servers = told.chunkservers.clone();
+/// Checks whether files lose copies if chunkservers get `labels` (by node name) and tenants get the storage classes `new_classes`.
+fn check_copy_loss(cluster: &Cluster, master: &MasterReport, labels: &BTreeMap<&str, String>, new_classes: &[&str]) -> CheckResult {
+    let mut servers = master.chunkservers.clone();
     for (node, labels) in labels {
-        let own = cluster.node(node).and_then(|node| master::of_node(told, node, cluster)).map(|s| (s.address, s.port));
-        servers.iter_mut().filter(|s| Some((s.address, s.port)) == own).for_each(|s| s.labels.clone_from(labels));
+        let endpoint =
+            cluster.node(node).and_then(|node| master::find_chunkserver_of_node(master, node, cluster)).map(|s| (s.address, s.port));
+        servers.iter_mut().filter(|s| Some((s.address, s.port)) == endpoint).for_each(|s| s.labels.clone_from(labels));
     }
-    let classes = told.further.classes.as_deref().unwrap_or_default();
-    let mut losses = copies::by_servers(classes, &told.chunkservers, &servers);
-    let new = classes.iter().filter(|class| names.contains(&class.name.as_str()));
-    losses.extend(new.filter_map(|class| copies::by_labels(class, &servers)));
-    answer(&losses)
+    let classes = master.optional_stats.classes.as_deref().unwrap_or_default();
+    let mut losses = copy_loss::losses_from_chunkserver_change(classes, &master.chunkservers, &servers);
+    let new = classes.iter().filter(|class| new_classes.contains(&class.name.as_str()));
+    losses.extend(new.filter_map(|class| copy_loss::loss_from_class_labels(class, &servers)));
+    check_no_copy_loss(&losses)
 }
 
-/// Chunkservers that get other labels than their file has, with the new ones.
-fn relabelled<'a>(plans: &[&'a Plan]) -> BTreeMap<&'a str, String> {
-    let in_file = |text: &str| labels(setting(text, "LABELS").unwrap_or_default());
-    let mut found = BTreeMap::new();
+/// Returns the new labels of each chunkserver whose existing labels the plans change, by node name.
+fn planned_label_changes<'a>(plans: &[&'a ClusterPlan]) -> BTreeMap<&'a str, String> {
+    let in_file = |text: &str| normalize_labels(read_setting(text, "LABELS").unwrap_or_default());
+    let mut changes = BTreeMap::new();
     for host in plans.iter().flat_map(|plan| &plan.hosts) {
-        for write in host.writes() {
+        for write in host.files_to_write() {
             let now = in_file(&write.content);
-            if write.path == CHUNKSERVER_CFG && write.before.as_deref().is_some_and(|before| in_file(before) != now) {
-                found.insert(host.node.as_str(), now);
+            if write.path == CHUNKSERVER_CFG && write.previous_content.as_deref().is_some_and(|before| in_file(before) != now) {
+                changes.insert(host.node.as_str(), now);
             }
         }
     }
-    found
+    changes
 }
 
-/// Storage classes that folders of tenants get.
-fn classes<'a>(cluster: &'a Cluster, state: &ClusterState, plans: &[&Plan]) -> Vec<&'a str> {
-    let makes = plans.iter().flat_map(|plan| &plan.hosts).any(|host| host.does("tenants"));
-    let client = cluster.with_role(Role::Client).next().and_then(|first| facts_of(state, &first.name));
-    let Some(facts) = client.filter(|_| makes) else { return Vec::new() };
-    let has = |folder: &String, class: &String| {
-        facts.moosefs.tenants.as_ref().and_then(|seen| seen.get(folder)).is_some_and(|dir| dir.class.as_ref() == Some(class))
+/// Returns the names of the storage classes that the plans newly assign to tenants' directories.
+fn planned_tenant_classes<'a>(cluster: &'a Cluster, state: &ClusterState, plans: &[&ClusterPlan]) -> Vec<&'a str> {
+    let changes_tenants = plans.iter().flat_map(|plan| &plan.hosts).any(|host| host.has_work_in_step("tenants"));
+    let client = cluster.nodes_with_role(NodeRole::Client).next().and_then(|first| facts_of(state, &first.name));
+    let Some(facts) = client.filter(|_| changes_tenants) else { return Vec::new() };
+    let has = |directory: &String, class: &String| {
+        facts
+            .moosefs
+            .tenants
+            .as_ref()
+            .and_then(|directories| directories.get(directory))
+            .is_some_and(|dir| dir.class.as_ref() == Some(class))
     };
-    let new = tenant::missing(cluster, facts, state).into_iter();
+    let new = tenant::tenants_needing_update(cluster, facts, state).into_iter();
     new.filter_map(|tenant| tenant.class.as_ref().filter(|class| !has(&tenant.folder, class))).map(String::as_str).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::health::testing::master_report;
-    use crate::playbook::plan::Scope;
-    use crate::protocol::{Places, StorageClass};
-    use crate::step::testing::World;
+    use crate::health::testing::healthy_master_report;
+    use crate::playbook::plan::PlanScope;
+    use crate::protocol::{ChunkPlacement, StorageClass};
+    use crate::step::testing::StepFixture;
 
-    fn plan(world: &World) -> Plan {
-        let scope = Scope { only: vec!["chunkservers".to_owned()], ..Scope::default() };
-        let playbook = crate::playbook::embedded("provision").unwrap();
-        crate::playbook::plan::plan(&playbook, &world.cluster, &world.state, &scope, &world.options).unwrap()
+    fn plan_chunkservers(world: &StepFixture) -> ClusterPlan {
+        let scope = PlanScope { only: vec!["chunkservers".to_owned()], ..PlanScope::default() };
+        let playbook = crate::playbook::load_embedded_playbook("provision").unwrap();
+        crate::playbook::plan::build_plan(&playbook, &world.cluster, &world.state, &scope, &world.options).unwrap()
     }
 
     #[test]
-    fn a_label_that_the_inventory_takes_away_is_missed_by_its_class() {
-        let mut world = World::new();
-        assert!(relabelled(&[&plan(&world)]).is_empty(), "a new file takes no label away");
-        world.file("node3", CHUNKSERVER_CFG, "MASTER_HOST = mfsmaster\nLABELS = A, s\n", 0o640);
-        assert_eq!(relabelled(&[&plan(&world)]), [("node3", String::new())].into());
-        world.node("node3").chunkserver.insert("LABELS".into(), "S,A".into());
-        assert!(relabelled(&[&plan(&world)]).is_empty());
-        world.node("node3").chunkserver.insert("LABELS".into(), "A".into());
-        let plan = plan(&world);
-        let labels = relabelled(&[&plan]);
-        let mut told = master_report();
-        told.chunkservers[0].labels = "AS".to_owned();
-        let class = StorageClass { files: 7, ..StorageClass::new("rooms", Places::parse("A,S").unwrap()) };
-        told.further.classes.as_mut().unwrap().push(class);
-        let answer = judge(&world.cluster, &told, &labels, &[]);
+    fn removing_a_label_that_a_class_needs_fails_the_check() {
+        let mut world = StepFixture::new();
+        assert!(planned_label_changes(&[&plan_chunkservers(&world)]).is_empty(), "a new file takes no label away");
+        world.set_file("node3", CHUNKSERVER_CFG, "MASTER_HOST = mfsmaster\nLABELS = A, s\n", 0o640);
+        assert_eq!(planned_label_changes(&[&plan_chunkservers(&world)]), [("node3", String::new())].into());
+        world.node_mut("node3").chunkserver.insert("LABELS".into(), "S,A".into());
+        assert!(planned_label_changes(&[&plan_chunkservers(&world)]).is_empty());
+        world.node_mut("node3").chunkserver.insert("LABELS".into(), "A".into());
+        let plan = plan_chunkservers(&world);
+        let labels = planned_label_changes(&[&plan]);
+        let mut master = healthy_master_report();
+        master.chunkservers[0].labels = "AS".to_owned();
+        let class = StorageClass { files: 7, ..StorageClass::new("rooms", ChunkPlacement::parse("A,S").unwrap()) };
+        master.optional_stats.classes.as_mut().unwrap().push(class);
+        let answer = check_copy_loss(&world.cluster, &master, &labels, &[]);
         let lost = "rooms: 1 instead of 2 copies on chunkservers with its labels, missing: S (7 files)";
         assert_eq!((answer.passed, answer.measured.as_str()), (false, lost));
-        assert!(judge(&world.cluster, &told, &BTreeMap::new(), &["rooms"]).passed);
-        told.chunkservers[0].labels.clear();
-        assert!(!judge(&world.cluster, &told, &BTreeMap::new(), &["rooms"]).passed, "a tenant's class needs its labels");
+        assert!(check_copy_loss(&world.cluster, &master, &BTreeMap::new(), &["rooms"]).passed);
+        master.chunkservers[0].labels.clear();
+        assert!(!check_copy_loss(&world.cluster, &master, &BTreeMap::new(), &["rooms"]).passed, "a tenant's class needs its labels");
     }
 }

@@ -1,30 +1,30 @@
-//! Asking MooseFS's daemons in their own protocol, over the nodes' ssh connections, so that nothing is exposed.
+//! Queries the MooseFS daemons in their own protocol, tunnelled through SSH so that no port has to be exposed. Start with [`query_master`].
 
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
-use crate::engine::fleet::{Fleet, without_name};
-use crate::fact::takeover::master_port;
+use crate::engine::fleet::{Fleet, strip_node_prefix};
+use crate::fact::ha_agent::master_client_port;
 use crate::health::{MasterQueryError, MasterReply};
 use crate::inventory::layout::moosefs::chunkserver_port;
-use crate::inventory::model::{Cluster, Node, Role};
-use crate::protocol::{Disk, Disks, Master};
+use crate::inventory::model::{Cluster, Node, NodeRole};
+use crate::protocol::{ChunkserverClient, ChunkserverDisk, MasterClient};
 use crate::remote::{RemoteError, Transport};
 
-/// Longest wait for a byte from a MooseFS daemon; they answer within milliseconds.
-const DEADLINE: Duration = Duration::from_secs(5);
+/// Timeout for each read from a MooseFS daemon. They normally respond within milliseconds.
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Asks the master at the first of these addresses that answers, from the node of this connection.
-pub fn ask_master(cluster: &Cluster, addresses: &[Ipv4Addr], transport: &mut dyn Transport) -> MasterReply {
-    let port = master_port(cluster);
+/// Queries the master through `transport`, trying `addresses` in order. Returns the first address that responds, with the master's report.
+pub fn query_master(cluster: &Cluster, addresses: &[Ipv4Addr], transport: &mut dyn Transport) -> MasterReply {
+    let port = master_client_port(cluster);
     let (mut reasons, mut is_forwarding_forbidden) = (Vec::new(), false);
     for address in addresses {
-        let answer = transport
-            .tcp(&address.to_string(), port, DEADLINE)
+        let response = transport
+            .open_tcp(&address.to_string(), port, READ_TIMEOUT)
             .inspect_err(|error| is_forwarding_forbidden |= matches!(error, RemoteError::ForwardingForbidden { .. }))
             .map_err(|e| e.to_string())
-            .and_then(|mut stream| Master::ask(stream.as_mut()).map_err(|e| e.to_string()));
-        match answer {
+            .and_then(|mut stream| MasterClient::query_report(stream.as_mut()).map_err(|e| e.to_string()));
+        match response {
             Ok(report) => return Ok((*address, Box::new(report))),
             Err(reason) => reasons.push(format!("{address}:{port}: {reason}")),
         }
@@ -33,25 +33,31 @@ pub fn ask_master(cluster: &Cluster, addresses: &[Ipv4Addr], transport: &mut dyn
     Err(if is_forwarding_forbidden { MasterQueryError::ForwardingForbidden(message) } else { MasterQueryError::Failed(message) })
 }
 
-/// Asks the chunkserver of a node for its disks, from that node.
-pub fn ask_disks(node: &Node, transport: &mut dyn Transport) -> Result<Vec<Disk>, String> {
-    let mut stream =
-        transport.tcp(&node.address.to_string(), chunkserver_port(node), DEADLINE).map_err(|e| without_name(node, &e.to_string()))?;
-    Disks::ask(stream.as_mut()).map_err(|e| e.to_string())
+/// Queries the chunkserver on `node` for its disks, through a connection to that node.
+pub fn query_chunkserver_disks(node: &Node, transport: &mut dyn Transport) -> Result<Vec<ChunkserverDisk>, String> {
+    let mut stream = transport
+        .open_tcp(&node.address.to_string(), chunkserver_port(node), READ_TIMEOUT)
+        .map_err(|e| strip_node_prefix(node, &e.to_string()))?;
+    ChunkserverClient::query_disks(stream.as_mut()).map_err(|e| e.to_string())
 }
 
-/// Asks a chunkserver that the inventory does not have for its disks, through any node that reaches it.
-pub fn ask_unknown_disks(fleet: &mut Fleet, cluster: &Cluster, address: Ipv4Addr, port: u16) -> Result<Vec<Disk>, String> {
+/// Queries a chunkserver that is not in the inventory for its disks, through the first node that reaches it.
+pub fn query_unlisted_chunkserver_disks(
+    fleet: &mut Fleet,
+    cluster: &Cluster,
+    address: Ipv4Addr,
+    port: u16,
+) -> Result<Vec<ChunkserverDisk>, String> {
     let connector = fleet.connector();
     let mut reason = String::new();
-    // A connection that fails may cost the ssh connection, and a master's holds the operator lock.
-    let (masters, others): (Vec<&Node>, Vec<&Node>) = cluster.nodes.iter().partition(|node| node.is(Role::Master));
+    // Masters are tried last: a failed tunnel may break the SSH connection, and a master's connection holds the operator lock.
+    let (masters, others): (Vec<&Node>, Vec<&Node>) = cluster.nodes.iter().partition(|node| node.has_role(NodeRole::Master));
     for node in others.into_iter().chain(masters) {
-        let asked = fleet.slot(&node.name).connect(connector, node).map_err(|e| e.to_string()).and_then(|transport| {
-            let mut stream = transport.tcp(&address.to_string(), port, DEADLINE).map_err(|e| e.to_string())?;
-            Disks::ask(stream.as_mut()).map_err(|e| e.to_string())
+        let response = fleet.slot(&node.name).connect(connector, node).map_err(|e| e.to_string()).and_then(|transport| {
+            let mut stream = transport.open_tcp(&address.to_string(), port, READ_TIMEOUT).map_err(|e| e.to_string())?;
+            ChunkserverClient::query_disks(stream.as_mut()).map_err(|e| e.to_string())
         });
-        match asked {
+        match response {
             Ok(disks) => return Ok(disks),
             Err(error) => reason = error,
         }

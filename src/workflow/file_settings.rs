@@ -1,21 +1,22 @@
-//! What `goal`, `trashtime`, `eattr` and `class` have in common: settings of files and folders, asked and set on paths.
+//! Reads and changes settings of files and directories for the commands `goal`, `trashtime`, `eattr` and `class`. See [`print_settings`]
+//! and [`change_settings`].
 
 use std::ffi::OsString;
 
 use serde_json::{Value, json};
 
-use crate::context::Context;
-use crate::error::{Error, Kind, Result};
-use crate::files::access::Need;
+use crate::context::CommandContext;
+use crate::error::{Error, ErrorKind, Result};
+use crate::files::access::RequiredAccess;
 use crate::files::path;
-use crate::protocol::files::{Changed, Entry, Files, FilesError, Inode, Settings};
+use crate::protocol::files::{DirectoryEntry, FileSystemSession, FilesError, Inode, SetOutcome, SettingCount};
 use crate::report::{self, format, table};
-use crate::workflow::files::{self, about_entry};
+use crate::workflow::files::{self, error_with_entry};
 use crate::workflow::operation::Operation;
 
 /// Paths, and whether all below them is meant.
 #[derive(Debug, clap::Args)]
-pub struct Targets {
+pub struct PathTargetArgs {
     /// Paths in the file system, from its root: /business1/db
     #[arg(required = true, value_name = "PATH")]
     pub paths: Vec<OsString>,
@@ -24,76 +25,96 @@ pub struct Targets {
     pub recursive: bool,
 }
 
-pub fn get<T>(
-    context: &Context,
-    targets: &Targets,
-    name: &str,
-    ask: impl Fn(&mut Files, Inode, bool) -> std::result::Result<Vec<Settings<T>>, FilesError>,
-    show: impl Fn(&T) -> (Value, String),
+/// Queries one setting for the target paths and prints, as a table or as JSON, how many files and directories have each value.
+///
+/// `query` gets an inode and whether to recurse. `format_value` returns a value's JSON and text forms.
+pub fn print_settings<T>(
+    context: &CommandContext,
+    targets: &PathTargetArgs,
+    setting_name: &str,
+    query: impl Fn(&mut FileSystemSession, Inode, bool) -> std::result::Result<Vec<SettingCount<T>>, FilesError>,
+    format_value: impl Fn(&T) -> (Value, String),
 ) -> Result<()> {
-    let paths = files::paths(&targets.paths)?;
-    let cluster = context.cluster()?;
-    let all = files::look(context, &cluster, Need::Look, |files| {
-        let entries = files::find_all(files, &paths)?;
-        let asked =
-            paths.iter().zip(&entries).map(|(path, e)| ask(files, e.inode, targets.recursive).map_err(|error| about_entry(path, e, error)));
-        asked.collect::<Result<Vec<_>>>()
+    let paths = files::parse_paths(&targets.paths)?;
+    let cluster = context.load_cluster()?;
+    let all = files::read_in_session(context, &cluster, RequiredAccess::Read, |files| {
+        let entries = files::lookup_paths(files, &paths)?;
+        let responses = paths
+            .iter()
+            .zip(&entries)
+            .map(|(path, e)| query(files, e.inode, targets.recursive).map_err(|error| error_with_entry(path, e, error)));
+        responses.collect::<Result<Vec<_>>>()
     })?;
-    if context.json() {
-        let one = |s: &Settings<T>| json!({ name: show(&s.value).0, "files": s.files, "folders": s.folders });
-        let told = |settings: &Vec<Settings<T>>| json!({ "settings": settings.iter().map(one).collect::<Vec<_>>() });
-        files::json_list(&cluster.name, "paths", paths.iter().zip(&all).map(|(path, settings)| (path, told(settings))));
+    if context.is_json() {
+        let entry_json =
+            |s: &SettingCount<T>| json!({ setting_name: format_value(&s.value).0, "files": s.files, "folders": s.directories });
+        let settings_json = |settings: &Vec<SettingCount<T>>| json!({ "settings": settings.iter().map(entry_json).collect::<Vec<_>>() });
+        files::print_path_list_json(&cluster.name, "paths", paths.iter().zip(&all).map(|(path, settings)| (path, settings_json(settings))));
         return Ok(());
     }
-    let count = |n: u32| format::grouped(u64::from(n));
-    let row =
-        |path: &[u8], s: &Settings<T>| [path::show(path), show(&s.value).1, count(s.files), count(s.folders)].map(table::plain).to_vec();
+    let count = |n: u32| format::format_number(u64::from(n));
+    let row = |path: &[u8], s: &SettingCount<T>| {
+        [path::display_path(path), format_value(&s.value).1, count(s.files), count(s.directories)].map(table::plain_cell).to_vec()
+    };
     let rows: Vec<_> = paths.iter().zip(&all).flat_map(|(path, settings)| settings.iter().map(|s| row(path, s))).collect();
-    report::data(&table::render(&format!("{name} of paths"), &["path", name, "files", "folders"], &rows, context.color));
+    report::print_data(&table::render_table(
+        &format!("{setting_name} of paths"),
+        &["path", setting_name, "files", "folders"],
+        &rows,
+        context.color,
+    ));
     Ok(())
 }
 
-/// Sets something on paths; says what came of it.
-pub fn change(
-    context: &Context,
-    targets: &Targets,
-    need: Need,
-    order: impl Fn(&mut Files, Inode, bool) -> std::result::Result<Changed, FilesError>,
+/// Starts an operation, changes a setting on each target path with `apply`, and prints how many entries changed. `apply` gets an inode and
+/// whether to recurse.
+pub fn change_settings(
+    context: &CommandContext,
+    targets: &PathTargetArgs,
+    need: RequiredAccess,
+    apply: impl Fn(&mut FileSystemSession, Inode, bool) -> std::result::Result<SetOutcome, FilesError>,
 ) -> Result<()> {
-    let paths = files::paths(&targets.paths)?;
-    let cluster = context.cluster()?;
+    let paths = files::parse_paths(&targets.paths)?;
+    let cluster = context.load_cluster()?;
     let mut operation = Operation::new(context, &cluster)?;
-    set(&mut operation, need, &paths, |files, entry| order(files, entry.inode, targets.recursive))
+    apply_to_paths(&mut operation, need, &paths, |files, entry| apply(files, entry.inode, targets.recursive))
 }
 
-/// Sets something on paths in an operation that was prepared; says what came of it.
-pub fn set(
+/// Calls `apply` for each path in one session of an existing operation, records the run in the journal, and prints how many entries
+/// changed.
+///
+/// Nothing is changed if a path does not exist. Entries that the master refused make the result an "incomplete" error.
+pub fn apply_to_paths(
     operation: &mut Operation,
-    need: Need,
+    need: RequiredAccess,
     paths: &[Vec<u8>],
-    set: impl Fn(&mut Files, &Entry) -> std::result::Result<Changed, FilesError>,
+    apply: impl Fn(&mut FileSystemSession, &DirectoryEntry) -> std::result::Result<SetOutcome, FilesError>,
 ) -> Result<()> {
-    operation.begin()?;
-    let result = files::within(operation, need, |files| {
-        let entries = files::find_all(files, paths)?;
-        let changed = paths.iter().zip(&entries).map(|(path, entry)| set(files, entry).map_err(|e| about_entry(path, entry, e)));
+    operation.journal_start()?;
+    let result = files::with_operation_session(operation, need, |files| {
+        let entries = files::lookup_paths(files, paths)?;
+        let changed = paths.iter().zip(&entries).map(|(path, entry)| apply(files, entry).map_err(|e| error_with_entry(path, entry, e)));
         changed.collect::<Result<Vec<_>>>()
     });
-    let changed = files::finish(operation, result)?;
-    if operation.context.json() {
+    let changed = files::finish_file_change(operation, result)?;
+    if operation.context.is_json() {
         let list = paths.iter().zip(&changed).map(|(path, changed)| (path, json!(changed)));
-        files::json_list(&operation.cluster.name, "paths", list);
+        files::print_path_list_json(&operation.cluster.name, "paths", list);
     } else {
         for (path, changed) in paths.iter().zip(&changed) {
-            let so = match changed.unchanged {
+            let unchanged_note = match changed.unchanged {
                 0 => String::new(),
-                some => format!(", {} were so already", format::grouped(u64::from(some))),
+                count => format!(", {} were so already", format::format_number(u64::from(count))),
             };
-            report::say(&format!("{}: {} changed{so}", path::show(path), format::grouped(u64::from(changed.changed))));
+            report::print_message(&format!(
+                "{}: {} changed{unchanged_note}",
+                path::display_path(path),
+                format::format_number(u64::from(changed.changed))
+            ));
         }
     }
     match changed.iter().map(|c| u64::from(c.refused)).sum::<u64>() {
         0 => Ok(()),
-        refused => Err(Error::new(Kind::Incomplete, format!("the master refused it for {refused} files and folders"))),
+        refused => Err(Error::new(ErrorKind::Incomplete, format!("the master refused it for {refused} files and folders"))),
     }
 }

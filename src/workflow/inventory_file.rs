@@ -1,85 +1,95 @@
-//! The inventory's file: read to be changed, a draft of it loaded, and written again in one go.
+//! Editing of the inventory file: read it, validate a draft, and replace it atomically. Start with [`read_inventory_for_edit`] and
+//! [`replace_inventory`].
 
 use std::fs;
 use std::io::Write;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 
-use crate::archive::directory_of;
-use crate::context::{Context, inventory_error};
+use crate::archive::parent_directory;
+use crate::context::{CommandContext, inventory_error};
 use crate::error::{Error, Result};
 use crate::inventory::model::Cluster;
-use crate::inventory::{Diagnostic, LoadOptions, Loaded, load_text, workstation};
+use crate::inventory::{Diagnostic, LoadOptions, LoadedInventory, load_inventory_text, workstation};
 use crate::report;
 
-/// Loads a draft.
-pub fn load(context: &Context, path: &Path, text: String) -> Result<Loaded> {
-    loaded(context, path, text)?.map_err(|diagnostics| inventory_error(&diagnostics))
+/// Loads and validates `text` as a draft of the inventory at `path`. An invalid draft is an error.
+pub fn load_draft(context: &CommandContext, path: &Path, text: String) -> Result<LoadedInventory> {
+    load_draft_or_diagnostics(context, path, text)?.map_err(|diagnostics| inventory_error(&diagnostics))
 }
 
-/// The same, with what is wrong in the draft apart.
-pub fn loaded(context: &Context, path: &Path, text: String) -> Result<std::result::Result<Loaded, Vec<Diagnostic>>> {
-    let (_, overlays) = context.inventory()?;
+/// Loads a draft like [`load_draft`], but returns the diagnostics of an invalid draft as the inner error.
+pub fn load_draft_or_diagnostics(
+    context: &CommandContext,
+    path: &Path,
+    text: String,
+) -> Result<std::result::Result<LoadedInventory, Vec<Diagnostic>>> {
+    let (_, overlays) = context.resolve_inventory()?;
     let options = LoadOptions { overlays, age_identities: context.global.age_identity.clone(), draft: true, ..LoadOptions::default() };
-    Ok(load_text(path, text, &options))
+    Ok(load_inventory_text(path, text, &options))
 }
 
-pub fn read(context: &Context) -> Result<(PathBuf, String)> {
-    let (path, _) = context.inventory()?;
+/// Returns the canonical path and the text of the inventory file. Fails if the inventory comes from standard input.
+pub fn read_inventory_for_edit(context: &CommandContext) -> Result<(PathBuf, String)> {
+    let (path, _) = context.resolve_inventory()?;
     if path == Path::new(workstation::STDIN) {
         return Err(Error::input("the inventory comes from standard input, so it cannot be changed").hint("name its file with -i FILE"));
     }
-    // What is replaced is the file, never a link to it.
+    // Resolve symbolic links, so that the file is replaced and not a link to it.
     let path = fs::canonicalize(&path).unwrap_or(path);
-    let text = workstation::read_text(&path).map_err(|diagnostic| inventory_error(&[*diagnostic]))?;
+    let text = workstation::read_inventory_file(&path).map_err(|diagnostic| inventory_error(&[*diagnostic]))?;
     Ok((path, text))
 }
 
-/// Refuses to write a draft over what somebody wrote while a question waited for its answer; `text` is what the draft was made of.
-pub fn refuse_edited(path: &Path, text: &str) -> Result<()> {
-    if workstation::read_text(path).is_ok_and(|now| now == text) {
+/// Fails if the file no longer has `original_text`, so that a draft does not overwrite edits that were made while a prompt was open.
+pub fn ensure_not_edited(path: &Path, original_text: &str) -> Result<()> {
+    if workstation::read_inventory_file(path).is_ok_and(|current| current == original_text) {
         return Ok(());
     }
     Err(Error::input(format!("{} was edited in the meantime, and is left as it is", path.display())).hint("run the same command again"))
 }
 
-/// Whether two are the same; secrets are not told apart.
-pub fn same(a: &Cluster, b: &Cluster) -> bool {
+/// Returns whether two cluster definitions are equal, ignoring the values of secrets.
+pub fn clusters_are_equal(a: &Cluster, b: &Cluster) -> bool {
     matches!((serde_json::to_value(a), serde_json::to_value(b)), (Ok(a), Ok(b)) if a == b)
 }
 
-/// Writes an inventory again, with the mode it has.
+/// Replaces the inventory file atomically, keeping its mode, and prints that it changed.
 ///
 /// # Errors
-/// When it cannot be written; it is as it was then.
-pub fn replace(path: &Path, text: &str) -> Result<()> {
-    replace_quietly(path, text)?;
-    report::say(&format!("changed {}", path.display()));
+/// Fails if the file cannot be written. It is unchanged in that case.
+pub fn replace_inventory(path: &Path, text: &str) -> Result<()> {
+    replace_inventory_quietly(path, text)?;
+    report::print_message(&format!("changed {}", path.display()));
     Ok(())
 }
 
-/// The same, without a word.
-pub fn replace_quietly(path: &Path, text: &str) -> Result<()> {
+/// Replaces the inventory file like [`replace_inventory`], without printing a message.
+pub fn replace_inventory_quietly(path: &Path, text: &str) -> Result<()> {
     let mode = fs::metadata(path).map(|m| m.permissions().mode() & 0o777).unwrap_or(0o600);
-    put(path, text, mode).map_err(|e| Error::input(format!("{}: {e}", path.display())))
+    write_file_atomically(path, text, mode).map_err(|e| Error::input(format!("{}: {e}", path.display())))
 }
 
-/// Puts a file in place at once: under another name, synced, then renamed. One that is replaced stays its owner's and group's, as far as
-/// this user may give it away: the exporter's user reads the inventory too.
-pub fn put(path: &Path, text: &str, mode: u32) -> std::io::Result<()> {
-    let mut new = tempfile::Builder::new().prefix(".mfsctl-").tempfile_in(directory_of(path))?;
-    new.write_all(text.as_bytes())?;
+/// Writes a file atomically with the given mode, by syncing a temporary file and renaming it.
+///
+/// A replaced file keeps its owner and group as far as this user may set them, because the exporter's user also reads the inventory.
+pub fn write_file_atomically(path: &Path, text: &str, mode: u32) -> std::io::Result<()> {
+    let mut temp_file = tempfile::Builder::new().prefix(".mfsctl-").tempfile_in(parent_directory(path))?;
+    temp_file.write_all(text.as_bytes())?;
     if let Ok(old) = fs::metadata(path) {
-        let give = |owner| fchown(new.as_file(), owner, Some(old.gid()));
-        let _ = give(Some(old.uid())).or_else(|_| give(None));
+        let change_owner = |owner| fchown(temp_file.as_file(), owner, Some(old.gid()));
+        let _ = change_owner(Some(old.uid())).or_else(|_| change_owner(None));
     }
-    new.as_file().set_permissions(fs::Permissions::from_mode(mode)).or_else(without_modes)?;
-    new.as_file().sync_all()?;
-    new.persist(path).map(drop).map_err(|e| e.error)
+    temp_file.as_file().set_permissions(fs::Permissions::from_mode(mode)).or_else(ignore_unsupported_chmod)?;
+    temp_file.as_file().sync_all()?;
+    temp_file.persist(path).map(drop).map_err(|e| e.error)
 }
 
-/// Disks of Windows keep no modes: in WSL they ignore them, or refuse them with EPERM. Elsewhere a file that was just made takes any.
-fn without_modes(error: std::io::Error) -> std::io::Result<()> {
+/// Treats a permission error from setting the mode of a new file as success.
+///
+/// Windows drives have no modes: under WSL they ignore them or reject them with `EPERM`. Elsewhere the mode of a newly created file can
+/// always be set.
+fn ignore_unsupported_chmod(error: std::io::Error) -> std::io::Result<()> {
     if error.kind() == std::io::ErrorKind::PermissionDenied { Ok(()) } else { Err(error) }
 }
 
@@ -90,24 +100,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_disk_without_modes_takes_the_file_all_the_same() {
-        let refused = |errno| without_modes(std::io::Error::from_raw_os_error(errno));
+    fn only_eperm_from_chmod_is_ignored() {
+        let refused = |errno| ignore_unsupported_chmod(std::io::Error::from_raw_os_error(errno));
         // EPERM, EIO, ENOSPC.
         assert!(refused(1).is_ok() && refused(5).is_err() && refused(28).is_err());
     }
 
     #[test]
-    fn a_file_is_put_in_place_with_its_mode() {
+    fn atomic_write_sets_the_mode_and_keeps_the_owner() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("x");
         for mode in [0o600, 0o640] {
-            put(&path, "text", mode).unwrap();
+            write_file_atomically(&path, "text", mode).unwrap();
             assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, mode);
         }
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
         // Only root may do that.
         if chown(&path, Some(1), Some(2)).is_ok() {
-            put(&path, "text", 0o640).unwrap();
+            write_file_atomically(&path, "text", 0o640).unwrap();
             let kept = fs::metadata(&path).unwrap();
             assert_eq!((kept.uid(), kept.gid(), kept.permissions().mode() & 0o777), (1, 2, 0o640));
         }

@@ -1,33 +1,35 @@
-//! Maintenance switched on and off, with its end kept on the masters first: a mfsctl that dies in between leaves none
-//! that nobody ends.
+//! Switches a chunkserver's maintenance mode on and off. The entry points are [`start_maintenance`] and [`end_maintenance`].
+//!
+//! The expiry time is stored on the masters first, so that an mfsctl that dies in between cannot leave a maintenance that never ends.
 
 use std::time::{Duration, Instant};
 
-use crate::engine::converge::Job;
+use crate::engine::converge::PlaybookJob;
 use crate::engine::run::StopKind;
-use crate::fact::takeover::master_port;
+use crate::fact::ha_agent::master_client_port;
 use crate::inventory::layout::maintenance::SCRIPT;
-use crate::inventory::model::Role;
-use crate::playbook::plan::Scope;
-use crate::protocol::{Chunkserver, Maintenance, ServerAnswer, ServerOrder};
-use crate::remote::{LogDetail, Request};
+use crate::inventory::model::NodeRole;
+use crate::playbook::plan::PlanScope;
+use crate::protocol::{ChunkserverCommand, ChunkserverCommandStatus, ChunkserverInfo, MaintenanceMode};
+use crate::remote::{CommandRequest, LogDetail};
 use crate::step::RunOptions;
 use crate::workflow::master;
 use crate::workflow::observe::ClusterSnapshot;
 use crate::workflow::operation::{self, Operation};
 
-/// Longest time until the master's list shows what it was told.
-const SHOWN_WITHIN: Duration = Duration::from_secs(20);
+/// Time within which the master's chunkserver list must show the effect of a command.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Puts what ends a maintenance in time onto the masters that can be reached.
-pub fn prepare(operation: &mut Operation, seen: &ClusterSnapshot) -> Result<(), String> {
-    let scope = Scope::of(operation.cluster.names(Role::Master), &[]);
-    let job = Job::new("maintenance", operation.cluster, scope, RunOptions::default(), seen.state.clone()).map_err(|e| e.message())?;
-    let results = operation.run(&job.plan);
+/// Runs the `maintenance` playbook, which installs on the masters what ends an expired maintenance. Fails only if it succeeds on no master.
+pub fn install_maintenance_expiry(operation: &mut Operation, snapshot: &ClusterSnapshot) -> Result<(), String> {
+    let scope = PlanScope::for_hosts(operation.cluster.names_with_role(NodeRole::Master), &[]);
+    let job = PlaybookJob::new("maintenance", operation.cluster, scope, RunOptions::default(), snapshot.state.clone())
+        .map_err(|e| e.message())?;
+    let results = operation.run_plan(&job.plan);
     let mut reasons = Vec::new();
     for (node, stopped) in results.iter().filter_map(|(n, r)| r.stopped.as_ref().map(|s| (n, s))) {
         if stopped.kind != StopKind::Unknown {
-            operation.monitor.note(&format!("{node}: {}", stopped.reason));
+            operation.monitor.print_note(&format!("{node}: {}", stopped.reason));
         }
         reasons.push(format!("{node}: {}", stopped.reason));
     }
@@ -38,82 +40,96 @@ pub fn prepare(operation: &mut Operation, seen: &ClusterSnapshot) -> Result<(), 
     }
 }
 
-/// Runs the script on every master that is connected; what failed, by node.
-fn on_masters(operation: &mut Operation, words: &[&str]) -> (usize, Vec<String>) {
-    let (mut done, mut failed) = (0, Vec::new());
-    let request = Request::new(words.iter().copied()).within(Duration::from_secs(30)).with_log_detail(LogDetail::Full);
-    for node in operation.cluster.with_role(Role::Master) {
-        match operation.fleet.run(&node.name, &request) {
-            Some(Ok(output)) if output.success() => done += 1,
-            Some(Ok(output)) => failed.push(format!("{}: {}", node.name, output.error_text().trim())),
+/// Runs a command on both masters over their existing connections. Returns the number of successes and a message for each failure.
+fn run_on_masters(operation: &mut Operation, argv: &[&str]) -> (usize, Vec<String>) {
+    let (mut succeeded, mut failed) = (0, Vec::new());
+    let request = CommandRequest::new(argv.iter().copied()).with_timeout(Duration::from_secs(30)).with_log_detail(LogDetail::Full);
+    for node in operation.cluster.nodes_with_role(NodeRole::Master) {
+        match operation.fleet.run_if_connected(&node.name, &request) {
+            Some(Ok(output)) if output.success() => succeeded += 1,
+            Some(Ok(output)) => failed.push(format!("{}: {}", node.name, output.stderr_text().trim())),
             Some(Err(error)) => failed.push(error.to_string()),
             None => failed.push(format!("{}: not connected", node.name)),
         }
     }
-    (done, failed)
+    (succeeded, failed)
 }
 
-fn key(server: &Chunkserver) -> String {
-    format!("{}:{}", server.registered, server.port)
+/// Returns `ADDRESS:PORT`, which identifies a chunkserver to the maintenance script.
+fn server_key(server: &ChunkserverInfo) -> String {
+    format!("{}:{}", server.registered_address, server.port)
 }
 
-/// Begins it, or gives it a new end.
+/// Puts a chunkserver into maintenance mode for `duration`, or gives its current maintenance a new expiry time.
 ///
 /// # Errors
-/// When no master keeps the end (then it was not begun), or the master's list does not show it.
-pub fn on(operation: &mut Operation, server: &Chunkserver, time: Duration, note: &str) -> Result<(), String> {
-    let (key, seconds) = (key(server), time.as_secs().to_string());
-    let (vip, port) = (operation.cluster.vip.address.to_string(), master_port(operation.cluster).to_string());
-    let (done, failed) = on_masters(operation, &[SCRIPT, "limit", &key, &seconds, &vip, &port, &operation::operator(), note]);
-    if done == 0 {
+/// Fails if no master could store the expiry time, in which case the maintenance is not started, or if the master's list does not show it.
+pub fn start_maintenance(operation: &mut Operation, server: &ChunkserverInfo, duration: Duration, note: &str) -> Result<(), String> {
+    let (key, seconds) = (server_key(server), duration.as_secs().to_string());
+    let (vip, port) = (operation.cluster.vip.address.to_string(), master_client_port(operation.cluster).to_string());
+    let (succeeded, failed) =
+        run_on_masters(operation, &[SCRIPT, "limit", &key, &seconds, &vip, &port, &operation::operator_identity(), note]);
+    if succeeded == 0 {
         return Err(format!("no master can store when it ends, so it was not begun: {}", failed.join("; ")));
     }
-    if failed.is_empty() && done > 1 {
-        // Where this fails, that master ends it also if it was off meanwhile: harmless.
-        on_masters(operation, &[SCRIPT, "both", &key]);
+    if failed.is_empty() && succeeded > 1 {
+        // If this fails on a master, that master ends the maintenance even if it was down in the meantime, which is harmless.
+        run_on_masters(operation, &[SCRIPT, "both", &key]);
     }
     for reason in failed {
-        operation.monitor.note(&format!("warning: {reason}: this master does not know when the maintenance ends"));
+        operation.monitor.print_note(&format!("warning: {reason}: this master does not know when the maintenance ends"));
     }
-    order_until_shown(operation, server, true)
+    switch_until_confirmed(operation, server, true)
 }
 
-/// Ends it; its end is forgotten only when the master's list shows that it is over.
-pub fn off(operation: &mut Operation, server: &Chunkserver) -> Result<(), String> {
-    order_until_shown(operation, server, false)?;
-    // What stays there ends what has ended: harmless.
+/// Ends a chunkserver's maintenance mode. The stored expiry time is removed only after the master's list shows that it has ended.
+pub fn end_maintenance(operation: &mut Operation, server: &ChunkserverInfo) -> Result<(), String> {
+    switch_until_confirmed(operation, server, false)?;
+    // A leftover expiry time only ends a maintenance that has already ended, which is harmless.
     let script = format!("[ ! -e {SCRIPT} ] || exec {SCRIPT} clear \"$1\"");
-    on_masters(operation, &["sh", "-c", &script, "mfsctl", &key(server)]);
+    run_on_masters(operation, &["sh", "-c", &script, "mfsctl", &server_key(server)]);
     Ok(())
 }
 
-/// Sends the master the order until its list shows the effect. A server that has stopped cleanly is in a temporary maintenance of its own,
-/// which ends after half an hour; the master says "done" and leaves it at that, until it is switched off.
-fn order_until_shown(operation: &mut Operation, server: &Chunkserver, on: bool) -> Result<(), String> {
-    let order = if on { ServerOrder::MaintenanceOn } else { ServerOrder::MaintenanceOff };
+/// Sends the master the command to switch maintenance on or off until its chunkserver list shows the effect, or [`CONFIRM_TIMEOUT`]
+/// expires.
+///
+/// A chunkserver that stopped cleanly is in a temporary maintenance, which ends after half an hour. The master acknowledges "on" but leaves
+/// that state unchanged, so it is switched off first.
+fn switch_until_confirmed(operation: &mut Operation, server: &ChunkserverInfo, enable: bool) -> Result<(), String> {
+    let command = if enable { ChunkserverCommand::MaintenanceOn } else { ChunkserverCommand::MaintenanceOff };
     let cluster = operation.cluster;
-    let end = Instant::now() + SHOWN_WITHIN;
+    let deadline = Instant::now() + CONFIRM_TIMEOUT;
     let mut temporary = false;
     loop {
         if temporary {
-            // The list shows what came of it.
-            let _ = master::order(cluster, &mut operation.fleet, ServerOrder::MaintenanceOff, server.registered, server.port);
+            // The result is ignored, because the list shows the effect.
+            let _ = master::send_chunkserver_command(
+                cluster,
+                &mut operation.fleet,
+                ChunkserverCommand::MaintenanceOff,
+                server.registered_address,
+                server.port,
+            );
         }
-        let answer = master::order(cluster, &mut operation.fleet, order, server.registered, server.port);
-        let shown = master::report(cluster, &mut operation.fleet).map(|told| {
-            let found = told.chunkservers.iter().find(|s| (s.address, s.port) == (server.address, server.port)).map(|s| s.maintenance);
-            temporary = on && matches!(found, Some(Maintenance::Temporary(_)));
-            found.is_some_and(|state| (state == Maintenance::On) == on)
+        let response = master::send_chunkserver_command(cluster, &mut operation.fleet, command, server.registered_address, server.port);
+        let confirmed = master::fetch_master_report(cluster, &mut operation.fleet).map(|master_report| {
+            let mode =
+                master_report.chunkservers.iter().find(|s| (s.address, s.port) == (server.address, server.port)).map(|s| s.maintenance);
+            temporary = enable && matches!(mode, Some(MaintenanceMode::Temporary(_)));
+            mode.is_some_and(|state| (state == MaintenanceMode::On) == enable)
         });
-        let reason = match (&answer, &shown) {
+        let reason = match (&response, &confirmed) {
             (_, Ok(true)) => return Ok(()),
-            (Ok(ServerAnswer::NotFound), _) => return Err(ServerAnswer::NotFound.words()),
-            (Ok(ServerAnswer::Done), Ok(false)) => format!("the master reported success, but its list does not show \"{}\"", order.words()),
-            (Ok(answer), _) => answer.words(),
+            (Ok(ChunkserverCommandStatus::NotFound), _) => return Err(ChunkserverCommandStatus::NotFound.description()),
+            (Ok(ChunkserverCommandStatus::Done), Ok(false)) => {
+                format!("the master reported success, but its list does not show \"{}\"", command.description())
+            }
+            (Ok(response), _) => response.description(),
             (Err(reason), _) => reason.clone(),
         };
-        if Instant::now() >= end || operation.interrupt.requested() {
-            return Err(format!("{}: {reason}", order.words()));
+        if Instant::now() >= deadline || operation.interrupt.is_requested() {
+            return Err(format!("{}: {reason}", command.description()));
         }
         std::thread::sleep(Duration::from_millis(500));
     }

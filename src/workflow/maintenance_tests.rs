@@ -1,79 +1,84 @@
-//! The switch against a master that keeps its word.
+//! Tests of switching maintenance mode against a fake master that applies the commands it receives.
 
 use std::sync::{Arc, Mutex};
 
 use super::*;
-use crate::remote::fake::{FakeConnector, Reply};
-use crate::workflow::testing::{answers, captured, connected};
+use crate::remote::fake::{FakeConnector, FakeReply};
+use crate::workflow::testing::{captured_reply, connected_fake_operation, respond_to_frames};
 
-const MAINTAINED: &str = "one-in-maintenance";
+const IN_MAINTENANCE: &str = "one-in-maintenance";
 
-/// A run on masters of which the first serves what one said in a captured moment, and the chunkserver that is, or was, in maintenance.
-/// Orders change the moment; one for maintenance only where nobody has any.
-fn masters(fake: &FakeConnector, first: &'static str) -> (Operation<'static>, Chunkserver, Arc<Mutex<&'static str>>) {
-    let moment = Arc::new(Mutex::new(if first == "healthy" { MAINTAINED } else { first }));
-    let state = Arc::clone(&moment);
-    fake.host("node1").serve(9421, move |requests: &[u8]| {
-        answers(requests, |command, payload| {
+/// Returns an operation on fake masters, the chunkserver that is or was in maintenance, and the name of the current capture.
+///
+/// The first master replays the current capture. Commands switch to another one; "maintenance on" does so only if no server is in any
+/// maintenance.
+fn fake_master_pair(
+    fake: &FakeConnector,
+    initial_capture: &'static str,
+) -> (Operation<'static>, ChunkserverInfo, Arc<Mutex<&'static str>>) {
+    let capture = Arc::new(Mutex::new(if initial_capture == "healthy" { IN_MAINTENANCE } else { initial_capture }));
+    let state = Arc::clone(&capture);
+    fake.host("node1").serve_tcp(9421, move |requests: &[u8]| {
+        respond_to_frames(requests, |command, payload| {
             let mut state = state.lock().unwrap();
             if command != 524 {
-                return captured(*state, command, payload);
+                return captured_reply(*state, command, payload);
             }
             *state = match (payload[0], *state) {
                 (3, _) => "healthy",
-                (2, "healthy") => MAINTAINED,
+                (2, "healthy") => IN_MAINTENANCE,
                 (_, same) => same,
             };
             vec![0]
         })
     });
-    let mut operation = connected(fake);
-    let told = master::report(operation.cluster, &mut operation.fleet).unwrap();
-    *moment.lock().unwrap() = first;
-    (operation, told.chunkservers.into_iter().find(|s| s.maintenance != Maintenance::Off).unwrap(), moment)
+    let mut operation = connected_fake_operation(fake);
+    let master_report = master::fetch_master_report(operation.cluster, &mut operation.fleet).unwrap();
+    *capture.lock().unwrap() = initial_capture;
+    (operation, master_report.chunkservers.into_iter().find(|s| s.maintenance != MaintenanceMode::Off).unwrap(), capture)
 }
 
 #[test]
-fn its_end_is_kept_on_both_masters_before_it_begins_and_forgotten_after_it_ended() {
+fn expiry_is_stored_on_both_masters_first_and_cleared_afterwards() {
     let fake = FakeConnector::new();
-    let (mut operation, server, moment) = masters(&fake, "healthy");
-    super::on(&mut operation, &server, Duration::from_secs(600), "disk swap").unwrap();
-    assert_eq!(*moment.lock().unwrap(), MAINTAINED);
+    let (mut operation, server, capture) = fake_master_pair(&fake, "healthy");
+    super::start_maintenance(&mut operation, &server, Duration::from_secs(600), "disk swap").unwrap();
+    assert_eq!(*capture.lock().unwrap(), IN_MAINTENANCE);
     for name in ["node1", "node2"] {
         let commands = fake.host(name).commands();
         let (first, key) = (&commands[0], format!("{}:{}", server.address, server.port));
         assert_eq!(commands[1], format!("{SCRIPT} both {key}"));
         assert!(first.starts_with(&format!("{SCRIPT} limit {key} 600 172.16.0.47 9421 ")) && first.ends_with("'disk swap'"), "{first}");
     }
-    off(&mut operation, &server).unwrap();
-    assert_eq!(*moment.lock().unwrap(), "healthy");
+    end_maintenance(&mut operation, &server).unwrap();
+    assert_eq!(*capture.lock().unwrap(), "healthy");
     assert!(fake.host("node2").commands().last().unwrap().contains("clear"));
 }
 
 #[test]
-fn the_only_master_that_keeps_its_end_leaves_it_to_nobody() {
+fn expiry_stored_on_one_master_is_not_marked_as_on_both() {
     let fake = FakeConnector::new();
-    fake.host("node2").otherwise(Reply::exit(1, "no space left"));
-    let (mut operation, server, _) = masters(&fake, "healthy");
-    super::on(&mut operation, &server, Duration::from_secs(600), "x").unwrap();
+    fake.host("node2").set_default_reply(FakeReply::exit(1, "no space left"));
+    let (mut operation, server, _) = fake_master_pair(&fake, "healthy");
+    super::start_maintenance(&mut operation, &server, Duration::from_secs(600), "x").unwrap();
     assert!(!fake.host("node1").commands().iter().any(|command| command.contains(" both ")));
 }
 
 #[test]
-fn without_a_master_that_keeps_its_end_it_is_not_begun() {
+fn maintenance_is_not_started_if_no_master_stores_the_expiry() {
     let fake = FakeConnector::new();
     for name in ["node1", "node2"] {
-        fake.host(name).otherwise(Reply::exit(1, "no space left"));
+        fake.host(name).set_default_reply(FakeReply::exit(1, "no space left"));
     }
-    let (mut operation, server, moment) = masters(&fake, "healthy");
-    let error = super::on(&mut operation, &server, Duration::from_secs(600), "x").unwrap_err();
+    let (mut operation, server, capture) = fake_master_pair(&fake, "healthy");
+    let error = super::start_maintenance(&mut operation, &server, Duration::from_secs(600), "x").unwrap_err();
     assert!(error.contains("not begun") && error.contains("no space left"), "{error}");
-    assert_eq!(*moment.lock().unwrap(), "healthy");
+    assert_eq!(*capture.lock().unwrap(), "healthy");
 }
 
 #[test]
-fn one_that_stopped_cleanly_gets_a_maintenance_that_lasts() {
-    let (mut operation, server, moment) = masters(&FakeConnector::new(), "one-stopped-gracefully");
-    super::on(&mut operation, &server, Duration::from_secs(7200), "disk swap").unwrap();
-    assert_eq!(*moment.lock().unwrap(), MAINTAINED);
+fn cleanly_stopped_server_gets_a_lasting_maintenance() {
+    let (mut operation, server, capture) = fake_master_pair(&FakeConnector::new(), "one-stopped-gracefully");
+    super::start_maintenance(&mut operation, &server, Duration::from_secs(7200), "disk swap").unwrap();
+    assert_eq!(*capture.lock().unwrap(), IN_MAINTENANCE);
 }

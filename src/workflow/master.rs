@@ -1,5 +1,7 @@
-//! Telling the master about its chunkservers, and asking for their list, over the ssh connections that are open.
-//! What was told is believed only when the list shows it.
+//! Queries the active master and sends it commands about chunkservers, through the SSH connections that are already open. Start with
+//! [`fetch_master_report`].
+//!
+//! A command counts as effective only when the master's chunkserver list shows it.
 
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -7,74 +9,91 @@ use std::ops::ControlFlow::{self, Break, Continue};
 use std::time::Duration;
 
 use crate::engine::fleet::Fleet;
-use crate::fact::takeover::master_port;
-use crate::inventory::model::{Cluster, Node, Role};
-use crate::protocol::{Activity, Chunkserver, Master, MasterReport, Place, ProtocolError, ServerAnswer, ServerOrder};
-use crate::remote::{Stream, Transport};
-use crate::workflow::daemons::ask_master;
+use crate::fact::ha_agent::master_client_port;
+use crate::inventory::model::{Cluster, Node, NodeRole};
+use crate::protocol::{
+    ChunkserverCommand, ChunkserverCommandStatus, ChunkserverInfo, InodeLocation, MasterActivity, MasterClient, MasterReport, ProtocolError,
+};
+use crate::remote::{Transport, TunnelStream};
+use crate::workflow::daemons::query_master;
 
-/// Longest wait for a byte of the master's.
-const DEADLINE: Duration = Duration::from_secs(10);
+/// Timeout for each read from the master.
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The node's chunkserver in the master's list: the connected one, where an old entry stands beside it.
-pub fn of_node<'a>(told: &'a MasterReport, node: &Node, cluster: &Cluster) -> Option<&'a Chunkserver> {
-    let mine = |s: &&Chunkserver| cluster.seen_at(node).any(|address| address == s.address);
-    let all = || told.chunkservers.iter().filter(mine);
+/// Returns the node's entry in the master's chunkserver list. A connected entry is preferred to a stale one.
+pub fn find_chunkserver_of_node<'a>(report: &'a MasterReport, node: &Node, cluster: &Cluster) -> Option<&'a ChunkserverInfo> {
+    let is_on_node = |s: &&ChunkserverInfo| cluster.source_addresses(node).any(|address| address == s.address);
+    let all = || report.chunkservers.iter().filter(is_on_node);
     all().find(|s| s.connected).or_else(|| all().next())
 }
 
-/// Everything the master tells, through the first node that reaches it: masters first, which may hold its address.
-pub fn report(cluster: &Cluster, fleet: &mut Fleet) -> Result<Box<MasterReport>, String> {
-    through(cluster, fleet, |transport| match ask_master(cluster, &[cluster.vip.address], transport) {
+/// Queries the master's full report at the virtual IP, through the first connected node that reaches it. Masters are tried first, since
+/// they may hold that address.
+pub fn fetch_master_report(cluster: &Cluster, fleet: &mut Fleet) -> Result<Box<MasterReport>, String> {
+    try_connected_nodes(cluster, fleet, |transport| match query_master(cluster, &[cluster.vip.address], transport) {
         Ok((_, report)) => Break(Ok(report)),
         Err(error) => Continue(error.to_string()),
     })
 }
 
-/// Tells the master something about the chunkserver of that address and port.
+/// Sends the master a command about the chunkserver with this address and port.
 ///
 /// # Errors
-/// When no node reaches the master, or it was reached and does not answer. Whether it acted is unknown then: look at the list.
-pub fn order(cluster: &Cluster, fleet: &mut Fleet, order: ServerOrder, address: Ipv4Addr, port: u16) -> Result<ServerAnswer, String> {
-    exchange(cluster, fleet, |stream| Master::order(stream, order, address, port))
+/// Fails if no node reaches the master, or if it does not respond. Whether it acted is unknown in that case, so the caller has to check the
+/// list.
+pub fn send_chunkserver_command(
+    cluster: &Cluster,
+    fleet: &mut Fleet,
+    command: ChunkserverCommand,
+    address: Ipv4Addr,
+    port: u16,
+) -> Result<ChunkserverCommandStatus, String> {
+    with_master_stream(cluster, fleet, |stream| MasterClient::send_chunkserver_command(stream, command, address, port))
 }
 
-/// Who asks the master for what at present.
-pub fn activity(cluster: &Cluster, fleet: &mut Fleet) -> Result<Activity, String> {
-    exchange(cluster, fleet, |stream| Master::activity(stream))
+/// Queries the master for the current activity of its clients.
+pub fn query_master_activity(cluster: &Cluster, fleet: &mut Fleet) -> Result<MasterActivity, String> {
+    with_master_stream(cluster, fleet, |stream| MasterClient::query_activity(stream))
 }
 
-/// Where files of given numbers are.
-pub fn places(cluster: &Cluster, fleet: &mut Fleet, inodes: &[u32]) -> Result<BTreeMap<u32, Vec<Place>>, String> {
-    exchange(cluster, fleet, |stream| Master::places(stream, inodes))
+/// Queries the master for the locations of the files with these inode numbers.
+pub fn resolve_inode_paths(cluster: &Cluster, fleet: &mut Fleet, inodes: &[u32]) -> Result<BTreeMap<u32, Vec<InodeLocation>>, String> {
+    with_master_stream(cluster, fleet, |stream| MasterClient::resolve_paths(stream, inodes))
 }
 
-fn exchange<T>(cluster: &Cluster, fleet: &mut Fleet, with: impl Fn(&mut dyn Stream) -> Result<T, ProtocolError>) -> Result<T, String> {
+/// Runs `request` on a stream to the master's client port at the virtual IP, tunnelled through the first connected node that reaches it.
+fn with_master_stream<T>(
+    cluster: &Cluster,
+    fleet: &mut Fleet,
+    request: impl Fn(&mut dyn TunnelStream) -> Result<T, ProtocolError>,
+) -> Result<T, String> {
     let vip = cluster.vip.address.to_string();
-    through(cluster, fleet, |transport| match transport.tcp(&vip, master_port(cluster), DEADLINE) {
-        Ok(mut stream) => Break(with(stream.as_mut()).map_err(|e| e.to_string())),
+    try_connected_nodes(cluster, fleet, |transport| match transport.open_tcp(&vip, master_client_port(cluster), READ_TIMEOUT) {
+        Ok(mut stream) => Break(request(stream.as_mut()).map_err(|e| e.to_string())),
         Err(error) => Continue(error.to_string()),
     })
 }
 
-/// By how many bytes a day its memory grew, where it can tell.
-pub fn memory_growth(cluster: &Cluster, fleet: &mut Fleet) -> Option<u64> {
-    exchange(cluster, fleet, |stream| Master::memory_growth(stream)).ok().flatten()
+/// Queries by how many bytes per day the master's memory has grown. Returns `None` if the query fails or the master has no such data.
+pub fn query_memory_growth(cluster: &Cluster, fleet: &mut Fleet) -> Option<u64> {
+    with_master_stream(cluster, fleet, |stream| MasterClient::query_memory_growth(stream)).ok().flatten()
 }
 
-/// Tries the nodes that are connected, masters first, until one of them has reached the master. A master that is reached and silent is
-/// not asked through the others: each would wait as long, while the operator lock on the idle connections runs out.
-fn through<T>(
+/// Calls `query` on each connected node, masters first, until it returns `Break`, which means that it has reached the master.
+///
+/// A master that is reached but silent is not queried again through other nodes. Each would wait equally long, while the operator lock on
+/// the idle connections expires.
+fn try_connected_nodes<T>(
     cluster: &Cluster,
     fleet: &mut Fleet,
-    ask: impl Fn(&mut dyn Transport) -> ControlFlow<Result<T, String>, String>,
+    query: impl Fn(&mut dyn Transport) -> ControlFlow<Result<T, String>, String>,
 ) -> Result<T, String> {
-    let (masters, others): (Vec<&Node>, Vec<&Node>) = cluster.nodes.iter().partition(|n| n.is(Role::Master));
+    let (masters, others): (Vec<&Node>, Vec<&Node>) = cluster.nodes.iter().partition(|n| n.has_role(NodeRole::Master));
     let mut reasons = Vec::new();
     for node in masters.into_iter().chain(others) {
-        let Some(transport) = fleet.slot(&node.name).open() else { continue };
-        match ask(transport) {
-            Break(Ok(answer)) => return Ok(answer),
+        let Some(transport) = fleet.slot(&node.name).transport() else { continue };
+        match query(transport) {
+            Break(Ok(response)) => return Ok(response),
             Break(Err(reason)) => return Err(format!("through {}: {reason}", node.name)),
             Continue(reason) => reasons.push(format!("through {}: {reason}", node.name)),
         }
@@ -85,40 +104,45 @@ fn through<T>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::remote::fake::{Call, FakeConnector};
-    use crate::workflow::testing::{connected, operation};
+    use crate::remote::fake::{FakeConnector, RecordedCall};
+    use crate::workflow::testing::{connected_fake_operation, fake_operation};
 
     const SERVER: Ipv4Addr = Ipv4Addr::new(172, 16, 0, 43);
 
     #[test]
-    fn the_order_goes_through_whoever_reaches_the_master() {
+    fn command_is_sent_through_a_node_that_reaches_the_master() {
         let fake = FakeConnector::new();
-        fake.host("node2").serve(9421, |asked| {
-            assert_eq!(asked, [0, 0, 2, 12, 0, 0, 0, 7, 2, 172, 16, 0, 43, 0x24, 0xCE]);
+        fake.host("node2").serve_tcp(9421, |request| {
+            assert_eq!(request, [0, 0, 2, 12, 0, 0, 0, 7, 2, 172, 16, 0, 43, 0x24, 0xCE]);
             vec![0, 0, 2, 13, 0, 0, 0, 1, 0]
         });
-        let mut operation = connected(&fake);
-        assert_eq!(order(operation.cluster, &mut operation.fleet, ServerOrder::MaintenanceOn, SERVER, 9422).unwrap(), ServerAnswer::Done);
-        let tcp = fake.host("node2").history().iter().filter(|c| matches!(c, Call::Tcp(..))).count();
+        let mut operation = connected_fake_operation(&fake);
+        assert_eq!(
+            send_chunkserver_command(operation.cluster, &mut operation.fleet, ChunkserverCommand::MaintenanceOn, SERVER, 9422).unwrap(),
+            ChunkserverCommandStatus::Done
+        );
+        let tcp = fake.host("node2").history().iter().filter(|c| matches!(c, RecordedCall::Tcp(..))).count();
         assert_eq!(tcp, 1);
     }
 
     #[test]
-    fn a_master_that_is_reached_and_silent_is_asked_once() {
+    fn reachable_but_silent_master_is_queried_only_once() {
         let fake = FakeConnector::new();
         for name in ["node1", "node2"] {
-            fake.host(name).serve(9421, |_| Vec::new());
+            fake.host(name).serve_tcp(9421, |_| Vec::new());
         }
-        let mut operation = connected(&fake);
+        let mut operation = connected_fake_operation(&fake);
         assert!(
-            order(operation.cluster, &mut operation.fleet, ServerOrder::Remove, SERVER, 9422).unwrap_err().starts_with("through node1: ")
+            send_chunkserver_command(operation.cluster, &mut operation.fleet, ChunkserverCommand::Remove, SERVER, 9422)
+                .unwrap_err()
+                .starts_with("through node1: ")
         );
-        assert_eq!(fake.host("node2").history().iter().filter(|c| matches!(c, Call::Tcp(..))).count(), 0);
+        assert_eq!(fake.host("node2").history().iter().filter(|c| matches!(c, RecordedCall::Tcp(..))).count(), 0);
     }
 
     #[test]
-    fn nobody_connected_is_said() {
-        let mut operation = operation(&FakeConnector::new());
-        assert_eq!(report(operation.cluster, &mut operation.fleet).unwrap_err(), "no node is connected");
+    fn query_without_a_connected_node_fails() {
+        let mut operation = fake_operation(&FakeConnector::new());
+        assert_eq!(fetch_master_report(operation.cluster, &mut operation.fleet).unwrap_err(), "no node is connected");
     }
 }

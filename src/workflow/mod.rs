@@ -1,8 +1,9 @@
-//! What commands have in common: observe, judge, confirm, act, verify.
-//! A command calls this; no command calls another.
+//! The logic that commands share: observe, evaluate, confirm, act and verify. Commands call this module, never each other. Start with
+//! [`operation::Operation`].
 //!
-//! Every change passes through four of these: [`operation`] has connections, lock and journal, [`observe`] looks, [`change`] refuses and
-//! asks, [`outcome`] ends. Each of the others has one subject that several commands work on.
+//! Every change passes through four submodules. [`operation`] holds the connections, the operator lock and the journal; [`observe`]
+//! collects the cluster's state; [`change`] refuses unsafe plans and obtains confirmation; [`outcome`] reports the result. Each of the
+//! other submodules covers one subject that several commands work on.
 
 pub mod backup;
 pub mod change;
@@ -10,20 +11,20 @@ pub mod copies;
 pub mod daemons;
 pub mod file_settings;
 pub mod files;
+pub mod ha_agent;
 pub mod inventory_file;
 pub mod maintenance;
 pub mod master;
 pub mod mounts;
 pub mod new_inventory;
-pub mod newest;
 pub mod nodes;
 pub mod observe;
 pub mod operation;
 pub mod outcome;
+pub mod resync_source;
 pub mod saved_copy;
 pub mod screen;
 pub mod switchover;
-pub mod takeover;
 #[cfg(test)]
 pub mod testing;
 pub mod usage;

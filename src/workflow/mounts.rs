@@ -1,54 +1,59 @@
-//! Mounts on the clients as the master sees them, and those that are in use.
+//! Waits for the master to see changes of client mounts, and protects tenant directories that are in use. See [`wait_for_mounts`] and
+//! [`ensure_no_renamed_tenant_directory`].
 
 use std::time::Duration;
 
 use crate::error::{Error, Result};
-use crate::health::clients::{self, Row};
+use crate::health::clients::{self, ClientMountStatus};
 use crate::health::tenants;
-use crate::inventory::model::{Node, Role};
+use crate::inventory::model::{Node, NodeRole};
 use crate::inventory::rule;
-use crate::playbook::plan::Plan;
-use crate::report::format::clean;
+use crate::playbook::plan::ClusterPlan;
+use crate::report::format::sanitize_line;
 use crate::step::{ClusterState, facts_of};
-use crate::workflow::daemons::ask_master;
-use crate::workflow::observe::look_until;
+use crate::workflow::daemons::query_master;
+use crate::workflow::observe::observe_until;
 use crate::workflow::operation::Operation;
 
-/// Longest time the master gets to see a mount that was made, or to forget one that is gone.
-const SEEN_WITHIN: Duration = Duration::from_secs(30);
+/// Time within which the master must register a new mount, or drop one that is gone.
+const MOUNT_CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Looks until it is as wanted, or [`SEEN_WITHIN`] has passed.
-pub fn until(operation: &mut Operation, well: impl Fn(&[Row]) -> bool) -> Vec<Row> {
+/// Observes the cluster until the client mounts satisfy `is_expected` or `MOUNT_CHANGE_TIMEOUT` expires. Returns their last observed state
+/// in either case.
+pub fn wait_for_mounts(operation: &mut Operation, is_expected: impl Fn(&[ClientMountStatus]) -> bool) -> Vec<ClientMountStatus> {
     let cluster = operation.cluster;
-    look_until(operation, SEEN_WITHIN, |seen| {
-        let rows = clients::rows(cluster, &seen.report, &seen.state);
-        (well(&rows), rows)
+    observe_until(operation, MOUNT_CHANGE_TIMEOUT, |snapshot| {
+        let rows = clients::compare_client_mounts(cluster, &snapshot.report, &snapshot.state);
+        (is_expected(&rows), rows)
     })
 }
 
-/// Stops before a tenant's folder is made while a client uses the old one, which somebody renamed: it would find the new one, empty, after
-/// its next boot.
-pub fn refuse_renamed(operation: &mut Operation, state: &ClusterState, plan: &Plan) -> Result<()> {
+/// Refuses a plan that would create a tenant's directory while a client still uses the old one, which was renamed. After its next boot that
+/// client would mount the new, empty directory.
+pub fn ensure_no_renamed_tenant_directory(operation: &mut Operation, state: &ClusterState, plan: &ClusterPlan) -> Result<()> {
     let cluster = operation.cluster;
-    // A connection to an address that nobody has is answered after seconds, and costs the ssh connection.
+    // Query only if a master holds the virtual IP. Connecting to an unassigned address takes seconds to fail, and breaks the SSH
+    // connection.
     let serves = |node: &&Node| {
-        facts_of(state, &node.name).is_some_and(|facts| facts.network.has(cluster.vip.address) && facts.moosefs.runs("mfsmaster"))
+        facts_of(state, &node.name)
+            .is_some_and(|facts| facts.network.has_address(cluster.vip.address) && facts.moosefs.is_running("mfsmaster"))
     };
-    let makes_folders = plan.hosts.iter().any(|host| host.acts_in("tenants"));
-    let Some(master) = cluster.with_role(Role::Master).find(serves).filter(|_| makes_folders) else { return Ok(()) };
-    let Some(transport) = operation.fleet.slot(&master.name).open() else { return Ok(()) };
-    let Ok((_, told)) = ask_master(cluster, &[cluster.vip.address], transport) else { return Ok(()) };
-    let Some((tenant, node, folder)) = tenants::renamed(cluster, state, &told.sessions) else { return Ok(()) };
-    let (name, wanted, folder) = (&tenant.name, &tenant.folder, clean(folder));
-    Err(Error::refused(format!("the folder {wanted} of the tenant {name} was renamed to {folder}, and {} uses it", node.name))
-        .hint(after_rename(name, &folder))
-        .hint(format!("to start with an empty {wanted} instead, first run `mfsctl client umount --path {}`", tenant.mount)))
+    let creates_directories = plan.hosts.iter().any(|host| host.has_work_in_stage("tenants"));
+    let Some(master) = cluster.nodes_with_role(NodeRole::Master).find(serves).filter(|_| creates_directories) else { return Ok(()) };
+    let Some(transport) = operation.fleet.slot(&master.name).transport() else { return Ok(()) };
+    let Ok((_, report)) = query_master(cluster, &[cluster.vip.address], transport) else { return Ok(()) };
+    let Some((tenant, node, directory)) = tenants::find_renamed_tenant_directory(cluster, state, &report.sessions) else { return Ok(()) };
+    let (name, expected, directory) = (&tenant.name, &tenant.folder, sanitize_line(directory));
+    Err(Error::refused(format!("the folder {expected} of the tenant {name} was renamed to {directory}, and {} uses it", node.name))
+        .hint(renamed_directory_hint(name, &directory))
+        .hint(format!("to start with an empty {expected} instead, first run `mfsctl client umount --path {}`", tenant.mount)))
 }
 
-/// What to do about a tenant's folder that has another name now. Not every name can stand in an inventory.
-fn after_rename(tenant: &str, folder: &str) -> String {
-    let fits = rule::path(folder).is_ok();
-    let or = if fits { format!(", or write `folder: {folder}` for {tenant} in the inventory") } else { String::new() };
+/// Returns the hint for a tenant's directory that was renamed to `new_path`. It suggests changing the inventory only if that path is valid
+/// there.
+fn renamed_directory_hint(tenant: &str, new_path: &str) -> String {
+    let fits = rule::validate_path(new_path).is_ok();
+    let or = if fits { format!(", or write `folder: {new_path}` for {tenant} in the inventory") } else { String::new() };
     format!("rename it back{or}; then run this again")
 }
 
@@ -57,10 +62,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_name_is_advised_that_an_inventory_refuses() {
-        assert!(after_rename("shop", "/shop-old").contains("`folder: /shop-old` for shop"));
+    fn hint_does_not_suggest_a_path_that_the_inventory_rejects() {
+        assert!(renamed_directory_hint("shop", "/shop-old").contains("`folder: /shop-old` for shop"));
         for folder in ["/Büro", "/客户", "/shop (old)"] {
-            assert_eq!(after_rename("shop", folder), "rename it back; then run this again");
+            assert_eq!(renamed_directory_hint("shop", folder), "rename it back; then run this again");
         }
     }
 }

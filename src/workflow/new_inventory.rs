@@ -1,51 +1,54 @@
-//! A new inventory: machines that none describes yet are looked at, and the file is written whole or not at all.
+//! Creation of a new inventory: examines machines that no inventory describes yet, and writes the file completely or not at all. Start with
+//! [`examine_machines`].
 
 use std::io::Write;
 use std::net::Ipv4Addr;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
-use crate::context::Context;
-use crate::engine::fleet::target;
+use crate::context::CommandContext;
+use crate::engine::fleet::ssh_target;
 use crate::error::{Error, Result};
-use crate::inventory::model::{Node, Ssh};
+use crate::inventory::model::{Node, NodeSshConfig};
 use crate::inventory::rule;
 use crate::remote::Transport;
 use crate::remote::semaphore::Semaphore;
 use crate::survey::discover::bare_node;
 
-/// Logs in to machines that no inventory describes, all at once, and looks at each.
-pub fn each<T: Send>(
-    context: &Context,
+/// Connects to `machines` (each `[user@]host[:port]`) in parallel and calls `examine` for each. Returns the results in order, or one error
+/// that combines all failures.
+pub fn examine_machines<T: Send>(
+    context: &CommandContext,
     machines: &[String],
-    look: impl Fn(&str, &Ssh, &Node, &mut dyn Transport) -> std::result::Result<T, String> + Sync,
+    examine: impl Fn(&str, &NodeSshConfig, &Node, &mut dyn Transport) -> std::result::Result<T, String> + Sync,
 ) -> Result<Vec<T>> {
     let connector = context.connector();
-    let gate = Semaphore::new(usize::from(context.global.jobs));
-    let targets = machines.iter().map(|text| Ok((text, reach(text)?))).collect::<Result<Vec<_>>>()?;
-    let look_at = |text: &String, ssh: &Ssh| -> Result<T> {
+    let semaphore = Semaphore::new(usize::from(context.global.jobs));
+    let targets = machines.iter().map(|text| Ok((text, parse_ssh_destination(text)?))).collect::<Result<Vec<_>>>()?;
+    let connect_and_examine = |text: &String, ssh: &NodeSshConfig| -> Result<T> {
         let node = bare_node(text, ssh.clone());
-        let mut transport = connector.connect(&target(&node))?;
-        look(text, ssh, &node, transport.as_mut()).map_err(|e| Error::failed(e).node(text))
+        let mut transport = connector.connect(&ssh_target(&node))?;
+        examine(text, ssh, &node, transport.as_mut()).map_err(|e| Error::failed(e).with_node(text))
     };
-    let (gate, look_at) = (&gate, &look_at);
-    let found: Vec<Result<T>> = std::thread::scope(|scope| {
-        let workers: Vec<_> = targets.iter().map(|(text, ssh)| scope.spawn(move || gate.pass(|| look_at(text, ssh)))).collect();
+    let (semaphore, connect_and_examine) = (&semaphore, &connect_and_examine);
+    let outcome: Vec<Result<T>> = std::thread::scope(|scope| {
+        let workers: Vec<_> =
+            targets.iter().map(|(text, ssh)| scope.spawn(move || semaphore.with_permit(|| connect_and_examine(text, ssh)))).collect();
         workers.into_iter().map(|w| w.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))).collect()
     });
-    let (mut good, mut faults) = (Vec::new(), Vec::new());
-    for result in found {
+    let (mut results, mut errors) = (Vec::new(), Vec::new());
+    for result in outcome {
         match result {
-            Ok(found) => good.push(found),
-            Err(fault) => faults.push(fault),
+            Ok(outcome) => results.push(outcome),
+            Err(error) => errors.push(error),
         }
     }
-    match faults.len() {
-        0 => Ok(good),
-        1 => Err(faults.remove(0)),
+    match errors.len() {
+        0 => Ok(results),
+        1 => Err(errors.remove(0)),
         n => {
-            let lines: Vec<String> = faults.iter().map(Error::message).collect();
-            let mut hints: Vec<String> = faults.into_iter().flat_map(|e| e.hints).collect();
+            let lines: Vec<String> = errors.iter().map(Error::message).collect();
+            let mut hints: Vec<String> = errors.into_iter().flat_map(|e| e.hints).collect();
             hints.dedup();
             let message = format!("{n} machines could not be examined; nothing was written\n{}", lines.join("\n"));
             Err(Error::failed(message).with_hints(hints))
@@ -53,29 +56,29 @@ pub fn each<T: Send>(
     }
 }
 
-/// Keys of `ssh` in an inventory, for a machine that is reached so and has that address.
-pub fn ways(ssh: &Ssh, address: Option<Ipv4Addr>) -> Vec<String> {
-    let far = ssh.host.as_ref().filter(|h| address.is_none_or(|a| **h != a.to_string())).map(|h| format!("host: {h}"));
-    [far, ssh.port.map(|p| format!("port: {p}")), ssh.user.as_ref().map(|u| format!("user: {u}"))].into_iter().flatten().collect()
+/// Returns the `key: value` entries of a node's `ssh` section for these settings. The host is omitted if it equals the node's `address`.
+pub fn ssh_inventory_entries(ssh: &NodeSshConfig, address: Option<Ipv4Addr>) -> Vec<String> {
+    let host_entry = ssh.host.as_ref().filter(|h| address.is_none_or(|a| **h != a.to_string())).map(|h| format!("host: {h}"));
+    [host_entry, ssh.port.map(|p| format!("port: {p}")), ssh.user.as_ref().map(|u| format!("user: {u}"))].into_iter().flatten().collect()
 }
 
-/// `[user@]host[:port]`; all else is what ~/.ssh/config says.
-pub fn reach(text: &str) -> Result<Ssh> {
-    let to = rule::destination(text).map_err(|rule| Error::input(format!("{text:?} is not a machine")).hint(rule))?;
-    Ok(Ssh { host: Some(to.host), port: to.port, user: to.user, ..Ssh::default() })
+/// Parses `[user@]host[:port]` into SSH settings. Everything else is left to `~/.ssh/config`.
+pub fn parse_ssh_destination(text: &str) -> Result<NodeSshConfig> {
+    let destination = rule::parse_ssh_destination(text).map_err(|rule| Error::input(format!("{text:?} is not a machine")).hint(rule))?;
+    Ok(NodeSshConfig { host: Some(destination.host), port: destination.port, user: destination.user, ..NodeSshConfig::default() })
 }
 
-/// The refusal to write over a file.
-pub fn exists(path: &Path) -> Error {
+/// Returns the error for refusing to overwrite an existing inventory file.
+pub fn file_exists_error(path: &Path) -> Error {
     Error::input(format!("{} exists already and was not changed", path.display()))
         .hint("name another file: mfsctl -i other.yaml inventory init")
 }
 
-/// Writes a whole file or none: a disk that is full leaves nothing behind.
-pub fn write_new(path: &Path, text: &str) -> Result<()> {
+/// Creates a file with mode 0600 and syncs it. Fails if it exists. If writing fails, as on a full disk, the file is removed again.
+pub fn write_new_inventory(path: &Path, text: &str) -> Result<()> {
     let show = path.display();
     let mut file = std::fs::OpenOptions::new().write(true).create_new(true).mode(0o600).open(path).map_err(|e| match e.kind() {
-        std::io::ErrorKind::AlreadyExists => exists(path),
+        std::io::ErrorKind::AlreadyExists => file_exists_error(path),
         _ => {
             Error::failed(format!("cannot write {show}: {e}")).hint("its directory must exist and be writable; -i FILE names another place")
         }

@@ -1,4 +1,5 @@
-//! Asking a whole cluster at once: each node over its connection, and its MooseFS daemons.
+//! Observes the whole cluster in parallel: each node's facts over its SSH connection, and its MooseFS daemons. The entry point is
+//! [`observe_cluster`].
 
 use std::collections::BTreeSet;
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -6,130 +7,143 @@ use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::context::Context;
-use crate::engine::event::Sink;
-use crate::engine::fleet::{self, Fleet, without_name};
-use crate::engine::lock::Locks;
+use crate::context::CommandContext;
+use crate::engine::event::EventSink;
+use crate::engine::fleet::{self, Fleet, strip_node_prefix};
+use crate::engine::lock::OperatorLocks;
 use crate::error::{self, Error};
 use crate::fact::HostFacts;
-use crate::health::{ClusterReport, MasterAnswer, MasterQueryError, MasterReply, NodeView, clients};
-use crate::inventory::model::{Cluster, Node, Role};
+use crate::health::{ClusterReport, MasterQueryError, MasterQueryResult, MasterReply, NodeView, clients};
+use crate::inventory::model::{Cluster, Node, NodeRole};
 use crate::protocol::MasterReport;
-use crate::remote::{Connect, RemoteError, Transport};
-use crate::report::say;
+use crate::remote::{Connector, RemoteError, Transport};
+use crate::report::print_message;
 use crate::step::ClusterState;
-pub use crate::survey::{judged, observe as survey};
-use crate::workflow::daemons::{ask_disks, ask_master};
+pub use crate::survey::{survey_for_health, survey_node};
+use crate::workflow::daemons::{query_chunkserver_disks, query_master};
 use crate::workflow::operation::Operation;
 
-/// How a node's facts are learnt.
-pub type Observe<'a> = dyn Fn(&Cluster, &Node, &mut dyn Transport) -> Result<HostFacts, String> + Sync + 'a;
+/// A function that collects the facts of one node.
+pub type CollectFactsFn<'a> = dyn Fn(&Cluster, &Node, &mut dyn Transport) -> Result<HostFacts, String> + Sync + 'a;
 
-/// What was seen at one moment.
+/// The state of the cluster at one moment: the health report, and the facts on which it is based.
 pub struct ClusterSnapshot {
     pub report: ClusterReport,
     pub state: ClusterState,
 }
 
-/// How long a person at a terminal waits for a report without a word.
-const PATIENCE: Duration = Duration::from_secs(5);
+/// Time after which an operator at a terminal is shown which nodes delay a report.
+const SLOW_NODE_NOTICE_DELAY: Duration = Duration::from_secs(5);
 
-/// Asks everybody at once for a report, and says on a terminal whom it waits for.
-pub fn gather_for(context: &Context, cluster: &Cluster) -> ClusterReport {
+/// Collects a report from all nodes in parallel, with only the facts that health checks need. On a terminal it names nodes that are slow to
+/// respond.
+pub fn collect_status_report(context: &CommandContext, cluster: &Cluster) -> ClusterReport {
     let (connector, jobs) = (context.connector(), usize::from(context.global.jobs));
     if !context.interactive {
-        return gather(cluster, connector, jobs, &judged);
+        return collect_cluster_report(cluster, connector, jobs, &survey_for_health);
     }
-    naming_slow_nodes(&judged, PATIENCE, say, |observe| gather(cluster, connector, jobs, observe))
+    with_slow_node_notice(&survey_for_health, SLOW_NODE_NOTICE_DELAY, print_message, |observe| {
+        collect_cluster_report(cluster, connector, jobs, observe)
+    })
 }
 
-/// Does `work` with a way to observe that notes who is at it, and says once who is after that time.
-fn naming_slow_nodes<T>(observe: &Observe, patience: Duration, say: impl Fn(&str) + Send, work: impl FnOnce(&Observe) -> T) -> T {
-    let asked = Mutex::new(BTreeSet::new());
-    let noted = |cluster: &Cluster, node: &Node, transport: &mut dyn Transport| {
-        asked.lock().unwrap_or_else(PoisonError::into_inner).insert(node.name.clone());
+/// Runs `work` with a wrapper of `observe` that tracks the nodes being probed. If some are still pending after `delay`, `print` is called
+/// once with their names.
+fn with_slow_node_notice<T>(
+    observe: &CollectFactsFn,
+    delay: Duration,
+    print: impl Fn(&str) + Send,
+    work: impl FnOnce(&CollectFactsFn) -> T,
+) -> T {
+    let pending = Mutex::new(BTreeSet::new());
+    let tracked = |cluster: &Cluster, node: &Node, transport: &mut dyn Transport| {
+        pending.lock().unwrap_or_else(PoisonError::into_inner).insert(node.name.clone());
         let facts = observe(cluster, node, transport);
-        asked.lock().unwrap_or_else(PoisonError::into_inner).remove(&node.name);
+        pending.lock().unwrap_or_else(PoisonError::into_inner).remove(&node.name);
         facts
     };
     let (working, ended) = mpsc::channel::<()>();
     thread::scope(|scope| {
-        let asked = &asked;
+        let pending = &pending;
         scope.spawn(move || {
-            while ended.recv_timeout(patience) == Err(RecvTimeoutError::Timeout) {
-                let late: Vec<String> = asked.lock().unwrap_or_else(PoisonError::into_inner).iter().cloned().collect();
+            while ended.recv_timeout(delay) == Err(RecvTimeoutError::Timeout) {
+                let late: Vec<String> = pending.lock().unwrap_or_else(PoisonError::into_inner).iter().cloned().collect();
                 if !late.is_empty() {
-                    return say(&format!("waiting for {}: the login works, but no answer yet", late.join(", ")));
+                    return print(&format!("waiting for {}: the login works, but no answer yet", late.join(", ")));
                 }
             }
         });
-        let done = work(&noted);
+        let result = work(&tracked);
         drop(working);
-        done
+        result
     })
 }
 
-/// Asks everybody at once, at most `jobs` nodes at a time.
-pub fn gather(cluster: &Cluster, connector: &dyn Connect, jobs: usize, observe: &Observe) -> ClusterReport {
+/// Collects a report from all nodes over new connections, at most `jobs` nodes at a time.
+pub fn collect_cluster_report(cluster: &Cluster, connector: &dyn Connector, jobs: usize, observe: &CollectFactsFn) -> ClusterReport {
     observe_cluster(cluster, &mut Fleet::new(cluster, connector, jobs), observe, None, &|_| {}).0
 }
 
-/// Asks everybody at once over a fleet's connections, made where there are none: the judged report, and the facts
-/// it stands on. `locks` are taken on the masters between connecting and asking.
+/// Observes all nodes in parallel over the fleet's connections, opening them where necessary. Returns the cluster report and the facts on
+/// which it is based.
+///
+/// `locks`, if given, are taken on the masters after connecting and before probing.
 pub fn observe_cluster(
     cluster: &Cluster,
     fleet: &mut Fleet,
-    observe: &Observe,
-    locks: Option<&Locks>,
-    sink: Sink,
+    observe: &CollectFactsFn,
+    locks: Option<&OperatorLocks>,
+    sink: EventSink,
 ) -> (ClusterReport, ClusterState) {
     let connector = fleet.connector();
-    let unreachable = |node: &Node, reason: &str| (NodeView::unreachable(node, without_name(node, reason)), None, Err(reason.to_owned()));
-    let mut seen = fleet.each(&cluster.all_names(), |node, slot, gate| {
-        let connected = gate.pass(|| slot.connect(connector, node).map(|_| ()));
+    let unreachable =
+        |node: &Node, reason: &str| (NodeView::unreachable(node, strip_node_prefix(node, reason)), None, Err(reason.to_owned()));
+    let mut observations = fleet.for_each_host(&cluster.all_names(), |node, slot, semaphore| {
+        let connected = semaphore.with_permit(|| slot.connect(connector, node).map(|_| ()));
         let unreachable_fix = connected.as_ref().err().and_then(RemoteError::hint);
-        let locked = locks.map_or(Ok(()), |locks| locks.take(&node.name, slot));
+        let locked = locks.map_or(Ok(()), |locks| locks.acquire_in_order(&node.name, slot));
         if let Err(reason) = locked.and(connected.map_err(|e| e.to_string())) {
-            let (view, word, facts) = unreachable(node, &reason);
-            return (NodeView { unreachable_fix, ..view }, word, facts);
+            let (view, master_reply, facts) = unreachable(node, &reason);
+            return (NodeView { unreachable_fix, ..view }, master_reply, facts);
         }
-        gate.pass(|| {
+        semaphore.with_permit(|| {
             let begin = Instant::now();
-            let looked = match slot.open() {
-                Some(transport) => look_at(cluster, node, transport, observe),
+            let observation = match slot.transport() {
+                Some(transport) => observe_node(cluster, node, transport, observe),
                 None => unreachable(node, "the connection is lost"),
             };
-            fleet::report_facts(node, slot, begin, sink, &looked.2);
-            looked
+            fleet::report_facts(node, slot, begin, sink, &observation.2);
+            observation
         })
     });
 
     let mut state = ClusterState::new();
-    let (mut nodes, mut answers) = (Vec::new(), Vec::new());
+    let (mut nodes, mut master_replies) = (Vec::new(), Vec::new());
     for node in &cluster.nodes {
-        if let Some((view, word, facts)) = seen.remove(&node.name) {
+        if let Some((view, master_reply, facts)) = observations.remove(&node.name) {
             state.insert(node.name.clone(), facts);
-            answers.extend(word.map(|w| (node.name.clone(), view.vip_present, w)));
+            master_replies.extend(master_reply.map(|w| (node.name.clone(), view.vip_present, w)));
             nodes.push(view);
         }
     }
-    let master = MasterAnswer::choose(answers).unwrap_or_else(|| from_elsewhere(cluster, &nodes, fleet));
+    let master = MasterQueryResult::from_replies(master_replies).unwrap_or_else(|| query_master_from_other_nodes(cluster, &nodes, fleet));
     let mut report = ClusterReport::new(cluster, nodes, master);
-    report.asked_at = now() as i64;
-    clients::note_lost_folders(&mut report, &mut state);
+    report.observed_at = unix_time_now() as i64;
+    clients::mark_mounts_of_deleted_directories(&mut report, &mut state);
     (report, state)
 }
 
-/// Looks at one node: what it is like, and the daemons asked from there.
+/// Collects one node's facts and queries its daemons. Returns the node's view, the master's reply if it was queried from there, and the
+/// facts.
 ///
-/// A node that cannot be asked is the view of one, and the reason in place of its facts.
-pub fn look_at(
+/// If the facts cannot be collected, the view is that of an unreachable node, and the reason takes the place of the facts.
+pub fn observe_node(
     cluster: &Cluster,
     node: &Node,
     transport: &mut dyn Transport,
-    observe: &Observe,
+    observe: &CollectFactsFn,
 ) -> (NodeView, Option<MasterReply>, Result<HostFacts, String>) {
-    let sent = now();
+    let sent = unix_time_now();
     let facts = match observe(cluster, node, transport) {
         Ok(facts) => facts,
         Err(reason) => {
@@ -137,114 +151,125 @@ pub fn look_at(
                 "the login works: run this again; `mfsctl exec --timeout 10s {} -- true` shows whether commands run there",
                 node.name
             );
-            let view = NodeView { unreachable_fix: Some(fix), ..NodeView::unreachable(node, without_name(node, &reason)) };
+            let view = NodeView { unreachable_fix: Some(fix), ..NodeView::unreachable(node, strip_node_prefix(node, &reason)) };
             return (view, None, Err(reason));
         }
     };
-    let mut view = NodeView::from_facts(cluster, node, &facts, sent, now());
-    let mut word = None;
-    if node.is(Role::Master) && (view.vip_present == Some(true) || view.master_running == Some(true)) {
-        // Only addresses the node has: a connection to one that nobody has is answered after seconds, and costs the
-        // ssh connection with what it holds.
-        let own = [cluster.vip.address, node.address];
-        let addresses = if view.vip_present == Some(true) { &own[..] } else { &own[1..] };
-        word = Some(ask_master(cluster, addresses, transport));
+    let mut view = NodeView::from_facts(cluster, node, &facts, sent, unix_time_now());
+    let mut master_reply = None;
+    if node.has_role(NodeRole::Master) && (view.vip_present == Some(true) || view.master_running == Some(true)) {
+        // Use only addresses that the node has. Connecting to an unassigned address takes seconds to fail, and breaks the SSH connection
+        // together with any lock that it holds.
+        let candidates = [cluster.vip.address, node.address];
+        let addresses = if view.vip_present == Some(true) { &candidates[..] } else { &candidates[1..] };
+        master_reply = Some(query_master(cluster, addresses, transport));
     }
-    if node.is(Role::Chunkserver) && view.chunkserver_running != Some(false) {
-        match ask_disks(node, transport) {
+    if node.has_role(NodeRole::Chunkserver) && view.chunkserver_running != Some(false) {
+        match query_chunkserver_disks(node, transport) {
             Ok(disks) => view.disks = Some(disks),
-            Err(reason) => view.disks_reason = Some(reason),
+            Err(reason) => view.disks_unknown_reason = Some(reason),
         }
     }
-    (view, word, Ok(facts))
+    (view, master_reply, Ok(facts))
 }
 
-/// How many nodes ask the virtual address where no master can: one of them may lack the way there.
-const ELSEWHERE: usize = 3;
+/// Number of nodes that query the virtual IP when no master can. One is not enough, because it may have no route there.
+const MAX_FALLBACK_NODES: usize = 3;
 
-/// No master node said anything: other nodes may reach the virtual address, if it is with one that could not be asked.
-fn from_elsewhere(cluster: &Cluster, nodes: &[NodeView], fleet: &mut Fleet) -> MasterAnswer {
-    let (masters, others): (Vec<_>, Vec<_>) = nodes.iter().partition(|n| n.roles.contains(&Role::Master));
+/// Queries the virtual IP through other nodes when no master node has supplied a reply. This is done only if a master is unreachable, since
+/// that one may hold the address.
+fn query_master_from_other_nodes(cluster: &Cluster, nodes: &[NodeView], fleet: &mut Fleet) -> MasterQueryResult {
+    let (masters, others): (Vec<_>, Vec<_>) = nodes.iter().partition(|n| n.roles.contains(&NodeRole::Master));
     if masters.iter().all(|n| n.reachable) {
-        return MasterAnswer::silent(format!("no master has the address {} or runs mfsmaster", cluster.vip.address));
+        return MasterQueryResult::silent(format!("no master has the address {} or runs mfsmaster", cluster.vip.address));
     }
-    // A connection that fails may cost the ssh connection, and a master's holds the operator lock: it is asked when there is no other.
-    let reachable = |of: Vec<&NodeView>| of.into_iter().filter(|n| n.reachable).map(|n| n.name.clone()).take(ELSEWHERE).collect();
-    let asked: BTreeSet<String> =
+    // A failed tunnel may break the SSH connection, and a master's connection holds the operator lock. So a master is used only if no other
+    // node is reachable.
+    let reachable = |of: Vec<&NodeView>| of.into_iter().filter(|n| n.reachable).map(|n| n.name.clone()).take(MAX_FALLBACK_NODES).collect();
+    let candidates: BTreeSet<String> =
         Some(reachable(others)).filter(|some: &BTreeSet<_>| !some.is_empty()).unwrap_or_else(|| reachable(masters));
-    let mut silent = MasterQueryError::Failed("no node could be reached".to_owned());
+    let mut last_error = MasterQueryError::Failed("no node could be reached".to_owned());
     let connector = fleet.connector();
-    let said = fleet.each(&asked, |node, slot, _| {
-        let transport = slot.open().ok_or_else(|| MasterQueryError::Failed("the connection is lost".to_owned()))?;
-        let said = ask_master(cluster, &[cluster.vip.address], transport);
-        // Who goes on with this node must not take it for unreachable: a restore would leave its copy out.
+    let reply = fleet.for_each_host(&candidates, |node, slot, _| {
+        let transport = slot.transport().ok_or_else(|| MasterQueryError::Failed("the connection is lost".to_owned()))?;
+        let reply = query_master(cluster, &[cluster.vip.address], transport);
+        // Reconnect, so that later code does not take this node for unreachable: a restore would leave out its copy.
         if slot.keep_alive().is_err() {
             let _ = slot.connect(connector, node);
         }
-        said
+        reply
     });
-    for (through, answer) in said {
-        match answer {
-            Ok((address, report)) => return MasterAnswer::Answered { through, address, report },
-            Err(reason) => silent = reason,
+    for (through, response) in reply {
+        match response {
+            Ok((address, report)) => return MasterQueryResult::Answered { through, address, report },
+            Err(reason) => last_error = reason,
         }
     }
-    MasterAnswer::Silent { reason: silent }
+    MasterQueryResult::Silent { reason: last_error }
 }
 
-/// What the master tells; without it nothing is to be changed.
-pub fn answered(report: &ClusterReport) -> error::Result<&MasterReport> {
+/// Returns the master's report, or a refusal if the master did not respond, because nothing may be changed without it.
+pub fn require_master_report(report: &ClusterReport) -> error::Result<&MasterReport> {
     match &report.master {
-        MasterAnswer::Answered { report, .. } => Ok(report),
-        MasterAnswer::Silent { reason } => {
+        MasterQueryResult::Answered { report, .. } => Ok(report),
+        MasterQueryResult::Silent { reason } => {
             Err(Error::refused(format!("the master does not answer: {reason}")).hint("`mfsctl status` shows what to do about it"))
         }
     }
 }
 
-/// The operator's clock, seconds since 1970.
-pub fn now() -> f64 {
+/// Returns the operator's clock, in seconds since the Unix epoch.
+pub fn unix_time_now() -> f64 {
     jiff::Timestamp::now().as_microsecond() as f64 / 1e6
 }
 
-/// Looks at every node.
-pub fn look(operation: &mut Operation) -> ClusterSnapshot {
-    let (report, state) = observe_cluster(operation.cluster, &mut operation.fleet, &survey, None, &|e| operation.monitor.show(&e));
+/// Observes all nodes and shows the progress.
+pub fn take_snapshot(operation: &mut Operation) -> ClusterSnapshot {
+    let (report, state) =
+        observe_cluster(operation.cluster, &mut operation.fleet, &survey_node, None, &|e| operation.monitor.show_event(&e));
     ClusterSnapshot { report, state }
 }
 
-/// Looks at every node again, and says nothing of it.
-pub fn look_again(operation: &mut Operation) -> ClusterSnapshot {
-    let (report, state) = observe_cluster(operation.cluster, &mut operation.fleet, &survey, None, &|_| {});
+/// Observes all nodes without showing any progress.
+pub fn take_snapshot_quietly(operation: &mut Operation) -> ClusterSnapshot {
+    let (report, state) = observe_cluster(operation.cluster, &mut operation.fleet, &survey_node, None, &|_| {});
     ClusterSnapshot { report, state }
 }
 
-/// Looks every second until what is judged of it is well, the time is over, or the operator stops it; gives the last judgement.
-pub fn look_until<T>(operation: &mut Operation, within: Duration, judge: impl Fn(&ClusterSnapshot) -> (bool, T)) -> T {
-    let end = Instant::now() + within;
+/// Observes the cluster every second until `evaluate` returns `true`, the timeout expires, or the operator interrupts. Returns the value
+/// from the last evaluation.
+pub fn observe_until<T>(operation: &mut Operation, timeout: Duration, evaluate: impl Fn(&ClusterSnapshot) -> (bool, T)) -> T {
+    let deadline = Instant::now() + timeout;
     loop {
-        let (well, judged) = judge(&look(operation));
-        if well || Instant::now() > end || operation.interrupt.requested() {
-            return judged;
+        let (satisfied, result) = evaluate(&take_snapshot(operation));
+        if satisfied || Instant::now() > deadline || operation.interrupt.is_requested() {
+            return result;
         }
         thread::sleep(Duration::from_secs(1));
     }
 }
 
-/// Begins an operation with a look at every node; a dry run takes no operator lock.
-pub fn begin<'a>(context: &'a Context, cluster: &'a Cluster, what: &str, dry_run: bool) -> error::Result<(Operation<'a>, ClusterSnapshot)> {
+/// Creates an operation, observes all nodes, and takes the operator lock unless this is a dry run.
+pub fn start_operation_with_snapshot<'a>(
+    context: &'a CommandContext,
+    cluster: &'a Cluster,
+    command_name: &str,
+    dry_run: bool,
+) -> error::Result<(Operation<'a>, ClusterSnapshot)> {
     let mut operation = Operation::new(context, cluster)?;
-    let seen = first_look(&mut operation, what, dry_run)?;
-    Ok((operation, seen))
+    let snapshot = lock_and_take_snapshot(&mut operation, command_name, dry_run)?;
+    Ok((operation, snapshot))
 }
 
-/// Looks at every node before a change, and takes the operator lock on the masters; a dry run takes none.
-pub fn first_look(operation: &mut Operation, what: &str, dry_run: bool) -> error::Result<ClusterSnapshot> {
+/// Observes all nodes before a change, and takes the operator lock on the masters unless this is a dry run. `command_name` is shown to
+/// operators who find the lock taken.
+pub fn lock_and_take_snapshot(operation: &mut Operation, command_name: &str, dry_run: bool) -> error::Result<ClusterSnapshot> {
     if dry_run {
-        return Ok(look(operation));
+        return Ok(take_snapshot(operation));
     }
     let cluster = operation.cluster;
-    let (report, state) = operation.locked(what, |fleet, locks, sink| observe_cluster(cluster, fleet, &survey, Some(locks), sink))?;
+    let (report, state) = operation
+        .acquire_lock_during(command_name, |fleet, locks, sink| observe_cluster(cluster, fleet, &survey_node, Some(locks), sink))?;
     Ok(ClusterSnapshot { report, state })
 }
 

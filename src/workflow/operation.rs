@@ -1,4 +1,5 @@
-//! What every command that changes hosts has in common: connections, the operator lock, the question; `journal.rs` has the journal.
+//! What every command that changes hosts needs: connections, the operator lock, prompts and, in the submodule `journal`, the journal. Start
+//! with [`Operation`].
 
 mod journal;
 
@@ -8,195 +9,219 @@ use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
-use crate::context::Context;
-use crate::engine::converge::{self, Job};
-use crate::engine::event::Sink;
+use crate::context::CommandContext;
+use crate::engine::converge::{self, PlaybookJob};
+use crate::engine::event::EventSink;
 use crate::engine::fleet::Fleet;
 use crate::engine::history;
-use crate::engine::interrupt::Interrupt;
-use crate::engine::lock::{LockError, Locks};
-use crate::engine::run::{self, Results};
-use crate::error::{Error, Kind, Result};
-use crate::inventory::model::{Cluster, Role};
+use crate::engine::interrupt::InterruptFlag;
+use crate::engine::lock::{LockError, OperatorLocks};
+use crate::engine::run::{self, HostResults};
+use crate::error::{Error, ErrorKind, Result};
+use crate::inventory::model::{Cluster, NodeRole};
 use crate::inventory::secret::Secret;
-use crate::playbook::plan::Plan;
+use crate::playbook::plan::ClusterPlan;
 use crate::report;
-use crate::report::mask::Masker;
-use crate::report::monitor::Monitor;
+use crate::report::mask::SecretMasker;
+use crate::report::monitor::ProgressMonitor;
 use crate::step::ClusterState;
 pub use journal::RunRecord;
 
-/// Longest time a question stays open under the operator lock: whoever went home would keep others from all work, also from a failover.
-const ANSWERED_WITHIN: Duration = Duration::from_secs(15 * 60);
+/// Timeout of a prompt while the operator lock is held. An operator who has left would otherwise block all work by others, including a
+/// failover.
+const PROMPT_TIMEOUT: Duration = Duration::from_secs(15 * 60);
 
-/// One run of a command that changes hosts.
+/// One run of a command that changes hosts. It releases the operator lock on drop.
 pub struct Operation<'a> {
-    pub context: &'a Context,
+    pub context: &'a CommandContext,
     pub cluster: &'a Cluster,
     pub fleet: Fleet<'a>,
-    pub monitor: Monitor,
-    pub masker: Masker,
-    pub interrupt: Interrupt,
+    pub monitor: ProgressMonitor,
+    pub masker: SecretMasker,
+    pub interrupt: InterruptFlag,
     pub run_id: String,
-    /// Whether a run that waited for the operator lock must look again: set by [`Operation::begin`], and by what changes a node without
-    /// it.
+    /// Whether this run may have changed a node, so that a run that waited for the operator lock must observe again. It is set by
+    /// [`Operation::journal_start`], and by code that changes a node without calling that.
     pub changed: bool,
-    began: Instant,
-    journal: PathBuf,
-    begun: bool,
-    ended: bool,
-    locked: Vec<String>,
+    started_at: Instant,
+    journal_path: PathBuf,
+    start_journaled: bool,
+    end_journaled: bool,
+    locked_masters: Vec<String>,
 }
 
 impl<'a> Operation<'a> {
-    /// Prepares a run; nothing is contacted yet.
-    pub fn new(context: &'a Context, cluster: &'a Cluster) -> Result<Self> {
-        Self::replacing(context, cluster, Vec::new())
+    /// Prepares a run and installs its signal handlers. No node is contacted yet.
+    pub fn new(context: &'a CommandContext, cluster: &'a Cluster) -> Result<Self> {
+        Self::with_old_secrets(context, cluster, Vec::new())
     }
 
-    /// The same for a run that replaces secrets: nodes have the `old` ones until then, and may quote them.
-    pub fn replacing(context: &'a Context, cluster: &'a Cluster, old: Vec<Secret>) -> Result<Self> {
-        report::owe_document();
-        let secrets = [cluster.secrets(), old].concat();
+    /// Prepares a run that replaces secrets. `old_secrets` are masked too, because the nodes still have them and may quote them.
+    pub fn with_old_secrets(context: &'a CommandContext, cluster: &'a Cluster, old_secrets: Vec<Secret>) -> Result<Self> {
+        report::require_json_document();
+        let secrets = [cluster.secrets(), old_secrets].concat();
         report::debug_log::register_secrets(&secrets);
-        let masker = Masker::of(secrets);
+        let masker = SecretMasker::from_secrets(secrets);
         let names = cluster.nodes.iter().map(|n| n.name.as_str());
         Ok(Self {
             context,
             cluster,
             fleet: context.fleet(cluster),
-            monitor: Monitor::new(context.interactive && !context.json(), context.global.verbose, masker.clone(), names),
+            monitor: ProgressMonitor::new(context.interactive && !context.is_json(), context.global.verbose, masker.clone(), names),
             masker,
-            interrupt: Interrupt::listen().map_err(|e| Error::failed(format!("signals: {e}")))?,
-            run_id: history::new_id(&jiff::Zoned::now()),
+            interrupt: InterruptFlag::listen().map_err(|e| Error::failed(format!("signals: {e}")))?,
+            run_id: history::new_run_id(&jiff::Zoned::now()),
             changed: false,
-            began: Instant::now(),
-            journal: history::path().map_err(Error::failed)?,
-            begun: false,
-            ended: false,
-            locked: Vec::new(),
+            started_at: Instant::now(),
+            journal_path: history::history_path().map_err(Error::failed)?,
+            start_journaled: false,
+            end_journaled: false,
+            locked_masters: Vec::new(),
         })
     }
 
     /// Writes the local journal to `path` instead of the operator's state directory.
     #[cfg(test)]
     pub fn use_journal(&mut self, path: PathBuf) {
-        self.journal = path;
+        self.journal_path = path;
     }
 
-    pub fn seconds(&self) -> u64 {
-        self.began.elapsed().as_secs()
+    pub fn elapsed_seconds(&self) -> u64 {
+        self.started_at.elapsed().as_secs()
     }
 
-    /// Observes all these hosts at once, changing nothing.
-    pub fn observe(&mut self, hosts: &BTreeSet<String>) -> ClusterState {
-        self.fleet.observe(hosts, &|event| self.monitor.show(&event))
+    /// Collects the facts of `hosts` in parallel, without changing anything.
+    pub fn observe_hosts(&mut self, hosts: &BTreeSet<String>) -> ClusterState {
+        self.fleet.observe(hosts, &|event| self.monitor.show_event(&event))
     }
 
-    /// Observes all these hosts at once before a change, and takes the operator lock on the masters; a dry run takes none.
-    pub fn observe_first(&mut self, what: &str, dry_run: bool, hosts: &BTreeSet<String>) -> Result<ClusterState> {
+    /// Collects the facts of `hosts` and of the masters before a change, and takes the operator lock on the masters. A dry run observes
+    /// only `hosts` and takes no lock.
+    pub fn lock_and_observe(&mut self, command_name: &str, dry_run: bool, hosts: &BTreeSet<String>) -> Result<ClusterState> {
         if dry_run {
-            return Ok(self.observe(hosts));
+            return Ok(self.observe_hosts(hosts));
         }
-        let all = hosts.iter().cloned().chain(self.cluster.names(Role::Master)).collect();
-        self.locked(what, |fleet, locks, sink| fleet.observe_locking(&all, locks, sink))
+        let all = hosts.iter().cloned().chain(self.cluster.names_with_role(NodeRole::Master)).collect();
+        self.acquire_lock_during(command_name, |fleet, locks, sink| fleet.observe_and_lock(&all, locks, sink))
     }
 
-    /// Does something that visits every master and takes the operator lock there on the way. A master that cannot be
-    /// reached is passed over with a warning; that none can is no refusal: nothing depends on the lock then.
-    pub fn locked<T>(&mut self, what: &str, work: impl FnOnce(&mut Fleet, &Locks, Sink) -> T) -> Result<T> {
+    /// Runs `work`, which must take the operator lock on each master as it visits it, and keeps the lock until the operation is dropped.
+    /// Fails if another run holds it.
+    ///
+    /// An unreachable master is skipped with a warning. Even if no master is reachable the run is not refused, because nothing depends on
+    /// the lock then.
+    pub fn acquire_lock_during<T>(
+        &mut self,
+        command_name: &str,
+        work: impl FnOnce(&mut Fleet, &OperatorLocks, EventSink) -> T,
+    ) -> Result<T> {
         let since = jiff::Zoned::now().strftime("%Y-%m-%d %H:%M:%S %Z").to_string();
-        let holder = format!("{}, {what}, since {since}, pid {}", operator(), std::process::id());
-        let locks = Locks::new(&holder, self.cluster.with_role(Role::Master).map(|n| n.name.as_str()).collect());
-        let result = work(&mut self.fleet, &locks, &|event| self.monitor.show(&event));
-        let turn = locks.into_turn();
-        self.locked = turn.held;
-        for error in &turn.passed {
-            self.monitor.note(&format!("{error}: the operator lock cannot be taken there"));
+        let holder = format!("{}, {command_name}, since {since}, pid {}", operator_identity(), std::process::id());
+        let locks = OperatorLocks::new(&holder, self.cluster.nodes_with_role(NodeRole::Master).map(|n| n.name.as_str()).collect());
+        let result = work(&mut self.fleet, &locks, &|event| self.monitor.show_event(&event));
+        let acquisition = locks.into_progress();
+        self.locked_masters = acquisition.held;
+        for error in &acquisition.unreachable {
+            self.monitor.print_note(&format!("{error}: the operator lock cannot be taken there"));
         }
-        match turn.refused {
+        match acquisition.refused {
             None => Ok(result),
             Some(error @ LockError::Busy { .. }) => {
                 let hint = "wait until that run has ended; `mfsctl history --from NODE` shows it. If it lost its connection, the lock ends \
                             within half a minute";
                 // An upgrade or a first synchronisation may take hours.
-                let way = "if you cannot wait: end it there with Ctrl-C, or with `kill PID` on that computer; the same command continues \
+                let interrupt_hint = "if you cannot wait: end it there with Ctrl-C, or with `kill PID` on that computer; the same command continues \
                            it later";
-                let from_here = "if that computer is out of reach: `mfsctl exec masters -- pkill -USR1 -f '[m]fsctl-lock'` ends it after its \
+                let remote_hint = "if that computer is out of reach: `mfsctl exec masters -- pkill -USR1 -f '[m]fsctl-lock'` ends it after its \
                                  present step";
-                Err(Error::new(Kind::Locked, format!("{error}")).nothing_changed().hint(hint).hint(way).hint(from_here))
+                Err(Error::new(ErrorKind::Locked, format!("{error}")).nothing_changed().hint(hint).hint(interrupt_hint).hint(remote_hint))
             }
             Some(error) => Err(Error::failed(error.to_string())),
         }
     }
 
-    /// Asks the operator; connections and locks are kept alive meanwhile.
-    pub fn confirm(&mut self, yes: bool, what: &str) -> Result<()> {
+    /// Prompts the operator to confirm `description`, unless `yes` is set. Any reply but "y" or "yes" is a refusal. Connections and locks
+    /// are kept alive meanwhile.
+    pub fn confirm(&mut self, yes: bool, description: &str) -> Result<()> {
         if yes {
             return Ok(());
         }
-        match self.ask(what, "Go on? [y/N]", "add --yes to go on without being asked")?.to_ascii_lowercase().as_str() {
+        match self.prompt_line(description, "Go on? [y/N]", "add --yes to go on without being asked")?.to_ascii_lowercase().as_str() {
             "y" | "yes" => Ok(()),
-            _ => Err(Error::aborted(Kind::Refused, "not confirmed")),
+            _ => Err(Error::aborted(ErrorKind::Refused, "not confirmed")),
         }
     }
 
-    /// The question. Nodes of a test cluster often have the names of the real one's: only the cluster's own tells which inventory is used.
-    /// It stands before all the rest, as programs that answer wait for the words at the end.
-    fn question(&self, what: &str, how: &str) -> String {
-        format!("In the cluster {}:\n{what}. {how}", self.cluster.name)
+    /// Formats a prompt that begins with the cluster's name.
+    ///
+    /// The nodes of a test cluster often have the same names as those in production, so only the cluster's name shows which inventory is in
+    /// use. It comes first because programs that answer prompts wait for the text at the end.
+    fn format_prompt(&self, description: &str, instruction: &str) -> String {
+        format!("In the cluster {}:\n{description}. {instruction}", self.cluster.name)
     }
 
-    /// Asks for a word to be typed, for what `--yes` does not cover; `given` is the flag for scripts that says it, unless it is empty.
-    pub fn confirm_typed(&mut self, word: &str, given: Option<&str>, flag: &str, what: &str) -> Result<()> {
-        let typed = match given.filter(|given| !given.is_empty()) {
-            Some(given) => given.to_owned(),
-            None => self.ask(what, &format!("Type {word} to go on:"), &format!("--yes is not enough for this: add {flag} {word}"))?,
+    /// Requires the operator to type `expected`, for changes that `--yes` does not cover. Scripts pass it as `flag_value`, the value of the
+    /// option `flag`; an empty value counts as absent.
+    pub fn confirm_by_typing(&mut self, expected: &str, flag_value: Option<&str>, flag: &str, description: &str) -> Result<()> {
+        let typed = match flag_value.filter(|flag_value| !flag_value.is_empty()) {
+            Some(flag_value) => flag_value.to_owned(),
+            None => self.prompt_line(
+                description,
+                &format!("Type {expected} to go on:"),
+                &format!("--yes is not enough for this: add {flag} {expected}"),
+            )?,
         };
-        if typed == word { Ok(()) } else { Err(Error::new(Kind::Refused, format!("{typed:?} is not {word}")).nothing_changed()) }
+        if typed == expected {
+            Ok(())
+        } else {
+            Err(Error::new(ErrorKind::Refused, format!("{typed:?} is not {expected}")).nothing_changed())
+        }
     }
 
-    /// One line from the terminal; `otherwise` is the way for those who have none.
-    fn ask(&mut self, what: &str, how: &str, otherwise: &str) -> Result<String> {
+    /// Prints a prompt and reads one trimmed line from the terminal.
+    ///
+    /// Refuses with `no_terminal_hint` if there is no terminal. While the operator lock is held, it also refuses after [`PROMPT_TIMEOUT`].
+    fn prompt_line(&mut self, description: &str, instruction: &str, no_terminal_hint: &str) -> Result<String> {
         if !std::io::stdin().is_terminal() {
-            return Err(Error::aborted(Kind::Refused, format!("{what}: no terminal to ask on")).hint(otherwise));
+            return Err(Error::aborted(ErrorKind::Refused, format!("{description}: no terminal to ask on")).hint(no_terminal_hint));
         }
-        report::say(&self.question(what, how));
-        let within = if self.locked.is_empty() { Duration::MAX } else { ANSWERED_WITHIN };
+        report::print_message(&self.format_prompt(description, instruction));
+        let timeout = if self.locked_masters.is_empty() { Duration::MAX } else { PROMPT_TIMEOUT };
         let read = || {
             let mut line = String::new();
             let _ = std::io::stdin().lock().read_line(&mut line);
             line.trim().to_owned()
         };
-        let line = self.meanwhile(move || in_time(within, read));
+        let line = self.run_with_keepalive(move || run_with_timeout(timeout, read));
         let line = line.map_err(|e| Error::aborted(e.kind, e.message()).with_hints(e.hints))?;
         line.ok_or_else(|| {
-            let minutes = within.as_secs() / 60;
-            Error::aborted(Kind::Refused, format!("no answer for {minutes} minutes"))
+            let minutes = timeout.as_secs() / 60;
+            Error::aborted(ErrorKind::Refused, format!("no answer for {minutes} minutes"))
                 .hint("others can work on the cluster again; run the command again when you are back")
         })
     }
 
-    /// Does something here that takes long, while connections and locks are kept alive.
-    pub fn meanwhile<T: Send + 'static>(&mut self, work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
-        let receiver = aside(work);
+    /// Runs slow local `work` on another thread, and keeps connections and locks alive until it returns. Fails if the operator interrupts
+    /// or the lock is lost.
+    pub fn run_with_keepalive<T: Send + 'static>(&mut self, work: impl FnOnce() -> T + Send + 'static) -> Result<T> {
+        let receiver = spawn_detached(work);
         loop {
             match receiver.recv_timeout(Duration::from_secs(1)) {
-                Ok(done) => return Ok(done),
+                Ok(result) => return Ok(result),
                 Err(RecvTimeoutError::Disconnected) => return Err(Error::failed("internal error: it was not done to its end")),
-                Err(RecvTimeoutError::Timeout) if self.interrupt.requested() => {
-                    return Err(Error::new(Kind::Interrupted, "stopped by the operator"));
+                Err(RecvTimeoutError::Timeout) if self.interrupt.is_requested() => {
+                    return Err(Error::new(ErrorKind::Interrupted, "stopped by the operator"));
                 }
                 Err(RecvTimeoutError::Timeout) => self.keep_alive()?,
             }
         }
     }
 
-    /// Keeps connections and locks alive while something else is done.
+    /// Sends a keep-alive on all connections. Fails only if one that holds the operator lock is lost.
     pub fn keep_alive(&mut self) -> Result<()> {
         for node in &self.cluster.nodes {
             if let Err(error) = self.fleet.slot(&node.name).keep_alive()
-                && self.locked.contains(&node.name)
+                && self.locked_masters.contains(&node.name)
             {
                 return Err(Error::failed(format!("{error}: the operator lock is lost")).hint("run the command again"));
             }
@@ -204,81 +229,85 @@ impl<'a> Operation<'a> {
         Ok(())
     }
 
-    /// Waits until `ready` is true, asking every second, and shows what that says; else gives what it said last. It may let the time begin
-    /// again.
-    pub fn wait(
+    /// Calls `ready` every second until it returns `Ok`, and shows its error as the current state. Connections and locks are kept alive.
+    ///
+    /// Fails with the last state on a timeout or an interrupt, and fails if the operator lock is lost. `ready` can restart the timeout by
+    /// resetting the `Instant` that it gets. `condition` describes what is awaited.
+    pub fn wait_until(
         &mut self,
-        what: &str,
-        within: Duration,
+        condition: &str,
+        timeout: Duration,
         mut ready: impl FnMut(&mut Self, &mut Instant) -> std::result::Result<(), String>,
     ) -> std::result::Result<(), String> {
-        let begun = Instant::now();
-        let mut since = begun;
-        let ended = loop {
+        let started = Instant::now();
+        let mut since = started;
+        let result = loop {
             let Err(reason) = ready(self, &mut since) else { break Ok(()) };
-            if self.interrupt.requested() {
-                break Err(format!("stopped by the operator while waiting until {what}: {reason}"));
+            if self.interrupt.is_requested() {
+                break Err(format!("stopped by the operator while waiting until {condition}: {reason}"));
             }
-            if since.elapsed() >= within {
-                let seconds = within.as_secs();
-                break Err(match since > begun {
-                    true => format!("no progress for {seconds} s while waiting until {what}: {reason}"),
-                    false => format!("not within {seconds} s: {what}: {reason}"),
+            if since.elapsed() >= timeout {
+                let seconds = timeout.as_secs();
+                break Err(match since > started {
+                    true => format!("no progress for {seconds} s while waiting until {condition}: {reason}"),
+                    false => format!("not within {seconds} s: {condition}: {reason}"),
                 });
             }
-            tracing::debug!(target: "check", until = what, state = reason, "waiting");
-            self.monitor.waits(what, &reason);
+            tracing::debug!(target: "check", until = condition, state = reason, "waiting");
+            self.monitor.show_waiting(condition, &reason);
             if let Err(error) = self.keep_alive() {
                 break Err(error.to_string());
             }
             std::thread::sleep(Duration::from_secs(1));
         };
-        report::monitor::clear();
-        ended
+        report::monitor::clear_progress_bars();
+        result
     }
 
-    pub fn run(&mut self, plan: &Plan) -> Results {
-        run::run(plan, &mut self.fleet, &self.interrupt, &|event| self.monitor.show(&event))
+    /// Runs a plan once and shows its progress. Returns the result of each host.
+    pub fn run_plan(&mut self, plan: &ClusterPlan) -> HostResults {
+        run::execute_plan(plan, &mut self.fleet, &self.interrupt, &|event| self.monitor.show_event(&event))
     }
 
-    /// Undoes what a plan has done, the last stage first.
-    pub fn undo(&mut self, plan: &Plan, results: &Results) -> Results {
-        run::undo(plan, results, &mut self.fleet, &|event| self.monitor.show(&event))
+    /// Undoes what a plan has done according to `results`, the last stage first.
+    pub fn undo_plan(&mut self, plan: &ClusterPlan, results: &HostResults) -> HostResults {
+        run::roll_back_plan(plan, results, &mut self.fleet, &|event| self.monitor.show_event(&event))
     }
 
-    /// A plan as people read it; with `diff` how files change.
-    pub fn text(&self, plan: &Plan, diff: bool) -> String {
-        report::plan::text(plan, diff, self.context.global.verbose > 0, &self.masker)
+    /// Renders a plan for the operator, with secrets masked. `diff` adds the changes to files.
+    pub fn render_plan(&self, plan: &ClusterPlan, diff: bool) -> String {
+        report::plan::render_plan(plan, diff, self.context.global.verbose > 0, &self.masker)
     }
 
-    /// Carries a job out, observing and planning again until nothing is left of it or nothing more can be done.
-    pub fn converge(&mut self, job: Job) -> Result<Results> {
-        let done = converge::converge(job, &mut self.fleet, &self.interrupt, &|event| self.monitor.show(&event))?;
-        done.notes.iter().for_each(|note| self.monitor.note(&format!("note: {note}")));
-        Ok(done.hosts)
+    /// Runs a job, observing and planning again until nothing is left to do or no more progress is possible. Returns the result of each
+    /// host.
+    pub fn converge(&mut self, job: PlaybookJob) -> Result<HostResults> {
+        let outcome = converge::converge_cluster(job, &mut self.fleet, &self.interrupt, &|event| self.monitor.show_event(&event))?;
+        outcome.notes.iter().for_each(|note| self.monitor.print_note(&format!("note: {note}")));
+        Ok(outcome.hosts)
     }
 }
 
 impl Drop for Operation<'_> {
     fn drop(&mut self) {
-        self.fleet.release(&self.locked, self.changed);
+        self.fleet.release_locks(&self.locked_masters, self.changed);
     }
 }
 
-/// What `work` gives, unless that takes longer.
-fn in_time<T: Send + 'static>(within: Duration, work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
-    aside(work).recv_timeout(within).ok()
+/// Runs `work` on another thread and returns its result, or `None` after `timeout`. The thread is not stopped.
+fn run_with_timeout<T: Send + 'static>(timeout: Duration, work: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+    spawn_detached(work).recv_timeout(timeout).ok()
 }
 
-/// Does `work` on a thread that nobody has to wait for.
-fn aside<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Receiver<T> {
+/// Runs `work` on a detached thread, and returns a receiver for its result.
+fn spawn_detached<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Receiver<T> {
     let (sender, receiver) = std::sync::mpsc::channel();
     std::thread::spawn(move || drop(sender.send(work())));
     receiver
 }
 
-/// Who works here: `user@host`.
-pub fn operator() -> String {
+/// Returns the local operator as `user@host`. Under sudo, that is the invoking user.
+pub fn operator_identity() -> String {
     let user = std::env::var("SUDO_USER").or_else(|_| std::env::var("USER")).or_else(|_| std::env::var("LOGNAME"));
     let uname = rustix::system::uname();
     format!("{}@{}", user.unwrap_or_else(|_| "root".to_owned()), uname.nodename().to_string_lossy())
@@ -287,68 +316,69 @@ pub fn operator() -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fact::journal::{Receipt, RunResult};
+    use crate::fact::journal::{RunResult, SwitchoverTimings};
     use crate::remote::fake::FakeConnector;
-    use crate::workflow::testing::{connected, operation};
+    use crate::workflow::testing::{connected_fake_operation, fake_operation};
 
     /// Takes the operator lock on one of the masters.
     fn take_lock(operation: &mut Operation) -> Result<std::result::Result<(), String>> {
-        operation.locked("test", |fleet, locks, _| locks.take("node1", fleet.slot("node1")))
+        operation.acquire_lock_during("test", |fleet, locks, _| locks.acquire_in_order("node1", fleet.slot("node1")))
     }
 
     #[test]
-    fn a_run_that_a_master_has_noted_needs_no_journal_here() {
+    fn run_journaled_on_a_master_needs_no_local_journal() {
         let fake = FakeConnector::new();
-        fake.host("node1").hold_answers(Ok("held 4000".to_owned()));
-        let mut operation = connected(&fake);
-        operation.journal = PathBuf::from("/dev/null/history.jsonl");
-        assert!(operation.begin().is_err(), "it would be noted nowhere");
-        operation.begin_backup().unwrap();
+        fake.host("node1").set_hold_result(Ok("held 4000".to_owned()));
+        let mut operation = connected_fake_operation(&fake);
+        operation.journal_path = PathBuf::from("/dev/null/history.jsonl");
+        assert!(operation.journal_start().is_err(), "it would be noted nowhere");
+        operation.journal_start_best_effort().unwrap();
         assert_eq!(take_lock(&mut operation).unwrap(), Ok(()));
-        operation.begin().unwrap();
+        operation.journal_start().unwrap();
     }
 
     #[test]
-    fn only_moves_that_were_done_count_for_a_forecast() {
+    fn only_completed_switchovers_count_for_a_forecast() {
         let dir = tempfile::tempdir().unwrap();
         for (result, total_ms) in [(RunResult::Done, 1), (RunResult::RolledBack, 2)] {
-            let mut operation = operation(&FakeConnector::new());
-            (operation.journal, operation.run_id) = (dir.path().join("history.jsonl"), result.as_str().to_owned());
-            operation.begin().unwrap();
-            let receipt = Receipt { total_ms, ..Receipt::default() };
-            operation.record_end(&RunRecord { receipt: Some(&receipt), ..RunRecord::new(result, &Results::new()) });
-            assert_eq!(operation.receipts().iter().map(|receipt| receipt.total_ms).collect::<Vec<_>>(), [1], "{result:?}");
+            let mut operation = fake_operation(&FakeConnector::new());
+            (operation.journal_path, operation.run_id) = (dir.path().join("history.jsonl"), result.as_str().to_owned());
+            operation.journal_start().unwrap();
+            let receipt = SwitchoverTimings { total_ms, ..SwitchoverTimings::default() };
+            operation.record_end(&RunRecord { receipt: Some(&receipt), ..RunRecord::new(result, &HostResults::new()) });
+            assert_eq!(operation.past_switchover_timings().iter().map(|receipt| receipt.total_ms).collect::<Vec<_>>(), [1], "{result:?}");
         }
     }
 
     #[test]
-    fn whoever_cannot_wait_is_told_how_another_run_is_ended() {
+    fn busy_lock_error_explains_how_to_end_the_other_run() {
         let fake = FakeConnector::new();
-        fake.host("node1").hold_answers(Ok("busy anna@desk, provision, since 10:00, pid 7".to_owned()));
-        let error = take_lock(&mut connected(&fake)).unwrap_err();
+        fake.host("node1").set_hold_result(Ok("busy anna@desk, provision, since 10:00, pid 7".to_owned()));
+        let error = take_lock(&mut connected_fake_operation(&fake)).unwrap_err();
         assert!(error.message().contains("anna@desk, provision") && error.hints[1].contains("`kill PID`"), "{error}");
         assert!(error.hints[2].contains("`mfsctl exec masters -- pkill -USR1"), "{error}");
     }
 
     #[test]
-    fn a_question_names_the_cluster() {
-        let question = operation(&FakeConnector::new()).question("node2 takes over from node1", "Go on? [y/N]");
-        assert_eq!(question, "In the cluster reference:\nnode2 takes over from node1. Go on? [y/N]");
+    fn prompt_names_the_cluster() {
+        let prompt = fake_operation(&FakeConnector::new()).format_prompt("node2 takes over from node1", "Go on? [y/N]");
+        assert_eq!(prompt, "In the cluster reference:\nnode2 takes over from node1. Go on? [y/N]");
     }
 
-    /// In a log too; after hours it did not lack the time that it was given at first.
+    /// The state is also shown in plain logs. A wait that made progress for hours must not be reported as having exceeded its initial
+    /// timeout.
     #[test]
-    fn a_wait_shows_how_it_is_and_tells_why_it_ended() {
-        let mut operation = operation(&FakeConnector::new());
-        // Of the looks, a second apart, so many see progress; the third finds it ready.
+    fn wait_shows_its_state_and_reports_why_it_ended() {
+        let mut operation = fake_operation(&FakeConnector::new());
+        // The first `progress` polls, a second apart, see progress. The third poll succeeds.
         let mut ended = |progress: usize| {
-            let mut looks = 0;
-            operation.wait("all are copied", Duration::from_millis(500), |_, since| {
-                looks += 1;
-                if looks <= progress {
+            let mut polls = 0;
+            operation.wait_until("all are copied", Duration::from_millis(500), |_, since| {
+                polls += 1;
+                if polls <= progress {
                     *since = Instant::now();
                 }
-                if looks == 3 { Ok(()) } else { Err("9 under goal".to_owned()) }
+                if polls == 3 { Ok(()) } else { Err("9 under goal".to_owned()) }
             })
         };
         assert_eq!(ended(3), Ok(()));
@@ -358,10 +388,10 @@ mod tests {
     }
 
     #[test]
-    fn a_question_is_not_left_open_for_ever() {
+    fn unanswered_prompt_times_out() {
         let (open, answer) = std::sync::mpsc::channel::<()>();
-        assert_eq!(in_time(Duration::from_millis(10), move || answer.recv().is_ok()), None);
+        assert_eq!(run_with_timeout(Duration::from_millis(10), move || answer.recv().is_ok()), None);
         drop(open);
-        assert_eq!(in_time(Duration::MAX, || "y"), Some("y"));
+        assert_eq!(run_with_timeout(Duration::MAX, || "y"), Some("y"));
     }
 }

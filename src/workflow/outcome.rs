@@ -5,16 +5,16 @@
 
 use serde_json::{Value, json};
 
-use crate::context::Context;
-use crate::engine::run::{self, HostResult, Results, StopKind};
-use crate::error::{Error, Kind, Result};
-use crate::inventory::model::{Cluster, Node, Role};
+use crate::context::CommandContext;
+use crate::engine::run::{self, HostResult, HostResults, StopKind};
+use crate::error::{Error, ErrorKind, Result};
+use crate::inventory::model::{Cluster, Node, NodeRole};
 use crate::report;
-use crate::report::format::count;
+use crate::report::format::format_count;
 use crate::workflow::operation::{Operation, RunRecord};
 
-/// What to do about a run that halted, where nothing of it is done twice.
-pub const AGAIN: &str = "fix what is shown above, then run the same command again: what is done stays done";
+/// The hint for a run that stopped and can be repeated without doing anything twice.
+pub const RERUN_HINT: &str = "fix what is shown above, then run the same command again: what is done stays done";
 
 /// What a command reports at the end of a run.
 #[must_use]
@@ -29,13 +29,13 @@ pub struct RunReport {
 
 impl RunReport {
     /// Prints the document or the text, also if the run has failed. Then prints the closing lines, or returns the error.
-    pub fn print(self, context: &Context) -> Result<()> {
-        if context.json() {
-            self.document.iter().for_each(report::json);
+    pub fn print(self, context: &CommandContext) -> Result<()> {
+        if context.is_json() {
+            self.document.iter().for_each(report::print_json);
         } else {
-            self.text.iter().for_each(|block| report::data(block));
+            self.text.iter().for_each(|block| report::print_data(block));
         }
-        self.verdict?.iter().for_each(|line| report::say(line));
+        self.verdict?.iter().for_each(|line| report::print_message(line));
         Ok(())
     }
 }
@@ -52,64 +52,71 @@ pub fn finish_run(operation: &mut Operation, record: &RunRecord, verify: impl Fn
 /// Ends a run that has applied a plan, and reports the result of each host.
 ///
 /// `idle` completes the line "all N hosts are …", which is printed if there was nothing to do.
-pub fn finish_convergence(operation: &mut Operation, results: &Results, idle: &str) -> Result<()> {
-    let record = RunRecord::new(operation.run_result(run::well(results)), results);
+pub fn finish_convergence(operation: &mut Operation, results: &HostResults, idle_state: &str) -> Result<()> {
+    let record = RunRecord::new(operation.run_result(run::all_succeeded(results)), results);
     finish_run(operation, &record, |operation| {
-        let document = json!({ "run": operation.run_id, "seconds": operation.seconds(), "hosts": hosts_json(operation, results) });
-        Ok(RunReport { document: Some(document), text: vec![hosts_table(operation, results)], verdict: verdict(results, operation, idle) })
+        let document = json!({ "run": operation.run_id, "seconds": operation.elapsed_seconds(), "hosts": hosts_json(operation, results) });
+        Ok(RunReport {
+            document: Some(document),
+            text: vec![hosts_table(operation, results)],
+            verdict: evaluate_results(results, operation, idle_state),
+        })
     })
 }
 
 /// Returns the result of each host as JSON, with secrets masked.
-pub fn hosts_json(operation: &Operation, results: &Results) -> Vec<Value> {
-    report::plan::hosts(&rows(operation.cluster, results), &operation.masker)
+pub fn hosts_json(operation: &Operation, results: &HostResults) -> Vec<Value> {
+    report::plan::host_results_json(&host_result_rows(operation.cluster, results), &operation.masker)
 }
 
 /// Renders the result of each host as a table, with secrets masked.
-pub fn hosts_table(operation: &Operation, results: &Results) -> String {
-    report::plan::summary(&rows(operation.cluster, results), operation.context.color, &operation.masker)
+pub fn hosts_table(operation: &Operation, results: &HostResults) -> String {
+    report::plan::render_run_summary(&host_result_rows(operation.cluster, results), operation.context.color, &operation.masker)
 }
 
-/// Name, roles and result of each host, in the inventory's order.
-fn rows(cluster: &Cluster, results: &Results) -> Vec<(String, String, HostResult)> {
-    let row = |n: &Node| results.get(&n.name).map(|r| (n.name.clone(), Role::words(&n.roles), r.clone()));
+/// Returns the name, the roles and the result of each host, in inventory order.
+fn host_result_rows(cluster: &Cluster, results: &HostResults) -> Vec<(String, String, HostResult)> {
+    let row = |n: &Node| results.get(&n.name).map(|r| (n.name.clone(), NodeRole::format_list(&n.roles), r.clone()));
     cluster.nodes.iter().filter_map(row).collect()
 }
 
-fn verdict(results: &Results, operation: &Operation, idle: &str) -> Result<Vec<String>> {
+fn evaluate_results(results: &HostResults, operation: &Operation, idle_state: &str) -> Result<Vec<String>> {
     let stopped: Vec<(&str, StopKind)> = results.iter().filter_map(|(node, r)| Some((node.as_str(), r.stopped.as_ref()?.kind))).collect();
-    if operation.interrupt.requested() {
-        return Err(interrupted());
+    if operation.interrupt.is_requested() {
+        return Err(interrupted_error());
     }
-    let seconds = operation.seconds();
+    let seconds = operation.elapsed_seconds();
     if stopped.is_empty() {
         let done: usize = results.values().map(|r| r.done.len()).sum();
         return Ok(vec![match done {
-            0 => format!("nothing to do: all {} hosts are {idle} ({seconds} s)", results.len()),
+            0 => format!("nothing to do: all {} hosts are {idle_state} ({seconds} s)", results.len()),
             n => {
                 let busy = results.values().filter(|r| !r.done.is_empty()).count();
-                format!("done: {} on {} in {seconds} s", count(n, "action"), count(busy, "host"))
+                format!("done: {} on {} in {seconds} s", format_count(n, "action"), format_count(busy, "host"))
             }
         }]);
     }
     let refused = stopped.iter().all(|(_, kind)| *kind == StopKind::Refused) && results.values().all(|r| r.done.is_empty());
-    let kind = if refused { Kind::Refused } else { Kind::Incomplete };
+    let kind = if refused { ErrorKind::Refused } else { ErrorKind::Incomplete };
     let all: Vec<&str> = stopped.iter().map(|(node, _)| *node).collect();
-    let message = format!("not finished on {}\n{}", all.join(", "), run::stopped(results).join("\n"));
-    let advice = operation.monitor.advice(stopped.iter().filter(|(_, kind)| *kind == StopKind::Unknown).map(|(node, _)| *node));
-    let error = advice.into_iter().fold(Error::new(kind, operation.masker.mask(message.trim_end())), Error::hint);
-    Err(error.hint(AGAIN))
+    let message = format!("not finished on {}\n{}", all.join(", "), run::format_stop_reasons(results).join("\n"));
+    let hints = operation.monitor.hints_for(stopped.iter().filter(|(_, kind)| *kind == StopKind::Unknown).map(|(node, _)| *node));
+    let error = hints.into_iter().fold(Error::new(kind, operation.masker.mask(message.trim_end())), Error::hint);
+    Err(error.hint(RERUN_HINT))
 }
 
-pub fn interrupted() -> Error {
-    Error::new(Kind::Interrupted, "stopped by the operator").hint("run the same command again: it continues where it stopped")
+/// Returns the error for a run that the operator interrupted and that can be resumed.
+pub fn interrupted_error() -> Error {
+    Error::new(ErrorKind::Interrupted, "stopped by the operator").hint("run the same command again: it continues where it stopped")
 }
 
-pub fn unfinished(operation: &Operation, why: &str) -> Error {
-    if operation.interrupt.requested() {
-        return interrupted();
+/// Returns the error for a run that stopped early: "interrupted" if the operator stopped it, and otherwise "incomplete" with the masked
+/// `reason`.
+pub fn unfinished_error(operation: &Operation, reason: &str) -> Error {
+    if operation.interrupt.is_requested() {
+        return interrupted_error();
     }
-    Error::new(Kind::Incomplete, operation.masker.mask(&format!("not finished\n{why}")))
+    Error::new(ErrorKind::Incomplete, operation.masker.mask(&format!("not finished\n{reason}")))
         .hint("fix what is shown above, then run the same command again: it continues where it stopped")
 }
 
@@ -118,20 +125,20 @@ mod tests {
     use super::*;
     use crate::fact::journal::RunResult;
     use crate::remote::fake::FakeConnector;
-    use crate::workflow::testing::operation;
+    use crate::workflow::testing::fake_operation;
 
     #[test]
     fn a_run_is_recorded_before_it_is_verified() {
         let dir = tempfile::tempdir().unwrap();
-        let mut operation = operation(&FakeConnector::new());
+        let mut operation = fake_operation(&FakeConnector::new());
         operation.use_journal(dir.path().join("history.jsonl"));
-        operation.begin().unwrap();
-        let finished = finish_run(&mut operation, &RunRecord::new(RunResult::RolledBack, &Results::new()), |_| {
-            let (runs, _) = crate::engine::history::read(&dir.path().join("history.jsonl")).unwrap();
+        operation.journal_start().unwrap();
+        let finished = finish_run(&mut operation, &RunRecord::new(RunResult::RolledBack, &HostResults::new()), |_| {
+            let (runs, _) = crate::engine::history::read_runs(&dir.path().join("history.jsonl")).unwrap();
             assert_eq!(runs[0].end.as_ref().unwrap().result, "rolled back");
-            Err(Error::new(Kind::Unknown, "no master answers"))
+            Err(Error::new(ErrorKind::Unknown, "no master answers"))
         });
-        assert_eq!(finished.unwrap_err().kind, Kind::Unknown);
+        assert_eq!(finished.unwrap_err().kind, ErrorKind::Unknown);
     }
 
     #[test]
@@ -139,9 +146,11 @@ mod tests {
         let finish = |verdict| {
             let report = RunReport { document: None, text: Vec::new(), verdict };
             let finished =
-                finish_run(&mut operation(&FakeConnector::new()), &RunRecord::new(RunResult::Done, &Results::new()), |_| Ok(report));
+                finish_run(&mut fake_operation(&FakeConnector::new()), &RunRecord::new(RunResult::Done, &HostResults::new()), |_| {
+                    Ok(report)
+                });
             finished.map_err(|error| error.exit_code())
         };
-        assert_eq!((finish(Ok(Vec::new())), finish(Err(interrupted()))), (Ok(()), Err(130)));
+        assert_eq!((finish(Ok(Vec::new())), finish(Err(interrupted_error()))), (Ok(()), Err(130)));
     }
 }

@@ -1,292 +1,347 @@
-//! The planned switchover: from where to where, gates, question, and what came of it. The move itself is in `moved.rs`.
+//! The planned switchover: its direction, preflight checks, confirmation and result. The entry point is [`perform_switchover`]; the move
+//! itself is [`execute_switchover`].
 
-mod moved;
-mod probe;
-pub mod receipt;
-pub mod verdict;
+mod execute;
+mod gap_probe;
+pub mod timings;
+pub mod verify;
 
 use std::thread;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::cli::Change;
-use crate::context::Context;
-use crate::engine::act::act;
-use crate::engine::error::ActError;
-use crate::engine::event::{Event, EventKind};
-use crate::error::{Error, Kind, Result};
-use crate::fact::ha_report::Tried;
+use crate::cli::ChangeOptions;
+use crate::context::CommandContext;
+use crate::engine::act::execute_action;
+use crate::engine::error::ActionError;
+use crate::engine::event::{EngineEvent, EngineEventKind};
+use crate::error::{Error, ErrorKind, Result};
+use crate::fact::ha_report::MasterTrialResult;
 use crate::fact::journal::RunResult;
-use crate::health::gate::{self, Answer, Check, CheckName, Gate, GateContext};
-use crate::inventory::layout::takeover::HA_SCRIPT;
-use crate::inventory::model::{Cluster, Node, Role};
-use crate::playbook::plan::{self, Plan, Scope};
+use crate::health::preflight::{self, CheckContext, CheckName, CheckResult, PostChangeCheck, PreflightCheck};
+use crate::inventory::layout::high_availability::HA_SCRIPT;
+use crate::inventory::model::{Cluster, Node, NodeRole};
+use crate::playbook::plan::{self, ClusterPlan, PlanScope};
 use crate::playbook::{self, Playbook};
-use crate::remote::{Exit, Output, Request as Command};
+use crate::remote::{CommandExit, CommandOutput, CommandRequest};
 use crate::report;
 use crate::step::{self, ClusterState, RunOptions};
-use crate::workflow::change::{acceptable, preview, refuse_closed, show_gates};
-use crate::workflow::nodes::master;
-use crate::workflow::observe::{ClusterSnapshot, first_look, look};
+use crate::workflow::change::{ensure_preflight_passed, parse_accepted_checks, print_preflight_results, print_preview};
+use crate::workflow::nodes::require_master;
+use crate::workflow::observe::{ClusterSnapshot, lock_and_take_snapshot, take_snapshot};
 use crate::workflow::operation::{Operation, RunRecord};
 use crate::workflow::outcome::{RunReport, finish_run};
-pub use moved::{Moved, StopOnDrop, measured, perform_switchover};
-use verdict::{BACK_WITHIN, End, until_passed};
+pub use execute::{StopOnDrop, SwitchoverOutcome, perform_switchover, with_gap_measurement};
+use verify::{RECONNECT_TIMEOUT, SwitchoverStatus, wait_for_checks};
 
-/// Pre-checks that may fail when the operator says so: a node that is dead for good must not hold the service on a master that fails, nor
-/// one whose system offers no newer MooseFS.
-pub const MAY_FAIL: &[CheckName] =
+/// Preflight checks that the operator may skip with `--accept`. Neither a permanently dead node, nor one whose system offers no newer
+/// MooseFS, may pin the service to a failing master.
+pub const ACCEPTABLE_CHECKS: &[CheckName] =
     &[CheckName::ChunkserversConnected, CheckName::MetaloggersCurrent, CheckName::ConfigurationTried, SAME_VERSIONS];
-/// The other way round nobody can accept it: an older master does not start with the metadata of a newer one.
+/// The check that both masters have the same MooseFS version. It cannot be accepted for a move to an older master, which would not start
+/// with a newer one's metadata.
 pub const SAME_VERSIONS: CheckName = CheckName::SameVersions;
 
-/// From which node to which the service moves.
+/// The master from which the service moves, and the master to which it moves.
 #[derive(Clone, Copy)]
-pub struct Direction<'a> {
+pub struct SwitchoverDirection<'a> {
     pub cluster: &'a Cluster,
     pub from: &'a Node,
     pub to: &'a Node,
 }
 
-impl<'a> Direction<'a> {
-    /// From the master that serves to the other one.
-    pub fn away(cluster: &'a Cluster, state: &ClusterState) -> Self {
+impl<'a> SwitchoverDirection<'a> {
+    /// Returns the direction from the active master to its peer.
+    pub fn from_active(cluster: &'a Cluster, state: &ClusterState) -> Self {
         let from = step::active_master(cluster, state);
         Self { cluster, from, to: cluster.peer(from) }
     }
 
-    pub fn back(self) -> Self {
+    pub fn reversed(self) -> Self {
         Self { from: self.to, to: self.from, ..self }
     }
 
-    /// What gates are asked about.
-    pub fn gate_context(self, seen: &'a ClusterSnapshot) -> GateContext<'a> {
-        GateContext { cluster: self.cluster, report: &seen.report, state: &seen.state, from: self.from, to: self.to }
+    /// Returns the input of preflight and verification checks for this direction and snapshot.
+    pub fn check_context(self, snapshot: &'a ClusterSnapshot) -> CheckContext<'a> {
+        CheckContext { cluster: self.cluster, report: &snapshot.report, state: &snapshot.state, from: self.from, to: self.to }
     }
 
-    /// Asks the named pre-checks.
-    pub fn ask(self, gates: &[Gate], seen: &ClusterSnapshot) -> Vec<Answer> {
-        gate::ask(gates, &self.gate_context(seen))
+    /// Evaluates the given preflight checks against a snapshot.
+    pub fn run_preflight_checks(self, checks: &[PreflightCheck], snapshot: &ClusterSnapshot) -> Vec<CheckResult> {
+        preflight::run_preflight_checks(checks, &self.check_context(snapshot))
     }
 
-    /// Asks the named checks: how it was before, and is now.
-    pub fn verify(self, checks: &[Check], before: &ClusterSnapshot, now: &ClusterSnapshot) -> Vec<Answer> {
-        gate::verify(checks, &self.gate_context(before), &self.gate_context(now))
+    /// Evaluates the given verification checks, which compare the snapshots from before and after the move.
+    pub fn run_verification_checks(self, checks: &[PostChangeCheck], before: &ClusterSnapshot, now: &ClusterSnapshot) -> Vec<CheckResult> {
+        preflight::run_post_change_checks(checks, &self.check_context(before), &self.check_context(now))
     }
 }
 
+/// The options of a switchover.
 #[derive(Default)]
-pub struct Request {
-    /// The command's name.
-    pub what: &'static str,
-    /// The node to move to; the other one when not named.
+pub struct SwitchoverRequest {
+    /// The command's name, which is shown to operators who find the lock taken.
+    pub command_name: &'static str,
+    /// The master to move to, or `None` for the current standby.
     pub to: Option<String>,
-    /// Wait for a resync that is under way.
-    pub wait: bool,
-    /// Gates that are not asked: what they look at is what this switchover is a part of.
-    pub besides: &'static [Gate],
-    /// Gates that may fail.
+    /// Whether to wait for a running resync instead of refusing.
+    pub wait_for_resync: bool,
+    /// Preflight checks that are not evaluated, because they examine the very change of which this switchover is a part.
+    pub skipped_checks: &'static [PreflightCheck],
+    /// The values of `--accept`: preflight checks that may fail.
     pub accept: Vec<String>,
-    /// It is a part of another command, whose result is the only document in JSON.
-    pub part: bool,
-    /// Only tell, or do not ask.
-    pub change: Change,
+    /// Whether the switchover is a part of another command, whose result must be the only JSON document.
+    pub is_nested: bool,
+    /// The `--dry-run` and `--yes` options.
+    pub change: ChangeOptions,
 }
 
-/// The switchover in the middle of another command, which has asked already. It takes the operator lock for itself.
-pub fn part_of(context: &Context, what: &'static str, to: &Node, besides: &'static [Gate]) -> Result<()> {
-    let (to, change) = (Some(to.name.clone()), Change { dry_run: false, yes: true });
-    switchover(context, &Request { what, to, wait: true, besides, accept: Vec::new(), part: true, change })
+/// Performs a switchover to `to` as a part of another command, which has already obtained confirmation. It takes the operator lock itself,
+/// and waits for a running resync.
+pub fn perform_nested_switchover(
+    context: &CommandContext,
+    command_name: &'static str,
+    to: &Node,
+    skipped_checks: &'static [PreflightCheck],
+) -> Result<()> {
+    let (to, change) = (Some(to.name.clone()), ChangeOptions { dry_run: false, yes: true });
+    run_switchover(
+        context,
+        &SwitchoverRequest { command_name, to, wait_for_resync: true, skipped_checks, accept: Vec::new(), is_nested: true, change },
+    )
 }
 
-pub fn switchover(context: &Context, request: &Request) -> Result<()> {
-    let accepted = acceptable(&request.accept, MAY_FAIL)?;
-    let cluster = context.cluster()?;
-    let mut playbook = playbook::embedded("failover")?;
-    playbook.gates.retain(|gate| !request.besides.contains(gate));
+/// Performs a planned switchover: takes the operator lock, runs the preflight checks, prompts, moves the service, and prints and journals
+/// the result.
+///
+/// A dry run only prints the checks, the plan and the expected pause. If the target is already Primary, nothing is moved, and an unfinished
+/// earlier switchover is completed.
+pub fn run_switchover(context: &CommandContext, request: &SwitchoverRequest) -> Result<()> {
+    let accepted = parse_accepted_checks(&request.accept, ACCEPTABLE_CHECKS)?;
+    let cluster = context.load_cluster()?;
+    let mut playbook = playbook::load_embedded_playbook("failover")?;
+    playbook.gates.retain(|gate| !request.skipped_checks.contains(gate));
     let mut operation = Operation::new(context, &cluster)?;
-    request.to.as_deref().map_or(Ok(()), |name| master(&cluster, "--to", name).map(drop))?;
-    let mut seen = first_look(&mut operation, request.what, request.change.dry_run)?;
-    let way = way(&cluster, request, &seen.state);
+    request.to.as_deref().map_or(Ok(()), |name| require_master(&cluster, "--to", name).map(drop))?;
+    let mut snapshot = lock_and_take_snapshot(&mut operation, request.command_name, request.change.dry_run)?;
+    let direction = choose_direction(&cluster, request, &snapshot.state);
     if !request.change.dry_run {
-        seen = until_it_rests(&mut operation, way, seen);
-        try_configuration(&mut operation, way, &mut seen);
+        snapshot = wait_for_running_switchover(&mut operation, direction, snapshot);
+        refresh_configuration_trial(&mut operation, direction, &mut snapshot);
     }
-    if step::is_primary(&cluster, &seen.state, &way.to.name) {
-        return already(&mut operation, request, way, &seen);
+    if step::is_primary(&cluster, &snapshot.state, &direction.to.name) {
+        return finish_when_already_active(&mut operation, request, direction, &snapshot);
     }
-    let accept: Vec<CheckName> = accepted.into_iter().filter(|name| may_fail(*name, way, &seen)).collect();
-    let mut gates = asked(&playbook, request, way, &seen);
-    if request.wait && only_resync(&gates, &accept) {
-        wait_for_sync(&mut operation, way)?;
-        seen = look(&mut operation);
-        gates = asked(&playbook, request, way, &seen);
+    let acceptable: Vec<CheckName> = accepted.into_iter().filter(|name| can_accept_failure(*name, direction, &snapshot)).collect();
+    let mut preflight = evaluate_preflight(&playbook, request, direction, &snapshot);
+    if request.wait_for_resync && is_blocked_only_by_resync(&preflight, &acceptable) {
+        wait_for_resync(&mut operation, direction)?;
+        snapshot = take_snapshot(&mut operation);
+        preflight = evaluate_preflight(&playbook, request, direction, &snapshot);
     }
-    let forecast = receipt::forecast(&operation.receipts(), seen.report.master_report());
+    let forecast = timings::describe_expected_pause(&operation.past_switchover_timings(), snapshot.report.master_report());
     if request.change.dry_run {
-        let document =
-            |plan: Value| json!({ "from": way.from.name, "to": way.to.name, "gates": gates, "forecast": forecast, "plan": plan });
-        preview(&operation, &gates, &plan(&playbook, way, &seen)?, false, document);
-        if !context.json() {
-            report::data(&forecast);
+        let document = |plan: Value| json!({ "from": direction.from.name, "to": direction.to.name, "gates": preflight, "forecast": forecast, "plan": plan });
+        print_preview(&operation, &preflight, &plan_switchover(&playbook, direction, &snapshot)?, false, document);
+        if !context.is_json() {
+            report::print_data(&forecast);
         }
-        return refuse_closed(&operation, &gates, &accept);
+        return ensure_preflight_passed(&operation, &preflight, &acceptable);
     }
-    show_gates(&operation, &gates);
-    refuse_closed(&operation, &gates, &accept)?;
-    let question = format!("{} takes over from {}: {forecast}", way.to.name, way.from.name);
-    operation.confirm(request.change.yes, &question)?;
-    operation.begin()?;
-    operation.fleet.leave_unknown(&seen.state, |node| !node.is(Role::Master));
-    let moved = perform_switchover(&mut operation, &playbook, way, &seen)?;
-    let record = RunRecord { receipt: moved.receipt.as_ref(), ..RunRecord::new(moved.end.into(), &moved.results) };
-    finish_run(&mut operation, &record, |operation| Ok(switchover_report(operation, request, way, &moved)))
+    print_preflight_results(&operation, &preflight);
+    ensure_preflight_passed(&operation, &preflight, &acceptable)?;
+    let prompt = format!("{} takes over from {}: {forecast}", direction.to.name, direction.from.name);
+    operation.confirm(request.change.yes, &prompt)?;
+    operation.journal_start()?;
+    operation.fleet.abandon_unreachable(&snapshot.state, |node| !node.has_role(NodeRole::Master));
+    let outcome = perform_switchover(&mut operation, &playbook, direction, &snapshot)?;
+    let record = RunRecord { receipt: outcome.timings.as_ref(), ..RunRecord::new(outcome.status.into(), &outcome.results) };
+    finish_run(&mut operation, &record, |operation| Ok(switchover_report(operation, request, direction, &outcome)))
 }
 
-/// Whether a pre-check that is not passed may be accepted.
-fn may_fail(name: CheckName, way: Direction, seen: &ClusterSnapshot) -> bool {
-    MAY_FAIL.contains(&name) && (name != SAME_VERSIONS || gate::can_take_over(&way.gate_context(seen)))
+/// Returns whether the operator may skip the failed preflight check `name`. A version mismatch is acceptable only if the target can take
+/// over.
+fn can_accept_failure(name: CheckName, direction: SwitchoverDirection, snapshot: &ClusterSnapshot) -> bool {
+    ACCEPTABLE_CHECKS.contains(&name) && (name != SAME_VERSIONS || preflight::target_can_take_over(&direction.check_context(snapshot)))
 }
 
-/// The pre-checks; the advice of one that may fail names the way past it.
-fn asked(playbook: &Playbook, request: &Request, way: Direction, seen: &ClusterSnapshot) -> Vec<Answer> {
-    let mut gates = way.ask(&playbook.gates, seen);
-    for gate in gates.iter_mut().filter(|g| !g.passed && !request.part && may_fail(g.name, way, seen)) {
-        gate.fix += &format!("; if that cannot be done now, add `--accept {}`", gate.name);
+/// Evaluates the playbook's preflight checks. Unless the switchover is nested, the remedy of each acceptable failure also mentions
+/// `--accept`.
+fn evaluate_preflight(
+    playbook: &Playbook,
+    request: &SwitchoverRequest,
+    direction: SwitchoverDirection,
+    snapshot: &ClusterSnapshot,
+) -> Vec<CheckResult> {
+    let mut preflight = direction.run_preflight_checks(&playbook.gates, snapshot);
+    for result in preflight.iter_mut().filter(|g| !g.passed && !request.is_nested && can_accept_failure(g.name, direction, snapshot)) {
+        result.fix += &format!("; if that cannot be done now, add `--accept {}`", result.name);
     }
-    gates
+    preflight
 }
 
-/// From where to where: a switchover that was not seen to its end goes on towards its own target.
-fn way<'a>(cluster: &'a Cluster, request: &Request, state: &ClusterState) -> Direction<'a> {
-    let masters: Vec<&Node> = cluster.with_role(Role::Master).collect();
-    let left = |n: &&Node| step::facts_of(state, &n.name).and_then(|f| f.takeover.switchover.clone());
-    let begun = masters.iter().find_map(left).filter(|name| masters.iter().any(|n| n.name == *name));
-    if let (Some(begun), None) = (&begun, &request.to) {
-        report::say(&format!("an earlier switchover to {begun} was not finished: continuing it"));
+/// Determines the direction of the switchover. The target is the requested node, or else that of an unfinished earlier switchover, or else
+/// the standby.
+fn choose_direction<'a>(cluster: &'a Cluster, request: &SwitchoverRequest, state: &ClusterState) -> SwitchoverDirection<'a> {
+    let masters: Vec<&Node> = cluster.nodes_with_role(NodeRole::Master).collect();
+    let recorded_target = |n: &&Node| step::facts_of(state, &n.name).and_then(|f| f.ha_agent.switchover_target.clone());
+    let unfinished_target = masters.iter().find_map(recorded_target).filter(|name| masters.iter().any(|n| n.name == *name));
+    if let (Some(unfinished_target), None) = (&unfinished_target, &request.to) {
+        report::print_message(&format!("an earlier switchover to {unfinished_target} was not finished: continuing it"));
     }
-    let way = Direction::away(cluster, state);
-    let stays = request.to.clone().or(begun).is_some_and(|to| to == way.from.name);
-    if stays { way.back() } else { way }
+    let direction = SwitchoverDirection::from_active(cluster, state);
+    let targets_active = request.to.clone().or(unfinished_target).is_some_and(|to| to == direction.from.name);
+    if targets_active { direction.reversed() } else { direction }
 }
 
-/// Has the next master's mfsmaster try its configuration now: names and accounts may come from a server, whose changes no node notices.
-fn try_configuration(operation: &mut Operation, way: Direction, seen: &mut ClusterSnapshot) {
-    let Some(Ok(facts)) = seen.state.get_mut(&way.to.name) else { return };
-    // An earlier script cannot.
-    if facts.takeover.tried.is_none() {
+/// Makes the target's mfsmaster test its configuration now, and stores the result in `snapshot`. Host names and accounts may come from a
+/// server, whose changes no node notices.
+fn refresh_configuration_trial(operation: &mut Operation, direction: SwitchoverDirection, snapshot: &mut ClusterSnapshot) {
+    let Some(Ok(facts)) = snapshot.state.get_mut(&direction.to.name) else { return };
+    // An older script does not support the trial.
+    if facts.ha_agent.trial.is_none() {
         return;
     }
-    let trial = Command::new([HA_SCRIPT, "trial"]).within(Duration::from_secs(300));
-    if let Ok(Output { exit: Exit::Code(status), stdout, .. }) =
-        operation.fleet.on(&way.to.name, |transport| transport.run(&trial).map_err(|error| error.to_string()))
+    let trial = CommandRequest::new([HA_SCRIPT, "trial"]).with_timeout(Duration::from_secs(300));
+    if let Ok(CommandOutput { exit: CommandExit::Code(status), stdout, .. }) =
+        operation.fleet.with_connection(&direction.to.name, |transport| transport.run(&trial).map_err(|error| error.to_string()))
     {
-        facts.takeover.tried = Tried::of_command(status, &String::from_utf8_lossy(&stdout)).or(facts.takeover.tried.take());
+        facts.ha_agent.trial =
+            MasterTrialResult::from_command_output(status, &String::from_utf8_lossy(&stdout)).or(facts.ha_agent.trial.take());
     }
 }
 
-/// A switchover that was begun goes on by itself: while it is between the two nodes nothing can be judged.
-fn until_it_rests(operation: &mut Operation, way: Direction, mut seen: ClusterSnapshot) -> ClusterSnapshot {
-    let end = Instant::now() + way.cluster.ha.stop_wait + way.cluster.ha.promote_wait + BACK_WITHIN;
-    let serves = [Gate::OneActive, Gate::MasterAnswers];
-    let mut told = false;
-    while begun(&seen, way.from) || begun(&seen, way.to) {
-        let rests = step::is_primary(way.cluster, &seen.state, &way.to.name) || way.ask(&serves, &seen).iter().all(|g| g.passed);
-        if rests || operation.interrupt.requested() || Instant::now() > end {
+/// Waits until a switchover that was started earlier has settled on one master, or until a timeout, and returns the latest snapshot.
+///
+/// The nodes continue such a switchover by themselves, and nothing can be evaluated while the service is between them.
+fn wait_for_running_switchover(
+    operation: &mut Operation,
+    direction: SwitchoverDirection,
+    mut snapshot: ClusterSnapshot,
+) -> ClusterSnapshot {
+    let deadline = Instant::now() + direction.cluster.ha.stop_wait + direction.cluster.ha.promote_wait + RECONNECT_TIMEOUT;
+    let serving_checks = [PreflightCheck::OneActive, PreflightCheck::MasterAnswers];
+    let mut announced = false;
+    while has_unfinished_switchover(&snapshot, direction.from) || has_unfinished_switchover(&snapshot, direction.to) {
+        let is_settled = step::is_primary(direction.cluster, &snapshot.state, &direction.to.name)
+            || direction.run_preflight_checks(&serving_checks, &snapshot).iter().all(|g| g.passed);
+        if is_settled || operation.interrupt.is_requested() || Instant::now() > deadline {
             break;
         }
-        if !told {
-            operation.monitor.note(&format!("{} is taking over: waiting until it has finished", way.to.name));
-            told = true;
+        if !announced {
+            operation.monitor.print_note(&format!("{} is taking over: waiting until it has finished", direction.to.name));
+            announced = true;
         }
         thread::sleep(Duration::from_secs(1));
-        seen = look(operation);
+        snapshot = take_snapshot(operation);
     }
-    seen
+    snapshot
 }
 
-/// Whether a switchover from this node was begun and its end not seen.
-fn begun(seen: &ClusterSnapshot, node: &Node) -> bool {
-    step::facts_of(&seen.state, &node.name).is_some_and(|f| f.takeover.switchover.is_some())
+/// Returns whether `node` has the record of a switchover that was started and not yet marked as finished.
+fn has_unfinished_switchover(snapshot: &ClusterSnapshot, node: &Node) -> bool {
+    step::facts_of(&snapshot.state, &node.name).is_some_and(|f| f.ha_agent.switchover_target.is_some())
 }
 
-/// The target is Primary: nothing is to be moved, but an earlier switchover may want to be seen to its end.
-fn already(operation: &mut Operation, request: &Request, way: Direction, seen: &ClusterSnapshot) -> Result<()> {
-    let checks =
-        [Check::OneMasterAnswers, Check::TargetIsActive, Check::OldMasterInactive, Check::ChunkserversBack, Check::ReplicationInSyncAgain];
-    let mut answers = way.verify(&checks, seen, seen);
-    let unfinished = begun(seen, way.from) || begun(seen, way.to);
+/// Handles a target that is already Primary: verifies the cluster, completes an unfinished earlier switchover, and prints the result. Fails
+/// if a check does not pass.
+fn finish_when_already_active(
+    operation: &mut Operation,
+    request: &SwitchoverRequest,
+    direction: SwitchoverDirection,
+    snapshot: &ClusterSnapshot,
+) -> Result<()> {
+    let checks = [
+        PostChangeCheck::OneMasterAnswers,
+        PostChangeCheck::TargetIsActive,
+        PostChangeCheck::OldMasterInactive,
+        PostChangeCheck::ChunkserversBack,
+        PostChangeCheck::ReplicationInSyncAgain,
+    ];
+    let mut results = direction.run_verification_checks(&checks, snapshot, snapshot);
+    let unfinished = has_unfinished_switchover(snapshot, direction.from) || has_unfinished_switchover(snapshot, direction.to);
     if unfinished && !request.change.dry_run {
-        if answers.iter().any(|a| !a.passed) {
-            answers = until_passed(operation, way, seen, &checks, BACK_WITHIN);
+        if results.iter().any(|a| !a.passed) {
+            results = wait_for_checks(operation, direction, snapshot, &checks, RECONNECT_TIMEOUT);
         }
         operation.changed = true;
-        for node in [way.from, way.to].into_iter().filter(|n| begun(seen, n)) {
-            moved::mark_finished(operation, node);
+        for node in [direction.from, direction.to].into_iter().filter(|n| has_unfinished_switchover(snapshot, n)) {
+            execute::mark_switchover_finished(operation, node);
         }
     }
-    let (context, passed) = (operation.context, answers.iter().all(|a| a.passed));
+    let (context, passed) = (operation.context, results.iter().all(|a| a.passed));
     let result = match (passed, unfinished) {
         (false, _) => RunResult::Incomplete,
         (true, true) => RunResult::Done,
         (true, false) => RunResult::NothingToDo,
     };
-    if context.json() && !request.part {
-        report::json(&json!({ "result": result, "active": way.to.name, "checks": answers }));
-    } else if !context.json() && !passed {
-        report::data(&report::gate::answers("Checks", &answers, context.color));
+    if context.is_json() && !request.is_nested {
+        report::print_json(&json!({ "result": result, "active": direction.to.name, "checks": results }));
+    } else if !context.is_json() && !passed {
+        report::print_data(&report::preflight::render_check_results("Checks", &results, context.color));
     }
     if !passed {
-        let message = format!("{} is active already, but there are problems{}", way.to.name, report::gate::failed(&answers));
-        return Err(Error::new(Kind::Incomplete, message).hint("`mfsctl status` shows what to do"));
+        let message =
+            format!("{} is active already, but there are problems{}", direction.to.name, report::preflight::format_failed_checks(&results));
+        return Err(Error::new(ErrorKind::Incomplete, message).hint("`mfsctl status` shows what to do"));
     }
-    report::say(&match unfinished {
-        true => format!("done: {} is active; the earlier switchover is finished", way.to.name),
-        false => format!("nothing to do: {} is active", way.to.name),
+    report::print_message(&match unfinished {
+        true => format!("done: {} is active; the earlier switchover is finished", direction.to.name),
+        false => format!("nothing to do: {} is active", direction.to.name),
     });
     Ok(())
 }
 
-fn only_resync(gates: &[Answer], accept: &[CheckName]) -> bool {
-    let waits = [CheckName::ReplicationInSync, CheckName::StandbyReady];
-    let may_fail = |g: &Answer| waits.contains(&g.name) || accept.contains(&g.name);
-    gates.iter().any(|g| !g.passed && g.name == waits[0]) && gates.iter().all(|g| g.passed || may_fail(g))
+/// Returns whether replication is not in sync, and every other failed check is either the standby's readiness or accepted, so that waiting
+/// may be enough.
+fn is_blocked_only_by_resync(preflight: &[CheckResult], accepted: &[CheckName]) -> bool {
+    let resync_checks = [CheckName::ReplicationInSync, CheckName::StandbyReady];
+    let may_fail = |g: &CheckResult| resync_checks.contains(&g.name) || accepted.contains(&g.name);
+    preflight.iter().any(|g| !g.passed && g.name == resync_checks[0]) && preflight.iter().all(|g| g.passed || may_fail(g))
 }
 
-fn wait_for_sync(operation: &mut Operation, way: Direction) -> Result<()> {
-    let action = step::storage::drbd::wait_in_sync(way.cluster, "synchronise");
+/// Waits on the active master until DRBD is in sync, and shows the progress.
+fn wait_for_resync(operation: &mut Operation, direction: SwitchoverDirection) -> Result<()> {
+    let action = step::storage::drbd::wait_until_in_sync(direction.cluster, "synchronise");
     let (monitor, interrupt) = (&operation.monitor, &operation.interrupt);
-    let node = &way.from.name;
-    let progress =
-        |progress| monitor.show(&Event { node: node.clone(), what: EventKind::Progress { title: action.title.clone(), progress } });
-    let waited = operation.fleet.one(node, |slot| {
-        let transport = slot.open().ok_or_else(|| Error::failed(format!("{node}: no connection")))?;
-        act(&action, transport, interrupt, &progress).map(drop).map_err(|error| match error {
-            ActError::Interrupted => Error::interrupted_before_change(),
-            error => Error::new(Kind::Refused, format!("{node}: {}: {error}", action.title)).nothing_changed(),
+    let node = &direction.from.name;
+    let progress = |progress| {
+        monitor.show_event(&EngineEvent { node: node.clone(), kind: EngineEventKind::Progress { title: action.title.clone(), progress } })
+    };
+    let waited = operation.fleet.with_slot(node, |slot| {
+        let transport = slot.transport().ok_or_else(|| Error::failed(format!("{node}: no connection")))?;
+        execute_action(&action, transport, interrupt, &progress).map(drop).map_err(|error| match error {
+            ActionError::Interrupted => Error::interrupted_before_change(),
+            error => Error::new(ErrorKind::Refused, format!("{node}: {}: {error}", action.title)).nothing_changed(),
         })
     });
     waited.unwrap_or(Ok(()))
 }
 
-fn plan(playbook: &Playbook, way: Direction, seen: &ClusterSnapshot) -> Result<Plan> {
-    let scope = Scope::of([way.from.name.clone(), way.to.name.clone()], &[]);
-    plan::plan(playbook, way.cluster, &seen.state, &scope, &RunOptions::default())
+/// Plans the playbook for the two masters.
+fn plan_switchover(playbook: &Playbook, direction: SwitchoverDirection, snapshot: &ClusterSnapshot) -> Result<ClusterPlan> {
+    let scope = PlanScope::for_hosts([direction.from.name.clone(), direction.to.name.clone()], &[]);
+    plan::build_plan(playbook, direction.cluster, &snapshot.state, &scope, &RunOptions::default())
 }
 
 /// Builds the report of a switchover: its checks and timings.
-fn switchover_report(operation: &Operation, request: &Request, way: Direction, moved: &Moved) -> RunReport {
-    let (color, Moved { end, checks, receipt, .. }) = (operation.context.color, moved);
+fn switchover_report(
+    operation: &Operation,
+    request: &SwitchoverRequest,
+    direction: SwitchoverDirection,
+    moved: &SwitchoverOutcome,
+) -> RunReport {
+    let (color, SwitchoverOutcome { status: end, checks, timings: receipt, .. }) = (operation.context.color, moved);
     let document = json!({
-        "run": operation.run_id, "result": RunResult::from(*end), "from": way.from.name, "to": way.to.name, "seconds": operation.seconds(),
+        "run": operation.run_id, "result": RunResult::from(*end), "from": direction.from.name, "to": direction.to.name, "seconds": operation.elapsed_seconds(),
         "checks": checks, "receipt": receipt,
     });
-    let checks = (*end != End::RolledBack).then(|| report::gate::answers("Checks", checks, color));
-    let timings = receipt.as_ref().map(|receipt| report::switchover::receipt(receipt, color));
+    let checks = (*end != SwitchoverStatus::RolledBack).then(|| report::preflight::render_check_results("Checks", checks, color));
+    let timings = receipt.as_ref().map(|receipt| report::switchover::render_switchover_timings(receipt, color));
     RunReport {
-        document: (!request.part).then_some(document),
+        document: (!request.is_nested).then_some(document),
         text: checks.into_iter().chain(timings).collect(),
-        verdict: moved.judged(way).map(|()| Vec::new()),
+        verdict: moved.to_result(direction).map(|()| Vec::new()),
     }
 }

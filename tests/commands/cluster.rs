@@ -1,15 +1,16 @@
-//! A cluster that exists only in memory: its nodes answer a survey, keep the files that are written, and do what the commands of a
-//! switchover, a stop and a growing volume would. Its master speaks MooseFS 3.0.117's protocol, as captured.
+//! A cluster that exists only in memory. Its nodes answer surveys, keep the files that are written, and simulate the commands of a
+//! switchover, a stop and the growth of the volume. Its master replays captured messages of MooseFS 3.0.117. The entry point is
+//! [`fake_cluster`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
-use mfsctl::inventory::layout::takeover::HA_PROGRAM;
-use mfsctl::remote::fake::{Call, FakeConnector, Reply, output};
-use mfsctl::remote::{Exit, Output, RemoteError, Request, shell};
-use mfsctl::step::takeover::ha::program;
+use mfsctl::inventory::layout::high_availability::HA_PROGRAM;
+use mfsctl::remote::fake::{FakeConnector, FakeReply, RecordedCall, fake_output};
+use mfsctl::remote::{CommandExit, CommandOutput, CommandRequest, RemoteError, shell};
+use mfsctl::step::ha_agent::installation::node_program;
 
-/// Its inventory; the addresses are those of the captured answers.
+/// The inventory of the fake cluster. Its addresses are those in the captured responses.
 pub const INVENTORY: &str = "\
 name: fake
 vip: 10.45.0.47
@@ -30,29 +31,29 @@ nodes:
   k1: {address: 10.45.0.7, roles: [client]}
 ";
 
-/// A chunkserver for the end of the inventory that is dead.
-pub const DEAD: &str = "  dead: {address: 10.45.0.9, roles: [chunkserver]}\n";
+/// An inventory line for an unreachable chunkserver, to be appended to [`INVENTORY`].
+pub const DEAD_CHUNKSERVER: &str = "  dead: {address: 10.45.0.9, roles: [chunkserver]}\n";
 
-/// Header of saved metadata: format, version 1, and the id that the captured master tells.
-const HEADER: &str = " 4d 46 53 4d 20 32 2e 30 00 00 00 00 00 00 00 01\n 44 50 91 34 0b 49 52 09\n";
-const BLOCKS: &str = include_str!("../fixtures/block/drbd-up.txt");
-const CAPTURED: &str = include_str!("../fixtures/wire/3.0.117/healthy.json");
+/// The header of saved metadata as a hex dump: the format, version 1, and the id that the captured master reports.
+const METADATA_HEADER: &str = " 4d 46 53 4d 20 32 2e 30 00 00 00 00 00 00 00 01\n 44 50 91 34 0b 49 52 09\n";
+const BLOCK_PROBE_OUTPUT: &str = include_str!("../fixtures/block/drbd-up.txt");
+const CAPTURED_MESSAGES: &str = include_str!("../fixtures/wire/3.0.117/healthy.json");
 
-/// A takeover script of a newer mfsctl.
-const NEWER: &[u8] = b"#!/bin/sh\n# Generation of these scripts: 999\n";
-const LABELS: &[u8] = b"LABELS = A\n";
-/// What its masters answer about their journal: another operator was the last to provision.
+/// The `mfs-ha` script as a newer mfsctl installs it.
+const NEWER_HA_SCRIPT: &[u8] = b"#!/bin/sh\n# Generation of these scripts: 999\n";
+const LABELLED_CONFIG: &[u8] = b"LABELS = A\n";
+/// The journal on the masters, according to which another operator was the last to provision.
 const JOURNAL: &str = r#"
 {"event":"begin","run":"20261120T140311-1a2b","time":"2026-11-20T14:03:11Z","operator":"ben@desk","cluster":"fake","command":"mfsctl tenant add b2","version":"0.1.0"}
 
 "#;
 
-/// What changes while commands run.
-struct State {
-    /// Whether another operator provisioned it with a newer mfsctl.
+/// The state of the fake cluster, which changes while commands run.
+struct FakeClusterState {
+    /// Whether another operator provisioned the cluster with a newer mfsctl.
     newer: bool,
-    /// What DRBD on `m2` says of its disk while `m1` is a new machine.
-    beside_new: Option<String>,
+    /// The DRBD disk state of `m2` while `m1` is a replacement machine. `None` in all other scenarios.
+    survivor_disk_state: Option<String>,
     /// Whether DRBD refuses to connect the masters.
     is_split: bool,
     active: Option<&'static str>,
@@ -60,7 +61,7 @@ struct State {
     unmounted: bool,
     stopped: BTreeSet<(&'static str, String)>,
     files: BTreeMap<(&'static str, String), (String, Vec<u8>)>,
-    /// Logical volumes of each master, the device, the file system.
+    /// The size in bytes of each master's logical volume. The next two fields are the sizes of the DRBD device and of the file system.
     volumes: BTreeMap<&'static str, u64>,
     device: u64,
     filesystem: u64,
@@ -76,26 +77,26 @@ const NODES: [(&str, &str); 7] = [
     ("k1", "10.45.0.7"),
 ];
 
-/// The cluster: healthy, `m1` serves. Or what a situation says:
-/// - `newer`: another operator provisioned it with a newer mfsctl;
-/// - `labelled`: its files need chunkservers with the label A, which somebody gave them by hand;
-/// - `slow`: `m1` steps down so slowly that `m2` takes over only while the switchover is being undone;
+/// Builds the connector of a fake cluster. With an empty `scenario` the cluster is healthy and `m1` serves. The other scenarios are:
+/// - `newer`: another operator provisioned the cluster with a newer mfsctl;
+/// - `labelled`: its files need chunkservers with the label A, which was set by hand;
+/// - `slow`: `m1` demotes so slowly that `m2` takes over only while the switchover is being undone;
 /// - `idle`: neither master serves;
-/// - `overtaken`: an earlier switchover completes between the pre-checks and the first step of this one;
+/// - `overtaken`: an earlier switchover completes between the preflight checks and the first step of this one;
 /// - `unmountable FREE`: a split brain in which mounting `m2`'s volume times out; an image needs 2048 KiB, and FREE KiB are free;
-/// - `replaced DISK HOLDER`: `m1` is a new machine, and `m2` does not serve; its disk is DISK for DRBD, and the witnesses name HOLDER.
-pub fn like(situation: &str) -> FakeConnector {
-    let words: Vec<&str> = situation.split(' ').collect();
+/// - `replaced DISK HOLDER`: `m1` is a new machine and `m2` does not serve; its DRBD disk state is DISK, and the witnesses name HOLDER.
+pub fn fake_cluster(scenario: &str) -> FakeConnector {
+    let words: Vec<&str> = scenario.split(' ').collect();
     let (newer, labelled) = (words[0] == "newer", words[0] == "labelled");
-    let beside_new = (words[0] == "replaced").then(|| words[1].to_owned());
+    let survivor_disk_state = (words[0] == "replaced").then(|| words[1].to_owned());
     let holder = words.get(2).copied().unwrap_or("nobody").replace('-', " ");
     let volume = 536_870_912;
     let scripts: &[&'static str] = if newer { &["m1", "m2"] } else { &[] };
     let labels: &[&'static str] = if labelled { &["c1", "c2", "c3"] } else { &[] };
-    let state = Arc::new(Mutex::new(State {
+    let state = Arc::new(Mutex::new(FakeClusterState {
         newer,
         active: Some("m1").filter(|_| words[0].is_empty() || newer || labelled || matches!(words[0], "slow" | "overtaken")),
-        beside_new,
+        survivor_disk_state,
         is_split: words[0] == "unmountable",
         down: BTreeSet::new(),
         unmounted: false,
@@ -103,8 +104,10 @@ pub fn like(situation: &str) -> FakeConnector {
         files: NODES
             .iter()
             .map(|(node, _)| ((*node, "/etc/hosts".to_owned()), ("644".to_owned(), b"127.0.0.1 localhost\n".to_vec())))
-            .chain(scripts.iter().map(|node| ((*node, "/usr/local/sbin/mfs-ha".to_owned()), ("755".to_owned(), NEWER.to_vec()))))
-            .chain(labels.iter().map(|node| ((*node, "/etc/mfs/mfschunkserver.cfg".to_owned()), ("640".to_owned(), LABELS.to_vec()))))
+            .chain(scripts.iter().map(|node| ((*node, "/usr/local/sbin/mfs-ha".to_owned()), ("755".to_owned(), NEWER_HA_SCRIPT.to_vec()))))
+            .chain(
+                labels.iter().map(|node| ((*node, "/etc/mfs/mfschunkserver.cfg".to_owned()), ("640".to_owned(), LABELLED_CONFIG.to_vec()))),
+            )
             .collect(),
         volumes: [("m1", volume), ("m2", volume)].into(),
         device: volume - 53_248,
@@ -113,51 +116,51 @@ pub fn like(situation: &str) -> FakeConnector {
     let fake = FakeConnector::new();
     for (node, address) in NODES {
         let host = fake.host(node);
-        host.hold_answers(Ok("held".to_owned()));
-        let (of, serving) = (Arc::clone(&state), Arc::clone(&state));
-        host.otherwise(Reply::from_fn(move |request| of.lock().unwrap().answer(node, address, request)));
-        host.on_command("mfs-ha votes", Reply::ok(["c1", "c2", "c3"].map(|witness| format!("{witness}: {holder}\n")).concat()));
-        host.on(|request| request.argv.iter().any(|word| word == "probe-address"), Reply::ok("done\n"));
+        host.set_hold_result(Ok("held".to_owned()));
+        let (shared_state, serving) = (Arc::clone(&state), Arc::clone(&state));
+        host.set_default_reply(FakeReply::from_fn(move |request| shared_state.lock().unwrap().handle_request(node, address, request)));
+        host.on_command("mfs-ha votes", FakeReply::ok(["c1", "c2", "c3"].map(|witness| format!("{witness}: {holder}\n")).concat()));
+        host.on(|request| request.argv.iter().any(|word| word == "probe-address"), FakeReply::ok("done\n"));
         if words[0] == "unmountable" {
-            host.on_command("mfs-ha side", Reply::ok(side_of_split_brain(node)));
+            host.on_command("mfs-ha side", FakeReply::ok(split_brain_side_output(node)));
             host.on(
                 |request| request.argv.last().is_some_and(|word| word == "image-space"),
-                Reply::ok(format!("room=2048 {}\n", words[1])),
+                FakeReply::ok(format!("room=2048 {}\n", words[1])),
             );
         }
-        host.on_command("mfsctl-probe", Reply::ok("").after(std::time::Duration::from_millis(200)));
-        host.serve(9421, move |asked| match serving.lock().unwrap().active == Some(node) {
-            true if labelled => with_label(captured(asked)),
-            true => captured(asked),
+        host.on_command("mfsctl-probe", FakeReply::ok("").with_delay(std::time::Duration::from_millis(200)));
+        host.serve_tcp(9421, move |requests| match serving.lock().unwrap().active == Some(node) {
+            true if labelled => add_label_to_storage_class(replay_captured_responses(requests)),
+            true => replay_captured_responses(requests),
             false => Vec::new(),
         });
-        host.serve(9422, captured);
+        host.serve_tcp(9422, replay_captured_responses);
     }
     if words[0] == "overtaken" {
         let state = Arc::clone(&state);
-        let has_moved = move |_: &Request| {
+        let has_moved = move |_: &CommandRequest| {
             state.lock().unwrap().active = Some("m2");
-            output(Exit::Code(1), b"yield: refused: this node is Secondary, not Primary".to_vec(), Vec::new())
+            fake_output(CommandExit::Code(1), b"yield: refused: this node is Secondary, not Primary".to_vec(), Vec::new())
         };
-        fake.host("m1").on(|request| request.argv.iter().any(|word| word == "yield"), Reply::from_fn(has_moved));
+        fake.host("m1").on(|request| request.argv.iter().any(|word| word == "yield"), FakeReply::from_fn(has_moved));
     }
     if words[0] == "slow" {
-        let fails = |reason: &str| output(Exit::Code(3), reason.as_bytes().to_vec(), Vec::new());
-        let has_word = |wanted: &'static str| move |request: &Request| request.argv.iter().any(|word| word == wanted);
-        fake.host("m1").on(has_word("let-go"), Reply::ok(""));
-        fake.host("m2").on(has_word("primary"), Reply::from_fn(move |_| fails("fault: promotion failed: the peer stays primary")));
-        let takes_over = move |_: &Request| {
+        let fails = |reason: &str| fake_output(CommandExit::Code(3), reason.as_bytes().to_vec(), Vec::new());
+        let has_word = |word_to_find: &'static str| move |request: &CommandRequest| request.argv.iter().any(|word| word == word_to_find);
+        fake.host("m1").on(has_word("let-go"), FakeReply::ok(""));
+        fake.host("m2").on(has_word("primary"), FakeReply::from_fn(move |_| fails("fault: promotion failed: the peer stays primary")));
+        let takes_over = move |_: &CommandRequest| {
             state.lock().unwrap().active = Some("m2");
             fails("m2 is Primary")
         };
-        fake.host("m1").on(has_word("serving"), Reply::from_fn(takes_over));
+        fake.host("m1").on(has_word("serving"), FakeReply::from_fn(takes_over));
     }
-    fake.host("dead").down(Some(RemoteError::Unreachable { node: "dead".to_owned(), reason: "no route to host".to_owned() }));
+    fake.host("dead").set_down(Some(RemoteError::Unreachable { node: "dead".to_owned(), reason: "no route to host".to_owned() }));
     fake
 }
 
-/// What `mfs-ha side` of an earlier release prints: `m1` has its metadata, and the other side could not be mounted.
-fn side_of_split_brain(node: &str) -> String {
+/// Returns what `mfs-ha side` of an earlier release prints on `node`: `m1` has its metadata, and the volume of `m2` could not be mounted.
+fn split_brain_side_output(node: &str) -> String {
     if node == "m1" {
         return include_str!("../fixtures/ha/side-split-m1.txt").to_owned();
     }
@@ -165,62 +168,63 @@ fn side_of_split_brain(node: &str) -> String {
     format!("{state}\nunread=the volume cannot be read: mount did not end within 60 s\n")
 }
 
-/// What was sent to the nodes, each node's commands in their order; scripts by their first words.
-pub fn sent(fake: &FakeConnector) -> String {
+/// Lists the requests that were sent, node by node and in their order. Scripts are shortened to their first words.
+pub fn format_sent_requests(fake: &FakeConnector) -> String {
     let mut lines = String::new();
     for (node, _) in NODES {
         for call in fake.host(node).history() {
             let line = match call {
-                Call::Run(request) if request.argv.iter().any(|word| word == "mfsctl-probe") => continue,
-                Call::Run(request) => match questions(&request) {
-                    asked if asked.is_empty() => format!("run {}", short(&request)),
-                    asked => format!("ask {}", asked.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(" ")),
+                RecordedCall::Run(request) if request.argv.iter().any(|word| word == "mfsctl-probe") => continue,
+                RecordedCall::Run(request) => match parse_survey_probes(&request) {
+                    probes if probes.is_empty() => format!("run {}", abbreviate_command(&request)),
+                    probes => format!("ask {}", probes.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>().join(" ")),
                 },
-                Call::Hold(request) => format!("hold {}", short(&request)),
-                Call::Tell(line) => format!("tell {}", line.split(r#","run":"#).next().unwrap_or_default()),
-                Call::Stream(request) => format!("stream {}", short(&request)),
-                Call::Tcp(address, port) => format!("tcp {address}:{port}"),
-                Call::Connect | Call::Close => continue,
+                RecordedCall::Hold(request) => format!("hold {}", abbreviate_command(&request)),
+                RecordedCall::SendLine(line) => format!("tell {}", line.split(r#","run":"#).next().unwrap_or_default()),
+                RecordedCall::Stream(request) => format!("stream {}", abbreviate_command(&request)),
+                RecordedCall::Tcp(address, port) => format!("tcp {address}:{port}"),
+                RecordedCall::Connect | RecordedCall::Close => continue,
             };
-            // How often a node is asked again depends on the time.
+            // How often a node is polled depends on timing, so repeated lines are dropped.
             let line = format!("{node}: {line}\n");
             if !lines.ends_with(&line) {
                 lines.push_str(&line);
             }
         }
     }
-    lines + &"dead: connect\n".repeat(fake.host("dead").connections())
+    lines + &"dead: connect\n".repeat(fake.host("dead").connection_count())
 }
 
-fn short(request: &Request) -> String {
+/// Formats the argv of a request on one line. Each argument is cut at its first line break or after 70 characters.
+fn abbreviate_command(request: &CommandRequest) -> String {
     let word = |word: &String| {
         let first = word.lines().next().unwrap_or_default();
         let cut: String = first.chars().take(70).collect();
-        if cut == *word { shell::quote(word) } else { format!("'{cut}…'") }
+        if cut == *word { shell::shell_quote(word) } else { format!("'{cut}…'") }
     };
     request.argv.iter().map(word).collect::<Vec<_>>().join(" ")
 }
 
-/// The questions of a survey, each with its script; none when the request is something else.
-fn questions(request: &Request) -> Vec<(String, String)> {
+/// Returns the name and the script of each probe in a survey request. The list is empty for any other request.
+fn parse_survey_probes(request: &CommandRequest) -> Vec<(String, String)> {
     let text = String::from_utf8_lossy(&request.stdin);
-    let question = |part: &str| {
+    let parse_probe = |part: &str| {
         let (name, rest) = part.split_once(" begin '")?.1.split_once('\n')?;
         Some((name.to_owned(), rest.strip_prefix("q() {\n")?.split("\n}\nq </dev/null").next()?.to_owned()))
     };
-    text.split("echo '@").skip(1).filter_map(question).collect()
+    text.split("echo '@").skip(1).filter_map(parse_probe).collect()
 }
 
-/// Serves the captured messages.
-fn captured(requests: &[u8]) -> Vec<u8> {
-    let capture: serde_json::Value = serde_json::from_str(CAPTURED).unwrap();
+/// Returns the captured responses to the MooseFS protocol messages in `requests`, or no bytes at all if one of them was not captured.
+fn replay_captured_responses(requests: &[u8]) -> Vec<u8> {
+    let capture: serde_json::Value = serde_json::from_str(CAPTURED_MESSAGES).unwrap();
     let (mut rest, mut out) = (requests, Vec::new());
     while let [a, b, c, d, e, f, g, h, after @ ..] = rest {
         let (command, length) = (u32::from_be_bytes([*a, *b, *c, *d]), u32::from_be_bytes([*e, *f, *g, *h]));
         let (payload, next) = after.split_at(length as usize);
         let hex: String = payload.iter().map(|b| format!("{b:02x}")).collect();
-        let found = capture["messages"].as_array().unwrap().iter().find(|m| m["command"] == command && m["payload"] == hex);
-        let Some(data) = found.and_then(|m| m["data"].as_str()) else { return Vec::new() };
+        let message = capture["messages"].as_array().unwrap().iter().find(|m| m["command"] == command && m["payload"] == hex);
+        let Some(data) = message.and_then(|m| m["data"].as_str()) else { return Vec::new() };
         out.extend((command + 1).to_be_bytes());
         out.extend(u32::try_from(data.len() / 2).unwrap().to_be_bytes());
         out.extend((0..data.len()).step_by(2).map(|at| u8::from_str_radix(&data[at..at + 2], 16).unwrap()));
@@ -229,43 +233,44 @@ fn captured(requests: &[u8]) -> Vec<u8> {
     out
 }
 
-/// Gives all copies of the storage class 2 the label A.
-fn with_label(mut answers: Vec<u8>) -> Vec<u8> {
+/// Edits the master's responses so that all copies of the storage class 2 require the label A.
+fn add_label_to_storage_class(mut responses: Vec<u8>) -> Vec<u8> {
     let mut at = 0;
-    while at < answers.len() {
-        let number = |at: usize| u32::from_be_bytes(answers[at..at + 4].try_into().unwrap());
+    while at < responses.len() {
+        let number = |at: usize| u32::from_be_bytes(responses[at..at + 4].try_into().unwrap());
         let (command, length) = (number(at), number(at + 4) as usize);
         if command == 543 {
-            let class = at + answers[at..].windows(3).position(|record| record == [2, 1, b'2']).unwrap();
-            // Behind its counters and settings: four groups of labels and a number for each copy.
-            (0..6).for_each(|copy| answers[class + 69 + 18 * copy + 3] = 1);
+            let class = at + responses[at..].windows(3).position(|record| record == [2, 1, b'2']).unwrap();
+            // After the class's counters and settings, each copy has four label groups and a number.
+            (0..6).for_each(|copy| responses[class + 69 + 18 * copy + 3] = 1);
         }
         at += 8 + length;
     }
-    answers
+    responses
 }
 
-impl State {
-    fn answer(&mut self, node: &'static str, address: &str, request: &Request) -> Output {
-        let asked = questions(request);
-        if asked.is_empty() {
-            self.act(node, request);
-            return output(Exit::Code(0), Vec::new(), Vec::new());
+impl FakeClusterState {
+    /// Answers the probes of a survey, or else applies the command to the state. The exit status is always 0.
+    fn handle_request(&mut self, node: &'static str, address: &str, request: &CommandRequest) -> CommandOutput {
+        let probes = parse_survey_probes(request);
+        if probes.is_empty() {
+            self.apply_command(node, request);
+            return fake_output(CommandExit::Code(0), Vec::new(), Vec::new());
         }
         let text = String::from_utf8_lossy(&request.stdin).into_owned();
         let nonce = text.split("echo '@").nth(1).and_then(|part| part.split(' ').next()).unwrap_or_default();
         let mut out = Vec::new();
-        for (name, script) in asked {
+        for (name, script) in probes {
             out.extend(format!("@{nonce} begin {name}\n").into_bytes());
-            out.extend(self.fact(node, address, &name, &script));
+            out.extend(self.probe_output(node, address, &name, &script));
             out.extend(format!("\n@{nonce} end {name} 0\n").into_bytes());
         }
-        output(Exit::Code(0), out, Vec::new())
+        fake_output(CommandExit::Code(0), out, Vec::new())
     }
 
-    /// What a command changes. One with a guard is a script that has it as text.
-    fn act(&mut self, node: &'static str, request: &Request) {
-        let line = shell::join(&request.argv);
+    /// Applies the effect of a command to the state. A guarded command is a shell script that contains the command as text.
+    fn apply_command(&mut self, node: &'static str, request: &CommandRequest) {
+        let line = shell::shell_join(&request.argv);
         let words = match request.argv.get(2) {
             Some(script) if request.argv.len() == 3 && script.contains("status=$?") => shlex::split(script).unwrap_or_default(),
             _ => request.argv.clone(),
@@ -274,8 +279,8 @@ impl State {
         if let Some([_, files @ ..]) = after("mfsctl-write") {
             let (mut words, mut content) = (files, request.stdin.as_slice());
             while let [path, mode, _, _, length, _, _, marks, rest @ ..] = words {
-                let (own, next) = content.split_at(length.parse().unwrap());
-                self.files.insert((node, path.clone()), (mode.trim_start_matches('0').to_owned(), own.to_vec()));
+                let (file_content, next) = content.split_at(length.parse().unwrap());
+                self.files.insert((node, path.clone()), (mode.trim_start_matches('0').to_owned(), file_content.to_vec()));
                 (words, content) = (&rest[marks.parse().unwrap()..], next);
             }
         } else if words.iter().any(|word| word == HA_PROGRAM) {
@@ -300,11 +305,12 @@ impl State {
         }
     }
 
-    fn fact(&self, node: &'static str, address: &str, name: &str, script: &str) -> Vec<u8> {
+    /// Returns what the probe `name` with this script prints on `node`. An unknown probe prints nothing.
+    fn probe_output(&self, node: &'static str, address: &str, name: &str, script: &str) -> Vec<u8> {
         let (master, active) = (node.starts_with('m'), self.active == Some(node));
         let runs = |process: &str| !self.stopped.contains(&(node, process.to_owned()));
         let text = match name {
-            "files" => return self.files_of(node, script),
+            "files" => return self.files_probe_output(node, script),
             "units" => script.split("NeedDaemonReload -- ").nth(1).and_then(shlex::split).unwrap_or_default().iter().fold(
                 String::new(),
                 |text, unit| {
@@ -332,7 +338,7 @@ impl State {
                     free("/var")
                 )
             }
-            "block" if master => BLOCKS.replace("536870912", &self.volumes[node].to_string()),
+            "block" if master => BLOCK_PROBE_OUTPUT.replace("536870912", &self.volumes[node].to_string()),
             "mounts" => {
                 let mounted = match node {
                     "k1" if !self.unmounted => "mfs#mfsmaster:9421 /mnt/mfs fuse rw 0 0\n",
@@ -343,16 +349,16 @@ impl State {
             }
             "program" => {
                 let installed = self.files.contains_key(&(node, HA_PROGRAM.to_owned()));
-                format!("{}\n{}\n", std::env::consts::ARCH, if installed { program::VERSION } else { "" })
+                format!("{}\n{}\n", std::env::consts::ARCH, if installed { node_program::VERSION } else { "" })
             }
             "identity" => "---\n---\n".to_owned(),
             "journal" if self.newer => JOURNAL.to_owned(),
             "holders" => "== links\n== processes\n== users\n== loops\n== swaps\n== mounts\n".to_owned(),
-            "drbd" if self.beside_new.is_some() && node == "m1" => "@proc\n@sectors\n@backing\nblank\n".to_owned(),
+            "drbd" if self.survivor_disk_state.is_some() && node == "m1" => "@proc\n@sectors\n@backing\nblank\n".to_owned(),
             "drbd" => {
                 let role = |serves: bool| if serves { "Primary" } else { "Secondary" };
                 let roles = format!("{}/{}", role(active), role(!active && self.active.is_some()));
-                let line = match &self.beside_new {
+                let line = match &self.survivor_disk_state {
                     Some(disk) => format!("cs:WFConnection ro:Secondary/Unknown ds:{disk}/DUnknown"),
                     None if self.is_split => "cs:StandAlone ro:Secondary/Unknown ds:UpToDate/DUnknown".to_owned(),
                     None => format!("cs:Connected ro:{roles} ds:UpToDate/UpToDate"),
@@ -382,8 +388,8 @@ impl State {
                 let process = format!("7 ({processes}) S 1 7 7 0 -1 0 0 0 0 0 0 0 0 0 20 0 1 0 5000 0\n");
                 let process = if processes.is_empty() || !runs(processes) { "" } else { &process };
                 let header = match node {
-                    _ if active => format!("/data/drbd/mfs/metadata.mfs.back\n{HEADER}"),
-                    "l1" => format!("/var/lib/mfs/metadata_ml.mfs.back\n{HEADER}"),
+                    _ if active => format!("/data/drbd/mfs/metadata.mfs.back\n{METADATA_HEADER}"),
+                    "l1" => format!("/var/lib/mfs/metadata_ml.mfs.back\n{METADATA_HEADER}"),
                     _ => String::new(),
                 };
                 let answer = if node == "k1" && !self.unmounted { "== answers\n4096|1000|900|/mnt/mfs\n" } else { "" };
@@ -394,13 +400,14 @@ impl State {
         text.into_bytes()
     }
 
-    fn files_of(&self, node: &'static str, script: &str) -> Vec<u8> {
+    /// Returns the output of the `files` probe: the attributes of the requested files that exist, and then their contents.
+    fn files_probe_output(&self, node: &'static str, script: &str) -> Vec<u8> {
         let paths = script.lines().find(|line| line.starts_with("set -- ")).and_then(shlex::split).unwrap_or_default();
-        let there = || paths.iter().filter_map(|path| self.files.get(&(node, path.clone())).map(|file| (path, file)));
+        let existing = || paths.iter().filter_map(|path| self.files.get(&(node, path.clone())).map(|file| (path, file)));
         let stats: String =
-            there().map(|(path, (mode, content))| format!("regular file|{mode}|root|root|{}|{path}\n", content.len())).collect();
+            existing().map(|(path, (mode, content))| format!("regular file|{mode}|root|root|{}|{path}\n", content.len())).collect();
         let mut text = format!("{stats}---\n").into_bytes();
-        there().for_each(|(_, (_, content))| text.extend(content));
+        existing().for_each(|(_, (_, content))| text.extend(content));
         text
     }
 }

@@ -1,4 +1,5 @@
-//! Advice is tried: a scenario makes the fault, runs the command that the finding prints, and sees the finding gone.
+//! Checks that every remedy is tested: a scenario causes the fault, runs the command that the finding prints, and sees the finding
+//! disappear. [`NOT_TRIED`] lists the exceptions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -8,7 +9,7 @@ use mfsctl::health::catalogue;
 #[path = "command.rs"]
 mod command;
 
-/// Findings whose command no scenario runs, each with the reason. What a scenario can make belongs into one.
+/// The findings whose remedy no scenario runs, each with the reason. A fault that a scenario can cause belongs in a scenario instead.
 const NOT_TRIED: &[(&str, &str)] = &[
     ("drbd-two-primaries", "two masters that stay elected need a network that drops VRRP"),
     ("split-brain", "a person chooses the side; group split-brain runs it"),
@@ -38,9 +39,9 @@ const NOT_TRIED: &[(&str, &str)] = &[
     ("firewall-closed", "the lab's kernel has no packet filter"),
 ];
 
-/// Ids given to `follow`, by file.
-fn followed() -> BTreeMap<String, String> {
-    let call = regex::Regex::new(r#"\bfollow\([^()"]*"([a-z-]+)""#).unwrap();
+/// Returns each finding id that a scenario passes to `apply_remedy`, with the path of that scenario's file.
+fn findings_with_tested_remedy() -> BTreeMap<String, String> {
+    let call = regex::Regex::new(r#"\bapply_remedy\([^()"]*"([a-z-]+)""#).unwrap();
     let files = ["tests/lab", "tests/nodes"].into_iter().flat_map(|dir| fs::read_dir(dir).unwrap()).map(|e| e.unwrap().path());
     let mut ids = BTreeMap::new();
     for path in files.filter(|p| p.extension().is_some_and(|e| e == "rs")) {
@@ -52,18 +53,18 @@ fn followed() -> BTreeMap<String, String> {
 
 #[test]
 fn every_command_that_a_finding_advises_is_run_by_a_scenario() {
-    let (followed, excused) = (followed(), BTreeMap::from_iter(NOT_TRIED.iter().copied()));
-    let known: BTreeSet<&str> = catalogue::all().map(|e| e.id).collect();
-    let mut wrong: Vec<String> = followed
+    let (followed, excused) = (findings_with_tested_remedy(), BTreeMap::from_iter(NOT_TRIED.iter().copied()));
+    let known: BTreeSet<&str> = catalogue::all_definitions().map(|e| e.id).collect();
+    let mut problems: Vec<String> = followed
         .iter()
         .map(|(id, path)| (id.as_str(), path.as_str()))
         .chain(excused.keys().map(|id| (*id, "NOT_TRIED")))
         .filter(|(id, _)| !known.contains(id))
         .map(|(id, place)| format!("{place}: there is no finding {id}"))
         .collect();
-    for entry in catalogue::all() {
-        let (id, advised) = (entry.id, command::command(entry.fix));
-        wrong.extend(match (advised, followed.get(id), excused.get(id)) {
+    for entry in catalogue::all_definitions() {
+        let (id, advised) = (entry.id, command::extract_remedy_command(entry.fix));
+        problems.extend(match (advised, followed.get(id), excused.get(id)) {
             (Some(command), None, None) => Some(format!("{id}: no scenario follows it: {command}")),
             (None, Some(path), _) => Some(format!("{id}: {path} follows it, but the catalogue names no command")),
             (None, None, Some(_)) => Some(format!("{id}: in NOT_TRIED, but the catalogue names no command")),
@@ -71,6 +72,6 @@ fn every_command_that_a_finding_advises_is_run_by_a_scenario() {
             _ => None,
         });
     }
-    assert!(wrong.is_empty(), "advice that nobody has tried:\n{}", wrong.join("\n"));
-    assert!(excused.values().all(|why| !why.is_empty()));
+    assert!(problems.is_empty(), "advice that nobody has tried:\n{}", problems.join("\n"));
+    assert!(excused.values().all(|reason| !reason.is_empty()));
 }

@@ -1,28 +1,29 @@
-//! A page in pieces: links, headings, commands, sentences.
+//! Splits a Markdown page into links, headings, commands and sentences. The entry point is [`ParsedPage::read`].
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use mfsctl::command::docs::anchor;
+use mfsctl::command::docs::heading_anchor;
 use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd};
 
-/// What the tests ask of a page.
+/// The parts of a Markdown page that the tests check.
 #[derive(Default)]
-pub struct Page {
+pub struct ParsedPage {
     pub path: PathBuf,
     pub links: Vec<String>,
-    /// Headings as GitHub names them in addresses.
+    /// The anchors of the headings, as GitHub generates them.
     pub anchors: Vec<String>,
-    /// Lines of code blocks that are commands, without prompt and comment.
+    /// The command lines in code blocks, without prompt and comment.
     pub commands: Vec<String>,
-    /// Code within text.
+    /// The inline code spans.
     pub inline: Vec<String>,
-    /// Paragraphs and points of lists; code in them is the word `CODE`.
+    /// The paragraphs and list items. Inline code in them is replaced with the word `CODE`.
     pub paragraphs: Vec<String>,
     pub cells: Vec<String>,
 }
 
-impl Page {
+impl ParsedPage {
+    /// Reads and parses the Markdown file at `path`.
     pub fn read(path: &Path) -> Self {
         let text = fs::read_to_string(path).unwrap();
         let mut page = Self { path: path.to_owned(), ..Self::default() };
@@ -31,7 +32,7 @@ impl Page {
             match event {
                 Event::Start(Tag::Heading { .. }) => heading = true,
                 Event::Start(Tag::CodeBlock(_)) => block = Some(String::new()),
-                Event::End(TagEnd::CodeBlock) => page.commands.extend(commands(&block.take().unwrap_or_default())),
+                Event::End(TagEnd::CodeBlock) => page.commands.extend(commands_in_code_block(&block.take().unwrap_or_default())),
                 Event::Start(Tag::Link { dest_url, .. } | Tag::Image { dest_url, .. }) => page.links.push(dest_url.to_string()),
                 Event::Text(text) => match &mut block {
                     Some(code) => code.push_str(&text),
@@ -44,7 +45,7 @@ impl Page {
                 Event::SoftBreak | Event::HardBreak => words.push(' '),
                 Event::End(TagEnd::Heading(_)) => {
                     heading = false;
-                    page.anchors.push(anchor(&std::mem::take(&mut words)));
+                    page.anchors.push(heading_anchor(&std::mem::take(&mut words)));
                 }
                 Event::End(TagEnd::TableCell) => page.cells.push(std::mem::take(&mut words)),
                 Event::End(TagEnd::Paragraph | TagEnd::Item) | Event::Start(Tag::List(_)) if !words.is_empty() => {
@@ -56,13 +57,14 @@ impl Page {
         page
     }
 
+    /// Returns the sentences of all paragraphs and list items.
     pub fn sentences(&self) -> impl Iterator<Item = &str> {
         self.paragraphs.iter().flat_map(|p| p.split_inclusive(". ").flat_map(|s| s.split_inclusive("? "))).filter(|s| s.len() > 2)
     }
 }
 
-/// The commands of a code block: lines that begin with a program, continued after a backslash.
-fn commands(code: &str) -> Vec<String> {
+/// Returns the lines of a code block that begin with a known program. Continuation lines are joined, and prompts and comments are removed.
+fn commands_in_code_block(code: &str) -> Vec<String> {
     let joined = code.replace("\\\n", " ");
     let lines = joined.lines().map(|l| l.trim().trim_start_matches("$ "));
     let programs = ["mfsctl ", "make ", "sudo ", "apt-get ", "dnf ", "cargo "];
@@ -72,18 +74,18 @@ fn commands(code: &str) -> Vec<String> {
         .collect()
 }
 
-/// The calls of mfsctl in a command line of a shell, word by word.
-pub fn mfsctl(line: &str) -> Vec<Vec<String>> {
+/// Returns the argv of each call of mfsctl in a shell command line.
+pub fn mfsctl_invocations(line: &str) -> Vec<Vec<String>> {
     let Some(words) = shlex::split(line) else { return Vec::new() };
     let calls = words.split(|w| matches!(w.as_str(), "|" | ";" | "&&" | ">" | ">>"));
     let calls = calls.map(|c| if c.first().is_some_and(|w| w == "sudo") { &c[1..] } else { c });
     calls.filter(|c| c.len() > 1 && c[0] == "mfsctl").map(<[String]>::to_vec).collect()
 }
 
-/// All files below a directory.
-pub fn files(dir: &Path, found: &mut Vec<PathBuf>) {
+/// Appends all files below `dir` to `paths`, recursively.
+pub fn collect_files(dir: &Path, paths: &mut Vec<PathBuf>) {
     for entry in fs::read_dir(dir).unwrap() {
         let path = entry.unwrap().path();
-        if path.is_dir() { files(&path, found) } else { found.push(path) }
+        if path.is_dir() { collect_files(&path, paths) } else { paths.push(path) }
     }
 }

@@ -1,8 +1,8 @@
-//! What newcomers, administrators and people at night ask.
+//! Tests that `mfsctl docs` quickly answers the questions of newcomers, administrators and operators on call, which [`QUESTIONS`] lists.
 
-use mfsctl::command::docs::find;
+use mfsctl::command::docs::find_in_manual;
 
-/// The question, what somebody gives to `mfsctl docs`, and words of the answer.
+/// Each entry has a question, the keywords that a reader passes to `mfsctl docs`, and a phrase of the answer.
 const QUESTIONS: &[(&str, &str, &str)] = &[
     ("Does it work on my Ubuntu?", "ubuntu", "mfsctl treats Ubuntu like Debian"),
     ("How do I install mfsctl on CentOS 7?", "centos", "yum install ./mfsctl-*.x86_64.rpm"),
@@ -46,19 +46,19 @@ const QUESTIONS: &[(&str, &str, &str)] = &[
     ("The computer with mfsctl is dead.", "without mfsctl", "mfs-ha status"),
 ];
 
-/// Nobody reads more at night.
-const MOST: usize = 200;
+/// An operator on call reads no more words than this.
+const MAX_WORDS_BEFORE_ANSWER: usize = 200;
 
 #[test]
 fn questions_are_answered_within_two_hundred_words() {
-    let late = |(question, words, answer): (&str, &str, &str)| {
-        let Some((page, text)) = find(words) else { return Some(format!("{question} Nothing is found for {words:?}")) };
+    let find_problem = |(question, query, answer): (&str, &str, &str)| {
+        let Some((page, text)) = find_in_manual(query) else { return Some(format!("{question} Nothing is found for {query:?}")) };
         let text = regex::Regex::new("<!-- also: .*? -->").unwrap().replace_all(&text, "").into_owned();
-        let Some(at) = text.find(answer) else { return Some(format!("{question} Not in what {words:?} finds in {page}: {answer}")) };
-        let read = text[..at].split_whitespace().count();
-        (read > MOST).then(|| format!("{question} {read} words of {page} come before: {answer}"))
+        let Some(at) = text.find(answer) else { return Some(format!("{question} Not in what {query:?} finds in {page}: {answer}")) };
+        let words_before = text[..at].split_whitespace().count();
+        (words_before > MAX_WORDS_BEFORE_ANSWER).then(|| format!("{question} {words_before} words of {page} come before: {answer}"))
     };
-    // By its main words, and typed whole.
-    let asked = QUESTIONS.iter().flat_map(|&(question, words, answer)| [(question, words, answer), (question, question, answer)]);
-    super::none(&asked.filter_map(late).collect::<Vec<_>>(), "questions have no quick answer");
+    // Each question is looked up by its keywords, and also typed in full.
+    let cases = QUESTIONS.iter().flat_map(|&(question, query, answer)| [(question, query, answer), (question, question, answer)]);
+    super::assert_no_problems(&cases.filter_map(find_problem).collect::<Vec<_>>(), "questions have no quick answer");
 }

@@ -1,16 +1,17 @@
-//! Commands on files and the trash against a real MooseFS: master, chunkservers, a mount and an sshd in namespaces of their own.
+//! Tests the commands on files and on the trash against a real MooseFS: a master, chunkservers, a mount and an sshd in their own
+//! namespaces. The fixture is [`harness::MooseFsSandbox`].
 //!
 //! Needs root, `/dev/fuse`, and what `scripts/setup` puts under `target/moosefs`.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod cost;
+mod harness;
 mod refusals;
 mod settings;
 mod trash;
-mod world;
 
-/// Names that a careless tool takes for something else: blanks, quotes, line breaks, `|`, `%`, UTF-8, GBK, dashes, patterns.
-pub fn odd_names() -> Vec<Vec<u8>> {
+/// Returns file names that a careless tool misreads: with blanks, quotes, line breaks, `|`, `%`, UTF-8, GBK, dashes and glob patterns.
+pub fn awkward_file_names() -> Vec<Vec<u8>> {
     let mut names: Vec<Vec<u8>> = [
         &b"plain"[..],
         b"a b  c ",

@@ -1,123 +1,127 @@
-//! The inventory changes while a client reads and writes: another name of the virtual address, other ports of the witnesses, the
+//! Tests inventory changes while a client reads and writes: a new name for the virtual IP, and new ports for the witnesses, the
 //! chunkservers and DRBD.
 
-use crate::Scenario;
-use crate::doctor::{active, standby};
-use crate::harness::World;
-use crate::renamed::{IN_SYNC, LONGEST};
+use crate::LabScenario;
+use crate::doctor::{active_master, standby_master};
+use crate::harness::LabWorld;
+use crate::renamed::{DRBD_UP_TO_DATE, PRINT_LONGEST_STALL_MS};
 
 const WITNESSES: [&str; 3] = ["cs1", "cs2", "cl"];
-/// The old and the new port of the witnesses, and of the chunkservers.
+/// The old and the new port of the witnesses.
 const WITNESS_PORTS: [u16; 2] = [9479, 9579];
+/// The old and the new port of the chunkservers.
 const CHUNKSERVER_PORTS: [u16; 2] = [9422, 9522];
-/// Long enough for a loaded machine.
-const LIMIT: u64 = 600;
-/// Keeps the mount in use, and reads from the chunkservers: it empties the kernel's cache each time (1), without a line in the log (4).
-const CLIENT: &str = "exec >>/root/ticks 2>>/root/errors
+/// Long enough for a heavily loaded host.
+const TIMEOUT_SECS: u64 = 600;
+/// Keeps the mount busy and reads from the chunkservers. It drops the page cache before each read (value 1), after turning off the log line
+/// for that (value 4).
+const CLIENT_SCRIPT: &str = "exec >>/root/ticks 2>>/root/errors
 echo 4 >/proc/sys/vm/drop_caches
 cd /mnt/mfs && while sleep 0.5; do
     echo 1 >/proc/sys/vm/drop_caches
     cmp numbers /root/numbers >&2 && date +%s%N >written && cat written
 done";
 
-pub const SCENARIOS: &[Scenario] = &[
+pub const SCENARIOS: &[LabScenario] = &[
     ("a_cluster_with_a_file", |w| {
-        w.up();
-        w.mfsctl(&["provision", "--yes"], 900).ends(0);
-        w.wait("m1", IN_SYNC, 180);
+        w.boot_lab();
+        w.mfsctl(&["provision", "--yes"], 900).assert_exit(0);
+        w.wait_until("m1", DRBD_UP_TO_DATE, 180);
         let files = "cat >/root/client && seq 100000 >/root/numbers && cp /root/numbers /mnt/mfs/numbers && sync /mnt/mfs/numbers";
-        let (code, text) = w.try_sh_with("cl", files, CLIENT.as_bytes(), 60);
+        let (code, text) = w.try_sh_with_input("cl", files, CLIENT_SCRIPT.as_bytes(), 60);
         assert!(code == 0, "{text}");
     }),
-    ("another_name_is_found_after_a_move", |w| {
-        works(w);
-        w.edit("name: mfsmaster", "name: mfs");
+    ("new_virtual_ip_name_resolves_after_a_switchover", |w| {
+        ensure_client_progresses(w);
+        w.edit_inventory("name: mfsmaster", "name: mfs");
         // The mount keeps the old name as long as it is in use.
-        w.mfsctl(&["provision", "--yes"], LIMIT).ends(4).says(&["/mnt/mfs is in use"]);
-        w.mfsctl(&["failover", "--yes"], LIMIT).ends(0);
-        works(w);
-        rests(w);
-        w.mfsctl(&["provision", "--yes"], LIMIT).ends(0);
+        w.mfsctl(&["provision", "--yes"], TIMEOUT_SECS).assert_exit(4).assert_output(&["/mnt/mfs is in use"]);
+        w.mfsctl(&["failover", "--yes"], TIMEOUT_SECS).assert_exit(0);
+        ensure_client_progresses(w);
+        stop_client_and_assert_no_errors(w);
+        w.mfsctl(&["provision", "--yes"], TIMEOUT_SECS).assert_exit(0);
         for node in ["m1", "m2", "cs1", "cs2", "cl"] {
             w.sh(node, "! grep -w mfsmaster /etc/hosts");
         }
-        settled(w);
+        assert_converged_and_healthy(w);
     }),
-    ("another_port_of_the_witnesses_then_a_power_cut", |w| {
-        works(w);
-        w.edit("witness_port: 9479", "witness_port: 9579");
-        w.mfsctl(&["provision", "--limit", "masters", "--yes"], LIMIT).ends(0).says(&["nothing to do: all 2 hosts"]);
-        // The masters still ask at the old one.
-        w.mfsctl(&["provision", "--limit", &WITNESSES.join(","), "--yes"], LIMIT).ends(0);
+    ("witness_port_changes_and_a_power_cut_fails_over", |w| {
+        ensure_client_progresses(w);
+        w.edit_inventory("witness_port: 9479", "witness_port: 9579");
+        w.mfsctl(&["provision", "--limit", "masters", "--yes"], TIMEOUT_SECS).assert_exit(0).assert_output(&["nothing to do: all 2 hosts"]);
+        // The masters still use the old port.
+        w.mfsctl(&["provision", "--limit", &WITNESSES.join(","), "--yes"], TIMEOUT_SECS).assert_exit(0);
         for witness in WITNESSES {
-            assert_eq!(listens(w, witness, WITNESS_PORTS), WITNESS_PORTS, "{witness}");
+            assert_eq!(listening_ports(w, witness, WITNESS_PORTS), WITNESS_PORTS, "{witness}");
         }
-        w.mfsctl(&["provision", "--yes"], LIMIT).ends(0);
+        w.mfsctl(&["provision", "--yes"], TIMEOUT_SECS).assert_exit(0);
         for witness in WITNESSES {
-            assert_eq!(listens(w, witness, WITNESS_PORTS), [WITNESS_PORTS[1]], "{witness}");
+            assert_eq!(listening_ports(w, witness, WITNESS_PORTS), [WITNESS_PORTS[1]], "{witness}");
         }
-        rests(w);
-        settled(w);
-        let (active, standby) = (active(w), standby(w));
-        w.lab().crash(&active).unwrap();
-        let took = w.wait(&standby, "mfs-ha await serving 10", 120);
+        stop_client_and_assert_no_errors(w);
+        assert_converged_and_healthy(w);
+        let (active, standby) = (active_master(w), standby_master(w));
+        w.lab().cut_power(&active).unwrap();
+        let took = w.wait_until(&standby, "mfs-ha await serving 10", 120);
         println!("  {standby} serves {:.0} s after the power cut of {active}", took.as_secs_f64());
-        works(w);
-        rests(w);
+        ensure_client_progresses(w);
+        stop_client_and_assert_no_errors(w);
         w.lab().boot(&active).unwrap();
-        w.healthy(300);
+        w.wait_until_healthy(300);
     }),
-    ("another_port_of_all_chunkservers", |w| {
-        works(w);
-        w.edit("CSSERV_LISTEN_PORT: 9422", "CSSERV_LISTEN_PORT: 9522");
-        // One after the other: there is always a copy to read.
+    ("chunkserver_port_changes", |w| {
+        ensure_client_progresses(w);
+        w.edit_inventory("CSSERV_LISTEN_PORT: 9422", "CSSERV_LISTEN_PORT: 9522");
+        // They reload one after the other, so a copy is always readable.
         let turn = "reload moosefs-chunkserver, and wait until its chunks are there again";
-        w.mfsctl(&["provision", "--yes"], LIMIT).ends(0).says(&[turn]);
+        w.mfsctl(&["provision", "--yes"], TIMEOUT_SECS).assert_exit(0).assert_output(&[turn]);
         for server in ["cs1", "cs2"] {
-            assert_eq!(listens(w, server, CHUNKSERVER_PORTS), [CHUNKSERVER_PORTS[1]], "{server}");
+            assert_eq!(listening_ports(w, server, CHUNKSERVER_PORTS), [CHUNKSERVER_PORTS[1]], "{server}");
         }
-        works(w);
-        rests(w);
-        settled(w);
+        ensure_client_progresses(w);
+        stop_client_and_assert_no_errors(w);
+        assert_converged_and_healthy(w);
     }),
-    ("another_port_of_drbd", |w| {
-        works(w);
-        w.edit("port: 7788", "port: 7789");
-        w.mfsctl(&["provision", "--limit", "m1", "--yes"], LIMIT).ends(3).says(&["DRBD on m1 and m2 would not hear each other"]);
-        w.mfsctl(&["provision", "--yes"], LIMIT).ends(0);
-        w.wait("m1", IN_SYNC, 60);
+    ("drbd_port_changes", |w| {
+        ensure_client_progresses(w);
+        w.edit_inventory("port: 7788", "port: 7789");
+        w.mfsctl(&["provision", "--limit", "m1", "--yes"], TIMEOUT_SECS)
+            .assert_exit(3)
+            .assert_output(&["DRBD on m1 and m2 would not hear each other"]);
+        w.mfsctl(&["provision", "--yes"], TIMEOUT_SECS).assert_exit(0);
+        w.wait_until("m1", DRBD_UP_TO_DATE, 60);
         w.sh("m1", "ss -Htn | grep -w 7789");
-        works(w);
-        rests(w);
-        settled(w);
+        ensure_client_progresses(w);
+        stop_client_and_assert_no_errors(w);
+        assert_converged_and_healthy(w);
     }),
 ];
 
-/// Starts the client, unless it runs, and sees it go on.
+/// Starts the client unless it is running, and waits until it makes progress.
 #[track_caller]
-fn works(w: &World) {
+fn ensure_client_progresses(w: &LabWorld) {
     w.sh("cl", "systemctl is-active -q client || systemd-run -q --collect --unit=client sh /root/client");
-    w.wait("cl", "n=$(wc -l </root/ticks); sleep 2; [ $(wc -l </root/ticks) -gt $n ] || { tail /root/errors; false; }", 120);
+    w.wait_until("cl", "n=$(wc -l </root/ticks); sleep 2; [ $(wc -l </root/ticks) -gt $n ] || { tail /root/errors; false; }", 120);
 }
 
-/// Stops the client, which must have met no error.
+/// Stops the client, prints its longest stall and asserts that it saw no error.
 #[track_caller]
-fn rests(w: &World) {
+fn stop_client_and_assert_no_errors(w: &LabWorld) {
     w.sh("cl", "systemctl stop client");
-    println!("  longest time between two writes: {} ms", w.sh("cl", LONGEST).trim());
+    println!("  longest time between two writes: {} ms", w.sh("cl", PRINT_LONGEST_STALL_MS).trim());
     assert_eq!(w.sh("cl", "rm /root/ticks; cat /root/errors"), "", "the client saw errors");
 }
 
-/// A second run has nothing to do, and the cluster is healthy.
+/// Asserts that another `provision` has nothing to do and that the cluster becomes healthy.
 #[track_caller]
-fn settled(w: &World) {
-    w.mfsctl(&["provision", "--yes"], 240).ends(0).says(&["nothing to do: all 5 hosts"]);
-    w.healthy(300);
-    w.mfsctl(&["status", "--check"], 120).ends(0);
+fn assert_converged_and_healthy(w: &LabWorld) {
+    w.mfsctl(&["provision", "--yes"], 240).assert_exit(0).assert_output(&["nothing to do: all 5 hosts"]);
+    w.wait_until_healthy(300);
+    w.mfsctl(&["status", "--check"], 120).assert_exit(0);
 }
 
-/// Those of two ports at which a node listens.
-fn listens(w: &World, node: &str, ports: [u16; 2]) -> Vec<u16> {
-    let all = w.sh(node, "ss -Htln");
-    ports.into_iter().filter(|port| all.contains(&format!(":{port} "))).collect()
+/// Returns those of `ports` on which the node listens.
+fn listening_ports(w: &LabWorld, node: &str, ports: [u16; 2]) -> Vec<u16> {
+    let sockets = w.sh(node, "ss -Htln");
+    ports.into_iter().filter(|port| sockets.contains(&format!(":{port} "))).collect()
 }

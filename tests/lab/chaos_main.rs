@@ -1,5 +1,5 @@
-//! `make chaos`: hours of faults; the quick part of it is the group `takeover` of the test `lab`. With BENCH set it
-//! measures gaps instead, for `make bench`.
+//! The test program behind `make chaos`, which injects faults for hours. Its quick subset is the group `takeover` of the test `lab`. With
+//! `BENCH` set, it measures outages for `make bench` instead.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, clippy::print_stderr, dead_code)]
 
@@ -8,10 +8,10 @@ mod harness;
 
 use std::process::ExitCode;
 
-/// A named part of a group of the test `lab`, which shares the faults.
-pub type Scenario = (&'static str, fn(&mut harness::World));
+/// A named step of a group of the test `lab`. It is declared here too because both programs share the module `chaos`.
+pub type LabScenario = (&'static str, fn(&mut harness::LabWorld));
 
 fn main() -> ExitCode {
     let measure = std::env::var_os("BENCH").is_some_and(|v| !v.is_empty());
-    ExitCode::from(u8::from(!if measure { chaos::bench::main() } else { chaos::main() }))
+    ExitCode::from(u8::from(!if measure { chaos::bench::run_benchmark() } else { chaos::run_chaos() }))
 }

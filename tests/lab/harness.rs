@@ -1,4 +1,5 @@
-//! A lab and the mfsctl under test, every call with a deadline.
+//! The harness of the lab tests: it boots a lab and runs mfsctl and shell commands against it, each with a timeout. The entry point is
+//! [`LabWorld`].
 
 use std::fs;
 use std::io::{BufRead, BufReader, Read};
@@ -9,14 +10,15 @@ use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
-use mfsctl::lab::{Dirs, Lab};
+use mfsctl::lab::{Lab, LabDirs};
 
-/// Stands between a login's greeting and the answer.
-const BEGINS: &str = "answer:";
-/// Names a directory with another kernel for labs, and its modules.
-pub const KERNEL: &str = "MFSCTL_LAB_KERNEL";
-/// Shell function `drbd`: how the resource is. DRBD 9 has only its version in /proc/drbd, and is told in the words of 8.4.
-const DRBD: &str = r#"drbd() {
+/// Separates a login greeting from the output of the command.
+const OUTPUT_MARKER: &str = "answer:";
+/// The environment variable that names a directory with a custom kernel and its modules.
+pub const KERNEL_ENV_VAR: &str = "MFSCTL_LAB_KERNEL";
+/// Defines the shell function `drbd`, which prints the state of the resource. DRBD 9 has only its version in `/proc/drbd`, so its state is
+/// translated into the format of 8.4.
+const DRBD_SHELL_FUNCTION: &str = r#"drbd() {
   grep -s ' cs:' /proc/drbd || drbdsetup status mfs --verbose --statistics 2>&1 | awk -v RS='[ \n]+' -F: '
     $1 == "role" { role[n++] = $2 } $1 != "role" { is[$1] = $2 }
     END {
@@ -28,63 +30,72 @@ const DRBD: &str = r#"drbd() {
     }'
 }
 "#;
-/// Succeeds where nobody holds the operator lock.
-pub const UNLOCKED: &str = "[ ! -e /run/lock/mfsctl-operator.lock ] || flock -n /run/lock/mfsctl-operator.lock true";
+/// A shell condition that holds if nobody holds the operator lock.
+pub const OPERATOR_LOCK_IS_FREE: &str = "[ ! -e /run/lock/mfsctl-operator.lock ] || flock -n /run/lock/mfsctl-operator.lock true";
 
-/// The mfsctl of this build, or `MFSCTL_TEST_PROGRAM`: an installed one, or a copy that the next build leaves alone.
-fn program() -> PathBuf {
+/// Returns the path in `MFSCTL_TEST_PROGRAM`, or else the mfsctl of this build. The variable can name an installed mfsctl, or a copy that
+/// the next build will not overwrite.
+fn mfsctl_under_test() -> PathBuf {
     std::env::var_os("MFSCTL_TEST_PROGRAM").map_or_else(|| env!("CARGO_BIN_EXE_mfsctl").into(), PathBuf::from)
 }
 
-/// One lab, its inventory and the operator's files.
-pub struct World {
+/// The context of a scenario: a lab, its inventory and the operator's files. Dropping it destroys the lab, unless the lab was attached or
+/// `MFSCTL_TEST_KEEP` is set.
+pub struct LabWorld {
     pub name: String,
     pub lab: Option<Lab>,
-    dirs: Dirs,
+    dirs: LabDirs,
     dir: PathBuf,
-    source: String,
+    inventory_file: String,
     /// The mfsctl under test.
     pub program: PathBuf,
-    /// Somebody else's lab: it stays.
-    foreign: bool,
-    /// This computer's clock, and a steady one, when the machines were last known to agree with it.
-    clock: Mutex<(SystemTime, Instant)>,
+    /// Whether the lab existed before this test run and must be left running.
+    is_attached: bool,
+    /// The host's wall clock and monotonic clock when the machines were last known to agree with the host.
+    last_clock_sync: Mutex<(SystemTime, Instant)>,
 }
 
-/// How a run of mfsctl ended.
-pub struct Ran {
+/// The exit code, output and duration of a finished run of mfsctl.
+pub struct MfsctlRun {
     pub code: Option<i32>,
-    pub out: String,
-    pub err: String,
+    pub stdout: String,
+    pub stderr: String,
     pub elapsed: Duration,
 }
 
-impl Ran {
-    /// Fails the test unless it ended with `code`; everything it said is shown then.
+impl MfsctlRun {
+    /// Asserts that the run exited with `code`, and shows all its output otherwise.
     #[track_caller]
-    pub fn ends(self, code: i32) -> Self {
-        assert!(self.code == Some(code), "exit {:?} instead of {code} after {:?}\n{}\n{}", self.code, self.elapsed, self.out, self.err);
+    pub fn assert_exit(self, code: i32) -> Self {
+        assert!(
+            self.code == Some(code),
+            "exit {:?} instead of {code} after {:?}\n{}\n{}",
+            self.code,
+            self.elapsed,
+            self.stdout,
+            self.stderr
+        );
         self
     }
 
-    /// Fails the test unless it said all of these.
+    /// Asserts that each of `parts` appears in stdout or stderr.
     #[track_caller]
-    pub fn says(self, parts: &[&str]) -> Self {
+    pub fn assert_output(self, parts: &[&str]) -> Self {
         for part in parts {
-            assert!(self.out.contains(part) || self.err.contains(part), "nothing says {part:?}:\n{}\n{}", self.out, self.err);
+            assert!(self.stdout.contains(part) || self.stderr.contains(part), "nothing says {part:?}:\n{}\n{}", self.stdout, self.stderr);
         }
         self
     }
 
-    /// Standard output as JSON.
+    /// Parses stdout as JSON, and panics if it is invalid.
     #[track_caller]
     pub fn json(&self) -> serde_json::Value {
-        serde_json::from_str(&self.out).unwrap_or_else(|e| panic!("{e}:\n{}\n{}", self.out, self.err))
+        serde_json::from_str(&self.stdout).unwrap_or_else(|e| panic!("{e}:\n{}\n{}", self.stdout, self.stderr))
     }
 }
 
-impl World {
-    /// A lab that does not run yet.
+impl LabWorld {
+    /// Prepares the lab `test-GROUP` for the inventory text without booting it. Any existing lab of that name is destroyed.
     pub fn new(group: &str, inventory: &str) -> Self {
         let name = format!("test-{group}");
         let dir = std::env::temp_dir().join(format!("mfsctl-{name}-{}", std::process::id()));
@@ -94,154 +105,171 @@ impl World {
         let mut world = Self {
             name,
             lab: None,
-            dirs: Dirs::from_env(),
+            dirs: LabDirs::from_env(),
             dir,
-            source: source.display().to_string(),
-            program: program(),
-            foreign: false,
-            clock: Mutex::new((SystemTime::now(), Instant::now())),
+            inventory_file: source.display().to_string(),
+            program: mfsctl_under_test(),
+            is_attached: false,
+            last_clock_sync: Mutex::new((SystemTime::now(), Instant::now())),
         };
-        world.down();
+        world.destroy_lab();
         world
     }
 
-    /// A lab that runs already and stays.
+    /// Attaches to a running lab, which is left running afterwards.
     pub fn attach(name: &str) -> Self {
-        let dirs = Dirs::from_env();
-        let lab = Lab::open_in(&dirs, name).unwrap();
+        let dirs = LabDirs::from_env();
+        let lab = Lab::open(&dirs, name).unwrap();
         let dir = std::env::temp_dir().join(format!("mfsctl-{name}-{}", std::process::id()));
         fs::create_dir_all(&dir).unwrap();
-        let source = lab.inventory().display().to_string();
+        let source = lab.inventory_file().display().to_string();
         let clock = Mutex::new((SystemTime::now(), Instant::now()));
-        Self { name: name.to_owned(), lab: Some(lab), dirs, dir, source, program: program(), foreign: true, clock }
+        Self {
+            name: name.to_owned(),
+            lab: Some(lab),
+            dirs,
+            dir,
+            inventory_file: source,
+            program: mfsctl_under_test(),
+            is_attached: true,
+            last_clock_sync: clock,
+        }
     }
 
-    /// Boots it.
-    pub fn up(&mut self) -> Ran {
-        self.up_with(&[])
+    /// Boots the lab with `mfsctl lab up` and asserts that this succeeds.
+    pub fn boot_lab(&mut self) -> MfsctlRun {
+        self.boot_lab_with(&[])
     }
 
-    /// Boots it with more words for `lab up`.
-    pub fn up_with(&mut self, more: &[&str]) -> Ran {
-        self.boot(Command::new(&self.program), more)
+    /// Boots the lab with extra arguments for `lab up`.
+    pub fn boot_lab_with(&mut self, extra_args: &[&str]) -> MfsctlRun {
+        self.run_lab_up(Command::new(&self.program), extra_args)
     }
 
-    /// Boots it with the usual kernel, although another one is named for labs.
-    pub fn up_as_usual(&mut self) -> Ran {
+    /// Boots the lab with the default kernel, even if the environment names a custom one.
+    pub fn boot_lab_with_default_kernel(&mut self) -> MfsctlRun {
         let mut program = Command::new(&self.program);
-        program.env_remove(KERNEL);
-        self.boot(program, &[])
+        program.env_remove(KERNEL_ENV_VAR);
+        self.run_lab_up(program, &[])
     }
 
-    fn boot(&mut self, mut program: Command, more: &[&str]) -> Ran {
-        let words = [&["-i", &self.source, "lab", "--name", &self.name, "up"], more].concat();
-        let ran = finish(spawn(program.args(&words), &self.dir), Duration::from_secs(900), &words).ends(0);
-        self.lab = Some(Lab::open_in(&self.dirs, &self.name).unwrap());
-        ran
+    /// Runs `lab up` with `program`, asserts that it succeeds, and opens the lab.
+    fn run_lab_up(&mut self, mut program: Command, extra_args: &[&str]) -> MfsctlRun {
+        let args = [&["-i", &self.inventory_file, "lab", "--name", &self.name, "up"], extra_args].concat();
+        let run = wait_for_exit(spawn_with_home(program.args(&args), &self.dir), Duration::from_secs(900), &args).assert_exit(0);
+        self.lab = Some(Lab::open(&self.dirs, &self.name).unwrap());
+        run
     }
 
+    /// Returns the lab. Panics if it has not been booted.
     pub fn lab(&self) -> &Lab {
         self.lab.as_ref().expect("the lab runs")
     }
 
-    /// How mfsctl is told of the lab's inventory.
-    pub fn inventory(&self) -> String {
+    /// Returns the value for `-i` that selects this lab.
+    pub fn inventory_arg(&self) -> String {
         format!("lab:{}", self.name)
     }
 
-    /// The inventory the lab is a twin of.
-    pub fn source(&self) -> PathBuf {
-        PathBuf::from(&self.source)
+    /// Returns the inventory file from which the lab was created.
+    pub fn inventory_path(&self) -> PathBuf {
+        PathBuf::from(&self.inventory_file)
     }
 
-    /// Where mfsctl keeps its journal and copies.
-    pub fn state(&self) -> PathBuf {
+    /// Returns the `XDG_STATE_HOME` of the tested mfsctl, where it keeps its history and copies.
+    pub fn state_dir(&self) -> PathBuf {
         self.dir.join("state")
     }
 
-    /// Changes the inventory for good.
-    pub fn edit(&self, from: &str, to: &str) {
-        edit_file(Path::new(&self.source), from, to);
+    /// Permanently replaces `from` with `to` in the inventory. Panics if `from` does not occur.
+    pub fn edit_inventory(&self, from: &str, to: &str) {
+        replace_in_file(Path::new(&self.inventory_file), from, to);
     }
 
-    /// Takes everything from one text up to another out of the inventory, for good.
-    pub fn cut_out(&self, from: &str, to: &str) {
-        let text = fs::read_to_string(&self.source).unwrap();
+    /// Permanently removes the inventory's text from the first `from` up to, but not including, the first `to`.
+    pub fn remove_from_inventory(&self, from: &str, to: &str) {
+        let text = fs::read_to_string(&self.inventory_file).unwrap();
         let (begin, end) = (text.find(from).unwrap(), text.find(to).unwrap());
-        fs::write(&self.source, format!("{}{}", &text[..begin], &text[end..])).unwrap();
+        fs::write(&self.inventory_file, format!("{}{}", &text[..begin], &text[end..])).unwrap();
     }
 
-    /// Runs mfsctl on the lab's inventory with a text replaced, only for this run.
-    pub fn with(&self, from: &str, to: &str, args: &[&str], seconds: u64) -> Ran {
-        self.with_file(&PathBuf::from(&self.source), from, to, args, seconds)
+    /// Runs mfsctl with `from` replaced by `to` in the inventory, and restores the inventory afterwards.
+    pub fn mfsctl_with_inventory_edit(&self, from: &str, to: &str, args: &[&str], timeout_secs: u64) -> MfsctlRun {
+        self.mfsctl_with_file_edit(&PathBuf::from(&self.inventory_file), from, to, args, timeout_secs)
     }
 
-    /// Runs mfsctl while a text in one of the lab's files is replaced.
-    pub fn with_file(&self, path: &Path, from: &str, to: &str, args: &[&str], seconds: u64) -> Ran {
+    /// Runs mfsctl with `from` replaced by `to` in the file at `path`, and restores the file afterwards.
+    pub fn mfsctl_with_file_edit(&self, path: &Path, from: &str, to: &str, args: &[&str], timeout_secs: u64) -> MfsctlRun {
         let text = fs::read_to_string(path).unwrap();
-        edit_file(path, from, to);
-        let ran = self.mfsctl(args, seconds);
+        replace_in_file(path, from, to);
+        let run = self.mfsctl(args, timeout_secs);
         fs::write(path, text).unwrap();
-        ran
+        run
     }
 
-    /// Does what a time service does after this computer's clock was set: a machine takes it only when it boots, and the others go on
-    /// with the old one.
-    fn agree_on_time(&self) {
-        let mut clock = self.clock.lock().unwrap_or_else(PoisonError::into_inner);
-        let steady = clock.0 + clock.1.elapsed();
-        let step = SystemTime::now().duration_since(steady).unwrap_or_else(|early| early.duration());
+    /// Sets the nodes' clocks if the host's clock has jumped by more than half a second, as a time service would. A machine reads the
+    /// host's time only at boot, so a rebooted node would disagree with the others.
+    fn sync_node_clocks(&self) {
+        let mut clock = self.last_clock_sync.lock().unwrap_or_else(PoisonError::into_inner);
+        let expected = clock.0 + clock.1.elapsed();
+        let step = SystemTime::now().duration_since(expected).unwrap_or_else(|early| early.duration());
         let Some(lab) = self.lab.as_ref().filter(|_| step > Duration::from_millis(500)) else { return };
         for node in &lab.spec().nodes {
             let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap().as_secs_f64();
-            let (code, said) = self.try_sh(&node.name, &format!("date -s @{now:.2}"), 20);
-            eprintln!("this computer's clock was set by {:.1} s; {}: exit {code}: {}", step.as_secs_f64(), node.name, said.trim());
+            let (code, output) = self.try_sh(&node.name, &format!("date -s @{now:.2}"), 20);
+            eprintln!("this computer's clock was set by {:.1} s; {}: exit {code}: {}", step.as_secs_f64(), node.name, output.trim());
         }
         *clock = (SystemTime::now(), Instant::now());
     }
 
-    /// Runs mfsctl on the lab's inventory.
-    pub fn mfsctl(&self, args: &[&str], seconds: u64) -> Ran {
-        self.agree_on_time();
-        self.mfsctl_on(&self.inventory(), args, seconds)
+    /// Runs mfsctl on the lab's inventory and waits for it to exit. Panics after the timeout.
+    pub fn mfsctl(&self, args: &[&str], timeout_secs: u64) -> MfsctlRun {
+        self.sync_node_clocks();
+        self.mfsctl_with_inventory(&self.inventory_arg(), args, timeout_secs)
     }
 
-    /// Runs mfsctl on another inventory.
-    pub fn mfsctl_on(&self, inventory: &str, args: &[&str], seconds: u64) -> Ran {
-        finish(self.start(inventory, args), Duration::from_secs(seconds), args)
+    /// Runs mfsctl on the given inventory and waits for it to exit. Panics after the timeout.
+    pub fn mfsctl_with_inventory(&self, inventory: &str, args: &[&str], timeout_secs: u64) -> MfsctlRun {
+        wait_for_exit(self.spawn_mfsctl(inventory, args), Duration::from_secs(timeout_secs), args)
     }
 
-    /// Starts mfsctl, for tests that do something to it meanwhile.
-    pub fn start(&self, inventory: &str, args: &[&str]) -> Child {
-        spawn(Command::new(&self.program).args(["-i", inventory]).args(args), &self.dir)
+    /// Starts mfsctl without waiting, for tests that interfere with it while it runs.
+    pub fn spawn_mfsctl(&self, inventory: &str, args: &[&str]) -> Child {
+        spawn_with_home(Command::new(&self.program).args(["-i", inventory]).args(args), &self.dir)
     }
 
-    /// Starts mfsctl as a person in the cluster's own network does, who has the lab's key, and `more`, in ~/.ssh/config.
-    pub fn start_inside(&self, home: &Path, more: &str, inventory: &str, args: &[&str]) -> Child {
-        spawn(self.inside(home, more).arg(&self.program).args(["-i", inventory]).args(args), home)
+    /// Starts mfsctl like an operator inside the cluster's network, whose `~/.ssh/config` has the lab's key and the lines in `ssh_config`.
+    pub fn spawn_mfsctl_in_lab_network(&self, home: &Path, ssh_config: &str, inventory: &str, args: &[&str]) -> Child {
+        spawn_with_home(self.lab_network_command(home, ssh_config).arg(&self.program).args(["-i", inventory]).args(args), home)
     }
 
-    /// Types a line in a terminal in that network, with answers to what it asks.
+    /// Runs a shell command on a pseudo-terminal inside the lab's network, and types `answers` (a `printf` format) at its prompts.
     #[track_caller]
-    pub fn type_inside(&self, home: &Path, line: &str, answers: &str, seconds: u64) -> Ran {
+    pub fn run_in_terminal(&self, home: &Path, line: &str, answers: &str, timeout_secs: u64) -> MfsctlRun {
         let path = format!("{}:{}", self.program.parent().unwrap().display(), std::env::var("PATH").unwrap());
-        let typed = ["bash", "-c", r#"printf "$1" | SHELL=/bin/bash script -qec "$2" /dev/null"#, "type", answers, line];
-        let mut command = self.inside(home, "  UserKnownHostsFile ~/.ssh/known_hosts\n");
-        finish(spawn(command.args(typed).current_dir(home).env("PATH", path), home), Duration::from_secs(seconds), &[line])
+        let argv = ["bash", "-c", r#"printf "$1" | SHELL=/bin/bash script -qec "$2" /dev/null"#, "type", answers, line];
+        let mut command = self.lab_network_command(home, "  UserKnownHostsFile ~/.ssh/known_hosts\n");
+        wait_for_exit(
+            spawn_with_home(command.args(argv).current_dir(home).env("PATH", path), home),
+            Duration::from_secs(timeout_secs),
+            &[line],
+        )
     }
 
-    fn inside(&self, home: &Path, more: &str) -> Command {
+    /// Writes an SSH configuration for the lab into `home`, and returns an `nsenter` command that runs its arguments in the lab's network
+    /// namespace.
+    fn lab_network_command(&self, home: &Path, ssh_config: &str) -> Command {
         let lab = self.lab();
-        let (key, known) = (lab.key(), lab.known_hosts());
-        let config = format!("Host *\n{more}  IdentityFile {}\n  UserKnownHostsFile {}\n", key.display(), known.display());
+        let (key, known) = (lab.ssh_key_path(), lab.known_hosts_path());
+        let config = format!("Host *\n{ssh_config}  IdentityFile {}\n  UserKnownHostsFile {}\n", key.display(), known.display());
         fs::create_dir_all(home.join(".ssh")).unwrap();
         fs::write(home.join(".ssh/config"), config).unwrap();
         let mut command = Command::new("nsenter");
-        command.arg(format!("--net={}", lab.namespace().display()));
+        command.arg(format!("--net={}", lab.namespace_path().display()));
         command
     }
 
-    /// Runs a shell line on a node and gives what it printed; fails the test when it fails.
+    /// Runs a shell command on a node and returns its output. Panics if it fails or takes longer than 60 s.
     #[track_caller]
     pub fn sh(&self, node: &str, line: &str) -> String {
         let (code, text) = self.try_sh(node, line, 60);
@@ -249,121 +277,134 @@ impl World {
         text
     }
 
-    /// Runs a shell line on a node, which may ask [`DRBD`]; gives its exit status and all it printed.
-    pub fn try_sh(&self, node: &str, line: &str, seconds: u64) -> (i32, String) {
-        self.try_sh_with(node, line, b"", seconds)
+    /// Runs a shell command as root on a node, and returns its exit code and its stdout followed by its stderr. The code is -1 on a
+    /// timeout. The command may call the function of [`DRBD_SHELL_FUNCTION`].
+    pub fn try_sh(&self, node: &str, line: &str, timeout_secs: u64) -> (i32, String) {
+        self.try_sh_with_input(node, line, b"", timeout_secs)
     }
 
-    /// The same with an input. A login that did not come about on a busy host is tried again: nothing has run yet.
-    pub fn try_sh_with(&self, node: &str, line: &str, input: &[u8], seconds: u64) -> (i32, String) {
+    /// Works like [`Self::try_sh`], with `input` on stdin. A login that times out on a busy host is retried, which is safe because nothing
+    /// has run yet.
+    pub fn try_sh_with_input(&self, node: &str, line: &str, input: &[u8], timeout_secs: u64) -> (i32, String) {
         let begin = Instant::now();
-        let line = &format!("{DRBD}{line}");
+        let line = &format!("{DRBD_SHELL_FUNCTION}{line}");
         loop {
-            let marked = format!("echo {BEGINS}; {line}");
-            // A lived-in root may have a shell of its own, and whatever logs in is greeted.
+            let marked = format!("echo {OUTPUT_MARKER}; {line}");
+            // On lived-in machines, root may have another shell and every login prints a greeting.
             let (user, argv) =
-                if self.lab().lived_in() { ("admin", vec!["sudo", "sh", "-c", &marked]) } else { ("root", vec!["sh", "-c", line]) };
-            let (code, text) = match self.lab().exec_as(user, node, &argv, input, Duration::from_secs(seconds)) {
+                if self.lab().is_lived_in() { ("admin", vec!["sudo", "sh", "-c", &marked]) } else { ("root", vec!["sh", "-c", line]) };
+            let (code, text) = match self.lab().exec_as(user, node, &argv, input, Duration::from_secs(timeout_secs)) {
                 Ok(output) => {
-                    let said = output.text();
-                    let said = said.split_once(&format!("{BEGINS}\n")).map_or(said.as_str(), |(_, answer)| answer);
-                    (output.code.unwrap_or(-1), format!("{said}{}", output.error_text()))
+                    let stdout = output.stdout_text();
+                    let stdout = stdout.split_once(&format!("{OUTPUT_MARKER}\n")).map_or(stdout.as_str(), |(_, answer)| answer);
+                    (output.code.unwrap_or(-1), format!("{stdout}{}", output.stderr_text()))
                 }
                 Err(error) => (-1, error.to_string()),
             };
-            let no_login = code == 255 && text.contains("timed out during banner exchange");
-            if !no_login || begin.elapsed() > Duration::from_secs(seconds.max(60)) {
+            let login_timed_out = code == 255 && text.contains("timed out during banner exchange");
+            if !login_timed_out || begin.elapsed() > Duration::from_secs(timeout_secs.max(60)) {
                 return (code, text);
             }
         }
     }
 
-    /// Waits until `status` calls the cluster healthy.
+    /// Waits until `mfsctl status` reports a healthy cluster. Panics after the timeout.
     #[track_caller]
-    pub fn healthy(&self, seconds: u64) {
+    pub fn wait_until_healthy(&self, timeout_secs: u64) {
         let begin = Instant::now();
         loop {
-            let ran = self.mfsctl(&["status"], 120);
-            if ran.code == Some(0) {
+            let run = self.mfsctl(&["status"], 120);
+            if run.code == Some(0) {
                 return;
             }
-            assert!(begin.elapsed() < Duration::from_secs(seconds), "not healthy within {seconds} s:\n{}\n{}", ran.out, ran.err);
+            assert!(
+                begin.elapsed() < Duration::from_secs(timeout_secs),
+                "not healthy within {timeout_secs} s:\n{}\n{}",
+                run.stdout,
+                run.stderr
+            );
             thread::sleep(Duration::from_secs(2));
         }
     }
 
-    /// Waits until a shell line succeeds on a node.
+    /// Repeats a shell command on a node until it succeeds, and returns the time that this took. Panics after the timeout.
     #[track_caller]
-    pub fn wait(&self, node: &str, line: &str, seconds: u64) -> Duration {
+    pub fn wait_until(&self, node: &str, condition: &str, timeout_secs: u64) -> Duration {
         let begin = Instant::now();
         loop {
-            let (code, text) = self.try_sh(node, line, 20);
+            let (code, text) = self.try_sh(node, condition, 20);
             if code == 0 {
                 return begin.elapsed();
             }
-            assert!(begin.elapsed() < Duration::from_secs(seconds), "{node}: not within {seconds} s: {line}: exit {code}: {text}");
+            assert!(
+                begin.elapsed() < Duration::from_secs(timeout_secs),
+                "{node}: not within {timeout_secs} s: {condition}: exit {code}: {text}"
+            );
             thread::sleep(Duration::from_millis(500));
         }
     }
 
-    /// Waits until nobody holds the operator lock: a run that was killed has it until the nodes notice, half a minute at most.
+    /// Waits until the operator lock is free on both masters. A killed run keeps it until the nodes notice, which takes at most half a
+    /// minute.
     #[track_caller]
-    pub fn unlocked(&self, masters: [&str; 2]) {
+    pub fn wait_until_unlocked(&self, masters: [&str; 2]) {
         for master in masters {
-            self.wait(master, UNLOCKED, 120);
+            self.wait_until(master, OPERATOR_LOCK_IS_FREE, 120);
         }
     }
 
-    /// Shows what the nodes know about a failure.
-    pub fn tell_all(&self) {
+    /// Prints each node's DRBD state, addresses, failed units and recent journal, to explain a failure.
+    pub fn print_node_diagnostics(&self) {
         let Some(lab) = &self.lab else { return };
         for node in lab.spec().nodes.iter().map(|n| n.name.clone()) {
-            // Each command of the test is a login, whose lines would push all others out.
-            let ask = "drbd; ip -o -4 addr; systemctl --failed --no-legend --plain; journalctl -b -n 2000 | grep -v ' sshd' | tail -n 40";
-            let (code, text) = self.try_sh(&node, ask, 30);
+            // Each command of the test is a login, so sshd's lines would crowd out all others.
+            let command =
+                "drbd; ip -o -4 addr; systemctl --failed --no-legend --plain; journalctl -b -n 2000 | grep -v ' sshd' | tail -n 40";
+            let (code, text) = self.try_sh(&node, command, 30);
             eprintln!("---- {node} ({code})\n{text}");
         }
     }
 
-    fn down(&mut self) {
+    /// Runs `mfsctl lab down`, ignoring its exit code.
+    fn destroy_lab(&mut self) {
         self.lab = None;
-        let _ = self.mfsctl_on(&self.source.clone(), &["lab", "--name", &self.name.clone(), "down"], 120);
+        let _ = self.mfsctl_with_inventory(&self.inventory_file.clone(), &["lab", "--name", &self.name.clone(), "down"], 120);
     }
 }
 
-impl Drop for World {
+impl Drop for LabWorld {
     fn drop(&mut self) {
         if std::env::var_os("MFSCTL_TEST_KEEP").is_none() {
-            if !self.foreign {
-                self.down();
+            if !self.is_attached {
+                self.destroy_lab();
             }
             let _ = fs::remove_dir_all(&self.dir);
         }
     }
 }
 
-/// Starts a program with a home of its own, and keeps what it says.
-fn spawn(command: &mut Command, home: &Path) -> Child {
+/// Starts a program with its own home and state directories, without an SSH agent, and with its output piped.
+fn spawn_with_home(command: &mut Command, home: &Path) -> Child {
     command.env("HOME", home).env("XDG_STATE_HOME", home.join("state")).env_remove("SSH_AUTH_SOCK");
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
 }
 
-/// The lines of an output, as they come.
-pub fn lines(output: impl Read + Send + 'static) -> Receiver<String> {
+/// Reads `output` on a background thread and returns a channel that delivers its lines as they arrive.
+pub fn stream_lines(output: impl Read + Send + 'static) -> Receiver<String> {
     let (sender, lines) = channel();
     thread::spawn(move || BufReader::new(output).lines().map_while(Result::ok).try_for_each(|line| sender.send(line)));
     lines
 }
 
-/// Replaces a text that must be there.
-pub fn edit_file(path: &Path, from: &str, to: &str) {
+/// Replaces every `from` with `to` in a file. Panics if `from` does not occur.
+pub fn replace_in_file(path: &Path, from: &str, to: &str) {
     let text = fs::read_to_string(path).unwrap();
     assert!(text.contains(from), "{} has no {from:?}:\n{text}", path.display());
     fs::write(path, text.replace(from, to)).unwrap();
 }
 
-/// Waits for a child and collects what it says; kills it at the deadline.
-pub fn finish(mut child: Child, limit: Duration, args: &[&str]) -> Ran {
+/// Waits for a child and collects its output. After the timeout, kills the child and panics with a message that names `args`.
+pub fn wait_for_exit(mut child: Child, timeout: Duration, args: &[&str]) -> MfsctlRun {
     let begin = Instant::now();
     let reader = |stream: Option<Box<dyn Read + Send>>| {
         thread::spawn(move || {
@@ -374,20 +415,25 @@ pub fn finish(mut child: Child, limit: Duration, args: &[&str]) -> Ran {
             String::from_utf8_lossy(&text).into_owned()
         })
     };
-    let out = reader(child.stdout.take().map(|s| Box::new(s) as Box<dyn Read + Send>));
-    let err = reader(child.stderr.take().map(|s| Box::new(s) as Box<dyn Read + Send>));
+    let stdout = reader(child.stdout.take().map(|s| Box::new(s) as Box<dyn Read + Send>));
+    let stderr = reader(child.stderr.take().map(|s| Box::new(s) as Box<dyn Read + Send>));
     let status = loop {
         if let Some(status) = child.try_wait().unwrap() {
             break Some(status);
         }
-        if begin.elapsed() > limit {
+        if begin.elapsed() > timeout {
             let _ = child.kill();
             let _ = child.wait();
             break None;
         }
         thread::sleep(Duration::from_millis(50));
     };
-    let ran = Ran { code: status.and_then(|s| s.code()), out: out.join().unwrap(), err: err.join().unwrap(), elapsed: begin.elapsed() };
-    assert!(status.is_some(), "mfsctl {args:?} did not end within {limit:?}:\n{}\n{}", ran.out, ran.err);
-    ran
+    let run = MfsctlRun {
+        code: status.and_then(|s| s.code()),
+        stdout: stdout.join().unwrap(),
+        stderr: stderr.join().unwrap(),
+        elapsed: begin.elapsed(),
+    };
+    assert!(status.is_some(), "mfsctl {args:?} did not end within {timeout:?}:\n{}\n{}", run.stdout, run.stderr);
+    run
 }

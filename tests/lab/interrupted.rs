@@ -1,4 +1,5 @@
-//! One provision, stopped at ten points in ten ways; each next run goes on, and the last finishes.
+//! Interrupts one provisioning ten times, by signals, power cuts and network faults. Each run must continue from the previous one, and the
+//! last must finish.
 
 use std::io::BufRead;
 use std::process::Child;
@@ -6,53 +7,54 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::Scenario;
-use crate::harness::{World, finish};
+use crate::LabScenario;
+use crate::harness::{LabWorld, wait_for_exit};
 
-const YES: &[&str] = &["provision", "--yes"];
+const PROVISION: &[&str] = &["provision", "--yes"];
 
-/// When to strike: after this many actions of the run are done, and how.
-const STRIKES: &[(usize, How)] = &[
-    (3, How::Signal("INT")),
-    (6, How::Signal("KILL")),
-    (5, How::CutPower("m2")),
-    (8, How::CutLine("m1")),
-    (10, How::Signal("KILL")),
-    (9, How::CutPower("m1")),
-    (12, How::Signal("TERM")),
-    (11, How::CutLine("m2")),
-    (10, How::Signal("KILL")),
-    (8, How::CutPower("cs")),
+/// The interruptions, each with the number of finished actions of its run after which it happens.
+const INTERRUPTIONS: &[(usize, ProvisionInterruption)] = &[
+    (3, ProvisionInterruption::Signal("INT")),
+    (6, ProvisionInterruption::Signal("KILL")),
+    (5, ProvisionInterruption::CutPower("m2")),
+    (8, ProvisionInterruption::Disconnect("m1")),
+    (10, ProvisionInterruption::Signal("KILL")),
+    (9, ProvisionInterruption::CutPower("m1")),
+    (12, ProvisionInterruption::Signal("TERM")),
+    (11, ProvisionInterruption::Disconnect("m2")),
+    (10, ProvisionInterruption::Signal("KILL")),
+    (8, ProvisionInterruption::CutPower("cs")),
 ];
 
-enum How {
-    /// A signal to mfsctl.
+/// A way to interrupt a run of `provision`.
+enum ProvisionInterruption {
+    /// Sends this signal to mfsctl.
     Signal(&'static str),
-    /// A node loses its power in mid-command.
+    /// Cuts this node's power in the middle of a command.
     CutPower(&'static str),
-    /// A node loses its network for a while.
-    CutLine(&'static str),
+    /// Disconnects this node from the network until the run ends.
+    Disconnect(&'static str),
 }
 
-pub const SCENARIOS: &[Scenario] = &[
+pub const SCENARIOS: &[LabScenario] = &[
     ("the_lab_comes_up", |w| {
-        w.up();
+        w.boot_lab();
     }),
     ("ten_interruptions", |w| {
-        for (number, (after, how)) in STRIKES.iter().enumerate() {
-            let ended = strike(w, *after, how);
-            println!("  interruption {}: after {after} actions: {} (exit {ended:?})", number + 1, how.words());
+        for (number, (after, interruption)) in INTERRUPTIONS.iter().enumerate() {
+            let ended = run_and_interrupt(w, *after, interruption);
+            println!("  interruption {}: after {after} actions: {} (exit {ended:?})", number + 1, interruption.description());
         }
     }),
     ("the_next_run_finishes", |w| {
-        let ran = w.mfsctl(YES, 600);
-        assert!(ran.code == Some(0), "{:?}\n{}\n{}", ran.code, ran.out, ran.err);
+        let run = w.mfsctl(PROVISION, 600);
+        assert!(run.code == Some(0), "{:?}\n{}\n{}", run.code, run.stdout, run.stderr);
     }),
-    ("and_then_there_is_nothing_to_do", |w| {
-        w.mfsctl(YES, 120).ends(0).says(&["nothing to do: all 4 hosts"]);
+    ("another_run_has_nothing_to_do", |w| {
+        w.mfsctl(PROVISION, 120).assert_exit(0).assert_output(&["nothing to do: all 4 hosts"]);
     }),
-    ("no_step_was_done_wrong_twice", |w| {
-        // One volume group, one file system made once, one metadata id, equal sizes, no temporary files.
+    ("repeated_steps_left_no_duplicates_or_temporary_files", |w| {
+        // Expect one volume group, one logical volume, one block in /etc/hosts, and no markers or temporary files.
         for node in ["m1", "m2"] {
             assert_eq!(w.sh(node, "vgs --noheadings -o vg_name | wc -l").trim(), "1");
             assert_eq!(w.sh(node, "lvs --noheadings -o lv_name | wc -l").trim(), "1");
@@ -63,20 +65,21 @@ pub const SCENARIOS: &[Scenario] = &[
             assert_eq!(w.sh(node, "ls /usr/sbin/policy-rc.d 2>/dev/null | wc -l").trim(), "0");
         }
         w.sh("cl", "echo whole >/mnt/mfs/file && sync /mnt/mfs/file && grep -q whole /mnt/mfs/file");
-        // One chunkserver cannot keep the two copies the default goal asks for: that, and only that, is warned of.
-        let status = w.mfsctl(&["status"], 120).says(&["Primary", "UpToDate", "missing 0"]);
-        assert!(matches!(status.code, Some(0 | 1)), "{:?}\n{}\n{}", status.code, status.out, status.err);
+        // One chunkserver cannot hold the two copies of the default goal, so a warning is acceptable.
+        let status = w.mfsctl(&["status"], 120).assert_output(&["Primary", "UpToDate", "missing 0"]);
+        assert!(matches!(status.code, Some(0 | 1)), "{:?}\n{}\n{}", status.code, status.stdout, status.stderr);
     }),
 ];
 
-/// Starts a run, strikes once it has done that many actions, and waits for its end.
-fn strike(w: &World, after: usize, how: &How) -> Option<i32> {
-    w.unlocked(["m1", "m2"]);
-    let mut child = w.start(&w.inventory(), YES);
-    let lines = listen(&mut child);
+/// Starts `provision`, interrupts it once it has finished `after_actions` actions, and waits for it to end. Returns its exit code, or
+/// `None` if a signal killed it.
+fn run_and_interrupt(w: &LabWorld, after_actions: usize, interruption: &ProvisionInterruption) -> Option<i32> {
+    w.wait_until_unlocked(["m1", "m2"]);
+    let mut child = w.spawn_mfsctl(&w.inventory_arg(), PROVISION);
+    let lines = collect_stderr_lines(&mut child);
     let actions = || lines.lock().unwrap().iter().filter(|line| line.trim_end().ends_with(" s)")).count();
     let begin = Instant::now();
-    while actions() < after && begin.elapsed() < Duration::from_secs(240) {
+    while actions() < after_actions && begin.elapsed() < Duration::from_secs(240) {
         if let Some(status) = child.try_wait().unwrap() {
             println!("  it ended by itself, before the strike:");
             lines.lock().unwrap().iter().rev().take(12).rev().for_each(|line| println!("    {line}"));
@@ -84,30 +87,30 @@ fn strike(w: &World, after: usize, how: &How) -> Option<i32> {
         }
         thread::sleep(Duration::from_millis(20));
     }
-    match how {
-        How::Signal(signal) => {
+    match interruption {
+        ProvisionInterruption::Signal(signal) => {
             let sent = std::process::Command::new("kill").args(["-s", signal, &child.id().to_string()]).status().unwrap();
             assert!(sent.success());
-            finish(child, Duration::from_secs(400), YES).code
+            wait_for_exit(child, Duration::from_secs(400), PROVISION).code
         }
-        How::CutPower(node) => {
-            w.lab().crash(node).unwrap();
-            let ended = finish(child, Duration::from_secs(400), YES);
+        ProvisionInterruption::CutPower(node) => {
+            w.lab().cut_power(node).unwrap();
+            let ended = wait_for_exit(child, Duration::from_secs(400), PROVISION);
             w.lab().boot(node).unwrap();
             ended.code
         }
-        How::CutLine(node) => {
-            w.lab().cut(node, &[]).unwrap();
-            let ended = finish(child, Duration::from_secs(400), YES);
-            w.lab().heal(None).unwrap();
-            w.lab().wait_ssh(node, Duration::from_secs(90)).unwrap();
+        ProvisionInterruption::Disconnect(node) => {
+            w.lab().disconnect(node, &[]).unwrap();
+            let ended = wait_for_exit(child, Duration::from_secs(400), PROVISION);
+            w.lab().reconnect(None).unwrap();
+            w.lab().wait_for_ssh(node, Duration::from_secs(90)).unwrap();
             ended.code
         }
     }
 }
 
-/// What a run tells, line by line.
-pub fn listen(child: &mut Child) -> Arc<Mutex<Vec<String>>> {
+/// Collects a child's stderr on a background thread, and returns the growing list of lines.
+pub fn collect_stderr_lines(child: &mut Child) -> Arc<Mutex<Vec<String>>> {
     let lines = Arc::new(Mutex::new(Vec::new()));
     let shared = Arc::clone(&lines);
     let stderr = child.stderr.take().unwrap();
@@ -119,12 +122,12 @@ pub fn listen(child: &mut Child) -> Arc<Mutex<Vec<String>>> {
     lines
 }
 
-impl How {
-    fn words(&self) -> String {
+impl ProvisionInterruption {
+    fn description(&self) -> String {
         match self {
             Self::Signal(signal) => format!("SIG{signal} to mfsctl"),
             Self::CutPower(node) => format!("power of {node} cut"),
-            Self::CutLine(node) => format!("{node} cut off the network"),
+            Self::Disconnect(node) => format!("{node} cut off the network"),
         }
     }
 }

@@ -1,19 +1,19 @@
-//! Everything that only real kernels show: the reference cluster on virtual machines, from bare servers on.
+//! The tests that need real kernels: clusters on virtual machines, starting from bare servers. [`GROUPS`] lists them. They need root.
 //!
-//! The scenarios of a group share a lab and run in order. `cargo test --test lab -- NAME` runs the
-//! groups with a scenario of that name in it, from their beginning. Needs root.
+//! The scenarios of a group share a lab and run in order. `cargo test --test lab -- NAME` runs the group of that name, or else every group
+//! with a scenario whose name contains `NAME`, from its beginning up to that scenario.
 //!
-//! Without a name, `make test`'s one group runs; `--all` runs every group, `--list` prints their names.
+//! Without a name, only the group of `make test` runs. `--all` runs every group, and `--list` prints their names.
 //!
-//! While one is written: `MFSCTL_TEST_KEEP=1` leaves the lab `test-GROUP` running, and `MFSCTL_TEST_LAB=test-GROUP` runs only the
-//! scenarios named, on that lab. After `MFSCTL_TEST_UNTIL` (seconds since 1970) nothing is begun, and what is left out is told.
+//! For developing a scenario, `MFSCTL_TEST_KEEP=1` leaves the lab `test-GROUP` running, and `MFSCTL_TEST_LAB=test-GROUP` runs only the
+//! named scenarios on that lab. After `MFSCTL_TEST_UNTIL` (seconds since 1970), no scenario is started, and the skipped ones are reported.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, clippy::print_stderr)]
 
 mod adopt;
-mod advice;
 mod alerts;
 mod backup;
+mod bad_environment;
 mod changed;
 mod chaos;
 mod chunk_mounts;
@@ -32,6 +32,7 @@ mod paused;
 mod readme;
 mod reference;
 mod released;
+mod remedies;
 mod remove;
 mod renamed;
 mod restore;
@@ -50,88 +51,101 @@ mod tenants;
 mod tried;
 mod upgrade;
 mod volume;
-mod wrong;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitCode;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use harness::World;
+use harness::LabWorld;
 
-/// A named part of a group.
-pub type Scenario = (&'static str, fn(&mut World));
+/// One step of a group: its name and the function that runs it.
+pub type LabScenario = (&'static str, fn(&mut LabWorld));
 
-/// Scenarios on one lab.
-struct Group {
+/// A sequence of scenarios that share one lab.
+struct ScenarioGroup {
     name: &'static str,
     inventory: &'static str,
-    /// In order; what follows stands on what was before.
-    scenarios: &'static [&'static [Scenario]],
+    /// The scenarios in order. Each builds on the state that the previous ones left.
+    scenarios: &'static [&'static [LabScenario]],
 }
 
-const GROUPS: &[Group] = &[
-    // The one of `make test`.
-    Group { name: "first", inventory: include_str!("chaos.yaml"), scenarios: &[chaos::FIRST] },
-    Group { name: "readme", inventory: include_str!("readme.yaml"), scenarios: &[readme::SCENARIOS] },
-    Group { name: "readme-13", inventory: include_str!("readme.yaml"), scenarios: &[readme::SCENARIOS] },
-    Group { name: "small", inventory: include_str!("small.yaml"), scenarios: &[wrong::SCENARIOS] },
-    Group { name: "interrupted", inventory: include_str!("small.yaml"), scenarios: &[interrupted::SCENARIOS, restore::SHORT] },
-    Group { name: "switchover", inventory: include_str!("small.yaml"), scenarios: &[switchover::SCENARIOS, drill::SCENARIOS] },
-    Group { name: "split-brain", inventory: include_str!("small.yaml"), scenarios: &[split_brain::SCENARIOS] },
-    Group {
+const GROUPS: &[ScenarioGroup] = &[
+    // The group that `make test` runs.
+    ScenarioGroup { name: "first", inventory: include_str!("chaos.yaml"), scenarios: &[chaos::SMOKE_SCENARIOS] },
+    ScenarioGroup { name: "readme", inventory: include_str!("readme.yaml"), scenarios: &[readme::SCENARIOS] },
+    ScenarioGroup { name: "readme-13", inventory: include_str!("readme.yaml"), scenarios: &[readme::SCENARIOS] },
+    ScenarioGroup { name: "small", inventory: include_str!("small.yaml"), scenarios: &[bad_environment::SCENARIOS] },
+    ScenarioGroup {
+        name: "interrupted",
+        inventory: include_str!("small.yaml"),
+        scenarios: &[interrupted::SCENARIOS, restore::QUICK_BACKUP_SCENARIOS],
+    },
+    ScenarioGroup { name: "switchover", inventory: include_str!("small.yaml"), scenarios: &[switchover::SCENARIOS, drill::SCENARIOS] },
+    ScenarioGroup { name: "split-brain", inventory: include_str!("small.yaml"), scenarios: &[split_brain::SCENARIOS] },
+    ScenarioGroup {
         name: "restore",
         inventory: include_str!("small.yaml"),
-        scenarios: &[restore::SCENARIOS, restore::TELLING, restore::sources::SCENARIOS],
+        scenarios: &[restore::SCENARIOS, restore::CORE_RESTORE_SCENARIOS, restore::sources::SCENARIOS],
     },
-    Group { name: "restore-damage", inventory: include_str!("small.yaml"), scenarios: &[restore::damage::SCENARIOS] },
-    Group { name: "volume", inventory: include_str!("small.yaml"), scenarios: &[volume::SCENARIOS, chunk_mounts::SCENARIOS] },
-    Group { name: "lost-disk", inventory: include_str!("small.yaml"), scenarios: &[restore::lost_disk::SCENARIOS] },
-    Group { name: "adopt", inventory: include_str!("adopt.yaml"), scenarios: &[adopt::SCENARIOS] },
-    Group { name: "adopt-beside", inventory: include_str!("adopt.yaml"), scenarios: &[adopt::SCENARIOS] },
-    Group { name: "alerts", inventory: include_str!("alerts.yaml"), scenarios: &[alerts::SCENARIOS] },
-    Group { name: "paused", inventory: include_str!("alerts.yaml"), scenarios: &[paused::SCENARIOS] },
-    Group { name: "backup", inventory: include_str!("small.yaml"), scenarios: &[backup::SCENARIOS] },
-    Group { name: "doctor", inventory: include_str!("doctor.yaml"), scenarios: &[doctor::SCENARIOS, advice::SCENARIOS] },
-    Group { name: "startstop", inventory: include_str!("startstop.yaml"), scenarios: &[startstop::SHORT] },
-    Group { name: "startstop-long", inventory: include_str!("startstop.yaml"), scenarios: &[startstop::LONG] },
-    Group { name: "grow", inventory: include_str!("scale.yaml"), scenarios: &[grow::SCENARIOS] },
-    Group { name: "scale", inventory: include_str!("scale.yaml"), scenarios: &[scale::SCENARIOS] },
-    Group { name: "remove", inventory: include_str!("small.yaml"), scenarios: &[remove::SCENARIOS] },
-    Group { name: "renamed", inventory: include_str!("small.yaml"), scenarios: &[renamed::SCENARIOS] },
-    Group { name: "returned", inventory: include_str!("returned.yaml"), scenarios: &[returned::SCENARIOS] },
-    Group { name: "changed", inventory: include_str!("changed.yaml"), scenarios: &[changed::SCENARIOS] },
-    Group { name: "files", inventory: include_str!("small.yaml"), scenarios: &[files::SCENARIOS] },
-    Group { name: "files-four", inventory: include_str!("files-four.yaml"), scenarios: &[files::SCENARIOS] },
-    Group { name: "tried", inventory: include_str!("small.yaml"), scenarios: &[tried::SCENARIOS] },
-    Group { name: "tenants", inventory: include_str!("tenants.yaml"), scenarios: &[tenants::SCENARIOS] },
-    Group { name: "secrets", inventory: include_str!("secrets.yaml"), scenarios: &[secrets::SCENARIOS] },
-    Group { name: "upgrade", inventory: include_str!("upgrade.yaml"), scenarios: &[upgrade::SCENARIOS] },
-    Group { name: "released", inventory: include_str!("small.yaml"), scenarios: &[released::SCENARIOS] },
-    Group { name: "released-second", inventory: include_str!("small.yaml"), scenarios: &[released::SCENARIOS] },
-    Group { name: "four", inventory: include_str!("four.yaml"), scenarios: &[four::SHORT, restore::TELLING, four::SCENARIOS] },
-    // Debian's next release, with the web interface in one package.
-    Group { name: "forky", inventory: include_str!("four.yaml"), scenarios: &[four::SHORT, four::SCENARIOS] },
-    Group { name: "four-upgrade", inventory: include_str!("four.yaml"), scenarios: &[four::UPGRADE] },
-    // With the packages of an older MooseFS: see `old::PACKAGES`.
-    Group { name: "old", inventory: include_str!("old.yaml"), scenarios: &[old::SCENARIOS, restore::TELLING, old::UPGRADE] },
-    // With the modules of DRBD 9: see `harness::KERNEL`.
-    Group { name: "drbd9", inventory: include_str!("chaos.yaml"), scenarios: &[drbd9::SCENARIOS] },
-    Group { name: "states", inventory: include_str!("seeing.yaml"), scenarios: &[states::SCENARIOS] },
-    Group { name: "seeing", inventory: include_str!("seeing.yaml"), scenarios: &[seeing::SCENARIOS] },
-    Group { name: "slow", inventory: include_str!("slow.yaml"), scenarios: &[slow::SCENARIOS] },
-    Group { name: "takeover", inventory: include_str!("chaos.yaml"), scenarios: &[chaos::QUICK] },
-    Group { name: "large", inventory: include_str!("chaos.yaml"), scenarios: &[large::SCENARIOS] },
-    Group { name: "reference", inventory: include_str!("../../inventory/lab.yaml"), scenarios: &[reference::SCENARIOS] },
-    Group { name: "lived-in", inventory: include_str!("lived-in.yaml"), scenarios: &[lived_in::SCENARIOS] },
-    Group { name: "debian-13", inventory: include_str!("four.yaml"), scenarios: &[four::SHORT] },
+    ScenarioGroup { name: "restore-damage", inventory: include_str!("small.yaml"), scenarios: &[restore::damage::SCENARIOS] },
+    ScenarioGroup { name: "volume", inventory: include_str!("small.yaml"), scenarios: &[volume::SCENARIOS, chunk_mounts::SCENARIOS] },
+    ScenarioGroup { name: "lost-disk", inventory: include_str!("small.yaml"), scenarios: &[restore::lost_disk::SCENARIOS] },
+    ScenarioGroup { name: "adopt", inventory: include_str!("adopt.yaml"), scenarios: &[adopt::SCENARIOS] },
+    ScenarioGroup { name: "adopt-beside", inventory: include_str!("adopt.yaml"), scenarios: &[adopt::SCENARIOS] },
+    ScenarioGroup { name: "alerts", inventory: include_str!("alerts.yaml"), scenarios: &[alerts::SCENARIOS] },
+    ScenarioGroup { name: "paused", inventory: include_str!("alerts.yaml"), scenarios: &[paused::SCENARIOS] },
+    ScenarioGroup { name: "backup", inventory: include_str!("small.yaml"), scenarios: &[backup::SCENARIOS] },
+    ScenarioGroup { name: "doctor", inventory: include_str!("doctor.yaml"), scenarios: &[doctor::SCENARIOS, remedies::SCENARIOS] },
+    ScenarioGroup { name: "startstop", inventory: include_str!("startstop.yaml"), scenarios: &[startstop::SHORT_SCENARIOS] },
+    ScenarioGroup { name: "startstop-long", inventory: include_str!("startstop.yaml"), scenarios: &[startstop::LONG_SCENARIOS] },
+    ScenarioGroup { name: "grow", inventory: include_str!("scale.yaml"), scenarios: &[grow::SCENARIOS] },
+    ScenarioGroup { name: "scale", inventory: include_str!("scale.yaml"), scenarios: &[scale::SCENARIOS] },
+    ScenarioGroup { name: "remove", inventory: include_str!("small.yaml"), scenarios: &[remove::SCENARIOS] },
+    ScenarioGroup { name: "renamed", inventory: include_str!("small.yaml"), scenarios: &[renamed::SCENARIOS] },
+    ScenarioGroup { name: "returned", inventory: include_str!("returned.yaml"), scenarios: &[returned::SCENARIOS] },
+    ScenarioGroup { name: "changed", inventory: include_str!("changed.yaml"), scenarios: &[changed::SCENARIOS] },
+    ScenarioGroup { name: "files", inventory: include_str!("small.yaml"), scenarios: &[files::SCENARIOS] },
+    ScenarioGroup { name: "files-four", inventory: include_str!("files-four.yaml"), scenarios: &[files::SCENARIOS] },
+    ScenarioGroup { name: "tried", inventory: include_str!("small.yaml"), scenarios: &[tried::SCENARIOS] },
+    ScenarioGroup { name: "tenants", inventory: include_str!("tenants.yaml"), scenarios: &[tenants::SCENARIOS] },
+    ScenarioGroup { name: "secrets", inventory: include_str!("secrets.yaml"), scenarios: &[secrets::SCENARIOS] },
+    ScenarioGroup { name: "upgrade", inventory: include_str!("upgrade.yaml"), scenarios: &[upgrade::SCENARIOS] },
+    ScenarioGroup { name: "released", inventory: include_str!("small.yaml"), scenarios: &[released::SCENARIOS] },
+    ScenarioGroup { name: "released-second", inventory: include_str!("small.yaml"), scenarios: &[released::SCENARIOS] },
+    ScenarioGroup {
+        name: "four",
+        inventory: include_str!("four.yaml"),
+        scenarios: &[four::PROVISION_SCENARIOS, restore::CORE_RESTORE_SCENARIOS, four::SCENARIOS],
+    },
+    // Debian's next release, which has the web interface in one package.
+    ScenarioGroup { name: "forky", inventory: include_str!("four.yaml"), scenarios: &[four::PROVISION_SCENARIOS, four::SCENARIOS] },
+    ScenarioGroup { name: "four-upgrade", inventory: include_str!("four.yaml"), scenarios: &[four::UPGRADE_SCENARIOS] },
+    // Needs the packages of an older MooseFS: see `old::PACKAGES_ENV_VAR`.
+    ScenarioGroup {
+        name: "old",
+        inventory: include_str!("old.yaml"),
+        scenarios: &[old::SCENARIOS, restore::CORE_RESTORE_SCENARIOS, old::UPGRADE_SCENARIOS],
+    },
+    // Needs the modules of DRBD 9: see `harness::KERNEL_ENV_VAR`.
+    ScenarioGroup { name: "drbd9", inventory: include_str!("chaos.yaml"), scenarios: &[drbd9::SCENARIOS] },
+    ScenarioGroup { name: "states", inventory: include_str!("seeing.yaml"), scenarios: &[states::SCENARIOS] },
+    ScenarioGroup { name: "seeing", inventory: include_str!("seeing.yaml"), scenarios: &[seeing::SCENARIOS] },
+    ScenarioGroup { name: "slow", inventory: include_str!("slow.yaml"), scenarios: &[slow::SCENARIOS] },
+    ScenarioGroup { name: "takeover", inventory: include_str!("chaos.yaml"), scenarios: &[chaos::KEY_FAULT_SCENARIOS] },
+    ScenarioGroup { name: "large", inventory: include_str!("chaos.yaml"), scenarios: &[large::SCENARIOS] },
+    ScenarioGroup { name: "reference", inventory: include_str!("../../inventory/lab.yaml"), scenarios: &[reference::SCENARIOS] },
+    ScenarioGroup { name: "lived-in", inventory: include_str!("lived-in.yaml"), scenarios: &[lived_in::SCENARIOS] },
+    ScenarioGroup { name: "debian-13", inventory: include_str!("four.yaml"), scenarios: &[four::PROVISION_SCENARIOS] },
 ];
 
-/// What a group needs from outside and does not have.
-fn lacks(group: &str) -> Option<String> {
+/// Describes the external files that a group needs and does not have, or returns `None` if it can run.
+fn missing_prerequisite(group: &str) -> Option<String> {
     match group {
-        "old" if old::packages().is_none() => Some(format!("{} names no directory with packages of an older MooseFS", old::PACKAGES)),
-        "drbd9" if drbd9::kernel().is_none() => {
-            Some(format!("{} names no directory with a kernel and the modules of DRBD 9", harness::KERNEL))
+        "old" if old::old_packages_dir().is_none() => {
+            Some(format!("{} names no directory with packages of an older MooseFS", old::PACKAGES_ENV_VAR))
+        }
+        "drbd9" if drbd9::drbd9_kernel_dir().is_none() => {
+            Some(format!("{} names no directory with a kernel and the modules of DRBD 9", harness::KERNEL_ENV_VAR))
         }
         _ => None,
     }
@@ -143,35 +157,37 @@ fn main() -> ExitCode {
         GROUPS.iter().for_each(|group| println!("{}", group.name));
         return ExitCode::SUCCESS;
     }
-    let every = arguments.iter().any(|a| a == "--all");
-    let words: Vec<String> = arguments.into_iter().filter(|a| !a.starts_with('-') && a != "never").collect();
-    let standing = std::env::var("MFSCTL_TEST_LAB").ok().filter(|lab| !lab.is_empty());
+    let run_all = arguments.iter().any(|a| a == "--all");
+    let filters: Vec<String> = arguments.into_iter().filter(|a| !a.starts_with('-') && a != "never").collect();
+    let existing_lab = std::env::var("MFSCTL_TEST_LAB").ok().filter(|lab| !lab.is_empty());
     let begin = Instant::now();
     let is_group = |word: &str| GROUPS.iter().any(|g| g.name == word);
-    let until = std::env::var("MFSCTL_TEST_UNTIL").ok().and_then(|at| at.parse().ok()).map(|at| UNIX_EPOCH + Duration::from_secs(at));
-    let is_late = || until.is_some_and(|until| SystemTime::now() > until);
+    let deadline = std::env::var("MFSCTL_TEST_UNTIL").ok().and_then(|at| at.parse().ok()).map(|at| UNIX_EPOCH + Duration::from_secs(at));
+    let is_past_deadline = || deadline.is_some_and(|deadline| SystemTime::now() > deadline);
     let (mut passed, mut failed) = (0, Vec::new());
-    // In the order in which they are named.
-    let mut groups: Vec<&Group> = GROUPS.iter().collect();
-    groups.sort_by_key(|group| words.iter().position(|word| group.name == word));
+    // Groups run in the order in which they are named on the command line.
+    let mut groups: Vec<&ScenarioGroup> = GROUPS.iter().collect();
+    groups.sort_by_key(|group| filters.iter().position(|word| group.name == word));
     for group in groups {
         let is_first = group.name == GROUPS[0].name;
-        let wanted = |name: &str| {
-            every || (words.is_empty() && is_first) || words.iter().any(|w| group.name == w || (!is_group(w) && name.contains(w.as_str())))
+        let is_selected = |name: &str| {
+            run_all
+                || (filters.is_empty() && is_first)
+                || filters.iter().any(|w| group.name == w || (!is_group(w) && name.contains(w.as_str())))
         };
         let scenarios = group.scenarios.concat();
-        let Some(last) = scenarios.iter().rposition(|(name, _)| wanted(name)) else { continue };
-        if is_late() {
+        let Some(last) = scenarios.iter().rposition(|(name, _)| is_selected(name)) else { continue };
+        if is_past_deadline() {
             println!("test {} ... left out, the time is over", group.name);
             continue;
         }
-        if let Some(lacks) = lacks(group.name).filter(|_| standing.is_none()) {
-            println!("test {} ... left out, {lacks}", group.name);
+        if let Some(missing) = missing_prerequisite(group.name).filter(|_| existing_lab.is_none()) {
+            println!("test {} ... left out, {missing}", group.name);
             continue;
         }
-        let mut world = standing.as_ref().map_or_else(|| World::new(group.name, group.inventory), |lab| World::attach(lab));
-        for (name, scenario) in scenarios[..=last].iter().filter(|(name, _)| standing.is_none() || wanted(name)) {
-            if is_late() {
+        let mut world = existing_lab.as_ref().map_or_else(|| LabWorld::new(group.name, group.inventory), |lab| LabWorld::attach(lab));
+        for (name, scenario) in scenarios[..=last].iter().filter(|(name, _)| existing_lab.is_none() || is_selected(name)) {
+            if is_past_deadline() {
                 println!("test {}::{name} and what follows ... left out, the time is over", group.name);
                 break;
             }
@@ -183,9 +199,9 @@ fn main() -> ExitCode {
                 Ok(()) => passed += 1,
                 Err(_) => {
                     failed.push(format!("{}::{name}", group.name));
-                    world.tell_all();
-                    // What follows stands on this, unless it was named for a lab that stands already.
-                    if standing.is_none() {
+                    world.print_node_diagnostics();
+                    // Later scenarios depend on this one, unless they were selected to run on an existing lab.
+                    if existing_lab.is_none() {
                         break;
                     }
                 }

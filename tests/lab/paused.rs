@@ -1,92 +1,95 @@
-//! Faults while the takeover is paused: what the masters report, and the way out. Nobody takes the alerts: they wait on the masters and
-//! are counted there.
+//! Tests what the masters report about faults during a hold, and how to recover. No receiver accepts the alerts, so they stay queued on the
+//! masters and are counted there.
 
 use std::thread;
 use std::time::Duration;
 
-use crate::Scenario;
-use crate::advice::{SYNCED, follow};
-use crate::doctor::{active, standby};
-use crate::harness::World;
+use crate::LabScenario;
+use crate::doctor::{active_master, standby_master};
+use crate::harness::LabWorld;
+use crate::remedies::{DRBD_CONNECTED_AND_IN_SYNC, apply_remedy};
 
-/// Why it is paused; critical alerts of a pause name it.
-const REASON: &str = "new switch";
-/// Prints what waits on a master, an alert a line (severity, kind, text), and forgets it.
-const NEWS: &str = r#"for f in /run/mfs-alert/queue/*; do [ ! -f "$f" ] || { cut -f 2- "$f"; rm "$f"; }; done"#;
-const SERVES: &str = "mfs-ha wait-serving 5";
+/// The reason for the hold, which critical alerts during the hold must name.
+const HOLD_REASON: &str = "new switch";
+/// Prints the queued alerts of a master, one on each line (severity, kind, text), and deletes them.
+const DRAIN_ALERT_QUEUE: &str = r#"for f in /run/mfs-alert/queue/*; do [ ! -f "$f" ] || { cut -f 2- "$f"; rm "$f"; }; done"#;
+const WAIT_SERVING: &str = "mfs-ha wait-serving 5";
 
-pub const SCENARIOS: &[Scenario] = &[
-    ("a_pair_whose_alerts_nobody_takes", |w| {
-        w.cut_out("  ca: PEM", "chunkservers:");
-        w.up();
-        w.mfsctl(&["provision", "--yes"], 900).ends(0);
-        w.wait("m1", SYNCED, 180);
+pub const SCENARIOS: &[LabScenario] = &[
+    ("cluster_is_provisioned_with_unreachable_alert_receivers", |w| {
+        w.remove_from_inventory("  ca: PEM", "chunkservers:");
+        w.boot_lab();
+        w.mfsctl(&["provision", "--yes"], 900).assert_exit(0);
+        w.wait_until("m1", DRBD_CONNECTED_AND_IN_SYNC, 180);
     }),
-    // Soon after the first alert: ten minutes of failures are the same finding.
+    // This must run soon after the first alert, because ten minutes of failed deliveries cause the same finding.
     ("a_sender_that_is_stopped_is_found_and_started", |w| {
-        w.sh(&standby(w), "systemctl stop mfs-alert.path");
-        follow(w, "alerts-unsent");
+        w.sh(&standby_master(w), "systemctl stop mfs-alert.path");
+        apply_remedy(w, "alerts-unsent");
     }),
-    ("a_standby_that_is_disconnected_is_no_alarm", |w| {
-        let (active, standby) = (active(w), standby(w));
-        pause(w);
+    ("disconnected_standby_raises_no_critical_alert", |w| {
+        let (active, standby) = (active_master(w), standby_master(w));
+        hold_and_clear_alerts(w);
         w.sh(&standby, "drbdadm disconnect mfs");
-        w.wait(&active, "grep replication-lost /run/mfs-alert/queue/*", 60);
-        // The standby asks first whether the other one serves.
+        w.wait_until(&active, "grep replication-lost /run/mfs-alert/queue/*", 60);
+        // The standby first checks whether its peer is serving.
         thread::sleep(Duration::from_secs(15));
-        let told = ["m1", "m2"].map(|node| w.sh(node, NEWS)).concat();
-        assert!(!told.contains("critical\t"), "{told}");
-        w.sh(&active, SERVES);
+        let alerts = ["m1", "m2"].map(|node| w.sh(node, DRAIN_ALERT_QUEUE)).concat();
+        assert!(!alerts.contains("critical\t"), "{alerts}");
+        w.sh(&active, WAIT_SERVING);
         w.sh(&standby, "drbdadm connect mfs");
-        w.wait(&standby, SYNCED, 120);
+        w.wait_until(&standby, DRBD_CONNECTED_AND_IN_SYNC, 120);
     }),
-    ("a_master_that_hangs_is_reported_once_and_goes_on", |w| {
-        let active = active(w);
-        pause(w);
+    ("hung_master_is_reported_once_and_resumes", |w| {
+        let active = active_master(w);
+        hold_and_clear_alerts(w);
         w.sh(&active, "pkill -STOP -x mfsmaster");
-        only_critical(w, &active, &["master-hangs", REASON], 150);
+        expect_single_critical_alert(w, &active, &["master-hangs", HOLD_REASON], 150);
         w.sh(&active, "pkill -CONT -x mfsmaster");
-        w.wait(&active, SERVES, 60);
+        w.wait_until(&active, WAIT_SERVING, 60);
     }),
     ("a_master_that_dies_is_reported_and_one_that_is_stopped_is_not", |w| {
-        let active = active(w);
-        pause(w);
+        let active = active_master(w);
+        hold_and_clear_alerts(w);
         w.sh(&active, "systemctl stop moosefs-master && systemctl start moosefs-master");
-        w.wait(&active, SERVES, 120);
+        w.wait_until(&active, WAIT_SERVING, 120);
         w.sh(&active, "pkill -SEGV -x mfsmaster");
-        only_critical(w, &active, &["master-ended", "SEGV", REASON], 60);
-        w.mfsctl(&["ha", "release", "--yes"], 180).ends(0);
-        w.wait(&active, SERVES, 180);
+        expect_single_critical_alert(w, &active, &["master-ended", "SEGV", HOLD_REASON], 60);
+        w.mfsctl(&["ha", "release", "--yes"], 180).assert_exit(0);
+        w.wait_until(&active, WAIT_SERVING, 180);
     }),
     ("the_active_master_loses_power_and_the_release_lets_the_other_one_serve", |w| {
-        let (lost, standby) = (active(w), standby(w));
-        w.wait(&standby, &format!("mfs-ha check && {SYNCED}"), 180);
-        pause(w);
-        w.lab().crash(&lost).unwrap();
-        only_critical(w, &standby, &["replication-lost", REASON, "mfsctl ha release"], 90);
+        let (lost, standby) = (active_master(w), standby_master(w));
+        w.wait_until(&standby, &format!("mfs-ha check && {DRBD_CONNECTED_AND_IN_SYNC}"), 180);
+        hold_and_clear_alerts(w);
+        w.lab().cut_power(&lost).unwrap();
+        expect_single_critical_alert(w, &standby, &["replication-lost", HOLD_REASON, "mfsctl ha release"], 90);
         let way_out = format!("the takeover is paused on {standby}, so nobody takes over: `mfsctl ha release`");
-        w.mfsctl(&["status", "--format", "json"], 120).says(&[&way_out]);
-        // Not everywhere: nobody can ask the other one.
-        w.mfsctl(&["ha", "release", "--yes"], 180).ends(4).says(&[&format!("{standby}: released")]);
-        w.wait(&standby, SERVES, 180);
+        w.mfsctl(&["status", "--format", "json"], 120).assert_output(&[&way_out]);
+        // The release is only partial, because the other master is unreachable.
+        w.mfsctl(&["ha", "release", "--yes"], 180).assert_exit(4).assert_output(&[&format!("{standby}: released")]);
+        w.wait_until(&standby, WAIT_SERVING, 180);
     }),
 ];
 
-/// Pauses the takeover, and forgets what was reported before.
+/// Puts automatic failover on hold and discards the alerts queued so far.
 #[track_caller]
-fn pause(w: &World) {
-    w.mfsctl(&["ha", "hold", "--reason", REASON], 180).ends(0);
+fn hold_and_clear_alerts(w: &LabWorld) {
+    w.mfsctl(&["ha", "hold", "--reason", HOLD_REASON], 180).assert_exit(0);
     for node in ["m1", "m2"] {
-        w.sh(node, NEWS);
+        w.sh(node, DRAIN_ALERT_QUEUE);
     }
 }
 
-/// Waits for a critical alert of that master with these words; ten seconds later it is still the only one.
+/// Waits for a critical alert on a master. Asserts that ten seconds later it is still the only one and contains all of `expected_parts`.
 #[track_caller]
-fn only_critical(w: &World, node: &str, words: &[&str], seconds: u64) {
-    w.wait(node, "grep critical /run/mfs-alert/queue/* || { cat /run/mfs-alert/queue/*; false; }", seconds);
+fn expect_single_critical_alert(w: &LabWorld, node: &str, expected_parts: &[&str], seconds: u64) {
+    w.wait_until(node, "grep critical /run/mfs-alert/queue/* || { cat /run/mfs-alert/queue/*; false; }", seconds);
     thread::sleep(Duration::from_secs(10));
-    let told = w.sh(node, NEWS);
-    let critical: Vec<&str> = told.lines().filter(|line| line.starts_with("critical\t")).collect();
-    assert!(critical.len() == 1 && words.iter().all(|word| critical[0].contains(word)), "{node}: not one with {words:?}:\n{told}");
+    let alerts = w.sh(node, DRAIN_ALERT_QUEUE);
+    let critical: Vec<&str> = alerts.lines().filter(|line| line.starts_with("critical\t")).collect();
+    assert!(
+        critical.len() == 1 && expected_parts.iter().all(|word| critical[0].contains(word)),
+        "{node}: not one with {expected_parts:?}:\n{alerts}"
+    );
 }

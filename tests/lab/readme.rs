@@ -1,27 +1,27 @@
-//! The README's first cluster, typed on bare servers as it stands there.
+//! Runs the commands of the README's section "Your first cluster" verbatim on bare servers.
 
 use std::fs;
 
 use mfsctl::lab::overlay_path;
 
-use crate::Scenario;
+use crate::LabScenario;
 
-/// Debian's next release in a lab of that name.
-pub const SCENARIOS: &[Scenario] = &[("the_first_cluster_works_as_typed", |w| {
-    w.up_with(if w.name.ends_with("13") { &["--suite", "trixie"] } else { &[] });
-    let home = w.state().parent().unwrap().join("home");
+/// The group `readme-13` runs this on Debian 13.
+pub const SCENARIOS: &[LabScenario] = &[("the_first_cluster_works_as_typed", |w| {
+    w.boot_lab_with(if w.name.ends_with("13") { &["--suite", "trixie"] } else { &[] });
+    let home = w.state_dir().parent().unwrap().join("home");
     fs::create_dir_all(&home).unwrap();
     let readme = fs::read_to_string("README.md").unwrap();
     let part = readme.split("\n## ").find(|part| part.starts_with("Your first cluster\n")).unwrap();
     let typed = part.lines().filter_map(|line| line.strip_prefix("    $ "));
     let mut count = 0;
     for line in typed {
-        // What it asks has an answer already, but for whether to begin.
+        // Every prompt has a default answer, except for the confirmation to begin.
         let answers = if line.contains(" init ") { "\\n\\n\\n\\n" } else { "y\\n" };
-        let ran = w.type_inside(&home, line, answers, 1800).ends(0);
-        println!("$ {line}\n{}", ran.out);
+        let ran = w.run_in_terminal(&home, line, answers, 1800).assert_exit(0);
+        println!("$ {line}\n{}", ran.stdout);
         if line.contains(" init ") {
-            // The lab's machines reach no repository but its own, which has the release's own MooseFS.
+            // The machines can reach only the lab's repository, which has the MooseFS of their Debian release.
             let overlay = fs::read_to_string(overlay_path(&w.name)).unwrap();
             let file = home.join("inventory.yaml");
             let written = fs::read_to_string(&file).unwrap();

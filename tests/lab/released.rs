@@ -1,115 +1,120 @@
-//! A cluster of a release whose takeover is scripts, taken over by today's mfsctl while a client writes.
+//! Tests compatibility with earlier releases, whose HA agent consisted of shell scripts. Such a release provisions a cluster, and the
+//! current mfsctl takes it over while a client writes.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::Scenario;
-use crate::chaos::client::{self, Client};
-use crate::harness::World;
-use crate::switchover::active;
+use crate::LabScenario;
+use crate::chaos::client::{self, RecorderRun};
+use crate::harness::LabWorld;
+use crate::switchover::serving_master;
 
-/// Format version 1 of all that is stored.
-const FIRST: &str = "4ddd1b8";
-const SECOND: &str = "83ec65d4";
+/// The commit of the first release, which wrote format version 1 of all stored data.
+const FIRST_RELEASE: &str = "4ddd1b8";
+/// The commit of the second release.
+const SECOND_RELEASE: &str = "83ec65d4";
 const VIP: &str = "172.16.1.47";
-/// Long enough for a loaded machine.
-const LIMIT: u64 = 1200;
-/// Its script and the units that run it, put aside on both masters.
-const SAVED: &str = "/root/released.tar";
-/// Longest that an operation of the client may take meanwhile, less than any takeover takes; s.
-const STALL: f64 = 4.5;
+/// Long enough for a heavily loaded host.
+const TIMEOUT_SECS: u64 = 1200;
+/// The archive on both masters that keeps the release's script and the units that run it.
+const SAVED_SCRIPTS_ARCHIVE: &str = "/root/released.tar";
+/// The longest that a client operation may take during the update. Any failover would take longer.
+const MAX_STALL_SECS: f64 = 4.5;
 
-pub const SCENARIOS: &[Scenario] = &[
-    ("the_release_makes_the_cluster", |w| {
-        let earlier = released(w);
+pub const SCENARIOS: &[LabScenario] = &[
+    ("earlier_release_provisions_the_cluster", |w| {
+        let earlier = build_earlier_release(w);
         let today = std::mem::replace(&mut w.program, earlier);
-        w.up();
-        w.mfsctl(&["provision", "--yes"], LIMIT).ends(0);
-        w.mfsctl(&["backup-meta", "--to", shelf(w).to_str().unwrap()], 300).ends(0);
-        w.mfsctl(&["provision", "--yes"], 400).ends(0).says(&["nothing to do"]);
+        w.boot_lab();
+        w.mfsctl(&["provision", "--yes"], TIMEOUT_SECS).assert_exit(0);
+        w.mfsctl(&["backup-meta", "--to", backup_dir(w).to_str().unwrap()], 300).assert_exit(0);
+        w.mfsctl(&["provision", "--yes"], 400).assert_exit(0).assert_output(&["nothing to do"]);
         w.program = today;
         for node in ["m1", "m2"] {
-            w.sh(node, &format!("tar -cPf {SAVED} /usr/local/sbin/mfs-ha /etc/systemd/system/mfs-ha*.service"));
+            w.sh(node, &format!("tar -cPf {SAVED_SCRIPTS_ARCHIVE} /usr/local/sbin/mfs-ha /etc/systemd/system/mfs-ha*.service"));
         }
     }),
-    ("todays_commands_work_before_any_provision", |w| {
-        w.mfsctl(&["status", "--format", "json"], 120).ends(1).says(&["scripts-old"]);
-        let serves = active(w);
-        w.mfsctl(&["failover", "--yes"], 400).ends(0);
-        assert_ne!(active(w), serves);
-        w.mfsctl(&["restore-meta", "--list"], 200).ends(0);
-        w.mfsctl(&["stop", "--yes"], 500).ends(0);
-        w.mfsctl(&["start", "--yes"], 500).ends(0);
+    ("current_commands_work_before_any_provision", |w| {
+        w.mfsctl(&["status", "--format", "json"], 120).assert_exit(1).assert_output(&["scripts-old"]);
+        let serves = serving_master(w);
+        w.mfsctl(&["failover", "--yes"], 400).assert_exit(0);
+        assert_ne!(serving_master(w), serves);
+        w.mfsctl(&["restore-meta", "--list"], 200).assert_exit(0);
+        w.mfsctl(&["stop", "--yes"], 500).assert_exit(0);
+        w.mfsctl(&["start", "--yes"], 500).assert_exit(0);
     }),
-    ("todays_provision_takes_it_over_without_an_outage", |w| {
-        client::install(w, &["cl"], VIP, &["m1", "m2"]);
-        provisions_unnoticed(w, &[]);
+    ("current_provision_updates_the_cluster_without_an_outage", |w| {
+        client::install_recorder(w, &["cl"], VIP, &["m1", "m2"]);
+        assert_provision_without_outage(w, &[]);
     }),
-    ("the_release_brings_its_scripts_back_without_an_outage", |w| {
-        let earlier = released(w);
+    ("earlier_release_reinstalls_its_scripts_without_an_outage", |w| {
+        let earlier = build_earlier_release(w);
         let today = std::mem::replace(&mut w.program, earlier);
-        provisions_unnoticed(w, if release(w) == FIRST { &[] } else { &["--accept-older"] });
-        w.mfsctl(&["failover", "--yes"], 400).ends(0);
+        assert_provision_without_outage(w, if release_commit(w) == FIRST_RELEASE { &[] } else { &["--accept-older"] });
+        w.mfsctl(&["failover", "--yes"], 400).assert_exit(0);
         w.program = today;
     }),
-    // The scripts' worker and agent still run, and DRBD and keepalived call the program.
-    ("an_update_that_was_cut_off_survives_the_loss_of_the_active_master", |w| {
-        w.mfsctl(&["provision", "--yes", "--only", "witnesses,takeover"], LIMIT).ends(0);
-        let serves = active(w);
+    // The worker and the agent of the scripts are still running, while DRBD and keepalived already call the node program.
+    ("partial_update_survives_the_loss_of_the_active_master", |w| {
+        w.mfsctl(&["provision", "--yes", "--only", "witnesses,takeover"], TIMEOUT_SECS).assert_exit(0);
+        let serves = serving_master(w);
         let other = if serves == "m1" { "m2" } else { "m1" };
         w.sh(other, "grep -q '^exec .*/program' /usr/local/sbin/mfs-ha && pgrep -f 'sbin/mfs-ha [a]gent'");
-        w.wait(other, "mfs-ha check", 120);
-        w.lab().crash(&serves).unwrap();
-        w.wait(other, "mfs-ha await serving 5", 120);
+        w.wait_until(other, "mfs-ha check", 120);
+        w.lab().cut_power(&serves).unwrap();
+        w.wait_until(other, "mfs-ha await serving 5", 120);
         w.lab().boot(&serves).unwrap();
-        w.wait(other, "drbd | grep -q 'cs:Connected .*ds:UpToDate/UpToDate'", 300);
-        provisions_unnoticed(w, &[]);
+        w.wait_until(other, "drbd | grep -q 'cs:Connected .*ds:UpToDate/UpToDate'", 300);
+        assert_provision_without_outage(w, &[]);
     }),
-    ("what_it_stored_is_read_and_the_service_moves", |w| {
-        // One chunkserver cannot keep two copies: that is warned of.
-        w.mfsctl(&["status"], 120).ends(1).says(&["2 warnings", "missing 0"]);
-        w.mfsctl(&["history"], 60).ends(0).says(&["provision", "backup-meta"]);
-        w.mfsctl(&["restore-meta", "--list", "--backups", shelf(w).to_str().unwrap()], 200).ends(0);
-        let serves = active(w);
-        w.mfsctl(&["failover", "--yes"], 400).ends(0);
-        assert_ne!(active(w), serves);
+    ("data_of_the_earlier_release_is_read_and_switchover_works", |w| {
+        // One chunkserver cannot hold two copies, which causes a warning.
+        w.mfsctl(&["status"], 120).assert_exit(1).assert_output(&["2 warnings", "missing 0"]);
+        w.mfsctl(&["history"], 60).assert_exit(0).assert_output(&["provision", "backup-meta"]);
+        w.mfsctl(&["restore-meta", "--list", "--backups", backup_dir(w).to_str().unwrap()], 200).assert_exit(0);
+        let serves = serving_master(w);
+        w.mfsctl(&["failover", "--yes"], 400).assert_exit(0);
+        assert_ne!(serving_master(w), serves);
     }),
-    // As in the middle of `provision`.
+    // This is the state in the middle of `provision`.
     ("the_service_moves_between_masters_of_both_versions", |w| {
-        let serves = active(w);
+        let serves = serving_master(w);
         let other = if serves == "m1" { "m2" } else { "m1" };
-        w.sh(other, &format!("tar -xPf {SAVED} && systemctl daemon-reload && systemctl restart mfs-ha-agent mfs-ha"));
+        w.sh(other, &format!("tar -xPf {SAVED_SCRIPTS_ARCHIVE} && systemctl daemon-reload && systemctl restart mfs-ha-agent mfs-ha"));
         for _ in 0..2 {
-            w.mfsctl(&["failover", "--yes"], 400).ends(0);
+            w.mfsctl(&["failover", "--yes"], 400).assert_exit(0);
         }
-        assert_eq!(active(w), serves);
-        w.mfsctl(&["provision", "--yes"], 400).ends(0);
+        assert_eq!(serving_master(w), serves);
+        w.mfsctl(&["provision", "--yes"], 400).assert_exit(0);
     }),
 ];
 
-/// While a client writes; and the second run has nothing to do.
-fn provisions_unnoticed(w: &mut World, more: &[&str]) {
-    let serves = active(w);
-    let client = Client::start(w, "cl", "cl", format!("released-{}", jiff::Timestamp::now().as_second()));
-    let ran = w.mfsctl(&[&["provision", "--yes"], more].concat(), LIMIT).ends(0);
-    println!("  {:.0} s", ran.elapsed.as_secs_f64());
-    let stall = client.unharmed("provision");
-    assert!(stall < STALL, "an operation took {stall:.1} s");
-    assert_eq!(active(w), serves, "nobody asked for a move");
-    w.mfsctl(&["provision", "--yes"], 400).ends(0).says(&["nothing to do"]);
+/// Runs `provision` while a client writes. Asserts that the client is not disturbed, that the service does not move, and that a second run
+/// has nothing to do.
+fn assert_provision_without_outage(w: &mut LabWorld, extra_args: &[&str]) {
+    let active = serving_master(w);
+    let client = RecorderRun::start(w, "cl", "cl", format!("released-{}", jiff::Timestamp::now().as_second()));
+    let run = w.mfsctl(&[&["provision", "--yes"], extra_args].concat(), TIMEOUT_SECS).assert_exit(0);
+    println!("  {:.0} s", run.elapsed.as_secs_f64());
+    let stall = client.finish_and_assert_no_loss("provision");
+    assert!(stall < MAX_STALL_SECS, "an operation took {stall:.1} s");
+    assert_eq!(serving_master(w), active, "nobody asked for a move");
+    w.mfsctl(&["provision", "--yes"], 400).assert_exit(0).assert_output(&["nothing to do"]);
 }
 
-fn release(w: &World) -> &'static str {
-    if w.name.ends_with("second") { SECOND } else { FIRST }
+/// Returns the commit of the release that this group tests.
+fn release_commit(w: &LabWorld) -> &'static str {
+    if w.name.ends_with("second") { SECOND_RELEASE } else { FIRST_RELEASE }
 }
 
-fn shelf(w: &World) -> PathBuf {
-    w.state().join("shelf")
+fn backup_dir(w: &LabWorld) -> PathBuf {
+    w.state_dir().join("shelf")
 }
 
-/// Builds the release from the project's own history. Both share the builds of their libraries.
-fn released(w: &World) -> PathBuf {
-    let (dir, release) = (Path::new(env!("CARGO_MANIFEST_DIR")).join("target/released"), release(w));
+/// Builds the group's release from the project's git history unless it is built already, and returns the executable. Both releases share
+/// their compiled dependencies.
+fn build_earlier_release(w: &LabWorld) -> PathBuf {
+    let (dir, release) = (Path::new(env!("CARGO_MANIFEST_DIR")).join("target/released"), release_commit(w));
     let program = dir.join(format!("mfsctl-{release}"));
     let make = format!(
         "set -e; [ ! -x {1} ] || exit 0; mkdir -p {0}/{release}; git archive {release} | tar -xm -C {0}/{release}

@@ -1,268 +1,273 @@
-//! Stop and start: the whole cluster with its power cut in between, roles and nodes, refusals, and mfsctl killed on the
-//! way; the files of a client are the same afterwards.
+//! Tests `stop`, `start` and `restart`: of the whole cluster with a power cut in between, of roles and nodes, with refusals, and with
+//! mfsctl killed. The clients' files must be unchanged afterwards.
 
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::Scenario;
-use crate::harness::{World, finish};
+use crate::LabScenario;
+use crate::harness::{LabWorld, wait_for_exit};
 
-const ALL: [&str; 7] = ["m1", "m2", "cs1", "cs2", "cs3", "cl1", "cl2"];
+const NODES: [&str; 7] = ["m1", "m2", "cs1", "cs2", "cs3", "cl1", "cl2"];
 const STOP: &[&str] = &["stop", "--yes", "--reason", "power works"];
 const START: &[&str] = &["start", "--yes"];
-/// Long enough for a loaded machine.
-const LIMIT: u64 = 500;
-/// A client that holds a file of the mount open, in a directory of it.
-const HOLD: &str = "cd /mnt/mfs/d1 && exec 7</mnt/mfs/d1/f1 && exec sleep 4711";
+/// Long enough for a heavily loaded host.
+const TIMEOUT_SECS: u64 = 500;
+/// Keeps a file of the mount open, with a working directory in the mount.
+const KEEP_MOUNT_BUSY: &str = "cd /mnt/mfs/d1 && exec 7</mnt/mfs/d1/f1 && exec sleep 4711";
 
-pub const SHORT: &[Scenario] = &[
-    ("the_lab_comes_up_and_is_provisioned", provisioned),
-    ("files_with_known_checksums", files),
-    ("a_busy_mount_is_named_and_nothing_is_stopped", busy),
-    ("ok_to_stop_says_yes_and_for_goal_one_no", goal_one),
+pub const SHORT_SCENARIOS: &[LabScenario] = &[
+    ("the_lab_comes_up_and_is_provisioned", boot_and_provision),
+    ("files_with_known_checksums", write_checksummed_files),
+    ("a_busy_mount_is_named_and_nothing_is_stopped", busy_mount_blocks_stop),
+    ("ok_to_stop_refuses_only_with_goal_one_files", ok_to_stop_refuses_with_goal_one),
     ("everything_stops_and_stays_stopped", everything_stops),
-    ("after_a_power_cut_of_all_start_brings_all_back", power_cut),
+    ("start_brings_everything_back_after_a_power_cut_of_all_nodes", start_after_power_cut_of_all_nodes),
 ];
 
-pub const LONG: &[Scenario] = &[
-    ("the_lab_comes_up_and_is_provisioned", provisioned),
-    ("files_with_known_checksums", files),
-    ("a_chunkserver_stops_in_maintenance_and_comes_back", one_chunkserver),
-    ("what_is_not_safe_is_refused", refusals),
-    ("chunkservers_restart_one_by_one", restarts),
-    ("a_restart_that_is_cut_off_leaves_no_chunkserver_stopped", restart_cut_off),
-    ("a_standby_stops_and_an_active_does_not", masters),
-    ("a_busy_mount_is_detached_only_by_word", lazy),
-    ("killed_on_the_way_down_and_up_it_goes_on", killed),
+pub const LONG_SCENARIOS: &[LabScenario] = &[
+    ("the_lab_comes_up_and_is_provisioned", boot_and_provision),
+    ("files_with_known_checksums", write_checksummed_files),
+    ("a_chunkserver_stops_in_maintenance_and_comes_back", stop_and_start_one_chunkserver),
+    ("unsafe_stops_are_refused", unsafe_stops_are_refused),
+    ("chunkservers_restart_one_by_one", rolling_restarts),
+    ("interrupted_restart_leaves_no_chunkserver_stopped", interrupted_restart),
+    ("standby_can_be_stopped_but_active_master_cannot", only_the_standby_can_be_stopped),
+    ("busy_mount_is_detached_only_with_lazy", lazy_stop_detaches_busy_mount),
+    ("killed_stop_and_start_resume", killed_stop_and_start_resume),
     ("everything_stops_and_stays_stopped", everything_stops),
-    ("after_a_power_cut_of_all_start_brings_all_back", power_cut),
+    ("start_brings_everything_back_after_a_power_cut_of_all_nodes", start_after_power_cut_of_all_nodes),
 ];
 
-fn provisioned(w: &mut World) {
-    w.up();
-    w.mfsctl(&["provision", "--yes"], 900).ends(0);
+fn boot_and_provision(w: &mut LabWorld) {
+    w.boot_lab();
+    w.mfsctl(&["provision", "--yes"], 900).assert_exit(0);
 }
 
-fn files(w: &mut World) {
+fn write_checksummed_files(w: &mut LabWorld) {
     w.sh("cl1", "mfssetgoal 2 /mnt/mfs && mkdir /mnt/mfs/d1 && cd /mnt/mfs/d1 && for n in 1 2 3 4 5 6 7 8; do head -c 3000000 /dev/urandom >f$n; sync f$n; done");
     w.sh("cl1", "cd /mnt/mfs && find . -type f | sort | xargs sha256sum >/root/sums && sync /root/sums && [ $(wc -l </root/sums) -ge 8 ]");
-    whole(w);
-    the_same(w);
+    wait_until_fully_replicated(w);
+    assert_files_unchanged(w);
 }
 
-fn busy(w: &mut World) {
-    w.sh("cl1", &format!("setsid sh -c '{HOLD}' >/dev/null 2>&1 </dev/null &"));
-    let ran = w.mfsctl(STOP, 180).ends(3).says(&["nothing was changed", "cl1: /mnt/mfs: sleep (pid ", ", root) works in /mnt/mfs/d1"]);
-    println!("  refused after {:.1} s", ran.elapsed.as_secs_f64());
+fn busy_mount_blocks_stop(w: &mut LabWorld) {
+    w.sh("cl1", &format!("setsid sh -c '{KEEP_MOUNT_BUSY}' >/dev/null 2>&1 </dev/null &"));
+    let run = w.mfsctl(STOP, 180).assert_exit(3).assert_output(&[
+        "nothing was changed",
+        "cl1: /mnt/mfs: sleep (pid ",
+        ", root) works in /mnt/mfs/d1",
+    ]);
+    println!("  refused after {:.1} s", run.elapsed.as_secs_f64());
     for (node, process) in [("m1", "mfsmaster"), ("cs1", "mfschunkserver"), ("cl1", "mfsmount"), ("cl2", "mfsmount")] {
         w.sh(node, &format!("pgrep -x {process}"));
     }
     w.sh("cl1", "pkill -f 'sleep 471[1]'");
 }
 
-fn goal_one(w: &mut World) {
-    let safe = w.mfsctl(&["ok-to-stop", "cs1", "--format", "json"], 120).ends(0).json();
+fn ok_to_stop_refuses_with_goal_one(w: &mut LabWorld) {
+    let safe = w.mfsctl(&["ok-to-stop", "cs1", "--format", "json"], 120).assert_exit(0).json();
     assert_eq!((&safe["verdict"], &safe["suffers"]["chunks"]["missing"]["most"]), (&"safe".into(), &0.into()), "{safe:#}");
     w.sh("cl1", "mkdir /mnt/mfs/one && mfssetgoal 1 /mnt/mfs/one && echo single >/mnt/mfs/one/file && sync /mnt/mfs/one/file");
-    let end = Instant::now() + Duration::from_secs(60);
+    let deadline = Instant::now() + Duration::from_secs(60);
     loop {
-        let ran = w.mfsctl(&["ok-to-stop", "cs1"], 120);
-        if ran.code == Some(3) {
-            ran.says(&["NOT safe to stop", "with goal 1", "mfsctl goal set 2"]);
+        let run = w.mfsctl(&["ok-to-stop", "cs1"], 120);
+        if run.code == Some(3) {
+            run.assert_output(&["NOT safe to stop", "with goal 1", "mfsctl goal set 2"]);
             break;
         }
-        assert!(Instant::now() < end, "goal 1 is not seen: {}", ran.out);
+        assert!(Instant::now() < deadline, "goal 1 is not seen: {}", run.stdout);
     }
     w.sh("cl1", "rm -r /mnt/mfs/one");
 }
 
-fn everything_stops(w: &mut World) {
-    w.mfsctl(&["stop", "--dry-run"], 120).ends(0).says(&["unmount /mnt/mfs", "stop moosefs-chunkserver", "stop mfsmaster"]);
-    let ran = w.mfsctl(STOP, LIMIT).ends(0).says(&["metadata-stored-whole", "done: stop startstop"]);
-    println!("  stopped in {:.0} s", ran.elapsed.as_secs_f64());
-    stopped(w);
-    w.mfsctl(STOP, 180).ends(0).says(&["nothing to do"]);
-    w.mfsctl(&["status", "--format", "json"], 120).ends(1).says(&["stopped on purpose since 20", "power works"]);
-    w.mfsctl(&["ha", "status", "--format", "json"], 120).ends(1).says(&["stopped on purpose since 20"]);
-    // keepalived has had the time to elect somebody.
+fn everything_stops(w: &mut LabWorld) {
+    w.mfsctl(&["stop", "--dry-run"], 120).assert_exit(0).assert_output(&["unmount /mnt/mfs", "stop moosefs-chunkserver", "stop mfsmaster"]);
+    let run = w.mfsctl(STOP, TIMEOUT_SECS).assert_exit(0).assert_output(&["metadata-stored-whole", "done: stop startstop"]);
+    println!("  stopped in {:.0} s", run.elapsed.as_secs_f64());
+    assert_cluster_stopped(w);
+    w.mfsctl(STOP, 180).assert_exit(0).assert_output(&["nothing to do"]);
+    w.mfsctl(&["status", "--format", "json"], 120).assert_exit(1).assert_output(&["stopped on purpose since 20", "power works"]);
+    w.mfsctl(&["ha", "status", "--format", "json"], 120).assert_exit(1).assert_output(&["stopped on purpose since 20"]);
+    // Give keepalived the time to elect a master.
     thread::sleep(Duration::from_secs(10));
-    stopped(w);
+    assert_cluster_stopped(w);
 }
 
-fn power_cut(w: &mut World) {
-    for node in ALL {
-        w.lab().crash(node).unwrap();
+fn start_after_power_cut_of_all_nodes(w: &mut LabWorld) {
+    for node in NODES {
+        w.lab().cut_power(node).unwrap();
     }
-    for node in ALL {
+    for node in NODES {
         w.lab().boot(node).unwrap();
     }
-    for node in ALL {
-        w.lab().wait_ssh(node, Duration::from_secs(240)).unwrap();
+    for node in NODES {
+        w.lab().wait_for_ssh(node, Duration::from_secs(240)).unwrap();
     }
     for master in ["m1", "m2"] {
-        w.wait(master, "systemctl -q is-active keepalived mfs-ha mfs-ha-agent && drbd | grep -q 'ds:UpToDate/UpToDate'", 180);
+        w.wait_until(master, "systemctl -q is-active keepalived mfs-ha mfs-ha-agent && drbd | grep -q 'ds:UpToDate/UpToDate'", 180);
     }
     thread::sleep(Duration::from_secs(10));
     for master in ["m1", "m2"] {
         assert_ne!(w.try_sh(master, "pgrep -x mfsmaster || mountpoint -q /data/drbd", 20).0, 0, "{master} began to serve after the boot");
     }
-    let ran = w.mfsctl(START, LIMIT).ends(0).says(&["no-chunk-missing", "done: start startstop"]);
-    println!("  started in {:.0} s", ran.elapsed.as_secs_f64());
-    the_same(w);
-    w.mfsctl(START, 180).ends(0).says(&["nothing to do"]);
-    w.healthy(120);
+    let run = w.mfsctl(START, TIMEOUT_SECS).assert_exit(0).assert_output(&["no-chunk-missing", "done: start startstop"]);
+    println!("  started in {:.0} s", run.elapsed.as_secs_f64());
+    assert_files_unchanged(w);
+    w.mfsctl(START, 180).assert_exit(0).assert_output(&["nothing to do"]);
+    w.wait_until_healthy(120);
 }
 
-fn one_chunkserver(w: &mut World) {
-    w.mfsctl(&["stop", "cs1", "--yes"], LIMIT).ends(0);
+fn stop_and_start_one_chunkserver(w: &mut LabWorld) {
+    w.mfsctl(&["stop", "cs1", "--yes"], TIMEOUT_SECS).assert_exit(0);
     assert_eq!(w.try_sh("cs1", "pgrep -x mfschunkserver", 20).0, 1);
-    w.mfsctl(&["stop", "cs1", "--yes"], 180).ends(0).says(&["nothing to do"]);
-    w.mfsctl(&["status", "--exit-zero", "--format", "json"], 120).ends(0).says(&["stopped cleanly"]);
-    w.mfsctl(&["stop", "cs2", "--yes"], 180).ends(3).says(&["other-chunkservers", "not connected: cs1", "--unsafe cs2"]);
+    w.mfsctl(&["stop", "cs1", "--yes"], 180).assert_exit(0).assert_output(&["nothing to do"]);
+    w.mfsctl(&["status", "--exit-zero", "--format", "json"], 120).assert_exit(0).assert_output(&["stopped cleanly"]);
+    w.mfsctl(&["stop", "cs2", "--yes"], 180).assert_exit(3).assert_output(&["other-chunkservers", "not connected: cs1", "--unsafe cs2"]);
     w.sh("cs2", "pgrep -x mfschunkserver");
-    the_same(w);
-    w.mfsctl(&["start", "cs1", "--yes"], LIMIT).ends(0).says(&["chunkservers-seen"]);
-    w.mfsctl(&["start", "chunkservers", "--yes"], LIMIT).ends(0).says(&["nothing to do"]);
-    whole(w);
+    assert_files_unchanged(w);
+    w.mfsctl(&["start", "cs1", "--yes"], TIMEOUT_SECS).assert_exit(0).assert_output(&["chunkservers-seen"]);
+    w.mfsctl(&["start", "chunkservers", "--yes"], TIMEOUT_SECS).assert_exit(0).assert_output(&["nothing to do"]);
+    wait_until_fully_replicated(w);
 }
 
-fn refusals(w: &mut World) {
-    w.mfsctl(&["stop", "m1", "cs1", "nobody"], 60).ends(2).says(&["nobody"]);
-    w.mfsctl(&["stop", "cs1", "chunkservers"], 60).ends(2).says(&["together"]);
-    w.mfsctl(&["stop", "chunkservers", "--yes"], 180).ends(3).says(&["chunks-lost", "no chunkserver would be left"]);
-    w.mfsctl(&["stop", "metaloggers", "--yes"], 180).ends(3).says(&["metaloggers-left"]);
-    w.mfsctl(&["stop", "cs1", "--unsafe", "cs2", "--yes"], 180).ends(2).says(&["--unsafe cs1"]);
-    w.mfsctl(&["ok-to-stop", "cs1", "cs2"], 120).ends(3).says(&["chunks-lost", "witnesses"]);
-    // Out of sync: neither the pair nor its standby is stopped.
+fn unsafe_stops_are_refused(w: &mut LabWorld) {
+    w.mfsctl(&["stop", "m1", "cs1", "nobody"], 60).assert_exit(2).assert_output(&["nobody"]);
+    w.mfsctl(&["stop", "cs1", "chunkservers"], 60).assert_exit(2).assert_output(&["together"]);
+    w.mfsctl(&["stop", "chunkservers", "--yes"], 180).assert_exit(3).assert_output(&["chunks-lost", "no chunkserver would be left"]);
+    w.mfsctl(&["stop", "metaloggers", "--yes"], 180).assert_exit(3).assert_output(&["metaloggers-left"]);
+    w.mfsctl(&["stop", "cs1", "--unsafe", "cs2", "--yes"], 180).assert_exit(2).assert_output(&["--unsafe cs1"]);
+    w.mfsctl(&["ok-to-stop", "cs1", "cs2"], 120).assert_exit(3).assert_output(&["chunks-lost", "witnesses"]);
+    // While DRBD is out of sync, the cluster is not stopped.
     w.sh("m2", "drbdadm disconnect mfs");
-    w.mfsctl(STOP, 180).ends(3).says(&["replication-in-sync", "nothing was changed"]);
+    w.mfsctl(STOP, 180).assert_exit(3).assert_output(&["replication-in-sync", "nothing was changed"]);
     w.sh("m1", "pgrep -x mfsmaster");
     w.sh("m2", "drbdadm connect mfs");
-    fit(w);
-    // On hold: nothing is stopped behind the back of who set it.
-    w.mfsctl(&["ha", "hold", "--for", "10m", "--reason", "cabling"], 120).ends(0);
-    w.mfsctl(STOP, 180).ends(3).says(&["paused", "cabling"]);
-    w.mfsctl(&["ha", "release", "--yes"], 120).ends(0);
-    fit(w);
-    // A node that cannot be asked.
-    w.lab().crash("cl2").unwrap();
-    w.mfsctl(STOP, 180).ends(3).says(&["cl2", "--skip-unreachable"]);
+    wait_until_masters_healthy(w);
+    // During a hold, nothing is stopped behind the back of the operator who set it.
+    w.mfsctl(&["ha", "hold", "--for", "10m", "--reason", "cabling"], 120).assert_exit(0);
+    w.mfsctl(STOP, 180).assert_exit(3).assert_output(&["paused", "cabling"]);
+    w.mfsctl(&["ha", "release", "--yes"], 120).assert_exit(0);
+    wait_until_masters_healthy(w);
+    // An unreachable node also prevents the stop.
+    w.lab().cut_power("cl2").unwrap();
+    w.mfsctl(STOP, 180).assert_exit(3).assert_output(&["cl2", "--skip-unreachable"]);
     w.lab().boot("cl2").unwrap();
-    w.lab().wait_ssh("cl2", Duration::from_secs(240)).unwrap();
-    w.mfsctl(&["start", "clients", "--yes"], LIMIT).ends(0);
+    w.lab().wait_for_ssh("cl2", Duration::from_secs(240)).unwrap();
+    w.mfsctl(&["start", "clients", "--yes"], TIMEOUT_SECS).assert_exit(0);
 }
 
-fn restarts(w: &mut World) {
-    let began = |w: &World| -> Vec<String> {
+fn rolling_restarts(w: &mut LabWorld) {
+    let start_times = |w: &LabWorld| -> Vec<String> {
         ["cs1", "cs2", "cs3"].iter().map(|n| w.sh(n, "cut -d' ' -f22 /proc/$(pgrep -x mfschunkserver | head -n 1)/stat")).collect()
     };
-    let before = began(w);
-    let ran = w.mfsctl(&["restart", "chunkservers", "--yes"], 1200).ends(0);
-    println!("  three chunkservers restarted in {:.0} s", ran.elapsed.as_secs_f64());
-    assert!(before.iter().zip(began(w)).all(|(old, new)| *old != new));
-    whole(w);
+    let before = start_times(w);
+    let run = w.mfsctl(&["restart", "chunkservers", "--yes"], 1200).assert_exit(0);
+    println!("  three chunkservers restarted in {:.0} s", run.elapsed.as_secs_f64());
+    assert!(before.iter().zip(start_times(w)).all(|(old, new)| *old != new));
+    wait_until_fully_replicated(w);
     let pid = w.sh("m1", "pgrep -x mfsmaster | head -n 1");
-    w.mfsctl(&["restart", "masters", "--yes"], LIMIT).ends(0);
+    w.mfsctl(&["restart", "masters", "--yes"], TIMEOUT_SECS).assert_exit(0);
     assert_ne!(w.sh("m1", "pgrep -x mfsmaster | head -n 1"), pid);
-    fit(w);
-    the_same(w);
+    wait_until_masters_healthy(w);
+    assert_files_unchanged(w);
 }
 
-/// Between its stop and its start: after Ctrl-C it is started all the same, after a kill by the same command.
-fn restart_cut_off(w: &mut World) {
+/// Interrupts a rolling restart while a chunkserver is stopped. After Ctrl-C the chunkserver is still started; after a kill, running the
+/// same command again starts it.
+fn interrupted_restart(w: &mut LabWorld) {
     let args = &["restart", "chunkservers", "--yes"];
     for (signal, code) in [("INT", Some(130)), ("KILL", None)] {
-        let child = w.start(&w.inventory(), args);
+        let child = w.spawn_mfsctl(&w.inventory_arg(), args);
         let begin = Instant::now();
         while w.try_sh("cs1", "systemctl -q is-active moosefs-chunkserver", 20).0 == 0 {
             assert!(begin.elapsed() < Duration::from_secs(120), "it was not seen stopped");
         }
         assert!(std::process::Command::new("kill").args(["-s", signal, &child.id().to_string()]).status().unwrap().success());
-        assert_eq!(finish(child, Duration::from_secs(LIMIT), args).code, code);
+        assert_eq!(wait_for_exit(child, Duration::from_secs(TIMEOUT_SECS), args).code, code);
         if signal == "KILL" {
-            w.unlocked(["m1", "m2"]);
-            w.mfsctl(args, 1200).ends(0).says(&["cs1: chunkserver (does not run)"]);
+            w.wait_until_unlocked(["m1", "m2"]);
+            w.mfsctl(args, 1200).assert_exit(0).assert_output(&["cs1: chunkserver (does not run)"]);
         }
         w.sh("cs1", "systemctl -q is-active moosefs-chunkserver");
-        whole(w);
+        wait_until_fully_replicated(w);
     }
-    // What was stopped on purpose stays so.
-    w.mfsctl(&["stop", "cs1", "--yes"], LIMIT).ends(0);
-    w.mfsctl(args, 180).ends(3).says(&["not connected: cs1", "mfsctl start"]);
+    // A chunkserver that was stopped on purpose stays stopped.
+    w.mfsctl(&["stop", "cs1", "--yes"], TIMEOUT_SECS).assert_exit(0);
+    w.mfsctl(args, 180).assert_exit(3).assert_output(&["not connected: cs1", "mfsctl start"]);
     assert_ne!(w.try_sh("cs1", "systemctl -q is-active moosefs-chunkserver", 20).0, 0);
-    w.mfsctl(&["start", "cs1", "--yes"], LIMIT).ends(0);
-    whole(w);
+    w.mfsctl(&["start", "cs1", "--yes"], TIMEOUT_SECS).assert_exit(0);
+    wait_until_fully_replicated(w);
 }
 
-fn masters(w: &mut World) {
-    w.mfsctl(&["stop", "m1", "--yes"], 180).ends(3).says(&["m1 serves", "mfsctl failover"]);
-    w.mfsctl(&["ok-to-stop", "m1"], 120).ends(3).says(&["failover --to m2"]);
-    w.mfsctl(&["stop", "m2", "--yes"], LIMIT).ends(0);
+fn only_the_standby_can_be_stopped(w: &mut LabWorld) {
+    w.mfsctl(&["stop", "m1", "--yes"], 180).assert_exit(3).assert_output(&["m1 serves", "mfsctl failover"]);
+    w.mfsctl(&["ok-to-stop", "m1"], 120).assert_exit(3).assert_output(&["failover --to m2"]);
+    w.mfsctl(&["stop", "m2", "--yes"], TIMEOUT_SECS).assert_exit(0);
     assert_eq!(w.try_sh("m2", "pgrep -x mfsmetalogger", 20).0, 1);
-    // A switchover to it is refused: it is stopped on purpose.
-    w.mfsctl(&["failover", "--yes"], 180).ends(3).says(&["stopped on purpose"]);
-    w.mfsctl(&["start", "m2", "--yes"], LIMIT).ends(0);
+    // A switchover to the standby is refused, because it is stopped on purpose.
+    w.mfsctl(&["failover", "--yes"], 180).assert_exit(3).assert_output(&["stopped on purpose"]);
+    w.mfsctl(&["start", "m2", "--yes"], TIMEOUT_SECS).assert_exit(0);
     w.sh("m1", "pgrep -x mfsmaster");
-    fit(w);
+    wait_until_masters_healthy(w);
 }
 
-fn lazy(w: &mut World) {
-    w.sh("cl1", &format!("setsid sh -c '{HOLD}' >/dev/null 2>&1 </dev/null &"));
-    w.mfsctl(&["stop", "clients", "--yes"], 180).ends(3).says(&["works in /mnt/mfs/d1", "--lazy"]);
+fn lazy_stop_detaches_busy_mount(w: &mut LabWorld) {
+    w.sh("cl1", &format!("setsid sh -c '{KEEP_MOUNT_BUSY}' >/dev/null 2>&1 </dev/null &"));
+    w.mfsctl(&["stop", "clients", "--yes"], 180).assert_exit(3).assert_output(&["works in /mnt/mfs/d1", "--lazy"]);
     w.sh("cl2", "mountpoint -q /mnt/mfs");
-    w.mfsctl(&["stop", "clients", "--yes", "--lazy"], LIMIT).ends(0);
+    w.mfsctl(&["stop", "clients", "--yes", "--lazy"], TIMEOUT_SECS).assert_exit(0);
     for client in ["cl1", "cl2"] {
         assert_ne!(w.try_sh(client, "mountpoint -q /mnt/mfs", 20).0, 0);
     }
     w.sh("cl1", "pkill -f 'sleep 471[1]'");
-    w.mfsctl(&["start", "clients", "--yes"], LIMIT).ends(0);
-    the_same(w);
+    w.mfsctl(&["start", "clients", "--yes"], TIMEOUT_SECS).assert_exit(0);
+    assert_files_unchanged(w);
 }
 
-fn killed(w: &mut World) {
-    let down = [
+fn killed_stop_and_start_resume(w: &mut LabWorld) {
+    let stop_points = [
         ("while the clients unmount", "cl1", "! mountpoint -q /mnt/mfs"),
         ("while chunkservers stop", "cs1", "! pgrep -x mfschunkserver"),
         ("while the standby is told", "m2", "[ -e /var/lib/mfs-ha/down ]"),
         ("while the master stops", "m1", "[ -e /var/lib/mfs-ha/down ]"),
     ];
-    let up = [
+    let start_points = [
         ("while the masters may serve again", "m1", "[ ! -e /var/lib/mfs-ha/down ]"),
         ("while chunkservers start", "cs1", "pgrep -x mfschunkserver"),
         ("while metaloggers start", "m1", "pgrep -x mfsmetalogger"),
     ];
-    for point in 0..down.len().max(up.len()) {
-        if let Some((name, node, when)) = down.get(point) {
-            strike(w, STOP, name, node, when);
+    for point in 0..stop_points.len().max(start_points.len()) {
+        if let Some((name, node, condition)) = stop_points.get(point) {
+            run_and_kill_when(w, STOP, name, node, condition);
         }
-        w.mfsctl(STOP, LIMIT).ends(0);
-        stopped(w);
-        if let Some((name, node, when)) = up.get(point) {
-            strike(w, START, name, node, when);
+        w.mfsctl(STOP, TIMEOUT_SECS).assert_exit(0);
+        assert_cluster_stopped(w);
+        if let Some((name, node, condition)) = start_points.get(point) {
+            run_and_kill_when(w, START, name, node, condition);
         }
-        w.mfsctl(START, LIMIT).ends(0);
-        the_same(w);
-        fit(w);
+        w.mfsctl(START, TIMEOUT_SECS).assert_exit(0);
+        assert_files_unchanged(w);
+        wait_until_masters_healthy(w);
     }
 }
 
-/// Kills a run at a moment.
-fn strike(w: &World, args: &[&str], name: &str, node: &str, when: &str) {
-    let mut child = w.start(&w.inventory(), args);
+/// Starts mfsctl, kills it once a shell condition holds on `node`, and waits until the operator lock is free.
+fn run_and_kill_when(w: &LabWorld, args: &[&str], label: &str, node: &str, condition: &str) {
+    let mut child = w.spawn_mfsctl(&w.inventory_arg(), args);
     let begin = Instant::now();
-    while w.try_sh(node, when, 20).0 != 0 {
-        assert!(begin.elapsed() < Duration::from_secs(300), "{name}: never came");
+    while w.try_sh(node, condition, 20).0 != 0 {
+        assert!(begin.elapsed() < Duration::from_secs(300), "{label}: never came");
         thread::sleep(Duration::from_millis(100));
     }
     child.kill().unwrap();
-    let ran = finish(child, Duration::from_secs(20), args);
-    println!("  {} killed {name}: {:?}", args[0], ran.code);
-    w.unlocked(["m1", "m2"]);
+    let run = wait_for_exit(child, Duration::from_secs(20), args);
+    println!("  {} killed {label}: {:?}", args[0], run.code);
+    w.wait_until_unlocked(["m1", "m2"]);
 }
 
-/// Nothing of MooseFS runs or is mounted, and both volumes are let go of.
-fn stopped(w: &World) {
-    for node in ALL {
+/// Asserts that no MooseFS process or mount is left, that both masters are Secondary, and that neither has the virtual IP.
+fn assert_cluster_stopped(w: &LabWorld) {
+    for node in NODES {
         let (code, text) = w.try_sh(
             node,
             "ps -eo comm= | grep -xE 'mfs(master|chunkserver|metalogger|mount)'; grep -E 'mfs#|/data/drbd' /proc/mounts",
@@ -276,27 +281,27 @@ fn stopped(w: &World) {
     w.sh("m1", "grep -q '^whole ' /var/lib/mfs-ha/stored || [ ! -e /var/lib/mfs-ha/stored ]");
 }
 
-/// Both clients read what was written.
-fn the_same(w: &World) {
+/// Asserts that both clients read the files with their original checksums.
+fn assert_files_unchanged(w: &LabWorld) {
     let sums = w.sh("cl1", "cat /root/sums");
     for client in ["cl1", "cl2"] {
-        let (code, text) = w.try_sh_with(client, "cd /mnt/mfs && sha256sum -c --quiet -", sums.as_bytes(), 180);
+        let (code, text) = w.try_sh_with_input(client, "cd /mnt/mfs && sha256sum -c --quiet -", sums.as_bytes(), 180);
         assert!(code == 0, "{client}: {text}");
     }
 }
 
-/// Every chunk has its copies.
-fn whole(w: &World) {
-    let end = Instant::now() + Duration::from_secs(240);
+/// Waits until every chunk has its copies, judging by whether `ok-to-stop` allows stopping cs1.
+fn wait_until_fully_replicated(w: &LabWorld) {
+    let deadline = Instant::now() + Duration::from_secs(240);
     while w.mfsctl(&["ok-to-stop", "cs1"], 120).code != Some(0) {
-        assert!(Instant::now() < end, "not whole: {}", w.mfsctl(&["ok-to-stop", "cs1"], 120).out);
+        assert!(Instant::now() < deadline, "not whole: {}", w.mfsctl(&["ok-to-stop", "cs1"], 120).stdout);
         thread::sleep(Duration::from_secs(2));
     }
 }
 
-/// m1 serves, m2 may take over.
-fn fit(w: &World) {
+/// Waits until both masters report themselves healthy and DRBD is in sync.
+fn wait_until_masters_healthy(w: &LabWorld) {
     for master in ["m1", "m2"] {
-        w.wait(master, "[ \"$(cat /run/mfs-ha/health)\" = 0 ] && drbd | grep -q 'cs:Connected .*ds:UpToDate/UpToDate'", 180);
+        w.wait_until(master, "[ \"$(cat /run/mfs-ha/health)\" = 0 ] && drbd | grep -q 'cs:Connected .*ds:UpToDate/UpToDate'", 180);
     }
 }

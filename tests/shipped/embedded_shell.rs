@@ -147,9 +147,9 @@ fn list_crate_roots() -> Vec<PathBuf> {
 /// Returns the probes as they are really sent to one node of each kind. Several are put together from the results of many functions.
 fn render_survey_probes() -> Vec<NamedScript> {
     let options = LoadOptions { without_secrets: true, ..LoadOptions::default() };
-    let cluster = inventory::load(Path::new("inventory/lab.yaml"), &options).unwrap().cluster;
+    let cluster = inventory::load_inventory(Path::new("inventory/lab.yaml"), &options).unwrap().cluster;
     let (mut roles, mut texts) = (BTreeSet::new(), BTreeSet::new());
-    let probes = cluster.nodes.iter().filter(|node| roles.insert(&node.roles)).flat_map(|node| survey::questions(&cluster, node));
+    let probes = cluster.nodes.iter().filter(|node| roles.insert(&node.roles)).flat_map(|node| survey::node_probes(&cluster, node));
     let distinct = probes.filter(|probe| texts.insert(probe.script.clone()));
     // Real values cause these two: a quoted inner script, and a list with one element. Both stay enabled for the same lines in the source.
     let disabled = "# shellcheck disable=SC2016,SC2043";

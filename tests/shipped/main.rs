@@ -1,4 +1,5 @@
-//! The program that this mfsctl carries and the scripts around it, in the sandbox of `crates/node`, which has the tests of the program itself.
+//! Tests the node program that is embedded in this mfsctl, and the scripts around it. It uses the [`sandbox`] of `crates/node`, which has
+//! the tests of the program itself.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod answers;

@@ -1,4 +1,4 @@
-//! Copying a metadata directory over a real connection, and one that dies in the middle.
+//! Tests the download of a metadata directory over a real SSH connection, and over one that dies in the middle.
 
 use std::fs;
 use std::path::Path;
@@ -6,54 +6,54 @@ use std::thread;
 use std::time::Duration;
 
 use mfsctl::archive::BackupStore;
-use mfsctl::remote::{Connect, Request};
-use mfsctl::workflow::backup::bring::{Wanted, bring};
+use mfsctl::remote::{CommandRequest, Connector};
+use mfsctl::workflow::backup::download::{DownloadSpec, download_metadata};
 
-use crate::server::{Server, guard};
+use crate::server::{SshdSandbox, run_with_timeout};
 
 #[test]
-fn a_large_directory_comes_whole_and_a_dead_connection_leaves_nothing() {
-    guard(180, || {
-        let server = Server::plain();
-        let (there, here) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+fn a_large_directory_is_downloaded_intact_and_a_lost_connection_leaves_nothing() {
+    run_with_timeout(180, || {
+        let server = SshdSandbox::start_default();
+        let (remote_dir, store_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let fixture = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fixtures/metadata-dirs/m1.crash2");
-        fs::copy(fixture.join("metadata.mfs.back"), there.path().join("metadata.mfs.back")).unwrap();
+        fs::copy(fixture.join("metadata.mfs.back"), remote_dir.path().join("metadata.mfs.back")).unwrap();
         let log: String = (100..300_000).map(|id| format!("{id}: 1795342930|WRITE({id},0,1,{},0):{id}\n", id * 7)).collect();
-        fs::write(there.path().join("changelog.0.mfs"), &log).unwrap();
-        let wanted = Wanted { dir: there.path().display().to_string(), id: None, at_least: Some(300_000) };
-        let store = BackupStore::open(here.path()).unwrap();
+        fs::write(remote_dir.path().join("changelog.0.mfs"), &log).unwrap();
+        let request = DownloadSpec { dir: remote_dir.path().display().to_string(), id: None, min_version: Some(300_000) };
+        let store = BackupStore::open(store_dir.path()).unwrap();
         let (connector, target) = (server.connector(), server.target());
         let mut connect = || connector.connect(&target).map_err(|e| e.to_string());
 
         let mut pieces = 0;
-        let brought = bring(&mut connect, &wanted, &store, 1 << 30, &mut |_, _| {
+        let download = download_metadata(&mut connect, &request, &store, 1 << 30, &mut |_, _| {
             pieces += 1;
             Ok(())
         });
-        let (partial, brought) = brought.unwrap();
-        assert_eq!((brought.best.next, pieces), (300_000, 1 + log.len().div_ceil(8 << 20)));
+        let (partial, download) = download.unwrap();
+        assert_eq!((download.best.next_version, pieces), (300_000, 1 + log.len().div_ceil(8 << 20)));
         assert!(fs::read(partial.path().join("changelog.0.mfs")).unwrap() == log.as_bytes());
         drop(partial);
 
-        // The session of the copy is killed at its first piece, by another one.
+        // A second session kills the session of the download at its first piece.
         let mut other = server.connect();
-        // No brackets stand in the command line looked for, so this one does not find itself.
+        // The brackets keep the pattern from matching grep's own command line.
         let holders = "grep -ls 'metadata_ml[.]mfs[.]back changelog' /proc/[0-9]*/cmdline";
-        let died = bring(&mut connect, &wanted, &store, 1 << 30, &mut |_, _| {
-            let found = other.run(&Request::script(holders)).unwrap().text();
+        let died = download_metadata(&mut connect, &request, &store, 1 << 30, &mut |_, _| {
+            let matches = other.run(&CommandRequest::script(holders)).unwrap().stdout_text();
             let pid =
-                found.lines().find_map(|l| l.strip_prefix("/proc/")?.strip_suffix("/cmdline")).expect("files are held open").to_owned();
-            // Up to the sshd of the session: whose command line says so.
+                matches.lines().find_map(|l| l.strip_prefix("/proc/")?.strip_suffix("/cmdline")).expect("files are held open").to_owned();
+            // Walks up the process tree to the session's sshd, which its command line identifies.
             let kill = format!(
                 "at={pid}; until tr '\\0' ' ' </proc/$at/cmdline | grep -q '^sshd: '; do at=$(awk '{{print $4}}' /proc/$at/stat); done; kill -KILL $at"
             );
-            assert!(other.run(&Request::script(&kill)).unwrap().success());
+            assert!(other.run(&CommandRequest::script(&kill)).unwrap().success());
             Ok(())
         });
         assert!(died.is_err(), "{died:?}");
-        assert_eq!(fs::read_dir(here.path()).unwrap().count(), 1, "the lock is all there is");
+        assert_eq!(fs::read_dir(store_dir.path()).unwrap().count(), 1, "the lock is all there is");
         for _ in 0..300 {
-            if other.run(&Request::script(holders)).unwrap().text().is_empty() {
+            if other.run(&CommandRequest::script(holders)).unwrap().stdout_text().is_empty() {
                 return;
             }
             thread::sleep(Duration::from_millis(100));

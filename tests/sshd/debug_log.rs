@@ -3,7 +3,7 @@
 use std::os::unix::fs::PermissionsExt;
 use std::process::{Command, Output};
 
-use crate::server::{PASSWORD, Plan, Server, guard};
+use crate::server::{PASSWORD, SshdSandbox, SshdSetup, run_with_timeout};
 
 /// A secret of the inventory.
 const KNOWN_SECRET: &str = "Kn0wn-drbd-Zq7xJv41";
@@ -11,7 +11,7 @@ const KNOWN_SECRET: &str = "Kn0wn-drbd-Zq7xJv41";
 const UNKNOWN_SECRET: &str = "Unkn0wn-Wy52";
 
 /// Replaces programs that the survey runs with ones that print both secrets in many forms, and puts the unknown one into files it reads.
-fn start_leaking_server() -> Server {
+fn start_leaking_server() -> SshdSandbox {
     let before = format!(
         r#"mount -t tmpfs tmpfs /usr/local/sbin
 cat >/usr/local/sbin/systemctl <<'END'
@@ -26,11 +26,11 @@ END
 chmod 755 /usr/local/sbin/systemctl
 echo '127.0.0.1 localhost # {UNKNOWN_SECRET}' >hosts; mount --bind hosts /etc/hosts"#
     );
-    Server::start(&Plan { before: &before, config: "PasswordAuthentication yes", ..Plan::default() })
+    SshdSandbox::start(&SshdSetup { setup_script: &before, config: "PasswordAuthentication yes", ..SshdSetup::default() })
 }
 
 /// Writes an inventory whose nodes are all this server. The login needs a password, and so does sudo.
-fn write_inventory(server: &Server) {
+fn write_inventory(server: &SshdSandbox) {
     let path = server.home.path().join("inventory.yaml");
     let password = serde_json::to_string(PASSWORD).unwrap();
     let ssh = format!("ssh: {{host: 127.0.0.1, port: {}, user: asks, password: {password}}}\n", server.port);
@@ -38,7 +38,7 @@ fn write_inventory(server: &Server) {
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600)).unwrap();
 }
 
-fn run_mfsctl(server: &Server, filter: &str, arguments: &[&str]) -> Output {
+fn run_mfsctl(server: &SshdSandbox, filter: &str, arguments: &[&str]) -> Output {
     write_inventory(server);
     let mut command = Command::new(env!("CARGO_BIN_EXE_mfsctl"));
     command.env_clear().env("HOME", server.home.path()).env("PATH", std::env::var_os("PATH").unwrap()).current_dir(server.home.path());
@@ -60,7 +60,7 @@ fn assert_no_secret(log: &str) {
 
 #[test]
 fn no_secret_is_logged_at_the_most_verbose_level() {
-    guard(120, || {
+    run_with_timeout(120, || {
         let server = start_leaking_server();
         let output =
             run_mfsctl(&server, "", &["provision", "-vvv", "--dry-run", "--only", "names", "--limit", "node3", "--format", "json"]);
@@ -85,8 +85,8 @@ fn no_secret_is_logged_at_the_most_verbose_level() {
 
 #[test]
 fn an_operators_command_is_logged_only_by_size() {
-    guard(60, || {
-        let server = Server::plain();
+    run_with_timeout(60, || {
+        let server = SshdSandbox::start_default();
         let script = format!("echo {UNKNOWN_SECRET}; echo {UNKNOWN_SECRET} >&2; exit 3");
         let output = run_mfsctl(&server, "command=trace", &["exec", "node3", "--", "sh", "-c", &script]);
         assert_eq!((output.status.code(), output.stdout.as_slice()), (Some(3), format!("{UNKNOWN_SECRET}\n").as_bytes()));
@@ -98,12 +98,12 @@ fn an_operators_command_is_logged_only_by_size() {
 
 #[test]
 fn an_invalid_filter_is_refused_before_any_connection() {
-    guard(60, || {
-        let server = Server::plain();
+    run_with_timeout(60, || {
+        let server = SshdSandbox::start_default();
         let output = run_mfsctl(&server, "degub", &["exec", "node3", "--format", "json", "--", "true"]);
         let document: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
         assert_eq!((output.status.code(), &document["error"]["kind"]), (Some(2), &"input".into()));
         assert!(String::from_utf8_lossy(&output.stderr).starts_with("error: MFSCTL_LOG=degub: "));
-        assert!(!server.logged().contains("Connection from"));
+        assert!(!server.log_text().contains("Connection from"));
     });
 }

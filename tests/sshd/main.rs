@@ -1,7 +1,8 @@
-//! The remote room against a real OpenSSH server: each trap of ssh, sudo and known_hosts once for real.
+//! Tests the SSH transport against a real OpenSSH server, with each pitfall of ssh, sudo and `known_hosts`. The fixture is
+//! [`server::SshdSandbox`].
 //!
-//! Needs root and Debian's `openssh-server`, `openssh-client`, `sudo`, `iproute2`, `util-linux`. Every server runs in
-//! mount and process namespaces of its own with users of its own; the machine's files are not touched.
+//! Needs root and Debian's `openssh-server`, `openssh-client`, `sudo`, `iproute2` and `util-linux`. Every server runs in its own mount and
+//! PID namespaces with its own users, so the machine's files are not touched.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod backup;
@@ -11,6 +12,6 @@ mod exec;
 mod faults;
 mod hostkeys;
 mod login;
-mod root;
 mod routes;
 mod server;
+mod sudo;

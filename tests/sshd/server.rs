@@ -1,4 +1,4 @@
-//! An sshd of a test's own, and the client's side of it.
+//! Starts a private sshd for a test, and provides the client's settings, keys and agent for it. The entry point is [`SshdSandbox::start`].
 
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -12,20 +12,21 @@ use std::sync::{Arc, Mutex, OnceLock, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use mfsctl::remote::ssh::{NoPrompt, Prompt, SshConnector, SshOptions};
-use mfsctl::remote::{Connect, RemoteError, Target, Transport};
+use mfsctl::remote::ssh::{NoPrompt, SecretPrompt, SshConnector, SshOptions};
+use mfsctl::remote::{ConnectionTarget, Connector, RemoteError, Transport};
 use tempfile::TempDir;
 
-/// Password of every test user, with characters that quoting could break.
+/// The password of every test user, with characters that wrong quoting would break.
 pub const PASSWORD: &str = "pass 'word\" 1";
-/// The same, hashed (`openssl passwd -6 -salt mfsctltest`).
-const HASH: &str = "$6$mfsctltest$2tIFsdrBnp.FSmnvXiPNBLQk..4c/FLuMVeGt92oRxAy9eysmQH2Bc0ptDWeCx7YKvteQ8CP29MGHjhMBqgvn/";
-/// Another one, for a node that differs, and its hash.
-pub const OTHER: &str = "another one";
-pub const OTHER_HASH: &str = "$6$mfsctltest$G.fvc/Bv1FZfVdLc.4y.gWBqTaSyw00X1Dl42pVkAM4MzgCzYsiN/6/gcN067RmhTrhcDQIWkPtyd.t1f9N4z.";
-/// Passphrase of the encrypted keys.
+/// The hash of [`PASSWORD`], from `openssl passwd -6 -salt mfsctltest`.
+const PASSWORD_HASH: &str = "$6$mfsctltest$2tIFsdrBnp.FSmnvXiPNBLQk..4c/FLuMVeGt92oRxAy9eysmQH2Bc0ptDWeCx7YKvteQ8CP29MGHjhMBqgvn/";
+/// A second password, for a node that differs from the others.
+pub const OTHER_PASSWORD: &str = "another one";
+pub const OTHER_PASSWORD_HASH: &str =
+    "$6$mfsctltest$G.fvc/Bv1FZfVdLc.4y.gWBqTaSyw00X1Dl42pVkAM4MzgCzYsiN/6/gcN067RmhTrhcDQIWkPtyd.t1f9N4z.";
+/// The passphrase of the encrypted keys.
 pub const PASSPHRASE: &str = "open sesame";
-/// Users besides root: sudo without password, with password, not allowed, only on a terminal.
+/// The users besides root. In this order, they may use sudo without a password, with a password, not at all, and only on a terminal.
 const USERS: [&str; 4] = ["free", "asks", "denied", "tty"];
 const SUDOERS: &str = "Defaults env_reset, use_pty, !fqdn
 Defaults:tty requiretty
@@ -34,10 +35,11 @@ free ALL=(ALL:ALL) NOPASSWD: ALL
 asks ALL=(ALL:ALL) ALL
 tty ALL=(ALL:ALL) NOPASSWD: ALL
 ";
-const PAM: &str = "auth required pam_unix.so nodelay\naccount required pam_unix.so\nsession required pam_permit.so\n";
+const PAM_CONFIG: &str = "auth required pam_unix.so nodelay\naccount required pam_unix.so\nsession required pam_permit.so\n";
 
-/// Fails the test if it does not end in time: the seconds that it may take on an idle machine, or four times as long on a busy one.
-pub fn guard(seconds: u64, test: impl FnOnce() + Send + 'static) {
+/// Runs `test` on another thread, and panics if it does not end in time. The argument is the time in seconds that the test may take on an
+/// idle machine. The limit is four times that, to allow for a busy one.
+pub fn run_with_timeout(seconds: u64, test: impl FnOnce() + Send + 'static) {
     let seconds = 4 * seconds;
     let (send, receive) = mpsc::channel();
     let worker = thread::spawn(move || {
@@ -50,38 +52,39 @@ pub fn guard(seconds: u64, test: impl FnOnce() + Send + 'static) {
     }
 }
 
-/// Waits until something is so.
-pub fn until(what: &str, mut is_so: impl FnMut() -> bool) {
-    let patience = Instant::now() + Duration::from_secs(30);
-    while !is_so() {
-        assert!(Instant::now() < patience, "not in time: {what}");
+/// Polls `condition` until it holds. Panics with `description` after 30 seconds.
+pub fn wait_until(description: &str, mut condition: impl FnMut() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(30);
+    while !condition() {
+        assert!(Instant::now() < deadline, "not in time: {description}");
         thread::sleep(Duration::from_millis(20));
     }
 }
 
-/// Path of a program the tests cannot do without.
-fn need(program: &str, package: &str) -> PathBuf {
-    let places = std::env::var("PATH").unwrap_or_default() + ":/usr/sbin:/sbin";
-    let found = places.split(':').map(|d| Path::new(d).join(program)).find(|p| p.exists());
-    found.unwrap_or_else(|| panic!("{program} is missing; install it with: apt-get install {package}"))
+/// Returns the path of a required program. Panics with the package to install if it is missing.
+fn require_program(program: &str, package: &str) -> PathBuf {
+    let search_path = std::env::var("PATH").unwrap_or_default() + ":/usr/sbin:/sbin";
+    let path = search_path.split(':').map(|d| Path::new(d).join(program)).find(|p| p.exists());
+    path.unwrap_or_else(|| panic!("{program} is missing; install it with: apt-get install {package}"))
 }
 
-/// Shell: `$p` is the sshd process that serves the session this runs in.
-pub const SERVING: &str = "p=$PPID; until grep -q '^[0-9]* (sshd' /proc/$p/stat; do p=$(awk '{print $4}' /proc/$p/stat); done";
+/// Shell code that sets `$p` to the pid of the sshd process that serves the current session.
+pub const FIND_SESSION_SSHD: &str = "p=$PPID; until grep -q '^[0-9]* (sshd' /proc/$p/stat; do p=$(awk '{print $4}' /proc/$p/stat); done";
 
-/// Runs a helper program to success.
-pub fn tool(argv: &[&str]) -> String {
+/// Runs a helper program and returns its stdout. Panics if it fails.
+pub fn run_tool(argv: &[&str]) -> String {
     let out = Command::new(argv[0]).args(&argv[1..]).stdin(Stdio::null()).output().unwrap_or_else(|e| panic!("{argv:?}: {e}"));
     assert!(out.status.success(), "{argv:?}: {}", String::from_utf8_lossy(&out.stderr));
     String::from_utf8(out.stdout).unwrap()
 }
 
-/// Keys made once for all tests: `ed25519`, `ecdsa`, `rsa`, `locked` and `locked_pem` (with passphrase), `other`, and the host's.
-pub fn keys() -> &'static Path {
+/// Returns the directory of the test keys, which the first call generates: `ed25519`, `ecdsa`, `rsa`, `locked` and `locked_pem` (with a
+/// passphrase), `other` (not authorized), and the host keys.
+pub fn key_dir() -> &'static Path {
     static KEYS: OnceLock<PathBuf> = OnceLock::new();
     KEYS.get_or_init(|| {
-        need("ssh-keygen", "openssh-client");
-        // Nothing is dropped at the end of a test process: the next one clears up after it.
+        require_program("ssh-keygen", "openssh-client");
+        // Statics are not dropped when a test process ends, so the next process removes its keys.
         for old in fs::read_dir(std::env::temp_dir()).unwrap().flatten() {
             let name = old.file_name().to_string_lossy().into_owned();
             let pid = name.strip_prefix("mfsctl-sshd-keys-");
@@ -93,7 +96,7 @@ pub fn keys() -> &'static Path {
         fs::create_dir(&dir).unwrap();
         let make = |name: &str, kind: &str, passphrase: &str| {
             let file = dir.join(name).display().to_string();
-            tool(&["ssh-keygen", "-q", "-t", kind, "-N", passphrase, "-C", name, "-f", &file]);
+            run_tool(&["ssh-keygen", "-q", "-t", kind, "-N", passphrase, "-C", name, "-f", &file]);
         };
         for name in ["ed25519", "other", "host_ed25519", "host2_ed25519"] {
             make(name, "ed25519", "");
@@ -103,49 +106,50 @@ pub fn keys() -> &'static Path {
         make("rsa", "rsa", "");
         make("locked", "ed25519", PASSPHRASE);
         let old = dir.join("locked_pem").display().to_string();
-        tool(&["ssh-keygen", "-q", "-t", "rsa", "-m", "PEM", "-N", PASSPHRASE, "-C", "locked_pem", "-f", &old]);
+        run_tool(&["ssh-keygen", "-q", "-t", "rsa", "-m", "PEM", "-N", PASSPHRASE, "-C", "locked_pem", "-f", &old]);
         dir
     })
 }
 
-pub fn key(name: &str) -> PathBuf {
-    keys().join(name)
+/// Returns the path of the test key `name`.
+pub fn key_path(name: &str) -> PathBuf {
+    key_dir().join(name)
 }
 
-fn public(name: &str) -> String {
-    fs::read_to_string(key(&format!("{name}.pub"))).unwrap()
+fn read_public_key(name: &str) -> String {
+    fs::read_to_string(key_path(&format!("{name}.pub"))).unwrap()
 }
 
-/// The public key of a host key, without its comment.
-pub fn host_line(host: &str, name: &str) -> String {
-    let public = public(name);
+/// Returns the `known_hosts` line that assigns the test key `key_name` to `host`.
+pub fn known_hosts_line(host: &str, key_name: &str) -> String {
+    let public = read_public_key(key_name);
     let mut words = public.split(' ');
     format!("{host} {} {}\n", words.next().unwrap(), words.next().unwrap().trim())
 }
 
-/// How to start a server.
+/// The settings with which [`SshdSandbox::start`] starts a server.
 #[derive(Default)]
-pub struct Plan<'a> {
-    /// Lines of sshd_config; the first value of a keyword counts.
+pub struct SshdSetup<'a> {
+    /// Lines that come first in `sshd_config`. They override the defaults, because the first value of a keyword counts.
     pub config: &'a str,
-    /// Commands run as root in the server's namespaces before it starts.
-    pub before: &'a str,
-    /// Host keys; one ed25519 when empty.
+    /// Shell commands that run as root in the server's namespaces before it starts.
+    pub setup_script: &'a str,
+    /// The names of the host keys. If empty, one ed25519 key is used.
     pub host_keys: &'a [&'a str],
-    /// Network namespace to run in.
+    /// The name of the network namespace to run in.
     pub netns: Option<&'a str>,
 }
 
-/// A running sshd; ends with all its sessions when dropped.
-pub struct Server {
+/// A running sshd with its own users and namespaces. Dropping it ends the server and all its sessions.
+pub struct SshdSandbox {
     pub port: u16,
-    /// Home directory of the client.
+    /// The home directory of the client.
     pub home: TempDir,
     child: Child,
     pub log: Arc<Mutex<String>>,
 }
 
-/// A port that nobody has, below those that the kernel would give to somebody else before it is used.
+/// Returns an unused port on loopback. It is below the ephemeral range, so that the kernel does not hand it out before it is used.
 pub fn free_port() -> u16 {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     loop {
@@ -157,26 +161,27 @@ pub fn free_port() -> u16 {
     }
 }
 
-impl Server {
-    pub fn start(plan: &Plan) -> Self {
-        let sshd = need("sshd", "openssh-server");
+impl SshdSandbox {
+    /// Starts an sshd on a free port of loopback, adds its host keys to the client's `known_hosts`, and waits until it listens.
+    pub fn start(setup: &SshdSetup) -> Self {
+        let sshd = require_program("sshd", "openssh-server");
         for (program, package) in [("sudo", "sudo"), ("ssh-agent", "openssh-client"), ("ip", "iproute2"), ("unshare", "util-linux")] {
-            need(program, package);
+            require_program(program, package);
         }
         let home = TempDir::new().unwrap();
         let dir = home.path();
         fs::set_permissions(dir, fs::Permissions::from_mode(0o755)).unwrap();
         fs::create_dir(dir.join(".ssh")).unwrap();
-        write_accounts(dir);
-        let authorized: String = ["ed25519", "ecdsa", "rsa", "locked", "locked_pem"].map(public).concat();
+        write_account_files(dir);
+        let authorized: String = ["ed25519", "ecdsa", "rsa", "locked", "locked_pem"].map(read_public_key).concat();
         fs::write(dir.join("authorized"), authorized).unwrap();
         let port = free_port();
-        let host_keys = if plan.host_keys.is_empty() { &["host_ed25519"] } else { plan.host_keys };
-        let mut config = format!("{}\nPort {port}\nListenAddress 127.0.0.1\nPidFile none\nStrictModes no\nUseDNS no\n", plan.config);
+        let host_keys = if setup.host_keys.is_empty() { &["host_ed25519"] } else { setup.host_keys };
+        let mut config = format!("{}\nPort {port}\nListenAddress 127.0.0.1\nPidFile none\nStrictModes no\nUseDNS no\n", setup.config);
         config += &format!("PermitRootLogin yes\nUsePAM yes\nLogLevel VERBOSE\nAuthorizedKeysFile {}\n", dir.join("authorized").display());
         for name in host_keys {
-            config += &format!("HostKey {}\n", key(name).display());
-            let known = host_line(&format!("[127.0.0.1]:{port}"), name);
+            config += &format!("HostKey {}\n", key_path(name).display());
+            let known = known_hosts_line(&format!("[127.0.0.1]:{port}"), name);
             let file = dir.join(".ssh/known_hosts");
             let before = fs::read_to_string(&file).unwrap_or_default();
             fs::write(file, before + &known).unwrap();
@@ -189,10 +194,10 @@ impl Server {
              {before}
              exec {sshd} -D -e -f {dir}/sshd_config",
             dir = dir.display(),
-            before = plan.before,
+            before = setup.setup_script,
             sshd = sshd.display()
         );
-        let mut command = match plan.netns {
+        let mut command = match setup.netns {
             Some(name) => {
                 let mut command = Command::new("nsenter");
                 command.arg(format!("--net=/run/netns/{name}")).arg("unshare");
@@ -203,30 +208,31 @@ impl Server {
         command.args(["--mount", "--pid", "--fork", "--kill-child", "sh", "-c", &script]);
         let mut child = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
         let log = Arc::new(Mutex::new(String::new()));
-        let (lines, keep) = (BufReader::new(child.stderr.take().unwrap()), Arc::clone(&log));
+        let (lines, log_writer) = (BufReader::new(child.stderr.take().unwrap()), Arc::clone(&log));
         thread::spawn(move || {
             for line in lines.split(b'\n').map_while(Result::ok) {
-                *keep.lock().unwrap() += &format!("{}\n", String::from_utf8_lossy(&line));
+                *log_writer.lock().unwrap() += &format!("{}\n", String::from_utf8_lossy(&line));
             }
         });
         let server = Self { port, home, child, log };
-        let patience = Instant::now() + Duration::from_secs(60);
-        while !server.logged().contains("Server listening") {
-            assert!(Instant::now() < patience, "sshd does not start: {}", server.logged());
+        let deadline = Instant::now() + Duration::from_secs(60);
+        while !server.log_text().contains("Server listening") {
+            assert!(Instant::now() < deadline, "sshd does not start: {}", server.log_text());
             thread::sleep(Duration::from_millis(5));
         }
         server
     }
 
-    pub fn plain() -> Self {
-        Self::start(&Plan::default())
+    pub fn start_default() -> Self {
+        Self::start(&SshdSetup::default())
     }
 
     pub fn ssh_dir(&self) -> PathBuf {
         self.home.path().join(".ssh")
     }
 
-    /// Options with this server's home and nothing of the machine's.
+    /// Returns client options that use this server's home directory, and neither the machine's SSH configuration, nor an agent, nor
+    /// prompts.
     pub fn options(&self) -> SshOptions {
         SshOptions {
             home: Some(self.home.path().to_owned()),
@@ -242,54 +248,58 @@ impl Server {
         SshConnector::new(self.options())
     }
 
-    /// One whose questions are answered from a list.
-    pub fn asking(&self, answers: &[&str]) -> (SshConnector, Arc<Scripted>) {
-        let prompts = Scripted::new(answers);
+    /// Returns a connector whose prompts are answered from `answers` in order, and the recorder of those prompts.
+    pub fn connector_with_answers(&self, answers: &[&str]) -> (SshConnector, Arc<ScriptedPrompt>) {
+        let prompts = ScriptedPrompt::new(answers);
         (SshConnector::new(SshOptions { prompts: prompts.clone(), ..self.options() }), prompts)
     }
 
-    pub fn logged(&self) -> String {
+    /// Returns what sshd has logged so far.
+    pub fn log_text(&self) -> String {
         self.log.lock().unwrap().clone()
     }
 
-    /// Root with the key that always works.
-    pub fn target(&self) -> Target {
-        Target {
+    /// Returns the target `node1`, which logs in as root with an authorized key.
+    pub fn target(&self) -> ConnectionTarget {
+        ConnectionTarget {
             name: "node1".into(),
             host: "127.0.0.1".into(),
             port: Some(self.port),
             user: Some("root".into()),
-            identities: vec![key("ed25519")],
-            ..Target::default()
+            identities: vec![key_path("ed25519")],
+            ..ConnectionTarget::default()
         }
     }
 
-    pub fn target_as(&self, user: &str) -> Target {
-        Target { user: Some(user.into()), ..self.target() }
+    /// Returns the same target as [`Self::target`], but for `user`.
+    pub fn target_as(&self, user: &str) -> ConnectionTarget {
+        ConnectionTarget { user: Some(user.into()), ..self.target() }
     }
 
+    /// Connects as root. Panics with the server's log if that fails.
     pub fn connect(&self) -> Box<dyn Transport> {
         self.connector().connect(&self.target()).unwrap_or_else(|e| panic!("{e}\n{}", self.log.lock().unwrap()))
     }
 }
 
-impl Drop for Server {
+impl Drop for SshdSandbox {
     fn drop(&mut self) {
-        // `--kill-child` takes the namespace's first process with it, and that takes all others.
+        // `--kill-child` kills the first process of the namespace, and that ends all the others.
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
-fn write_accounts(dir: &Path) {
+/// Writes `passwd`, `shadow`, `group`, `sudoers` and `pam` with the test users into `dir`. The server mounts them over the system's files.
+fn write_account_files(dir: &Path) {
     let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
     let without_root = |text: String| text.lines().filter(|l| !l.starts_with("root:")).map(|l| format!("{l}\n")).collect::<String>();
     let mut passwd = format!("root:x:0:0:root:{}:/bin/sh\n", dir.display()) + &without_root(read("/etc/passwd"));
-    let mut shadow = format!("root:{HASH}:19000:0:99999:7:::\n") + &without_root(read("/etc/shadow"));
+    let mut shadow = format!("root:{PASSWORD_HASH}:19000:0:99999:7:::\n") + &without_root(read("/etc/shadow"));
     let mut group = read("/etc/group");
     for (uid, user) in (64001..).zip(USERS) {
         passwd += &format!("{user}:x:{uid}:{uid}::/tmp:/bin/sh\n");
-        shadow += &format!("{user}:{HASH}:19000:0:99999:7:::\n");
+        shadow += &format!("{user}:{PASSWORD_HASH}:19000:0:99999:7:::\n");
         group += &format!("{user}:x:{uid}:\n");
     }
     for (name, text, mode) in [
@@ -297,46 +307,47 @@ fn write_accounts(dir: &Path) {
         ("shadow", &shadow, 0o600),
         ("group", &group, 0o644),
         ("sudoers", SUDOERS, 0o440),
-        ("pam", PAM, 0o644),
+        ("pam", PAM_CONFIG, 0o644),
     ] {
         fs::write(dir.join(name), text).unwrap();
         fs::set_permissions(dir.join(name), fs::Permissions::from_mode(mode)).unwrap();
     }
 }
 
-/// Answers questions from a list and keeps them.
-pub struct Scripted {
+/// A [`SecretPrompt`] that answers from a list and records the questions.
+pub struct ScriptedPrompt {
     answers: Mutex<Vec<String>>,
     pub questions: Mutex<Vec<String>>,
 }
 
-impl Scripted {
+impl ScriptedPrompt {
     pub fn new(answers: &[&str]) -> Arc<Self> {
         let answers = answers.iter().rev().map(|a| (*a).to_owned()).collect();
         Arc::new(Self { answers: Mutex::new(answers), questions: Mutex::default() })
     }
 
-    pub fn asked(&self) -> usize {
+    pub fn prompt_count(&self) -> usize {
         self.questions.lock().unwrap().len()
     }
 }
 
-impl Prompt for Scripted {
-    fn secret(&self, question: &str) -> Option<String> {
+impl SecretPrompt for ScriptedPrompt {
+    fn read_secret(&self, question: &str) -> Option<String> {
         self.questions.lock().unwrap().push(question.to_owned());
         self.answers.lock().unwrap().pop()
     }
 }
 
-/// An ssh-agent with some keys; ends when dropped.
-pub struct Agent {
+/// A running ssh-agent with some keys. It is killed on drop.
+pub struct TestSshAgent {
     pub socket: PathBuf,
     child: Child,
     _dir: TempDir,
 }
 
-impl Agent {
-    pub fn with(names: &[&str]) -> Self {
+impl TestSshAgent {
+    /// Starts an agent, and adds the test keys `names` to it.
+    pub fn start_with_keys(names: &[&str]) -> Self {
         let dir = TempDir::new().unwrap();
         let socket = dir.path().join("agent");
         let child = Command::new("ssh-agent").arg("-D").arg("-a").arg(&socket).stdout(Stdio::null()).spawn().unwrap();
@@ -344,24 +355,25 @@ impl Agent {
             thread::sleep(Duration::from_millis(5));
         }
         for name in names {
-            let added = Command::new("ssh-add").arg("-q").arg(key(name)).env("SSH_AUTH_SOCK", &socket).status().unwrap();
+            let added = Command::new("ssh-add").arg("-q").arg(key_path(name)).env("SSH_AUTH_SOCK", &socket).status().unwrap();
             assert!(added.success());
         }
         Self { socket, child, _dir: dir }
     }
 }
 
-impl Drop for Agent {
+impl Drop for TestSshAgent {
     fn drop(&mut self) {
         let _ = self.child.kill();
         let _ = self.child.wait();
     }
 }
 
-/// A network namespace with loopback up; removed when dropped.
-pub struct Netns(pub String);
+/// A named network namespace whose loopback is up. It is deleted on drop.
+pub struct TestNetns(pub String);
 
-impl Netns {
+impl TestNetns {
+    /// Creates a namespace whose name contains `purpose`, and deletes those that killed test processes left behind.
     pub fn new(purpose: &str) -> Self {
         // A killed test process leaves its namespaces behind.
         for old in fs::read_dir("/run/netns").into_iter().flatten().flatten() {
@@ -372,8 +384,8 @@ impl Netns {
             }
         }
         let name = format!("mfst-{purpose}-{}", std::process::id());
-        tool(&["ip", "netns", "add", &name]);
-        tool(&["ip", "-n", &name, "link", "set", "lo", "up"]);
+        run_tool(&["ip", "netns", "add", &name]);
+        run_tool(&["ip", "-n", &name, "link", "set", "lo", "up"]);
         Self(name)
     }
 
@@ -382,22 +394,22 @@ impl Netns {
     }
 }
 
-impl Drop for Netns {
+impl Drop for TestNetns {
     fn drop(&mut self) {
         let _ = Command::new("ip").args(["netns", "del", &self.0]).status();
     }
 }
 
-/// The error of a connection that must not come to be.
-pub fn refused(connector: &SshConnector, target: &Target) -> RemoteError {
+/// Tries to connect to `target` and returns the error. Panics if the connection succeeds.
+pub fn expect_connect_error(connector: &SshConnector, target: &ConnectionTarget) -> RemoteError {
     match connector.connect(target) {
         Ok(_) => panic!("connected to {} though it must not", target.name),
         Err(error) => error,
     }
 }
 
-/// Serves an echo on loopback for one connection.
-pub fn echo_server() -> u16 {
+/// Starts an echo server for one connection on loopback, and returns its port.
+pub fn start_echo_server() -> u16 {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let port = listener.local_addr().unwrap().port();
     thread::spawn(move || {

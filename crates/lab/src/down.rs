@@ -1,4 +1,5 @@
-//! `lab down`: no process, namespace, tap or file is left, also when the records are lost.
+//! Implements `lab down`, which removes all processes, the namespace, the taps and the files of a lab, even if its records are lost. The
+//! entry point is [`tear_down_lab`].
 
 use std::fs;
 use std::path::Path;
@@ -6,40 +7,45 @@ use std::path::Path;
 use rustix::fs::FlockOperation;
 
 use super::error::{LabError, Result};
-use super::process::Mark;
-use super::progress::Progress;
-use super::spec::check_name;
-use super::{Dirs, lock, network, process, server};
+use super::process::ProcessFilter;
+use super::progress::ProgressCallback;
+use super::spec::validate_lab_name;
+use super::{LabDirs, lock_lab, network, package_server, process};
 
-/// Ends a lab. With `keep_disks` the next `up` boots the same machines again. Gives whether there was anything to end.
-pub fn down(dirs: &Dirs, name: &str, keep_disks: bool, progress: Progress<'_>) -> Result<bool> {
-    check_name(name).map_err(|fault| LabError::Spec { name: name.into(), faults: vec![fault.to_string()] })?;
+/// Stops a lab and deletes its files. Returns whether the lab existed.
+///
+/// With `keep_disks` the files stay, and the next `lab up` boots the same machines again.
+pub fn tear_down_lab(dirs: &LabDirs, name: &str, keep_disks: bool, progress: ProgressCallback<'_>) -> Result<bool> {
+    validate_lab_name(name).map_err(|fault| LabError::InvalidSpec { name: name.into(), problems: vec![fault.to_string()] })?;
     if !rustix::process::geteuid().is_root() {
         return Err(LabError::NotRoot);
     }
-    let _lock = lock(dirs, name, FlockOperation::LockExclusive, progress)?;
-    let dir = dirs.lab(name);
-    let there = dir.exists() || network::exists(name);
+    let _lock = lock_lab(dirs, name, FlockOperation::LockExclusive, progress)?;
+    let dir = dirs.lab_dir(name);
+    let existed = dir.exists() || network::network_exists(name);
     if keep_disks {
-        stop(name, &dir)?;
+        stop_lab(name, &dir)?;
     } else {
-        sweep(name, &dir)?;
+        stop_and_delete_lab(name, &dir)?;
     }
-    Ok(there)
+    Ok(existed)
 }
 
-pub(super) fn sweep(name: &str, dir: &Path) -> Result<()> {
-    stop(name, dir)?;
+/// Stops a lab and deletes its directory. The caller holds the lab's lock.
+pub(super) fn stop_and_delete_lab(name: &str, dir: &Path) -> Result<()> {
+    stop_lab(name, dir)?;
     if dir.exists() {
         fs::remove_dir_all(dir).map_err(LabError::io(dir))?;
     }
     Ok(())
 }
 
-fn stop(name: &str, dir: &Path) -> Result<()> {
+/// Kills the machines and the package server of a lab and removes its network.
+fn stop_lab(name: &str, dir: &Path) -> Result<()> {
     // All machines of a lab boot from disks below its directory; no record is needed to find them.
-    let machines = Mark { program: "linux".into(), word: format!("ubd0={}/nodes/", dir.display()), leader: None };
-    process::end(&format!("lab {name}"), &machines)?;
-    process::end(&format!("lab {name}: package server"), &server::mark(dir))?;
-    network::remove(name)
+    let machines =
+        ProcessFilter { program_prefix: "linux".into(), argument_prefix: format!("ubd0={}/nodes/", dir.display()), leader: None };
+    process::kill_processes(&format!("lab {name}"), &machines)?;
+    process::kill_processes(&format!("lab {name}: package server"), &package_server::package_server_filter(dir))?;
+    network::remove_network(name)
 }

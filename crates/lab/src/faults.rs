@@ -1,4 +1,4 @@
-//! Faults made on purpose: cuts of the network, full disks, wrong clocks.
+//! Fault injection: network partitions, full disks and wrong clocks. Start with [`Lab::disconnect`].
 
 use std::fs;
 use std::time::Duration;
@@ -6,15 +6,15 @@ use std::time::Duration;
 use rustix::fs::FlockOperation;
 
 use super::error::{LabError, Result};
-use super::machine::write_json;
-use super::network::{self, Cuts};
-use super::progress::silent;
-use super::{Lab, lock};
+use super::machine::write_json_atomically;
+use super::network::{self, NetworkFaults};
+use super::progress::ignore_progress;
+use super::{Lab, lock_lab};
 
-/// File that fills a file system, in the directory it was asked for.
-const FILL: &str = ".mfsctl-lab-fill";
+/// The name of the file that fills a file system. It is created in the requested directory.
+const FILLER_FILE: &str = ".mfsctl-lab-fill";
 
-/// Takes all the space at once where the file system can, then byte by byte.
+/// Fills a file system: most of it at once with `fallocate` where that is supported, and the rest with ever smaller writes.
 const FILL_SCRIPT: &str = r#"
 set -u
 file=$1
@@ -27,70 +27,73 @@ sync -f "$file"
 "#;
 
 impl Lab {
-    pub(super) fn cuts(&self) -> Cuts {
+    /// Reads the network faults that are in effect. A missing or unreadable record means that there are none.
+    pub(super) fn network_faults(&self) -> NetworkFaults {
         fs::read(self.dir.join("cuts.json")).ok().and_then(|t| serde_json::from_slice(&t).ok()).unwrap_or_default()
     }
 
-    /// Takes a node off the network; with `from` only between it and those nodes.
-    pub fn cut(&self, node: &str, from: &[&str]) -> Result<()> {
-        self.node(node)?;
-        from.iter().try_for_each(|other| self.node(other).map(drop))?;
-        self.change(|cuts| {
-            if from.is_empty() {
-                cuts.nodes.insert(node.to_owned());
+    /// Disconnects a node from `peers`, or from the whole network if `peers` is empty.
+    pub fn disconnect(&self, node: &str, peers: &[&str]) -> Result<()> {
+        self.node_spec(node)?;
+        peers.iter().try_for_each(|other| self.node_spec(other).map(drop))?;
+        self.update_network_faults(|faults| {
+            if peers.is_empty() {
+                faults.nodes.insert(node.to_owned());
             }
-            from.iter().filter(|other| **other != node).for_each(|other| cuts.add_pair(node, other));
+            peers.iter().filter(|other| **other != node).for_each(|other| faults.disconnect_pair(node, other));
         })
     }
 
-    /// Takes back a node's cuts, or all of them.
-    pub fn heal(&self, node: Option<&str>) -> Result<()> {
+    /// Undoes all disconnections that involve `node`, or those of all nodes for `None`.
+    pub fn reconnect(&self, node: Option<&str>) -> Result<()> {
         if let Some(node) = node {
-            self.node(node)?;
+            self.node_spec(node)?;
         }
-        self.change(|cuts| match node {
-            Some(node) => cuts.heal(node),
-            None => *cuts = Cuts::default(),
+        self.update_network_faults(|faults| match node {
+            Some(node) => faults.reconnect(node),
+            None => *faults = NetworkFaults::default(),
         })
     }
 
-    fn change(&self, edit: impl FnOnce(&mut Cuts)) -> Result<()> {
+    /// Edits the network faults under the lab's lock, applies them to the running network and saves them.
+    fn update_network_faults(&self, edit: impl FnOnce(&mut NetworkFaults)) -> Result<()> {
         let name = &self.record.spec.name;
-        let _lock = lock(&self.dirs, name, FlockOperation::LockExclusive, &silent)?;
-        if !network::exists(name) {
+        let _lock = lock_lab(&self.dirs, name, FlockOperation::LockExclusive, &ignore_progress)?;
+        if !network::network_exists(name) {
             return Err(LabError::NotRunning { name: name.clone() });
         }
-        let mut cuts = self.cuts();
-        edit(&mut cuts);
-        network::apply(&self.record.spec, &cuts)?;
-        write_json(&self.dir.join("cuts.json"), &cuts)
+        let mut faults = self.network_faults();
+        edit(&mut faults);
+        network::apply_network_faults(&self.record.spec, &faults)?;
+        write_json_atomically(&self.dir.join("cuts.json"), &faults)
     }
 
-    /// Fills the file system that holds a directory of a node, or takes that back.
-    pub fn fill(&self, node: &str, directory: &str, undo: bool) -> Result<()> {
-        let file = format!("{}/{FILL}", directory.trim_end_matches('/'));
-        let deadline = Duration::from_secs(300);
+    /// Fills the file system that contains `directory` on a node. With `undo`, frees that space again.
+    pub fn fill_file_system(&self, node: &str, directory: &str, undo: bool) -> Result<()> {
+        let file = format!("{}/{FILLER_FILE}", directory.trim_end_matches('/'));
+        let timeout = Duration::from_secs(300);
         if undo {
-            return self.on_node(node, &["rm", "-f", &file], "", deadline);
+            return self.run_as_root(node, &["rm", "-f", &file], "", timeout);
         }
-        self.on_node(node, &["test", "-d", directory], "", deadline)?;
-        self.on_node(node, &["sh", "-c", FILL_SCRIPT, "fill", &file], "", deadline)
+        self.run_as_root(node, &["test", "-d", directory], "", timeout)?;
+        self.run_as_root(node, &["sh", "-c", FILL_SCRIPT, "fill", &file], "", timeout)
     }
 
+    /// Moves a node's clock forward by `seconds`, or back if the value is negative.
     pub fn shift_clock(&self, node: &str, seconds: i64) -> Result<()> {
         let script = r#"date -s "@$(($(date +%s) + $1))""#;
-        self.on_node(node, &["sh", "-c", script, "clock", &seconds.to_string()], "", Duration::from_secs(30))
+        self.run_as_root(node, &["sh", "-c", script, "clock", &seconds.to_string()], "", Duration::from_secs(30))
     }
 
-    /// Does something as root on a node; fails when that does.
-    pub(super) fn on_node(&self, node: &str, argv: &[&str], input: &str, deadline: Duration) -> Result<()> {
-        let output = self.exec_as("root", node, argv, input.as_bytes(), deadline)?;
+    /// Runs a command as root on a node, with `input` on stdin. A non-zero exit status is an error.
+    pub(super) fn run_as_root(&self, node: &str, argv: &[&str], input: &str, timeout: Duration) -> Result<()> {
+        let output = self.exec_as("root", node, argv, input.as_bytes(), timeout)?;
         if output.success() {
             return Ok(());
         }
         let status = output.code.map_or_else(|| "killed".into(), |c| format!("exit {c}"));
-        let words: Vec<&str> = argv.iter().copied().filter(|w| !w.contains('\n')).collect();
-        Err(LabError::Tool { command: format!("{node}: {}", words.join(" ")), status, stderr: output.error_text() })
+        let shown_argv: Vec<&str> = argv.iter().copied().filter(|w| !w.contains('\n')).collect();
+        Err(LabError::CommandFailed { command: format!("{node}: {}", shown_argv.join(" ")), status, stderr: output.stderr_text() })
     }
 }
 
@@ -99,9 +102,9 @@ impl Lab {
 #[error("{0:?} is not a clock shift like +90s, -2m, +1h or -1d")]
 pub struct InvalidClockShift(String);
 
-/// Reads `+90s`, `-2m`, `+1h`, `+3d` or plain seconds.
-pub fn parse_shift(text: &str) -> std::result::Result<i64, InvalidClockShift> {
-    let wrong = || InvalidClockShift(text.to_owned());
+/// Parses a clock shift such as `+90s`, `-2m`, `+1h`, `+3d` or a plain number of seconds, and returns it in seconds.
+pub fn parse_clock_shift(text: &str) -> std::result::Result<i64, InvalidClockShift> {
+    let invalid = || InvalidClockShift(text.to_owned());
     let (number, unit) = match text.char_indices().last() {
         Some((at, unit)) if unit.is_ascii_alphabetic() => (&text[..at], unit),
         _ => (text, 's'),
@@ -111,9 +114,9 @@ pub fn parse_shift(text: &str) -> std::result::Result<i64, InvalidClockShift> {
         'm' => 60,
         'h' => 3600,
         'd' => 86400,
-        _ => return Err(wrong()),
+        _ => return Err(invalid()),
     };
-    number.parse::<i64>().ok().and_then(|n| n.checked_mul(factor)).ok_or_else(wrong)
+    number.parse::<i64>().ok().and_then(|n| n.checked_mul(factor)).ok_or_else(invalid)
 }
 
 #[cfg(test)]
@@ -121,13 +124,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn shifts() {
-        assert_eq!(parse_shift("+90s"), Ok(90));
-        assert_eq!(parse_shift("-2m"), Ok(-120));
-        assert_eq!(parse_shift("+1h"), Ok(3600));
-        assert_eq!(parse_shift("5"), Ok(5));
+    fn clock_shifts_are_parsed_and_invalid_ones_rejected() {
+        assert_eq!(parse_clock_shift("+90s"), Ok(90));
+        assert_eq!(parse_clock_shift("-2m"), Ok(-120));
+        assert_eq!(parse_clock_shift("+1h"), Ok(3600));
+        assert_eq!(parse_clock_shift("5"), Ok(5));
         for bad in ["", "s", "+s", "1w", "1.5h", "9223372036854775807d", "é"] {
-            assert!(parse_shift(bad).is_err(), "{bad}");
+            assert!(parse_clock_shift(bad).is_err(), "{bad}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What the host must have, checked before anything is begun.
+//! Checks that the host can run a lab, before anything is built. The entry point is [`check_host`].
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,8 +8,8 @@ use rustix::fs::StatVfsMountFlags;
 use super::error::{LabError, Result};
 use super::spec::LabSpec;
 
-/// A program and the Debian package that brings it.
-const PROGRAMS: &[(&str, &str)] = &[
+/// The programs that the lab needs, each with the Debian package that provides it.
+const REQUIRED_PROGRAMS: &[(&str, &str)] = &[
     ("patchelf", "patchelf"),
     ("modinfo", "kmod"),
     ("dpkg-deb", "dpkg"),
@@ -27,89 +27,103 @@ const PROGRAMS: &[(&str, &str)] = &[
     ("unshare", "util-linux"),
 ];
 
-const FILES: &[(&str, &str)] = &[("/usr/share/keyrings/debian-archive-keyring.gpg", "debian-archive-keyring"), ("/dev/net/tun", "kmod")];
+/// The files that the lab needs, each with the Debian package that provides it.
+const REQUIRED_FILES: &[(&str, &str)] =
+    &[("/usr/share/keyrings/debian-archive-keyring.gpg", "debian-archive-keyring"), ("/dev/net/tun", "kmod")];
 
-/// Where User-Mode Linux keeps its machines' memory if the environment names no other place. It has room for half of the computer's.
-const MEMORY: &str = "/dev/shm";
+/// The directory in which User-Mode Linux keeps the machines' memory, unless the environment names another. It can hold half of the host's
+/// memory.
+const DEFAULT_MEMORY_DIR: &str = "/dev/shm";
 
-/// How many mappings a process may have. A program in a virtual machine is a process here, with up to one for each of its pages: at the
-/// limit it computes for ever. Linux's own default ends at 256 MiB; this ends at 4 GiB.
-const MAPPINGS: (&str, u64) = ("/proc/sys/vm/max_map_count", 1 << 20);
+/// The sysctl that limits the memory mappings of a process, and the value that the lab needs.
+///
+/// A program in a virtual machine is a host process with up to one mapping for each of its pages, and it spins forever when it reaches the
+/// limit. Linux's default is enough for 256 MiB, this value for 4 GiB.
+const MAX_MAP_COUNT: (&str, u64) = ("/proc/sys/vm/max_map_count", 1 << 20);
 
-fn memory() -> PathBuf {
-    let named = ["TMPDIR", "TMP", "TEMP"].into_iter().filter_map(std::env::var_os).find(|dir| !dir.is_empty());
-    named.map_or_else(|| MEMORY.into(), PathBuf::from)
+/// Returns the directory that backs the machines' memory: `TMPDIR`, `TMP` or `TEMP` if one is set, otherwise `/dev/shm`.
+fn guest_memory_dir() -> PathBuf {
+    let from_env = ["TMPDIR", "TMP", "TEMP"].into_iter().filter_map(std::env::var_os).find(|dir| !dir.is_empty());
+    from_env.map_or_else(|| DEFAULT_MEMORY_DIR.into(), PathBuf::from)
 }
 
-/// Makes sure of root and of every program and file the lab uses.
-pub fn check() -> Result<()> {
+/// Checks that this process runs as root, that the host can run the machines, and that every required program and file exists.
+pub fn check_host() -> Result<()> {
     if !rustix::process::geteuid().is_root() {
         return Err(LabError::NotRoot);
     }
-    let place = memory();
-    let runs_programs = rustix::fs::statvfs(&place).map_or(true, |space| !space.f_flag.contains(StatVfsMountFlags::NOEXEC));
-    fit(std::env::consts::ARCH, &place, runs_programs)?;
-    let programs = PROGRAMS.iter().filter(|(program, _)| which::which(program).is_err());
-    nothing_missing(programs.chain(FILES.iter().filter(|(file, _)| !Path::new(file).exists())))
+    let memory_dir = guest_memory_dir();
+    let allows_exec = rustix::fs::statvfs(&memory_dir).map_or(true, |space| !space.f_flag.contains(StatVfsMountFlags::NOEXEC));
+    check_platform(std::env::consts::ARCH, &memory_dir, allows_exec)?;
+    let programs = REQUIRED_PROGRAMS.iter().filter(|(program, _)| which::which(program).is_err());
+    fail_if_any_missing(programs.chain(REQUIRED_FILES.iter().filter(|(file, _)| !Path::new(file).exists())))
 }
 
-/// Lets programs in the machines grow; what to tell of it.
-pub fn allow_mappings() -> Option<String> {
-    raise(Path::new(MAPPINGS.0), MAPPINGS.1)
+/// Raises the host's `vm.max_map_count` so that large programs can run in the machines. Returns a note for the user, or `None` if the limit
+/// is high enough or cannot be read.
+pub fn raise_max_map_count() -> Option<String> {
+    raise_limit(Path::new(MAX_MAP_COUNT.0), MAX_MAP_COUNT.1)
 }
 
-fn raise(limit: &Path, wanted: u64) -> Option<String> {
-    let now = || fs::read_to_string(limit).ok()?.trim().parse::<u64>().ok();
-    let before = now().filter(|found| *found < wanted)?;
-    let refused = fs::write(limit, format!("{wanted}\n")).err();
-    Some(match refused {
-        None if now() == Some(wanted) => {
+/// Writes `required` to the file of `vm.max_map_count` if its value is lower. Returns a note about the change or about the failure, or
+/// `None` if the value is high enough or cannot be read.
+fn raise_limit(sysctl_file: &Path, required: u64) -> Option<String> {
+    let read_limit = || fs::read_to_string(sysctl_file).ok()?.trim().parse::<u64>().ok();
+    let before = read_limit().filter(|found| *found < required)?;
+    let write_error = fs::write(sysctl_file, format!("{required}\n")).err();
+    Some(match write_error {
+        None if read_limit() == Some(required) => {
             format!(
-                "vm.max_map_count of this computer raised from {before} to {wanted} until its next boot, for large programs in the machines"
+                "vm.max_map_count of this computer raised from {before} to {required} until its next boot, for large programs in the machines"
             )
         }
-        _ => format!("programs of more than 256 MiB may hang in the machines: run `sysctl vm.max_map_count={wanted}` on this computer"),
+        _ => format!("programs of more than 256 MiB may hang in the machines: run `sysctl vm.max_map_count={required}` on this computer"),
     })
 }
 
-/// What ends a machine before its first message, and so only after kernel, image and packages were made.
-fn fit(processor: &str, memory: &Path, runs_programs: bool) -> Result<()> {
-    let unsupported = |reason: String, hint: String| Err(LabError::Unsupported { reason, hint });
-    if processor != "x86_64" {
-        return unsupported(format!("its processor is {processor}"), "the virtual machines need x86-64".into());
+/// Checks that the processor is x86-64 and that the memory directory is not mounted with `noexec`.
+///
+/// Either problem would kill a machine before its first message, and so would only show after the kernel, the image and the packages were
+/// built.
+fn check_platform(architecture: &str, memory_dir: &Path, allows_exec: bool) -> Result<()> {
+    let unsupported = |reason: String, hint: String| Err(LabError::UnsupportedHost { reason, hint });
+    if architecture != "x86_64" {
+        return unsupported(format!("its processor is {architecture}"), "the virtual machines need x86-64".into());
     }
-    if !runs_programs {
-        let place = memory.display();
-        return unsupported(format!("{place} is mounted with noexec"), format!("mount -o remount,exec {place}"));
+    if !allows_exec {
+        let shown_dir = memory_dir.display();
+        return unsupported(format!("{shown_dir} is mounted with noexec"), format!("mount -o remount,exec {shown_dir}"));
     }
     Ok(())
 }
 
-/// Fails with all that is missing at once.
-pub(super) fn nothing_missing<'a>(missing: impl Iterator<Item = &'a (&'a str, &'a str)>) -> Result<()> {
+/// Fails with one error that lists all of `missing`, unless it is empty. Each item is a program or file with its Debian package.
+pub(super) fn fail_if_any_missing<'a>(missing: impl Iterator<Item = &'a (&'a str, &'a str)>) -> Result<()> {
     let (missing, mut packages): (Vec<String>, Vec<String>) = missing.map(|(n, p)| ((*n).to_owned(), (*p).to_owned())).unzip();
     if missing.is_empty() {
         return Ok(());
     }
     packages.sort();
     packages.dedup();
-    Err(LabError::Missing { missing, packages })
+    Err(LabError::MissingPrerequisites { missing, packages })
 }
 
-/// What to tell before a lab is made whose machines will not find enough memory: each that finds none stops.
-pub fn short_of_memory(spec: &LabSpec) -> Option<String> {
-    let place = memory();
-    // One without a limit says that it has no blocks at all.
-    let space = rustix::fs::statvfs(&place).ok().filter(|space| space.f_blocks > 0)?;
-    too_little(spec, &place, space.f_bavail.saturating_mul(space.f_frsize) >> 20)
+/// Returns a warning if the host probably has too little free memory for the machines of `spec`. A machine that cannot get memory stops.
+pub fn low_memory_warning(spec: &LabSpec) -> Option<String> {
+    let memory_dir = guest_memory_dir();
+    // A file system without a size limit reports zero blocks.
+    let space = rustix::fs::statvfs(&memory_dir).ok().filter(|space| space.f_blocks > 0)?;
+    memory_shortage_message(spec, &memory_dir, space.f_bavail.saturating_mul(space.f_frsize) >> 20)
 }
 
-/// Machines that have worked for a while use two thirds of their memory.
-fn too_little(spec: &LabSpec, place: &Path, room: u64) -> Option<String> {
-    let wanted: u64 = spec.nodes.iter().map(|n| u64::from(n.memory_mb)).sum();
-    let place = place.display();
-    (room < wanted / 4 * 3)
-        .then(|| format!("the machines may use {wanted} MiB of memory, {place} has room for {room} MiB: when it is full, machines stop"))
+/// Returns a warning if `free_mib` is less than three quarters of the machines' total memory. Machines that have worked for a while use
+/// about two thirds of theirs.
+fn memory_shortage_message(spec: &LabSpec, memory_dir: &Path, free_mib: u64) -> Option<String> {
+    let total_mib: u64 = spec.nodes.iter().map(|n| u64::from(n.memory_mb)).sum();
+    let memory_dir = memory_dir.display();
+    (free_mib < total_mib / 4 * 3).then(|| {
+        format!("the machines may use {total_mib} MiB of memory, {memory_dir} has room for {free_mib} MiB: when it is full, machines stop")
+    })
 }
 
 #[cfg(test)]
@@ -117,41 +131,45 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_small_computer_is_told_of_before_the_lab_is_made() {
+    fn low_host_memory_produces_a_warning() {
         let spec = LabSpec::reference("lab");
-        let told = too_little(&spec, Path::new(MEMORY), 1900).unwrap();
-        assert!(told.contains("3968 MiB") && told.contains("1900 MiB"), "{told}");
-        assert_eq!(too_little(&spec, Path::new(MEMORY), 3800), None);
+        let note = memory_shortage_message(&spec, Path::new(DEFAULT_MEMORY_DIR), 1900).unwrap();
+        assert!(note.contains("3968 MiB") && note.contains("1900 MiB"), "{note}");
+        assert_eq!(memory_shortage_message(&spec, Path::new(DEFAULT_MEMORY_DIR), 3800), None);
     }
 
     #[test]
-    fn the_limit_of_mappings_is_raised_where_it_is_too_low() {
+    fn max_map_count_is_raised_only_if_too_low() {
         let dir = tempfile::tempdir().unwrap();
         let limit = dir.path().join("max_map_count");
         let after = |value: &str| {
             fs::write(&limit, value).unwrap();
-            (raise(&limit, 1 << 20), fs::read_to_string(&limit).unwrap())
+            (raise_limit(&limit, 1 << 20), fs::read_to_string(&limit).unwrap())
         };
-        let (told, value) = after("65530\n");
-        assert!(told.unwrap().contains("from 65530 to 1048576") && value == "1048576\n");
+        let (note, value) = after("65530\n");
+        assert!(note.unwrap().contains("from 65530 to 1048576") && value == "1048576\n");
         for enough in ["1048576\n", "4000000\n"] {
             assert_eq!(after(enough), (None, enough.to_owned()));
         }
-        assert_eq!(raise(&dir.path().join("none"), 1), None);
+        assert_eq!(raise_limit(&dir.path().join("none"), 1), None);
     }
 
     #[test]
-    fn where_no_machine_can_boot_none_is_made() {
-        let said = |processor, runs| fit(processor, Path::new(MEMORY), runs).map_err(|e| format!("{e}; {}", e.hint().unwrap_or_default()));
-        assert_eq!(said("x86_64", true), Ok(()));
-        assert!(said("aarch64", true).unwrap_err().contains("aarch64"));
-        assert!(said("x86_64", false).unwrap_err().contains("mount -o remount,exec /dev/shm"));
+    fn unsupported_platform_is_rejected() {
+        let result_for = |processor, runs| {
+            check_platform(processor, Path::new(DEFAULT_MEMORY_DIR), runs).map_err(|e| format!("{e}; {}", e.hint().unwrap_or_default()))
+        };
+        assert_eq!(result_for("x86_64", true), Ok(()));
+        assert!(result_for("aarch64", true).unwrap_err().contains("aarch64"));
+        assert!(result_for("x86_64", false).unwrap_err().contains("mount -o remount,exec /dev/shm"));
     }
 
     #[test]
-    fn all_that_is_missing_is_named_once() {
-        let result = nothing_missing(PROGRAMS.iter().filter(|(name, _)| name.starts_with("ssh") || *name == "patchelf").chain(&FILES[1..]));
-        let Err(LabError::Missing { missing, packages }) = result else { panic!("{result:?}") };
+    fn missing_prerequisites_are_listed_without_duplicate_packages() {
+        let result = fail_if_any_missing(
+            REQUIRED_PROGRAMS.iter().filter(|(name, _)| name.starts_with("ssh") || *name == "patchelf").chain(&REQUIRED_FILES[1..]),
+        );
+        let Err(LabError::MissingPrerequisites { missing, packages }) = result else { panic!("{result:?}") };
         assert_eq!(missing, ["patchelf", "ssh", "ssh-keygen", "/dev/net/tun"]);
         assert_eq!(packages, ["kmod", "openssh-client", "patchelf"]);
     }

@@ -1,28 +1,29 @@
-//! The disk image all nodes boot from: a bare Debian server with User-Mode Linux's modules.
+//! Builds the disk image that all nodes boot from: a minimal Debian server with the modules of User-Mode Linux. The entry point is
+//! [`ensure_image`].
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::cache::Cache;
-use super::debian::{self, Suite};
+use super::cache::BuildCache;
+use super::debian::{self, DebianSuite};
 use super::error::{LabError, Result};
-use super::kernel::Kernel;
+use super::host_command::{HostCommand, run_in_chroot};
+use super::kernel::UmlKernel;
 use super::lived_in;
-use super::progress::{Progress, step};
-use super::tool::{Tool, inside};
+use super::progress::{ProgressCallback, run_with_progress};
 
-/// Rises when the way the image is made changes.
-const VERSION: &str = "1";
-/// Size of a node's root file system; sparse.
-const SIZE: &str = "4G";
-/// What a plain Debian server or cloud image holds; everything else is provisioning's work.
-const PACKAGES: &str = "systemd-sysv,udev,dbus,openssh-server,iproute2,iputils-ping,lvm2,kmod,procps,fdisk,ca-certificates,sudo,less,netbase,\
+/// Part of the cache key. Increase it when the way the image is built changes.
+const BUILD_VERSION: &str = "1";
+/// The size of a node's root file system. The image file is sparse.
+const ROOT_FS_SIZE: &str = "4G";
+/// The packages of a plain Debian server or cloud image. Provisioning has to install everything else.
+const BASE_PACKAGES: &str = "systemd-sysv,udev,dbus,openssh-server,iproute2,iputils-ping,lvm2,kmod,procps,fdisk,ca-certificates,sudo,less,netbase,\
     logrotate,cron,e2fsprogs,python3,curl";
 
-/// Files put into the image: path, mode, content.
-const FILES: &[(&str, u32, &str)] = &[
+/// The files that are written into the image, as path, mode and content.
+const GUEST_FILES: &[(&str, u32, &str)] = &[
     ("usr/local/lib/lab-node", 0o755, include_str!("guest/lab-node")),
     ("etc/systemd/system/lab-node.service", 0o644, include_str!("guest/lab-node.service")),
     ("etc/systemd/system/ssh.service.d/lab.conf", 0o644, include_str!("guest/lab-ready.conf")),
@@ -36,8 +37,9 @@ const FILES: &[(&str, u32, &str)] = &[
     ("etc/machine-id", 0o444, ""),
 ];
 
-/// Units that only cost time on such a machine: a boot is mostly forks, and forks are dear under User-Mode Linux.
-const MASKED: &str = "getty@tty1.service getty.target systemd-networkd-wait-online.service systemd-timesyncd.service \
+/// The systemd units that are masked because they only cost time here. A boot consists mostly of forks, which are expensive under User-Mode
+/// Linux.
+const MASKED_UNITS: &str = "getty@tty1.service getty.target systemd-networkd-wait-online.service systemd-timesyncd.service \
     apt-daily.timer apt-daily-upgrade.timer e2scrub_all.timer e2scrub_reap.service fstrim.timer dpkg-db-backup.timer logrotate.timer \
     systemd-random-seed.service systemd-update-utmp.service systemd-update-utmp-runlevel.service systemd-journal-flush.service \
     lvm2-monitor.service systemd-pstore.service modprobe@configfs.service modprobe@dm_mod.service \
@@ -46,90 +48,104 @@ const MASKED: &str = "getty@tty1.service getty.target systemd-networkd-wait-onli
     proc-sys-fs-binfmt_misc.automount systemd-sysusers.service systemd-remount-fs.service systemd-firstboot.service \
     systemd-repart.service systemd-binfmt.service systemd-ask-password-console.path systemd-ask-password-wall.path \
     systemd-machine-id-commit.service systemd-pcrphase.service systemd-pcrphase-sysinit.service";
-/// Generators of no use there, for the same reason.
-const GENERATORS: &str = "cryptsetup debug getty gpt-auto hibernate-resume integritysetup rc-local run system-update veritysetup";
+/// The systemd generators that are masked for the same reason.
+const MASKED_GENERATORS: &str = "cryptsetup debug getty gpt-auto hibernate-resume integritysetup rc-local run system-update veritysetup";
 
+/// A cached root file system for the nodes.
 #[derive(Debug, Clone)]
-pub struct Image {
+pub struct DiskImage {
     pub disk: PathBuf,
-    /// What dpkg has installed in it: packages the repository need not bring.
-    pub status: PathBuf,
+    /// A copy of the image's dpkg status file. The repository need not provide the packages listed there.
+    pub dpkg_status: PathBuf,
 }
 
-/// The cached image of a release, made when there is none.
-pub fn ensure(cache: &Cache, suite: Suite, lived_in: bool, kernel: &Kernel, progress: Progress<'_>) -> Result<Image> {
-    let packages = if lived_in { format!("{PACKAGES},{}", lived_in::PACKAGES) } else { PACKAGES.to_owned() };
-    let files: String = FILES.iter().map(|(path, mode, content)| format!("{path} {mode:o}\n{content}\n")).collect();
-    let definition = [VERSION, suite.name(), &packages, MASKED, GENERATORS, SIZE, &kernel.id, &files];
-    let dir = cache.entry("image", &definition, progress, |dir| build(dir, suite, &packages, kernel, progress))?;
-    Ok(Image { disk: dir.join("disk.img"), status: dir.join("status") })
+/// Returns the cached image for a Debian release and kernel, building it first if necessary.
+pub fn ensure_image(
+    cache: &BuildCache,
+    suite: DebianSuite,
+    lived_in: bool,
+    kernel: &UmlKernel,
+    progress: ProgressCallback<'_>,
+) -> Result<DiskImage> {
+    let packages = if lived_in { format!("{BASE_PACKAGES},{}", lived_in::EXTRA_PACKAGES) } else { BASE_PACKAGES.to_owned() };
+    let files: String = GUEST_FILES.iter().map(|(path, mode, content)| format!("{path} {mode:o}\n{content}\n")).collect();
+    let definition = [BUILD_VERSION, suite.codename(), &packages, MASKED_UNITS, MASKED_GENERATORS, ROOT_FS_SIZE, &kernel.id, &files];
+    let dir = cache.get_or_build("image", &definition, progress, |dir| build_image(dir, suite, &packages, kernel, progress))?;
+    Ok(DiskImage { disk: dir.join("disk.img"), dpkg_status: dir.join("status") })
 }
 
-fn build(dir: &Path, suite: Suite, packages: &str, kernel: &Kernel, progress: Progress<'_>) -> Result<()> {
+/// Builds `disk.img` and a copy of its dpkg status file in `dir`.
+fn build_image(dir: &Path, suite: DebianSuite, packages: &str, kernel: &UmlKernel, progress: ProgressCallback<'_>) -> Result<()> {
     let root = dir.join("root");
-    step(progress, "image: Debian base system", || bootstrap(suite, packages, &root))?;
-    step(progress, "image: kernel modules and settings", || {
-        modules(&root, kernel)?;
-        settle(&root)?;
-        if packages != PACKAGES {
-            lived_in::prepare(&root)?;
+    run_with_progress(progress, "image: Debian base system", || bootstrap_debian(suite, packages, &root))?;
+    run_with_progress(progress, "image: kernel modules and settings", || {
+        install_kernel_modules(&root, kernel)?;
+        configure_guest(&root)?;
+        if packages != BASE_PACKAGES {
+            lived_in::prepare_image(&root)?;
         }
         fs::copy(root.join("var/lib/dpkg/status"), dir.join("status")).map(drop).map_err(LabError::io(dir))
     })?;
-    step(progress, "image: file system", || {
+    run_with_progress(progress, "image: file system", || {
         let disk = dir.join("disk.img");
-        Tool::new("mkfs.ext4")
+        HostCommand::new("mkfs.ext4")
             .args(["-q", "-F", "-m", "0", "-N", "131072", "-J", "size=32", "-E", "lazy_itable_init=0,lazy_journal_init=0", "-d"])
             .arg(&root)
             .arg(&disk)
-            .arg(SIZE)
-            .within(Duration::from_secs(300))
+            .arg(ROOT_FS_SIZE)
+            .timeout(Duration::from_secs(300))
             .run()?;
         fs::set_permissions(&disk, Permissions::from_mode(0o400)).map_err(LabError::io(&disk))?;
         fs::remove_dir_all(&root).map_err(LabError::io(&root))
     })
 }
 
-/// mmdebstrap in mount and process namespaces that end with this process: a killed build leaves neither mounts nor processes.
-fn bootstrap(suite: Suite, packages: &str, root: &Path) -> Result<()> {
-    let mut tool = Tool::new("setpriv").args(["--pdeathsig", "KILL"]);
-    tool = tool.args(["unshare", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]);
-    tool = tool.args(["mmdebstrap", "--quiet", "--mode=root", "--variant=minbase"]);
-    tool = tool.args([
+/// Installs Debian with `packages` into `root`, using mmdebstrap.
+///
+/// mmdebstrap runs in mount and PID namespaces that end with this process, so a killed build leaves neither mounts nor processes behind.
+fn bootstrap_debian(suite: DebianSuite, packages: &str, root: &Path) -> Result<()> {
+    let mut command = HostCommand::new("setpriv").args(["--pdeathsig", "KILL"]);
+    command = command.args(["unshare", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]);
+    command = command.args(["mmdebstrap", "--quiet", "--mode=root", "--variant=minbase"]);
+    command = command.args([
         "--format=directory",
         "--aptopt=Acquire::Languages \"none\"",
-        &format!("--aptopt={}", debian::SIGNED_LONG_AGO),
+        &format!("--aptopt={}", debian::ACCEPT_EXPIRED_RELEASE),
         "--dpkgopt=force-unsafe-io",
     ]);
-    tool = tool.args(debian::proxy_settings()?.iter().map(|l| format!("--aptopt={l}")));
+    command = command.args(debian::host_proxy_settings()?.iter().map(|l| format!("--aptopt={l}")));
     for path in ["doc", "man", "locale", "info"] {
-        tool = tool.arg(format!("--dpkgopt=path-exclude=/usr/share/{path}/*"));
+        command = command.arg(format!("--dpkgopt=path-exclude=/usr/share/{path}/*"));
     }
-    if packages != PACKAGES {
-        tool = tool.arg(format!("--dpkgopt=path-include={}", lived_in::MESSAGES));
+    if packages != BASE_PACKAGES {
+        command = command.arg(format!("--dpkgopt=path-include={}", lived_in::TRANSLATION_FILES));
     }
-    tool.arg(format!("--keyring={}", debian::KEYRING))
+    command
+        .arg(format!("--keyring={}", debian::KEYRING))
         .arg(format!("--include={packages}"))
-        .arg(suite.name())
+        .arg(suite.codename())
         .arg(root)
-        .arg(debian::mirror())
-        .within(Duration::from_secs(900))
+        .arg(debian::host_mirror_url())
+        .timeout(Duration::from_secs(900))
         .run()
         .map(drop)
 }
 
-fn modules(root: &Path, kernel: &Kernel) -> Result<()> {
+/// Copies the kernel's modules into the image tree and runs `depmod` there.
+fn install_kernel_modules(root: &Path, kernel: &UmlKernel) -> Result<()> {
     let target = root.join("lib/modules");
     fs::create_dir_all(&target).map_err(LabError::io(&target))?;
-    Tool::new("cp").arg("-r").arg(&kernel.modules).arg(&target).run()?;
-    inside(root, &["depmod", &kernel.version])
+    HostCommand::new("cp").arg("-r").arg(&kernel.modules).arg(&target).run()?;
+    run_in_chroot(root, &["depmod", &kernel.version])
 }
 
-fn settle(root: &Path) -> Result<()> {
-    inside(root, &["useradd", "--create-home", "--shell", "/bin/bash", "admin"])?;
-    inside(root, &["useradd", "--create-home", "--shell", "/bin/bash", "--gid", "users", "operator"])?;
-    Tool::new("chroot").arg(root).arg("chpasswd").input("operator:operator\n").run()?;
-    for (path, mode, content) in FILES {
+/// Configures the image tree for the lab: adds the users and the lab's files, masks unneeded units, and removes the host name, the D-Bus
+/// machine id and the SSH host keys.
+fn configure_guest(root: &Path) -> Result<()> {
+    run_in_chroot(root, &["useradd", "--create-home", "--shell", "/bin/bash", "admin"])?;
+    run_in_chroot(root, &["useradd", "--create-home", "--shell", "/bin/bash", "--gid", "users", "operator"])?;
+    HostCommand::new("chroot").arg(root).arg("chpasswd").stdin("operator:operator\n").run()?;
+    for (path, mode, content) in GUEST_FILES {
         let path = root.join(path);
         if let Some(parent) = path.parent() {
             fs::create_dir_all(parent).map_err(LabError::io(parent))?;
@@ -138,32 +154,36 @@ fn settle(root: &Path) -> Result<()> {
         fs::set_permissions(&path, Permissions::from_mode(*mode)).map_err(LabError::io(&path))?;
     }
     let units = root.join("etc/systemd/system");
-    MASKED.split_whitespace().try_for_each(|unit| link("/dev/null", &units.join(unit)))?;
+    MASKED_UNITS.split_whitespace().try_for_each(|unit| replace_with_symlink("/dev/null", &units.join(unit)))?;
     let generators = root.join("etc/systemd/system-generators");
     fs::create_dir_all(&generators).map_err(LabError::io(&generators))?;
-    GENERATORS.split_whitespace().try_for_each(|name| link("/dev/null", &generators.join(format!("systemd-{name}-generator"))))?;
-    link("/lib/systemd/system/multi-user.target", &units.join("default.target"))?;
-    inside(root, &["systemctl", "enable", "--quiet", "lab-node.service"])?;
-    // dbus and logind start when asked; name and host key are each node's own.
+    MASKED_GENERATORS
+        .split_whitespace()
+        .try_for_each(|name| replace_with_symlink("/dev/null", &generators.join(format!("systemd-{name}-generator"))))?;
+    replace_with_symlink("/lib/systemd/system/multi-user.target", &units.join("default.target"))?;
+    run_in_chroot(root, &["systemctl", "enable", "--quiet", "lab-node.service"])?;
+    // dbus and logind start on demand. Each node gets its own name and host key.
     let wants = "lib/systemd/system/multi-user.target.wants";
     for path in [&format!("{wants}/dbus.service"), &format!("{wants}/systemd-logind.service"), "var/lib/dbus/machine-id", "etc/hostname"] {
-        remove(&root.join(path))?;
+        remove_file_if_exists(&root.join(path))?;
     }
     let ssh = root.join("etc/ssh");
     for entry in fs::read_dir(&ssh).map_err(LabError::io(&ssh))?.flatten() {
         if entry.file_name().to_string_lossy().starts_with("ssh_host_") {
-            remove(&entry.path())?;
+            remove_file_if_exists(&entry.path())?;
         }
     }
     Ok(())
 }
 
-fn link(target: &str, path: &Path) -> Result<()> {
-    remove(path)?;
+/// Creates a symbolic link to `target` at `path`, replacing any file there.
+fn replace_with_symlink(target: &str, path: &Path) -> Result<()> {
+    remove_file_if_exists(path)?;
     symlink(target, path).map_err(LabError::io(path))
 }
 
-fn remove(path: &Path) -> Result<()> {
+/// Removes a file. A file that does not exist is not an error.
+fn remove_file_if_exists(path: &Path) -> Result<()> {
     match fs::remove_file(path) {
         Err(e) if e.kind() != std::io::ErrorKind::NotFound => Err(LabError::io(path)(e)),
         _ => Ok(()),

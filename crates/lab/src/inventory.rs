@@ -1,67 +1,70 @@
-//! The inventory a lab offers, so that `mfsctl -i lab …` finds its nodes: the one it is a
-//! twin of, and an overlay with what only the lab knows.
+//! Provides the inventory that `mfsctl -i lab` loads: the inventory from which the lab was created, plus an overlay with the lab's SSH and
+//! repository settings. The entry point is [`write_inventory_files`].
 
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use super::error::{LabError, Result};
-use super::machine::write_atomic;
-use super::repository::COMPONENT;
-use super::server::PORT;
-use super::{Dirs, Lab};
+use super::machine::write_file_atomically;
+use super::package_server::PACKAGE_SERVER_PORT;
+use super::repository::MAIN_COMPONENT;
+use super::{Lab, LabDirs};
 
-pub(super) const FILE: &str = "inventory.yaml";
-pub(super) const KEY: &str = "repository.asc";
-const OVERLAY: &str = "overlay.yaml";
+pub(super) const INVENTORY_FILE: &str = "inventory.yaml";
+pub(super) const REPOSITORY_KEY_FILE: &str = "repository.asc";
+const OVERLAY_FILE: &str = "overlay.yaml";
 
+/// The inventory from which a lab is created.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Source {
-    /// Text kept with the lab.
+pub enum LabInventorySource {
+    /// The text of an inventory, which is saved in the lab's directory.
     Text(String),
-    /// A file that stays where it is; its absolute path.
+    /// The absolute path of an inventory file, which stays where it is.
     File(PathBuf),
 }
 
-/// The inventory of a lab, as `-i lab` means it: the file itself, never a link to it.
+/// Returns the path of the inventory that `-i lab` loads for the named lab, with symbolic links resolved.
 pub fn inventory_path(name: &str) -> PathBuf {
-    real(&Dirs::from_env().lab(name))
+    resolve_inventory_path(&LabDirs::from_env().lab_dir(name))
 }
 
-/// What has to be laid over that inventory: login and package repository of the lab.
+/// Returns the path of the named lab's inventory overlay, which holds its SSH login and package repository.
 pub fn overlay_path(name: &str) -> PathBuf {
-    Dirs::from_env().lab(name).join(OVERLAY)
+    LabDirs::from_env().lab_dir(name).join(OVERLAY_FILE)
 }
 
-pub(super) fn real(dir: &Path) -> PathBuf {
-    let path = dir.join(FILE);
+/// Returns the path of the inventory in a lab's directory, with symbolic links resolved if the file exists.
+pub(super) fn resolve_inventory_path(dir: &Path) -> PathBuf {
+    let path = dir.join(INVENTORY_FILE);
     std::fs::canonicalize(&path).unwrap_or(path)
 }
 
-/// The top-level keys that lead into the lab: how to log in, and where packages come from.
-fn overlay(lab: &Lab) -> String {
+/// Renders the top-level inventory keys that point into the lab: how to log in and where packages come from.
+fn render_overlay(lab: &Lab) -> String {
     let dir = lab.dir.display();
     format!(
         "ssh:\n  user: root\n  identities: [{key}]\n  known_hosts: {known}\n  netns: {netns}\n\
-         repositories:\n  moosefs:\n    mirror:\n      url: http://{gateway}:{PORT}/debian\n      suite: {suite}\n      \
-         components: [{COMPONENT}]\n      key: !file {dir}/{KEY}\n      exclusive: true\n",
-        key = lab.key().display(),
-        known = lab.known_hosts().display(),
-        netns = lab.namespace().display(),
+         repositories:\n  moosefs:\n    mirror:\n      url: http://{gateway}:{PACKAGE_SERVER_PORT}/debian\n      suite: {suite}\n      \
+         components: [{MAIN_COMPONENT}]\n      key: !file {dir}/{REPOSITORY_KEY_FILE}\n      exclusive: true\n",
+        key = lab.ssh_key_path().display(),
+        known = lab.known_hosts_path().display(),
+        netns = lab.namespace_path().display(),
         gateway = lab.record.spec.gateway,
         suite = lab.record.suite,
     )
 }
 
-/// Writes what `-i lab` loads: the inventory itself (or a link to it, so that paths in it keep their meaning) and the overlay.
-pub(super) fn write(lab: &Lab, source: &Source) -> Result<()> {
-    write_atomic(&lab.dir.join(OVERLAY), overlay(lab).as_bytes())?;
-    let path = lab.dir.join(FILE);
+/// Writes the overlay and the inventory into the lab's directory. An inventory file is linked rather than copied, so that relative paths in
+/// it keep their meaning.
+pub(super) fn write_inventory_files(lab: &Lab, source: &LabInventorySource) -> Result<()> {
+    write_file_atomically(&lab.dir.join(OVERLAY_FILE), render_overlay(lab).as_bytes())?;
+    let path = lab.dir.join(INVENTORY_FILE);
     match source {
-        Source::Text(text) => write_atomic(&path, text.as_bytes()),
-        Source::File(file) => {
-            let draft = lab.dir.join("inventory.new");
-            let _ = std::fs::remove_file(&draft);
-            symlink(file, &draft).and_then(|()| std::fs::rename(&draft, &path)).map_err(LabError::io(&path))
+        LabInventorySource::Text(text) => write_file_atomically(&path, text.as_bytes()),
+        LabInventorySource::File(file) => {
+            let temporary_link = lab.dir.join("inventory.new");
+            let _ = std::fs::remove_file(&temporary_link);
+            symlink(file, &temporary_link).and_then(|()| std::fs::rename(&temporary_link, &path)).map_err(LabError::io(&path))
         }
     }
 }

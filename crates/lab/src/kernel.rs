@@ -1,104 +1,127 @@
-//! The kernel of the machines: User-Mode Linux as Debian's next release has it.
+//! Provides the machines' kernel: User-Mode Linux from Debian's next release. The entry point is [`ensure_kernel`].
 //!
-//! Since 6.16 it can hold a machine's programs by seccomp instead of ptrace: on the same host a process costs half of what it does
-//! with bookworm's 6.1, on a busy lab a third. The program is linked to a newer C library than an older host has, so it gets its
-//! own beside it.
+//! Since 6.16 it can confine guest processes with seccomp instead of ptrace. On the same host a process then costs half of what it does
+//! with bookworm's 6.1, and a third in a busy lab. The kernel is linked against a newer C library than an older host has, so that library
+//! is stored next to it.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::cache::Cache;
-use super::debian::{self, Suite};
+use super::cache::BuildCache;
+use super::debian::{self, DebianSuite};
 use super::error::{LabError, Result};
-use super::progress::{Progress, step};
-use super::tool::Tool;
+use super::host_command::HostCommand;
+use super::progress::{ProgressCallback, run_with_progress};
 
-/// Rises when the way it is fetched changes.
-const VERSION: &str = "1";
-const SUITE: Suite = Suite::Forky;
+/// Part of the cache key. Increase it when the way the kernel is fetched changes.
+const BUILD_VERSION: &str = "1";
+const KERNEL_SUITE: DebianSuite = DebianSuite::Forky;
 const PACKAGES: [&str; 2] = ["user-mode-linux", "libc6"];
-/// DRBD's generation on the machines, as on those of Debian 12: the one this tool is proven with.
-const DRBD: &str = "8.4";
-const PROGRAM: &str = "linux.uml";
-const LOADER: &str = "ld-linux-x86-64.so.2";
-const LIBRARY: &str = "libc.so.6";
+/// The DRBD version that the machines must have. It is that of Debian 12, with which mfsctl is tested.
+const EXPECTED_DRBD_VERSION: &str = "8.4";
+const KERNEL_FILE: &str = "linux.uml";
+const LOADER_FILE: &str = "ld-linux-x86-64.so.2";
+const LIBC_FILE: &str = "libc.so.6";
 
+/// A User-Mode Linux executable with its modules.
 #[derive(Debug, Clone)]
-pub struct Kernel {
+pub struct UmlKernel {
     pub program: PathBuf,
-    /// Its modules: what is to be `lib/modules/VERSION` of a machine.
+    /// The directory that becomes `lib/modules/VERSION` on a machine.
     pub modules: PathBuf,
-    /// Its version, the name of the modules' directory.
+    /// The kernel version, which is also the name of the modules directory.
     pub version: String,
-    /// What tells it from others: an image has its modules.
+    /// Distinguishes this kernel from others in the cache key of an image, which contains its modules.
     pub id: String,
 }
 
-/// The kernel in that directory: `linux.uml`, and `modules/VERSION`. Else the cached one, fetched when there is none.
-pub fn ensure(cache: &Cache, own: Option<&Path>, progress: Progress<'_>) -> Result<Kernel> {
-    if let Some(dir) = own {
-        let files = Tool::new("find").arg(dir.join("modules")).args(["-type", "f", "-printf", "%P %s %T@\\n"]).run()?.text();
+/// Returns the kernel in `custom_dir` if one is given, otherwise the cached kernel, which is downloaded if necessary. A custom directory
+/// holds `linux.uml` and `modules/VERSION`.
+pub fn ensure_kernel(cache: &BuildCache, custom_dir: Option<&Path>, progress: ProgressCallback<'_>) -> Result<UmlKernel> {
+    if let Some(dir) = custom_dir {
+        let files = HostCommand::new("find").arg(dir.join("modules")).args(["-type", "f", "-printf", "%P %s %T@\\n"]).run()?.stdout_text();
         let mut files: Vec<&str> = files.lines().collect();
         files.sort_unstable();
-        return open(dir, Some(&files.join("\n")));
+        return inspect_kernel(dir, Some(&files.join("\n")));
     }
     let packages = PACKAGES.join(" ");
-    let definition = [VERSION, SUITE.name(), &packages];
-    // Its loader is named by an absolute path.
-    let at = cache.path("kernel", &definition);
-    let dir = cache.entry("kernel", &definition, progress, |dir| build(dir, &at, progress))?;
-    open(&dir, None)
+    let definition = [BUILD_VERSION, KERNEL_SUITE.codename(), &packages];
+    // The executable refers to its loader by an absolute path, so the build must know the final directory.
+    let final_dir = cache.entry_path("kernel", &definition);
+    let dir = cache.get_or_build("kernel", &definition, progress, |dir| download_kernel(dir, &final_dir, progress))?;
+    inspect_kernel(&dir, None)
 }
 
-fn open(dir: &Path, files: Option<&str>) -> Result<Kernel> {
-    let program = dir.join(PROGRAM);
-    let version = Tool::new(&program.to_string_lossy()).arg("--version").run()?.text().trim().to_owned();
+/// Queries the version of the kernel in `dir` and checks that its modules exist. `module_listing` becomes part of the id of a custom
+/// kernel.
+fn inspect_kernel(dir: &Path, module_listing: Option<&str>) -> Result<UmlKernel> {
+    let program = dir.join(KERNEL_FILE);
+    let version = HostCommand::new(&program.to_string_lossy()).arg("--version").run()?.stdout_text().trim().to_owned();
     let modules = dir.join("modules").join(&version);
     if !modules.is_dir() {
-        return Err(LabError::Broken { path: modules, reason: "the modules of that kernel are missing".into() });
+        return Err(LabError::BadFile { path: modules, reason: "the modules of that kernel are missing".into() });
     }
-    let id = files.map_or_else(|| version.clone(), |files| format!("{version} {files}"));
-    Ok(Kernel { program, modules, version, id })
+    let id = module_listing.map_or_else(|| version.clone(), |module_listing| format!("{version} {module_listing}"));
+    Ok(UmlKernel { program, modules, version, id })
 }
 
-fn build(dir: &Path, at: &Path, progress: Progress<'_>) -> Result<()> {
+/// Downloads the kernel, its modules and its C library into `dir`, and patches the executable to use that library once the directory has
+/// been renamed to `final_dir`.
+fn download_kernel(dir: &Path, final_dir: &Path, progress: ProgressCallback<'_>) -> Result<()> {
     let (work, tree) = (dir.join("work"), dir.join("work/tree"));
     fs::create_dir_all(&tree).map_err(LabError::io(&tree))?;
     let status = work.join("status");
     fs::write(&status, "").map_err(LabError::io(&status))?;
-    let config = debian::private_apt(&work, &status, SUITE)?;
+    let config = debian::write_private_apt_config(&work, &status, KERNEL_SUITE)?;
     let apt = |args: &[&str]| {
-        Tool::new("apt-get").env("APT_CONFIG", &config).args(args).dir(&work).within(Duration::from_secs(300)).run().map(drop)
+        HostCommand::new("apt-get")
+            .env("APT_CONFIG", &config)
+            .args(args)
+            .current_dir(&work)
+            .timeout(Duration::from_secs(300))
+            .run()
+            .map(drop)
     };
-    step(progress, "kernel: lists", || apt(&["-qq", "update"]))?;
-    step(progress, "kernel: download", || {
+    run_with_progress(progress, "kernel: lists", || apt(&["-qq", "update"]))?;
+    run_with_progress(progress, "kernel: download", || {
         apt(&["-qq", "download", PACKAGES[0], PACKAGES[1]])?;
         for entry in fs::read_dir(&work).map_err(LabError::io(&work))?.flatten() {
             if entry.path().extension().is_some_and(|e| e == "deb") {
-                Tool::new("dpkg-deb").arg("-x").arg(entry.path()).arg(&tree).within(Duration::from_secs(120)).run()?;
+                HostCommand::new("dpkg-deb").arg("-x").arg(entry.path()).arg(&tree).timeout(Duration::from_secs(120)).run()?;
             }
         }
         let libraries = tree.join("usr/lib/x86_64-linux-gnu");
-        for (from, name) in
-            [(tree.join("usr/bin").join(PROGRAM), PROGRAM), (libraries.join(LOADER), LOADER), (libraries.join(LIBRARY), LIBRARY)]
-        {
+        for (from, name) in [
+            (tree.join("usr/bin").join(KERNEL_FILE), KERNEL_FILE),
+            (libraries.join(LOADER_FILE), LOADER_FILE),
+            (libraries.join(LIBC_FILE), LIBC_FILE),
+        ] {
             let to = dir.join(name);
             fs::copy(&from, &to).map(drop).map_err(LabError::io(&from))?;
         }
         let modules = tree.join("usr/lib/uml/modules");
         fs::rename(&modules, dir.join("modules")).map_err(LabError::io(&modules))
     })?;
-    same_drbd(&dir.join("modules"))?;
-    Tool::new("patchelf").arg("--set-interpreter").arg(at.join(LOADER)).args(["--set-rpath", "$ORIGIN"]).arg(dir.join(PROGRAM)).run()?;
+    check_drbd_version(&dir.join("modules"))?;
+    HostCommand::new("patchelf")
+        .arg("--set-interpreter")
+        .arg(final_dir.join(LOADER_FILE))
+        .args(["--set-rpath", "$ORIGIN"])
+        .arg(dir.join(KERNEL_FILE))
+        .run()?;
     fs::remove_dir_all(&work).map_err(LabError::io(&work))
 }
 
-/// The machines are to have the DRBD that those of Debian 12 have.
-fn same_drbd(modules: &Path) -> Result<()> {
-    let broken = |reason: String| LabError::Broken { path: modules.to_owned(), reason };
+/// Checks that the kernel's DRBD module has the version that Debian 12 has.
+fn check_drbd_version(modules: &Path) -> Result<()> {
+    let broken = |reason: String| LabError::BadFile { path: modules.to_owned(), reason };
     let version = fs::read_dir(modules).map_err(LabError::io(modules))?.flatten().next().ok_or_else(|| broken("no modules".into()))?;
     let module = version.path().join("kernel/drivers/block/drbd/drbd.ko");
-    let found = Tool::new("modinfo").args(["-F", "version"]).arg(&module).run()?.text();
-    if found.starts_with(DRBD) { Ok(()) } else { Err(broken(format!("DRBD {} in Debian's {SUITE}, {DRBD} is wanted", found.trim()))) }
+    let drbd_version = HostCommand::new("modinfo").args(["-F", "version"]).arg(&module).run()?.stdout_text();
+    if drbd_version.starts_with(EXPECTED_DRBD_VERSION) {
+        Ok(())
+    } else {
+        Err(broken(format!("DRBD {} in Debian's {KERNEL_SUITE}, {EXPECTED_DRBD_VERSION} is wanted", drbd_version.trim())))
+    }
 }

@@ -1,4 +1,5 @@
-//! Work inside the lab's network namespace: only the calling thread enters.
+//! Runs code inside a lab's network namespace, on a separate thread so that the rest of the process stays outside. The entry point is
+//! [`run_in_namespace`].
 
 use std::fs::File;
 use std::os::fd::AsFd;
@@ -8,17 +9,19 @@ use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
 use super::error::{LabError, Result};
 
-/// Name of a lab's namespace as `ip netns` knows it.
-pub fn name(lab: &str) -> String {
+/// Returns the name of a lab's network namespace, as `ip netns` knows it.
+pub fn namespace_name(lab: &str) -> String {
     format!("mfslab-{lab}")
 }
 
-pub fn path(lab: &str) -> PathBuf {
-    PathBuf::from("/run/netns").join(name(lab))
+/// Returns the path of a lab's network namespace under `/run/netns`.
+pub fn namespace_path(lab: &str) -> PathBuf {
+    PathBuf::from("/run/netns").join(namespace_name(lab))
 }
 
-/// Runs a function in a thread of the namespace; sockets it opens and processes it starts belong there.
-pub fn within<T: Send>(namespace: &Path, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
+/// Runs `work` on a thread that has entered the network namespace, and waits for its result. Sockets that it opens and processes that it
+/// starts belong to that namespace.
+pub fn run_in_namespace<T: Send>(namespace: &Path, work: impl FnOnce() -> Result<T> + Send) -> Result<T> {
     let file = File::open(namespace).map_err(LabError::io(namespace))?;
     std::thread::scope(|scope| {
         let thread = scope.spawn(move || {

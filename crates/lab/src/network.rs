@@ -1,111 +1,120 @@
-//! The lab's network: a namespace with one bridge and a tap for each node. There is no
-//! route out of it. A node is cut off by taking its tap off the bridge, a pair of nodes
-//! by a rule of the bridge that drops what one sends the other.
+//! Manages a lab's network: a namespace with one bridge, a tap for each node and no route to the outside. Start with [`create_network`] and
+//! [`apply_network_faults`].
+//!
+//! A node is disconnected by taking its tap off the bridge. Two nodes are disconnected from each other by bridge rules that drop the
+//! traffic between them.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
 use super::error::Result;
+use super::host_command::HostCommand;
 use super::namespace;
 use super::spec::LabSpec;
-use super::tool::Tool;
 
 pub const BRIDGE: &str = "br0";
-const TABLE: &str = "mfslab";
+const NFT_TABLE: &str = "mfslab";
 
-/// Name of a node's tap: fits 15 characters, differs as addresses do.
-pub fn tap(address: Ipv4Addr) -> String {
+/// Returns the name of the tap of the node with this address. It is unique for each address and fits the kernel's limit of 15 characters.
+pub fn tap_name(address: Ipv4Addr) -> String {
     format!("tap{:08x}", u32::from(address))
 }
 
-/// Hardware address of a node: locally administered, the same at every boot.
-pub fn hardware_address(address: Ipv4Addr) -> String {
+/// Derives a node's locally administered MAC address from its IP address, so that it is the same at every boot.
+pub fn mac_address(address: Ipv4Addr) -> String {
     let [a, b, c, d] = address.octets();
     format!("02:6d:{a:02x}:{b:02x}:{c:02x}:{d:02x}")
 }
 
-pub fn exists(lab: &str) -> bool {
+/// Returns whether the lab's network namespace exists and can be entered.
+pub fn network_exists(lab: &str) -> bool {
     // A killed `ip netns add` leaves a plain file where the namespace should be mounted.
-    let path = namespace::path(lab);
-    path.exists() && namespace::within(&path, || Ok(())).is_ok()
+    let path = namespace::namespace_path(lab);
+    path.exists() && namespace::run_in_namespace(&path, || Ok(())).is_ok()
 }
 
-/// Makes namespace, bridge and taps; what is there already stays.
-pub fn create(spec: &LabSpec) -> Result<()> {
-    let name = namespace::name(&spec.name);
-    if !exists(&spec.name) {
-        remove(&spec.name)?;
-        Tool::new("ip").args(["netns", "add", &name]).run()?;
+/// Creates the lab's namespace, bridge and taps. Those that exist already are kept.
+pub fn create_network(spec: &LabSpec) -> Result<()> {
+    let name = namespace::namespace_name(&spec.name);
+    if !network_exists(&spec.name) {
+        remove_network(&spec.name)?;
+        HostCommand::new("ip").args(["netns", "add", &name]).run()?;
     }
-    let present = Tool::new("ip").args(["-n", &name, "-o", "link", "show"]).run()?.text();
-    let has = |link: &str| present.lines().any(|l| l.split(": ").nth(1).is_some_and(|n| n.split('@').next() == Some(link)));
+    let present = HostCommand::new("ip").args(["-n", &name, "-o", "link", "show"]).run()?.stdout_text();
+    let has_link = |link: &str| present.lines().any(|l| l.split(": ").nth(1).is_some_and(|n| n.split('@').next() == Some(link)));
     let mut batch = String::new();
-    if !has(BRIDGE) {
+    if !has_link(BRIDGE) {
         batch += &format!("link set lo up\nlink add {BRIDGE} type bridge forward_delay 0 mcast_snooping 0\n");
         batch += &format!("addr add {}/{} dev {BRIDGE}\nlink set {BRIDGE} up\n", spec.gateway, spec.prefix);
     }
-    for tap in spec.nodes.iter().map(|n| tap(n.address)).filter(|t| !has(t)) {
+    for tap in spec.nodes.iter().map(|n| tap_name(n.address)).filter(|t| !has_link(t)) {
         batch += &format!("tuntap add dev {tap} mode tap\nlink set {tap} master {BRIDGE} up\n");
     }
     if !batch.is_empty() {
-        Tool::new("ip").args(["-n", &name, "-batch", "-"]).input(batch).run()?;
+        HostCommand::new("ip").args(["-n", &name, "-batch", "-"]).stdin(batch).run()?;
     }
     Ok(())
 }
 
-pub fn remove(lab: &str) -> Result<()> {
-    if namespace::path(lab).exists() {
-        Tool::new("ip").args(["netns", "delete", &namespace::name(lab)]).run()?;
+/// Deletes the lab's network namespace, with its bridge and taps, if it exists.
+pub fn remove_network(lab: &str) -> Result<()> {
+    if namespace::namespace_path(lab).exists() {
+        HostCommand::new("ip").args(["netns", "delete", &namespace::namespace_name(lab)]).run()?;
     }
     Ok(())
 }
 
-/// Faults of the network now in force.
+/// The injected network faults that are in effect.
 #[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub struct Cuts {
+pub struct NetworkFaults {
+    /// The nodes that are disconnected from the whole network.
     pub nodes: BTreeSet<String>,
-    /// Pairs that do not hear each other, each in order of names.
+    /// The pairs of nodes that cannot reach each other, each sorted by name.
     pub pairs: BTreeSet<(String, String)>,
 }
 
-impl Cuts {
-    pub fn add_pair(&mut self, a: &str, b: &str) {
+impl NetworkFaults {
+    /// Records that two nodes cannot reach each other.
+    pub fn disconnect_pair(&mut self, a: &str, b: &str) {
         let (first, second) = if a < b { (a, b) } else { (b, a) };
         self.pairs.insert((first.to_owned(), second.to_owned()));
     }
 
-    pub fn heal(&mut self, node: &str) {
+    /// Removes all faults that involve `node`.
+    pub fn reconnect(&mut self, node: &str) {
         self.nodes.remove(node);
         self.pairs.retain(|(a, b)| a != node && b != node);
     }
 }
 
-/// Makes the network as the cuts say: taps on or off the bridge, rules replaced in one transaction.
-pub fn apply(spec: &LabSpec, cuts: &Cuts) -> Result<()> {
-    let name = namespace::name(&spec.name);
-    let path = namespace::path(&spec.name);
-    let rules = ruleset(spec, cuts);
-    namespace::within(&path, || Tool::new("nft").args(["-f", "-"]).input(rules).run())?;
-    Tool::new("ip").args(["-n", &name, "-batch", "-"]).input(links(spec, cuts)).run().map(drop)
+/// Makes the running network match `faults`: replaces the bridge rules in one transaction, and attaches or detaches each tap.
+pub fn apply_network_faults(spec: &LabSpec, faults: &NetworkFaults) -> Result<()> {
+    let name = namespace::namespace_name(&spec.name);
+    let path = namespace::namespace_path(&spec.name);
+    let rules = render_nft_ruleset(spec, faults);
+    namespace::run_in_namespace(&path, || HostCommand::new("nft").args(["-f", "-"]).stdin(rules).run())?;
+    HostCommand::new("ip").args(["-n", &name, "-batch", "-"]).stdin(render_link_commands(spec, faults)).run().map(drop)
 }
 
-fn links(spec: &LabSpec, cuts: &Cuts) -> String {
-    let line = |node: &super::spec::NodeSpec| {
-        let place = if cuts.nodes.contains(&node.name) { "nomaster".into() } else { format!("master {BRIDGE}") };
-        format!("link set {} {place}\n", tap(node.address))
+/// Renders the `ip -batch` commands that attach each node's tap to the bridge, or detach it if the node is disconnected.
+fn render_link_commands(spec: &LabSpec, faults: &NetworkFaults) -> String {
+    let line = |node: &super::spec::LabNodeSpec| {
+        let attachment = if faults.nodes.contains(&node.name) { "nomaster".into() } else { format!("master {BRIDGE}") };
+        format!("link set {} {attachment}\n", tap_name(node.address))
     };
     spec.nodes.iter().map(line).collect()
 }
 
-fn ruleset(spec: &LabSpec, cuts: &Cuts) -> String {
-    let mut text = format!("add table bridge {TABLE}\ndelete table bridge {TABLE}\n");
-    if cuts.pairs.is_empty() {
+/// Renders the nftables script that replaces the lab's table with rules that drop the traffic between disconnected pairs.
+fn render_nft_ruleset(spec: &LabSpec, faults: &NetworkFaults) -> String {
+    let mut text = format!("add table bridge {NFT_TABLE}\ndelete table bridge {NFT_TABLE}\n");
+    if faults.pairs.is_empty() {
         return text;
     }
-    text += &format!("table bridge {TABLE} {{\n chain forward {{\n  type filter hook forward priority 0; policy accept;\n");
-    for (a, b) in &cuts.pairs {
+    text += &format!("table bridge {NFT_TABLE} {{\n chain forward {{\n  type filter hook forward priority 0; policy accept;\n");
+    for (a, b) in &faults.pairs {
         if let (Some(a), Some(b)) = (spec.node(a), spec.node(b)) {
-            let (a, b) = (tap(a.address), tap(b.address));
+            let (a, b) = (tap_name(a.address), tap_name(b.address));
             text += &format!("  iifname \"{a}\" oifname \"{b}\" drop\n  iifname \"{b}\" oifname \"{a}\" drop\n");
         }
     }
@@ -117,37 +126,37 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_fit_the_kernel() {
-        assert_eq!(tap(Ipv4Addr::new(172, 16, 0, 41)), "tapac100029");
-        assert!(tap(Ipv4Addr::BROADCAST).len() <= 15);
-        assert_eq!(hardware_address(Ipv4Addr::new(172, 16, 0, 41)), "02:6d:ac:10:00:29");
+    fn tap_name_and_mac_address_derive_from_ip_address() {
+        assert_eq!(tap_name(Ipv4Addr::new(172, 16, 0, 41)), "tapac100029");
+        assert!(tap_name(Ipv4Addr::BROADCAST).len() <= 15);
+        assert_eq!(mac_address(Ipv4Addr::new(172, 16, 0, 41)), "02:6d:ac:10:00:29");
     }
 
     #[test]
-    fn a_pair_is_cut_both_ways_and_a_node_off_the_bridge() {
+    fn pair_is_blocked_both_ways_and_isolated_node_leaves_bridge() {
         let spec = LabSpec::reference("lab");
-        let mut cuts = Cuts::default();
-        cuts.add_pair("node2", "node1");
-        cuts.add_pair("node1", "node2");
-        cuts.nodes.insert("node3".into());
-        assert_eq!(cuts.pairs.len(), 1);
-        let rules = ruleset(&spec, &cuts);
+        let mut faults = NetworkFaults::default();
+        faults.disconnect_pair("node2", "node1");
+        faults.disconnect_pair("node1", "node2");
+        faults.nodes.insert("node3".into());
+        assert_eq!(faults.pairs.len(), 1);
+        let rules = render_nft_ruleset(&spec, &faults);
         assert!(rules.contains("iifname \"tapac100029\" oifname \"tapac10002a\" drop"), "{rules}");
         assert!(rules.contains("iifname \"tapac10002a\" oifname \"tapac100029\" drop"), "{rules}");
-        let links = links(&spec, &cuts);
+        let links = render_link_commands(&spec, &faults);
         assert!(links.contains("link set tapac10002b nomaster\n") && links.contains("link set tapac100029 master br0\n"), "{links}");
     }
 
     #[test]
-    fn healing_a_node_takes_back_all_its_cuts() {
-        let mut cuts = Cuts::default();
-        cuts.add_pair("a", "b");
-        cuts.add_pair("b", "c");
-        cuts.nodes.insert("a".into());
-        cuts.heal("a");
-        assert_eq!(cuts.pairs.len(), 1);
-        cuts.heal("b");
-        assert_eq!(cuts, Cuts::default());
-        assert_eq!(ruleset(&LabSpec::reference("lab"), &cuts).lines().count(), 2);
+    fn reconnecting_a_node_removes_all_its_faults() {
+        let mut faults = NetworkFaults::default();
+        faults.disconnect_pair("a", "b");
+        faults.disconnect_pair("b", "c");
+        faults.nodes.insert("a".into());
+        faults.reconnect("a");
+        assert_eq!(faults.pairs.len(), 1);
+        faults.reconnect("b");
+        assert_eq!(faults, NetworkFaults::default());
+        assert_eq!(render_nft_ruleset(&LabSpec::reference("lab"), &faults).lines().count(), 2);
     }
 }

@@ -1,8 +1,8 @@
-//! Which processes are the lab's own, so that only those are ever killed.
+//! Identifies the host processes that belong to a lab, so that no others are ever killed. Start with [`find_processes`] and
+//! [`kill_processes`].
 //!
-//! A virtual machine is a session of several host processes. They are found by the
-//! session recorded at the start, and by the disk named on their command line, which
-//! needs no record at all.
+//! A virtual machine is a session of several host processes. They are found by the session that was recorded at the start, and by the disk
+//! named on their command line, which needs no record.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
@@ -14,139 +14,154 @@ use serde::{Deserialize, Serialize};
 
 use super::error::{LabError, Result};
 
-/// A process that cannot be mistaken for a later one of the same id.
+/// A process id with its start time, which distinguishes the process from a later one with the same id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Identity {
+pub struct ProcessIdentity {
     pub pid: u32,
-    /// Start in clock ticks since the host booted: field 22 of proc(5)'s stat.
+    /// The start time in clock ticks since the host booted: field 22 of `stat` in proc(5).
     pub started: u64,
 }
 
+/// The fields of `/proc/PID/stat` that the lab uses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Stat {
+struct HostProcessStat {
     state: char,
     session: u32,
     started: u64,
 }
 
-/// Parses proc(5) stat; the name in parentheses may hold anything.
-fn parse_stat(text: &str) -> Option<Stat> {
+/// Parses the content of `/proc/PID/stat`. The process name in parentheses may contain any characters.
+fn parse_stat(text: &str) -> Option<HostProcessStat> {
     let (_, rest) = text.rsplit_once(')')?;
     let fields: Vec<&str> = rest.split_ascii_whitespace().collect();
-    Some(Stat { state: fields.first()?.chars().next()?, session: fields.get(3)?.parse().ok()?, started: fields.get(19)?.parse().ok()? })
+    Some(HostProcessStat {
+        state: fields.first()?.chars().next()?,
+        session: fields.get(3)?.parse().ok()?,
+        started: fields.get(19)?.parse().ok()?,
+    })
 }
 
-fn stat(pid: u32) -> Option<Stat> {
+/// Reads `/proc/PID/stat`. Returns `None` if the process does not exist.
+fn read_stat(pid: u32) -> Option<HostProcessStat> {
     parse_stat(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)
 }
 
-impl Identity {
-    pub fn of(pid: u32) -> Option<Self> {
-        stat(pid).map(|s| Self { pid, started: s.started })
+impl ProcessIdentity {
+    /// Returns the identity of the process that currently has this id, if there is one.
+    pub fn from_pid(pid: u32) -> Option<Self> {
+        read_stat(pid).map(|s| Self { pid, started: s.started })
     }
 
-    /// Whether exactly this process still runs (a zombie does not).
-    pub fn alive(self) -> bool {
-        stat(self.pid).is_some_and(|s| s.started == self.started && s.state != 'Z' && s.state != 'X')
+    /// Returns whether this very process is still running. A zombie is not.
+    pub fn is_alive(self) -> bool {
+        read_stat(self.pid).is_some_and(|s| s.started == self.started && s.state != 'Z' && s.state != 'X')
     }
 }
 
-/// How the lab's own processes are known.
+/// The criteria that identify processes of a lab: either the program and an argument, or membership in a session.
 #[derive(Debug, Clone)]
-pub struct Mark {
-    /// How the name of the program's file begins, e.g. `linux`: a search for the word is not to be killed.
-    pub program: String,
-    /// Beginning of one word of the command line, e.g. `ubd0=/var/lib/mfsctl/lab/lab/nodes/node1/root.cow,`.
-    pub word: String,
-    /// The first process of their session, and the network namespace that they are all in.
-    pub leader: Option<(Identity, PathBuf)>,
+pub struct ProcessFilter {
+    /// The prefix of the executable's file name, such as `linux`. It protects other programs that merely have the argument, such as a
+    /// search for it.
+    pub program_prefix: String,
+    /// The prefix of one command-line argument, such as `ubd0=/var/lib/mfsctl/lab/lab/nodes/node1/root.cow,`.
+    pub argument_prefix: String,
+    /// The leader of the processes' session, and the network namespace that they are all in.
+    pub leader: Option<(ProcessIdentity, PathBuf)>,
 }
 
-/// Processes that carry the mark, without zombies.
-pub fn find(mark: &Mark) -> Vec<Identity> {
+/// Returns the processes that match `filter`, except for zombies and this process.
+pub fn find_processes(filter: &ProcessFilter) -> Vec<ProcessIdentity> {
     let Ok(entries) = fs::read_dir("/proc") else { return Vec::new() };
-    let own = std::process::id();
-    // Once the leader has ended, its number may be that of another session: after a restart of the computer, or when no member was left.
-    // Then only the network tells.
-    let session = mark.leader.as_ref().and_then(|(leader, network)| match stat(leader.pid) {
+    let own_pid = std::process::id();
+    // Once the leader has exited, its pid may be the id of another session, after a reboot of the host or when no member was left. Then
+    // only the network namespace identifies the members.
+    let session = filter.leader.as_ref().and_then(|(leader, network)| match read_stat(leader.pid) {
         Some(now) => (now.started == leader.started).then_some((leader, None)),
         None => Some((leader, Some(network))),
     });
     entries
         .filter_map(|e| e.ok()?.file_name().to_str()?.parse::<u32>().ok())
-        .filter(|pid| *pid != own)
+        .filter(|pid| *pid != own_pid)
         .filter_map(|pid| {
-            let stat = stat(pid)?;
+            let stat = read_stat(pid)?;
             if matches!(stat.state, 'Z' | 'X') {
                 return None;
             }
             let member = session.is_some_and(|(leader, network)| {
-                stat.session == leader.pid && stat.started >= leader.started && network.is_none_or(|network| is_in(pid, network))
+                stat.session == leader.pid
+                    && stat.started >= leader.started
+                    && network.is_none_or(|network| is_in_network_namespace(pid, network))
             });
-            (member || carries(pid, mark)).then_some(Identity { pid, started: stat.started })
+            (member || matches_command_line(pid, filter)).then_some(ProcessIdentity { pid, started: stat.started })
         })
         .collect()
 }
 
-fn is_in(pid: u32, network: &Path) -> bool {
+/// Returns whether the process is in the network namespace at the path `network`.
+fn is_in_network_namespace(pid: u32, network: &Path) -> bool {
     let identity = |path: &Path| fs::metadata(path).map(|m| (m.dev(), m.ino())).ok();
     identity(network).is_some_and(|lab| identity(Path::new(&format!("/proc/{pid}/ns/net"))) == Some(lab))
 }
 
-/// Whether the process runs the mark's program with the mark's word among its arguments.
-fn carries(pid: u32, mark: &Mark) -> bool {
-    let words = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
-    words.split(|b| *b == 0).any(|w| w.starts_with(mark.word.as_bytes()))
+/// Returns whether the process runs the filter's program and has the filter's argument.
+fn matches_command_line(pid: u32, filter: &ProcessFilter) -> bool {
+    let cmdline = fs::read(format!("/proc/{pid}/cmdline")).unwrap_or_default();
+    cmdline.split(|b| *b == 0).any(|w| w.starts_with(filter.argument_prefix.as_bytes()))
         && fs::read_link(format!("/proc/{pid}/exe"))
-            .is_ok_and(|exe| exe.file_name().is_some_and(|n| n.to_string_lossy().starts_with(&mark.program)))
+            .is_ok_and(|exe| exe.file_name().is_some_and(|n| n.to_string_lossy().starts_with(&filter.program_prefix)))
 }
 
-/// Kills every process that carries the mark, and makes sure that none is left.
+/// Kills all processes that match `filter` and waits until none is left. Returns the largest number found at once, or an error if any
+/// survive for 10 s.
 ///
-/// The programs inside a virtual machine are processes of this computer. Held by seccomp they can do nothing by themselves. Where
-/// they are held by ptrace, and the one that holds them dies first, they go on for a moment, and what they ask of their kernel is
-/// done to this computer, as root: a machine's disk was overwritten with what mfsmaster sent to its chunkserver. Hence the holders
-/// are stopped, those they hold are killed, and the holders last.
-pub fn end(what: &str, mark: &Mark) -> Result<usize> {
+/// The programs inside a virtual machine are host processes. Under seccomp they cannot do anything on their own. Under ptrace they keep
+/// running for a moment if their tracer dies first, and their system calls then go to the host, as root: a machine's disk was once
+/// overwritten with data that mfsmaster sent to its chunkserver. So the tracers are stopped first, then the tracees are killed, and the
+/// tracers are killed last.
+pub fn kill_processes(description: &str, filter: &ProcessFilter) -> Result<usize> {
     let deadline = Instant::now() + Duration::from_secs(10);
-    let mut ended = 0;
+    let mut killed = 0;
     loop {
-        let found = find(mark);
-        if found.is_empty() {
-            return Ok(ended);
+        let matching = find_processes(filter);
+        if matching.is_empty() {
+            return Ok(killed);
         }
         if Instant::now() > deadline {
-            return Err(LabError::Unkillable { what: what.into(), pids: found.iter().map(|i| i.pid).collect() });
+            return Err(LabError::Unkillable { what: description.into(), pids: matching.iter().map(|i| i.pid).collect() });
         }
-        ended = ended.max(found.len());
-        // A debugger's hold on the machine itself is none of these.
-        let by_one_of_them = |identity: &Identity| holder(identity.pid).is_some_and(|pid| found.iter().any(|i| i.pid == pid));
-        let (held, holders): (Vec<Identity>, Vec<Identity>) = found.iter().partition(|identity| by_one_of_them(identity));
-        if held.is_empty() {
-            found.iter().for_each(|identity| signal(*identity, Signal::KILL));
+        killed = killed.max(matching.len());
+        // A debugger that traces the machine itself does not count as one of these tracers.
+        let is_traced_by_match =
+            |identity: &ProcessIdentity| tracer_pid(identity.pid).is_some_and(|pid| matching.iter().any(|i| i.pid == pid));
+        let (tracees, tracers): (Vec<ProcessIdentity>, Vec<ProcessIdentity>) =
+            matching.iter().partition(|identity| is_traced_by_match(identity));
+        if tracees.is_empty() {
+            matching.iter().for_each(|identity| send_signal(*identity, Signal::KILL));
         } else {
-            holders.iter().for_each(|identity| signal(*identity, Signal::STOP));
-            let stands = |identity: &Identity| stat(identity.pid).is_none_or(|s| matches!(s.state, 'T' | 't' | 'Z' | 'X'));
-            // Until they stand still they could let go of somebody.
-            if holders.iter().all(stands) {
-                held.iter().for_each(|identity| signal(*identity, Signal::KILL));
+            tracers.iter().for_each(|identity| send_signal(*identity, Signal::STOP));
+            let is_stopped = |identity: &ProcessIdentity| read_stat(identity.pid).is_none_or(|s| matches!(s.state, 'T' | 't' | 'Z' | 'X'));
+            // Until the tracers have stopped, they could still release a tracee.
+            if tracers.iter().all(is_stopped) {
+                tracees.iter().for_each(|identity| send_signal(*identity, Signal::KILL));
             }
         }
         std::thread::sleep(Duration::from_millis(10));
     }
 }
 
-/// The process that holds this one by ptrace.
-fn holder(pid: u32) -> Option<u32> {
+/// Returns the process that traces this one with ptrace, if any.
+fn tracer_pid(pid: u32) -> Option<u32> {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
     status.lines().find_map(|l| l.strip_prefix("TracerPid:"))?.trim().parse().ok().filter(|pid| *pid != 0)
 }
 
-/// Sends a signal to exactly this process: the handle is taken before the identity is checked.
-fn signal(identity: Identity, signal: Signal) {
+/// Sends a signal to this very process, if it is still alive. The pidfd is opened before the identity is checked, so a reused pid is never
+/// signalled.
+fn send_signal(identity: ProcessIdentity, signal: Signal) {
     let Some(pid) = i32::try_from(identity.pid).ok().and_then(Pid::from_raw) else { return };
     if let Ok(handle) = pidfd_open(pid, PidfdFlags::empty())
-        && identity.alive()
+        && identity.is_alive()
     {
         let _ = pidfd_send_signal(handle, signal);
     }
@@ -160,62 +175,78 @@ mod tests {
     #[test]
     fn a_name_with_parentheses_does_not_confuse_the_parser() {
         let text = "42 (a) b (c)) t 1 40 41 0 -1 4194304 1 2 3 4 5 6 7 8 20 0 1 0 987654 1 2";
-        assert_eq!(parse_stat(text), Some(Stat { state: 't', session: 41, started: 987_654 }));
+        assert_eq!(parse_stat(text), Some(HostProcessStat { state: 't', session: 41, started: 987_654 }));
         assert_eq!(parse_stat("42 (x"), None);
     }
 
     #[test]
     fn another_start_time_is_another_process() {
-        let own = Identity::of(std::process::id()).unwrap();
-        assert!(own.alive());
-        assert!(!Identity { started: own.started + 1, ..own }.alive());
+        let own = ProcessIdentity::from_pid(std::process::id()).unwrap();
+        assert!(own.is_alive());
+        assert!(!ProcessIdentity { started: own.started + 1, ..own }.is_alive());
     }
 
-    /// The children are held at a signal; let go, they would go on and make the file. So many that one of them would have the time.
+    /// The children are stopped at a signal under ptrace, and would create the file if they were released. There are so many that at least
+    /// one would have the time.
     #[cfg(target_arch = "x86_64")]
     #[test]
-    fn what_is_held_does_not_go_on_by_itself() {
-        const HOLDER: &str = "$SIG{USR1} = sub { open(F, '>', $ARGV[1]) && close(F) };
+    fn tracees_never_run_after_their_tracer_is_killed() {
+        const TRACER_SCRIPT: &str = "$SIG{USR1} = sub { open(F, '>', $ARGV[1]) && close(F) };
             for (1 .. 100) { if (!fork) { syscall(101, 0, 0, 0, 0); kill 'USR1', $$; sleep 50; exit } } sleep 50";
         let dir = tempfile::tempdir().unwrap();
         let escaped = dir.path().join("escaped");
         let word = format!("lab-held-{}", std::process::id());
-        let mut parent = Command::new("perl").args(["-e", HOLDER, &word]).arg(&escaped).spawn().unwrap();
-        let mark = Mark { program: "perl".into(), word, leader: None };
+        let mut parent = Command::new("perl").args(["-e", TRACER_SCRIPT, &word]).arg(&escaped).spawn().unwrap();
+        let filter = ProcessFilter { program_prefix: "perl".into(), argument_prefix: word, leader: None };
         let begin = Instant::now();
-        while find(&mark).iter().filter(|i| holder(i.pid).is_some() && stat(i.pid).is_some_and(|s| s.state == 't')).count() < 100 {
+        while find_processes(&filter)
+            .iter()
+            .filter(|i| tracer_pid(i.pid).is_some() && read_stat(i.pid).is_some_and(|s| s.state == 't'))
+            .count()
+            < 100
+        {
             assert!(begin.elapsed() < Duration::from_secs(40), "not all are held");
             std::thread::sleep(Duration::from_millis(10));
         }
-        assert_eq!(end("test", &mark).unwrap(), 101);
+        assert_eq!(kill_processes("test", &filter).unwrap(), 101);
         assert!(!parent.wait().unwrap().success());
         std::thread::sleep(Duration::from_millis(300));
         assert!(!escaped.exists());
     }
 
     #[test]
-    fn a_session_without_its_leader_is_known_by_its_network() {
+    fn session_without_leader_is_identified_by_network_namespace() {
         let mut command = Command::new("setsid");
         command.args(["sh", "-c", "sleep 60 >/dev/null & echo $!"]).stdout(std::process::Stdio::piped());
         let child = command.spawn().unwrap();
-        let leader = Identity { pid: child.id(), started: 0 };
-        let said = String::from_utf8(child.wait_with_output().unwrap().stdout).unwrap();
-        let member = Identity::of(said.trim().parse().unwrap()).unwrap();
-        let found = |network: &str| find(&Mark { program: "none".into(), word: "none".into(), leader: Some((leader, network.into())) });
+        let leader = ProcessIdentity { pid: child.id(), started: 0 };
+        let stdout = String::from_utf8(child.wait_with_output().unwrap().stdout).unwrap();
+        let member = ProcessIdentity::from_pid(stdout.trim().parse().unwrap()).unwrap();
+        let found = |network: &str| {
+            find_processes(&ProcessFilter {
+                program_prefix: "none".into(),
+                argument_prefix: "none".into(),
+                leader: Some((leader, network.into())),
+            })
+        };
         let (elsewhere, there) = (found("/run/netns/none"), found("/proc/self/ns/net"));
-        signal(member, Signal::KILL);
+        send_signal(member, Signal::KILL);
         assert_eq!((elsewhere, there), (vec![], vec![member]));
     }
 
     #[test]
-    fn only_marked_processes_are_ended() {
+    fn only_matching_processes_are_killed() {
         let word = format!("lab-mark-{}", std::process::id());
-        // It reads by itself: a child would have its name for a moment.
+        // The shell blocks in a builtin, because a forked child would briefly have the same command line.
         let spawn = |name: &str| Command::new("sh").args(["-c", "read -r _", name]).stdin(std::process::Stdio::piped()).spawn().unwrap();
         let (mut marked, mut other) = (spawn(&format!("{word}=1")), spawn("other"));
         let program = fs::read_link(format!("/proc/{}/exe", marked.id())).unwrap();
-        let mark = Mark { program: program.file_name().unwrap().to_string_lossy().into_owned(), word, leader: None };
-        assert_eq!(end("test", &mark).unwrap(), 1);
+        let filter = ProcessFilter {
+            program_prefix: program.file_name().unwrap().to_string_lossy().into_owned(),
+            argument_prefix: word,
+            leader: None,
+        };
+        assert_eq!(kill_processes("test", &filter).unwrap(), 1);
         assert!(!marked.wait().unwrap().success());
         assert!(other.try_wait().unwrap().is_none());
         other.kill().unwrap();

@@ -1,4 +1,4 @@
-//! Ways into a node from the host: the system's ssh client inside the lab's namespace.
+//! Reaches the nodes from the host, by running the system's ssh client inside the lab's namespace. Start with [`Lab::exec`].
 
 use std::fs;
 use std::io::Read;
@@ -8,57 +8,63 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use super::error::{LabError, Result};
-use super::tool::{Output, Tool};
+use super::host_command::{HostCommand, HostCommandOutput};
 use super::{Lab, namespace};
 
-const KEY: &str = "key";
-const KNOWN_HOSTS: &str = "known_hosts";
+const PRIVATE_KEY_FILE: &str = "key";
+const KNOWN_HOSTS_FILE: &str = "known_hosts";
 
 impl Lab {
-    /// Private key for root, `admin` and `operator` (whose sudo asks for the password `operator`) on every node.
-    pub fn key(&self) -> PathBuf {
-        self.dir.join(KEY)
+    /// Returns the private key that logs in as root, `admin` and `operator` on every node. For `operator`, sudo asks for the password
+    /// `operator`.
+    pub fn ssh_key_path(&self) -> PathBuf {
+        self.dir.join(PRIVATE_KEY_FILE)
     }
 
-    pub fn known_hosts(&self) -> PathBuf {
-        self.dir.join(KNOWN_HOSTS)
+    /// Returns the file with the nodes' SSH host keys.
+    pub fn known_hosts_path(&self) -> PathBuf {
+        self.dir.join(KNOWN_HOSTS_FILE)
     }
 
-    /// Makes the key pair when there is none; gives the public key.
-    pub(super) fn ensure_key(&self) -> Result<String> {
-        let public = self.key().with_extension("pub");
+    /// Generates the lab's SSH key pair if it does not exist, and returns the public key.
+    pub(super) fn ensure_ssh_key(&self) -> Result<String> {
+        let public = self.ssh_key_path().with_extension("pub");
         if !public.exists() {
-            let _ = fs::remove_file(self.key());
-            Tool::new("ssh-keygen").args(["-q", "-t", "ed25519", "-N", "", "-C", "mfsctl-lab", "-f"]).arg(self.key()).run()?;
+            let _ = fs::remove_file(self.ssh_key_path());
+            HostCommand::new("ssh-keygen")
+                .args(["-q", "-t", "ed25519", "-N", "", "-C", "mfsctl-lab", "-f"])
+                .arg(self.ssh_key_path())
+                .run()?;
         }
         fs::read_to_string(&public).map_err(LabError::io(&public))
     }
 
-    /// Runs a command as root on a node and collects its output; that of a failed login has code 255.
-    pub fn exec(&self, node: &str, argv: &[&str], deadline: Duration) -> Result<Output> {
-        self.exec_as("root", node, argv, b"", deadline)
+    /// Runs a command as root on a node and collects its output. A failed login yields exit code 255.
+    pub fn exec(&self, node: &str, argv: &[&str], timeout: Duration) -> Result<HostCommandOutput> {
+        self.exec_as("root", node, argv, b"", timeout)
     }
 
-    /// Runs a command on a node as another user, with input.
-    pub fn exec_as(&self, user: &str, node: &str, argv: &[&str], input: &[u8], deadline: Duration) -> Result<Output> {
-        let tool = Tool::new("ssh").args(arguments(&self.dir, user, self.node(node)?.address)).arg("--").arg(line(argv));
-        namespace::within(&self.namespace(), || tool.input(input).within(deadline).output())
+    /// Runs a command as `user` on a node, with `input` on stdin, and collects its output.
+    pub fn exec_as(&self, user: &str, node: &str, argv: &[&str], input: &[u8], timeout: Duration) -> Result<HostCommandOutput> {
+        let command =
+            HostCommand::new("ssh").args(ssh_arguments(&self.dir, user, self.node_spec(node)?.address)).arg("--").arg(quote_command(argv));
+        namespace::run_in_namespace(&self.namespace_path(), || command.stdin(input).timeout(timeout).output())
     }
 
-    /// Runs ssh on the caller's own terminal; without a command it is a login. Gives the exit code, 124 past the deadline.
-    pub fn attach(&self, user: &str, node: &str, argv: &[&str], deadline: Option<Duration>) -> Result<i32> {
+    /// Runs ssh on the caller's terminal, with a login shell if `argv` is empty. Returns the exit code, or 124 after the timeout.
+    pub fn ssh_interactive(&self, user: &str, node: &str, argv: &[&str], timeout: Option<Duration>) -> Result<i32> {
         let mut command = Command::new("ssh");
-        command.args(arguments(&self.dir, user, self.node(node)?.address));
+        command.args(ssh_arguments(&self.dir, user, self.node_spec(node)?.address));
         if !argv.is_empty() {
-            command.arg("--").arg(line(argv));
+            command.arg("--").arg(quote_command(argv));
         }
-        let mut child = namespace::within(&self.namespace(), || command.spawn().map_err(LabError::act("start ssh")))?;
-        let begun = Instant::now();
+        let mut child = namespace::run_in_namespace(&self.namespace_path(), || command.spawn().map_err(LabError::io_context("start ssh")))?;
+        let started = Instant::now();
         loop {
-            if let Some(status) = child.try_wait().map_err(LabError::act("wait for ssh"))? {
+            if let Some(status) = child.try_wait().map_err(LabError::io_context("wait for ssh"))? {
                 return Ok(status.code().unwrap_or(255));
             }
-            if deadline.is_some_and(|d| begun.elapsed() > d) {
+            if timeout.is_some_and(|d| started.elapsed() > d) {
                 let _ = child.kill();
                 let _ = child.wait();
                 return Ok(124);
@@ -67,14 +73,15 @@ impl Lab {
         }
     }
 
-    pub fn wait_ssh(&self, node: &str, limit: Duration) -> Result<()> {
-        let (address, begun) = (self.node(node)?.address, Instant::now());
-        namespace::within(&self.namespace(), || {
+    /// Waits until the node's SSH server sends its banner.
+    pub fn wait_for_ssh(&self, node: &str, timeout: Duration) -> Result<()> {
+        let (address, started) = (self.node_spec(node)?.address, Instant::now());
+        namespace::run_in_namespace(&self.namespace_path(), || {
             loop {
-                let Err(reason) = greeting(address, Duration::from_secs(5)) else { return Ok(()) };
-                if begun.elapsed() > limit {
+                let Err(reason) = probe_ssh_banner(address, Duration::from_secs(5)) else { return Ok(()) };
+                if started.elapsed() > timeout {
                     let what = format!("{node}: ssh at {address}");
-                    return Err(LabError::Timeout { what, seconds: limit.as_secs(), detail: reason.to_string() });
+                    return Err(LabError::Timeout { what, seconds: timeout.as_secs(), detail: reason.to_string() });
                 }
                 std::thread::sleep(Duration::from_millis(200));
             }
@@ -82,13 +89,13 @@ impl Lab {
     }
 }
 
-/// ssh's words for a login to a node of the lab in `dir`.
-fn arguments(dir: &Path, user: &str, address: Ipv4Addr) -> Vec<String> {
+/// Returns the ssh arguments for logging in to a node of the lab in `dir`.
+fn ssh_arguments(dir: &Path, user: &str, address: Ipv4Addr) -> Vec<String> {
     let options = [
         "BatchMode=yes",
         "IdentitiesOnly=yes",
         "StrictHostKeyChecking=yes",
-        &format!("UserKnownHostsFile={}", dir.join(KNOWN_HOSTS).display()),
+        &format!("UserKnownHostsFile={}", dir.join(KNOWN_HOSTS_FILE).display()),
         "GlobalKnownHostsFile=/dev/null",
         "HostKeyAlgorithms=ssh-ed25519",
         "ConnectTimeout=10",
@@ -96,28 +103,29 @@ fn arguments(dir: &Path, user: &str, address: Ipv4Addr) -> Vec<String> {
         "ServerAliveCountMax=3",
         "LogLevel=ERROR",
     ];
-    let mut words: Vec<String> = ["-F", "none", "-i"].map(str::to_owned).into();
-    words.push(dir.join(KEY).display().to_string());
-    words.extend(options.into_iter().flat_map(|option| ["-o", option]).map(str::to_owned));
-    words.push(format!("{user}@{address}"));
-    words
+    let mut argv: Vec<String> = ["-F", "none", "-i"].map(str::to_owned).into();
+    argv.push(dir.join(PRIVATE_KEY_FILE).display().to_string());
+    argv.extend(options.into_iter().flat_map(|option| ["-o", option]).map(str::to_owned));
+    argv.push(format!("{user}@{address}"));
+    argv
 }
 
-fn greeting(address: Ipv4Addr, limit: Duration) -> std::io::Result<()> {
-    let mut stream = TcpStream::connect_timeout(&SocketAddr::new(IpAddr::V4(address), 22), limit)?;
-    stream.set_read_timeout(Some(limit))?;
+/// Connects to port 22 and checks that the server sends an SSH banner.
+fn probe_ssh_banner(address: Ipv4Addr, timeout: Duration) -> std::io::Result<()> {
+    let mut stream = TcpStream::connect_timeout(&SocketAddr::new(IpAddr::V4(address), 22), timeout)?;
+    stream.set_read_timeout(Some(timeout))?;
     let mut banner = [0; 4];
     stream.read_exact(&mut banner)?;
     if &banner == b"SSH-" { Ok(()) } else { Err(std::io::Error::other("no ssh greeting")) }
 }
 
-/// ssh hands the node's shell one line: every word is quoted, so that it arrives as it is.
-fn line(argv: &[&str]) -> String {
+/// Joins `argv` into the single line that ssh passes to the remote shell, quoting each argument so that it arrives unchanged.
+fn quote_command(argv: &[&str]) -> String {
     argv.iter().map(|w| format!("'{}'", w.replace('\'', r"'\''"))).collect::<Vec<_>>().join(" ")
 }
 
-/// The content of known_hosts for nodes and their keys, by address and by name.
-pub fn known_hosts<'a>(nodes: impl Iterator<Item = (&'a str, Ipv4Addr, String)>) -> String {
+/// Renders a `known_hosts` file from each node's name, address and host key. A node is listed by both address and name.
+pub fn render_known_hosts<'a>(nodes: impl Iterator<Item = (&'a str, Ipv4Addr, String)>) -> String {
     nodes
         .map(|(name, address, key)| {
             let key: Vec<&str> = key.split_whitespace().take(2).collect();
@@ -131,22 +139,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_reach_the_shell_as_they_are() {
-        let words = ["printf", "%s|", "a b", "it's", "$HOME", ""];
-        let out = Tool::new("sh").args(["-c", &line(&words)]).run().unwrap();
-        assert_eq!(out.text(), "a b|it's|$HOME||");
+    fn quoted_arguments_reach_the_shell_unchanged() {
+        let argv = ["printf", "%s|", "a b", "it's", "$HOME", ""];
+        let out = HostCommand::new("sh").args(["-c", &quote_command(&argv)]).run().unwrap();
+        assert_eq!(out.stdout_text(), "a b|it's|$HOME||");
     }
 
     #[test]
     fn known_hosts_have_no_comment() {
-        let text = known_hosts([("node1", Ipv4Addr::new(10, 0, 0, 1), "ssh-ed25519 AAAA node1".to_owned())].into_iter());
+        let text = render_known_hosts([("node1", Ipv4Addr::new(10, 0, 0, 1), "ssh-ed25519 AAAA node1".to_owned())].into_iter());
         assert_eq!(text, "10.0.0.1,node1 ssh-ed25519 AAAA\n");
     }
 
     #[test]
     fn host_keys_are_always_checked() {
-        let words = arguments(Path::new("/s"), "root", Ipv4Addr::new(10, 0, 0, 1));
-        assert!(words.contains(&"StrictHostKeyChecking=yes".to_owned()) && words.contains(&"UserKnownHostsFile=/s/known_hosts".to_owned()));
-        assert_eq!(words.last().unwrap(), "root@10.0.0.1");
+        let argv = ssh_arguments(Path::new("/s"), "root", Ipv4Addr::new(10, 0, 0, 1));
+        assert!(argv.contains(&"StrictHostKeyChecking=yes".to_owned()) && argv.contains(&"UserKnownHostsFile=/s/known_hosts".to_owned()));
+        assert_eq!(argv.last().unwrap(), "root@10.0.0.1");
     }
 }

@@ -1,4 +1,7 @@
-//! What MooseFS says and writes: how its daemons are asked, the files that hold its metadata, and which release reads them.
+//! MooseFS's network protocol and on-disk formats.
+//!
+//! Start with [`protocol::MasterClient`] for queries to a running master, [`metadata::MetadataDirectory`] for metadata files and
+//! changelogs, and [`release::can_take_over_from`] for the compatibility between releases.
 
 pub mod metadata;
 pub mod protocol;

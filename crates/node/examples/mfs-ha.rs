@@ -1,4 +1,4 @@
-//! The program as it runs on the masters; `build.rs` of mfsctl builds it.
+//! The executable of the node program. It only calls [`node::main`]. mfsctl's `build.rs` builds it and embeds it.
 
 fn main() -> std::process::ExitCode {
     node::main()

@@ -1,5 +1,8 @@
-//! The connections to the virtual address. After a power cut their other ends notice nothing until they repeat a packet, in ever longer pauses, or
-//! give up after ten seconds. So the active master keeps a list of them on the volume, and the next one tells each that it is gone.
+//! Resets the clients' TCP connections to the virtual IP after a failover. [`ConnectionTracker`] records them, and [`reset_connections`]
+//! ends them.
+//!
+//! After a power cut, the clients notice nothing until they retransmit a packet, at growing intervals, or give up after ten seconds. So the
+//! active master keeps a list of the connections on the volume, and the next master makes each client drop its connection.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -9,89 +12,95 @@ use std::sync::Arc;
 
 use rustix::net::{AddressFamily, SendFlags, SocketType, bind, ipproto, sendto, socket};
 
-use crate::look::{Look, Task};
-use crate::settings::Settings;
+use crate::settings::HaSettings;
+use crate::tick::{BackgroundTask, TickContext};
 use crate::{files, machine};
 
-/// Seconds between two looks. They double from the first, for everybody connects soon after a start, and stays.
-const FIRST_PAUSE: u64 = 2;
-const LONGEST_PAUSE: u64 = 60;
+/// The first interval between two recordings. It doubles each time, because clients connect soon after a start and then stay connected.
+const FIRST_INTERVAL_SECONDS: u64 = 2;
+const MAX_INTERVAL_SECONDS: u64 = 60;
 
-/// This end, and the other one.
-pub type Connection = (SocketAddrV4, SocketAddrV4);
+/// The local and the remote address of a TCP connection.
+pub type TcpEndpoints = (SocketAddrV4, SocketAddrV4);
 
+/// Periodically records the connections to the virtual IP on the volume, while this node is active.
 #[derive(Default)]
-pub struct Connections {
-    /// When the next look is, and the pause before it.
-    next: Option<(u64, u64)>,
-    notes: Task,
+pub struct ConnectionTracker {
+    /// The uptime of the next recording, and the interval that precedes it.
+    schedule: Option<(u64, u64)>,
+    record_task: BackgroundTask,
 }
 
-impl Connections {
-    pub fn look(&mut self, at: &Look) {
-        if !at.seen.primary() || !at.seen.mounted || !at.seen.listens || at.busy {
-            self.next = None;
+impl ConnectionTracker {
+    /// Records the current connections in the background, if this node is serving and the interval has passed.
+    pub fn on_tick(&mut self, tick: &TickContext) {
+        if !tick.observation.is_primary() || !tick.observation.mounted || !tick.observation.master_listening || tick.busy {
+            self.schedule = None;
             return;
         }
-        let (due, pause) = *self.next.get_or_insert((at.now + FIRST_PAUSE, FIRST_PAUSE));
-        if at.now >= due {
-            let (pause, settings) = ((pause * 2).min(LONGEST_PAUSE), Arc::clone(at.settings));
-            self.next = Some((at.now + pause, pause));
-            self.notes.run(move || note(&settings));
+        let (due, interval) = *self.schedule.get_or_insert((tick.now + FIRST_INTERVAL_SECONDS, FIRST_INTERVAL_SECONDS));
+        if tick.now >= due {
+            let (interval, settings) = ((interval * 2).min(MAX_INTERVAL_SECONDS), Arc::clone(tick.settings));
+            self.schedule = Some((tick.now + interval, interval));
+            self.record_task.spawn_if_idle(move || record_connections(&settings));
         }
     }
 }
 
-/// A line for each: `ADDRESS:PORT ADDRESS:PORT`.
-fn list(settings: &Settings) -> PathBuf {
-    settings.notes().join("connections")
+/// Returns the path of the list on the volume. It has one line `ADDRESS:PORT ADDRESS:PORT` per connection.
+fn connection_list_path(settings: &HaSettings) -> PathBuf {
+    settings.agent_directory().join("connections")
 }
 
-/// Who is missing in a list that is old, or could not be written, only waits longer.
-fn note(settings: &Settings) {
+/// Writes the current connections to the list on the volume, if they have changed. Errors are ignored: a client that is missing from the
+/// list only waits longer.
+fn record_connections(settings: &HaSettings) {
     let (Ok(vip), Ok(table)) = (settings.vip.parse(), fs::read_to_string(settings.proc.join("net/tcp"))) else { return };
-    let now = established(&table, vip);
-    if now != noted(settings) {
-        let lines: Vec<String> = now.iter().map(|(here, there)| format!("{here} {there}")).collect();
-        let _ = files::put_durable(&list(settings), &lines.join("\n"));
+    let current = parse_established_connections(&table, vip);
+    if current != read_recorded_connections(settings) {
+        let lines: Vec<String> = current.iter().map(|(local, remote)| format!("{local} {remote}")).collect();
+        let _ = files::write_durably(&connection_list_path(settings), &lines.join("\n"));
     }
 }
 
-/// What the master before this one had.
-pub fn noted(settings: &Settings) -> BTreeSet<Connection> {
-    let ends = |line: &str| line.split_once(' ').and_then(|(here, there)| here.parse().ok().zip(there.parse().ok()));
-    fs::read_to_string(list(settings)).unwrap_or_default().lines().filter_map(ends).collect()
+/// Returns the connections in the list on the volume. Directly after a failover they are those of the previous master.
+pub fn read_recorded_connections(settings: &HaSettings) -> BTreeSet<TcpEndpoints> {
+    let ends = |line: &str| line.split_once(' ').and_then(|(local, remote)| local.parse().ok().zip(remote.parse().ok()));
+    fs::read_to_string(connection_list_path(settings)).unwrap_or_default().lines().filter_map(ends).collect()
 }
 
-/// Those of other machines, by `/proc/net/tcp`.
-fn established(table: &str, vip: Ipv4Addr) -> BTreeSet<Connection> {
-    let end = |word: &str| {
-        let (address, port) = word.split_once(':')?;
-        Some(SocketAddrV4::new(machine::address(address)?, u16::from_str_radix(port, 16).ok()?))
+/// Returns the established connections from other machines to `vip`, given the text of `/proc/net/tcp`.
+fn parse_established_connections(table: &str, vip: Ipv4Addr) -> BTreeSet<TcpEndpoints> {
+    let parse_endpoint = |field: &str| {
+        let (address, port) = field.split_once(':')?;
+        Some(SocketAddrV4::new(machine::parse_proc_net_address(address)?, u16::from_str_radix(port, 16).ok()?))
     };
     let ends = |line: &str| match line.split_whitespace().collect::<Vec<_>>()[..] {
-        [_, here, there, "01", ..] => end(here).zip(end(there)),
+        [_, local, remote, "01", ..] => parse_endpoint(local).zip(parse_endpoint(remote)),
         _ => None,
     };
-    table.lines().filter_map(ends).filter(|(here, there)| *here.ip() == vip && *there.ip() != vip).collect()
+    table.lines().filter_map(ends).filter(|(local, remote)| *local.ip() == vip && *remote.ip() != vip).collect()
 }
 
-/// The other end answers a SYN with the numbers that it expects, and this kernel answers those with a reset (RFC 9293, 3.5.1). A connection that
-/// both ends know is not harmed. Unlike the ACK that is usual for this, a SYN passes firewalls that follow connections.
-pub fn end(connections: &BTreeSet<Connection>) {
-    let tell = |(here, there): &Connection| {
-        // One for each: a machine that is gone holds on to what was sent to it, and would use up the room of a shared one.
-        let line = socket(AddressFamily::INET, SocketType::RAW, Some(ipproto::TCP))?;
-        // Refused where this node does not have that address.
-        bind(&line, here)?;
-        sendto(&line, &syn(*here, *there), SendFlags::DONTWAIT, there)
+/// Makes the remote end of each connection drop it, by sending it a SYN. Errors are ignored.
+///
+/// The remote end answers a SYN with the sequence numbers that it expects, and this kernel answers those with a reset (RFC 9293, 3.5.1). A
+/// connection that both ends know is not harmed. Unlike the ACK that is usual for this purpose, a SYN passes stateful firewalls.
+pub fn reset_connections(connections: &BTreeSet<TcpEndpoints>) {
+    let send_syn = |(local, remote): &TcpEndpoints| {
+        // One socket per connection: packets for a machine that is gone stay queued, and would fill the buffer of a shared socket.
+        let raw_socket = socket(AddressFamily::INET, SocketType::RAW, Some(ipproto::TCP))?;
+        // This fails if the node does not have that address.
+        bind(&raw_socket, local)?;
+        sendto(&raw_socket, &build_syn_segment(*local, *remote), SendFlags::DONTWAIT, remote)
     };
     for connection in connections {
-        let _ = tell(connection);
+        let _ = send_syn(connection);
     }
 }
 
-fn syn(from: SocketAddrV4, to: SocketAddrV4) -> Vec<u8> {
+/// Builds the TCP header of a SYN from `from` to `to`, including its checksum.
+fn build_syn_segment(from: SocketAddrV4, to: SocketAddrV4) -> Vec<u8> {
     // Sequence and acknowledgement 0, five words long, SYN, a window of 1.
     let mut header = [&from.port().to_be_bytes()[..], &to.port().to_be_bytes(), &[0; 8], &[0x50, 0x02, 0, 1], &[0; 4]].concat();
     let summed = [&from.ip().octets()[..], &to.ip().octets(), &[0, 6, 0, 20], &header].concat();
@@ -106,12 +115,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_other_machines_have_open_to_the_virtual_address_counts() {
+    fn only_established_remote_connections_to_the_vip_are_listed() {
         let end = |last: u8, port: u16| format!("{:08X}:{port:04X}", u32::from_ne_bytes([10, 0, 0, last]));
-        let line = |here: u8, there: u8, state: &str| format!("   1: {} {} {state} 00000000:00000000\n", end(here, 9421), end(there, 700));
+        let line =
+            |local: u8, remote: u8, state: &str| format!("   1: {} {} {state} 00000000:00000000\n", end(local, 9421), end(remote, 700));
         let table = ["  sl  local_address rem_address   st\n", &line(9, 0, "0A"), &line(9, 3, "01"), &line(9, 4, "06")].concat();
         let table = table + &line(1, 5, "01") + &line(9, 9, "01");
-        let wanted = ("10.0.0.9:9421".parse().unwrap(), "10.0.0.3:700".parse().unwrap());
-        assert_eq!(established(&table, Ipv4Addr::new(10, 0, 0, 9)), BTreeSet::from([wanted]));
+        let expected = ("10.0.0.9:9421".parse().unwrap(), "10.0.0.3:700".parse().unwrap());
+        assert_eq!(parse_established_connections(&table, Ipv4Addr::new(10, 0, 0, 9)), BTreeSet::from([expected]));
     }
 }

@@ -1,4 +1,5 @@
-//! Small files that others read at any moment: settings, notes, and what keepalived hears.
+//! Reads and atomically replaces small files that other processes may read at any moment: settings, state files, and the health that
+//! keepalived tracks. Start with [`write_atomically`] and [`read_optional`].
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -27,98 +28,104 @@ pub fn read_optional(path: &Path) -> io::Result<Option<String>> {
 /// The kind of error that [`read_optional`] returns for a directory, a pipe or a socket.
 pub const NOT_A_FILE: io::ErrorKind = io::ErrorKind::InvalidInput;
 
-/// Whether an error proves that nothing is at a path. Every other error leaves that unknown.
+/// Returns whether an error proves that nothing is at a path. Every other error leaves that unknown.
 pub fn means_absent(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory)
 }
 
-/// Whether a name exists, or an error hides whether it does. [`Path::exists`] is false after an error.
+/// Returns whether a name exists, or an error hides whether it does. [`Path::exists`] is false after an error.
 pub fn may_exist(path: &Path) -> bool {
     !fs::symlink_metadata(path).is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
 }
 
-/// The first line; `None` if the file is missing, empty or unreadable. What decides on a promotion, a vote or a deletion uses [`read_optional`].
-pub fn first_line(path: &Path) -> Option<String> {
+/// Returns the first line of a file, or `None` if the file is missing or unreadable, or that line is empty. Code that decides on a
+/// promotion, a vote or a deletion must use [`read_optional`] instead.
+pub fn read_first_line(path: &Path) -> Option<String> {
     let text = fs::read(path).ok()?;
     String::from_utf8_lossy(&text).lines().next().filter(|line| !line.is_empty()).map(str::to_owned)
 }
 
-/// Where its next text is written first. Commands and the service's threads write the same files at once.
-fn draft(path: &Path) -> PathBuf {
-    static NUMBER: AtomicU32 = AtomicU32::new(0);
+/// Returns a temporary path next to `path` for its next content. Each call gives another one, because commands and the HA agent's threads
+/// write the same files concurrently.
+fn unique_temp_path(path: &Path) -> PathBuf {
+    static NEXT_SEQUENCE_NUMBER: AtomicU32 = AtomicU32::new(0);
     let mut name = path.as_os_str().to_owned();
-    name.push(format!(".new.{}.{}", std::process::id(), NUMBER.fetch_add(1, Ordering::Relaxed)));
+    name.push(format!(".new.{}.{}", std::process::id(), NEXT_SEQUENCE_NUMBER.fetch_add(1, Ordering::Relaxed)));
     name.into()
 }
 
-/// A reader sees the old text or the new one. Where there is no room for a second file it is written in place: with a full /run a sick master
-/// still steps down.
-pub fn put(path: &Path, text: &str) -> io::Result<()> {
-    let (new, text) = (draft(path), format!("{text}\n"));
-    fs::write(&new, &text).and_then(|()| fs::rename(&new, path)).or_else(|_| {
-        let _ = fs::remove_file(&new);
+/// Replaces a file with `text` and a newline, so that a reader sees either the old or the new content. The file is not synced.
+///
+/// If there is no space for a second file, the existing one is overwritten in place. That lets an unhealthy master step down even when
+/// `/run` is full.
+pub fn write_atomically(path: &Path, text: &str) -> io::Result<()> {
+    let (temp_path, text) = (unique_temp_path(path), format!("{text}\n"));
+    fs::write(&temp_path, &text).and_then(|()| fs::rename(&temp_path, path)).or_else(|_| {
+        let _ = fs::remove_file(&temp_path);
         let mut file = fs::OpenOptions::new().write(true).open(path)?;
         file.write_all(text.as_bytes())?;
         file.set_len(text.len() as u64)
     })
 }
 
-/// As [`put`], and it survives a power cut, by its name too.
-pub fn put_durable(path: &Path, text: &str) -> io::Result<()> {
-    let new = draft(path);
-    let written = File::create(&new).and_then(|mut file| {
+/// Atomically replaces a file with `text` and a newline, and syncs the file and its directory, so that it survives a power cut. Unlike
+/// [`write_atomically`], it never overwrites in place.
+pub fn write_durably(path: &Path, text: &str) -> io::Result<()> {
+    let temp_path = unique_temp_path(path);
+    let written = File::create(&temp_path).and_then(|mut file| {
         file.write_all(format!("{text}\n").as_bytes())?;
         file.sync_all()?;
-        fs::rename(&new, path)
+        fs::rename(&temp_path, path)
     });
     if written.is_err() {
-        let _ = fs::remove_file(&new);
+        let _ = fs::remove_file(&temp_path);
     }
-    written.and_then(|()| sync_name(path))
+    written.and_then(|()| sync_parent_directory(path))
 }
 
-/// Puts on the disk that there is such a file, or none any more.
-pub fn sync_name(path: &Path) -> io::Result<()> {
+/// Syncs the directory that contains `path`, which makes the creation, renaming or removal of that name durable.
+pub fn sync_parent_directory(path: &Path) -> io::Result<()> {
     path.parent().map_or(Ok(()), |parent| File::open(parent)?.sync_all())
 }
 
-/// A lock that others take with `flock`, held until the file is dropped; `None` where it is not had within that time.
-pub fn lock(path: &Path, patience: Duration) -> Option<File> {
-    File::create(path).ok().filter(|file| locks(file, patience))
+/// Creates a file and takes an exclusive `flock` on it, which is held until the returned file is dropped. Returns `None` if the file cannot
+/// be created, or cannot be locked within `timeout`.
+pub fn acquire_lock_file(path: &Path, timeout: Duration) -> Option<File> {
+    File::create(path).ok().filter(|file| try_lock_within(file, timeout))
 }
 
-/// The same with a file that is open.
-pub fn locks(file: &File, patience: Duration) -> bool {
-    let (begin, mut nap) = (Instant::now(), Duration::from_millis(1));
+/// Takes an exclusive `flock` on an open file. Returns false if that does not succeed within `timeout`.
+pub fn try_lock_within(file: &File, timeout: Duration) -> bool {
+    let (begin, mut delay) = (Instant::now(), Duration::from_millis(1));
     while flock(file, FlockOperation::NonBlockingLockExclusive).is_err() {
-        if begin.elapsed() >= patience {
+        if begin.elapsed() >= timeout {
             return false;
         }
-        std::thread::sleep(nap);
-        nap = (nap * 2).min(Duration::from_millis(50));
+        std::thread::sleep(delay);
+        delay = (delay * 2).min(Duration::from_millis(50));
     }
     true
 }
 
-/// Removes it, also where there is none.
-pub fn remove(path: &Path) -> io::Result<()> {
+/// Removes a file. It is no error if the file does not exist.
+pub fn remove_if_exists(path: &Path) -> io::Result<()> {
     fs::remove_file(path).or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) })
 }
 
-/// A directory that only root enters.
-pub fn make_private(dir: &Path) -> io::Result<()> {
+/// Creates a directory with its parents if necessary, and sets its mode to 0700, so that only root can enter it.
+pub fn create_private_directory(dir: &Path) -> io::Result<()> {
     fs::create_dir_all(dir)?;
     fs::set_permissions(dir, PermissionsExt::from_mode(0o700))
 }
 
-/// Gives a file the owner of another.
-pub fn own_like(file: &Path, other: &Path) -> io::Result<()> {
-    let owner = fs::metadata(other)?;
+/// Gives `file` the owner and the group of `reference`.
+pub fn copy_ownership(file: &Path, reference: &Path) -> io::Result<()> {
+    let owner = fs::metadata(reference)?;
     chown(file, Some(owner.uid()), Some(owner.gid()))
 }
 
-/// For a file or a message that is read by lines.
-pub fn one_line(text: &str) -> String {
+/// Replaces all control characters with spaces, so that `text` fits into a file or a message that is read line by line.
+pub fn to_single_line(text: &str) -> String {
     text.replace(char::is_control, " ")
 }
 
@@ -127,18 +134,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_put_is_read_and_can_be_removed_twice() {
+    fn written_file_is_read_back_and_removal_is_idempotent() {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("health");
-        for put in [put, put_durable] {
-            assert_eq!(first_line(&file), None);
-            put(&file, "1").unwrap();
-            put(&file, "0 why\nmore").unwrap();
-            assert_eq!(first_line(&file).as_deref(), Some("0 why"));
-            remove(&file).unwrap();
-            remove(&file).unwrap();
+        for write in [write_atomically, write_durably] {
+            assert_eq!(read_first_line(&file), None);
+            write(&file, "1").unwrap();
+            write(&file, "0 why\nmore").unwrap();
+            assert_eq!(read_first_line(&file).as_deref(), Some("0 why"));
+            remove_if_exists(&file).unwrap();
+            remove_if_exists(&file).unwrap();
         }
-        assert!(put_durable(&dir.path().join("none/file"), "").is_err());
+        assert!(write_durably(&dir.path().join("none/file"), "").is_err());
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
     }
 
@@ -152,17 +159,17 @@ mod tests {
     }
 
     #[test]
-    fn two_writers_never_show_a_reader_half_a_text() {
+    fn concurrent_writers_never_expose_partial_content() {
         let dir = tempfile::tempdir().unwrap();
         let file = &dir.path().join("wish");
-        put(file, "stop").unwrap();
+        write_atomically(file, "stop").unwrap();
         std::thread::scope(|scope| {
             for word in ["stop", "undecided"] {
                 scope.spawn(move || {
                     for _ in 0..300 {
-                        put(file, word).unwrap();
-                        let seen = fs::read_to_string(file).unwrap();
-                        assert!(seen == "stop\n" || seen == "undecided\n", "{seen:?}");
+                        write_atomically(file, word).unwrap();
+                        let content = fs::read_to_string(file).unwrap();
+                        assert!(content == "stop\n" || content == "undecided\n", "{content:?}");
                     }
                 });
             }

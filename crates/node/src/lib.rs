@@ -1,4 +1,5 @@
-//! The program on the nodes: the takeover on a master, the witness, the sender of alerts, and mfsctl's work on metadata.
+//! The node program: one static binary that contains the HA agent of the masters, the witness, the sender of alerts, and mfsctl's work on
+//! metadata. The entry point is [`main`].
 
 mod alert;
 mod alerts;
@@ -9,135 +10,144 @@ mod connections;
 mod copies;
 mod corruption;
 mod files;
-mod keep;
-mod look;
+mod ha_agent;
 mod machine;
 mod maintenance;
 pub mod metadata;
+mod monitors;
 mod neighbours;
-mod program;
 mod readers;
 mod restore;
-mod service;
 pub mod settings;
 mod signals;
 mod space;
 mod start;
+mod state_files;
 mod steps;
-mod view;
-mod voter;
-mod watch;
-mod witness;
+mod subprocess;
+mod tick;
+mod volume_view;
+mod witness_client;
+mod witness_server;
 
 use std::io::{IsTerminal, Write};
 use std::process::{Command, ExitCode};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use settings::Settings;
+use settings::HaSettings;
 
-const CONF: &str = "/etc/mfs-ha.conf";
-/// Only one that runs elsewhere takes its settings from elsewhere.
-const HOME: &str = "/usr/local/";
+const CONFIG_PATH: &str = "/etc/mfs-ha.conf";
+/// Where the program is installed. Only an executable outside this prefix lets the environment redirect its settings.
+const INSTALL_PREFIX: &str = "/usr/local/";
 
-/// The file with the settings: that one, or for a test the one that this variable names.
-fn conf(usual: &str, variable: &str) -> String {
-    let elsewhere = std::env::current_exe().is_ok_and(|program| !program.starts_with(HOME));
-    std::env::var(variable).ok().filter(|_| elsewhere).unwrap_or_else(|| usual.to_owned())
+/// Returns `default_path`, or for tests the path in the environment variable `variable`. The installed program ignores the variable.
+fn resolve_config_path(default_path: &str, variable: &str) -> String {
+    let is_outside_prefix = std::env::current_exe().is_ok_and(|program| !program.starts_with(INSTALL_PREFIX));
+    std::env::var(variable).ok().filter(|_| is_outside_prefix).unwrap_or_else(|| default_path.to_owned())
 }
 
-/// What systemd started has the journal at its standard error.
-static OF_A_PERSON: AtomicBool = AtomicBool::new(false);
+/// Whether messages must go through logger(1) to reach the journal. It is false for what systemd has started, whose standard error is the
+/// journal.
+static LOG_VIA_LOGGER: AtomicBool = AtomicBool::new(false);
 
-/// To the journal, which has the time. Standard error is closed for good where somebody stopped the journal.
-fn log(what: &str) {
-    let by_hand = OF_A_PERSON.load(Ordering::Relaxed);
-    if by_hand {
-        let _ = program::run(Duration::from_secs(5), Command::new("logger").args(["-t", "mfs-ha", "--", what]));
+/// Writes a message to the journal, which adds the time, and also to standard error if that is a terminal.
+///
+/// Write errors are ignored, because standard error stays closed once somebody has stopped the journal.
+fn log_message(message: &str) {
+    let via_logger = LOG_VIA_LOGGER.load(Ordering::Relaxed);
+    if via_logger {
+        let _ = subprocess::run_with_timeout(Duration::from_secs(5), Command::new("logger").args(["-t", "mfs-ha", "--", message]));
     }
-    let mut errors = std::io::stderr();
-    if !by_hand || errors.is_terminal() {
-        let _ = writeln!(errors, "{what}");
+    let mut stderr = std::io::stderr();
+    if !via_logger || stderr.is_terminal() {
+        let _ = writeln!(stderr, "{message}");
     }
 }
 
-/// What a person asked for, and the exit status.
-fn say((words, status): (String, u8)) -> ExitCode {
-    let _ = writeln!(std::io::stdout(), "{}", words.trim_end());
+/// Prints a command's `output` to standard output, and returns `status` as an exit code.
+fn print_with_status((output, status): (String, u8)) -> ExitCode {
+    let _ = writeln!(std::io::stdout(), "{}", output.trim_end());
     ExitCode::from(status)
 }
 
-/// A refusal or a failure: for the journal, and for who asked.
-fn die(why: &str, status: u8) -> ExitCode {
-    log(why);
-    let mut errors = std::io::stderr();
-    if OF_A_PERSON.load(Ordering::Relaxed) && !errors.is_terminal() {
-        let _ = writeln!(errors, "mfs-ha: {why}");
+/// Reports a refusal or a failure to the journal and to the caller's standard error, and returns `status` as an exit code.
+fn log_failure(reason: &str, status: u8) -> ExitCode {
+    log_message(reason);
+    let mut stderr = std::io::stderr();
+    if LOG_VIA_LOGGER.load(Ordering::Relaxed) && !stderr.is_terminal() {
+        let _ = writeln!(stderr, "mfs-ha: {reason}");
     }
     ExitCode::from(status)
 }
 
-fn end(result: Result<(), String>, what: &str) -> ExitCode {
-    let Err(why) = result else { return ExitCode::SUCCESS };
-    die(&format!("{what}: {why}"), 1)
+/// Converts a result to an exit code. An error is reported as `context: reason` and gives 1.
+fn exit_code_for(result: Result<(), String>, context: &str) -> ExitCode {
+    let Err(reason) = result else { return ExitCode::SUCCESS };
+    log_failure(&format!("{context}: {reason}"), 1)
 }
 
-/// The sources it was built from; `provision` replaces a program of others.
+/// Identifies the sources from which this program was built. `provision` replaces an installed program that was built from other sources.
 const VERSION: &str = match option_env!("MFS_HA_VERSION") {
     Some(version) => version,
     None => "unbuilt",
 };
 
-/// The whole program. It is in a library so that `cargo install --git` finds one program in this repository.
+/// Runs the node program with the arguments of this process. It is in a library so that `cargo install --git` finds only one program in
+/// this repository.
 pub fn main() -> ExitCode {
-    let words: Vec<String> = std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned()).collect();
-    match words.split_first().map(|(first, rest)| (first.as_str(), rest)) {
-        Some(("version", _)) => say((VERSION.to_owned(), 0)),
-        Some(("alert", rest)) => alerts::main(rest),
-        Some(("chunks", rest)) => chunks::main(rest),
-        Some(("maintenance", rest)) => maintenance::main(rest),
-        Some(("metadata", rest)) => restore::main(rest),
-        Some(("probe-address", rest)) => arp_probe::main(rest),
-        Some(("witness", rest)) => voter::main(rest),
-        None | Some(("help" | "-h" | "--help", _)) => say((commands::USAGE.to_owned(), 64)),
-        Some((command, _)) => takeover(command, &words),
+    let argv: Vec<String> = std::env::args_os().skip(1).map(|arg| arg.to_string_lossy().into_owned()).collect();
+    match argv.split_first().map(|(first, rest)| (first.as_str(), rest)) {
+        Some(("version", _)) => print_with_status((VERSION.to_owned(), 0)),
+        Some(("alert", rest)) => alerts::run_alert_command(rest),
+        Some(("chunks", rest)) => chunks::run_chunks_command(rest),
+        Some(("maintenance", rest)) => maintenance::run_maintenance_command(rest),
+        Some(("metadata", rest)) => restore::run_metadata_command(rest),
+        Some(("probe-address", rest)) => arp_probe::run_probe_address(rest),
+        Some(("witness", rest)) => witness_server::run_witness(rest),
+        None | Some(("help" | "-h" | "--help", _)) => print_with_status((commands::USAGE.to_owned(), 64)),
+        Some((command, _)) => run_ha_command(command, &argv),
     }
 }
 
-/// `mfs-ha`, on a master.
-fn takeover(command: &str, words: &[String]) -> ExitCode {
-    let conf = conf(CONF, "MFS_HA_CONF");
+/// Reads `/etc/mfs-ha.conf` and runs the `mfs-ha` command `command` on a master. `argv` includes the command's name. The exit code is 78
+/// for unusable settings, and 64 for an unknown command.
+fn run_ha_command(command: &str, argv: &[String]) -> ExitCode {
+    let conf = resolve_config_path(CONFIG_PATH, "MFS_HA_CONF");
     let text = std::fs::read_to_string(&conf).map_err(|_| format!("cannot read {conf}"));
-    let settings = match text.and_then(|text| Settings::parse(&text).map_err(|why| format!("{conf}: {why}"))) {
+    let settings = match text.and_then(|text| HaSettings::parse(&text).map_err(|reason| format!("{conf}: {reason}"))) {
         Ok(settings) => settings,
-        Err(why) => {
-            log(&format!("mfs-ha: {why}"));
+        Err(reason) => {
+            log_message(&format!("mfs-ha: {reason}"));
             return ExitCode::from(78);
         }
     };
-    alert::places(&settings);
-    let of_systemd = matches!(command, "worker" | "before-master" | "exec-master" | "bring-up");
-    OF_A_PERSON.store(!of_systemd, Ordering::Relaxed);
-    let _ = std::fs::create_dir_all(&settings.run);
-    if !settings.var.is_dir() {
-        let _ = files::make_private(&settings.var);
+    alert::init_inbox_directories(&settings);
+    let started_by_systemd = matches!(command, "worker" | "before-master" | "exec-master" | "bring-up");
+    LOG_VIA_LOGGER.store(!started_by_systemd, Ordering::Relaxed);
+    let _ = std::fs::create_dir_all(&settings.run_dir);
+    if !settings.var_dir.is_dir() {
+        let _ = files::create_private_directory(&settings.var_dir);
     }
     match command {
-        "before-master" => end(start::before(&settings), "mfsmaster not started"),
-        "exec-master" => end(Err(start::exec(&settings)), &format!("mfs-ha: {}", settings.master_bin)),
+        "before-master" => exit_code_for(start::run_before_master(&settings), "mfsmaster not started"),
+        "exec-master" => exit_code_for(Err(start::exec_master(&settings)), &format!("mfs-ha: {}", settings.master_bin)),
         // The worker of earlier scripts calls these two until `provision` has restarted it.
         "note-start" => {
-            start::note(&settings, words.get(1).map_or("", String::as_str));
+            start::record_running_master(&settings, argv.get(1).map_or("", String::as_str));
             ExitCode::SUCCESS
         }
         "refused" => {
-            let said = std::io::read_to_string(std::io::stdin()).unwrap_or_default();
-            let (why, again) = start::refused::judge(&settings, &said);
-            say((why, u8::from(!again)))
+            let master_output = std::io::read_to_string(std::io::stdin()).unwrap_or_default();
+            let (reason, should_retry) = start::refused::record_failed_start(&settings, &master_output);
+            print_with_status((reason, u8::from(!should_retry)))
         }
-        _ => [service::command, steps::command, commands::command].iter().find_map(|part| part(&settings, words)).unwrap_or_else(|| {
-            let _ = write!(std::io::stderr(), "{}", commands::USAGE);
-            ExitCode::from(64)
-        }),
+        _ => [ha_agent::run_agent_command, steps::run_step_command, commands::dispatch_master_command]
+            .iter()
+            .find_map(|dispatch| dispatch(&settings, argv))
+            .unwrap_or_else(|| {
+                let _ = write!(std::io::stderr(), "{}", commands::USAGE);
+                ExitCode::from(64)
+            }),
     }
 }

@@ -1,11 +1,12 @@
-//! `mfs-maintenance`: ends the maintenance of chunkservers when its time is over, also when whoever began it is gone.
+//! `mfs-maintenance`: ends the maintenance mode of chunkservers when its time is over, even if the operator who began it is gone. The entry
+//! point is [`run_maintenance_command`].
 //!
-//! The master keeps the maintenance itself, in its metadata: for ever. Its end is kept here, on both masters, in one file a chunkserver,
-//! `IP:PORT`, that a reboot leaves: `END MASTER PORT BY|NOTE`. A timer calls `expire`; whichever master comes first ends it, over the virtual
-//! address, and the other finds nothing to do.
+//! The master keeps the maintenance mode in its metadata, without a time limit. The limit is kept here, on both masters, in one file per
+//! chunkserver that survives a reboot. The file is named `IP:PORT` and holds `END MASTER PORT BY|NOTE`. A timer calls `expire`. Whichever
+//! master comes first ends the maintenance through the virtual IP, and the other finds nothing to do.
 //!
-//! A master that was off has missed what was changed meanwhile. A second line, the boot id, says that both masters have the file: after
-//! another boot the end is left to the master that serves.
+//! A master that was powered off has missed the changes made meanwhile. A second line, the boot ID, records that both masters have the
+//! file. After another boot, ending the maintenance is then left to the active master.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
@@ -15,51 +16,58 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, SystemTime};
 
-use moosefs::protocol::{Master, ProtocolError, ServerAnswer, ServerOrder};
+use moosefs::protocol::{ChunkserverCommand, ChunkserverCommandStatus, MasterClient, ProtocolError};
 use rustix::fs::Mode;
 
-use crate::chunks::daemon::Daemon;
-use crate::program::aside;
+use crate::chunks::daemon::DaemonEndpoint;
+use crate::subprocess::run_in_thread_with_timeout;
 use crate::{files, neighbours};
 
-const DIR: &str = "/var/lib/mfsctl/maintenance";
-const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
+const LIMITS_DIRECTORY: &str = "/var/lib/mfsctl/maintenance";
+const BOOT_ID_PATH: &str = "/proc/sys/kernel/random/boot_id";
 const USAGE: &str = "usage: mfs-maintenance limit IP:PORT SECONDS MASTER PORT BY NOTE | both IP:PORT | clear IP:PORT | list | expire";
-/// Seconds after its end for which a file is of use to a master that left it to the other, which tries every 20 seconds.
-const OF_USE: i64 = 300;
+/// How long after its end a master keeps a limit that it has left to the other master, which tries every 20 seconds.
+const DELEGATED_RETENTION_SECONDS: i64 = 300;
 
-pub fn main(args: &[String]) -> ExitCode {
+/// Runs the `mfs-maintenance` command that `args` name. The exit code is 64 for wrong usage, and 1 for other failures.
+pub fn run_maintenance_command(args: &[String]) -> ExitCode {
     rustix::process::umask(Mode::from_raw_mode(0o022));
-    let dir = PathBuf::from(crate::conf(DIR, "MFS_MAINTENANCE_DIR"));
-    let words: Vec<&str> = args.iter().map(String::as_str).collect();
-    let done = match words[..] {
+    let dir = PathBuf::from(crate::resolve_config_path(LIMITS_DIRECTORY, "MFS_MAINTENANCE_DIR"));
+    let argv: Vec<&str> = args.iter().map(String::as_str).collect();
+    let result = match argv[..] {
         ["limit", server, seconds, master, port, by, note] => {
-            let Some(end) = seconds.parse().ok().and_then(|seconds| now().checked_add(seconds)) else { return fail(USAGE, 64) };
+            let Some(end) = seconds.parse().ok().and_then(|seconds| unix_time().checked_add(seconds)) else {
+                return fail_with_message(USAGE, 64);
+            };
             let line = format!("{end} {master} {port} {}|{}\n", by.replace(['|', '\n'], ""), note.replace('\n', ""));
-            put(&dir.join(server), line.as_bytes(), 0o644)
+            write_file_durably(&dir.join(server), line.as_bytes(), 0o644)
         }
-        ["both", server] => both(&dir.join(server)),
-        ["clear", server] => files::remove(&dir.join(server)),
-        ["list", ..] => limits(&dir).try_for_each(|limit| writeln!(io::stdout(), "{} {} {}", limit.server, limit.end - now(), limit.about)),
-        ["expire", ..] => return expire(&dir),
-        // For mfsctl: the copy of this program that the timer runs.
-        ["install", path] => File::open("/proc/self/exe").and_then(|own| put(Path::new(path), own, 0o755)),
-        _ => return fail(USAGE, 64),
+        ["both", server] => mark_known_to_both_masters(&dir.join(server)),
+        ["clear", server] => files::remove_if_exists(&dir.join(server)),
+        ["list", ..] => read_limits(&dir)
+            .try_for_each(|limit| writeln!(io::stdout(), "{} {} {}", limit.server, limit.ends_at - unix_time(), limit.description)),
+        ["expire", ..] => return end_expired_maintenance(&dir),
+        // mfsctl uses this to install the copy of this program that the timer runs.
+        ["install", path] => File::open("/proc/self/exe").and_then(|executable| write_file_durably(Path::new(path), executable, 0o755)),
+        _ => return fail_with_message(USAGE, 64),
     };
-    done.map_or_else(|error| fail(&format!("mfs-maintenance {}: {error}", words[0]), 1), |()| ExitCode::SUCCESS)
+    result.map_or_else(|error| fail_with_message(&format!("mfs-maintenance {}: {error}", argv[0]), 1), |()| ExitCode::SUCCESS)
 }
 
-fn fail(why: &str, status: u8) -> ExitCode {
-    let _ = writeln!(io::stderr(), "{why}");
+/// Prints `message` to standard error and returns `status` as an exit code.
+fn fail_with_message(message: &str, status: u8) -> ExitCode {
+    let _ = writeln!(io::stderr(), "{message}");
     ExitCode::from(status)
 }
 
-fn now() -> i64 {
+/// Returns the seconds since 1970.
+fn unix_time() -> i64 {
     SystemTime::UNIX_EPOCH.elapsed().map_or(0, |time| time.as_secs().cast_signed())
 }
 
-/// It survives a power cut. mfsctl reads every file with a colon in its name, so the draft has none.
-fn put(path: &Path, mut content: impl Read, mode: u32) -> io::Result<()> {
+/// Atomically replaces a file with `content` and `mode`, so that it survives a power cut. The temporary name has no colon, because mfsctl
+/// reads every file whose name has one.
+fn write_file_durably(path: &Path, mut content: impl Read, mode: u32) -> io::Result<()> {
     let dir = path.parent().ok_or(io::ErrorKind::InvalidInput)?;
     fs::create_dir_all(dir)?;
     let draft = dir.join(format!(".new.{}", std::process::id()));
@@ -72,91 +80,108 @@ fn put(path: &Path, mut content: impl Read, mode: u32) -> io::Result<()> {
     File::open(dir)?.sync_all()
 }
 
-fn both(file: &Path) -> io::Result<()> {
-    if file.is_file() { File::options().append(true).open(file)?.write_all(&fs::read(BOOT_ID)?) } else { Ok(()) }
+/// Appends the current boot ID to the file of a limit, to record that both masters have it. Does nothing if the file does not exist.
+fn mark_known_to_both_masters(file: &Path) -> io::Result<()> {
+    if file.is_file() { File::options().append(true).open(file)?.write_all(&fs::read(BOOT_ID_PATH)?) } else { Ok(()) }
 }
 
-/// What a file says.
-struct Limit {
+/// The time limit of one chunkserver's maintenance, as read from its file.
+struct MaintenanceLimit {
     file: PathBuf,
     server: SocketAddrV4,
-    end: i64,
-    master: Daemon,
-    /// `BY|NOTE`
-    about: String,
-    boot: Option<String>,
+    /// The end of the maintenance, in seconds since 1970.
+    ends_at: i64,
+    master: DaemonEndpoint,
+    /// Who began the maintenance and why, as `BY|NOTE`.
+    description: String,
+    /// The ID of the boot in which both masters were known to have the file.
+    boot_id: Option<String>,
 }
 
-/// Each is read when its turn comes.
-fn limits(dir: &Path) -> impl Iterator<Item = Limit> {
-    let mut all: Vec<PathBuf> = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
-    all.sort();
-    all.into_iter().filter_map(|file| Limit::read(&file))
+/// Returns the limits in `dir`, ordered by file name. Each file is read only when the iterator reaches it, and invalid ones are skipped.
+fn read_limits(dir: &Path) -> impl Iterator<Item = MaintenanceLimit> {
+    let mut paths: Vec<PathBuf> = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
+    paths.sort();
+    paths.into_iter().filter_map(|file| MaintenanceLimit::read(&file))
 }
 
-fn expire(dir: &Path) -> ExitCode {
+/// Runs `expire`, which asks the master to end every maintenance whose time is over, and removes its limit. After a failure the limit stays
+/// for the next run, and the exit code is 1.
+fn end_expired_maintenance(dir: &Path) -> ExitCode {
     let mut status = ExitCode::SUCCESS;
-    for limit in limits(dir).filter(|limit| now() >= limit.end) {
+    for limit in read_limits(dir).filter(|limit| unix_time() >= limit.ends_at) {
         let server = limit.server;
-        if limit.is_left_to_other() {
-            if now() - limit.end >= OF_USE {
-                limit.forget();
+        if limit.is_left_to_active_master() {
+            if unix_time() - limit.ends_at >= DELEGATED_RETENTION_SECONDS {
+                limit.remove_unless_changed();
             }
             continue;
         }
-        let why = match limit.ask(move |master| Master::order(master, ServerOrder::MaintenanceOff, *server.ip(), server.port())) {
-            Ok(ServerAnswer::Done | ServerAnswer::NotFound) => {
-                limit.forget();
+        let reason = match limit.query_master(move |master| {
+            MasterClient::send_chunkserver_command(master, ChunkserverCommand::MaintenanceOff, *server.ip(), server.port())
+        }) {
+            Ok(ChunkserverCommandStatus::Done | ChunkserverCommandStatus::NotFound) => {
+                limit.remove_unless_changed();
                 let _ = writeln!(io::stdout(), "the maintenance of {server} has ended: its time is over");
                 continue;
             }
-            Ok(answer) => answer.words(),
-            Err(why) => format!("{}: {why}", limit.master),
+            Ok(answer) => answer.description(),
+            Err(reason) => format!("{}: {reason}", limit.master),
         };
-        status = fail(&format!("the time of {server}'s maintenance is over, but it could not be ended (will try again): {why}"), 1);
+        status = fail_with_message(
+            &format!("the time of {server}'s maintenance is over, but it could not be ended (will try again): {reason}"),
+            1,
+        );
     }
     status
 }
 
-impl Limit {
+impl MaintenanceLimit {
+    /// Reads the file of a limit. Returns `None` if it is unreadable, or if its name or content is invalid.
     fn read(file: &Path) -> Option<Self> {
         let server = file.file_name()?.to_str()?.parse().ok()?;
         let text = String::from_utf8_lossy(&fs::read(file).ok()?).into_owned();
         let mut lines = text.lines();
-        let mut words = lines.next()?.splitn(4, ' ');
+        let mut fields = lines.next()?.splitn(4, ' ');
         Some(Self {
             file: file.to_owned(),
             server,
-            end: words.next()?.parse().ok().filter(|end| *end >= 0)?,
-            master: Daemon { host: words.next()?.to_owned(), port: words.next()?.parse().ok()? },
-            about: words.next().unwrap_or_default().trim().to_owned(),
-            boot: lines.next().map(str::to_owned),
+            ends_at: fields.next()?.parse().ok().filter(|end| *end >= 0)?,
+            master: DaemonEndpoint { host: fields.next()?.to_owned(), port: fields.next()?.parse().ok()? },
+            description: fields.next().unwrap_or_default().trim().to_owned(),
+            boot_id: lines.next().map(str::to_owned),
         })
     }
 
-    /// A master that is busy may say for long that it is alive, and nothing else.
-    fn ask<T: Send + 'static>(
+    /// Runs `request` against the master, with an overall timeout of 30 seconds. A busy master may send nothing but keep-alive messages for
+    /// a long time.
+    fn query_master<T: Send + 'static>(
         &self,
-        question: impl FnOnce(&mut TcpStream) -> Result<T, ProtocolError> + Send + 'static,
+        request: impl FnOnce(&mut TcpStream) -> Result<T, ProtocolError> + Send + 'static,
     ) -> Result<T, String> {
         let master = self.master.clone();
-        aside(Duration::from_secs(30), move || master.ask(question)).unwrap_or_else(|| Err("no answer within 30 s".to_owned()))
+        run_in_thread_with_timeout(Duration::from_secs(30), move || master.query(request))
+            .unwrap_or_else(|| Err("no answer within 30 s".to_owned()))
     }
 
-    /// Whether this master was off meanwhile, and the other serves and knows the chunkserver.
-    fn is_left_to_other(&self) -> bool {
-        let was_off = self.boot.as_ref().zip(files::first_line(Path::new(BOOT_ID))).is_some_and(|(then, now)| *then != now);
-        let serves = || neighbours::places().iter().any(|place| place.address == self.master.host);
+    /// Returns whether the other master is responsible for this limit: this one has rebooted since it was set and is not active, and the
+    /// active one knows the chunkserver.
+    fn is_left_to_active_master(&self) -> bool {
+        let was_off = self.boot_id.as_ref().zip(files::read_first_line(Path::new(BOOT_ID_PATH))).is_some_and(|(then, now)| *then != now);
+        let serves = || neighbours::list_local_addresses().iter().any(|local| local.address == self.master.host);
         let (address, port) = (*self.server.ip(), self.server.port());
         let is_known = || {
-            self.ask(Master::chunkservers).iter().flatten().any(|one| one.port == port && [one.registered, one.address].contains(&address))
+            self.query_master(MasterClient::query_chunkservers)
+                .iter()
+                .flatten()
+                .any(|server| server.port == port && [server.registered_address, server.address].contains(&address))
         };
         was_off && !serves() && is_known()
     }
 
-    /// Unless a longer time was given meanwhile.
-    fn forget(&self) {
-        if Self::read(&self.file).is_some_and(|again| again.end == self.end) {
+    /// Removes the file of this limit, unless it has been given another end since it was read.
+    fn remove_unless_changed(&self) {
+        if Self::read(&self.file).is_some_and(|current| current.ends_at == self.ends_at) {
             let _ = fs::remove_file(&self.file);
         }
     }

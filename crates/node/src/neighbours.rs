@@ -1,5 +1,8 @@
-//! Who has to know where the virtual address is. A neighbour that heard the wrong one must hear the right one again, so the active master tells it
-//! every few seconds, in packets of its own making: no process is started for it.
+//! Announces the virtual IP to the neighbours on the network by ARP, and lists this machine's addresses. The entry points are
+//! [`ArpAnnouncer`] and [`announce_address`].
+//!
+//! A neighbour that has learnt the wrong MAC address must learn the right one again, so the active master repeats the announcement every
+//! few seconds. It builds the packets itself, and starts no process for them.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -12,125 +15,138 @@ use nix::ifaddrs::{InterfaceAddress, getifaddrs};
 use nix::sys::socket::{LinkAddr, MsgFlags, sendto};
 use rustix::net::{AddressFamily, SocketType, socket};
 
-use crate::look::Look;
-use crate::machine::Machine;
-use crate::program;
-use crate::settings::Settings;
+use crate::machine::LocalMachine;
+use crate::settings::HaSettings;
+use crate::subprocess;
+use crate::tick::TickContext;
 
-const EVERY: u64 = 5;
-/// Some routers take no such news. Whoever is asked something notes who asks.
-const ROUTERS_EVERY: u64 = 60;
-const EVERYBODY: [u8; 6] = [0xff; 6];
+const ANNOUNCE_INTERVAL_SECONDS: u64 = 5;
+/// Some routers ignore gratuitous ARP. So they are also sent ARP requests, because every host records the sender of a request for its own
+/// address.
+const ROUTER_QUERY_INTERVAL_SECONDS: u64 = 60;
+const BROADCAST_MAC: [u8; 6] = [0xff; 6];
 
+/// The operation code of an ARP packet.
 #[derive(Clone, Copy)]
-enum Word {
-    Asks = 1,
-    Answers = 2,
+enum ArpOperation {
+    Request = 1,
+    Reply = 2,
 }
 
+/// Repeats the ARP announcements of the virtual IP while this node is active.
 #[derive(Default)]
-pub struct Neighbours {
-    at: u64,
-    routers_at: Option<u64>,
+pub struct ArpAnnouncer {
+    next_announcement_at: u64,
+    next_router_query_at: Option<u64>,
 }
 
-impl Neighbours {
-    pub fn look(&mut self, at: &Look) {
-        if !at.seen.primary() || !at.seen.address || at.busy || at.now < self.at {
+impl ArpAnnouncer {
+    /// Sends a gratuitous ARP for the virtual IP if one is due, and once a minute also ARP requests to the routers.
+    pub fn on_tick(&mut self, tick: &TickContext) {
+        if !tick.observation.is_primary() || !tick.observation.has_vip || tick.busy || tick.now < self.next_announcement_at {
             return;
         }
-        self.at = at.now + EVERY;
-        let routers = at.now >= *self.routers_at.get_or_insert(at.now + ROUTERS_EVERY);
-        if routers {
-            self.routers_at = Some(at.now + ROUTERS_EVERY);
+        self.next_announcement_at = tick.now + ANNOUNCE_INTERVAL_SECONDS;
+        let query_routers = tick.now >= *self.next_router_query_at.get_or_insert(tick.now + ROUTER_QUERY_INTERVAL_SECONDS);
+        if query_routers {
+            self.next_router_query_at = Some(tick.now + ROUTER_QUERY_INTERVAL_SECONDS);
         }
-        // What cannot be sent is sent the next time.
-        let _ = tell(at.settings, &at.settings.vip, routers);
+        // A failed announcement is made up for by the next one.
+        let _ = send_announcement(tick.settings, &tick.settings.vip, query_routers);
     }
 }
 
-/// Tells that an address has come here. Where no packet of its own can be made, as for a card that is no Ethernet, arping does it.
-pub fn announce(settings: &Settings, interface: &str, address: &str) {
-    // It may be gone again.
-    if tell(settings, address, true).is_some() || !Machine::new(&settings.proc).has_address(address) {
+/// Announces to the neighbours and routers that `address` is now on this node. If the packets cannot be built here, as for an interface
+/// that is not Ethernet, it runs arping.
+pub fn announce_address(settings: &HaSettings, interface: &str, address: &str) {
+    // The address may have been removed again.
+    if send_announcement(settings, address, true).is_some() || !LocalMachine::new(&settings.proc).has_address(address) {
         return;
     }
-    let arping = |words: &[&str]| drop(program::run(Duration::from_secs(5), Command::new("arping").arg("-q").args(words)));
+    let arping = |args: &[&str]| drop(subprocess::run_with_timeout(Duration::from_secs(5), Command::new("arping").arg("-q").args(args)));
     for kind in ["-A", "-U"] {
         arping(&[kind, "-c", "1", "-w", "1", "-I", interface, address]);
     }
-    for router in routers_of(settings, interface) {
+    for router in read_interface_gateways(settings, interface) {
         arping(&["-c", "1", "-w", "1", "-I", interface, "-s", address, &router.to_string()]);
     }
 }
 
-/// Only of an address that the kernel has.
-fn tell(settings: &Settings, address: &str, routers: bool) -> Option<()> {
-    let places = places();
-    places.iter().find(|place| place.address == address)?;
-    let own = || places.iter().find(|place| place.address == settings.address);
-    let name = settings.interface.as_ref().or_else(|| own().map(|place| &place.interface))?;
-    let link = getifaddrs().ok()?.filter(|one| one.interface_name == *name).find_map(|one| one.address?.as_link_addr().copied())?;
-    let (vip, card) = (address.parse::<Ipv4Addr>().ok()?, link.addr().filter(|_| link.halen() == EVERYBODY.len())?);
-    // One that is made for no protocol receives nothing.
-    let line = socket(AddressFamily::PACKET, SocketType::RAW, None).ok()?;
-    send(&line, &link, &packet(Word::Answers, card, vip, vip));
-    if routers {
-        for asked in std::iter::once(vip).chain(routers_of(settings, name)) {
-            send(&line, &link, &packet(Word::Asks, card, vip, asked));
+/// Sends a gratuitous ARP reply for `address`. With `query_routers` it also sends ARP requests for that address and for each router.
+///
+/// Returns `None` and sends nothing if the kernel does not have the address, or if no Ethernet frame can be sent on the interface.
+fn send_announcement(settings: &HaSettings, address: &str, query_routers: bool) -> Option<()> {
+    let addresses = list_local_addresses();
+    addresses.iter().find(|local| local.address == address)?;
+    let node_address = || addresses.iter().find(|local| local.address == settings.address);
+    let name = settings.interface.as_ref().or_else(|| node_address().map(|local| &local.interface))?;
+    let link = getifaddrs().ok()?.filter(|entry| entry.interface_name == *name).find_map(|entry| entry.address?.as_link_addr().copied())?;
+    let (vip, mac) = (address.parse::<Ipv4Addr>().ok()?, link.addr().filter(|_| link.halen() == BROADCAST_MAC.len())?);
+    // A packet socket without a protocol receives nothing.
+    let packet_socket = socket(AddressFamily::PACKET, SocketType::RAW, None).ok()?;
+    send_frame(&packet_socket, &link, &build_arp_frame(ArpOperation::Reply, mac, vip, vip));
+    if query_routers {
+        for target in std::iter::once(vip).chain(read_interface_gateways(settings, name)) {
+            send_frame(&packet_socket, &link, &build_arp_frame(ArpOperation::Request, mac, vip, target));
         }
     }
     Some(())
 }
 
-fn routers_of(settings: &Settings, interface: &str) -> BTreeSet<Ipv4Addr> {
-    gateways(&fs::read_to_string(settings.proc.join("net/route")).unwrap_or_default(), interface).collect()
+/// Returns the gateways of all routes through `interface`.
+fn read_interface_gateways(settings: &HaSettings, interface: &str) -> BTreeSet<Ipv4Addr> {
+    parse_gateways(&fs::read_to_string(settings.proc.join("net/route")).unwrap_or_default(), interface).collect()
 }
 
-fn send(line: &OwnedFd, link: &LinkAddr, packet: &[u8]) {
-    let _ = sendto(line.as_raw_fd(), packet, link, MsgFlags::MSG_DONTWAIT);
+/// Sends one Ethernet frame without blocking, and ignores errors.
+fn send_frame(packet_socket: &OwnedFd, link: &LinkAddr, packet: &[u8]) {
+    let _ = sendto(packet_socket.as_raw_fd(), packet, link, MsgFlags::MSG_DONTWAIT);
 }
 
-/// An address of this machine, and where it is.
-pub struct Place {
+/// An IPv4 address of this machine, with its interface and its prefix length.
+pub struct LocalAddress {
     pub interface: String,
     pub address: String,
     pub prefix: u32,
 }
 
-/// All IPv4 addresses of this machine.
-pub fn places() -> Vec<Place> {
-    let place = |one: InterfaceAddress| {
-        Some(Place {
-            address: one.address?.as_sockaddr_in()?.ip().to_string(),
-            prefix: one.netmask?.as_sockaddr_in()?.ip().to_bits().count_ones(),
+/// Returns all IPv4 addresses of this machine with their interfaces.
+pub fn list_local_addresses() -> Vec<LocalAddress> {
+    let to_local_address = |entry: InterfaceAddress| {
+        Some(LocalAddress {
+            address: entry.address?.as_sockaddr_in()?.ip().to_string(),
+            prefix: entry.netmask?.as_sockaddr_in()?.ip().to_bits().count_ones(),
             // An address may have a label: eth0:1.
-            interface: one.interface_name.split(':').next()?.to_owned(),
+            interface: entry.interface_name.split(':').next()?.to_owned(),
         })
     };
-    getifaddrs().into_iter().flatten().filter_map(place).collect()
+    getifaddrs().into_iter().flatten().filter_map(to_local_address).collect()
 }
 
-pub fn own() -> Vec<String> {
-    places().into_iter().map(|place| place.address).collect()
+/// Returns all IPv4 addresses of this machine as text.
+pub fn local_address_strings() -> Vec<String> {
+    list_local_addresses().into_iter().map(|local| local.address).collect()
 }
 
-/// The name of the interface that the settings name, or that has the node's own address.
-pub fn interface_name(settings: &Settings) -> Option<String> {
-    settings.interface.clone().or_else(|| places().into_iter().find(|place| place.address == settings.address).map(|own| own.interface))
+/// Returns the interface for the virtual IP: the configured one, or else the one that has the node's own address.
+pub fn vip_interface_name(settings: &HaSettings) -> Option<String> {
+    settings
+        .interface
+        .clone()
+        .or_else(|| list_local_addresses().into_iter().find(|local| local.address == settings.address).map(|own| own.interface))
 }
 
-/// An Ethernet frame with a word of ARP to everybody: `vip` is at this card, and asks for, or tells, the other address.
-fn packet(word: Word, card: [u8; 6], vip: Ipv4Addr, other: Ipv4Addr) -> Vec<u8> {
-    let kinds = [0x08, 0x06, 0, 1, 0x08, 0, 6, 4, 0, word as u8];
-    [&EVERYBODY[..], &card, &kinds, &card, &vip.octets(), &EVERYBODY, &other.octets()].concat()
+/// Builds a broadcast Ethernet frame with an ARP request or reply for `target`, whose sender is `vip` at `mac`.
+fn build_arp_frame(operation: ArpOperation, mac: [u8; 6], vip: Ipv4Addr, target: Ipv4Addr) -> Vec<u8> {
+    let header = [0x08, 0x06, 0, 1, 0x08, 0, 6, 4, 0, operation as u8];
+    [&BROADCAST_MAC[..], &mac, &header, &mac, &vip.octets(), &BROADCAST_MAC, &target.octets()].concat()
 }
 
-/// The routers behind that interface, by `/proc/net/route`.
-fn gateways<'a>(table: &'a str, interface: &'a str) -> impl Iterator<Item = Ipv4Addr> + 'a {
-    let of = table.lines().skip(1).map(|line| line.split_whitespace().collect::<Vec<_>>());
-    let routes = of.filter(move |words| words.first() == Some(&interface));
-    routes.filter_map(|words| crate::machine::address(words.get(2)?)).filter(|gateway| !gateway.is_unspecified())
+/// Returns the gateways of the routes through `interface`, given the text of `/proc/net/route`.
+fn parse_gateways<'a>(table: &'a str, interface: &'a str) -> impl Iterator<Item = Ipv4Addr> + 'a {
+    let rows = table.lines().skip(1).map(|line| line.split_whitespace().collect::<Vec<_>>());
+    let routes = rows.filter(move |fields| fields.first() == Some(&interface));
+    routes.filter_map(|fields| crate::machine::parse_proc_net_address(fields.get(2)?)).filter(|gateway| !gateway.is_unspecified())
 }
 
 #[cfg(test)]
@@ -138,23 +154,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_word_of_arp() {
+    fn arp_request_has_expected_layout() {
         let (vip, router) = (Ipv4Addr::new(10, 0, 0, 9), Ipv4Addr::new(10, 0, 0, 254));
-        let card = [2, 0, 0, 0, 0, 1];
-        let sent = packet(Word::Asks, card, vip, router);
-        assert_eq!((sent.len(), &sent[..6], &sent[12..14], sent[21]), (42, &EVERYBODY[..], &[8, 6][..], 1));
-        assert_eq!((&sent[22..28], &sent[28..32], &sent[38..]), (&card[..], &[10, 0, 0, 9][..], &[10, 0, 0, 254][..]));
+        let mac = [2, 0, 0, 0, 0, 1];
+        let sent = build_arp_frame(ArpOperation::Request, mac, vip, router);
+        assert_eq!((sent.len(), &sent[..6], &sent[12..14], sent[21]), (42, &BROADCAST_MAC[..], &[8, 6][..], 1));
+        assert_eq!((&sent[22..28], &sent[28..32], &sent[38..]), (&mac[..], &[10, 0, 0, 9][..], &[10, 0, 0, 254][..]));
     }
 
     #[test]
-    fn the_routers_of_an_interface() {
+    fn gateways_of_one_interface_are_parsed() {
         let table = "Iface\tDestination\tGateway \tFlags\tRefCnt\n\
                      eth0\t00000000\tFE00000A\t0003\t0\neth0\t0000000A\t00000000\t0001\t0\neth1\t00000000\t0100A8C0\t0003\t0\n";
-        assert_eq!(gateways(table, "eth0").collect::<Vec<_>>(), [Ipv4Addr::new(10, 0, 0, 254)]);
+        assert_eq!(parse_gateways(table, "eth0").collect::<Vec<_>>(), [Ipv4Addr::new(10, 0, 0, 254)]);
     }
 
     #[test]
-    fn the_kernel_names_interface_and_prefix() {
-        assert!(places().iter().any(|place| (&*place.interface, &*place.address, place.prefix) == ("lo", "127.0.0.1", 8)));
+    fn local_addresses_include_interface_and_prefix() {
+        assert!(list_local_addresses().iter().any(|place| (&*place.interface, &*place.address, place.prefix) == ("lo", "127.0.0.1", 8)));
     }
 }

@@ -16,16 +16,16 @@ thread_local! {
 }
 
 /// Makes all further reads fail in every thread that has begun to read.
-pub fn interrupt_all() {
+pub fn interrupt_all_readers() {
     INTERRUPTIONS.fetch_add(1, Ordering::Relaxed);
 }
 
-/// Whether this thread's reads were interrupted, so that what it has read is incomplete.
+/// Returns whether this thread's reads were interrupted, so that what it has read is incomplete.
 pub fn was_interrupted() -> bool {
     AT_FIRST_READ.with(|before| *before != INTERRUPTIONS.load(Ordering::Relaxed))
 }
 
-/// A file whose reads fail after [`interrupt_all`].
+/// A file whose reads fail after [`interrupt_all_readers`].
 pub struct InterruptibleFile(File);
 
 impl InterruptibleFile {

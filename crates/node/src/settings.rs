@@ -1,173 +1,179 @@
-//! `/etc/mfs-ha.conf`: assignments as a shell reads them, written by mfsctl.
+//! Parses `/etc/mfs-ha.conf`, a file of shell assignments that mfsctl writes. The entry point is [`HaSettings::parse`].
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use takeover::Times;
+use takeover::FailoverTimeouts;
 
-/// Where mfsmaster leaves metadata that it cannot store, beside its account's home (mfsmaster/metadata.c, `meta_emergency_locations`).
-pub const EMERGENCY_PLACES: &str = "/ /tmp /var /usr /usr/share /usr/local /usr/local/var /usr/local/share";
+/// The directories, in addition to its account's home, where mfsmaster leaves metadata that it cannot save in its own
+/// (mfsmaster/metadata.c, `meta_emergency_locations`).
+pub const EMERGENCY_DIRECTORIES: &str = "/ /tmp /var /usr /usr/share /usr/local /usr/local/var /usr/local/share";
 
-/// The takeover's directory on the volume.
-pub const NOTES: &str = ".mfs-ha";
-/// In there: room that is given up when the volume is full.
-pub const RESERVE: &str = "reserve";
-/// In there: the changes at which mfsmaster has refused to start.
-pub const UNREADABLE: &str = "unreadable";
+/// The name of the HA agent's directory on the volume.
+pub const AGENT_DIRECTORY: &str = ".mfs-ha";
+/// The file in [`AGENT_DIRECTORY`] that reserves space, and is deleted when the volume is full.
+pub const RESERVE_FILE: &str = "reserve";
+/// The file in [`AGENT_DIRECTORY`] that lists the changes at which mfsmaster has refused to start.
+pub const REFUSED_CHANGES_FILE: &str = "unreadable";
 
-/// What the takeover has to know of this node and its cluster.
+/// The settings of `mfs-ha`: what it has to know about this node and its cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Settings {
+pub struct HaSettings {
     pub node: String,
     pub peer: String,
     pub resource: String,
     pub device: String,
     pub minor: String,
     pub mount_point: String,
-    /// mfsmaster's directory on the volume, its program and its configuration.
+    /// mfsmaster's data directory on the volume.
     pub data_path: PathBuf,
     pub master_bin: String,
     pub master_cfg: PathBuf,
     pub metalogger_cfg: PathBuf,
-    /// MiB kept in reserve on the volume.
-    pub reserve: Option<u64>,
+    /// The size of the reserve on the volume. With `None` it follows from the volume's size.
+    pub reserve_mib: Option<u64>,
     pub master_unit: String,
     pub vip: String,
     pub vip_prefix: String,
-    /// While the virtual address changes: the next one, with its prefix.
+    /// The next virtual IP with its prefix, while the virtual IP is being changed.
     pub next_vip: Option<String>,
-    /// The peer's.
+    /// The port on which the peer's DRBD listens.
     pub drbd_port: Option<u16>,
-    /// Seconds.
-    pub promote_wait: u64,
-    pub stop_wait: u64,
-    pub fence_wait: u64,
-    pub witness_wait: u64,
-    pub loading_wait: u64,
-    pub settle: u64,
-    /// By so many hundredths of a second the standby asks for the votes later than the one that serves.
+    /// The time allowed for a promotion. This and the next five settings are in seconds.
+    pub promote_timeout: u64,
+    pub stop_timeout: u64,
+    pub fence_timeout: u64,
+    pub witness_timeout: u64,
+    pub loading_timeout: u64,
+    pub settle_time: u64,
+    /// The standby claims the votes this many hundredths of a second later than the active node.
     pub fence_handicap_centis: u64,
     pub self_fence: bool,
-    /// The address that keepalived adds where it elects this node.
-    pub elected: String,
+    /// The address that keepalived adds when it elects this node.
+    pub election_address: String,
     pub address: String,
     pub peer_address: String,
-    /// None: the one that has the node's address.
+    /// The interface for the virtual IP. With `None` it is the one that has the node's address.
     pub interface: Option<String>,
     pub master_port: u16,
     pub witnesses: Vec<String>,
-    /// While the witnesses change: those of before. Some without any is a list, too.
-    pub earlier: Option<Vec<String>>,
+    /// The previous witnesses, while the witnesses are being changed. An empty list is a valid list, and differs from `None`.
+    pub earlier_witnesses: Option<Vec<String>>,
     pub witness_port: u16,
     pub witness_secret: String,
-    pub emergency_places: Vec<PathBuf>,
+    pub emergency_directories: Vec<PathBuf>,
     pub passwd: PathBuf,
     pub proc: PathBuf,
     pub sys: PathBuf,
     pub dpkg_log: PathBuf,
-    /// Where `mfs-alert` looks for news, and the same on the disk.
-    pub alerts: PathBuf,
-    pub last_words: PathBuf,
-    /// This program, by which mfsmaster's unit checks its metadata.
+    /// The inbox of `mfs-alert`.
+    pub alert_inbox: PathBuf,
+    /// The inbox of `mfs-alert` on disk, for the alert of a node that is about to reboot.
+    pub persistent_alert_inbox: PathBuf,
+    /// The path of this program, with which mfsmaster's unit checks its metadata.
     pub program: PathBuf,
-    /// Until the next boot, and for good.
-    pub run: PathBuf,
-    pub var: PathBuf,
+    /// The directory for state that lasts until the next boot.
+    pub run_dir: PathBuf,
+    /// The directory for state that survives a reboot.
+    pub var_dir: PathBuf,
 }
 
-impl Settings {
+impl HaSettings {
+    /// Parses the text of the settings file. Optional settings that are missing or empty get their defaults.
+    ///
     /// # Errors
-    /// The name of a setting that is missing, or is no number.
+    /// The name of a required setting that is missing, or of one that is not a valid number.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let values = assignments(text);
-        let word = |name: &str| values.get(name).filter(|value| !value.is_empty()).cloned();
-        let given = |name: &str| word(name).ok_or_else(|| format!("{name} is missing"));
-        let or = |name: &str, usual: &str| word(name).unwrap_or_else(|| usual.to_owned());
-        let port = |name: &str, usual: &str| or(name, usual).parse().map_err(|_| format!("{name} is no port"));
-        let number = |name: &str, usual: &str| or(name, usual).parse().map_err(|_| format!("{name} is no number"));
-        let list = |text: String| text.split_whitespace().filter(|word| *word != "none").map(str::to_owned).collect();
+        let values = parse_shell_assignments(text);
+        let value_of = |name: &str| values.get(name).filter(|value| !value.is_empty()).cloned();
+        let required = |name: &str| value_of(name).ok_or_else(|| format!("{name} is missing"));
+        let value_or = |name: &str, default: &str| value_of(name).unwrap_or_else(|| default.to_owned());
+        let port = |name: &str, default: &str| value_or(name, default).parse().map_err(|_| format!("{name} is no port"));
+        let number = |name: &str, default: &str| value_or(name, default).parse().map_err(|_| format!("{name} is no number"));
+        let list = |text: String| text.split_whitespace().filter(|value_of| *value_of != "none").map(str::to_owned).collect();
         Ok(Self {
-            node: given("NODE")?,
-            peer: given("PEER")?,
-            resource: or("RESOURCE", "mfs"),
-            device: or("DEVICE", "/dev/drbd0"),
-            minor: or("MINOR", "0"),
-            mount_point: or("MOUNT_POINT", "/data/drbd"),
-            data_path: or("DATA_PATH", "/data/drbd/mfs").into(),
-            master_bin: or("MASTER_BIN", "/usr/sbin/mfsmaster"),
-            master_cfg: or("MASTER_CFG", "/etc/mfs/mfsmaster.cfg").into(),
-            metalogger_cfg: or("METALOGGER_CFG", "/etc/mfs/mfsmetalogger.cfg").into(),
-            reserve: word("RESERVE").and_then(|mib| mib.parse().ok()),
-            emergency_places: or("EMERGENCY_PLACES", EMERGENCY_PLACES).split_whitespace().map(PathBuf::from).collect(),
-            passwd: or("PASSWD", "/etc/passwd").into(),
-            proc: or("PROC", "/proc").into(),
-            sys: or("SYS", "/sys").into(),
-            dpkg_log: or("DPKG_LOG", "/var/log/dpkg.log").into(),
-            alerts: or("ALERTS", "/run/mfs-alert/in").into(),
-            last_words: or("LAST_WORDS", "/var/lib/mfs-alert/in").into(),
-            program: or("PROGRAM", "/usr/local/lib/mfs-ha/program").into(),
-            master_unit: or("MASTER_UNIT", "moosefs-master"),
-            vip: given("VIP")?,
-            vip_prefix: or("VIP_PREFIX", "32"),
-            next_vip: word("NEXT_VIP"),
-            drbd_port: word("DRBD_PORT").and_then(|port| port.parse().ok()),
-            promote_wait: number("PROMOTE_WAIT", "30")?,
-            stop_wait: number("STOP_WAIT", "45")?,
-            fence_wait: number("FENCE_WAIT", "10")?,
-            witness_wait: number("WITNESS_WAIT", "8")?,
-            loading_wait: number("LOADING_WAIT", "120")?,
-            settle: number("SETTLE", "8")?,
+            node: required("NODE")?,
+            peer: required("PEER")?,
+            resource: value_or("RESOURCE", "mfs"),
+            device: value_or("DEVICE", "/dev/drbd0"),
+            minor: value_or("MINOR", "0"),
+            mount_point: value_or("MOUNT_POINT", "/data/drbd"),
+            data_path: value_or("DATA_PATH", "/data/drbd/mfs").into(),
+            master_bin: value_or("MASTER_BIN", "/usr/sbin/mfsmaster"),
+            master_cfg: value_or("MASTER_CFG", "/etc/mfs/mfsmaster.cfg").into(),
+            metalogger_cfg: value_or("METALOGGER_CFG", "/etc/mfs/mfsmetalogger.cfg").into(),
+            reserve_mib: value_of("RESERVE").and_then(|mib| mib.parse().ok()),
+            emergency_directories: value_or("EMERGENCY_PLACES", EMERGENCY_DIRECTORIES).split_whitespace().map(PathBuf::from).collect(),
+            passwd: value_or("PASSWD", "/etc/passwd").into(),
+            proc: value_or("PROC", "/proc").into(),
+            sys: value_or("SYS", "/sys").into(),
+            dpkg_log: value_or("DPKG_LOG", "/var/log/dpkg.log").into(),
+            alert_inbox: value_or("ALERTS", "/run/mfs-alert/in").into(),
+            persistent_alert_inbox: value_or("LAST_WORDS", "/var/lib/mfs-alert/in").into(),
+            program: value_or("PROGRAM", "/usr/local/lib/mfs-ha/program").into(),
+            master_unit: value_or("MASTER_UNIT", "moosefs-master"),
+            vip: required("VIP")?,
+            vip_prefix: value_or("VIP_PREFIX", "32"),
+            next_vip: value_of("NEXT_VIP"),
+            drbd_port: value_of("DRBD_PORT").and_then(|port| port.parse().ok()),
+            promote_timeout: number("PROMOTE_WAIT", "30")?,
+            stop_timeout: number("STOP_WAIT", "45")?,
+            fence_timeout: number("FENCE_WAIT", "10")?,
+            witness_timeout: number("WITNESS_WAIT", "8")?,
+            loading_timeout: number("LOADING_WAIT", "120")?,
+            settle_time: number("SETTLE", "8")?,
             fence_handicap_centis: number("FENCE_HANDICAP_CENTIS", "50")?,
-            self_fence: or("SELF_FENCE", "yes") == "yes",
-            elected: or("ELECTED", ""),
-            address: or("ADDRESS", ""),
-            peer_address: or("PEER_ADDRESS", ""),
-            interface: word("INTERFACE"),
+            self_fence: value_or("SELF_FENCE", "yes") == "yes",
+            election_address: value_or("ELECTED", ""),
+            address: value_or("ADDRESS", ""),
+            peer_address: value_or("PEER_ADDRESS", ""),
+            interface: value_of("INTERFACE"),
             master_port: port("MASTER_PORT", "9421")?,
-            witnesses: list(or("WITNESSES", "")),
-            earlier: word("EARLIER").map(list),
+            witnesses: list(value_or("WITNESSES", "")),
+            earlier_witnesses: value_of("EARLIER").map(list),
             witness_port: port("WITNESS_PORT", "9479")?,
-            witness_secret: or("WITNESS_SECRET", ""),
-            run: or("RUN", "/run/mfs-ha").into(),
-            var: or("VAR", "/var/lib/mfs-ha").into(),
+            witness_secret: value_or("WITNESS_SECRET", ""),
+            run_dir: value_or("RUN", "/run/mfs-ha").into(),
+            var_dir: value_or("VAR", "/var/lib/mfs-ha").into(),
         })
     }
 
-    /// What the takeover keeps on the volume.
-    pub fn notes(&self) -> PathBuf {
-        Path::new(&self.mount_point).join(NOTES)
+    /// Returns the path of the HA agent's directory on the volume.
+    pub fn agent_directory(&self) -> PathBuf {
+        Path::new(&self.mount_point).join(AGENT_DIRECTORY)
     }
 }
 
-/// Every `NAME=value` of a shell's words, with quotes as mfsctl writes them: `'it'\''s'`, also over several lines.
-pub fn assignments(text: &str) -> BTreeMap<String, String> {
-    let mut found = BTreeMap::new();
-    let (mut word, mut inside, mut signs) = (String::new(), None, text.chars().chain(['\n']));
-    while let Some(sign) = signs.next() {
-        match (sign, inside) {
+/// Returns every `NAME=value` among the shell words of `text`. It understands comments, and quotes as mfsctl writes them, such as
+/// `'it'\''s'`, also across several lines.
+pub fn parse_shell_assignments(text: &str) -> BTreeMap<String, String> {
+    let mut values = BTreeMap::new();
+    let (mut word, mut open_quote, mut characters) = (String::new(), None, text.chars().chain(['\n']));
+    while let Some(character) = characters.next() {
+        match (character, open_quote) {
             (' ' | '\t' | '\n', None) => {
-                found.extend(word.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned())));
+                values.extend(word.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned())));
                 word.clear();
             }
-            ('#', None) if word.is_empty() => drop(signs.find(|sign| *sign == '\n')),
-            ('\'' | '"', None) => inside = Some(sign),
-            _ if inside == Some(sign) => inside = None,
-            ('\\', None | Some('"')) => word.extend(signs.next()),
-            _ => word.push(sign),
+            ('#', None) if word.is_empty() => drop(characters.find(|character| *character == '\n')),
+            ('\'' | '"', None) => open_quote = Some(character),
+            _ if open_quote == Some(character) => open_quote = None,
+            ('\\', None | Some('"')) => word.extend(characters.next()),
+            _ => word.push(character),
         }
     }
-    found
+    values
 }
 
-/// As the core counts them.
-pub fn times(settings: &Settings) -> Times {
-    Times {
-        promote: settings.promote_wait * 1000,
-        stop: settings.stop_wait * 1000,
-        fence: settings.fence_wait * 1000,
+/// Returns the configured times in milliseconds, as the failover core needs them.
+pub fn core_timeouts(settings: &HaSettings) -> FailoverTimeouts {
+    FailoverTimeouts {
+        promote: settings.promote_timeout * 1000,
+        stop: settings.stop_timeout * 1000,
+        fence: settings.fence_timeout * 1000,
         head_start: settings.fence_handicap_centis * 10,
-        settle: settings.settle * 1000,
-        witness: settings.witness_wait * 1000,
+        election: settings.settle_time * 1000,
+        witness: settings.witness_timeout * 1000,
     }
 }
 
@@ -176,30 +182,30 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_as_mfsctl_writes_it() {
+    fn parses_file_as_mfsctl_writes_it() {
         let text = "# Written by mfsctl\nNODE=m1\nPEER=m2\nVIP=10.0.0.9\nWITNESSES='10.0.0.3 10.0.0.4'\nEARLIER=none\n\
                     WITNESS_SECRET='it'\\''s $HOME'\nMASTER_PORT=9421\nINTERFACE=\n";
-        let settings = Settings::parse(text).unwrap();
+        let settings = HaSettings::parse(text).unwrap();
         assert_eq!((settings.node.as_str(), settings.witness_secret.as_str()), ("m1", "it's $HOME"));
-        assert_eq!((settings.witnesses.len(), settings.earlier), (2, Some(Vec::new())));
+        assert_eq!((settings.witnesses.len(), settings.earlier_witnesses), (2, Some(Vec::new())));
         assert_eq!((settings.master_port, settings.witness_port), (9421, 9479));
     }
 
     #[test]
-    fn several_in_a_line() {
-        let settings = Settings::parse("NODE=m1 PEER=m2 VIP=10.0.0.9 RUN='/a b' VAR=\"/c\"\nexport NODE\n").unwrap();
-        assert_eq!((settings.run, settings.var), ("/a b".into(), "/c".into()));
+    fn parses_several_assignments_on_one_line() {
+        let settings = HaSettings::parse("NODE=m1 PEER=m2 VIP=10.0.0.9 RUN='/a b' VAR=\"/c\"\nexport NODE\n").unwrap();
+        assert_eq!((settings.run_dir, settings.var_dir), ("/a b".into(), "/c".into()));
     }
 
     #[test]
-    fn a_value_may_have_several_lines_and_a_comment_a_quote() {
-        let found = assignments("# it's a comment\nA='one\n# two' B=#3 # C=4");
-        assert_eq!(Vec::from_iter(found), [("A".to_owned(), "one\n# two".to_owned()), ("B".to_owned(), "#3".to_owned())]);
+    fn values_may_span_lines_and_comments_may_contain_quotes() {
+        let values = parse_shell_assignments("# it's a comment\nA='one\n# two' B=#3 # C=4");
+        assert_eq!(Vec::from_iter(values), [("A".to_owned(), "one\n# two".to_owned()), ("B".to_owned(), "#3".to_owned())]);
     }
 
     #[test]
-    fn what_is_missing_is_named() {
-        assert_eq!(Settings::parse("NODE=m1\nPEER=m2\n").unwrap_err(), "VIP is missing");
-        assert_eq!(Settings::parse("NODE=m1\nPEER=m2\nVIP=1.2.3.4\nMASTER_PORT=x\n").unwrap_err(), "MASTER_PORT is no port");
+    fn error_names_missing_or_invalid_setting() {
+        assert_eq!(HaSettings::parse("NODE=m1\nPEER=m2\n").unwrap_err(), "VIP is missing");
+        assert_eq!(HaSettings::parse("NODE=m1\nPEER=m2\nVIP=1.2.3.4\nMASTER_PORT=x\n").unwrap_err(), "MASTER_PORT is no port");
     }
 }

@@ -1,63 +1,68 @@
-//! A command that is interrupted first takes away what it has set up.
+//! Lets an interrupted command clean up before it exits. The entry points are [`DeferredSignals`] and [`clean_up_on_signal`].
 
 use nix::sys::signal::{SigSet, SigmaskHow, Signal};
 
-use crate::program::background;
+use crate::subprocess::spawn_detached;
 
-const ENDS: [Signal; 3] = [Signal::SIGHUP, Signal::SIGINT, Signal::SIGTERM];
+const TERMINATION_SIGNALS: [Signal; 3] = [Signal::SIGHUP, Signal::SIGINT, Signal::SIGTERM];
 
-/// While it lives these signals wait; then they end the process. For a command's only thread.
-pub struct Deferred(());
+/// A guard that blocks SIGHUP, SIGINT and SIGTERM. A signal that arrives meanwhile ends the process when the guard is dropped. It works
+/// only in a command's single thread.
+pub struct DeferredSignals(());
 
-impl Deferred {
+impl DeferredSignals {
+    /// Blocks the signals until the returned guard is dropped.
     pub fn begin() -> Self {
-        let _ = SigSet::from_iter(ENDS).thread_block();
+        let _ = SigSet::from_iter(TERMINATION_SIGNALS).thread_block();
         Self(())
     }
 }
 
-impl Drop for Deferred {
+impl Drop for DeferredSignals {
     fn drop(&mut self) {
-        let _ = SigSet::from_iter(ENDS).thread_unblock();
+        let _ = SigSet::from_iter(TERMINATION_SIGNALS).thread_unblock();
     }
 }
 
-/// Whether one waits that will end the process: under `nohup` a hang-up does not.
-pub fn interrupted() -> bool {
-    let [waiting, ignored] = masks(["ShdPnd:", "SigIgn:"]);
-    ENDS.into_iter().any(|signal| is_among(signal, waiting & !ignored))
+/// Returns whether a blocked signal is pending that will end the process. An ignored signal, such as SIGHUP under `nohup`, does not count.
+pub fn is_termination_pending() -> bool {
+    let [pending, ignored] = read_signal_masks(["ShdPnd:", "SigIgn:"]);
+    TERMINATION_SIGNALS.into_iter().any(|signal| mask_contains(signal, pending & !ignored))
 }
 
-/// This process's sets of signals, by the kernel's names.
-fn masks<const N: usize>(names: [&str; N]) -> [u64; N] {
+/// Returns the signal masks with these labels in `/proc/self/status`. One that cannot be read is 0.
+fn read_signal_masks<const N: usize>(names: [&str; N]) -> [u64; N] {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     names.map(|name| status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix(name)?.trim(), 16).ok()).unwrap_or(0))
 }
 
-fn is_among(signal: Signal, mask: u64) -> bool {
+/// Returns whether the bit for `signal` is set in a signal mask of the kernel.
+fn mask_contains(signal: Signal, mask: u64) -> bool {
     mask >> (signal as u32 - 1) & 1 == 1
 }
 
-/// Starts a program that a person can interrupt: it would inherit what waits here.
-pub fn unblocked<T>(start: impl FnOnce() -> std::io::Result<T>) -> std::io::Result<T> {
-    if interrupted() {
+/// Calls `start` with the termination signals unblocked, so that a program which it spawns does not inherit the block and can be
+/// interrupted. Fails without calling it if such a signal is already pending.
+pub fn with_signals_unblocked<T>(start: impl FnOnce() -> std::io::Result<T>) -> std::io::Result<T> {
+    if is_termination_pending() {
         return Err(std::io::ErrorKind::Interrupted.into());
     }
-    let before = SigSet::from_iter(ENDS).thread_swap_mask(SigmaskHow::SIG_UNBLOCK)?;
+    let before = SigSet::from_iter(TERMINATION_SIGNALS).thread_swap_mask(SigmaskHow::SIG_UNBLOCK)?;
     let started = start();
     let _ = before.thread_set_mask();
     started
 }
 
-/// Where this command is interrupted, it tidies up and ends with 130. To be called while it has no other thread.
-pub fn when_interrupted(tidy: impl FnOnce() + Send + 'static) {
-    // A signal that is waited for arrives also where it is ignored, as under nohup.
-    let [ignored] = masks(["SigIgn:"]);
-    let signals: SigSet = ENDS.into_iter().filter(|signal| !is_among(*signal, ignored)).collect();
+/// Starts a thread that calls `cleanup` and exits with status 130 when a termination signal arrives. It must be called while the process
+/// has no other thread.
+pub fn clean_up_on_signal(cleanup: impl FnOnce() + Send + 'static) {
+    // Leave out ignored signals, as under nohup, because waiting for a signal receives it even if it is ignored.
+    let [ignored] = read_signal_masks(["SigIgn:"]);
+    let signals: SigSet = TERMINATION_SIGNALS.into_iter().filter(|signal| !mask_contains(*signal, ignored)).collect();
     if signals.thread_block().is_ok() {
-        background(move || {
+        spawn_detached(move || {
             if signals.wait().is_ok() {
-                tidy();
+                cleanup();
                 std::process::exit(130);
             }
         });

@@ -1,16 +1,16 @@
-//! Nodes that exist only in memory, for tests of everything above this module.
+//! In-memory nodes for testing the code that uses this crate. The entry point is [`FakeConnector`].
 //!
-//! A test says what each node answers and where it breaks, runs the code under
-//! test against [`FakeConnector`], and then reads the recorded history:
+//! A test defines how each node replies and where it fails, runs the code under test against the connector, and then inspects the recorded
+//! history:
 //!
 //! ```
-//! use remote::fake::{FakeConnector, Reply};
-//! use remote::{Connect, Request, Target};
+//! use remote::fake::{FakeConnector, FakeReply};
+//! use remote::{CommandRequest, ConnectionTarget, Connector};
 //!
 //! let fake = FakeConnector::new();
-//! fake.host("node1").on(|r| r.argv[0] == "hostname", Reply::ok("node1\n"));
-//! let mut node = fake.connect(&Target { name: "node1".into(), ..Target::default() })?;
-//! assert_eq!(node.run(&Request::new(["hostname"]))?.text(), "node1\n");
+//! fake.host("node1").on(|r| r.argv[0] == "hostname", FakeReply::ok("node1\n"));
+//! let mut node = fake.connect(&ConnectionTarget { name: "node1".into(), ..ConnectionTarget::default() })?;
+//! assert_eq!(node.run(&CommandRequest::new(["hostname"]))?.stdout_text(), "node1\n");
 //! assert_eq!(fake.host("node1").commands(), ["hostname"]);
 //! # Ok::<(), remote::RemoteError>(())
 //! ```
@@ -21,6 +21,6 @@ mod host;
 mod reply;
 mod transport;
 
-pub use self::host::{Call, FakeHost};
-pub use self::reply::{Reply, output};
+pub use self::host::{FakeHost, RecordedCall};
+pub use self::reply::{FakeReply, fake_output};
 pub use self::transport::FakeConnector;

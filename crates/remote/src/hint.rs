@@ -1,9 +1,9 @@
-//! What an operator does next about each kind of [`RemoteError`].
+//! Advice to the operator for each kind of [`RemoteError`]. The entry point is [`RemoteError::hint`].
 
 use super::{AuthFailure, RemoteError, SudoFailure, shell};
 
 impl RemoteError {
-    /// The next step for the operator, where there is one.
+    /// Returns advice on what the operator should do about this error, or `None` if there is none.
     pub fn hint(&self) -> Option<String> {
         let hint = match self {
             Self::Unreachable { .. } => "check the address in the inventory, whether the machine is up, and the network".to_owned(),
@@ -14,7 +14,7 @@ impl RemoteError {
                 "just after a boot, try again; otherwise the account of {user} may be locked or expired: `journalctl -t sshd -t sshd-session` \
                  on the machine's console says why"
             ),
-            // Another key in the agent would only be one more that comes before the right one.
+            // Adding a key to the agent would only put one more key before the right one.
             Self::Auth { cause: AuthFailure::TooManyAgentKeys, .. } => {
                 "name the right key in the inventory, so that it is tried first: `ssh.identity`, also with its .pub file alone".to_owned()
             }
@@ -34,14 +34,14 @@ impl RemoteError {
             Self::HostKeyChanged { address, known_hosts, .. } => format!(
                 "another machine may be answering; only if the machine was really reinstalled: `ssh-keygen -f {} -R {}`, then run again \
                  with --accept-new-host-keys",
-                shell::quote(known_hosts),
-                shell::quote(&known_name(address)),
+                shell::shell_quote(known_hosts),
+                shell::shell_quote(&format_known_hosts_name(address)),
             ),
-            Self::HostKeyOther { address, known_hosts, .. } => format!(
+            Self::HostKeyTypeChanged { address, known_hosts, .. } => format!(
                 "compare the fingerprint with `ssh-keygen -lf` of its keys on the machine's console; if it is the same, remove the old one \
                  with `ssh-keygen -f {} -R {}` and run again with --accept-new-host-keys",
-                shell::quote(known_hosts),
-                shell::quote(&known_name(address)),
+                shell::shell_quote(known_hosts),
+                shell::shell_quote(&format_known_hosts_name(address)),
             ),
             Self::Sudo { user, reason: SudoFailure::RequiresTerminal(_), .. } => {
                 format!("write `Defaults:{user} !requiretty` at the end of the node's sudoers with visudo, or log in as root")
@@ -59,13 +59,13 @@ impl RemoteError {
                 "it is not known whether it took effect: check the node, then run the same command again".to_owned()
             }
             Self::Lost { .. } => "it is not known whether the last command took effect; run the same command again".to_owned(),
-            // What cloud-init lets a key of root answer (`disable_root`).
+            // cloud-init makes root's key print this message (`disable_root`).
             Self::Shell { said, .. } if said.contains("login as the user") => {
                 "set `ssh.user` in the inventory to the user that it names; mfsctl becomes root there with sudo".to_owned()
             }
-            // What sshd says instead of running a command (session.c, `do_pwchange`); with a terminal it asks.
+            // sshd prints this instead of running a command (session.c, `do_pwchange`). With a terminal, it prompts for a new password.
             Self::Shell { node, said } if said.contains("Password change required") => {
-                let node = shell::quote(node);
+                let node = shell::shell_quote(node);
                 format!("`mfsctl ssh {node}` asks for a new password; without the old one, root sets it on the console: `passwd USER`")
             }
             Self::Shell { .. } => {
@@ -76,7 +76,7 @@ impl RemoteError {
         Some(hint)
     }
 
-    /// The node it happened on.
+    /// Returns the name of the node on which the error occurred.
     pub fn node(&self) -> &str {
         match self {
             Self::Unreachable { node, .. }
@@ -84,7 +84,7 @@ impl RemoteError {
             | Self::Auth { node, .. }
             | Self::HostKeyUnknown { node, .. }
             | Self::HostKeyChanged { node, .. }
-            | Self::HostKeyOther { node, .. }
+            | Self::HostKeyTypeChanged { node, .. }
             | Self::Sudo { node, .. }
             | Self::Timeout { node, .. }
             | Self::Lost { node, .. }
@@ -96,8 +96,9 @@ impl RemoteError {
     }
 }
 
-/// `host:port` as known_hosts writes it: plain for port 22, else `[host]:port` (sshd(8), SSH_KNOWN_HOSTS FILE FORMAT).
-fn known_name(address: &str) -> String {
+/// Converts `host:port` to the form in known_hosts files: the bare host for port 22, and otherwise `[host]:port` (sshd(8), SSH_KNOWN_HOSTS
+/// FILE FORMAT).
+fn format_known_hosts_name(address: &str) -> String {
     match address.rsplit_once(':') {
         Some((host, "22")) => host.trim_matches(['[', ']']).to_owned(),
         Some((host, port)) => format!("[{}]:{port}", host.trim_matches(['[', ']'])),
@@ -110,7 +111,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_changed_key_names_the_command_that_forgets_it() {
+    fn hint_for_changed_host_key_names_the_removal_command() {
         let changed = |address: &str| RemoteError::HostKeyChanged {
             node: "node1".into(),
             address: address.into(),
@@ -123,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn machines_that_let_no_root_in_are_told_from_wrong_keys() {
+    fn hints_distinguish_the_causes_of_failed_logins() {
         let auth = |user: &str, cause, is_jump_host| {
             RemoteError::Auth { node: "node1".into(), user: user.into(), tried: "agent x".into(), cause, is_jump_host }.hint().unwrap()
         };
@@ -142,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn each_refusal_of_sudo_has_its_own_way_out() {
+    fn each_sudo_refusal_has_its_own_hint() {
         let sudo = |reason| RemoteError::Sudo { node: "node1".into(), user: "admin".into(), reason }.hint().unwrap();
         assert!(sudo(SudoFailure::RequiresTerminal("x".into())).contains("`Defaults:admin !requiretty`"));
         assert!(sudo(SudoFailure::NoExec).contains("`Defaults:admin !noexec`"));

@@ -1,15 +1,15 @@
-//! The one door to the nodes.
+//! Runs commands on nodes: over SSH, on this machine, or in memory for tests. This crate is the only way in which mfsctl reaches a node.
 //!
-//! Everything above speaks to a node through [`Transport`]; only `ssh` knows
-//! ssh2. A transport belongs to one thread and runs one command at a time.
+//! The entry points are [`Connector`], which opens connections, and [`Transport`], which is one open connection. Only the [`ssh`] module
+//! uses the ssh2 crate. A transport belongs to one thread and runs one command at a time.
 
 pub mod fake;
 mod hint;
 pub mod local;
-pub mod pieces;
 pub mod semaphore;
 pub mod shell;
 pub mod ssh;
+pub mod transfer;
 
 use std::fmt;
 use std::io::{Read, Write};
@@ -18,9 +18,9 @@ use std::path::PathBuf;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// Where and how to connect. Unset fields fall back to `~/.ssh/config`, then to ssh's defaults.
+/// The address and the credentials for connecting to a node. Unset fields fall back to `~/.ssh/config`, and then to ssh's defaults.
 #[derive(Clone, Default)]
-pub struct Target {
+pub struct ConnectionTarget {
     /// Inventory name, for messages and known_hosts.
     pub name: String,
     /// Host name or address.
@@ -42,18 +42,18 @@ pub struct Target {
     pub netns: Option<PathBuf>,
 }
 
-/// One command to run as root on a node (through sudo where the login is not root), with `LC_ALL=C`.
+/// A command to run as root on a node, with `LC_ALL=C`. sudo is used if the login user is not root.
 ///
-/// It has ended when both its outputs are closed: a daemon it starts must not keep them.
+/// The command counts as ended when both its outputs are closed, so a daemon that it starts must not keep them open.
 #[derive(Clone, PartialEq, Eq)]
 #[must_use]
-pub struct Request {
+pub struct CommandRequest {
     /// Program and arguments; quoted by the transport.
     pub argv: Vec<String>,
-    /// Bytes for its standard input; closed after them.
+    /// The bytes for its standard input, which is closed after them.
     pub stdin: Vec<u8>,
-    /// Longest time it may take; the node's own `timeout -k` enforces it, ours follows a little later.
-    pub deadline: Duration,
+    /// The maximum run time. `timeout -k` enforces it on the node, and the local timeout follows a little later.
+    pub timeout: Duration,
     /// How much of it the debug log may show.
     pub log_detail: LogDetail,
 }
@@ -72,28 +72,29 @@ pub enum LogDetail {
     Full,
 }
 
-/// Shows how long the input is, never the input: it may hold secrets.
-impl fmt::Debug for Request {
+/// Shows only the length of the input, because the input may hold secrets.
+impl fmt::Debug for CommandRequest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let stdin = format_args!("{} bytes", self.stdin.len()).to_string();
-        f.debug_struct("Request").field("argv", &self.argv).field("stdin", &stdin).field("deadline", &self.deadline).finish()
+        f.debug_struct("CommandRequest").field("argv", &self.argv).field("stdin", &stdin).field("timeout", &self.timeout).finish()
     }
 }
 
-impl Request {
-    /// A command without input and with the usual deadline of a minute.
+impl CommandRequest {
+    /// Creates a request without input and with the default timeout of one minute.
     pub fn new<S: Into<String>>(argv: impl IntoIterator<Item = S>) -> Self {
         let argv = argv.into_iter().map(Into::into).collect();
-        Self { argv, stdin: Vec::new(), deadline: Duration::from_secs(60), log_detail: LogDetail::default() }
+        Self { argv, stdin: Vec::new(), timeout: Duration::from_secs(60), log_detail: LogDetail::default() }
     }
 
-    /// A script for `sh`, sent as standard input so that no quoting is involved.
+    /// Creates a request that runs `script` with `sh`. The script is sent as standard input, so it needs no quoting.
     pub fn script(script: &str) -> Self {
         Self { stdin: script.as_bytes().to_vec(), ..Self::new(["sh", "-s"]) }
     }
 
-    pub fn within(mut self, deadline: Duration) -> Self {
-        self.deadline = deadline;
+    /// Replaces the timeout of the request.
+    pub fn with_timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = timeout;
         self
     }
 
@@ -102,66 +103,66 @@ impl Request {
         Self { log_detail, ..self }
     }
 
-    /// The error when its deadline has passed.
-    fn late(&self, node: &str, printed: Vec<u8>) -> RemoteError {
-        let (node, command) = (node.to_owned(), shell::join(&self.argv));
-        RemoteError::Timeout { node, command, deadline: self.deadline, printed: Printed(printed) }
+    /// Builds the [`RemoteError::Timeout`] for this request, with the standard output that was received so far.
+    fn timeout_error(&self, node: &str, partial_stdout: Vec<u8>) -> RemoteError {
+        let (node, command) = (node.to_owned(), shell::shell_join(&self.argv));
+        RemoteError::Timeout { node, command, deadline: self.timeout, partial_stdout: PartialStdout(partial_stdout) }
     }
 }
 
-/// How a command ended.
+/// The exit code of a command, or the signal that killed it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Exit {
+pub enum CommandExit {
     Code(i32),
     /// Killed by a signal, named without `SIG`.
     Signal(String),
 }
 
-/// What a command gave back.
+/// The exit status and the output of a finished command.
 #[derive(Debug, Clone)]
-pub struct Output {
-    pub exit: Exit,
+pub struct CommandOutput {
+    pub exit: CommandExit,
     pub stdout: Vec<u8>,
     pub stderr: Vec<u8>,
     /// Wall time from sending to the end.
     pub elapsed: Duration,
 }
 
-impl Output {
-    /// Whether it exited with 0.
+impl CommandOutput {
+    /// Returns whether the command exited with code 0.
     pub fn success(&self) -> bool {
-        self.exit == Exit::Code(0)
+        self.exit == CommandExit::Code(0)
     }
 
-    /// Standard output as text, undecodable bytes replaced.
-    pub fn text(&self) -> String {
+    /// Returns standard output as text, with invalid UTF-8 replaced.
+    pub fn stdout_text(&self) -> String {
         String::from_utf8_lossy(&self.stdout).into_owned()
     }
 
-    /// Standard error as text, undecodable bytes replaced.
-    pub fn error_text(&self) -> String {
+    /// Returns standard error as text, with invalid UTF-8 replaced.
+    pub fn stderr_text(&self) -> String {
         String::from_utf8_lossy(&self.stderr).into_owned()
     }
 }
 
-/// Standard output of a command that was cut off. It is never shown: it may hold secrets.
+/// The standard output of a command that timed out. It is never displayed, because it may hold secrets.
 #[derive(Clone, Default)]
-pub struct Printed(pub Vec<u8>);
+pub struct PartialStdout(pub Vec<u8>);
 
-impl fmt::Debug for Printed {
+impl fmt::Debug for PartialStdout {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} bytes", self.0.len())
     }
 }
 
-/// Why a node could not be spoken to. Kinds a person acts on differently are variants of their own.
+/// The reason why communication with a node failed. Failures that need different actions from the operator are separate variants.
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum RemoteError {
-    /// No route, no answer, name unknown.
+    /// There is no route, the host does not respond, or its name does not resolve.
     #[error("{node}: unreachable: {reason}")]
     Unreachable { node: String, reason: String },
-    /// Nothing listens there.
+    /// Nothing listens on the port.
     #[error("{node}: connection refused by {address}")]
     Refused { node: String, address: String },
     /// No method of login was accepted.
@@ -175,6 +176,7 @@ pub enum RemoteError {
         /// Whether the login was to a jump host on the way to the node.
         is_jump_host: bool,
     },
+    /// No known_hosts file has a key for the host.
     #[error("{node}: host key of {address} is not known ({fingerprint})")]
     HostKeyUnknown { node: String, address: String, fingerprint: String },
     /// The host key differs from the known one. Always fatal.
@@ -187,9 +189,9 @@ pub enum RemoteError {
         fingerprint: String,
         known_hosts: String,
     },
-    /// The host shows a key of another type than the known one.
+    /// The host presents a key of a different type than the known key.
     #[error("{node}: {address} shows a new host key ({fingerprint}); {known_hosts} has its {known} key, which it did not show")]
-    HostKeyOther {
+    HostKeyTypeChanged {
         node: String,
         /// `host:port`, or the name chosen for its key.
         address: String,
@@ -198,30 +200,31 @@ pub enum RemoteError {
         known_hosts: String,
         known: String,
     },
+    /// The login user cannot become root with sudo.
     #[error("{node}: {user} may not become root: {reason}")]
     Sudo { node: String, user: String, reason: SudoFailure },
-    /// The login shell did not come to the command.
+    /// The login shell ended without running the command.
     #[error("{node}: its login shell does not run commands: {said}")]
     Shell { node: String, said: String },
-    /// The command did not end within its deadline. Whether it took effect is unknown.
+    /// The command did not end within its timeout. Whether it took effect is unknown.
     #[error("{node}: not finished within {} s: {command}", .deadline.as_secs())]
     Timeout {
         node: String,
         /// The command, shortened, no input shown.
         command: String,
         deadline: Duration,
-        printed: Printed,
+        partial_stdout: PartialStdout,
     },
     /// The connection died in mid-command. Whether it took effect is unknown.
     #[error("{node}: connection lost: {reason}")]
     Lost { node: String, reason: String },
-    /// The command printed more than is kept. It was cut off; whether it took effect is unknown.
+    /// The command exceeded the output limit and was cut off. Whether it took effect is unknown.
     #[error("{node}: more than {} MiB of output: {command}", .limit >> 20)]
     TooMuchOutput {
         node: String,
         /// The command, shortened, no input shown.
         command: String,
-        /// Most bytes kept of each output.
+        /// The maximum number of bytes that are retained of each output.
         limit: usize,
     },
     /// Local ssh settings are wrong: a key file, ~/.ssh/config, a passphrase.
@@ -267,93 +270,97 @@ pub enum SudoFailure {
     Denied(String),
 }
 
-/// How a streamed command came to its end.
+/// How a streamed command ended.
 #[derive(Debug, Clone)]
-pub enum Streamed {
-    /// It ended by itself; its standard output was handed over already and is empty here.
-    Ended(Output),
-    /// Whoever took its output wanted no more.
+pub enum StreamOutcome {
+    /// The command ended by itself. Its standard output was already passed to the sink and is empty here.
+    Ended(CommandOutput),
+    /// The sink asked to stop the command.
     Stopped,
 }
 
-/// Longest time between two calls of whoever takes a streamed output.
-pub const BEAT: Duration = Duration::from_millis(250);
+/// The longest time between two calls of the sink of a streamed command.
+pub const STREAM_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// What a streaming command gets to end by itself, once its input is closed.
-const STOP_TIME: Duration = Duration::from_secs(3);
+/// How long a streamed command may take to end by itself after its input is closed.
+const STREAM_STOP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A byte stream to a TCP port reached through a node.
-pub trait Stream: Read + Write {}
-impl<T: Read + Write> Stream for T {}
+pub trait TunnelStream: Read + Write {}
+impl<T: Read + Write> TunnelStream for T {}
 
-/// Who takes a streamed output, and says whether it goes on.
-pub type Take<'a> = &'a mut dyn FnMut(&[u8]) -> ControlFlow<()>;
+/// A callback that receives streamed output, and returns `Break` to stop the command.
+pub type OutputSink<'a> = &'a mut dyn FnMut(&[u8]) -> ControlFlow<()>;
 
 /// An open connection to one node.
 pub trait Transport: Send {
-    /// Runs one command and drains both its outputs.
+    /// Runs one command to its end and collects both its outputs.
     ///
     /// # Errors
-    /// Only when the command could not be run to its end; a non-zero exit is an [`Output`].
-    fn run(&mut self, request: &Request) -> Result<Output, RemoteError>;
+    /// Fails only if the command could not be run to its end. A nonzero exit code is a normal [`CommandOutput`].
+    fn run(&mut self, request: &CommandRequest) -> Result<CommandOutput, RemoteError>;
 
-    /// Sends a command ahead: it works while the connection is used for something else, and [`Transport::run`] with the same request
-    /// waits for its end. A connection that cannot do that runs it then.
-    fn begin(&mut self, _request: &Request) -> Result<(), RemoteError> {
+    /// Starts a command without waiting for it, so that it runs while the connection is used for something else.
+    ///
+    /// A later [`Transport::run`] with an equal request waits for its end. A transport that cannot do this does nothing here, and runs the
+    /// command at that point.
+    fn start_in_background(&mut self, _request: &CommandRequest) -> Result<(), RemoteError> {
         Ok(())
     }
 
-    /// Runs one command and hands over its standard output as it comes. `take` gets each piece, and an empty one
-    /// at least every [`BEAT`] while nothing comes; with its `Break` the command is to end.
+    /// Runs one command and passes its standard output to `sink` as it arrives. While nothing arrives, `sink` gets an empty slice at least
+    /// every [`STREAM_POLL_INTERVAL`]. It stops the command by returning `Break`.
     ///
-    /// The command's input stays open until then, and closes when the connection dies: a command that prints for ever
-    /// must watch its input and end with it, or an operator who went away leaves it behind until its deadline.
+    /// The command's input stays open until then, and it also closes when the connection is lost. A command that prints forever must watch
+    /// its input and end with it. Otherwise it keeps running until its timeout after the operator has disconnected.
     ///
     /// # Errors
-    /// When it could not be run; [`RemoteError::Timeout`] when its deadline ended it.
-    fn stream(&mut self, request: &Request, take: Take) -> Result<Streamed, RemoteError>;
+    /// Fails if the command could not be run, and with [`RemoteError::Timeout`] if its timeout ended it.
+    fn stream(&mut self, request: &CommandRequest, sink: OutputSink) -> Result<StreamOutcome, RemoteError>;
 
-    /// Starts a command that stays for the life of the connection (the operator lock) and returns the
-    /// first line it prints. The transport sends it a line `alive` every few seconds, also while other
-    /// commands run, so that it can tell a dead operator from a busy one; it ends when its input closes.
-    fn hold(&mut self, request: &Request) -> Result<String, RemoteError>;
+    /// Starts a held command, which runs for the lifetime of the connection (the operator lock), and returns the first line that it prints.
+    ///
+    /// The transport sends it a line `alive` every few seconds, even while other commands run, so that it can distinguish a dead operator
+    /// from a busy one. The command ends when its input closes.
+    fn start_held_command(&mut self, request: &CommandRequest) -> Result<String, RemoteError>;
 
-    /// Sends one line to the held command.
+    /// Sends one line to the standard input of the held command.
     fn send_line(&mut self, line: &str) -> Result<(), RemoteError>;
 
-    /// Keeps an idle connection alive: sends the held command its `alive` line when one is due, and sees
-    /// whether the connection and the held command still live. Whoever waits for something else while
-    /// holding a transport calls this about every second; it returns at once.
+    /// Keeps an idle connection alive, and checks that the connection and the held command still exist. Sends the held command its `alive`
+    /// line if one is due.
+    ///
+    /// It returns immediately. Call it about once a second while holding a transport and waiting for something else.
     ///
     /// # Errors
-    /// When the connection or the held command is gone (then the operator lock is gone too).
+    /// Fails if the connection or the held command is gone, in which case the operator lock is lost too.
     fn keep_alive(&mut self) -> Result<(), RemoteError> {
         Ok(())
     }
 
-    /// Gives this process's terminal to the login's own shell, or to a command line, until it ends.
-    fn terminal(&mut self, _command: Option<&str>) -> Result<Exit, RemoteError> {
+    /// Attaches this process's terminal to the login shell, or to a command line if one is given, and returns when that ends.
+    fn attach_terminal(&mut self, _command: Option<&str>) -> Result<CommandExit, RemoteError> {
         Err(RemoteError::Settings { node: String::new(), reason: "this connection carries no terminal".to_owned() })
     }
 
-    /// Opens a TCP connection from the node to `host:port`; connecting, each read and each write fail after `deadline`.
-    fn tcp<'a>(&'a mut self, _host: &str, _port: u16, _deadline: Duration) -> Result<Box<dyn Stream + 'a>, RemoteError> {
+    /// Opens a TCP connection from the node to `host:port`. The timeout applies to connecting, and to each read and write.
+    fn open_tcp<'a>(&'a mut self, _host: &str, _port: u16, _timeout: Duration) -> Result<Box<dyn TunnelStream + 'a>, RemoteError> {
         Err(RemoteError::Settings { node: String::new(), reason: "this connection carries no others".to_owned() })
     }
 }
 
-/// Opens transports; shared by all worker threads.
-pub trait Connect: Send + Sync {
-    /// Connects, verifies the host key, logs in, makes sure of root.
-    fn connect(&self, target: &Target) -> Result<Box<dyn Transport>, RemoteError>;
+/// Opens transports to nodes. All worker threads share one connector.
+pub trait Connector: Send + Sync {
+    /// Connects to the target, verifies its host key, logs in, and ensures that commands can run as root.
+    fn connect(&self, target: &ConnectionTarget) -> Result<Box<dyn Transport>, RemoteError>;
 
-    /// Connects for [`Transport::terminal`] alone, where nobody has to be root.
-    fn log_in(&self, target: &Target) -> Result<Box<dyn Transport>, RemoteError> {
+    /// Connects for use with [`Transport::attach_terminal`] only, which does not require root.
+    fn connect_for_terminal(&self, target: &ConnectionTarget) -> Result<Box<dyn Transport>, RemoteError> {
         self.connect(target)
     }
 }
 
-/// A thread that panicked leaves everything here in order.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+/// Locks a mutex even if it is poisoned. A panicking thread leaves all data of this crate consistent.
+fn lock_ignoring_poison<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

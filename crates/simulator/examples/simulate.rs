@@ -1,4 +1,5 @@
-//! Runs schedules of faults: `--runs N [--from SEED]` on all cores, or one `--seed N` as a timeline.
+//! Runs fault schedules from the command line: `--runs N [--from SEED]` on all cores, or a single `--seed N` with its timeline. The entry
+//! points are [`run_many_seeds`] and [`run_one_seed`].
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 
 use std::collections::BTreeMap;
@@ -8,21 +9,21 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::Instant;
 
-use simulator::{Kind, World};
+use simulator::{Simulation, ViolationKind};
 
-/// Of each kind how many runs had it, and the first seeds; None is what nothing could have helped.
-type Found = BTreeMap<Option<Kind>, Vec<u64>>;
+/// The seeds that have produced each kind of violation. The key `None` collects the unavoidable ones.
+type SeedsByViolation = BTreeMap<Option<ViolationKind>, Vec<u64>>;
 
-const HELPLESS: &str = "two failures within a second: nothing could have helped";
+const UNAVOIDABLE_LABEL: &str = "two failures within a second: nothing could have helped";
 
 fn main() -> ExitCode {
-    let words: Vec<String> = std::env::args().skip(1).collect();
-    let number = |name: &str| words.iter().position(|word| word == name).and_then(|at| words.get(at + 1)?.parse::<u64>().ok());
+    let args: Vec<String> = std::env::args().skip(1).collect();
+    let number = |name: &str| args.iter().position(|arg| arg == name).and_then(|index| args.get(index + 1)?.parse::<u64>().ok());
     let cores = thread::available_parallelism().map_or(1, NonZero::get) as u64;
     match (number("--seed"), number("--runs")) {
-        (Some(seed), _) => one(seed),
+        (Some(seed), _) => run_one_seed(seed),
         (None, Some(runs)) => {
-            many(number("--from").unwrap_or(0), runs, number("--cores").unwrap_or(cores), words.iter().any(|word| word == "--first"))
+            run_many_seeds(number("--from").unwrap_or(0), runs, number("--cores").unwrap_or(cores), args.iter().any(|arg| arg == "--first"))
         }
         _ => {
             eprintln!("usage: simulate --runs N [--from SEED] [--cores N] [--first] | --seed N");
@@ -31,71 +32,74 @@ fn main() -> ExitCode {
     }
 }
 
-fn one(seed: u64) -> ExitCode {
-    let mut world = World::new(seed);
-    world.timeline = Some(Vec::new());
-    world.run();
-    for line in world.timeline.unwrap_or_default() {
+/// Runs the schedule of one seed, and prints its timeline and its violations. Fails if there is any violation.
+fn run_one_seed(seed: u64) -> ExitCode {
+    let mut simulation = Simulation::new(seed);
+    simulation.timeline = Some(Vec::new());
+    simulation.run();
+    for line in simulation.timeline.unwrap_or_default() {
         println!("{line}");
     }
-    for violation in &world.verdict.violations {
-        let helpless = if world.verdict.helpless(violation) { format!(" ({HELPLESS})") } else { String::new() };
-        println!("{}: {}{helpless}", name_of(violation.kind), violation.why);
+    for violation in &simulation.outcome.violations {
+        let suffix = if simulation.outcome.is_unavoidable(violation) { format!(" ({UNAVOIDABLE_LABEL})") } else { String::new() };
+        println!("{}: {}{suffix}", describe_violation_kind(violation.kind), violation.message);
     }
-    if world.verdict.violations.is_empty() {
+    if simulation.outcome.violations.is_empty() {
         println!("nothing went wrong");
         ExitCode::SUCCESS
     } else {
         ExitCode::FAILURE
     }
 }
-fn name_of(kind: Kind) -> &'static str {
-    Kind::ALL.iter().find(|(known, _)| *known == kind).map_or("", |(_, name)| name)
+/// Returns the description of a kind of violation.
+fn describe_violation_kind(kind: ViolationKind) -> &'static str {
+    ViolationKind::ALL.iter().find(|(known, _)| *known == kind).map_or("", |(_, name)| name)
 }
 
-/// With `first` it ends at the first violation.
-fn many(from: u64, runs: u64, cores: u64, first: bool) -> ExitCode {
-    let began = Instant::now();
-    let next = AtomicU64::new(from);
-    let work = || {
-        let mut found = Found::new();
+/// Runs `runs` consecutive seeds on `cores` threads, and prints how many produced each kind of violation. Fails if any violation was
+/// avoidable; with `stop_at_first` it stops at the first such one.
+fn run_many_seeds(first_seed: u64, runs: u64, cores: u64, stop_at_first: bool) -> ExitCode {
+    let started = Instant::now();
+    let next = AtomicU64::new(first_seed);
+    let run_worker = || {
+        let mut seeds_by_kind = SeedsByViolation::new();
         loop {
             let seed = next.fetch_add(1, Ordering::Relaxed);
-            if seed >= from + runs {
-                return found;
+            if seed >= first_seed + runs {
+                return seeds_by_kind;
             }
-            let mut world = World::new(seed);
-            world.run();
-            for violation in &world.verdict.violations {
-                let helpless = world.verdict.helpless(violation);
-                if !helpless {
-                    eprintln!("seed {seed}: {}", violation.why);
+            let mut simulation = Simulation::new(seed);
+            simulation.run();
+            for violation in &simulation.outcome.violations {
+                let is_unavoidable = simulation.outcome.is_unavoidable(violation);
+                if !is_unavoidable {
+                    eprintln!("seed {seed}: {}", violation.message);
                 }
-                found.entry(Some(violation.kind).filter(|_| !helpless)).or_default().push(seed);
-                if first && !helpless {
-                    next.store(from + runs, Ordering::Relaxed);
+                seeds_by_kind.entry(Some(violation.kind).filter(|_| !is_unavoidable)).or_default().push(seed);
+                if stop_at_first && !is_unavoidable {
+                    next.store(first_seed + runs, Ordering::Relaxed);
                 }
             }
         }
     };
-    let mut found = Found::new();
+    let mut seeds_by_kind = SeedsByViolation::new();
     thread::scope(|scope| {
-        let threads: Vec<_> = (0..cores).map(|_| scope.spawn(work)).collect();
+        let threads: Vec<_> = (0..cores).map(|_| scope.spawn(run_worker)).collect();
         for (kind, seeds) in threads.into_iter().filter_map(|thread| thread.join().ok()).flatten() {
-            found.entry(kind).or_default().extend(seeds);
+            seeds_by_kind.entry(kind).or_default().extend(seeds);
         }
     });
-    for (kind, name) in Kind::ALL.iter().map(|(kind, name)| (Some(*kind), *name)).chain([(None, HELPLESS)]) {
-        let mut seeds = found.remove(&kind).unwrap_or_default();
+    for (kind, name) in ViolationKind::ALL.iter().map(|(kind, name)| (Some(*kind), *name)).chain([(None, UNAVOIDABLE_LABEL)]) {
+        let mut seeds = seeds_by_kind.remove(&kind).unwrap_or_default();
         seeds.sort_unstable();
         seeds.dedup();
-        let some: Vec<String> = seeds.iter().take(5).map(u64::to_string).collect();
-        println!("{name:<56} {:>6}  {}", seeds.len(), some.join(" "));
+        let examples: Vec<String> = seeds.iter().take(5).map(u64::to_string).collect();
+        println!("{name:<56} {:>6}  {}", seeds.len(), examples.join(" "));
         if kind.is_some() && !seeds.is_empty() {
-            found.insert(Some(Kind::TwoWriters), Vec::new());
+            seeds_by_kind.insert(Some(ViolationKind::TwoWriters), Vec::new());
         }
     }
-    let seconds = began.elapsed().as_secs_f64();
+    let seconds = started.elapsed().as_secs_f64();
     println!("{runs} schedules in {seconds:.0} s, {:.0} a second", runs as f64 / seconds);
-    if found.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    if seeds_by_kind.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

@@ -1,156 +1,170 @@
-//! A client that writes numbered records, and remembers which were acknowledged.
+//! A simulated client that writes numbered records and remembers which were acknowledged. The entry point is
+//! [`Simulation::issue_client_writes`].
 
-use takeover::{Disk, Ms, Role};
+use takeover::{DrbdDiskState, DrbdRole, Millis};
 
-use crate::node::{Node, Write};
-use crate::records::Records;
-use crate::verdict::Kind;
-use crate::{Event, Here, MASTERS, NAMES, World, tell};
+use crate::master::{PendingWrite, SimulatedMaster};
+use crate::records::RecordSet;
+use crate::violations::ViolationKind;
+use crate::{MACHINE_NAMES, MASTER_COUNT, MasterEvent, Simulation, SimulationEvent, log_timeline};
 
+/// The records that the client has written, and what it has seen of the service.
 #[derive(Default)]
-pub struct Client {
-    next: u32,
-    pub promised: Records,
+pub struct SimulatedClient {
+    last_record: u32,
+    /// The records that a master has acknowledged, and that must therefore never be lost.
+    pub acknowledged: RecordSet,
+    /// The master that acknowledged the last write.
     pub served_by: Option<usize>,
-    pub served_at: Ms,
+    /// When the last write was acknowledged.
+    pub served_at: Millis,
     /// The longest time without service since the first fault.
-    pub gap: Ms,
-    /// Who served when the first fault came.
-    pub first: Option<usize>,
+    pub longest_outage: Millis,
+    /// The master that was serving when the first fault began.
+    pub initial_master: Option<usize>,
 }
 
-impl World {
-    /// Whether a client's write would be acknowledged here now.
-    pub fn takes_writes(&self, node: usize) -> bool {
-        let (this, peer) = (&self.nodes[node], &self.nodes[1 - node]);
-        let serves = this.on && !this.frozen_machine && this.listens && this.writable && this.hangs_since.is_none();
-        let alone = this.session == 0 && this.peer_disk <= Disk::Outdated && this.disk >= Disk::Consistent;
-        let together = this.session != 0 && this.session == peer.session;
-        serves && this.role == Role::Primary && !this.frozen && !this.stuck && (alone || together)
+impl Simulation {
+    /// Returns whether this master would acknowledge a client's write now.
+    pub fn accepts_writes(&self, node: usize) -> bool {
+        let (master, peer) = (&self.nodes[node], &self.nodes[1 - node]);
+        let serves = master.powered_on && !master.suspended && master.master_listening && master.writable && master.hangs_since.is_none();
+        let alone = master.session == 0 && master.peer_disk <= DrbdDiskState::Outdated && master.disk >= DrbdDiskState::Consistent;
+        let together = master.session != 0 && master.session == peer.session;
+        serves && master.role == DrbdRole::Primary && !master.io_frozen && !master.disk_hangs && (alone || together)
     }
 
-    /// It tries both masters, whichever has the address: the worst that clients could do.
-    pub fn client_writes(&mut self) {
-        let has_it = |node: &Node| node.program_runs && !node.frozen_machine && node.address && !node.core.paused();
-        let doubled = self.both_ways(0) && self.nodes.iter().all(has_it);
-        self.doubled = doubled.then(|| self.doubled.unwrap_or(self.now));
-        if self.doubled.is_some_and(|since| self.now > since + 60_000) {
-            self.violation(Kind::TwoAddresses, "both masters have the address");
+    /// Starts a write on every master that serves, and schedules the next round. Trying both masters, whichever has the virtual IP, is the
+    /// worst that clients could do. Also checks that both do not keep the virtual IP for more than a minute.
+    pub fn issue_client_writes(&mut self) {
+        let has_vip = |node: &SimulatedMaster| node.agent_running && !node.suspended && node.has_vip && !node.core.is_paused();
+        let both_have_vip = self.is_replication_link_usable(0) && self.nodes.iter().all(has_vip);
+        self.vip_duplicated_since = both_have_vip.then(|| self.vip_duplicated_since.unwrap_or(self.now));
+        if self.vip_duplicated_since.is_some_and(|since| self.now > since + 60_000) {
+            self.record_violation(ViolationKind::DuplicateVip, "both masters have the address");
         }
-        for node in 0..MASTERS {
-            let this = &self.nodes[node];
-            let serves = this.on && !this.frozen_machine && this.listens && this.hangs_since.is_none();
-            if !serves || this.stuck || !this.writable || this.write.is_some() {
+        for node in 0..MASTER_COUNT {
+            let master = &self.nodes[node];
+            let serves = master.powered_on && !master.suspended && master.master_listening && master.hangs_since.is_none();
+            if !serves || master.disk_hangs || !master.writable || master.pending_write.is_some() {
                 continue;
             }
-            self.client.next += 1;
-            let record = self.client.next;
-            let this = &mut self.nodes[node];
-            let here = this.disk != Disk::Missing && !this.frozen;
-            if here {
-                this.platter.records.add(record);
+            self.client.last_record += 1;
+            let record = self.client.last_record;
+            let master = &mut self.nodes[node];
+            let written_locally = master.disk != DrbdDiskState::Diskless && !master.io_frozen;
+            if written_locally {
+                master.backing_disk.records.insert(record);
             }
-            this.write = Some(Write { record, here, there: false });
-            let session = this.session;
+            master.pending_write = Some(PendingWrite { record, written_locally, acknowledged_by_peer: false });
+            let session = master.session;
             if session != 0 {
-                let way = self.way();
-                self.at(self.now + way, Event::Copy { from: node, session, record });
+                let latency = self.random_latency();
+                self.schedule_at(self.now + latency, SimulationEvent::ReplicatedWriteArrives { from: node, session, record });
             }
-            self.settle(node);
+            self.try_complete_write(node);
         }
-        let calm = self.faults_now == 0 && self.now > self.last_change + 20_000;
+        let calm = self.active_faults == 0 && self.now > self.last_fault_change_at + 20_000;
         let pause = if calm { self.random.range(300, 1_500) } else { self.random.range(100, 300) };
-        self.at(self.now + pause, Event::Client);
+        self.schedule_at(self.now + pause, SimulationEvent::ClientWrites);
     }
-    /// A write arrives at the peer.
-    pub fn copy(&mut self, from: usize, session: u64, record: u32) {
+    /// Delivers a write of the master `from` to its peer, which acknowledges it. Tries again later while the link is cut, and drops it if
+    /// the DRBD connection has changed.
+    pub fn deliver_replicated_write(&mut self, from: usize, session: u64, record: u32) {
         if self.nodes[from].session != session {
             return;
         }
-        if !self.both_ways(from) {
-            return self.at(self.now + 200, Event::Copy { from, session, record });
+        if !self.is_replication_link_usable(from) {
+            return self.schedule_at(self.now + 200, SimulationEvent::ReplicatedWriteArrives { from, session, record });
         }
         let peer = &mut self.nodes[1 - from];
         if peer.session == session {
-            if peer.disk == Disk::UpToDate {
-                peer.platter.records.add(record);
+            if peer.disk == DrbdDiskState::UpToDate {
+                peer.backing_disk.records.insert(record);
             } else {
-                // Its answer says that it has not written it.
-                self.tell_peer(1 - from);
+                // The peer's answer reports that it has not written the record.
+                self.send_state_to_peer(1 - from);
             }
-            let way = self.way();
-            self.after(from, way, Here::Acknowledged { session, record });
+            let latency = self.random_latency();
+            self.schedule_on_master(from, latency, MasterEvent::PeerAcknowledged { session, record });
         }
     }
-    pub fn copied(&mut self, node: usize, session: u64, record: u32) {
-        let this = &mut self.nodes[node];
-        if let Some(write) = &mut this.write
-            && this.session == session
+    /// Notes that the peer has acknowledged `record`, and completes the write if possible.
+    pub fn on_peer_acknowledged(&mut self, node: usize, session: u64, record: u32) {
+        let master = &mut self.nodes[node];
+        if let Some(write) = &mut master.pending_write
+            && master.session == session
             && write.record == record
         {
-            write.there = true;
-            self.settle(node);
+            write.acknowledged_by_peer = true;
+            self.try_complete_write(node);
         }
     }
 
-    /// Ends the write that is under way, if DRBD would.
-    pub fn settle(&mut self, node: usize) {
-        let this = &mut self.nodes[node];
-        if this.role == Role::Primary && this.disk < Disk::Consistent && !this.frozen {
-            let peer_has_data = this.session != 0 && this.peer_disk == Disk::UpToDate;
+    /// Completes the pending write of a master if DRBD would complete it now. Shuts the file system down on a Primary that has no usable
+    /// disk on either side.
+    pub fn try_complete_write(&mut self, node: usize) {
+        let master = &mut self.nodes[node];
+        if master.role == DrbdRole::Primary && master.disk < DrbdDiskState::Consistent && !master.io_frozen {
+            let peer_has_data = master.session != 0 && master.peer_disk == DrbdDiskState::UpToDate;
             if !peer_has_data {
                 // The file system shuts down.
-                (this.writable, this.write) = (false, None);
+                (master.writable, master.pending_write) = (false, None);
             }
         }
-        let Some(write) = &mut this.write else { return };
-        if this.frozen || this.stuck || this.role != Role::Primary {
+        let Some(write) = &mut master.pending_write else { return };
+        if master.io_frozen || master.disk_hangs || master.role != DrbdRole::Primary {
             return;
         }
-        if !write.here && this.disk != Disk::Missing {
-            this.platter.records.add(write.record);
-            write.here = true;
+        if !write.written_locally && master.disk != DrbdDiskState::Diskless {
+            master.backing_disk.records.insert(write.record);
+            write.written_locally = true;
         }
-        let needs_peer = this.session != 0 && this.peer_disk != Disk::Missing;
-        if needs_peer && !write.there {
+        let needs_peer = master.session != 0 && master.peer_disk != DrbdDiskState::Diskless;
+        if needs_peer && !write.acknowledged_by_peer {
             return;
         }
         let record = write.record;
-        this.write = None;
-        self.acknowledged(node, record);
+        master.pending_write = None;
+        self.acknowledge_to_client(node, record);
     }
 
-    fn acknowledged(&mut self, node: usize, record: u32) {
-        // Without the address no client hears of it.
-        if !self.nodes[node].address {
+    /// Acknowledges `record` to the client, and checks that no second master accepts writes, that the served data are complete, and that
+    /// the service has not moved without a cause.
+    fn acknowledge_to_client(&mut self, node: usize, record: u32) {
+        // Without the virtual IP, no client receives the acknowledgement.
+        if !self.nodes[node].has_vip {
             return;
         }
-        self.client.promised.add(record);
-        if self.takes_writes(1 - node) && self.takes_writes(node) {
-            self.violation(Kind::TwoWriters, "both masters take writes");
+        self.client.acknowledged.insert(record);
+        if self.accepts_writes(1 - node) && self.accepts_writes(node) {
+            self.record_violation(ViolationKind::TwoWriters, "both masters take writes");
         }
-        if let Some(lacks) = self.nodes[node].lacked.take() {
-            tell!(self, NAMES[node], "serves: clients' changes are acknowledged");
-            if lacks > 0 {
-                self.violation(Kind::OlderServed, &format!("{} lacks {lacks} acknowledged records", NAMES[node]));
+        if let Some(missing) = self.nodes[node].missing_at_load.take() {
+            log_timeline!(self, MACHINE_NAMES[node], "serves: clients' changes are acknowledged");
+            if missing > 0 {
+                self.record_violation(
+                    ViolationKind::StaleDataServed,
+                    &format!("{} lacks {missing} acknowledged records", MACHINE_NAMES[node]),
+                );
             }
         }
-        let Client { served_by, served_at, gap, .. } = self.client;
-        // A planned move that nobody ended runs out by itself.
-        let planned = (0..MASTERS).any(|node| self.uptime(node) < self.nodes[node].core.memory.serve_on_until + 60_000);
-        let calm = self.faults_now == 0 && self.last_change + 60_000 < served_at && !planned;
+        let SimulatedClient { served_by, served_at, longest_outage, .. } = self.client;
+        // A switchover that nobody has ended expires by itself.
+        let planned = (0..MASTER_COUNT).any(|node| self.uptime(node) < self.nodes[node].core.runtime.keep_serving_until + 60_000);
+        let calm = self.active_faults == 0 && self.last_fault_change_at + 60_000 < served_at && !planned;
         if served_by.is_some_and(|by| by != node) && (calm || !self.may_move) {
-            self.violation(Kind::Moved, &format!("to {}", NAMES[node]));
+            self.record_violation(ViolationKind::UnjustifiedMove, &format!("to {}", MACHINE_NAMES[node]));
         }
-        let gap = if self.faults == 0 { 0 } else { gap.max(self.now - served_at) };
-        (self.client.served_by, self.client.served_at, self.client.gap) = (Some(node), self.now, gap);
-        if self.faults == 0 {
-            self.client.first = Some(node);
+        let longest_outage = if self.fault_count == 0 { 0 } else { longest_outage.max(self.now - served_at) };
+        (self.client.served_by, self.client.served_at, self.client.longest_outage) = (Some(node), self.now, longest_outage);
+        if self.fault_count == 0 {
+            self.client.initial_master = Some(node);
         }
     }
-    /// How many acknowledged records the data that this node serves do not have.
-    pub fn lacks(&self, node: usize) -> u32 {
-        let read_from = if self.nodes[node].disk == Disk::UpToDate { node } else { 1 - node };
-        self.client.promised.without(&self.nodes[read_from].platter.records).count()
+    /// Returns how many acknowledged records are missing from the data that this master would serve.
+    pub fn count_missing_records(&self, node: usize) -> u32 {
+        let read_from = if self.nodes[node].disk == DrbdDiskState::UpToDate { node } else { 1 - node };
+        self.client.acknowledged.difference(&self.nodes[read_from].backing_disk.records).count()
     }
 }

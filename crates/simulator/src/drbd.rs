@@ -1,233 +1,252 @@
-//! DRBD 8.4 and 9: protocol C, `fencing resource-and-stonith`, `on-io-error detach`.
+//! A model of DRBD 8.4 and 9 with protocol C, `fencing resource-and-stonith` and `on-io-error detach`. The entry points are
+//! [`Simulation::start_drbd`] and [`Simulation::poll_drbd_connection`].
 
-use takeover::{Disk, Input, Link, Role, Step};
+use takeover::{CoreEvent, DrbdDiskState, DrbdLinkState, DrbdRole, FailoverStep};
 
-use crate::odds;
-use crate::records::Records;
-use crate::{Here, NAMES, World, tell};
+use crate::probabilities;
+use crate::records::RecordSet;
+use crate::{MACHINE_NAMES, MasterEvent, Simulation, log_timeline};
 
-/// What a master's disk keeps without power: the client's records, and what DRBD notes about them.
+/// What a master's backing disk keeps without power: the client's records, and DRBD's metadata.
 #[derive(Clone, Default, Debug)]
-pub struct Platter {
-    pub records: Records,
-    /// Rolled back, it lacks these, and neither side's bitmap says so.
-    pub lacks: Records,
-    /// DRBD's identifiers: of the data, of what the peer had when it was lost, and older ones.
-    pub current: u64,
-    pub bitmap: u64,
-    pub history: Vec<u64>,
-    pub state: Disk,
+pub struct SimulatedDisk {
+    pub records: RecordSet,
+    /// The records that a rollback has removed, and that neither side's bitmap marks for a resync.
+    pub untracked_missing: RecordSet,
+    /// DRBD's identifier of the current generation of the data.
+    pub current_uuid: u64,
+    /// The generation that the peer had when it was lost, or 0.
+    pub bitmap_uuid: u64,
+    pub history_uuids: Vec<u64>,
+    pub state: DrbdDiskState,
     pub peer_outdated: bool,
-    /// It was Primary when it was last written to.
-    pub primary: bool,
-    /// The core's count of this node's minutes.
-    pub age: u64,
+    /// Whether the node was Primary when this metadata was last written.
+    pub was_primary: bool,
+    /// The epoch of the failover core, which is stored on this disk.
+    pub epoch: u64,
 }
-impl Platter {
-    pub fn blank() -> Platter {
-        Platter { current: 1, state: Disk::UpToDate, ..Platter::default() }
+impl SimulatedDisk {
+    /// Returns an empty disk that is up to date, as in a new cluster.
+    pub fn blank() -> SimulatedDisk {
+        SimulatedDisk { current_uuid: 1, state: DrbdDiskState::UpToDate, ..SimulatedDisk::default() }
     }
 }
 
-impl World {
-    /// Whether DRBD gets its answers from the peer in time.
-    pub fn both_ways(&self, node: usize) -> bool {
-        let run = self.nodes.iter().all(|node| node.on && !node.frozen_machine);
-        run && self.delay < 250 && self.reaches(node, 1 - node) && self.reaches(1 - node, node)
+impl Simulation {
+    /// Returns whether both masters are running and reach each other fast enough for DRBD.
+    pub fn is_replication_link_usable(&self, node: usize) -> bool {
+        let both_running = self.nodes.iter().all(|node| node.powered_on && !node.suspended);
+        both_running && self.extra_latency < 250 && self.can_reach(node, 1 - node) && self.can_reach(1 - node, node)
     }
 
-    pub fn drbd_starts(&mut self, node: usize) {
-        let this = &mut self.nodes[node];
-        if std::mem::replace(&mut this.up, true) {
+    /// Brings a master's DRBD resource up as a disconnected Secondary, with the disk states that its metadata give. Does nothing if it is
+    /// up.
+    pub fn start_drbd(&mut self, node: usize) {
+        let master = &mut self.nodes[node];
+        if std::mem::replace(&mut master.drbd_up, true) {
             return;
         }
-        (this.role, this.link) = (Role::Secondary, Link::Connecting);
-        this.peer_disk = if this.platter.peer_outdated { Disk::Outdated } else { Disk::Unknown };
-        this.disk = match this.platter.state {
-            Disk::Inconsistent | Disk::Outdated => this.platter.state,
-            _ if this.platter.peer_outdated => Disk::UpToDate,
-            _ => Disk::Consistent,
+        (master.role, master.link) = (DrbdRole::Secondary, DrbdLinkState::Connecting);
+        master.peer_disk = if master.backing_disk.peer_outdated { DrbdDiskState::Outdated } else { DrbdDiskState::Unknown };
+        master.disk = match master.backing_disk.state {
+            DrbdDiskState::Inconsistent | DrbdDiskState::Outdated => master.backing_disk.state,
+            _ if master.backing_disk.peer_outdated => DrbdDiskState::UpToDate,
+            _ => DrbdDiskState::Consistent,
         };
-        self.drbd_wakes();
+        self.start_drbd_polling();
     }
-    /// Beside a Primary it notes that its data get old, and the other side knows it.
-    pub fn drbd_goes_down(&mut self, node: usize) {
+    /// Takes a master's DRBD resource down. A Secondary that is in sync with a Primary first marks its disk as outdated, and the peer
+    /// learns of that.
+    pub fn stop_drbd(&mut self, node: usize) {
         let (peer, session) = (1 - node, self.nodes[node].session);
-        if !self.nodes[node].up {
+        if !self.nodes[node].drbd_up {
             return;
         }
-        if self.nodes[node].role == Role::Secondary && self.nodes[peer].role == Role::Primary && self.seen(node).in_sync() {
-            self.nodes[node].disk = Disk::Outdated;
-            self.tell_peer(node);
+        if self.nodes[node].role == DrbdRole::Secondary && self.nodes[peer].role == DrbdRole::Primary && self.observe(node).is_in_sync() {
+            self.nodes[node].disk = DrbdDiskState::Outdated;
+            self.send_state_to_peer(node);
         }
-        self.note_state(node);
-        let this = &mut self.nodes[node];
-        (this.up, this.session, this.link, this.role) = (false, 0, Link::Connecting, Role::Unknown);
+        self.save_drbd_metadata(node);
+        let master = &mut self.nodes[node];
+        (master.drbd_up, master.session, master.link, master.role) = (false, 0, DrbdLinkState::Connecting, DrbdRole::Unknown);
         if session != 0 && self.nodes[peer].session == session {
-            self.connection_lost(peer);
+            self.on_drbd_connection_lost(peer);
         }
     }
-    /// DRBD keeps its state on the disk, as far as that takes it.
-    pub fn note_state(&mut self, node: usize) {
-        let this = &mut self.nodes[node];
-        if this.up && this.disk != Disk::Missing {
-            this.platter.state = this.disk;
-            this.platter.peer_outdated = matches!(this.peer_disk, Disk::Inconsistent | Disk::Outdated);
-            this.platter.primary = this.role == Role::Primary;
+    /// Writes DRBD's current state to the master's disk, if that disk is attached.
+    pub fn save_drbd_metadata(&mut self, node: usize) {
+        let master = &mut self.nodes[node];
+        if master.drbd_up && master.disk != DrbdDiskState::Diskless {
+            master.backing_disk.state = master.disk;
+            master.backing_disk.peer_outdated = matches!(master.peer_disk, DrbdDiskState::Inconsistent | DrbdDiskState::Outdated);
+            master.backing_disk.was_primary = master.role == DrbdRole::Primary;
         }
     }
-    /// The peer sees this side's role and disk, as long as they are connected.
-    pub fn tell_peer(&mut self, node: usize) {
+    /// Updates the peer's view of this master's role and disk state, if they are connected and the link works.
+    pub fn send_state_to_peer(&mut self, node: usize) {
         let (role, disk, session) = (self.nodes[node].role, self.nodes[node].disk, self.nodes[node].session);
-        let heard = self.both_ways(node);
+        let link_usable = self.is_replication_link_usable(node);
         let peer = &mut self.nodes[1 - node];
-        if session != 0 && peer.session == session && heard {
-            let alone = disk == Disk::Missing && peer.peer_disk != Disk::Missing && peer.disk == Disk::UpToDate;
+        if session != 0 && peer.session == session && link_usable {
+            let peer_continues_alone =
+                disk == DrbdDiskState::Diskless && peer.peer_disk != DrbdDiskState::Diskless && peer.disk == DrbdDiskState::UpToDate;
             (peer.peer_role, peer.peer_disk) = (role, disk);
-            if alone && (role == Role::Primary || peer.role == Role::Primary) {
-                self.new_generation(1 - node);
+            if peer_continues_alone && (role == DrbdRole::Primary || peer.role == DrbdRole::Primary) {
+                self.start_new_data_generation(1 - node);
             }
         }
     }
-    /// From here on this side has changes that the peer does not get.
-    pub fn new_generation(&mut self, node: usize) {
-        let id = self.random.draw();
-        let this = &mut self.nodes[node];
-        if this.platter.bitmap == 0 && this.disk >= Disk::Consistent {
-            (this.platter.bitmap, this.platter.current) = (this.platter.current, id);
+    /// Gives a master's data a new generation identifier, because from now on it has changes that its peer does not get. Does nothing if it
+    /// is already ahead or its disk is not consistent.
+    pub fn start_new_data_generation(&mut self, node: usize) {
+        let id = self.random.next_u64();
+        let master = &mut self.nodes[node];
+        if master.backing_disk.bitmap_uuid == 0 && master.disk >= DrbdDiskState::Consistent {
+            (master.backing_disk.bitmap_uuid, master.backing_disk.current_uuid) = (master.backing_disk.current_uuid, id);
         }
     }
 
-    /// The core hears at once that DRBD's state has changed.
-    pub fn drbd_tells(&mut self, node: usize) {
+    /// Schedules the event `DrbdChanged` for a master's core within the next 100 milliseconds.
+    pub fn notify_core_of_drbd_change(&mut self, node: usize) {
         let delay = self.random.range(20, 100);
-        self.after(node, delay, Here::Input(Input::Changed));
+        self.schedule_on_master(node, delay, MasterEvent::ForCore(CoreEvent::DrbdChanged));
     }
-    /// Something changed that DRBD may notice: it looks, and goes on looking until all is well.
-    pub fn drbd_wakes(&mut self) {
+    /// Makes DRBD on both masters check its connection after a change that it may notice. It keeps checking until the connection is sound.
+    pub fn start_drbd_polling(&mut self) {
         for node in 0..2 {
-            if self.nodes[node].on && self.nodes[node].up && !self.nodes[node].polls {
-                self.nodes[node].polls = true;
-                self.nodes[node].heard = self.now;
+            if self.nodes[node].powered_on && self.nodes[node].drbd_up && !self.nodes[node].drbd_polling {
+                self.nodes[node].drbd_polling = true;
+                self.nodes[node].peer_last_heard_at = self.now;
                 let delay = self.random.range(1, 500);
-                self.after(node, delay, Here::Drbd);
+                self.schedule_on_master(node, delay, MasterEvent::DrbdPoll);
             }
         }
     }
-    pub fn drbd_looks(&mut self, node: usize) {
+    /// Runs one check of a master's DRBD connection: detects the loss of the peer or tries to connect, and schedules the next check unless
+    /// the connection is sound.
+    pub fn poll_drbd_connection(&mut self, node: usize) {
         let peer = 1 - node;
-        if !self.nodes[node].up {
-            self.nodes[node].polls = false;
+        if !self.nodes[node].drbd_up {
+            self.nodes[node].drbd_polling = false;
             return;
         }
-        let reachable = self.both_ways(node);
+        let reachable = self.is_replication_link_usable(node);
         let (session, peer_session) = (self.nodes[node].session, self.nodes[peer].session);
         if session != 0 {
             if reachable && peer_session == session {
-                // What a short cut of the line has kept from it.
-                self.tell_peer(node);
-                self.settle(peer);
-                self.nodes[node].polls = false;
+                // This delivers the state changes that a short cut of the link has held back.
+                self.send_state_to_peer(node);
+                self.try_complete_write(peer);
+                self.nodes[node].drbd_polling = false;
                 return;
             }
-            if reachable || self.now >= self.nodes[node].heard + 2_000 {
-                self.connection_lost(node);
+            if reachable || self.now >= self.nodes[node].peer_last_heard_at + 2_000 {
+                self.on_drbd_connection_lost(node);
             }
-        } else if self.nodes[node].link == Link::Connecting
+        } else if self.nodes[node].link == DrbdLinkState::Connecting
             && reachable
-            && self.nodes[peer].up
-            && (self.nodes[peer].link, peer_session) == (Link::Connecting, 0)
+            && self.nodes[peer].drbd_up
+            && (self.nodes[peer].link, peer_session) == (DrbdLinkState::Connecting, 0)
             && self.random.one_in(4)
         {
-            self.connect(node);
+            self.connect_drbd(node);
         }
-        self.after(node, 500, Here::Drbd);
+        self.schedule_on_master(node, 500, MasterEvent::DrbdPoll);
     }
 
-    pub fn connection_lost(&mut self, node: usize) {
-        let peer_role = if self.drbd_9 { Role::Secondary } else { Role::Unknown };
-        let this = &mut self.nodes[node];
-        (this.session, this.link, this.peer_role) = (0, Link::Connecting, peer_role);
-        if this.peer_disk == Disk::Missing || this.peer_disk > Disk::Unknown {
-            this.peer_disk = Disk::Unknown;
+    /// Handles the loss of the peer on one master. A Primary that does not know its peer to be stale freezes its writes and sends a fence
+    /// request.
+    pub fn on_drbd_connection_lost(&mut self, node: usize) {
+        let peer_role = if self.drbd_9 { DrbdRole::Secondary } else { DrbdRole::Unknown };
+        let master = &mut self.nodes[node];
+        (master.session, master.link, master.peer_role) = (0, DrbdLinkState::Connecting, peer_role);
+        if master.peer_disk == DrbdDiskState::Diskless || master.peer_disk > DrbdDiskState::Unknown {
+            master.peer_disk = DrbdDiskState::Unknown;
         }
-        tell!(self, NAMES[node], "DRBD: the peer is lost");
-        self.drbd_tells(node);
-        self.drbd_wakes();
-        let this = &mut self.nodes[node];
-        if this.role != Role::Primary {
+        log_timeline!(self, MACHINE_NAMES[node], "DRBD: the peer is lost");
+        self.notify_core_of_drbd_change(node);
+        self.start_drbd_polling();
+        let master = &mut self.nodes[node];
+        if master.role != DrbdRole::Primary {
             return;
         }
-        if this.disk < Disk::Consistent {
-            // DRBD asks nobody, and its file system gets errors.
-            self.settle(node);
-        } else if this.peer_disk == Disk::Unknown {
-            this.frozen = true;
-            self.ask_core(node);
+        if master.disk < DrbdDiskState::Consistent {
+            // DRBD sends no fence request, and the file system gets I/O errors.
+            self.try_complete_write(node);
+        } else if master.peer_disk == DrbdDiskState::Unknown {
+            master.io_frozen = true;
+            self.request_fence(node);
         } else {
-            self.new_generation(node);
-            self.settle(node);
+            self.start_new_data_generation(node);
+            self.try_complete_write(node);
         }
     }
-    fn ask_core(&mut self, node: usize) {
-        self.nodes[node].asked_at = self.nodes[node].connections;
-        self.nodes[node].asks = true;
-        let delay = self.between(odds::HANDLER_BEGINS);
-        self.after(node, delay, Here::Input(Input::Fence));
+    /// Schedules the call of DRBD's fence-peer handler, which sends the core a fence request.
+    fn request_fence(&mut self, node: usize) {
+        self.nodes[node].connection_count_at_fence = self.nodes[node].connection_count;
+        self.nodes[node].fence_pending = true;
+        let delay = self.random_duration(probabilities::FENCE_HANDLER_START_TIME);
+        self.schedule_on_master(node, delay, MasterEvent::ForCore(CoreEvent::FenceRequested));
     }
-    /// With yes DRBD takes the peer's data for outdated, unless there was a connection meanwhile.
-    pub fn fenced(&mut self, node: usize, go_on: bool) {
-        let this = &mut self.nodes[node];
-        if !this.asks {
+    /// Applies the core's answer to a fence request. After a yes, DRBD marks the peer as outdated and resumes its writes or its promotion,
+    /// unless there was a connection meanwhile.
+    pub fn on_fence_answered(&mut self, node: usize, may_continue: bool) {
+        let master = &mut self.nodes[node];
+        if !master.fence_pending {
             return;
         }
-        this.asks = false;
-        let counts = go_on && this.session == 0 && this.asked_at == this.connections;
-        tell!(self, NAMES[node], "DRBD asked whether it may go on alone: {}", if go_on { "yes" } else { "no" });
-        let this = &mut self.nodes[node];
-        if this.promoting {
-            this.promoting = false;
-            let counts = counts && this.disk >= Disk::Consistent;
-            if counts {
-                (this.disk, this.peer_disk) = (Disk::UpToDate, Disk::Outdated);
-                self.now_primary(node);
+        master.fence_pending = false;
+        let takes_effect = may_continue && master.session == 0 && master.connection_count_at_fence == master.connection_count;
+        log_timeline!(self, MACHINE_NAMES[node], "DRBD asked whether it may go on alone: {}", if may_continue { "yes" } else { "no" });
+        let master = &mut self.nodes[node];
+        if master.promoting {
+            master.promoting = false;
+            let takes_effect = takes_effect && master.disk >= DrbdDiskState::Consistent;
+            if takes_effect {
+                (master.disk, master.peer_disk) = (DrbdDiskState::UpToDate, DrbdDiskState::Outdated);
+                self.set_drbd_primary(node);
             }
-            self.after(node, 1, Here::Input(Input::Done { step: Step::Primary, ok: counts }));
-        } else if counts && this.role == Role::Primary {
-            (this.peer_disk, this.frozen) = (Disk::Outdated, false);
-            self.new_generation(node);
-            self.settle(node);
+            self.schedule_on_master(
+                node,
+                1,
+                MasterEvent::ForCore(CoreEvent::StepFinished { step: FailoverStep::PromoteDrbd, succeeded: takes_effect }),
+            );
+        } else if takes_effect && master.role == DrbdRole::Primary {
+            (master.peer_disk, master.io_frozen) = (DrbdDiskState::Outdated, false);
+            self.start_new_data_generation(node);
+            self.try_complete_write(node);
         }
     }
-    /// `drbdadm primary`: None while the core is asked.
-    pub fn become_primary(&mut self, node: usize) -> Option<bool> {
-        let this = &mut self.nodes[node];
-        let ok = if this.role == Role::Primary {
+    /// Simulates `drbdadm primary`, and returns whether it succeeded, or `None` if it has to wait for the answer to a fence request.
+    pub fn try_promote_drbd(&mut self, node: usize) -> Option<bool> {
+        let master = &mut self.nodes[node];
+        let succeeded = if master.role == DrbdRole::Primary {
             true
-        } else if this.session != 0 {
-            this.peer_role != Role::Primary && (this.disk == Disk::UpToDate || this.peer_disk == Disk::UpToDate)
-        } else if this.disk < Disk::Consistent {
+        } else if master.session != 0 {
+            master.peer_role != DrbdRole::Primary && (master.disk == DrbdDiskState::UpToDate || master.peer_disk == DrbdDiskState::UpToDate)
+        } else if master.disk < DrbdDiskState::Consistent {
             false
-        } else if this.peer_disk == Disk::Unknown {
-            this.promoting = true;
-            self.ask_core(node);
+        } else if master.peer_disk == DrbdDiskState::Unknown {
+            master.promoting = true;
+            self.request_fence(node);
             return None;
         } else {
             true
         };
-        if ok {
-            self.now_primary(node);
+        if succeeded {
+            self.set_drbd_primary(node);
         }
-        Some(ok)
+        Some(succeeded)
     }
-    fn now_primary(&mut self, node: usize) {
-        let this = &mut self.nodes[node];
-        this.role = Role::Primary;
-        if this.session == 0 || this.peer_disk == Disk::Missing {
-            self.new_generation(node);
-        } else if this.disk == Disk::Missing {
-            self.new_generation(1 - node);
+    /// Makes a master Primary, starts a new data generation if only one disk will get the writes, and informs the peer.
+    fn set_drbd_primary(&mut self, node: usize) {
+        let master = &mut self.nodes[node];
+        master.role = DrbdRole::Primary;
+        if master.session == 0 || master.peer_disk == DrbdDiskState::Diskless {
+            self.start_new_data_generation(node);
+        } else if master.disk == DrbdDiskState::Diskless {
+            self.start_new_data_generation(1 - node);
         }
-        self.tell_peer(node);
+        self.send_state_to_peer(node);
     }
 }

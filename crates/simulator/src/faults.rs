@@ -1,177 +1,199 @@
-//! Faults: what can happen to the cluster, by itself and by people.
+//! The faults that can happen to the simulated cluster, by accident or through an operator. The main type is [`InjectedFault`].
 
-use takeover::{Lists, Ms};
+use takeover::{Millis, WitnessSet};
 
-use crate::odds::{self, Kind};
-use crate::random::Random;
-use crate::{MACHINES, MASTERS, WITNESSES};
+use crate::probabilities::{self, RandomFaultKind};
+use crate::random::SeededRng;
+use crate::{MACHINE_COUNT, MASTER_COUNT, WITNESS_COUNT};
 
-/// Which master: by its number, or by what it does when the fault begins.
+/// The master that a fault hits: given by its index, or by its role when the fault begins.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Who {
+pub enum FaultTarget {
     Master(usize),
     Active,
     Standby,
 }
 
+/// A failure or an operator's action that a schedule injects for some time.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Fault {
-    Power(Who),
-    /// From one machine to another, each way alone.
-    Links(Vec<(usize, usize)>),
-    /// Cut off from everybody.
-    CutOff(Who),
-    /// The masters do not hear each other; or only the first is not heard.
-    MastersCut,
-    NotHeard(Who),
-    /// keepalived's messages are lost, the rest gets through.
-    Adverts(Who),
-    SlowNetwork(Ms),
-    /// One packet in so many is lost.
+pub enum InjectedFault {
+    PowerLoss(FaultTarget),
+    /// Cuts the given links between machines, each in one direction.
+    LinksCut(Vec<(usize, usize)>),
+    /// Cuts a master off from all other machines.
+    Isolated(FaultTarget),
+    /// The masters cannot reach each other.
+    MastersPartitioned,
+    /// A master receives packets, but nobody receives its own.
+    OutgoingCut(FaultTarget),
+    /// The VRRP adverts of a master are lost, while all other traffic gets through.
+    AdvertsLost(FaultTarget),
+    /// Adds this latency to every packet.
+    SlowNetwork(Millis),
+    /// One packet in this many is lost.
     LostPackets(u64),
     SlowWitnesses(Vec<usize>),
     WitnessesOff(Vec<usize>),
-    /// A witness lost its disk, and with it the vote.
-    WitnessForgets(usize),
-    /// Every request fails. Works again after a boot.
-    Disk(Who),
-    /// Detached from DRBD, then attached again.
-    Detached(Who),
-    /// It does not answer any more, without an error, until a boot.
-    DiskHangs(Who),
+    /// A witness loses its disk, and with it its vote.
+    WitnessLosesDisk(usize),
+    /// Every request to the disk fails, until a reboot.
+    DiskFails(FaultTarget),
+    /// The disk is detached from DRBD, and later attached again.
+    DiskDetached(FaultTarget),
+    /// The disk stops answering, without an error, until a reboot.
+    DiskHangs(FaultTarget),
     /// The file system shuts itself down.
-    FileSystem(Who),
-    /// The machine stands still, with or without its clock.
-    Frozen(Who, bool),
-    MasterEnds,
-    /// It sleeps for ever, or is busy.
+    FileSystemShutdown(FaultTarget),
+    /// The whole machine is suspended. The flag is true if its clock stops too.
+    Suspended(FaultTarget, bool),
+    /// mfsmaster exits on the active master.
+    MasterExits,
+    /// mfsmaster stops answering. The flag is true if it sleeps for ever, and false if it is busy.
     MasterHangs(bool),
     /// mfsmaster does not start on this master.
-    CannotStart(Who),
-    /// What is repaired before mfsmaster serves on this master takes so long.
-    StartsLate(Who, Ms),
-    /// The program that holds the core is killed, and started again.
-    ProgramKilled(Who),
-    /// systemd starts it again.
-    KeepalivedKilled(Who),
-    /// keepalived elects nobody here until it is started again.
-    KeepalivedDeaf(Who),
-    /// keepalived's interface is down; DRBD and the witnesses have another.
-    Cable(Who),
-    /// keepalived hears somebody with a higher priority.
-    Outranked(Who),
-    AddressRemoved,
-    AddressDoubled,
-    /// Off, then back with its disk, or all disks, as they were so long ago.
-    RolledBack(Who, Ms, bool),
-    /// A standby that is shut down notes that its data get old, and the other side knows it.
-    CleanStop(Who),
-    /// Its volume is another cluster's, until a person lets it copy everything.
-    ForeignData(Who),
-    PlannedMove,
-    /// mfsctl is killed in a planned move: before it lets the active master go, or after that.
-    MoveCutOff(bool),
-    Hold(Who),
-    Restart,
-    StayDown(Who),
-    /// A person takes DRBD down on the standby; or only disconnects it.
-    TakenDown(Who, bool),
-    /// The active master is off for good, a person thinks, and lets the other one take over.
-    Force,
-    NewWitnesses(Lists),
+    CannotStart(FaultTarget),
+    /// The repairs before a start of mfsmaster on this master take this much extra time.
+    SlowStart(FaultTarget, Millis),
+    /// The HA agent is killed, and started again when the fault ends.
+    AgentKilled(FaultTarget),
+    /// keepalived is killed, and systemd starts it again.
+    KeepalivedKilled(FaultTarget),
+    /// keepalived does not elect this master until it is restarted.
+    KeepalivedStuck(FaultTarget),
+    /// keepalived's interface is down, while DRBD and the witnesses use another one.
+    VrrpInterfaceDown(FaultTarget),
+    /// keepalived receives adverts with a higher priority than its own.
+    Outranked(FaultTarget),
+    /// Somebody removes the virtual IP from the active master.
+    VipRemoved,
+    /// Somebody adds the virtual IP to the standby.
+    VipDuplicated,
+    /// A master loses power, and returns with its data disk as it was this long ago. If the flag is true, its system disk is rolled back
+    /// too.
+    RolledBack(FaultTarget, Millis, bool),
+    /// A master is shut down cleanly. A standby marks its data as outdated then, and its peer learns of that.
+    CleanShutdown(FaultTarget),
+    /// A master's volume is that of another cluster, until an operator starts a full resync.
+    ForeignData(FaultTarget),
+    Switchover,
+    /// mfsctl is killed during a switchover: after it has committed it if the flag is true, and before that otherwise.
+    SwitchoverInterrupted(bool),
+    /// An operator pauses failover on this master.
+    Hold(FaultTarget),
+    /// An operator restarts mfsmaster on the active master.
+    MasterRestart,
+    /// An operator stops this master on purpose.
+    StayDown(FaultTarget),
+    /// An operator takes DRBD down on the standby or, if the flag is false, only disconnects it.
+    DrbdTakenDown(FaultTarget, bool),
+    /// The active master loses power. An operator takes it for permanently dead, and forces the standby to take over.
+    ForcedFailover,
+    /// An operator changes the set of witnesses.
+    NewWitnesses(WitnessSet),
 }
 
-impl Fault {
-    /// Whether the service may move for it.
-    pub fn is_a_cause(&self) -> bool {
+impl InjectedFault {
+    /// Returns whether this fault can be a reason for the service to move to the other master.
+    pub fn can_justify_failover(&self) -> bool {
         !matches!(
             self,
-            Fault::MastersCut
-                | Fault::Adverts(_)
-                | Fault::WitnessesOff(_)
-                | Fault::WitnessForgets(_)
-                | Fault::AddressRemoved
-                | Fault::AddressDoubled
-                | Fault::StartsLate(..)
-                | Fault::Hold(_)
-                | Fault::NewWitnesses(_)
+            InjectedFault::MastersPartitioned
+                | InjectedFault::AdvertsLost(_)
+                | InjectedFault::WitnessesOff(_)
+                | InjectedFault::WitnessLosesDisk(_)
+                | InjectedFault::VipRemoved
+                | InjectedFault::VipDuplicated
+                | InjectedFault::SlowStart(..)
+                | InjectedFault::Hold(_)
+                | InjectedFault::NewWitnesses(_)
         )
     }
-    /// Whether the active master stays where this is the only fault; its masters are named by their numbers.
-    pub fn is_mild(&self, active: usize) -> bool {
+    /// Returns whether the master `active` must stay active if this is the only fault. The fault's target must already be resolved to an
+    /// index.
+    pub fn is_tolerated_alone(&self, active: usize) -> bool {
         match self {
-            Fault::Restart | Fault::MasterEnds | Fault::MasterHangs(true) | Fault::ProgramKilled(_) | Fault::CannotStart(_) => true,
-            Fault::Power(who)
-            | Fault::Disk(who)
-            | Fault::Detached(who)
-            | Fault::Frozen(who, _)
-            | Fault::KeepalivedKilled(who)
-            | Fault::KeepalivedDeaf(who)
-            | Fault::RolledBack(who, ..)
-            | Fault::CleanStop(who)
-            | Fault::TakenDown(who, _)
-            | Fault::StayDown(who) => *who != Who::Master(active),
+            InjectedFault::MasterRestart
+            | InjectedFault::MasterExits
+            | InjectedFault::MasterHangs(true)
+            | InjectedFault::AgentKilled(_)
+            | InjectedFault::CannotStart(_) => true,
+            InjectedFault::PowerLoss(target)
+            | InjectedFault::DiskFails(target)
+            | InjectedFault::DiskDetached(target)
+            | InjectedFault::Suspended(target, _)
+            | InjectedFault::KeepalivedKilled(target)
+            | InjectedFault::KeepalivedStuck(target)
+            | InjectedFault::RolledBack(target, ..)
+            | InjectedFault::CleanShutdown(target)
+            | InjectedFault::DrbdTakenDown(target, _)
+            | InjectedFault::StayDown(target) => *target != FaultTarget::Master(active),
             _ => false,
         }
     }
-    pub fn any(random: &mut Random) -> (Fault, Ms) {
-        let node = random.index(MASTERS);
-        let who = Who::Master(node);
-        let (least, most) = random.weighted(odds::LASTS);
-        let time = random.range(least, most);
-        let long = time >= 15_000;
-        let fault = match random.weighted(odds::FAULTS) {
-            Kind::Power => Fault::Power(who),
-            Kind::MastersCut => Fault::MastersCut,
-            Kind::OneWay => Fault::Links(vec![(node, 1 - node)]),
-            Kind::CutOff => Fault::CutOff(who),
-            Kind::NotHeard => Fault::NotHeard(who),
-            Kind::WitnessCut => {
-                let witness = MASTERS + random.index(WITNESSES);
-                Fault::Links(vec![(node, 1 - node), (1 - node, node), (node, witness), (witness, node)])
+    /// Draws a fault and its duration with the weights in the module `probabilities`.
+    pub fn random(random: &mut SeededRng) -> (InjectedFault, Millis) {
+        let node = random.index(MASTER_COUNT);
+        let target = FaultTarget::Master(node);
+        let (shortest, longest) = random.pick_weighted(probabilities::FAULT_DURATION_WEIGHTS);
+        let duration = random.range(shortest, longest);
+        let long = duration >= 15_000;
+        let fault = match random.pick_weighted(probabilities::FAULT_WEIGHTS) {
+            RandomFaultKind::PowerLoss => InjectedFault::PowerLoss(target),
+            RandomFaultKind::MastersPartitioned => InjectedFault::MastersPartitioned,
+            RandomFaultKind::OneWayCut => InjectedFault::LinksCut(vec![(node, 1 - node)]),
+            RandomFaultKind::Isolated => InjectedFault::Isolated(target),
+            RandomFaultKind::OutgoingCut => InjectedFault::OutgoingCut(target),
+            RandomFaultKind::WitnessCut => {
+                let witness = MASTER_COUNT + random.index(WITNESS_COUNT);
+                InjectedFault::LinksCut(vec![(node, 1 - node), (1 - node, node), (node, witness), (witness, node)])
             }
-            Kind::Adverts => Fault::Adverts(who),
-            Kind::SlowNetwork => Fault::SlowNetwork(random.range(20, 2_500)),
-            Kind::LostPackets => Fault::LostPackets(random.range(2, 20)),
-            Kind::SlowWitnesses => Fault::SlowWitnesses((0..WITNESSES).filter(|_| !random.one_in(3)).collect()),
-            Kind::WitnessOff => Fault::WitnessesOff(vec![random.index(WITNESSES)]),
-            Kind::WitnessForgets => Fault::WitnessForgets(random.index(WITNESSES)),
-            // Its end is a boot by a person, who needs a while.
-            Kind::Disk => return (Fault::Disk(who), time + 15_000),
-            Kind::Detached => Fault::Detached(who),
-            Kind::DiskHangs => return (Fault::DiskHangs(Who::Active), time + 120_000),
-            Kind::FileSystem => Fault::FileSystem(Who::Active),
-            Kind::Frozen => Fault::Frozen(who, random.one_in(2)),
-            Kind::MasterEnds => Fault::MasterEnds,
-            Kind::MasterHangs => Fault::MasterHangs(!long),
-            Kind::CannotStart => Fault::CannotStart(who),
-            Kind::StartsLate => Fault::StartsLate(who, random.range(1_000, 20_000)),
-            Kind::ProgramKilled => Fault::ProgramKilled(who),
-            Kind::KeepalivedKilled => return (Fault::KeepalivedKilled(who), 2_000),
-            Kind::KeepalivedDeaf => Fault::KeepalivedDeaf(Who::Standby),
-            Kind::AddressRemoved => Fault::AddressRemoved,
-            Kind::AddressDoubled => Fault::AddressDoubled,
-            Kind::RolledBack => return (Fault::RolledBack(who, random.range(65_000, 90_000), random.one_in(2)), time + 5_000),
-            Kind::CleanStop => Fault::CleanStop(Who::Standby),
-            Kind::CleanReboot => return (Fault::CleanStop(who), 2_000),
-            Kind::PlannedMove => return (Fault::PlannedMove, time.max(15_000)),
-            Kind::MoveCutOff => return (Fault::MoveCutOff(random.one_in(2)), time.max(15_000)),
-            Kind::Hold => Fault::Hold(who),
-            Kind::Restart => Fault::Restart,
-            Kind::StayDown => Fault::StayDown(who),
-            Kind::TakenDown => Fault::TakenDown(Who::Standby, random.one_in(2)),
-            Kind::Force => return (Fault::Force, time + 20_000),
-            Kind::NewWitnesses => return (Fault::NewWitnesses(new_witnesses(random)), time.min(20_000)),
+            RandomFaultKind::AdvertsLost => InjectedFault::AdvertsLost(target),
+            RandomFaultKind::SlowNetwork => InjectedFault::SlowNetwork(random.range(20, 2_500)),
+            RandomFaultKind::LostPackets => InjectedFault::LostPackets(random.range(2, 20)),
+            RandomFaultKind::SlowWitnesses => InjectedFault::SlowWitnesses((0..WITNESS_COUNT).filter(|_| !random.one_in(3)).collect()),
+            RandomFaultKind::WitnessOff => InjectedFault::WitnessesOff(vec![random.index(WITNESS_COUNT)]),
+            RandomFaultKind::WitnessLosesDisk => InjectedFault::WitnessLosesDisk(random.index(WITNESS_COUNT)),
+            // This fault ends when an operator reboots the machine, which takes a while.
+            RandomFaultKind::DiskFails => return (InjectedFault::DiskFails(target), duration + 15_000),
+            RandomFaultKind::DiskDetached => InjectedFault::DiskDetached(target),
+            RandomFaultKind::DiskHangs => return (InjectedFault::DiskHangs(FaultTarget::Active), duration + 120_000),
+            RandomFaultKind::FileSystemShutdown => InjectedFault::FileSystemShutdown(FaultTarget::Active),
+            RandomFaultKind::Suspended => InjectedFault::Suspended(target, random.one_in(2)),
+            RandomFaultKind::MasterExits => InjectedFault::MasterExits,
+            RandomFaultKind::MasterHangs => InjectedFault::MasterHangs(!long),
+            RandomFaultKind::CannotStart => InjectedFault::CannotStart(target),
+            RandomFaultKind::SlowStart => InjectedFault::SlowStart(target, random.range(1_000, 20_000)),
+            RandomFaultKind::AgentKilled => InjectedFault::AgentKilled(target),
+            RandomFaultKind::KeepalivedKilled => return (InjectedFault::KeepalivedKilled(target), 2_000),
+            RandomFaultKind::KeepalivedStuck => InjectedFault::KeepalivedStuck(FaultTarget::Standby),
+            RandomFaultKind::VipRemoved => InjectedFault::VipRemoved,
+            RandomFaultKind::VipDuplicated => InjectedFault::VipDuplicated,
+            RandomFaultKind::RolledBack => {
+                return (InjectedFault::RolledBack(target, random.range(65_000, 90_000), random.one_in(2)), duration + 5_000);
+            }
+            RandomFaultKind::CleanShutdown => InjectedFault::CleanShutdown(FaultTarget::Standby),
+            RandomFaultKind::CleanReboot => return (InjectedFault::CleanShutdown(target), 2_000),
+            RandomFaultKind::Switchover => return (InjectedFault::Switchover, duration.max(15_000)),
+            RandomFaultKind::SwitchoverInterrupted => {
+                return (InjectedFault::SwitchoverInterrupted(random.one_in(2)), duration.max(15_000));
+            }
+            RandomFaultKind::Hold => InjectedFault::Hold(target),
+            RandomFaultKind::MasterRestart => InjectedFault::MasterRestart,
+            RandomFaultKind::StayDown => InjectedFault::StayDown(target),
+            RandomFaultKind::DrbdTakenDown => InjectedFault::DrbdTakenDown(FaultTarget::Standby, random.one_in(2)),
+            RandomFaultKind::ForcedFailover => return (InjectedFault::ForcedFailover, duration + 20_000),
+            RandomFaultKind::NewWitnesses => return (InjectedFault::NewWitnesses(random_witness_change(random)), duration.min(20_000)),
         };
-        (fault, time)
+        (fault, duration)
     }
 }
 
-/// One is replaced, or two are added.
-fn new_witnesses(random: &mut Random) -> Lists {
-    Lists { now: random.pick(&[0b0_1011, 0b0_1110, 0b1_1111]), before: Some(crate::FIRST_WITNESSES), earlier: &[] }
+/// Returns a changed set of witnesses, in which one is replaced or two are added.
+fn random_witness_change(random: &mut SeededRng) -> WitnessSet {
+    WitnessSet { current: random.pick(&[0b0_1011, 0b0_1110, 0b1_1111]), previous: Some(crate::INITIAL_WITNESSES), older: &[] }
 }
 
-pub fn all_links_of(machine: usize) -> Vec<(usize, usize)> {
-    (0..MACHINES).filter(|&other| other != machine).flat_map(|other| [(other, machine), (machine, other)]).collect()
+/// Returns the links between `machine` and every other machine, in both directions.
+pub fn all_links_of_machine(machine: usize) -> Vec<(usize, usize)> {
+    (0..MACHINE_COUNT).filter(|&other| other != machine).flat_map(|other| [(other, machine), (machine, other)]).collect()
 }

@@ -1,11 +1,13 @@
-//! keepalived: who is elected. nopreempt, a message a second.
+//! A model of keepalived's VRRP election, with `nopreempt` and one advert per second. The entry points are [`Simulation::start_keepalived`]
+//! and [`Simulation::on_vrrp_timer`].
 
-use takeover::{Input, Ms, Wish};
+use takeover::{CoreEvent, Millis, RequestedRole};
 
-use crate::{Here, NAMES, World, tell};
+use crate::{MACHINE_NAMES, MasterEvent, Simulation, log_timeline};
 
+/// The state of keepalived on one master.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub enum Vrrp {
+pub enum VrrpState {
     #[default]
     Off,
     Fault,
@@ -13,103 +15,111 @@ pub enum Vrrp {
     Master,
 }
 
-impl World {
-    pub fn keepalived_starts(&mut self, node: usize) {
-        self.nodes[node].vrrp = Vrrp::Fault;
-        self.keepalived_hears(node);
+impl Simulation {
+    /// Starts keepalived in its fault state, which it leaves at once if the node is healthy.
+    pub fn start_keepalived(&mut self, node: usize) {
+        self.nodes[node].vrrp = VrrpState::Fault;
+        self.apply_health_check(node);
     }
-    pub fn keepalived_stops(&mut self, node: usize) {
-        if self.nodes[node].vrrp == Vrrp::Master {
-            self.advertise(node, 0);
+    /// Stops keepalived cleanly. If it was elected, it resigns with an advert of priority 0.
+    pub fn stop_keepalived(&mut self, node: usize) {
+        if self.nodes[node].vrrp == VrrpState::Master {
+            self.send_advert(node, 0);
         }
-        self.vrrp_becomes(node, Vrrp::Off, Wish::Stop);
+        self.set_vrrp_state(node, VrrpState::Off, RequestedRole::Stop);
     }
-    /// It says nothing; systemd runs what follows its end.
-    pub fn keepalived_is_killed(&mut self, node: usize) {
-        self.vrrp_becomes(node, Vrrp::Off, Wish::Stop);
+    /// Kills keepalived, which sends no last advert. systemd still runs the command that follows its exit.
+    pub fn kill_keepalived(&mut self, node: usize) {
+        self.set_vrrp_state(node, VrrpState::Off, RequestedRole::Stop);
     }
-    /// Its check of this node's health has another result.
-    pub fn keepalived_hears(&mut self, node: usize) {
-        let this = &self.nodes[node];
-        match (this.vrrp, this.healthy && !this.deaf) {
-            (Vrrp::Backup | Vrrp::Master, false) => {
-                if this.vrrp == Vrrp::Master {
-                    self.advertise(node, 0);
+    /// Moves keepalived into or out of its fault state after the result of its health check has changed.
+    pub fn apply_health_check(&mut self, node: usize) {
+        let master = &self.nodes[node];
+        match (master.vrrp, master.healthy && !master.keepalived_stuck) {
+            (VrrpState::Backup | VrrpState::Master, false) => {
+                if master.vrrp == VrrpState::Master {
+                    self.send_advert(node, 0);
                 }
-                self.vrrp_becomes(node, Vrrp::Fault, Wish::Fault);
+                self.set_vrrp_state(node, VrrpState::Fault, RequestedRole::Fault);
             }
-            (Vrrp::Fault, true) => {
-                self.vrrp_becomes(node, Vrrp::Backup, Wish::Backup);
-                self.vrrp_waits_for(node, self.vrrp_patience(node));
+            (VrrpState::Fault, true) => {
+                self.set_vrrp_state(node, VrrpState::Backup, RequestedRole::Backup);
+                self.set_vrrp_timer(node, self.master_down_interval(node));
             }
             _ => {}
         }
     }
-    fn vrrp_becomes(&mut self, node: usize, state: Vrrp, wish: Wish) {
-        tell!(self, NAMES[node], "keepalived: {state:?}");
+    /// Changes keepalived's state, and schedules its notification of the core.
+    fn set_vrrp_state(&mut self, node: usize, state: VrrpState, requested_role: RequestedRole) {
+        log_timeline!(self, MACHINE_NAMES[node], "keepalived: {state:?}");
         self.nodes[node].vrrp = state;
-        // The program puts its words in order.
-        let at = (self.now + self.random.range(10, 80)).max(self.nodes[node].heard_vrrp + 1);
-        self.nodes[node].heard_vrrp = at;
-        self.after(node, at - self.now, Here::Input(Input::Wish(wish)));
+        // The node program puts keepalived's notifications in order.
+        let at = (self.now + self.random.range(10, 80)).max(self.nodes[node].last_notification_at + 1);
+        self.nodes[node].last_notification_at = at;
+        self.schedule_on_master(node, at - self.now, MasterEvent::ForCore(CoreEvent::RoleRequested(requested_role)));
     }
 
-    fn priority(&self, node: usize) -> u32 {
+    /// Returns a master's VRRP priority, which is raised while it serves.
+    fn vrrp_priority(&self, node: usize) -> u32 {
         if self.nodes[node].serving { 254 } else { [150, 100][node] }
     }
-    fn vrrp_skew(&self, node: usize) -> Ms {
-        Ms::from(256 - self.priority(node)) * 1_000 / 256
+    /// Returns VRRP's skew time, which is longer for a lower priority.
+    fn vrrp_skew(&self, node: usize) -> Millis {
+        Millis::from(256 - self.vrrp_priority(node)) * 1_000 / 256
     }
-    /// After three lost messages, and a little later with a lower priority.
-    fn vrrp_patience(&self, node: usize) -> Ms {
+    /// Returns how long a backup waits without an advert before it takes over: three advert intervals and the skew time.
+    fn master_down_interval(&self, node: usize) -> Millis {
         3_000 + self.vrrp_skew(node)
     }
-    /// Its next turn: in this time. One that only gets later is not made anew.
-    fn vrrp_waits_for(&mut self, node: usize, time: Ms) {
-        let at = self.now + time;
-        let this = &mut self.nodes[node];
-        this.vrrp_at = at;
-        if this.vrrp_due.is_none_or(|due| at < due) {
-            this.vrrp_due = Some(at);
-            this.vrrp_turn += 1;
-            let turn = this.vrrp_turn;
-            self.after(node, time, Here::Vrrp(turn));
+    /// Makes keepalived's timer expire after `delay`. If that only postpones the timer, no new event is queued.
+    fn set_vrrp_timer(&mut self, node: usize, delay: Millis) {
+        let at = self.now + delay;
+        let master = &mut self.nodes[node];
+        master.vrrp_timer_at = at;
+        if master.vrrp_event_at.is_none_or(|due| at < due) {
+            master.vrrp_event_at = Some(at);
+            master.vrrp_timer_generation += 1;
+            let generation = master.vrrp_timer_generation;
+            self.schedule_on_master(node, delay, MasterEvent::VrrpTimer(generation));
         }
     }
-    pub fn vrrp_turn(&mut self, node: usize, turn: u32) {
-        let this = &mut self.nodes[node];
-        if this.vrrp_turn != turn {
+    /// Handles keepalived's timer, unless a newer one has replaced it: a backup takes over, and the elected node sends its next advert.
+    pub fn on_vrrp_timer(&mut self, node: usize, generation: u32) {
+        let master = &mut self.nodes[node];
+        if master.vrrp_timer_generation != generation {
             return;
         }
-        this.vrrp_due = None;
-        let (state, at) = (this.vrrp, this.vrrp_at);
-        if !matches!(state, Vrrp::Backup | Vrrp::Master) {
+        master.vrrp_event_at = None;
+        let (state, at) = (master.vrrp, master.vrrp_timer_at);
+        if !matches!(state, VrrpState::Backup | VrrpState::Master) {
             return;
         }
         if self.now < at {
-            return self.vrrp_waits_for(node, at - self.now);
+            return self.set_vrrp_timer(node, at - self.now);
         }
-        if state == Vrrp::Backup {
-            self.vrrp_becomes(node, Vrrp::Master, Wish::Master);
+        if state == VrrpState::Backup {
+            self.set_vrrp_state(node, VrrpState::Master, RequestedRole::Master);
         }
-        self.advertise(node, self.priority(node));
-        self.vrrp_waits_for(node, 1_000);
+        self.send_advert(node, self.vrrp_priority(node));
+        self.set_vrrp_timer(node, 1_000);
     }
-    fn advertise(&mut self, node: usize, priority: u32) {
-        let lost = self.lost_packets > 0 && self.random.one_in(self.lost_packets);
-        if self.reaches(node, 1 - node) && self.adverts_cut[node] == 0 && !lost {
-            self.after(1 - node, 1 + self.delay, Here::Advert { priority });
+    /// Sends a VRRP advert to the peer, unless a fault drops it.
+    fn send_advert(&mut self, node: usize, priority: u32) {
+        let lost = self.packet_loss_one_in > 0 && self.random.one_in(self.packet_loss_one_in);
+        if self.can_reach(node, 1 - node) && self.adverts_cut[node] == 0 && !lost {
+            self.schedule_on_master(1 - node, 1 + self.extra_latency, MasterEvent::AdvertReceived { priority });
         }
     }
-    pub fn vrrp_hears(&mut self, node: usize, priority: u32) {
-        let own = self.priority(node);
+    /// Handles a VRRP advert: a backup restarts its timer, and an elected node gives way to a higher priority.
+    pub fn on_advert_received(&mut self, node: usize, priority: u32) {
+        let own_priority = self.vrrp_priority(node);
         match self.nodes[node].vrrp {
-            Vrrp::Backup if priority == 0 => self.vrrp_waits_for(node, self.vrrp_skew(node)),
-            Vrrp::Backup => self.vrrp_waits_for(node, self.vrrp_patience(node)),
-            // Of two equals the one with the higher address stays.
-            Vrrp::Master if priority > own || (priority == own && node == 0) => {
-                self.vrrp_becomes(node, Vrrp::Backup, Wish::Backup);
-                self.vrrp_waits_for(node, self.vrrp_patience(node));
+            VrrpState::Backup if priority == 0 => self.set_vrrp_timer(node, self.vrrp_skew(node)),
+            VrrpState::Backup => self.set_vrrp_timer(node, self.master_down_interval(node)),
+            // With equal priorities, the node with the higher address stays elected.
+            VrrpState::Master if priority > own_priority || (priority == own_priority && node == 0) => {
+                self.set_vrrp_state(node, VrrpState::Backup, RequestedRole::Backup);
+                self.set_vrrp_timer(node, self.master_down_interval(node));
             }
             _ => {}
         }

@@ -1,239 +1,251 @@
-//! Plays schedules of faults against the takeover: two masters, their witnesses, the network between them, and people.
-//! A seed gives the same run on every machine. `make simulate` runs many, and tells one as a timeline.
+//! A deterministic simulator that runs fault schedules against the failover core: two masters, their witnesses, the network between them,
+//! and operators. The entry points are [`Simulation::new`] and [`Simulation::run`].
 //!
-//! Here is the world, and the order in which things happen in it.
+//! A seed gives the same run on every machine. `make simulate` runs many seeds, or prints one as a timeline. This file holds the state of
+//! the simulation and its event queue.
 #![forbid(unsafe_code)]
 
+mod action_checks;
 mod client;
-mod conduct;
+mod combinations;
 mod drbd;
-mod earlier;
 pub mod faults;
-mod happen;
+mod injection;
 mod keepalived;
-mod meetings;
-mod node;
-mod odds;
-mod pace;
+mod legacy;
+mod liveness_checks;
+mod master;
+mod probabilities;
 pub mod random;
+mod rate_checks;
 mod records;
 mod resync;
-mod undone;
-mod verdict;
+mod violations;
 mod witness;
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-use takeover::{Input, Lists, Ms, Step, Token, Verb, Witnesses};
+use takeover::{CoreEvent, FailoverStep, Millis, VoteToken, WitnessMask, WitnessSet, WitnessVerb};
 
-pub use verdict::{Kind, Violation};
+pub use violations::{InvariantViolation, ViolationKind};
 
-use client::Client;
-use faults::{Fault, Who};
-use happen::Mover;
-use node::Node;
-use random::Random;
-use verdict::Verdict;
-use witness::Witness;
+use client::SimulatedClient;
+use faults::{FaultTarget, InjectedFault};
+use injection::SimulatedSwitchover;
+use master::SimulatedMaster;
+use random::SeededRng;
+use violations::SimulationOutcome;
+use witness::SimulatedWitness;
 
-pub const MASTERS: usize = 2;
-pub const WITNESSES: usize = 5;
-pub const MACHINES: usize = MASTERS + WITNESSES;
-/// The others wait until the witnesses change.
-pub const FIRST_WITNESSES: Witnesses = 0b0_0111;
-pub const NAMES: [&str; MACHINES] = ["node1", "node2", "witness1", "witness2", "witness3", "witness4", "witness5"];
+pub const MASTER_COUNT: usize = 2;
+pub const WITNESS_COUNT: usize = 5;
+pub const MACHINE_COUNT: usize = MASTER_COUNT + WITNESS_COUNT;
+/// The witnesses that the masters query at first. The others are spares for a change of the set.
+pub const INITIAL_WITNESSES: WitnessMask = 0b0_0111;
+pub const MACHINE_NAMES: [&str; MACHINE_COUNT] = ["node1", "node2", "witness1", "witness2", "witness3", "witness4", "witness5"];
 
-/// Faults begin after this.
-pub const CALM_START: Ms = 40_000;
+/// The time that the cluster gets to start before the first fault.
+pub const WARM_UP_MS: Millis = 40_000;
 
-/// Far more than any run has.
-const MOST_EVENTS: u64 = 1_000_000;
+/// The number of events at which a run counts as endless. It is far more than any run has.
+const MAX_EVENTS: u64 = 1_000_000;
 
-/// A question on its way to a witness.
+/// A request on its way from a master to a witness.
 #[derive(Clone, Copy, Debug)]
-pub struct Ask {
-    pub question: u64,
+pub struct SimulatedWitnessRequest {
+    pub query_id: u64,
     pub witness: u8,
-    pub verb: Verb,
-    pub token: Token,
-    /// Only while the peer is lost.
-    pub if_lost: bool,
-    /// Who does not know it yet: asked with a secret of before the change.
-    pub patience: Ms,
+    pub verb: WitnessVerb,
+    pub token: VoteToken,
+    /// Whether the request is sent only if the peer is still lost by then.
+    pub only_if_peer_lost: bool,
+    /// How long the master waits for the reply.
+    pub timeout: Millis,
 }
 
-/// What happens on a master that is on.
+/// An event on one master. It happens only if that master is still in the same boot.
 #[derive(Clone, Copy, Debug)]
-pub enum Here {
+pub enum MasterEvent {
     DrbdStarts,
     KeepalivedStarts,
-    Look,
-    /// DRBD looks whether its peer is there.
-    Drbd,
-    /// keepalived's next turn, if no other was made since.
-    Vrrp(u32),
-    Advert {
+    Tick,
+    /// DRBD checks its connection to the peer.
+    DrbdPoll,
+    /// keepalived's timer of this generation expires, unless a newer one has replaced it.
+    VrrpTimer(u32),
+    AdvertReceived {
         priority: u32,
     },
-    Input(Input),
-    Connects(Ask),
-    Asks(Ask),
+    ForCore(CoreEvent),
+    ConnectToWitness(SimulatedWitnessRequest),
+    SendToWitness(SimulatedWitnessRequest),
     StepEnds {
-        step: Step,
-        number: u32,
-        waited: Ms,
+        step: FailoverStep,
+        generation: u32,
+        waited: Millis,
     },
-    Acknowledged {
+    PeerAcknowledged {
         session: u64,
         record: u32,
     },
-    Kept,
-    ProgramStarts,
+    StatePersisted,
+    AgentStarts,
 }
 
+/// Anything that can be scheduled in the simulation's queue.
 #[derive(Clone, Copy, Debug)]
-pub enum Event {
-    /// Of one boot of a master: what is under way when the power goes never happens.
-    Here(usize, u32, Here),
+pub enum SimulationEvent {
+    /// An event for one boot of one master. Whatever is pending when the power fails never happens.
+    OnMaster(usize, u32, MasterEvent),
     PowerOn(usize, u32),
-    Asked {
+    WitnessRequestArrives {
         from: usize,
         boot: u32,
-        ask: Ask,
+        request: SimulatedWitnessRequest,
     },
-    Written {
+    VoteWritten {
         from: usize,
         boot: u32,
         witness_boot: u32,
-        ask: Ask,
-        vote: Option<(usize, Token)>,
+        request: SimulatedWitnessRequest,
+        vote: Option<(usize, VoteToken)>,
     },
-    Copy {
+    ReplicatedWriteArrives {
         from: usize,
         session: u64,
         record: u32,
     },
-    /// The peer has all data; then this side hears of it.
-    Synced {
+    /// The target of a resync has received all data.
+    ResyncTargetDone {
         source: usize,
         session: u64,
     },
-    SyncHeard {
+    /// The source of a resync learns that it has finished.
+    ResyncSourceDone {
         source: usize,
         session: u64,
     },
-    Client,
-    Snapshot(usize),
-    Begins(usize),
-    Ends(usize),
-    /// The person who moves the master looks whether the other one was elected.
-    Mover(Mover),
-    ComesBack(usize),
-    Forced(usize),
-    /// A person said that this one goes on alone: the other machine stays off until the witnesses know.
-    Heard(usize),
-    /// A person looks after a master that was rolled back.
-    Chosen,
-    /// A master that is being shut down is off as soon as everything has stopped.
-    Halts {
+    ClientWrites,
+    TakeSnapshot(usize),
+    FaultBegins(usize),
+    FaultEnds(usize),
+    /// The operator of a switchover checks whether the peer has been elected.
+    SwitchoverPoll(SimulatedSwitchover),
+    ClearStayDown(usize),
+    ForceFailover(usize),
+    /// After a failover that was forced without witnesses, checks whether they have confirmed it. The other machine stays off until then.
+    ForcedVotesPoll(usize),
+    /// An operator checks whether a rollback has left the cluster without a master that can serve.
+    RollbackRecoveryPoll,
+    /// Checks whether everything has stopped on a master that is shutting down, and powers it off if so.
+    ShutdownPoll {
         node: usize,
         boot: u32,
-        until: Ms,
+        deadline: Millis,
     },
-    WitnessesKnown(usize, Lists),
-    OldLists,
-    /// By now this master has to serve, unless there was another fault.
-    Due {
-        other: usize,
-        faults: u32,
-        kind: Kind,
+    WitnessSetArrives(usize, WitnessSet),
+    FinishWitnessChange,
+    /// The time by which a master has to serve, unless another fault has begun.
+    ServiceDeadline {
+        node: usize,
+        fault_count: u32,
+        kind: ViolationKind,
     },
 }
 
-struct Entry {
-    at: Ms,
+/// An event in the queue. Events are ordered by their time, and then by the order in which they were scheduled.
+struct QueuedEvent {
+    at: Millis,
     serial: u64,
-    event: Event,
+    event: SimulationEvent,
 }
-impl PartialEq for Entry {
+impl PartialEq for QueuedEvent {
     fn eq(&self, other: &Self) -> bool {
         self.serial == other.serial
     }
 }
-impl Eq for Entry {}
-impl PartialOrd for Entry {
+impl Eq for QueuedEvent {}
+impl PartialOrd for QueuedEvent {
     fn partial_cmp(&self, other: &Self) -> Option<std::cmp::Ordering> {
         Some(self.cmp(other))
     }
 }
-impl Ord for Entry {
+impl Ord for QueuedEvent {
     fn cmp(&self, other: &Self) -> std::cmp::Ordering {
         (self.at, self.serial).cmp(&(other.at, other.serial))
     }
 }
 
-/// A fault, when it begins, and for how long.
+/// A fault with the time at which it begins and its duration.
 #[derive(Clone, Debug)]
-pub struct Planned {
-    pub at: Ms,
-    pub fault: Fault,
-    pub time: Ms,
+pub struct ScheduledFault {
+    pub at: Millis,
+    pub fault: InjectedFault,
+    pub duration: Millis,
 }
 
+/// One run of the simulator: the cluster, its fault schedule, the event queue and the violations found.
 #[derive(Default)]
-pub struct World {
-    pub random: Random,
-    pub now: Ms,
+pub struct Simulation {
+    pub random: SeededRng,
+    pub now: Millis,
     pub serial: u64,
-    queue: BinaryHeap<Reverse<Entry>>,
-    pub nodes: [Node; MASTERS],
-    pub witnesses: [Witness; WITNESSES],
-    pub lists: Lists,
+    queue: BinaryHeap<Reverse<QueuedEvent>>,
+    pub nodes: [SimulatedMaster; MASTER_COUNT],
+    pub witnesses: [SimulatedWitness; WITNESS_COUNT],
+    pub witness_set: WitnessSet,
 
-    /// How many faults cut the way from one machine to another.
-    pub cut: [[u8; MACHINES]; MACHINES],
-    pub adverts_cut: [u8; MASTERS],
-    pub unplugged: [u8; MASTERS],
-    pub delay: Ms,
-    pub lost_packets: u64,
+    /// For each ordered pair of machines, how many faults currently cut the link from the first to the second.
+    pub link_cuts: [[u8; MACHINE_COUNT]; MACHINE_COUNT],
+    pub adverts_cut: [u8; MASTER_COUNT],
+    /// For each master, how many faults currently keep it powered off.
+    pub power_cuts: [u8; MASTER_COUNT],
+    pub extra_latency: Millis,
+    /// One packet in this many is lost. 0 means that none is.
+    pub packet_loss_one_in: u64,
 
     pub drbd_9: bool,
-    /// This master has the scripts of the version before: see `earlier.rs`.
-    pub earlier: Option<usize>,
-    pub loading: Ms,
+    /// The master that runs the shell scripts of the previous version, if any. See the module `legacy`.
+    pub legacy_master: Option<usize>,
+    pub metadata_load_time: Millis,
 
-    pub schedule: Vec<Planned>,
-    /// Those under way, those that have begun, and when the last change was.
-    pub faults_now: u32,
-    pub faults: u32,
-    pub last_change: Ms,
-    /// The same of those that are not keepalived's alone; or until when a slow witness writes.
-    pub disturbed: Ms,
-    /// One of them can be a cause for the service to move; and it is no mild one that came alone.
-    pub causes: bool,
+    pub schedule: Vec<ScheduledFault>,
+    /// The number of faults that are in effect now.
+    pub active_faults: u32,
+    /// The number of faults that have begun so far.
+    pub fault_count: u32,
+    /// When a fault last began or ended.
+    pub last_fault_change_at: Millis,
+    /// When a fault that affects more than keepalived last began or ended, or until when a slow witness is writing.
+    pub last_disturbed_at: Millis,
+    /// Whether any fault so far can justify a move of the service.
+    pub has_failover_cause: bool,
+    /// Whether the service may move: there is a cause, and it is not a single fault that the active master must tolerate.
     pub may_move: bool,
-    /// The master that a person has not let go yet in a planned move, and how many faults there were then.
-    pub serves_on: Option<(usize, u32)>,
-    /// The same until the move has run out.
-    pub yields: Option<(usize, u32)>,
-    /// When the last fault ends, and when the run does.
-    over: Ms,
-    pub end: Ms,
-    watched: bool,
+    /// The master that has to keep serving because its switchover is not committed yet, and the fault count when that began.
+    pub must_serve_until_commit: Option<(usize, u32)>,
+    /// The master that has to stay unhealthy until its interrupted switchover has expired, and the fault count when that began.
+    pub must_yield: Option<(usize, u32)>,
+    /// When the last scheduled fault ends.
+    last_fault_ends_at: Millis,
+    /// When the run ends at the latest.
+    pub ends_at: Millis,
+    /// Whether the run continues to its end even after the cluster has recovered.
+    runs_to_end: bool,
 
-    /// Since when both masters have the address, although they reach each other.
-    pub doubled: Option<Ms>,
-    pub client: Client,
-    pub verdict: Verdict,
-    /// What happened, if anybody wants to read it.
+    /// Since when both masters have had the virtual IP although they reach each other.
+    pub vip_duplicated_since: Option<Millis>,
+    pub client: SimulatedClient,
+    pub outcome: SimulationOutcome,
+    /// The lines that describe the run. Set this to `Some` before the run to collect them.
     pub timeline: Option<Vec<String>>,
-    said: Vec<((String, String), Ms)>,
+    recent_lines: Vec<((String, String), Millis)>,
 }
 
-/// `tell!(world, who, "…")` adds a line to the timeline, if it is wanted.
+/// `log_timeline!(simulation, source, "format", ...)` adds a line to the timeline, if one is being collected.
 #[macro_export]
-macro_rules! tell {
+macro_rules! log_timeline {
     ($world:expr, $who:expr, $($text:tt)*) => {
         if $world.timeline.is_some() {
             let line = format!($($text)*);
@@ -242,168 +254,191 @@ macro_rules! tell {
     };
 }
 
-impl World {
-    /// The cluster of a seed, with its faults.
-    pub fn new(seed: u64) -> World {
-        let mut world = World::with(Random(seed), Vec::new());
-        world.plan();
-        world
+impl Simulation {
+    /// Creates the cluster and the random fault schedule that belong to `seed`.
+    pub fn new(seed: u64) -> Simulation {
+        let mut simulation = Simulation::with_schedule(SeededRng(seed), Vec::new());
+        simulation.generate_schedule();
+        simulation
     }
-    /// A cluster with these faults. What else is random comes from the seed.
-    pub fn with(mut random: Random, schedule: Vec<Planned>) -> World {
-        let (least, most) = random.weighted(odds::LOADING);
-        let loading = random.range(least, most);
-        let drbd_9 = random.one_in(odds::DRBD_9);
-        let lists = Lists { now: FIRST_WITNESSES, ..Lists::default() };
-        let mut world = World { random, loading, drbd_9, lists, ..World::default() };
-        for witness in &mut world.witnesses {
-            witness.on = true;
+    /// Creates a cluster with the given faults. Everything else that is random is drawn from `random`.
+    pub fn with_schedule(mut random: SeededRng, schedule: Vec<ScheduledFault>) -> Simulation {
+        let (shortest, longest) = random.pick_weighted(probabilities::METADATA_LOAD_TIME_WEIGHTS);
+        let metadata_load_time = random.range(shortest, longest);
+        let drbd_9 = random.one_in(probabilities::DRBD_9_ONE_IN);
+        let witness_set = WitnessSet { current: INITIAL_WITNESSES, ..WitnessSet::default() };
+        let mut simulation = Simulation { random, metadata_load_time, drbd_9, witness_set, ..Simulation::default() };
+        for witness in &mut simulation.witnesses {
+            witness.powered_on = true;
         }
-        for (node, this) in world.nodes.iter_mut().enumerate() {
-            *this = Node::new(node, lists);
+        for (node, master) in simulation.nodes.iter_mut().enumerate() {
+            *master = SimulatedMaster::new(node, witness_set);
         }
-        for node in 0..MASTERS {
-            world.at(0, Event::PowerOn(node, 0));
+        for node in 0..MASTER_COUNT {
+            simulation.schedule_at(0, SimulationEvent::PowerOn(node, 0));
         }
-        world.at(0, Event::Client);
-        schedule.into_iter().for_each(|planned| world.add_fault(planned));
-        world
+        simulation.schedule_at(0, SimulationEvent::ClientWrites);
+        schedule.into_iter().for_each(|scheduled| simulation.add_fault(scheduled));
+        simulation
     }
 
-    fn plan(&mut self) {
-        let mut at = CALM_START + self.loading + self.random.below(10_000);
-        let mut count = self.random.weighted(odds::COUNT);
-        if self.random.one_in(odds::MEETING) {
-            let mut meetings = meetings::all();
-            let millis = |seconds: f64| (seconds * 1000.0) as Ms;
-            for (after, fault, time) in meetings.swap_remove(self.random.index(meetings.len())) {
-                self.add_fault(Planned { at: at + millis(after), fault, time: millis(time) });
+    /// Schedules up to four random faults, or one of the prepared combinations. In half of the runs a final power loss of the active master
+    /// follows.
+    fn generate_schedule(&mut self) {
+        let mut at = WARM_UP_MS + self.metadata_load_time + self.random.below(10_000);
+        let mut count = self.random.pick_weighted(probabilities::FAULT_COUNT_WEIGHTS);
+        if self.random.one_in(probabilities::COMBINATION_ONE_IN) {
+            let mut combinations = combinations::all_fault_combinations();
+            let millis = |seconds: f64| (seconds * 1000.0) as Millis;
+            for (after, fault, duration) in combinations.swap_remove(self.random.index(combinations.len())) {
+                self.add_fault(ScheduledFault { at: at + millis(after), fault, duration: millis(duration) });
             }
             count = 0;
         }
         for _ in 0..count {
-            let (fault, time) = Fault::any(&mut self.random);
-            if let Fault::RolledBack(_, ago, _) = fault {
-                at = at.max(CALM_START + self.loading + ago);
+            let (fault, duration) = InjectedFault::random(&mut self.random);
+            if let InjectedFault::RolledBack(_, ago, _) = fault {
+                at = at.max(WARM_UP_MS + self.metadata_load_time + ago);
             }
-            self.add_fault(Planned { at, fault, time });
-            let pause = self.random.weighted(odds::PAUSE);
+            self.add_fault(ScheduledFault { at, fault, duration });
+            let pause = self.random.pick_weighted(probabilities::FAULT_GAP_WEIGHTS);
             at += self.random.below(pause);
         }
-        if !self.random.one_in(odds::NO_LAST_LOSS) {
-            let (at, time) = (self.over + self.random.range(15_000, 250_000), self.random.range(70_000, 100_000));
-            self.add_fault(Planned { at, fault: Fault::Power(Who::Active), time: time + self.loading });
+        if !self.random.one_in(probabilities::NO_FINAL_POWER_LOSS_ONE_IN) {
+            let (at, duration) = (self.last_fault_ends_at + self.random.range(15_000, 250_000), self.random.range(70_000, 100_000));
+            self.add_fault(ScheduledFault {
+                at,
+                fault: InjectedFault::PowerLoss(FaultTarget::Active),
+                duration: duration + self.metadata_load_time,
+            });
         }
-        self.watched = self.random.one_in(odds::WATCHED);
+        self.runs_to_end = self.random.one_in(probabilities::RUN_TO_END_ONE_IN);
     }
-    pub fn add_fault(&mut self, planned: Planned) {
-        let number = self.schedule.len();
-        if let Fault::RolledBack(Who::Master(node), ago, _) = planned.fault {
-            self.at(planned.at.saturating_sub(ago), Event::Snapshot(node));
+    /// Schedules the beginning and the end of a fault, and extends the run so that the cluster can recover from it.
+    pub fn add_fault(&mut self, scheduled: ScheduledFault) {
+        let index = self.schedule.len();
+        if let InjectedFault::RolledBack(FaultTarget::Master(node), ago, _) = scheduled.fault {
+            self.schedule_at(scheduled.at.saturating_sub(ago), SimulationEvent::TakeSnapshot(node));
         }
-        self.at(planned.at, Event::Begins(number));
-        self.at(planned.at + planned.time, Event::Ends(number));
-        self.over = self.over.max(planned.at + planned.time);
-        // A node that failed often is out for minutes, and mfsmaster may have to load twice.
-        self.end = self.over + 600_000 + 3 * self.loading;
-        self.schedule.push(planned);
+        self.schedule_at(scheduled.at, SimulationEvent::FaultBegins(index));
+        self.schedule_at(scheduled.at + scheduled.duration, SimulationEvent::FaultEnds(index));
+        self.last_fault_ends_at = self.last_fault_ends_at.max(scheduled.at + scheduled.duration);
+        // A node that has failed often stays unhealthy for minutes, and mfsmaster may have to load twice.
+        self.ends_at = self.last_fault_ends_at + 600_000 + 3 * self.metadata_load_time;
+        self.schedule.push(scheduled);
     }
 
+    /// Processes events until the cluster has recovered from all faults or the time is over, and then checks its final state. The
+    /// violations are collected in [`Self::outcome`].
     pub fn run(&mut self) {
-        while let Some(Reverse(Entry { at, event, .. })) = self.queue.pop() {
-            if at > self.end {
+        while let Some(Reverse(QueuedEvent { at, event, .. })) = self.queue.pop() {
+            if at > self.ends_at {
                 break;
             }
-            if self.serial > MOST_EVENTS {
-                return self.violation(Kind::Restless, "the run does not end");
+            if self.serial > MAX_EVENTS {
+                return self.record_violation(ViolationKind::ExcessiveActivity, "the run does not end");
             }
             self.now = at;
-            self.handle(event);
-            if matches!(event, Event::Client) && !self.watched && self.now > self.over + 20_000 && self.all_is_well() {
+            self.dispatch_event(event);
+            if matches!(event, SimulationEvent::ClientWrites)
+                && !self.runs_to_end
+                && self.now > self.last_fault_ends_at + 20_000
+                && self.is_cluster_healthy()
+            {
                 break;
             }
         }
-        self.judge_the_end();
+        self.check_final_state();
     }
 
-    pub fn at(&mut self, at: Ms, event: Event) {
+    /// Queues `event` for the absolute time `at`.
+    pub fn schedule_at(&mut self, at: Millis, event: SimulationEvent) {
         self.serial += 1;
-        self.queue.push(Reverse(Entry { at, serial: self.serial, event }));
+        self.queue.push(Reverse(QueuedEvent { at, serial: self.serial, event }));
     }
-    pub fn after(&mut self, node: usize, delay: Ms, what: Here) {
-        let boot = self.nodes[node].boot;
-        self.at(self.now + delay, Event::Here(node, boot, what));
+    /// Queues `event` to happen after `delay` in the current boot of a master.
+    pub fn schedule_on_master(&mut self, node: usize, delay: Millis, event: MasterEvent) {
+        let boot = self.nodes[node].boot_count;
+        self.schedule_at(self.now + delay, SimulationEvent::OnMaster(node, boot, event));
     }
-    pub fn between(&mut self, (least, most): (Ms, Ms)) -> Ms {
-        self.random.range(least, most)
+    /// Draws a duration from a range that excludes its upper end.
+    pub fn random_duration(&mut self, (shortest, longest): (Millis, Millis)) -> Millis {
+        self.random.range(shortest, longest)
     }
-    pub fn add_line(&mut self, who: &str, what: &str) {
+    /// Appends a line with the current time to the timeline, unless it repeats a recent one.
+    pub fn add_line(&mut self, source: &str, text: &str) {
         let (minutes, seconds) = (self.now / 60_000, self.now % 60_000);
-        // What is tried again and again is told once.
-        let said = self.said.iter_mut().find(|(known, _)| known.0 == who && known.1 == what);
-        let again = said.is_some_and(|(_, at)| std::mem::replace(at, self.now) + 5_000 > self.now);
-        if again {
+        // Something that is retried continually is listed only once.
+        let previous = self.recent_lines.iter_mut().find(|(known, _)| known.0 == source && known.1 == text);
+        let is_repeat = previous.is_some_and(|(_, at)| std::mem::replace(at, self.now) + 5_000 > self.now);
+        if is_repeat {
             return;
         }
-        self.said.push(((who.to_owned(), what.to_owned()), self.now));
+        self.recent_lines.push(((source.to_owned(), text.to_owned()), self.now));
         if let Some(lines) = &mut self.timeline {
-            lines.push(format!("{minutes:>3}:{:02}.{:03}  {who:<8}  {what}", seconds / 1_000, seconds % 1_000));
+            lines.push(format!("{minutes:>3}:{:02}.{:03}  {source:<8}  {text}", seconds / 1_000, seconds % 1_000));
         }
     }
 
-    fn handle(&mut self, event: Event) {
+    /// Calls the handler of `event`. An event for a suspended master is deferred, and one for an earlier boot is dropped.
+    fn dispatch_event(&mut self, event: SimulationEvent) {
         match event {
-            Event::Here(node, boot, what) => {
-                let this = &mut self.nodes[node];
-                if this.boot == boot && this.on {
-                    if this.frozen_machine {
-                        this.missed.push(what);
+            SimulationEvent::OnMaster(node, boot, master_event) => {
+                let master = &mut self.nodes[node];
+                if master.boot_count == boot && master.powered_on {
+                    if master.suspended {
+                        master.deferred_events.push(master_event);
                     } else {
-                        self.happen(node, what);
+                        self.dispatch_master_event(node, master_event);
                     }
                 }
             }
-            Event::PowerOn(node, boot) => self.power_on(node, boot),
-            Event::Asked { from, boot, ask } => self.asked(from, boot, ask),
-            Event::Written { from, boot, witness_boot, ask, vote } => self.written(from, boot, witness_boot, ask, vote),
-            Event::Copy { from, session, record } => self.copy(from, session, record),
-            Event::Synced { source, session } => self.synced(source, session),
-            Event::SyncHeard { source, session } => self.sync_heard(source, session),
-            Event::Client => self.client_writes(),
-            Event::Snapshot(node) => self.snapshot(node),
-            Event::Begins(number) => self.fault_begins(number),
-            Event::Ends(number) => self.fault_ends(number),
-            Event::Mover(mover) => self.mover(mover),
-            Event::ComesBack(node) => self.comes_back(node),
-            Event::Forced(node) => self.forced(node),
-            Event::Heard(node) => self.heard(node),
-            Event::Chosen => self.chosen(),
-            Event::Halts { node, boot, until } => self.halts(node, boot, until),
-            Event::OldLists => self.forget_old_lists(),
-            Event::WitnessesKnown(node, lists) => self.witnesses_known(node, lists),
-            Event::Due { other, faults, kind } => self.due(other, faults, kind),
+            SimulationEvent::PowerOn(node, boot) => self.power_on(node, boot),
+            SimulationEvent::WitnessRequestArrives { from, boot, request } => self.handle_witness_request(from, boot, request),
+            SimulationEvent::VoteWritten { from, boot, witness_boot, request, vote } => {
+                self.on_vote_written(from, boot, witness_boot, request, vote)
+            }
+            SimulationEvent::ReplicatedWriteArrives { from, session, record } => self.deliver_replicated_write(from, session, record),
+            SimulationEvent::ResyncTargetDone { source, session } => self.finish_resync_on_target(source, session),
+            SimulationEvent::ResyncSourceDone { source, session } => self.finish_resync_on_source(source, session),
+            SimulationEvent::ClientWrites => self.issue_client_writes(),
+            SimulationEvent::TakeSnapshot(node) => self.take_snapshot(node),
+            SimulationEvent::FaultBegins(index) => self.begin_fault(index),
+            SimulationEvent::FaultEnds(index) => self.end_fault(index),
+            SimulationEvent::SwitchoverPoll(switchover) => self.advance_switchover(switchover),
+            SimulationEvent::ClearStayDown(node) => self.clear_stay_down(node),
+            SimulationEvent::ForceFailover(node) => self.force_failover(node),
+            SimulationEvent::ForcedVotesPoll(node) => self.restore_peer_when_votes_confirmed(node),
+            SimulationEvent::RollbackRecoveryPoll => self.choose_data_after_rollback(),
+            SimulationEvent::ShutdownPoll { node, boot, deadline } => self.finish_clean_shutdown(node, boot, deadline),
+            SimulationEvent::FinishWitnessChange => self.finish_witness_change(),
+            SimulationEvent::WitnessSetArrives(node, witness_set) => self.apply_witness_set(node, witness_set),
+            SimulationEvent::ServiceDeadline { node: expected_master, fault_count, kind } => {
+                self.check_service_deadline(expected_master, fault_count, kind)
+            }
         }
     }
 
-    fn happen(&mut self, node: usize, what: Here) {
-        match what {
-            Here::DrbdStarts => self.drbd_starts(node),
-            Here::KeepalivedStarts => self.keepalived_starts(node),
-            Here::Look => {
-                self.feed(node, Input::Look);
-                self.judge_look(node);
-                self.after(node, 1_000, Here::Look);
+    /// Calls the handler of an event on a running master.
+    fn dispatch_master_event(&mut self, node: usize, event: MasterEvent) {
+        match event {
+            MasterEvent::DrbdStarts => self.start_drbd(node),
+            MasterEvent::KeepalivedStarts => self.start_keepalived(node),
+            MasterEvent::Tick => {
+                self.send_to_core(node, CoreEvent::Tick);
+                self.check_liveness(node);
+                self.schedule_on_master(node, 1_000, MasterEvent::Tick);
             }
-            Here::Drbd => self.drbd_looks(node),
-            Here::Vrrp(turn) => self.vrrp_turn(node, turn),
-            Here::Advert { priority } => self.vrrp_hears(node, priority),
-            Here::Input(input) => self.feed(node, input),
-            Here::Connects(ask) => self.connects(node, ask),
-            Here::Asks(ask) => self.asks(node, ask),
-            Here::StepEnds { step, number, waited } => self.step_ends(node, step, number, waited),
-            Here::Acknowledged { session, record } => self.copied(node, session, record),
-            Here::Kept => self.notes_kept(node),
-            Here::ProgramStarts => self.program_starts(node),
+            MasterEvent::DrbdPoll => self.poll_drbd_connection(node),
+            MasterEvent::VrrpTimer(timer_generation) => self.on_vrrp_timer(node, timer_generation),
+            MasterEvent::AdvertReceived { priority } => self.on_advert_received(node, priority),
+            MasterEvent::ForCore(core_event) => self.send_to_core(node, core_event),
+            MasterEvent::ConnectToWitness(request) => self.connect_to_witness(node, request),
+            MasterEvent::SendToWitness(request) => self.send_witness_request(node, request),
+            MasterEvent::StepEnds { step, generation, waited } => self.finish_step(node, step, generation, waited),
+            MasterEvent::PeerAcknowledged { session, record } => self.on_peer_acknowledged(node, session, record),
+            MasterEvent::StatePersisted => self.on_state_persisted(node),
+            MasterEvent::AgentStarts => self.start_agent(node),
         }
     }
 }

@@ -1,25 +1,27 @@
-//! What a client has written: numbered records, as a set of bits.
+//! The numbered records that the client writes, as a bit set: [`RecordSet`].
 
+/// A set of record numbers.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
-pub struct Records(Vec<u64>);
+pub struct RecordSet(Vec<u64>);
 
-impl Records {
-    pub fn add(&mut self, record: u32) {
+impl RecordSet {
+    pub fn insert(&mut self, record: u32) {
         let word = record as usize / 64;
         if word >= self.0.len() {
             self.0.resize(word + 1, 0);
         }
         self.0[word] |= 1 << (record % 64);
     }
-    /// Those that the other one lacks.
-    pub fn without(&self, other: &Records) -> Records {
+    /// Returns the records that are in this set and not in `other`.
+    pub fn difference(&self, other: &RecordSet) -> RecordSet {
         let theirs = |word: usize| other.0.get(word).copied().unwrap_or(0);
-        Records(self.0.iter().enumerate().map(|(word, bits)| bits & !theirs(word)).collect())
+        RecordSet(self.0.iter().enumerate().map(|(word, bits)| bits & !theirs(word)).collect())
     }
-    /// Those that both have.
-    pub fn and(&self, other: &Records) -> Records {
-        self.without(&self.without(other))
+    /// Returns the records that are in both sets.
+    pub fn intersection(&self, other: &RecordSet) -> RecordSet {
+        self.difference(&self.difference(other))
     }
+    /// Returns the number of records in the set.
     pub fn count(&self) -> u32 {
         self.0.iter().map(|bits| bits.count_ones()).sum()
     }

@@ -1,79 +1,96 @@
-//! DRBD's masters meet again: who has the newer data, and what is copied.
+//! A model of DRBD's handshake and resync: which master has the newer data, and what is copied. The entry point is
+//! [`Simulation::connect_drbd`].
 
-use takeover::{Disk, Input, Link, Role, Step};
+use takeover::{CoreEvent, DrbdDiskState, DrbdLinkState, DrbdRole, FailoverStep};
 
-use crate::drbd::Platter;
-use crate::odds;
-use crate::records::Records;
-use crate::{Event, Here, NAMES, World, tell};
+use crate::drbd::SimulatedDisk;
+use crate::probabilities;
+use crate::records::RecordSet;
+use crate::{MACHINE_NAMES, MasterEvent, Simulation, SimulationEvent, log_timeline};
 
+/// The result of comparing the generation identifiers of both disks.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Sync {
-    Equal,
-    /// `true`: everything is copied.
-    From(usize, bool),
+enum ResyncDecision {
+    NoResync,
+    /// A resync from the master with this index. The flag is true for a full resync.
+    ResyncFrom(usize, bool),
     SplitBrain,
 }
 
-impl World {
-    fn compare(&self) -> Sync {
-        let (a, b) = (&self.nodes[0].platter, &self.nodes[1].platter);
-        // New metadata say nothing of the data.
-        if a.current == 0 || b.current == 0 {
-            return if a.current == b.current { Sync::Equal } else { Sync::From(usize::from(a.current == 0), true) };
-        }
-        if a.current == b.current {
-            // One that missed the end of a resync, or was cut off as Primary, may have written something that only it has.
-            let (a_missed, b_missed) = (a.bitmap != 0, b.bitmap != 0);
-            return match if a_missed == b_missed { (a.primary, b.primary) } else { (a_missed, b_missed) } {
-                (true, false) => Sync::From(0, false),
-                (false, true) => Sync::From(1, false),
-                _ => Sync::Equal,
+impl Simulation {
+    /// Compares the generation identifiers of both disks as DRBD does, and returns which resync they need.
+    fn compare_generations(&self) -> ResyncDecision {
+        let (a, b) = (&self.nodes[0].backing_disk, &self.nodes[1].backing_disk);
+        // Newly created DRBD metadata say nothing about the data.
+        if a.current_uuid == 0 || b.current_uuid == 0 {
+            return if a.current_uuid == b.current_uuid {
+                ResyncDecision::NoResync
+            } else {
+                ResyncDecision::ResyncFrom(usize::from(a.current_uuid == 0), true)
             };
         }
-        if a.current == b.bitmap {
-            Sync::From(1, false)
-        } else if b.current == a.bitmap {
-            Sync::From(0, false)
-        } else if b.history.contains(&a.current) {
-            Sync::From(1, true)
-        } else if a.history.contains(&b.current) {
-            Sync::From(0, true)
+        if a.current_uuid == b.current_uuid {
+            // A node that missed the end of a resync, or was cut off as Primary, may have written something that only it has.
+            let (a_missed, b_missed) = (a.bitmap_uuid != 0, b.bitmap_uuid != 0);
+            return match if a_missed == b_missed { (a.was_primary, b.was_primary) } else { (a_missed, b_missed) } {
+                (true, false) => ResyncDecision::ResyncFrom(0, false),
+                (false, true) => ResyncDecision::ResyncFrom(1, false),
+                _ => ResyncDecision::NoResync,
+            };
+        }
+        if a.current_uuid == b.bitmap_uuid {
+            ResyncDecision::ResyncFrom(1, false)
+        } else if b.current_uuid == a.bitmap_uuid {
+            ResyncDecision::ResyncFrom(0, false)
+        } else if b.history_uuids.contains(&a.current_uuid) {
+            ResyncDecision::ResyncFrom(1, true)
+        } else if a.history_uuids.contains(&b.current_uuid) {
+            ResyncDecision::ResyncFrom(0, true)
         } else {
-            Sync::SplitBrain
+            ResyncDecision::SplitBrain
         }
     }
 
-    pub fn connect(&mut self, node: usize) {
+    /// Runs DRBD's handshake between the masters. Either it refuses the connection and leaves one or both `StandAlone`, or it connects them
+    /// and starts any resync that they need.
+    pub fn connect_drbd(&mut self, node: usize) {
         let peer = 1 - node;
-        let primary = |n: usize| self.nodes[n].role == Role::Primary;
-        let missing = |n: usize| self.nodes[n].disk == Disk::Missing;
-        let whole = |n: usize| self.nodes[n].disk > Disk::Inconsistent;
-        let sync = match self.compare() {
-            _ if missing(0) || missing(1) => Sync::Equal,
+        let primary = |n: usize| self.nodes[n].role == DrbdRole::Primary;
+        let is_diskless = |n: usize| self.nodes[n].disk == DrbdDiskState::Diskless;
+        let is_consistent = |n: usize| self.nodes[n].disk > DrbdDiskState::Inconsistent;
+        let decision = match self.compare_generations() {
+            _ if is_diskless(0) || is_diskless(1) => ResyncDecision::NoResync,
             // "Becoming sync source due to disk states."
-            found if whole(0) != whole(1) => Sync::From(usize::from(whole(1)), matches!(found, Sync::SplitBrain | Sync::From(_, true))),
-            found => found,
+            by_generation if is_consistent(0) != is_consistent(1) => ResyncDecision::ResyncFrom(
+                usize::from(is_consistent(1)),
+                matches!(by_generation, ResyncDecision::SplitBrain | ResyncDecision::ResyncFrom(_, true)),
+            ),
+            by_generation => by_generation,
         };
-        // A Primary without its disk takes only the data that it had.
-        let foreign = |n: usize| primary(n) && missing(n) && self.nodes[n].platter.current != self.nodes[1 - n].platter.current;
-        let refused = match sync {
+        // A diskless Primary accepts only the data generation that it had.
+        let foreign = |n: usize| {
+            primary(n) && is_diskless(n) && self.nodes[n].backing_disk.current_uuid != self.nodes[1 - n].backing_disk.current_uuid
+        };
+        let refused = match decision {
             _ if foreign(0) || foreign(1) => [foreign(0), foreign(1)],
             _ if primary(0) && primary(1) => [true, true],
-            // With DRBD 9 the other side goes on waiting.
-            Sync::SplitBrain => [true, !self.drbd_9],
+            // With DRBD 9, the other side keeps waiting for a connection.
+            ResyncDecision::SplitBrain => [true, !self.drbd_9],
             // "I shall become SyncSource, but I am inconsistent!"
-            Sync::From(source, _) if self.nodes[source].disk <= Disk::Inconsistent => [true, true],
+            ResyncDecision::ResyncFrom(source, _) if self.nodes[source].disk <= DrbdDiskState::Inconsistent => [true, true],
             // A Primary does not take the peer's data over its own.
-            Sync::From(source, _) if primary(1 - source) && self.nodes[1 - source].disk >= Disk::Consistent => [source == 1, source == 0],
+            ResyncDecision::ResyncFrom(source, _) if primary(1 - source) && self.nodes[1 - source].disk >= DrbdDiskState::Consistent => {
+                [source == 1, source == 0]
+            }
             _ => [false, false],
         };
         if refused != [false, false] {
-            let why = if sync == Sync::SplitBrain { "split brain" } else { "a Primary would lose its data, or both are Primary" };
-            tell!(self, "DRBD", "refuses the connection: {why}");
+            let why =
+                if decision == ResyncDecision::SplitBrain { "split brain" } else { "a Primary would lose its data, or both are Primary" };
+            log_timeline!(self, "DRBD", "refuses the connection: {why}");
             for (node, refused) in self.nodes.iter_mut().zip(refused) {
                 if refused {
-                    node.link = Link::StandAlone;
+                    node.link = DrbdLinkState::StandAlone;
                 }
             }
             return;
@@ -82,147 +99,167 @@ impl World {
         let session = self.serial;
         for n in [node, peer] {
             let now = self.now;
-            let beside_missing = self.nodes[1 - n].disk == Disk::Missing;
+            let peer_is_diskless = self.nodes[1 - n].disk == DrbdDiskState::Diskless;
             let drbd_9 = self.drbd_9;
-            let this = &mut self.nodes[n];
-            (this.session, this.heard, this.link) = (session, now, Link::Connected);
-            this.connections += 1;
-            this.frozen = false;
-            this.platter.primary = false;
-            // Nothing says that its data are old: with DRBD 8 also beside a peer without a disk.
-            if this.disk > Disk::Inconsistent && !(drbd_9 && beside_missing) {
-                this.disk = Disk::UpToDate;
+            let master = &mut self.nodes[n];
+            (master.session, master.peer_last_heard_at, master.link) = (session, now, DrbdLinkState::Connected);
+            master.connection_count += 1;
+            master.io_frozen = false;
+            master.backing_disk.was_primary = false;
+            // Nothing marks its data as old, so the disk becomes `UpToDate`. DRBD 8 does this even if the peer is diskless.
+            if master.disk > DrbdDiskState::Inconsistent && !(drbd_9 && peer_is_diskless) {
+                master.disk = DrbdDiskState::UpToDate;
             }
         }
-        if let Sync::From(source, all) = sync {
-            self.sync(source, session, all);
+        if let ResyncDecision::ResyncFrom(source, is_full) = decision {
+            self.start_resync(source, session, is_full);
         }
-        self.tell_peer(node);
-        self.tell_peer(peer);
-        tell!(self, "DRBD", "the masters are connected{}", if sync == Sync::Equal { "" } else { ", and one copies what it lacks" });
+        self.send_state_to_peer(node);
+        self.send_state_to_peer(peer);
+        log_timeline!(
+            self,
+            "DRBD",
+            "the masters are connected{}",
+            if decision == ResyncDecision::NoResync { "" } else { ", and one copies what it lacks" }
+        );
         for n in [node, peer] {
-            // What was under way is sent again.
-            if let Some(record) = self.nodes[n].write.as_ref().map(|write| write.record) {
-                self.at(self.now + 1, Event::Copy { from: n, session, record });
+            // A pending write is sent again.
+            if let Some(record) = self.nodes[n].pending_write.as_ref().map(|write| write.record) {
+                self.schedule_at(self.now + 1, SimulationEvent::ReplicatedWriteArrives { from: n, session, record });
             }
-            self.settle(n);
+            self.try_complete_write(n);
         }
     }
-    fn sync(&mut self, source: usize, session: u64, all: bool) {
-        let id = self.random.draw();
+    /// Starts a resync from the master `source`, which makes the target's disk inconsistent, and schedules its end.
+    fn start_resync(&mut self, source: usize, session: u64, is_full: bool) {
+        let id = self.random.next_u64();
         let from = &mut self.nodes[source];
-        if from.platter.bitmap == 0 {
-            from.platter.bitmap = id;
+        if from.backing_disk.bitmap_uuid == 0 {
+            from.backing_disk.bitmap_uuid = id;
         }
-        let (base, history) = (from.platter.bitmap, from.platter.history.clone());
-        from.link = Link::Syncing;
+        let (base, history) = (from.backing_disk.bitmap_uuid, from.backing_disk.history_uuids.clone());
+        from.link = DrbdLinkState::Syncing;
         let target = &mut self.nodes[1 - source];
-        (target.link, target.disk) = (Link::Syncing, Disk::Inconsistent);
-        (target.platter.current, target.platter.bitmap, target.platter.history) = (base, 0, history);
-        if all {
-            target.platter.lacks = Records::default();
+        (target.link, target.disk) = (DrbdLinkState::Syncing, DrbdDiskState::Inconsistent);
+        (target.backing_disk.current_uuid, target.backing_disk.bitmap_uuid, target.backing_disk.history_uuids) = (base, 0, history);
+        if is_full {
+            target.backing_disk.untracked_missing = RecordSet::default();
         }
-        let time = self.between(if all { odds::FULL_RESYNC } else { odds::RESYNC });
-        self.at(self.now + time, Event::Synced { source, session });
+        let duration = self.random_duration(if is_full { probabilities::FULL_RESYNC_TIME } else { probabilities::RESYNC_TIME });
+        self.schedule_at(self.now + duration, SimulationEvent::ResyncTargetDone { source, session });
     }
-    /// `drbdadm invalidate`: everything is copied from the peer.
-    pub fn renew(&mut self, node: usize) {
+    /// Simulates `drbdadm invalidate` on a master, so that all data are copied from its peer, and reports the step's result to its core.
+    pub fn invalidate_disk(&mut self, node: usize) {
         let (peer, session) = (1 - node, self.nodes[node].session);
-        if !self.nodes[node].up {
-            let age = self.nodes[node].platter.age;
-            self.nodes[node].platter = Platter { age, state: Disk::Inconsistent, ..Platter::default() };
-            self.after(node, 100, Here::DrbdStarts);
-            return self.after(node, 200, Here::Input(Input::Done { step: Step::Renew, ok: true }));
+        if !self.nodes[node].drbd_up {
+            let epoch = self.nodes[node].backing_disk.epoch;
+            self.nodes[node].backing_disk = SimulatedDisk { epoch, state: DrbdDiskState::Inconsistent, ..SimulatedDisk::default() };
+            self.schedule_on_master(node, 100, MasterEvent::DrbdStarts);
+            return self.schedule_on_master(
+                node,
+                200,
+                MasterEvent::ForCore(CoreEvent::StepFinished { step: FailoverStep::FullResync, succeeded: true }),
+            );
         }
-        let ok = self.nodes[node].role == Role::Secondary && session != 0 && self.nodes[peer].disk == Disk::UpToDate;
-        if ok {
-            tell!(self, NAMES[node], "copies all data from the peer");
-            self.sync(peer, session, true);
-            self.tell_peer(node);
+        let succeeded = self.nodes[node].role == DrbdRole::Secondary && session != 0 && self.nodes[peer].disk == DrbdDiskState::UpToDate;
+        if succeeded {
+            log_timeline!(self, MACHINE_NAMES[node], "copies all data from the peer");
+            self.start_resync(peer, session, true);
+            self.send_state_to_peer(node);
         }
-        self.after(node, 200, Here::Input(Input::Done { step: Step::Renew, ok }));
+        self.schedule_on_master(node, 200, MasterEvent::ForCore(CoreEvent::StepFinished { step: FailoverStep::FullResync, succeeded }));
     }
-    pub fn synced(&mut self, source: usize, session: u64) {
+    /// Completes a resync on its target, which gets the source's records and becomes `UpToDate`. Waits while the link is cut, and does
+    /// nothing if the resync was interrupted.
+    pub fn finish_resync_on_target(&mut self, source: usize, session: u64) {
         let target = 1 - source;
-        let same = self.nodes.iter().all(|node| node.session == session);
-        if !same || self.nodes[source].disk != Disk::UpToDate || self.nodes[target].disk != Disk::Inconsistent {
+        let same_session = self.nodes.iter().all(|node| node.session == session);
+        if !same_session || self.nodes[source].disk != DrbdDiskState::UpToDate || self.nodes[target].disk != DrbdDiskState::Inconsistent {
             return;
         }
-        if !self.both_ways(source) {
-            return self.at(self.now + 100, Event::Synced { source, session });
+        if !self.is_replication_link_usable(source) {
+            return self.schedule_at(self.now + 100, SimulationEvent::ResyncTargetDone { source, session });
         }
-        let from = self.nodes[source].platter.clone();
-        let this = &mut self.nodes[target];
-        let mut platter = Platter { bitmap: 0, age: this.platter.age, lacks: std::mem::take(&mut this.platter.lacks), ..from };
-        platter.history.push(from.bitmap);
-        platter.records = platter.records.without(&platter.lacks);
-        if let Some(write) = &this.write {
-            platter.records.add(write.record);
+        let from = self.nodes[source].backing_disk.clone();
+        let master = &mut self.nodes[target];
+        let mut disk = SimulatedDisk {
+            bitmap_uuid: 0,
+            epoch: master.backing_disk.epoch,
+            untracked_missing: std::mem::take(&mut master.backing_disk.untracked_missing),
+            ..from
+        };
+        disk.history_uuids.push(from.bitmap_uuid);
+        disk.records = disk.records.difference(&disk.untracked_missing);
+        if let Some(write) = &master.pending_write {
+            disk.records.insert(write.record);
         }
-        this.platter = platter;
-        (this.disk, this.link) = (Disk::UpToDate, Link::Connected);
-        tell!(self, "DRBD", "{} is in sync", NAMES[target]);
-        self.drbd_tells(target);
-        let way = self.way();
-        self.at(self.now + way, Event::SyncHeard { source, session });
+        master.backing_disk = disk;
+        (master.disk, master.link) = (DrbdDiskState::UpToDate, DrbdLinkState::Connected);
+        log_timeline!(self, "DRBD", "{} is in sync", MACHINE_NAMES[target]);
+        self.notify_core_of_drbd_change(target);
+        let latency = self.random_latency();
+        self.schedule_at(self.now + latency, SimulationEvent::ResyncSourceDone { source, session });
     }
-    pub fn sync_heard(&mut self, source: usize, session: u64) {
+    /// Completes a resync on its source, once the target's report gets through.
+    pub fn finish_resync_on_source(&mut self, source: usize, session: u64) {
         if self.nodes.iter().any(|node| node.session != session) {
             return;
         }
-        if !self.both_ways(source) {
-            return self.at(self.now + 100, Event::SyncHeard { source, session });
+        if !self.is_replication_link_usable(source) {
+            return self.schedule_at(self.now + 100, SimulationEvent::ResyncSourceDone { source, session });
         }
-        let this = &mut self.nodes[source];
-        this.link = Link::Connected;
-        this.platter.history.push(this.platter.bitmap);
-        this.platter.bitmap = 0;
-        // Its disk failed since: that comes after the end of the resync.
-        if self.nodes[1 - source].disk == Disk::Missing {
-            self.new_generation(source);
+        let master = &mut self.nodes[source];
+        master.link = DrbdLinkState::Connected;
+        master.backing_disk.history_uuids.push(master.backing_disk.bitmap_uuid);
+        master.backing_disk.bitmap_uuid = 0;
+        // The target's disk has failed since, which is ordered after the end of the resync.
+        if self.nodes[1 - source].disk == DrbdDiskState::Diskless {
+            self.start_new_data_generation(source);
         }
-        self.tell_peer(1 - source);
-        self.tell_peer(source);
-        self.drbd_tells(source);
-        self.verdict.left_over(self.now);
+        self.send_state_to_peer(1 - source);
+        self.send_state_to_peer(source);
+        self.notify_core_of_drbd_change(source);
+        self.outcome.record_leftover_vote(self.now);
     }
 
-    pub fn disk_fails(&mut self, node: usize) {
-        if !self.nodes[node].up {
+    /// Makes a master's DRBD resource diskless, and informs its peer and both cores.
+    pub fn fail_disk(&mut self, node: usize) {
+        if !self.nodes[node].drbd_up {
             return;
         }
-        self.note_state(node);
-        self.nodes[node].disk = Disk::Missing;
-        self.drbd_tells(0);
-        self.drbd_tells(1);
-        // It ends a resync.
-        for this in &mut self.nodes {
-            if this.link == Link::Syncing {
-                this.link = Link::Connected;
+        self.save_drbd_metadata(node);
+        self.nodes[node].disk = DrbdDiskState::Diskless;
+        self.notify_core_of_drbd_change(0);
+        self.notify_core_of_drbd_change(1);
+        // A failed disk ends any resync.
+        for master in &mut self.nodes {
+            if master.link == DrbdLinkState::Syncing {
+                master.link = DrbdLinkState::Connected;
             }
         }
-        self.tell_peer(node);
-        self.settle(node);
-        self.settle(1 - node);
+        self.send_state_to_peer(node);
+        self.try_complete_write(node);
+        self.try_complete_write(1 - node);
     }
-    /// Attached again it takes what it lacks from the peer. Where that cannot be, a boot helps.
-    pub fn disk_is_back(&mut self, node: usize) -> bool {
+    /// Attaches a standby's disk again, and resyncs what it lacks from the peer. Returns false if that is not possible now, so that a
+    /// reboot is needed.
+    pub fn try_reattach_disk(&mut self, node: usize) -> bool {
         let (peer, session) = (1 - node, self.nodes[node].session);
         if session == 0
             || self.nodes[peer].session != session
-            || self.nodes[peer].disk != Disk::UpToDate
-            || self.nodes[node].role == Role::Primary
+            || self.nodes[peer].disk != DrbdDiskState::UpToDate
+            || self.nodes[node].role == DrbdRole::Primary
         {
             return false;
         }
-        match self.compare() {
-            Sync::Equal => self.nodes[node].disk = Disk::UpToDate,
-            Sync::From(source, all) if source == peer => self.sync(peer, session, all),
+        match self.compare_generations() {
+            ResyncDecision::NoResync => self.nodes[node].disk = DrbdDiskState::UpToDate,
+            ResyncDecision::ResyncFrom(source, is_full) if source == peer => self.start_resync(peer, session, is_full),
             _ => return false,
         }
-        tell!(self, NAMES[node], "its disk is attached again");
-        self.tell_peer(node);
-        self.tell_peer(peer);
+        log_timeline!(self, MACHINE_NAMES[node], "its disk is attached again");
+        self.send_state_to_peer(node);
+        self.send_state_to_peer(peer);
         true
     }
 }

@@ -1,86 +1,102 @@
-//! Twenty thousand schedules of faults, in which nothing may go wrong.
+//! Runs twenty thousand random fault schedules, none of which may violate an invariant, and tests races that are too short for a schedule
+//! to hit.
 #![allow(clippy::unwrap_used, clippy::panic)]
 
 use std::thread;
 
-use simulator::{FIRST_WITNESSES, Kind, Violation, World};
-use takeover::{Action, Core, Disk, Input, Link, Lists, Memory, Notes, Reply, Role, Seen};
+use simulator::{INITIAL_WITNESSES, InvariantViolation, Simulation, ViolationKind};
+use takeover::{
+    CoreAction, CoreEvent, DrbdDiskState, DrbdLinkState, DrbdRole, FailoverCore, NodeObservation, PersistentState, RuntimeState,
+    WitnessReply, WitnessSet,
+};
 
-const RUNS: u64 = 20_000;
+const SCHEDULE_COUNT: u64 = 20_000;
 
 #[test]
-fn nothing_goes_wrong() {
+fn random_schedules_violate_no_invariant() {
     let cores = thread::available_parallelism().map_or(1, |cores| cores.get() as u64);
-    let part = |first: u64| {
-        let mut wrong = Vec::new();
-        for seed in (first..RUNS).step_by(cores as usize) {
-            let mut world = World::new(seed);
-            world.run();
-            wrong.extend(world.verdict.faults().map(|violation| format!("make simulate SEED={seed}: {}", violation.why)));
+    let run_share = |first_seed: u64| {
+        let mut failures = Vec::new();
+        for seed in (first_seed..SCHEDULE_COUNT).step_by(cores as usize) {
+            let mut simulation = Simulation::new(seed);
+            simulation.run();
+            failures.extend(
+                simulation.outcome.avoidable_violations().map(|violation| format!("make simulate SEED={seed}: {}", violation.message)),
+            );
         }
-        wrong
+        failures
     };
-    let wrong: Vec<String> = thread::scope(|scope| {
-        let parts: Vec<_> = (0..cores).map(|first| scope.spawn(move || part(first))).collect();
-        parts.into_iter().flat_map(|part| part.join().unwrap()).collect()
+    let failures: Vec<String> = thread::scope(|scope| {
+        let threads: Vec<_> = (0..cores).map(|first_seed| scope.spawn(move || run_share(first_seed))).collect();
+        threads.into_iter().flat_map(|run_share| run_share.join().unwrap()).collect()
     });
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
 
-/// Too short a moment for a schedule to aim at: the core never sees both in sync.
+/// The window is too short for a schedule to hit: the core never observes both disks in sync.
 #[test]
-fn a_disk_that_fails_at_the_end_of_its_resync_keeps_no_votes() {
-    let lists = Lists { now: FIRST_WITNESSES, ..Lists::default() };
-    let mut core = Core::new(0, 0, lists, Notes { votes: Some(1), ..Notes::default() }, Memory::default());
-    for (now, link, disk, peer_disk) in
-        [(0, Link::Syncing, Disk::UpToDate, Disk::Inconsistent), (50, Link::Connected, Disk::Missing, Disk::UpToDate)]
-    {
-        assert_eq!((core.notes.votes, core.notes.older), (Some(1), false));
-        let seen = Seen { role: Role::Primary, peer_role: Role::Secondary, link, disk, peer_disk, ..Seen::default() };
-        core.step(now, &seen, Input::Changed, &mut Vec::new());
+fn votes_are_released_when_the_disk_fails_at_the_end_of_a_resync() {
+    let witnesses = WitnessSet { current: INITIAL_WITNESSES, ..WitnessSet::default() };
+    let mut core =
+        FailoverCore::new(0, 0, witnesses, PersistentState { held_votes: Some(1), ..PersistentState::default() }, RuntimeState::default());
+    for (now, link, disk, peer_disk) in [
+        (0, DrbdLinkState::Syncing, DrbdDiskState::UpToDate, DrbdDiskState::Inconsistent),
+        (50, DrbdLinkState::Connected, DrbdDiskState::Diskless, DrbdDiskState::UpToDate),
+    ] {
+        assert_eq!((core.persistent.held_votes, core.persistent.data_outdated), (Some(1), false));
+        let observed = NodeObservation {
+            role: DrbdRole::Primary,
+            peer_role: DrbdRole::Secondary,
+            link,
+            disk,
+            peer_disk,
+            ..NodeObservation::default()
+        };
+        core.handle_event(now, &observed, CoreEvent::DrbdChanged, &mut Vec::new());
     }
-    assert_eq!((core.notes.votes, core.notes.older), (None, true));
+    assert_eq!((core.persistent.held_votes, core.persistent.data_outdated), (None, true));
 }
 
-/// No look sees the peer: it comes and goes within a second.
+/// The peer connects and disconnects within a second, so no tick observes it.
 #[test]
-fn drbd_gets_its_answer_where_the_votes_come_beside_a_peer_that_is_back() {
-    let lists = Lists { now: FIRST_WITNESSES, ..Lists::default() };
-    let mut core = Core::new(0, 0, lists, Notes::default(), Memory::default());
-    let (mut seen, mut actions) = (Seen { role: Role::Secondary, disk: Disk::UpToDate, ..Seen::default() }, Vec::new());
-    core.step(0, &seen, Input::Fence, &mut actions);
-    seen.link = Link::Connected;
+fn fence_request_is_refused_when_the_votes_arrive_after_the_peer_reconnected() {
+    let witnesses = WitnessSet { current: INITIAL_WITNESSES, ..WitnessSet::default() };
+    let mut core = FailoverCore::new(0, 0, witnesses, PersistentState::default(), RuntimeState::default());
+    let (mut observed, mut actions) =
+        (NodeObservation { role: DrbdRole::Secondary, disk: DrbdDiskState::UpToDate, ..NodeObservation::default() }, Vec::new());
+    core.handle_event(0, &observed, CoreEvent::FenceRequested, &mut actions);
+    observed.link = DrbdLinkState::Connected;
     for action in std::mem::take(&mut actions) {
-        let Action::Ask { question, witness, .. } = action else { panic!("{action:?}") };
-        let reply = Reply::Says { yes: true, own: None, other: false, age: 0 };
-        core.step(600, &seen, Input::Answer { question, witness, reply }, &mut actions);
+        let CoreAction::QueryWitness { query_id, witness, .. } = action else { panic!("{action:?}") };
+        let reply = WitnessReply::Answered { granted: true, own_token: None, held_by_other: false, epoch: 0 };
+        core.handle_event(600, &observed, CoreEvent::WitnessReplied { query_id, witness, reply }, &mut actions);
     }
-    assert!(actions.contains(&Action::Fenced(false)) && core.notes.votes.is_none(), "{actions:?}");
+    assert!(actions.contains(&CoreAction::AnswerFence(false)) && core.persistent.held_votes.is_none(), "{actions:?}");
 }
 
-/// While a cluster is updated one master has the scripts of the version before. It has their faults; but never two take writes, and the service
-/// comes back.
+/// During an upgrade, one master still runs the shell scripts of the previous version. Their known defects remain, but two masters never
+/// accept writes at once, and the service recovers.
 #[test]
-fn a_master_of_the_version_before_can_be_beside_it() {
+fn a_pair_with_one_legacy_master_has_one_writer_and_recovers() {
     for seed in 0..4_000 {
-        let mut world = World::new(seed);
-        world.earlier = Some(seed as usize % 2);
-        world.run();
-        let worst = |violation: &&Violation| matches!(violation.kind, Kind::TwoWriters | Kind::NobodyServes);
-        let wrong = world.verdict.violations.iter().find(worst);
-        assert!(wrong.is_none(), "{seed}: {wrong:?}");
+        let mut simulation = Simulation::new(seed);
+        simulation.legacy_master = Some(seed as usize % 2);
+        simulation.run();
+        let is_severe = |violation: &&InvariantViolation| matches!(violation.kind, ViolationKind::TwoWriters | ViolationKind::NobodyServes);
+        let severe_violation = simulation.outcome.violations.iter().find(is_severe);
+        assert!(severe_violation.is_none(), "{seed}: {severe_violation:?}");
     }
 }
 
 #[test]
-fn a_seed_gives_the_same_run() {
-    let told = |seed| {
-        let mut world = World::new(seed);
-        world.timeline = Some(Vec::new());
-        world.run();
-        world.timeline.unwrap()
+fn the_same_seed_gives_the_same_timeline() {
+    let timeline_of = |seed| {
+        let mut simulation = Simulation::new(seed);
+        simulation.timeline = Some(Vec::new());
+        simulation.run();
+        simulation.timeline.unwrap()
     };
     for seed in 0..20 {
-        assert_eq!(told(seed), told(seed));
+        assert_eq!(timeline_of(seed), timeline_of(seed));
     }
 }

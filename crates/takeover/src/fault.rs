@@ -1,87 +1,102 @@
-//! What keeps a node from serving for a while, and mfsmaster's ends, of which not each is a fault.
+//! Faults, which keep a node from serving for a while, and the handling of an mfsmaster that exits or hangs. The entry points are
+//! [`FailoverCore::set_fault`] and [`FailoverCore::monitor_master`].
 
-use crate::Core;
+use crate::FailoverCore;
 use crate::events::{FaultCause, StatusEvent};
-use crate::seen::{Disk, Ms, Role};
-use crate::words::{Action, Step, Wish};
+use crate::messages::{CoreAction, FailoverStep, RequestedRole};
+use crate::observation::{DrbdDiskState, DrbdRole, Millis};
 
-/// Why a node does not serve for a while.
+/// The category of a fault, which decides whether the fault may end early.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Reason {
+pub enum FaultCategory {
+    /// The node could not become Primary while its peer was lost.
     PeerLost,
-    /// The peer did not step down.
-    PeerStays,
-    PeerHasVotes,
+    /// The peer did not demote itself in time.
+    PeerStayedPrimary,
+    /// The promotion was refused because the peer holds the votes or may have newer data.
+    PeerMayHaveNewerData,
+    /// Any other cause. Such a fault lasts its full time.
     Other,
 }
 
-const HEARD_WITHIN: Ms = 5_000;
-const FORGOTTEN_AFTER: Ms = 900_000;
-/// mfsmaster is started again where it ended, but not twice within this time.
-const RESTART_AGAIN: Ms = 600_000;
-const RESTART_AGAIN_ALONE: Ms = 20_000;
+/// How long keepalived may take to notice a fault.
+const FAULT_PROPAGATION_MS: Millis = 5_000;
+/// The time without a fault after which the backoff starts from its beginning.
+const FAULT_HISTORY_EXPIRY_MS: Millis = 900_000;
+/// The shortest time between two restarts of mfsmaster in place while the peer could take over.
+const MIN_RESTART_INTERVAL_MS: Millis = 600_000;
+/// The shortest time between two restarts of mfsmaster in place while nobody could take over.
+const MIN_RESTART_INTERVAL_ALONE_MS: Millis = 20_000;
 
-impl Core {
-    /// Longer each time, so that two failing nodes do not spin.
-    pub(crate) fn set_fault(&mut self, reason: Reason, cause: FaultCause) {
-        let (count, at) = self.memory.faults;
-        let count = if self.now < at + FORGOTTEN_AFTER { count } else { 0 };
-        self.memory.faults = (count + 1, self.now);
-        self.memory.fault = Some((self.now + (20_000 << count.min(4)), reason));
-        self.act(Action::Tell(StatusEvent::FaultRaised(cause)));
+impl FailoverCore {
+    /// Reports a fault and makes this node unhealthy for 20 seconds. The time doubles with each further fault, up to 320 seconds, so that
+    /// two failing nodes do not pass the service back and forth quickly.
+    pub(crate) fn set_fault(&mut self, reason: FaultCategory, cause: FaultCause) {
+        let (count, last_fault_at) = self.runtime.fault_history;
+        let count = if self.now < last_fault_at + FAULT_HISTORY_EXPIRY_MS { count } else { 0 };
+        self.runtime.fault_history = (count + 1, self.now);
+        self.runtime.fault = Some((self.now + (20_000 << count.min(4)), reason));
+        self.emit(CoreAction::Report(StatusEvent::FaultRaised(cause)));
         self.set_healthy(false);
     }
-    pub(crate) fn is_faulty(&self) -> bool {
-        self.memory.fault.is_some_and(|(until, _)| self.now < until)
+    /// Returns whether a fault is set and has not expired.
+    pub(crate) fn has_active_fault(&self) -> bool {
+        self.runtime.fault.is_some_and(|(until, _)| self.now < until)
     }
-    /// keepalived has yet to hear of the fault. Each promotion until then would make it twice as long.
-    pub(crate) fn just_failed(&self) -> bool {
-        self.is_faulty() && self.now < self.memory.faults.1 + HEARD_WITHIN
+    /// Returns whether a fault is so recent that keepalived may not have noticed it. Each promotion that failed in this time would double
+    /// the duration of the fault.
+    pub(crate) fn has_unpropagated_fault(&self) -> bool {
+        self.has_active_fault() && self.now < self.runtime.fault_history.1 + FAULT_PROPAGATION_MS
     }
-    /// A standby that was refused must be there as soon as it is in sync, or the next loss of the active node finds nobody.
-    pub(crate) fn end_refusal(&mut self) {
-        let over = match self.memory.fault {
-            Some((_, Reason::PeerLost | Reason::PeerHasVotes)) => true,
-            Some((_, Reason::PeerStays)) => self.seen.peer_role == Role::Secondary,
+    /// Ends a fault early if its cause was the peer. Called while the masters are in sync: a standby whose promotion was refused must be
+    /// available again at once, or the next loss of the active master finds no standby.
+    pub(crate) fn clear_peer_related_fault(&mut self) {
+        let is_obsolete = match self.runtime.fault {
+            Some((_, FaultCategory::PeerLost | FaultCategory::PeerMayHaveNewerData)) => true,
+            Some((_, FaultCategory::PeerStayedPrimary)) => self.observed.peer_role == DrbdRole::Secondary,
             _ => false,
         };
-        if over {
-            self.memory.fault = None;
+        if is_obsolete {
+            self.runtime.fault = None;
         }
     }
 
-    pub(crate) fn watch_master(&mut self) {
-        let ended = self.ran && !self.seen.runs;
-        self.ran = self.seen.runs;
-        if self.memory.wish != Wish::Master || self.job.is_some() || self.paused() || self.notes.down {
+    /// Reacts to an mfsmaster that has exited or hangs on the elected node. Kills it if it hangs, and restarts it in place if that is
+    /// allowed. Otherwise sets a fault, so that the peer takes over.
+    pub(crate) fn monitor_master(&mut self) {
+        let exited = self.master_was_running && !self.observed.master_running;
+        self.master_was_running = self.observed.master_running;
+        if self.runtime.requested_role != RequestedRole::Master || self.job.is_some() || self.is_paused() || self.persistent.stay_down {
             return;
         }
-        if ended {
-            if self.may_restart() {
-                self.memory.restarted = Some(self.now);
-                self.act(Action::Tell(StatusEvent::MasterRestarting));
+        if exited {
+            if self.can_restart_master() {
+                self.runtime.master_restarted_at = Some(self.now);
+                self.emit(CoreAction::Report(StatusEvent::MasterRestarting));
                 self.reconcile();
-            } else if !self.is_faulty() {
-                self.set_fault(Reason::Other, FaultCause::MasterExited);
+            } else if !self.has_active_fault() {
+                self.set_fault(FaultCategory::Other, FaultCause::MasterExited);
             }
-        } else if self.seen.runs && self.seen.sleeps && !self.is_faulty() {
-            if self.may_restart() {
-                self.act(Action::Tell(StatusEvent::MasterHangs));
+        } else if self.observed.master_running && self.observed.master_hung && !self.has_active_fault() {
+            if self.can_restart_master() {
+                self.emit(CoreAction::Report(StatusEvent::MasterHangs));
             } else {
-                self.set_fault(Reason::Other, FaultCause::MasterHung);
+                self.set_fault(FaultCategory::Other, FaultCause::MasterHung);
             }
-            self.act(Action::Do(Step::Kill));
+            self.emit(CoreAction::RunStep(FailoverStep::KillMaster));
         }
     }
-    /// Only where nothing else is wrong. Where nobody could take over it is tried sooner.
-    pub fn may_restart(&self) -> bool {
-        let seen = self.seen;
-        let pause = if seen.beside_good_peer() { RESTART_AGAIN } else { RESTART_AGAIN_ALONE };
-        let sound = seen.primary() && seen.disk == Disk::UpToDate && seen.mounted && seen.writable;
-        sound && self.memory.restarted.is_none_or(|at| self.now >= at + pause)
+    /// Returns whether mfsmaster may be restarted in place: the disk and the file system are sound, and the last restart was long enough
+    /// ago. That interval is shorter if the peer could not take over.
+    pub fn can_restart_master(&self) -> bool {
+        let observed = self.observed;
+        let min_interval = if observed.has_up_to_date_peer() { MIN_RESTART_INTERVAL_MS } else { MIN_RESTART_INTERVAL_ALONE_MS };
+        let volume_is_sound = observed.is_primary() && observed.disk == DrbdDiskState::UpToDate && observed.mounted && observed.writable;
+        volume_is_sound && self.runtime.master_restarted_at.is_none_or(|at| self.now >= at + min_interval)
     }
-    /// Where it ended a moment ago and is about to be started: a busy machine needs more than one look for that.
-    pub(crate) fn starts_again(&self) -> bool {
-        self.memory.restarted.is_some_and(|at| self.now < at + 5_000)
+    /// Returns whether a restart of mfsmaster in place was decided within the last five seconds. A busy machine needs more than one tick to
+    /// start it.
+    pub(crate) fn is_master_restart_pending(&self) -> bool {
+        self.runtime.master_restarted_at.is_some_and(|at| self.now < at + 5_000)
     }
 }

@@ -1,122 +1,138 @@
-//! DRBD's question: may this node go on, or become Primary, without its peer?
+//! Answers DRBD's fence request: may this node stay or become Primary without its peer? The entry point is
+//! [`FailoverCore::on_fence_requested`].
 
-use crate::Core;
+use crate::FailoverCore;
 use crate::events::{RebootCause, StatusEvent};
-use crate::lists::Token;
-use crate::seen::Ms;
-use crate::votes::Why;
-use crate::words::Action;
+use crate::messages::CoreAction;
+use crate::observation::Millis;
+use crate::votes::QueryPurpose;
+use crate::witness_set::VoteToken;
 
-/// DRBD asks several times for one promotion. A refusal holds for all of them.
-const REFUSED_FOR: Ms = 3_000;
+/// How long a refusal stays valid. DRBD calls its fence-peer handler several times for one promotion, and one refusal answers all of those
+/// calls.
+const FENCE_REFUSAL_CACHE_MS: Millis = 3_000;
 
-/// DRBD waits for an answer.
-pub(crate) struct Fence {
-    token: Token,
-    began: Ms,
-    until: Ms,
-    /// The last try was in vain: again at the next look.
-    again: bool,
-    /// Time is over. What this claim got is given back, and must not count any more.
-    given_up: bool,
+/// A fence request for whose answer DRBD is waiting.
+pub(crate) struct PendingFence {
+    token: VoteToken,
+    started_at: Millis,
+    deadline: Millis,
+    /// The last claim ended without a decision, and is repeated at the next tick.
+    retry_due: bool,
+    /// The deadline has passed. The votes that this claim has collected are being released, and must not count any more.
+    expired: bool,
 }
 
-impl Core {
-    /// DRBD waits for an answer.
-    pub fn asks(&self) -> bool {
-        self.fence.is_some()
+impl FailoverCore {
+    /// Returns whether DRBD is waiting for the answer to a fence request.
+    pub fn is_fence_pending(&self) -> bool {
+        self.pending_fence.is_some()
     }
 
-    pub(crate) fn fence(&mut self) {
-        let serves = self.seen.primary();
-        if !serves && self.state_unreadable {
-            return self.act(Action::Fenced(false));
+    /// Handles a fence request from DRBD by claiming the witnesses' votes. A standby delays its claim to give the active master a head
+    /// start.
+    ///
+    /// Answers at once if the cluster has no witnesses or an operator has forced the votes. A standby is refused at once if it cannot read
+    /// its state or was refused a moment ago.
+    pub(crate) fn on_fence_requested(&mut self) {
+        let is_primary = self.observed.is_primary();
+        if !is_primary && self.state_unreadable {
+            return self.emit(CoreAction::AnswerFence(false));
         }
-        if self.notes.forced || self.lists.all() == 0 {
-            // Nobody can judge, but a person. The one that serves goes on, the other one never takes over by itself.
-            return self.act(Action::Fenced(serves || self.notes.forced));
+        if self.persistent.votes_forced || self.witnesses.members() == 0 {
+            // Only an operator can decide here. The active master continues, and the standby takes over only with forced votes.
+            return self.emit(CoreAction::AnswerFence(is_primary || self.persistent.votes_forced));
         }
-        if !serves && self.now < self.refused_until {
-            return self.act(Action::Fenced(false));
+        if !is_primary && self.now < self.fence_refused_until {
+            return self.emit(CoreAction::AnswerFence(false));
         }
-        let token = self.claim_token();
-        self.fence = Some(Fence { token, began: self.now, until: self.now + self.times.fence, again: false, given_up: false });
-        let after = if serves { 0 } else { *self.memory.lost.get_or_insert(self.now) + self.times.head_start };
-        self.claim(Why::Fence, token, after, self.times.witness);
+        let token = self.token_for_claim();
+        self.pending_fence =
+            Some(PendingFence { token, started_at: self.now, deadline: self.now + self.timeouts.fence, retry_due: false, expired: false });
+        let not_before = if is_primary { 0 } else { *self.runtime.peer_lost_at.get_or_insert(self.now) + self.timeouts.head_start };
+        self.claim_votes(QueryPurpose::Fence, token, not_before, self.timeouts.witness);
     }
 
-    /// A machine that stood still could not ask. That time does not count, as long again as the whole at most.
-    pub(crate) fn stood_still(&mut self, time: Ms) {
-        if let Some(fence) = &mut self.fence {
-            fence.until = (fence.until + time).min(fence.began + 2 * self.times.fence);
+    /// Extends the deadline of a pending fence request by the time for which the machine was stalled and could not query the witnesses. The
+    /// total is at most twice the fence timeout.
+    pub(crate) fn extend_fence_deadline(&mut self, stalled_for: Millis) {
+        if let Some(fence) = &mut self.pending_fence {
+            fence.deadline = (fence.deadline + stalled_for).min(fence.started_at + 2 * self.timeouts.fence);
         }
     }
 
-    /// A look while DRBD waits.
-    pub(crate) fn fence_goes_on(&mut self) {
+    /// Advances a pending fence request at each tick: answers it if the peer is back or the votes were won otherwise, expires it on a
+    /// Primary after its deadline, or repeats an undecided claim.
+    pub(crate) fn advance_fence(&mut self) {
         let now = self.now;
-        let Some(fence) = &mut self.fence else { return };
-        if self.seen.connected() {
+        let Some(fence) = &mut self.pending_fence else { return };
+        if self.observed.is_connected() {
             let token = fence.token;
-            return self.peer_is_back(token);
+            return self.cancel_fence(token);
         }
-        // Votes were won meanwhile: by a person, or by DRBD's handler while this program stood still.
-        if self.notes.votes.is_some_and(|votes| votes != fence.token) {
-            return self.end_fence(true);
+        // The votes were won meanwhile: by an operator, or by DRBD's handler itself while the HA agent was stalled.
+        if self.persistent.held_votes.is_some_and(|votes| votes != fence.token) {
+            return self.answer_fence(true);
         }
-        let (token, again, left) = (fence.token, fence.again, fence.until.saturating_sub(now));
-        fence.again = false;
-        if self.seen.primary() && left == 0 {
-            self.give_up();
-        } else if again {
-            self.claim(Why::Fence, token, 0, left.max(2_000).min(self.times.witness));
+        let (token, retry_due, remaining) = (fence.token, fence.retry_due, fence.deadline.saturating_sub(now));
+        fence.retry_due = false;
+        if self.observed.is_primary() && remaining == 0 {
+            self.expire_fence();
+        } else if retry_due {
+            self.claim_votes(QueryPurpose::Fence, token, 0, remaining.max(2_000).min(self.timeouts.witness));
         }
     }
 
-    /// A claim for DRBD's question has ended.
-    pub(crate) fn fence_claimed(&mut self, token: Token, agreed: bool, refused: bool) {
-        let Some(fence) = self.fence.as_mut().filter(|fence| fence.token == token && !fence.given_up) else {
-            // Of an earlier loss of the peer, or too late. Votes that nobody needs any more could outlive a disk that fails next.
-            return self.give_up_claim(token);
+    /// Handles the result of a claim for a fence request. With a majority the node continues without its peer. Otherwise a standby is
+    /// refused, while a Primary self-fences if the witnesses vote for the peer and retries if they reached no decision.
+    pub(crate) fn on_fence_claim_finished(&mut self, token: VoteToken, granted: bool, refused: bool) {
+        let Some(fence) = self.pending_fence.as_mut().filter(|fence| fence.token == token && !fence.expired) else {
+            // The claim belongs to an earlier loss of the peer, or has ended too late. Votes that nobody needs could outlive a disk that
+            // fails next.
+            return self.abandon_claim(token);
         };
-        if self.seen.connected() {
-            self.peer_is_back(token);
-        } else if agreed {
-            self.note_votes(token);
-            // After a yes DRBD takes the peer's data for older, as if it had asked nobody.
-            self.cleared = true;
-            self.act(Action::Tell(StatusEvent::VotesWon));
-            self.end_fence(true);
-        } else if !self.seen.primary() {
-            self.refused_until = self.now + REFUSED_FOR;
-            self.give_up_claim(token);
-            self.end_fence(false);
+        if self.observed.is_connected() {
+            self.cancel_fence(token);
+        } else if granted {
+            self.record_votes(token);
+            // After this answer DRBD marks the peer as outdated. That looks like a promotion without a fence request, which would claim the
+            // votes again.
+            self.promotion_authorised = true;
+            self.emit(CoreAction::Report(StatusEvent::VotesWon));
+            self.answer_fence(true);
+        } else if !self.observed.is_primary() {
+            self.fence_refused_until = self.now + FENCE_REFUSAL_CACHE_MS;
+            self.abandon_claim(token);
+            self.answer_fence(false);
         } else if refused {
-            self.end_fence(false);
-            self.act(Action::Reboot(RebootCause::PeerHoldsVotes));
+            self.answer_fence(false);
+            self.emit(CoreAction::SelfFence(RebootCause::PeerHoldsVotes));
         } else {
-            fence.again = true;
+            fence.retry_due = true;
         }
     }
-    fn peer_is_back(&mut self, token: Token) {
-        self.act(Action::Tell(StatusEvent::PeerReturned));
-        self.give_up_claim(token);
-        self.end_fence(false);
+    /// Abandons the claim and refuses the fence request, because the peer has reconnected.
+    fn cancel_fence(&mut self, token: VoteToken) {
+        self.emit(CoreAction::Report(StatusEvent::PeerReturned));
+        self.abandon_claim(token);
+        self.answer_fence(false);
     }
-    /// At the first look after its time this Primary gives back what it got; at the next one it reboots.
-    fn give_up(&mut self) {
-        let Some(fence) = &mut self.fence else { return };
-        let (token, given_up) = (fence.token, core::mem::replace(&mut fence.given_up, true));
-        if given_up {
-            self.end_fence(false);
-            self.act(Action::Reboot(RebootCause::QuorumTimeout));
+    /// Handles a Primary that has no majority at its deadline. The first call releases the votes that it has collected. The call at the
+    /// next tick refuses the fence request and self-fences.
+    fn expire_fence(&mut self) {
+        let Some(fence) = &mut self.pending_fence else { return };
+        let (token, already_expired) = (fence.token, core::mem::replace(&mut fence.expired, true));
+        if already_expired {
+            self.answer_fence(false);
+            self.emit(CoreAction::SelfFence(RebootCause::QuorumTimeout));
         } else {
-            self.give_up_claim(token);
+            self.abandon_claim(token);
         }
     }
-    pub(crate) fn end_fence(&mut self, go_on: bool) {
-        self.fence = None;
-        self.act(Action::Fenced(go_on));
+    /// Ends the pending fence request, and answers DRBD whether this node may continue without its peer.
+    pub(crate) fn answer_fence(&mut self, may_continue: bool) {
+        self.pending_fence = None;
+        self.emit(CoreAction::AnswerFence(may_continue));
     }
 }
 
@@ -124,30 +140,54 @@ impl Core {
 mod tests {
     use alloc::vec::Vec;
 
-    use crate::{Action, Core, Disk, Input, Lists, Memory, Notes, Reply, Role, Seen, Step, Wish};
+    use crate::{
+        CoreAction, CoreEvent, DrbdDiskState, DrbdRole, FailoverCore, FailoverStep, NodeObservation, PersistentState, RequestedRole,
+        RuntimeState, WitnessReply, WitnessSet,
+    };
 
-    fn step(core: &mut Core, seen: &Seen, input: Input) -> Vec<Action> {
+    /// Passes one event to the core at a fixed time, and returns the resulting actions.
+    fn actions_for(core: &mut FailoverCore, observed: &NodeObservation, event: CoreEvent) -> Vec<CoreAction> {
         let mut actions = Vec::new();
-        core.step(1_000, seen, input, &mut actions);
+        core.handle_event(1_000, observed, event, &mut actions);
         actions
     }
 
     #[test]
-    fn a_takeover_asks_the_witnesses_once() {
-        let mut core = Core::new(1, 1, Lists { now: 1, ..Lists::default() }, Notes::default(), Memory::default());
-        let lost = Seen { role: Role::Secondary, disk: Disk::UpToDate, ..Seen::default() };
-        assert_eq!(step(&mut core, &lost, Input::Wish(Wish::Master)), [Action::Do(Step::Primary)]);
-        let yes = Reply::Says { yes: true, own: None, other: false, age: 0 };
-        let mut answered = Vec::new();
-        for action in step(&mut core, &lost, Input::Fence) {
-            if let Action::Ask { question, witness, .. } = action {
-                answered.extend(step(&mut core, &lost, Input::Answer { question, witness, reply: yes }));
+    fn failover_queries_the_witnesses_only_once() {
+        let mut core = FailoverCore::new(
+            1,
+            1,
+            WitnessSet { current: 1, ..WitnessSet::default() },
+            PersistentState::default(),
+            RuntimeState::default(),
+        );
+        let peer_lost = NodeObservation { role: DrbdRole::Secondary, disk: DrbdDiskState::UpToDate, ..NodeObservation::default() };
+        assert_eq!(
+            actions_for(&mut core, &peer_lost, CoreEvent::RoleRequested(RequestedRole::Master)),
+            [CoreAction::RunStep(FailoverStep::PromoteDrbd)]
+        );
+        let granted = WitnessReply::Answered { granted: true, own_token: None, held_by_other: false, epoch: 0 };
+        let mut resulting_actions = Vec::new();
+        for action in actions_for(&mut core, &peer_lost, CoreEvent::FenceRequested) {
+            if let CoreAction::QueryWitness { query_id, witness, .. } = action {
+                resulting_actions.extend(actions_for(
+                    &mut core,
+                    &peer_lost,
+                    CoreEvent::WitnessReplied { query_id, witness, reply: granted },
+                ));
             }
         }
-        assert_eq!(answered.last(), Some(&Action::Fenced(true)));
-        let primary = Seen { role: Role::Primary, peer_disk: Disk::Outdated, ..lost };
-        for (done, next) in [(Step::Primary, Step::Address), (Step::Address, Step::Mount), (Step::Mount, Step::Start)] {
-            assert_eq!(step(&mut core, &primary, Input::Done { step: done, ok: true }), [Action::Do(next)]);
+        assert_eq!(resulting_actions.last(), Some(&CoreAction::AnswerFence(true)));
+        let primary = NodeObservation { role: DrbdRole::Primary, peer_disk: DrbdDiskState::Outdated, ..peer_lost };
+        for (done, next) in [
+            (FailoverStep::PromoteDrbd, FailoverStep::AddVip),
+            (FailoverStep::AddVip, FailoverStep::MountVolume),
+            (FailoverStep::MountVolume, FailoverStep::StartMaster),
+        ] {
+            assert_eq!(
+                actions_for(&mut core, &primary, CoreEvent::StepFinished { step: done, succeeded: true }),
+                [CoreAction::RunStep(next)]
+            );
         }
     }
 }

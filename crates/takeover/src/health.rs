@@ -1,111 +1,129 @@
-//! What keepalived hears: whether this node can be, or become, the active one, and whether it serves.
+//! Computes what keepalived reads: whether this node is healthy enough to be or become the active master, and whether it serves. The entry
+//! point is [`FailoverCore::health_problem`].
 
-use crate::Core;
+use crate::FailoverCore;
 use crate::events::{HealthProblem, StatusEvent};
-use crate::fault::Reason;
-use crate::seen::{Disk, Link, Ms, Role};
-use crate::words::{Action, Step, Wish};
+use crate::fault::FaultCategory;
+use crate::messages::{CoreAction, FailoverStep, RequestedRole};
+use crate::observation::{DrbdDiskState, DrbdLinkState, DrbdRole, Millis};
 
-impl Core {
-    /// Two bad looks in a row make the node unhealthy, two good ones healthy again.
-    pub(crate) fn judge_health(&mut self) {
-        // While paused keepalived hears of no change: nobody is elected, or dropped, for what it would see only then.
-        if self.paused() {
-            (self.bad, self.good) = (0, 0);
+impl FailoverCore {
+    /// Updates the health that keepalived reads. Two consecutive ticks with a problem make the node unhealthy, and two without one make it
+    /// healthy again.
+    pub(crate) fn update_health(&mut self) {
+        // The health is frozen during a pause, so that keepalived neither elects nor drops a node for a condition that exists only then.
+        if self.is_paused() {
+            (self.failed_checks, self.passed_checks) = (0, 0);
             return;
         }
-        let wrong = self.what_is_wrong();
-        (self.bad, self.good) = if wrong.is_some() { (self.bad.saturating_add(1), 0) } else { (0, self.good.saturating_add(1)) };
-        if let Some(problem) = wrong.filter(|_| self.bad >= 2 && self.memory.healthy) {
-            self.act(Action::Tell(StatusEvent::BecameUnhealthy(problem)));
+        let wrong = self.health_problem();
+        (self.failed_checks, self.passed_checks) =
+            if wrong.is_some() { (self.failed_checks.saturating_add(1), 0) } else { (0, self.passed_checks.saturating_add(1)) };
+        if let Some(problem) = wrong.filter(|_| self.failed_checks >= 2 && self.runtime.healthy) {
+            self.emit(CoreAction::Report(StatusEvent::BecameUnhealthy(problem)));
             self.set_healthy(false);
-        } else if self.good >= 2 {
+        } else if self.passed_checks >= 2 {
             self.set_healthy(true);
         }
     }
+    /// Sets the node's health, and passes it on to keepalived if it has changed.
     pub(crate) fn set_healthy(&mut self, healthy: bool) {
-        if self.memory.healthy != healthy {
-            self.memory.healthy = healthy;
-            self.act(Action::Healthy(healthy));
+        if self.runtime.healthy != healthy {
+            self.runtime.healthy = healthy;
+            self.emit(CoreAction::SetHealthy(healthy));
         }
     }
 
-    pub fn what_is_wrong(&self) -> Option<HealthProblem> {
-        let seen = self.seen;
-        let fault = self.memory.fault.filter(|(until, _)| self.now < *until).map(|(_, reason)| reason);
-        // With the peer the reason of that one is gone: where only keepalived's adverts are lost, this node was elected beside it.
-        let fault = fault.filter(|reason| seen.connected() || *reason != Reason::PeerStays);
+    pub fn health_problem(&self) -> Option<HealthProblem> {
+        let observed = self.observed;
+        let fault = self.runtime.fault.filter(|(until, _)| self.now < *until).map(|(_, reason)| reason);
+        // This fault does not count once the peer is lost. It arises when only keepalived's adverts are lost, so that this node is elected
+        // next to an active peer.
+        let fault = fault.filter(|reason| observed.is_connected() || *reason != FaultCategory::PeerStayedPrimary);
         let checks = [
-            (self.notes.down, HealthProblem::StoppedByOperator),
+            (self.persistent.stay_down, HealthProblem::StoppedByOperator),
             (fault.is_some(), HealthProblem::FaultActive),
-            (self.yields(), HealthProblem::Switchover),
-            (seen.role == Role::Unknown, HealthProblem::DrbdDown),
-            (!seen.connected() && self.memory.taken && self.notes.votes.is_some(), HealthProblem::VotesSeized),
+            (self.is_yielding(), HealthProblem::Switchover),
+            (observed.role == DrbdRole::Unknown, HealthProblem::DrbdDown),
+            (
+                !observed.is_connected() && self.runtime.votes_lost_to_peer && self.persistent.held_votes.is_some(),
+                HealthProblem::VotesSeized,
+            ),
         ];
-        if self.paused() {
+        if self.is_paused() {
             return None;
         }
-        // While it is promoted mfsmaster does not listen yet.
-        let watched = self.memory.wish == Wish::Master && self.job.is_none();
-        let first = |checks: &[(bool, HealthProblem)]| checks.iter().find(|(wrong, _)| *wrong).map(|(_, why)| *why);
-        first(&checks).or_else(|| match seen.role {
-            Role::Primary => first(&[
-                (seen.disk == Disk::Missing, HealthProblem::DiskMissing),
-                (self.lacks_changes(), HealthProblem::PeerHasNewerData),
-                (seen.mounted && !seen.writable, HealthProblem::FileSystemShutDown),
-                (watched && !seen.listens && !self.starts_again(), HealthProblem::MasterNotListening),
-                (watched && self.mute(), HealthProblem::MasterUnresponsive),
-                (!self.by_right() && !self.quorum_seen(), HealthProblem::NoQuorum),
+        // mfsmaster does not listen yet during a promotion.
+        let master_expected = self.runtime.requested_role == RequestedRole::Master && self.job.is_none();
+        let first_failure = |checks: &[(bool, HealthProblem)]| checks.iter().find(|(failed, _)| *failed).map(|(_, message)| *message);
+        first_failure(&checks).or_else(|| match observed.role {
+            DrbdRole::Primary => first_failure(&[
+                (observed.disk == DrbdDiskState::Diskless, HealthProblem::DiskMissing),
+                (self.may_lack_changes(), HealthProblem::PeerHasNewerData),
+                (observed.mounted && !observed.writable, HealthProblem::FileSystemShutDown),
+                (master_expected && !observed.master_listening && !self.is_master_restart_pending(), HealthProblem::MasterNotListening),
+                (master_expected && self.is_master_unresponsive(), HealthProblem::MasterUnresponsive),
+                (!self.has_right_to_serve() && !self.has_recent_quorum(), HealthProblem::NoQuorum),
             ]),
             _ => {
-                let votes = self.notes.votes.is_some();
-                let fit = match (seen.disk, seen.link) {
-                    // The one with the votes served last, and nobody else may.
-                    (Disk::UpToDate | Disk::Consistent, Link::StandAlone) => votes,
-                    (Disk::UpToDate, _) | (Disk::Consistent, Link::Connecting) => true,
+                let holds_votes = self.persistent.held_votes.is_some();
+                let can_take_over = match (observed.disk, observed.link) {
+                    // The node that holds the votes served last, and no other node may serve.
+                    (DrbdDiskState::UpToDate | DrbdDiskState::Consistent, DrbdLinkState::StandAlone) => holds_votes,
+                    (DrbdDiskState::UpToDate, _) | (DrbdDiskState::Consistent, DrbdLinkState::Connecting) => true,
                     _ => false,
                 };
-                first(&[
+                first_failure(&[
                     (self.state_unreadable, HealthProblem::StateUnreadable),
-                    (self.lacks_changes(), HealthProblem::PeerHasNewerData),
-                    (!fit, HealthProblem::ReplicaNotPromotable),
-                    // One that is elected needs none beside its peer: it would only be sent away in the middle of its promotion.
-                    (seen.in_sync() && self.memory.peer_named && self.memory.wish != Wish::Master, HealthProblem::PeerReleasingVotes),
-                    (!self.memory.age_asked && self.lists.all() != 0, HealthProblem::RollbackCheckPending),
-                    (!seen.connected() && !votes && !self.quorum_seen(), HealthProblem::NoQuorum),
+                    (self.may_lack_changes(), HealthProblem::PeerHasNewerData),
+                    (!can_take_over, HealthProblem::ReplicaNotPromotable),
+                    // An elected node needs no votes while its peer is connected. Making it unhealthy would only interrupt its promotion.
+                    (
+                        observed.is_in_sync() && self.runtime.peer_may_hold_votes && self.runtime.requested_role != RequestedRole::Master,
+                        HealthProblem::PeerReleasingVotes,
+                    ),
+                    (!self.runtime.epoch_queried && self.witnesses.members() != 0, HealthProblem::RollbackCheckPending),
+                    (!observed.is_connected() && !holds_votes && !self.has_recent_quorum(), HealthProblem::NoQuorum),
                 ])
             }
         })
     }
 
-    /// The one that serves by right stays where both called themselves master while they did not hear each other.
-    pub fn serves(&self) -> bool {
-        let wanted = self.memory.wish == Wish::Master || (self.memory.serving && self.paused());
-        self.seen.primary() && self.by_right() && self.confirmed() && wanted
+    /// Returns whether this node is the elected Primary and has a confirmed right to serve. keepalived raises the priority of such a node,
+    /// so that it stays active after a partition in which both nodes were elected.
+    pub fn is_serving(&self) -> bool {
+        let is_elected = self.runtime.requested_role == RequestedRole::Master || (self.runtime.serving && self.is_paused());
+        self.observed.is_primary() && self.has_right_to_serve() && self.are_votes_confirmed() && is_elected
     }
+    /// Passes the result of [`Self::is_serving`] on to keepalived if it has changed.
     pub(crate) fn publish_serving(&mut self) {
-        let serving = self.serves();
-        if serving != self.memory.serving {
-            self.memory.serving = serving;
-            self.act(Action::Serving(serving));
+        let serving = self.is_serving();
+        if serving != self.runtime.serving {
+            self.runtime.serving = serving;
+            self.emit(CoreAction::SetServing(serving));
         }
     }
 
-    /// keepalived binds to the node's address once, when it begins. Where that was not there yet it elects nobody for good.
-    pub(crate) fn watch_election(&mut self) {
-        let deaf = matches!(self.memory.wish, Wish::Nothing | Wish::Fault | Wish::Stop);
-        if !deaf || self.seen.role != Role::Secondary || !self.memory.healthy || self.job.is_some() || self.paused() {
-            self.deaf_since = None;
-        } else if self.now >= *self.deaf_since.get_or_insert(self.now) + 15_000 && self.now >= self.elect_at {
-            self.elect_at = self.now + 60_000;
-            self.act(Action::Do(Step::Elect));
+    /// Restarts keepalived, at most once a minute, if it has taken no part in elections for 15 seconds on a healthy standby. keepalived
+    /// binds to the node's address only once, at its start. If the address was missing then, it never elects this node.
+    pub(crate) fn monitor_keepalived(&mut self) {
+        let not_in_election = matches!(self.runtime.requested_role, RequestedRole::Unset | RequestedRole::Fault | RequestedRole::Stop);
+        if !not_in_election || self.observed.role != DrbdRole::Secondary || !self.runtime.healthy || self.job.is_some() || self.is_paused()
+        {
+            self.keepalived_stuck_since = None;
+        } else if self.now >= *self.keepalived_stuck_since.get_or_insert(self.now) + 15_000 && self.now >= self.next_keepalived_restart_at {
+            self.next_keepalived_restart_at = self.now + 60_000;
+            self.emit(CoreAction::RunStep(FailoverStep::RestartKeepalived));
         }
     }
 
-    /// For how long mfsmaster may be silent. Without the right to go on this node's disk is frozen, and the peer may serve already. Where nobody
-    /// could take over, a controller that stalls for a minute answers sooner than a node that reboots for it.
-    fn mute(&self) -> bool {
-        let patience: Ms = if !self.by_right() || self.seen.beside_good_peer() { 45_000 } else { 180_000 };
-        self.seen.silent >= patience
+    /// Returns whether mfsmaster has been unresponsive for too long.
+    ///
+    /// The limit is 45 seconds if the peer could take over, or if this node has no right to serve: its disk is then frozen, and the peer
+    /// may be serving already. Otherwise it is three minutes, because a disk controller that stalls for a minute recovers sooner than a
+    /// node that reboots for it.
+    fn is_master_unresponsive(&self) -> bool {
+        let timeout: Millis = if !self.has_right_to_serve() || self.observed.has_up_to_date_peer() { 45_000 } else { 180_000 };
+        self.observed.master_unresponsive_for >= timeout
     }
 }

@@ -5,214 +5,245 @@
 
 extern crate alloc;
 
-mod age;
+mod epoch;
 mod events;
 mod fault;
 mod fence;
 mod health;
-mod lists;
+mod messages;
+mod observation;
+mod operator;
 mod peer;
-mod person;
-mod seen;
-mod times;
+mod reconcile;
+mod timeouts;
 mod votes;
-mod words;
-mod work;
+mod witness_set;
 
 use alloc::vec::Vec;
 
 pub use events::{FaultCause, HealthProblem, RebootCause, StatusEvent};
-pub use fault::Reason;
-pub use lists::{Lists, Token, Verdict, Witnesses};
-pub use peer::Data;
-pub use seen::{Disk, Link, Ms, Role, Seen};
-pub use times::Times;
-pub use words::{Action, Input, News, Person, Reply, Step, Verb, Wish};
+pub use fault::FaultCategory;
+pub use messages::{CoreAction, CoreEvent, FailoverStep, Notification, OperatorCommand, RequestedRole, WitnessReply, WitnessVerb};
+pub use observation::{DrbdDiskState, DrbdLinkState, DrbdRole, Millis, NodeObservation};
+pub use peer::LocalDataState;
+pub use timeouts::FailoverTimeouts;
+pub use witness_set::{VoteTally, VoteToken, WitnessMask, WitnessSet};
 
-/// Kept over a reboot, on the system's disk.
+/// The state of the failover core that survives a reboot. The caller keeps it on the system disk.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
-pub struct Notes {
-    /// The votes that this node has, until both masters are in sync.
-    pub votes: Option<Token>,
-    /// A person gave them, and the witnesses do not know yet.
-    pub forced: bool,
-    /// The peer's disk has changes that this one lacks.
-    pub older: bool,
-    /// The disk failed while this program did not run: the peer may have gone on since. The votes stay, so that nobody serves before both have met.
-    pub unsure: bool,
-    /// This node went on beside an outdated peer, and no witness knows of it. Whoever calls the core notes that.
-    pub newest: bool,
-    /// Stopped on purpose.
-    pub down: bool,
-    /// The minutes that this node has lived. On the disk under the volume: where that is rolled back, so is this.
-    pub age: u64,
-    /// The witnesses knew it older.
+pub struct PersistentState {
+    /// The token of the witnesses' votes, if this node holds them. It keeps them until both masters are in sync.
+    pub held_votes: Option<VoteToken>,
+    /// An operator has forced these votes, and the witnesses have not confirmed them yet.
+    pub votes_forced: bool,
+    /// The peer's disk has changes that the local disk lacks.
+    pub data_outdated: bool,
+    /// The local disk failed while the HA agent was not running, so the peer may have continued since. The votes are kept, so that neither
+    /// master serves before both have reconnected.
+    pub data_uncertain: bool,
+    /// This node continued while its peer was outdated, and no witness has recorded that. The caller of the core sets this field.
+    pub newest_without_votes: bool,
+    /// An operator has stopped this node on purpose.
+    pub stay_down: bool,
+    /// Counts the minutes that this node has run. It is stored on DRBD's backing disk, so a rollback of that disk rolls it back too.
+    pub epoch: u64,
+    /// The witnesses know a higher epoch of this node than its disk has, so the disk was rolled back to a snapshot.
     pub rolled_back: bool,
 }
 
-/// Kept until the next boot, also where the program that holds the core ends. Times are uptimes.
+/// The state of the failover core that survives a restart of the HA agent, but not a reboot. All times are uptimes.
 #[derive(Clone, Default, Debug)]
-pub struct Memory {
-    pub wish: Wish,
+pub struct RuntimeState {
+    pub requested_role: RequestedRole,
+    /// The result that keepalived's health check currently gets.
     pub healthy: bool,
+    /// Whether keepalived currently gives this node the priority of a serving master.
     pub serving: bool,
-    /// Since when the peer is lost.
-    pub lost: Option<Ms>,
-    /// When the witnesses were asked last, and whether a majority answered.
-    pub quorum: Option<(Ms, bool)>,
-    /// In sync again, the peer may still have the votes: without it this node would be refused.
-    pub peer_named: bool,
-    /// A majority names the peer for the votes that this node had.
-    pub taken: bool,
-    pub fault: Option<(Ms, Reason)>,
-    /// How many faults there were, and when the last one was.
-    pub faults: (u32, Ms),
-    /// When mfsmaster was started again after it had ended by itself.
-    pub restarted: Option<Ms>,
-    pub hold_until: Ms,
-    pub restarting_until: Ms,
-    pub yield_until: Ms,
-    pub serve_on_until: Ms,
-    /// The witnesses were asked how old this node is; a majority answered.
-    pub age_asked: bool,
-    pub age_known: bool,
-    pub data: Data,
-    /// DRBD was up since the boot.
-    pub was_up: bool,
+    /// When the connection to the peer was lost. `None` while it is connected.
+    pub peer_lost_at: Option<Millis>,
+    /// When the witnesses were last queried without the peer, and whether a majority answered.
+    pub last_quorum_check: Option<(Millis, bool)>,
+    /// The peer may still hold the votes although both are in sync again. If the peer were lost now, the witnesses would refuse this node.
+    pub peer_may_hold_votes: bool,
+    /// A majority of the witnesses now votes for the peer, although this node held the votes.
+    pub votes_lost_to_peer: bool,
+    /// Until when a fault keeps this node from serving, and the reason.
+    pub fault: Option<(Millis, FaultCategory)>,
+    /// The number of recent faults, and the time of the last one.
+    pub fault_history: (u32, Millis),
+    /// When mfsmaster was last restarted in place after an unexpected exit.
+    pub master_restarted_at: Option<Millis>,
+    /// The end of an operator's hold, which pauses failover.
+    pub hold_until: Millis,
+    /// The latest end of the pause that covers a requested restart of mfsmaster.
+    pub restarting_until: Millis,
+    /// Until when this node reports itself unhealthy for a switchover.
+    pub yield_until: Millis,
+    /// Until when this node keeps serving in a switchover although keepalived no longer elects it.
+    pub keep_serving_until: Millis,
+    /// Whether a query of this node's epoch has finished since the boot.
+    pub epoch_queried: bool,
+    /// Whether a majority of the witnesses answered the latest query of the epoch.
+    pub epoch_confirmed: bool,
+    /// The state of the local data at the last observation.
+    pub data_state: LocalDataState,
+    /// Whether the DRBD resource has been up since the boot.
+    pub drbd_was_up: bool,
 }
 
+/// The state machine that decides whether this master serves. It does no I/O and reads no clock. The entry point is [`Self::handle_event`].
 #[derive(Default)]
-pub struct Core {
-    pub notes: Notes,
-    pub memory: Memory,
-    pub times: Times,
-    /// Somebody else promotes or demotes this node: as a pause.
-    pub stands_back: bool,
-    /// A file with notes or memory cannot be read, so they may lack a reason not to serve. A standby is unhealthy then, and claims no votes.
+pub struct FailoverCore {
+    pub persistent: PersistentState,
+    pub runtime: RuntimeState,
+    pub timeouts: FailoverTimeouts,
+    /// Another process is promoting or demoting this node, or this core exists only for one request about votes. The core then behaves as
+    /// if it were paused.
+    pub externally_controlled: bool,
+    /// A state file cannot be read, so the state may lack a reason not to serve. A standby is then unhealthy, and claims no votes.
     pub state_unreadable: bool,
-    /// The witnesses keep no age, so none is counted: a disk that was rolled back is not noticed.
-    pub ageless: bool,
-    lists: Lists,
-    // The call that is under way.
-    now: Ms,
-    seen: Seen,
-    out: Vec<Action>,
+    /// The witnesses do not store epochs, so none are counted, and a rollback of the disk is not detected.
+    pub epochs_disabled: bool,
+    witnesses: WitnessSet,
+    // The inputs and outputs of the current call.
+    now: Millis,
+    observed: NodeObservation,
+    pending_actions: Vec<CoreAction>,
     // The peer and the witnesses.
-    peer: peer::Peer,
-    votes: votes::Votes,
-    fence: Option<fence::Fence>,
-    refused_until: Ms,
-    age: age::Age,
-    renews: bool,
-    // The work.
-    job: Option<work::Job>,
-    rival: work::Rival,
-    wished_at: Ms,
-    promote_since: Ms,
-    /// The witnesses agreed to this promotion.
-    cleared: bool,
-    /// mfsmaster ran at the last look.
-    ran: bool,
-    bad: u32,
-    good: u32,
-    deaf_since: Option<Ms>,
-    elect_at: Ms,
+    peer: peer::PeerTracker,
+    votes: votes::VoteTracker,
+    pending_fence: Option<fence::PendingFence>,
+    /// Until when a standby refuses fence requests without querying the witnesses again.
+    fence_refused_until: Millis,
+    epochs: epoch::EpochTracker,
+    /// Whether the step `FullResync` is running.
+    full_resync_requested: bool,
+    // Promotion, demotion and health.
+    job: Option<reconcile::RoleJob>,
+    lost_election: reconcile::LostElection,
+    role_requested_at: Millis,
+    promotion_started_at: Millis,
+    /// Whether the witnesses have been consulted for the current promotion, and it may proceed.
+    promotion_authorised: bool,
+    /// Whether mfsmaster was running at the last tick.
+    master_was_running: bool,
+    /// The number of consecutive ticks with a health problem.
+    failed_checks: u32,
+    /// The number of consecutive ticks without a health problem.
+    passed_checks: u32,
+    /// Since when keepalived has taken no part in elections although this standby is healthy.
+    keepalived_stuck_since: Option<Millis>,
+    next_keepalived_restart_at: Millis,
 }
 
-const WITHDRAW_AFTER: Ms = 3_000;
+/// How long after the loss of its peer a node without the right to serve removes the virtual IP.
+const VIP_WITHDRAWAL_DELAY_MS: Millis = 3_000;
 
-impl Core {
-    /// `me` differs on each master; `boot` grows with each start of the program, within a boot at least.
-    pub fn new(me: u8, boot: u32, lists: Lists, notes: Notes, memory: Memory) -> Core {
-        Core { notes, memory, lists, votes: votes::Votes::new(me, boot), ..Core::default() }
+impl FailoverCore {
+    /// Creates a core from its saved state. `node_id` and `start_count` make its vote tokens unique: `node_id` differs between the masters,
+    /// and `start_count` grows with each start of the HA agent, at least within one boot.
+    pub fn new(node_id: u8, start_count: u32, witnesses: WitnessSet, persistent: PersistentState, runtime: RuntimeState) -> FailoverCore {
+        FailoverCore { persistent, runtime, witnesses, votes: votes::VoteTracker::new(node_id, start_count), ..FailoverCore::default() }
     }
 
-    /// What the questions are about: `what_is_wrong`, `serves`, `by_right` and others.
-    pub fn see(&mut self, now: Ms, seen: &Seen) {
-        (self.now, self.seen) = (now, *seen);
+    /// Sets the time and the observation to which queries such as [`Self::health_problem`], [`Self::is_serving`] and
+    /// [`Self::has_right_to_serve`] refer. Decides nothing.
+    pub fn set_observation(&mut self, now: Millis, observed: &NodeObservation) {
+        (self.now, self.observed) = (now, *observed);
     }
 
-    /// Takes the uptime, what the node shows, and what happened; adds what is to be done.
-    pub fn step(&mut self, now: Ms, seen: &Seen, input: Input, actions: &mut Vec<Action>) {
-        // A look comes each second: more is time in which this machine got none.
-        self.stood_still(now.saturating_sub(self.now + 2_000));
-        self.see(now, seen);
-        match input {
-            Input::Look => self.look(),
-            Input::Changed if seen.role != Role::Unknown => self.watch_peer(),
-            Input::Changed => {}
-            Input::Woken => self.woken(),
-            Input::Learnt(news) => self.learn(news),
-            Input::Wish(wish) => self.wished(wish),
-            Input::Fence => self.fence(),
-            Input::Answer { question, witness, reply } => self.answer(question, witness, reply),
-            Input::Done { step, ok } => self.done(step, ok),
-            Input::Person(person) => self.person(person),
-            Input::Witnesses(lists) => self.lists = lists,
+    /// Processes one event, given the current uptime and observation of the node, and appends the resulting actions to `actions`.
+    pub fn handle_event(&mut self, now: Millis, observed: &NodeObservation, event: CoreEvent, actions: &mut Vec<CoreAction>) {
+        // Ticks arrive once a second, so a longer interval means that this machine was stalled.
+        self.extend_fence_deadline(now.saturating_sub(self.now + 2_000));
+        self.set_observation(now, observed);
+        match event {
+            CoreEvent::Tick => self.on_tick(),
+            CoreEvent::DrbdChanged if observed.role != DrbdRole::Unknown => self.monitor_peer(),
+            CoreEvent::DrbdChanged => {}
+            CoreEvent::Wakeup => self.on_wakeup(),
+            CoreEvent::Notified(notification) => self.on_notification(notification),
+            CoreEvent::RoleRequested(role) => self.on_role_requested(role),
+            CoreEvent::FenceRequested => self.on_fence_requested(),
+            CoreEvent::WitnessReplied { query_id, witness, reply } => self.on_witness_reply(query_id, witness, reply),
+            CoreEvent::StepFinished { step, succeeded } => self.on_step_finished(step, succeeded),
+            CoreEvent::Operator(command) => self.on_operator_command(command),
+            CoreEvent::WitnessesChanged(witnesses) => self.witnesses = witnesses,
         }
-        actions.append(&mut self.out);
+        actions.append(&mut self.pending_actions);
     }
 
-    fn look(&mut self) {
-        self.end_yield();
+    /// Runs all periodic checks: of the peer, a pending fence request, mfsmaster, the virtual IP, the role, the node's health and
+    /// keepalived.
+    fn on_tick(&mut self) {
+        self.expire_yield();
         self.publish_serving();
-        if self.seen.role == Role::Unknown {
-            self.bring_up();
+        if self.observed.role == DrbdRole::Unknown {
+            self.bring_drbd_up();
         } else {
-            self.watch_peer();
+            self.monitor_peer();
         }
-        self.fence_goes_on();
-        self.watch_master();
-        self.watch_address();
-        self.woken();
-        self.judge_health();
-        self.watch_election();
+        self.advance_fence();
+        self.monitor_master();
+        self.monitor_vip();
+        self.on_wakeup();
+        self.update_health();
+        self.monitor_keepalived();
     }
 
-    fn woken(&mut self) {
-        self.promote();
-        self.stop_loading();
-        if !self.is_as_requested() {
+    /// Continues a waiting promotion, aborts an unwanted start of mfsmaster, and reconciles the node if it lacks its requested role.
+    fn on_wakeup(&mut self) {
+        self.advance_promotion();
+        self.abort_unwanted_start();
+        if !self.has_requested_role() {
             self.reconcile();
         }
     }
 
-    fn learn(&mut self, news: News) {
-        match news {
-            News::Ended => {
-                // A look may have seen it first.
-                self.ran |= !self.is_faulty();
-                self.watch_master();
+    /// Updates the state with a fact that no observation shows, and reacts to an unexpected exit of mfsmaster.
+    fn on_notification(&mut self, notification: Notification) {
+        match notification {
+            Notification::MasterExited => {
+                // A tick may have seen the exit first. If that set a fault, the exit is not handled again.
+                self.master_was_running |= !self.has_active_fault();
+                self.monitor_master();
             }
-            News::Stopped => self.ran = false,
-            News::PeerStores => self.wait_for_peer(),
-            News::NoReboot => self.give_up_demotion(),
-            News::GaveUp => self.peer.waited = true,
+            Notification::MasterStopped => self.master_was_running = false,
+            Notification::PeerSavingMetadata => self.extend_wait_for_peer(),
+            Notification::SelfFenceSkipped => self.abandon_demotion(),
+            Notification::DrbdBindFailed => self.peer.may_reconnect = true,
         }
     }
 
-    /// Somebody may remove the address from the active node, or add it to the standby.
-    fn watch_address(&mut self) {
-        // Cut off from everybody: nobody shall meet two masters with the address when the line is back.
-        let cut_off = !self.by_right() && self.memory.lost.is_some_and(|at| self.now >= at + WITHDRAW_AFTER);
-        if cut_off && self.seen.address {
-            return self.act(Action::Do(Step::DropAddress));
+    /// Corrects the placement of the virtual IP, which somebody may have removed from the active master or added to the standby. Also
+    /// removes it from a node that has lost its peer and has no right to serve.
+    fn monitor_vip(&mut self) {
+        // This node is cut off from its peer and the witnesses. When the network returns, clients must not find two masters with the
+        // virtual IP.
+        let cut_off = !self.has_right_to_serve() && self.runtime.peer_lost_at.is_some_and(|at| self.now >= at + VIP_WITHDRAWAL_DELAY_MS);
+        if cut_off && self.observed.has_vip {
+            return self.emit(CoreAction::RunStep(FailoverStep::RemoveVip));
         }
-        if self.paused() {
+        if self.is_paused() {
             return;
         }
-        let idle = self.job.is_none() && self.fence.is_none();
-        let serves = idle && self.memory.wish == Wish::Master && self.seen.listens && self.by_right() && self.surely_newest();
-        match self.seen.role {
-            Role::Primary if serves && !self.seen.address => self.act(Action::Do(Step::Address)),
-            // With the volume mounted it is Primary, also where DRBD could not be asked.
-            Role::Unknown if self.seen.mounted => {}
-            Role::Secondary | Role::Unknown if self.seen.address => self.act(Action::Do(Step::DropAddress)),
+        let idle = self.job.is_none() && self.pending_fence.is_none();
+        let should_have_vip = idle
+            && self.runtime.requested_role == RequestedRole::Master
+            && self.observed.master_listening
+            && self.has_right_to_serve()
+            && self.is_data_known_newest();
+        match self.observed.role {
+            DrbdRole::Primary if should_have_vip && !self.observed.has_vip => self.emit(CoreAction::RunStep(FailoverStep::AddVip)),
+            // A node with the volume mounted is Primary, even if DRBD's state could not be read.
+            DrbdRole::Unknown if self.observed.mounted => {}
+            DrbdRole::Secondary | DrbdRole::Unknown if self.observed.has_vip => self.emit(CoreAction::RunStep(FailoverStep::RemoveVip)),
             _ => {}
         }
     }
 
-    fn act(&mut self, action: Action) {
-        self.out.push(action);
+    /// Queues an action for the caller of [`Self::handle_event`].
+    fn emit(&mut self, action: CoreAction) {
+        self.pending_actions.push(action);
     }
 }

@@ -1,179 +1,222 @@
-//! The peer: whether it is there, and what has to be known about its data.
+//! Tracks the connection to the peer, which master has the newest data, and whether this node has the right to serve. The entry point is
+//! [`FailoverCore::monitor_peer`].
 
-use crate::Core;
-use crate::seen::{Disk, Link, Ms, Role};
-use crate::votes::Why;
-use crate::words::{Action, Step, Verb};
+use crate::FailoverCore;
+use crate::messages::{CoreAction, FailoverStep, WitnessVerb};
+use crate::observation::{DrbdDiskState, DrbdLinkState, DrbdRole, Millis};
+use crate::votes::QueryPurpose;
 
-/// What this node's disk had at the last look.
+/// The state of this node's data relative to its peer's, as last observed.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub enum Data {
-    /// Nobody has looked since the boot.
+pub enum LocalDataState {
+    /// There has been no observation since the boot.
     #[default]
     Unknown,
+    /// Both masters have all data.
     InSync,
-    /// The peer is lost, or lacks something.
-    Alone,
-    Missing,
+    /// The node has its disk, but is not in sync: the peer is lost, or one of the disks lacks changes.
+    Unreplicated,
+    /// The node has no disk.
+    Diskless,
 }
 
+/// The flags and timers with which the core follows the connection to its peer.
 #[derive(Default)]
-pub(crate) struct Peer {
-    /// This program has seen DRBD's state before.
-    watched: bool,
+pub(crate) struct PeerTracker {
+    /// Whether this process has observed DRBD's state before.
+    observed_before: bool,
     was_connected: bool,
-    /// Right after a loss the question about it is under way: a majority counts as seen.
-    grace_until: Ms,
-    quorum_at: Ms,
-    hold_at: Ms,
-    outlive_at: Ms,
-    /// DRBD waited for it, before it gave up.
-    pub waited: bool,
-    connect_at: Option<Ms>,
-    connect_tries: u32,
+    /// Until when a quorum is assumed after the loss of the peer, because the first query is still in progress.
+    quorum_grace_until: Millis,
+    next_quorum_check_at: Millis,
+    next_vote_refresh_at: Millis,
+    next_newest_data_claim_at: Millis,
+    /// Whether DRBD was waiting for the peer before it became `StandAlone`, which shows that no operator disconnected it.
+    pub may_reconnect: bool,
+    next_reconnect_at: Option<Millis>,
+    reconnect_attempts: u32,
 }
 
-impl Core {
-    pub(crate) fn watch_peer(&mut self) {
-        let (now, seen) = (self.now, self.seen);
-        self.note_missing_changes();
-        self.memory.was_up = true;
-        self.grow_older();
-        if seen.connected() {
-            self.peer.waited = false;
-            self.peer.connect_tries = 0;
-            (self.peer.was_connected, self.memory.lost, self.memory.quorum) = (true, None, None);
-            if core::mem::take(&mut self.notes.forced) {
-                // It is not dead any more.
-                self.act(Action::Keep);
+impl FailoverCore {
+    /// Reacts to DRBD's current state, at each tick and each change while the resource is up.
+    ///
+    /// In sync, it releases the votes. If only this node has the newest data, it claims them. Without the peer, it also reconnects a
+    /// `StandAlone` resource, and periodically checks the quorum or refreshes the held votes.
+    pub(crate) fn monitor_peer(&mut self) {
+        let (now, observed) = (self.now, self.observed);
+        self.track_data_state();
+        self.runtime.drbd_was_up = true;
+        self.advance_epoch();
+        if observed.is_connected() {
+            self.peer.may_reconnect = false;
+            self.peer.reconnect_attempts = 0;
+            (self.peer.was_connected, self.runtime.peer_lost_at, self.runtime.last_quorum_check) = (true, None, None);
+            if core::mem::take(&mut self.persistent.votes_forced) {
+                // The operator declared the peer dead, which is no longer true.
+                self.emit(CoreAction::PersistState);
             }
-            if seen.in_sync() {
-                self.end_refusal();
-                if self.memory.peer_named && seen.role == Role::Secondary && !self.votes_busy() {
-                    self.ask(Why::Named, Verb::Get, 0, 0, 2_000);
+            if observed.is_in_sync() {
+                self.clear_peer_related_fault();
+                if self.runtime.peer_may_hold_votes && observed.role == DrbdRole::Secondary && !self.has_pending_query() {
+                    self.query_witnesses(QueryPurpose::PeerVotesCheck, WitnessVerb::Get, 0, 0, 2_000);
                 }
-                self.tidy_votes();
+                self.clean_up_votes();
             } else {
-                self.untidy();
-                self.memory.peer_named = self.lists.all() != 0;
-                if (seen.beside_missing_disk() && !self.lacks_changes()) || self.lost_newest() {
-                    self.outlive();
+                self.schedule_vote_cleanup();
+                self.runtime.peer_may_hold_votes = self.witnesses.members() != 0;
+                if (observed.has_diskless_peer() && !self.may_lack_changes()) || self.is_newest_data_on_failed_disk() {
+                    self.claim_votes_for_newest_data();
                 }
             }
             return;
         }
-        self.untidy();
-        if seen.link == Link::StandAlone {
-            self.connect_again();
+        self.schedule_vote_cleanup();
+        if observed.link == DrbdLinkState::StandAlone {
+            self.retry_connection();
         } else {
-            self.peer.waited = true;
+            self.peer.may_reconnect = true;
         }
-        self.memory.lost.get_or_insert(now);
-        // The newest data may be on the disk that is missing. Connected to it, a peer that was frozen would go on with its older ones.
-        if seen.disk == Disk::Missing && seen.role == Role::Secondary && self.notes.votes.is_some() && self.job.is_none() {
-            return self.act(Action::Do(Step::Down));
+        self.runtime.peer_lost_at.get_or_insert(now);
+        // The newest data may be on the failed disk. A peer whose I/O was frozen would continue with its older data as soon as it connected
+        // to this node.
+        if observed.disk == DrbdDiskState::Diskless
+            && observed.role == DrbdRole::Secondary
+            && self.persistent.held_votes.is_some()
+            && self.job.is_none()
+        {
+            return self.emit(CoreAction::RunStep(FailoverStep::DrbdDown));
         }
         if self.peer.was_connected {
-            // DRBD's question is the one that matters: it does not wait for ours.
-            (self.peer.grace_until, self.peer.quorum_at, self.peer.hold_at) = (now + 15_000, now + 12_000, now + 15_000);
+            // These queries are postponed, because the claim for DRBD's fence request matters most and does not wait for them.
+            (self.peer.quorum_grace_until, self.peer.next_quorum_check_at, self.peer.next_vote_refresh_at) =
+                (now + 15_000, now + 12_000, now + 15_000);
         }
         self.peer.was_connected = false;
-        if (seen.peer_known_older() && (seen.primary() || seen.disk == Disk::Missing)) || self.lost_newest() {
-            // DRBD did not ask. Whoever has the newest data has the votes all the same.
-            self.outlive();
+        if (observed.is_peer_known_stale() && (observed.is_primary() || observed.disk == DrbdDiskState::Diskless))
+            || self.is_newest_data_on_failed_disk()
+        {
+            // DRBD sends no fence request in these cases, but the node with the newest data must hold the votes all the same.
+            self.claim_votes_for_newest_data();
         }
-        if now < self.peer.quorum_at || self.votes_busy() {
+        if now < self.peer.next_quorum_check_at || self.has_pending_query() {
             return;
         }
-        self.peer.quorum_at = now + 5_000;
-        match self.notes.votes {
-            Some(token) if seen.primary() && (now >= self.peer.hold_at || !self.quorum_seen()) => {
-                self.peer.hold_at = now + 30_000;
-                self.claim(Why::HoldAll, token, 0, self.times.witness);
+        self.peer.next_quorum_check_at = now + 5_000;
+        match self.persistent.held_votes {
+            Some(token) if observed.is_primary() && (now >= self.peer.next_vote_refresh_at || !self.has_recent_quorum()) => {
+                self.peer.next_vote_refresh_at = now + 30_000;
+                self.claim_votes(QueryPurpose::RefreshVotes, token, 0, self.timeouts.witness);
             }
-            _ => self.ask(Why::Quorum, Verb::Get, 0, 0, self.times.witness),
+            _ => self.query_witnesses(QueryPurpose::QuorumCheck, WitnessVerb::Get, 0, 0, self.timeouts.witness),
         }
     }
 
-    /// The newest data are on the disk that is missing here, and no votes tell it.
-    fn lost_newest(&self) -> bool {
-        self.seen.disk == Disk::Missing && self.notes.newest && !self.notes.older
+    /// Returns whether the local disk has failed while it alone had the newest data, and no votes record that.
+    fn is_newest_data_on_failed_disk(&self) -> bool {
+        self.observed.disk == DrbdDiskState::Diskless && self.persistent.newest_without_votes && !self.persistent.data_outdated
     }
-    /// Takes the votes before anybody asks: as long as both are connected DRBD does not.
-    fn outlive(&mut self) {
-        if self.notes.votes.is_none() && self.fence.is_none() && !self.votes_busy() && self.now >= self.peer.outlive_at {
-            self.peer.outlive_at = self.now + 5_000;
-            let token = self.claim_token();
-            self.claim(Why::Outlive, token, 0, self.times.witness);
+    /// Claims the votes without a fence request, at most every five seconds, because only this node has the newest data. DRBD sends no such
+    /// request while the masters are connected. Does nothing if the node holds the votes or a query is pending.
+    fn claim_votes_for_newest_data(&mut self) {
+        if self.persistent.held_votes.is_none()
+            && self.pending_fence.is_none()
+            && !self.has_pending_query()
+            && self.now >= self.peer.next_newest_data_claim_at
+        {
+            self.peer.next_newest_data_claim_at = self.now + 5_000;
+            let token = self.token_for_claim();
+            self.claim_votes(QueryPurpose::NewestData, token, 0, self.timeouts.witness);
         }
     }
 
-    /// A majority of the witnesses answered not long ago.
-    pub fn quorum_seen(&self) -> bool {
-        self.lists.all() != 0
-            && (self.now <= self.peer.grace_until || self.memory.quorum.is_some_and(|(at, quorate)| quorate && self.now <= at + 25_000))
+    /// Returns whether a majority of the witnesses answered within the last 25 seconds, or the peer was lost too recently to know. Always
+    /// false without witnesses.
+    pub fn has_recent_quorum(&self) -> bool {
+        self.witnesses.members() != 0
+            && (self.now <= self.peer.quorum_grace_until
+                || self.runtime.last_quorum_check.is_some_and(|(at, quorate)| quorate && self.now <= at + 25_000))
     }
-    /// Without its peer a Primary serves by right only with the votes, or when that one's data are older for sure.
-    pub fn by_right(&self) -> bool {
-        self.seen.connected() || self.notes.votes.is_some() || self.lists.all() == 0 || self.seen.peer_known_older()
+    /// Returns whether this node may serve as Primary: its peer is connected or known to be stale, it holds the votes, or the cluster has
+    /// no witnesses.
+    pub fn has_right_to_serve(&self) -> bool {
+        self.observed.is_connected()
+            || self.persistent.held_votes.is_some()
+            || self.witnesses.members() == 0
+            || self.observed.is_peer_known_stale()
     }
-    /// Beside a disk that is missing the votes are on their way, or the peer has them: it may have served meanwhile.
-    pub fn surely_newest(&self) -> bool {
-        !self.seen.beside_missing_disk() || self.notes.votes.is_some() || self.lists.all() == 0
+    /// Returns false if the peer is connected without its disk and this node does not hold the witnesses' votes. The claim is then still in
+    /// progress, or the peer holds the votes and may have served meanwhile.
+    pub fn is_data_known_newest(&self) -> bool {
+        !self.observed.has_diskless_peer() || self.persistent.held_votes.is_some() || self.witnesses.members() == 0
     }
-    /// Whether its votes still count: one that was cut off does not know who got them meanwhile.
-    pub fn confirmed(&self) -> bool {
-        let alone = self.notes.votes.is_some() && self.lists.all() != 0 && !self.notes.forced;
-        !alone || self.seen.connected() || self.peer.was_connected || self.quorum_seen()
+    /// Returns false if this node relies on its votes but has recently reached neither its peer nor a quorum. A node that was cut off
+    /// cannot know who has got the votes meanwhile.
+    pub fn are_votes_confirmed(&self) -> bool {
+        let relies_on_votes = self.persistent.held_votes.is_some() && self.witnesses.members() != 0 && !self.persistent.votes_forced;
+        !relies_on_votes || self.observed.is_connected() || self.peer.was_connected || self.has_recent_quorum()
     }
 
-    /// The disk fails, and the peer's, which had all data, may go on: right after that no votes tell yet whose data are newer. Or the disk is
-    /// outdated, which DRBD 8 forgets beside a peer without a disk.
-    fn note_missing_changes(&mut self) {
-        let seen = self.seen;
-        let now = match seen.disk {
-            Disk::Missing => Data::Missing,
-            _ if seen.in_sync() => Data::InSync,
-            _ => Data::Alone,
+    /// Records the state of the local data, and persists whether they are outdated or uncertain. Both markers are cleared once the masters
+    /// are in sync.
+    ///
+    /// The data are outdated if the local disk fails while the peer's disk has all data and may continue: right after that, no votes show
+    /// yet whose data are newer. They are also outdated if DRBD reports so, which DRBD 8 forgets when it connects to a diskless peer.
+    fn track_data_state(&mut self) {
+        let observed = self.observed;
+        let current = match observed.disk {
+            DrbdDiskState::Diskless => LocalDataState::Diskless,
+            _ if observed.is_in_sync() => LocalDataState::InSync,
+            _ => LocalDataState::Unreplicated,
         };
-        let before = core::mem::replace(&mut self.memory.data, now);
-        let unseen = !core::mem::replace(&mut self.peer.watched, true);
-        let fails = |from: Data| now == Data::Missing && before == from;
-        // DRBD connects a Primary without its disk only to the data that it had. A peer that is Primary may still be refused by the votes.
-        let only_there = now == Data::Missing && seen.beside_good_peer();
-        let lags = (fails(Data::InSync) && !seen.peer_known_older()) || (only_there && seen.primary());
-        if lags {
-            self.give_back();
+        let previous = core::mem::replace(&mut self.runtime.data_state, current);
+        let is_first_observation = !core::mem::replace(&mut self.peer.observed_before, true);
+        let failed_from = |from: LocalDataState| current == LocalDataState::Diskless && previous == from;
+        // DRBD connects a diskless Primary only to the data that it had before. A peer that is Primary may still be refused by the
+        // witnesses.
+        let only_peer_has_data = current == LocalDataState::Diskless && observed.has_up_to_date_peer();
+        let peer_continues_alone =
+            (failed_from(LocalDataState::InSync) && !observed.is_peer_known_stale()) || (only_peer_has_data && observed.is_primary());
+        if peer_continues_alone {
+            self.release_held_votes();
         }
-        let behind = lags || (only_there && seen.peer_role == Role::Primary) || seen.disk == Disk::Outdated;
-        let older = (self.notes.older || behind) && !seen.in_sync();
-        let unsure = (self.notes.unsure || (fails(Data::Alone) && unseen)) && !seen.in_sync();
-        if (older, unsure) != (self.notes.older, self.notes.unsure) {
-            (self.notes.older, self.notes.unsure) = (older, unsure);
-            self.act(Action::Keep);
+        let is_behind = peer_continues_alone
+            || (only_peer_has_data && observed.peer_role == DrbdRole::Primary)
+            || observed.disk == DrbdDiskState::Outdated;
+        let outdated = (self.persistent.data_outdated || is_behind) && !observed.is_in_sync();
+        let uncertain = (self.persistent.data_uncertain || (failed_from(LocalDataState::Unreplicated) && is_first_observation))
+            && !observed.is_in_sync();
+        if (outdated, uncertain) != (self.persistent.data_outdated, self.persistent.data_uncertain) {
+            (self.persistent.data_outdated, self.persistent.data_uncertain) = (outdated, uncertain);
+            self.emit(CoreAction::PersistState);
         }
     }
-    /// This node must not serve its own data now. Votes are with the newest data, or a person gave them.
-    pub fn lacks_changes(&self) -> bool {
-        let newer_elsewhere = self.notes.unsure || (self.notes.older && self.notes.votes.is_none());
-        self.notes.rolled_back || (newer_elsewhere && !matches!(self.seen.peer_disk, Disk::UpToDate | Disk::Inconsistent))
+    /// Returns whether this node must not serve its own data now, because its disk was rolled back or the peer may have newer data. Held
+    /// votes override the marker for outdated data: they belong to the newest data, or an operator has granted them.
+    pub fn may_lack_changes(&self) -> bool {
+        let newer_elsewhere = self.persistent.data_uncertain || (self.persistent.data_outdated && self.persistent.held_votes.is_none());
+        self.persistent.rolled_back
+            || (newer_elsewhere && !matches!(self.observed.peer_disk, DrbdDiskState::UpToDate | DrbdDiskState::Inconsistent))
     }
 
-    /// A connection was refused, as while both were Primary. It is tried again: five times, then every ten minutes. The handshake judges, and
-    /// overwrites nothing by itself. Who was disconnected by a person has not waited for the peer before.
-    fn connect_again(&mut self) {
-        let at = *self.peer.connect_at.get_or_insert(self.now + 20_000);
-        if self.paused() || self.now < at || (self.peer.connect_tries >= 5 && self.now < at + 570_000) {
+    /// Reconnects a resource that is `StandAlone` after a refused connection, for example while both nodes were Primary: five times at
+    /// intervals of 30 seconds, then every ten minutes.
+    ///
+    /// This is safe because DRBD's handshake decides, and overwrites nothing by itself. A resource that an operator has disconnected is
+    /// left alone. It is recognised by not having waited for its peer before.
+    fn retry_connection(&mut self) {
+        let due_at = *self.peer.next_reconnect_at.get_or_insert(self.now + 20_000);
+        if self.is_paused() || self.now < due_at || (self.peer.reconnect_attempts >= 5 && self.now < due_at + 570_000) {
             return;
         }
-        self.peer.connect_at = Some(self.now + 30_000);
-        if self.peer.waited {
-            self.peer.connect_tries += 1;
-            self.act(Action::Do(Step::Reconnect));
+        self.peer.next_reconnect_at = Some(self.now + 30_000);
+        if self.peer.may_reconnect {
+            self.peer.reconnect_attempts += 1;
+            self.emit(CoreAction::RunStep(FailoverStep::ReconnectDrbd));
         }
     }
-    /// It was not tried, as where the peer takes no connections yet: that does not count.
-    pub(crate) fn not_connected(&mut self) {
-        self.peer.connect_tries = self.peer.connect_tries.saturating_sub(1);
+    /// Stops counting the last attempt to reconnect, because the caller did not make it, for example as the peer accepts no connections
+    /// yet.
+    pub(crate) fn discount_reconnect_attempt(&mut self) {
+        self.peer.reconnect_attempts = self.peer.reconnect_attempts.saturating_sub(1);
     }
 }

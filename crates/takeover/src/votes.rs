@@ -1,228 +1,278 @@
-//! The witnesses' votes: who may go on without its peer.
+//! Queries the witnesses, and manages the votes that decide which master may continue without its peer. The entry points are
+//! [`FailoverCore::query_witnesses`] and [`FailoverCore::on_witness_reply`].
 
 use alloc::vec::Vec;
 
-use crate::Core;
-use crate::lists::{Lists, Token, Verdict, Witnesses};
-use crate::seen::Ms;
-use crate::words::{Action, Reply, Verb};
+use crate::FailoverCore;
+use crate::messages::{CoreAction, WitnessReply, WitnessVerb};
+use crate::observation::Millis;
+use crate::witness_set::{VoteTally, VoteToken, WitnessMask, WitnessSet};
 
-/// How long after a claim a slow witness may still write it down.
-const WRITES_LATE: Ms = 30_000;
+/// How long after a claim a slow witness may still record its vote.
+const LATE_VOTE_WINDOW_MS: Millis = 30_000;
 
-/// Why the witnesses are asked.
+/// The reason for a query to the witnesses. It decides when the query is complete and how its result is handled.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Why {
-    /// DRBD asks.
+pub(crate) enum QueryPurpose {
+    /// Claims the votes to answer DRBD's fence request.
     Fence,
-    /// This node serves on beside a peer whose disk is missing, or has the newest data on a disk that is missing here.
-    Outlive,
-    /// DRBD would let it be Primary without a question.
-    Promote,
-    /// keepalived gives way to a node that cannot serve.
-    Rival,
-    /// Whether a majority answers.
-    Quorum,
-    /// Each witness has to know of the votes, also one that was away.
-    HoldAll,
-    /// Whether the peer still has votes that it does not need.
-    Named,
-    /// What is left of earlier claims.
-    Tidy,
+    /// Claims the votes because only this node has the newest data: the peer is diskless or stale, or the newest data are on the failed
+    /// local disk.
+    NewestData,
+    /// Claims the votes for a promotion that DRBD would allow without a fence request.
+    Promotion,
+    /// Confirms the held votes after keepalived has given way to a node that may be unable to serve.
+    LostElection,
+    /// Checks whether a majority answers.
+    QuorumCheck,
+    /// Repeats the claim of the held votes, so that a witness that was unreachable learns of them too.
+    RefreshVotes,
+    /// Checks whether the peer still holds votes that it no longer needs.
+    PeerVotesCheck,
+    /// Looks for votes that are left over from earlier claims.
+    Cleanup,
+    /// Gives the votes of one token back.
     Release,
+    /// Takes the votes by force, for an operator.
     Seize,
-    Age,
-    /// Whether the peer serves alone: its data can be copied.
-    Renew,
+    /// Reports this node's epoch, and learns the highest one that the witnesses know.
+    EpochReport,
+    /// Checks whether the peer serves alone, so that a rolled-back disk can be resynced from it.
+    ResyncSourceCheck,
 }
 
-pub(crate) struct Question {
+/// A query that was sent to all witnesses, with the replies received so far.
+pub(crate) struct PendingQuery {
     id: u64,
-    why: Why,
-    pub token: Token,
-    lists: Lists,
-    yes: Witnesses,
-    no: Witnesses,
-    silent: Witnesses,
-    /// Their votes are another node's.
-    other: Witnesses,
-    /// A vote of this node that a witness has.
-    own: Option<Token>,
-    age: u64,
+    purpose: QueryPurpose,
+    pub token: VoteToken,
+    /// The set of witnesses at the time when the query was sent.
+    witnesses: WitnessSet,
+    granted_by: WitnessMask,
+    refused_by: WitnessMask,
+    silent: WitnessMask,
+    /// The witnesses whose vote another node holds.
+    held_by_other: WitnessMask,
+    /// The token of a vote for this node that some witness has reported.
+    own_token: Option<VoteToken>,
+    max_epoch: u64,
 }
 
+/// The pending queries to the witnesses, and the state of the cleanup of leftover votes.
 #[derive(Default)]
-pub(crate) struct Votes {
+pub(crate) struct VoteTracker {
+    /// The last number that was used as a token or as the id of a query.
     serial: u64,
-    questions: Vec<Question>,
-    /// Since no witness was found to have a vote of this node that it does not need, and no claim was made.
-    tidy: bool,
-    tidy_at: Ms,
-    claimed_at: Ms,
+    queries: Vec<PendingQuery>,
+    /// Whether the last cleanup reached all witnesses and found no leftover vote of this node, and no claim was made since.
+    is_clean: bool,
+    next_cleanup_at: Millis,
+    last_claim_at: Millis,
 }
 
-impl Votes {
-    /// Tokens are made from `boot`.
-    pub(crate) fn new(me: u8, boot: u32) -> Self {
-        Votes { serial: (u64::from(me) << 56) | (u64::from(boot) << 24), ..Self::default() }
+impl VoteTracker {
+    /// Creates a tracker whose tokens are derived from `node_id` and `start_count`, so that they differ between the masters and between
+    /// starts of the HA agent.
+    pub(crate) fn new(node_id: u8, start_count: u32) -> Self {
+        VoteTracker { serial: (u64::from(node_id) << 56) | (u64::from(start_count) << 24), ..Self::default() }
     }
 }
 
-impl Core {
-    fn new_token(&mut self) -> Token {
+impl FailoverCore {
+    /// Returns a new unique number, for use as a vote token or as the id of a query.
+    fn next_serial(&mut self) -> VoteToken {
         self.votes.serial += 1;
         self.votes.serial
     }
-    pub(crate) fn ask(&mut self, why: Why, verb: Verb, token: Token, after: Ms, patience: Ms) {
-        let question = self.new_token();
-        let lists = self.lists;
-        let all = lists.all();
-        if all == 0 {
+    /// Starts a query by emitting one request for each witness. Does nothing if the cluster has no witnesses. `not_before` is the uptime
+    /// before which the requests must not be sent, or 0.
+    pub(crate) fn query_witnesses(
+        &mut self,
+        purpose: QueryPurpose,
+        verb: WitnessVerb,
+        token: VoteToken,
+        not_before: Millis,
+        timeout: Millis,
+    ) {
+        let query_id = self.next_serial();
+        let witnesses = self.witnesses;
+        let members = witnesses.members();
+        if members == 0 {
             return;
         }
-        self.votes.questions.push(Question { id: question, why, token, lists, yes: 0, no: 0, silent: 0, other: 0, own: None, age: 0 });
-        for witness in (0..128).take_while(|witness| all >> witness != 0).filter(|witness| all >> witness & 1 == 1) {
-            self.act(Action::Ask { question, witness, verb, token, after, patience });
+        self.votes.queries.push(PendingQuery {
+            id: query_id,
+            purpose,
+            token,
+            witnesses,
+            granted_by: 0,
+            refused_by: 0,
+            silent: 0,
+            held_by_other: 0,
+            own_token: None,
+            max_epoch: 0,
+        });
+        for witness in (0..128).take_while(|witness| members >> witness != 0).filter(|witness| members >> witness & 1 == 1) {
+            self.emit(CoreAction::QueryWitness { query_id, witness, verb, token, not_before, timeout });
         }
     }
-    /// Votes that this node holds are claimed with their own token, so that they are never released as those of a claim that failed.
-    pub(crate) fn claim_token(&mut self) -> Token {
-        match self.notes.votes {
+    /// Returns the token of the held votes, or a new one if this node holds none. Reusing the token ensures that held votes are never
+    /// released as the remains of a failed claim.
+    pub(crate) fn token_for_claim(&mut self) -> VoteToken {
+        match self.persistent.held_votes {
             Some(token) => token,
-            None => self.new_token(),
+            None => self.next_serial(),
         }
     }
-    pub(crate) fn claim(&mut self, why: Why, token: Token, after: Ms, patience: Ms) {
-        self.untidy();
-        self.votes.claimed_at = self.now;
-        let verb = match self.notes.votes == Some(token) {
-            true if self.notes.forced => Verb::Seize,
-            true => Verb::Hold,
-            false => Verb::Claim,
+    /// Starts a query that claims the votes for `token`. It uses `Hold` for votes that this node already holds, and `Seize` for those that
+    /// an operator has forced.
+    pub(crate) fn claim_votes(&mut self, purpose: QueryPurpose, token: VoteToken, not_before: Millis, timeout: Millis) {
+        self.schedule_vote_cleanup();
+        self.votes.last_claim_at = self.now;
+        let verb = match self.persistent.held_votes == Some(token) {
+            true if self.persistent.votes_forced => WitnessVerb::Seize,
+            true => WitnessVerb::Hold,
+            false => WitnessVerb::Claim,
         };
-        self.ask(why, verb, token, after, patience);
+        self.query_witnesses(purpose, verb, token, not_before, timeout);
     }
-    fn release(&mut self, token: Token) {
-        self.ask(Why::Release, Verb::Release, token, 0, self.times.witness);
+    /// Asks all witnesses to drop the vote that they granted for `token`.
+    fn release_token(&mut self, token: VoteToken) {
+        self.query_witnesses(QueryPurpose::Release, WitnessVerb::Release, token, 0, self.timeouts.witness);
     }
-    /// Gives back what a claim without a majority has left with some witnesses.
-    pub(crate) fn give_up_claim(&mut self, token: Token) {
-        if self.notes.votes.is_none() {
-            self.release(token);
+    /// Releases the votes that an unsuccessful claim has collected from some witnesses. Does nothing if this node holds the votes.
+    pub(crate) fn abandon_claim(&mut self, token: VoteToken) {
+        if self.persistent.held_votes.is_none() {
+            self.release_token(token);
         }
     }
-    /// One question at a time; DRBD's waits for nobody.
-    pub(crate) fn votes_busy(&self) -> bool {
-        self.votes.questions.iter().any(|question| question.why != Why::Fence)
+    /// Returns whether a query other than the claim for a fence request is pending. Routine queries run one at a time, but that claim waits
+    /// for none of them.
+    pub(crate) fn has_pending_query(&self) -> bool {
+        self.votes.queries.iter().any(|query| query.purpose != QueryPurpose::Fence)
     }
 
-    pub(crate) fn answer(&mut self, id: u64, witness: u8, reply: Reply) {
-        let bit = Witnesses::checked_shl(1, witness.into()).unwrap_or(0);
-        let serves = self.seen.primary();
-        // An answer that comes after the end of its question is nobody's.
-        let Some(at) = self.votes.questions.iter().position(|question| question.id == id) else { return };
-        let Some(question) = self.votes.questions.get_mut(at) else { return };
-        if (question.yes | question.no | question.silent) & bit != 0 {
+    /// Records one witness's reply, and finishes the query once enough witnesses have replied. Releases a leftover vote as soon as a
+    /// cleanup finds it. Duplicate replies are ignored.
+    pub(crate) fn on_witness_reply(&mut self, query_id: u64, witness: u8, reply: WitnessReply) {
+        let bit = WitnessMask::checked_shl(1, witness.into()).unwrap_or(0);
+        let is_primary = self.observed.is_primary();
+        // A reply that arrives after its query has finished is ignored.
+        let Some(index) = self.votes.queries.iter().position(|query| query.id == query_id) else { return };
+        let Some(query) = self.votes.queries.get_mut(index) else { return };
+        if (query.granted_by | query.refused_by | query.silent) & bit != 0 {
             return;
         }
-        if let (Why::Renew, Reply::Says { age, .. }) = (question.why, reply) {
-            self.age.peer_is(self.now, witness, age);
+        if let (QueryPurpose::ResyncSourceCheck, WitnessReply::Answered { epoch, .. }) = (query.purpose, reply) {
+            self.epochs.record_peer_epoch(self.now, witness, epoch);
         }
-        let mut left_over = None;
+        let mut leftover_token = None;
         match reply {
-            Reply::Silent => question.silent |= bit,
-            Reply::Says { yes, own, other, age } => {
-                if yes {
-                    question.yes |= bit;
+            WitnessReply::Silent => query.silent |= bit,
+            WitnessReply::Answered { granted, own_token, held_by_other, epoch } => {
+                if granted {
+                    query.granted_by |= bit;
                 } else {
-                    question.no |= bit;
+                    query.refused_by |= bit;
                 }
-                // One that is silent may take its time.
-                left_over = own.filter(|_| question.why == Why::Tidy && question.own != own);
-                question.own = own.or(question.own);
-                if other {
-                    question.other |= bit;
+                // A leftover vote is released at once, because a silent witness may delay the end of the query.
+                leftover_token = own_token.filter(|_| query.purpose == QueryPurpose::Cleanup && query.own_token != own_token);
+                query.own_token = own_token.or(query.own_token);
+                if held_by_other {
+                    query.held_by_other |= bit;
                 }
-                question.age = question.age.max(age);
+                query.max_epoch = query.max_epoch.max(epoch);
             }
         }
-        let lists = question.lists;
-        let verdict = lists.judge(question.yes, question.no, serves);
-        let heard = question.yes | question.no | question.silent == lists.all();
-        // What asks for permission ends with the first majority, the rest with the last answer.
-        let first = matches!(question.why, Why::Fence | Why::Outlive | Why::Promote | Why::Rival) && (verdict.agreed || verdict.refused);
-        let enough = matches!(question.why, Why::Quorum | Why::Named | Why::Age | Why::Renew) && verdict.quorate;
-        if heard || first || enough {
-            let question = self.votes.questions.swap_remove(at);
-            self.answered(&question, verdict);
+        let witnesses = query.witnesses;
+        let tally = witnesses.tally(query.granted_by, query.refused_by, is_primary);
+        let all_replied = query.granted_by | query.refused_by | query.silent == witnesses.members();
+        // A claim for permission ends with the first majority for or against it, a read with a quorum, and any other query with the last
+        // reply.
+        let is_decided =
+            matches!(query.purpose, QueryPurpose::Fence | QueryPurpose::NewestData | QueryPurpose::Promotion | QueryPurpose::LostElection)
+                && (tally.granted || tally.refused);
+        let has_quorum = matches!(
+            query.purpose,
+            QueryPurpose::QuorumCheck | QueryPurpose::PeerVotesCheck | QueryPurpose::EpochReport | QueryPurpose::ResyncSourceCheck
+        ) && tally.quorate;
+        if all_replied || is_decided || has_quorum {
+            let query = self.votes.queries.swap_remove(index);
+            self.on_query_finished(&query, tally);
         }
-        if let Some(token) = left_over
-            && self.notes.votes.is_none()
-            && self.fence.is_none()
-            && self.seen.in_sync()
+        if let Some(token) = leftover_token
+            && self.persistent.held_votes.is_none()
+            && self.pending_fence.is_none()
+            && self.observed.is_in_sync()
         {
-            self.release(token);
+            self.release_token(token);
         }
     }
 
-    pub(crate) fn note_votes(&mut self, token: Token) {
-        (self.notes.votes, self.memory.taken) = (Some(token), false);
-        self.act(Action::Keep);
+    /// Records and persists that this node holds the votes for `token`.
+    pub(crate) fn record_votes(&mut self, token: VoteToken) {
+        (self.persistent.held_votes, self.runtime.votes_lost_to_peer) = (Some(token), false);
+        self.emit(CoreAction::PersistState);
     }
-    fn answered(&mut self, question: &Question, verdict: Verdict) {
-        let Verdict { agreed, refused, quorate } = verdict;
-        if agreed && matches!(question.why, Why::Outlive | Why::Promote | Why::Seize) {
-            self.note_votes(question.token);
+    /// Applies the result of a finished query according to its purpose.
+    fn on_query_finished(&mut self, query: &PendingQuery, tally: VoteTally) {
+        let VoteTally { granted, refused, quorate } = tally;
+        if granted && matches!(query.purpose, QueryPurpose::NewestData | QueryPurpose::Promotion | QueryPurpose::Seize) {
+            self.record_votes(query.token);
         }
-        if agreed && self.notes.forced && self.notes.votes == Some(question.token) {
-            self.notes.forced = false;
-            self.act(Action::Keep);
+        if granted && self.persistent.votes_forced && self.persistent.held_votes == Some(query.token) {
+            self.persistent.votes_forced = false;
+            self.emit(CoreAction::PersistState);
         }
-        match question.why {
-            Why::Fence => self.fence_claimed(question.token, agreed, refused),
-            Why::Promote => self.promotion_judged(agreed, refused),
-            Why::Rival => self.rival_judged(agreed),
-            Why::Quorum => self.memory.quorum = Some((self.now, quorate)),
-            Why::Named => self.memory.peer_named = question.lists.judge(question.other, 0, false).agreed,
-            Why::HoldAll => {
-                self.memory.quorum = Some((self.now, quorate && !refused));
-                self.memory.taken |= refused;
+        match query.purpose {
+            QueryPurpose::Fence => self.on_fence_claim_finished(query.token, granted, refused),
+            QueryPurpose::Promotion => self.on_promotion_claim_finished(granted, refused),
+            QueryPurpose::LostElection => self.on_lost_election_claim_finished(granted),
+            QueryPurpose::QuorumCheck => self.runtime.last_quorum_check = Some((self.now, quorate)),
+            QueryPurpose::PeerVotesCheck => self.runtime.peer_may_hold_votes = query.witnesses.tally(query.held_by_other, 0, false).granted,
+            QueryPurpose::RefreshVotes => {
+                self.runtime.last_quorum_check = Some((self.now, quorate && !refused));
+                self.runtime.votes_lost_to_peer |= refused;
             }
-            Why::Tidy => self.votes.tidy = question.own.is_none() && question.silent == 0,
-            Why::Age => self.aged(question.token, question.age, quorate),
-            Why::Renew => self.peer_judged(question.lists.judge(question.other, 0, false).agreed),
-            Why::Outlive | Why::Release | Why::Seize => {}
+            QueryPurpose::Cleanup => self.votes.is_clean = query.own_token.is_none() && query.silent == 0,
+            QueryPurpose::EpochReport => self.on_epoch_reported(query.token, query.max_epoch, quorate),
+            QueryPurpose::ResyncSourceCheck => self.on_resync_source_checked(query.witnesses.tally(query.held_by_other, 0, false).granted),
+            QueryPurpose::NewestData | QueryPurpose::Release | QueryPurpose::Seize => {}
         }
     }
 
-    /// In sync nobody needs votes. One of an earlier claim, that a slow witness writes after its release, or that was acquired just before a crash,
-    /// would keep the peer from taking over. So each witness is asked which it has, until all say none, then every minute.
-    pub(crate) fn tidy_votes(&mut self) {
-        if self.votes_busy() || self.fence.is_some() {
+    /// Drops the held votes and looks for leftover ones at the witnesses. Called while the masters are in sync, when nobody needs votes.
+    ///
+    /// A vote from an earlier claim would keep the peer from taking over. A slow witness may have recorded it after its release, or it was
+    /// acquired just before a crash. So the witnesses are queried every five seconds until none reports such a vote, and then every minute.
+    pub(crate) fn clean_up_votes(&mut self) {
+        if self.has_pending_query() || self.pending_fence.is_some() {
             return;
         }
-        if self.lose_votes().is_some() {
-            self.votes.tidy_at = self.now;
+        if self.forget_held_votes().is_some() {
+            self.votes.next_cleanup_at = self.now;
         }
-        if self.now >= self.votes.tidy_at {
-            let over = self.votes.tidy && self.now >= self.votes.claimed_at + WRITES_LATE;
-            self.votes.tidy_at = self.now + if over { 60_000 } else { 5_000 };
-            self.ask(Why::Tidy, Verb::Settled, self.notes.age, 0, self.times.witness);
-        }
-    }
-    /// The peer goes on with all data.
-    pub(crate) fn give_back(&mut self) {
-        if let Some(token) = self.lose_votes() {
-            self.release(token);
+        if self.now >= self.votes.next_cleanup_at {
+            let is_settled = self.votes.is_clean && self.now >= self.votes.last_claim_at + LATE_VOTE_WINDOW_MS;
+            self.votes.next_cleanup_at = self.now + if is_settled { 60_000 } else { 5_000 };
+            self.query_witnesses(QueryPurpose::Cleanup, WitnessVerb::ReportInSync, self.persistent.epoch, 0, self.timeouts.witness);
         }
     }
-    fn lose_votes(&mut self) -> Option<Token> {
-        let votes = self.notes.votes.take()?;
-        self.notes.forced = false;
-        self.act(Action::Keep);
+    /// Drops the held votes, if there are any, and releases them at the witnesses. Called when the peer has all data.
+    pub(crate) fn release_held_votes(&mut self) {
+        if let Some(token) = self.forget_held_votes() {
+            self.release_token(token);
+        }
+    }
+    /// Removes the held votes from the persistent state without contacting the witnesses. Returns their token, or `None` if none were held.
+    fn forget_held_votes(&mut self) -> Option<VoteToken> {
+        let votes = self.persistent.held_votes.take()?;
+        self.persistent.votes_forced = false;
+        self.emit(CoreAction::PersistState);
         Some(votes)
     }
-    pub(crate) fn untidy(&mut self) {
-        (self.votes.tidy, self.votes.tidy_at) = (false, self.votes.tidy_at.min(self.now + 5_000));
+    /// Notes that leftover votes may exist, and makes the next cleanup due within five seconds.
+    pub(crate) fn schedule_vote_cleanup(&mut self) {
+        (self.votes.is_clean, self.votes.next_cleanup_at) = (false, self.votes.next_cleanup_at.min(self.now + 5_000));
     }
 }

@@ -1,58 +1,63 @@
-//! From host names to an inventory: looks at every machine, tells what was found, writes the file.
+//! `mfsctl adopt HOST... --output FILE`: writes the inventory of an unmanaged cluster. The entry point is [`write_discovered_inventory`].
 
 use std::path::Path;
 
-use crate::context::{Context, inventory_error};
+use crate::context::{CommandContext, inventory_error};
 use crate::error::{Error, Result};
-use crate::fact::handmade::remark::{Remark, Remarks, Weight};
-use crate::fact::handmade::{draft, render};
-use crate::health::handmade;
-use crate::inventory::starter::secret;
-use crate::inventory::{parse_text, rule};
-use crate::remote::shell::quote;
+use crate::fact::unmanaged::remark::{AdoptionRemark, AdoptionRemarks, RemarkSeverity};
+use crate::fact::unmanaged::{draft, render};
+use crate::health::unmanaged;
+use crate::inventory::starter::generate_secret;
+use crate::inventory::{parse_inventory_text, rule};
+use crate::remote::shell::shell_quote;
 use crate::report;
 use crate::survey;
-use crate::workflow::new_inventory::{each, ways, write_new};
+use crate::workflow::new_inventory::{examine_machines, ssh_inventory_entries, write_new_inventory};
 
-pub fn write(context: &Context, hosts: &[String], name: &str, path: &Path) -> Result<()> {
-    rule::plain_name(name).map_err(|rule| Error::input(format!("--name {name:?}: {rule}")))?;
+/// Inspects `hosts`, writes what it finds to a new inventory file at `path`, and prints the machines and their risks.
+///
+/// Changes nothing on the machines, and never overwrites an existing file.
+pub fn write_discovered_inventory(context: &CommandContext, hosts: &[String], cluster_name: &str, path: &Path) -> Result<()> {
+    rule::validate_plain_name(cluster_name).map_err(|rule| Error::input(format!("--name {cluster_name:?}: {rule}")))?;
     if path.exists() {
         return Err(Error::input(format!("{} exists already and was not changed", path.display())).hint("name another file with --output"));
     }
-    let machines = each(context, hosts, |asked, ssh, node, transport| {
-        let mut machine = survey::handmade::look(node, transport)?;
-        asked.clone_into(&mut machine.asked);
-        machine.ssh = ways(ssh, None);
+    let machines = examine_machines(context, hosts, |host_arg, ssh, node, transport| {
+        let mut machine = survey::unmanaged::survey_unmanaged_machine(node, transport)?;
+        host_arg.clone_into(&mut machine.ssh_target);
+        machine.ssh = ssh_inventory_entries(ssh, None);
         Ok(machine)
     })?;
-    let mut remarks = Remarks::default();
-    let draft = draft::draft(&machines, name, &mut remarks).map_err(|fault| {
+    let mut remarks = AdoptionRemarks::default();
+    let draft = draft::draft_inventory(&machines, cluster_name, &mut remarks).map_err(|fault| {
         Error::input(format!("{fault}; nothing was written"))
             .hint("name every machine of the cluster; `mfsctl docs built by hand` says what is needed")
     })?;
-    handmade::judge(&draft, &machines, &mut remarks);
-    let text = render::inventory(&draft, [&secret(), &secret()]);
-    let shown = path.display().to_string();
-    let stops: Vec<Remark> = remarks.0.iter().filter(|r| r.weight == Weight::Stops).cloned().collect();
-    // What cannot stand in an inventory is named with its place there.
-    let loaded = parse_text(&shown, &text).map_err(|errors| {
-        // They often say what the errors come from.
-        if !stops.is_empty() {
-            report::say(report::adopt::remarks(&stops).trim_end());
+    unmanaged::assess_unmanaged_cluster(&draft, &machines, &mut remarks);
+    let text = render::render_inventory(&draft, [&generate_secret(), &generate_secret()]);
+    let display_path = path.display().to_string();
+    let blockers: Vec<AdoptionRemark> = remarks.0.iter().filter(|r| r.severity == RemarkSeverity::Blocker).cloned().collect();
+    // Parse the draft, so that a value that is not valid in an inventory is reported with its position.
+    let loaded = parse_inventory_text(&display_path, &text).map_err(|errors| {
+        // The blocking remarks often explain the cause of these errors.
+        if !blockers.is_empty() {
+            report::print_message(report::adopt::render_remarks(&blockers).trim_end());
         }
         inventory_error(&errors).hint("nothing was written: correct that on the machines")
     })?;
-    write_new(path, &text)?;
-    if context.json() {
-        report::json(&report::adopt::json(&draft, &remarks.0, &shown));
+    write_new_inventory(path, &text)?;
+    if context.is_json() {
+        report::print_json(&report::adopt::adoption_json(&draft, &remarks.0, &display_path));
     } else {
-        report::data(report::adopt::machines(&draft, context.color).trim_end());
-        report::data(report::adopt::remarks(&remarks.0).trim_end());
+        report::print_data(report::adopt::render_discovered_machines(&draft, context.color).trim_end());
+        report::print_data(report::adopt::render_remarks(&remarks.0).trim_end());
     }
-    loaded.warnings.iter().for_each(|warning| report::say(&warning.to_string()));
-    report::say(&format!("\nwrote {shown} (mode 0600, it has the cluster's secrets); nothing on the machines was changed"));
-    report::say(&match stops.len() {
-        0 => format!("next: `mfsctl -i {} adopt --dry-run` shows how it is taken over", quote(&shown)),
+    loaded.warnings.iter().for_each(|warning| report::print_message(&warning.to_string()));
+    report::print_message(&format!(
+        "\nwrote {display_path} (mode 0600, it has the cluster's secrets); nothing on the machines was changed"
+    ));
+    report::print_message(&match blockers.len() {
+        0 => format!("next: `mfsctl -i {} adopt --dry-run` shows how it is taken over", shell_quote(&display_path)),
         _ => "next: correct what is listed first, then run this again with a new file".to_owned(),
     });
     Ok(())

@@ -1,268 +1,296 @@
-//! Proves a backup: its checksums, what the files hold, and a restore in a scratch directory.
+//! `mfsctl backup-meta --verify`: checks a backup's checksums and contents, and restores it in a scratch directory. The entry point is
+//! [`run_backup_verify`].
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::ErrorKind;
+use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-use super::Args;
-use crate::archive::{self, ArchiveError, LastRehearsal, Manifest, Proof};
-use crate::context::Context;
-use crate::engine::fleet::target;
+use super::BackupMetaArgs;
+use crate::archive::{self, ArchiveError, BackupManifest, LastRehearsal, RestoreProof};
+use crate::context::CommandContext;
+use crate::engine::fleet::ssh_target;
 use crate::engine::program;
-use crate::error::{Error, Kind, Result};
+use crate::error::{Error, ErrorKind, Result};
 use crate::fact::journal::RunResult;
-use crate::fact::program::command;
-use crate::inventory::model::{Cluster, Node, Role};
-use crate::metadata::Metadata;
+use crate::fact::node_program::metadata_command;
+use crate::inventory::model::{Cluster, Node, NodeRole};
+use crate::metadata::MetadataSummary;
 use crate::remote::local::LocalTransport;
-use crate::remote::{Request, Transport, pieces};
+use crate::remote::{CommandRequest, Transport, transfer};
 use crate::report;
-use crate::report::backup::{Verified, verified};
+use crate::report::backup::{VerifiedBackup, render_verified_backup};
 use crate::step::facts_of;
-use crate::workflow::backup::{MOST_MEMORY, archive_error, memory_for_each, memory_needed, note_rehearsal};
+use crate::workflow::backup::{
+    MAX_MEMORY_PER_METADATA_BYTE, convert_archive_error, estimate_master_memory, memory_per_metadata_byte, save_rehearsal_record,
+};
 use crate::workflow::operation::Operation;
 use crate::workflow::{master, nodes};
 
-/// Where scratch directories are made: on the node's disk, not on the metadata volume.
-const SCRATCH: &str = "/var/tmp";
-/// Longest time of a restore, and seconds mfsmaster gets of it: as much as in one that counts.
-const DEADLINE: Duration = Duration::from_secs(7500);
-const WITHIN: &str = "7200";
-const KEEP: &str = include_str!("../../../playbooks/files/mfs-metadata/scratch.sh");
+/// Parent of the scratch directories. It is on the node's own disk, not on the metadata volume.
+const SCRATCH_PARENT: &str = "/var/tmp";
+/// Maximum duration of the remote command that performs the test restore.
+const RESTORE_TIMEOUT: Duration = Duration::from_secs(7500);
+/// Seconds that mfsmaster gets for the test restore: as many as in a real restore.
+const MFSMASTER_TIMEOUT_SECONDS: &str = "7200";
+/// Shell script that creates a scratch directory and removes it when the connection ends.
+const SCRATCH_SCRIPT: &str = include_str!("../../../playbooks/files/mfs-metadata/scratch.sh");
 
-/// Verifies one, on a node or here.
+/// Verifies the backup in the directory `backup` by restoring it on a master or on this machine, and records the result.
 ///
 /// # Errors
-/// Exit status 3 when the backup is damaged or does not restore; 1 when it could not be tried.
-pub fn run(context: &Context, args: &Args, cluster: &Cluster, backup: &Path) -> Result<()> {
-    let manifest = intact(backup)?;
-    of_cluster(backup, &manifest, &cluster.name)?;
+/// Exit status 3 if the backup is damaged or does not restore; 1 if the restore could not be attempted.
+pub fn run_backup_verify(context: &CommandContext, args: &BackupMetaArgs, cluster: &Cluster, backup: &Path) -> Result<()> {
+    let manifest = check_backup_integrity(backup)?;
+    check_backup_cluster_name(backup, &manifest, &cluster.name)?;
     let mut operation = Operation::new(context, cluster)?;
-    operation.begin_backup()?;
-    let outcome = prove(args, &mut operation, backup, &manifest);
-    operation.end_as(if outcome.is_ok() { RunResult::Done } else { RunResult::Failed }, &BTreeMap::new());
+    operation.journal_start_best_effort()?;
+    let outcome = run_test_restore(args, &mut operation, backup, &manifest);
+    operation.journal_end_as(if outcome.is_ok() { RunResult::Done } else { RunResult::Failed }, &BTreeMap::new());
     let proof = outcome?;
     if let Err(error) = proof.write(backup) {
-        report::say(&format!("warning: the result could not be saved beside the backup: {error}"));
+        report::print_message(&format!("warning: the result could not be saved beside the backup: {error}"));
     }
     let source = std::path::absolute(backup).unwrap_or_else(|_| backup.to_owned()).display().to_string();
-    let Proof { time, node, version, .. } = proof.clone();
-    note_rehearsal(&cluster.name, &LastRehearsal { time, node, source, version, took_ms: None });
-    let told = Verified { backup: backup.to_owned(), manifest: &manifest, restored: &proof };
-    if context.json() {
-        report::data(&serde_json::to_string_pretty(&told).map_err(|e| Error::failed(e.to_string()))?);
+    let RestoreProof { time, node, version, .. } = proof.clone();
+    save_rehearsal_record(&cluster.name, &LastRehearsal { time, node, source, version, took_ms: None });
+    let verification = VerifiedBackup { backup: backup.to_owned(), manifest: &manifest, restored: &proof };
+    if context.is_json() {
+        report::print_data(&serde_json::to_string_pretty(&verification).map_err(|e| Error::failed(e.to_string()))?);
     } else if !args.quiet {
-        report::data(&verified(&told));
+        report::print_data(&render_verified_backup(&verification));
     }
     Ok(())
 }
 
-/// Its result is noted under the cluster's name. Where that name was changed, a rehearsal tries old backups, too.
-fn of_cluster(backup: &Path, manifest: &Manifest, name: &str) -> Result<()> {
-    if manifest.cluster == name {
+/// Fails if the backup belongs to another cluster, because the result of a verification is recorded under the cluster's name.
+///
+/// For a cluster that was renamed, the hint points to a rehearsal, which also accepts the older backups.
+fn check_backup_cluster_name(backup: &Path, manifest: &BackupManifest, cluster_name: &str) -> Result<()> {
+    if manifest.cluster == cluster_name {
         return Ok(());
     }
     let path = std::path::absolute(backup).unwrap_or_else(|_| backup.to_owned());
-    Err(Error::input(format!("{}: a backup of {}, not of {name}", backup.display(), manifest.cluster))
+    Err(Error::input(format!("{}: a backup of {}, not of {cluster_name}", backup.display(), manifest.cluster))
         .hint(format!("if the cluster had that name before, `mfsctl restore-meta --rehearse --from {}` tries it", path.display())))
 }
 
-/// Nothing that a backup consists of is there: another directory was named. One that lost its checksums is damaged.
-fn is_no_backup(dir: &Path) -> bool {
-    let part = |name: &str| name == archive::SUMS || name == archive::MANIFEST || archive::is_metadata_or_changelog(name);
-    std::fs::read_dir(dir).is_ok_and(|entries| entries.flatten().all(|e| !part(&e.file_name().to_string_lossy())))
+/// Returns whether `dir` contains none of the files of a backup, which means that the wrong directory was given. A backup that has only
+/// lost its checksums counts as damaged instead.
+fn has_no_backup_files(dir: &Path) -> bool {
+    let is_backup_file =
+        |name: &str| name == archive::CHECKSUMS_FILE || name == archive::MANIFEST_FILE || archive::is_metadata_or_changelog(name);
+    std::fs::read_dir(dir).is_ok_and(|entries| entries.flatten().all(|e| !is_backup_file(&e.file_name().to_string_lossy())))
 }
 
-/// What a failed look at the checksums says of a backup: one that this user may not read is not damaged.
-fn unsound(backup: &Path, error: ArchiveError) -> Error {
+/// Converts a failed checksum check into a command error that distinguishes a damaged backup from a wrong directory. A backup that this
+/// user may not read does not count as damaged.
+fn classify_checksum_error(backup: &Path, error: ArchiveError) -> Error {
     match error {
-        ArchiveError::Io { ref source, .. } if source.kind() == ErrorKind::PermissionDenied => {
+        ArchiveError::Io { ref source, .. } if source.kind() == io::ErrorKind::PermissionDenied => {
             Error::failed(error.to_string()).hint("a backup is private to the user who made it: verify it as that user, or as root")
         }
-        ArchiveError::Io { .. } if !backup.is_dir() || is_no_backup(backup) => {
+        ArchiveError::Io { .. } if !backup.is_dir() || has_no_backup_files(backup) => {
             Error::input(error.to_string()).hint("--verify takes the directory of one backup")
         }
-        ArchiveError::Io { .. } => Error::new(Kind::Refused, error.to_string()),
-        other => archive_error(other),
+        ArchiveError::Io { .. } => Error::new(ErrorKind::Refused, error.to_string()),
+        other => convert_archive_error(other),
     }
 }
 
-/// Checksums first, then whether the files hold what the manifest says.
-fn intact(backup: &Path) -> Result<Manifest> {
-    archive::check(backup).map_err(|error| unsound(backup, error)).inspect_err(|error| {
-        // Else `--keep` takes it for the newest proved one, and removes the one that is.
-        if error.kind == Kind::Refused {
-            Proof::remove(backup);
+/// Verifies the backup's checksums, checks that its files reach the metadata version in the manifest, and returns the manifest.
+///
+/// If the checksums show damage, the record of an earlier verification is removed.
+fn check_backup_integrity(backup: &Path) -> Result<BackupManifest> {
+    archive::verify_checksums(backup).map_err(|error| classify_checksum_error(backup, error)).inspect_err(|error| {
+        // Otherwise `--keep` would treat this as the newest verified backup, and remove the one that really is.
+        if error.kind == ErrorKind::Refused {
+            RestoreProof::remove(backup);
         }
     })?;
-    let manifest = Manifest::read(backup).map_err(archive_error)?;
-    let held = archive::read_directory(backup).map_err(|e| Error::failed(format!("{}: {e}", backup.display())))?;
-    let reaches = match held.best() {
-        Some(best) if best.next == manifest.version && best.base == manifest.base => return Ok(manifest),
-        Some(best) => format!("version {}", best.next),
+    let manifest = BackupManifest::read(backup).map_err(convert_archive_error)?;
+    let contents = archive::read_metadata_directory(backup).map_err(|e| Error::failed(format!("{}: {e}", backup.display())))?;
+    let actual = match contents.best_candidate() {
+        Some(best) if best.next_version == manifest.version && best.base == manifest.base => return Ok(manifest),
+        Some(best) => format!("version {}", best.next_version),
         None => "nothing".to_owned(),
     };
-    Err(Error::new(Kind::Refused, format!("{}: it holds {reaches}, its manifest says version {}", backup.display(), manifest.version)))
+    Err(Error::new(ErrorKind::Refused, format!("{}: it holds {actual}, its manifest says version {}", backup.display(), manifest.version)))
 }
 
-fn prove(args: &Args, operation: &mut Operation, backup: &Path, manifest: &Manifest) -> Result<Proof> {
+/// Restores the backup on a master, or on this machine with `--local`, while showing progress. Returns the record of the successful
+/// verification.
+fn run_test_restore(args: &BackupMetaArgs, operation: &mut Operation, backup: &Path, manifest: &BackupManifest) -> Result<RestoreProof> {
     let (node, mut transport): (String, Box<dyn Transport>) = if args.local {
         ("this machine".to_owned(), Box::new(LocalTransport::new("this machine")))
     } else {
-        let node = place(args, operation)?;
-        let transport = operation.fleet.connector().connect(&target(node))?;
+        let node = choose_test_master(args, operation)?;
+        let transport = operation.fleet.connector().connect(&ssh_target(node))?;
         (node.name.clone(), transport)
     };
-    let each = if args.local { MOST_MEMORY } else { served(operation) };
+    let memory_per_byte = if args.local { MAX_MEMORY_PER_METADATA_BYTE } else { measure_memory_per_byte(operation) };
     let (interrupt, monitor) = (operation.interrupt.clone(), &operation.monitor);
     let mut progress = |title: &str, fraction: f64| {
-        if interrupt.requested() {
+        if interrupt.is_requested() {
             return Err("stopped by the operator".to_owned());
         }
         if !args.quiet {
-            monitor.progress(&node, title, fraction, format!("{:.0} %", fraction * 100.0));
+            monitor.show_progress(&node, title, fraction, format!("{:.0} %", fraction * 100.0));
         }
         Ok(())
     };
-    let tried = restore(transport.as_mut(), backup, manifest, each, &mut progress);
-    let mfsmaster = tried.map_err(|error| match (error.kind, error.message()) {
-        _ if interrupt.requested() => Error::new(Kind::Interrupted, "stopped by the operator; the backup is unchanged"),
-        (Kind::Refused, why) => Error::new(Kind::Refused, format!("{}: it cannot be restored: {why}", backup.display()))
+    let restored = restore_in_scratch_directory(transport.as_mut(), backup, manifest, memory_per_byte, &mut progress);
+    let mfsmaster = restored.map_err(|error| match (error.kind, error.message()) {
+        _ if interrupt.is_requested() => Error::new(ErrorKind::Interrupted, "stopped by the operator; the backup is unchanged"),
+        (ErrorKind::Refused, reason) => Error::new(ErrorKind::Refused, format!("{}: it cannot be restored: {reason}", backup.display()))
             .hint("keep it, but do not rely on it; use an older backup"),
-        (_, why) => {
-            Error::failed(format!("{node}: the backup could not be tried: {why}")).hint("--on names another master, --local tries it here")
-        }
+        (_, reason) => Error::failed(format!("{node}: the backup could not be tried: {reason}"))
+            .hint("--on names another master, --local tries it here"),
     })?;
     let time = jiff::Timestamp::now().strftime("%Y-%m-%dT%H:%M:%SZ").to_string();
-    Ok(Proof { time, node, mfsmaster, version: manifest.version })
+    Ok(RestoreProof { time, node, mfsmaster, version: manifest.version })
 }
 
-/// The master to try it on: the one named, else one that does not serve, else the one that does.
-fn place<'a>(args: &Args, operation: &mut Operation<'a>) -> Result<&'a Node> {
+/// Chooses the master for the test restore: the one given with `--on`, otherwise a reachable one that does not run mfsmaster, otherwise the
+/// active one.
+fn choose_test_master<'a>(args: &BackupMetaArgs, operation: &mut Operation<'a>) -> Result<&'a Node> {
     let cluster = operation.cluster;
     if let Some(name) = &args.on {
-        return nodes::master(cluster, "--on", name);
+        return nodes::require_master(cluster, "--on", name);
     }
-    let masters = cluster.names(Role::Master);
-    let state = operation.observe(&masters);
-    let able = cluster.with_role(Role::Master).filter_map(|n| Some((n, facts_of(&state, &n.name)?.moosefs.runs("mfsmaster"))));
-    able.min_by_key(|(_, serves)| *serves).map(|(node, _)| node).ok_or_else(|| {
+    let masters = cluster.names_with_role(NodeRole::Master);
+    let state = operation.observe_hosts(&masters);
+    let reachable =
+        cluster.nodes_with_role(NodeRole::Master).filter_map(|n| Some((n, facts_of(&state, &n.name)?.moosefs.is_running("mfsmaster"))));
+    reachable.min_by_key(|(_, serves)| *serves).map(|(node, _)| node).ok_or_else(|| {
         let reasons: Vec<String> = state.values().filter_map(|f| f.as_ref().err().cloned()).collect();
         Error::failed(format!("no master can be reached: {}", reasons.join("; ")))
             .hint("--local tries it on this machine, where mfsmaster must be installed")
     })
 }
 
-/// [`memory_for_each`] byte of metadata, asked from the masters only.
-fn served(operation: &mut Operation) -> f64 {
+/// Returns how much memory the active master uses per byte of metadata (see [`memory_per_metadata_byte`]). Only the masters are queried.
+fn measure_memory_per_byte(operation: &mut Operation) -> f64 {
     let cluster = operation.cluster;
-    let state = operation.fleet.observe(&cluster.names(Role::Master), &|_| {});
-    memory_for_each(&state, master::report(cluster, &mut operation.fleet).ok().as_deref())
+    let state = operation.fleet.observe(&cluster.names_with_role(NodeRole::Master), &|_| {});
+    memory_per_metadata_byte(&state, master::fetch_master_report(cluster, &mut operation.fleet).ok().as_deref())
 }
 
-/// Copies the files into a scratch directory of the node, restores them there, and compares. Gives mfsmaster's version. `each` as in
-/// [`memory_needed`].
+/// Copies the backup into a scratch directory on the node, restores it there, and compares the result with the manifest. Returns the
+/// version of mfsmaster.
+///
+/// `memory_per_byte` is the factor that [`estimate_master_memory`] takes.
 ///
 /// # Errors
-/// Refused where it does not restore to what it says; all else says that it could not be tried.
-pub fn restore(
+/// A refusal if the backup does not restore to what its manifest states. Every other error means that the restore could not be attempted.
+pub fn restore_in_scratch_directory(
     transport: &mut dyn Transport,
     backup: &Path,
-    manifest: &Manifest,
-    each: f64,
+    manifest: &BackupManifest,
+    memory_per_byte: f64,
     progress: &mut dyn FnMut(&str, f64) -> std::result::Result<(), String>,
 ) -> Result<String> {
-    let trial = |e: &dyn ToString| Error::failed(e.to_string());
-    let held = archive::read_directory(backup).map_err(|e| trial(&e))?;
-    let total: u64 = held.files.iter().map(|f| f.size).sum();
-    let base = held.file(&manifest.base).map_or(0, |f| f.size);
-    program::provide(transport).map_err(|e| trial(&e))?;
-    let line = transport.hold(&Request::new(["sh", "-c", KEEP, "mfsctl-scratch", SCRATCH])).map_err(|e| trial(&e))?;
-    let words: Vec<&str> = line.split(' ').collect();
-    let [scratch, room, memory] = words[..] else { return Err(Error::failed(format!("no scratch directory: {line}"))) };
-    let number = |text: &str| text.parse::<u64>().map_err(|e| trial(&e));
+    let attempt_failed = |e: &dyn ToString| Error::failed(e.to_string());
+    let contents = archive::read_metadata_directory(backup).map_err(|e| attempt_failed(&e))?;
+    let total: u64 = contents.files.iter().map(|f| f.size).sum();
+    let base = contents.file(&manifest.base).map_or(0, |f| f.size);
+    program::ensure_node_program(transport).map_err(|e| attempt_failed(&e))?;
+    let line = transport
+        .start_held_command(&CommandRequest::new(["sh", "-c", SCRATCH_SCRIPT, "mfsctl-scratch", SCRATCH_PARENT]))
+        .map_err(|e| attempt_failed(&e))?;
+    let fields: Vec<&str> = line.split(' ').collect();
+    let [scratch, free_bytes, free_memory] = fields[..] else { return Err(Error::failed(format!("no scratch directory: {line}"))) };
+    let number = |text: &str| text.parse::<u64>().map_err(|e| attempt_failed(&e));
     // The restored metadata is another file about as large as the first, and a little more.
     let needed = total.saturating_add(base.saturating_mul(2)).saturating_add(64 << 20);
-    if number(room)? < needed {
-        return Err(Error::failed(format!("{SCRATCH} has {room} bytes free, {needed} are needed")));
+    if number(free_bytes)? < needed {
+        return Err(Error::failed(format!("{SCRATCH_PARENT} has {free_bytes} bytes free, {needed} are needed")));
     }
-    let in_memory = memory_needed(base, each);
-    if number(memory)? < in_memory {
-        return Err(Error::failed(format!("{memory} bytes of memory are free, {in_memory} are needed")));
+    let needed_memory = estimate_master_memory(base, memory_per_byte);
+    if number(free_memory)? < needed_memory {
+        return Err(Error::failed(format!("{free_memory} bytes of memory are free, {needed_memory} are needed")));
     }
-    let mut done = 0;
-    for file in &held.files {
-        let mut source = File::open(backup.join(&file.name)).map_err(|e| trial(&e))?;
-        pieces::send(transport, &mut source, &format!("{scratch}/data/{}", file.name), &mut |sent| {
-            done += sent;
-            progress("copying the backup", done as f64 / total.max(1) as f64)
+    let mut bytes_sent = 0;
+    for file in &contents.files {
+        let mut source = File::open(backup.join(&file.name)).map_err(|e| attempt_failed(&e))?;
+        transfer::upload_file(transport, &mut source, &format!("{scratch}/data/{}", file.name), &mut |sent| {
+            bytes_sent += sent;
+            progress("copying the backup", bytes_sent as f64 / total.max(1) as f64)
         })
-        .map_err(|e| trial(&e))?;
+        .map_err(|e| attempt_failed(&e))?;
     }
-    // What arrived is what was checked here.
-    let list = std::fs::read_to_string(backup.join(archive::SUMS)).map_err(|e| trial(&e))?;
-    let copied = |line: &&str| line.split_once("  ").is_some_and(|(_, name)| held.file(name).is_some());
-    let check = Request {
-        stdin: list.lines().filter(copied).flat_map(|line| [line, "\n"]).collect::<String>().into_bytes(),
-        ..Request::new(["sh", "-c", r#"cd "$1" && sha256sum --quiet -c -"#, "mfsctl-check", &format!("{scratch}/data")]).within(DEADLINE)
+    // Make sure that the files on the node are the ones that were checked here.
+    let checksums = std::fs::read_to_string(backup.join(archive::CHECKSUMS_FILE)).map_err(|e| attempt_failed(&e))?;
+    let is_copied = |line: &&str| line.split_once("  ").is_some_and(|(_, name)| contents.file(name).is_some());
+    let check = CommandRequest {
+        stdin: checksums.lines().filter(is_copied).flat_map(|line| [line, "\n"]).collect::<String>().into_bytes(),
+        ..CommandRequest::new(["sh", "-c", r#"cd "$1" && sha256sum --quiet -c -"#, "mfsctl-check", &format!("{scratch}/data")])
+            .with_timeout(RESTORE_TIMEOUT)
     };
-    let checked = transport.run(&check).map_err(|e| trial(&e))?;
+    let checked = transport.run(&check).map_err(|e| attempt_failed(&e))?;
     if !checked.success() {
-        return Err(Error::failed(format!("the copy is incomplete or damaged: {}", checked.error_text().trim())));
+        return Err(Error::failed(format!("the copy is incomplete or damaged: {}", checked.stderr_text().trim())));
     }
     progress("restoring", 1.0).map_err(Error::failed)?;
-    let output = transport.run(&Request::new(command(&["verify", scratch, WITHIN])).within(DEADLINE)).map_err(|e| trial(&e))?;
-    // The held process does so too when the connection ends; this is sooner.
-    let _ = transport.run(&Request::new(["rm", "-rf", "--", scratch]));
+    let output = transport
+        .run(&CommandRequest::new(metadata_command(&["verify", scratch, MFSMASTER_TIMEOUT_SECONDS])).with_timeout(RESTORE_TIMEOUT))
+        .map_err(|e| attempt_failed(&e))?;
+    // The scratch script also removes the directory when the connection ends, but this frees the space sooner.
+    let _ = transport.run(&CommandRequest::new(["rm", "-rf", "--", scratch]));
     if !output.success() {
-        return Err(Error::failed(output.error_text().trim().to_owned()));
+        return Err(Error::failed(output.stderr_text().trim().to_owned()));
     }
-    judge(&output.text(), manifest)
+    check_restore_output(&output.stdout_text(), manifest)
 }
 
-/// Compares what was restored with the manifest.
-fn judge(text: &str, manifest: &Manifest) -> Result<String> {
-    let broken = |why: String| Error::new(Kind::Refused, why);
-    let (head, log) = text.split_once("@log\n").unwrap_or((text, ""));
+/// Parses the output of a test restore and compares the version and file system id of the restored metadata with the manifest. Returns the
+/// version of mfsmaster.
+///
+/// The error is a refusal if the backup is at fault, and a plain failure if the restore was killed, timed out or gave no result.
+fn check_restore_output(output: &str, manifest: &BackupManifest) -> Result<String> {
+    let broken = |reason: String| Error::new(ErrorKind::Refused, reason);
+    let (head, log) = output.split_once("@log\n").unwrap_or((output, ""));
     let field = |key: &str| head.lines().find_map(|l| l.strip_prefix(key)?.strip_prefix('|'));
-    let said = last_words(log);
+    let log_tail = last_log_messages(log);
     match field("rc") {
         Some("0") => {}
-        // Killed from outside: 128 + SIGKILL, SIGTERM. That says nothing of the backup.
+        // Killed from outside (128 + SIGKILL or SIGTERM), which is no evidence against the backup.
         Some(status @ ("137" | "143")) => {
             return Err(Error::failed(format!("mfsmaster restore was killed ({status}): was memory short? See the node's kernel log")));
         }
-        Some("124") => return Err(Error::failed(format!("mfsmaster restore did not end within {WITHIN} s"))),
-        Some(status) => return Err(broken(format!("mfsmaster restore ended with {status}: {said}"))),
-        None => return Err(Error::failed(format!("the restore gave no result: {said}"))),
+        Some("124") => return Err(Error::failed(format!("mfsmaster restore did not end within {MFSMASTER_TIMEOUT_SECONDS} s"))),
+        Some(status) => return Err(broken(format!("mfsmaster restore ended with {status}: {log_tail}"))),
+        None => return Err(Error::failed(format!("the restore gave no result: {log_tail}"))),
     }
-    let found = field("head").and_then(|told| told.split_once('|')).and_then(|(head, seal)| Metadata::from_script(head, seal));
-    let found = found.ok_or_else(|| broken(format!("mfsmaster restore wrote no metadata: {said}")))?;
-    let Some(version) = found.version() else { return Err(broken("the restored metadata is not complete".to_owned())) };
+    let restored =
+        field("head").and_then(|value| value.split_once('|')).and_then(|(head, seal)| MetadataSummary::from_probe_fields(head, seal));
+    let restored = restored.ok_or_else(|| broken(format!("mfsmaster restore wrote no metadata: {log_tail}")))?;
+    let Some(version) = restored.version() else { return Err(broken("the restored metadata is not complete".to_owned())) };
     if version != manifest.version {
         return Err(broken(format!("it restores to version {version}, its manifest says {}", manifest.version)));
     }
-    let id = found.id().map(|id| format!("{id:016x}"));
-    if let Some(wanted) = manifest.id.as_ref().filter(|_| id != manifest.id) {
-        return Err(broken(format!("it restores file system {}, its manifest says {wanted}", id.unwrap_or_default())));
+    let id = restored.file_system_id().map(|id| format!("{id:016x}"));
+    if let Some(expected_id) = manifest.id.as_ref().filter(|_| id != manifest.id) {
+        return Err(broken(format!("it restores file system {}, its manifest says {expected_id}", id.unwrap_or_default())));
     }
     Ok(field("mfsmaster").unwrap_or("?").to_owned())
 }
 
-/// The last things mfsmaster said of its work. One without the command `restore` says each twice, first with its name in front, and
-/// then that it leaves.
-fn last_words(log: &str) -> String {
-    let leaves = |line: &str| ["during initialization", "exititng ...", "exiting ...", "process exited"].iter().any(|w| line.contains(w));
-    let mut last: Vec<&str> = Vec::new();
-    for line in log.lines().map(str::trim).filter(|line| !line.is_empty() && !leaves(line)) {
-        if last.last().is_some_and(|before| before.ends_with(line)) {
-            last.pop();
+/// Returns the last three messages of mfsmaster's log, joined by semicolons, without duplicates and exit notices.
+///
+/// An mfsmaster without the `restore` command logs each message twice, first with its name in front, and then logs that it exits.
+fn last_log_messages(log: &str) -> String {
+    let is_exit_notice =
+        |line: &str| ["during initialization", "exititng ...", "exiting ...", "process exited"].iter().any(|w| line.contains(w));
+    let mut messages: Vec<&str> = Vec::new();
+    for line in log.lines().map(str::trim).filter(|line| !line.is_empty() && !is_exit_notice(line)) {
+        if messages.last().is_some_and(|before| before.ends_with(line)) {
+            messages.pop();
         }
-        last.push(line);
+        messages.push(line);
     }
-    last.get(last.len().saturating_sub(3)..).unwrap_or_default().join("; ")
+    messages.get(messages.len().saturating_sub(3)..).unwrap_or_default().join("; ")
 }
 
 #[cfg(test)]

@@ -1,19 +1,20 @@
-//! `mfsctl client umount`: gone for now, with who holds what is in use.
+//! `mfsctl client umount`: unmounts MooseFS temporarily, and reports the processes that keep a mount busy. The entry point is
+//! [`run_client_umount`].
 
 use std::collections::BTreeSet;
 
-use super::named;
-use crate::cli::Change;
-use crate::context::Context;
-use crate::engine::converge::Job;
+use super::select_clients;
+use crate::cli::ChangeOptions;
+use crate::context::CommandContext;
+use crate::engine::converge::PlaybookJob;
 use crate::engine::run;
-use crate::error::{Error, Kind, Result};
+use crate::error::{Error, ErrorKind, Result};
 use crate::health::clients;
-use crate::playbook::plan::{Plan, Scope};
+use crate::playbook::plan::{ClusterPlan, PlanScope};
 use crate::report;
 use crate::step::moosefs::unmount::UnmountRequest;
 use crate::step::{ClusterState, RunOptions, facts_of};
-use crate::workflow::mounts::until;
+use crate::workflow::mounts::wait_for_mounts;
 use crate::workflow::observe;
 use crate::workflow::operation::Operation;
 use crate::workflow::{change, outcome};
@@ -39,7 +40,7 @@ use crate::workflow::{change, outcome};
 ///   mfsctl client umount node7 --lazy --yes
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub struct UmountArgs {
+pub struct ClientUmountArgs {
     /// Only these clients: names, globs, groups, !exceptions
     pub nodes: Vec<String>,
     /// Only this mount point (may be repeated); default: all mounts of MooseFS
@@ -49,77 +50,81 @@ pub struct UmountArgs {
     #[arg(long)]
     pub lazy: bool,
     #[command(flatten)]
-    change: Change,
+    change: ChangeOptions,
 }
 
-pub fn umount(context: &Context, args: &UmountArgs) -> Result<()> {
-    let cluster = context.cluster()?;
-    let hosts = named(&cluster, &args.nodes)?;
+/// Runs `mfsctl client umount`: unmounts MooseFS on the selected clients, and waits until the master has closed their sessions.
+/// `/etc/fstab` is not changed.
+pub fn run_client_umount(context: &CommandContext, args: &ClientUmountArgs) -> Result<()> {
+    let cluster = context.load_cluster()?;
+    let hosts = select_clients(&cluster, &args.nodes)?;
     let paths: BTreeSet<String> = args.path.iter().map(|p| if p.len() > 1 { p.trim_end_matches('/') } else { p }.to_owned()).collect();
-    let (mut operation, seen) = observe::begin(context, &cluster, "client umount", args.change.dry_run)?;
-    let mut state = seen.state;
-    known(&operation, &hosts, &paths, &state)?;
-    operation.fleet.see_holders(&hosts, &mut state);
+    let (mut operation, snapshot) = observe::start_operation_with_snapshot(context, &cluster, "client umount", args.change.dry_run)?;
+    let mut state = snapshot.state;
+    check_mount_paths(&operation, &hosts, &paths, &state)?;
+    operation.fleet.observe_mount_holders(&hosts, &mut state);
     let unmount = UnmountRequest { paths: paths.clone(), lazy: args.lazy, ..UnmountRequest::default() };
     let options = RunOptions { unmount, ..RunOptions::default() };
-    let job = Job::new("client-umount", &cluster, Scope::of(hosts.clone(), &[]), options, state)?;
+    let job = PlaybookJob::new("client-umount", &cluster, PlanScope::for_hosts(hosts.clone(), &[]), options, state)?;
     if args.change.dry_run {
-        return change::dry_run(&operation, &job.plan, false);
+        return change::report_dry_run(&operation, &job.plan, false);
     }
-    change::refuse_any(&operation, &job.plan)?;
-    let (acted, size) = (!job.plan.is_empty(), change::size(&job.plan));
-    let held = holders(&job.plan, &job.state, &paths);
+    change::ensure_no_refusal(&operation, &job.plan)?;
+    let (has_changes, size) = (!job.plan.is_empty(), change::format_plan_size(&job.plan));
+    let busy_mounts = list_mount_holders(&job.plan, &job.state, &paths);
     let results = change::confirm_and_apply(&mut operation, job, false, args.change.yes, &size)?;
-    let concerned = |node: &str, path: &str| hosts.contains(node) && (paths.is_empty() || paths.contains(path));
-    let done = run::well(&results);
-    // The master forgets a session within a second of its unmounting; one that is held on to lives on, and is told.
-    let gone = |rows: &[clients::Row]| clients::connected(rows, concerned).next().is_none();
-    let rows = if acted && done && held.is_empty() { until(&mut operation, gone) } else { Vec::new() };
+    let is_selected = |node: &str, path: &str| hosts.contains(node) && (paths.is_empty() || paths.contains(path));
+    let succeeded = run::all_succeeded(&results);
+    // The master drops a session within a second of the unmount. The session of a mount that is still in use stays, and is reported.
+    let sessions_closed = |rows: &[clients::ClientMountStatus]| clients::describe_connected_sessions(rows, is_selected).next().is_none();
+    let rows =
+        if has_changes && succeeded && busy_mounts.is_empty() { wait_for_mounts(&mut operation, sessions_closed) } else { Vec::new() };
     outcome::finish_convergence(&mut operation, &results, "without these mounts")?;
-    for line in held {
-        report::say(&format!("detached, but still in use: {line}"));
+    for line in busy_mounts {
+        report::print_message(&format!("detached, but still in use: {line}"));
     }
-    let left: Vec<String> = clients::connected(&rows, concerned).collect();
-    if left.is_empty() {
+    let open_sessions: Vec<String> = clients::describe_connected_sessions(&rows, is_selected).collect();
+    if open_sessions.is_empty() {
         return Ok(());
     }
-    Err(Error::new(Kind::Incomplete, format!("unmounted, but the master still sees:\n{}", left.join("\n")))
+    Err(Error::new(ErrorKind::Incomplete, format!("unmounted, but the master still sees:\n{}", open_sessions.join("\n")))
         .hint("`mfsctl client list` shows the progress; if an mfsmount process hangs, kill it on its node"))
 }
 
-/// A path must be a mount of one of these clients, wanted or found.
-fn known(operation: &Operation, hosts: &BTreeSet<String>, paths: &BTreeSet<String>, state: &ClusterState) -> Result<()> {
+/// Fails unless each of `paths` is a MooseFS mount point of one of `hosts`, either in the inventory or on the node.
+fn check_mount_paths(operation: &Operation, hosts: &BTreeSet<String>, paths: &BTreeSet<String>, state: &ClusterState) -> Result<()> {
     for path in paths {
-        let wanted = operation.cluster.nodes.iter().any(|n| hosts.contains(&n.name) && n.mounts.iter().any(|m| m.path == *path));
-        let found = hosts.iter().filter_map(|n| facts_of(state, n)).any(|f| f.mounts.of_moosefs().contains(&path.as_str()));
-        if !wanted && !found {
-            return Err(no_such_mount(path, hosts, state));
+        let in_inventory = operation.cluster.nodes.iter().any(|n| hosts.contains(&n.name) && n.mounts.iter().any(|m| m.path == *path));
+        let is_mounted = hosts.iter().filter_map(|n| facts_of(state, n)).any(|f| f.mounts.moosefs_mount_points().contains(&path.as_str()));
+        if !in_inventory && !is_mounted {
+            return Err(unknown_mount_error(path, hosts, state));
         }
     }
     Ok(())
 }
 
-/// A mount that the inventory does not have may be on a node that did not answer.
-fn no_such_mount(path: &str, hosts: &BTreeSet<String>, state: &ClusterState) -> Error {
-    let lost: String = hosts.iter().filter_map(|n| Some(format!("\n{n}: {}", state.get(n)?.as_ref().err()?))).collect();
-    if lost.is_empty() {
+/// Builds the error for a `--path` that is not a known mount point. It is a refusal instead of an input error if a client was unreachable,
+/// because that client may have the mount.
+fn unknown_mount_error(path: &str, hosts: &BTreeSet<String>, state: &ClusterState) -> Error {
+    let unreachable: String = hosts.iter().filter_map(|n| Some(format!("\n{n}: {}", state.get(n)?.as_ref().err()?))).collect();
+    if unreachable.is_empty() {
         return Error::input(format!("--path {path}: MooseFS is not mounted there on any of these clients"))
             .nothing_changed_as_hint()
             .hint("`mfsctl client list` shows all mounts");
     }
-    Error::refused(format!("--path {path}: not in the inventory, and not all clients could be reached{lost}"))
+    Error::refused(format!("--path {path}: not in the inventory, and not all clients could be reached{unreachable}"))
         .hint("fix the connection to them first, or name other clients")
 }
 
-/// Who held what is detached all the same.
-fn holders(plan: &Plan, state: &ClusterState, paths: &BTreeSet<String>) -> Vec<String> {
-    let mut held = Vec::new();
+/// Returns one line for each process that is using a mount which `plan` detaches anyway.
+fn list_mount_holders(plan: &ClusterPlan, state: &ClusterState, paths: &BTreeSet<String>) -> Vec<String> {
+    let mut lines = Vec::new();
     for host in plan.hosts.iter().filter(|h| h.actions().next().is_some()) {
         let mounts = facts_of(state, &host.node).into_iter().flat_map(|facts| &facts.holders);
         let holders = mounts.filter(|(path, _)| paths.is_empty() || paths.contains(*path)).flat_map(|(_, all)| all);
-        held.extend(holders.map(|holder| format!("{}: {holder}", host.node)));
+        lines.extend(holders.map(|holder| format!("{}: {holder}", host.node)));
     }
-    held
+    lines
 }
 
 #[cfg(test)]
@@ -127,12 +132,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_mount_may_be_where_nobody_could_look() {
+    fn unknown_path_is_a_refusal_if_a_client_is_unreachable() {
         let hosts = BTreeSet::from(["node7".to_owned(), "node8".to_owned()]);
         let mut state = ClusterState::new();
-        assert_eq!(no_such_mount("/x", &hosts, &state).kind, Kind::Input);
+        assert_eq!(unknown_mount_error("/x", &hosts, &state).kind, ErrorKind::Input);
         state.insert("node8".to_owned(), Err("no route".to_owned()));
-        let error = no_such_mount("/x", &hosts, &state);
-        assert!(error.kind == Kind::Refused && error.message().contains("not all clients could be reached\nnode8: no route"), "{error}");
+        let error = unknown_mount_error("/x", &hosts, &state);
+        assert!(
+            error.kind == ErrorKind::Refused && error.message().contains("not all clients could be reached\nnode8: no route"),
+            "{error}"
+        );
     }
 }

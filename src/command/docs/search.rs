@@ -1,16 +1,17 @@
-//! Finds the part of the manual that answers, by the words that people use.
+//! Full-text search of the manual, for queries in the operator's own words. The entry point is [`SearchIndex::best_excerpt`].
 //!
-//! A part is a paragraph, a point of a list or a row of a table, with the headings above it. Rare words count more than frequent ones, those of
-//! headings more than those of the text (BM25), and words for the same thing nearly as much. `<!-- also: … -->` under a heading or in a row has
-//! words that people say instead; nobody sees them.
+//! The unit of search is a [`ManualPassage`]: a paragraph, a list item or a table row, together with the headings above it. Ranking is
+//! based on BM25: rare words count more than frequent ones, words in headings more than words in the text, and synonyms nearly as much as
+//! the typed word. A comment `<!-- also: … -->` under a heading or in a row lists alternative wordings, which are indexed but never
+//! displayed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 
-use crate::inventory::suggest::distance;
+use crate::inventory::suggest::edit_distance;
 
-/// Words that say nothing about the subject of a question.
-const FILLERS: &str = "a about actually after again all already also always am an and another any anything are as at be because \
+/// Words that carry no information about the subject of a query.
+const STOP_WORDS: &str = "a about actually after again all already also always am an and another any anything are as at be because \
     been before being but by can come could did do does doing done either else ever every everything for from get gets give go \
     goes going got had happen has have having he hello her here hi his how i if in into is it its just know let like ll long \
     make may maybe me mean might mine more most must my nothing now of on or other our out over please possible really right run \
@@ -18,15 +19,16 @@ const FILLERS: &str = "a about actually after again all already also always am a
     the their them then there these they thing this those to too us use used using ve very want was way we were what whats when \
     where whether which while whole whose why will with won work would yes yet you your yours";
 
-/// Words that say little about it.
-const LIGHT: &str = "back bad best big change clean correct day different each end explain fast find finish first forever full good great \
+/// Words that carry little information about the subject of a query.
+const WEAK_WORDS: &str = "back bad best big change clean correct day different each end explain fast find finish first forever full good great \
     help hour idea kind last left little long lot many mean minute month much need new night normal number often ok old one only own \
     part people place point problem question quick real role same second short situation small so still suddenly system take takes \
     time today tomorrow tonight turn two up week weird word year";
-const LITTLE: f64 = 0.4;
+/// Weight of one of the [`WEAK_WORDS`], and of a word that ends in "ly".
+const WEAK_WORD_WEIGHT: f64 = 0.4;
 
-/// Words for one thing, a line each. Another word of the line counts less than the one that was typed.
-const SAME: &str = "
+/// Groups of synonyms, one group per line. A synonym counts less than the word that was typed.
+const SYNONYM_GROUPS: &str = "
 access permission right allow
 active primary
 address ip
@@ -89,8 +91,8 @@ server box computer hardware host machine node
 space capacity gb storage tb terabyte
 unmount detach umount";
 
-/// Words that mean nothing apart, and other spellings.
-const TOGETHER: &[(&str, &str)] = &[
+/// Replacements applied before stemming: phrases whose words mean nothing separately, and alternative spellings.
+const PHRASE_REPLACEMENTS: &[(&str, &str)] = &[
     ("getting started", "beginner"),
     ("every day", "daily"),
     ("every hour", "hourly"),
@@ -126,44 +128,54 @@ const TOGETHER: &[(&str, &str)] = &[
     ("fail over", "failover"),
     ("read only", "readonly"),
     // don't, can't
-    ("t", NOT),
-    ("no", NOT),
-    ("cannot", NOT),
-    ("never", NOT),
-    ("without", NOT),
+    ("t", NEGATION_WORD),
+    ("no", NEGATION_WORD),
+    ("cannot", NEGATION_WORD),
+    ("never", NEGATION_WORD),
+    ("without", NEGATION_WORD),
 ];
 
-/// An alert and no alert are two questions; the text has it everywhere.
-const NOT: &str = "not";
-const NEGATION: f64 = 3.0;
+/// The word that all negations are replaced with. It is needed because "alert" and "no alert" are different queries, but is not indexed in
+/// the text, where it occurs everywhere.
+const NEGATION_WORD: &str = "not";
+/// The fixed rarity of [`NEGATION_WORD`].
+const NEGATION_RARITY: f64 = 3.0;
 
-/// What another word of a line counts, and one with a slip of the finger.
-const OTHER_WORD: f64 = 0.7;
-const SLIP: f64 = 0.9;
-/// How much a word counts by its place.
-const HEADING: f64 = 4.0;
-const TITLE: f64 = 1.5;
-const ALSO: f64 = 1.0;
-const AROUND: f64 = 0.3;
-/// What a question counts that somebody asks as the manual has it.
-const ASKED: f64 = 25.0;
-/// Of BM25: how soon repetition stops to count, and how much long parts lose.
-const SATURATION: f64 = 1.6;
-const BY_LENGTH: f64 = 0.4;
-/// Nobody reads more at night.
-const MOST: usize = 200;
-/// What destroys data where it does not fit: such a section waits until it is clearly meant.
-const RISKY: &[&str] = &["failover --force\n", "--discard-my-data", "create-md", "lvremove", "--delete-data", "trash purge"];
-const WAITS: f64 = 0.85;
-/// The least score of what may answer.
-const WORTH: f64 = 8.0;
-/// Of the best score: what is shown beside it.
-const NEAR: f64 = 0.6;
+/// Weight of a synonym, relative to the typed word.
+const SYNONYM_WEIGHT: f64 = 0.7;
+/// Weight of an indexed word that is one typo away from the typed word.
+const TYPO_WEIGHT: f64 = 0.9;
+/// Weight of a word in the section's heading. A word in the passage itself has the weight 1.
+const HEADING_WEIGHT: f64 = 4.0;
+/// Weight of a word in the page's title.
+const TITLE_WEIGHT: f64 = 1.5;
+/// Weight of a word in an `also:` comment.
+const ALTERNATIVE_WORDING_WEIGHT: f64 = 1.0;
+/// Weight of a word elsewhere in the same section.
+const CONTEXT_WEIGHT: f64 = 0.3;
+/// Score added when a query is worded like one of the questions that a passage answers.
+const QUESTION_MATCH_BONUS: f64 = 25.0;
+/// BM25's `k1`: how soon repetitions of a word stop adding to the score.
+const BM25_SATURATION: f64 = 1.6;
+/// BM25's `b`: how much long passages are penalised.
+const BM25_LENGTH_PENALTY: f64 = 0.4;
+/// No further sections are added to a result beyond this many words. An operator will not read more during an incident at night.
+const MAX_EXCERPT_WORDS: usize = 200;
+/// Commands that destroy data in the wrong situation. Text that contains one is ranked lower, so that it comes first only when it is
+/// clearly meant.
+const DESTRUCTIVE_COMMANDS: &[&str] = &["failover --force\n", "--discard-my-data", "create-md", "lvremove", "--delete-data", "trash purge"];
+/// Factor applied to the score of text that contains one of the [`DESTRUCTIVE_COMMANDS`].
+const DESTRUCTIVE_PENALTY: f64 = 0.85;
+/// The score that a passage must exceed to be suggested as related.
+const MIN_RELATED_SCORE: f64 = 8.0;
+/// The fraction of the best score from which a passage is shown together with the best one.
+const CLOSE_MATCH_RATIO: f64 = 0.6;
 
-static OTHERS: LazyLock<BTreeMap<String, BTreeSet<String>>> = LazyLock::new(|| {
+/// The synonyms of each word in [`SYNONYM_GROUPS`], all as stems.
+static SYNONYMS: LazyLock<BTreeMap<String, BTreeSet<String>>> = LazyLock::new(|| {
     let mut others = BTreeMap::<String, BTreeSet<String>>::new();
-    for line in SAME.lines() {
-        let words: Vec<String> = stems(line).collect();
+    for line in SYNONYM_GROUPS.lines() {
+        let words: Vec<String> = stem_words(line).collect();
         for word in &words {
             others.entry(word.clone()).or_default().extend(words.iter().filter(|other| *other != word).cloned());
         }
@@ -171,75 +183,84 @@ static OTHERS: LazyLock<BTreeMap<String, BTreeSet<String>>> = LazyLock::new(|| {
     others
 });
 
-pub struct Index {
-    parts: Vec<Part>,
-    /// How rare each word is.
+/// A full-text index of the manual's pages.
+pub struct SearchIndex {
+    passages: Vec<ManualPassage>,
+    /// The inverse document frequency of each stem.
     rarity: BTreeMap<String, f64>,
-    /// The mean length of a part.
-    mean: f64,
+    /// The mean length of a passage, in indexed words.
+    mean_length: f64,
 }
 
+/// The unit of search: a paragraph, a list item, a table row, or the heading that represents a whole section.
 #[derive(Default)]
-struct Part {
+struct ManualPassage {
     page: &'static str,
     heading: String,
-    /// The section it is in.
+    /// The whole text of the section that contains the passage.
     section: &'static str,
-    /// A row or a point that can be read alone: its table's head and itself.
-    alone: Option<(String, String)>,
+    /// For a table row or list item, which can be shown by itself: the table's header (empty for a list) and the row or item.
+    standalone: Option<(String, String)>,
     weights: BTreeMap<String, f64>,
     length: f64,
-    /// What it answers: its heading, the first cell of its row, and what people say instead.
-    asked: Vec<Vec<String>>,
-    /// What a program prints, from the first cell of a row: what stands between what varies.
+    /// The stems of each question that the passage answers: its heading, the first cell of its row, and the alternative wordings.
+    questions: Vec<Vec<String>>,
+    /// Program messages that the passage explains, taken from its heading or the first cell of its row. Each is a list of the fixed
+    /// fragments between its variable parts.
     messages: Vec<Vec<String>>,
 }
 
-/// A word of a question, and others for it with what they count.
-type Sought = Vec<(String, f64)>;
+/// One word of a query, as the indexed stems that match it, each with its weight. The typed word comes first if it is indexed.
+type QueryTerm = Vec<(String, f64)>;
 
-impl Index {
-    /// Of these pages. Of translations only what is not English, so that each question finds the page of its language.
+impl SearchIndex {
+    /// Builds the index from pairs of a page name and its text.
+    ///
+    /// Of translated pages only the non-ASCII words are indexed, so that a query finds the page in its own language.
     pub fn new(pages: &[(&'static str, &'static str)]) -> Self {
-        let mut parts: Vec<Part> = pages.iter().flat_map(|(name, text)| parts(name, text)).collect();
-        for part in parts.iter_mut().filter(|part| part.page.ends_with("-zh")) {
-            part.weights.retain(|word, _| !word.is_ascii());
-            part.asked.iter_mut().for_each(|asked| asked.retain(|word| !word.is_ascii()));
-            part.messages.clear();
+        let mut passages: Vec<ManualPassage> = pages.iter().flat_map(|(name, text)| parse_passages(name, text)).collect();
+        for passage in passages.iter_mut().filter(|passage| passage.page.ends_with("-zh")) {
+            passage.weights.retain(|word, _| !word.is_ascii());
+            passage.questions.iter_mut().for_each(|question| question.retain(|word| !word.is_ascii()));
+            passage.messages.clear();
         }
-        let mut with = BTreeMap::<String, f64>::new();
-        for word in parts.iter().flat_map(|part| part.weights.iter().filter(|(_, weight)| **weight > AROUND).map(|(word, _)| word)) {
-            *with.entry(word.clone()).or_default() += 1.0;
+        let mut passage_counts = BTreeMap::<String, f64>::new();
+        for word in
+            passages.iter().flat_map(|passage| passage.weights.iter().filter(|(_, weight)| **weight > CONTEXT_WEIGHT).map(|(word, _)| word))
+        {
+            *passage_counts.entry(word.clone()).or_default() += 1.0;
         }
-        let count = parts.len() as f64;
-        let light: BTreeSet<String> = stems(LIGHT).collect();
-        let rarity = |(word, with): (String, f64)| {
-            let counts = if light.contains(&word) || word.ends_with("ly") { LITTLE } else { 1.0 };
-            (word, counts * (1.0 + (count - with + 0.5) / (with + 0.5)).ln())
+        let count = passages.len() as f64;
+        let weak_words: BTreeSet<String> = stem_words(WEAK_WORDS).collect();
+        let rarity = |(word, passage_counts): (String, f64)| {
+            let factor = if weak_words.contains(&word) || word.ends_with("ly") { WEAK_WORD_WEIGHT } else { 1.0 };
+            (word, factor * (1.0 + (count - passage_counts + 0.5) / (passage_counts + 0.5)).ln())
         };
-        let rarity = with.into_iter().map(rarity).chain([(NOT.to_owned(), NEGATION)]).collect();
-        let mean = parts.iter().map(|part| part.length).sum::<f64>() / count;
-        Self { parts, rarity, mean }
+        let rarity = passage_counts.into_iter().map(rarity).chain([(NEGATION_WORD.to_owned(), NEGATION_RARITY)]).collect();
+        let mean = passages.iter().map(|passage| passage.length).sum::<f64>() / count;
+        Self { passages, rarity, mean_length: mean }
     }
 
-    /// The best part with its page; where it is short, others beside it.
-    pub fn answer(&self, words: &str) -> Option<(&'static str, String)> {
-        let found = self.find(words);
-        let (best, first) = found.first()?;
-        let near: Vec<&Part> = found.iter().take_while(|(score, _)| *score >= best * NEAR).map(|(_, part)| *part).collect();
+    /// Returns the page name and the text of the best match for `query`, or `None` if nothing matches. Close matches are appended while the
+    /// text stays short.
+    pub fn best_excerpt(&self, query: &str) -> Option<(&'static str, String)> {
+        let ranked = self.rank_passages(query);
+        let (best, first) = ranked.first()?;
+        let close_matches: Vec<&ManualPassage> =
+            ranked.iter().take_while(|(score, _)| *score >= best * CLOSE_MATCH_RATIO).map(|(_, passage)| *passage).collect();
         let (mut text, mut shown) = (String::new(), Vec::new());
-        for part in &near {
-            if shown.contains(&part.section) {
+        for passage in &close_matches {
+            if shown.contains(&passage.section) {
                 continue;
             }
-            let more = part.excerpt(&near);
-            if !text.is_empty() && count(&text) + count(&more) > MOST {
+            let more = passage.excerpt(&close_matches);
+            if !text.is_empty() && count_words(&text) + count_words(&more) > MAX_EXCERPT_WORDS {
                 break;
             }
-            shown.push(part.section);
+            shown.push(passage.section);
             text += &more;
-            // A row that only points the way.
-            if let Some(section) = self.linked(part).filter(|section| shown.len() == 1 && !shown.contains(section)) {
+            // If the best match is a row that only links to a section, show that section too.
+            if let Some(section) = self.linked_section(passage).filter(|section| shown.len() == 1 && !shown.contains(section)) {
                 shown.push(section);
                 text += section;
             }
@@ -247,243 +268,286 @@ impl Index {
         Some((first.page, text))
     }
 
-    /// The section that a row's link leads to.
-    fn linked(&self, part: &Part) -> Option<&'static str> {
-        let (_, link) = part.alone.as_ref()?.1.split_once("](")?;
-        let (page, wanted) = link.split_once(')')?.0.split_once(".md#")?;
-        self.parts.iter().find(|other| other.page == page && anchor(&other.heading) == wanted).map(|other| other.section)
+    /// Returns the section that the first link in a table row or list item points to.
+    fn linked_section(&self, passage: &ManualPassage) -> Option<&'static str> {
+        let (_, link) = passage.standalone.as_ref()?.1.split_once("](")?;
+        let (page, target_anchor) = link.split_once(')')?.0.split_once(".md#")?;
+        self.passages.iter().find(|other| other.page == page && heading_anchor(&other.heading) == target_anchor).map(|other| other.section)
     }
 
-    /// The headings of all parts that may answer, the best first, and whether they are near the best.
-    pub fn others(&self, words: &str) -> Vec<(bool, &str)> {
-        let found = self.find(words);
-        let near = found.first().map_or(0.0, |(best, _)| best * NEAR);
+    /// Returns the headings of all sections that match `query` well enough, best first. The flag is true if the score is close to the best
+    /// one.
+    pub fn related_headings(&self, query: &str) -> Vec<(bool, &str)> {
+        let ranked = self.rank_passages(query);
+        let close_score = ranked.first().map_or(0.0, |(best, _)| best * CLOSE_MATCH_RATIO);
         let mut headings: Vec<(bool, &str)> = Vec::new();
-        for (score, part) in found.into_iter().take_while(|(score, _)| *score > WORTH) {
-            if part.page != "inventory-keys" && !headings.iter().any(|(_, heading)| *heading == part.heading) {
-                headings.push((score >= near, &part.heading));
+        for (score, passage) in ranked.into_iter().take_while(|(score, _)| *score > MIN_RELATED_SCORE) {
+            if passage.page != "inventory-keys" && !headings.iter().any(|(_, heading)| *heading == passage.heading) {
+                headings.push((score >= close_score, &passage.heading));
             }
         }
         headings
     }
 
-    /// The section with that heading.
-    pub fn headed(&self, words: &str) -> Option<(&'static str, String)> {
-        let is_it = |part: &&Part| !["inventory-keys", "reference"].contains(&part.page) && typed(&part.heading).to_lowercase() == words;
-        self.parts.iter().find(is_it).map(|part| (part.page, part.section.to_owned()))
+    /// Returns the page name and the section whose heading, in lower case and without punctuation, equals `query`.
+    pub fn find_by_heading(&self, query: &str) -> Option<(&'static str, String)> {
+        let has_heading = |passage: &&ManualPassage| {
+            !["inventory-keys", "reference"].contains(&passage.page) && heading_as_shell_words(&passage.heading).to_lowercase() == query
+        };
+        self.passages.iter().find(has_heading).map(|passage| (passage.page, passage.section.to_owned()))
     }
 
-    /// The parts that say most with their scores, the best first.
-    fn find(&self, words: &str) -> Vec<(f64, &Part)> {
-        let phrase = words.trim().to_lowercase();
-        let sought = self.sought(&phrase);
-        // That of the word that was typed, where the manual has it.
-        let rarities: Vec<f64> = sought.iter().map(|word| self.rarity[&word[0].0]).collect();
-        let all: f64 = rarities.iter().sum();
-        // The glossary.
-        let defines = ["what is ", "what are ", "what does ", "explain", "meaning"].iter().any(|asks| phrase.contains(asks));
-        let score = |part: &Part| {
-            let long = 1.0 - BY_LENGTH + BY_LENGTH * part.length / self.mean;
-            let (mut score, mut said) = (0.0, 0.0);
-            for (word, rarity) in sought.iter().zip(&rarities) {
-                let weight = word.iter().filter_map(|(word, counts)| Some(part.weights.get(word)? * counts)).fold(0.0, f64::max);
-                score += rarity * weight * (SATURATION + 1.0) / (weight + SATURATION * long);
-                said += rarity * weight.min(1.0);
+    /// Returns all passages that match `query`, with their scores, best first.
+    fn rank_passages(&self, query: &str) -> Vec<(f64, &ManualPassage)> {
+        let phrase = query.trim().to_lowercase();
+        let terms = self.parse_query_terms(&phrase);
+        // Each term has the rarity of the typed word, if the manual contains that word.
+        let rarities: Vec<f64> = terms.iter().map(|word| self.rarity[&word[0].0]).collect();
+        let total_rarity: f64 = rarities.iter().sum();
+        // A request for a definition favours the glossary.
+        let wants_definition = ["what is ", "what are ", "what does ", "explain", "meaning"].iter().any(|asks| phrase.contains(asks));
+        let score = |passage: &ManualPassage| {
+            let length_factor = 1.0 - BM25_LENGTH_PENALTY + BM25_LENGTH_PENALTY * passage.length / self.mean_length;
+            let (mut score, mut matched_rarity) = (0.0, 0.0);
+            for (word, rarity) in terms.iter().zip(&rarities) {
+                let weight = word.iter().filter_map(|(word, factor)| Some(passage.weights.get(word)? * factor)).fold(0.0, f64::max);
+                score += rarity * weight * (BM25_SATURATION + 1.0) / (weight + BM25_SATURATION * length_factor);
+                matched_rarity += rarity * weight.min(1.0);
             }
-            // What says all of it comes before what says one word often.
-            score *= (said / all.max(f64::MIN_POSITIVE)).powi(2);
-            score *= match part.page {
+            // A passage that contains all words of the query ranks above one that repeats a single word.
+            score *= (matched_rarity / total_rarity.max(f64::MIN_POSITIVE)).powi(2);
+            score *= match passage.page {
                 "reference" | "inventory-keys" => 0.4,
                 "findings" | "disasters" => 0.6,
                 "adopt-and-try" => 0.8,
                 _ => 1.0,
             };
-            // Who has the name of a finding types it as it is printed.
-            let counts = if part.page == "findings" { 0.7 * ASKED } else { ASKED };
-            score += counts * part.asked.iter().map(|asked| self.alike(&sought, &rarities, asked)).fold(0.0, f64::max).powi(2);
-            // A message that was pasted; a longer one says more.
-            let pasted = part.messages.iter().filter(|message| message.iter().all(|piece| phrase.contains(piece.as_str())));
-            score += pasted.map(|message| ASKED + 10.0 * message.join(" ").split(' ').count() as f64).fold(0.0, f64::max);
-            let shown = part.alone.as_ref().map_or(part.section, |(_, row)| row.as_str());
-            score *= if RISKY.iter().any(|risk| shown.contains(risk)) { WAITS } else { 1.0 };
-            if defines && part.section.starts_with("## Glossary\n\n") { score * 2.0 } else { score }
+            // An operator who knows the name of a finding types it exactly as it was printed.
+            let factor = if passage.page == "findings" { 0.7 * QUESTION_MATCH_BONUS } else { QUESTION_MATCH_BONUS };
+            score += factor
+                * passage
+                    .questions
+                    .iter()
+                    .map(|question| self.question_similarity(&terms, &rarities, question))
+                    .fold(0.0, f64::max)
+                    .powi(2);
+            // The query may be a pasted message. A longer message is stronger evidence.
+            let pasted = passage.messages.iter().filter(|message| message.iter().all(|piece| phrase.contains(piece.as_str())));
+            score += pasted.map(|message| QUESTION_MATCH_BONUS + 10.0 * message.join(" ").split(' ').count() as f64).fold(0.0, f64::max);
+            let shown = passage.standalone.as_ref().map_or(passage.section, |(_, row)| row.as_str());
+            score *= if DESTRUCTIVE_COMMANDS.iter().any(|risk| shown.contains(risk)) { DESTRUCTIVE_PENALTY } else { 1.0 };
+            if wants_definition && passage.section.starts_with("## Glossary\n\n") { score * 2.0 } else { score }
         };
-        let mut found: Vec<(f64, &Part)> = self.parts.iter().map(|part| (score(part), part)).filter(|(score, _)| *score > 0.0).collect();
-        found.sort_by(|one, other| other.0.total_cmp(&one.0));
-        found
+        let mut ranked: Vec<(f64, &ManualPassage)> =
+            self.passages.iter().map(|passage| (score(passage), passage)).filter(|(score, _)| *score > 0.0).collect();
+        ranked.sort_by(|left, right| right.0.total_cmp(&left.0));
+        ranked
     }
 
-    /// How much of two questions is the same, from 0 to 1.
-    fn alike(&self, sought: &[Sought], rarities: &[f64], asked: &[String]) -> f64 {
+    /// Returns the similarity, from 0 to 1, of the query's `terms` and the stems of `question`, weighted by rarity.
+    fn question_similarity(&self, terms: &[QueryTerm], rarities: &[f64], question: &[String]) -> f64 {
         let rarity = |word: &String| self.rarity.get(word).copied().unwrap_or_default();
-        let counts = |word: &String| {
-            let of = |(sought, most): (&Sought, &f64)| Some(sought.iter().find(|(other, _)| other == word)?.1 * most.min(rarity(word)));
-            sought.iter().zip(rarities).filter_map(of).fold(0.0, f64::max)
+        let overlap = |word: &String| {
+            let term_overlap = |(terms, term_rarity): (&QueryTerm, &f64)| {
+                Some(terms.iter().find(|(other, _)| other == word)?.1 * term_rarity.min(rarity(word)))
+            };
+            terms.iter().zip(rarities).filter_map(term_overlap).fold(0.0, f64::max)
         };
-        let whole = rarities.iter().sum::<f64>() * asked.iter().map(rarity).sum::<f64>();
-        if whole > 0.0 { asked.iter().map(counts).sum::<f64>() / whole.sqrt() } else { 0.0 }
+        let norm_squared = rarities.iter().sum::<f64>() * question.iter().map(rarity).sum::<f64>();
+        if norm_squared > 0.0 { question.iter().map(overlap).sum::<f64>() / norm_squared.sqrt() } else { 0.0 }
     }
 
-    /// The words of a question that count and that the manual knows.
-    fn sought(&self, phrase: &str) -> Vec<Sought> {
-        // A path of theirs says nothing.
-        let is_known = |word: &&str| !word.starts_with('/') || self.parts.iter().any(|part| part.section.contains(word));
-        let typed: Vec<String> = stems(&phrase.split(' ').filter(is_known).collect::<Vec<_>>().join(" ")).collect();
-        let mut counted: Vec<&String> = typed.iter().filter(|word| !is_filler(word)).collect();
-        if counted.is_empty() {
-            counted = typed.iter().collect();
+    /// Splits a query into terms, expanded with synonyms or typo corrections. Drops duplicates and words that the manual does not contain,
+    /// and also stop words unless the query has nothing else.
+    fn parse_query_terms(&self, phrase: &str) -> Vec<QueryTerm> {
+        // A path that the manual does not mention is the operator's own, and is useless for the search.
+        let is_known = |word: &&str| !word.starts_with('/') || self.passages.iter().any(|passage| passage.section.contains(word));
+        let typed: Vec<String> = stem_words(&phrase.split(' ').filter(is_known).collect::<Vec<_>>().join(" ")).collect();
+        let mut significant: Vec<&String> = typed.iter().filter(|word| !is_stop_word(word)).collect();
+        if significant.is_empty() {
+            significant = typed.iter().collect();
         }
         let mut seen = BTreeSet::new();
-        counted.retain(|word| seen.insert(*word));
-        let others = |word: &String| {
-            let same = OTHERS.get(word).into_iter().flatten().map(|other| (other.clone(), OTHER_WORD));
-            let mut found: Sought = [(word.clone(), 1.0)].into_iter().chain(same).collect();
-            found.retain(|(word, _)| self.rarity.contains_key(word));
-            if found.is_empty() {
-                found.extend(self.rarity.keys().filter(|other| is_slip(word, other)).map(|other| (other.clone(), SLIP)));
+        significant.retain(|word| seen.insert(*word));
+        let expand = |word: &String| {
+            let synonyms = SYNONYMS.get(word).into_iter().flatten().map(|other| (other.clone(), SYNONYM_WEIGHT));
+            let mut term: QueryTerm = [(word.clone(), 1.0)].into_iter().chain(synonyms).collect();
+            term.retain(|(word, _)| self.rarity.contains_key(word));
+            if term.is_empty() {
+                term.extend(self.rarity.keys().filter(|other| is_typo_of(word, other)).map(|other| (other.clone(), TYPO_WEIGHT)));
             }
-            found
+            term
         };
-        counted.into_iter().map(others).filter(|word| !word.is_empty()).collect()
+        significant.into_iter().map(expand).filter(|word| !word.is_empty()).collect()
     }
 }
 
-/// A heading as links name it.
-pub fn anchor(heading: &str) -> String {
-    heading.to_lowercase().replace(' ', "-").chars().filter(|sign| sign.is_alphanumeric() || matches!(sign, '-' | '_')).collect()
+/// Returns the anchor by which Markdown links refer to a heading.
+pub fn heading_anchor(heading: &str) -> String {
+    heading
+        .to_lowercase()
+        .replace(' ', "-")
+        .chars()
+        .filter(|character| character.is_alphanumeric() || matches!(character, '-' | '_'))
+        .collect()
 }
 
-/// A heading as a shell takes it.
-pub fn typed(heading: &str) -> String {
+/// Removes quotes and punctuation from a heading, so that it can be typed as arguments in a shell.
+pub fn heading_as_shell_words(heading: &str) -> String {
     heading.replace(['`', '\'', '?', ':', ','], "")
 }
 
-fn count(text: &str) -> usize {
+/// Counts the whitespace-separated words of `text` that contain a letter or digit.
+fn count_words(text: &str) -> usize {
     text.split_whitespace().filter(|word| word.contains(char::is_alphanumeric)).count()
 }
 
-/// One slip of the finger apart: a letter too many, too few, wrong, or two in the wrong order.
-fn is_slip(one: &str, other: &str) -> bool {
-    one.chars().count().min(other.chars().count()) >= 4 && distance(one, other) <= 1
+/// Returns whether two words of at least four letters are at most one typo apart: an extra, missing or wrong letter, or two swapped
+/// letters.
+fn is_typo_of(word: &str, other: &str) -> bool {
+    word.chars().count().min(other.chars().count()) >= 4 && edit_distance(word, other) <= 1
 }
 
-impl Part {
-    /// Its section; of a long one the command that it begins with, and the row or point that answers, with those near it.
-    fn excerpt(&self, near: &[&Self]) -> String {
-        let Some((head, _)) = self.alone.as_ref().filter(|_| count(self.section) > MOST / 2) else { return self.section.to_owned() };
-        let beside = near.iter().filter(|part| part.section == self.section).filter_map(|part| part.alone.as_ref());
-        let rows: String = beside.filter(|(other, _)| other == head).take(4).map(|(_, row)| row.as_str()).collect();
+impl ManualPassage {
+    /// Returns the text to display for this passage, which is normally its whole section.
+    ///
+    /// For a row or list item in a long section, it is only the heading, the command that the section opens with, and up to four rows or
+    /// items that are among `close_matches`.
+    fn excerpt(&self, close_matches: &[&Self]) -> String {
+        let Some((head, _)) = self.standalone.as_ref().filter(|_| count_words(self.section) > MAX_EXCERPT_WORDS / 2) else {
+            return self.section.to_owned();
+        };
+        let same_section =
+            close_matches.iter().filter(|passage| passage.section == self.section).filter_map(|passage| passage.standalone.as_ref());
+        let rows: String = same_section.filter(|(other, _)| other == head).take(4).map(|(_, row)| row.as_str()).collect();
         let mut blocks = self.section.split("\n\n").filter(|block| !block.starts_with("<!--"));
         let heading = blocks.next().unwrap_or_default();
         let command = blocks.next().filter(|block| block.starts_with("    ")).map_or_else(String::new, |block| format!("{block}\n\n"));
         format!("{heading}\n\n{command}{head}\n{rows}\n")
     }
 
-    fn say(&mut self, text: &str, weight: f64) {
-        for word in counted(text).filter(|word| word != NOT) {
-            let has = self.weights.entry(word).or_default();
-            // What is around it counts once.
-            *has = if weight < 1.0 { has.max(weight) } else { *has + weight };
+    /// Adds the words of `text` to the passage's word weights, each with `weight`.
+    fn index_text(&mut self, text: &str, weight: f64) {
+        for word in significant_stems(text).filter(|word| word != NEGATION_WORD) {
+            let total = self.weights.entry(word).or_default();
+            // A word from the surrounding section counts only once.
+            *total = if weight < 1.0 { total.max(weight) } else { *total + weight };
         }
     }
 
-    fn answers(&mut self, questions: &str) {
-        self.asked.extend(questions.split(',').map(|one| counted(one).collect()));
+    /// Records the comma-separated `questions` as questions that this passage answers.
+    fn add_questions(&mut self, questions: &str) {
+        self.questions.extend(questions.split(',').map(|question| significant_stems(question).collect()));
     }
 }
 
-fn counted(text: &str) -> impl Iterator<Item = String> {
-    stems(text).filter(|word| !is_filler(word))
+/// Returns the stems of the words in `text`, without stop words.
+fn significant_stems(text: &str) -> impl Iterator<Item = String> {
+    stem_words(text).filter(|word| !is_stop_word(word))
 }
 
-/// What is shown of a text, and what people say instead.
-fn split(text: &str) -> (String, &str) {
+/// Splits `text` into its visible part and the alternative wordings in its `<!-- also: … -->` comment.
+fn split_off_also_comment(text: &str) -> (String, &str) {
     let Some((before, rest)) = text.split_once("<!-- also:") else { return (text.to_owned(), "") };
     let (also, after) = rest.split_once("-->").unwrap_or((rest, ""));
     (format!("{before}{after}"), also)
 }
 
-/// A page from each heading to the next.
-pub fn sections(page: &'static str) -> impl Iterator<Item = &'static str> {
+/// Splits a Markdown page into sections, each of which runs from one heading to the next.
+pub fn split_into_sections(page: &'static str) -> impl Iterator<Item = &'static str> {
     let mut starts: Vec<usize> = page.match_indices("\n##").map(|(at, _)| at + 1).collect();
     starts.insert(0, 0);
     let ends: Vec<usize> = starts.iter().skip(1).copied().chain([page.len()]).collect();
     starts.into_iter().zip(ends).filter_map(|(start, end)| page.get(start..end))
 }
 
-fn parts(page: &'static str, text: &'static str) -> Vec<Part> {
+/// Splits the Markdown `text` of the page named `page` into indexed passages: one for each section, paragraph, list item and table row.
+fn parse_passages(page: &'static str, text: &'static str) -> Vec<ManualPassage> {
     let title = text.lines().next().unwrap_or_default().trim_start_matches("# ");
-    let mut parts = Vec::new();
-    for section in sections(text) {
+    let mut passages = Vec::new();
+    for section in split_into_sections(text) {
         let (first, body) = section.split_once('\n').unwrap_or((section, ""));
         let heading = first.trim_start_matches(['#', ' ']);
         let (also, body) = body.trim_start().strip_prefix("<!-- also:").and_then(|rest| rest.split_once("-->")).unwrap_or(("", body));
-        let part = |text: &str, alone: Option<(String, String)>| {
-            let (shown, instead) = split(text);
-            let length = counted(&shown).count() as f64;
-            let mut part = Part { page, heading: heading.to_owned(), section, alone, length, ..Part::default() };
-            for (text, weight) in [(heading, HEADING), (title, TITLE), (also, ALSO), (instead, ALSO), (shown.as_str(), 1.0), (body, AROUND)]
-            {
-                part.say(text, weight);
+        let passage = |text: &str, standalone: Option<(String, String)>| {
+            let (visible, alternatives) = split_off_also_comment(text);
+            let length = significant_stems(&visible).count() as f64;
+            let mut passage = ManualPassage { page, heading: heading.to_owned(), section, standalone, length, ..ManualPassage::default() };
+            for (text, weight) in [
+                (heading, HEADING_WEIGHT),
+                (title, TITLE_WEIGHT),
+                (also, ALTERNATIVE_WORDING_WEIGHT),
+                (alternatives, ALTERNATIVE_WORDING_WEIGHT),
+                (visible.as_str(), 1.0),
+                (body, CONTEXT_WEIGHT),
+            ] {
+                passage.index_text(text, weight);
             }
-            part.answers(instead);
-            part
+            passage.add_questions(alternatives);
+            passage
         };
         let blocks =
             body.split("\n\n").map(|block| block.trim_matches('\n')).filter(|block| !block.trim().is_empty() && !block.starts_with("<!--"));
-        // It stands for the section.
-        let mut whole = part("", None);
+        // This passage represents the section as a whole.
+        let mut section_passage = passage("", None);
         if page != "inventory-keys" {
-            whole.answers(&heading.replace(',', " "));
+            section_passage.add_questions(&heading.replace(',', " "));
         }
-        whole.answers(also);
-        whole.messages = if page == "findings" && first.starts_with("### ") { vec![vec![heading.to_owned()]] } else { messages(heading) };
-        // Some questions have only words that say little alone.
-        whole.messages.extend(also.split(',').map(str::trim).filter(|one| one.split(' ').count() > 3).map(|one| vec![one.to_lowercase()]));
-        // What a command does.
-        whole.answers(body.trim_start().lines().next().filter(|_| page == "commands").unwrap_or_default());
-        parts.push(whole);
+        section_passage.add_questions(also);
+        section_passage.messages = if page == "findings" && first.starts_with("### ") {
+            vec![vec![heading.to_owned()]]
+        } else {
+            extract_message_patterns(heading)
+        };
+        // Some questions consist only of weak words, so longer wordings are also matched as phrases.
+        section_passage.messages.extend(
+            also.split(',').map(str::trim).filter(|wording| wording.split(' ').count() > 3).map(|wording| vec![wording.to_lowercase()]),
+        );
+        // On the page of commands, the first line is the summary of what the command does.
+        section_passage.add_questions(body.trim_start().lines().next().filter(|_| page == "commands").unwrap_or_default());
+        passages.push(section_passage);
         for block in blocks {
-            if let Some((head, rows)) = table(block) {
+            if let Some((head, rows)) = parse_markdown_table(block) {
                 for row in rows {
                     let cell = row.trim_start_matches('|').split('|').next().unwrap_or_default();
-                    let mut part = part(row, Some((head.clone(), format!("{row}\n"))));
+                    let mut passage = passage(row, Some((head.clone(), format!("{row}\n"))));
                     if page != "inventory-keys" {
-                        part.answers(&named(&split(cell).0));
+                        passage.add_questions(&strip_check_names(&split_off_also_comment(cell).0));
                     }
-                    part.messages = messages(cell);
-                    parts.push(part);
+                    passage.messages = extract_message_patterns(cell);
+                    passages.push(passage);
                 }
             } else if block.starts_with("- ") {
-                let points = block.split("\n- ").map(|point| format!("- {}\n", point.trim_start_matches("- ")));
-                parts.extend(points.map(|point| part(&point, Some((String::new(), point.clone())))));
+                let items = block.split("\n- ").map(|item| format!("- {}\n", item.trim_start_matches("- ")));
+                passages.extend(items.map(|item| passage(&item, Some((String::new(), item.clone())))));
             } else {
-                parts.push(part(block, None));
+                passages.push(passage(block, None));
             }
         }
     }
-    parts
+    passages
 }
 
-/// The head and the rows of a table.
-fn table(block: &str) -> Option<(String, Vec<&str>)> {
+/// Splits a Markdown table into its two header lines and its rows. Returns `None` if `block` is not a table.
+fn parse_markdown_table(block: &str) -> Option<(String, Vec<&str>)> {
     let lines: Vec<&str> = block.lines().collect();
     let (head, rows) = lines.split_at_checked(2).filter(|_| block.starts_with('|'))?;
     Some((head.join("\n"), rows.to_vec()))
 }
 
-/// The first cell of a row without the names of checks, which nobody says.
-fn named(cell: &str) -> String {
-    let is_name = |(at, text): &(usize, &str)| at % 2 == 1 && text.contains(['-', '_']) && !text.contains(' ');
-    cell.split('`').enumerate().filter(|part| !is_name(part)).map(|(_, text)| text).collect()
+/// Removes backquoted identifiers, such as the names of checks, from a table cell, because nobody uses them in a question.
+fn strip_check_names(cell: &str) -> String {
+    let is_name = |(index, text): &(usize, &str)| index % 2 == 1 && text.contains(['-', '_']) && !text.contains(' ');
+    cell.split('`').enumerate().filter(|piece| !is_name(piece)).map(|(_, text)| text).collect()
 }
 
-/// What is code in the first cell of a row, in pieces between what varies; a single word is no message.
-fn messages(cell: &str) -> Vec<Vec<String>> {
-    let varies = |word: &&str| word.contains(|sign: char| sign == '…' || sign.is_ascii_digit()) || word.len() == 1;
+/// Returns the backquoted program messages in a table cell or heading, each split into the fixed fragments between its variable parts.
+/// Single words and mfsctl commands do not count as messages.
+fn extract_message_patterns(cell: &str) -> Vec<Vec<String>> {
+    let is_variable = |word: &&str| word.contains(|character: char| character == '…' || character.is_ascii_digit()) || word.len() == 1;
     let pieces = |code: &str| {
         let words: Vec<&str> = code.split([' ', ':']).filter(|word| !word.is_empty()).collect();
-        words.split(varies).map(|piece| piece.join(" ").to_lowercase()).filter(|piece| !piece.is_empty()).collect::<Vec<_>>()
+        words.split(is_variable).map(|piece| piece.join(" ").to_lowercase()).filter(|piece| !piece.is_empty()).collect::<Vec<_>>()
     };
     cell.split('`')
         .skip(1)
@@ -494,30 +558,35 @@ fn messages(cell: &str) -> Vec<Vec<String>> {
         .collect()
 }
 
-fn is_filler(word: &str) -> bool {
-    static ALL: LazyLock<BTreeSet<&str>> = LazyLock::new(|| FILLERS.split(' ').collect());
-    ALL.contains(word) || word.chars().all(|sign| sign.is_ascii_digit()) && word.len() < 4
+/// Returns whether `word` is one of the [`STOP_WORDS`] or a number of up to three digits.
+fn is_stop_word(word: &str) -> bool {
+    static ALL: LazyLock<BTreeSet<&str>> = LazyLock::new(|| STOP_WORDS.split(' ').collect());
+    ALL.contains(word) || word.chars().all(|character| character.is_ascii_digit()) && word.len() < 4
 }
 
-/// Words without their endings: `hangs`, `hanging` and `hang` are one.
-fn stems(text: &str) -> impl Iterator<Item = String> {
+/// Splits `text` into lower-case word stems, so that `hangs`, `hanging` and `hang` are equal. [`PHRASE_REPLACEMENTS`] are applied first.
+fn stem_words(text: &str) -> impl Iterator<Item = String> {
     let words: Vec<String> =
-        text.split(|sign: char| !sign.is_alphanumeric()).filter(|word| !word.is_empty()).map(str::to_lowercase).collect();
-    let text = TOGETHER
+        text.split(|character: char| !character.is_alphanumeric()).filter(|word| !word.is_empty()).map(str::to_lowercase).collect();
+    let text = PHRASE_REPLACEMENTS
         .iter()
-        .fold(format!(" {} ", words.join(" ")), |text, (apart, word)| text.replace(&format!(" {apart} "), &format!(" {word} ")));
-    // Chinese has no spaces between words: each two signs count as one.
+        .fold(format!(" {} ", words.join(" ")), |text, (phrase, word)| text.replace(&format!(" {phrase} "), &format!(" {word} ")));
+    // Chinese has no spaces between words, so each pair of adjacent characters counts as a word.
     let pairs = |word: &str| {
-        let signs: Vec<char> = word.chars().collect();
-        if word.is_ascii() || signs.len() < 2 { vec![word.to_owned()] } else { signs.windows(2).map(|two| two.iter().collect()).collect() }
+        let characters: Vec<char> = word.chars().collect();
+        if word.is_ascii() || characters.len() < 2 {
+            vec![word.to_owned()]
+        } else {
+            characters.windows(2).map(|two| two.iter().collect()).collect()
+        }
     };
     let words: Vec<String> = text.split_whitespace().flat_map(pairs).collect();
     words.into_iter().map(|word| {
-        if is_filler(&word) {
+        if is_stop_word(&word) {
             return word;
         }
         // node1, drbd0
-        let word = Some(word.trim_end_matches(|sign: char| sign.is_ascii_digit())).filter(|name| name.len() > 2).unwrap_or(&word);
+        let word = Some(word.trim_end_matches(|character: char| character.is_ascii_digit())).filter(|name| name.len() > 2).unwrap_or(&word);
         let ending = ["ing", "ed", "es", "s", "e"]
             .into_iter()
             .find(|end| word.len() > end.len() + 2 && word.ends_with(end) && !word.ends_with("ss"));

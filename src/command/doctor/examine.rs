@@ -1,123 +1,131 @@
-//! Looking: the survey and the master's word as `status` has them, the takeover's layers, and a second round trip to each
-//! node for what only doctor asks. A node that does not answer is asked once and holds nobody up.
+//! Collects the data for `mfsctl doctor`. The entry point is [`examine_cluster`].
+//!
+//! It collects the survey and the master's report as `status` does, the status of the HA agents, and, in a second round trip to each node,
+//! the facts that only `doctor` needs. An unreachable node is tried only once, and does not delay the others.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::engine::fleet::Fleet;
 use crate::error::Result;
-use crate::fact::checkup::{self, Checkup};
-use crate::fact::reach::{self, Reached};
+use crate::fact::checkup::{self, CheckupFacts};
+use crate::fact::reachability::{self, ReachabilityByTarget};
 use crate::health::Finding;
-use crate::health::doctor::{DoctorContext, Drift, judge};
-use crate::health::ports::{self, Attempt};
-use crate::health::view::offset_ms;
+use crate::health::doctor::{DoctorContext, InventoryDrift, evaluate_doctor_rules};
+use crate::health::node_view::clock_offset_ms;
+use crate::health::ports::{self, PortProbe};
 use crate::inventory::model::{Cluster, Node};
 use crate::playbook;
-use crate::playbook::plan::{self, HostPlan, Scope};
-use crate::remote::{Request, Transport};
-use crate::step::{ClusterState, Outcome, RunOptions};
+use crate::playbook::plan::{self, HostPlan, PlanScope};
+use crate::remote::{CommandRequest, Transport};
+use crate::step::{ClusterState, RunOptions, StepOutcome};
 use crate::survey;
 use crate::workflow::master;
-use crate::workflow::observe::{self, now};
-use crate::workflow::{takeover, vip_probe};
+use crate::workflow::observe::{self, unix_time_now};
+use crate::workflow::{ha_agent, vip_probe};
 
-/// Longest time the reading of a clock may take.
-const CLOCK: Duration = Duration::from_secs(10);
-/// Readings of a clock; the one with the shortest round trip counts.
-const READINGS: usize = 3;
-/// Longest time the rest of the examination may take beside the ports.
-const REST: Duration = Duration::from_secs(30);
+/// Maximum time for one reading of a node's clock.
+const CLOCK_READ_TIMEOUT: Duration = Duration::from_secs(10);
+/// Number of readings of a node's clock. The one with the shortest round trip is used.
+const CLOCK_READINGS: usize = 3;
+/// Maximum time for the examination of a node, in addition to the time for its port probes.
+const CHECKUP_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A node's second answer: how far its clock is off, and what else it told.
-type Examined = (Option<i64>, std::result::Result<(Checkup, Reached), String>);
+/// The result of the second round trip to a node: its clock offset in milliseconds, and its checkup facts and port probe results.
+type NodeExamination = (Option<i64>, std::result::Result<(CheckupFacts, ReachabilityByTarget), String>);
 
-/// Examines a cluster; gives all findings, the worst first, and the ports tried.
-pub fn examine(cluster: &Cluster, fleet: &mut Fleet) -> Result<(Vec<Finding>, Vec<Attempt>)> {
-    let (mut report, state) = observe::observe_cluster(cluster, fleet, &observe::survey, None, &|_| {});
+/// Collects all facts that `doctor` needs and evaluates them. Returns the findings, most severe first, and the port probes that were
+/// attempted.
+pub fn examine_cluster(cluster: &Cluster, fleet: &mut Fleet) -> Result<(Vec<Finding>, Vec<PortProbe>)> {
+    let (mut report, state) = observe::observe_cluster(cluster, fleet, &observe::survey_node, None, &|_| {});
     for view in report.nodes.iter().filter(|n| !n.reachable) {
-        // Asked already, and its time limit waited for: not once more.
-        fleet.slot(&view.name).leave_alone(view.unreachable_reason.as_deref().unwrap_or("it did not answer"));
+        // This node has already been waited for until its timeout, so do not try it again.
+        fleet.slot(&view.name).abandon(view.unreachable_reason.as_deref().unwrap_or("it did not answer"));
     }
-    let mut attempts = ports::wanted(cluster, &report);
-    let targets = ports::targets(&attempts);
-    let asked: BTreeSet<String> = report.nodes.iter().filter(|n| n.reachable).map(|n| n.name.clone()).collect();
-    let seen =
-        fleet.ask(&asked, |node, transport| Ok(look(cluster, node, transport, targets.get(&node.name).map_or(&[][..], Vec::as_slice))));
-    let layers = takeover::confirmed_layers(cluster, fleet);
+    let mut attempts = ports::required_port_probes(cluster, &report);
+    let targets = ports::probe_targets_by_node(&attempts);
+    let reachable: BTreeSet<String> = report.nodes.iter().filter(|n| n.reachable).map(|n| n.name.clone()).collect();
+    let examinations = fleet.query_hosts(&reachable, |node, transport| {
+        Ok(examine_node(cluster, node, transport, targets.get(&node.name).map_or(&[][..], Vec::as_slice)))
+    });
+    let layers = ha_agent::query_ha_reports_rechecking_quorum(cluster, fleet);
     let (mut examined, mut reached) = (BTreeMap::new(), BTreeMap::new());
-    for (name, answer) in seen {
-        let (clock, told) = answer.unwrap_or_else(|why| (None, Err(why)));
+    for (name, examination) in examinations {
+        let (clock, probed) = examination.unwrap_or_else(|reason| (None, Err(reason)));
         if let Some(view) = report.nodes.iter_mut().find(|view| view.name == name) {
             view.clock_offset_ms = clock.or(view.clock_offset_ms);
         }
-        let checkup = told.map(|(checkup, ports)| {
+        let checkup = probed.map(|(checkup, ports)| {
             reached.insert(name.clone(), ports);
             checkup
         });
         examined.insert(name, checkup);
     }
-    ports::fill(&mut attempts, &reached);
-    let drift = drift(cluster, &state)?;
-    let memory_growth = report.master_report().and_then(|_| master::memory_growth(cluster, fleet));
-    let vip_usage = vip_probe::probe_from_masters(cluster, fleet, &state);
+    ports::record_probe_results(&mut attempts, &reached);
+    let drift = compute_drift(cluster, &state)?;
+    let memory_growth = report.master_report().and_then(|_| master::query_memory_growth(cluster, fleet));
+    let vip_usage = vip_probe::probe_vip_from_masters(cluster, fleet, &state);
     let context = DoctorContext {
         cluster,
         report: &report,
         state: &state,
-        layers: &layers,
-        examined: &examined,
-        attempts: &attempts,
+        agent_reports: &layers,
+        checkups: &examined,
+        port_probes: &attempts,
         drift: &drift,
         memory_growth,
         vip_usage: &vip_usage,
     };
-    Ok((judge(&context), attempts))
+    Ok((evaluate_doctor_rules(&context), attempts))
 }
 
-fn look(cluster: &Cluster, node: &Node, transport: &mut dyn Transport, targets: &[(std::net::Ipv4Addr, u16)]) -> Examined {
-    let clock = clock(transport);
-    let questions = [checkup::ask(cluster, node), reach::ask(targets)];
-    let told = survey::ask(node, transport, &questions, REST + reach::within(targets.len())).and_then(|answers| {
-        let answer = |at: usize| answers.get(&questions[at].name).map(|answer| answer.text.as_str()).unwrap_or_default();
-        let checkup = checkup::parse(answer(0)).map_err(|e| e.to_string())?;
-        Ok((checkup, reach::parse(answer(1)).map_err(|e| e.to_string())?))
-    });
-    (clock, told)
+/// Measures one node's clock offset, collects its checkup facts, and tests whether it can connect to each of `targets`.
+fn examine_node(cluster: &Cluster, node: &Node, transport: &mut dyn Transport, targets: &[(std::net::Ipv4Addr, u16)]) -> NodeExamination {
+    let clock = measure_clock_offset(transport);
+    let probes = [checkup::checkup_probe(cluster, node), reachability::reachability_probe(targets)];
+    let probed = survey::run_probes(node, transport, &probes, CHECKUP_TIMEOUT + reachability::reachability_timeout(targets.len()))
+        .and_then(|outputs| {
+            let output = |index: usize| outputs.get(&probes[index].name).map(|output| output.text.as_str()).unwrap_or_default();
+            let checkup = checkup::parse_checkup(output(0)).map_err(|e| e.to_string())?;
+            Ok((checkup, reachability::parse_reachability(output(1)).map_err(|e| e.to_string())?))
+        });
+    (clock, probed)
 }
 
-/// How far a node's clock is surely off, by the reading with the shortest way there and back.
-fn clock(transport: &mut dyn Transport) -> Option<i64> {
+/// Returns by how many milliseconds the node's clock is certainly off, using the reading with the shortest round trip. Returns `None` if a
+/// reading fails.
+fn measure_clock_offset(transport: &mut dyn Transport) -> Option<i64> {
     let mut best: Option<(f64, i64)> = None;
-    for _ in 0..READINGS {
-        let sent = now();
-        let output = transport.run(&Request::new(["date", "+%s.%N"]).within(CLOCK)).ok()?;
-        let received = now();
-        let read: f64 = output.text().trim().parse().ok()?;
-        let way = received - sent;
-        if best.is_none_or(|(shortest, _)| way < shortest) {
-            best = Some((way, offset_ms(read, sent, received)));
+    for _ in 0..CLOCK_READINGS {
+        let sent = unix_time_now();
+        let output = transport.run(&CommandRequest::new(["date", "+%s.%N"]).with_timeout(CLOCK_READ_TIMEOUT)).ok()?;
+        let received = unix_time_now();
+        let node_time: f64 = output.stdout_text().trim().parse().ok()?;
+        let round_trip = received - sent;
+        if best.is_none_or(|(shortest, _)| round_trip < shortest) {
+            best = Some((round_trip, clock_offset_ms(node_time, sent, received)));
         }
     }
     best.map(|(_, offset)| offset)
 }
 
-/// What provision would do with these facts.
-fn drift(cluster: &Cluster, state: &ClusterState) -> Result<Vec<Drift>> {
-    let playbook = playbook::embedded("provision")?;
-    let plan = plan::plan(&playbook, cluster, state, &Scope::default(), &RunOptions::default())?;
-    Ok(plan.hosts.iter().filter(|h| h.unknown.is_none()).map(of_host).collect())
+/// Returns, for each host whose facts are known, what `mfsctl provision` would still change.
+fn compute_drift(cluster: &Cluster, state: &ClusterState) -> Result<Vec<InventoryDrift>> {
+    let playbook = playbook::load_embedded_playbook("provision")?;
+    let plan = plan::build_plan(&playbook, cluster, state, &PlanScope::default(), &RunOptions::default())?;
+    Ok(plan.hosts.iter().filter(|h| h.unknown.is_none()).map(drift_from_host_plan).collect())
 }
 
-fn of_host(host: &HostPlan) -> Drift {
-    let titles = |outcome: &Outcome| match outcome {
-        Outcome::Do(actions) => actions.iter().map(|a| a.title.clone()).collect::<Vec<_>>(),
+/// Summarises a host's plan as drift: the titles of its pending actions by stage, and its refusal, if any.
+fn drift_from_host_plan(host: &HostPlan) -> InventoryDrift {
+    let titles = |outcome: &StepOutcome| match outcome {
+        StepOutcome::Actions(actions) => actions.iter().map(|a| a.title.clone()).collect::<Vec<_>>(),
         _ => Vec::new(),
     };
     let stages = host.stages.iter().map(|s| (s.id.clone(), s.steps.iter().flat_map(|step| titles(&step.outcome)).collect::<Vec<_>>()));
-    Drift {
+    InventoryDrift {
         node: host.node.clone(),
         stages: stages.filter(|(_, actions)| !actions.is_empty()).collect(),
-        refused: host.refusal().map(|(_, _, refusal)| refusal.clone()),
+        refusal: host.first_refusal().map(|(_, _, refusal)| refusal.clone()),
     }
 }

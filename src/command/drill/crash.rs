@@ -1,52 +1,66 @@
-//! The unplanned half of a drill: the active master restarts without a word to anybody, and the standby takes over by itself.
+//! `mfsctl drill --crash`: reboots the active master without warning, so that the standby has to fail over by itself. The entry point is
+//! [`crash_active_master`].
 
 use std::time::{Duration, Instant};
 
-use crate::engine::run::{HostResult, Results};
+use crate::engine::run::{HostResult, HostResults};
 use crate::error::{Error, Result};
-use crate::health::gate::{Answer, Check};
-use crate::remote::Request;
+use crate::health::preflight::{CheckResult, PostChangeCheck};
+use crate::remote::CommandRequest;
 use crate::workflow::observe::ClusterSnapshot;
 use crate::workflow::operation::Operation;
-use crate::workflow::switchover::verdict::{BACK_WITHIN, End, until_passed};
-use crate::workflow::switchover::{Direction, Moved, measured, receipt};
+use crate::workflow::switchover::verify::{RECONNECT_TIMEOUT, SwitchoverStatus, wait_for_checks};
+use crate::workflow::switchover::{SwitchoverDirection, SwitchoverOutcome, timings, with_gap_measurement};
 
-/// Restarts the machine without syncing or stopping anything. The second of delay lets the answer out.
-const FALL: &str = "echo 1 >/proc/sys/kernel/sysrq || exit 1
+/// Reboots the machine without syncing or stopping anything. The delay of one second lets the command return first.
+const CRASH_SCRIPT: &str = "echo 1 >/proc/sys/kernel/sysrq || exit 1
 setsid sh -c 'sleep 1; echo b >/proc/sysrq-trigger' </dev/null >/dev/null 2>&1 &";
-/// What must hold as soon as the standby serves; the fallen node comes back later.
-const CHECKS: [Check; 6] = [
-    Check::OneMasterAnswers,
-    Check::TargetIsActive,
-    Check::MetadataIdSame,
-    Check::MetadataVersionNotLower,
-    Check::ChunkserversBack,
-    Check::SessionsBack,
+/// Checks that must pass as soon as the standby serves. The crashed node only returns later.
+const FAILOVER_CHECKS: [PostChangeCheck; 6] = [
+    PostChangeCheck::OneMasterAnswers,
+    PostChangeCheck::TargetIsActive,
+    PostChangeCheck::MetadataIdSame,
+    PostChangeCheck::MetadataVersionNotLower,
+    PostChangeCheck::ChunkserversBack,
+    PostChangeCheck::SessionsBack,
 ];
 
-pub fn fall(operation: &mut Operation, way: Direction, before: &ClusterSnapshot) -> Result<Moved> {
+/// Reboots the active master through sysrq, waits for the standby to take over, and returns the outcome with the measured client pause.
+pub fn crash_active_master(
+    operation: &mut Operation,
+    direction: SwitchoverDirection,
+    before: &ClusterSnapshot,
+) -> Result<SwitchoverOutcome> {
     let began = Instant::now();
-    let node = &way.from.name;
-    let told = operation.fleet.run(node, &Request::new(["sh", "-c", FALL]).within(Duration::from_secs(20)));
-    let told = told.ok_or_else(|| Error::failed(format!("{node}: no connection")))??;
-    if !told.success() {
-        return Err(Error::failed(format!("{node}: it cannot restart itself by sysrq: {}", told.error_text().trim())));
+    let node = &direction.from.name;
+    let output =
+        operation.fleet.run_if_connected(node, &CommandRequest::new(["sh", "-c", CRASH_SCRIPT]).with_timeout(Duration::from_secs(20)));
+    let output = output.ok_or_else(|| Error::failed(format!("{node}: no connection")))??;
+    if !output.success() {
+        return Err(Error::failed(format!("{node}: it cannot restart itself by sysrq: {}", output.stderr_text().trim())));
     }
     operation.fleet.slot(node).close();
-    operation.monitor.note(&format!("{node} restarts at once; waiting for {}", way.to.name));
-    let ((end, why, checks), gap) = measured(operation, before, |operation| taken_over(operation, way, before));
-    let receipt = (end == End::Done).then(|| receipt::receipt(&mut operation.fleet, way, began, gap, &before.report));
-    let done = HostResult::done(vec![("drill".to_owned(), "restart at once, as after a power cut".to_owned())]);
-    Ok(Moved { end, why, checks, receipt, results: Results::from([(node.clone(), done)]) })
+    operation.monitor.print_note(&format!("{node} restarts at once; waiting for {}", direction.to.name));
+    let ((end, reason, checks), gap) = with_gap_measurement(operation, before, |operation| wait_for_failover(operation, direction, before));
+    let timings = (end == SwitchoverStatus::Done)
+        .then(|| timings::collect_switchover_timings(&mut operation.fleet, direction, began, gap, &before.report));
+    let host_result = HostResult::done(vec![("drill".to_owned(), "restart at once, as after a power cut".to_owned())]);
+    Ok(SwitchoverOutcome { status: end, reason, checks, timings, results: HostResults::from([(node.clone(), host_result)]) })
 }
 
-fn taken_over(operation: &mut Operation, way: Direction, before: &ClusterSnapshot) -> (End, String, Vec<Answer>) {
-    let within = way.cluster.ha.promote_wait + BACK_WITHIN;
-    let checks = until_passed(operation, way, before, &CHECKS, within);
+/// Waits until the [`FAILOVER_CHECKS`] pass or time out. Returns how the failover ended, a description of the failed checks, and the
+/// results of all checks.
+fn wait_for_failover(
+    operation: &mut Operation,
+    direction: SwitchoverDirection,
+    before: &ClusterSnapshot,
+) -> (SwitchoverStatus, String, Vec<CheckResult>) {
+    let timeout = direction.cluster.ha.promote_wait + RECONNECT_TIMEOUT;
+    let checks = wait_for_checks(operation, direction, before, &FAILOVER_CHECKS, timeout);
     if checks.iter().all(|c| c.passed) {
-        return (End::Done, String::new(), checks);
+        return (SwitchoverStatus::Done, String::new(), checks);
     }
-    // The first two say whether it serves at all.
-    let end = if checks.iter().take(2).all(|c| c.passed) { End::Incomplete } else { End::Unknown };
-    (end, crate::report::gate::failed(&checks), checks)
+    // The first two checks show whether the standby serves at all.
+    let end = if checks.iter().take(2).all(|c| c.passed) { SwitchoverStatus::Incomplete } else { SwitchoverStatus::Unknown };
+    (end, crate::report::preflight::format_failed_checks(&checks), checks)
 }

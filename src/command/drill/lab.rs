@@ -1,72 +1,76 @@
-//! `drill --lab`: a virtual twin of the inventory is made, provisioned, tried, and taken away, by mfsctl's own commands.
+//! `mfsctl drill --lab`: runs a drill on a virtual twin of the inventory, using mfsctl's own commands as child processes. The entry point
+//! is [`run_drill_in_lab`].
 
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use super::Args;
+use super::DrillArgs;
 use crate::cli::DEFAULT_INVENTORY;
-use crate::context::Context;
-use crate::engine::interrupt::Interrupt;
-use crate::error::{Error, Kind, Result};
+use crate::context::CommandContext;
+use crate::engine::interrupt::InterruptFlag;
+use crate::error::{Error, ErrorKind, Result};
 use crate::report;
 
-/// Runs the drill, or the command named, on a twin.
-pub fn run(context: &Context, args: &Args) -> Result<()> {
+/// Creates and provisions a virtual twin of the inventory, runs the drill or the given command on it, and removes the twin again.
+pub fn run_drill_in_lab(context: &CommandContext, args: &DrillArgs) -> Result<()> {
     let name = format!("drill-{}", std::process::id());
-    let tried = tried(args);
-    let inventory = context.named_inventory();
-    // `lab up` boots the reference cluster then: what is tried there would say nothing of the cluster that is meant.
+    let argv = command_under_test(args);
+    let inventory = context.inventory_argument();
+    // Without an inventory, `lab up` would boot the reference cluster, and a test there would prove nothing about the intended cluster.
     if inventory.as_path() == Path::new(DEFAULT_INVENTORY) && !inventory.exists() {
         return Err(Error::input(format!("{DEFAULT_INVENTORY}: there is no such file here")).hint("name the inventory with -i FILE"));
     }
     if args.change.dry_run {
-        report::say(&format!(
+        report::print_message(&format!(
             "this would create a twin of {} on this computer, provision it, run `mfsctl {}` there, and remove it",
             inventory.display(),
-            tried.join(" ")
+            argv.join(" ")
         ));
         return Ok(());
     }
-    // Ctrl-C reaches the command that runs; the twin is taken away all the same.
-    let interrupt = Interrupt::listen().map_err(|e| Error::failed(format!("signals: {e}")))?;
+    // Ctrl-C reaches the running child process. This process survives it, so that the twin is still removed.
+    let interrupt = InterruptFlag::listen().map_err(|e| Error::failed(format!("signals: {e}")))?;
     let twin = std::ffi::OsString::from(format!("lab:{name}"));
-    let up = mfsctl(context, inventory.as_os_str(), &["lab", "--name", &name, "up"], false)
-        .and_then(|()| mfsctl(context, &twin, &["provision", "--yes"], false))
+    let setup = run_child_mfsctl(context, inventory.as_os_str(), &["lab", "--name", &name, "up"], false)
+        .and_then(|()| run_child_mfsctl(context, &twin, &["provision", "--yes"], false))
         .map_err(|error| error.hint("the cluster itself was not touched"));
-    let ended = match up {
-        Ok(()) if interrupt.requested() => Err(Error::new(Kind::Interrupted, "stopped by the operator")),
-        Ok(()) => mfsctl(context, &twin, &tried, true),
+    let outcome = match setup {
+        Ok(()) if interrupt.is_requested() => Err(Error::new(ErrorKind::Interrupted, "stopped by the operator")),
+        Ok(()) => run_child_mfsctl(context, &twin, &argv, true),
         Err(error) => Err(error),
     };
-    let down = mfsctl(context, &twin, &["lab", "--name", &name, "down"], false);
-    ended.and(down.map_err(|error| error.hint(format!("`mfsctl lab --name {name} down` removes the twin"))))
+    let teardown = run_child_mfsctl(context, &twin, &["lab", "--name", &name, "down"], false);
+    outcome.and(teardown.map_err(|error| error.hint(format!("`mfsctl lab --name {name} down` removes the twin"))))
 }
 
-fn tried(args: &Args) -> Vec<&str> {
+/// Returns the mfsctl arguments to run on the twin: those after `--`, or the drill itself if there are none.
+fn command_under_test(args: &DrillArgs) -> Vec<&str> {
     if !args.operation.is_empty() {
         return args.operation.iter().map(String::as_str).collect();
     }
     ["drill", "--yes"].into_iter().chain(args.crash.then_some("--crash")).collect()
 }
 
-/// Runs mfsctl itself; only what is tried may write to standard output.
-fn mfsctl(context: &Context, inventory: &std::ffi::OsStr, words: &[&str], shown: bool) -> Result<()> {
+/// Runs mfsctl as a child process with the given inventory and arguments, and waits for it.
+///
+/// Only the command under test may write to standard output; the output of all others goes to standard error.
+fn run_child_mfsctl(context: &CommandContext, inventory: &std::ffi::OsStr, argv: &[&str], is_under_test: bool) -> Result<()> {
     let program = std::env::current_exe().map_err(|e| Error::failed(format!("cannot find mfsctl itself: {e}")))?;
     let mut command = Command::new(program);
-    command.arg("-i").arg(inventory).args(words);
+    command.arg("-i").arg(inventory).args(argv);
     for identity in &context.global.age_identity {
         command.arg("--age-identity").arg(identity);
     }
-    if shown && context.json() {
+    if is_under_test && context.is_json() {
         command.args(["--format", "json"]);
     }
-    if !shown {
+    if !is_under_test {
         command.stdout(Stdio::from(std::io::stderr()));
     }
-    let what = format!("mfsctl {}", words.join(" "));
-    let status = command.status().map_err(|e| Error::failed(format!("{what}: {e}")))?;
+    let command_line = format!("mfsctl {}", argv.join(" "));
+    let status = command.status().map_err(|e| Error::failed(format!("{command_line}: {e}")))?;
     if status.success() {
         return Ok(());
     }
-    Err(Error::new(Kind::of_status(status.code()), format!("on the twin `{what}` ended with {status}")))
+    Err(Error::new(ErrorKind::from_exit_code(status.code()), format!("on the twin `{command_line}` ended with {status}")))
 }

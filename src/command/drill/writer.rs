@@ -1,22 +1,26 @@
-//! What a client sees of a drill: it writes numbered records, each flushed and read back, and they are counted in the end.
+//! The client workload of a drill: numbered records are written, flushed and read back, and counted at the end. The entry point is
+//! [`write_and_verify_records`].
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::Sender;
 use std::time::Duration;
 
-use crate::engine::fleet::target;
-use crate::fact::journal::Writes;
-use crate::inventory::model::{Cluster, Node, Role};
-use crate::remote::{Connect, Request};
+use crate::engine::fleet::ssh_target;
+use crate::fact::journal::ClientWriteStats;
+use crate::inventory::model::{Cluster, Node, NodeRole};
+use crate::remote::{CommandRequest, Connector};
 use crate::step::{self, ClusterState};
 
-/// The folder of the records, in the client's own mount. One that a killed drill left is emptied by the next.
-const FOLDER: &str = ".mfsctl-drill";
+/// The directory for the records, inside the client's mount. If a killed drill leaves it behind, the next drill empties it.
+const RECORDS_DIRECTORY: &str = ".mfsctl-drill";
 
-/// Arguments: folder, first number, seconds. Prints `FROM TO NUMBER 1` for each record that was flushed and read back, with a 0
-/// where that failed; times are the node's uptime. The first one's includes the wait for the folder.
-const WRITE: &str = r#"dir=$1 n=$2 end=$(($(date +%s) + $3))
+/// Shell script that writes one batch of records. Its arguments are the directory, the last record number used, and the duration in
+/// seconds.
+///
+/// It prints `FROM TO NUMBER 1` for each record that was flushed and read back, with 0 instead of 1 if that failed. The times are the
+/// node's uptime. The time of the first record includes the wait for the directory.
+const WRITE_SCRIPT: &str = r#"dir=$1 n=$2 end=$(($(date +%s) + $3))
 read -r from _ </proc/uptime
 mkdir -p "$dir" || exit 1
 [ "$n" -gt 0 ] || rm -f "$dir"/records*
@@ -33,88 +37,99 @@ while :; do
 done
 "#;
 /// Prints the records in a folder, and fails if they cannot be read. An empty folder has lost them: that is no read error.
-const READ: &str = r#"names=$(ls -A "$1") || exit
+const READ_BACK_SCRIPT: &str = r#"names=$(ls -A "$1") || exit
 [ -z "$names" ] || cat "$1/records""#;
 /// Removes the records and their folder.
 const CLEAN_UP: &str = r#"rm -f "$1"/records*; rmdir "$1""#;
-/// MooseFS' clients give a request up after about 132 s.
-const STALLED: Duration = Duration::from_secs(200);
+/// Maximum duration of one script. MooseFS clients abandon a request after about 132 s.
+const SCRIPT_TIMEOUT: Duration = Duration::from_secs(200);
 
-/// Where records are written.
-pub struct Place<'a> {
+/// The client and the mount point on which the drill writes its records.
+pub struct WriterMount<'a> {
     pub node: &'a Node,
     pub mount: String,
 }
 
-/// A client that can be asked and has a mount of the inventory that may be written to; one of the whole file system first.
-pub fn place<'a>(cluster: &'a Cluster, state: &ClusterState) -> Option<Place<'a>> {
+/// Chooses a reachable client with a mount from the inventory that is mounted read-write, preferring a mount of the whole file system.
+/// Returns `None` if there is none.
+pub fn choose_writer_mount<'a>(cluster: &'a Cluster, state: &ClusterState) -> Option<WriterMount<'a>> {
     let writable = |node: &'a Node| {
         let facts = step::facts_of(state, &node.name)?;
         let mounts = node.mounts.iter().filter(|m| m.present);
-        let fits = mounts.filter(|m| facts.client_mount(&m.path).is_some_and(|at| at.options.iter().any(|o| o == "rw")));
-        fits.max_by_key(|m| m.folder == "/").map(|m| (m.folder == "/", Place { node, mount: m.path.clone() }))
+        let writable_mounts =
+            mounts.filter(|m| facts.client_mount(&m.path).is_some_and(|mounted| mounted.options.iter().any(|o| o == "rw")));
+        writable_mounts.max_by_key(|m| m.folder == "/").map(|m| (m.folder == "/", WriterMount { node, mount: m.path.clone() }))
     };
-    cluster.with_role(Role::Client).filter_map(writable).max_by_key(|(whole, _)| *whole).map(|(_, place)| place)
+    cluster.nodes_with_role(NodeRole::Client).filter_map(writable).max_by_key(|(is_root, _)| *is_root).map(|(_, place)| place)
 }
 
-/// Writes until told to stop, then reads all back. `begun` is told when the first record is written.
-pub fn write(connector: &dyn Connect, place: Place, begun: &Sender<()>, stop: &AtomicBool) -> Writes {
-    let mut seen = Writes { node: place.node.name.clone(), mount: place.mount.clone(), ..Writes::default() };
-    let folder = format!("{}/{FOLDER}", place.mount.trim_end_matches('/'));
+/// Writes records on the client until `stop` is set, then reads them all back, and returns the statistics, including the number of
+/// acknowledged records that are missing.
+///
+/// A message is sent on `started` once the first write has been attempted.
+pub fn write_and_verify_records(
+    connector: &dyn Connector,
+    mount: WriterMount,
+    started: &Sender<()>,
+    stop: &AtomicBool,
+) -> ClientWriteStats {
+    let mut stats = ClientWriteStats { node: mount.node.name.clone(), mount: mount.mount.clone(), ..ClientWriteStats::default() };
+    let directory = format!("{}/{RECORDS_DIRECTORY}", mount.mount.trim_end_matches('/'));
     let mut acknowledged = BTreeSet::new();
-    let mut last = 0_u64;
-    let Ok(mut transport) = connector.connect(&target(place.node)) else {
-        seen.note = Some("no connection".to_owned());
-        return seen;
+    let mut last_number = 0_u64;
+    let Ok(mut transport) = connector.connect(&ssh_target(mount.node)) else {
+        stats.note = Some("no connection".to_owned());
+        return stats;
     };
-    while !stop.load(Ordering::Relaxed) && seen.note.is_none() {
-        let words = ["sh", "-c", WRITE, "mfsctl-drill", &folder, &last.to_string(), if last == 0 { "0" } else { "3" }];
-        match transport.run(&Request::new(words).within(STALLED)) {
-            Ok(output) if output.success() => last = count(&output.text(), last, &mut seen, &mut acknowledged),
-            Ok(output) => seen.note = Some(output.error_text().trim().to_owned()),
-            Err(error) => seen.note = Some(error.to_string()),
+    while !stop.load(Ordering::Relaxed) && stats.note.is_none() {
+        let argv =
+            ["sh", "-c", WRITE_SCRIPT, "mfsctl-drill", &directory, &last_number.to_string(), if last_number == 0 { "0" } else { "3" }];
+        match transport.run(&CommandRequest::new(argv).with_timeout(SCRIPT_TIMEOUT)) {
+            Ok(output) if output.success() => last_number = tally_batch(&output.stdout_text(), last_number, &mut stats, &mut acknowledged),
+            Ok(output) => stats.note = Some(output.stderr_text().trim().to_owned()),
+            Err(error) => stats.note = Some(error.to_string()),
         }
-        let _ = begun.send(());
+        let _ = started.send(());
     }
-    let request = |script: &str| Request::new(["sh", "-c", script, "mfsctl-drill", &folder]).within(STALLED);
+    let request = |script: &str| CommandRequest::new(["sh", "-c", script, "mfsctl-drill", &directory]).with_timeout(SCRIPT_TIMEOUT);
     if !acknowledged.is_empty() {
         // The connection may not have survived the drill: the client can be the master that was restarted.
-        let read_back = transport.run(&request(READ)).or_else(|_| {
-            transport = connector.connect(&target(place.node))?;
-            transport.run(&request(READ))
+        let read_back = transport.run(&request(READ_BACK_SCRIPT)).or_else(|_| {
+            transport = connector.connect(&ssh_target(mount.node))?;
+            transport.run(&request(READ_BACK_SCRIPT))
         });
         match read_back {
             Ok(output) if output.success() => {
-                let there: BTreeSet<u64> = output.text().lines().filter_map(|l| l.parse().ok()).collect();
-                seen.missing = acknowledged.difference(&there).count() as u64;
+                let stored: BTreeSet<u64> = output.stdout_text().lines().filter_map(|l| l.parse().ok()).collect();
+                stats.missing = acknowledged.difference(&stored).count() as u64;
             }
-            Ok(output) => seen.read_back_error = Some(output.error_text().trim().to_owned()),
-            Err(error) => seen.read_back_error = Some(error.to_string()),
+            Ok(output) => stats.read_back_error = Some(output.stderr_text().trim().to_owned()),
+            Err(error) => stats.read_back_error = Some(error.to_string()),
         }
     }
-    if seen.read_back_error.is_none() {
+    if stats.read_back_error.is_none() {
         // The next drill removes what is left.
         let _ = transport.run(&request(CLEAN_UP));
     }
-    seen
+    stats
 }
 
-/// Adds the lines of one turn; gives the last number used.
-fn count(text: &str, last: u64, seen: &mut Writes, acknowledged: &mut BTreeSet<u64>) -> u64 {
-    let read = |line: &str| {
-        let mut words = line.split(' ');
-        let (from, to) = (words.next()?.parse::<f64>().ok()?, words.next()?.parse::<f64>().ok()?);
-        Some((((to - from) * 1000.0).round().max(0.0) as u64, words.next()?.parse::<u64>().ok()?, words.next()? == "1"))
+/// Adds the output of one run of [`WRITE_SCRIPT`] to `stats` and `acknowledged`. Returns the highest record number used so far.
+fn tally_batch(output: &str, last_number: u64, stats: &mut ClientWriteStats, acknowledged: &mut BTreeSet<u64>) -> u64 {
+    let parse_line = |line: &str| {
+        let mut fields = line.split(' ');
+        let (from, to) = (fields.next()?.parse::<f64>().ok()?, fields.next()?.parse::<f64>().ok()?);
+        Some((((to - from) * 1000.0).round().max(0.0) as u64, fields.next()?.parse::<u64>().ok()?, fields.next()? == "1"))
     };
-    let mut highest = last;
-    for (took, number, written) in text.lines().filter_map(read) {
+    let mut highest = last_number;
+    for (took_ms, number, written) in output.lines().filter_map(parse_line) {
         highest = highest.max(number);
-        seen.longest_ms = seen.longest_ms.max(took);
+        stats.longest_ms = stats.longest_ms.max(took_ms);
         if written {
-            seen.records += 1;
+            stats.records += 1;
             acknowledged.insert(number);
         } else {
-            seen.failed += 1;
+            stats.failed += 1;
         }
     }
     highest
@@ -123,25 +138,25 @@ fn count(text: &str, last: u64, seen: &mut Writes, acknowledged: &mut BTreeSet<u
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::remote::fake::{FakeConnector, Reply};
+    use crate::remote::fake::{FakeConnector, FakeReply};
 
     #[test]
-    fn writes_are_counted_with_the_longest() {
-        let (mut seen, mut acknowledged) = (Writes::default(), BTreeSet::new());
-        let last = count("10.00 10.05 4 1\n10.10 15.30 5 1\nnoise\n15.40 15.41 6 0\n", 3, &mut seen, &mut acknowledged);
-        assert_eq!((last, seen.records, seen.failed, seen.longest_ms), (6, 2, 1, 5200));
+    fn tally_counts_writes_and_tracks_the_slowest() {
+        let (mut stats, mut acknowledged) = (ClientWriteStats::default(), BTreeSet::new());
+        let last = tally_batch("10.00 10.05 4 1\n10.10 15.30 5 1\nnoise\n15.40 15.41 6 0\n", 3, &mut stats, &mut acknowledged);
+        assert_eq!((last, stats.records, stats.failed, stats.longest_ms), (6, 2, 1, 5200));
         assert_eq!(acknowledged, BTreeSet::from([4, 5]));
-        assert_eq!(count("", 6, &mut seen, &mut acknowledged), 6);
+        assert_eq!(tally_batch("", 6, &mut stats, &mut acknowledged), 6);
     }
 
-    /// A master may fall between two turns, and then it is `mkdir` that waits for the next one.
+    /// The master may fail between two batches, and then it is `mkdir` that waits for the new master.
     #[test]
-    fn a_wait_before_the_first_record_of_a_turn_counts() {
+    fn wait_before_the_first_record_of_a_batch_is_measured() {
         let dir = tempfile::tempdir().unwrap();
-        let script = format!("set -- '{}' 7 0\nmkdir() {{ sleep 1; }}\n{WRITE}", dir.path().display());
-        let mut seen = Writes::default();
-        count(&crate::fact::testing::printed(&script), 7, &mut seen, &mut BTreeSet::new());
-        assert!(seen.records == 1 && seen.longest_ms >= 990, "{seen:?}");
+        let script = format!("set -- '{}' 7 0\nmkdir() {{ sleep 1; }}\n{WRITE_SCRIPT}", dir.path().display());
+        let mut stats = ClientWriteStats::default();
+        tally_batch(&crate::fact::testing::run_shell(&script), 7, &mut stats, &mut BTreeSet::new());
+        assert!(stats.records == 1 && stats.longest_ms >= 990, "{stats:?}");
     }
 
     #[test]
@@ -152,11 +167,11 @@ mod tests {
             let output = std::process::Command::new("sh").args(["-c", script, "mfsctl-drill", &folder]).args(words).output().unwrap();
             String::from_utf8(output.stdout).unwrap()
         };
-        let (mut seen, mut acknowledged) = (Writes::default(), BTreeSet::new());
-        let last = count(&sh(WRITE, &["0", "1"]), 0, &mut seen, &mut acknowledged);
-        let last = count(&sh(WRITE, &[&last.to_string(), "1"]), last, &mut seen, &mut acknowledged);
-        assert!(last >= 2 && seen.failed == 0 && seen.records == last, "{seen:?}");
-        let there: Vec<u64> = sh(READ, &[]).lines().map(|l| l.parse().unwrap()).collect();
+        let (mut stats, mut acknowledged) = (ClientWriteStats::default(), BTreeSet::new());
+        let last = tally_batch(&sh(WRITE_SCRIPT, &["0", "1"]), 0, &mut stats, &mut acknowledged);
+        let last = tally_batch(&sh(WRITE_SCRIPT, &[&last.to_string(), "1"]), last, &mut stats, &mut acknowledged);
+        assert!(last >= 2 && stats.failed == 0 && stats.records == last, "{stats:?}");
+        let there: Vec<u64> = sh(READ_BACK_SCRIPT, &[]).lines().map(|l| l.parse().unwrap()).collect();
         assert_eq!(there, acknowledged.into_iter().collect::<Vec<_>>());
         sh(CLEAN_UP, &[]);
         assert!(!dir.path().join("x").exists());
@@ -166,7 +181,7 @@ mod tests {
     fn a_lost_file_is_no_read_error_but_an_unreadable_one_is() {
         let dir = tempfile::tempdir().unwrap();
         let is_read = |folder: &std::path::Path| {
-            std::process::Command::new("sh").args(["-c", READ, "mfsctl-drill"]).arg(folder).output().unwrap().status.success()
+            std::process::Command::new("sh").args(["-c", READ_BACK_SCRIPT, "mfsctl-drill"]).arg(folder).output().unwrap().status.success()
         };
         assert!(is_read(dir.path()));
         assert!(!is_read(&dir.path().join("not-mounted")));
@@ -175,26 +190,26 @@ mod tests {
     }
 
     /// Writes two records on a fake client, whose attempts to read them back get these replies in turn.
-    fn write_two_records(read_replies: Vec<Reply>) -> Writes {
-        let (fake, cluster) = (FakeConnector::new(), crate::step::testing::cluster());
+    fn write_two_records(read_replies: Vec<FakeReply>) -> ClientWriteStats {
+        let (fake, cluster) = (FakeConnector::new(), crate::step::testing::reference_cluster());
         let host = fake.host("node6");
-        host.otherwise(Reply::exit(1, "the writer is stopped"));
-        host.on_times(1, |request| request.argv[2] == WRITE, Reply::ok("1.0 1.1 1 1\n1.2 1.3 2 1\n"));
+        host.set_default_reply(FakeReply::exit(1, "the writer is stopped"));
+        host.on_times(1, |request| request.argv[2] == WRITE_SCRIPT, FakeReply::ok("1.0 1.1 1 1\n1.2 1.3 2 1\n"));
         for reply in read_replies.into_iter().rev() {
-            host.on_times(1, |request| request.argv[2] == READ, reply);
+            host.on_times(1, |request| request.argv[2] == READ_BACK_SCRIPT, reply);
         }
-        let place = Place { node: cluster.node("node6").unwrap(), mount: "/mnt/mfs".to_owned() };
-        write(&fake, place, &std::sync::mpsc::channel().0, &AtomicBool::new(false))
+        let place = WriterMount { node: cluster.node("node6").unwrap(), mount: "/mnt/mfs".to_owned() };
+        write_and_verify_records(&fake, place, &std::sync::mpsc::channel().0, &AtomicBool::new(false))
     }
 
     #[test]
     fn a_failed_read_back_is_neither_data_loss_nor_success() {
         for (replies, missing, has_failed) in [
-            (vec![Reply::ok("1\n2\n")], 0, false),
-            (vec![Reply::ok("1\n")], 1, false),
-            (vec![Reply::exit(1, "cat: Input/output error")], 0, true),
-            (vec![Reply::lose(), Reply::lose()], 0, true),
-            (vec![Reply::lose(), Reply::ok("2\n")], 1, false),
+            (vec![FakeReply::ok("1\n2\n")], 0, false),
+            (vec![FakeReply::ok("1\n")], 1, false),
+            (vec![FakeReply::exit(1, "cat: Input/output error")], 0, true),
+            (vec![FakeReply::lose_connection(), FakeReply::lose_connection()], 0, true),
+            (vec![FakeReply::lose_connection(), FakeReply::ok("2\n")], 1, false),
         ] {
             let writes = write_two_records(replies);
             assert_eq!((writes.records, writes.missing, writes.read_back_error.is_some()), (2, missing, has_failed), "{writes:?}");

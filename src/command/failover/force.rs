@@ -1,145 +1,157 @@
-//! `mfsctl failover --force`: the active master cannot be asked, and the other one takes over without it.
+//! `mfsctl failover --force`: promotes one master while the other one is unreachable. The entry point is [`run_forced_failover`].
 
 use std::time::{Duration, Instant};
 
 use serde_json::json;
 
-use super::Args;
-use crate::context::Context;
-use crate::engine::run::well;
-use crate::error::{Error, Kind, Result};
-use crate::fact::drbd_status::DrbdRole;
+use super::FailoverArgs;
+use crate::context::CommandContext;
+use crate::engine::run::all_succeeded;
+use crate::error::{Error, ErrorKind, Result};
+use crate::fact::drbd_status::DrbdResourceRole;
 use crate::fact::journal::RunResult;
-use crate::health::forced::{self, Forced};
-use crate::health::gate::Answer;
-use crate::inventory::model::{Cluster, Node, Role};
-use crate::playbook::plan::{HostPlan, HostStage, Plan, PlannedStep};
-use crate::playbook::{Selector, Stage};
+use crate::health::forced_failover::{self, ForcedFailoverAssessment};
+use crate::health::preflight::CheckResult;
+use crate::inventory::model::{Cluster, Node, NodeRole};
+use crate::playbook::plan::{ClusterPlan, HostPlan, HostStage, PlannedStep};
+use crate::playbook::{PlaybookStage, StageSelector};
 use crate::report;
-use crate::step::takeover::switchover::Means;
-use crate::step::{self, ClusterState, Outcome};
-use crate::workflow::newest::votes;
-use crate::workflow::nodes::{master, the_masters};
-use crate::workflow::observe::{ClusterSnapshot, begin, look};
+use crate::step::ha_agent::switchover::ForceLevel;
+use crate::step::{self, ClusterState, StepOutcome};
+use crate::workflow::nodes::{masters_hint, require_master};
+use crate::workflow::observe::{ClusterSnapshot, start_operation_with_snapshot, take_snapshot};
 use crate::workflow::operation::{Operation, RunRecord};
 use crate::workflow::outcome::{RunReport, finish_run};
-use crate::workflow::switchover::Direction;
-use crate::workflow::switchover::verdict::{End, serves};
+use crate::workflow::resync_source::query_witness_votes;
+use crate::workflow::switchover::SwitchoverDirection;
+use crate::workflow::switchover::verify::{SwitchoverStatus, check_target_serves};
 
-/// Longest time the taker gets to be seen as the active master after it said that it serves.
-const SEEN_WITHIN: Duration = Duration::from_secs(60);
+/// Maximum time until the promoted master is observed to be active, after it has reported that it serves.
+const VERIFY_TIMEOUT: Duration = Duration::from_secs(60);
 
-pub fn force(context: &Context, args: &Args) -> Result<()> {
-    let cluster = context.cluster()?;
-    let named = named(&cluster, args)?;
-    let (mut operation, seen) = begin(context, &cluster, "failover --force", args.change.dry_run)?;
-    let node = taker(&cluster, args, named, &seen.state)?;
+/// Runs `mfsctl failover --force`: chooses the master to promote, prints what is known and what may be lost, obtains the operator's
+/// consent, and promotes that master without its peer.
+pub fn run_forced_failover(context: &CommandContext, args: &FailoverArgs) -> Result<()> {
+    let cluster = context.load_cluster()?;
+    let requested = target_from_flags(&cluster, args)?;
+    let (mut operation, snapshot) = start_operation_with_snapshot(context, &cluster, "failover --force", args.change.dry_run)?;
+    let node = choose_target_master(&cluster, args, requested, &snapshot.state)?;
     let peer = cluster.peer(node);
-    let way = Direction { cluster: &cluster, from: peer, to: node };
-    refuse_reachable(&cluster, peer, &seen)?;
-    let facts = step::facts_of(&seen.state, &node.name);
+    let direction = SwitchoverDirection { cluster: &cluster, from: peer, to: node };
+    check_peer_is_not_primary(&cluster, peer, &snapshot)?;
+    let facts = step::facts_of(&snapshot.state, &node.name);
     let drbd = facts.and_then(|f| f.drbd.resource(&cluster));
-    if step::is_primary(&cluster, &seen.state, &node.name) && facts.is_some_and(|f| f.network.has(cluster.vip.address)) {
-        return active(way, &seen);
+    if step::is_primary(&cluster, &snapshot.state, &node.name) && facts.is_some_and(|f| f.network.has_address(cluster.vip.address)) {
+        return report_already_primary(direction, &snapshot);
     }
-    let votes = votes(&mut operation, node)?;
-    let went_on = facts.is_some_and(|f| f.takeover.has_older_data());
-    let mut judged = forced::judge(&node.name, &peer.name, drbd, went_on, &votes)
-        .map_err(|(why, fix)| Error::new(Kind::Refused, why).nothing_changed().hint(fix))?;
-    let hold = facts.and_then(|f| f.takeover.hold.as_ref());
-    judged.known.extend(hold.map(|hold| format!("{} is {}; this ends it", node.name, hold.describe())));
-    let plan = plan(&cluster, node, &judged);
-    show(&operation, args, node, peer, &judged, &plan);
+    let votes = query_witness_votes(&mut operation, node)?;
+    let has_older_data = facts.is_some_and(|f| f.ha_agent.has_older_data());
+    let mut assessment = forced_failover::assess_forced_failover(&node.name, &peer.name, drbd, has_older_data, &votes)
+        .map_err(|(reason, fix)| Error::new(ErrorKind::Refused, reason).nothing_changed().hint(fix))?;
+    let hold = facts.and_then(|f| f.ha_agent.hold.as_ref());
+    assessment.known.extend(hold.map(|hold| format!("{} is {}; this ends it", node.name, hold.describe())));
+    let plan = plan_forced_failover(&cluster, node, &assessment);
+    print_assessment_and_plan(&operation, args, node, peer, &assessment, &plan);
     if args.change.dry_run {
         return Ok(());
     }
-    consent(&mut operation, args, node, peer, &judged)?;
-    operation.begin()?;
-    operation.fleet.leave_unknown(&seen.state, |node| !node.is(Role::Master));
-    act(&mut operation, way, &plan)
+    confirm_forced_failover(&mut operation, args, node, peer, &assessment)?;
+    operation.journal_start()?;
+    operation.fleet.abandon_unreachable(&snapshot.state, |node| !node.has_role(NodeRole::Master));
+    apply_forced_failover(&mut operation, direction, &plan)
 }
 
-/// The node is Primary and has the address: nothing is to be taken over.
-fn active(way: Direction, seen: &ClusterSnapshot) -> Result<()> {
-    let (node, answers) = (way.to, serves(way, seen));
-    if answers.iter().all(|a| a.passed) {
-        report::say(&format!("nothing to do: {} is active", node.name));
+/// Handles a target that is already Primary and has the virtual IP, so that there is nothing to take over. Succeeds if it serves, and
+/// refuses otherwise.
+fn report_already_primary(direction: SwitchoverDirection, snapshot: &ClusterSnapshot) -> Result<()> {
+    let (node, checks) = (direction.to, check_target_serves(direction, snapshot));
+    if checks.iter().all(|a| a.passed) {
+        report::print_message(&format!("nothing to do: {} is active", node.name));
         return Ok(());
     }
-    let what = format!("{} is already Primary and has the virtual address, but does not serve", node.name);
-    Err(Error::new(Kind::Refused, what)
+    let message = format!("{} is already Primary and has the virtual address, but does not serve", node.name);
+    Err(Error::new(ErrorKind::Refused, message)
         .nothing_changed()
-        .with_details(&report::gate::failed(&answers))
+        .with_details(&report::preflight::format_failed_checks(&checks))
         .hint(format!("it may still be loading the metadata: `mfsctl logs {} --unit ha --unit master`", node.name)))
 }
 
-/// The master that is to take over by the flags, where they say it: the one named, or the one beside the dead.
-fn named<'a>(cluster: &'a Cluster, args: &Args) -> Result<Option<&'a Node>> {
-    let of = |flag: &str, name: &Option<String>| name.as_deref().map(|name| master(cluster, flag, name)).transpose();
-    let (to, dead) = (of("--to", &args.to)?, of("--dead", &args.dead)?);
+/// Returns the master that the flags select for promotion: the one given with `--to`, or the peer of the one given with `--dead`. Returns
+/// `None` if neither flag is given.
+fn target_from_flags<'a>(cluster: &'a Cluster, args: &FailoverArgs) -> Result<Option<&'a Node>> {
+    let resolve = |flag: &str, name: &Option<String>| name.as_deref().map(|name| require_master(cluster, flag, name)).transpose();
+    let (to, dead) = (resolve("--to", &args.to)?, resolve("--dead", &args.dead)?);
     if let (Some(to), true) = (to, args.to == args.dead) {
-        let what = format!("--to {0} --dead {0}: a node that is dead cannot take over", to.name);
-        return Err(Error::input(what).hint(the_masters(cluster)));
+        let message = format!("--to {0} --dead {0}: a node that is dead cannot take over", to.name);
+        return Err(Error::input(message).hint(masters_hint(cluster)));
     }
     Ok(to.or(dead.map(|dead| cluster.peer(dead))))
 }
 
-/// The master that takes over: the one named, else the only one that answers, else one of two that hold the same data.
-fn taker<'a>(cluster: &'a Cluster, args: &Args, named: Option<&'a Node>, state: &ClusterState) -> Result<&'a Node> {
-    let answers = |node: &Node| step::facts_of(state, &node.name).is_some();
-    if let Some(node) = named {
+/// Chooses the master to promote: `requested` if it is given, otherwise the only reachable master, otherwise one of two that hold the same
+/// data. Fails if the choice is unreachable or ambiguous.
+fn choose_target_master<'a>(
+    cluster: &'a Cluster,
+    args: &FailoverArgs,
+    requested: Option<&'a Node>,
+    state: &ClusterState,
+) -> Result<&'a Node> {
+    let is_reachable = |node: &Node| step::facts_of(state, &node.name).is_some();
+    if let Some(node) = requested {
         let (name, peer) = (&node.name, cluster.peer(node));
-        if answers(node) {
+        if is_reachable(node) {
             return Ok(node);
         }
-        let why = step::why_unknown(state, name);
+        let reason = step::survey_failure_reason(state, name);
         if args.to.is_some() {
-            return Err(Error::new(Kind::Refused, format!("{name}: {why}"))
+            return Err(Error::new(ErrorKind::Refused, format!("{name}: {reason}"))
                 .nothing_changed()
                 .hint("only a node that can be reached can take over"));
         }
-        if answers(peer) {
-            let what = format!("--dead {0}: {0} answers, and {name} does not: {why}", peer.name);
-            return Err(Error::input(what).nothing_changed().hint(format!("the node that must be dead is {name}")));
+        if is_reachable(peer) {
+            let message = format!("--dead {0}: {0} answers, and {name} does not: {reason}", peer.name);
+            return Err(Error::input(message).nothing_changed().hint(format!("the node that must be dead is {name}")));
         }
     }
-    let able: Vec<&Node> = cluster.with_role(Role::Master).filter(|node| answers(node)).collect();
-    match able[..] {
-        [one] => Ok(one),
-        [] => Err(Error::new(Kind::Refused, "no master can be reached")
+    let reachable: Vec<&Node> = cluster.nodes_with_role(NodeRole::Master).filter(|node| is_reachable(node)).collect();
+    match reachable[..] {
+        [only] => Ok(only),
+        [] => Err(Error::new(ErrorKind::Refused, "no master can be reached")
             .nothing_changed()
             .hint("bring one of them back; `mfsctl status` shows why they cannot be reached")),
-        _ => one_of_equals(cluster, state).ok_or_else(|| {
-            let serves = able.iter().any(|node| step::is_primary(cluster, state, &node.name));
-            let way = match serves {
+        _ => choose_among_synced_secondaries(cluster, state).ok_or_else(|| {
+            let has_primary = reachable.iter().any(|node| step::is_primary(cluster, state, &node.name));
+            let hint = match has_primary {
                 true => "`mfsctl failover` does a planned switchover; to force one of them to take over, name it with --to NODE",
                 false => {
                     "neither serves, and they are not in sync: `mfsctl split-brain show` compares their data; then name one with --to NODE"
                 }
             };
-            Error::new(Kind::Refused, "both masters can be reached").nothing_changed().hint(way)
+            Error::new(ErrorKind::Refused, "both masters can be reached").nothing_changed().hint(hint)
         }),
     }
 }
 
-/// Where neither master is Primary and both hold the same data, either may serve: a healthy one, if there is one, else the preferred one.
-fn one_of_equals<'a>(cluster: &'a Cluster, state: &ClusterState) -> Option<&'a Node> {
+/// Chooses a master if both are Secondary and in sync, so that either may serve: a healthy one if there is one, otherwise the preferred
+/// one. Returns `None` in any other state.
+fn choose_among_synced_secondaries<'a>(cluster: &'a Cluster, state: &ClusterState) -> Option<&'a Node> {
     let facts = |node: &Node| step::facts_of(state, &node.name);
-    let rests = |node: &&Node| {
+    let is_synced_secondary = |node: &&Node| {
         let drbd = facts(node).and_then(|facts| facts.drbd.resource(cluster));
-        drbd.is_some_and(|drbd| drbd.in_sync() && [&drbd.role, &drbd.peer_role].iter().all(|role| **role == DrbdRole::Secondary))
+        drbd.is_some_and(|drbd| drbd.is_in_sync() && [&drbd.role, &drbd.peer_role].iter().all(|role| **role == DrbdResourceRole::Secondary))
     };
     let masters = cluster.masters();
-    let is_unfit = |node: &&Node| facts(node).is_some_and(|facts| facts.takeover.down.is_some() || facts.takeover.healthy == Some(false));
-    if masters.iter().all(rests) { masters.into_iter().min_by_key(is_unfit) } else { None }
+    let is_unfit =
+        |node: &&Node| facts(node).is_some_and(|facts| facts.ha_agent.planned_stop.is_some() || facts.ha_agent.healthy == Some(false));
+    if masters.iter().all(is_synced_secondary) { masters.into_iter().min_by_key(is_unfit) } else { None }
 }
 
-/// A peer that can be asked and still has the volume is asked to step down, never forced.
-fn refuse_reachable(cluster: &Cluster, peer: &Node, seen: &ClusterSnapshot) -> Result<()> {
-    if !step::is_primary(cluster, &seen.state, &peer.name) {
+/// Refuses if the peer is reachable and still Primary. Such a peer must be asked to step down, and is never overridden by force.
+fn check_peer_is_not_primary(cluster: &Cluster, peer: &Node, snapshot: &ClusterSnapshot) -> Result<()> {
+    if !step::is_primary(cluster, &snapshot.state, &peer.name) {
         return Ok(());
     }
-    Err(Error::new(Kind::Refused, format!("{} can be reached and is Primary: it is not dead", peer.name))
+    Err(Error::new(ErrorKind::Refused, format!("{} can be reached and is Primary: it is not dead", peer.name))
         .nothing_changed()
         .hint("`mfsctl failover` does a planned switchover")
         .hint(format!(
@@ -148,132 +160,164 @@ fn refuse_reachable(cluster: &Cluster, peer: &Node, seen: &ClusterSnapshot) -> R
         )))
 }
 
-fn plan(cluster: &Cluster, node: &Node, judged: &Forced) -> Plan {
-    let (actions, undo) = step::takeover::switchover::forced(cluster, judged.means, judged.older_data);
-    let planned = |actions| vec![PlannedStep { name: "forced-takeover", outcome: Outcome::Do(actions) }];
-    let stage = Stage {
+/// Builds the single-stage plan, with its undo actions, that promotes `node` without its peer.
+fn plan_forced_failover(cluster: &Cluster, node: &Node, assessment: &ForcedFailoverAssessment) -> ClusterPlan {
+    let (actions, undo) = step::ha_agent::switchover::forced_failover_actions(cluster, assessment.force_level, assessment.older_data);
+    let as_steps = |actions| vec![PlannedStep { name: "forced-takeover", outcome: StepOutcome::Actions(actions) }];
+    let stage = PlaybookStage {
         id: "force".to_owned(),
         title: format!("{} takes over alone", node.name),
-        on: Selector::Masters,
+        on: StageSelector::Masters,
         undo: vec!["forced-takeover".to_owned()],
-        ..Stage::default()
+        ..PlaybookStage::default()
     };
-    let host = HostStage { id: stage.id.clone(), steps: planned(actions), undo: planned(undo) };
+    let host = HostStage { id: stage.id.clone(), steps: as_steps(actions), undo: as_steps(undo) };
     let hosts = vec![HostPlan { node: node.name.clone(), unknown: None, stages: vec![host] }];
-    Plan { playbook: "failover --force".to_owned(), stages: vec![stage], hosts, notes: Vec::new() }
+    ClusterPlan { playbook: "failover --force".to_owned(), stages: vec![stage], hosts, notes: Vec::new() }
 }
 
-fn show(operation: &Operation, args: &Args, node: &Node, peer: &Node, judged: &Forced, plan: &Plan) {
-    if operation.context.json() {
+/// Prints what is known, what is not known, what may be lost, and the plan. JSON is printed only for a dry run.
+fn print_assessment_and_plan(
+    operation: &Operation,
+    args: &FailoverArgs,
+    node: &Node,
+    peer: &Node,
+    assessment: &ForcedFailoverAssessment,
+    plan: &ClusterPlan,
+) {
+    if operation.context.is_json() {
         if args.change.dry_run {
-            let plan = report::plan::json(plan, false, &operation.masker);
-            report::json(&json!({ "to": node.name, "without": peer.name, "judgement": judged, "plan": plan }));
+            let plan = report::plan::plan_json(plan, false, &operation.masker);
+            report::print_json(&json!({ "to": node.name, "without": peer.name, "judgement": assessment, "plan": plan }));
         }
         return;
     }
     let mut text = format!("{} takes over without {}\n", node.name, peer.name);
-    judged.known.iter().for_each(|line| text.push_str(&format!("  known:      {line}\n")));
-    judged.unknown.iter().for_each(|line| text.push_str(&format!("  not known:  {line}\n")));
-    text.push_str(&format!("  may be lost: {}\n", judged.loss));
-    text.push_str(&operation.text(plan, false));
-    if args.change.dry_run { report::data(&text) } else { report::say(text.trim_end()) }
+    assessment.known.iter().for_each(|line| text.push_str(&format!("  known:      {line}\n")));
+    assessment.unknown.iter().for_each(|line| text.push_str(&format!("  not known:  {line}\n")));
+    text.push_str(&format!("  may be lost: {}\n", assessment.loss));
+    text.push_str(&operation.render_plan(plan, false));
+    if args.change.dry_run { report::print_data(&text) } else { report::print_message(text.trim_end()) }
 }
 
-fn consent(operation: &mut Operation, args: &Args, node: &Node, peer: &Node, judged: &Forced) -> Result<()> {
-    if judged.older_data && !args.accept_loss {
-        return Err(Error::new(Kind::Refused, format!("{}'s data is not up to date", node.name))
+/// Obtains the operator's consent to the forced failover.
+///
+/// Outdated data requires `--accept-loss`. An ordinary confirmation is enough only if the data is current and the witnesses can exclude the
+/// peer; otherwise the operator must type the peer's name or give it with `--dead`.
+fn confirm_forced_failover(
+    operation: &mut Operation,
+    args: &FailoverArgs,
+    node: &Node,
+    peer: &Node,
+    assessment: &ForcedFailoverAssessment,
+) -> Result<()> {
+    if assessment.older_data && !args.accept_loss {
+        return Err(Error::new(ErrorKind::Refused, format!("{}'s data is not up to date", node.name))
             .nothing_changed()
-            .hint(format!("what would be lost: {}", judged.loss))
+            .hint(format!("what would be lost: {}", assessment.loss))
             .hint("to accept this loss, add --accept-loss; if you can bring the other node back, nothing is lost"));
     }
-    if judged.means == Means::Claim && !judged.older_data {
-        return operation.confirm(args.change.yes, &format!("{} takes over from {}. Lost: {}", node.name, peer.name, judged.loss));
+    if assessment.force_level == ForceLevel::Claim && !assessment.older_data {
+        return operation.confirm(args.change.yes, &format!("{} takes over from {}. Lost: {}", node.name, peer.name, assessment.loss));
     }
-    let what = format!("{} must be off and stay off: two masters at once destroy data. May be lost: {}", peer.name, judged.loss);
-    operation.confirm_typed(&peer.name, args.dead.as_deref(), "--dead", &what)
+    let message = format!("{} must be off and stay off: two masters at once destroy data. May be lost: {}", peer.name, assessment.loss);
+    operation.confirm_by_typing(&peer.name, args.dead.as_deref(), "--dead", &message)
 }
 
-fn act(operation: &mut Operation, way: Direction, plan: &Plan) -> Result<()> {
-    let Direction { cluster, from: peer, to: node } = way;
-    let results = operation.run(plan);
-    let stopped = results.values().find_map(|r| r.stopped.clone());
+/// Runs the plan and undoes it if it fails, then observes the target until the outcome is clear or [`VERIFY_TIMEOUT`] has passed, and
+/// records and reports that outcome.
+fn apply_forced_failover(operation: &mut Operation, direction: SwitchoverDirection, plan: &ClusterPlan) -> Result<()> {
+    let SwitchoverDirection { cluster, from: peer, to: node } = direction;
+    let results = operation.run_plan(plan);
+    let failure = results.values().find_map(|r| r.stopped.clone());
     let mut undone = false;
-    if stopped.is_some() {
-        operation.monitor.note("not finished; undoing what can be undone");
-        undone = well(&operation.undo(plan, &results));
+    if failure.is_some() {
+        operation.monitor.print_note("not finished; undoing what can be undone");
+        undone = all_succeeded(&operation.undo_plan(plan, &results));
     }
-    // A peer without a connection could not be asked at the beginning: each look would wait for it as long as then.
+    // A peer without a connection was unreachable at the start. Every observation would wait just as long for it again.
     let slot = operation.fleet.slot(&peer.name);
-    let is_away = slot.open().is_none();
-    if is_away {
-        slot.leave_alone("it could not be reached at the beginning, and is not tried again");
+    let is_peer_unreachable = slot.transport().is_none();
+    if is_peer_unreachable {
+        slot.abandon("it could not be reached at the beginning, and is not tried again");
     }
-    let begin = Instant::now();
-    let (end, answers) = loop {
-        let now = look(operation);
-        let answers = serves(way, &now);
-        let facts = step::facts_of(&now.state, &node.name);
-        let primary = facts.map(|_| step::is_primary(cluster, &now.state, &node.name));
-        let end = end(primary, facts.is_some_and(|f| f.takeover.holding), &answers, undone);
-        // One that is Primary goes on by itself, whatever was seen to stop.
-        if matches!(end, End::Done | End::RolledBack) || begin.elapsed() > SEEN_WITHIN {
-            break (end, answers);
+    let started_at = Instant::now();
+    let (outcome, checks) = loop {
+        let snapshot = take_snapshot(operation);
+        let checks = check_target_serves(direction, &snapshot);
+        let facts = step::facts_of(&snapshot.state, &node.name);
+        let primary = facts.map(|_| step::is_primary(cluster, &snapshot.state, &node.name));
+        let outcome = classify_outcome(primary, facts.is_some_and(|f| f.ha_agent.holds_votes), &checks, undone);
+        // A node that is Primary continues by itself, even if an action appeared to fail.
+        if matches!(outcome, SwitchoverStatus::Done | SwitchoverStatus::RolledBack) || started_at.elapsed() > VERIFY_TIMEOUT {
+            break (outcome, checks);
         }
         std::thread::sleep(Duration::from_secs(1));
     };
-    let why = stopped.map(|s| format!("\n{}: {}", s.action.unwrap_or(s.stage), s.reason)).unwrap_or_default();
-    let failed = report::gate::failed(&answers);
-    let journal = format!("see `mfsctl logs {} --unit ha`; fix what it reports, then run the same command again", node.name);
+    let reason = failure.map(|s| format!("\n{}: {}", s.action.unwrap_or(s.stage), s.reason)).unwrap_or_default();
+    let failed = report::preflight::format_failed_checks(&checks);
+    let log_hint = format!("see `mfsctl logs {} --unit ha`; fix what it reports, then run the same command again", node.name);
     let error = |kind, message: String| Error::new(kind, operation.masker.mask(&message));
-    let verdict = match end {
-        End::Done => {
-            let later = if is_away { format!("; when {} comes back, it becomes the standby by itself", peer.name) } else { String::new() };
+    let verdict = match outcome {
+        SwitchoverStatus::Done => {
+            let later = if is_peer_unreachable {
+                format!("; when {} comes back, it becomes the standby by itself", peer.name)
+            } else {
+                String::new()
+            };
             Ok(vec![format!("done: {} serves{later}", node.name)])
         }
-        End::RolledBack => Err(error(Kind::RolledBack, format!("{} has not taken over and is not Primary{why}", node.name)).hint(journal)),
-        End::Incomplete => Err(error(Kind::Incomplete, format!("{} does not serve{why}{failed}", node.name))
-            .hint(journal)
+        SwitchoverStatus::RolledBack => {
+            Err(error(ErrorKind::RolledBack, format!("{} has not taken over and is not Primary{reason}", node.name)).hint(log_hint))
+        }
+        SwitchoverStatus::Incomplete => Err(error(ErrorKind::Incomplete, format!("{} does not serve{reason}{failed}", node.name))
+            .hint(log_hint)
             .hint(format!("{} may still take over by itself: until it serves, leave {} as it is", node.name, peer.name))),
-        End::Unknown => Err(error(Kind::Unknown, format!("the result is not known: {} cannot be reached{why}", node.name)).hint(format!(
-            "{} continues by itself; check with `mfsctl status`, or run the same command again: it continues from there",
-            node.name
-        ))),
+        SwitchoverStatus::Unknown => {
+            Err(error(ErrorKind::Unknown, format!("the result is not known: {} cannot be reached{reason}", node.name)).hint(format!(
+                "{} continues by itself; check with `mfsctl status`, or run the same command again: it continues from there",
+                node.name
+            )))
+        }
     };
-    let result = RunResult::from(end);
+    let result = RunResult::from(outcome);
     finish_run(operation, &RunRecord::new(result, &results), |operation| {
         let document = json!({
-            "run": operation.run_id, "result": result, "to": node.name, "without": peer.name, "seconds": operation.seconds(), "checks": answers,
+            "run": operation.run_id, "result": result, "to": node.name, "without": peer.name, "seconds": operation.elapsed_seconds(), "checks": checks,
         });
         Ok(RunReport { document: Some(document), text: Vec::new(), verdict })
     })
 }
 
-/// The end as it is seen now; `primary` is not known where the node cannot be asked. One where nothing could be undone, because the
-/// connection was lost, takes over by itself when its pause ends. So does one that has the votes: no undoing gives them back.
-fn end(primary: Option<bool>, votes: bool, answers: &[Answer], undone: bool) -> End {
-    match primary {
-        _ if answers.iter().all(|a| a.passed) => End::Done,
-        None => End::Unknown,
-        Some(false) if undone && !votes => End::RolledBack,
-        Some(_) => End::Incomplete,
+/// Classifies a forced failover by the current state of the target. `is_primary` is `None` if the target is unreachable.
+///
+/// It counts as rolled back only if the undo succeeded and the target holds no votes. If nothing could be undone because the connection was
+/// lost, the target takes over by itself when its pause ends. So does a target that holds the votes, because no undo action gives them
+/// back.
+fn classify_outcome(is_primary: Option<bool>, holds_votes: bool, checks: &[CheckResult], was_undone: bool) -> SwitchoverStatus {
+    match is_primary {
+        _ if checks.iter().all(|a| a.passed) => SwitchoverStatus::Done,
+        None => SwitchoverStatus::Unknown,
+        Some(false) if was_undone && !holds_votes => SwitchoverStatus::RolledBack,
+        Some(_) => SwitchoverStatus::Incomplete,
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::Change;
+    use crate::cli::ChangeOptions;
     use crate::fact::HostFacts;
 
     #[test]
-    fn only_a_wrong_name_is_wrong_input() {
-        let cluster = crate::step::testing::cluster();
+    fn only_a_wrong_node_name_is_an_input_error() {
+        let cluster = crate::step::testing::reference_cluster();
         let taker = |to: Option<&str>, dead: Option<&str>, answering: &[&str]| {
             let (to, dead) = (to.map(str::to_owned), dead.map(str::to_owned));
-            let args = Args { to, accept: Vec::new(), change: Change::default(), force: true, dead, accept_loss: false };
+            let args = FailoverArgs { to, accept: Vec::new(), change: ChangeOptions::default(), force: true, dead, accept_loss: false };
             let facts = |name: &str| if answering.contains(&name) { Ok(HostFacts::default()) } else { Err("no route".to_owned()) };
             let state: ClusterState = ["node1", "node2"].map(|name| (name.to_owned(), facts(name))).into();
-            let taken = taker(&cluster, &args, named(&cluster, &args)?, &state);
+            let taken = choose_target_master(&cluster, &args, target_from_flags(&cluster, &args)?, &state);
             taken.map(|node| node.name.clone())
         };
         let kind = |taken: Result<String>| taken.unwrap_err().kind;
@@ -285,25 +329,26 @@ mod tests {
         ] {
             assert_eq!(taker(to, dead, answering).unwrap(), "node1", "{to:?} {dead:?}");
         }
-        assert_eq!(kind(taker(None, Some("node2"), &["node2"])), Kind::Input);
-        // A script that tries again until a master is back must not take this for a mistake of its own.
-        assert_eq!(kind(taker(None, Some("node2"), &[])), Kind::Refused);
-        assert_eq!(kind(taker(Some("node1"), None, &["node2"])), Kind::Refused);
-        assert_eq!(kind(taker(None, None, &["node1", "node2"])), Kind::Refused);
+        assert_eq!(kind(taker(None, Some("node2"), &["node2"])), ErrorKind::Input);
+        // A script that retries until a master is back must not mistake this for an error in its arguments.
+        assert_eq!(kind(taker(None, Some("node2"), &[])), ErrorKind::Refused);
+        assert_eq!(kind(taker(Some("node1"), None, &["node2"])), ErrorKind::Refused);
+        assert_eq!(kind(taker(None, None, &["node1", "node2"])), ErrorKind::Refused);
     }
 
     #[test]
-    fn the_end_is_what_is_seen_not_what_stopped() {
-        let answers = |passed| vec![Answer { name: crate::health::gate::CheckName::TargetIsActive, passed, ..Answer::default() }];
-        for (primary, votes, passed, undone, wanted) in [
-            (Some(true), true, true, true, End::Done),
-            (Some(true), true, false, true, End::Incomplete),
-            (Some(false), false, false, true, End::RolledBack),
-            (Some(false), true, false, true, End::Incomplete),
-            (Some(false), false, false, false, End::Incomplete),
-            (None, false, false, true, End::Unknown),
+    fn outcome_follows_the_observed_state() {
+        let answers =
+            |passed| vec![CheckResult { name: crate::health::preflight::CheckName::TargetIsActive, passed, ..CheckResult::default() }];
+        for (primary, votes, passed, undone, expected) in [
+            (Some(true), true, true, true, SwitchoverStatus::Done),
+            (Some(true), true, false, true, SwitchoverStatus::Incomplete),
+            (Some(false), false, false, true, SwitchoverStatus::RolledBack),
+            (Some(false), true, false, true, SwitchoverStatus::Incomplete),
+            (Some(false), false, false, false, SwitchoverStatus::Incomplete),
+            (None, false, false, true, SwitchoverStatus::Unknown),
         ] {
-            assert!(end(primary, votes, &answers(passed), undone) == wanted, "{primary:?} {votes} {passed} {undone}");
+            assert!(classify_outcome(primary, votes, &answers(passed), undone) == expected, "{primary:?} {votes} {passed} {undone}");
         }
     }
 }

@@ -1,18 +1,18 @@
-//! `mfsctl file check`: files with missing chunks, by name.
+//! `mfsctl file check`: lists the files that have missing chunks. The entry point is [`run_file_check`].
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 
 use serde_json::json;
 
-use crate::context::Context;
-use crate::error::{Error, Kind, Result};
-use crate::files::access::Need;
+use crate::context::CommandContext;
+use crate::error::{Error, ErrorKind, Result};
+use crate::files::access::RequiredAccess;
 use crate::files::path;
-use crate::protocol::Place;
-use crate::protocol::files::{Counts, Files, Inode};
+use crate::protocol::InodeLocation;
+use crate::protocol::files::{CopyHistogram, FileSystemSession, Inode};
 use crate::report::{self, format};
-use crate::workflow::files::{self, object};
+use crate::workflow::files::{self, json_with_paths};
 use crate::workflow::operation::Operation;
 
 /// List the files that have missing chunks
@@ -32,128 +32,155 @@ use crate::workflow::operation::Operation;
 ///   mfsctl file check / --format json | jq -r '.files[].path'
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub struct CheckArgs {
+pub struct FileCheckArgs {
     /// Files and folders; default: the master's list
     #[arg(value_name = "PATH")]
     pub paths: Vec<OsString>,
 }
 
-const BACK_FIRST: &str = "`mfsctl status` shows which chunkservers are away: bring those back first, their chunks are not lost";
+const RESTORE_CHUNKSERVERS_HINT: &str =
+    "`mfsctl status` shows which chunkservers are away: bring those back first, their chunks are not lost";
 
-/// A file that cannot be read whole.
+/// A file that cannot be read completely, because chunks are missing.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Damaged {
+struct DamagedFile {
     path: Vec<u8>,
-    /// Chunks that are missing.
-    missing: u32,
-    /// It is in the trash, or deleted and still open.
+    /// The number of missing chunks.
+    missing_chunks: u32,
+    /// Whether the file is in the trash, or deleted but still open.
     deleted: bool,
 }
 
-pub fn check(context: &Context, args: &CheckArgs) -> Result<()> {
-    let paths = files::paths(&args.paths)?;
-    let cluster = context.cluster()?;
+/// Runs `mfsctl file check`: prints the files with missing chunks, and fails if there are any. Without paths it uses the master's list;
+/// otherwise it checks every file below the paths.
+pub fn run_file_check(context: &CommandContext, args: &FileCheckArgs) -> Result<()> {
+    let paths = files::parse_paths(&args.paths)?;
+    let cluster = context.load_cluster()?;
     let mut operation = Operation::new(context, &cluster)?;
-    let (mut unlisted, mut elsewhere) = (0, 0);
+    let (mut unlisted, mut missing_in_deleted) = (0, 0);
     let Operation { fleet, monitor, interrupt, .. } = &mut operation;
-    let (mut damaged, counts) = files::enter(&cluster, fleet, Need::Look, |files| {
+    let (mut damaged, counts) = files::with_session(&cluster, fleet, RequiredAccess::Read, |files| {
         if paths.is_empty() {
-            let (damaged, chunks) = listed(files)?;
-            let missing = files.cluster()?.chunks.all.missing;
+            let (damaged, chunks) = query_damaged_files(files)?;
+            let missing = files.query_master_report()?.chunks.all.missing;
             unlisted = if damaged.is_empty() { missing } else { missing.saturating_sub(chunks) };
             return Ok((damaged, None));
         }
-        let entries = files::find_all(files, &paths)?;
-        let (mut damaged, mut sum, mut seen) = (Vec::new(), Counts::default(), 0_u64);
-        let mut all = 0_u64;
-        for folder in entries.iter().filter(|entry| entry.attr.is_folder()) {
-            all += u64::from(files.stats(folder.inode)?.files);
+        let entries = files::lookup_paths(files, &paths)?;
+        let (mut damaged, mut sum, mut files_checked) = (Vec::new(), CopyHistogram::default(), 0_u64);
+        let mut total_files = 0_u64;
+        for directory in entries.iter().filter(|entry| entry.attr.is_directory()) {
+            total_files += u64::from(files.query_stats(directory.inode)?.files);
         }
         for (path, entry) in paths.iter().zip(entries) {
-            if !entry.attr.is_folder() {
-                count(files, vec![(path.clone(), entry.inode)], &mut damaged, &mut sum)?;
+            if !entry.attr.is_directory() {
+                tally_chunk_copies(files, vec![(path.clone(), entry.inode)], &mut damaged, &mut sum)?;
                 continue;
             }
-            files.walk(entry.inode, &mut |files, found| {
-                let found: Vec<_> =
-                    found.into_iter().filter(|(_, e)| e.attr.is_file()).map(|(below, e)| (path::join(path, &below), e.inode)).collect();
-                seen += found.len() as u64;
-                count(files, found, &mut damaged, &mut sum)?;
-                files::progress(monitor, "checking", seen as f64 / all.max(1) as f64, format!("{} files", format::grouped(seen)));
-                if interrupt.requested() { Err(Error::new(Kind::Interrupted, "stopped by the operator")) } else { Ok(()) }
+            files.walk_tree(entry.inode, &mut |files, batch| {
+                let batch: Vec<_> = batch
+                    .into_iter()
+                    .filter(|(_, e)| e.attr.is_file())
+                    .map(|(relative_path, e)| (path::join_path(path, &relative_path), e.inode))
+                    .collect();
+                files_checked += batch.len() as u64;
+                tally_chunk_copies(files, batch, &mut damaged, &mut sum)?;
+                files::show_file_progress(
+                    monitor,
+                    "checking",
+                    files_checked as f64 / total_files.max(1) as f64,
+                    format!("{} files", format::format_number(files_checked)),
+                );
+                if interrupt.is_requested() { Err(Error::new(ErrorKind::Interrupted, "stopped by the operator")) } else { Ok(()) }
             })?;
         }
         if damaged.is_empty() && paths.iter().any(|path| path == b"/") {
-            elsewhere = files.cluster()?.chunks.all.missing;
+            missing_in_deleted = files.query_master_report()?.chunks.all.missing;
         }
         Ok((damaged, Some(sum)))
     })?;
     damaged.sort();
-    show(context, &cluster.name, &damaged, counts.as_ref());
+    print_damaged_files(context, &cluster.name, &damaged, counts.as_ref());
     if unlisted > 0 {
-        let message = format!("{} missing chunks are in files that the master's list does not name yet", format::grouped(unlisted));
-        return Err(Error::failed(message).hint("`mfsctl file check /` looks at every file now, and names them").hint(BACK_FIRST));
+        let message = format!("{} missing chunks are in files that the master's list does not name yet", format::format_number(unlisted));
+        return Err(Error::failed(message)
+            .hint("`mfsctl file check /` looks at every file now, and names them")
+            .hint(RESTORE_CHUNKSERVERS_HINT));
     }
     if damaged.is_empty() {
         if counts.is_none() {
-            report::say("the master's last check of all files found no missing chunks; `mfsctl file check /` checks every file now");
+            report::print_message(
+                "the master's last check of all files found no missing chunks; `mfsctl file check /` checks every file now",
+            );
         }
-        if elsewhere > 0 {
-            report::say(&format!("{} missing chunks are in deleted files: `mfsctl trash list`", format::grouped(elsewhere)));
+        if missing_in_deleted > 0 {
+            report::print_message(&format!(
+                "{} missing chunks are in deleted files: `mfsctl trash list`",
+                format::format_number(missing_in_deleted)
+            ));
         }
         return Ok(());
     }
-    Err(Error::failed(format!("{} files have missing chunks", format::grouped(damaged.len() as u64)))
-        .hint(BACK_FIRST)
+    Err(Error::failed(format!("{} files have missing chunks", format::format_number(damaged.len() as u64)))
+        .hint(RESTORE_CHUNKSERVERS_HINT)
         .hint("`mfsctl file info PATH` shows the chunks of a file; `mfsctl file repair PATH` gives up chunks that cannot come back"))
 }
 
-fn count(files: &mut Files, found: Vec<(Vec<u8>, Inode)>, damaged: &mut Vec<Damaged>, sum: &mut Counts) -> Result<()> {
-    let inodes: Vec<Inode> = found.iter().map(|(_, inode)| *inode).collect();
-    for ((path, _), counts) in found.into_iter().zip(files.counts(&inodes)?) {
+/// Queries the chunk counts of the files in `batch`, adds them to `sum`, and appends the files with missing chunks to `damaged`.
+fn tally_chunk_copies(
+    files: &mut FileSystemSession,
+    batch: Vec<(Vec<u8>, Inode)>,
+    damaged: &mut Vec<DamagedFile>,
+    sum: &mut CopyHistogram,
+) -> Result<()> {
+    let inodes: Vec<Inode> = batch.iter().map(|(_, inode)| *inode).collect();
+    for ((path, _), counts) in batch.into_iter().zip(files.count_copies(&inodes)?) {
         let Some(counts) = counts else { continue };
-        *sum = sum.plus(&counts);
+        *sum = sum.merged_with(&counts);
         if counts.missing() > 0 {
-            damaged.push(Damaged { path, missing: counts.missing(), deleted: false });
+            damaged.push(DamagedFile { path, missing_chunks: counts.missing(), deleted: false });
         }
     }
     Ok(())
 }
 
-/// The master's list by name, without files that are readable again meanwhile; and how many chunks are on it.
-fn listed(files: &mut Files) -> Result<(Vec<Damaged>, u64)> {
-    let list = files.missing()?;
+/// Returns the files on the master's list of missing chunks, without those that have become readable again, and the number of chunks on
+/// that list.
+fn query_damaged_files(files: &mut FileSystemSession) -> Result<(Vec<DamagedFile>, u64)> {
+    let list = files.list_missing_chunks()?;
     let chunks: BTreeSet<u64> = list.iter().map(|c| c.chunk).collect();
     let inodes: Vec<u32> = list.iter().map(|c| c.inode).collect::<BTreeSet<_>>().into_iter().collect();
     let numbers: Vec<Inode> = inodes.iter().map(|i| Inode(*i)).collect();
-    let now = files.counts(&numbers)?;
-    let places = files.places(&inodes)?;
+    let current_counts = files.count_copies(&numbers)?;
+    let locations = files.resolve_paths(&inodes)?;
     let mut damaged = Vec::new();
-    for (inode, counts) in inodes.iter().zip(now) {
+    for (inode, counts) in inodes.iter().zip(current_counts) {
         let Some(missing) = counts.map(|c| c.missing()).filter(|missing| *missing > 0) else { continue };
-        for place in places.get(inode).into_iter().flatten() {
-            let (Place::At(path) | Place::Trash(path) | Place::Sustained(path)) = place;
-            damaged.push(Damaged { path: path.clone(), missing, deleted: !matches!(place, Place::At(_)) });
+        for location in locations.get(inode).into_iter().flatten() {
+            let (InodeLocation::Live(path) | InodeLocation::Trash(path) | InodeLocation::Sustained(path)) = location;
+            damaged.push(DamagedFile { path: path.clone(), missing_chunks: missing, deleted: !matches!(location, InodeLocation::Live(_)) });
         }
     }
     Ok((damaged, chunks.len() as u64))
 }
 
-fn show(context: &Context, cluster: &str, damaged: &[Damaged], counts: Option<&Counts>) {
-    if context.json() {
+/// Prints the damaged files and, if given, the numbers of chunks by their number of copies.
+fn print_damaged_files(context: &CommandContext, cluster_name: &str, damaged: &[DamagedFile], counts: Option<&CopyHistogram>) {
+    if context.is_json() {
         let list = damaged.iter().map(|file| {
-            let mut one = object(&[("path", &file.path)], json!({ "missing_chunks": file.missing }));
+            let mut entry = json_with_paths(&[("path", &file.path)], json!({ "missing_chunks": file.missing_chunks }));
             if file.deleted {
-                one["deleted"] = true.into();
+                entry["deleted"] = true.into();
             }
-            one
+            entry
         });
-        report::json(&json!({ "cluster": cluster, "counts": counts, "files": list.collect::<Vec<_>>() }));
+        report::print_json(&json!({ "cluster": cluster_name, "counts": counts, "files": list.collect::<Vec<_>>() }));
         return;
     }
-    let state = |file: &Damaged| if file.deleted { " (deleted file)" } else { "" };
-    let to_the_end = files::lines(damaged, |f| format!("{} chunks missing{}  {}", f.missing, state(f), path::show(&f.path)));
-    if to_the_end && let Some(counts) = counts {
-        report::data(&report::files::counts(counts, context.color));
+    let suffix = |file: &DamagedFile| if file.deleted { " (deleted file)" } else { "" };
+    let printed_all =
+        files::stream_lines(damaged, |f| format!("{} chunks missing{}  {}", f.missing_chunks, suffix(f), path::display_path(&f.path)));
+    if printed_all && let Some(counts) = counts {
+        report::print_data(&report::files::render_copy_counts(counts, context.color));
     }
 }

@@ -1,4 +1,5 @@
-//! `mfsctl file repair`: gives up what of a file cannot come back, so that the rest can be read.
+//! `mfsctl file repair`: gives up the unrecoverable chunks of files, so that the rest of their data can be read. The entry point is
+//! [`run_file_repair`].
 
 use std::ffi::OsString;
 use std::net::Ipv4Addr;
@@ -7,21 +8,21 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 
-use crate::context::Context;
-use crate::error::{Error, Kind, Result};
-use crate::files::access::Need;
+use crate::context::CommandContext;
+use crate::error::{Error, ErrorKind, Result};
+use crate::files::access::RequiredAccess;
 use crate::files::path;
-use crate::health::repair::{hindrances, unknown_chunkservers, unread_disks};
-use crate::inventory::model::{Cluster, Role};
+use crate::health::repair::{describe_unavailable_disks, reasons_chunks_may_return, unlisted_chunkservers};
+use crate::inventory::model::{Cluster, NodeRole};
 use crate::protocol::MasterReport;
-use crate::protocol::files::{CHUNK, ChunkCopies, Files, Repaired};
+use crate::protocol::files::{CHUNK_SIZE, ChunkCopies, FileSystemSession, RepairCounts};
 use crate::report::{self, format};
 use crate::workflow::daemons;
-use crate::workflow::files::{self, about};
+use crate::workflow::files::{self, error_with_path};
 use crate::workflow::operation::Operation;
 
-/// Longest wait for two of the master's loops over all chunks, unless they are known to take longer.
-const LOOPS: Duration = Duration::from_secs(3600);
+/// Maximum wait for two of the master's loops over all chunks, unless they are known to take longer.
+const CHUNK_LOOP_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// Whether a repair has given up any chunk yet.
 #[derive(Clone, Copy)]
@@ -30,8 +31,9 @@ enum RepairProgress {
     Partial,
 }
 
-/// A master leaves chunks alone that it has locked, for two minutes after a write, and calls them unchanged.
-const LOCKED: Duration = Duration::from_secs(180);
+/// Maximum wait for locked chunks. The master keeps a chunk locked for two minutes after a write; a repair skips it and reports it as
+/// unchanged.
+const LOCKED_CHUNK_TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Make damaged files readable again, without their missing chunks
 ///
@@ -55,7 +57,7 @@ const LOCKED: Duration = Duration::from_secs(180);
 ///   mfsctl file repair /business1/a --without node5
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub struct RepairArgs {
+pub struct FileRepairArgs {
     /// Files
     #[arg(required = true, value_name = "PATH")]
     pub paths: Vec<OsString>,
@@ -70,171 +72,200 @@ pub struct RepairArgs {
     pub yes: bool,
 }
 
-pub fn repair(context: &Context, args: &RepairArgs) -> Result<()> {
-    let paths = files::paths(&args.paths)?;
-    let cluster = context.cluster()?;
+/// Runs `mfsctl file repair`: after confirmation, replaces each unreadable chunk of the given files with an older version or with zeros.
+/// This cannot be undone.
+///
+/// Refuses while a chunkserver or disk that may still hold the chunks is unavailable.
+pub fn run_file_repair(context: &CommandContext, args: &FileRepairArgs) -> Result<()> {
+    let paths = files::parse_paths(&args.paths)?;
+    let cluster = context.load_cluster()?;
     let mut operation = Operation::new(context, &cluster)?;
-    let (others, mut damaged) = files::within(&mut operation, Need::Look, |files| {
-        let others = refuse(&cluster, files, &args.without, RepairProgress::NotStarted)?;
-        Ok((others, look(files, &paths)?))
+    let (unknown_servers, mut damaged) = files::with_operation_session(&mut operation, RequiredAccess::Read, |files| {
+        let unknown_servers = check_chunkservers_available(&cluster, files, &args.without, RepairProgress::NotStarted)?;
+        Ok((unknown_servers, find_unreadable_chunks(files, &paths)?))
     })?;
     if !damaged.is_empty() {
-        refuse_disks(&mut operation, &others, &args.without, RepairProgress::NotStarted)?;
+        check_disks_available(&mut operation, &unknown_servers, &args.without, RepairProgress::NotStarted)?;
     }
-    if !args.dry_run && damaged.iter().flat_map(|(_, chunks)| chunks).any(ChunkCopies::is_only_old) {
-        wait_for_loop(&mut operation)?;
-        damaged = files::within(&mut operation, Need::Look, |files| look(files, &paths))?;
+    if !args.dry_run && damaged.iter().flat_map(|(_, chunks)| chunks).any(ChunkCopies::has_only_outdated_copies) {
+        wait_for_full_chunk_loop(&mut operation)?;
+        damaged = files::with_operation_session(&mut operation, RequiredAccess::Read, |files| find_unreadable_chunks(files, &paths))?;
     }
     if damaged.is_empty() {
-        report::say("nothing is missing: every chunk has a readable copy");
-        if context.json() {
-            report::json(&json!({ "cluster": cluster.name, "files": [] }));
+        report::print_message("nothing is missing: every chunk has a readable copy");
+        if context.is_json() {
+            report::print_json(&json!({ "cluster": cluster.name, "files": [] }));
         }
         return Ok(());
     }
     for (path, chunks) in &damaged {
-        report::say(&format!("{}:", path::show(path)));
-        chunks.iter().for_each(|chunk| report::say(&format!("  {}", loss(chunk))));
+        report::print_message(&format!("{}:", path::display_path(path)));
+        chunks.iter().for_each(|chunk| report::print_message(&format!("  {}", describe_chunk_loss(chunk))));
     }
-    if damaged.iter().flat_map(|(_, chunks)| chunks).any(|chunk| !chunk.is_only_old()) {
-        report::say("`mfsctl snapshot create PATH` before the repair keeps a way back, should a lost copy return some day");
+    if damaged.iter().flat_map(|(_, chunks)| chunks).any(|chunk| !chunk.has_only_outdated_copies()) {
+        report::print_message("`mfsctl snapshot create PATH` before the repair keeps a way back, should a lost copy return some day");
     }
     if args.dry_run {
-        if context.json() {
-            files::json_list(&cluster.name, "files", damaged.iter().map(|(path, chunks)| (path, json!({ "missing": chunks }))));
+        if context.is_json() {
+            files::print_path_list_json(&cluster.name, "files", damaged.iter().map(|(path, chunks)| (path, json!({ "missing": chunks }))));
         }
         return Ok(());
     }
     let chunks: usize = damaged.iter().map(|(_, chunks)| chunks.len()).sum();
-    files::confirm(&mut operation, args.yes, &format!("{chunks} chunks of {} files will be given up for good", damaged.len()))?;
-    let result = give_up(&mut operation, damaged.into_iter().map(|(path, _)| path).collect(), &others, &args.without);
-    let done = files::finish(&mut operation, result)?;
-    show(context, &cluster.name, &done);
+    files::confirm_file_change(&mut operation, args.yes, &format!("{chunks} chunks of {} files will be given up for good", damaged.len()))?;
+    let result =
+        repair_until_readable(&mut operation, damaged.into_iter().map(|(path, _)| path).collect(), &unknown_servers, &args.without);
+    let repaired_files = files::finish_file_change(&mut operation, result)?;
+    print_repair_results(context, &cluster.name, &repaired_files);
     Ok(())
 }
 
-/// Gives up what is missing, until every chunk can be read.
-fn give_up(
+/// Asks the master to repair the files, which gives up their missing chunks, and repeats that until every chunk is readable or
+/// [`LOCKED_CHUNK_TIMEOUT`] has passed. Returns the repair counts for each path.
+fn repair_until_readable(
     operation: &mut Operation,
     paths: Vec<Vec<u8>>,
-    others: &[(Ipv4Addr, u16)],
-    without: &[String],
-) -> Result<Vec<(Vec<u8>, Repaired)>> {
-    let (cluster, began) = (operation.cluster, Instant::now());
-    let mut done = vec![Repaired::default(); paths.len()];
+    unknown_servers: &[(Ipv4Addr, u16)],
+    dead: &[String],
+) -> Result<Vec<(Vec<u8>, RepairCounts)>> {
+    let (cluster, started_at) = (operation.cluster, Instant::now());
+    let mut repaired_files = vec![RepairCounts::default(); paths.len()];
     loop {
-        // A chunkserver or disk may have gone while the question was open, or between two tries.
-        let untouched = done.iter().all(|sum| *sum == Repaired::default());
+        // A chunkserver or disk may have gone away during the confirmation prompt, or between two attempts.
+        let untouched = repaired_files.iter().all(|sum| *sum == RepairCounts::default());
         let progress = if untouched { RepairProgress::NotStarted } else { RepairProgress::Partial };
-        refuse_disks(operation, others, without, progress)?;
-        let left = files::within(operation, Need::Change, |files| {
-            refuse(cluster, files, without, progress)?;
-            for (path, sum) in paths.iter().zip(&mut done) {
-                let entry = files.find(path).map_err(|e| about(path, e))?;
-                sum.add(files.repair(entry.inode).map_err(|e| about(path, e))?);
+        check_disks_available(operation, unknown_servers, dead, progress)?;
+        let still_damaged = files::with_operation_session(operation, RequiredAccess::Write, |files| {
+            check_chunkservers_available(cluster, files, dead, progress)?;
+            for (path, sum) in paths.iter().zip(&mut repaired_files) {
+                let entry = files.lookup_path(path).map_err(|e| error_with_path(path, e))?;
+                sum.add_attempt(files.repair_file(entry.inode).map_err(|e| error_with_path(path, e))?);
             }
-            look(files, &paths)
+            find_unreadable_chunks(files, &paths)
         })?;
-        let chunks: usize = left.iter().map(|(_, chunks)| chunks.len()).sum();
+        let chunks: usize = still_damaged.iter().map(|(_, chunks)| chunks.len()).sum();
         if chunks == 0 {
-            return Ok(paths.into_iter().zip(done).collect());
+            return Ok(paths.into_iter().zip(repaired_files).collect());
         }
-        if operation.interrupt.requested() || began.elapsed() > LOCKED {
-            let kind = if operation.interrupt.requested() { Kind::Interrupted } else { Kind::Incomplete };
+        if operation.interrupt.is_requested() || started_at.elapsed() > LOCKED_CHUNK_TIMEOUT {
+            let kind = if operation.interrupt.is_requested() { ErrorKind::Interrupted } else { ErrorKind::Incomplete };
             return Err(Error::new(kind, format!("{chunks} chunks are still missing: the master did not give them up yet"))
                 .hint("run the same command again in some minutes"));
         }
-        let note = format!("{chunks} chunks, {} s", began.elapsed().as_secs());
-        files::progress(&operation.monitor, "waiting for chunks that the master has locked", 0.0, note);
+        let note = format!("{chunks} chunks, {} s", started_at.elapsed().as_secs());
+        files::show_file_progress(&operation.monitor, "waiting for chunks that the master has locked", 0.0, note);
         thread::sleep(Duration::from_secs(2));
     }
 }
 
-/// Waits until the master has been round all its chunks once more. Where writes were cut off it expects other versions
-/// than the chunkservers have, and repairs that by itself on its way.
-fn wait_for_loop(operation: &mut Operation) -> Result<()> {
-    report::say(
+/// Waits until the master has completed one full loop over all its chunks.
+///
+/// After interrupted writes the master expects other chunk versions than the chunkservers have, and it repairs that by itself during the
+/// loop.
+fn wait_for_full_chunk_loop(operation: &mut Operation) -> Result<()> {
+    report::print_message(
         "of some chunks there is only an older version; the master may repair that itself: waiting until it has checked all chunks once",
     );
-    let (first, within) = last_loop(operation)?;
-    let (mut ends, began) = (vec![first], Instant::now());
-    // The first end may be of a loop that was under way.
-    while ends.len() < 3 {
-        if operation.interrupt.requested() {
+    let (first, timeout) = query_last_chunk_loop(operation)?;
+    let (mut end_times, started_at) = (vec![first], Instant::now());
+    // The first loop to end may have begun before the wait, so two have to end.
+    while end_times.len() < 3 {
+        if operation.interrupt.is_requested() {
             return Err(Error::interrupted_before_change());
         }
-        if began.elapsed() > within {
-            let message = format!("the master did not finish its check of all chunks within {} minutes", within.as_secs() / 60);
-            return Err(Error::new(Kind::Refused, message)
+        if started_at.elapsed() > timeout {
+            let message = format!("the master did not finish its check of all chunks within {} minutes", timeout.as_secs() / 60);
+            return Err(Error::new(ErrorKind::Refused, message)
                 .nothing_changed()
                 .hint("`mfsctl status -v` shows its work on chunks; run this again later"));
         }
         thread::sleep(Duration::from_secs(2));
-        let (end, _) = last_loop(operation)?;
-        if ends.last() != Some(&end) {
-            ends.push(end);
+        let (end, _) = query_last_chunk_loop(operation)?;
+        if end_times.last() != Some(&end) {
+            end_times.push(end);
         }
-        let note = format!("{} s", began.elapsed().as_secs());
-        files::progress(&operation.monitor, "waiting for the master's check of all chunks", (ends.len() - 1) as f64 / 2.0, note);
+        let note = format!("{} s", started_at.elapsed().as_secs());
+        files::show_file_progress(
+            &operation.monitor,
+            "waiting for the master's check of all chunks",
+            (end_times.len() - 1) as f64 / 2.0,
+            note,
+        );
     }
     Ok(())
 }
 
-/// When the last one ended, and how long to wait for two more.
-fn last_loop(operation: &mut Operation) -> Result<(Option<u32>, Duration)> {
-    files::within(operation, Need::Look, |files| {
-        let told = files.cluster()?;
-        Ok((told.further.chunk_loop.and_then(|l| l.ended), patience(&told)))
+/// Returns the time at which the master's last chunk loop ended, and the timeout for two more loops.
+fn query_last_chunk_loop(operation: &mut Operation) -> Result<(Option<u32>, Duration)> {
+    files::with_operation_session(operation, RequiredAccess::Read, |files| {
+        let master_report = files.query_master_report()?;
+        Ok((master_report.optional_stats.chunk_loop.and_then(|l| l.ended), chunk_loop_timeout(&master_report)))
     })
 }
 
-fn patience(told: &MasterReport) -> Duration {
-    LOOPS.max(3 * told.chunk_loop_lasts())
+/// Returns how long to wait for two chunk loops: three times the duration of one, and at least [`CHUNK_LOOP_TIMEOUT`].
+fn chunk_loop_timeout(master_report: &MasterReport) -> Duration {
+    CHUNK_LOOP_TIMEOUT.max(3 * master_report.chunk_loop_duration())
 }
 
-/// Gives the chunkservers that the inventory does not have.
-fn refuse(cluster: &Cluster, files: &mut Files, without: &[String], progress: RepairProgress) -> Result<Vec<(Ipv4Addr, u16)>> {
-    let told = files.cluster()?;
-    judge(&hindrances(cluster, &told, without), progress)?;
-    Ok(unknown_chunkservers(cluster, &told))
+/// Refuses if a chunkserver that is not listed in `dead` is unavailable, for example offline or in maintenance. Returns the addresses of
+/// the chunkservers that the master knows but the inventory does not.
+fn check_chunkservers_available(
+    cluster: &Cluster,
+    files: &mut FileSystemSession,
+    dead: &[String],
+    progress: RepairProgress,
+) -> Result<Vec<(Ipv4Addr, u16)>> {
+    let master_report = files.query_master_report()?;
+    refuse_if_chunks_may_return(&reasons_chunks_may_return(cluster, &master_report, dead), progress)?;
+    Ok(unlisted_chunkservers(cluster, &master_report))
 }
 
-/// Asks every chunkserver for its disks, and the others that the inventory does not have.
-fn refuse_disks(operation: &mut Operation, others: &[(Ipv4Addr, u16)], without: &[String], progress: RepairProgress) -> Result<()> {
-    let mut servers = operation.cluster.names(Role::Chunkserver);
-    servers.retain(|name| !without.contains(name));
-    let mut told = operation.fleet.ask(&servers, daemons::ask_disks);
-    for (address, port) in others {
-        told.insert(address.to_string(), daemons::ask_unknown_disks(&mut operation.fleet, operation.cluster, *address, *port));
+/// Queries the disks of every chunkserver, including `unknown_servers`, and refuses if a disk that is not listed in `dead` may hold chunks
+/// that the master cannot see.
+fn check_disks_available(
+    operation: &mut Operation,
+    unknown_servers: &[(Ipv4Addr, u16)],
+    dead: &[String],
+    progress: RepairProgress,
+) -> Result<()> {
+    let mut servers = operation.cluster.names_with_role(NodeRole::Chunkserver);
+    servers.retain(|name| !dead.contains(name));
+    let mut disk_reports = operation.fleet.query_hosts(&servers, daemons::query_chunkserver_disks);
+    for (address, port) in unknown_servers {
+        disk_reports.insert(
+            address.to_string(),
+            daemons::query_unlisted_chunkserver_disks(&mut operation.fleet, operation.cluster, *address, *port),
+        );
     }
-    judge(&unread_disks(operation.cluster, &told, without), progress)
+    refuse_if_chunks_may_return(&describe_unavailable_disks(operation.cluster, &disk_reports, dead), progress)
 }
 
-fn judge(reasons: &[String], progress: RepairProgress) -> Result<()> {
+fn refuse_if_chunks_may_return(reasons: &[String], progress: RepairProgress) -> Result<()> {
     if reasons.is_empty() {
         return Ok(());
     }
     let reason = format!("chunks may be missing only temporarily:\n  {}", reasons.join("\n  "));
     let error = match progress {
         RepairProgress::NotStarted => Error::refused(reason),
-        RepairProgress::Partial => Error::new(Kind::Refused, format!("stopped, not all is repaired: {reason}")),
+        RepairProgress::Partial => Error::new(ErrorKind::Refused, format!("stopped, not all is repaired: {reason}")),
     };
     Err(error
         .hint("bring chunkservers and disks back (`mfsctl status`) and end maintenance (`mfsctl maintenance off NODE`)")
         .hint("if one is dead for good, add --without NODE, or --without NODE:DISK"))
 }
 
-/// The files that lack something, with the chunks that cannot be read.
-fn look(files: &mut Files, paths: &[Vec<u8>]) -> Result<Vec<(Vec<u8>, Vec<ChunkCopies>)>> {
-    let entries = files::find_all(files, paths)?;
+/// Returns those of `paths` that have unreadable chunks, each with these chunks. Fails if a path is not a file.
+fn find_unreadable_chunks(files: &mut FileSystemSession, paths: &[Vec<u8>]) -> Result<Vec<(Vec<u8>, Vec<ChunkCopies>)>> {
+    let entries = files::lookup_paths(files, paths)?;
     let mut damaged = Vec::new();
     for (path, entry) in paths.iter().zip(entries) {
         if !entry.attr.is_file() {
-            return Err(Error::input(format!("{}: not a file", path::show(path)))
+            return Err(Error::input(format!("{}: not a file", path::display_path(path)))
                 .nothing_changed()
                 .hint("`mfsctl file check PATH` lists the damaged files of a folder"));
         }
-        let mut chunks = files.chunks(entry.inode, entry.attr.length).map_err(|e| about(path, e))?;
+        let mut chunks = files.list_chunks(entry.inode, entry.attr.length).map_err(|e| error_with_path(path, e))?;
         chunks.retain(|chunk| !chunk.is_readable());
         if !chunks.is_empty() {
             damaged.push((path.clone(), chunks));
@@ -243,19 +274,32 @@ fn look(files: &mut Files, paths: &[Vec<u8>]) -> Result<Vec<(Vec<u8>, Vec<ChunkC
     Ok(damaged)
 }
 
-fn loss(chunk: &ChunkCopies) -> String {
-    let from = u64::from(chunk.index) * CHUNK;
-    let place = format!("chunk {} (bytes from {} on)", chunk.index, format::grouped(from));
-    if chunk.is_only_old() { format!("{place}: falls back to an older version") } else { format!("{place}: becomes zeros") }
+/// Describes what a repair does to an unreadable chunk: it falls back to an older version, or becomes zeros.
+fn describe_chunk_loss(chunk: &ChunkCopies) -> String {
+    let offset = u64::from(chunk.index) * CHUNK_SIZE;
+    let position = format!("chunk {} (bytes from {} on)", chunk.index, format::format_number(offset));
+    if chunk.has_only_outdated_copies() {
+        format!("{position}: falls back to an older version")
+    } else {
+        format!("{position}: becomes zeros")
+    }
 }
 
-fn show(context: &Context, cluster: &str, done: &[(Vec<u8>, Repaired)]) {
-    if context.json() {
-        files::json_list(cluster, "files", done.iter().map(|(path, repaired)| (path, json!({ "chunks": repaired }))));
+/// Prints, for each file, how many chunks were zeroed, reverted to an older version, or left unchanged.
+fn print_repair_results(context: &CommandContext, cluster_name: &str, repaired_files: &[(Vec<u8>, RepairCounts)]) {
+    if context.is_json() {
+        files::print_path_list_json(
+            cluster_name,
+            "files",
+            repaired_files.iter().map(|(path, repaired)| (path, json!({ "chunks": repaired }))),
+        );
         return;
     }
-    for (path, Repaired { unchanged, erased, older }) in done {
-        report::say(&format!("{}: {erased} chunks are zeros now, {older} an older version, {unchanged} were readable", path::show(path)));
+    for (path, RepairCounts { unchanged, erased, older }) in repaired_files {
+        report::print_message(&format!(
+            "{}: {erased} chunks are zeros now, {older} an older version, {unchanged} were readable",
+            path::display_path(path)
+        ));
     }
 }
 
@@ -264,10 +308,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_master_with_many_chunks_gets_the_time_to_check_them() {
-        let mut told = crate::health::testing::master_report();
-        assert_eq!(patience(&told), LOOPS);
-        (told.further.chunk_loop, told.chunks.all.stable) = (None, 600_000_000);
-        assert_eq!(patience(&told), Duration::from_secs(18_000));
+    fn chunk_loop_timeout_grows_with_the_number_of_chunks() {
+        let mut master_report = crate::health::testing::healthy_master_report();
+        assert_eq!(chunk_loop_timeout(&master_report), CHUNK_LOOP_TIMEOUT);
+        (master_report.optional_stats.chunk_loop, master_report.chunks.all.stable) = (None, 600_000_000);
+        assert_eq!(chunk_loop_timeout(&master_report), Duration::from_secs(18_000));
     }
 }

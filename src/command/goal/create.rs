@@ -1,17 +1,17 @@
-//! New storage classes.
+//! `mfsctl class create`: creates a storage class. The entry point is [`run_class_create`].
 
 use serde_json::json;
 
-use crate::context::Context;
-use crate::error::{Error, Kind, Result, word};
-use crate::files::access::Need;
-use crate::health::gate::classes;
+use crate::context::CommandContext;
+use crate::error::{Error, ErrorKind, Result, quote_if_needed};
+use crate::files::access::RequiredAccess;
+use crate::health::preflight::classes;
 use crate::inventory::unit;
-use crate::protocol::files::{NewClass, Status};
-use crate::protocol::{Archive, Places};
+use crate::protocol::files::{MasterStatus, NewStorageClass};
+use crate::protocol::{ArchiveRule, ChunkPlacement};
 use crate::report;
-use crate::workflow::change::acceptable;
-use crate::workflow::copies::refuse;
+use crate::workflow::change::parse_accepted_checks;
+use crate::workflow::copies::ensure_passed_or_accepted;
 use crate::workflow::files;
 use crate::workflow::operation::Operation;
 
@@ -42,7 +42,7 @@ use crate::workflow::operation::Operation;
 ///   mfsctl class create cold 2 --archive EC4+1 --archive-after 30d
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub struct CreateArgs {
+pub struct ClassCreateArgs {
     /// Its name
     name: String,
     /// Where each copy is kept
@@ -61,63 +61,78 @@ pub struct CreateArgs {
     accept: Vec<String>,
 }
 
-pub fn create(context: &Context, args: &CreateArgs) -> Result<()> {
+/// Runs `mfsctl class create`: validates the name and labels, checks that chunkservers with these labels exist, and creates the storage
+/// class on the master.
+pub fn run_class_create(context: &CommandContext, args: &ClassCreateArgs) -> Result<()> {
     if args.name.is_empty() || args.name.len() > 255 || args.name.trim() != args.name || args.name.contains(char::is_control) {
         return Err(Error::input(format!("{:?} cannot be the name of a storage class", args.name))
             .hint("1 to 255 bytes without blanks at the ends"));
     }
-    let class = new_class(args)?;
-    let accepted = acceptable(&args.accept, &[classes::GATE])?;
-    let cluster = context.cluster()?;
+    let class = parse_class_definition(args)?;
+    let accepted = parse_accepted_checks(&args.accept, &[classes::STORAGE_CLASSES_CHECK])?;
+    let cluster = context.load_cluster()?;
     let mut operation = Operation::new(context, &cluster)?;
-    let told = files::within(&mut operation, Need::Admin, |files| Ok(files.cluster()?))?;
-    refuse(&classes::of_new(&class.clone().into(), &told.chunkservers), &accepted)?;
-    operation.begin()?;
-    let created = files::within(&mut operation, Need::Admin, |files| {
+    let master_report = files::with_operation_session(&mut operation, RequiredAccess::Admin, |files| Ok(files.query_master_report()?))?;
+    ensure_passed_or_accepted(&classes::check_new_class_labels(&class.clone().into(), &master_report.chunkservers), &accepted)?;
+    operation.journal_start()?;
+    let created = files::with_operation_session(&mut operation, RequiredAccess::Admin, |files| {
         files.create_class(&class).map_err(|error| match error.status() {
-            Some(Status::CLASSEXISTS) => {
-                Error::new(Kind::Refused, format!("there is a storage class {} already", word(&args.name))).nothing_changed()
+            Some(MasterStatus::CLASSEXISTS) => {
+                Error::new(ErrorKind::Refused, format!("there is a storage class {} already", quote_if_needed(&args.name)))
+                    .nothing_changed()
             }
-            Some(Status::EINVAL) if class.archive.as_ref().and_then(|a| a.on.code).is_some_and(|code| code.parity > 1) => {
+            Some(MasterStatus::EINVAL)
+                if class.archive.as_ref().and_then(|a| a.placement.erasure_code).is_some_and(|code| code.parity > 1) =>
+            {
                 Error::input("the master takes only one parity part: more of them need MooseFS Pro").hint("write EC4+1 or EC8+1")
             }
             _ => error.into(),
         })
     });
-    files::finish(&mut operation, created)?;
-    let servers = told.chunkservers.iter().filter(|s| s.connected).count();
+    files::finish_file_change(&mut operation, created)?;
+    let connected_servers = master_report.chunkservers.iter().filter(|s| s.connected).count();
     let copies = class.keep_on.copies();
-    if context.json() {
-        report::json(&json!({ "cluster": cluster.name, "created": args.name, "copies": copies }));
+    if context.is_json() {
+        report::print_json(&json!({ "cluster": cluster.name, "created": args.name, "copies": copies }));
     } else {
-        report::say(&format!("created {}: {copies} copies", word(&args.name)));
+        report::print_message(&format!("created {}: {copies} copies", quote_if_needed(&args.name)));
     }
-    for places in [Some(&class.keep_on), class.archive.as_ref().map(|a| &a.on)].into_iter().flatten().filter(|p| p.needs() > servers) {
-        report::say(&format!("warning: {places} needs {} chunkservers, but only {servers} are connected", places.needs()));
+    for places in [Some(&class.keep_on), class.archive.as_ref().map(|a| &a.placement)]
+        .into_iter()
+        .flatten()
+        .filter(|p| p.required_chunkservers() > connected_servers)
+    {
+        report::print_message(&format!(
+            "warning: {places} needs {} chunkservers, but only {connected_servers} are connected",
+            places.required_chunkservers()
+        ));
     }
     Ok(())
 }
 
-/// The class as it was typed.
-fn new_class(args: &CreateArgs) -> Result<NewClass> {
-    let places = |text: &String| {
-        Places::parse(text)
+/// Builds the storage class that the arguments describe. Fails for invalid labels or times, and for erasure coding outside `--archive`.
+fn parse_class_definition(args: &ClassCreateArgs) -> Result<NewStorageClass> {
+    let parse_labels = |text: &String| {
+        ChunkPlacement::parse(text)
             .map_err(|e| Error::input(e.to_string()).hint("one part for each copy: `A,B`, `2`, `B[X+Y],*` (mfsctl class create --help)"))
     };
-    let copies = |text: &String| match places(text)? {
-        coded if coded.code.is_some() => {
+    let copies = |text: &String| match parse_labels(text)? {
+        coded if coded.erasure_code.is_some() => {
             Err(Error::input(format!("{text}: only old files can be kept so")).hint("write `2 --archive EC4+1 --archive-after 30d`"))
         }
         copies => Ok(copies),
     };
-    let after = |text: &String| {
-        let hours = unit::trashtime(text).filter(|seconds| *seconds >= 3600 && seconds.is_multiple_of(3600)).map(|seconds| seconds / 3600);
-        hours.ok_or_else(|| Error::input(format!("--archive-after {}: not a time in whole hours", word(text))).hint("write 36h, 30d or 8w"))
+    let parse_hours = |text: &String| {
+        let hours =
+            unit::parse_trashtime(text).filter(|seconds| *seconds >= 3600 && seconds.is_multiple_of(3600)).map(|seconds| seconds / 3600);
+        hours.ok_or_else(|| {
+            Error::input(format!("--archive-after {}: not a time in whole hours", quote_if_needed(text))).hint("write 36h, 30d or 8w")
+        })
     };
     let archive = match (&args.archive, &args.archive_after) {
-        (Some(on), Some(time)) => Some(Archive { on: places(on)?, after_hours: after(time)? }),
+        (Some(on), Some(time)) => Some(ArchiveRule { placement: parse_labels(on)?, after_hours: parse_hours(time)? }),
         _ => None,
     };
     let create_on = args.create.as_ref().map(copies).transpose()?;
-    Ok(NewClass { name: args.name.clone(), create_on, keep_on: copies(&args.labels)?, archive })
+    Ok(NewStorageClass { name: args.name.clone(), create_on, keep_on: copies(&args.labels)?, archive })
 }

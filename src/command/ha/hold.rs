@@ -1,31 +1,32 @@
-//! `mfsctl ha hold` and `release`: the takeover suspended on both masters, for a while, by somebody.
+//! `mfsctl ha hold` and `mfsctl ha release`: set and end a hold, which suspends automatic failover for a limited time and records who
+//! requested it. The entry points are [`run_ha_hold`] and [`run_ha_release`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use serde_json::json;
 
-use crate::cli::when;
-use crate::context::Context;
-use crate::engine::run::{self, HostResult, StopKind, Stopped};
-use crate::error::{Error, Kind, Result};
-use crate::fact::ha_report::{HaReport, Pause};
-use crate::health::takeover::{Layers, after_release};
-use crate::inventory::layout::takeover::HA_SCRIPT;
-use crate::inventory::model::{Cluster, Role};
-use crate::remote::Request;
+use crate::cli::time_args;
+use crate::context::CommandContext;
+use crate::engine::run::{self, HostResult, HostStop, StopKind};
+use crate::error::{Error, ErrorKind, Result};
+use crate::fact::ha_report::{HaReport, TimedSuspension};
+use crate::health::ha_agent::{NamedAgentReport, describe_moves_after_release};
+use crate::inventory::layout::high_availability::HA_SCRIPT;
+use crate::inventory::model::{Cluster, NodeRole};
+use crate::remote::CommandRequest;
 use crate::report;
+use crate::workflow::ha_agent::query_ha_reports;
 use crate::workflow::nodes;
 use crate::workflow::operation::{self, Operation, RunRecord};
 use crate::workflow::outcome::{RunReport, finish_run};
-use crate::workflow::takeover::layers;
 
-/// Longest hold, as the program on the nodes has it.
-const LONGEST: Duration = Duration::from_secs(3600);
-/// Shortest hold worth the name.
-const SHORTEST: Duration = Duration::from_secs(60);
-/// A takeover that began before the hold ends within this time.
-const SETTLES: Duration = Duration::from_secs(60);
+/// Maximum duration of a hold, which is also the limit in the node program.
+const MAX_HOLD: Duration = Duration::from_secs(3600);
+/// Minimum duration of a hold.
+const MIN_HOLD: Duration = Duration::from_secs(60);
+/// Maximum wait for a failover that began before the hold.
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Pause the takeover on both masters for a while
 ///
@@ -48,9 +49,9 @@ const SETTLES: Duration = Duration::from_secs(60);
 ///   mfsctl ha hold --for 10m --limit node1
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub struct HoldArgs {
+pub struct HaHoldArgs {
     /// How long: 90s, 30m, 1h; from one minute to one hour
-    #[arg(long = "for", default_value = "30m", value_name = "TIME", value_parser = duration)]
+    #[arg(long = "for", default_value = "30m", value_name = "TIME", value_parser = parse_hold_duration)]
     pub time: Duration,
     /// Reason, shown in the status
     #[arg(long, default_value = "maintenance", value_name = "TEXT")]
@@ -75,100 +76,109 @@ pub struct HoldArgs {
 ///   mfsctl ha release --yes
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub struct ReleaseArgs {
+pub struct HaReleaseArgs {
     /// Do not ask before the service moves, or the hold of another person ends
     #[arg(short, long)]
     pub yes: bool,
 }
 
-fn duration(text: &str) -> std::result::Result<Duration, String> {
-    when::span(text, SHORTEST, LONGEST)
+/// Parses the value of `--for`, which must be between [`MIN_HOLD`] and [`MAX_HOLD`].
+fn parse_hold_duration(text: &str) -> std::result::Result<Duration, String> {
+    time_args::parse_bounded_duration(text, MIN_HOLD, MAX_HOLD)
 }
 
-pub fn hold(context: &Context, args: &HoldArgs) -> Result<()> {
-    let cluster = context.cluster()?;
-    let wanted = wanted(&cluster, args.limit.as_deref())?;
+/// Runs `mfsctl ha hold`: suspends automatic failover on both masters, or on the one given with `--limit`, and verifies that the hold is in
+/// effect.
+pub fn run_ha_hold(context: &CommandContext, args: &HaHoldArgs) -> Result<()> {
+    let cluster = context.load_cluster()?;
+    let targets = select_masters(&cluster, args.limit.as_deref())?;
     let reason: String = args.reason.chars().map(|c| if c.is_control() { ' ' } else { c }).collect();
     let mut operation = Operation::new(context, &cluster)?;
-    operation.observe_first("ha hold", false, &wanted)?;
-    let before = layers(&cluster, &mut operation.fleet);
-    refuse_one_sided(&before, &wanted)?;
-    let by = operation::operator();
-    refuse_shorter(&before, &wanted, &by, args.time)?;
-    operation.begin()?;
-    let (seconds, begin) = (args.time.as_secs().to_string(), Instant::now());
-    // Both count whole seconds, and the answer takes some time.
-    let set = |left: u64| Duration::from_secs(left + 5) + begin.elapsed() >= args.time;
-    let holds = |r: &HaReport| r.hold.as_ref().is_some_and(|h| h.by == by && set(h.left));
-    let argv = [HA_SCRIPT, "hold", &seconds, &reason, &by];
-    let (after, failed) = apply_hold_command(&mut operation, &before, &wanted, &argv, "hold the takeover", holds)?;
+    operation.lock_and_observe("ha hold", false, &targets)?;
+    let before = query_ha_reports(&cluster, &mut operation.fleet);
+    check_targets_reachable(&before, &targets)?;
+    let operator_name = operation::operator_identity();
+    check_hold_not_shortened(&before, &targets, &operator_name, args.time)?;
+    operation.journal_start()?;
+    let (seconds, started_at) = (args.time.as_secs().to_string(), Instant::now());
+    // Allow some slack, because both sides count whole seconds and the response takes time.
+    let covers_duration = |seconds_left: u64| Duration::from_secs(seconds_left + 5) + started_at.elapsed() >= args.time;
+    let is_held = |r: &HaReport| r.hold.as_ref().is_some_and(|h| h.set_by == operator_name && covers_duration(h.seconds_left));
+    let argv = [HA_SCRIPT, "hold", &seconds, &reason, &operator_name];
+    let (after, failed) = apply_hold_command(&mut operation, &before, &targets, &argv, "hold the takeover", is_held)?;
     if let Some((node, _)) = after.iter().find(|(_, r)| r.as_ref().is_ok_and(|r| r.busy)) {
-        report::say(&format!("warning: a takeover that began earlier is still running on {node}; see `mfsctl ha status`"));
+        report::print_message(&format!("warning: a takeover that began earlier is still running on {node}; see `mfsctl ha status`"));
     }
     if failed.is_empty() {
-        if args.limit.is_some() && after.len() > wanted.len() {
-            report::say("paused on one side only: the other master may still take over");
+        if args.limit.is_some() && after.len() > targets.len() {
+            report::print_message("paused on one side only: the other master may still take over");
         }
         return Ok(());
     }
-    let kind = if failed.len() < wanted.len() { Kind::Incomplete } else { Kind::Failed };
+    let kind = if failed.len() < targets.len() { ErrorKind::Incomplete } else { ErrorKind::Failed };
     Err(Error::new(kind, format!("the takeover is not paused everywhere\n{}", failed.join("\n")))
         .hint("run it again, or `mfsctl ha release`; a hold also ends by itself"))
 }
 
-pub fn release(context: &Context, args: &ReleaseArgs) -> Result<()> {
-    let cluster = context.cluster()?;
-    let masters = cluster.names(Role::Master);
+/// Runs `mfsctl ha release`: ends the hold on each master that has one. Asks for confirmation if that would move the service or end another
+/// operator's hold.
+pub fn run_ha_release(context: &CommandContext, args: &HaReleaseArgs) -> Result<()> {
+    let cluster = context.load_cluster()?;
+    let masters = cluster.names_with_role(NodeRole::Master);
     let mut operation = Operation::new(context, &cluster)?;
-    operation.observe_first("ha release", false, &masters)?;
-    let before = layers(&cluster, &mut operation.fleet);
-    let held = |r: &HaReport| r.hold.is_some();
-    let holding: BTreeSet<String> = before.iter().filter(|(_, r)| r.as_ref().is_ok_and(held)).map(|(n, _)| n.clone()).collect();
-    let unknown = not_asked(&before, &masters);
-    if holding.is_empty() {
-        if let Some(unknown) = unknown {
-            return Err(Error::new(Kind::Incomplete, format!("no hold where a master answered; {unknown}"))
+    operation.lock_and_observe("ha release", false, &masters)?;
+    let before = query_ha_reports(&cluster, &mut operation.fleet);
+    let is_held = |r: &HaReport| r.hold.is_some();
+    let held_nodes: BTreeSet<String> = before.iter().filter(|(_, r)| r.as_ref().is_ok_and(is_held)).map(|(n, _)| n.clone()).collect();
+    let unreachable = describe_unreachable_masters(&before, &masters);
+    if held_nodes.is_empty() {
+        if let Some(unreachable) = unreachable {
+            return Err(Error::new(ErrorKind::Incomplete, format!("no hold where a master answered; {unreachable}"))
                 .hint("a hold there ends by itself within an hour, or when that node restarts"));
         }
         let verdict = Ok(vec!["nothing to do: there is no hold".to_owned()]);
         return RunReport { verdict, ..hold_report(&operation, &before, &before) }.print(context);
     }
-    let mut moves = ended_early(&before, &operation::operator());
-    moves.extend(after_release(&before));
-    if !moves.is_empty() {
-        operation.confirm(args.yes, &format!("when the hold ends:\n  {}\nRelease it", moves.join("\n  ")))?;
+    let mut consequences = describe_foreign_holds_ended(&before, &operation::operator_identity());
+    consequences.extend(describe_moves_after_release(&before));
+    if !consequences.is_empty() {
+        operation.confirm(args.yes, &format!("when the hold ends:\n  {}\nRelease it", consequences.join("\n  ")))?;
     }
-    operation.begin()?;
-    let (_, mut failed) = apply_hold_command(&mut operation, &before, &holding, &[HA_SCRIPT, "unhold"], "end the hold", |r| !held(r))?;
-    failed.extend(unknown);
+    operation.journal_start()?;
+    let (_, mut failed) =
+        apply_hold_command(&mut operation, &before, &held_nodes, &[HA_SCRIPT, "unhold"], "end the hold", |r| !is_held(r))?;
+    failed.extend(unreachable);
     if failed.is_empty() {
         return Ok(());
     }
-    Err(Error::new(Kind::Incomplete, format!("a hold may still be set\n{}", failed.join("\n")))
+    Err(Error::new(ErrorKind::Incomplete, format!("a hold may still be set\n{}", failed.join("\n")))
         .hint("run it again; until the hold ends, that master neither takes over nor steps down; it ends by itself"))
 }
 
-fn wanted(cluster: &Cluster, limit: Option<&str>) -> Result<BTreeSet<String>> {
-    let masters = cluster.names(Role::Master);
+/// Returns the names of the masters that `--limit` selects, or of both without it. Fails if it selects a node that is not a master.
+fn select_masters(cluster: &Cluster, limit: Option<&str>) -> Result<BTreeSet<String>> {
+    let masters = cluster.names_with_role(NodeRole::Master);
     let Some(limit) = limit else { return Ok(masters) };
-    let chosen = nodes::limited(cluster, limit)?;
+    let chosen = nodes::select_nodes_by_limit(cluster, limit)?;
     match chosen.iter().find(|n| !masters.contains(*n)) {
         Some(other) => Err(Error::input(format!("--limit: {other} is not a master: the takeover runs on masters only"))),
         None => Ok(chosen),
     }
 }
 
-/// Those of these masters that gave no answer, in words.
-fn not_asked(seen: &[Layers], masters: &BTreeSet<String>) -> Option<String> {
-    let asked = seen.iter().filter(|(node, _)| masters.contains(node));
-    let each: Vec<String> = asked.filter_map(|(node, r)| Some(format!("{node} could not be reached: {}", r.as_ref().err()?))).collect();
-    (!each.is_empty()).then(|| each.join("; "))
+/// Describes which of `masters` could not be reached, and why. Returns `None` if all of them responded.
+fn describe_unreachable_masters(reports: &[NamedAgentReport], masters: &BTreeSet<String>) -> Option<String> {
+    let selected = reports.iter().filter(|(node, _)| masters.contains(node));
+    let descriptions: Vec<String> =
+        selected.filter_map(|(node, r)| Some(format!("{node} could not be reached: {}", r.as_ref().err()?))).collect();
+    (!descriptions.is_empty()).then(|| descriptions.join("; "))
 }
 
-/// A hold on one side only is no hold, unless somebody says that it is meant.
-fn refuse_one_sided(before: &[Layers], wanted: &BTreeSet<String>) -> Result<()> {
-    let Some(lost) = not_asked(before, wanted) else { return Ok(()) };
-    let error = Error::new(Kind::Refused, lost).nothing_changed();
+/// Refuses if one of `targets` is unreachable. A hold on one master does not stop the other from taking over, so it must be requested
+/// explicitly with `--limit`.
+fn check_targets_reachable(before: &[NamedAgentReport], targets: &BTreeSet<String>) -> Result<()> {
+    let Some(unreachable) = describe_unreachable_masters(before, targets) else { return Ok(()) };
+    let error = Error::new(ErrorKind::Refused, unreachable).nothing_changed();
     Err(match before.iter().find(|(_, r)| r.is_ok()) {
         None => error,
         Some((node, _)) => error.hint(format!(
@@ -178,24 +188,36 @@ fn refuse_one_sided(before: &[Layers], wanted: &BTreeSet<String>) -> Result<()> 
     })
 }
 
-/// Whoever set a hold counts on it to its end.
-fn refuse_shorter(before: &[Layers], wanted: &BTreeSet<String>, by: &str, time: Duration) -> Result<()> {
-    let longer = of_others(before, by).find(|(node, hold)| wanted.contains(*node) && Duration::from_secs(hold.left) > time);
+/// Refuses if the new hold would end earlier than another operator's hold on one of `targets`, because that operator relies on its full
+/// duration.
+fn check_hold_not_shortened(
+    before: &[NamedAgentReport],
+    targets: &BTreeSet<String>,
+    operator_name: &str,
+    new_duration: Duration,
+) -> Result<()> {
+    let longer = holds_of_other_operators(before, operator_name)
+        .find(|(node, hold)| targets.contains(*node) && Duration::from_secs(hold.seconds_left) > new_duration);
     let Some((node, hold)) = longer else { return Ok(()) };
-    Err(Error::new(Kind::Refused, format!("{node}: the takeover is {}; your hold would end earlier", hold.describe()))
+    Err(Error::new(ErrorKind::Refused, format!("{node}: the takeover is {}; your hold would end earlier", hold.describe()))
         .nothing_changed()
         .hint("hold for at least as long; or ask that person, then end the other hold with `mfsctl ha release`"))
 }
 
-/// Holds of somebody else, each with its node.
-fn of_others<'a>(before: &'a [Layers], by: &'a str) -> impl Iterator<Item = (&'a String, &'a Pause)> {
+/// Returns the holds that were not set by `operator_name`, each with its node.
+fn holds_of_other_operators<'a>(
+    before: &'a [NamedAgentReport],
+    operator_name: &'a str,
+) -> impl Iterator<Item = (&'a String, &'a TimedSuspension)> {
     let holds = before.iter().filter_map(|(node, report)| Some((node, report.as_ref().ok()?.hold.as_ref()?)));
-    holds.filter(move |(_, hold)| hold.by != by)
+    holds.filter(move |(_, hold)| hold.set_by != operator_name)
 }
 
-/// What a release does to them, in words.
-fn ended_early(before: &[Layers], by: &str) -> Vec<String> {
-    of_others(before, by).map(|(node, hold)| format!("{node}: the takeover is no longer {}", hold.describe())).collect()
+/// Returns one line for each hold of another operator that a release would end early.
+fn describe_foreign_holds_ended(before: &[NamedAgentReport], operator_name: &str) -> Vec<String> {
+    holds_of_other_operators(before, operator_name)
+        .map(|(node, hold)| format!("{node}: the takeover is no longer {}", hold.describe()))
+        .collect()
 }
 
 /// Runs the command that sets or ends a hold on each of `nodes`, queries the masters again, and ends the run.
@@ -204,22 +226,22 @@ fn ended_early(before: &[Layers], by: &str) -> Vec<String> {
 /// node has succeeded if `holds` is true of its report.
 fn apply_hold_command(
     operation: &mut Operation,
-    before: &[Layers],
+    before: &[NamedAgentReport],
     nodes: &BTreeSet<String>,
     argv: &[&str],
     title: &str,
     holds: impl Fn(&HaReport) -> bool,
-) -> Result<(Vec<Layers>, Vec<String>)> {
-    let request = Request::new(argv.iter().copied()).within(Duration::from_secs(20));
-    let mut told = operation.fleet.ask(nodes, |_, transport| {
+) -> Result<(Vec<NamedAgentReport>, Vec<String>)> {
+    let request = CommandRequest::new(argv.iter().copied()).with_timeout(Duration::from_secs(20));
+    let mut told = operation.fleet.query_hosts(nodes, |_, transport| {
         let output = transport.run(&request).map_err(|e| e.to_string())?;
-        if output.success() { Ok(()) } else { Err(output.error_text().trim().to_owned()) }
+        if output.success() { Ok(()) } else { Err(output.stderr_text().trim().to_owned()) }
     });
-    let after = settled(operation, before);
+    let after = wait_for_settled_reports(operation, before);
     let (mut results, mut failed) = (BTreeMap::new(), Vec::new());
-    for (node, seen) in &after {
+    for (node, reports) in &after {
         let Some(told) = told.remove(node) else { continue };
-        let ended = match seen {
+        let ended = match reports {
             Ok(report) if holds(report) => Ok(()),
             Ok(_) => told.and(Err("it did not take effect there".to_owned())),
             Err(reason) => told.and(Err(reason.to_string())),
@@ -229,49 +251,51 @@ fn apply_hold_command(
             Ok(()) => result.done.push(("ha".to_owned(), title.to_owned())),
             Err(reason) => {
                 failed.push(format!("{node}: {reason}"));
-                result.stopped = Some(Stopped { stage: "ha".to_owned(), action: Some(title.to_owned()), reason, kind: StopKind::Failed });
+                result.stopped = Some(HostStop { stage: "ha".to_owned(), action: Some(title.to_owned()), reason, kind: StopKind::Failed });
             }
         }
         results.insert(node.clone(), result);
     }
-    let record = RunRecord::new(operation.run_result(run::well(&results)), &results);
+    let record = RunRecord::new(operation.run_result(run::all_succeeded(&results)), &results);
     finish_run(operation, &record, |operation| Ok(hold_report(operation, before, &after)))?;
     Ok((after, failed))
 }
 
-/// Looks again once no promotion or demotion is under way and who answered before answers again (an mfsmaster that loads takes a small
-/// node's processor), or after a minute.
-fn settled(operation: &mut Operation, before: &[Layers]) -> Vec<Layers> {
-    let end = Instant::now() + SETTLES;
-    let answered: BTreeSet<&str> = before.iter().filter(|(_, r)| r.is_ok()).map(|(n, _)| n.as_str()).collect();
+/// Polls the HA agents until no promotion or demotion is in progress and every master that responded in `before` responds again, for at
+/// most [`SETTLE_TIMEOUT`]. Returns the last reports.
+///
+/// A master may be silent for a while, because an mfsmaster that loads its metadata takes all the CPU of a small node.
+fn wait_for_settled_reports(operation: &mut Operation, before: &[NamedAgentReport]) -> Vec<NamedAgentReport> {
+    let deadline = Instant::now() + SETTLE_TIMEOUT;
+    let reachable_before: BTreeSet<&str> = before.iter().filter(|(_, r)| r.is_ok()).map(|(n, _)| n.as_str()).collect();
     loop {
-        let seen = layers(operation.cluster, &mut operation.fleet);
-        let busy = seen.iter().any(|(node, r)| r.as_ref().map_or(answered.contains(node.as_str()), |r| r.busy));
-        if !busy || Instant::now() >= end || operation.interrupt.requested() {
-            return seen;
+        let reports = query_ha_reports(operation.cluster, &mut operation.fleet);
+        let busy = reports.iter().any(|(node, r)| r.as_ref().map_or(reachable_before.contains(node.as_str()), |r| r.busy));
+        if !busy || Instant::now() >= deadline || operation.interrupt.is_requested() {
+            return reports;
         }
         std::thread::sleep(Duration::from_secs(1));
     }
 }
 
 /// Builds the report of each master's hold before and after the run. The caller adds the verdict.
-fn hold_report(operation: &Operation, before: &[Layers], after: &[Layers]) -> RunReport {
+fn hold_report(operation: &Operation, before: &[NamedAgentReport], after: &[NamedAgentReport]) -> RunReport {
     let was = |node: &str| before.iter().find(|(n, _)| n == node).and_then(|(_, r)| r.as_ref().ok()?.hold.clone());
     let nodes: Vec<_> = after
         .iter()
         .map(|(node, r)| json!({ "node": node, "before": was(node), "hold": r.as_ref().ok().and_then(|r| r.hold.clone()) }))
         .collect();
     let mut text = Vec::new();
-    for (node, seen) in after {
-        let line = match (seen, was(node)) {
+    for (node, reports) in after {
+        let line = match (reports, was(node)) {
             (Err(reason), _) => format!("{node}: not known: {reason}"),
             (Ok(HaReport { hold: Some(hold), .. }), old) => {
                 let new = match old {
-                    Some(old) if old.by != hold.by => format!("replaces the hold by {}: {}: ", old.by, old.why),
+                    Some(old) if old.set_by != hold.set_by => format!("replaces the hold by {}: {}: ", old.set_by, old.reason),
                     Some(_) => "the hold has a new end: ".to_owned(),
                     None => String::new(),
                 };
-                format!("{node}: {new}paused for {}, by {}: {}", hold.remaining(), hold.by, hold.why)
+                format!("{node}: {new}paused for {}, by {}: {}", hold.format_remaining(), hold.set_by, hold.reason)
             }
             (Ok(_), Some(_)) => format!("{node}: released"),
             (Ok(_), None) => format!("{node}: no hold"),
@@ -287,38 +311,41 @@ mod tests {
     use crate::fact::ha_report::AgentQueryError::Failed;
 
     #[test]
-    fn a_hold_has_limits() {
-        assert_eq!(duration("1h").unwrap(), LONGEST);
-        assert!(duration("59s").is_err() && duration("61m").is_err());
+    fn hold_duration_is_between_a_minute_and_an_hour() {
+        assert_eq!(parse_hold_duration("1h").unwrap(), MAX_HOLD);
+        assert!(parse_hold_duration("59s").is_err() && parse_hold_duration("61m").is_err());
     }
 
     #[test]
-    fn a_hold_of_one_side_is_refused_and_says_what_it_would_mean() {
-        let active = crate::fact::ha_report::parse(include_str!("../../../tests/fixtures/ha/report-active.txt")).unwrap();
-        let seen = [("m1".to_owned(), Ok(active)), ("m2".to_owned(), Err(Failed("unreachable".to_owned())))];
+    fn one_sided_hold_is_refused_with_an_explanation() {
+        let active = crate::fact::ha_report::parse_ha_report(include_str!("../../../tests/fixtures/ha/report-active.txt")).unwrap();
+        let reports = [("m1".to_owned(), Ok(active)), ("m2".to_owned(), Err(Failed("unreachable".to_owned())))];
         let both = BTreeSet::from(["m1".to_owned(), "m2".to_owned()]);
-        let error = refuse_one_sided(&seen, &both).unwrap_err();
-        assert_eq!(error.kind, Kind::Refused);
+        let error = check_targets_reachable(&reports, &both).unwrap_err();
+        assert_eq!(error.kind, ErrorKind::Refused);
         assert!(error.to_string().contains("add `--limit m1`: then m1 neither takes over"), "{error}");
-        assert!(refuse_one_sided(&seen, &BTreeSet::from(["m1".to_owned()])).is_ok());
+        assert!(check_targets_reachable(&reports, &BTreeSet::from(["m1".to_owned()])).is_ok());
         let none = [("m1".to_owned(), Err(Failed("x".to_owned()))), ("m2".to_owned(), Err(Failed("y".to_owned())))];
-        assert!(!refuse_one_sided(&none, &both).unwrap_err().to_string().contains("--limit"));
+        assert!(!check_targets_reachable(&none, &both).unwrap_err().to_string().contains("--limit"));
     }
 
     #[test]
-    fn a_hold_of_somebody_else_is_neither_shortened_nor_ended_without_a_word() {
-        let mut report = crate::fact::ha_report::parse(include_str!("../../../tests/fixtures/ha/report-active.txt")).unwrap();
-        report.hold = Some(Pause { left: 3000, why: "new disks".into(), by: "ann@desk".into() });
-        let seen = [("m1".to_owned(), Ok(report)), ("m2".to_owned(), Err(Failed("unreachable".to_owned())))];
+    fn hold_of_another_operator_is_not_shortened_or_silently_ended() {
+        let mut report = crate::fact::ha_report::parse_ha_report(include_str!("../../../tests/fixtures/ha/report-active.txt")).unwrap();
+        report.hold = Some(TimedSuspension { seconds_left: 3000, reason: "new disks".into(), set_by: "ann@desk".into() });
+        let reports = [("m1".to_owned(), Ok(report)), ("m2".to_owned(), Err(Failed("unreachable".to_owned())))];
         let both = BTreeSet::from(["m1".to_owned(), "m2".to_owned()]);
         let minutes = |n: u64| Duration::from_secs(60 * n);
-        let error = refuse_shorter(&seen, &both, "bob@desk", minutes(5)).unwrap_err();
-        assert_eq!(error.kind, Kind::Refused);
+        let error = check_hold_not_shortened(&reports, &both, "bob@desk", minutes(5)).unwrap_err();
+        assert_eq!(error.kind, ErrorKind::Refused);
         assert!(error.to_string().contains("m1: the takeover is paused for another 50 min, by ann@desk: new disks"), "{error}");
-        assert!(refuse_shorter(&seen, &both, "bob@desk", minutes(60)).is_ok());
-        assert!(refuse_shorter(&seen, &both, "ann@desk", minutes(5)).is_ok(), "one's own may end earlier");
-        assert!(refuse_shorter(&seen, &BTreeSet::from(["m2".to_owned()]), "bob@desk", minutes(5)).is_ok());
-        assert_eq!(ended_early(&seen, "bob@desk"), ["m1: the takeover is no longer paused for another 50 min, by ann@desk: new disks"]);
-        assert!(ended_early(&seen, "ann@desk").is_empty());
+        assert!(check_hold_not_shortened(&reports, &both, "bob@desk", minutes(60)).is_ok());
+        assert!(check_hold_not_shortened(&reports, &both, "ann@desk", minutes(5)).is_ok(), "one's own may end earlier");
+        assert!(check_hold_not_shortened(&reports, &BTreeSet::from(["m2".to_owned()]), "bob@desk", minutes(5)).is_ok());
+        assert_eq!(
+            describe_foreign_holds_ended(&reports, "bob@desk"),
+            ["m1: the takeover is no longer paused for another 50 min, by ann@desk: new disks"]
+        );
+        assert!(describe_foreign_holds_ended(&reports, "ann@desk").is_empty());
     }
 }

@@ -1,82 +1,109 @@
-//! Which of its addresses a machine gets in a new inventory.
+//! Chooses which of a machine's addresses goes into a new inventory. The entry point is [`choose_address`].
 
 use std::net::Ipv4Addr;
 
 use ipnet::Ipv4Net;
 
 use crate::error::{Error, Result};
-use crate::fact::network::Address;
-use crate::survey::discover::Machine;
+use crate::fact::network::InterfaceAddress;
+use crate::survey::discover::DiscoveredMachine;
 
-/// Why it is that address, in the order in which they count.
+/// The reason why an address was chosen, in order of precedence.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Reason {
-    Typed,
-    /// It has no other.
-    Only,
-    /// In the network of the virtual IP.
-    Near,
-    /// The connection arrived there.
-    Reached,
-    First,
+pub enum AddressReason {
+    /// The operator gave it on the command line.
+    Explicit,
+    /// The machine has no other usable address.
+    OnlyAddress,
+    /// It is in the network of the virtual IP.
+    InVipNetwork,
+    /// The SSH connection arrived at this address.
+    SshDestination,
+    /// It is the first of the machine's usable addresses.
+    FirstAddress,
 }
 
-impl Reason {
-    /// For people; nothing where nothing was guessed.
-    pub fn text(self) -> Option<&'static str> {
+impl AddressReason {
+    /// Returns the explanation to show to the operator, or `None` if the address was not a guess.
+    pub fn guess_explanation(self) -> Option<&'static str> {
         match self {
-            Self::Typed | Self::Only => None,
-            Self::Near => Some("in the network of the virtual IP"),
-            Self::Reached => Some("where mfsctl reached the machine"),
-            Self::First => Some("the first of the machine's addresses"),
+            Self::Explicit | Self::OnlyAddress => None,
+            Self::InVipNetwork => Some("in the network of the virtual IP"),
+            Self::SshDestination => Some("where mfsctl reached the machine"),
+            Self::FirstAddress => Some("the first of the machine's addresses"),
         }
     }
 }
 
-/// Whether an address lies in the network of another one.
-pub fn is_near(own: &Address, other: Ipv4Addr) -> bool {
-    Ipv4Net::new(own.address, own.prefix).is_ok_and(|network| network.contains(&other))
+/// Returns whether `other` lies in the network of `interface_address`.
+pub fn is_in_same_network(interface_address: &InterfaceAddress, other: Ipv4Addr) -> bool {
+    Ipv4Net::new(interface_address.address, interface_address.prefix).is_ok_and(|network| network.contains(&other))
 }
 
-/// All addresses of a machine, for people.
-pub fn all(machine: &Machine) -> String {
+/// Formats all addresses of a machine as a comma-separated list of `interface address/prefix`.
+pub fn format_addresses(machine: &DiscoveredMachine) -> String {
     machine.addresses.iter().map(|a| format!("{} {}/{}", a.interface, a.address, a.prefix)).collect::<Vec<_>>().join(", ")
 }
 
-/// The address that was typed, else one that others can reach. The virtual IP, which the active master has, is nobody's own.
-pub fn choose(machine: &Machine, typed: Option<Ipv4Addr>, vip: Option<Ipv4Addr>) -> Result<(&Address, Reason)> {
-    let Machine { hostname, addresses, place, .. } = machine;
-    let fault = |message: String| {
-        let all = if addresses.is_empty() { "no IPv4 address".to_owned() } else { all(machine) };
-        Error::input(message).node(hostname).hint(format!("it has {all}"))
+/// Chooses a machine's address for the inventory and returns it with the reason: `explicit` if it is given, otherwise one that other
+/// machines can reach.
+///
+/// The virtual IP is never guessed, because it belongs to whichever master is active. Fails if the machine does not have `explicit`, or has
+/// no usable address.
+pub fn choose_address(
+    machine: &DiscoveredMachine,
+    explicit: Option<Ipv4Addr>,
+    vip: Option<Ipv4Addr>,
+) -> Result<(&InterfaceAddress, AddressReason)> {
+    let DiscoveredMachine { hostname, addresses, place, .. } = machine;
+    let input_error = |message: String| {
+        let address_list = if addresses.is_empty() { "no IPv4 address".to_owned() } else { format_addresses(machine) };
+        Error::input(message).with_node(hostname).hint(format!("it has {address_list}"))
     };
-    if let Some(typed) = typed {
-        let own = addresses.iter().find(|own| own.address == typed);
-        return own.map(|own| (own, Reason::Typed)).ok_or_else(|| fault(format!("{hostname} has no address {typed}")));
+    if let Some(explicit) = explicit {
+        let candidate = addresses.iter().find(|candidate| candidate.address == explicit);
+        return candidate
+            .map(|candidate| (candidate, AddressReason::Explicit))
+            .ok_or_else(|| input_error(format!("{hostname} has no address {explicit}")));
     }
-    let mut outer: Vec<&Address> =
-        addresses.iter().filter(|own| !place.inner.contains(&own.interface) && Some(own.address) != vip).collect();
-    // Of two in one network the first may be somebody else's virtual IP.
-    outer.sort_by_key(|own| place.reached != Some(own.address));
-    let near = || outer.iter().find(|own| vip.is_some_and(|vip| is_near(own, vip))).map(|own| (*own, Reason::Near));
-    let reached = || outer.iter().find(|own| place.reached == Some(own.address)).map(|own| (*own, Reason::Reached));
-    match outer.as_slice() {
-        [] => Err(fault(format!("{hostname} has no IPv4 address that other machines can reach"))),
-        [only] => Ok((*only, Reason::Only)),
-        [first, ..] => Ok(near().or_else(reached).unwrap_or((*first, Reason::First))),
+    let mut external: Vec<&InterfaceAddress> = addresses
+        .iter()
+        .filter(|candidate| !place.host_only_bridges.contains(&candidate.interface) && Some(candidate.address) != vip)
+        .collect();
+    // Of two addresses in one network, the first may be the virtual IP of another service.
+    external.sort_by_key(|candidate| place.ssh_address != Some(candidate.address));
+    let in_vip_network = || {
+        external
+            .iter()
+            .find(|candidate| vip.is_some_and(|vip| is_in_same_network(candidate, vip)))
+            .map(|candidate| (*candidate, AddressReason::InVipNetwork))
+    };
+    let ssh_destination = || {
+        external
+            .iter()
+            .find(|candidate| place.ssh_address == Some(candidate.address))
+            .map(|candidate| (*candidate, AddressReason::SshDestination))
+    };
+    match external.as_slice() {
+        [] => Err(input_error(format!("{hostname} has no IPv4 address that other machines can reach"))),
+        [only] => Ok((*only, AddressReason::OnlyAddress)),
+        [first, ..] => Ok(in_vip_network().or_else(ssh_destination).unwrap_or((*first, AddressReason::FirstAddress))),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fact::place::Place;
+    use crate::fact::network_location::NetworkLocation;
 
     #[test]
-    fn what_was_typed_counts_first_and_the_inside_of_a_machine_never() {
-        let address =
-            |interface: &str, address: [u8; 4], prefix: u8| Address { interface: interface.to_owned(), address: address.into(), prefix };
-        let mut machine = Machine {
+    fn explicit_address_wins_and_internal_interfaces_are_never_guessed() {
+        let address = |interface: &str, address: [u8; 4], prefix: u8| InterfaceAddress {
+            interface: interface.to_owned(),
+            address: address.into(),
+            prefix,
+        };
+        let mut machine = DiscoveredMachine {
             hostname: "a".to_owned(),
             system: String::new(),
             addresses: vec![
@@ -86,23 +113,36 @@ mod tests {
                 address("eth1", [10, 1, 0, 11], 24),
                 address("eth2", [192, 0, 2, 11], 32),
             ],
-            place: Place { reached: Some([10, 1, 0, 11].into()), inner: ["docker0".to_owned()].into() },
+            place: NetworkLocation { ssh_address: Some([10, 1, 0, 11].into()), host_only_bridges: ["docker0".to_owned()].into() },
             disks: Vec::new(),
         };
         let vip = Some([10, 0, 0, 10].into());
-        let of = |machine: &Machine, typed: Option<[u8; 4]>, vip| {
-            choose(machine, typed.map(Ipv4Addr::from), vip).map(|(own, reason)| (own.address.octets(), reason)).map_err(|e| e.to_string())
+        let of = |machine: &DiscoveredMachine, typed: Option<[u8; 4]>, vip| {
+            choose_address(machine, typed.map(Ipv4Addr::from), vip)
+                .map(|(candidate, reason)| (candidate.address.octets(), reason))
+                .map_err(|e| e.to_string())
         };
-        assert_eq!(of(&machine, Some([192, 0, 2, 11]), vip), Ok(([192, 0, 2, 11], Reason::Typed)));
-        assert_eq!(of(&machine, Some([172, 17, 0, 1]), vip), Ok(([172, 17, 0, 1], Reason::Typed)), "whoever types it has a reason");
-        assert_eq!(of(&machine, None, vip), Ok(([10, 0, 0, 11], Reason::Near)), "not the virtual IP itself");
-        assert_eq!(of(&machine, None, Some([172, 17, 0, 9].into())), Ok(([10, 1, 0, 11], Reason::Reached)));
-        machine.place.reached = Some([10, 0, 0, 11].into());
-        assert_eq!(of(&machine, None, Some([10, 0, 0, 9].into())), Ok(([10, 0, 0, 11], Reason::Near)), "nor that of another service");
-        machine.place.reached = None;
-        assert_eq!(of(&machine, None, None), Ok(([10, 0, 0, 10], Reason::First)));
-        let told = of(&machine, Some([10, 0, 0, 12]), vip).unwrap_err();
-        assert!(told.contains("a has no address 10.0.0.12") && told.contains("it has docker0 172.17.0.1/16, eth0 10.0.0.10/24"), "{told}");
+        assert_eq!(of(&machine, Some([192, 0, 2, 11]), vip), Ok(([192, 0, 2, 11], AddressReason::Explicit)));
+        assert_eq!(
+            of(&machine, Some([172, 17, 0, 1]), vip),
+            Ok(([172, 17, 0, 1], AddressReason::Explicit)),
+            "whoever types it has a reason"
+        );
+        assert_eq!(of(&machine, None, vip), Ok(([10, 0, 0, 11], AddressReason::InVipNetwork)), "not the virtual IP itself");
+        assert_eq!(of(&machine, None, Some([172, 17, 0, 9].into())), Ok(([10, 1, 0, 11], AddressReason::SshDestination)));
+        machine.place.ssh_address = Some([10, 0, 0, 11].into());
+        assert_eq!(
+            of(&machine, None, Some([10, 0, 0, 9].into())),
+            Ok(([10, 0, 0, 11], AddressReason::InVipNetwork)),
+            "nor that of another service"
+        );
+        machine.place.ssh_address = None;
+        assert_eq!(of(&machine, None, None), Ok(([10, 0, 0, 10], AddressReason::FirstAddress)));
+        let message = of(&machine, Some([10, 0, 0, 12]), vip).unwrap_err();
+        assert!(
+            message.contains("a has no address 10.0.0.12") && message.contains("it has docker0 172.17.0.1/16, eth0 10.0.0.10/24"),
+            "{message}"
+        );
         machine.addresses.truncate(1);
         assert!(of(&machine, None, vip).unwrap_err().contains("no IPv4 address that other machines can reach"));
     }

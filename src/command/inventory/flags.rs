@@ -1,11 +1,11 @@
-//! The flags of `mfsctl inventory init`.
+//! The flags of `mfsctl inventory init`: see [`InventoryInitArgs`].
 
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
 
 /// Arguments of `init`.
 #[derive(Debug, clap::Args)]
-pub struct Args {
+pub struct InventoryInitArgs {
     /// Machines to log in to and look at: [user@]host[:port], as for ssh
     #[arg(value_name = "MACHINE")]
     pub machines: Vec<String>,
@@ -25,33 +25,34 @@ pub struct Args {
     #[arg(long, value_name = "DEVICE")]
     pub disk: Option<String>,
     /// The two masters; only the names if you also name machines
-    #[arg(long, value_name = "NAME=ADDRESS,…", value_delimiter = ',', value_parser = named)]
-    pub masters: Vec<Named>,
+    #[arg(long, value_name = "NAME=ADDRESS,…", value_delimiter = ',', value_parser = parse_machine_arg)]
+    pub masters: Vec<MachineArg>,
     /// Chunkservers
-    #[arg(long, value_name = "NAME=ADDRESS,…", value_delimiter = ',', value_parser = named)]
-    pub chunkservers: Vec<Named>,
+    #[arg(long, value_name = "NAME=ADDRESS,…", value_delimiter = ',', value_parser = parse_machine_arg)]
+    pub chunkservers: Vec<MachineArg>,
     /// Clients
-    #[arg(long, value_name = "NAME=ADDRESS,…", value_delimiter = ',', value_parser = named)]
-    pub clients: Vec<Named>,
+    #[arg(long, value_name = "NAME=ADDRESS,…", value_delimiter = ',', value_parser = parse_machine_arg)]
+    pub clients: Vec<MachineArg>,
     /// A pre-check that may fail: virtual-ip, on a network with proxy ARP
     #[arg(long, value_name = "CHECK", requires = "machines")]
     pub accept: Vec<String>,
 }
 
-/// A machine named by a flag.
+/// A machine as given to `--masters`, `--chunkservers` or `--clients`: `NAME` or `NAME=ADDRESS`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Named {
+pub struct MachineArg {
     pub name: String,
-    /// Its address, when written.
+    /// The machine's address, if one was given.
     pub address: Option<Ipv4Addr>,
 }
 
-pub fn named(text: &str) -> std::result::Result<Named, String> {
+/// Parses `NAME` or `NAME=ADDRESS`, ignoring whitespace around both parts.
+pub fn parse_machine_arg(text: &str) -> std::result::Result<MachineArg, String> {
     let (name, address) = text.split_once('=').map_or((text, None), |(name, address)| (name, Some(address.trim())));
     let address = address.map(|a| a.parse().map_err(|_| format!("{a:?} is not an IPv4 address"))).transpose()?;
     match name.trim() {
         "" => Err("write NAME=ADDRESS".to_owned()),
-        name => Ok(Named { name: name.to_owned(), address }),
+        name => Ok(MachineArg { name: name.to_owned(), address }),
     }
 }
 
@@ -60,10 +61,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn blanks_around_names_and_addresses_are_passed_over() {
-        let a = Named { name: "a".to_owned(), address: Some(Ipv4Addr::new(10, 0, 0, 11)) };
-        assert_eq!(named(" a = 10.0.0.11 ").unwrap(), a);
-        assert_eq!(named("a").unwrap().address, None);
-        assert!(named("=10.0.0.11").is_err() && named("a=b").is_err() && named("").is_err());
+    fn whitespace_around_names_and_addresses_is_ignored() {
+        let a = MachineArg { name: "a".to_owned(), address: Some(Ipv4Addr::new(10, 0, 0, 11)) };
+        assert_eq!(parse_machine_arg(" a = 10.0.0.11 ").unwrap(), a);
+        assert_eq!(parse_machine_arg("a").unwrap().address, None);
+        assert!(parse_machine_arg("=10.0.0.11").is_err() && parse_machine_arg("a=b").is_err() && parse_machine_arg("").is_err());
     }
 }

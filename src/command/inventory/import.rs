@@ -1,120 +1,139 @@
-//! An inventory from a file of another program that lists machines, and what that file does not tell.
+//! `mfsctl inventory init --from FILE`: derives a new inventory from another program's list of machines, and reports what had to be guessed
+//! or omitted. The entry point is [`import_inventory`].
 
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use super::flags::{Args, Named};
+use super::flags::{InventoryInitArgs, MachineArg};
 use crate::context::inventory_error;
 use crate::error::{Error, Result};
-use crate::inventory::foreign::{self, Machine};
-use crate::inventory::model::{Role, Ssh};
-use crate::inventory::parse_text;
-use crate::inventory::starter::{Member, Starter};
-use crate::inventory::suggest::listed;
-use crate::inventory::workstation::read_text;
+use crate::inventory::foreign::{self, ImportedMachine};
+use crate::inventory::model::{NodeRole, NodeSshConfig};
+use crate::inventory::parse_inventory_text;
+use crate::inventory::starter::{StarterInventory, StarterNode};
+use crate::inventory::suggest::format_word_list;
+use crate::inventory::workstation::read_inventory_file;
 use crate::report;
-use crate::workflow::new_inventory::ways;
+use crate::workflow::new_inventory::ssh_inventory_entries;
 
-/// What /etc/hosts calls the virtual IP.
-const MASTER: &str = "mfsmaster";
+/// The name of the virtual IP in `/etc/hosts`.
+const VIP_HOST_NAME: &str = "mfsmaster";
 
-pub fn starter(args: &Args, file: &Path) -> Result<Starter> {
-    let text = read_text(file).map_err(|diagnostic| inventory_error(&[*diagnostic]))?;
-    let show = file.display();
-    let takes = "--from takes an inventory of Ansible, a hosts file, or a list of addresses";
-    let foreign = foreign::recognise(&text).ok_or_else(|| match parse_text(&show.to_string(), &text) {
-        // A tab or the like keeps a good list from being one.
+/// Reads an Ansible inventory, a hosts file or a list of addresses, and returns the description from which a new inventory is rendered.
+pub fn import_inventory(args: &InventoryInitArgs, file: &Path) -> Result<StarterInventory> {
+    let text = read_inventory_file(file).map_err(|diagnostic| inventory_error(&[*diagnostic]))?;
+    let display_path = file.display();
+    let formats_hint = "--from takes an inventory of Ansible, a hosts file, or a list of addresses";
+    let foreign = foreign::recognise_foreign_file(&text).ok_or_else(|| match parse_inventory_text(&display_path.to_string(), &text) {
+        // A tab or a similar YAML error can keep an otherwise valid list from being recognised.
         Err(errors) if errors.iter().any(|error| error.is_syntax_error) => inventory_error(&errors),
-        _ => Error::input(format!("{show} is no list of machines that mfsctl knows")).hint(takes),
+        _ => Error::input(format!("{display_path} is no list of machines that mfsctl knows")).hint(formats_hint),
     })?;
     if foreign.machines.is_empty() {
-        return Err(Error::input(format!("{show} is {}, which lists no machines", foreign.what)).hint(takes));
+        return Err(Error::input(format!("{display_path} is {}, which lists no machines", foreign.description)).hint(formats_hint));
     }
-    let (virtuals, mut machines): (Vec<Machine>, _) = foreign.machines.into_iter().partition(|machine| machine.name == MASTER);
-    report::say(&format!("{show} is {}: {} machines", foreign.what, machines.len()));
-    roles(args, &mut machines)?;
-    unread(&machines);
-    let shared = machines.first().and_then(|first| first.ssh.user.clone());
-    let user = shared.filter(|user| machines.iter().all(|machine| machine.ssh.user.as_ref() == Some(user)));
-    let members = |is_one: fn(&BTreeSet<Role>) -> bool| -> Vec<Member> {
-        machines.iter().filter(|machine| is_one(&machine.roles)).map(|machine| member(machine, user.is_some())).collect()
+    let (vip_entries, mut machines): (Vec<ImportedMachine>, _) =
+        foreign.machines.into_iter().partition(|machine| machine.name == VIP_HOST_NAME);
+    report::print_message(&format!("{display_path} is {}: {} machines", foreign.description, machines.len()));
+    assign_imported_roles(args, &mut machines)?;
+    print_import_notes(&machines);
+    let first_user = machines.first().and_then(|first| first.ssh.user.clone());
+    let user = first_user.filter(|user| machines.iter().all(|machine| machine.ssh.user.as_ref() == Some(user)));
+    let members = |has_role: fn(&BTreeSet<NodeRole>) -> bool| -> Vec<StarterNode> {
+        machines.iter().filter(|machine| has_role(&machine.roles)).map(|machine| build_imported_member(machine, user.is_some())).collect()
     };
-    Ok(Starter {
+    Ok(StarterInventory {
         name: args.name.clone().unwrap_or_else(|| "mfs".to_owned()),
-        vip: args.vip.or_else(|| virtuals.first()?.address),
+        vip: args.vip.or_else(|| vip_entries.first()?.address),
         prefix: 24,
         disk: args.disk.clone(),
-        masters: members(|roles| roles.contains(&Role::Master)),
-        chunkservers: members(|roles| !roles.contains(&Role::Master) && (roles.len() > 1 || !roles.contains(&Role::Client))),
-        clients: members(|roles| roles.len() == 1 && roles.contains(&Role::Client)),
+        masters: members(|roles| roles.contains(&NodeRole::Master)),
+        chunkservers: members(|roles| !roles.contains(&NodeRole::Master) && (roles.len() > 1 || !roles.contains(&NodeRole::Client))),
+        clients: members(|roles| roles.len() == 1 && roles.contains(&NodeRole::Client)),
         user,
     })
 }
 
-/// Gives each machine its roles: the flags' first, then those of its groups; where no group tells any, the first two are masters and the
-/// others chunkservers. Machines without one are not the cluster's.
-fn roles(args: &Args, machines: &mut Vec<Machine>) -> Result<()> {
-    let is_told = machines.iter().any(|machine| !machine.roles.is_empty());
-    for (role, named) in [(Role::Master, &args.masters), (Role::Chunkserver, &args.chunkservers), (Role::Client, &args.clients)] {
+/// Assigns roles to the machines, and removes those that get none, because they do not belong to the cluster.
+///
+/// The flags take precedence over the file's groups. If no group indicates a role, the first two machines become masters and the others
+/// chunkservers.
+fn assign_imported_roles(args: &InventoryInitArgs, machines: &mut Vec<ImportedMachine>) -> Result<()> {
+    let file_has_roles = machines.iter().any(|machine| !machine.roles.is_empty());
+    for (role, named) in [(NodeRole::Master, &args.masters), (NodeRole::Chunkserver, &args.chunkservers), (NodeRole::Client, &args.clients)]
+    {
         if !named.is_empty() {
             for machine in machines.iter_mut() {
                 machine.roles.remove(&role);
             }
         }
-        for Named { name, address } in named {
+        for MachineArg { name, address } in named {
             let known: Vec<String> = machines.iter().map(|machine| machine.name.clone()).collect();
-            let is_it = |machine: &&mut Machine| machine.name == *name || machine.address.is_some_and(|own| own.to_string() == *name);
-            let machine = machines.iter_mut().find(is_it).ok_or_else(|| {
+            let matches_name = |machine: &&mut ImportedMachine| {
+                machine.name == *name || machine.address.is_some_and(|known_address| known_address.to_string() == *name)
+            };
+            let machine = machines.iter_mut().find(matches_name).ok_or_else(|| {
                 let known: Vec<&str> = known.iter().map(String::as_str).collect();
-                Error::input(format!("{name:?} is not one of the machines in the file")).hint(format!("they are {}", listed(&known)))
+                Error::input(format!("{name:?} is not one of the machines in the file"))
+                    .hint(format!("they are {}", format_word_list(&known)))
             })?;
             machine.address = address.or(machine.address);
             machine.roles.insert(role);
         }
     }
-    if !is_told {
+    if !file_has_roles {
         let (masters, guess) = match args.masters.is_empty() {
             true => (2, "the first two machines are masters, and the others chunkservers; see --masters"),
             false => (0, "the machines that no option names are chunkservers"),
         };
-        let free = machines.iter_mut().filter(|machine| machine.roles.is_empty()).enumerate();
-        for (at, machine) in free {
-            machine.roles.insert(if at < masters { Role::Master } else { Role::Chunkserver });
+        let unassigned = machines.iter_mut().filter(|machine| machine.roles.is_empty()).enumerate();
+        for (index, machine) in unassigned {
+            machine.roles.insert(if index < masters { NodeRole::Master } else { NodeRole::Chunkserver });
         }
-        report::say(&format!("guessed: the file tells no roles, so {guess}"));
+        report::print_message(&format!("guessed: the file tells no roles, so {guess}"));
     }
-    let others: Vec<&str> = machines.iter().filter(|machine| machine.roles.is_empty()).map(|machine| machine.name.as_str()).collect();
-    if !others.is_empty() {
-        let others = listed(&others);
-        report::say(&format!("left out: {others}; no group of theirs is named after masters, chunkservers, metaloggers or clients"));
+    let omitted: Vec<&str> = machines.iter().filter(|machine| machine.roles.is_empty()).map(|machine| machine.name.as_str()).collect();
+    if !omitted.is_empty() {
+        let omitted = format_word_list(&omitted);
+        report::print_message(&format!(
+            "left out: {omitted}; no group of theirs is named after masters, chunkservers, metaloggers or clients"
+        ));
     }
     machines.retain(|machine| !machine.roles.is_empty());
     Ok(())
 }
 
-/// Says which words of the file have no counterpart, and which names it does not have.
-fn unread(machines: &[Machine]) {
-    let left: BTreeSet<&str> = machines.iter().flat_map(|machine| &machine.left).map(String::as_str).collect();
-    if !left.is_empty() {
-        let left: Vec<&str> = left.into_iter().collect();
-        report::say(&format!("left out: {}; `mfsctl docs ssh` has the keys for passwords and jump hosts", listed(&left)));
+/// Prints the settings of the file that were not imported, and the node names that were generated because the file has none.
+fn print_import_notes(machines: &[ImportedMachine]) {
+    let ignored: BTreeSet<&str> = machines.iter().flat_map(|machine| &machine.ignored_variables).map(String::as_str).collect();
+    if !ignored.is_empty() {
+        let ignored: Vec<&str> = ignored.into_iter().collect();
+        report::print_message(&format!(
+            "left out: {}; `mfsctl docs ssh` has the keys for passwords and jump hosts",
+            format_word_list(&ignored)
+        ));
     }
-    let made = |machine: &&Machine| machine.name.starts_with("node-") && machine.address.is_some();
-    let made: Vec<&str> = machines.iter().filter(made).map(|machine| machine.name.as_str()).collect();
-    if !made.is_empty() {
-        report::say(&format!("made up: the names {}; a master's must be what `uname -n` says on it", listed(&made)));
+    let generated = |machine: &&ImportedMachine| machine.name.starts_with("node-") && machine.address.is_some();
+    let generated: Vec<&str> = machines.iter().filter(generated).map(|machine| machine.name.as_str()).collect();
+    if !generated.is_empty() {
+        report::print_message(&format!(
+            "made up: the names {}; a master's must be what `uname -n` says on it",
+            format_word_list(&generated)
+        ));
     }
 }
 
-fn member(machine: &Machine, has_shared_user: bool) -> Member {
-    let mut ssh: Ssh = machine.ssh.clone();
+/// Builds the inventory entry of an imported machine. A master is also made a metalogger, and the SSH user is omitted if all machines share
+/// it.
+fn build_imported_member(machine: &ImportedMachine, has_shared_user: bool) -> StarterNode {
+    let mut ssh: NodeSshConfig = machine.ssh.clone();
     ssh.user = ssh.user.filter(|_| !has_shared_user);
-    let mut keys = ways(&ssh, machine.address);
+    let mut keys = ssh_inventory_entries(&ssh, machine.address);
     keys.extend(ssh.identities.first().map(|path| format!("identity: {:?}", path.display().to_string())));
     let mut roles = machine.roles.clone();
-    if roles.contains(&Role::Master) {
-        roles.insert(Role::Metalogger);
+    if roles.contains(&NodeRole::Master) {
+        roles.insert(NodeRole::Metalogger);
     }
     let more = if keys.is_empty() { Vec::new() } else { vec![format!("ssh: {{{}}}", keys.join(", "))] };
-    Member { name: machine.name.clone(), address: machine.address, roles, more }
+    StarterNode { name: machine.name.clone(), address: machine.address, roles, extra_keys: more }
 }

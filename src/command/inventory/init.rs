@@ -1,77 +1,82 @@
-//! `mfsctl inventory init`: a new inventory, from flags, from another file or from the machines themselves.
+//! `mfsctl inventory init`: writes a new inventory, based on flags, on another file or on the machines themselves. The entry point is
+//! [`run_inventory_init`].
 
 use std::path::Path;
 
-use super::flags::{Args, Named};
-use super::{discover, import, summary};
+use super::flags::{InventoryInitArgs, MachineArg};
+use super::{discover, format_node_summary, import};
 use crate::cli::DEFAULT_INVENTORY;
-use crate::context::{Context, inventory_error};
+use crate::context::{CommandContext, inventory_error};
 use crate::error::{Error, Result};
-use crate::inventory::parse_text;
+use crate::inventory::parse_inventory_text;
 use crate::inventory::secret::Secret;
-use crate::inventory::starter::{Member, Starter, secret};
+use crate::inventory::starter::{StarterInventory, StarterNode, generate_secret};
 use crate::inventory::workstation::STDIN;
-use crate::remote::shell::quote;
+use crate::remote::shell::shell_quote;
 use crate::report;
-use crate::report::mask::Masker;
-use crate::workflow::new_inventory::{exists, write_new};
+use crate::report::mask::SecretMasker;
+use crate::workflow::new_inventory::{file_exists_error, write_new_inventory};
 
-pub fn run(context: &Context, args: &Args) -> Result<()> {
+/// Runs `mfsctl inventory init`: renders a new inventory with fresh secrets, validates it, and writes or prints it. Never overwrites an
+/// existing file.
+pub fn run_inventory_init(context: &CommandContext, args: &InventoryInitArgs) -> Result<()> {
     let path = &context.global.inventory;
     if path != Path::new(STDIN) && path.exists() {
-        return Err(exists(path));
+        return Err(file_exists_error(path));
     }
     let starter = match &args.from {
-        Some(file) => import::starter(args, file)?,
-        None if args.machines.is_empty() => from_flags(args)?,
-        None => discover::starter(context, args)?,
+        Some(file) => import::import_inventory(args, file)?,
+        None if args.machines.is_empty() => inventory_from_flags(args)?,
+        None => discover::discover_inventory(context, args)?,
     };
-    if let Some(fault) = starter.fault() {
+    if let Some(fault) = starter.find_problem() {
         return Err(Error::input(format!("{fault}; nothing was written")).hint("correct the flags"));
     }
-    let secrets = [secret(), secret(), secret()];
+    let secrets = [generate_secret(), generate_secret(), generate_secret()];
     let text = starter.render(&secrets);
     let name = path.display().to_string();
-    let checked = parse_text(&name, &text);
-    // What was looked at is complete; flags may describe a part, to be edited.
-    if let Err(errors) = &checked
+    let parsed = parse_inventory_text(&name, &text);
+    // An inventory discovered from machines must be complete. One from flags may be partial, for the operator to edit.
+    if let Err(errors) = &parsed
         && (!args.machines.is_empty() || errors.iter().any(|e| e.is_syntax_error))
     {
         return Err(inventory_error(errors).hint("nothing was written: correct the flags"));
     }
     if args.dry_run {
-        report::text(&Masker::of(secrets.map(Secret::new).into()).mask(&text));
+        report::print_human_text(&SecretMasker::from_secrets(secrets.map(Secret::new).into()).mask(&text));
     } else if path == Path::new(STDIN) {
-        report::data(&text);
+        report::print_data(&text);
         return Ok(());
     } else {
-        write_new(path, &text)?;
-        report::say(&format!("wrote {name} (mode 0600, it holds fresh secrets)"));
+        write_new_inventory(path, &text)?;
+        report::print_message(&format!("wrote {name} (mode 0600, it holds fresh secrets)"));
     }
-    match checked {
+    match parsed {
         Ok(_) if args.dry_run => {}
         Ok(loaded) => {
-            let usual = path == Path::new(DEFAULT_INVENTORY);
-            let mfsctl = if usual { "mfsctl".to_owned() } else { format!("mfsctl -i {}", quote(&name)) };
-            report::say(&format!("it has {}", summary(&loaded.cluster)));
-            report::say(&format!("next: read and edit it, then `{mfsctl} provision --dry-run` shows what would be done"));
+            let is_default_path = path == Path::new(DEFAULT_INVENTORY);
+            let mfsctl = if is_default_path { "mfsctl".to_owned() } else { format!("mfsctl -i {}", shell_quote(&name)) };
+            report::print_message(&format!("it has {}", format_node_summary(&loaded.cluster)));
+            report::print_message(&format!("next: read and edit it, then `{mfsctl} provision --dry-run` shows what would be done"));
         }
-        Err(errors) => {
-            report::say(&format!("still missing in it:\n{}", errors.iter().map(|e| format!("{e}\n")).collect::<String>().trim_end()))
-        }
+        Err(errors) => report::print_message(&format!(
+            "still missing in it:\n{}",
+            errors.iter().map(|e| format!("{e}\n")).collect::<String>().trim_end()
+        )),
     }
     Ok(())
 }
 
-fn from_flags(args: &Args) -> Result<Starter> {
-    let mut starter = Starter::default();
+/// Builds the description of a new inventory from the flags alone. Without `--masters` and `--vip`, it describes the example cluster.
+fn inventory_from_flags(args: &InventoryInitArgs) -> Result<StarterInventory> {
+    let mut starter = StarterInventory::default();
     let example = "e.g. --vip 10.0.0.10 --masters a=10.0.0.11,b=10.0.0.12";
-    let members = |all: &[Named]| -> Result<Vec<Member>> {
-        let member = |n: &Named| {
+    let members = |machines: &[MachineArg]| -> Result<Vec<StarterNode>> {
+        let member = |n: &MachineArg| {
             let address = n.address.ok_or_else(|| Error::input(format!("{}: write NAME=ADDRESS", n.name)).hint(example))?;
-            Ok(Member::new(&n.name, address))
+            Ok(StarterNode::new(&n.name, address))
         };
-        all.iter().map(member).collect()
+        machines.iter().map(member).collect()
     };
     if !args.masters.is_empty() || args.vip.is_some() {
         if args.masters.len() != 2 || args.vip.is_none() {

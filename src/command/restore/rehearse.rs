@@ -1,193 +1,231 @@
-//! `restore-meta --rehearse`: a restore in a scratch directory of a node, to its end but for the last step.
+//! `mfsctl restore-meta --rehearse`: builds the metadata in a scratch directory on a node, without installing it. The entry point is
+//! [`rehearse_restore`].
 
 use std::time::{Duration, Instant};
 
 use serde_json::json;
 
-use super::carry::{self, carry, on_node};
-use super::look::RestoreSnapshot;
-use super::{Args, choose, up_to};
+use super::sources::RestoreSnapshot;
+use super::transfer::{self, run_slow_command, transfer_source};
+use super::{RestoreMetaArgs, apply_before_change, require_restore_choice};
 use crate::archive::LastRehearsal;
 use crate::engine::history;
 use crate::engine::program;
-use crate::error::{Error, Kind, Result};
-use crate::fact::program::command;
-use crate::fact::restore::Built;
-use crate::health::restore::{Choice, Judgement};
-use crate::inventory::layout::moosefs as layout;
-use crate::inventory::model::{Node, Role};
+use crate::error::{Error, ErrorKind, Result};
+use crate::fact::node_program::metadata_command;
+use crate::fact::restore::BuiltMetadata;
+use crate::health::restore::{RestoreAssessment, RestoreChoice};
+use crate::inventory::layout::moosefs as moosefs_layout;
+use crate::inventory::model::{Node, NodeRole};
 use crate::report::{self, format};
 use crate::step;
-use crate::step::lifecycle::restore::{Build, build_command};
+use crate::step::lifecycle::restore::{MetadataBuildSpec, build_command};
 use crate::workflow::operation::Operation;
 use crate::workflow::{backup, master, nodes};
 
-struct Rehearsed {
-    built: Built,
-    copying: Duration,
-    building: Duration,
-    live: (Option<u64>, Option<u64>),
+/// The result and the timings of a successful restore rehearsal.
+struct RehearsalResult {
+    built: BuiltMetadata,
+    copy_time: Duration,
+    build_time: Duration,
+    /// The serving master's metadata version before and after the source was copied, if a master serves.
+    live_versions: (Option<u64>, Option<u64>),
 }
 
-pub fn rehearse(operation: &mut Operation, args: &Args, seen: &RestoreSnapshot) -> Result<()> {
-    let judgement = seen.judge(args.from.as_deref())?;
-    let choice = up_to(args, choose(operation, seen, &judgement)?)?;
-    let node = node(operation, args, seen, &choice)?;
-    let said = format!("rehearsing on {node}: {}", report::restore::best(&judgement, &choice));
+/// Rehearses a restore from the selected source on one node, removes the scratch files, and records and prints the result. The running
+/// cluster is not changed.
+pub fn rehearse_restore(operation: &mut Operation, args: &RestoreMetaArgs, snapshot: &RestoreSnapshot) -> Result<()> {
+    let assessment = snapshot.assess_sources(args.from.as_deref())?;
+    let choice = apply_before_change(args, require_restore_choice(operation, snapshot, &assessment)?)?;
+    let node = select_rehearsal_node(operation, args, snapshot, &choice)?;
+    let summary = format!("rehearsing on {node}: {}", report::restore::describe_restore_choice(&assessment, &choice));
     if args.dry_run {
-        if operation.context.json() {
-            report::json(&json!({ "on": node, "choice": report::restore::choice_document(&judgement, &choice) }));
+        if operation.context.is_json() {
+            report::print_json(&json!({ "on": node, "choice": report::restore::restore_choice_json(&assessment, &choice) }));
         } else {
-            report::data(&said);
+            report::print_data(&summary);
         }
         return Ok(());
     }
-    report::say(&said);
-    let run = format!("rehearsal-{}-{}", history::new_id(&jiff::Zoned::now()).replace([':', '.', '_'], "-"), std::process::id());
-    let result = work(operation, seen, &choice, args.before_change.is_some(), &run, &node);
-    clean(operation, seen, &choice, &run, &node);
-    let rehearsed = result.map_err(|reason| {
+    report::print_message(&summary);
+    let run_id = format!("rehearsal-{}-{}", history::new_run_id(&jiff::Zoned::now()).replace([':', '.', '_'], "-"), std::process::id());
+    let result = copy_and_build_metadata(operation, snapshot, &choice, args.before_change.is_some(), &run_id, &node);
+    remove_rehearsal_files(operation, snapshot, &choice, &run_id, &node);
+    let rehearsal = result.map_err(|reason| {
         let error = Error::failed(format!("the rehearsal failed; the cluster was not changed\n{reason}"));
-        judgement.sources.iter().filter(|j| j.reach.is_some() && j.source != choice.base).fold(error, |error, other| {
-            error.hint(format!("--from {} reaches version {}", other.name, other.reach.as_ref().map_or(0, |r| r.next)))
+        assessment.sources.iter().filter(|j| j.reach.is_some() && j.index != choice.base).fold(error, |error, other| {
+            error.hint(format!("--from {} reaches version {}", other.name, other.reach.as_ref().map_or(0, |r| r.next_version)))
         })
     })?;
-    note(operation, &node, &judgement, &choice, &rehearsed);
-    print_result(operation, &node, &judgement, &choice, &rehearsed);
+    record_rehearsal(operation, &node, &assessment, &choice, &rehearsal);
+    print_rehearsal_result(operation, &node, &assessment, &choice, &rehearsal);
     Ok(())
 }
 
-/// Where it is done: not on the node that serves, if another one can.
-fn node(operation: &Operation, args: &Args, seen: &RestoreSnapshot, choice: &Choice) -> Result<String> {
+/// Returns the node for the rehearsal: the one of `--on`, or else a node with mfsmaster installed, preferably not the active master.
+/// Refuses if there is none, or if it has too little free memory.
+fn select_rehearsal_node(
+    operation: &Operation,
+    args: &RestoreMetaArgs,
+    snapshot: &RestoreSnapshot,
+    choice: &RestoreChoice,
+) -> Result<String> {
     let cluster = operation.cluster;
-    let able = |n: &&Node| seen.sites.get(&n.name).is_some_and(|s| s.state.mfsmaster.is_some());
-    let serves = |n: &Node| step::facts_of(&seen.state, &n.name).is_some_and(|f| f.moosefs.runs("mfsmaster"));
-    let bytes = size(seen, choice);
-    let need = backup::memory_needed(bytes, backup::memory_for_each(&seen.state, seen.report.master_report()));
+    let has_mfsmaster = |n: &&Node| snapshot.restore_facts.get(&n.name).is_some_and(|s| s.state.mfsmaster.is_some());
+    let serves = |n: &Node| step::facts_of(&snapshot.state, &n.name).is_some_and(|f| f.moosefs.is_running("mfsmaster"));
+    let bytes = metadata_file_size(snapshot, choice);
+    let needed_memory =
+        backup::estimate_master_memory(bytes, backup::memory_per_metadata_byte(&snapshot.state, snapshot.report.master_report()));
     let chosen = match &args.on {
         Some(name) => {
-            let node = nodes::one(cluster, name)?;
-            if let Some((_, why)) = seen.unreachable.iter().find(|(n, _)| n == name) {
-                return Err(Error::new(Kind::Refused, format!("--on {name}: {why}")));
+            let node = nodes::require_node(cluster, name)?;
+            if let Some((_, reason)) = snapshot.unreachable.iter().find(|(n, _)| n == name) {
+                return Err(Error::new(ErrorKind::Refused, format!("--on {name}: {reason}")));
             }
-            Some(node).filter(able).ok_or_else(|| {
-                Error::new(Kind::Refused, format!("--on {name}: mfsmaster is not installed there, and it is needed to read metadata"))
+            Some(node).filter(has_mfsmaster).ok_or_else(|| {
+                Error::new(ErrorKind::Refused, format!("--on {name}: mfsmaster is not installed there, and it is needed to read metadata"))
                     .hint("choose a master")
             })?
         }
         None => {
-            let mut nodes: Vec<&Node> = cluster.nodes.iter().filter(able).collect();
-            nodes.sort_by_key(|n| (serves(n), !n.is(Role::Metalogger)));
+            let mut nodes: Vec<&Node> = cluster.nodes.iter().filter(has_mfsmaster).collect();
+            nodes.sort_by_key(|n| (serves(n), !n.has_role(NodeRole::Metalogger)));
             nodes.first().copied().ok_or_else(|| {
-                Error::new(Kind::Refused, "no reachable node has mfsmaster, and it is needed to read metadata")
+                Error::new(ErrorKind::Refused, "no reachable node has mfsmaster, and it is needed to read metadata")
                     .hint("bring a master back, or install the package moosefs-master on another node and name it with --on")
             })?
         }
     };
-    let memory = seen.sites.get(&chosen.name).map_or(0, |s| s.state.memory);
-    if memory < need {
-        let (left, need) = (format::bytes(memory), format::bytes(need));
-        let message = format!("{} has {left} of memory left, {need} may be needed to load the metadata", chosen.name);
-        return Err(Error::new(Kind::Refused, message).hint("choose another node with --on"));
+    let memory = snapshot.restore_facts.get(&chosen.name).map_or(0, |s| s.state.memory);
+    if memory < needed_memory {
+        let (left, needed_memory) = (format::format_bytes(memory), format::format_bytes(needed_memory));
+        let message = format!("{} has {left} of memory left, {needed_memory} may be needed to load the metadata", chosen.name);
+        return Err(Error::new(ErrorKind::Refused, message).hint("choose another node with --on"));
     }
     Ok(chosen.name.clone())
 }
 
-fn size(seen: &RestoreSnapshot, choice: &Choice) -> u64 {
-    let directory = seen.sources.get(choice.base).and_then(|s| s.found.as_ref().ok());
+/// Returns the size in bytes of the selected metadata file, or 0 if it is unknown.
+fn metadata_file_size(snapshot: &RestoreSnapshot, choice: &RestoreChoice) -> u64 {
+    let directory = snapshot.sources.get(choice.base).and_then(|s| s.contents.as_ref().ok());
     let file = directory.zip(choice.metadata.first()).and_then(|(d, name)| d.file(name));
     file.map_or(0, |f| f.size)
 }
 
-fn work(
+/// Copies the selected sources to `node`, builds the metadata there with mfsmaster, and times both phases. With `stops_at_version`, changes
+/// beyond the version of `choice` are not applied.
+fn copy_and_build_metadata(
     operation: &mut Operation,
-    seen: &RestoreSnapshot,
-    choice: &Choice,
-    until: bool,
-    run: &str,
+    snapshot: &RestoreSnapshot,
+    choice: &RestoreChoice,
+    stops_at_version: bool,
+    run_id: &str,
     node: &str,
-) -> std::result::Result<Rehearsed, String> {
-    // One that is neither master nor metalogger has not got it yet.
-    operation.fleet.on(node, |transport| program::provide(transport).map_err(|e| e.to_string())).map_err(|why| format!("{node}: {why}"))?;
-    let before = live(operation, seen);
-    let began = Instant::now();
-    let base = carry(operation, &seen.sources[choice.base], run, node)?;
-    let extension = choice.extension.map(|n| carry(operation, &seen.sources[n], run, node)).transpose()?;
-    let after = live(operation, seen);
-    let copying = began.elapsed();
-    let build = Build { metadata: choice.metadata.clone(), base, extension, id: choice.id, version: choice.next, until };
-    operation.monitor.note(&format!("{node}: mfsmaster builds the metadata"));
-    let began = Instant::now();
-    let answer = on_node(operation, node, build_command(run, &build))?;
-    let built = Built::parse(&answer).ok_or_else(|| format!("{node}: unexpected answer: {answer}"))?;
-    Ok(Rehearsed { built, copying, building: began.elapsed(), live: (before, after) })
+) -> std::result::Result<RehearsalResult, String> {
+    // A node that is neither a master nor a metalogger does not have the node program yet.
+    operation
+        .fleet
+        .with_connection(node, |transport| program::ensure_node_program(transport).map_err(|e| e.to_string()))
+        .map_err(|reason| format!("{node}: {reason}"))?;
+    let before = query_live_version(operation, snapshot);
+    let started_at = Instant::now();
+    let base = transfer_source(operation, &snapshot.sources[choice.base], run_id, node)?;
+    let extension = choice.extension.map(|n| transfer_source(operation, &snapshot.sources[n], run_id, node)).transpose()?;
+    let after = query_live_version(operation, snapshot);
+    let copying = started_at.elapsed();
+    let build = MetadataBuildSpec {
+        metadata_files: choice.metadata.clone(),
+        base,
+        extension,
+        id: choice.id,
+        version: choice.next,
+        stop_at_version: stops_at_version,
+    };
+    operation.monitor.print_note(&format!("{node}: mfsmaster builds the metadata"));
+    let started_at = Instant::now();
+    let output = run_slow_command(operation, node, build_command(run_id, &build))?;
+    let built = BuiltMetadata::parse(&output).ok_or_else(|| format!("{node}: unexpected answer: {output}"))?;
+    Ok(RehearsalResult { built, copy_time: copying, build_time: started_at.elapsed(), live_versions: (before, after) })
 }
 
-/// The version the serving master tells now.
-fn live(operation: &mut Operation, seen: &RestoreSnapshot) -> Option<u64> {
-    seen.live()?;
-    master::report(operation.cluster, &mut operation.fleet).ok().map(|told| told.info.metadata_version)
+/// Queries the serving master for its current metadata version. Returns `None` if the query fails or no master was serving in `snapshot`.
+fn query_live_version(operation: &mut Operation, snapshot: &RestoreSnapshot) -> Option<u64> {
+    snapshot.live_version()?;
+    master::fetch_master_report(operation.cluster, &mut operation.fleet).ok().map(|master_report| master_report.info.metadata_version)
 }
 
-/// Takes away everything it made, also after a failure.
-fn clean(operation: &mut Operation, seen: &RestoreSnapshot, choice: &Choice, run: &str, node: &str) {
+/// Removes the rehearsal's files from all involved nodes and from this machine. It is also called after a failure.
+fn remove_rehearsal_files(operation: &mut Operation, snapshot: &RestoreSnapshot, choice: &RestoreChoice, run_id: &str, node: &str) {
     let mut nodes = vec![node.to_owned()];
-    nodes.extend([Some(choice.base), choice.extension].into_iter().flatten().filter_map(|n| seen.sources[n].node.clone()));
+    nodes.extend([Some(choice.base), choice.extension].into_iter().flatten().filter_map(|n| snapshot.sources[n].node.clone()));
     nodes.sort();
     nodes.dedup();
     for node in nodes {
-        if let Err(reason) = on_node(operation, &node, command(&["forget", layout::RESTORE_DIR, run])) {
-            operation.monitor.note(&format!("warning: {}/{run} could not be removed: {reason}", layout::RESTORE_DIR));
+        if let Err(reason) = run_slow_command(operation, &node, metadata_command(&["forget", moosefs_layout::RESTORE_DIR, run_id])) {
+            operation.monitor.print_note(&format!("warning: {}/{run_id} could not be removed: {reason}", moosefs_layout::RESTORE_DIR));
         }
     }
-    if let Ok(place) = carry::here(&operation.cluster.name, run) {
-        let _ = std::fs::remove_dir_all(place);
+    if let Ok(local_dir) = transfer::local_staging_directory(&operation.cluster.name, run_id) {
+        let _ = std::fs::remove_dir_all(local_dir);
     }
 }
 
-/// Notes it for `status`.
-fn note(operation: &Operation, node: &str, judgement: &Judgement, choice: &Choice, rehearsed: &Rehearsed) {
-    let source = judgement.sources.iter().find(|j| j.source == choice.base).map(|j| j.name.clone());
+/// Records the rehearsal in the local state directory, for `mfsctl status`.
+fn record_rehearsal(
+    operation: &Operation,
+    node: &str,
+    assessment: &RestoreAssessment,
+    choice: &RestoreChoice,
+    rehearsal: &RehearsalResult,
+) {
+    let source = assessment.sources.iter().find(|j| j.index == choice.base).map(|j| j.name.clone());
     let last = LastRehearsal {
         time: jiff::Timestamp::now().strftime("%Y-%m-%dT%H:%M:%SZ").to_string(),
         node: node.to_owned(),
         source: source.unwrap_or_default(),
-        version: rehearsed.built.version,
-        took_ms: u64::try_from((rehearsed.copying + rehearsed.building).as_millis()).ok(),
+        version: rehearsal.built.version,
+        took_ms: u64::try_from((rehearsal.copy_time + rehearsal.build_time).as_millis()).ok(),
     };
-    backup::note_rehearsal(&operation.cluster.name, &last);
+    backup::save_rehearsal_record(&operation.cluster.name, &last);
 }
 
-fn print_result(operation: &Operation, node: &str, judgement: &Judgement, choice: &Choice, rehearsed: &Rehearsed) {
-    let built = &rehearsed.built;
-    let (before, after) = rehearsed.live;
-    let same = before.zip(after).map(|(before, after)| before <= built.version && built.version <= after);
-    if operation.context.json() {
+/// Prints the version that the rehearsal reached, its timings, and whether that version matches the serving master's.
+fn print_rehearsal_result(
+    operation: &Operation,
+    node: &str,
+    assessment: &RestoreAssessment,
+    choice: &RestoreChoice,
+    rehearsal: &RehearsalResult,
+) {
+    let built = &rehearsal.built;
+    let (before, after) = rehearsal.live_versions;
+    let matches_live = before.zip(after).map(|(before, after)| before <= built.version && built.version <= after);
+    if operation.context.is_json() {
         let value = json!({
-            "on": node, "choice": report::restore::choice_document(judgement, choice), "version": built.version,
+            "on": node, "choice": report::restore::restore_choice_json(assessment, choice), "version": built.version,
             "id": built.id, "last_change": built.last_time, "changes": built.changes, "bytes": built.bytes,
-            "copy_seconds": rehearsed.copying.as_secs_f64(), "build_seconds": rehearsed.building.as_secs_f64(),
-            "live_before": before, "live_after": after, "as_live": same,
+            "copy_seconds": rehearsal.copy_time.as_secs_f64(), "build_seconds": rehearsal.build_time.as_secs_f64(),
+            "live_before": before, "live_after": after, "as_live": matches_live,
         });
-        return report::json(&value);
+        return report::print_json(&value);
     }
-    let last = built.last_time.map_or_else(|| "not known".to_owned(), report::format::time);
+    let last = built.last_time.map_or_else(|| "not known".to_owned(), report::format::format_local_time);
     let mut text = format!(
         "can be restored to version {} (file system {}), last change {last}\n  from {} and {} changes, {}\n  in {:.1} s: {:.1} s copying, {:.1} s building\n",
-        format::grouped(built.version),
+        format::format_number(built.version),
         built.id,
         built.metadata,
-        format::grouped(built.changes),
-        format::bytes(built.bytes),
-        (rehearsed.copying + rehearsed.building).as_secs_f64(),
-        rehearsed.copying.as_secs_f64(),
-        rehearsed.building.as_secs_f64(),
+        format::format_number(built.changes),
+        format::format_bytes(built.bytes),
+        (rehearsal.copy_time + rehearsal.build_time).as_secs_f64(),
+        rehearsal.copy_time.as_secs_f64(),
+        rehearsal.build_time.as_secs_f64(),
     );
-    let live = before.zip(after).map(|(before, after)| (format::grouped(before), format::grouped(after)));
-    match (same, live) {
+    let live = before.zip(after).map(|(before, after)| (format::format_number(before), format::format_number(after)));
+    match (matches_live, live) {
         (Some(true), _) => text.push_str("  the same as the serving master had while it was copied\n"),
         (_, Some((before, after))) => text.push_str(&format!("  the serving master was at {before} before and {after} after the copy\n")),
         _ => {}
     }
-    report::data(text.trim_end());
+    report::print_data(text.trim_end());
 }

@@ -5,109 +5,125 @@
 
 use serde_json::json;
 
-use super::look::{self, RestoreSnapshot};
-use super::target::{gate_context, plan_on_reachable_nodes, target};
-use super::{Args, up_to};
-use crate::engine::run::{self, Results};
-use crate::error::{Error, Kind, Result};
+use super::sources::{self, RestoreSnapshot};
+use super::target::{plan_on_reachable_nodes, restore_check_context, select_target_master};
+use super::{RestoreMetaArgs, apply_before_change};
+use crate::engine::run::{self, HostResults};
+use crate::error::{Error, ErrorKind, Result};
 use crate::fact::journal::RunResult;
-use crate::health::gate;
-use crate::health::restore::{Choice, Place};
-use crate::inventory::model::Role;
-use crate::metadata::Range;
-use crate::playbook::{self, plan::Plan};
+use crate::health::preflight;
+use crate::health::restore::{RestoreChoice, RestoreSourceKind};
+use crate::inventory::model::NodeRole;
+use crate::metadata::ChangeRange;
+use crate::playbook::{self, plan::ClusterPlan};
 use crate::report;
 use crate::step::facts_of;
-use crate::step::lifecycle::restore::Restoring;
-use crate::workflow::change::{self, refuse_closed, refuse_refused};
+use crate::step::lifecycle::restore::MetadataRestore;
+use crate::workflow::change::{self, ensure_no_refused_or_unknown_hosts, ensure_preflight_passed};
 use crate::workflow::operation::Operation;
-use crate::workflow::outcome::AGAIN;
+use crate::workflow::outcome::RERUN_HINT;
 
-/// If the restore `run` began with a repair of the volume: the version that was served before that, or 0 if that is not known.
-pub fn served_before_repair(seen: &RestoreSnapshot, run: &str) -> Option<u64> {
-    let states = seen.sites.values().map(|site| &site.state).filter(|state| state.run.as_deref() == Some(run));
+/// Returns the metadata version that was served before the restore `run_id` repaired the volume, or 0 if it is unknown. Returns `None` if
+/// that restore did not begin with a repair.
+pub fn version_served_before_repair(snapshot: &RestoreSnapshot, run_id: &str) -> Option<u64> {
+    let states = snapshot.restore_facts.values().map(|site| &site.state).filter(|state| state.run.as_deref() == Some(run_id));
     states.filter_map(|state| state.served_before_repair).max()
 }
 
-/// Adds to the loss of a choice the changes that were served before the repair and that no source has any more.
-pub fn add_lost_changes(choice: &mut Choice, served_version: u64) {
+/// Extends the loss recorded in `choice` by the changes that were served before the repair but are no longer in any source.
+pub fn add_lost_changes(choice: &mut RestoreChoice, served_version: u64) {
     if served_version > choice.next {
         let last = choice.loss.changes.map_or(0, |lost| lost.to).max(served_version - 1);
-        choice.loss.changes = Some(Range { from: choice.next, to: last });
+        choice.loss.changes = Some(ChangeRange { from: choice.next, to: last });
     }
 }
 
-/// Whether a master has recorded corruption, or the volume cannot be read on any of them.
-pub fn is_needed(seen: &RestoreSnapshot) -> bool {
-    let recorded = seen.sites.keys().filter_map(|node| facts_of(&seen.state, node)).any(|facts| facts.takeover.corruption.is_some());
-    let readable = seen.sources.iter().any(|source| source.place == Place::Volume && source.found.is_ok());
-    recorded || (seen.live().is_none() && !readable)
+/// Returns whether a master has recorded corruption, or no master serves and the volume is unreadable on all of them.
+pub fn volume_needs_repair(snapshot: &RestoreSnapshot) -> bool {
+    let recorded =
+        snapshot.restore_facts.keys().filter_map(|node| facts_of(&snapshot.state, node)).any(|facts| facts.ha_agent.corruption.is_some());
+    let readable = snapshot.sources.iter().any(|source| source.kind == RestoreSourceKind::Volume && source.contents.is_ok());
+    recorded || (snapshot.live_version().is_none() && !readable)
 }
 
-/// Shows the plan, asks, stops the service and repairs the file system. The takeover stays paused for the restore. Returns what
-/// was done, or `None` after a dry run.
-pub fn repair_volume(operation: &mut Operation, args: &Args, seen: &RestoreSnapshot) -> Result<Option<Results>> {
-    let (cluster, playbook) = (operation.cluster, playbook::embedded("repair-volume")?);
-    // Wrong flags must show before the service stops.
-    seen.judge(args.from.as_deref())?.choice.map(|choice| up_to(args, choice)).transpose()?;
-    let target = target(cluster, seen)?;
-    let unfinished = look::unfinished(&seen.sites);
+/// Shows the plan, asks for confirmation, stops the service and repairs the volume's file system. Automatic failover stays on hold for the
+/// restore that follows.
+///
+/// Returns the results of the hosts, or `None` after a dry run.
+pub fn repair_volume(operation: &mut Operation, args: &RestoreMetaArgs, snapshot: &RestoreSnapshot) -> Result<Option<HostResults>> {
+    let (cluster, playbook) = (operation.cluster, playbook::load_embedded_playbook("repair-volume")?);
+    // Report invalid flags before the service is stopped.
+    snapshot.assess_sources(args.from.as_deref())?.choice.map(|choice| apply_before_change(args, choice)).transpose()?;
+    let target = select_target_master(cluster, snapshot)?;
+    let unfinished = sources::find_unfinished_restore(&snapshot.restore_facts);
     let continues = unfinished.is_some();
-    let continued = unfinished.filter(|run| !run.installed && !run.is_old && !args.start_over && seen.live().is_none());
+    let continued = unfinished.filter(|run| !run.installed && !run.is_stale && !args.start_over && snapshot.live_version().is_none());
     let run = continued.map_or_else(|| operation.run_id.clone(), |unfinished| unfinished.run);
-    let was_begun = served_before_repair(seen, &run).is_some();
-    let restoring = Restoring { run, target: target.name.clone(), continues, served_version: seen.live(), ..Restoring::default() };
-    let plan = plan_on_reachable_nodes(&playbook, cluster, seen, &restoring, &[])?;
-    let gates = gate::ask(&playbook.gates, &gate_context(cluster, seen, target));
+    let is_resumed = version_served_before_repair(snapshot, &run).is_some();
+    let restoring = MetadataRestore {
+        run_id: run,
+        target: target.name.clone(),
+        is_resumed: continues,
+        served_version: snapshot.live_version(),
+        ..MetadataRestore::default()
+    };
+    let plan = plan_on_reachable_nodes(&playbook, cluster, snapshot, &restoring, &[])?;
+    let preflight = preflight::run_preflight_checks(&playbook.gates, &restore_check_context(cluster, snapshot, target));
     if args.dry_run {
-        change::preview(operation, &gates, &plan, false, |plan| json!({ "gates": gates, "plan": plan }));
+        change::print_preview(operation, &preflight, &plan, false, |plan| json!({ "gates": preflight, "plan": plan }));
     } else {
-        change::show_gates(operation, &gates);
+        change::print_preflight_results(operation, &preflight);
     }
-    look::refuse_unread(&seen.state, &seen.unreachable)?;
-    refuse_closed(operation, &gates, &[])?;
-    refuse_refused(operation, &[&plan])?;
-    for master in cluster.with_role(Role::Master).filter(|master| !seen.sites.contains_key(&master.name)) {
-        report::say(&format!("warning: {} cannot be reached: if it has recorded the corruption, it reports it again later", master.name));
+    sources::ensure_running_metaloggers_readable(&snapshot.state, &snapshot.unreachable)?;
+    ensure_preflight_passed(operation, &preflight, &[])?;
+    ensure_no_refused_or_unknown_hosts(operation, &[&plan])?;
+    for master in cluster.nodes_with_role(NodeRole::Master).filter(|master| !snapshot.restore_facts.contains_key(&master.name)) {
+        report::print_message(&format!(
+            "warning: {} cannot be reached: if it has recorded the corruption, it reports it again later",
+            master.name
+        ));
     }
     if args.dry_run {
-        report::say("after the repair, the metadata is restored from the best copy");
+        report::print_message("after the repair, the metadata is restored from the best copy");
         return Ok(None);
     }
     let question = "repair the file system on the metadata volume, then restore the metadata from the best copy; clients wait meanwhile";
-    change::agree(operation, &plan, false, args.yes, question)?;
-    let results = operation.run(&plan);
-    if run::well(&results) {
+    change::confirm_and_begin(operation, &plan, false, args.yes, question)?;
+    let results = operation.run_plan(&plan);
+    if run::all_succeeded(&results) {
         return Ok(Some(results));
     }
-    Err(undo_or_explain(operation, &plan, &results, was_begun))
+    Err(abort_failed_repair(operation, &plan, &results, is_resumed))
 }
 
-/// Ends a repair that failed. The service comes back if `xfs_repair` was never started, which is not certain when an earlier run
-/// `was_begun`; otherwise the takeover stays paused.
-fn undo_or_explain(operation: &mut Operation, plan: &Plan, results: &Results, was_begun: bool) -> Error {
-    let stopped = operation.masker.mask(&run::stopped(results).join("\n"));
+/// Ends the operation after a failed repair, and returns the error to report.
+///
+/// The service is brought back only if `xfs_repair` was never started, which is not certain if an earlier run began the repair
+/// (`is_resumed`). Otherwise automatic failover stays on hold.
+fn abort_failed_repair(operation: &mut Operation, plan: &ClusterPlan, results: &HostResults, is_resumed: bool) -> Error {
+    let stopped = operation.masker.mask(&run::format_stop_reasons(results).join("\n"));
     let began_repair = |result: &run::HostResult| {
         result.committed || result.stopped.as_ref().is_some_and(|stopped| stopped.stage == "repair" && stopped.action.is_some())
     };
-    let undone = !was_begun && !results.values().any(began_repair) && run::well(&operation.undo(plan, results));
-    operation.end_as(if undone { RunResult::RolledBack } else { RunResult::Incomplete }, results);
-    let kind = match (operation.interrupt.requested(), undone) {
-        (true, _) => Kind::Interrupted,
-        (false, true) => Kind::RolledBack,
-        (false, false) => Kind::Incomplete,
+    let undone = !is_resumed && !results.values().any(began_repair) && run::all_succeeded(&operation.undo_plan(plan, results));
+    operation.journal_end_as(if undone { RunResult::RolledBack } else { RunResult::Incomplete }, results);
+    let kind = match (operation.interrupt.is_requested(), undone) {
+        (true, _) => ErrorKind::Interrupted,
+        (false, true) => ErrorKind::RolledBack,
+        (false, false) => ErrorKind::Incomplete,
     };
     if undone {
-        return Error::new(kind, format!("{stopped}\nthe file system was not repaired, and everything is as before")).hint(AGAIN);
+        return Error::new(kind, format!("{stopped}\nthe file system was not repaired, and everything is as before")).hint(RERUN_HINT);
     }
     Error::new(kind, format!("{stopped}\nthe repair is not finished: nobody serves, and the takeover is paused for up to an hour"))
-        .hint(AGAIN)
+        .hint(RERUN_HINT)
         .hint("if xfs_repair cannot repair it, make a new file system: see `mfsctl docs disasters`")
 }
 
-/// Rewords an error with which the restore ended before it began to act: after a repair that is no refusal without consequences.
-pub fn stopped_after_repair(error: Error) -> Error {
-    let kind = if error.kind == Kind::Interrupted { Kind::Interrupted } else { Kind::Incomplete };
+/// Rewords an error that ended the restore before its first action. After a repair the service is down, so such an error is not a refusal
+/// without consequences.
+pub fn reword_error_after_repair(error: Error) -> Error {
+    let kind = if error.kind == ErrorKind::Interrupted { ErrorKind::Interrupted } else { ErrorKind::Incomplete };
     let message = format!("the file system is repaired, but nobody serves yet, because the restore did not begin:\n{}", error.message());
     error.with_kind(kind).with_message(message).hint("`mfsctl restore-meta` continues; the takeover is paused for up to an hour")
 }
@@ -115,12 +131,12 @@ pub fn stopped_after_repair(error: Error) -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::health::restore::Loss;
+    use crate::health::restore::RestoreLoss;
 
     #[test]
     fn changes_that_were_served_and_that_no_source_has_are_a_loss() {
         let lost = |served_version| {
-            let mut choice = Choice {
+            let mut choice = RestoreChoice {
                 base: 0,
                 extension: None,
                 metadata: Vec::new(),
@@ -129,17 +145,17 @@ mod tests {
                 version: 1,
                 next: 100,
                 last: None,
-                loss: Loss::default(),
+                loss: RestoreLoss::default(),
             };
             add_lost_changes(&mut choice, served_version);
             choice.loss.changes
         };
-        assert_eq!([0, 100, 103].map(lost), [None, None, Some(Range { from: 100, to: 102 })]);
+        assert_eq!([0, 100, 103].map(lost), [None, None, Some(ChangeRange { from: 100, to: 102 })]);
     }
 
     #[test]
     fn metaloggers_receive_every_change_before_they_are_stopped() {
-        let playbook = playbook::embedded("repair-volume").unwrap();
+        let playbook = playbook::load_embedded_playbook("repair-volume").unwrap();
         assert_eq!(playbook.stages.iter().find(|stage| stage.id == "keep").unwrap().after, ["let-go"]);
     }
 }

@@ -1,211 +1,236 @@
-//! New secrets, composed into the inventory's files and checked by loading them before anything is written.
+//! Prepares the inventory's files with new secrets, and validates them by loading them before anything is written. The entry point is
+//! [`SecretRotationDraft::new`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::Which;
-use crate::context::{Context, inventory_error};
+use super::SecretGroup;
+use crate::context::{CommandContext, inventory_error};
 use crate::error::{Error, Result};
-use crate::inventory::kept::{self, Kept, SecretKind};
 use crate::inventory::model::Cluster;
 use crate::inventory::secret::Secret;
-use crate::inventory::source::Reference;
-use crate::inventory::workstation::Workstation;
-use crate::inventory::{self, LoadOptions, Loaded, starter};
+use crate::inventory::source::SecretSource;
+use crate::inventory::stored_secret::{self, SecretKind, StoredSecret};
+use crate::inventory::workstation::SecretResolver;
+use crate::inventory::{self, LoadOptions, LoadedInventory, starter};
 use crate::report;
-use crate::workflow::inventory_file as entry;
+use crate::workflow::inventory_file;
 use crate::workflow::operation::Operation;
 
-/// Characters that keepalived uses of a password.
-const VRRP_LENGTH: usize = 8;
+/// Number of characters of a password that keepalived uses.
+const VRRP_PASSWORD_LENGTH: usize = 8;
 
-/// New secrets that are not written yet.
-pub struct Draft {
-    /// The cluster with them.
+/// The inventory and its secret files with new secrets, validated but not yet written.
+pub struct SecretRotationDraft {
+    /// The cluster with the new secrets.
     pub cluster: Cluster,
-    /// The cluster as it is until then.
-    pub old: Cluster,
+    /// The cluster with the current secrets.
+    pub old_cluster: Cluster,
     path: PathBuf,
     /// The inventory's text as it was read.
-    before: String,
-    /// Whole texts by path, the inventory's last: each is replaced at once, and old and new ones go together.
+    original_text: String,
+    /// The path and complete new text of each file, with the inventory last. Each file is replaced atomically, and any mix of old and new
+    /// files is valid.
     files: Vec<(PathBuf, String)>,
-    /// What changes where, without the secrets.
+    /// One description of each changed location, without the secret.
     changes: Vec<String>,
-    pub count: usize,
+    /// Number of distinct new secrets.
+    pub secret_count: usize,
 }
 
-impl Which {
+impl SecretGroup {
     /// Returns whether the secret at `place` is of this group. `tenants` holds the tenants' passwords, which mounts may repeat.
-    fn is(self, place: &Kept, tenants: &BTreeSet<&str>) -> bool {
-        let password = matches!(place.kind, Some(SecretKind::ExportPassword | SecretKind::TenantPassword));
+    fn includes(self, location: &StoredSecret, tenant_passwords: &BTreeSet<&str>) -> bool {
+        let password = matches!(location.kind, Some(SecretKind::ExportPassword | SecretKind::TenantPassword));
         match self {
-            Self::Auth => place.kind == Some(SecretKind::AuthCode),
-            Self::Drbd => place.kind == Some(SecretKind::Drbd),
-            Self::Keepalived => place.kind == Some(SecretKind::Keepalived),
-            Self::Witnesses => place.kind == Some(SecretKind::Witness),
-            Self::Exports => password && !tenants.contains(place.value.expose()),
-            Self::Tenants => password && tenants.contains(place.value.expose()),
+            Self::Auth => location.kind == Some(SecretKind::AuthCode),
+            Self::Drbd => location.kind == Some(SecretKind::Drbd),
+            Self::Keepalived => location.kind == Some(SecretKind::Keepalived),
+            Self::Witnesses => location.kind == Some(SecretKind::Witness),
+            Self::Exports => password && !tenant_passwords.contains(location.value.expose()),
+            Self::Tenants => password && tenant_passwords.contains(location.value.expose()),
         }
     }
 
-    fn word(self) -> String {
+    /// Returns the name of this group on the command line.
+    fn cli_name(self) -> String {
         clap::ValueEnum::to_possible_value(&self).map(|v| v.get_name().to_owned()).unwrap_or_default()
     }
 
-    /// A fresh one, as strong as the program that reads it allows. Letters and digits need no quotes anywhere.
-    fn fresh(self) -> String {
-        let mut secret = starter::secret();
+    /// Generates a random secret that is as long as the program that reads it allows. It consists of letters and digits, which need no
+    /// quoting anywhere.
+    fn generate_secret(self) -> String {
+        let mut secret = starter::generate_secret();
         if self == Self::Keepalived {
-            secret.truncate(VRRP_LENGTH);
+            secret.truncate(VRRP_PASSWORD_LENGTH);
         }
         secret
     }
 }
 
-impl Draft {
-    /// Composes new secrets of these kinds; `named`: each must be there.
+impl SecretRotationDraft {
+    /// Generates new secrets for `groups` and prepares the changed files. With `are_required`, the inventory must have a secret of each
+    /// group.
     ///
     /// # Errors
-    /// When one is not there, is kept where mfsctl cannot write, or its change would change more than it.
-    pub fn new(context: &Context, chosen: &BTreeSet<Which>, named: bool) -> Result<Self> {
-        let old = context.load(false)?;
-        let (_, text) = entry::read(context)?;
-        let (path, overlays) = context.inventory()?;
-        let tenants: BTreeSet<&str> =
+    /// Fails if a secret is missing, is stored where mfsctl cannot write, or cannot be changed without changing something else.
+    pub fn new(context: &CommandContext, groups: &BTreeSet<SecretGroup>, are_required: bool) -> Result<Self> {
+        let old = context.load_inventory(false)?;
+        let (_, text) = inventory_file::read_inventory_for_edit(context)?;
+        let (path, overlays) = context.resolve_inventory()?;
+        let tenant_passwords: BTreeSet<&str> =
             old.secrets.iter().filter(|p| p.kind == Some(SecretKind::TenantPassword)).map(|p| p.value.expose()).collect();
         let mut new: BTreeMap<usize, Secret> = BTreeMap::new();
-        for which in chosen {
-            // A password stands at an export and at the mounts that use it.
-            let mut made: BTreeMap<&str, Secret> = BTreeMap::new();
-            let places = old.secrets.iter().enumerate().filter(|(_, place)| which.is(place, &tenants));
-            new.extend(
-                places.map(|(at, place)| (at, made.entry(place.value.expose()).or_insert_with(|| Secret::new(which.fresh())).clone())),
-            );
-            if named && made.is_empty() {
-                return Err(Error::input(format!("{}: the inventory has no such secret", which.word())).hint("leave it out"));
+        for group in groups {
+            // A password appears at an export and at the mounts that use it, and all of them get the same replacement.
+            let mut replacements: BTreeMap<&str, Secret> = BTreeMap::new();
+            let places = old.secrets.iter().enumerate().filter(|(_, location)| group.includes(location, &tenant_passwords));
+            new.extend(places.map(|(index, location)| {
+                (index, replacements.entry(location.value.expose()).or_insert_with(|| Secret::new(group.generate_secret())).clone())
+            }));
+            if are_required && replacements.is_empty() {
+                return Err(Error::input(format!("{}: the inventory has no such secret", group.cli_name())).hint("leave it out"));
             }
         }
         if new.is_empty() {
             return Err(Error::input("the inventory has no such secret"));
         }
         let before = text.clone();
-        let mut composed = Composed { base: path.parent().unwrap_or(Path::new("")), text, files: BTreeMap::new(), identities: context };
-        // From the end on, so that places before stay what they are.
-        let mut order: Vec<(&Kept, &Secret)> = new.iter().map(|(at, secret)| (&old.secrets[*at], secret)).collect();
-        order.sort_by_key(|(place, _)| std::cmp::Reverse(place.at));
-        order.dedup_by_key(|(place, _)| place.at);
-        let mut changes: Vec<String> = order.iter().map(|(place, _)| composed.described(place, &path)).collect();
+        let mut editor = SecretEditor { inventory_dir: path.parent().unwrap_or(Path::new("")), text, files: BTreeMap::new(), context };
+        // Replace from the end of the text backwards, so that earlier positions stay valid.
+        let mut order: Vec<(&StoredSecret, &Secret)> = new.iter().map(|(index, secret)| (&old.secrets[*index], secret)).collect();
+        order.sort_by_key(|(location, _)| std::cmp::Reverse(location.at));
+        order.dedup_by_key(|(location, _)| location.at);
+        let mut changes: Vec<String> = order.iter().map(|(location, _)| editor.describe_location(location, &path)).collect();
         changes.reverse();
-        for (place, secret) in order {
-            composed.put(place, secret)?;
+        for (location, secret) in order {
+            editor.replace_secret(location, secret)?;
         }
-        let Composed { text, files, .. } = composed;
+        let SecretEditor { text, files, .. } = editor;
         let age_identities = context.global.age_identity.clone();
-        let options = LoadOptions { overlays, age_identities, draft: true, unwritten: files.clone(), ..LoadOptions::default() };
-        let loaded = inventory::load_text(&path, text.clone(), &options).map_err(|all| inventory_error(&all))?;
-        check(&old, &loaded, &new)?;
+        let options = LoadOptions { overlays, age_identities, draft: true, pending_secret_files: files.clone(), ..LoadOptions::default() };
+        let loaded = inventory::load_inventory_text(&path, text.clone(), &options).map_err(|all| inventory_error(&all))?;
+        verify_only_selected_secrets_changed(&old, &loaded, &new)?;
         let count = new.values().map(Secret::expose).collect::<BTreeSet<_>>().len();
-        let mut whole: Vec<(PathBuf, String)> = files.into_iter().map(|(file, secret)| (file, format!("{}\n", secret.expose()))).collect();
-        whole.push((path.clone(), text));
-        Ok(Self { cluster: loaded.cluster, old: old.cluster, path, before, files: whole, changes, count })
+        let mut file_texts: Vec<(PathBuf, String)> =
+            files.into_iter().map(|(file, secret)| (file, format!("{}\n", secret.expose()))).collect();
+        file_texts.push((path.clone(), text));
+        Ok(Self {
+            cluster: loaded.cluster,
+            old_cluster: old.cluster,
+            path,
+            original_text: before,
+            files: file_texts,
+            changes,
+            secret_count: count,
+        })
     }
 
-    /// The run that brings them to the nodes.
-    pub fn operation<'a>(&'a self, context: &'a Context) -> Result<Operation<'a>> {
-        Operation::replacing(context, &self.cluster, self.old.secrets())
+    /// Creates the operation that deploys the new secrets. It masks the old secrets too.
+    pub fn new_operation<'a>(&'a self, context: &'a CommandContext) -> Result<Operation<'a>> {
+        Operation::with_old_secrets(context, &self.cluster, self.old_cluster.secrets())
     }
 
-    pub fn words(&self) -> String {
+    /// Formats the list of locations that get new secrets, without the secrets.
+    pub fn format_changes(&self) -> String {
         format!("new secrets:\n  {}\n", self.changes.join("\n  "))
     }
 
-    /// Writes the files. Whatever is written when it is cut off, the inventory is a good one: each secret in it is the old or the new
-    /// one. When one cannot be written the others are put back.
-    pub fn write(&self) -> Result<()> {
-        entry::refuse_edited(&self.path, &self.before)?;
-        let mut done: Vec<(PathBuf, String)> = Vec::new();
+    /// Writes the secret files and then the inventory. If one cannot be written, the earlier ones are restored.
+    ///
+    /// The inventory stays valid wherever this is interrupted, because each secret in it is either the old or the new one. Fails if the
+    /// inventory was edited since it was read.
+    pub fn write_files(&self) -> Result<()> {
+        inventory_file::ensure_not_edited(&self.path, &self.original_text)?;
+        let mut written: Vec<(PathBuf, String)> = Vec::new();
         for (path, text) in &self.files {
-            // What is replaced is the file, never a link to it.
+            // Replace the file itself, never a symbolic link to it.
             let path = &fs::canonicalize(path).unwrap_or_else(|_| path.clone());
-            let told = |e: std::io::Error| Error::input(format!("{}: {e}; the inventory is as it was", path.display()));
-            let result = fs::read_to_string(path).map_err(told).and_then(|before| {
+            let input_error = |e: std::io::Error| Error::input(format!("{}: {e}; the inventory is as it was", path.display()));
+            let result = fs::read_to_string(path).map_err(input_error).and_then(|before| {
                 if before != *text {
-                    entry::replace_quietly(path, text)?;
-                    done.push((path.clone(), before));
+                    inventory_file::replace_inventory_quietly(path, text)?;
+                    written.push((path.clone(), before));
                 }
                 Ok(())
             });
             if let Err(error) = result {
-                for (path, before) in done.into_iter().rev() {
-                    entry::replace_quietly(&path, &before)?;
+                for (path, before) in written.into_iter().rev() {
+                    inventory_file::replace_inventory_quietly(&path, &before)?;
                 }
                 return Err(error);
             }
         }
         let path = self.path.display();
-        report::say(&format!("the new secrets are in {path}: `mfsctl provision` with an older copy of it brings the old ones back"));
+        report::print_message(&format!(
+            "the new secrets are in {path}: `mfsctl provision` with an older copy of it brings the old ones back"
+        ));
         Ok(())
     }
 }
 
-/// The texts while new secrets are put into them.
-struct Composed<'a> {
-    base: &'a Path,
+/// The inventory's text and its secret files while new secrets are substituted in memory.
+struct SecretEditor<'a> {
+    inventory_dir: &'a Path,
     text: String,
     files: BTreeMap<PathBuf, Secret>,
-    identities: &'a Context,
+    context: &'a CommandContext,
 }
 
-impl Composed<'_> {
-    fn described(&self, place: &Kept, path: &Path) -> String {
-        match place.reference {
-            Reference::File => format!("{} in {}", place.what, self.base.join(&place.text).display()),
-            _ => format!("{} in {}, line {}", place.what, path.display(), place.at.line),
+impl SecretEditor<'_> {
+    /// Describes a secret by its kind and the file that stores it, with the line if that is the inventory.
+    fn describe_location(&self, location: &StoredSecret, inventory_path: &Path) -> String {
+        match location.source {
+            SecretSource::File => format!("{} in {}", location.label, self.inventory_dir.join(&location.text).display()),
+            _ => format!("{} in {}, line {}", location.label, inventory_path.display(), location.at.line),
         }
     }
 
-    fn put(&mut self, place: &Kept, secret: &Secret) -> Result<()> {
-        let unable = |why: &str| {
-            Error::input(format!("{}: {why}", place.what)).nothing_changed().hint(
+    /// Substitutes `secret` at `location`: in the inventory's text, encrypted for `!age`, or as the new content of a `!file`.
+    ///
+    /// Fails for secrets from `!env`, `!command` or an overlay, and for YAML that cannot be edited safely.
+    fn replace_secret(&mut self, location: &StoredSecret, secret: &Secret) -> Result<()> {
+        let unwritable_error = |reason: &str| {
+            Error::input(format!("{}: {reason}", location.label)).nothing_changed().hint(
                 "write a new one there yourself, then run `mfsctl provision`; or name the other secrets: `mfsctl rotate-secrets --help`",
             )
         };
-        if place.at.file > 0 && place.reference != Reference::File {
-            return Err(unable("it stands in a text that is laid over the inventory"));
+        if location.at.file > 0 && location.source != SecretSource::File {
+            return Err(unwritable_error("it stands in a text that is laid over the inventory"));
         }
-        let replaced = match place.reference {
-            Reference::File => {
-                self.files.insert(self.base.join(&place.text), secret.clone());
+        let replaced = match location.source {
+            SecretSource::File => {
+                self.files.insert(self.inventory_dir.join(&location.text), secret.clone());
                 return Ok(());
             }
-            Reference::Env => return Err(unable("it comes from the environment (!env)")),
-            Reference::Command => return Err(unable("it comes from a program (!command)")),
-            Reference::Plain => kept::replace(&self.text, place, secret.expose()),
-            Reference::Age => {
-                let workstation = Workstation { age_identities: self.identities.global.age_identity.clone(), ..Workstation::default() };
+            SecretSource::Env => return Err(unwritable_error("it comes from the environment (!env)")),
+            SecretSource::Command => return Err(unwritable_error("it comes from a program (!command)")),
+            SecretSource::Plain => stored_secret::replace_inline_secret(&self.text, location, secret.expose()),
+            SecretSource::Age => {
+                let workstation = SecretResolver { age_identities: self.context.global.age_identity.clone(), ..SecretResolver::default() };
                 let armoured = workstation
-                    .encrypt_like(&place.text, secret.expose())
-                    .map_err(|fault| Error::input(format!("{}: {}", place.what, fault.found)).nothing_changed().hint(fault.fix))?;
-                kept::replace_armoured(&self.text, place, &armoured)
+                    .encrypt_for_same_recipients(&location.text, secret.expose())
+                    .map_err(|fault| Error::input(format!("{}: {}", location.label, fault.message)).nothing_changed().hint(fault.fix))?;
+                stored_secret::replace_age_secret(&self.text, location, &armoured)
             }
         };
-        self.text = replaced.ok_or_else(|| unable(&format!("line {} has a form that mfsctl leaves alone", place.at.line)))?;
+        self.text = replaced.ok_or_else(|| unwritable_error(&format!("line {} has a form that mfsctl leaves alone", location.at.line)))?;
         Ok(())
     }
 }
 
-/// Every secret that is to change has changed, and nothing else: two may share a file or an alias.
-fn check(old: &Loaded, new: &Loaded, wanted: &BTreeMap<usize, Secret>) -> Result<()> {
+/// Verifies that `new` differs from `old` in exactly the `expected` secrets, which are keyed by their index. Two secrets may share a file
+/// or a YAML alias, in which case one would change the other.
+fn verify_only_selected_secrets_changed(old: &LoadedInventory, new: &LoadedInventory, expected: &BTreeMap<usize, Secret>) -> Result<()> {
     let pairs = || old.secrets.iter().zip(&new.secrets).enumerate();
-    let wrong = pairs().find(|(at, (before, after))| *wanted.get(at).unwrap_or(&before.value) != after.value);
-    if let Some((_, (place, _))) = wrong {
-        return Err(Error::input(format!("{} is kept in the same place as another secret", place.what))
+    let mismatch = pairs().find(|(index, (before, after))| *expected.get(index).unwrap_or(&before.value) != after.value);
+    if let Some((_, (location, _))) = mismatch {
+        return Err(Error::input(format!("{} is kept in the same place as another secret", location.label))
             .nothing_changed()
             .hint("give each its own place"));
     }
-    if old.secrets.len() == new.secrets.len() && entry::same(&old.cluster, &new.cluster) {
+    if old.secrets.len() == new.secrets.len() && inventory_file::clusters_are_equal(&old.cluster, &new.cluster) {
         return Ok(());
     }
     Err(Error::input("more than secrets would change in the inventory")
@@ -221,10 +246,10 @@ mod tests {
     use super::*;
     use crate::command::Cli;
 
-    /// A directory with the inventory, a secret in a file, and an identity.
-    struct Files(tempfile::TempDir);
+    /// A temporary directory with an inventory, a secret file and an age identity.
+    struct InventoryFixture(tempfile::TempDir);
 
-    const TEXT: &str = r#"# mine
+    const INVENTORY_TEXT: &str = r#"# mine
 name: small
 vip: 172.16.1.47
 masters: {disk: /dev/sdb}
@@ -248,7 +273,7 @@ nodes:
   cl: {address: 172.16.1.11, roles: [client]}
 "#;
 
-    impl Files {
+    impl InventoryFixture {
         fn new() -> Self {
             let files = Self(tempfile::tempdir().unwrap());
             fs::create_dir(files.0.path().join("secrets")).unwrap();
@@ -258,7 +283,7 @@ nodes:
             let armoured = age::encrypt_and_armor(&identity.to_public(), b"old-shop").unwrap();
             let block: String = armoured.lines().map(|line| format!("      {line}\n")).collect();
             let tenant = format!("  - name: shop\n    clients: [cl]\n    password: !age |\n{block}");
-            files.write(&TEXT.replace("  - {name: shop, password: !age \"\", clients: [cl]}\n", &tenant));
+            files.write(&INVENTORY_TEXT.replace("  - {name: shop, password: !age \"\", clients: [cl]}\n", &tenant));
             files
         }
 
@@ -270,26 +295,26 @@ nodes:
             fs::read_to_string(self.0.path().join(name)).unwrap()
         }
 
-        fn context(&self) -> Context {
+        fn context(&self) -> CommandContext {
             let path = |name: &str| self.0.path().join(name).display().to_string();
-            let words = ["mfsctl", "-i", &path("i.yaml"), "--age-identity", &path("identity"), "rotate-secrets"].map(str::to_owned);
-            Context::new(Cli::parse_from(words).global)
+            let argv = ["mfsctl", "-i", &path("i.yaml"), "--age-identity", &path("identity"), "rotate-secrets"].map(str::to_owned);
+            CommandContext::new(Cli::parse_from(argv).global)
         }
 
-        fn draft(&self, chosen: &[Which]) -> Result<Draft> {
-            Draft::new(&self.context(), &chosen.iter().copied().collect(), true)
+        fn draft(&self, groups: &[SecretGroup]) -> Result<SecretRotationDraft> {
+            SecretRotationDraft::new(&self.context(), &groups.iter().copied().collect(), true)
         }
     }
 
     #[test]
-    fn each_secret_changes_where_it_is_kept_and_nothing_else() {
-        let files = Files::new();
+    fn each_secret_is_replaced_in_place_and_nothing_else_changes() {
+        let files = InventoryFixture::new();
         let before = files.read("i.yaml");
-        let draft = files.draft(&Which::INNER).unwrap();
-        assert_eq!((draft.count, files.read("i.yaml") == before), (4, true), "nothing is written yet");
-        let words = draft.words();
-        assert!(words.contains("drbd secret in ") && words.contains("secrets/drbd") && words.contains("i.yaml, line 8"), "{words}");
-        draft.write().unwrap();
+        let draft = files.draft(&SecretGroup::SERVER_ONLY).unwrap();
+        assert_eq!((draft.secret_count, files.read("i.yaml") == before), (4, true), "nothing is written yet");
+        let summary = draft.format_changes();
+        assert!(summary.contains("drbd secret in ") && summary.contains("secrets/drbd") && summary.contains("i.yaml, line 8"), "{summary}");
+        draft.write_files().unwrap();
         let (cluster, after) = (&draft.cluster, files.read("i.yaml"));
         assert_eq!(files.read("secrets/drbd"), format!("{}\n", cluster.drbd.secret.expose()));
         assert_eq!(cluster.keepalived.password.as_ref().unwrap().expose().len(), 8);
@@ -299,64 +324,65 @@ nodes:
             ("old-witness-secret", cluster.ha.witness_secret.expose()),
         ];
         assert_eq!(after, new.iter().fold(before, |text, (old, new)| text.replace(old, new)));
-        assert!(new.iter().all(|(_, new)| !words.contains(new)));
+        assert!(new.iter().all(|(_, new)| !summary.contains(new)));
     }
 
     #[test]
     fn a_node_that_quotes_an_old_secret_does_not_reveal_it() {
-        let files = Files::new();
-        let (context, draft) = (files.context(), files.draft(&Which::INNER).unwrap());
+        let files = InventoryFixture::new();
+        let (context, draft) = (files.context(), files.draft(&SecretGroup::SERVER_ONLY).unwrap());
         let quoted = format!("--shared-secret=old-drbd, then {}", draft.cluster.drbd.secret.expose());
-        let operation = draft.operation(&context).unwrap();
+        let operation = draft.new_operation(&context).unwrap();
         assert_eq!(operation.masker.mask(&quoted), "--shared-secret=********, then ********");
     }
 
     #[test]
-    fn what_somebody_wrote_meanwhile_stays() {
-        let files = Files::new();
-        let draft = files.draft(&Which::INNER).unwrap();
+    fn concurrent_inventory_edit_is_not_overwritten() {
+        let files = InventoryFixture::new();
+        let draft = files.draft(&SecretGroup::SERVER_ONLY).unwrap();
         let edited = files.read("i.yaml") + "# a colleague's\n";
         files.write(&edited);
-        let refused = draft.write().unwrap_err().to_string();
+        let refused = draft.write_files().unwrap_err().to_string();
         assert!(refused.contains("was edited in the meantime"), "{refused}");
         assert_eq!((files.read("i.yaml"), files.read("secrets/drbd").as_str()), (edited, "old-drbd\n"));
     }
 
     #[test]
     fn a_password_changes_at_its_export_and_its_mounts() {
-        let files = Files::new();
-        let draft = files.draft(&[Which::Exports, Which::Tenants]).unwrap();
-        draft.write().unwrap();
+        let files = InventoryFixture::new();
+        let draft = files.draft(&[SecretGroup::Exports, SecretGroup::Tenants]).unwrap();
+        draft.write_files().unwrap();
         let exports: Vec<&str> = draft.cluster.exports.iter().filter_map(|e| Some(e.password.as_ref()?.expose())).collect();
-        assert_eq!((exports.len(), draft.count), (2, 2));
+        assert_eq!((exports.len(), draft.secret_count), (2, 2));
         let mounts = &draft.cluster.node("cl").unwrap().mounts;
         assert!(mounts.iter().all(|mount| exports.contains(&mount.password.as_ref().unwrap().expose())));
         let text = files.read("i.yaml");
         assert!(text.matches(exports[0]).count() == 2 || text.matches(exports[1]).count() == 2, "{text}");
         assert!(!text.contains("old-export") && text.contains("      -----BEGIN AGE"), "{text}");
-        // What was written is what was checked.
-        let again = files.draft(&[Which::Tenants]).unwrap();
-        assert!(entry::same(&again.cluster, &draft.cluster));
+        // The written inventory equals the validated one.
+        let again = files.draft(&[SecretGroup::Tenants]).unwrap();
+        assert!(inventory_file::clusters_are_equal(&again.cluster, &draft.cluster));
     }
 
     #[test]
-    fn what_mfsctl_cannot_write_is_left_to_its_owner() {
-        let files = Files::new();
+    fn secrets_that_cannot_be_rewritten_are_refused() {
+        let files = InventoryFixture::new();
         let text = files.read("i.yaml");
-        let refused = |from: &str, to: &str, which: Which| {
+        let refused = |from: &str, to: &str, group: SecretGroup| {
             files.write(&text.replace(from, to));
-            files.draft(&[which]).err().unwrap().to_string()
+            files.draft(&[group]).err().unwrap().to_string()
         };
-        assert!(refused("\"old-auth-code\"", "!command \"echo x\"", Which::Auth).contains("it comes from a program"));
+        assert!(refused("\"old-auth-code\"", "!command \"echo x\"", SecretGroup::Auth).contains("it comes from a program"));
         assert!(
-            refused("\"old-auth-code\"", "!file secrets/drbd", Which::Auth).contains("drbd secret is kept in the same place as another")
+            refused("\"old-auth-code\"", "!file secrets/drbd", SecretGroup::Auth)
+                .contains("drbd secret is kept in the same place as another")
         );
-        assert!(refused("\"old-auth-code\"", "\"old\\x2dcode\"", Which::Auth).contains("has a form that mfsctl leaves alone"));
-        assert!(refused("password: oldvrrp, ", "", Which::Keepalived).contains("has no such secret"));
+        assert!(refused("\"old-auth-code\"", "\"old\\x2dcode\"", SecretGroup::Auth).contains("has a form that mfsctl leaves alone"));
+        assert!(refused("password: oldvrrp, ", "", SecretGroup::Keepalived).contains("has no such secret"));
         fs::write(files.0.path().join("other"), age::x25519::Identity::generate().to_string().expose_secret()).unwrap();
         let both = format!("{}\n{}\n", files.read("identity"), files.read("other"));
         fs::write(files.0.path().join("identity"), both).unwrap();
         files.write(&text);
-        assert!(files.draft(&[Which::Tenants]).is_ok(), "a key for other texts does no harm");
+        assert!(files.draft(&[SecretGroup::Tenants]).is_ok(), "a key for other texts does no harm");
     }
 }

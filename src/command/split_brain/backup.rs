@@ -1,95 +1,110 @@
-//! Chooses how the discarded side is saved, and checks before the first change that there is space for it.
+//! Selects how the discarded side of a split brain is saved, and checks before the first change that there is space for it. The entry
+//! points are [`choose_backup`] and [`ensure_backup_space`].
 
 use crate::engine::fleet::Fleet;
-use crate::engine::program::provide;
+use crate::engine::program::ensure_node_program;
 use crate::error::{Error, Result};
-use crate::fact::program;
-use crate::fact::side::{self, Side};
-use crate::remote::{Request, Transport};
+use crate::fact::node_program;
+use crate::fact::volume_side::{self, VolumeSide};
+use crate::remote::{CommandRequest, Transport};
 use crate::report::{self, format};
 use crate::step::SideBackup;
-use crate::step::takeover::split_brain::{IMAGE_DIRECTORY, IMAGE_TIMEOUT};
-use crate::workflow::saved_copy::{self, Saved};
+use crate::step::ha_agent::split_brain::{IMAGE_DIRECTORY, IMAGE_TIMEOUT};
+use crate::workflow::saved_copy::{self, SavedMetadataCopy};
 
-/// Files are saved only if they were seen. Every other side is saved as an image, whatever the reason: one that could not be read, or that shows no
-/// metadata, may still hold some.
-pub fn choose_backup(side: &Side) -> SideBackup {
-    let has_files = side.unread.is_none() && !(side.metadata.is_empty() && side.changes.is_empty());
+/// Returns whether a side is saved as files or as a block image. Files are chosen only if metadata or changelogs were found: a side that is
+/// unreadable or shows no metadata may still hold some.
+pub fn choose_backup(side: &VolumeSide) -> SideBackup {
+    let has_files = side.read_error.is_none() && !(side.metadata.is_empty() && side.changes.is_empty());
     if has_files { SideBackup::Files } else { SideBackup::Image }
 }
 
-/// Refuses if the backup cannot be made, so that no service is stopped for it.
-pub fn check_space(fleet: &mut Fleet, side: &Side, backup: SideBackup) -> Result<()> {
+/// Refuses if the backup of `side` cannot be made for lack of space, so that no service is stopped in vain.
+pub fn ensure_backup_space(fleet: &mut Fleet, side: &VolumeSide, backup: SideBackup) -> Result<()> {
     match backup {
-        SideBackup::Files => check_space_for_files(side, saved_copy::room()),
-        SideBackup::Image => check_space_for_image(fleet, &side.node),
+        SideBackup::Files => ensure_space_for_files(side, saved_copy::local_free_space()),
+        SideBackup::Image => ensure_space_for_image(fleet, &side.node),
     }
 }
 
-fn check_space_for_files(side: &Side, here: Option<u64>) -> Result<()> {
-    let Some((need, free)) = side.room else { return Ok(()) };
+/// Refuses if the side's node or this machine has too little free space for a copy of the side's metadata. Unknown amounts are not checked.
+fn ensure_space_for_files(side: &VolumeSide, local_free_bytes: Option<u64>) -> Result<()> {
+    let Some((need, free)) = side.save_space_kib else { return Ok(()) };
     let places = [
         (format!("{}:/var/lib/mfs-ha", side.node), Some(free * 1024), "free space there and run it again"),
-        ("this machine".to_owned(), here, "free space here, or set XDG_STATE_HOME to a directory with free space, and run it again"),
+        (
+            "this machine".to_owned(),
+            local_free_bytes,
+            "free space here, or set XDG_STATE_HOME to a directory with free space, and run it again",
+        ),
     ];
     for (place, free, fix) in places {
         if let Some(free) = free.filter(|free| *free < need * 1024) {
-            let (free, need) = (format::bytes(free), format::bytes(need * 1024));
+            let (free, need) = (format::format_bytes(free), format::format_bytes(need * 1024));
             return Err(Error::refused(format!("{place} has {free} free, the copy of {}'s metadata needs {need}", side.node)).hint(fix));
         }
     }
     Ok(())
 }
 
-fn check_space_for_image(fleet: &mut Fleet, node: &str) -> Result<()> {
-    report::say(&format!("{node}: checking the space for a block image of its volume, which may read the whole volume"));
-    let answer = fleet.one(node, |slot| run_image_command(slot.open().ok_or("the connection is lost")?, "image-space"));
-    let answer = answer.unwrap_or_else(|| Err("it is not in the inventory".to_owned()));
-    let (need, free) = answer.and_then(|text| side::parse_image_space(&text).map_err(|error| error.to_string())).map_err(|why| {
-        Error::refused(format!("{node}'s volume cannot be saved: {why}"))
-            .hint("solve that and run it again; `mfsctl docs block image` says what to do with a failing disk")
-    })?;
+/// Refuses if `node` has too little free space for a block image of its volume, or cannot determine the size. The node may read the whole
+/// volume for this.
+fn ensure_space_for_image(fleet: &mut Fleet, node: &str) -> Result<()> {
+    report::print_message(&format!("{node}: checking the space for a block image of its volume, which may read the whole volume"));
+    let output = fleet.with_slot(node, |slot| run_image_command(slot.transport().ok_or("the connection is lost")?, "image-space"));
+    let output = output.unwrap_or_else(|| Err("it is not in the inventory".to_owned()));
+    let (need, free) =
+        output.and_then(|text| volume_side::parse_image_space(&text).map_err(|error| error.to_string())).map_err(|reason| {
+            Error::refused(format!("{node}'s volume cannot be saved: {reason}"))
+                .hint("solve that and run it again; `mfsctl docs block image` says what to do with a failing disk")
+        })?;
     if free >= need {
         return Ok(());
     }
-    let (free, need) = (format::bytes(free * 1024), format::bytes(need * 1024));
+    let (free, need) = (format::format_bytes(free * 1024), format::format_bytes(need * 1024));
     Err(Error::refused(format!("{node}:{IMAGE_DIRECTORY} has {free} free, the image of its volume needs {need}"))
         .hint("free space there, or mount a larger file system on that directory, and run it again"))
 }
 
-/// Asks a node for the image of its current generation, which the node verifies.
-pub fn find_image(transport: &mut dyn Transport) -> std::result::Result<Saved, String> {
-    let answer = run_image_command(transport, "saved-image")?;
-    saved_copy::parse(&answer).ok_or_else(|| format!("unexpected answer of mfs-ha saved-image: {}", answer.trim()))
+/// Returns the location and files of the block image that a node saved of its current DRBD generation. The node verifies the image.
+pub fn find_saved_image(transport: &mut dyn Transport) -> std::result::Result<SavedMetadataCopy, String> {
+    let output = run_image_command(transport, "saved-image")?;
+    saved_copy::parse_saved_copy(&output).ok_or_else(|| format!("unexpected answer of mfs-ha saved-image: {}", output.trim()))
 }
 
-/// Runs a command with this mfsctl's own program, because the installed one may be a release that knows no images. Returns its output.
+/// Runs an `mfs-ha` subcommand with the node program of this mfsctl, and returns its output. The installed program may be a release without
+/// support for images.
 fn run_image_command(transport: &mut dyn Transport, command: &str) -> std::result::Result<String, String> {
-    provide(transport).map_err(|error| error.to_string())?;
-    let request = Request::new(program::on_node(&program::call([command]))).within(IMAGE_TIMEOUT);
+    ensure_node_program(transport).map_err(|error| error.to_string())?;
+    let request =
+        CommandRequest::new(node_program::resolve_command(&node_program::node_program_call([command]))).with_timeout(IMAGE_TIMEOUT);
     let output = transport.run(&request).map_err(|error| error.to_string())?;
-    if output.success() { Ok(output.text()) } else { Err(output.error_text().trim().to_owned()) }
+    if output.success() { Ok(output.stdout_text()) } else { Err(output.stderr_text().trim().to_owned()) }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fact::side::{Change, Metadata};
+    use crate::fact::volume_side::{ChangelogEntry, MetadataFileSummary};
 
     #[test]
-    fn a_side_whose_files_were_not_seen_is_saved_as_an_image() {
-        let metadata = vec![Metadata { name: "metadata.mfs".to_owned(), version: None, id: None }];
-        let readable = Side { metadata, ..Side::default() };
+    fn side_without_readable_files_is_saved_as_an_image() {
+        let metadata = vec![MetadataFileSummary { name: "metadata.mfs".to_owned(), version: None, id: None }];
+        let readable = VolumeSide { metadata, ..VolumeSide::default() };
         assert_eq!(choose_backup(&readable), SideBackup::Files);
-        let change = Change { time: 1, operation: "CREATE".to_owned(), line: String::new() };
-        assert_eq!(choose_backup(&Side { changes: [(7, change)].into(), ..Side::default() }), SideBackup::Files);
-        assert_eq!(choose_backup(&Side::default()), SideBackup::Image);
+        let change = ChangelogEntry { time: 1, operation: "CREATE".to_owned(), line: String::new() };
+        assert_eq!(choose_backup(&VolumeSide { changes: [(7, change)].into(), ..VolumeSide::default() }), SideBackup::Files);
+        assert_eq!(choose_backup(&VolumeSide::default()), SideBackup::Image);
         for reason in [
             "there is no /data/drbd/mfs on the volume",
             "the volume cannot be read: mount did not end within 60 s",
             "the volume cannot be looked into: mount: wrong fs type",
         ] {
-            assert_eq!(choose_backup(&Side { unread: Some(reason.to_owned()), ..readable.clone() }), SideBackup::Image, "{reason}");
+            assert_eq!(
+                choose_backup(&VolumeSide { read_error: Some(reason.to_owned()), ..readable.clone() }),
+                SideBackup::Image,
+                "{reason}"
+            );
         }
     }
 }

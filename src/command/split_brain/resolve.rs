@@ -1,31 +1,34 @@
-//! `mfsctl split-brain resolve`: keeps one side, discards the other's changes once they are saved.
+//! `mfsctl split-brain resolve`: keeps one side of the volume, and discards the other side's changes after saving them. The entry point is
+//! [`run_split_brain_resolve`].
 
 use std::path::PathBuf;
 
 use serde_json::json;
 
-use super::{backup, look, print};
-use crate::context::Context;
-use crate::engine::run::{self, Results, StopKind, Stopped};
-use crate::error::{Error, Kind, Result};
-use crate::fact::side::Side;
-use crate::health::split_brain::{State, Verdict, judge};
-use crate::inventory::model::{Cluster, Role};
-use crate::playbook::plan::{self, Plan, Scope};
+use super::{backup, print_sides, probe_both_sides};
+use crate::context::CommandContext;
+use crate::engine::run::{self, HostResults, HostStop, StopKind};
+use crate::error::{Error, ErrorKind, Result};
+use crate::fact::volume_side::VolumeSide;
+use crate::health::split_brain::{ReplicationDiagnosis, SplitBrainReport, diagnose_split_brain};
+use crate::inventory::model::{Cluster, NodeRole};
+use crate::playbook::plan::{self, ClusterPlan, PlanScope};
 use crate::playbook::{self, Playbook};
 use crate::report::{self, format, split_brain};
-use crate::step::takeover::split_brain::backup_kind;
-use crate::step::{ClusterState, Foreign, RunOptions, SideBackup};
-use crate::workflow::change::{self, refuse_refused};
-use crate::workflow::nodes::master;
+use crate::step::ha_agent::split_brain::side_backup_kind;
+use crate::step::{ClusterState, RunOptions, SideBackup, SideRebuild};
+use crate::workflow::change::{self, ensure_no_refused_or_unknown_hosts};
+use crate::workflow::nodes::require_master;
 use crate::workflow::operation::{self, Operation, RunRecord};
 use crate::workflow::outcome::{RunReport, finish_run};
 use crate::workflow::saved_copy;
 
-/// What comes before the copy is brought here, after it, and all that is left once the sides are connected.
-const BEFORE: &[&str] = &["hold", "let-go", "save"];
-const AFTER: &[&str] = &["hold", "part", "discard", "connect", "synchronise", "release", "serving"];
-const REST: &[&str] = &["synchronise", "release", "serving"];
+/// Stages that demote and save the discarded side. They run before its copy is downloaded.
+const SAVE_STAGES: &[&str] = &["hold", "let-go", "save"];
+/// Stages that run once the backup is secured: they discard the changes, resync and resume the service.
+const DISCARD_STAGES: &[&str] = &["hold", "part", "discard", "connect", "synchronise", "release", "serving"];
+/// Stages that remain once the two sides are connected.
+const POST_CONNECT_STAGES: &[&str] = &["synchronise", "release", "serving"];
 
 /// Repair a split brain: keep one side, discard the changes of the other
 ///
@@ -56,7 +59,7 @@ const REST: &[&str] = &["synchronise", "release", "serving"];
 ///   mfsctl split-brain resolve --keep node1 --discard node2 --yes
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub struct ResolveArgs {
+pub struct SplitBrainResolveArgs {
     /// The master whose data is kept
     #[arg(long, value_name = "NODE")]
     pub keep: String,
@@ -74,60 +77,66 @@ pub struct ResolveArgs {
     pub yes: bool,
 }
 
-pub fn resolve(context: &Context, args: &ResolveArgs) -> Result<()> {
-    let cluster = context.cluster()?;
-    let discard = other(&cluster, args)?;
-    let playbook = playbook::embedded("split-brain")?;
+/// Runs `mfsctl split-brain resolve`: after confirmation, saves the discarded side and resyncs it from the kept one. If DRBD is already
+/// connected, only the remaining stages of an earlier run are applied.
+pub fn run_split_brain_resolve(context: &CommandContext, args: &SplitBrainResolveArgs) -> Result<()> {
+    let cluster = context.load_cluster()?;
+    let discard = discarded_master_name(&cluster, args)?;
+    let playbook = playbook::load_embedded_playbook("split-brain")?;
     let mut operation = Operation::new(context, &cluster)?;
-    let state = operation.observe_first("split-brain resolve", args.dry_run, &cluster.names(Role::Master))?;
-    let sides = look(&cluster, &mut operation.fleet).map_err(Error::nothing_changed)?;
-    let verdict = judge(&sides[0], &sides[1]);
-    // They come in the order of the masters.
-    let position = usize::from(cluster.masters()[0].name == args.keep);
-    let (kept, discarded) = (&sides[1 - position], &sides[position]);
-    let options = RunOptions { keep: Some(args.keep.clone()), operator: operation::operator(), ..RunOptions::default() };
-    let mut healing = Healing { playbook, options, total: Results::new(), copy: None, image: None };
-    match verdict.state {
-        State::InSync | State::Resyncing => {
-            refuse_overwritten(kept)?;
-            return healing.rest(&mut operation, state, args, verdict.state);
+    let state = operation.lock_and_observe("split-brain resolve", args.dry_run, &cluster.names_with_role(NodeRole::Master))?;
+    let sides = probe_both_sides(&cluster, &mut operation.fleet).map_err(Error::nothing_changed)?;
+    let diagnosis = diagnose_split_brain(&sides[0], &sides[1]);
+    // `sides` has the same order as the masters.
+    let discarded_index = usize::from(cluster.masters()[0].name == args.keep);
+    let (kept, discarded) = (&sides[1 - discarded_index], &sides[discarded_index]);
+    let options =
+        RunOptions { surviving_master: Some(args.keep.clone()), operator: operation::operator_identity(), ..RunOptions::default() };
+    let mut resolution = SplitBrainResolution { playbook, options, results: HostResults::new(), copy: None, image: None };
+    match diagnosis.state {
+        ReplicationDiagnosis::InSync | ReplicationDiagnosis::Resyncing => {
+            ensure_not_sync_target(kept)?;
+            return resolution.finish_earlier_run(&mut operation, state, args, diagnosis.state);
         }
         // If neither side has usable metadata, one must still be chosen before it can be repaired or restored.
-        State::SplitBrain if !discarded.has_complete_metadata() => {}
-        State::SplitBrain | State::Unrelated => holds_metadata(kept)?,
+        ReplicationDiagnosis::SplitBrain if !discarded.has_complete_metadata() => {}
+        ReplicationDiagnosis::SplitBrain | ReplicationDiagnosis::Unrelated => ensure_side_has_metadata(kept)?,
         other => {
-            print(context, &cluster, &sides, &verdict);
-            return Err(Error::new(Kind::Refused, other.words().0).nothing_changed().hint(other.words().1));
+            print_sides(context, &cluster, &sides, &diagnosis);
+            return Err(Error::new(ErrorKind::Refused, other.description_and_fix().0)
+                .nothing_changed()
+                .hint(other.description_and_fix().1));
         }
     }
-    if !context.json() || args.dry_run {
-        print(context, &cluster, &sides, &verdict);
+    if !context.is_json() || args.dry_run {
+        print_sides(context, &cluster, &sides, &diagnosis);
     }
-    can_be_kept(kept)?;
+    ensure_disk_can_be_kept(kept)?;
     let saved_as = if args.image { SideBackup::Image } else { backup::choose_backup(discarded) };
     // A file system that needs an image may be damaged anywhere, so the blocks that changed since the split are not enough to repair it.
-    let needs_full_copy = verdict.state == State::Unrelated || saved_as == SideBackup::Image;
-    healing.options.foreign = needs_full_copy.then_some(Foreign { saved_as });
-    backup::check_space(&mut operation.fleet, discarded, saved_as)?;
-    let whole = healing.plan(&cluster, &state, &[])?;
-    refuse_refused(&operation, &[&whole])?;
-    let loss = split_brain::loss(verdict.own[position].as_ref(), verdict.common);
-    announce(&operation, &whole, kept, discarded, loss.as_deref(), &verdict, saved_as);
+    let needs_full_copy = diagnosis.state == ReplicationDiagnosis::Unrelated || saved_as == SideBackup::Image;
+    resolution.options.side_rebuild = needs_full_copy.then_some(SideRebuild { backup: saved_as });
+    backup::ensure_backup_space(&mut operation.fleet, discarded, saved_as)?;
+    let full_plan = resolution.plan_stages(&cluster, &state, &[])?;
+    ensure_no_refused_or_unknown_hosts(&operation, &[&full_plan])?;
+    let loss = split_brain::describe_discarded_changes(diagnosis.exclusive_changes[discarded_index].as_ref(), diagnosis.common_version);
+    print_resolution_plan(&operation, &full_plan, kept, discarded, loss.as_deref(), &diagnosis, saved_as);
     if args.dry_run {
         return Ok(());
     }
     operation.confirm(args.yes, &format!("keep {}, discard {discard}", args.keep))?;
     if let Some(loss) = loss {
-        operation.confirm_typed(&discard, args.discard.as_deref(), "--discard", &format!("{discard} loses: {loss}"))?;
+        operation.confirm_by_typing(&discard, args.discard.as_deref(), "--discard", &format!("{discard} loses: {loss}"))?;
     }
-    operation.begin()?;
-    let outcome = healing.heal(&mut operation, &state, &discard);
-    healing.finish_resolution(&mut operation, outcome)
+    operation.journal_start()?;
+    let outcome = resolution.save_and_discard(&mut operation, &state, &discard);
+    resolution.finish_resolution(&mut operation, outcome)
 }
 
-/// The master that is not kept.
-fn other(cluster: &Cluster, args: &ResolveArgs) -> Result<String> {
-    let keep = master(cluster, "--keep", &args.keep)?;
+/// Returns the name of the master that `--keep` does not name. Returns an input error if `--keep` is not a master or `--discard`
+/// contradicts it.
+fn discarded_master_name(cluster: &Cluster, args: &SplitBrainResolveArgs) -> Result<String> {
+    let keep = require_master(cluster, "--keep", &args.keep)?;
     let other = &cluster.peer(keep).name;
     match &args.discard {
         Some(discard) if discard != other => {
@@ -138,49 +147,53 @@ fn other(cluster: &Cluster, args: &ResolveArgs) -> Result<String> {
     }
 }
 
-fn can_be_kept(side: &Side) -> Result<()> {
-    // Consistent: it was restarted and has not met its peer; meeting it as the source makes it UpToDate.
+/// Refuses to keep a side whose DRBD disk state is neither UpToDate nor Consistent.
+fn ensure_disk_can_be_kept(side: &VolumeSide) -> Result<()> {
+    // A Consistent node was restarted and has not yet connected to its peer. It becomes UpToDate when it connects as the sync source.
     if matches!(side.disk.as_str(), "UpToDate" | "Consistent") {
         return Ok(());
     }
-    Err(Error::new(Kind::Refused, format!("{} cannot be kept: its disk is {}", side.node, side.disk))
+    Err(Error::new(ErrorKind::Refused, format!("{} cannot be kept: its disk is {}", side.node, side.disk))
         .nothing_changed()
         .hint("bring its volume up there first (`mfsctl provision --limit masters --only drbd`), or keep the other side"))
 }
 
-/// Refuses to keep a side that is not known to have metadata: the other would be overwritten with nothing that can be served.
-fn holds_metadata(side: &Side) -> Result<()> {
+/// Refuses to keep a side that is not known to have complete metadata, because the other side would be overwritten with data that cannot be
+/// served.
+fn ensure_side_has_metadata(side: &VolumeSide) -> Result<()> {
     if side.has_complete_metadata() {
         return Ok(());
     }
-    let why = side.unread.as_deref().unwrap_or("there is no complete metadata on it");
-    Err(Error::new(Kind::Refused, format!("{} cannot be kept: {why}", side.node))
+    let reason = side.read_error.as_deref().unwrap_or("there is no complete metadata on it");
+    Err(Error::new(ErrorKind::Refused, format!("{} cannot be kept: {reason}", side.node))
         .nothing_changed()
         .hint("keep the side that has this cluster's metadata (`mfsctl split-brain show`)"))
 }
 
-/// Once DRBD copies, it is decided which side is kept.
-fn refuse_overwritten(kept: &Side) -> Result<()> {
+/// Refuses if the side to keep is already the target of a DRBD resync. Once a resync has started, the surviving side cannot be changed.
+fn ensure_not_sync_target(kept: &VolumeSide) -> Result<()> {
     let targets = ["SyncTarget", "PausedSyncT", "WFBitMapT", "StartingSyncT", "WFSyncUUID", "Behind"];
     if !targets.contains(&kept.connection.as_str()) {
         return Ok(());
     }
-    Err(Error::new(Kind::Refused, format!("{} is being overwritten already ({})", kept.node, kept.connection)).hint(
+    Err(Error::new(ErrorKind::Refused, format!("{} is being overwritten already ({})", kept.node, kept.connection)).hint(
         "the other side was kept: run it again with `--keep` and that one; a copy of what was discarded is in /var/lib/mfs-ha/split-brain",
     ))
 }
 
-fn announce(
+/// Prints the plan, what the discarded side loses and how it is saved, the effect on clients, and a warning if the diagnosis recommends
+/// keeping the other side.
+fn print_resolution_plan(
     operation: &Operation,
-    plan: &Plan,
-    kept: &Side,
-    discarded: &Side,
+    plan: &ClusterPlan,
+    kept: &VolumeSide,
+    discarded: &VolumeSide,
     loss: Option<&str>,
-    verdict: &Verdict,
+    diagnosis: &SplitBrainReport,
     saved_as: SideBackup,
 ) {
     let (keep, discard) = (&kept.node, &discarded.node);
-    let mut lines = vec![operation.text(plan, false), format!("{keep} is kept unchanged.")];
+    let mut lines = vec![operation.render_plan(plan, false), format!("{keep} is kept unchanged.")];
     lines.push(match loss {
         Some(loss) => format!("{discard} is discarded: {loss}."),
         None => format!("{discard} is discarded; it has no change of its own."),
@@ -197,108 +210,131 @@ fn announce(
              programs that have them open get errors."
         ));
     }
-    if verdict.keep.as_ref() == Some(discard) {
-        lines.push(format!("WARNING: it is recommended to keep {discard}: {}", verdict.reason));
+    if diagnosis.keep.as_ref() == Some(discard) {
+        lines.push(format!("WARNING: it is recommended to keep {discard}: {}", diagnosis.reason));
     }
-    report::say(&operation.masker.mask(&lines.join("\n")));
+    report::print_message(&operation.masker.mask(&lines.join("\n")));
 }
 
-struct Healing {
+/// The state of a split-brain resolution while it runs.
+struct SplitBrainResolution {
     playbook: Playbook,
     options: RunOptions,
-    total: Results,
+    results: HostResults,
+    /// The saved files of the discarded side: `NODE:DIRECTORY`, the local directory, and their size in bytes.
     copy: Option<(String, PathBuf, u64)>,
     /// The block image that was saved instead of a copy: `NODE:DIRECTORY`, and its size in bytes.
     image: Option<(String, u64)>,
 }
 
-impl Healing {
-    fn plan(&self, cluster: &Cluster, state: &ClusterState, only: &[&str]) -> Result<Plan> {
-        plan::plan(&self.playbook, cluster, state, &Scope::of(cluster.names(Role::Master), only), &self.options)
+impl SplitBrainResolution {
+    /// Plans the given stages of the `split-brain` playbook, or all if `stages` is empty, for both masters.
+    fn plan_stages(&self, cluster: &Cluster, state: &ClusterState, stages: &[&str]) -> Result<ClusterPlan> {
+        plan::build_plan(
+            &self.playbook,
+            cluster,
+            state,
+            &PlanScope::for_hosts(cluster.names_with_role(NodeRole::Master), stages),
+            &self.options,
+        )
     }
 
-    /// Runs the named stages for a state; false when a host stopped.
-    fn act(&mut self, operation: &mut Operation, state: &ClusterState, only: &[&str]) -> Result<bool> {
-        let plan = self.plan(operation.cluster, state, only)?;
-        run::add(&mut self.total, operation.run(&plan));
-        Ok(run::well(&self.total))
+    /// Plans the given stages for `state` and runs them. Returns `false` if a host has stopped.
+    fn apply_stages(&mut self, operation: &mut Operation, state: &ClusterState, stages: &[&str]) -> Result<bool> {
+        let plan = self.plan_stages(operation.cluster, state, stages)?;
+        run::merge_results(&mut self.results, operation.run_plan(&plan));
+        Ok(run::all_succeeded(&self.results))
     }
 
-    /// All of it; true when every step went well.
-    fn heal(&mut self, operation: &mut Operation, state: &ClusterState, discard: &str) -> Result<bool> {
-        let mut well = self.act(operation, state, BEFORE)?;
-        let (action, secured) = match backup_kind(&self.options) {
-            SideBackup::Files => ("bring the copy here", well.then(|| self.fetch(operation, discard))),
-            SideBackup::Image => ("verify the image", well.then(|| self.locate_image(operation, discard))),
+    /// Saves the discarded side, secures that backup, and then discards its changes and resyncs it. Rolls back if the backup fails. Returns
+    /// whether every step succeeded.
+    fn save_and_discard(&mut self, operation: &mut Operation, state: &ClusterState, discarded_node: &str) -> Result<bool> {
+        let mut succeeded = self.apply_stages(operation, state, SAVE_STAGES)?;
+        let (action, secured) = match side_backup_kind(&self.options) {
+            SideBackup::Files => ("bring the copy here", succeeded.then(|| self.download_copy(operation, discarded_node))),
+            SideBackup::Image => ("verify the image", succeeded.then(|| self.locate_image(operation, discarded_node))),
         };
         if let Some(Err(reason)) = secured {
-            let stopped = Stopped { action: Some(action.to_owned()), ..Stopped::at("save", StopKind::Failed, reason) };
-            self.total.entry(discard.to_owned()).or_default().stopped = Some(stopped);
-            well = false;
+            let stopped = HostStop { action: Some(action.to_owned()), ..HostStop::in_stage("save", StopKind::Failed, reason) };
+            self.results.entry(discarded_node.to_owned()).or_default().stopped = Some(stopped);
+            succeeded = false;
         }
-        if !well {
-            // Nothing is discarded yet: whoever served is to serve again.
-            self.go_back(operation, state)?;
+        if !succeeded {
+            // Nothing is discarded yet, so the master that was serving can serve again.
+            self.roll_back(operation, state)?;
             return Ok(false);
         }
-        let state = operation.observe(&operation.cluster.names(Role::Master));
-        self.act(operation, &state, AFTER)
+        let state = operation.observe_hosts(&operation.cluster.names_with_role(NodeRole::Master));
+        self.apply_stages(operation, &state, DISCARD_STAGES)
     }
 
-    /// Ends the hold that this run set, so that the pair goes on as before.
-    fn go_back(&mut self, operation: &mut Operation, state: &ClusterState) -> Result<()> {
-        let plan = self.plan(operation.cluster, state, BEFORE)?;
-        operation.monitor.note("nothing is discarded yet: undoing it");
-        for (node, back) in operation.undo(&plan, &self.total) {
-            self.total.entry(node).or_default().done.extend(back.done);
+    /// Releases the hold that this run set, so that the master pair continues as before.
+    fn roll_back(&mut self, operation: &mut Operation, state: &ClusterState) -> Result<()> {
+        let plan = self.plan_stages(operation.cluster, state, SAVE_STAGES)?;
+        operation.monitor.print_note("nothing is discarded yet: undoing it");
+        for (node, undo_result) in operation.undo_plan(&plan, &self.results) {
+            self.results.entry(node).or_default().done.extend(undo_result.done);
         }
         Ok(())
     }
 
-    /// Brings the copy of the discarded side's metadata to this machine.
-    fn fetch(&mut self, operation: &mut Operation, node: &str) -> std::result::Result<(), String> {
+    /// Downloads the saved metadata of the discarded side from `node` to this machine, and records both locations.
+    fn download_copy(&mut self, operation: &mut Operation, node: &str) -> std::result::Result<(), String> {
         let (interrupt, monitor, cluster) = (&operation.interrupt, &operation.monitor, &operation.cluster.name);
-        let brought = operation.fleet.one(node, |slot| {
-            let transport = slot.open().ok_or_else(|| format!("{node}: the connection is lost"))?;
-            let saved = saved_copy::find(transport)?;
-            let place = saved_copy::place(cluster, node, &saved)?;
-            monitor.note(&format!("{node}: bringing {} of its metadata to {}", format::bytes(saved.bytes()), place.display()));
-            let stop = |_| if interrupt.requested() { Err("stopped by the operator".to_owned()) } else { Ok(()) };
-            saved_copy::bring(transport, &saved, &place, &mut { stop })?;
-            Ok((format!("{node}:{}", saved.dir), place, saved.bytes()))
+        let downloaded = operation.fleet.with_slot(node, |slot| {
+            let transport = slot.transport().ok_or_else(|| format!("{node}: the connection is lost"))?;
+            let saved = saved_copy::find_saved_copy(transport)?;
+            let local_dir = saved_copy::local_copy_directory(cluster, node, &saved)?;
+            monitor.print_note(&format!(
+                "{node}: bringing {} of its metadata to {}",
+                format::format_bytes(saved.total_bytes()),
+                local_dir.display()
+            ));
+            let check_interrupt = |_| if interrupt.is_requested() { Err("stopped by the operator".to_owned()) } else { Ok(()) };
+            saved_copy::download_saved_copy(transport, &saved, &local_dir, &mut { check_interrupt })?;
+            Ok((format!("{node}:{}", saved.dir), local_dir, saved.total_bytes()))
         });
-        self.copy = Some(brought.unwrap_or_else(|| Err(format!("{node}: it is not in the inventory")))?);
+        self.copy = Some(downloaded.unwrap_or_else(|| Err(format!("{node}: it is not in the inventory")))?);
         Ok(())
     }
 
-    /// Records where the image is. It stays on its node: it may be as large as a disk.
+    /// Has `node` verify the block image that it saved, and records its location. The image stays on the node, because it may be as large
+    /// as a disk.
     fn locate_image(&mut self, operation: &mut Operation, node: &str) -> std::result::Result<(), String> {
-        let found =
-            operation.fleet.one(node, |slot| backup::find_image(slot.open().ok_or_else(|| format!("{node}: the connection is lost"))?));
+        let found = operation
+            .fleet
+            .with_slot(node, |slot| backup::find_saved_image(slot.transport().ok_or_else(|| format!("{node}: the connection is lost"))?));
         let saved = found.unwrap_or_else(|| Err(format!("{node}: it is not in the inventory")))?;
-        self.image = Some((format!("{node}:{}", saved.dir), saved.bytes()));
+        self.image = Some((format!("{node}:{}", saved.dir), saved.total_bytes()));
         Ok(())
     }
 
-    /// What an earlier run left to do once the sides are connected.
-    fn rest(&mut self, operation: &mut Operation, state: ClusterState, args: &ResolveArgs, found: State) -> Result<()> {
-        let plan = self.plan(operation.cluster, &state, REST)?;
+    /// Runs the stages that an earlier run left unfinished after the sides were connected, and reports the result. Does nothing if none
+    /// remain.
+    fn finish_earlier_run(
+        &mut self,
+        operation: &mut Operation,
+        state: ClusterState,
+        args: &SplitBrainResolveArgs,
+        sync_state: ReplicationDiagnosis,
+    ) -> Result<()> {
+        let plan = self.plan_stages(operation.cluster, &state, POST_CONNECT_STAGES)?;
         if plan.is_empty() {
-            report::say("nothing to do: there is no split brain, both sides are connected and equal");
+            report::print_message("nothing to do: there is no split brain, both sides are connected and equal");
             return Ok(());
         }
-        report::say(&format!("{}; doing the remaining steps of an earlier run", found.words().0));
+        report::print_message(&format!("{}; doing the remaining steps of an earlier run", sync_state.description_and_fix().0));
         if args.dry_run {
-            return change::dry_run(operation, &plan, false);
+            return change::report_dry_run(operation, &plan, false);
         }
-        operation.begin()?;
-        let outcome = self.act(operation, &state, REST);
+        operation.journal_start()?;
+        let outcome = self.apply_stages(operation, &state, POST_CONNECT_STAGES);
         self.finish_resolution(operation, outcome)
     }
 
     /// Records the end of the run, then verifies and reports it. `outcome` is whether every step succeeded.
     fn finish_resolution(&self, operation: &mut Operation, outcome: Result<bool>) -> Result<()> {
-        let record = RunRecord::new(operation.run_result(run::well(&self.total)), &self.total);
+        let record = RunRecord::new(operation.run_result(run::all_succeeded(&self.results)), &self.results);
         finish_run(operation, &record, |operation| self.verify_resolution(operation, outcome))
     }
 
@@ -307,32 +343,36 @@ impl Healing {
         let copy =
             self.copy.as_ref().map(|(there, here, bytes)| json!({ "node": there, "here": here.display().to_string(), "bytes": bytes }));
         if let Some((there, here, bytes)) = &self.copy {
-            report::say(&format!("the discarded side's metadata ({}) is saved:\n  {there}\n  {}", format::bytes(*bytes), here.display()));
+            report::print_message(&format!(
+                "the discarded side's metadata ({}) is saved:\n  {there}\n  {}",
+                format::format_bytes(*bytes),
+                here.display()
+            ));
         }
         let image = self.image.as_ref().map(|(there, bytes)| json!({ "node": there, "bytes": bytes }));
         if let Some((there, bytes)) = &self.image {
-            report::say(&format!(
+            report::print_message(&format!(
                 "a block image of the discarded side's volume ({}) is saved:\n  {there}\n`mfsctl docs block image` says how to get the metadata out of it",
-                format::bytes(*bytes)
+                format::format_bytes(*bytes)
             ));
         }
         let went_well = outcome?;
-        let looked = look(operation.cluster, &mut operation.fleet);
-        let state = looked.as_ref().map_or(State::Unknown, |sides| judge(&sides[0], &sides[1]).state);
-        let stopped: Vec<String> = run::stopped(&self.total).iter().map(|line| operation.masker.mask(line)).collect();
+        let looked = probe_both_sides(operation.cluster, &mut operation.fleet);
+        let state = looked.as_ref().map_or(ReplicationDiagnosis::Unknown, |sides| diagnose_split_brain(&sides[0], &sides[1]).state);
+        let stopped: Vec<String> = run::format_stop_reasons(&self.results).iter().map(|line| operation.masker.mask(line)).collect();
         let document = json!({
-            "run": operation.run_id, "seconds": operation.seconds(), "state": state, "copy": copy, "image": image, "stopped": stopped,
+            "run": operation.run_id, "seconds": operation.elapsed_seconds(), "state": state, "copy": copy, "image": image, "stopped": stopped,
         });
-        let verdict = self.resolution_verdict(operation, looked, state, went_well, &stopped);
-        Ok(RunReport { document: Some(document), text: Vec::new(), verdict })
+        let diagnosis = self.resolution_verdict(operation, looked, state, went_well, &stopped);
+        Ok(RunReport { document: Some(document), text: Vec::new(), verdict: diagnosis })
     }
 
     /// Returns the closing line if every step succeeded and both sides are in sync, and otherwise the error that says how to continue.
     fn resolution_verdict(
         &self,
         operation: &Operation,
-        observed: Result<[Side; 2]>,
-        state: State,
+        observed: Result<[VolumeSide; 2]>,
+        state: ReplicationDiagnosis,
         steps_succeeded: bool,
         stopped: &[String],
     ) -> Result<Vec<String>> {
@@ -341,21 +381,22 @@ impl Healing {
         let sides = match observed {
             Ok(sides) => sides,
             Err(error) => {
-                return Err(Error::new(Kind::Unknown, told(format!("the result is not known: {}", error.message())))
+                return Err(Error::new(ErrorKind::Unknown, told(format!("the result is not known: {}", error.message())))
                     .hint(format!("once both masters can be reached, {again}")));
             }
         };
-        if steps_succeeded && state == State::InSync {
-            let kept = self.options.keep.as_deref().unwrap_or_default();
-            return Ok(vec![format!("healed: {kept} is kept, both sides are connected and equal ({} s)", operation.seconds())]);
+        if steps_succeeded && state == ReplicationDiagnosis::InSync {
+            let kept = self.options.surviving_master.as_deref().unwrap_or_default();
+            return Ok(vec![format!("healed: {kept} is kept, both sides are connected and equal ({} s)", operation.elapsed_seconds())]);
         }
-        let error = match operation.interrupt.requested() {
-            true => Error::new(Kind::Interrupted, "stopped by the operator").hint(again),
-            false => Error::new(Kind::Incomplete, told(format!("not finished: {}", state.words().0)))
+        let error = match operation.interrupt.is_requested() {
+            true => Error::new(ErrorKind::Interrupted, "stopped by the operator").hint(again),
+            false => Error::new(ErrorKind::Incomplete, told(format!("not finished: {}", state.description_and_fix().0)))
                 .hint(format!("fix what is shown above, then {again}")),
         };
-        let files_not_saved = backup_kind(&self.options) == SideBackup::Files && self.copy.is_none() && state != State::InSync;
-        let error = match files_not_saved && !operation.interrupt.requested() {
+        let files_not_saved =
+            side_backup_kind(&self.options) == SideBackup::Files && self.copy.is_none() && state != ReplicationDiagnosis::InSync;
+        let error = match files_not_saved && !operation.interrupt.is_requested() {
             true => error.hint("if files of the discarded side cannot be read, add `--image` to save its volume as a block image"),
             false => error,
         };

@@ -1,110 +1,115 @@
-//! `mfsctl restart`: one service after the other, each waited for.
+//! `mfsctl restart`: restarts services one at a time, and waits for each to come back. The entry point is [`run_restart`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::thread;
 use std::time::Duration;
 
-use super::run::{self, Command, finish_service_command};
-use super::selection::Selection;
+use super::common::{self, ServiceCommand, finish_service_command};
+use super::selection::ServiceSelection;
 use super::{RestartArgs, StartArgs, StopArgs, start, stop};
-use crate::cli::Change;
-use crate::context::Context;
+use crate::cli::ChangeOptions;
+use crate::context::CommandContext;
 use crate::engine::act;
-use crate::engine::converge::Job;
+use crate::engine::converge::PlaybookJob;
 use crate::engine::run::HostResult;
-use crate::error::{Error, Kind, Result};
+use crate::error::{Error, ErrorKind, Result};
 use crate::health::ClusterReport;
-use crate::health::gate::{Answer, CheckName};
-use crate::health::ok_to_stop::{self, Judgement, StopRequest, Verdict};
-use crate::inventory::daemon::Daemon;
-use crate::inventory::layout::takeover::HA_SCRIPT;
-use crate::inventory::model::{Cluster, Role};
+use crate::health::ok_to_stop::{self, StopAssessment, StopRequest, StopSafety};
+use crate::health::preflight::{CheckName, CheckResult};
+use crate::inventory::daemon::MooseFsDaemon;
+use crate::inventory::layout::high_availability::HA_SCRIPT;
+use crate::inventory::model::{Cluster, NodeRole};
 use crate::playbook;
 use crate::playbook::plan;
-use crate::protocol::Maintenance;
+use crate::protocol::MaintenanceMode;
 use crate::report;
-use crate::step::takeover::RESTARTED_WITHIN;
-use crate::step::{self, Action, RunOptions};
-use crate::workflow::observe::{ClusterSnapshot, begin, look};
+use crate::step::ha_agent::MASTER_RESTART_TIMEOUT;
+use crate::step::{self, HostAction, RunOptions};
+use crate::workflow::observe::{ClusterSnapshot, start_operation_with_snapshot, take_snapshot};
 use crate::workflow::operation::Operation;
-use crate::workflow::switchover::verdict::Stall;
+use crate::workflow::switchover::verify::StallTimer;
 
-/// Longest time in which no more chunks get their copies again after a chunkserver came back.
-const HEALTHY_WITHIN: Duration = Duration::from_secs(900);
-/// What the restart of mfsmaster means to others.
-const WAIT: &str = "clients wait until it has loaded its metadata, with very many files most of an hour";
-/// The order: nothing is restarted while what it needs may still be restarted under it.
-const ORDER: [Role; 4] = [Role::Master, Role::Metalogger, Role::Chunkserver, Role::Client];
+/// Maximum time without a decrease in the chunks that lack copies, after a chunkserver came back.
+const REPLICATION_STALL_TIMEOUT: Duration = Duration::from_secs(900);
+/// Explains the effect of a restart of mfsmaster on clients.
+const MASTER_RESTART_NOTE: &str = "clients wait until it has loaded its metadata, with very many files most of an hour";
+/// The order of the roles. A service is restarted only after the services that it depends on.
+const RESTART_ORDER: [NodeRole; 4] = [NodeRole::Master, NodeRole::Metalogger, NodeRole::Chunkserver, NodeRole::Client];
 
-pub fn restart(context: &Context, args: &RestartArgs) -> Result<()> {
+/// Runs `mfsctl restart`: restarts the selected services one at a time, and stops at the first one that does not come back. Without a
+/// selection, it stops and then starts the whole cluster.
+pub fn run_restart(context: &CommandContext, args: &RestartArgs) -> Result<()> {
     if args.what.is_empty() {
-        return whole(context, args);
+        return restart_whole_cluster(context, args);
     }
-    let cluster = context.cluster()?;
-    let what = Selection::parse(&cluster, &args.what)?;
-    run::accepted(&what, args.accept.as_deref())?;
-    let (mut operation, seen) = begin(context, &cluster, "restart", args.change.dry_run)?;
-    run::left_out(Command::Restart, &what, &cluster, &seen.state, false)?;
-    run::same_release(&operation, &what, &seen)?;
-    let services = stopped_first(services(&cluster, &what, &seen), &seen.report);
-    if !context.json() {
+    let cluster = context.load_cluster()?;
+    let selection = ServiceSelection::parse(&cluster, &args.what)?;
+    common::validate_unsafe_flag(&selection, args.accept.as_deref())?;
+    let (mut operation, service_checks) = start_operation_with_snapshot(context, &cluster, "restart", args.change.dry_run)?;
+    common::find_skipped_nodes(ServiceCommand::Restart, &selection, &cluster, &service_checks.state, false)?;
+    common::ensure_restart_is_not_an_upgrade(&operation, &selection, &service_checks)?;
+    let services = sort_left_stopped_first(list_services_to_restart(&cluster, &selection, &service_checks), &service_checks.report);
+    if !context.is_json() {
         let note = |node: &str, role| match role {
-            Role::Master => format!(" ({WAIT})"),
-            _ if is_down(&seen.report, node, role) => " (does not run)".to_owned(),
+            NodeRole::Master => format!(" ({MASTER_RESTART_NOTE})"),
+            _ if is_service_stopped(&service_checks.report, node, role) => " (does not run)".to_owned(),
             _ => String::new(),
         };
-        let lines: String = services.iter().map(|(node, role)| format!("\n{node}: {}{}", role.word(), note(node, *role))).collect();
-        report::say(&format!("one after the other:{lines}"));
+        let lines: String = services.iter().map(|(node, role)| format!("\n{node}: {}{}", role.as_str(), note(node, *role))).collect();
+        report::print_message(&format!("one after the other:{lines}"));
     }
-    judge(&mut operation, args, &what, &services, &seen)?;
+    ensure_each_can_stop(&mut operation, args, &selection, &services, &service_checks)?;
     if args.change.dry_run {
         return Ok(());
     }
-    operation.confirm(args.change.yes, &format!("restart {}: {} services, one after the other", what.name, services.len()))?;
-    operation.begin()?;
+    operation.confirm(args.change.yes, &format!("restart {}: {} services, one after the other", selection.name, services.len()))?;
+    operation.journal_start()?;
     let (mut results, mut checks) = (BTreeMap::<String, HostResult>::new(), Vec::new());
-    let (mut before, mut finished) = (BTreeMap::new(), 0);
+    let (mut baseline, mut finished) = (BTreeMap::new(), 0);
     for (node, role) in &services {
-        let one = one(&mut operation, args, node, *role, &mut before);
-        let (done, seen) = one.unwrap_or_else(|error| (failed(error.message()), Vec::new()));
-        let good = done.stopped.is_none() && seen.iter().all(|c| c.passed);
-        let sum = results.entry(node.clone()).or_default();
-        sum.done.extend(done.done);
-        sum.stopped = done.stopped;
-        checks = seen;
-        finished += usize::from(good);
-        // The others stay as they are: one that does not come back is enough.
-        if !good || operation.interrupt.requested() {
+        let attempt = restart_service(&mut operation, args, node, *role, &mut baseline);
+        let (service_result, service_checks) = attempt.unwrap_or_else(|error| (failed_restart_result(error.message()), Vec::new()));
+        let succeeded = service_result.stopped.is_none() && service_checks.iter().all(|c| c.passed);
+        let host_result = results.entry(node.clone()).or_default();
+        host_result.done.extend(service_result.done);
+        host_result.stopped = service_result.stopped;
+        checks = service_checks;
+        finished += usize::from(succeeded);
+        // Leave the remaining services alone, so that at most one is down.
+        if !succeeded || operation.interrupt.is_requested() {
             break;
         }
     }
-    let rest = (services.len() > 1).then(|| rest(&cluster, &what, &services, finished));
-    finish_service_command(&mut operation, ("restart", &what.name), &results, &checks, rest)
+    let resume_hint = (services.len() > 1).then(|| format_resume_hint(&cluster, &selection, &services, finished));
+    finish_service_command(&mut operation, ("restart", &selection.name), &results, &checks, resume_hint)
 }
 
-/// How to restart only what is left of one that halted: the next one knows nothing of it. A node's name stands for all that runs there.
-fn rest(cluster: &Cluster, what: &Selection, services: &[(String, Role)], finished: usize) -> String {
-    let (done, left) = services.split_at(finished);
+/// Returns a hint on how to restart only the services after the first `finished` ones, because a new restart knows nothing about this one.
+///
+/// A node's name selects all of its services, so no command is suggested if it would restart more than the remaining ones.
+fn format_resume_hint(cluster: &Cluster, selection: &ServiceSelection, services: &[(String, NodeRole)], finished: usize) -> String {
+    let (done, remaining) = services.split_at(finished);
     let mut names: Vec<&str> = Vec::new();
-    for (node, _) in left {
+    for (node, _) in remaining {
         if !names.contains(&node.as_str()) {
             names.push(node);
         }
     }
-    let more = |name: &&str| {
-        done.iter().any(|(node, _)| node == name) || cluster.node(name).is_some_and(|node| !node.roles.is_subset(&what.roles))
+    let would_restart_more = |name: &&str| {
+        done.iter().any(|(node, _)| node == name) || cluster.node(name).is_some_and(|node| !node.roles.is_subset(&selection.roles))
     };
     if names.is_empty() {
         return "all were restarted".to_owned();
     }
-    if names.iter().any(more) {
+    if names.iter().any(would_restart_more) {
         return format!("not restarted yet: {}; the same command would restart all of them again", names.join(", "));
     }
     format!("to restart only the rest: `mfsctl restart {}`; the same command would restart all of them again", names.join(" "))
 }
 
-fn whole(context: &Context, args: &RestartArgs) -> Result<()> {
-    let down = StopArgs {
+/// Stops the whole cluster and starts it again. Only the stop asks for confirmation.
+fn restart_whole_cluster(context: &CommandContext, args: &RestartArgs) -> Result<()> {
+    let stop_args = StopArgs {
         what: Vec::new(),
         change: args.change,
         lazy: false,
@@ -112,177 +117,218 @@ fn whole(context: &Context, args: &RestartArgs) -> Result<()> {
         accept: args.accept.clone(),
         skip_unreachable: false,
     };
-    stop::stop(context, &down, Command::Restart)?;
+    stop::stop_services(context, &stop_args, ServiceCommand::Restart)?;
     if args.change.dry_run {
-        report::say("then: mfsctl start");
+        report::print_message("then: mfsctl start");
         return Ok(());
     }
-    let change = Change { dry_run: false, yes: true };
-    start::start(context, &StartArgs { what: Vec::new(), change, skip_unreachable: false, accept: Vec::new() })
+    let change = ChangeOptions { dry_run: false, yes: true };
+    start::run_start(context, &StartArgs { what: Vec::new(), change, skip_unreachable: false, accept: Vec::new() })
 }
 
-/// What is restarted, in this order: nodes with their roles. A standby runs no mfsmaster.
-fn services(cluster: &Cluster, what: &Selection, seen: &ClusterSnapshot) -> Vec<(String, Role)> {
-    let runs = |name: &str, role: Role| role != Role::Master || step::is_primary(cluster, &seen.state, name);
-    let of = |role: Role| {
-        let mine = cluster.with_role(role).filter(move |n| what.nodes.contains(&n.name) && runs(&n.name, role));
-        mine.map(move |n| (n.name.clone(), role))
+/// Returns the selected services as pairs of node and role, in restart order. The standby master is left out, because it runs no mfsmaster.
+fn list_services_to_restart(cluster: &Cluster, selection: &ServiceSelection, snapshot: &ClusterSnapshot) -> Vec<(String, NodeRole)> {
+    let has_service = |name: &str, role: NodeRole| role != NodeRole::Master || step::is_primary(cluster, &snapshot.state, name);
+    let services_of_role = |role: NodeRole| {
+        let nodes = cluster.nodes_with_role(role).filter(move |n| selection.nodes.contains(&n.name) && has_service(&n.name, role));
+        nodes.map(move |n| (n.name.clone(), role))
     };
-    ORDER.into_iter().filter(|role| what.roles.contains(role)).flat_map(of).collect()
+    RESTART_ORDER.into_iter().filter(|role| selection.roles.contains(role)).flat_map(services_of_role).collect()
 }
 
-/// Whether a restart that was cut off left it stopped, as its mark there tells, and nobody is at work there since. What people stopped
-/// themselves has no mark: the others are not restarted while it is away.
-fn was_left_stopped(report: &ClusterReport, node: &str, role: Role) -> bool {
+/// Returns whether an interrupted restart left this service stopped, as its marker on the node shows, and it has not been put into
+/// maintenance since.
+///
+/// A service that an operator stopped has no marker, so the others are not restarted while it is down.
+fn was_left_stopped(report: &ClusterReport, node: &str, role: NodeRole) -> bool {
     let Some(view) = report.with_role(role).find(|view| view.name == node) else { return false };
-    let (daemon, at_work) = match role {
-        Role::Chunkserver => (Daemon::Chunkserver, report.chunkserver(view).is_none_or(|server| server.maintenance == Maintenance::On)),
-        Role::Metalogger => (Daemon::Metalogger, false),
-        Role::Master | Role::Client => return false,
+    let (daemon, in_maintenance) = match role {
+        NodeRole::Chunkserver => {
+            (MooseFsDaemon::Chunkserver, report.chunkserver(view).is_none_or(|server| server.maintenance == MaintenanceMode::On))
+        }
+        NodeRole::Metalogger => (MooseFsDaemon::Metalogger, false),
+        NodeRole::Master | NodeRole::Client => return false,
     };
-    let marked = view.local.as_ref().is_some_and(|local| local.pending.contains(&daemon.restart_mark()));
-    marked && !at_work && is_down(report, node, role)
+    let marked = view.local.as_ref().is_some_and(|local| local.pending_markers.contains(&daemon.restart_marker()));
+    marked && !in_maintenance && is_service_stopped(report, node, role)
 }
 
-/// Of each role first those that were left stopped: none of the others may stop until they are back.
-fn stopped_first(mut services: Vec<(String, Role)>, report: &ClusterReport) -> Vec<(String, Role)> {
-    services.sort_by_key(|(node, role)| (ORDER.iter().position(|other| other == role), !was_left_stopped(report, node, *role)));
+/// Sorts the services so that, within each role, those that an interrupted restart left stopped come first. No other may be stopped until
+/// they are back.
+fn sort_left_stopped_first(mut services: Vec<(String, NodeRole)>, report: &ClusterReport) -> Vec<(String, NodeRole)> {
+    services.sort_by_key(|(node, role)| (RESTART_ORDER.iter().position(|other| other == role), !was_left_stopped(report, node, *role)));
     services
 }
 
-/// What must be safe to stop before anything begins. Where one was left stopped, the others of its role are judged when it is back.
-fn judged<'a>(services: &'a [(String, Role)], report: &ClusterReport) -> Vec<&'a (String, Role)> {
-    let stopped: BTreeSet<Role> =
+/// Returns the services that must be safe to stop before the restart begins. Masters are left out, and so is every role with a service that
+/// was left stopped: its other services are checked once that one is back.
+fn services_to_check_first<'a>(services: &'a [(String, NodeRole)], report: &ClusterReport) -> Vec<&'a (String, NodeRole)> {
+    let stopped: BTreeSet<NodeRole> =
         services.iter().filter(|(node, role)| was_left_stopped(report, node, *role)).map(|(_, role)| *role).collect();
-    services.iter().filter(|(_, role)| *role != Role::Master && !stopped.contains(role)).collect()
+    services.iter().filter(|(_, role)| *role != NodeRole::Master && !stopped.contains(role)).collect()
 }
 
-/// Each of them alone must be safe to stop, as things are now.
-fn judge(
+/// Refuses unless each service from [`services_to_check_first`] can be stopped safely on its own in the current state. `--unsafe` overrides
+/// failed safety checks.
+fn ensure_each_can_stop(
     operation: &mut Operation,
     args: &RestartArgs,
-    what: &Selection,
-    services: &[(String, Role)],
-    seen: &ClusterSnapshot,
+    selection: &ServiceSelection,
+    services: &[(String, NodeRole)],
+    snapshot: &ClusterSnapshot,
 ) -> Result<()> {
-    let playbook = playbook::embedded("stop")?;
-    for (node, role) in judged(services, &seen.report) {
-        let one = Selection { name: what.name.clone(), ..Selection::one(node, *role) };
-        let (scope, options) = (one.scope(stop::stages, &BTreeSet::new()), stop::options(seen, false, "restart"));
-        let plan = plan::plan(&playbook, operation.cluster, &seen.state, &scope, &options)?;
-        let blockers = stop::blockers(operation, &playbook, &one, seen, &plan, false);
-        stop::refuse(operation.context, Command::Restart, args.accept.as_deref(), &one, &blockers)?;
+    let playbook = playbook::load_embedded_playbook("stop")?;
+    for (node, role) in services_to_check_first(services, &snapshot.report) {
+        let single_service = ServiceSelection { name: selection.name.clone(), ..ServiceSelection::single_service(node, *role) };
+        let (scope, options) =
+            (single_service.scope(stop::stop_stages, &BTreeSet::new()), stop::stop_run_options(snapshot, false, "restart"));
+        let plan = plan::build_plan(&playbook, operation.cluster, &snapshot.state, &scope, &options)?;
+        let blockers = stop::collect_stop_blockers(operation, &playbook, &single_service, snapshot, &plan, false);
+        stop::ensure_safe_to_stop(operation.context, ServiceCommand::Restart, args.accept.as_deref(), &single_service, &blockers)?;
     }
     Ok(())
 }
 
-/// Restarts one service and waits for it.
-fn one(operation: &mut Operation, args: &RestartArgs, node: &str, role: Role, before: &mut Before) -> Result<(HostResult, Vec<Answer>)> {
-    if role == Role::Master {
-        return Ok((master(operation, node), Vec::new()));
+/// Restarts one service once it is safe to stop, and waits until it is up. Returns the host's result and the checks made after the start;
+/// mfsmaster is restarted in place and has no such checks.
+fn restart_service(
+    operation: &mut Operation,
+    args: &RestartArgs,
+    node: &str,
+    role: NodeRole,
+    baseline: &mut BlockerBaseline,
+) -> Result<(HostResult, Vec<CheckResult>)> {
+    if role == NodeRole::Master {
+        return Ok((restart_master_in_place(operation, node), Vec::new()));
     }
-    let what = Selection::one(node, role);
-    let seen = ready(operation, args, node, role, before)?;
-    let none = BTreeSet::new();
-    let mut options = stop::options(&seen, false, "restart");
-    if let Some(stopping) = &mut options.stopping {
-        stopping.restarts = true;
+    let selection = ServiceSelection::single_service(node, role);
+    let snapshot = wait_until_safe_to_stop(operation, args, node, role, baseline)?;
+    let no_exclusions = BTreeSet::new();
+    let mut options = stop::stop_run_options(&snapshot, false, "restart");
+    if let Some(stopping) = &mut options.stop {
+        stopping.is_restart = true;
     }
-    let job = Job::new("stop", operation.cluster, what.scope(stop::stages, &none), options, seen.state)?;
+    let job = PlaybookJob::new("stop", operation.cluster, selection.scope(stop::stop_stages, &no_exclusions), options, snapshot.state)?;
     let mut result = operation.converge(job)?.remove(node).unwrap_or_default();
-    // What could not be stopped is still to be up at the end, and what was stopped is started although the operator wants to stop.
-    let asked = std::mem::take(&mut operation.interrupt);
-    let now = look(operation);
-    let job = Job::new("start", operation.cluster, what.scope(start::stages, &none), RunOptions::default(), now.state);
+    // Start the service even if stopping it failed or the operator has interrupted, so that it is not left down.
+    let saved_interrupt = std::mem::take(&mut operation.interrupt);
+    let current = take_snapshot(operation);
+    let job = PlaybookJob::new(
+        "start",
+        operation.cluster,
+        selection.scope(start::start_stages, &no_exclusions),
+        RunOptions::default(),
+        current.state,
+    );
     let started = job.and_then(|job| operation.converge(job));
-    operation.interrupt = asked;
+    operation.interrupt = saved_interrupt;
     let started = started?.remove(node).unwrap_or_default();
     result.done.extend(started.done);
     result.stopped = result.stopped.or(started.stopped);
-    let checks = if result.stopped.is_none() { start::until_up(operation, &what)? } else { Vec::new() };
+    let checks = if result.stopped.is_none() { start::wait_until_started(operation, &selection)? } else { Vec::new() };
     Ok((result, checks))
 }
 
-/// What spoke against the first restart of each role, of what may pass.
-type Before = BTreeMap<Role, BTreeSet<(CheckName, String)>>;
+/// For each role, the transient blockers that already existed before its first service was restarted.
+type BlockerBaseline = BTreeMap<NodeRole, BTreeSet<(CheckName, String)>>;
 
-/// What speaks against it and passes when what was restarted before is back. How many chunks are under goal is left out: where a goal is
-/// higher than the number of chunkservers, each write changes that, and two copies of each are there.
-fn passing(judgement: &Judgement) -> BTreeSet<(CheckName, String)> {
-    let passing = [CheckName::Chunks, CheckName::OtherChunkservers, CheckName::MetaloggersLeft];
-    judgement
-        .against()
-        .filter(|r| passing.contains(&r.name))
+/// Returns the failed checks, with their measurements, that can clear once a previously restarted service is back.
+///
+/// The number of chunks under goal is removed from the measurements: if a goal exceeds the number of chunkservers, every write changes that
+/// number, and each such chunk still has two copies.
+fn transient_blockers(assessment: &StopAssessment) -> BTreeSet<(CheckName, String)> {
+    let transient_checks = [CheckName::Chunks, CheckName::OtherChunkservers, CheckName::MetaloggersLeft];
+    assessment
+        .failed_checks()
+        .filter(|r| transient_checks.contains(&r.name))
         .map(|r| (r.name, r.stable_measurement.as_ref().unwrap_or(&r.measured).clone()))
         .collect()
 }
 
-/// What is accepted with the first of a role. The chunks that lack copies while it does not run are not: its start brings them back.
-fn known(judgement: &Judgement, down: bool) -> BTreeSet<(CheckName, String)> {
-    passing(judgement).into_iter().filter(|reason| !(down && reason.0 == CheckName::Chunks)).collect()
+/// Returns the transient blockers that `--unsafe` accepts at the first service of a role. If that service `is_stopped`, chunks that lack
+/// copies are not included, because starting it brings them back.
+fn baseline_blockers(assessment: &StopAssessment, is_stopped: bool) -> BTreeSet<(CheckName, String)> {
+    transient_blockers(assessment).into_iter().filter(|reason| !(is_stopped && reason.0 == CheckName::Chunks)).collect()
 }
 
-/// Whether waiting may help. Copies on disks marked for removal are needed again until one that has missed changes has got them.
-fn may_pass(judgement: &Judgement) -> bool {
-    !passing(judgement).is_empty() || judgement.against().any(|r| r.name == CheckName::Removal)
+/// Returns whether any blocker may clear by itself. That includes disks marked for removal, whose copies are needed again until a
+/// chunkserver that missed changes has caught up.
+fn may_clear_by_waiting(assessment: &StopAssessment) -> bool {
+    !transient_blockers(assessment).is_empty() || assessment.failed_checks().any(|r| r.name == CheckName::Removal)
 }
 
-/// What was so before the first was restarted is accepted with it, and may never pass: another chunkserver is dead.
-fn may_go(judgement: &Judgement, accepted: bool, before: &BTreeSet<(CheckName, String)>) -> bool {
-    judgement.verdict == Verdict::Safe || (accepted && passing(judgement).is_subset(before))
+/// Returns whether a service may be stopped now: it is safe, or `--unsafe` was given and all transient blockers are in `baseline`.
+///
+/// Blockers that existed before the first restart were accepted with it and may never clear, as when another chunkserver is dead.
+fn can_proceed(assessment: &StopAssessment, is_unsafe_accepted: bool, baseline: &BTreeSet<(CheckName, String)>) -> bool {
+    assessment.safety == StopSafety::Safe || (is_unsafe_accepted && transient_blockers(assessment).is_subset(baseline))
 }
 
-/// Whether it does not run, as a run that was cut off leaves it. It lacks only its start, and chunks lack copies until then.
-fn is_down(report: &ClusterReport, node: &str, role: Role) -> bool {
+/// Returns whether a chunkserver or metalogger is known not to run, as after an interrupted restart. It then only needs to be started, and
+/// its chunks lack copies until then.
+fn is_service_stopped(report: &ClusterReport, node: &str, role: NodeRole) -> bool {
     report.node(node).is_some_and(|node| match role {
-        Role::Chunkserver => node.chunkserver_running == Some(false),
-        Role::Metalogger => node.metalogger_running == Some(false),
-        Role::Master | Role::Client => false,
+        NodeRole::Chunkserver => node.chunkserver_running == Some(false),
+        NodeRole::Metalogger => node.metalogger_running == Some(false),
+        NodeRole::Master | NodeRole::Client => false,
     })
 }
 
-/// Waits until this one may stop: what was restarted before it may still be on its way back.
-fn ready(operation: &mut Operation, args: &RestartArgs, node: &str, role: Role, before: &mut Before) -> Result<ClusterSnapshot> {
-    let (mut stall, nodes) = (Stall::default(), BTreeSet::from([node.to_owned()]));
+/// Waits until the service can be stopped safely, because the previously restarted one may still be recovering, and returns the last
+/// snapshot. Fails if waiting cannot help, progress stalls, or the operator interrupts.
+fn wait_until_safe_to_stop(
+    operation: &mut Operation,
+    args: &RestartArgs,
+    node: &str,
+    role: NodeRole,
+    baseline: &mut BlockerBaseline,
+) -> Result<ClusterSnapshot> {
+    let (mut stall, nodes) = (StallTimer::default(), BTreeSet::from([node.to_owned()]));
     loop {
-        let seen = look(operation);
-        let judgement =
-            ok_to_stop::judge(operation.cluster, &seen.report, &StopRequest::services(&nodes, [role])).without(CheckName::Clients);
-        let down = is_down(&seen.report, node, role);
-        let known = before.entry(role).or_insert_with(|| known(&judgement, down));
-        if down || may_go(&judgement, args.accept.is_some(), known) {
-            return Ok(seen);
+        let snapshot = take_snapshot(operation);
+        let assessment = ok_to_stop::assess_stop(operation.cluster, &snapshot.report, &StopRequest::services(&nodes, [role]))
+            .without_check(CheckName::Clients);
+        let is_stopped = is_service_stopped(&snapshot.report, node, role);
+        let role_baseline = baseline.entry(role).or_insert_with(|| baseline_blockers(&assessment, is_stopped));
+        if is_stopped || can_proceed(&assessment, args.accept.is_some(), role_baseline) {
+            return Ok(snapshot);
         }
-        let lines: Vec<String> = judgement.against().map(ToString::to_string).collect();
-        if !may_pass(&judgement) || is_stuck(&mut stall, &seen.report) || operation.interrupt.requested() {
+        let lines: Vec<String> = assessment.failed_checks().map(ToString::to_string).collect();
+        if !may_clear_by_waiting(&assessment) || has_replication_stalled(&mut stall, &snapshot.report) || operation.interrupt.is_requested()
+        {
             let message = format!("{node} cannot be stopped safely now; it and the rest were not restarted\n{}", lines.join("\n"));
-            return Err(Error::new(Kind::Incomplete, message));
+            return Err(Error::new(ErrorKind::Incomplete, message));
         }
-        operation.monitor.waits(&format!("{node} can be stopped safely"), &lines.join("; "));
+        operation.monitor.show_waiting(&format!("{node} can be stopped safely"), &lines.join("; "));
         thread::sleep(Duration::from_secs(2));
     }
 }
 
-/// Whether waiting is of no use any more. What was written while a chunkserver was away may take hours to copy.
-fn is_stuck(stall: &mut Stall, report: &ClusterReport) -> bool {
-    stall.lasts(report.master_report().map(|told| told.chunks.all.lacking())) > HEALTHY_WITHIN
+/// Updates `stall`, and returns whether the number of chunks that lack copies has not decreased for [`REPLICATION_STALL_TIMEOUT`].
+///
+/// The total time is not limited, because replicating what was written while a chunkserver was down may take hours.
+fn has_replication_stalled(stall: &mut StallTimer, report: &ClusterReport) -> bool {
+    stall.update_and_elapsed(report.master_report().map(|master_report| master_report.chunks.all.below_goal())) > REPLICATION_STALL_TIMEOUT
 }
 
-fn master(operation: &mut Operation, node: &str) -> HostResult {
-    operation.monitor.note(&format!("{node}: mfsmaster restarts; {WAIT}"));
-    let action = Action::run("restart mfsmaster in place, without a takeover", [HA_SCRIPT, "restart-master"]).within(RESTARTED_WITHIN);
+/// Restarts mfsmaster on the active master `node` with `mfs-ha restart-master`, without a failover.
+fn restart_master_in_place(operation: &mut Operation, node: &str) -> HostResult {
+    operation.monitor.print_note(&format!("{node}: mfsmaster restarts; {MASTER_RESTART_NOTE}"));
+    let action = HostAction::run("restart mfsmaster in place, without a takeover", [HA_SCRIPT, "restart-master"])
+        .with_timeout(MASTER_RESTART_TIMEOUT);
     let interrupt = &operation.interrupt;
-    let result = operation.fleet.one(node, |slot| {
-        let Some(transport) = slot.open() else { return failed(format!("{node}: the connection is lost")) };
-        match act::act(&action, transport, interrupt, &|_| {}) {
+    let result = operation.fleet.with_slot(node, |slot| {
+        let Some(transport) = slot.transport() else { return failed_restart_result(format!("{node}: the connection is lost")) };
+        match act::execute_action(&action, transport, interrupt, &|_| {}) {
             Ok(_) => HostResult::done(vec![("master".to_owned(), action.title.clone())]),
-            Err(error) => failed(format!("{}: {error}", action.title)),
+            Err(error) => failed_restart_result(format!("{}: {error}", action.title)),
         }
     });
-    result.unwrap_or_else(|| failed(format!("{node}: no such node")))
+    result.unwrap_or_else(|| failed_restart_result(format!("{node}: no such node")))
 }
 
-fn failed(reason: String) -> HostResult {
+/// Returns the result of a host whose restart failed for `reason`.
+fn failed_restart_result(reason: String) -> HostResult {
     HostResult::failed("restart", reason)
 }
 
@@ -291,94 +337,117 @@ mod tests {
     use std::time::Instant;
 
     use super::*;
-    use crate::health::ok_to_stop::Impact;
-    use crate::health::testing::healthy;
+    use crate::health::ok_to_stop::StopImpact;
+    use crate::health::testing::healthy_report;
 
     #[test]
-    fn what_an_earlier_run_left_stopped_need_not_be_safe_to_stop() {
-        let mut report = healthy();
-        assert!(!is_down(&report, "node3", Role::Chunkserver) && !is_down(&report, "node2", Role::Metalogger));
+    fn service_counts_as_stopped_only_if_known_not_to_run() {
+        let mut report = healthy_report();
+        assert!(
+            !is_service_stopped(&report, "node3", NodeRole::Chunkserver) && !is_service_stopped(&report, "node2", NodeRole::Metalogger)
+        );
         report.node_mut("node3").chunkserver_running = Some(false);
         report.node_mut("node2").metalogger_running = Some(false);
-        assert!(is_down(&report, "node3", Role::Chunkserver) && is_down(&report, "node2", Role::Metalogger));
-        assert!(!is_down(&report, "node4", Role::Chunkserver), "another one runs");
+        assert!(is_service_stopped(&report, "node3", NodeRole::Chunkserver) && is_service_stopped(&report, "node2", NodeRole::Metalogger));
+        assert!(!is_service_stopped(&report, "node4", NodeRole::Chunkserver), "another one runs");
         report.node_mut("node3").chunkserver_running = None;
-        assert!(!is_down(&report, "node3", Role::Chunkserver), "it is not known");
+        assert!(!is_service_stopped(&report, "node3", NodeRole::Chunkserver), "it is not known");
     }
 
-    /// Killed while the second of three was stopped.
+    /// The earlier restart was killed while the second of three chunkservers was stopped.
     #[test]
-    fn what_an_earlier_run_left_stopped_comes_first_and_does_not_keep_the_others_from_it() {
-        let mut report = healthy();
-        let all = ["node3", "node4", "node5"].map(|node| (node.to_owned(), Role::Chunkserver)).to_vec();
-        let order =
-            |report: &ClusterReport| -> Vec<String> { stopped_first(all.clone(), report).into_iter().map(|(node, _)| node).collect() };
-        assert_eq!((order(&report), judged(&all, &report).len()), (vec!["node3".to_owned(), "node4".to_owned(), "node5".to_owned()], 3));
+    fn service_left_stopped_comes_first_and_does_not_block_the_restart() {
+        let mut report = healthy_report();
+        let all = ["node3", "node4", "node5"].map(|node| (node.to_owned(), NodeRole::Chunkserver)).to_vec();
+        let order = |report: &ClusterReport| -> Vec<String> {
+            sort_left_stopped_first(all.clone(), report).into_iter().map(|(node, _)| node).collect()
+        };
+        assert_eq!(
+            (order(&report), services_to_check_first(&all, &report).len()),
+            (vec!["node3".to_owned(), "node4".to_owned(), "node5".to_owned()], 3)
+        );
         report.node_mut("node4").chunkserver_running = Some(false);
         report.master_report_mut().chunkservers[1].connected = false;
-        report.master_report_mut().chunkservers[1].maintenance = Maintenance::Temporary(None);
-        assert_eq!((order(&report)[0].as_str(), judged(&all, &report).len()), ("node3", 3), "`mfsctl stop` leaves no mark");
-        report.node_mut("node4").local.as_mut().unwrap().pending.insert("moosefs-chunkserver:restart".to_owned());
-        assert_eq!((order(&report), judged(&all, &report).len()), (vec!["node4".to_owned(), "node3".to_owned(), "node5".to_owned()], 0));
-        report.master_report_mut().chunkservers[1].maintenance = Maintenance::On;
-        assert_eq!((order(&report)[0].as_str(), judged(&all, &report).len()), ("node3", 3), "somebody works there");
+        report.master_report_mut().chunkservers[1].maintenance = MaintenanceMode::Temporary(None);
+        assert_eq!(
+            (order(&report)[0].as_str(), services_to_check_first(&all, &report).len()),
+            ("node3", 3),
+            "`mfsctl stop` leaves no mark"
+        );
+        report.node_mut("node4").local.as_mut().unwrap().pending_markers.insert("moosefs-chunkserver:restart".to_owned());
+        assert_eq!(
+            (order(&report), services_to_check_first(&all, &report).len()),
+            (vec!["node4".to_owned(), "node3".to_owned(), "node5".to_owned()], 0)
+        );
+        report.master_report_mut().chunkservers[1].maintenance = MaintenanceMode::On;
+        assert_eq!((order(&report)[0].as_str(), services_to_check_first(&all, &report).len()), ("node3", 3), "somebody works there");
     }
 
     #[test]
-    fn what_is_left_of_a_restart_is_named() {
-        let cluster = crate::step::testing::cluster();
-        let hint = |words: &[&str], nodes: &[&str], role: Role, finished: usize| {
-            let what = Selection::parse(&cluster, &words.iter().map(|w| (*w).to_owned()).collect::<Vec<_>>()).unwrap();
-            rest(&cluster, &what, &nodes.iter().map(|node| ((*node).to_owned(), role)).collect::<Vec<_>>(), finished)
+    fn resume_hint_names_the_remaining_nodes() {
+        let cluster = crate::step::testing::reference_cluster();
+        let hint = |words: &[&str], nodes: &[&str], role: NodeRole, finished: usize| {
+            let selection = ServiceSelection::parse(&cluster, &words.iter().map(|w| (*w).to_owned()).collect::<Vec<_>>()).unwrap();
+            format_resume_hint(&cluster, &selection, &nodes.iter().map(|node| ((*node).to_owned(), role)).collect::<Vec<_>>(), finished)
         };
         let servers = ["node3", "node4", "node5"];
-        assert!(hint(&["chunkservers"], &servers, Role::Chunkserver, 1).contains("`mfsctl restart node4 node5`"));
-        assert_eq!(hint(&["chunkservers"], &servers, Role::Chunkserver, 3), "all were restarted");
-        // By its name, mfsmaster there would be restarted too.
-        let loggers = hint(&["metaloggers"], &["node1", "node2"], Role::Metalogger, 1);
+        assert!(hint(&["chunkservers"], &servers, NodeRole::Chunkserver, 1).contains("`mfsctl restart node4 node5`"));
+        assert_eq!(hint(&["chunkservers"], &servers, NodeRole::Chunkserver, 3), "all were restarted");
+        // Naming the node would restart mfsmaster there too.
+        let loggers = hint(&["metaloggers"], &["node1", "node2"], NodeRole::Metalogger, 1);
         assert!(loggers.starts_with("not restarted yet: node2;") && !loggers.contains('`'), "{loggers}");
-        // Of each node two services, the first of which have restarted.
-        let services = [("node1", Role::Metalogger), ("node2", Role::Metalogger), ("node1", Role::Client), ("node2", Role::Client)];
+        // Each node has two services, and the first of each has been restarted.
+        let services =
+            [("node1", NodeRole::Metalogger), ("node2", NodeRole::Metalogger), ("node1", NodeRole::Client), ("node2", NodeRole::Client)];
         let services = services.map(|(node, role)| (node.to_owned(), role));
-        let what = Selection::parse(&cluster, &["node1".to_owned(), "node2".to_owned()]).unwrap();
-        assert!(rest(&cluster, &what, &services, 2).starts_with("not restarted yet: node1, node2;"));
-        assert!(rest(&cluster, &what, &services, 0).contains("`mfsctl restart node1 node2`"));
+        let selection = ServiceSelection::parse(&cluster, &["node1".to_owned(), "node2".to_owned()]).unwrap();
+        assert!(format_resume_hint(&cluster, &selection, &services, 2).starts_with("not restarted yet: node1, node2;"));
+        assert!(format_resume_hint(&cluster, &selection, &services, 0).contains("`mfsctl restart node1 node2`"));
     }
 
     #[test]
-    fn a_cluster_that_heals_has_time() {
-        let mut report = healthy();
-        let mut stall = Stall { since: Instant::now().checked_sub(HEALTHY_WITHIN * 2).unwrap(), missing: 900 };
+    fn restart_waits_while_replication_progresses() {
+        let mut report = healthy_report();
+        let mut stall =
+            StallTimer { last_progress: Instant::now().checked_sub(REPLICATION_STALL_TIMEOUT * 2).unwrap(), fewest_missing: 900 };
         let mut stuck = |undergoal: u64| {
             report.master_report_mut().chunks.all.undergoal = undergoal;
-            is_stuck(&mut stall, &report)
+            has_replication_stalled(&mut stall, &report)
         };
         assert_eq!([900, 400, 900].map(&mut stuck), [true, false, false]);
     }
 
     #[test]
-    fn what_was_accepted_is_not_waited_for_but_the_one_just_restarted_is() {
-        let against = |name, measured: &str| {
-            let reason = Answer { name, measured: measured.to_owned(), ..Answer::default() };
-            Judgement { nodes: Vec::new(), verdict: Verdict::Unsafe, reasons: vec![reason], suffers: Impact::default() }
+    fn restart_waits_for_new_blockers_but_not_for_accepted_ones() {
+        let blocked_by = |name, measured: &str| {
+            let reason = CheckResult { name, measured: measured.to_owned(), ..CheckResult::default() };
+            StopAssessment { nodes: Vec::new(), safety: StopSafety::Unsafe, checks: vec![reason], impact: StopImpact::default() }
         };
         let (dead, more) =
-            (against(CheckName::OtherChunkservers, "not connected: d"), against(CheckName::OtherChunkservers, "not connected: a, d"));
-        let before = passing(&dead);
-        assert!(may_go(&dead, true, &before) && !may_go(&more, true, &before) && !may_go(&dead, false, &before));
+            (blocked_by(CheckName::OtherChunkservers, "not connected: d"), blocked_by(CheckName::OtherChunkservers, "not connected: a, d"));
+        let baseline = transient_blockers(&dead);
+        assert!(can_proceed(&dead, true, &baseline) && !can_proceed(&more, true, &baseline) && !can_proceed(&dead, false, &baseline));
         let chunks = |endangered: u32, under_goal: u32| {
             let at_risk = format!("0 missing, {endangered} endangered");
-            let mut judgement = against(CheckName::Chunks, &format!("{at_risk}, {under_goal} under goal"));
-            judgement.reasons[0].stable_measurement = Some(at_risk);
-            judgement
+            let mut assessment = blocked_by(CheckName::Chunks, &format!("{at_risk}, {under_goal} under goal"));
+            assessment.checks[0].stable_measurement = Some(at_risk);
+            assessment
         };
         let lacking = chunks(0, 9);
-        assert!(may_go(&lacking, true, &known(&lacking, false)) && !may_go(&lacking, true, &known(&lacking, true)), "its start heals them");
-        let goes_on = |judgement| may_go(&judgement, true, &known(&lacking, false));
-        assert!(goes_on(chunks(0, 12)), "clients go on writing");
-        assert!(!goes_on(chunks(1, 9)) && !goes_on(against(CheckName::Chunks, "the master is still counting chunks")));
-        let single = against(CheckName::ChunksLost, "1 to 3 chunks");
-        assert!(may_go(&single, true, &before) && !may_go(&single, false, &before));
-        assert!(may_pass(&dead) && may_pass(&against(CheckName::Removal, "being emptied: c (9 chunks)")) && !may_pass(&single));
+        assert!(
+            can_proceed(&lacking, true, &baseline_blockers(&lacking, false))
+                && !can_proceed(&lacking, true, &baseline_blockers(&lacking, true)),
+            "its start heals them"
+        );
+        let proceeds = |assessment| can_proceed(&assessment, true, &baseline_blockers(&lacking, false));
+        assert!(proceeds(chunks(0, 12)), "clients go on writing");
+        assert!(!proceeds(chunks(1, 9)) && !proceeds(blocked_by(CheckName::Chunks, "the master is still counting chunks")));
+        let single = blocked_by(CheckName::ChunksLost, "1 to 3 chunks");
+        assert!(can_proceed(&single, true, &baseline) && !can_proceed(&single, false, &baseline));
+        assert!(
+            may_clear_by_waiting(&dead)
+                && may_clear_by_waiting(&blocked_by(CheckName::Removal, "being emptied: c (9 chunks)"))
+                && !may_clear_by_waiting(&single)
+        );
     }
 }

@@ -1,85 +1,99 @@
-//! `mfsctl start`.
+//! `mfsctl start`: starts services in the safe order and waits until they are up. The entry point is [`run_start`].
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::StartArgs;
-use super::run::{self, Command, finish_service_command};
-use super::selection::Selection;
-use crate::context::Context;
-use crate::engine::converge::Job;
-use crate::engine::run::{Results, StopKind, Stopped, well};
+use super::common::{self, ServiceCommand, finish_service_command};
+use super::selection::ServiceSelection;
+use crate::context::CommandContext;
+use crate::engine::converge::PlaybookJob;
+use crate::engine::run::{HostResults, HostStop, StopKind, all_succeeded};
 use crate::error::{Error, Result};
-use crate::health::gate::Answer;
-use crate::health::started;
-use crate::inventory::model::{Cluster, Role};
+use crate::health::post_start;
+use crate::health::preflight::CheckResult;
+use crate::inventory::model::{Cluster, NodeRole};
 use crate::playbook;
-use crate::step::moosefs::leaving;
+use crate::step::moosefs::departure;
 use crate::step::{ClusterState, RunOptions};
-use crate::workflow::change::{self, acceptable};
-use crate::workflow::observe::{begin, look_until};
+use crate::workflow::change::{self, parse_accepted_checks};
+use crate::workflow::observe::{observe_until, start_operation_with_snapshot};
 use crate::workflow::operation::Operation;
-use crate::workflow::switchover::{Direction, SAME_VERSIONS};
+use crate::workflow::switchover::{SAME_VERSIONS, SwitchoverDirection};
 
-/// Longest time until what has been started is seen where it belongs.
-const SEEN_WITHIN: Duration = Duration::from_secs(180);
+/// Maximum time for started services to appear in the cluster.
+const SERVICES_UP_TIMEOUT: Duration = Duration::from_secs(180);
 
-pub fn stages(role: Role) -> &'static [&'static str] {
+/// Returns the stages of the `start` playbook that start the service of `role`.
+pub fn start_stages(role: NodeRole) -> &'static [&'static str] {
     match role {
-        Role::Master => &["takeover", "serving"],
-        Role::Metalogger => &["metaloggers"],
-        Role::Chunkserver => &["chunkservers"],
-        Role::Client => &["clients"],
+        NodeRole::Master => &["takeover", "serving"],
+        NodeRole::Metalogger => &["metaloggers"],
+        NodeRole::Chunkserver => &["chunkservers"],
+        NodeRole::Client => &["clients"],
     }
 }
 
-pub fn start(context: &Context, args: &StartArgs) -> Result<()> {
-    acceptable(&args.accept, &[SAME_VERSIONS])?;
-    let cluster = context.cluster()?;
-    let what = Selection::parse(&cluster, &args.what)?;
-    let (mut operation, seen) = begin(context, &cluster, "start", args.change.dry_run)?;
-    let mut without = run::left_out(Command::Start, &what, &cluster, &seen.state, args.skip_unreachable)?;
-    without.extend(removed(&cluster, &what, &seen.state)?);
-    let options = RunOptions { new_release: !args.accept.is_empty(), ..RunOptions::default() };
-    let job = Job::new("start", &cluster, what.scope(stages, &without), options, seen.state)?;
+/// Runs `mfsctl start`: starts the selected services after confirmation, and waits until they are up. Nodes that were removed from the
+/// cluster stay stopped.
+pub fn run_start(context: &CommandContext, args: &StartArgs) -> Result<()> {
+    parse_accepted_checks(&args.accept, &[SAME_VERSIONS])?;
+    let cluster = context.load_cluster()?;
+    let selection = ServiceSelection::parse(&cluster, &args.what)?;
+    let (mut operation, snapshot) = start_operation_with_snapshot(context, &cluster, "start", args.change.dry_run)?;
+    let mut excluded_nodes =
+        common::find_skipped_nodes(ServiceCommand::Start, &selection, &cluster, &snapshot.state, args.skip_unreachable)?;
+    excluded_nodes.extend(find_removed_nodes(&cluster, &selection, &snapshot.state)?);
+    let options = RunOptions { allow_new_release: !args.accept.is_empty(), ..RunOptions::default() };
+    let job = PlaybookJob::new("start", &cluster, selection.scope(start_stages, &excluded_nodes), options, snapshot.state)?;
     if args.change.dry_run {
-        return change::dry_run(&operation, &job.plan, false);
+        return change::report_dry_run(&operation, &job.plan, false);
     }
-    let question = format!("start {}: {} actions", what.name, job.plan.len());
+    let question = format!("start {}: {} actions", selection.name, job.plan.len());
     let results = change::confirm_and_apply(&mut operation, job, false, args.change.yes, &question)?;
-    let checks = if well(&results) { until_up(&mut operation, &what)? } else { Vec::new() };
-    let ended = finish_service_command(&mut operation, ("start", &what.name), &results, &checks, None);
-    ended.map_err(|error| if what.whole && lack_chunkservers(&results) { error.hint(WITHOUT) } else { error })
+    let checks = if all_succeeded(&results) { wait_until_started(&mut operation, &selection)? } else { Vec::new() };
+    let result = finish_service_command(&mut operation, ("start", &selection.name), &results, &checks, None);
+    result.map_err(|error| {
+        if selection.is_whole_cluster && is_blocked_by_chunkservers(&results) { error.hint(MOUNT_WITHOUT_CHUNKSERVERS_HINT) } else { error }
+    })
 }
 
-/// Nodes that were removed and are still in the inventory: their daemons stay stopped. Refused where nothing else is to be started.
-fn removed(cluster: &Cluster, what: &Selection, state: &ClusterState) -> Result<BTreeSet<String>> {
-    let gone: BTreeSet<String> = cluster.nodes.iter().filter(|node| leaving::has_left(state, node)).map(|node| node.name.clone()).collect();
-    match what.nodes.first() {
-        Some(name) if what.nodes.is_subset(&gone) => {
+/// Returns the nodes that were removed from the cluster but are still in the inventory; their daemons must stay stopped. Refuses if only
+/// such nodes are selected.
+fn find_removed_nodes(cluster: &Cluster, selection: &ServiceSelection, state: &ClusterState) -> Result<BTreeSet<String>> {
+    let removed_nodes: BTreeSet<String> =
+        cluster.nodes.iter().filter(|node| departure::has_left(state, node)).map(|node| node.name.clone()).collect();
+    match selection.nodes.first() {
+        Some(name) if selection.nodes.is_subset(&removed_nodes) => {
             Err(Error::refused(format!("{name} was removed from the cluster")).hint(format!("`mfsctl node add {name}` takes it back")))
         }
-        _ => Ok(gone),
+        _ => Ok(removed_nodes),
     }
 }
 
-/// What to do when a chunkserver does not come back soon.
-const WITHOUT: &str = "clients wait for every chunkserver and chunk; to mount them now: `mfsctl start metaloggers clients` (files whose \
+/// Hint on how to mount the clients when a chunkserver does not come back soon.
+const MOUNT_WITHOUT_CHUNKSERVERS_HINT: &str = "clients wait for every chunkserver and chunk; to mount them now: `mfsctl start metaloggers clients` (files whose \
                        chunks are missing cannot be read)";
 
-/// Whether the master serves, and chunkservers or chunks are what the rest waits for.
-fn lack_chunkservers(results: &Results) -> bool {
-    let stops = |stopped: &Stopped| ["chunkservers", "connected"].contains(&stopped.stage.as_str());
-    let own = |stopped: &Stopped| matches!(stopped.kind, StopKind::Failed | StopKind::Unclear | StopKind::Refused);
-    results.values().filter_map(|r| r.stopped.as_ref()).any(|stopped| stops(stopped) && own(stopped))
+/// Returns whether the start failed at the chunkserver stages, which means that the master serves and the later stages wait for
+/// chunkservers or chunks.
+fn is_blocked_by_chunkservers(results: &HostResults) -> bool {
+    let is_chunkserver_stage = |stopped: &HostStop| ["chunkservers", "connected"].contains(&stopped.stage.as_str());
+    let is_own_failure = |stopped: &HostStop| matches!(stopped.kind, StopKind::Failed | StopKind::Unclear | StopKind::Refused);
+    results.values().filter_map(|r| r.stopped.as_ref()).any(|stopped| is_chunkserver_stage(stopped) && is_own_failure(stopped))
 }
 
-/// Looks until what was started is seen where it belongs.
-pub fn until_up(operation: &mut Operation, what: &Selection) -> Result<Vec<Answer>> {
-    let (cluster, whole) = (operation.cluster, playbook::embedded("start")?.verify);
-    Ok(look_until(operation, SEEN_WITHIN, |now| {
-        let mut checks = if what.whole { Direction::away(cluster, &now.state).verify(&whole, now, now) } else { Vec::new() };
-        checks.extend(started::judge(&now.report, &what.nodes, &what.roles));
+/// Observes the cluster until the selected services are up, for at most [`SERVICES_UP_TIMEOUT`]. Returns the last check results, which
+/// include failures after a timeout.
+pub fn wait_until_started(operation: &mut Operation, selection: &ServiceSelection) -> Result<Vec<CheckResult>> {
+    let (cluster, cluster_checks) = (operation.cluster, playbook::load_embedded_playbook("start")?.verify);
+    Ok(observe_until(operation, SERVICES_UP_TIMEOUT, |snapshot| {
+        let mut checks = if selection.is_whole_cluster {
+            SwitchoverDirection::from_active(cluster, &snapshot.state).run_verification_checks(&cluster_checks, snapshot, snapshot)
+        } else {
+            Vec::new()
+        };
+        checks.extend(post_start::check_services_started(&snapshot.report, &selection.nodes, &selection.roles));
         (checks.iter().all(|c| c.passed), checks)
     }))
 }
@@ -89,15 +103,15 @@ mod tests {
     use super::*;
     use crate::engine::run::HostResult;
     use crate::inventory::layout::moosefs::LEAVING_FILE;
-    use crate::step::testing::World;
+    use crate::step::testing::StepFixture;
 
     #[test]
     fn nodes_that_were_removed_stay_stopped() {
-        let mut world = World::new();
-        world.file("node3", LEAVING_FILE, "left node\n", 0o644);
+        let mut world = StepFixture::new();
+        world.set_file("node3", LEAVING_FILE, "left node\n", 0o644);
         let left_out = |words: &str| {
             let words: Vec<String> = words.split_whitespace().map(str::to_owned).collect();
-            removed(&world.cluster, &Selection::parse(&world.cluster, &words).unwrap(), &world.state)
+            find_removed_nodes(&world.cluster, &ServiceSelection::parse(&world.cluster, &words).unwrap(), &world.state)
         };
         for words in ["", "chunkservers", "node3 node4"] {
             assert_eq!(left_out(words).unwrap(), BTreeSet::from(["node3".to_owned()]), "{words}");
@@ -106,10 +120,10 @@ mod tests {
     }
 
     #[test]
-    fn clients_may_go_without_a_chunkserver_but_not_without_a_master() {
+    fn mount_hint_applies_to_chunkserver_failures_only() {
         let stops = |stage: &str, kind| {
-            let stopped = Stopped { stage: stage.to_owned(), action: None, reason: String::new(), kind };
-            lack_chunkservers(&[("node3".to_owned(), HostResult { stopped: Some(stopped), ..HostResult::default() })].into())
+            let stopped = HostStop { stage: stage.to_owned(), action: None, reason: String::new(), kind };
+            is_blocked_by_chunkservers(&[("node3".to_owned(), HostResult { stopped: Some(stopped), ..HostResult::default() })].into())
         };
         assert!(stops("chunkservers", StopKind::Failed) && stops("connected", StopKind::Failed));
         assert!(!stops("serving", StopKind::Failed) && !stops("chunkservers", StopKind::Blocked));

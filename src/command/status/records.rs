@@ -1,42 +1,47 @@
-//! What was done to the cluster lately: backups and rehearsals as noted on this machine, switchovers in its journal and the masters'.
+//! Finds the latest backup, restore rehearsal, switchover and drill of a cluster. The entry point is [`load_recent_records`].
 
 use crate::archive;
-use crate::engine::history::{self, Run, state_dir};
-use crate::fact::journal::{End, LastDrill, Switchover};
-use crate::health::{ClusterReport, Records};
-use crate::inventory::model::Role;
+use crate::engine::history::{self, RecordedRun, state_dir};
+use crate::fact::journal::{LastDrill, LastSwitchover, RunEnd};
+use crate::health::{ClusterReport, OperationRecords};
+use crate::inventory::model::NodeRole;
 
-/// How much of the journal here is looked through for the last switchover and drill, bytes: most of a year of hourly jobs.
-const LOOKED_THROUGH: u64 = 16 << 20;
+/// How much of the end of the local history is searched for the last switchover and drill. It covers most of a year of hourly jobs.
+const MAX_HISTORY_SCAN_BYTES: u64 = 16 << 20;
 
-/// Looks everything up. What cannot be read is not known; where it was looked says how much that means.
-pub fn look(report: &ClusterReport) -> Records {
-    let mut records = Records::default();
-    let mut switchovers: Vec<Switchover> = Vec::new();
+/// Returns the latest backup and rehearsal recorded on this machine, and the latest switchover and drill from the local history and the
+/// masters' journals.
+///
+/// Unreadable records count as unknown. The result lists the places that were searched, so that the reader can judge what a missing record
+/// means.
+pub fn load_recent_records(report: &ClusterReport) -> OperationRecords {
+    let mut records = OperationRecords::default();
+    let mut switchovers: Vec<LastSwitchover> = Vec::new();
     let mut drills: Vec<LastDrill> = Vec::new();
     match state_dir() {
         Ok(state) => {
-            records.backup = archive::last_backup(&state, &report.cluster);
-            records.rehearsal = archive::last_rehearsal(&state, &report.cluster);
-            records.looked_for_backups = state.display().to_string();
+            records.backup = archive::read_last_backup(&state, &report.cluster);
+            records.rehearsal = archive::read_last_rehearsal(&state, &report.cluster);
+            records.backup_location = state.display().to_string();
         }
-        Err(reason) => records.looked_for_backups = reason,
+        Err(reason) => records.backup_location = reason,
     }
-    let has_both = |runs: &[Run]| {
-        ends(runs, &report.cluster).any(|end| end.receipt.is_some()) && ends(runs, &report.cluster).any(|end| end.drill.is_some())
+    let has_both = |runs: &[RecordedRun]| {
+        run_ends_newest_first(runs, &report.cluster).any(|end| end.timings.is_some())
+            && run_ends_newest_first(runs, &report.cluster).any(|end| end.drill.is_some())
     };
-    match history::path().map(|journal| history::read_end(&journal, LOOKED_THROUGH, has_both)) {
+    match history::history_path().map(|journal| history::read_recent_runs(&journal, MAX_HISTORY_SCAN_BYTES, has_both)) {
         Ok(Ok(runs)) => {
-            switchovers.extend(ends(&runs, &report.cluster).find_map(End::switchover));
-            drills.extend(ends(&runs, &report.cluster).find_map(End::last_drill));
-            records.looked_for_switchovers.push("this machine".to_owned());
+            switchovers.extend(run_ends_newest_first(&runs, &report.cluster).find_map(RunEnd::switchover));
+            drills.extend(run_ends_newest_first(&runs, &report.cluster).find_map(RunEnd::last_drill));
+            records.switchover_sources.push("this machine".to_owned());
         }
-        Ok(Err(error)) => records.looked_for_switchovers.push(format!("this machine ({error})")),
-        // Said above: both are in one directory.
+        Ok(Err(error)) => records.switchover_sources.push(format!("this machine ({error})")),
+        // This error is already recorded above, because the history is in the same state directory.
         Err(_) => {}
     }
-    for node in report.with_role(Role::Master).filter(|n| n.reachable) {
-        records.looked_for_switchovers.push(node.name.clone());
+    for node in report.with_role(NodeRole::Master).filter(|n| n.reachable) {
+        records.switchover_sources.push(node.name.clone());
         switchovers.extend(node.switchover.clone());
         drills.extend(node.drill.clone());
     }
@@ -45,9 +50,9 @@ pub fn look(report: &ClusterReport) -> Records {
     records
 }
 
-/// How the runs of this cluster ended, the last first.
-fn ends<'a>(runs: &'a [Run], cluster: &'a str) -> impl Iterator<Item = &'a End> {
-    runs.iter().rev().filter(move |run| run.begin.cluster == cluster).filter_map(|run| run.end.as_ref())
+/// Returns the end records of the runs of one cluster, newest first.
+fn run_ends_newest_first<'a>(runs: &'a [RecordedRun], cluster_name: &'a str) -> impl Iterator<Item = &'a RunEnd> {
+    runs.iter().rev().filter(move |run| run.begin.cluster == cluster_name).filter_map(|run| run.end.as_ref())
 }
 
 #[cfg(test)]
@@ -55,35 +60,44 @@ mod tests {
     use std::collections::BTreeMap;
 
     use super::*;
-    use crate::fact::journal::{Begin, Receipt};
+    use crate::fact::journal::{RunBegin, SwitchoverTimings};
 
-    fn moved(time: &str, to: &str) -> End {
-        let receipt = Some(Receipt { to: to.into(), ..Receipt::default() });
-        End { run: "r".into(), time: time.into(), result: "done".into(), seconds: 1, hosts: BTreeMap::new(), receipt, drill: None }
+    /// Returns the end record of a run that switched over to the node `to`.
+    fn switchover_end_record(time: &str, to: &str) -> RunEnd {
+        let receipt = Some(SwitchoverTimings { to: to.into(), ..SwitchoverTimings::default() });
+        RunEnd {
+            run: "r".into(),
+            time: time.into(),
+            result: "done".into(),
+            seconds: 1,
+            hosts: BTreeMap::new(),
+            timings: receipt,
+            drill: None,
+        }
     }
 
     #[test]
     fn only_a_switchover_of_this_cluster_counts() {
         let text = |s: &str| s.to_owned();
         let begin =
-            Begin { run: text("r"), time: text("t"), operator: text("a@b"), cluster: text("c"), command: text("x"), version: text("0") };
-        let changed = End { receipt: None, ..moved("t", "node2") };
-        let runs = [Some(moved("t", "node2")), Some(changed), None].map(|end| Run { begin: begin.clone(), end });
-        assert_eq!(ends(&runs, "c").find_map(End::switchover).map(|s| s.to), Some(text("node2")));
-        assert_eq!((ends(&runs, "c").count(), ends(&runs, "other").count()), (2, 0));
+            RunBegin { run: text("r"), time: text("t"), operator: text("a@b"), cluster: text("c"), command: text("x"), version: text("0") };
+        let changed = RunEnd { timings: None, ..switchover_end_record("t", "node2") };
+        let runs = [Some(switchover_end_record("t", "node2")), Some(changed), None].map(|end| RecordedRun { begin: begin.clone(), end });
+        assert_eq!(run_ends_newest_first(&runs, "c").find_map(RunEnd::switchover).map(|s| s.to), Some(text("node2")));
+        assert_eq!((run_ends_newest_first(&runs, "c").count(), run_ends_newest_first(&runs, "other").count()), (2, 0));
     }
 
     #[test]
-    fn the_newest_of_the_masters_journals_counts() {
-        let mut report = crate::health::testing::healthy();
+    fn newest_switchover_in_the_masters_journals_is_reported() {
+        let mut report = crate::health::testing::healthy_report();
         report.cluster = "no-such-cluster-here".to_owned();
-        report.node_mut("node1").switchover = moved("2026-11-22T12:00:00+02:00", "node2").switchover();
-        report.node_mut("node2").switchover = moved("2026-11-22T11:00:00Z", "node1").switchover();
-        let records = look(&report);
+        report.node_mut("node1").switchover = switchover_end_record("2026-11-22T12:00:00+02:00", "node2").switchover();
+        report.node_mut("node2").switchover = switchover_end_record("2026-11-22T11:00:00Z", "node1").switchover();
+        let records = load_recent_records(&report);
         assert_eq!(records.switchover.map(|s| s.to), Some("node1".to_owned()));
         assert_eq!((records.backup, records.rehearsal), (None, None));
-        assert!(records.looked_for_switchovers.contains(&"node2".to_owned()));
-        report.lose("node2");
-        assert!(!look(&report).looked_for_switchovers.contains(&"node2".to_owned()));
+        assert!(records.switchover_sources.contains(&"node2".to_owned()));
+        report.make_unreachable("node2");
+        assert!(!load_recent_records(&report).switchover_sources.contains(&"node2".to_owned()));
     }
 }

@@ -1,6 +1,6 @@
-//! `mfsctl status --watch`: the terminal, the threads that ask, and the loop between them.
+//! `mfsctl status --watch`: the live dashboard and its event loop. The entry point is [`run_status_watch`].
 //!
-//! The nodes are asked on threads of their own ([`pollers`]); this one draws, reads keys and never waits for a node.
+//! The nodes are polled on separate threads ([`pollers`]). The main thread only draws and reads keys, and never waits for a node.
 
 mod pollers;
 
@@ -12,90 +12,98 @@ use ratatui::DefaultTerminal;
 use ratatui::crossterm::event::Event;
 
 use super::records;
-use crate::context::Context;
+use crate::context::CommandContext;
 use crate::error::Result;
 use crate::report::{self, watch};
-use crate::workflow::observe::now;
-use crate::workflow::screen::{self, ClosablePrompt, TICK};
+use crate::workflow::observe::unix_time_now;
+use crate::workflow::screen::{self, ClosablePrompt, REDRAW_INTERVAL};
 use pollers::PollerPool;
 
-/// How long the first answers are waited for before the screen is taken: whoever needs a passphrase asks for it in this time.
-const FIRST: Duration = Duration::from_secs(2);
-/// How often backups and switchovers are looked up again.
-const RECORDS: Duration = Duration::from_secs(30);
+/// How long to wait for the first responses before switching to full screen. Connections that need a passphrase prompt for it during this
+/// time.
+const INITIAL_POLL_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time between two reloads of the backup and switchover records.
+const RECORDS_REFRESH_INTERVAL: Duration = Duration::from_secs(30);
 
-pub fn run(context: &Context, seconds: u16) -> Result<()> {
-    screen::check(context, "--watch", "mfsctl status")?;
-    let cluster = Arc::new(context.cluster()?);
-    let (connector, prompt) = screen::connector(context);
-    let mut model = watch::Model::new(Arc::clone(&cluster), seconds, now());
+/// Runs `mfsctl status --watch`: polls every node at the given interval and shows a full-screen dashboard until the operator quits.
+pub fn run_status_watch(context: &CommandContext, interval_seconds: u16) -> Result<()> {
+    screen::require_fullscreen_terminal(context, "--watch", "mfsctl status")?;
+    let cluster = Arc::new(context.load_cluster()?);
+    let (connector, prompt) = screen::connector_with_closable_prompt(context);
+    let mut model = watch::DashboardModel::new(Arc::clone(&cluster), interval_seconds, unix_time_now());
     let (sender, messages) = mpsc::channel();
-    report::say(&format!("asking {} nodes", cluster.nodes.len()));
-    let pollers = PollerPool::start(&cluster, Arc::new(connector), usize::from(context.global.jobs), seconds, &sender);
-    first_answers(&mut model, &messages, &prompt);
-    screen::on_it(|terminal, stop| {
-        let ended = watching(&mut model, &messages, &pollers, terminal, context.color, stop);
-        pollers.dismiss();
-        ended
+    report::print_message(&format!("asking {} nodes", cluster.nodes.len()));
+    let pollers = PollerPool::start(&cluster, Arc::new(connector), usize::from(context.global.jobs), interval_seconds, &sender);
+    wait_for_first_responses(&mut model, &messages, &prompt);
+    screen::run_fullscreen(|terminal, stop| {
+        let result = run_dashboard_loop(&mut model, &messages, &pollers, terminal, context.color, stop);
+        pollers.shut_down();
+        result
     })
 }
 
-/// Takes the first answers while the terminal is still everybody's; a question under way is waited for.
-fn first_answers(model: &mut watch::Model, messages: &mpsc::Receiver<watch::Message>, prompt: &ClosablePrompt) {
-    let end = Instant::now() + FIRST;
-    while !model.judged || prompt.is_asking() {
-        if Instant::now() >= end && prompt.close() {
+/// Feeds the first responses into `model` while the terminal is still in normal mode, for at most [`INITIAL_POLL_TIMEOUT`], and then
+/// disables prompts. A prompt that is already open is waited for.
+fn wait_for_first_responses(
+    model: &mut watch::DashboardModel,
+    messages: &mpsc::Receiver<watch::DashboardMessage>,
+    prompt: &ClosablePrompt,
+) {
+    let deadline = Instant::now() + INITIAL_POLL_TIMEOUT;
+    while !model.evaluated || prompt.is_prompting() {
+        if Instant::now() >= deadline && prompt.try_close() {
             return;
         }
-        if let Ok(message) = messages.recv_timeout(TICK) {
-            watch::update(model, message);
+        if let Ok(message) = messages.recv_timeout(REDRAW_INTERVAL) {
+            watch::update_dashboard(model, message);
         }
-        watch::update(model, watch::Message::Clock(now()));
+        watch::update_dashboard(model, watch::DashboardMessage::Clock(unix_time_now()));
     }
-    prompt.close();
+    prompt.try_close();
 }
 
-fn watching(
-    model: &mut watch::Model,
-    messages: &mpsc::Receiver<watch::Message>,
+/// Applies poller messages and key presses to `model` and redraws the dashboard, until the operator quits or `stop` is set.
+fn run_dashboard_loop(
+    model: &mut watch::DashboardModel,
+    messages: &mpsc::Receiver<watch::DashboardMessage>,
     pollers: &PollerPool,
     terminal: &mut DefaultTerminal,
     color: bool,
     stop: &AtomicBool,
 ) -> std::io::Result<()> {
-    let mut looked_up: Option<Instant> = None;
-    let mut stale = true;
-    let mut second = 0;
+    let mut records_loaded_at: Option<Instant> = None;
+    let mut needs_redraw = true;
+    let mut drawn_second = 0;
     let size = terminal.size()?;
-    watch::update(model, watch::Message::Size(size.width, size.height));
+    watch::update_dashboard(model, watch::DashboardMessage::Resized(size.width, size.height));
     while !stop.load(Ordering::Relaxed) {
-        if looked_up.is_none_or(|at| at.elapsed() > RECORDS) {
-            watch::update(model, watch::Message::Records(Box::new(records::look(&model.shown))));
-            looked_up = Some(Instant::now());
+        if records_loaded_at.is_none_or(|at| at.elapsed() > RECORDS_REFRESH_INTERVAL) {
+            watch::update_dashboard(model, watch::DashboardMessage::Records(Box::new(records::load_recent_records(&model.displayed))));
+            records_loaded_at = Some(Instant::now());
         }
         for message in messages.try_iter() {
-            watch::update(model, message);
-            stale = true;
+            watch::update_dashboard(model, message);
+            needs_redraw = true;
         }
-        watch::update(model, watch::Message::Clock(now()));
-        // The clock and the ages go on by the second.
-        if stale || model.now as i64 != second {
-            second = model.now as i64;
-            terminal.draw(|frame| watch::draw(frame, model, color))?;
-            stale = false;
+        watch::update_dashboard(model, watch::DashboardMessage::Clock(unix_time_now()));
+        // Redraw every second, because the clock and the displayed ages advance.
+        if needs_redraw || model.now as i64 != drawn_second {
+            drawn_second = model.now as i64;
+            terminal.draw(|frame| watch::draw_dashboard(frame, model, color))?;
+            needs_redraw = false;
         }
-        let Some(event) = screen::heard()? else { continue };
-        stale = true;
+        let Some(event) = screen::poll_terminal_event()? else { continue };
+        needs_redraw = true;
         let message = match event {
-            Event::Key(pressed) => watch::key(pressed).map(watch::Message::Key),
-            Event::Resize(columns, rows) => Some(watch::Message::Size(columns, rows)),
+            Event::Key(pressed) => watch::map_key_event(pressed).map(watch::DashboardMessage::Key),
+            Event::Resize(columns, rows) => Some(watch::DashboardMessage::Resized(columns, rows)),
             _ => None,
         };
-        match message.map(|m| watch::update(model, m)) {
-            Some(watch::Effect::Quit) => return Ok(()),
-            Some(watch::Effect::Refresh) => pollers.refresh(),
-            Some(watch::Effect::Pause(paused)) => pollers.pause(paused),
-            Some(watch::Effect::None) | None => {}
+        match message.map(|m| watch::update_dashboard(model, m)) {
+            Some(watch::DashboardEffect::Quit) => return Ok(()),
+            Some(watch::DashboardEffect::Refresh) => pollers.refresh(),
+            Some(watch::DashboardEffect::Pause(paused)) => pollers.set_paused(paused),
+            Some(watch::DashboardEffect::None) | None => {}
         }
     }
     Ok(())

@@ -1,4 +1,5 @@
-//! Asking every node twice over one connection: the survey, then what else is wanted, its log among it.
+//! Collects the data for a support bundle in two round trips per node over one connection: the survey, and then the configuration and logs.
+//! The entry point is [`collect_support_data`].
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -6,80 +7,91 @@ use std::time::Duration;
 
 use crate::engine::fleet::Fleet;
 use crate::fact::log::{self, HostLog};
-use crate::fact::{Answers, HostFacts, support};
+use crate::fact::{HostFacts, ProbeOutputs, support};
 use crate::health::ClusterReport;
-use crate::inventory::layout::logs::sources;
+use crate::inventory::layout::logs::log_sources;
 use crate::inventory::model::{Cluster, Node};
 use crate::remote::Transport;
 use crate::survey;
 use crate::workflow::observe;
 
-/// Longest time for the second question: a journal of gigabytes is read through.
-const DEADLINE: Duration = Duration::from_secs(150);
-const SURVEY: Duration = Duration::from_secs(60);
+/// Maximum duration of the second round trip, which may read through gigabytes of journal.
+const DETAILS_TIMEOUT: Duration = Duration::from_secs(150);
+const SURVEY_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What one node gave.
+/// The data that was collected from one node.
 #[derive(Default)]
-pub struct Given {
-    /// Answers as they came; the facts in them, when they make sense.
-    pub survey: Answers,
+pub struct NodeSupportData {
+    /// The raw outputs of the survey's probes.
+    pub survey: ProbeOutputs,
+    /// The facts parsed from the survey, if it could be parsed.
     pub facts: Option<HostFacts>,
-    pub more: Answers,
+    /// The raw outputs of the additional probes, such as the configuration files.
+    pub details: ProbeOutputs,
     pub log: Option<HostLog>,
-    /// What is not there: what, and why.
+    /// The items that could not be collected, each with the reason.
     pub missing: Vec<(String, String)>,
 }
 
-pub struct Collected {
+/// All data that was collected from the cluster for a support bundle.
+pub struct ClusterSupportData {
     pub report: ClusterReport,
-    /// By node; one that could not be reached gave nothing.
-    pub nodes: BTreeMap<String, Given>,
+    /// The data by node name. An unreachable node has no entry.
+    pub nodes: BTreeMap<String, NodeSupportData>,
 }
 
-/// Asks everybody at once; for the last `lines` of each node's log since that time, in seconds since 1970.
-pub fn collect(cluster: &Cluster, mut fleet: Fleet, since: i64, lines: usize) -> Collected {
+/// Collects support data from all nodes in parallel, including the last `max_log_lines` of each node's log since the Unix time `since`.
+pub fn collect_support_data(cluster: &Cluster, mut fleet: Fleet, since: i64, max_log_lines: usize) -> ClusterSupportData {
     let nodes = Mutex::new(BTreeMap::new());
     let observe = |cluster: &Cluster, node: &Node, transport: &mut dyn Transport| {
-        let (given, facts) = ask(cluster, node, transport, since, lines);
-        nodes.lock().unwrap_or_else(PoisonError::into_inner).insert(node.name.clone(), given);
+        let (node_data, facts) = collect_from_node(cluster, node, transport, since, max_log_lines);
+        nodes.lock().unwrap_or_else(PoisonError::into_inner).insert(node.name.clone(), node_data);
         facts
     };
     let (report, _) = observe::observe_cluster(cluster, &mut fleet, &observe, None, &|_| {});
-    Collected { report, nodes: nodes.into_inner().unwrap_or_else(PoisonError::into_inner) }
+    ClusterSupportData { report, nodes: nodes.into_inner().unwrap_or_else(PoisonError::into_inner) }
 }
 
-fn ask(cluster: &Cluster, node: &Node, transport: &mut dyn Transport, since: i64, lines: usize) -> (Given, Result<HostFacts, String>) {
-    let mut given = Given::default();
-    let surveyed = survey::ask(node, transport, &survey::questions(cluster, node), SURVEY);
-    let facts = surveyed.and_then(|answers| {
-        let facts = survey::facts(cluster, node, &answers).map_err(|e| e.to_string());
-        given.survey = answers;
+/// Collects the survey, the configuration and the logs of one node, and records any failure as a missing item. Also returns the parsed
+/// facts for the cluster report.
+fn collect_from_node(
+    cluster: &Cluster,
+    node: &Node,
+    transport: &mut dyn Transport,
+    since: i64,
+    max_log_lines: usize,
+) -> (NodeSupportData, Result<HostFacts, String>) {
+    let mut node_data = NodeSupportData::default();
+    let surveyed = survey::run_probes(node, transport, &survey::node_probes(cluster, node), SURVEY_TIMEOUT);
+    let facts = surveyed.and_then(|outputs| {
+        let facts = survey::parse_host_facts(cluster, node, &outputs).map_err(|e| e.to_string());
+        node_data.survey = outputs;
         facts
     });
     match &facts {
-        Ok(facts) => given.facts = Some(facts.clone()),
-        Err(reason) => given.missing.push(("facts".to_owned(), reason.clone())),
+        Ok(facts) => node_data.facts = Some(facts.clone()),
+        Err(reason) => node_data.missing.push(("facts".to_owned(), reason.clone())),
     }
-    let own = sources(cluster, node);
-    let wanted = log::Wanted { sources: &own, since: Some(since), until: None, lines };
-    let question = log::ask(&wanted);
-    let mut questions = support::ask(cluster, node);
-    questions.push(question.clone());
-    match survey::ask(node, transport, &questions, DEADLINE) {
-        Err(reason) => given.missing.push(("configuration and logs".to_owned(), reason)),
-        Ok(mut answers) => {
-            let answer = answers.remove(&question.name).unwrap_or_default();
-            match log::parse(&wanted, &answer.text) {
+    let log_sources = log_sources(cluster, node);
+    let log_query = log::LogQuery { sources: &log_sources, since: Some(since), until: None, lines: max_log_lines };
+    let log_probe = log::log_probe(&log_query);
+    let mut probes = support::support_probes(cluster, node);
+    probes.push(log_probe.clone());
+    match survey::run_probes(node, transport, &probes, DETAILS_TIMEOUT) {
+        Err(reason) => node_data.missing.push(("configuration and logs".to_owned(), reason)),
+        Ok(mut outputs) => {
+            let log_output = outputs.remove(&log_probe.name).unwrap_or_default();
+            match log::parse_host_log(&log_query, &log_output.text) {
                 Ok(log) => {
-                    if log.cut {
-                        given.missing.push(("older log lines".to_owned(), format!("only the last {lines} are taken")));
+                    if log.truncated {
+                        node_data.missing.push(("older log lines".to_owned(), format!("only the last {max_log_lines} are taken")));
                     }
-                    given.log = Some(log);
+                    node_data.log = Some(log);
                 }
-                Err(error) => given.missing.push(("logs".to_owned(), error.to_string())),
+                Err(error) => node_data.missing.push(("logs".to_owned(), error.to_string())),
             }
-            given.more = answers;
+            node_data.details = outputs;
         }
     }
-    (given, facts)
+    (node_data, facts)
 }

@@ -1,31 +1,33 @@
-//! `mfsctl tenant add`: into the inventory, and made.
+//! `mfsctl tenant add`: adds a tenant to the inventory and provisions it. The entry point is [`run_tenant_add`].
 
-use super::concerned;
-use super::draft::{self, quoted};
-use crate::cli::Change;
-use crate::context::Context;
-use crate::engine::converge::Job;
+use super::draft::{self, format_yaml_scalar};
+use super::nodes_affected_by_tenant;
+use crate::cli::ChangeOptions;
+use crate::context::CommandContext;
+use crate::engine::converge::PlaybookJob;
 use crate::engine::run;
-use crate::error::{Error, Kind, Result};
+use crate::error::{Error, ErrorKind, Result};
 use crate::fact::moosefs::TenantDir;
-use crate::files::access::Need;
-use crate::health::gate::classes::GATE;
+use crate::files::access::RequiredAccess;
+use crate::health::preflight::classes::STORAGE_CLASSES_CHECK;
 use crate::health::{clients, tenants};
 use crate::inventory::model::{Cluster, Tenant};
-use crate::playbook::plan::Scope;
-use crate::protocol::files::{Attr, Entry, Files, FilesError, NEXT_CHUNK, Policy, QuotaState, Status};
+use crate::playbook::plan::PlanScope;
+use crate::protocol::files::{
+    DirectoryEntry, FileSystemSession, FilesError, InodeAttributes, MasterStatus, QuotaState, StoragePolicy, WRITE_QUOTA_RESERVE,
+};
 use crate::report::{self, format};
 use crate::step::RunOptions;
-use crate::step::moosefs::tenant::{distrust_stamp, is_so, wanted_mode};
-use crate::workflow::copies::refuse_fewer;
+use crate::step::moosefs::tenant::{directory_matches_tenant, distrust_stamp, expected_directory_mode};
+use crate::workflow::copies::ensure_no_copy_loss;
 use crate::workflow::files;
-use crate::workflow::mounts::{refuse_renamed, until};
+use crate::workflow::mounts::{ensure_no_renamed_tenant_directory, wait_for_mounts};
 use crate::workflow::observe::{self, ClusterSnapshot};
-use crate::workflow::vip_probe::refuse_conflict_of_changed_vip;
+use crate::workflow::vip_probe::ensure_changed_vip_is_free;
 use crate::workflow::{change, outcome};
 
 /// Stages of `provision` that a tenant needs.
-const STAGES: [&str; 4] = ["master-config", "serving", "tenants", "clients"];
+const TENANT_STAGES: [&str; 4] = ["master-config", "serving", "tenants", "clients"];
 
 /// Add a tenant to the inventory and create it, or finish an existing one
 ///
@@ -51,7 +53,7 @@ const STAGES: [&str; 4] = ["master-config", "serving", "tenants", "clients"];
 ///   mfsctl tenant add business1     # in the inventory already: make its folder
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub struct AddArgs {
+pub struct TenantAddArgs {
     /// Name of the tenant
     pub name: String,
     /// A client that mounts it (may be repeated)
@@ -94,18 +96,18 @@ pub struct AddArgs {
     #[arg(long, value_name = "CHECK")]
     accept: Vec<String>,
     #[command(flatten)]
-    change: Change,
+    change: ChangeOptions,
 }
 
-impl AddArgs {
-    /// The lines of its entry, but for the password; the first is the name.
-    fn fields(&self, cluster: &Cluster) -> Vec<String> {
-        let only = match self.client.as_slice() {
-            [one] => cluster.node(one).map(|n| n.address.to_string()),
+impl TenantAddArgs {
+    /// Returns the YAML lines of the tenant's inventory entry, without the password. The first line holds the name.
+    fn inventory_lines(&self, cluster: &Cluster) -> Vec<String> {
+        let sole_client_address = match self.client.as_slice() {
+            [client] => cluster.node(client).map(|n| n.address.to_string()),
             _ => None,
         };
-        let network = self.network.clone().or(only);
-        let mut lines = vec![format!("name: {}", quoted(&self.name))];
+        let network = self.network.clone().or(sole_client_address);
+        let mut lines = vec![format!("name: {}", format_yaml_scalar(&self.name))];
         let text = [
             ("folder", &self.folder),
             ("network", &network),
@@ -117,27 +119,30 @@ impl AddArgs {
             ("options", &self.options),
             ("mount", &self.mount),
         ];
-        lines.extend(text.iter().filter_map(|(key, value)| value.as_ref().map(|v| format!("{key}: {}", quoted(v)))));
+        lines.extend(text.iter().filter_map(|(key, value)| value.as_ref().map(|v| format!("{key}: {}", format_yaml_scalar(v)))));
         lines.extend(self.goal.map(|g| format!("goal: {g}")));
         if !self.client.is_empty() {
-            let names: Vec<String> = self.client.iter().map(|c| quoted(c)).collect();
+            let names: Vec<String> = self.client.iter().map(|c| format_yaml_scalar(c)).collect();
             lines.push(format!("clients: [{}]", names.join(", ")));
         }
         lines
     }
 }
 
-pub fn add(context: &Context, args: &AddArgs) -> Result<()> {
-    let accepted = change::acceptable(&args.accept, &[GATE])?;
-    let old = context.cluster()?;
-    let fields = args.fields(&old);
+/// Runs `mfsctl tenant add`: after confirmation, writes a new tenant to the inventory and provisions its export, directory and mounts. For
+/// an existing tenant, it creates only what is missing.
+pub fn run_tenant_add(context: &CommandContext, args: &TenantAddArgs) -> Result<()> {
+    let accepted = change::parse_accepted_checks(&args.accept, &[STORAGE_CLASSES_CHECK])?;
+    let old = context.load_cluster()?;
+    let fields = args.inventory_lines(&old);
     let has_flags = fields.len() > 1 || args.no_password;
     let mut draft = match old.tenant(&args.name) {
-        // The very same flags are those of a run that was cut off. It may have found the folder, with other permissions than usual.
+        // Identical flags mean that an interrupted run is being repeated. That run may have recorded the non-default permissions of an
+        // existing directory.
         Some(tenant) if has_flags => {
-            let mode = args.mode.is_none().then(|| draft::mode_line(tenant.mode));
+            let mode = args.mode.is_none().then(|| draft::format_mode_line(tenant.mode));
             let fields: Vec<String> = fields.into_iter().chain(mode).collect();
-            if !draft::is_there(context, &old, &args.name, &fields, args.no_password)? {
+            if !draft::has_identical_tenant(context, &old, &args.name, &fields, args.no_password)? {
                 return Err(Error::input(format!("{} is in the inventory already", args.name))
                     .nothing_changed()
                     .hint("change it there, then run the command with the name only"));
@@ -145,120 +150,144 @@ pub fn add(context: &Context, args: &AddArgs) -> Result<()> {
             None
         }
         Some(_) => None,
-        None => Some(draft::with(context, &old, &args.name, &fields, args.no_password)?),
+        None => Some(draft::draft_with_tenant(context, &old, &args.name, &fields, args.no_password)?),
     };
-    let first = draft.as_ref().map_or(&old, |d| &d.cluster).clone();
-    let tenant = first.tenant(&args.name).ok_or_else(|| Error::input(format!("the inventory has no tenant {}", args.name)))?;
-    let (mut operation, mut seen) = observe::begin(context, &first, "tenant add", args.change.dry_run)?;
-    observe::answered(&seen.report)?;
-    let rows = clients::rows(&first, &seen.report, &seen.state);
-    refuse_disconnects(&first, tenant, &seen, &rows)?;
-    // Programs may work in a folder that is there already, and not as root: with other permissions they would get errors at once.
+    let initial_cluster = draft.as_ref().map_or(&old, |d| &d.cluster).clone();
+    let tenant = initial_cluster.tenant(&args.name).ok_or_else(|| Error::input(format!("the inventory has no tenant {}", args.name)))?;
+    let (mut operation, mut snapshot) =
+        observe::start_operation_with_snapshot(context, &initial_cluster, "tenant add", args.change.dry_run)?;
+    observe::require_master_report(&snapshot.report)?;
+    let rows = clients::compare_client_mounts(&initial_cluster, &snapshot.report, &snapshot.state);
+    ensure_password_cuts_off_no_client(&initial_cluster, tenant, &snapshot, &rows)?;
+    // Keep the permissions of an existing directory: programs that use it as non-root users would get errors at once if they changed.
     if let Some(draft) = draft.as_mut().filter(|_| args.mode.is_none())
-        && let Ok(found) = files::within(&mut operation, Need::Look, |files| mode_of(files, tenant))
+        && let Ok(found) = files::with_operation_session(&mut operation, RequiredAccess::Read, |files| query_directory_mode(files, tenant))
     {
         draft.set_mode(&args.name, found.unwrap_or(tenant.mode))?;
     }
     let cluster = draft.as_ref().map_or(&old, |d| &d.cluster);
     let tenant = cluster.tenant(&args.name).unwrap_or(tenant);
-    let is_shown = seen.state.values().flatten().any(|facts| facts.moosefs.tenants.is_some());
-    let mode = wanted_mode(cluster, &seen.state, tenant);
-    // Who may not ask the master could not make the folder either.
-    if !is_shown && let Ok(false) = files::within(&mut operation, Need::Look, |files| is_made(files, tenant, mode)) {
-        distrust_stamp(&mut seen.state, tenant);
+    let is_directory_observed = snapshot.state.values().flatten().any(|facts| facts.moosefs.tenants.is_some());
+    let mode = expected_directory_mode(cluster, &snapshot.state, tenant);
+    // A failed query is ignored: without access to the master, the directory could not be created either.
+    if !is_directory_observed
+        && let Ok(false) =
+            files::with_operation_session(&mut operation, RequiredAccess::Read, |files| directory_matches_inventory(files, tenant, mode))
+    {
+        distrust_stamp(&mut snapshot.state, tenant);
     }
-    let job = Job::new("provision", cluster, Scope::of(concerned(cluster, tenant), &STAGES), RunOptions::default(), seen.state)?;
+    let job = PlaybookJob::new(
+        "provision",
+        cluster,
+        PlanScope::for_hosts(nodes_affected_by_tenant(cluster, tenant), &TENANT_STAGES),
+        RunOptions::default(),
+        snapshot.state,
+    )?;
     let plan = &job.plan;
-    refuse_renamed(&mut operation, &job.state, plan)?;
-    change::refuse_older(&operation, &job.state, &[plan])?;
-    refuse_fewer(&mut operation, &job.state, &[plan], &accepted)?;
-    refuse_conflict_of_changed_vip(&mut operation, &job.state, &[plan])?;
-    change::other_secrets(cluster, plan).iter().for_each(|note| operation.monitor.note(note));
+    ensure_no_renamed_tenant_directory(&mut operation, &job.state, plan)?;
+    change::ensure_no_downgrade(&operation, &job.state, &[plan])?;
+    ensure_no_copy_loss(&mut operation, &job.state, &[plan], &accepted)?;
+    ensure_changed_vip_is_free(&mut operation, &job.state, &[plan])?;
+    change::secret_replacement_warning(cluster, plan).iter().for_each(|note| operation.monitor.print_note(note));
     if let Some(draft) = &draft {
-        report::say(&format!("into the inventory, under tenants:\n  - {}\n", draft.lines.join("\n    ")));
+        report::print_message(&format!("into the inventory, under tenants:\n  - {}\n", draft.lines.join("\n    ")));
     }
     if tenant.quota.is_some()
-        && let Ok(found) = files::within(&mut operation, Need::Look, |files| quota_of(files, tenant))
-        && let Some(warning) = filled(tenant, &found)
+        && let Ok(found) = files::with_operation_session(&mut operation, RequiredAccess::Read, |files| query_directory_quota(files, tenant))
+        && let Some(warning) = quota_exhausted_warning(tenant, &found)
     {
-        report::say(&warning);
+        report::print_message(&warning);
     }
     if args.change.dry_run {
-        return change::dry_run(&operation, plan, true);
+        return change::report_dry_run(&operation, plan, true);
     }
-    change::refuse_any(&operation, plan)?;
-    let acted = draft.is_some() || !plan.is_empty();
-    if acted {
-        change::confirm_plan(&mut operation, plan, false, args.change.yes, &change::size(plan))?;
+    change::ensure_no_refusal(&operation, plan)?;
+    let has_changes = draft.is_some() || !plan.is_empty();
+    if has_changes {
+        change::confirm_plan(&mut operation, plan, false, args.change.yes, &change::format_plan_size(plan))?;
     }
     if let Some(draft) = &draft {
-        draft.write()?;
+        draft.write_files()?;
     }
     let results = operation.converge(job)?;
-    let ill = |rows: &[clients::Row]| -> Vec<String> {
-        let own = rows.iter().filter(|r| r.wanted && tenants::is_its_own(tenant, r));
-        own.filter(|r| r.state.is_unhealthy()).map(|r| format!("{}: {}", r.who(), r.why())).collect()
+    let unhealthy_mounts = |rows: &[clients::ClientMountStatus]| -> Vec<String> {
+        let tenant_mounts = rows.iter().filter(|r| r.expected && tenants::is_tenant_mount(tenant, r));
+        tenant_mounts.filter(|r| r.state.is_unhealthy()).map(|r| format!("{}: {}", r.host_label(), r.failure_reason())).collect()
     };
-    let done = run::well(&results);
-    let rows = if acted && done { until(&mut operation, |rows| ill(rows).is_empty()) } else { rows };
+    let succeeded = run::all_succeeded(&results);
+    let rows = if has_changes && succeeded { wait_for_mounts(&mut operation, |rows| unhealthy_mounts(rows).is_empty()) } else { rows };
     outcome::finish_convergence(&mut operation, &results, "as the inventory says")?;
-    match ill(&rows).as_slice() {
+    match unhealthy_mounts(&rows).as_slice() {
         [] => Ok(()),
-        ill => Err(Error::new(Kind::Incomplete, format!("{}: some mounts are still not right:\n{}", tenant.name, ill.join("\n")))
-            .hint("`mfsctl client list` shows them; then run this command again, with the name only")),
+        unhealthy_mounts => Err(Error::new(
+            ErrorKind::Incomplete,
+            format!("{}: some mounts are still not right:\n{}", tenant.name, unhealthy_mounts.join("\n")),
+        )
+        .hint("`mfsctl client list` shows them; then run this command again, with the name only")),
     }
 }
 
-/// Permissions of the tenant's folder, where there is one.
-fn mode_of(files: &mut Files, tenant: &Tenant) -> Result<Option<u32>> {
-    match files.find(tenant.folder.as_bytes()) {
-        Err(FilesError::Status(Status::ENOENT)) => Ok(None),
+/// Returns the permissions of the tenant's directory, or `None` if it does not exist.
+fn query_directory_mode(files: &mut FileSystemSession, tenant: &Tenant) -> Result<Option<u32>> {
+    match files.lookup_path(tenant.folder.as_bytes()) {
+        Err(FilesError::Status(MasterStatus::ENOENT)) => Ok(None),
         found => Ok(Some(found?.attr.mode.into())),
     }
 }
 
-/// What the tenant's folder has, and may have.
-fn quota_of(files: &mut Files, tenant: &Tenant) -> Result<QuotaState> {
-    let folder = files.find(tenant.folder.as_bytes())?;
-    Ok(files.quota(folder.inode)?)
+/// Returns the usage and the quota limits of the tenant's directory.
+fn query_directory_quota(files: &mut FileSystemSession, tenant: &Tenant) -> Result<QuotaState> {
+    let directory = files.lookup_path(tenant.folder.as_bytes())?;
+    Ok(files.query_quota(directory.inode)?)
 }
 
-/// A warning where the folder has as much as its new quota allows: whoever writes there gets errors from then on.
-fn filled(tenant: &Tenant, found: &QuotaState) -> Option<String> {
-    let limit = tenant.quota.filter(|limit| found.size.hard != Some(*limit) && found.size.used.saturating_add(NEXT_CHUNK) > *limit)?;
-    let (folder, used, limit) = (&tenant.folder, format::bytes(found.size.used), format::bytes(limit));
+/// Returns a warning if the tenant's directory already uses all that its new quota allows, because writes there would fail from then on.
+fn quota_exhausted_warning(tenant: &Tenant, current: &QuotaState) -> Option<String> {
+    let limit =
+        tenant.quota.filter(|limit| current.size.hard != Some(*limit) && current.size.used.saturating_add(WRITE_QUOTA_RESERVE) > *limit)?;
+    let (folder, used, limit) = (&tenant.folder, format::format_bytes(current.size.used), format::format_bytes(limit));
     Some(format!("WARNING: {folder} has {used} already: with a quota of {limit}, programs that write there get errors\n"))
 }
 
-/// Whether the master has the tenant's folder as the inventory wants it. It may have been deleted, or be back from the trash without its
-/// owner, permissions and quota.
-fn is_made(files: &mut Files, tenant: &Tenant, mode: Option<u32>) -> Result<bool> {
-    let Entry { inode, attr, .. } = match files.find(tenant.folder.as_bytes()) {
-        Err(FilesError::Status(Status::ENOENT)) => return Ok(false),
+/// Queries the master, and returns whether the tenant's directory exists with the settings of the inventory. It may have been deleted, or
+/// restored from the trash without its owner, permissions and quota.
+fn directory_matches_inventory(files: &mut FileSystemSession, tenant: &Tenant, mode: Option<u32>) -> Result<bool> {
+    let DirectoryEntry { inode, attr, .. } = match files.lookup_path(tenant.folder.as_bytes()) {
+        Err(FilesError::Status(MasterStatus::ENOENT)) => return Ok(false),
         found => found?,
     };
-    let policy = files.policies(inode, false)?.into_iter().next().map(|one| one.value);
-    let trashtime = files.trash_times(inode, false)?.first().map(|one| one.value);
-    let quota = files.quota(inode)?.size.hard;
-    Ok(is_so(tenant, mode, &TenantDir { trashtime, quota: Some(quota.unwrap_or_default()), ..seen_by_master(tenant, &attr, policy) }))
+    let policy = files.query_policies(inode, false)?.into_iter().next().map(|entry| entry.value);
+    let trashtime = files.query_trash_times(inode, false)?.first().map(|entry| entry.value);
+    let quota = files.query_quota(inode)?.size.hard;
+    Ok(directory_matches_tenant(
+        tenant,
+        mode,
+        &TenantDir { trashtime, quota: Some(quota.unwrap_or_default()), ..tenant_dir_from_attributes(tenant, &attr, policy) },
+    ))
 }
 
-/// Owner, permissions and storage class. Names of owners are known to the clients alone, and taken as they should be.
-fn seen_by_master(tenant: &Tenant, attr: &Attr, policy: Option<Policy>) -> TenantDir {
+/// Builds the facts about a tenant's directory from the owner, permissions and storage class that the master reports. Only clients can
+/// resolve owner names, so a named owner is assumed to be correct.
+fn tenant_dir_from_attributes(tenant: &Tenant, attr: &InodeAttributes, policy: Option<StoragePolicy>) -> TenantDir {
     let class = policy.map(|policy| match policy {
-        Policy::Goal(goal) => goal.to_string(),
-        Policy::Class(name) => name,
+        StoragePolicy::Goal(goal) => goal.to_string(),
+        StoragePolicy::Class(name) => name,
     });
     let names = tenant.owner.clone().filter(|owner| owner.contains(char::is_alphabetic)).unwrap_or_default();
     TenantDir { mode: attr.mode.into(), ids: format!("{}:{}", attr.uid, attr.gid), names, class, ..TenantDir::default() }
 }
 
-/// A password that comes upon a folder in use cuts its users off with input/output errors.
-fn refuse_disconnects(cluster: &Cluster, tenant: &Tenant, seen: &ClusterSnapshot, rows: &[clients::Row]) -> Result<()> {
-    if !tenants::is_locked(cluster, tenant) || tenants::is_protected(cluster, &seen.state, tenant) {
+/// Refuses to add a password to a directory that clients use without one, because they would be cut off with input/output errors.
+fn ensure_password_cuts_off_no_client(
+    cluster: &Cluster,
+    tenant: &Tenant,
+    snapshot: &ClusterSnapshot,
+    rows: &[clients::ClientMountStatus],
+) -> Result<()> {
+    if !tenants::inventory_has_password(cluster, tenant) || tenants::active_export_has_password(cluster, &snapshot.state, tenant) {
         return Ok(());
     }
-    let users = tenants::cut_off(cluster, &seen.state, tenant, rows, true);
+    let users = tenants::clients_losing_access(cluster, &snapshot.state, tenant, rows, true);
     if users.is_empty() {
         return Ok(());
     }
@@ -270,15 +299,15 @@ fn refuse_disconnects(cluster: &Cluster, tenant: &Tenant, seen: &ClusterSnapshot
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::protocol::Bound;
-    use crate::protocol::files::Kind as FileKind;
+    use crate::protocol::QuotaUsage;
+    use crate::protocol::files::InodeKind;
 
     #[test]
-    fn a_quota_below_what_the_folder_has_is_warned_of() {
+    fn quota_below_current_usage_causes_a_warning() {
         let tenant = Tenant { folder: "/pro1".into(), quota: Some(400 << 30), ..Tenant::default() };
         let warned = |used, hard| {
-            let (free, size) = (Bound::default(), Bound { used, soft: None, hard });
-            filled(&tenant, &QuotaState { grace: None, inodes: free, length: free, size, real_size: free })
+            let (free, size) = (QuotaUsage::default(), QuotaUsage { used, soft: None, hard });
+            quota_exhausted_warning(&tenant, &QuotaState { grace: None, inodes: free, length: free, size, real_size: free })
         };
         assert!(warned(450 << 30, None).is_some_and(|warning| warning.contains("/pro1 has 450 GiB already: with a quota of 400 GiB")));
         assert!(warned(400 << 30, Some(500 << 30)).is_some());
@@ -286,16 +315,29 @@ mod tests {
         assert_eq!(warned(450 << 30, Some(400 << 30)), None, "it has that quota already");
     }
 
-    /// Else it would be made again by each run.
+    /// Otherwise every run would provision the directory again.
     #[test]
-    fn a_folder_is_known_by_what_the_master_tells() {
-        let attr =
-            Attr { kind: FileKind::Folder, mode: 0o770, uid: 1000, gid: 100, accessed: 0, modified: 0, changed: 0, links: 2, length: 0 };
-        let is_so = |owner: &str, policy: Policy| {
-            let tenant = Tenant { owner: Some(owner.into()), mode: 0o770, goal: Some(2), ..Tenant::default() };
-            is_so(&tenant, Some(0o770), &seen_by_master(&tenant, &attr, Some(policy)))
+    fn directory_is_matched_by_the_attributes_from_the_master() {
+        let attr = InodeAttributes {
+            kind: InodeKind::Directory,
+            mode: 0o770,
+            uid: 1000,
+            gid: 100,
+            accessed: 0,
+            modified: 0,
+            changed: 0,
+            links: 2,
+            length: 0,
         };
-        assert!(is_so("1000:100", Policy::Goal(2)) && is_so("1000", Policy::Class("2CP".into())) && is_so("joe:users", Policy::Goal(2)));
-        assert!(!is_so("1001:100", Policy::Goal(2)) && !is_so("1000:100", Policy::Goal(3)));
+        let is_match = |owner: &str, policy: StoragePolicy| {
+            let tenant = Tenant { owner: Some(owner.into()), mode: 0o770, goal: Some(2), ..Tenant::default() };
+            directory_matches_tenant(&tenant, Some(0o770), &tenant_dir_from_attributes(&tenant, &attr, Some(policy)))
+        };
+        assert!(
+            is_match("1000:100", StoragePolicy::Goal(2))
+                && is_match("1000", StoragePolicy::Class("2CP".into()))
+                && is_match("joe:users", StoragePolicy::Goal(2))
+        );
+        assert!(!is_match("1001:100", StoragePolicy::Goal(2)) && !is_match("1000:100", StoragePolicy::Goal(3)));
     }
 }

@@ -1,20 +1,21 @@
-//! `mfsctl tenant remove`: mounts and export gone, then the entry; the data stay unless they are given up in so many words.
+//! `mfsctl tenant remove`: removes a tenant's mounts and export, and then its inventory entry. The data stays unless its deletion is
+//! explicitly confirmed. The entry point is [`run_tenant_remove`].
 
 use std::collections::BTreeSet;
 
-use super::{concerned, draft};
-use crate::context::Context;
-use crate::engine::converge::Job;
+use super::{draft, nodes_affected_by_tenant};
+use crate::context::CommandContext;
+use crate::engine::converge::PlaybookJob;
 use crate::engine::run;
-use crate::error::{Error, Kind, Result, word};
+use crate::error::{Error, ErrorKind, Result, quote_if_needed};
 use crate::health::{clients, tenants};
 use crate::inventory::model::Tenant;
 use crate::playbook;
-use crate::playbook::plan::{self, Scope};
+use crate::playbook::plan::{self, PlanScope};
 use crate::report;
 use crate::step::RunOptions;
 use crate::step::moosefs::unmount::UnmountRequest;
-use crate::workflow::mounts::until;
+use crate::workflow::mounts::wait_for_mounts;
 use crate::workflow::observe;
 use crate::workflow::operation::Operation;
 use crate::workflow::{change, outcome};
@@ -40,7 +41,7 @@ use crate::workflow::{change, outcome};
 ///   mfsctl tenant remove business1 --delete-data business1 --yes
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub struct RemoveArgs {
+pub struct TenantRemoveArgs {
     /// Name of the tenant
     pub name: String,
     /// Delete its folder and everything in it; in scripts repeat the name
@@ -54,74 +55,83 @@ pub struct RemoveArgs {
     pub yes: bool,
 }
 
-pub fn remove(context: &Context, args: &RemoveArgs) -> Result<()> {
-    let old = context.cluster()?;
+/// Runs `mfsctl tenant remove`: after confirmation, unmounts the tenant's mounts, removes its export, and deletes its inventory entry. With
+/// `--delete-data` it also deletes its directory.
+pub fn run_tenant_remove(context: &CommandContext, args: &TenantRemoveArgs) -> Result<()> {
+    let old = context.load_cluster()?;
     let Some(tenant) = old.tenant(&args.name).cloned() else {
         let known: Vec<&str> = old.tenants.iter().map(|t| t.name.as_str()).collect();
         let known = if known.is_empty() { "it has none".to_owned() } else { format!("its tenants are {}", known.join(", ")) };
-        return Err(Error::input(format!("the inventory has no tenant {}", word(&args.name))).nothing_changed().hint(known));
+        return Err(Error::input(format!("the inventory has no tenant {}", quote_if_needed(&args.name))).nothing_changed().hint(known));
     };
-    // What cannot be written at the end is refused at the beginning.
-    draft::without(context, &old, &args.name)?;
-    let cluster = old.without(&tenant, true);
-    let (mut operation, seen) = observe::begin(context, &cluster, "tenant remove", args.dry_run)?;
-    observe::answered(&seen.report)?;
+    // Fail now if the entry could not be removed from the inventory at the end.
+    draft::inventory_without_tenant(context, &old, &args.name)?;
+    let cluster = old.without_tenant(&tenant, true);
+    let (mut operation, snapshot) = observe::start_operation_with_snapshot(context, &cluster, "tenant remove", args.dry_run)?;
+    observe::require_master_report(&snapshot.report)?;
     let nodes: BTreeSet<String> = tenant.clients.iter().cloned().collect();
-    let rows = clients::rows(&old, &seen.report, &seen.state);
-    // Whom another export lets in keeps the folder, as long as it is there.
-    let others = match args.delete_data {
-        Some(_) => tenants::users(&tenant, &rows, false),
-        None => tenants::cut_off(&cluster, &seen.state, &tenant, &rows, false),
+    let rows = clients::compare_client_mounts(&old, &snapshot.report, &snapshot.state);
+    // Clients that another export admits keep their access, unless the directory is deleted.
+    let other_users = match args.delete_data {
+        Some(_) => tenants::connected_clients(&tenant, &rows, false),
+        None => tenants::clients_losing_access(&cluster, &snapshot.state, &tenant, &rows, false),
     };
-    if !others.is_empty() {
-        let message = format!("{} is also in use by {}", tenant.folder, others.join(", "));
+    if !other_users.is_empty() {
+        let message = format!("{} is also in use by {}", tenant.folder, other_users.join(", "));
         return Err(Error::refused(message).hint("first unmount them (`mfsctl client umount NODE --path PATH`)"));
     }
-    let mut state = seen.state;
-    operation.fleet.see_holders(&nodes, &mut state);
-    let scope = Scope::of(concerned(&cluster, &tenant), &[]);
+    let mut state = snapshot.state;
+    operation.fleet.observe_mount_holders(&nodes, &mut state);
+    let scope = PlanScope::for_hosts(nodes_affected_by_tenant(&cluster, &tenant), &[]);
     let request = UnmountRequest { paths: BTreeSet::from([tenant.mount.clone()]), nodes, lazy: false };
     let unmount = RunOptions { unmount: request, ..RunOptions::default() };
-    let options = RunOptions { delete_folder: args.delete_data.as_ref().map(|_| tenant.folder.clone()), ..unmount.clone() };
-    let plan = plan::plan(&playbook::embedded("tenant-remove")?, &cluster, &state, &scope, &options)?;
+    let options = RunOptions { tenant_directory_to_delete: args.delete_data.as_ref().map(|_| tenant.folder.clone()), ..unmount.clone() };
+    let plan = plan::build_plan(&playbook::load_embedded_playbook("tenant-remove")?, &cluster, &state, &scope, &options)?;
     if args.dry_run {
-        return change::dry_run(&operation, &plan, false);
+        return change::report_dry_run(&operation, &plan, false);
     }
-    change::refuse_any(&operation, &plan)?;
-    report::say(&operation.text(&plan, false));
-    ask(&mut operation, args, &tenant)?;
-    operation.begin()?;
-    let mut results = operation.run(&plan);
-    if run::well(&results) && !operation.interrupt.requested() {
-        // Whether all is so now is seen without the deletion, which cannot be seen.
-        let again = operation.observe(&scope.observed(&cluster));
-        run::add(&mut results, operation.converge(Job::new("tenant-remove", &cluster, scope, unmount, again)?)?);
+    change::ensure_no_refusal(&operation, &plan)?;
+    report::print_message(&operation.render_plan(&plan, false));
+    confirm_tenant_removal(&mut operation, args, &tenant)?;
+    operation.journal_start()?;
+    let mut results = operation.run_plan(&plan);
+    if run::all_succeeded(&results) && !operation.interrupt.is_requested() {
+        // Verify the result without the deletion step, whose effect cannot be observed.
+        let new_state = operation.observe_hosts(&scope.hosts_to_observe(&cluster));
+        run::merge_results(&mut results, operation.converge(PlaybookJob::new("tenant-remove", &cluster, scope, unmount, new_state)?)?);
     }
-    let done = run::well(&results) && !operation.interrupt.requested();
-    let is_its = |node: &str, path: &str| path == tenant.mount && tenant.clients.iter().any(|client| client == node);
-    let rows = if done { until(&mut operation, |rows| clients::connected(rows, is_its).next().is_none()) } else { Vec::new() };
-    if done {
-        // All this may take an hour, in which somebody else writes into the inventory.
-        draft::forget(context, &args.name)?;
+    let succeeded = run::all_succeeded(&results) && !operation.interrupt.is_requested();
+    let is_tenant_mount = |node: &str, path: &str| path == tenant.mount && tenant.clients.iter().any(|client| client == node);
+    let rows = if succeeded {
+        wait_for_mounts(&mut operation, |rows| clients::describe_connected_sessions(rows, is_tenant_mount).next().is_none())
+    } else {
+        Vec::new()
+    };
+    if succeeded {
+        // This rereads the inventory: the removal may take an hour, during which others may edit it.
+        draft::remove_tenant_from_inventory(context, &args.name)?;
     }
     outcome::finish_convergence(&mut operation, &results, "without it")?;
-    report::say(&match options.delete_folder {
+    report::print_message(&match options.tenant_directory_to_delete {
         Some(folder) => format!("{folder} is deleted; its files stay in the trash for their trash time"),
         None => format!("{} stays in the file system with everything in it", tenant.folder),
     });
-    match clients::connected(&rows, is_its).collect::<Vec<_>>().as_slice() {
+    match clients::describe_connected_sessions(&rows, is_tenant_mount).collect::<Vec<_>>().as_slice() {
         [] => Ok(()),
-        left => Err(Error::new(Kind::Incomplete, format!("removed, but the master still sees {}", left.join(", ")))
-            .hint("`mfsctl client list` shows the progress")),
+        still_connected => {
+            Err(Error::new(ErrorKind::Incomplete, format!("removed, but the master still sees {}", still_connected.join(", ")))
+                .hint("`mfsctl client list` shows the progress"))
+        }
     }
 }
 
-fn ask(operation: &mut Operation, args: &RemoveArgs, tenant: &Tenant) -> Result<()> {
+/// Asks the operator to confirm the removal. With `--delete-data`, the tenant's name must be typed or given as the flag's value.
+fn confirm_tenant_removal(operation: &mut Operation, args: &TenantRemoveArgs, tenant: &Tenant) -> Result<()> {
     match &args.delete_data {
         None => operation.confirm(args.yes, &format!("remove tenant {}; its data stay in {}", tenant.name, tenant.folder)),
         Some(given) => {
-            let what = format!("remove tenant {} and DELETE EVERYTHING in {}", tenant.name, tenant.folder);
-            operation.confirm_typed(&tenant.name, Some(given), "--delete-data", &what)
+            let prompt = format!("remove tenant {} and DELETE EVERYTHING in {}", tenant.name, tenant.folder);
+            operation.confirm_by_typing(&tenant.name, Some(given), "--delete-data", &prompt)
         }
     }
 }

@@ -1,4 +1,5 @@
-//! `mfsctl top` on the whole screen: a thread asks, this one draws and reads keys.
+//! The full-screen mode of `mfsctl top`. A background thread polls the nodes, while the main thread draws and reads keys. The entry point
+//! is [`run_top_live`].
 
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -7,39 +8,41 @@ use std::time::Duration;
 
 use ratatui::crossterm::event::Event;
 
-use super::{Args, By};
-use crate::context::Context;
+use super::{TopArgs, TopGrouping};
+use crate::context::CommandContext;
 use crate::engine::fleet::Fleet;
 use crate::error::{Error, Result};
-use crate::health::usage::Usage;
+use crate::health::usage::ClusterUsage;
 use crate::report;
-use crate::report::top::Screen;
-use crate::report::watch::{self, Effect};
-use crate::workflow::screen::{self, ASKS};
-use crate::workflow::usage::Watcher;
+use crate::report::top::TopScreen;
+use crate::report::watch::{self, DashboardEffect};
+use crate::workflow::screen::{self, POLL_THREAD_PREFIX};
+use crate::workflow::usage::UsageSampler;
 
-pub fn run(context: &Context, args: &Args) -> Result<()> {
-    screen::check(context, "`mfsctl top`", "mfsctl top --once")?;
-    let (cluster, jobs, interval) = (context.cluster()?, usize::from(context.global.jobs), Duration::from_secs(u64::from(args.interval)));
-    let (connector, prompt) = screen::connector(context);
+/// Shows the cluster's load on the full screen and updates it at every interval, until the operator quits.
+pub fn run_top_live(context: &CommandContext, args: &TopArgs) -> Result<()> {
+    screen::require_fullscreen_terminal(context, "`mfsctl top`", "mfsctl top --once")?;
+    let (cluster, jobs, interval) =
+        (context.load_cluster()?, usize::from(context.global.jobs), Duration::from_secs(u64::from(args.interval)));
+    let (connector, prompt) = screen::connector_with_closable_prompt(context);
     let name = cluster.name.clone();
-    report::say(&format!("looking at {} nodes for {} s", cluster.nodes.len(), args.interval));
-    let (told, usages) = mpsc::channel::<Usage>();
-    let (orders, heard) = mpsc::channel();
-    // It is not waited for at the end: a node that hangs must not hold the operator up.
-    let asks = move || {
-        let mut watcher = Watcher::new(&cluster, Fleet::new(&cluster, &connector, jobs));
+    report::print_message(&format!("looking at {} nodes for {} s", cluster.nodes.len(), args.interval));
+    let (usage_sender, usage_receiver) = mpsc::channel::<ClusterUsage>();
+    let (effect_sender, effect_receiver) = mpsc::channel();
+    // This thread is never joined, so that a hanging node does not keep the operator waiting.
+    let poll_loop = move || {
+        let mut watcher = UsageSampler::new(&cluster, Fleet::new(&cluster, &connector, jobs));
         let mut paused = false;
         loop {
-            if let Some(mut usage) = watcher.look() {
-                watcher.look_at_programs(&mut usage, Duration::ZERO);
-                if told.send(usage).is_err() {
+            if let Some(mut usage) = watcher.next_usage() {
+                watcher.add_client_programs(&mut usage, Duration::ZERO);
+                if usage_sender.send(usage).is_err() {
                     return;
                 }
             }
             loop {
-                match heard.recv_timeout(interval) {
-                    Ok(Effect::Pause(now)) => paused = now,
+                match effect_receiver.recv_timeout(interval) {
+                    Ok(DashboardEffect::Pause(pause)) => paused = pause,
                     Err(RecvTimeoutError::Timeout) if paused => {}
                     Ok(_) | Err(RecvTimeoutError::Timeout) => break,
                     Err(RecvTimeoutError::Disconnected) => return,
@@ -47,21 +50,24 @@ pub fn run(context: &Context, args: &Args) -> Result<()> {
             }
         }
     };
-    thread::Builder::new().name(format!("{ASKS}top")).spawn(asks).map_err(|e| Error::failed(format!("no thread to ask the nodes: {e}")))?;
-    let ended = || Error::failed("the thread that asks the nodes ended").hint("this is a fault of mfsctl: please report it");
-    let mut shown = Screen::new(&name, usages.recv().map_err(|_| ended())?, args.by == Some(By::Tenant));
-    prompt.close();
-    screen::on_it(|terminal, stop| {
+    thread::Builder::new()
+        .name(format!("{POLL_THREAD_PREFIX}top"))
+        .spawn(poll_loop)
+        .map_err(|e| Error::failed(format!("no thread to ask the nodes: {e}")))?;
+    let poller_ended_error = || Error::failed("the thread that asks the nodes ended").hint("this is a fault of mfsctl: please report it");
+    let mut view = TopScreen::new(&name, usage_receiver.recv().map_err(|_| poller_ended_error())?, args.by == Some(TopGrouping::Tenant));
+    prompt.try_close();
+    screen::run_fullscreen(|terminal, stop| {
         while !stop.load(Ordering::Relaxed) {
-            if let Some(usage) = usages.try_iter().last() {
-                shown.usage = usage;
+            if let Some(usage) = usage_receiver.try_iter().last() {
+                view.usage = usage;
             }
-            terminal.draw(|frame| shown.draw(frame))?;
-            let Some(Event::Key(pressed)) = screen::heard()? else { continue };
-            match watch::key(pressed).map(|key| shown.press(key)) {
-                Some(Effect::Quit) => return Ok(()),
-                Some(order @ (Effect::Refresh | Effect::Pause(_))) => _ = orders.send(order),
-                Some(Effect::None) | None => {}
+            terminal.draw(|frame| view.draw(frame))?;
+            let Some(Event::Key(pressed)) = screen::poll_terminal_event()? else { continue };
+            match watch::map_key_event(pressed).map(|key| view.handle_key(key)) {
+                Some(DashboardEffect::Quit) => return Ok(()),
+                Some(effect @ (DashboardEffect::Refresh | DashboardEffect::Pause(_))) => _ = effect_sender.send(effect),
+                Some(DashboardEffect::None) | None => {}
             }
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! `mfsctl trash list`, `mfsctl sustained list`.
+//! `mfsctl trash list` and `mfsctl sustained list`. The entry points are [`run_trash_list`] and [`run_sustained_list`].
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
@@ -8,12 +8,12 @@ use std::thread;
 
 use serde_json::json;
 
-use super::{WindowArgs, by_master, bytes, look, patterns, read};
-use crate::context::Context;
+use super::{DeletionWindowArgs, find_in_trash, parse_trash_patterns, scan_trash, total_length, window_by_master_clock};
+use crate::context::CommandContext;
 use crate::error::Result;
-use crate::files::access::Need;
-use crate::files::trash::Pick;
-use crate::protocol::Place;
+use crate::files::access::RequiredAccess;
+use crate::files::trash::SelectedTrashFile;
+use crate::protocol::InodeLocation;
 use crate::report::{self, table};
 use crate::workflow::files;
 use crate::workflow::operation::Operation;
@@ -34,84 +34,86 @@ use crate::workflow::operation::Operation;
 ///   mfsctl trash list '*.xlsx' --format json | jq '.files[].path'
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub struct ListArgs {
+pub struct TrashListArgs {
     /// Paths, names, patterns, or id:NUMBER; default: all
     pub patterns: Vec<OsString>,
     #[command(flatten)]
-    pub window: WindowArgs,
+    pub window: DeletionWindowArgs,
 }
 
-pub fn list(context: &Context, args: &ListArgs) -> Result<()> {
-    let (patterns, typed) = (patterns(&args.patterns)?, args.window.window(&jiff::Zoned::now())?);
-    let cluster = context.cluster()?;
+/// Runs `mfsctl trash list`: prints the matching deleted files. Text output is streamed in batches.
+pub fn run_trash_list(context: &CommandContext, args: &TrashListArgs) -> Result<()> {
+    let (patterns, local_window) = (parse_trash_patterns(&args.patterns)?, args.window.parse_window(&jiff::Zoned::now())?);
+    let cluster = context.load_cluster()?;
     let mut operation = Operation::new(context, &cluster)?;
-    let window = by_master(&mut operation, typed, &|now| args.window.window(now))?;
-    if context.json() {
-        let picks = look(&mut operation, &patterns, window)?;
-        let list = picks.iter().map(|Pick { file, .. }| {
+    let window = window_by_master_clock(&mut operation, local_window, &|now| args.window.parse_window(now))?;
+    if context.is_json() {
+        let matches = find_in_trash(&mut operation, &patterns, window)?;
+        let list = matches.iter().map(|SelectedTrashFile { file, .. }| {
             let attr = &file.attr;
-            let more = json!({
+            let details = json!({
                 "id": file.inode,
                 "length": attr.length,
                 "deleted": attr.changed,
-                "expires": file.expires(),
+                "expires": file.expires_at(),
                 "uid": attr.uid,
                 "gid": attr.gid,
                 "mode": format!("{:04o}", attr.mode),
             });
-            (&file.path, more)
+            (&file.path, details)
         });
-        files::json_list(&cluster.name, "files", list);
+        files::print_path_list_json(&cluster.name, "files", list);
         return Ok(());
     }
-    // Somebody who reads page by page makes the printing wait, and a master drops clients that say nothing meanwhile.
-    let (rows, printed) = mpsc::channel::<String>();
-    let printer = thread::spawn(move || printed.iter().all(|part| report::flow(&part)));
-    let (now, mut sum) = (jiff::Zoned::now(), (0, 0));
-    let result = read(&mut operation, &patterns, window, &mut |_, picks, _| {
-        sum = (sum.0 + picks.len(), sum.1 + bytes(&picks));
-        match rows.send(report::files::trash(&picks, &now)) {
+    // Print on a separate thread: a pager blocks the output, and the master disconnects clients that are idle meanwhile.
+    let (row_sender, row_receiver) = mpsc::channel::<String>();
+    let printer = thread::spawn(move || row_receiver.iter().all(|part| report::stream_text(&part)));
+    let (now, mut totals) = (jiff::Zoned::now(), (0, 0));
+    let result = scan_trash(&mut operation, &patterns, window, &mut |_, matches, _| {
+        totals = (totals.0 + matches.len(), totals.1 + total_length(&matches));
+        match row_sender.send(report::files::render_trash_list(&matches, &now)) {
             Ok(()) => ControlFlow::Continue(()),
             Err(_) => ControlFlow::Break(()),
         }
     });
-    drop(rows);
-    // Nobody may read to the end: `| head` is no failure.
-    let to_the_end = printer.join().unwrap_or(false);
+    drop(row_sender);
+    // A reader that stops early, such as `head`, is not a failure.
+    let printed_all = printer.join().unwrap_or(false);
     result?;
-    if to_the_end {
-        report::say(&format!("{} in the trash", files::amount(sum.0, sum.1)));
+    if printed_all {
+        report::print_message(&format!("{} in the trash", files::format_file_total(totals.0, totals.1)));
     }
     Ok(())
 }
 
-pub fn sustained(context: &Context) -> Result<()> {
-    let cluster = context.cluster()?;
-    let (found, places, open, sessions) = files::look(context, &cluster, Need::Trash, |files| {
-        let found = files.sustained()?;
-        let inodes: Vec<u32> = found.iter().map(|(inode, _)| inode.0).collect();
-        Ok((found, files.places(&inodes)?, files.open_files()?, files.sessions()?))
+/// Runs `mfsctl sustained list`: prints the deleted files that are still open, and the clients that hold them.
+pub fn run_sustained_list(context: &CommandContext) -> Result<()> {
+    let cluster = context.load_cluster()?;
+    let (sustained_files, places, open_files, sessions) = files::read_in_session(context, &cluster, RequiredAccess::Trash, |files| {
+        let sustained_files = files.list_sustained()?;
+        let inodes: Vec<u32> = sustained_files.iter().map(|(inode, _)| inode.0).collect();
+        Ok((sustained_files, files.resolve_paths(&inodes)?, files.list_open_files()?, files.list_sessions()?))
     })?;
     let clients: BTreeMap<u32, String> = sessions.iter().map(|s| (s.id, format!("{}:{}", s.address, s.mount_point))).collect();
     let mut rows: Vec<(Vec<u8>, u64, u32, Vec<String>)> = Vec::new();
-    for (file, attr) in found {
+    for (file, attr) in sustained_files {
         let path = places.get(&file.0).into_iter().flatten().find_map(|place| match place {
-            Place::Sustained(path) => Some(path.clone()),
+            InodeLocation::Sustained(path) => Some(path.clone()),
             _ => None,
         });
-        // Closed meanwhile: then it is gone.
+        // A file without a path was closed in the meantime, and no longer exists.
         let Some(path) = path else { continue };
-        let holders = open.iter().filter(|(_, inode)| *inode == file);
+        let holders = open_files.iter().filter(|(_, inode)| *inode == file);
         let holders = holders.map(|(session, _)| clients.get(session).cloned().unwrap_or_else(|| format!("session {session}"))).collect();
         rows.push((path, attr.length, file.0, holders));
     }
     rows.sort();
-    if context.json() {
+    if context.is_json() {
         let list =
             rows.iter().map(|(path, length, inode, holders)| (path, json!({ "inode": inode, "length": length, "open_by": holders })));
-        files::json_list(&cluster.name, "files", list);
+        files::print_path_list_json(&cluster.name, "files", list);
     } else {
-        report::data(&report::files::sustained(&rows, context.color, table::terminal_width()));
+        report::print_data(&report::files::render_sustained_files(&rows, context.color, table::terminal_width()));
     }
     Ok(())
 }

@@ -1,27 +1,29 @@
-//! `mfsctl trash purge`, `mfsctl trash empty`: deleted files removed for good.
+//! `mfsctl trash purge` and `mfsctl trash empty`: remove deleted files permanently. The entry points are [`run_trash_purge`] and
+//! [`run_trash_empty`].
 
 use std::ffi::OsString;
 
 use jiff::Zoned;
 use serde_json::json;
 
-use super::{WindowArgs, by_master, bytes, look, nothing_found, patterns};
-use crate::context::Context;
-use crate::error::{Error, Kind, Result};
-use crate::files::access::Need;
+use super::{DeletionWindowArgs, find_in_trash, no_match_error, parse_trash_patterns, total_length, window_by_master_clock};
+use crate::context::CommandContext;
+use crate::error::{Error, ErrorKind, Result};
+use crate::files::access::RequiredAccess;
 use crate::files::path;
-use crate::files::trash::{Pattern, Pick, Window};
+use crate::files::trash::{DeletionTimeRange, SelectedTrashFile, TrashPattern};
 use crate::inventory::unit;
-use crate::protocol::files::{Inode, Status};
+use crate::protocol::files::{Inode, MasterStatus};
 use crate::report::{self, format};
 use crate::workflow::files;
 use crate::workflow::operation::Operation;
 
-/// Files removed between two looks at whether to stop.
-const PART: usize = 5000;
+/// Number of files that are purged between two checks for an interrupt.
+const PURGE_BATCH_SIZE: usize = 5000;
 
-/// A master deletes chunks that no file has in its loop over all chunks, some at a time for each chunkserver.
-const SPACE: &str = "the space becomes free in the background: the first of it within minutes, that of millions of files over hours; snapshots \
+/// Explains why space is freed with a delay: the master deletes unreferenced chunks during its loop over all chunks, a few at a time for
+/// each chunkserver.
+const SPACE_RECLAIM_NOTE: &str = "the space becomes free in the background: the first of it within minutes, that of millions of files over hours; snapshots \
                      and open files keep theirs (`mfsctl snapshot list`, `mfsctl sustained list`)";
 
 /// Remove deleted files for good, before their trash time is over
@@ -37,12 +39,12 @@ const SPACE: &str = "the space becomes free in the background: the first of it w
 ///   mfsctl trash purge '*.iso' --until 1d --yes
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub struct PurgeArgs {
+pub struct TrashPurgeArgs {
     /// Paths, names, patterns, or id:NUMBER, as `trash list` takes them
     #[arg(required = true)]
     pub patterns: Vec<OsString>,
     #[command(flatten)]
-    pub window: WindowArgs,
+    pub window: DeletionWindowArgs,
     /// Do not ask before acting
     #[arg(short, long)]
     pub yes: bool,
@@ -58,7 +60,7 @@ pub struct PurgeArgs {
 ///   mfsctl trash empty --older-than 2h
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub struct EmptyArgs {
+pub struct TrashEmptyArgs {
     /// Only what was deleted longer ago: 36h, 7d; 0 for all
     #[arg(long, value_name = "TIME", required = true)]
     pub older_than: String,
@@ -67,96 +69,124 @@ pub struct EmptyArgs {
     pub yes: bool,
 }
 
-pub fn purge(context: &Context, args: &PurgeArgs) -> Result<()> {
-    let acted = act(context, &patterns(&args.patterns)?, &|now| args.window.window(now), args.yes)?;
-    if acted { Ok(()) } else { Err(nothing_found(&args.window)) }
+/// Runs `mfsctl trash purge`: permanently removes the matching files from the trash, after confirmation. Fails if nothing matches.
+pub fn run_trash_purge(context: &CommandContext, args: &TrashPurgeArgs) -> Result<()> {
+    let has_matches = confirm_and_purge(context, &parse_trash_patterns(&args.patterns)?, &|now| args.window.parse_window(now), args.yes)?;
+    if has_matches { Ok(()) } else { Err(no_match_error(&args.window)) }
 }
 
-pub fn empty(context: &Context, args: &EmptyArgs) -> Result<()> {
-    if unit::lacks_unit(&args.older_than) {
+/// Runs `mfsctl trash empty`: permanently removes all files that were deleted longer ago than `--older-than`, after confirmation. Succeeds
+/// if there are none.
+pub fn run_trash_empty(context: &CommandContext, args: &TrashEmptyArgs) -> Result<()> {
+    if unit::is_missing_time_unit(&args.older_than) {
         let time = &args.older_than;
         return Err(Error::input(format!("--older-than {time}: the time has no unit"))
             .nothing_changed_as_hint()
             .hint(format!("write {time}d for days, {time}h for hours or {time}s for seconds")));
     }
-    let age = unit::trashtime(&args.older_than)
+    let age = unit::parse_trashtime(&args.older_than)
         .ok_or_else(|| Error::input(format!("--older-than {}: not a time", args.older_than)).hint("write 36h, 7d or 2w"))?;
-    if !act(context, &[], &|now| Ok(deleted_before(now, age)), args.yes)? {
-        report::say(if age == 0 { "the trash is empty" } else { "nothing in the trash is that old; --older-than 0 removes everything" });
+    if !confirm_and_purge(context, &[], &|now| Ok(window_older_than(now, age)), args.yes)? {
+        report::print_message(if age == 0 {
+            "the trash is empty"
+        } else {
+            "nothing in the trash is that old; --older-than 0 removes everything"
+        });
     }
     Ok(())
 }
 
-/// What was deleted at least so many seconds ago; with 0 everything.
-fn deleted_before(now: &Zoned, age: u32) -> Window {
-    Window { since: None, until: (age > 0).then(|| now.timestamp().as_second() - i64::from(age)) }
+/// Returns the window of files that were deleted at least `age_seconds` before `now`. An age of 0 selects all files.
+fn window_older_than(now: &Zoned, age_seconds: u32) -> DeletionTimeRange {
+    DeletionTimeRange { since: None, until: (age_seconds > 0).then(|| now.timestamp().as_second() - i64::from(age_seconds)) }
 }
 
-/// Whether there was something to remove. `window` gets the present time.
-fn act(context: &Context, patterns: &[Pattern], window: &dyn Fn(&Zoned) -> Result<Window>, yes: bool) -> Result<bool> {
-    // Wrong words are told before anybody is asked.
-    let typed = window(&Zoned::now())?;
-    let cluster = context.cluster()?;
+/// Finds the matching files in the trash, asks for confirmation, purges them and prints the result. Returns `false` if nothing matched, and
+/// an error if some files remain.
+///
+/// `parse_window` computes the range of deletion times from the current time.
+fn confirm_and_purge(
+    context: &CommandContext,
+    patterns: &[TrashPattern],
+    parse_window: &dyn Fn(&Zoned) -> Result<DeletionTimeRange>,
+    yes: bool,
+) -> Result<bool> {
+    // Report invalid times before any node is contacted.
+    let local_window = parse_window(&Zoned::now())?;
+    let cluster = context.load_cluster()?;
     let mut operation = Operation::new(context, &cluster)?;
-    let wanted = by_master(&mut operation, typed, window)?;
-    let picks = look(&mut operation, patterns, wanted)?;
-    if picks.is_empty() {
-        if context.json() {
-            report::json(&json!({ "cluster": cluster.name, "purged": 0, "bytes": 0, "failed": [] }));
+    let master_window = window_by_master_clock(&mut operation, local_window, parse_window)?;
+    let matches = find_in_trash(&mut operation, patterns, master_window)?;
+    if matches.is_empty() {
+        if context.is_json() {
+            report::print_json(&json!({ "cluster": cluster.name, "purged": 0, "bytes": 0, "failed": [] }));
         }
         return Ok(false);
     }
-    for pick in picks.iter().take(10) {
-        report::say(&format!("  {}", path::show(&pick.file.path)));
+    for pick in matches.iter().take(10) {
+        report::print_message(&format!("  {}", path::display_path(&pick.file.path)));
     }
-    if picks.len() > 10 {
-        report::say(&format!("  … and {} more", format::grouped(picks.len() as u64 - 10)));
+    if matches.len() > 10 {
+        report::print_message(&format!("  … and {} more", format::format_number(matches.len() as u64 - 10)));
     }
-    files::confirm(&mut operation, yes, &format!("{} will be deleted for good", files::amount(picks.len(), bytes(&picks))))?;
-    let result = remove(&mut operation, &picks);
-    let (done, failed) = files::finish(&mut operation, result)?;
-    if context.json() {
-        let failed: Vec<_> =
-            failed.iter().map(|(path, why)| files::object(&[("path", path)], json!({ "reason": why.to_string() }))).collect();
-        report::json(&json!({ "cluster": cluster.name, "purged": done.0, "bytes": done.1, "failed": failed }));
+    files::confirm_file_change(
+        &mut operation,
+        yes,
+        &format!("{} will be deleted for good", files::format_file_total(matches.len(), total_length(&matches))),
+    )?;
+    let result = purge_files(&mut operation, &matches);
+    let (purged, failed) = files::finish_file_change(&mut operation, result)?;
+    if context.is_json() {
+        let failed: Vec<_> = failed
+            .iter()
+            .map(|(path, purge_status)| files::json_with_paths(&[("path", path)], json!({ "reason": purge_status.to_string() })))
+            .collect();
+        report::print_json(&json!({ "cluster": cluster.name, "purged": purged.0, "bytes": purged.1, "failed": failed }));
     } else {
-        report::say(&format!("{} removed for good", files::amount(done.0, done.1)));
-        if done.1 > 0 {
-            report::say(SPACE);
+        report::print_message(&format!("{} removed for good", files::format_file_total(purged.0, purged.1)));
+        if purged.1 > 0 {
+            report::print_message(SPACE_RECLAIM_NOTE);
         }
     }
     if failed.is_empty() {
         return Ok(true);
     }
-    let some: Vec<_> = failed.iter().take(10).map(|(path, status)| format!("{}: {status}", path::show(path))).collect();
-    Err(Error::new(Kind::Incomplete, format!("{} files are still there:\n{}", failed.len(), some.join("\n")))
+    let examples: Vec<_> = failed.iter().take(10).map(|(path, status)| format!("{}: {status}", path::display_path(path))).collect();
+    Err(Error::new(ErrorKind::Incomplete, format!("{} files are still there:\n{}", failed.len(), examples.join("\n")))
         .hint("run the same command again"))
 }
 
-type Removed = ((usize, u64), Vec<(Vec<u8>, Status)>);
+/// The number and total length of the purged files, and the path and status of each file that could not be purged.
+type PurgeResult = ((usize, u64), Vec<(Vec<u8>, MasterStatus)>);
 
-fn remove(operation: &mut Operation, picks: &[Pick]) -> Result<Removed> {
+/// Permanently removes the given files from the trash in batches, and shows the progress. Fails if the operator interrupts.
+fn purge_files(operation: &mut Operation, matches: &[SelectedTrashFile]) -> Result<PurgeResult> {
     let Operation { cluster, fleet, monitor, interrupt, .. } = operation;
-    files::enter(cluster, fleet, Need::Trash, |files| {
-        let (mut done, mut failed) = ((0, 0), Vec::new());
-        for part in picks.chunks(PART) {
-            if interrupt.requested() {
-                let message = format!("stopped by the operator; {} are removed", files::amount(done.0, done.1));
-                return Err(Error::new(Kind::Interrupted, message).hint("the rest is still in the trash"));
+    files::with_session(cluster, fleet, RequiredAccess::Trash, |files| {
+        let (mut purged, mut failed) = ((0, 0), Vec::new());
+        for batch in matches.chunks(PURGE_BATCH_SIZE) {
+            if interrupt.is_requested() {
+                let message = format!("stopped by the operator; {} are removed", files::format_file_total(purged.0, purged.1));
+                return Err(Error::new(ErrorKind::Interrupted, message).hint("the rest is still in the trash"));
             }
-            let inodes: Vec<Inode> = part.iter().map(|p| p.file.inode).collect();
-            for (pick, answer) in part.iter().zip(files.purge(&inodes)?) {
-                match answer {
-                    Ok(()) => done = (done.0 + 1, done.1 + pick.file.attr.length),
-                    // Restored, or gone by itself meanwhile.
-                    Err(Status::ENOENT) => {}
+            let inodes: Vec<Inode> = batch.iter().map(|p| p.file.inode).collect();
+            for (pick, result) in batch.iter().zip(files.purge_from_trash(&inodes)?) {
+                match result {
+                    Ok(()) => purged = (purged.0 + 1, purged.1 + pick.file.attr.length),
+                    // The file was restored or has expired in the meantime.
+                    Err(MasterStatus::ENOENT) => {}
                     Err(status) => failed.push((pick.file.path.clone(), status)),
                 }
             }
-            let so_far = done.0 + failed.len();
-            files::progress(monitor, "removing", so_far as f64 / picks.len() as f64, files::amount(done.0, done.1));
+            let so_far = purged.0 + failed.len();
+            files::show_file_progress(
+                monitor,
+                "removing",
+                so_far as f64 / matches.len() as f64,
+                files::format_file_total(purged.0, purged.1),
+            );
         }
-        Ok((done, failed))
+        Ok((purged, failed))
     })
 }
 
@@ -168,9 +198,9 @@ mod tests {
     fn ages_count_from_the_time_that_is_given() {
         let now: Zoned = "2026-12-21T12:00:00+00:00[UTC]".parse().unwrap();
         let noon = now.timestamp().as_second();
-        assert_eq!(deleted_before(&now, 3600).until, Some(noon - 3600));
-        assert_eq!(deleted_before(&now, 0).until, None, "also what is deleted in this second");
-        let typed = WindowArgs { since: None, until: Some("1h".to_owned()) };
-        assert_eq!(typed.window(&now).unwrap().until, Some(noon - 3600));
+        assert_eq!(window_older_than(&now, 3600).until, Some(noon - 3600));
+        assert_eq!(window_older_than(&now, 0).until, None, "also what is deleted in this second");
+        let typed = DeletionWindowArgs { since: None, until: Some("1h".to_owned()) };
+        assert_eq!(typed.parse_window(&now).unwrap().until, Some(noon - 3600));
     }
 }

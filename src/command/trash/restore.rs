@@ -1,4 +1,5 @@
-//! `mfsctl trash restore`: deleted files and whole folders back where they were, or elsewhere. Nothing that exists is replaced.
+//! `mfsctl trash restore`: restores deleted files and directories to their old path or to another one. Existing files are never replaced.
+//! The entry point is [`run_trash_restore`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
@@ -7,28 +8,30 @@ use std::io::IsTerminal;
 use jiff::Zoned;
 use serde_json::{Value, json};
 
-use super::unfinished::Unfinished;
-use super::{WindowArgs, by_master, look, nothing_found, patterns};
-use crate::context::Context;
-use crate::error::{Error, Kind, Result};
-use crate::files::access::Need;
+use super::resume::TrashRestoreState;
+use super::{DeletionWindowArgs, find_in_trash, no_match_error, parse_trash_patterns, window_by_master_clock};
+use crate::context::CommandContext;
+use crate::error::{Error, ErrorKind, Result};
+use crate::files::access::RequiredAccess;
 use crate::files::path;
-use crate::files::trash::{self, Pick};
+use crate::files::trash::{self, SelectedTrashFile};
 use crate::inventory::model::Tenant;
-use crate::protocol::Place;
-use crate::protocol::files::{Attr, Entry, Files, FilesError, Inode, LONGEST_PATH, ROOT, Status, TrashFile};
+use crate::protocol::InodeLocation;
+use crate::protocol::files::{
+    DirectoryEntry, FileSystemSession, FilesError, Inode, InodeAttributes, MAX_TRASH_PATH_LENGTH, MasterStatus, ROOT_INODE, TrashFile,
+};
 use crate::report::{self, format};
 use crate::workflow::files;
 use crate::workflow::operation::Operation;
 
-/// Files put back between two looks at whether to stop.
-const PART: usize = 2000;
-/// Names tried beside one that is taken.
-const ATTEMPTS: u32 = 99;
-/// Why a file that was in the trash a moment ago cannot come back.
-const GONE: &str = "its trash time ended, or somebody removed it";
-/// What to do about a path that is too long.
-const ELSEWHERE: &str = "name the file or its last folder, without slashes, and add --to PATH";
+/// Number of files that are restored between two checks for an interrupt.
+const RESTORE_BATCH_SIZE: usize = 2000;
+/// Number of alternative names that are tried if the destination exists.
+const MAX_ALTERNATIVE_NAMES: u32 = 99;
+/// The reason shown for a file that disappeared from the trash before it could be restored.
+const VANISHED_REASON: &str = "its trash time ended, or somebody removed it";
+/// The hint for a destination path that is too long.
+const PATH_TOO_LONG_HINT: &str = "name the file or its last folder, without slashes, and add --to PATH";
 
 /// Bring deleted files back, or a folder with everything that was in it
 ///
@@ -57,7 +60,7 @@ const ELSEWHERE: &str = "name the file or its last folder, without slashes, and 
 ///   mfsctl trash restore id:48213
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
-pub struct RestoreArgs {
+pub struct TrashRestoreArgs {
     /// Paths, names, patterns, or id:NUMBER, as `trash list` takes them
     #[arg(required = true)]
     pub patterns: Vec<OsString>,
@@ -65,7 +68,7 @@ pub struct RestoreArgs {
     #[arg(long, value_name = "PATH")]
     pub to: Option<OsString>,
     #[command(flatten)]
-    pub window: WindowArgs,
+    pub window: DeletionWindowArgs,
     /// Print what would come back, and where, and stop
     #[arg(long)]
     pub dry_run: bool,
@@ -74,289 +77,334 @@ pub struct RestoreArgs {
     pub yes: bool,
 }
 
-struct Move<'a> {
+/// The planned restore of one deleted file, and its outcome.
+struct FileRestore<'a> {
     file: &'a TrashFile,
-    to: Vec<u8>,
-    /// Something was there: it stands beside it.
-    beside: bool,
-    failed: Option<Status>,
+    destination: Vec<u8>,
+    /// Whether the file was restored under another name, usually because the destination existed.
+    is_renamed: bool,
+    failure: Option<MasterStatus>,
 }
 
-pub fn restore(context: &Context, args: &RestoreArgs) -> Result<()> {
-    let (patterns, typed) = (patterns(&args.patterns)?, args.window.window(&Zoned::now())?);
-    let to = args.to.as_ref().map(files::parse).transpose()?;
-    let cluster = context.cluster()?;
+/// Runs `mfsctl trash restore`: restores the newest deleted version of each matching path, and recreates missing directories. Resumes an
+/// interrupted run of the same command.
+pub fn run_trash_restore(context: &CommandContext, args: &TrashRestoreArgs) -> Result<()> {
+    let (patterns, local_window) = (parse_trash_patterns(&args.patterns)?, args.window.parse_window(&Zoned::now())?);
+    let to = args.to.as_ref().map(files::parse_path).transpose()?;
+    let cluster = context.load_cluster()?;
     let mut operation = Operation::new(context, &cluster)?;
-    // Without --since: it counts from now, and is longer when the command is run again.
+    // `--since` is not part of the key: it is relative to now, so the operator extends it when repeating the command.
     let command = format!("{:?}", (&cluster.name, &args.patterns, &args.to, &args.window.until));
-    let place = Unfinished::place(&command)?;
-    let begun = Unfinished::read(&place);
-    let window = by_master(&mut operation, typed, &|now| args.window.window(now))?;
-    let found = look(&mut operation, &patterns, window)?;
-    let (picks, older) = trash::newest(found, |file| begun.as_ref().is_some_and(|b| b.leaves(file)));
-    if picks.is_empty() && older.is_empty() {
-        return Err(nothing_found(&args.window));
+    let state_file = TrashRestoreState::path_for_command(&command)?;
+    let interrupted = TrashRestoreState::load(&state_file);
+    let window = window_by_master_clock(&mut operation, local_window, &|now| args.window.parse_window(now))?;
+    let found = find_in_trash(&mut operation, &patterns, window)?;
+    let (matches, older) = trash::partition_newest(found, |file| interrupted.as_ref().is_some_and(|b| b.is_older_version(file)));
+    if matches.is_empty() && older.is_empty() {
+        return Err(no_match_error(&args.window));
     }
-    let into = match (&to, begun.filter(|b| picks.iter().any(|p| p.file.attr.changed <= b.until))) {
+    let into = match (&to, interrupted.filter(|b| matches.iter().any(|p| p.file.attr.changed <= b.until))) {
         (None, _) => false,
-        (Some(_), Some(begun)) => begun.into,
-        (Some(to), None) => files::within(&mut operation, Need::Look, |files| goes_into(files, to, &picks))?,
+        (Some(_), Some(interrupted)) => interrupted.into,
+        (Some(to), None) => {
+            files::with_operation_session(&mut operation, RequiredAccess::Read, |files| should_restore_into_directory(files, to, &matches))?
+        }
     };
-    let mut moves = plan(&picks, to.as_deref(), into);
-    let spread = if typed.since.is_none() { spread(&picks, &Zoned::now()) } else { None };
+    let mut restores = plan_file_restores(&matches, to.as_deref(), into);
+    let spread_warning = if local_window.since.is_none() { deletion_spread_warning(&matches, &Zoned::now()) } else { None };
     if args.dry_run {
-        show_plan(context, &cluster.name, &moves, older.len());
-        spread.iter().for_each(|what| report::say(&format!("note: {what}")));
+        print_restore_dry_run(context, &cluster.name, &restores, older.len());
+        spread_warning.iter().for_each(|warning| report::print_message(&format!("note: {warning}")));
         return Ok(());
     }
-    if let Some(what) = spread {
-        if args.yes || context.json() || !std::io::stdin().is_terminal() {
-            report::say(&format!("note: {what}"));
+    if let Some(warning) = spread_warning {
+        if args.yes || context.is_json() || !std::io::stdin().is_terminal() {
+            report::print_message(&format!("note: {warning}"));
         } else {
-            operation.confirm(false, &what)?;
+            operation.confirm(false, &warning)?;
         }
     }
-    operation.begin()?;
-    let result = Unfinished::new(into, &picks, &older).write(&place).and_then(|()| act(&mut operation, &mut moves));
-    // As long as something is not back, the same command would take the older versions of all else for the newest.
-    if result.is_ok() && moves.iter().all(|one| one.failed.is_none()) {
-        // Left there, it would mean something to the same command only, and for a day.
-        let _ = std::fs::remove_file(&place);
+    operation.journal_start()?;
+    let result =
+        TrashRestoreState::new(into, &matches, &older).save(&state_file).and_then(|()| restore_files(&mut operation, &mut restores));
+    // Keep the state file while any file is not restored. Otherwise a rerun would take the older versions of the restored files for the
+    // newest.
+    if result.is_ok() && restores.iter().all(|item| item.failure.is_none()) {
+        // A failure is harmless: a leftover file affects only the same command, and only for a day.
+        let _ = std::fs::remove_file(&state_file);
     }
-    let made = files::finish(&mut operation, result)?;
-    let reported = report_restored_files(context, &cluster.name, &moves, made.len(), older.len());
-    remade(&cluster.tenants, &made).iter().for_each(|note| report::say(note));
+    let created_dirs = files::finish_file_change(&mut operation, result)?;
+    let reported = report_restored_files(context, &cluster.name, &restores, created_dirs.len(), older.len());
+    recreated_tenant_notes(&cluster.tenants, &created_dirs).iter().for_each(|note| report::print_message(note));
     reported
 }
 
-/// What to know before folders come back whose files were not deleted at once: nobody could tell afterwards which ones were deleted on
-/// purpose. That may be the first of them as well as the last, while the accident was not yet noticed.
-fn spread(picks: &[Pick], now: &Zoned) -> Option<String> {
-    const AT_ONCE: u32 = 3600;
-    let deleted = || picks.iter().filter(|pick| pick.reach < pick.file.path.len()).map(|pick| pick.file.attr.changed);
+/// Returns a warning if the files that were selected through their directory were deleted more than an hour apart.
+///
+/// After the restore, nobody could tell which of them were deleted on purpose. Those may be the earliest ones, or the latest ones from
+/// before the accident was noticed.
+fn deletion_spread_warning(matches: &[SelectedTrashFile], now: &Zoned) -> Option<String> {
+    const MAX_SINGLE_DELETION_SECONDS: u32 = 3600;
+    let deleted = || matches.iter().filter(|pick| pick.matched_len < pick.file.path.len()).map(|pick| pick.file.attr.changed);
     let (first, last) = (deleted().min()?, deleted().max()?);
-    let [from, to] = [first, last].map(|at| report::files::time(at, now));
-    let what = format!("these files were deleted between {from} and {to}, some perhaps on purpose");
-    (last - first > AT_ONCE).then(|| format!("{what}; --since and --until choose by time, `mfsctl trash list` shows it"))
+    let [from, to] = [first, last].map(|at| report::files::format_master_time(at, now));
+    let message = format!("these files were deleted between {from} and {to}, some perhaps on purpose");
+    (last - first > MAX_SINGLE_DELETION_SECONDS)
+        .then(|| format!("{message}; --since and --until choose by time, `mfsctl trash list` shows it"))
 }
 
-/// What is left to do where a tenant's own folder was made again: it is like the one above it, and its mounts are of the deleted one.
-fn remade(tenants: &[Tenant], made: &[Vec<u8>]) -> Vec<String> {
-    let remade = tenants.iter().filter(|tenant| made.iter().any(|folder| folder.as_slice() == tenant.folder.as_bytes()));
+/// Returns a note for each tenant whose own directory is among `created_dirs`. Such a directory has the settings of its parent, and the
+/// tenant's mounts still refer to the deleted one.
+fn recreated_tenant_notes(tenants: &[Tenant], created_dirs: &[Vec<u8>]) -> Vec<String> {
+    let recreated = tenants.iter().filter(|tenant| created_dirs.iter().any(|directory| directory.as_slice() == tenant.folder.as_bytes()));
     let note = |tenant: &Tenant| {
-        let Tenant { name, folder, .. } = tenant;
-        format!("{folder} is a new folder: `mfsctl tenant add {name}` gives it its owner, permissions and quota, and mounts it again")
+        let Tenant { name, folder: directory, .. } = tenant;
+        format!("{directory} is a new folder: `mfsctl tenant add {name}` gives it its owner, permissions and quota, and mounts it again")
     };
-    remade.map(note).collect()
+    recreated.map(note).collect()
 }
 
-/// Whether they go into the folder `to`: it exists, or several things were named, which need one.
-fn goes_into(files: &mut Files, to: &[u8], picks: &[Pick]) -> Result<bool> {
-    match files.find(to) {
-        Ok(entry) => Ok(entry.attr.is_folder() || !trash::is_one(picks)),
-        Err(FilesError::Status(Status::ENOENT)) => Ok(!trash::is_one(picks)),
-        Err(error) => Err(files::about(to, error)),
+/// Returns whether the files are restored into `to` rather than as `to`. That is the case if it is an existing directory, or if several
+/// items were selected, which need one.
+fn should_restore_into_directory(files: &mut FileSystemSession, to: &[u8], matches: &[SelectedTrashFile]) -> Result<bool> {
+    match files.lookup_path(to) {
+        Ok(entry) => Ok(entry.attr.is_directory() || !trash::is_single_item(matches)),
+        Err(FilesError::Status(MasterStatus::ENOENT)) => Ok(!trash::is_single_item(matches)),
+        Err(error) => Err(files::error_with_path(to, error)),
     }
 }
 
-fn plan<'a>(picks: &'a [Pick], to: Option<&[u8]>, into: bool) -> Vec<Move<'a>> {
-    let one = |pick: &'a Pick| {
-        let to = to.map_or_else(|| pick.file.path.clone(), |to| trash::target(pick, to, into));
-        Move { file: &pick.file, beside: false, failed: (to.len() > LONGEST_PATH).then_some(Status::ENAMETOOLONG), to }
+/// Computes the destination of each file: its original path, or a path derived from `to`. A file whose destination is too long is marked as
+/// failed.
+fn plan_file_restores<'a>(matches: &'a [SelectedTrashFile], to: Option<&[u8]>, into_directory: bool) -> Vec<FileRestore<'a>> {
+    let plan_one = |pick: &'a SelectedTrashFile| {
+        let to = to.map_or_else(|| pick.file.path.clone(), |to| trash::restore_destination(pick, to, into_directory));
+        FileRestore {
+            file: &pick.file,
+            is_renamed: false,
+            failure: (to.len() > MAX_TRASH_PATH_LENGTH).then_some(MasterStatus::ENAMETOOLONG),
+            destination: to,
+        }
     };
-    picks.iter().map(one).collect()
+    matches.iter().map(plan_one).collect()
 }
 
-/// Makes the folders, then puts the files back. Gives the folders made.
-fn act(operation: &mut Operation, moves: &mut [Move]) -> Result<Vec<Vec<u8>>> {
+/// Creates the missing directories, restores the files in batches, and records each outcome in `restores`. Returns the paths of the created
+/// directories.
+fn restore_files(operation: &mut Operation, restores: &mut [FileRestore]) -> Result<Vec<Vec<u8>>> {
     let Operation { cluster, fleet, monitor, interrupt, .. } = operation;
-    let able = moves.iter().filter(|m| m.failed.is_none());
-    let above = able.flat_map(|m| path::above(&m.to)).filter(|folder| *folder != b"/");
-    let folders: BTreeSet<Vec<u8>> = above.map(<[u8]>::to_vec).collect();
-    let made = files::enter(cluster, fleet, Need::Change, |files| make_folders(files, &folders))?;
-    // Millions take minutes, and trash times may end meanwhile.
-    moves.sort_by_key(|one| one.file.expires());
-    files::enter(cluster, fleet, Need::Trash, |files| {
-        let (all, mut done) = (moves.len(), 0);
-        for part in moves.chunks_mut(PART) {
-            if interrupt.requested() {
-                let message = format!("stopped by the operator; {} of {all} files are back", format::grouped(done));
-                return Err(Error::new(Kind::Interrupted, message).hint("run the same command again: the rest is still in the trash"));
+    let restorable = restores.iter().filter(|m| m.failure.is_none());
+    let ancestors = restorable.flat_map(|m| path::parent_directories(&m.destination)).filter(|directory| *directory != b"/");
+    let directories: BTreeSet<Vec<u8>> = ancestors.map(<[u8]>::to_vec).collect();
+    let created_dirs = files::with_session(cluster, fleet, RequiredAccess::Write, |files| create_missing_directories(files, &directories))?;
+    // Restore the files that expire soonest first, because millions of files take minutes.
+    restores.sort_by_key(|item| item.file.expires_at());
+    files::with_session(cluster, fleet, RequiredAccess::Trash, |files| {
+        let (total, mut done) = (restores.len(), 0);
+        for batch in restores.chunks_mut(RESTORE_BATCH_SIZE) {
+            if interrupt.is_requested() {
+                let message = format!("stopped by the operator; {} of {total} files are back", format::format_number(done));
+                return Err(Error::new(ErrorKind::Interrupted, message).hint("run the same command again: the rest is still in the trash"));
             }
-            put_back(files, part)?;
-            find_again(files, part)?;
-            done += part.iter().filter(|m| m.failed.is_none()).count() as u64;
-            files::progress(monitor, "restoring", done as f64 / all as f64, format!("{} files", format::grouped(done)));
+            undelete_batch(files, batch)?;
+            detect_concurrent_restores(files, batch)?;
+            done += batch.iter().filter(|m| m.failure.is_none()).count() as u64;
+            files::show_file_progress(monitor, "restoring", done as f64 / total as f64, format!("{} files", format::format_number(done)));
         }
         Ok(())
     })?;
-    moves.sort_by(|a, b| a.file.path.cmp(&b.file.path));
-    Ok(made)
+    restores.sort_by(|a, b| a.file.path.cmp(&b.file.path));
+    Ok(created_dirs)
 }
 
-/// Makes those of the folders that are missing, level by level, each like the one above it. One that cannot be
-/// made is left to the files in it, which tell why.
-fn make_folders(files: &mut Files, wanted: &BTreeSet<Vec<u8>>) -> Result<Vec<Vec<u8>>> {
-    let root = files.find(b"/")?;
-    let mut known: BTreeMap<&[u8], (Inode, Attr)> = BTreeMap::from([(&b"/"[..], (ROOT, root.attr))]);
+/// Creates those of `directories` that are missing, level by level, each with the owner and permissions of its parent. Returns the created
+/// paths.
+///
+/// A directory that cannot be created is skipped; the files in it then fail with the reason.
+fn create_missing_directories(files: &mut FileSystemSession, directories: &BTreeSet<Vec<u8>>) -> Result<Vec<Vec<u8>>> {
+    let root = files.lookup_path(b"/")?;
+    let mut known: BTreeMap<&[u8], (Inode, InodeAttributes)> = BTreeMap::from([(&b"/"[..], (ROOT_INODE, root.attr))]);
     let mut levels: BTreeMap<usize, Vec<&[u8]>> = BTreeMap::new();
-    for folder in wanted {
-        levels.entry(folder.iter().filter(|b| **b == b'/').count()).or_default().push(folder);
+    for directory in directories {
+        levels.entry(directory.iter().filter(|b| **b == b'/').count()).or_default().push(directory);
     }
-    let mut made = Vec::new();
+    let mut created_dirs = Vec::new();
     for level in levels.into_values() {
-        let level: Vec<_> = level.into_iter().filter_map(|folder| parent(&known, folder).map(|place| (folder, place))).collect();
+        let level: Vec<_> =
+            level.into_iter().filter_map(|directory| find_known_parent(&known, directory).map(|place| (directory, place))).collect();
         let names: Vec<(Inode, &[u8])> = level.iter().map(|(_, (parent, _, name))| (*parent, *name)).collect();
-        let found = files.children(&names)?;
+        let found = files.lookup_children(&names)?;
         let mut missing = Vec::new();
-        for ((folder, place), entry) in level.iter().zip(found) {
+        for ((directory, place), entry) in level.iter().zip(found) {
             match entry {
-                Ok(Entry { inode, attr, .. }) if attr.is_folder() => {
-                    known.insert(folder, (inode, attr));
+                Ok(DirectoryEntry { inode, attr, .. }) if attr.is_directory() => {
+                    known.insert(directory, (inode, attr));
                 }
-                Err(Status::ENOENT) => missing.push((*folder, *place)),
+                Err(MasterStatus::ENOENT) => missing.push((*directory, *place)),
                 _ => {}
             }
         }
-        let orders: Vec<(Inode, &[u8], Attr)> = missing.iter().map(|(_, (parent, like, name))| (*parent, *name, *like)).collect();
-        let mut of_others = Vec::new();
-        for ((folder, place), entry) in missing.iter().zip(files.make_folders(&orders)?) {
+        let requests: Vec<(Inode, &[u8], InodeAttributes)> =
+            missing.iter().map(|(_, (parent, template, name))| (*parent, *name, *template)).collect();
+        let mut created_by_others = Vec::new();
+        for ((directory, place), entry) in missing.iter().zip(files.create_directories(&requests)?) {
             match entry {
                 Ok(entry) => {
-                    known.insert(folder, (entry.inode, entry.attr));
-                    made.push(folder.to_vec());
+                    known.insert(directory, (entry.inode, entry.attr));
+                    created_dirs.push(directory.to_vec());
                 }
-                // Somebody else restores too. Left out, the master would make those below it for root only.
-                Err(Status::EEXIST) => of_others.push((*folder, *place)),
+                // A concurrent restore created it. It must still be recorded, or the master would create the directories below it for root
+                // only.
+                Err(MasterStatus::EEXIST) => created_by_others.push((*directory, *place)),
                 Err(_) => {}
             }
         }
-        let names: Vec<(Inode, &[u8])> = of_others.iter().map(|(_, (parent, _, name))| (*parent, *name)).collect();
-        for ((folder, (_, like, _)), entry) in of_others.iter().zip(files.children(&names)?) {
+        let names: Vec<(Inode, &[u8])> = created_by_others.iter().map(|(_, (parent, _, name))| (*parent, *name)).collect();
+        for ((directory, (_, template, _)), entry) in created_by_others.iter().zip(files.lookup_children(&names)?) {
             if let Ok(entry) = entry
-                && entry.attr.is_folder()
+                && entry.attr.is_directory()
             {
-                known.insert(folder, (entry.inode, *like));
+                known.insert(directory, (entry.inode, *template));
             }
         }
     }
-    Ok(made)
+    Ok(created_dirs)
 }
 
-/// The folder above, and the name in it.
-fn parent<'a>(known: &BTreeMap<&[u8], (Inode, Attr)>, folder: &'a [u8]) -> Option<(Inode, Attr, &'a [u8])> {
-    let (above, name) = path::split(folder)?;
-    known.get(above).map(|(inode, attr)| (*inode, *attr, name))
+/// Returns the inode and attributes of the parent of `directory` and the name within it, or `None` if the parent is not in `known`.
+fn find_known_parent<'a>(
+    known: &BTreeMap<&[u8], (Inode, InodeAttributes)>,
+    directory: &'a [u8],
+) -> Option<(Inode, InodeAttributes, &'a [u8])> {
+    let (parent_path, name) = path::split_parent(directory)?;
+    known.get(parent_path).map(|(inode, attr)| (*inode, *attr, name))
 }
 
-/// Puts files back; those whose places are taken get names beside them. One that cannot come back keeps its path in the trash.
-fn put_back(files: &mut Files, moves: &mut [Move]) -> Result<()> {
-    let mut left: Vec<(Vec<u8>, &mut Move)> = moves.iter_mut().map(|one| (one.to.clone(), one)).collect();
-    for attempt in 0..=ATTEMPTS {
+/// Undeletes a batch of files and records each outcome. A file whose destination exists gets an alternative name next to it. A file that
+/// cannot be restored keeps its path in the trash.
+fn undelete_batch(files: &mut FileSystemSession, restores: &mut [FileRestore]) -> Result<()> {
+    let mut pending: Vec<(Vec<u8>, &mut FileRestore)> = restores.iter_mut().map(|item| (item.destination.clone(), item)).collect();
+    for attempt in 0..=MAX_ALTERNATIVE_NAMES {
         if attempt > 0 {
-            left.iter_mut().for_each(|(wanted, one)| one.to = trash::beside(wanted, attempt));
+            pending.iter_mut().for_each(|(planned_path, item)| item.destination = trash::alternative_restore_path(planned_path, attempt));
         }
-        let orders: Vec<_> = left.iter().map(|(_, one)| (one.file.inode, one.file.path.as_slice(), one.to.as_slice())).collect();
-        let answers = files.undelete(&orders)?;
-        for ((_, one), answer) in left.iter_mut().zip(answers) {
-            one.beside = attempt > 0 && answer.is_ok();
-            one.failed = answer.err();
+        let requests: Vec<_> =
+            pending.iter().map(|(_, item)| (item.file.inode, item.file.path.as_slice(), item.destination.as_slice())).collect();
+        let results = files.undelete(&requests)?;
+        for ((_, item), result) in pending.iter_mut().zip(results) {
+            item.is_renamed = attempt > 0 && result.is_ok();
+            item.failure = result.err();
         }
-        left.retain(|(_, one)| one.failed == Some(Status::EEXIST));
-        if left.is_empty() {
+        pending.retain(|(_, item)| item.failure == Some(MasterStatus::EEXIST));
+        if pending.is_empty() {
             break;
         }
     }
     Ok(())
 }
 
-/// What is not in the trash any more is back if somebody else restored it, and else gone for good.
-fn find_again(files: &mut Files, moves: &mut [Move]) -> Result<()> {
-    let left: Vec<&mut Move> = moves.iter_mut().filter(|one| one.failed == Some(Status::ENOENT)).collect();
-    let places = files.places(&left.iter().map(|one| one.file.inode.0).collect::<Vec<_>>())?;
-    for one in left {
-        if let Some(Place::At(path)) = places.get(&one.file.inode.0).and_then(|places| places.first()) {
-            one.beside = *path != one.to;
-            one.to.clone_from(path);
-            one.failed = None;
+/// Looks up the files that vanished from the trash, and marks those that another operator restored as successful, with their actual path.
+/// The others are permanently gone.
+fn detect_concurrent_restores(files: &mut FileSystemSession, restores: &mut [FileRestore]) -> Result<()> {
+    let vanished: Vec<&mut FileRestore> = restores.iter_mut().filter(|item| item.failure == Some(MasterStatus::ENOENT)).collect();
+    let places = files.resolve_paths(&vanished.iter().map(|item| item.file.inode.0).collect::<Vec<_>>())?;
+    for item in vanished {
+        if let Some(InodeLocation::Live(path)) = places.get(&item.file.inode.0).and_then(|places| places.first()) {
+            item.is_renamed = *path != item.destination;
+            item.destination.clone_from(path);
+            item.failure = None;
         }
     }
     Ok(())
 }
 
-fn show_plan(context: &Context, cluster: &str, moves: &[Move], older: usize) {
-    if context.json() {
-        report::json(&json!({ "cluster": cluster, "files": moves.iter().map(document).collect::<Vec<_>>(), "older_left": older }));
+/// Prints which files would be restored and where, for `--dry-run`. `older_count` is the number of older versions that would stay in the
+/// trash.
+fn print_restore_dry_run(context: &CommandContext, cluster_name: &str, restores: &[FileRestore], older_count: usize) {
+    if context.is_json() {
+        report::print_json(
+            &json!({ "cluster": cluster_name, "files": restores.iter().map(restore_to_json).collect::<Vec<_>>(), "older_left": older_count }),
+        );
         return;
     }
-    let (back, left): (Vec<&Move>, Vec<&Move>) = moves.iter().partition(|m| m.failed.is_none());
-    if !files::lines(&back, |one| line(one)) {
+    let (restorable, too_long): (Vec<&FileRestore>, Vec<&FileRestore>) = restores.iter().partition(|m| m.failure.is_none());
+    if !files::stream_lines(&restorable, |item| format_restore_line(item)) {
         return;
     }
-    let amount = |some: &[&Move]| files::amount(some.len(), some.iter().map(|m| m.file.attr.length).sum());
-    report::say(&format!("{} would come back; nothing was changed", amount(&back)));
-    if !left.is_empty() {
-        report::say(&format!("{} would stay in the trash, because the path is too long: {ELSEWHERE}", amount(&left)));
+    let amount = |some: &[&FileRestore]| files::format_file_total(some.len(), some.iter().map(|m| m.file.attr.length).sum());
+    report::print_message(&format!("{} would come back; nothing was changed", amount(&restorable)));
+    if !too_long.is_empty() {
+        report::print_message(&format!(
+            "{} would stay in the trash, because the path is too long: {PATH_TOO_LONG_HINT}",
+            amount(&too_long)
+        ));
     }
 }
 
-fn line(one: &Move) -> String {
-    let from = path::show(&one.file.path);
-    if one.to == one.file.path { from } else { format!("{from} -> {}", path::show(&one.to)) }
+/// Formats the original path of a file, followed by its destination if that differs.
+fn format_restore_line(item: &FileRestore) -> String {
+    let from = path::display_path(&item.file.path);
+    if item.destination == item.file.path { from } else { format!("{from} -> {}", path::display_path(&item.destination)) }
 }
 
-fn document(one: &Move) -> Value {
-    let mut file = files::object(&[("path", &one.file.path), ("restored_to", &one.to)], json!({ "length": one.file.attr.length }));
-    if let Some(status) = one.failed {
+/// Returns the JSON object for one file: its original path, destination, length and any failure.
+fn restore_to_json(item: &FileRestore) -> Value {
+    let mut file = files::json_with_paths(
+        &[("path", &item.file.path), ("restored_to", &item.destination)],
+        json!({ "length": item.file.attr.length }),
+    );
+    if let Some(status) = item.failure {
         file["failed"] = status.to_string().into();
     }
     file
 }
 
 /// Prints which files were restored, and returns an error that lists those that were not.
-fn report_restored_files(context: &Context, cluster: &str, moves: &[Move], folders: usize, older: usize) -> Result<()> {
-    let (back, failed): (Vec<&Move>, Vec<&Move>) = moves.iter().partition(|m| m.failed.is_none());
+fn report_restored_files(context: &CommandContext, cluster: &str, restores: &[FileRestore], folders: usize, older: usize) -> Result<()> {
+    let (back, failed): (Vec<&FileRestore>, Vec<&FileRestore>) = restores.iter().partition(|m| m.failure.is_none());
     let bytes: u64 = back.iter().map(|m| m.file.attr.length).sum();
-    if context.json() {
-        report::json(&json!({
+    if context.is_json() {
+        report::print_json(&json!({
             "cluster": cluster,
             "restored": back.len(),
             "bytes": bytes,
             "folders_made": folders,
             "older_left": older,
-            "files": moves.iter().map(document).collect::<Vec<_>>(),
+            "files": restores.iter().map(restore_to_json).collect::<Vec<_>>(),
         }));
     } else {
-        report::say(&format!("{} restored, {folders} folders made", files::amount(back.len(), bytes)));
-        let beside: Vec<&Move> = moves.iter().filter(|m| m.beside).collect();
-        beside.iter().take(20).for_each(|m| report::say(&format!("  {}", line(m))));
+        report::print_message(&format!("{} restored, {folders} folders made", files::format_file_total(back.len(), bytes)));
+        let beside: Vec<&FileRestore> = restores.iter().filter(|m| m.is_renamed).collect();
+        beside.iter().take(20).for_each(|m| report::print_message(&format!("  {}", format_restore_line(m))));
         if beside.len() > 20 {
-            let more = format::grouped(beside.len() as u64 - 20);
-            report::say(&format!("  … and {more} more: on a client, `find -name '*.restored*'` lists them"));
+            let more = format::format_number(beside.len() as u64 - 20);
+            report::print_message(&format!("  … and {more} more: on a client, `find -name '*.restored*'` lists them"));
         }
         if older > 0 {
-            report::say(&format!("{older} older files of the same paths are still in the trash: `mfsctl trash list` shows their numbers"));
+            report::print_message(&format!(
+                "{older} older files of the same paths are still in the trash: `mfsctl trash list` shows their numbers"
+            ));
         }
     }
     if failed.is_empty() {
         return Ok(());
     }
-    let why = |status: Status| if status == Status::ENOENT { GONE.to_owned() } else { status.to_string() };
+    let why = |status: MasterStatus| if status == MasterStatus::ENOENT { VANISHED_REASON.to_owned() } else { status.to_string() };
     let some: Vec<String> =
-        failed.iter().take(20).filter_map(|m| m.failed.map(|s| format!("  {}: {}", path::show(&m.file.path), why(s)))).collect();
-    let message = format!("{} files did not come back:\n{}", format::grouped(failed.len() as u64), some.join("\n"));
-    let mut error = Error::new(Kind::Incomplete, message);
-    let gone = failed.iter().filter(|m| m.failed == Some(Status::ENOENT)).count();
+        failed.iter().take(20).filter_map(|m| m.failure.map(|s| format!("  {}: {}", path::display_path(&m.file.path), why(s)))).collect();
+    let message = format!("{} files did not come back:\n{}", format::format_number(failed.len() as u64), some.join("\n"));
+    let mut error = Error::new(ErrorKind::Incomplete, message);
+    let gone = failed.iter().filter(|m| m.failure == Some(MasterStatus::ENOENT)).count();
     if gone < failed.len() {
         error = error
             .hint("what is still in the trash: remove the cause and run the same command again")
             .hint("or restore it to another place with --to PATH");
     }
-    if failed.iter().any(|m| m.failed == Some(Status::ENAMETOOLONG)) {
-        error = error.hint(format!("where the path is too long: {ELSEWHERE}"));
+    if failed.iter().any(|m| m.failure == Some(MasterStatus::ENAMETOOLONG)) {
+        error = error.hint(format!("where the path is too long: {PATH_TOO_LONG_HINT}"));
     }
     if gone > 0 {
-        let gone = format::grouped(gone as u64);
+        let gone = format::format_number(gone as u64);
         error = error.hint(format!("{gone} files are not in the trash any more; they may be in a snapshot: `mfsctl snapshot list`"));
     }
     Err(error)
@@ -368,18 +416,18 @@ mod tests {
     use std::io::{self, Read, Write};
 
     use super::*;
-    use crate::protocol::files::{Kind as FileKind, Part};
+    use crate::protocol::files::{InodeKind, SessionKind};
 
-    /// A master with prepared answers, whatever it is asked.
-    struct Peer(VecDeque<u8>);
+    /// A fake master connection that returns prepared replies, regardless of the requests.
+    struct ScriptedMaster(VecDeque<u8>);
 
-    impl Read for Peer {
+    impl Read for ScriptedMaster {
         fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
             self.0.read(buffer)
         }
     }
 
-    impl Write for Peer {
+    impl Write for ScriptedMaster {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
             Ok(bytes.len())
         }
@@ -389,76 +437,90 @@ mod tests {
         }
     }
 
-    fn session(answers: &[(u32, Vec<u8>)]) -> Files<'static> {
-        let opened: [(u32, Vec<u8>); 2] = [(11, vec![0, 3, 0, 234]), (401, vec![0; 43])];
-        let mut gives: VecDeque<u8> = VecDeque::new();
-        for (command, payload) in opened.iter().chain(answers) {
-            gives.extend(command.to_be_bytes());
-            gives.extend((payload.len() as u32).to_be_bytes());
-            gives.extend(payload);
+    /// Opens a file session with a fake master that sends `replies` (command and payload) after the handshake.
+    fn open_scripted_session(replies: &[(u32, Vec<u8>)]) -> FileSystemSession<'static> {
+        let handshake: [(u32, Vec<u8>); 2] = [(11, vec![0, 3, 0, 234]), (401, vec![0; 43])];
+        let mut stream: VecDeque<u8> = VecDeque::new();
+        for (command, payload) in handshake.iter().chain(replies) {
+            stream.extend(command.to_be_bytes());
+            stream.extend((payload.len() as u32).to_be_bytes());
+            stream.extend(payload);
         }
-        Files::open(Box::new(Peer(gives)), Part::Root, "/x", None).unwrap()
+        FileSystemSession::open(Box::new(ScriptedMaster(stream)), SessionKind::Root, "/x", None).unwrap()
     }
 
     #[test]
-    fn a_folder_that_another_restore_makes_first_is_used() {
-        let folder = [&[0_u8, 0x21, 0xE8][..], &[0; 32]].concat();
+    fn directory_created_by_a_concurrent_restore_is_used() {
+        let directory = [&[0_u8, 0x21, 0xE8][..], &[0; 32]].concat();
         let answer = |number: u8, rest: &[u8]| [&[0, 0, 0, number][..], rest].concat();
-        let entry = |inode: u8| [&[0, 0, 0, inode][..], &folder[..]].concat();
-        let mut files = session(&[
-            (409, answer(0, &folder)),
-            // /a is not there, exists when it is made, and is looked up again.
+        let entry = |inode: u8| [&[0, 0, 0, inode][..], &directory[..]].concat();
+        let mut files = open_scripted_session(&[
+            (409, answer(0, &directory)),
+            // /a is missing at the lookup, exists at the mkdir, and is looked up again.
             (407, answer(1, &[3])),
             (419, answer(2, &[5])),
             (407, answer(3, &entry(8))),
-            // /a/b is made, and gets its owner.
+            // /a/b is created and gets its owner.
             (407, answer(4, &[3])),
             (419, answer(5, &entry(9))),
-            (411, answer(6, &folder)),
+            (411, answer(6, &directory)),
         ]);
-        let wanted = BTreeSet::from([b"/a".to_vec(), b"/a/b".to_vec()]);
-        assert_eq!(make_folders(&mut files, &wanted).unwrap(), [b"/a/b".to_vec()]);
+        let directories = BTreeSet::from([b"/a".to_vec(), b"/a/b".to_vec()]);
+        assert_eq!(create_missing_directories(&mut files, &directories).unwrap(), [b"/a/b".to_vec()]);
     }
 
-    fn pick(path: &[u8], changed: u32) -> Pick {
-        let attr = Attr { kind: FileKind::File, mode: 0, uid: 0, gid: 0, accessed: 0, modified: 0, changed, links: 0, length: 0 };
-        Pick { file: TrashFile { inode: Inode(5), path: path.to_vec(), attr, stays: 0 }, reach: 2 }
+    /// Returns a file in the trash that was selected by the first two bytes of its path, such as `/a`.
+    fn deleted_file(path: &[u8], deleted_at: u32) -> SelectedTrashFile {
+        let attr = InodeAttributes {
+            kind: InodeKind::File,
+            mode: 0,
+            uid: 0,
+            gid: 0,
+            accessed: 0,
+            modified: 0,
+            changed: deleted_at,
+            links: 0,
+            length: 0,
+        };
+        SelectedTrashFile { file: TrashFile { inode: Inode(5), path: path.to_vec(), attr, trash_time: 0 }, matched_len: 2 }
     }
 
     #[test]
-    fn a_dry_run_knows_which_paths_are_too_long() {
+    fn plan_marks_destinations_that_are_too_long() {
         let path = b"/folder".repeat(150);
-        let picks = [pick(b"/a/1", 0), Pick { reach: path.len(), ..pick(&path, 0) }];
-        let stays = |to| plan(&picks, to, true).iter().map(|one| one.failed).collect::<Vec<_>>();
-        assert_eq!(stays(None), [None, Some(Status::ENAMETOOLONG)]);
-        assert_eq!(stays(Some(&b"/b"[..])), [None, None]);
+        let matches = [deleted_file(b"/a/1", 0), SelectedTrashFile { matched_len: path.len(), ..deleted_file(&path, 0) }];
+        let failures = |to| plan_file_restores(&matches, to, true).iter().map(|item| item.failure).collect::<Vec<_>>();
+        assert_eq!(failures(None), [None, Some(MasterStatus::ENAMETOOLONG)]);
+        assert_eq!(failures(Some(&b"/b"[..])), [None, None]);
     }
 
     #[test]
-    fn files_that_were_not_deleted_at_once_are_told() {
+    fn deletions_over_an_hour_apart_cause_a_warning() {
         let now: Zoned = "2026-12-21T12:00:00+00:00[UTC]".parse().unwrap();
         let last = u32::try_from(now.timestamp().as_second()).unwrap();
-        let told = |age: u32| spread(&[pick(b"/a/1", last), pick(b"/a/2", last - age), pick(b"/a", 0)], &now);
-        assert_eq!(told(3600), None, "the third was named itself");
-        assert!(told(3601).is_some_and(|what| what.contains("between 2026-12-21 10:59:59 and 2026-12-21 12:00:00")));
+        let warning_for = |age: u32| {
+            deletion_spread_warning(&[deleted_file(b"/a/1", last), deleted_file(b"/a/2", last - age), deleted_file(b"/a", 0)], &now)
+        };
+        assert_eq!(warning_for(3600), None, "the third was named itself");
+        assert!(warning_for(3601).is_some_and(|what| what.contains("between 2026-12-21 10:59:59 and 2026-12-21 12:00:00")));
     }
 
     #[test]
-    fn a_tenants_folder_that_was_made_again_is_not_yet_as_it_was() {
+    fn recreated_tenant_directory_gets_a_note() {
         let tenant = |name: &str| Tenant { name: name.to_owned(), folder: format!("/{name}"), ..Tenant::default() };
-        let notes = remade(&[tenant("a"), tenant("b")], &[b"/b".to_vec(), b"/b/a".to_vec()]);
+        let notes = recreated_tenant_notes(&[tenant("a"), tenant("b")], &[b"/b".to_vec(), b"/b/a".to_vec()]);
         assert!(notes.len() == 1 && notes[0].contains("`mfsctl tenant add b`"), "{notes:?}");
     }
 
     #[test]
-    fn what_somebody_else_restored_is_back() {
+    fn file_restored_by_another_operator_counts_as_restored() {
         let place = [&[0_u8, 0, 0, 8, 0, 0, 0, 7, 0, 0, 0, 3][..], b"a/b"].concat();
-        let mut files = session(&[(537, place)]);
-        let [a, b, c] = [7, 8, 9].map(|inode| TrashFile { inode: Inode(inode), ..pick(b"/a/b", 0).file });
-        let one = |(file, failed)| Move { file, to: b"/c/b".to_vec(), beside: false, failed: Some(failed) };
-        let mut moves = [(&a, Status::EEXIST), (&b, Status::ENOENT), (&c, Status::ENOENT)].map(one);
-        find_again(&mut files, &mut moves).unwrap();
-        assert_eq!((moves[1].to.as_slice(), moves[1].beside), (&b"/a/b"[..], true));
-        assert_eq!(moves.map(|one| one.failed), [Some(Status::EEXIST), None, Some(Status::ENOENT)]);
+        let mut files = open_scripted_session(&[(537, place)]);
+        let [a, b, c] = [7, 8, 9].map(|inode| TrashFile { inode: Inode(inode), ..deleted_file(b"/a/b", 0).file });
+        let item = |(file, failed)| FileRestore { file, destination: b"/c/b".to_vec(), is_renamed: false, failure: Some(failed) };
+        let mut restores = [(&a, MasterStatus::EEXIST), (&b, MasterStatus::ENOENT), (&c, MasterStatus::ENOENT)].map(item);
+        detect_concurrent_restores(&mut files, &mut restores).unwrap();
+        assert_eq!((restores[1].destination.as_slice(), restores[1].is_renamed), (&b"/a/b"[..], true));
+        assert_eq!(restores.map(|item| item.failure), [Some(MasterStatus::EEXIST), None, Some(MasterStatus::ENOENT)]);
     }
 }

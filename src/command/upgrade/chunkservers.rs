@@ -1,239 +1,292 @@
-//! Chunkservers one by one: each is back with its chunks, and every chunk has its copies, before the next one is touched.
+//! Upgrades the chunkservers one at a time. Each must be back with its chunks, and every chunk must have its copies, before the next one is
+//! changed. The entry point is [`upgrade_chunkservers`].
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use super::state::{NOTE, UpgradeState, Work, act, releases_of};
-use super::{Job, halted};
+use super::state::{MAINTENANCE_NOTE_PREFIX, RoleUpgrade, UpgradeState, apply_plan_to_node, probe_node_releases};
+use super::{UpgradeJob, halted_upgrade_error};
 use crate::engine::run::HostResult;
 use crate::error::Result;
-use crate::health::gate::{Answer, CheckName};
-use crate::health::upgrade::unsafe_chunks;
-use crate::inventory::model::{Node, Role};
-use crate::protocol::{ChunkMatrix, Maintenance};
+use crate::health::preflight::{CheckName, CheckResult};
+use crate::health::upgrade::describe_unsafe_chunks;
+use crate::inventory::model::{Node, NodeRole};
+use crate::protocol::{ChunkMatrix, MaintenanceMode};
 use crate::workflow::daemons;
 use crate::workflow::maintenance;
 use crate::workflow::master;
 use crate::workflow::operation::Operation;
-use crate::workflow::switchover::verdict::Stall;
+use crate::workflow::switchover::verify::StallTimer;
 
-/// A count of chunks that has not risen for this long does not rise any more: what is missing was deleted meanwhile.
-const STILL: Duration = Duration::from_secs(15);
-/// Longest time the counters get to settle before the gates are asked.
-const COUNTED: Duration = Duration::from_secs(120);
-/// Time between the two counts that must both be good.
-const TWICE: Duration = Duration::from_secs(4);
+/// Time without an increase after which a chunkserver's chunk count is considered final. The remaining chunks were deleted in the meantime.
+const CHUNK_COUNT_SETTLE_TIME: Duration = Duration::from_secs(15);
+/// Maximum wait for the chunk counters to settle before the preflight checks run.
+const COUNTER_SETTLE_TIMEOUT: Duration = Duration::from_secs(120);
+/// Time between the two chunk counts that must both be healthy.
+const HEALTHY_RECOUNT_INTERVAL: Duration = Duration::from_secs(4);
 
-pub fn run(mut job: Job) -> Result<()> {
+/// Upgrades the remaining chunkservers one at a time, starting with one that an interrupted run left in maintenance. Halts at the first
+/// failure.
+pub fn upgrade_chunkservers(mut job: UpgradeJob) -> Result<()> {
     let cluster = job.operation.cluster;
-    let (mut state, mut work) = job.look(Some("upgrade chunkservers"))?;
-    if work.is_done() {
+    let (mut state, mut role_upgrade) = job.observe(Some("upgrade chunkservers"))?;
+    if role_upgrade.is_done() {
         return Ok(());
     }
-    // The masters may have moved a moment ago: chunks are counted again then. What is wrong for long the gates refuse.
-    if state.under_way(cluster).is_none() {
-        let _ = healthy(&mut job.operation, job.args.wait.min(COUNTED));
-        (state, work) = job.look(None)?;
+    // The master recounts chunks after a recent switchover, so wait for that. The preflight checks refuse any problem that persists.
+    if state.chunkserver_in_progress(cluster).is_none() {
+        let _ = wait_for_full_replication(&mut job.operation, job.args.wait.min(COUNTER_SETTLE_TIMEOUT));
+        (state, role_upgrade) = job.observe(None)?;
     }
-    job.begin(&state, &work)?;
-    let long = "one chunkserver after the other, which may take hours: Ctrl-C ends it at any time, and the same command continues it";
-    job.operation.monitor.note(long);
+    job.check_and_begin(&state, &role_upgrade)?;
+    let duration_note =
+        "one chunkserver after the other, which may take hours: Ctrl-C ends it at any time, and the same command continues it";
+    job.operation.monitor.print_note(duration_note);
     let mut results = BTreeMap::new();
     loop {
-        let under_way = state.under_way(cluster);
-        let next = under_way.clone().or_else(|| work.left.first().cloned());
+        let in_progress = state.chunkserver_in_progress(cluster);
+        let next = in_progress.clone().or_else(|| role_upgrade.remaining_nodes.first().cloned());
         let Some(node) = next.and_then(|name| cluster.node(&name)) else { break };
-        let closed = if under_way.is_some() { closed(&job, &state, &work) } else { wait_for_gates(&mut job, node, &mut state, &mut work) };
-        let outcome = if let Some(first) = closed.first() {
+        let failed = if in_progress.is_some() {
+            failed_preflight_checks(&job, &state, &role_upgrade)
+        } else {
+            wait_for_preflight(&mut job, node, &mut state, &mut role_upgrade)
+        };
+        let outcome = if let Some(first) = failed.first() {
             Err(format!("not begun: {first}; {}", first.fix))
         } else {
-            one(&mut job, &state, &work, node)
+            upgrade_one_chunkserver(&mut job, &state, &role_upgrade, node)
         };
         match outcome {
             Ok(done) => {
-                let seconds = job.operation.seconds();
-                job.operation
-                    .monitor
-                    .note(&format!("{}: upgraded to {}, the cluster is healthy ({seconds} s after the start)", node.name, work.version));
+                let seconds = job.operation.elapsed_seconds();
+                job.operation.monitor.print_note(&format!(
+                    "{}: upgraded to {}, the cluster is healthy ({seconds} s after the start)",
+                    node.name, role_upgrade.version
+                ));
                 results.insert(node.name.clone(), HostResult::done(done));
             }
             Err(reason) => {
-                let message = stands(&mut job, &work, node, &reason);
+                let message = describe_halted_state(&mut job, &role_upgrade, node, &reason);
                 results.insert(node.name.clone(), HostResult::failed("chunkserver", reason));
-                job.operation.end(&results);
-                return Err(halted(message));
+                job.operation.journal_end(&results);
+                return Err(halted_upgrade_error(message));
             }
         }
-        (state, work) = match job.look(None) {
-            Ok(seen) => seen,
+        (state, role_upgrade) = match job.observe(None) {
+            Ok(observed) => observed,
             Err(error) => {
-                job.operation.end_as(job.operation.run_result(false), &results);
-                return Err(halted(format!("{} is upgraded, nothing was begun after it", node.name)).with_cause(error));
+                job.operation.journal_end_as(job.operation.run_result(false), &results);
+                return Err(halted_upgrade_error(format!("{} is upgraded, nothing was begun after it", node.name)).with_cause(error));
             }
         };
     }
-    job.operation.end(&results);
+    job.operation.journal_end(&results);
     Ok(())
 }
 
-/// Cut off right after a node came back, chunks are still being copied: that is waited for, as the run that was cut off
-/// would have. `true` when there was something to wait for.
-pub fn settle(operation: &mut Operation, state: &UpgradeState, work: &Work, within: Duration) -> bool {
+/// Waits up to `timeout` without progress for every chunk to have its copies, if an earlier upgrade stopped between two chunkservers.
+/// Returns whether that was the case.
+///
+/// If that run was interrupted just after a node came back, chunks are still being replicated, and it would have waited for them.
+pub fn settle_after_interrupted_upgrade(
+    operation: &mut Operation,
+    state: &UpgradeState,
+    role_upgrade: &RoleUpgrade,
+    timeout: Duration,
+) -> bool {
     let cluster = operation.cluster;
-    let begun = !work.is_done() && work.left.len() < cluster.with_role(Role::Chunkserver).count();
-    let waits = begun && state.under_way(cluster).is_none();
-    if waits {
-        let _ = healthy(operation, within);
+    let is_partly_upgraded =
+        !role_upgrade.is_done() && role_upgrade.remaining_nodes.len() < cluster.nodes_with_role(NodeRole::Chunkserver).count();
+    let must_wait = is_partly_upgraded && state.chunkserver_in_progress(cluster).is_none();
+    if must_wait {
+        let _ = wait_for_full_replication(operation, timeout);
     }
-    waits
+    must_wait
 }
 
-fn closed(job: &Job, state: &UpgradeState, work: &Work) -> Vec<Answer> {
-    let gates = state.gates(job.operation.cluster, work, false, job.args.accept_goal_1);
-    gates.into_iter().filter(|a| !a.passed).collect()
+/// Evaluates the preflight checks of the chunkserver upgrade, and returns those that fail.
+fn failed_preflight_checks(job: &UpgradeJob, state: &UpgradeState, role_upgrade: &RoleUpgrade) -> Vec<CheckResult> {
+    let preflight = state.evaluate_preflight(job.operation.cluster, role_upgrade, false, job.args.accept_goal_1);
+    preflight.into_iter().filter(|a| !a.passed).collect()
 }
 
-/// Whether all of these gates may open by themselves.
-fn may_open(closed: &[Answer]) -> bool {
-    let passing = [
+/// Returns whether `failed` is not empty and contains only checks that may pass again without intervention.
+fn are_all_transient(failed: &[CheckResult]) -> bool {
+    let transient_checks = [
         CheckName::NodesReachable,
         CheckName::MasterAnswers,
         CheckName::ChunkserversConnected,
         CheckName::ChunksSafe,
         CheckName::NoRemoval,
     ];
-    !closed.is_empty() && closed.iter().all(|gate| passing.contains(&gate.name))
+    !failed.is_empty() && failed.iter().all(|check| transient_checks.contains(&check.name))
 }
 
-/// The gates that stay closed: a machine that boots, or a goal that somebody raised, is not to end the work of a whole night.
-fn wait_for_gates(job: &mut Job, node: &Node, state: &mut UpgradeState, work: &mut Work) -> Vec<Answer> {
-    let end = Instant::now() + job.args.wait;
-    let mut now = closed(job, state, work);
-    if let Some(first) = now.first().filter(|_| may_open(&now)) {
-        job.operation.monitor.note(&format!("{} waits: {}: {}", node.name, first.name, first.measured));
+/// Waits up to `--wait` for transient preflight failures to clear, refreshing `state` and `role_upgrade`, and returns the checks that still
+/// fail.
+///
+/// A rebooting machine or a raised goal should not end an upgrade that runs all night.
+fn wait_for_preflight(job: &mut UpgradeJob, node: &Node, state: &mut UpgradeState, role_upgrade: &mut RoleUpgrade) -> Vec<CheckResult> {
+    let deadline = Instant::now() + job.args.wait;
+    let mut failed = failed_preflight_checks(job, state, role_upgrade);
+    if let Some(first) = failed.first().filter(|_| are_all_transient(&failed)) {
+        job.operation.monitor.print_note(&format!("{} waits: {}: {}", node.name, first.name, first.measured));
     }
-    while may_open(&now) && Instant::now() < end && !job.operation.interrupt.requested() {
-        let _ = healthy(&mut job.operation, end.saturating_duration_since(Instant::now()));
-        // The nodes may be out of reach for a moment, too.
-        if let Ok(seen) = job.look(None) {
-            (*state, *work) = seen;
-            now = closed(job, state, work);
+    while are_all_transient(&failed) && Instant::now() < deadline && !job.operation.interrupt.is_requested() {
+        let _ = wait_for_full_replication(&mut job.operation, deadline.saturating_duration_since(Instant::now()));
+        // The nodes may be briefly unreachable too.
+        if let Ok(observed) = job.observe(None) {
+            (*state, *role_upgrade) = observed;
+            failed = failed_preflight_checks(job, state, role_upgrade);
         }
     }
-    now
+    failed
 }
 
-/// One chunkserver, from its package to a healthy cluster. What an earlier run did is not done again.
-fn one(job: &mut Job, state: &UpgradeState, work: &Work, node: &Node) -> std::result::Result<Vec<(String, String)>, String> {
+/// Upgrades one chunkserver: installs the packages, restarts it in maintenance mode, waits until the cluster is healthy, and runs the
+/// site's hooks. Work of an earlier run is not repeated.
+///
+/// Returns the stage and title of each completed action.
+fn upgrade_one_chunkserver(
+    job: &mut UpgradeJob,
+    state: &UpgradeState,
+    role_upgrade: &RoleUpgrade,
+    node: &Node,
+) -> std::result::Result<Vec<(String, String)>, String> {
     let cluster = job.operation.cluster;
-    if job.operation.interrupt.requested() {
+    if job.operation.interrupt.is_requested() {
         return Err("stopped by the operator before it was changed".to_owned());
     }
-    let told = state.seen.report.master_report().ok_or("the master does not answer")?;
-    let server = master::of_node(told, node, cluster).cloned().ok_or("the master does not know it")?;
-    let kept = state.seen.report.limit_of(&server).and_then(|l| l.note.rsplit_once(" chunks=")?.1.parse::<u32>().ok());
-    let before = if state.under_way(cluster).as_deref() == Some(&node.name) { kept.unwrap_or(server.chunks) } else { server.chunks };
-    let mine = [node.name.clone()];
-    let plan = |wanted: &dyn Fn(&crate::playbook::Stage) -> bool| {
-        work.plan_of(job.playbook, cluster, &state.seen.state, &mine, wanted).map_err(|e| e.to_string())
+    let master_report = state.snapshot.report.master_report().ok_or("the master does not answer")?;
+    let server = master::find_chunkserver_of_node(master_report, node, cluster).cloned().ok_or("the master does not know it")?;
+    let recorded_chunks =
+        state.snapshot.report.maintenance_expiry(&server).and_then(|l| l.note.rsplit_once(" chunks=")?.1.parse::<u32>().ok());
+    let expected_chunks = if state.chunkserver_in_progress(cluster).as_deref() == Some(&node.name) {
+        recorded_chunks.unwrap_or(server.chunks)
+    } else {
+        server.chunks
     };
-    let (packages, replace, site) =
+    let nodes = [node.name.clone()];
+    let plan = |includes_stage: &dyn Fn(&crate::playbook::PlaybookStage) -> bool| {
+        role_upgrade.plan_for_nodes(job.playbook, cluster, &state.snapshot.state, &nodes, includes_stage).map_err(|e| e.to_string())
+    };
+    let (packages, replace, site_hooks) =
         (plan(&|s| s.id == "chunkserver-packages")?, plan(&|s| s.id == "chunkserver")?, plan(&|s| s.steps.is_empty())?);
     let operation = &mut job.operation;
-    let mut done = act(operation, &packages, &node.name)?;
-    maintenance::prepare(operation, &state.seen)?;
-    maintenance::on(operation, &server, job.args.time, &format!("{NOTE}{} chunks={before}", work.version))?;
-    done.extend(act(operation, &replace, &node.name)?);
-    back(operation, node, before, job.args.wait)?;
-    maintenance::off(operation, &server)?;
-    healthy(operation, job.args.wait)?;
-    done.extend(act(operation, &site, &node.name)?);
+    let mut done = apply_plan_to_node(operation, &packages, &node.name)?;
+    maintenance::install_maintenance_expiry(operation, &state.snapshot)?;
+    maintenance::start_maintenance(
+        operation,
+        &server,
+        job.args.time,
+        &format!("{MAINTENANCE_NOTE_PREFIX}{} chunks={expected_chunks}", role_upgrade.version),
+    )?;
+    done.extend(apply_plan_to_node(operation, &replace, &node.name)?);
+    wait_for_chunkserver_return(operation, node, expected_chunks, job.args.wait)?;
+    maintenance::end_maintenance(operation, &server)?;
+    wait_for_full_replication(operation, job.args.wait)?;
+    done.extend(apply_plan_to_node(operation, &site_hooks, &node.name)?);
     Ok(done)
 }
 
-/// Connected, the new program, its disks usable and read through, its chunks as before. The time counts only while no more of its disks
-/// is read.
-fn back(operation: &mut Operation, node: &Node, before: u32, within: Duration) -> std::result::Result<(), String> {
+/// Waits until the chunkserver is connected, runs the new program, has scanned its disks and found them usable, and reports
+/// `expected_chunks` again. A count above half of that is accepted once it has stopped rising.
+///
+/// The timeout restarts whenever the disk scan makes progress.
+fn wait_for_chunkserver_return(
+    operation: &mut Operation,
+    node: &Node,
+    expected_chunks: u32,
+    timeout: Duration,
+) -> std::result::Result<(), String> {
     let cluster = operation.cluster;
     let mut highest = (0, Instant::now());
-    let mut being_read: Vec<(String, Option<u8>, u32)> = Vec::new();
-    operation.wait(&format!("{} is back", node.name), within, |operation, since| {
-        let told = master::report(cluster, &mut operation.fleet)?;
-        let server = master::of_node(&told, node, cluster).ok_or("the master does not know it")?;
+    let mut last_scan_progress: Vec<(String, Option<u8>, u32)> = Vec::new();
+    operation.wait_until(&format!("{} is back", node.name), timeout, |operation, since| {
+        let master_report = master::fetch_master_report(cluster, &mut operation.fleet)?;
+        let server = master::find_chunkserver_of_node(&master_report, node, cluster).ok_or("the master does not know it")?;
         if !server.connected {
             return Err("it is not connected to the master".to_owned());
         }
-        match releases_of(operation, node)?.current("mfschunkserver") {
+        match probe_node_releases(operation, node)?.all_run_installed_binary("mfschunkserver") {
             Some(true) => {}
             Some(false) => return Err("the old program still runs".to_owned()),
             None => return Err("its daemon does not run".to_owned()),
         }
-        let disks = operation.fleet.on(&node.name, |transport| daemons::ask_disks(node, transport))?;
-        let now: Vec<_> = disks.iter().filter(|d| d.scanning).map(|d| (d.path.clone(), d.scanned_percent, d.chunks)).collect();
-        if now != being_read {
-            (being_read, *since) = (now, Instant::now());
+        let disks = operation.fleet.with_connection(&node.name, |transport| daemons::query_chunkserver_disks(node, transport))?;
+        let scan_progress: Vec<_> = disks.iter().filter(|d| d.scanning).map(|d| (d.path.clone(), d.scanned_percent, d.chunks)).collect();
+        if scan_progress != last_scan_progress {
+            (last_scan_progress, *since) = (scan_progress, Instant::now());
         }
         if let Some(bad) = disks.iter().find(|d| d.damaged || d.invalid || d.scanning) {
             let percent = bad.scanned_percent.filter(|_| bad.scanning).map(|percent| format!(", {percent} %")).unwrap_or_default();
-            return Err(format!("disk {} is {}{percent}", bad.path, bad.state()));
+            return Err(format!("disk {} is {}{percent}", bad.path, bad.state_label()));
         }
         if server.chunks > highest.0 {
             highest = (server.chunks, Instant::now());
         }
-        if server.chunks >= before || (highest.1.elapsed() > STILL && highest.0 > before / 2) {
+        if server.chunks >= expected_chunks || (highest.1.elapsed() > CHUNK_COUNT_SETTLE_TIME && highest.0 > expected_chunks / 2) {
             return Ok(());
         }
-        Err(format!("{} of its {before} chunks are there", server.chunks))
+        Err(format!("{} of its {expected_chunks} chunks are there", server.chunks))
     })
 }
 
-/// Every chunk has its copies, counted twice. The time counts only while no more of them get theirs: what was written while a chunkserver
-/// was away may take hours to copy.
-fn healthy(operation: &mut Operation, within: Duration) -> std::result::Result<(), String> {
+/// Waits until every chunk has its copies in two counts that are [`HEALTHY_RECOUNT_INTERVAL`] apart.
+///
+/// The timeout restarts whenever replication makes progress, because copying what was written while a chunkserver was down may take hours.
+fn wait_for_full_replication(operation: &mut Operation, timeout: Duration) -> std::result::Result<(), String> {
     let cluster = operation.cluster;
-    let (mut first, mut stall) = (None::<(ChunkMatrix, Instant)>, Stall::default());
-    operation.wait("every chunk has its copies again", within, |operation, since| {
-        let chunks = master::report(cluster, &mut operation.fleet)?.chunks;
-        stall.lasts(Some(chunks.all.lacking()));
-        *since = stall.since;
-        let wrong = unsafe_chunks(None, &chunks);
-        if !wrong.is_empty() {
-            first = None;
-            return Err(wrong.join(", "));
+    let (mut first_healthy_count, mut stall) = (None::<(ChunkMatrix, Instant)>, StallTimer::default());
+    operation.wait_until("every chunk has its copies again", timeout, |operation, since| {
+        let chunks = master::fetch_master_report(cluster, &mut operation.fleet)?.chunks;
+        stall.update_and_elapsed(Some(chunks.all.below_goal()));
+        *since = stall.last_progress;
+        let problems = describe_unsafe_chunks(None, &chunks);
+        if !problems.is_empty() {
+            first_healthy_count = None;
+            return Err(problems.join(", "));
         }
-        let (_, counted) = first.get_or_insert((chunks, Instant::now()));
-        if counted.elapsed() >= TWICE { Ok(()) } else { Err("counted once".to_owned()) }
+        let (_, counted) = first_healthy_count.get_or_insert((chunks, Instant::now()));
+        if counted.elapsed() >= HEALTHY_RECOUNT_INTERVAL { Ok(()) } else { Err("counted once".to_owned()) }
     })
 }
 
-/// What stands after a halt.
-fn stands(job: &mut Job, work: &Work, node: &Node, reason: &str) -> String {
+/// Observes the cluster after the upgrade halted at `node`, and describes the reason, that node's package, daemon and maintenance state,
+/// and the nodes that are not upgraded.
+fn describe_halted_state(job: &mut UpgradeJob, role_upgrade: &RoleUpgrade, node: &Node, reason: &str) -> String {
     let cluster = job.operation.cluster;
     let mut lines = vec![format!("{}: {reason}", node.name)];
-    match UpgradeState::look(&mut job.operation, None, false) {
+    match UpgradeState::observe(&mut job.operation, None, false) {
         Err(error) => lines.push(format!("its state is not known: {error}")),
         Ok(state) => {
             if let Some(Ok(releases)) = state.releases.get(&node.name) {
                 let package = releases.installed.get("moosefs-chunkserver").map_or("not installed", String::as_str);
-                let runs = match releases.current("mfschunkserver") {
+                let runs = match releases.all_run_installed_binary("mfschunkserver") {
                     Some(true) => "the installed program runs",
                     Some(false) => "the old program still runs",
                     None => "its daemon does not run",
                 };
                 lines.push(format!("  {}: package {package}; {runs}", node.name));
             }
-            let report = &state.seen.report;
-            match report.master_report().and_then(|t| master::of_node(t, node, cluster)) {
+            let report = &state.snapshot.report;
+            match report.master_report().and_then(|t| master::find_chunkserver_of_node(t, node, cluster)) {
                 None => lines.push("  the master does not list it".to_owned()),
                 Some(server) => {
                     let link = if server.connected { "connected" } else { "away" };
-                    let maintenance = match (server.maintenance, report.limit_of(server)) {
-                        (Maintenance::On, Some(limit)) => {
-                            format!("in maintenance, which ends {} by itself: until then its chunks are not copied", limit.remaining())
+                    let maintenance = match (server.maintenance, report.maintenance_expiry(server)) {
+                        (MaintenanceMode::On, Some(limit)) => {
+                            format!(
+                                "in maintenance, which ends {} by itself: until then its chunks are not copied",
+                                limit.format_remaining()
+                            )
                         }
-                        (Maintenance::On, None) => format!("in maintenance without an end: `mfsctl maintenance off {}` ends it", node.name),
-                        (Maintenance::Off, _) => "not in maintenance".to_owned(),
-                        (Maintenance::Temporary(_), _) => {
+                        (MaintenanceMode::On, None) => {
+                            format!("in maintenance without an end: `mfsctl maintenance off {}` ends it", node.name)
+                        }
+                        (MaintenanceMode::Off, _) => "not in maintenance".to_owned(),
+                        (MaintenanceMode::Temporary(_), _) => {
                             "in the temporary maintenance after its clean stop, which ends by itself".to_owned()
                         }
                     };
@@ -242,7 +295,7 @@ fn stands(job: &mut Job, work: &Work, node: &Node, reason: &str) -> String {
             }
         }
     }
-    let others: Vec<&str> = work.left.iter().filter(|n| **n != node.name).map(String::as_str).collect();
+    let others: Vec<&str> = role_upgrade.remaining_nodes.iter().filter(|n| **n != node.name).map(String::as_str).collect();
     lines.push(if others.is_empty() { "  all others are done".to_owned() } else { format!("  not upgraded: {}", others.join(", ")) });
     lines.join("\n")
 }
@@ -252,10 +305,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_may_pass_by_itself_is_waited_for() {
-        let gate = |name| Answer { name, ..Answer::default() };
-        assert!(may_open(&[gate(CheckName::ChunkserversConnected), gate(CheckName::ChunksSafe), gate(CheckName::NoRemoval)]));
-        assert!(!may_open(&[gate(CheckName::ChunksSafe), gate(CheckName::NoMaintenance)]), "a person has to end that");
-        assert!(!may_open(&[]));
+    fn only_transient_preflight_failures_are_waited_for() {
+        let check = |name| CheckResult { name, ..CheckResult::default() };
+        assert!(are_all_transient(&[check(CheckName::ChunkserversConnected), check(CheckName::ChunksSafe), check(CheckName::NoRemoval)]));
+        assert!(!are_all_transient(&[check(CheckName::ChunksSafe), check(CheckName::NoMaintenance)]), "a person has to end that");
+        assert!(!are_all_transient(&[]));
     }
 }

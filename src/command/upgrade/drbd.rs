@@ -1,71 +1,77 @@
-//! Both masters from DRBD 8.4 to 9, the standby first: it gets a new copy, which is compared, and takes over; then the other one.
+//! `mfsctl upgrade drbd`: upgrades both masters from DRBD 8.4 to 9. The entry point is [`run_upgrade_drbd`].
+//!
+//! The standby goes first: it gets a new copy of the volume, which is verified, and takes over. The other master then follows.
 
 use serde_json::json;
 
-use super::masters::back_up;
-use super::{Args, halfway, halted};
-use crate::context::Context;
-use crate::engine::converge::Job;
+use super::masters::back_up_before_upgrade;
+use super::{UpgradeArgs, halted_upgrade_error, reword_after_partial_upgrade};
+use crate::context::CommandContext;
+use crate::engine::converge::PlaybookJob;
 use crate::engine::run;
 use crate::error::{Error, Result};
-use crate::fact::drbd_versions::{BRIDGE, apart};
+use crate::fact::drbd_versions::{INCOMPATIBILITY_REMEDY, describe_incompatibility};
 use crate::inventory::model::{Cluster, Node};
 use crate::playbook;
-use crate::playbook::plan::Scope;
+use crate::playbook::plan::PlanScope;
 use crate::report;
 use crate::step::storage::drbd;
-use crate::step::{ClusterState, RunOptions, facts_of, why_unknown};
-use crate::workflow::change::{dry_run, refuse_closed, refuse_refused, show_gates};
-use crate::workflow::observe::first_look;
+use crate::step::{ClusterState, RunOptions, facts_of, survey_failure_reason};
+use crate::workflow::change::{ensure_no_refused_or_unknown_hosts, ensure_preflight_passed, print_preflight_results, report_dry_run};
+use crate::workflow::observe::lock_and_take_snapshot;
 use crate::workflow::operation::Operation;
-use crate::workflow::switchover::{self, Direction};
+use crate::workflow::switchover::{self, SwitchoverDirection};
 
-const PLAYBOOK: &str = "upgrade-drbd";
-/// Backup, standby, switchover, the other one, and twice as much for what changes meanwhile.
-const ROUNDS: usize = 10;
+const DRBD_UPGRADE_PLAYBOOK: &str = "upgrade-drbd";
+/// Maximum number of rounds: backup, standby, switchover, the other master and a final check, doubled to allow for changes in the meantime.
+const MAX_ROUNDS: usize = 10;
 
-pub fn run(context: &Context, args: &Args) -> Result<()> {
+/// Runs `mfsctl upgrade drbd`: switches both masters to the installed DRBD 9 module, with one switchover in between. Rejects `--to`.
+pub fn run_upgrade_drbd(context: &CommandContext, args: &UpgradeArgs) -> Result<()> {
     if args.to.is_some() {
         return Err(Error::input("--to: the version of DRBD is that of the packages that you installed on the masters"));
     }
     let mut changed = false;
-    rounds(context, args, &mut changed).map_err(|e| if changed { halfway(e) } else { e })
+    run_drbd_upgrade_rounds(context, args, &mut changed).map_err(|e| if changed { reword_after_partial_upgrade(e) } else { e })
 }
 
-/// Each round looks again and does the one thing that is next, so that it goes on wherever it was cut off.
-fn rounds(context: &Context, args: &Args, changed: &mut bool) -> Result<()> {
-    let cluster = &context.cluster()?;
-    let gates = playbook::embedded(PLAYBOOK)?.gates;
-    let (mut agreed, mut backed_up) = (false, false);
-    for _ in 0..ROUNDS {
+/// Repeatedly observes the masters and performs the next step of the DRBD upgrade, so that an interrupted upgrade resumes at any point.
+/// Sets `changed` before the first change.
+fn run_drbd_upgrade_rounds(context: &CommandContext, args: &UpgradeArgs, changed: &mut bool) -> Result<()> {
+    let cluster = &context.load_cluster()?;
+    let preflight_checks = playbook::load_embedded_playbook(DRBD_UPGRADE_PLAYBOOK)?.gates;
+    let (mut confirmed, mut backed_up) = (false, false);
+    for _ in 0..MAX_ROUNDS {
         let mut operation = Operation::new(context, cluster)?;
-        let seen = first_look(&mut operation, "upgrade drbd", args.dry_run)?;
-        let way = Direction::away(cluster, &seen.state);
-        let versions = modules(way, &seen.state)?;
-        let is_due = |node: &Node| facts_of(&seen.state, &node.name).is_some_and(|facts| drbd::is_due(cluster, facts));
-        if !is_due(way.to) && !is_due(way.from) {
-            return done(context, cluster, &versions, if *changed { "done" } else { "nothing to do" });
+        let snapshot = lock_and_take_snapshot(&mut operation, "upgrade drbd", args.dry_run)?;
+        let direction = SwitchoverDirection::from_active(cluster, &snapshot.state);
+        let versions = check_drbd_module_versions(direction, &snapshot.state)?;
+        let is_due = |node: &Node| facts_of(&snapshot.state, &node.name).is_some_and(|facts| drbd::is_conversion_due(cluster, facts));
+        if !is_due(direction.to) && !is_due(direction.from) {
+            return print_drbd_upgrade_result(context, cluster, &versions, if *changed { "done" } else { "nothing to do" });
         }
-        let answers = way.ask(&gates, &seen);
-        let scope = Scope::of([way.to.name.clone()], &[]);
-        let job = is_due(way.to).then(|| Job::new(PLAYBOOK, cluster, scope, RunOptions::default(), seen.state.clone())).transpose()?;
-        if !agreed {
-            show_gates(&operation, &answers);
+        let preflight = direction.run_preflight_checks(&preflight_checks, &snapshot);
+        let scope = PlanScope::for_hosts([direction.to.name.clone()], &[]);
+        let job = is_due(direction.to)
+            .then(|| PlaybookJob::new(DRBD_UPGRADE_PLAYBOOK, cluster, scope, RunOptions::default(), snapshot.state.clone()))
+            .transpose()?;
+        if !confirmed {
+            print_preflight_results(&operation, &preflight);
         }
-        refuse_closed(&operation, &answers, &[])?;
+        ensure_preflight_passed(&operation, &preflight, &[])?;
         if let Some(job) = &job {
-            refuse_refused(&operation, &[&job.plan])?;
+            ensure_no_refused_or_unknown_hosts(&operation, &[&job.plan])?;
         }
         if args.dry_run {
-            report::say(&question(way));
-            return job.map_or(Ok(()), |job| dry_run(&operation, &job.plan, false));
+            report::print_message(&format_drbd_upgrade_prompt(direction));
+            return job.map_or(Ok(()), |job| report_dry_run(&operation, &job.plan, false));
         }
-        if !agreed {
-            operation.confirm(args.yes, &question(way))?;
-            agreed = true;
+        if !confirmed {
+            operation.confirm(args.yes, &format_drbd_upgrade_prompt(direction))?;
+            confirmed = true;
         }
         if !backed_up {
-            back_up(operation, args, None, "")?;
+            back_up_before_upgrade(operation, args, None, "")?;
             backed_up = true;
             continue;
         }
@@ -73,76 +79,85 @@ fn rounds(context: &Context, args: &Args, changed: &mut bool) -> Result<()> {
         let Some(job) = job else {
             // The switchover takes the operator lock for itself.
             drop(operation);
-            switchover::part_of(context, "upgrade drbd", way.to, &[])?;
+            switchover::perform_nested_switchover(context, "upgrade drbd", direction.to, &[])?;
             continue;
         };
-        operation.begin()?;
+        operation.journal_start()?;
         let results = operation.converge(job)?;
-        operation.end(&results);
-        let stopped = run::stopped(&results);
+        operation.journal_end(&results);
+        let stopped = run::format_stop_reasons(&results);
         if !stopped.is_empty() {
-            return Err(halted(operation.masker.mask(&format!("{}\n  {} still serves", stopped.join("\n"), way.from.name))));
+            return Err(halted_upgrade_error(operation.masker.mask(&format!(
+                "{}\n  {} still serves",
+                stopped.join("\n"),
+                direction.from.name
+            ))));
         }
     }
-    Err(halted("DRBD is not upgraded, although every step was done: `mfsctl status` shows what is wrong".to_owned()))
+    Err(halted_upgrade_error("DRBD is not upgraded, although every step was done: `mfsctl status` shows what is wrong".to_owned()))
 }
 
-/// The module that each master runs, the one that serves first. Nothing is begun before both have 9 on disk: one that is rebooted in
-/// between would come back with 8.4, and lack what was written since.
-fn modules(way: Direction, state: &ClusterState) -> Result<[String; 2]> {
-    let of = |node: &Node| {
+/// Returns the version of the loaded DRBD module on each master, the active one first. Refuses unless both are reachable, have DRBD 9
+/// installed, and can replicate with each other.
+///
+/// A master that was rebooted during the upgrade without DRBD 9 on disk would come back with 8.4, and lack what was written since.
+fn check_drbd_module_versions(direction: SwitchoverDirection, state: &ClusterState) -> Result<[String; 2]> {
+    let versions_of = |node: &Node| {
         let facts = facts_of(state, &node.name).ok_or_else(|| {
-            Error::refused(format!("{}: {}", node.name, why_unknown(state, &node.name))).hint("both masters must be reached")
+            Error::refused(format!("{}: {}", node.name, survey_failure_reason(state, &node.name))).hint("both masters must be reached")
         })?;
-        let version = facts.drbd.installed().unwrap_or("none");
+        let version = facts.drbd.installed_version().unwrap_or("none");
         if !version.starts_with("9.") {
             return Err(Error::refused(format!("the DRBD module installed on {} is {version}, not 9", node.name)).hint(
                 "install the module of DRBD 9 and its drbd-utils on both masters, and reboot neither: see `mfsctl docs drbd 8.4 to 9`",
             ));
         }
-        Ok([facts.drbd.module(), Some(version)])
+        Ok([facts.drbd.module_version(), Some(version)])
     };
-    let both = [(way.from.name.as_str(), of(way.from)?), (way.to.name.as_str(), of(way.to)?)];
-    if let Some(message) = apart(both) {
-        return Err(Error::refused(message).hint(BRIDGE));
+    let both = [(direction.from.name.as_str(), versions_of(direction.from)?), (direction.to.name.as_str(), versions_of(direction.to)?)];
+    if let Some(message) = describe_incompatibility(both) {
+        return Err(Error::refused(message).hint(INCOMPATIBILITY_REMEDY));
     }
-    Ok(both.map(|(_, [runs, _])| runs.unwrap_or_default().to_owned()))
+    Ok(both.map(|(_, [loaded, _])| loaded.unwrap_or_default().to_owned()))
 }
 
-fn question(way: Direction) -> String {
+/// Formats the confirmation prompt, which explains the order of the upgrade and that no failover is possible during each resync.
+fn format_drbd_upgrade_prompt(direction: SwitchoverDirection) -> String {
     format!(
         "each master, {} first, gives up its copy of the metadata volume and gets a new one for DRBD 9 (at most {} a second): until it has \
          that, nobody can take over. In between, {0} takes over from {2}",
-        way.to.name, way.cluster.drbd.resync_rate, way.from.name
+        direction.to.name, direction.cluster.drbd.resync_rate, direction.from.name
     )
 }
 
-fn done(context: &Context, cluster: &Cluster, versions: &[String; 2], word: &str) -> Result<()> {
-    if context.json() {
-        report::json(&json!({ "result": word, "drbd": versions }));
+/// Prints the result of the DRBD upgrade and the version that the masters run.
+fn print_drbd_upgrade_result(context: &CommandContext, cluster: &Cluster, versions: &[String; 2], result_name: &str) -> Result<()> {
+    if context.is_json() {
+        report::print_json(&json!({ "result": result_name, "drbd": versions }));
     }
     let names: Vec<&str> = cluster.masters().iter().map(|node| node.name.as_str()).collect();
-    report::say(&format!("{word}: DRBD {} runs on {}", versions[0], names.join(" and ")));
+    report::print_message(&format!("{result_name}: DRBD {} runs on {}", versions[0], names.join(" and ")));
     Ok(())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::step::testing::World;
+    use crate::step::testing::StepFixture;
 
     #[test]
-    fn nothing_is_begun_with_a_module_that_the_other_master_would_refuse() {
-        let with = |installed: &str| {
-            let mut world = World::new();
+    fn upgrade_is_refused_with_an_incompatible_module() {
+        let check_with = |installed: &str| {
+            let mut world = StepFixture::new();
             for node in ["node1", "node2"] {
-                let drbd = &mut world.facts(node).drbd;
-                (drbd.status.version, drbd.available) = (Some("8.4.11".to_owned()), Some(installed.to_owned()));
+                let drbd = &mut world.facts_mut(node).drbd;
+                (drbd.status.version, drbd.module_on_disk) = (Some("8.4.11".to_owned()), Some(installed.to_owned()));
             }
-            modules(Direction::away(&world.cluster, &world.state), &world.state).map_err(|error| error.message())
+            check_drbd_module_versions(SwitchoverDirection::from_active(&world.cluster, &world.state), &world.state)
+                .map_err(|error| error.message())
         };
-        assert!(with("9.1.8").is_ok());
-        assert!(with("9.1.7").unwrap_err().contains("DRBD 8.4.11 on node1 and 9.1.7 on node2 do not replicate"));
-        assert!(with("8.4.11").unwrap_err().contains("is 8.4.11, not 9"));
+        assert!(check_with("9.1.8").is_ok());
+        assert!(check_with("9.1.7").unwrap_err().contains("DRBD 8.4.11 on node1 and 9.1.7 on node2 do not replicate"));
+        assert!(check_with("8.4.11").unwrap_err().contains("is 8.4.11, not 9"));
     }
 }

@@ -1,199 +1,243 @@
-//! Both masters: the packages downloaded, the metadata backed up, the standby first, the switchover, then the other one.
+//! Upgrades the master pair: downloads the packages, backs up the metadata, upgrades the standby, switches over, and upgrades the other
+//! master. The entry point is [`upgrade_masters`].
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use super::state::{UpgradeState, Work, act};
-use super::{Args, Job, halfway, halted};
+use super::state::{RoleUpgrade, UpgradeState, apply_plan_to_node};
+use super::{UpgradeArgs, UpgradeJob, halted_upgrade_error, reword_after_partial_upgrade};
 use crate::engine::history;
-use crate::engine::interrupt::Interrupt;
+use crate::engine::interrupt::InterruptFlag;
 use crate::engine::run::HostResult;
-use crate::error::{Error, Kind, Result};
+use crate::error::{Error, ErrorKind, Result};
 use crate::fact::journal::RunResult;
 use crate::fact::{capability, release};
-use crate::health::gate::{Answer, Gate};
-use crate::health::upgrade::{self, Part};
+use crate::health::preflight::{CheckResult, PreflightCheck};
+use crate::health::upgrade::{self, UpgradePart};
 use crate::inventory::model::Node;
-use crate::playbook::{self, Playbook, Selector, Stage};
+use crate::playbook::{self, Playbook, PlaybookStage, StageSelector};
 use crate::report;
-use crate::report::backup::made;
+use crate::report::backup::render_backup_summary;
 use crate::workflow::backup;
-use crate::workflow::change::refuse_closed;
+use crate::workflow::change::ensure_preflight_passed;
 use crate::workflow::operation::Operation;
-use crate::workflow::switchover::{self, Direction};
+use crate::workflow::switchover::{self, SwitchoverDirection};
 
-/// The gate of a switchover that an upgrade is the reason of.
-const BESIDES: &[Gate] = &[Gate::SameVersions];
-/// Download, backup, standby, switchover, the other one, and twice as much for what changes meanwhile.
-const ROUNDS: usize = 10;
+/// Preflight checks that the switchover of an upgrade skips, because the masters' versions differ on purpose.
+const SKIPPED_SWITCHOVER_CHECKS: &[PreflightCheck] = &[PreflightCheck::SameVersions];
+/// Maximum number of rounds: download, backup, standby, switchover and the other master, doubled to allow for changes in the meantime.
+const MAX_ROUNDS: usize = 10;
 
-pub fn run(job: Job) -> Result<()> {
-    let (mut changed, mut behind) = (false, None);
-    let ended = rounds(job, &mut changed, &mut behind).map_err(|e| if changed { halfway(e) } else { e });
-    ended.map_err(|e| match &behind {
-        Some((node, version)) => no_standby(e, node, version),
+/// Upgrades both masters, the standby first, with a switchover in between. After a partial upgrade, the error states whether the cluster is
+/// left without a usable standby.
+pub fn upgrade_masters(job: UpgradeJob) -> Result<()> {
+    let (mut changed, mut outdated_standby) = (false, None);
+    let result = run_master_upgrade_rounds(job, &mut changed, &mut outdated_standby)
+        .map_err(|e| if changed { reword_after_partial_upgrade(e) } else { e });
+    result.map_err(|e| match &outdated_standby {
+        Some((node, version)) => add_no_standby_warning(e, node, version),
         None => e,
     })
 }
 
-/// A halt while one master alone can read the metadata: what that means, and the way on.
-fn no_standby(error: Error, node: &str, version: &str) -> Error {
-    let version = release::upstream(version);
+/// Adds to `error` that `node` cannot take over until it has `version`, and how to continue. It applies when the upgrade halts while only
+/// the other master can read the metadata.
+fn add_no_standby_warning(error: Error, node: &str, version: &str) -> Error {
+    let version = release::upstream_version(version);
     error
         .with_details(&format!("\n  {node} cannot take over until it has MooseFS {version} too"))
         .hint(format!("there is no standby until then: go on with `mfsctl upgrade masters --to {version}`"))
 }
 
-/// Each round looks again and does the one thing that is next, so that it goes on wherever it was cut off.
-/// `behind` is the master that cannot read the metadata any more, and the version it lacks.
-fn rounds(job: Job, changed: &mut bool, behind: &mut Option<(String, String)>) -> Result<()> {
-    let Job { args, playbook, to, operation, .. } = job;
+/// Repeatedly observes the masters and performs the next step of their upgrade, so that an interrupted upgrade resumes at any point.
+///
+/// Sets `changed` once a master has been changed. While one master can no longer read the metadata, `outdated_standby` holds its name and
+/// the version that it needs.
+fn run_master_upgrade_rounds(job: UpgradeJob, changed: &mut bool, outdated_standby: &mut Option<(String, String)>) -> Result<()> {
+    let UpgradeJob { args, playbook, confirmed_version, operation, .. } = job;
     let (context, cluster) = (operation.context, operation.cluster);
     drop(operation);
-    let (mut downloaded, mut backed_up, mut worked) = (false, false, false);
-    for _ in 0..ROUNDS {
-        // One operation holds one lock; each round takes it again.
+    let (mut downloaded, mut backed_up, mut had_work) = (false, false, false);
+    for _ in 0..MAX_ROUNDS {
+        // An operation holds the operator lock only once, so each round creates a new one.
         let mut operation = Operation::new(context, cluster)?;
-        let state = UpgradeState::look(&mut operation, Some("upgrade masters"), false)?;
-        let work = state.work(cluster, Part::Masters, to, args.stop_within)?;
-        if work.is_done() {
-            if worked {
-                monitor(&mut operation, playbook, &state, &work)?;
-                hooks(&mut operation, playbook, &state, &work)?;
+        let state = UpgradeState::observe(&mut operation, Some("upgrade masters"), false)?;
+        let role_upgrade = state.remaining_upgrade(cluster, UpgradePart::Masters, confirmed_version, args.stop_within)?;
+        if role_upgrade.is_done() {
+            if had_work {
+                upgrade_web_monitor(&mut operation, playbook, &state, &role_upgrade)?;
+                run_site_hooks(&mut operation, playbook, &state, &role_upgrade)?;
             }
             return Ok(());
         }
-        let gates = state.gates(cluster, &work, false, args.accept_goal_1);
-        refuse_closed(&operation, &gates, &[])?;
-        worked = true;
-        let way = Direction::away(cluster, &state.seen.state);
-        let (active, standby) = (way.from, way.to);
-        let moves = work.replaces_master(&active.name);
-        if moves {
-            refuse_closed(&operation, &movable(way, &state)?, &[])?;
+        let preflight = state.evaluate_preflight(cluster, &role_upgrade, false, args.accept_goal_1);
+        ensure_preflight_passed(&operation, &preflight, &[])?;
+        had_work = true;
+        let direction = SwitchoverDirection::from_active(cluster, &state.snapshot.state);
+        let (active, standby) = (direction.from, direction.to);
+        let needs_switchover = role_upgrade.replaces_master(&active.name);
+        if needs_switchover {
+            ensure_preflight_passed(&operation, &evaluate_switchover_preflight(direction, &state)?, &[])?;
         }
-        let old = state.one_way(cluster, &work.version);
-        let alone = upgrade::too_old(capability::takes_over, cluster, &state.releases, &work.version).is_some();
-        if moves && !downloaded && work.installs() {
-            download(&mut operation, playbook, &state, &work, active)?;
+        let incompatible_version = state.version_without_rollback(cluster, &role_upgrade.version);
+        let old_cannot_take_over =
+            upgrade::find_incompatible_master_version(capability::can_take_over_from, cluster, &state.releases, &role_upgrade.version)
+                .is_some();
+        if needs_switchover && !downloaded && role_upgrade.needs_packages() {
+            download_master_packages(&mut operation, playbook, &state, &role_upgrade, active)?;
             downloaded = true;
-            go_on(&operation.interrupt)?;
-            // What is planned next must know the repositories as they are now.
+            ensure_not_interrupted(&operation.interrupt)?;
+            // Observe again, because the next plan must reflect the current state of the repositories.
             continue;
         }
-        if moves && !backed_up {
-            back_up(operation, args, old.as_deref(), &work.version)?;
+        if needs_switchover && !backed_up {
+            back_up_before_upgrade(operation, args, incompatible_version.as_deref(), &role_upgrade.version)?;
             backed_up = true;
             continue;
         }
-        if alone && !moves {
-            *behind = Some((standby.name.clone(), work.version.clone()));
+        if old_cannot_take_over && !needs_switchover {
+            *outdated_standby = Some((standby.name.clone(), role_upgrade.version.clone()));
         }
-        let next = [(standby, true), (active, !moves)].into_iter().find(|(node, now)| *now && work.left.contains(&node.name));
+        let next = [(standby, true), (active, !needs_switchover)]
+            .into_iter()
+            .find(|(node, can_upgrade_now)| *can_upgrade_now && role_upgrade.remaining_nodes.contains(&node.name));
         if let Some((node, _)) = next {
-            operation.begin()?;
+            operation.journal_start()?;
             *changed = true;
-            let plan = work.plan_of(playbook, cluster, &state.seen.state, std::slice::from_ref(&node.name), |s| !s.steps.is_empty())?;
-            let outcome = act(&mut operation, &plan, &node.name);
+            let plan = role_upgrade
+                .plan_for_nodes(playbook, cluster, &state.snapshot.state, std::slice::from_ref(&node.name), |s| !s.steps.is_empty())?;
+            let outcome = apply_plan_to_node(&mut operation, &plan, &node.name);
             let done = outcome.clone().unwrap_or_default();
             let results = BTreeMap::from([(node.name.clone(), HostResult::done(done))]);
-            operation.end_as(RunResult::from_success(outcome.is_ok()), &results);
-            outcome.map_err(|e| halted(format!("{}: {e}\n  {} still serves", node.name, active.name)))?;
-            *behind = None;
-            operation.monitor.note(&format!("{}: has the packages of {}", node.name, work.version));
-            if moves {
-                go_on(&operation.interrupt)?;
+            operation.journal_end_as(RunResult::from_success(outcome.is_ok()), &results);
+            outcome.map_err(|e| halted_upgrade_error(format!("{}: {e}\n  {} still serves", node.name, active.name)))?;
+            *outdated_standby = None;
+            operation.monitor.print_note(&format!("{}: has the packages of {}", node.name, role_upgrade.version));
+            if needs_switchover {
+                ensure_not_interrupted(&operation.interrupt)?;
             }
         } else {
-            go_on(&operation.interrupt)?;
-            operation.monitor.note(&format!("{} takes over with the new program", standby.name));
+            ensure_not_interrupted(&operation.interrupt)?;
+            operation.monitor.print_note(&format!("{} takes over with the new program", standby.name));
             // The switchover takes the operator lock for itself.
             drop(operation);
-            let moved = switchover::part_of(context, "upgrade masters", standby, BESIDES);
-            // Incomplete: it has taken over, with problems.
-            if alone && matches!(&moved, Ok(()) | Err(Error { kind: Kind::Incomplete, .. })) {
-                *behind = Some((active.name.clone(), work.version.clone()));
+            let switchover_result = switchover::perform_nested_switchover(context, "upgrade masters", standby, SKIPPED_SWITCHOVER_CHECKS);
+            // `Incomplete` means that the standby has taken over, but with problems.
+            if old_cannot_take_over && matches!(&switchover_result, Ok(()) | Err(Error { kind: ErrorKind::Incomplete, .. })) {
+                *outdated_standby = Some((active.name.clone(), role_upgrade.version.clone()));
             }
-            moved?;
+            switchover_result?;
             *changed = true;
         }
     }
-    Err(halted(
+    Err(halted_upgrade_error(
         "not all masters are upgraded, although every step was done: `mfsctl upgrade masters --dry-run` shows what is left".to_owned(),
     ))
 }
 
-/// Asked before an operation is dropped on the way to the switchover: the next one knows nothing of a Ctrl-C that came before it.
-fn go_on(interrupt: &Interrupt) -> Result<()> {
-    if interrupt.requested() { Err(halted("stopped by the operator before the switchover".to_owned())) } else { Ok(()) }
+/// Returns an error if the operator has interrupted. It must be called before an operation is dropped on the way to the switchover, because
+/// the next operation does not see an earlier Ctrl-C.
+fn ensure_not_interrupted(interrupt: &InterruptFlag) -> Result<()> {
+    if interrupt.is_requested() { Err(halted_upgrade_error("stopped by the operator before the switchover".to_owned())) } else { Ok(()) }
 }
 
-/// Does what takes minutes, in which nobody would keep the operator lock: it is released, and the next round takes it again.
-fn unlocked(operation: Operation, work: impl FnOnce() -> Result<()>) -> Result<()> {
+/// Drops `operation` to release the operator lock, and runs `task`, which takes minutes during which nothing would keep the lock alive. The
+/// next round takes the lock again.
+///
+/// Fails if the operator interrupts before or during the task.
+fn run_without_lock(operation: Operation, task: impl FnOnce() -> Result<()>) -> Result<()> {
     let interrupt = operation.interrupt.clone();
-    go_on(&interrupt)?;
+    ensure_not_interrupted(&interrupt)?;
     drop(operation);
-    work()?;
-    // A Ctrl-C that came too late for that work is for what follows.
-    go_on(&interrupt)
+    task()?;
+    // A Ctrl-C that came too late to stop the task must stop what follows.
+    ensure_not_interrupted(&interrupt)
 }
 
-/// The playbook with one stage of one step instead of its own.
-fn only(playbook: &Playbook, id: &str, title: &str, step: &str) -> Playbook {
+/// Returns a copy of `playbook` whose only stage runs `step` on the masters.
+fn single_step_playbook(playbook: &Playbook, id: &str, title: &str, step: &str) -> Playbook {
     let (id, title, steps) = (id.to_owned(), title.to_owned(), vec![step.to_owned()]);
-    Playbook { stages: vec![Stage { id, title, on: Selector::Masters, steps, ..Stage::default() }], ..playbook.clone() }
+    Playbook {
+        stages: vec![PlaybookStage { id, title, on: StageSelector::Masters, steps, ..PlaybookStage::default() }],
+        ..playbook.clone()
+    }
 }
 
-/// The new packages of both into their own caches, before the first is installed: once MooseFS 4 has stored the metadata, a master that
-/// cannot get them is no standby.
-fn download(operation: &mut Operation, playbook: &Playbook, state: &UpgradeState, work: &Work, active: &Node) -> Result<()> {
-    let own = only(playbook, "download", "The new packages are downloaded", "upgrade-master-download");
-    let plan = work.plan_of(&own, operation.cluster, &state.seen.state, &work.left, |_| true)?;
-    operation.begin()?;
+/// Downloads the new packages into the package cache of each remaining master, before any is installed. Once MooseFS 4 has saved the
+/// metadata, a master that cannot get them is useless as a standby.
+fn download_master_packages(
+    operation: &mut Operation,
+    playbook: &Playbook,
+    state: &UpgradeState,
+    role_upgrade: &RoleUpgrade,
+    active: &Node,
+) -> Result<()> {
+    let step_playbook = single_step_playbook(playbook, "download", "The new packages are downloaded", "upgrade-master-download");
+    let plan =
+        role_upgrade.plan_for_nodes(&step_playbook, operation.cluster, &state.snapshot.state, &role_upgrade.remaining_nodes, |_| true)?;
+    operation.journal_start()?;
     let mut results = BTreeMap::new();
-    let outcome: std::result::Result<(), String> = work.left.iter().try_for_each(|name| {
-        let done = act(operation, &plan, name).map_err(|e| format!("{name}: {e}"))?;
+    let outcome: std::result::Result<(), String> = role_upgrade.remaining_nodes.iter().try_for_each(|name| {
+        let done = apply_plan_to_node(operation, &plan, name).map_err(|e| format!("{name}: {e}"))?;
         results.insert(name.clone(), HostResult::done(done));
         Ok(())
     });
-    operation.end_as(RunResult::from_success(outcome.is_ok()), &results);
-    outcome.map_err(|e| halted(format!("{e}\n  nothing was installed, {} serves as before", active.name)))
+    operation.journal_end_as(RunResult::from_success(outcome.is_ok()), &results);
+    outcome.map_err(|e| halted_upgrade_error(format!("{e}\n  nothing was installed, {} serves as before", active.name)))
 }
 
-/// Gates of the switchover that will be needed, asked before the first package.
-fn movable(way: Direction, state: &UpgradeState) -> Result<Vec<Answer>> {
-    let mut names = playbook::embedded("failover")?.gates;
-    names.retain(|name| !BESIDES.contains(name));
-    Ok(way.ask(&names, &state.seen))
+/// Evaluates the preflight checks of the switchover that the upgrade will need, so that it can be refused before the first package is
+/// installed.
+fn evaluate_switchover_preflight(direction: SwitchoverDirection, state: &UpgradeState) -> Result<Vec<CheckResult>> {
+    let mut checks = playbook::load_embedded_playbook("failover")?.gates;
+    checks.retain(|name| !SKIPPED_SWITCHOVER_CHECKS.contains(name));
+    Ok(direction.run_preflight_checks(&checks, &state.snapshot))
 }
 
-/// Where the backup goes; `old` is the version that cannot read the metadata any more after this. Nothing else is kept where its last
-/// metadata lie, so that no `--keep` gives them up. A new line of versions goes by its first number.
-fn backup_dir(to: Option<&Path>, old: Option<&str>, new: &str) -> Result<PathBuf> {
-    let new = release::upstream(new);
-    let apart = old.map(|old| {
-        let name = if upgrade::line(old) == upgrade::line(new) { new } else { new.split('.').next().unwrap_or(new) };
+/// Returns the directory for the metadata backup before an upgrade: `base_dir`, or by default one in mfsctl's state directory.
+///
+/// `incompatible_version` is set if the current release cannot read the metadata after the upgrade. The backup then gets its own
+/// `before-moosefs-VERSION` directory, so that no `--keep` prunes it. A new release line is named by its major version only.
+fn upgrade_backup_directory(base_dir: Option<&Path>, incompatible_version: Option<&str>, new_version: &str) -> Result<PathBuf> {
+    let new_version = release::upstream_version(new_version);
+    let dedicated_name = incompatible_version.map(|incompatible_version| {
+        let name = if upgrade::release_line_of(incompatible_version) == upgrade::release_line_of(new_version) {
+            new_version
+        } else {
+            new_version.split('.').next().unwrap_or(new_version)
+        };
         format!("before-moosefs-{name}")
     });
-    Ok(match (to, apart) {
-        (Some(dir), Some(apart)) => dir.join(apart),
+    Ok(match (base_dir, dedicated_name) {
+        (Some(dir), Some(dedicated_name)) => dir.join(dedicated_name),
         (Some(dir), None) => dir.to_owned(),
-        (None, apart) => history::state_dir().map_err(Error::failed)?.join(apart.as_deref().unwrap_or("backups")),
+        (None, dedicated_name) => history::state_dir().map_err(Error::failed)?.join(dedicated_name.as_deref().unwrap_or("backups")),
     })
 }
 
-/// Ends the operation, and backs the metadata up; `old` and `new` as for [`backup_dir`].
-pub(super) fn back_up(operation: Operation, args: &Args, old: Option<&str>, new: &str) -> Result<()> {
+/// Releases the operator lock by dropping `operation`, and backs up the metadata to this machine. The versions select the directory, as in
+/// [`upgrade_backup_directory`].
+pub(super) fn back_up_before_upgrade(
+    operation: Operation,
+    args: &UpgradeArgs,
+    incompatible_version: Option<&str>,
+    new_version: &str,
+) -> Result<()> {
     let context = operation.context;
-    operation.monitor.note("the metadata is backed up first");
-    let request = backup::Request { to: backup_dir(args.backup_to.as_deref(), old, new)?, from: None, keep: None, quiet: false };
-    unlocked(operation, || {
-        let cluster = context.cluster()?;
-        let outcome = backup::back_up(context, &cluster, &request).and_then(|backup| {
-            if !context.json() {
-                report::data(&made(&backup.made()));
+    operation.monitor.print_note("the metadata is backed up first");
+    let request = backup::BackupRequest {
+        to: upgrade_backup_directory(args.backup_to.as_deref(), incompatible_version, new_version)?,
+        from: None,
+        keep: None,
+        quiet: false,
+    };
+    run_without_lock(operation, || {
+        let cluster = context.load_cluster()?;
+        let outcome = backup::create_backup(context, &cluster, &request).and_then(|backup| {
+            if !context.is_json() {
+                report::print_data(&render_backup_summary(&backup.summary()));
             }
-            backup.judged()
+            backup.ensure_sound()
         });
         outcome.map_err(|e| {
             let hint = "this backup may be the only way back, so nothing starts without it; choose another directory with --backup-to";
@@ -202,31 +246,32 @@ pub(super) fn back_up(operation: Operation, args: &Args, old: Option<&str>, new:
     })
 }
 
-/// The web monitor, whose package may have another name now: on both, from facts seen after the packages came.
-fn monitor(operation: &mut Operation, playbook: &Playbook, state: &UpgradeState, work: &Work) -> Result<()> {
+/// Makes the web monitor run the new program on both masters; a failure on a node is only reported. `state` must be from after the
+/// installation, because the monitor's package may have a new name.
+fn upgrade_web_monitor(operation: &mut Operation, playbook: &Playbook, state: &UpgradeState, role_upgrade: &RoleUpgrade) -> Result<()> {
     let cluster = operation.cluster;
-    let own = only(playbook, "monitor", "The web monitor runs the new program", "upgrade-monitor");
-    let names: Vec<String> = cluster.with_role(Part::Masters.role()).map(|n| n.name.clone()).collect();
-    let plan = work.plan_of(&own, cluster, &state.seen.state, &names, |_| true)?;
+    let step_playbook = single_step_playbook(playbook, "monitor", "The web monitor runs the new program", "upgrade-monitor");
+    let names: Vec<String> = cluster.nodes_with_role(UpgradePart::Masters.role()).map(|n| n.name.clone()).collect();
+    let plan = role_upgrade.plan_for_nodes(&step_playbook, cluster, &state.snapshot.state, &names, |_| true)?;
     for name in &names {
-        // Files are served without it.
-        if let Err(reason) = act(operation, &plan, name) {
-            operation.monitor.note(&format!("{name}: the web monitor does not run yet, `mfsctl provision` repairs it: {reason}"));
+        // The file system works without the web monitor.
+        if let Err(reason) = apply_plan_to_node(operation, &plan, name) {
+            operation.monitor.print_note(&format!("{name}: the web monitor does not run yet, `mfsctl provision` repairs it: {reason}"));
         }
     }
     Ok(())
 }
 
-/// The site's own commands, on both.
-fn hooks(operation: &mut Operation, playbook: &Playbook, state: &UpgradeState, work: &Work) -> Result<()> {
+/// Runs the stages that the site added to the upgrade playbook, on both masters.
+fn run_site_hooks(operation: &mut Operation, playbook: &Playbook, state: &UpgradeState, role_upgrade: &RoleUpgrade) -> Result<()> {
     let cluster = operation.cluster;
     if playbook.stages.iter().all(|s| !s.steps.is_empty()) {
         return Ok(());
     }
-    let names: Vec<String> = cluster.with_role(Part::Masters.role()).map(|n| n.name.clone()).collect();
-    let plan = work.plan_of(playbook, cluster, &state.seen.state, &names, |s| s.steps.is_empty())?;
+    let names: Vec<String> = cluster.nodes_with_role(UpgradePart::Masters.role()).map(|n| n.name.clone()).collect();
+    let plan = role_upgrade.plan_for_nodes(playbook, cluster, &state.snapshot.state, &names, |s| s.steps.is_empty())?;
     for name in &names {
-        act(operation, &plan, name).map_err(|e| halted(format!("{name}: {e}")))?;
+        apply_plan_to_node(operation, &plan, name).map_err(|e| halted_upgrade_error(format!("{name}: {e}")))?;
     }
     Ok(())
 }
@@ -235,14 +280,14 @@ fn hooks(operation: &mut Operation, playbook: &Playbook, state: &UpgradeState, w
 mod tests {
     use super::*;
     use crate::remote::fake::FakeConnector;
-    use crate::workflow::testing::operation;
+    use crate::workflow::testing::fake_operation;
 
     #[test]
     fn a_ctrl_c_at_the_end_of_the_backup_ends_the_upgrade() {
         for pressed in [false, true] {
-            let operation = operation(&FakeConnector::new());
+            let operation = fake_operation(&FakeConnector::new());
             let interrupt = operation.interrupt.clone();
-            let ended = unlocked(operation, || {
+            let ended = run_without_lock(operation, || {
                 if pressed {
                     interrupt.request();
                 }
@@ -253,16 +298,16 @@ mod tests {
     }
 
     #[test]
-    fn a_halt_after_the_switchover_says_that_there_is_no_standby() {
-        let error = no_standby(halted("node1: no mirror\n  node2 still serves".to_owned()), "node1", "4.59.2-1");
+    fn halt_after_the_switchover_warns_of_the_missing_standby() {
+        let error = add_no_standby_warning(halted_upgrade_error("node1: no mirror\n  node2 still serves".to_owned()), "node1", "4.59.2-1");
         assert_eq!(error.message(), "node1: no mirror\n  node2 still serves\n  node1 cannot take over until it has MooseFS 4.59.2 too");
         assert!(error.hints[1].ends_with("`mfsctl upgrade masters --to 4.59.2`"), "{:?}", error.hints);
     }
 
     #[test]
-    fn the_way_back_has_a_directory_of_its_own() {
+    fn backup_before_an_irreversible_upgrade_has_its_own_directory() {
         let to = Path::new("/backup/mfs");
-        let dir = |old, new| backup_dir(Some(to), old, new).unwrap();
+        let dir = |old, new| upgrade_backup_directory(Some(to), old, new).unwrap();
         assert_eq!(dir(Some("3.0.117"), "4.59.2-1"), to.join("before-moosefs-4"));
         assert_eq!(dir(Some("3.0.97"), "3.0.118-1.rhsystemd"), to.join("before-moosefs-3.0.118"));
         assert_eq!(dir(None, "3.0.118-1"), to);

@@ -1,103 +1,116 @@
-//! Metaloggers and clients, one by one: nothing of the cluster's data depends on a single one of them.
+//! Upgrades metaloggers and clients one at a time. None of the cluster's data depends on a single one of them. The entry point is
+//! [`upgrade_metaloggers_or_clients`].
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::state::{act, releases_of};
-use super::{Job, halted};
+use super::state::{apply_plan_to_node, probe_node_releases};
+use super::{UpgradeJob, halted_upgrade_error};
 use crate::engine::run::HostResult;
 use crate::error::Result;
-use crate::fact::release::Releases;
-use crate::health::upgrade::Part;
+use crate::fact::release::ReleaseFacts;
+use crate::health::upgrade::UpgradePart;
 use crate::inventory::model::Node;
-use crate::remote::Request;
-use crate::step::moosefs::client::SERVED;
-use crate::step::moosefs::daemon::script;
+use crate::remote::CommandRequest;
+use crate::step::moosefs::client::CHECK_MOUNT_RESPONDS;
+use crate::step::moosefs::daemon::script_command;
 use crate::workflow::master;
 use crate::workflow::operation::Operation;
 
-/// Upgrades all that are not done. A client whose mount is in use does not keep the others from it; one that has lost its mount does.
-pub fn run(mut job: Job) -> Result<()> {
+/// Upgrades the remaining metaloggers or clients one at a time, and fails at the end if any of them failed.
+///
+/// A failed metalogger halts the upgrade, and so does a client that has lost a mount. Other failures of a client, such as a mount in use,
+/// do not hold up the rest.
+pub fn upgrade_metaloggers_or_clients(mut job: UpgradeJob) -> Result<()> {
     let (cluster, part) = (job.operation.cluster, job.part);
-    let (state, work) = job.look(Some(&format!("upgrade {}", part.word())))?;
-    if work.is_done() {
+    let (state, role_upgrade) = job.observe(Some(&format!("upgrade {}", part.as_str())))?;
+    if role_upgrade.is_done() {
         return Ok(());
     }
-    job.begin(&state, &work)?;
+    job.check_and_begin(&state, &role_upgrade)?;
     let mut results = BTreeMap::new();
     let mut failed = Vec::new();
-    for node in work.left.iter().filter_map(|name| cluster.node(name)) {
-        let plan = work.plan_of(job.playbook, cluster, &state.seen.state, std::slice::from_ref(&node.name), |_| true)?;
-        let outcome = if job.operation.interrupt.requested() {
+    for node in role_upgrade.remaining_nodes.iter().filter_map(|name| cluster.node(name)) {
+        let plan = role_upgrade.plan_for_nodes(job.playbook, cluster, &state.snapshot.state, std::slice::from_ref(&node.name), |_| true)?;
+        let outcome = if job.operation.interrupt.is_requested() {
             Err("stopped by the operator before it was changed".to_owned())
         } else {
-            act(&mut job.operation, &plan, &node.name).and_then(|done| runs(&mut job.operation, node, part, job.args.wait).map(|()| done))
+            apply_plan_to_node(&mut job.operation, &plan, &node.name)
+                .and_then(|done| wait_for_new_program(&mut job.operation, node, part, job.args.wait).map(|()| done))
         };
         match outcome {
             Ok(done) => {
-                job.operation.monitor.note(&format!("{}: upgraded to {}", node.name, work.version));
+                job.operation.monitor.print_note(&format!("{}: upgraded to {}", node.name, role_upgrade.version));
                 results.insert(node.name.clone(), HostResult::done(done));
             }
             Err(reason) => {
                 failed.push(format!("{}: {reason}", node.name));
-                results.insert(node.name.clone(), HostResult::failed(part.word(), reason));
-                if part == Part::Metaloggers || job.operation.interrupt.requested() {
+                results.insert(node.name.clone(), HostResult::failed(part.as_str(), reason));
+                if part == UpgradePart::Metaloggers || job.operation.interrupt.is_requested() {
                     break;
                 }
-                let had = state.releases.get(&node.name).and_then(|releases| releases.as_ref().ok());
-                if had.is_some_and(|had| has_lost_a_mount(&mut job.operation, node, had, &state.lost_mounts(node))) {
-                    failed.push(format!("  {} has lost a mount: correct its options; {}", node.name, mounts_again(&node.name)));
+                let releases_before = state.releases.get(&node.name).and_then(|releases| releases.as_ref().ok());
+                if releases_before
+                    .is_some_and(|releases_before| has_lost_a_mount(&mut job.operation, node, releases_before, &state.lost_mounts(node)))
+                {
+                    failed.push(format!("  {} has lost a mount: correct its options; {}", node.name, remount_hint(&node.name)));
                     break;
                 }
             }
         }
     }
-    job.operation.end(&results);
-    let untouched: Vec<&str> = work.left.iter().filter(|n| !results.contains_key(*n)).map(String::as_str).collect();
+    job.operation.journal_end(&results);
+    let untouched: Vec<&str> = role_upgrade.remaining_nodes.iter().filter(|n| !results.contains_key(*n)).map(String::as_str).collect();
     if failed.is_empty() {
         return Ok(());
     }
-    failed.push(others(part, &work.version, &untouched));
-    Err(halted(failed.join("\n")))
+    failed.push(describe_other_nodes(part, &role_upgrade.version, &untouched));
+    Err(halted_upgrade_error(failed.join("\n")))
 }
 
-/// How those are of which nothing else is told. Clients that are switched off may stay so for weeks.
-fn others(part: Part, version: &str, untouched: &[&str]) -> String {
+/// Describes the nodes that did not fail: either all of them have `version`, or the `untouched` ones are not upgraded. Clients that are
+/// switched off may stay so for weeks.
+fn describe_other_nodes(part: UpgradePart, version: &str, untouched: &[&str]) -> String {
     match untouched {
-        [] => format!("all other {} have {version}", part.word()),
+        [] => format!("all other {} have {version}", part.as_str()),
         names => format!("not upgraded: {}", names.join(", ")),
     }
 }
 
-/// Its own stage alone: while an upgrade to another line of versions is not finished, `provision` refuses all that comes after packages.
-fn mounts_again(name: &str) -> String {
-    format!("`mfsctl provision --limit {name} --only clients` mounts it again")
+/// Returns the hint on how to mount a client again. It names only the `clients` stage, because `provision` refuses everything after the
+/// packages while an upgrade to another release line is unfinished.
+fn remount_hint(node_name: &str) -> String {
+    format!("`mfsctl provision --limit {node_name} --only clients` mounts it again")
 }
 
-/// Whether a mount that the client had, or lost in an earlier run, is gone or does not answer: with the same options the next client
-/// would lose it too.
-fn has_lost_a_mount(operation: &mut Operation, node: &Node, had: &Releases, lost: &[&str]) -> bool {
-    let had = |path: &&str| lost.contains(path) || had.mounts_current(&[*path]).is_some();
-    let mut places = node.mounts.iter().map(|m| m.path.as_str()).filter(had);
-    places.any(|path| {
-        let request = Request::new(script(SERVED, &[path])).within(Duration::from_secs(60));
-        operation.fleet.on(&node.name, |transport| transport.run(&request).map_err(|e| e.to_string())).is_ok_and(|output| !output.success())
+/// Probes the client, and returns whether a mount that it had `before` the upgrade, or lost in an earlier run, is missing or unresponsive.
+/// With the same options, the next client would lose its mount too.
+fn has_lost_a_mount(operation: &mut Operation, node: &Node, before: &ReleaseFacts, lost_earlier: &[&str]) -> bool {
+    let before = |path: &&str| lost_earlier.contains(path) || before.mounts_run_installed_binary(&[*path]).is_some();
+    let mut mount_points = node.mounts.iter().map(|m| m.path.as_str()).filter(before);
+    mount_points.any(|path| {
+        let request = CommandRequest::new(script_command(CHECK_MOUNT_RESPONDS, &[path])).with_timeout(Duration::from_secs(60));
+        operation
+            .fleet
+            .with_connection(&node.name, |transport| transport.run(&request).map_err(|e| e.to_string()))
+            .is_ok_and(|output| !output.success())
     })
 }
 
-/// The new program runs, and the master sees it where it sees such nodes.
-fn runs(operation: &mut Operation, node: &Node, part: Part, within: Duration) -> std::result::Result<(), String> {
+/// Waits until the node runs the newly installed program and, for a metalogger, is connected to the master. A client without a running
+/// mount passes.
+fn wait_for_new_program(operation: &mut Operation, node: &Node, part: UpgradePart, timeout: Duration) -> std::result::Result<(), String> {
     let cluster = operation.cluster;
-    operation.wait(&format!("{} runs the new program", node.name), within, |operation, _| {
-        match part.is_current(node, &releases_of(operation, node)?) {
+    operation.wait_until(&format!("{} runs the new program", node.name), timeout, |operation, _| {
+        match part.runs_installed_version(node, &probe_node_releases(operation, node)?) {
             Some(true) => {}
             Some(false) => return Err(format!("the old {} still runs", part.program())),
-            None if part == Part::Clients => {}
+            None if part == UpgradePart::Clients => {}
             None => return Err(format!("{} does not run", part.program())),
         }
-        if part == Part::Metaloggers {
-            let told = master::report(cluster, &mut operation.fleet)?;
-            if !told.metaloggers.iter().any(|m| cluster.seen_at(node).any(|address| address == m.address)) {
+        if part == UpgradePart::Metaloggers {
+            let master_report = master::fetch_master_report(cluster, &mut operation.fleet)?;
+            if !master_report.metaloggers.iter().any(|m| cluster.source_addresses(node).any(|address| address == m.address)) {
                 return Err("the master does not see it".to_owned());
             }
         }
@@ -108,33 +121,38 @@ fn runs(operation: &mut Operation, node: &Node, part: Part, within: Duration) ->
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fact::release::Process;
-    use crate::playbook::plan::{HostPlan, Plan};
-    use crate::remote::fake::{FakeConnector, Reply};
-    use crate::workflow::testing::operation;
+    use crate::fact::release::ProcessBinaryStatus;
+    use crate::playbook::plan::{ClusterPlan, HostPlan};
+    use crate::remote::fake::{FakeConnector, FakeReply};
+    use crate::workflow::testing::fake_operation;
 
     /// Clients may be switched off.
     #[test]
-    fn a_node_that_is_off_is_named_once_and_the_others_are_told_of() {
-        let mut operation = operation(&FakeConnector::new());
+    fn unreachable_node_is_named_once_and_the_others_are_summarized() {
+        let mut operation = fake_operation(&FakeConnector::new());
         let off = HostPlan { node: "node6".to_owned(), unknown: Some("node6: unreachable: no route".to_owned()), stages: Vec::new() };
-        let plan = Plan { playbook: "upgrade".to_owned(), stages: Vec::new(), hosts: vec![off], notes: Vec::new() };
-        assert_eq!(act(&mut operation, &plan, "node6"), Err("unreachable: no route".to_owned()));
-        assert_eq!(others(Part::Clients, "3.0.118-1", &[]), "all other clients have 3.0.118-1");
-        assert_eq!(others(Part::Clients, "3.0.118-1", &["node7", "node8"]), "not upgraded: node7, node8");
+        let plan = ClusterPlan { playbook: "upgrade".to_owned(), stages: Vec::new(), hosts: vec![off], notes: Vec::new() };
+        assert_eq!(apply_plan_to_node(&mut operation, &plan, "node6"), Err("unreachable: no route".to_owned()));
+        assert_eq!(describe_other_nodes(UpgradePart::Clients, "3.0.118-1", &[]), "all other clients have 3.0.118-1");
+        assert_eq!(describe_other_nodes(UpgradePart::Clients, "3.0.118-1", &["node7", "node8"]), "not upgraded: node7, node8");
     }
 
     #[test]
-    fn a_client_whose_mount_is_gone_is_told_from_one_that_uses_it() {
+    fn lost_mount_is_distinguished_from_a_mount_in_use() {
         let fake = FakeConnector::new();
-        let mut operation = operation(&fake);
+        let mut operation = fake_operation(&fake);
         let node = operation.cluster.node("node6").unwrap();
-        let mount = Process { name: "mfsmount".to_owned(), pid: 7, current: false, paths: vec![node.mounts[0].path.clone()] };
-        let had = Releases { processes: vec![mount], ..Releases::default() };
+        let mount = ProcessBinaryStatus {
+            name: "mfsmount".to_owned(),
+            pid: 7,
+            runs_installed_binary: false,
+            paths: vec![node.mounts[0].path.clone()],
+        };
+        let had = ReleaseFacts { processes: vec![mount], ..ReleaseFacts::default() };
         assert!(!has_lost_a_mount(&mut operation, node, &had, &[]), "the old program still serves it");
-        fake.host("node6").on(|_| true, Reply::exit(1, ""));
+        fake.host("node6").on(|_| true, FakeReply::exit(1, ""));
         assert!(has_lost_a_mount(&mut operation, node, &had, &[]));
-        assert!(!has_lost_a_mount(&mut operation, node, &Releases::default(), &[]), "it had none");
-        assert!(has_lost_a_mount(&mut operation, node, &Releases::default(), &["/mnt/mfs"]), "it lost it in an earlier run");
+        assert!(!has_lost_a_mount(&mut operation, node, &ReleaseFacts::default(), &[]), "it had none");
+        assert!(has_lost_a_mount(&mut operation, node, &ReleaseFacts::default(), &["/mnt/mfs"]), "it lost it in an earlier run");
     }
 }

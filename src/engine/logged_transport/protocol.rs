@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use tracing::debug;
 
-use crate::remote::Stream;
+use crate::remote::TunnelStream;
 
 /// The command of the empty message that keeps a connection alive.
 const KEEPALIVE: u32 = 0;
@@ -64,14 +64,14 @@ const REQUEST_NAMES: &[(u32, &str)] = &[
 pub(super) struct LoggedStream<'a> {
     /// The node through which the connection was made.
     node: &'a str,
-    inner: Box<dyn Stream + 'a>,
+    inner: Box<dyn TunnelStream + 'a>,
     sent: HeaderScanner,
     received: HeaderScanner,
     last_write: Instant,
 }
 
 impl<'a> LoggedStream<'a> {
-    pub(super) fn new(node: &'a str, inner: Box<dyn Stream + 'a>) -> Self {
+    pub(super) fn new(node: &'a str, inner: Box<dyn TunnelStream + 'a>) -> Self {
         Self { node, inner, sent: HeaderScanner::default(), received: HeaderScanner::default(), last_write: Instant::now() }
     }
 }

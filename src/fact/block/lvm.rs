@@ -1,10 +1,10 @@
-//! LVM's physical volumes, volume groups and logical volumes, parsed from the output of `pvs` and `lvs` by [`lvm_line`].
+//! LVM's physical volumes, volume groups and logical volumes, parsed from the output of `pvs` and `lvs` by [`add_lvm_line`].
 
-use super::{Blocks, Probe};
+use super::{BlockDeviceFacts, DeviceScan};
 
 /// A physical volume.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Pv {
+pub struct PhysicalVolume {
     /// Device.
     pub path: String,
     /// Its volume group; empty when in none.
@@ -13,7 +13,7 @@ pub struct Pv {
 
 /// A volume group.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Vg {
+pub struct VolumeGroup {
     pub name: String,
     /// Attributes (vgs(8)): the fourth is `p` when a disk is missing.
     pub attributes: String,
@@ -25,7 +25,7 @@ pub struct Vg {
 
 /// A logical volume.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Lv {
+pub struct LogicalVolume {
     pub name: String,
     pub vg: String,
     /// Bytes.
@@ -34,54 +34,54 @@ pub struct Lv {
     pub attributes: String,
 }
 
-impl Lv {
-    /// Whether its device exists.
+impl LogicalVolume {
+    /// Returns whether the volume is active, so that its device node exists.
     pub fn is_active(&self) -> bool {
         self.attributes.chars().nth(4) == Some('a')
     }
 }
 
-impl Blocks {
-    pub fn vg(&self, name: &str) -> Option<&Vg> {
+impl BlockDeviceFacts {
+    pub fn volume_group(&self, name: &str) -> Option<&VolumeGroup> {
         self.vgs.iter().find(|v| v.name == name)
     }
 
-    pub fn lv(&self, vg: &str, name: &str) -> Option<&Lv> {
+    pub fn logical_volume(&self, vg: &str, name: &str) -> Option<&LogicalVolume> {
         self.lvs.iter().find(|l| l.vg == vg && l.name == name)
     }
 
-    /// The physical volume on a device.
-    pub fn pv(&self, path: &str) -> Option<&Pv> {
-        self.pvs.iter().find(|p| self.same(&p.path, path))
+    /// Returns the physical volume on the device at `path`.
+    pub fn physical_volume(&self, path: &str) -> Option<&PhysicalVolume> {
+        self.pvs.iter().find(|p| self.is_same_device(&p.path, path))
     }
 
-    /// Whether a device is a physical volume that belongs to no group: LVM knows of no data in it.
-    pub fn is_orphan(&self, probe: &Probe) -> bool {
-        probe.fs() == Some("LVM2_member") && self.pv(&probe.path).is_some_and(|pv| pv.vg.is_empty())
+    /// Returns whether the scanned device is a physical volume outside any volume group, so that LVM knows of no data on it.
+    pub fn is_orphan_pv(&self, scan: &DeviceScan) -> bool {
+        scan.signature_type() == Some("LVM2_member") && self.physical_volume(&scan.path).is_some_and(|pv| pv.vg.is_empty())
     }
 }
 
 /// Eight columns are a physical volume with its group and a logical volume on it, four a logical volume.
-pub(super) fn lvm_line(blocks: &mut Blocks, line: &str) -> Option<()> {
+pub(super) fn add_lvm_line(blocks: &mut BlockDeviceFacts, line: &str) -> Option<()> {
     let fields: Vec<&str> = line.trim().split('|').map(str::trim).collect();
-    // Fields of no volume group are empty or 0.
+    // For a physical volume outside any group, these fields are empty or 0.
     let bytes = |text: &str| if text.is_empty() { Some(0) } else { text.split('.').next()?.parse().ok() };
     match fields[..] {
         // One line for each segment, with the logical volume on it or none.
         [path, vg, attributes, free, extent, lv, lv_size, lv_attributes] => {
             if !blocks.pvs.iter().any(|p| p.path == path) {
-                blocks.pvs.push(Pv { path: path.to_owned(), vg: vg.to_owned() });
+                blocks.pvs.push(PhysicalVolume { path: path.to_owned(), vg: vg.to_owned() });
             }
-            if !vg.is_empty() && blocks.vg(vg).is_none() {
+            if !vg.is_empty() && blocks.volume_group(vg).is_none() {
                 let (free, extent) = (bytes(free)?, bytes(extent)?);
-                blocks.vgs.push(Vg { name: vg.to_owned(), attributes: attributes.to_owned(), free, extent });
+                blocks.vgs.push(VolumeGroup { name: vg.to_owned(), attributes: attributes.to_owned(), free, extent });
             }
-            // Hidden parts of other volumes stand in brackets.
+            // The names of hidden parts of other volumes are in brackets.
             if !lv.is_empty() && !lv.starts_with('[') {
-                volume(blocks, vg, lv, bytes(lv_size)?, lv_attributes);
+                add_logical_volume(blocks, vg, lv, bytes(lv_size)?, lv_attributes);
             }
         }
-        [vg, lv, size, attributes] => volume(blocks, vg, lv, bytes(size)?, attributes),
+        [vg, lv, size, attributes] => add_logical_volume(blocks, vg, lv, bytes(size)?, attributes),
         ["failed"] => blocks.lvm_failed = true,
         [""] => {}
         _ => return None,
@@ -89,8 +89,9 @@ pub(super) fn lvm_line(blocks: &mut Blocks, line: &str) -> Option<()> {
     Some(())
 }
 
-fn volume(blocks: &mut Blocks, vg: &str, name: &str, size: u64, attributes: &str) {
-    if blocks.lv(vg, name).is_none() {
-        blocks.lvs.push(Lv { name: name.to_owned(), vg: vg.to_owned(), size, attributes: attributes.to_owned() });
+/// Adds a logical volume to `blocks` unless it is already listed.
+fn add_logical_volume(blocks: &mut BlockDeviceFacts, vg: &str, name: &str, size: u64, attributes: &str) {
+    if blocks.logical_volume(vg, name).is_none() {
+        blocks.lvs.push(LogicalVolume { name: name.to_owned(), vg: vg.to_owned(), size, attributes: attributes.to_owned() });
     }
 }

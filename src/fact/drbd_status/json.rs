@@ -1,12 +1,17 @@
-//! `drbdsetup status --json` of DRBD 9 (field names: drbdsetup(8) and its source in drbd-utils), and what it means.
+//! Parses `drbdsetup status --json` of DRBD 9. The field names come from drbdsetup(8) and its source in drbd-utils. The entry point is
+//! [`parse_status_json`].
 
 use serde::Deserialize;
 
-use super::{Connection, Disk, DrbdResource, DrbdRole, FactError, Freeze, OtherPeer, Pause, Sync, SyncKind};
+use super::{
+    DrbdConnectionState, DrbdDataState, DrbdPeer, DrbdResource, DrbdResourceRole, FactError, IoSuspendReason, ResyncPauseReason, SyncKind,
+    SyncProgress,
+};
 
+/// A resource in drbdsetup's JSON.
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case")]
-struct Resource {
+struct JsonResource {
     name: String,
     role: String,
     #[serde(default)]
@@ -20,22 +25,24 @@ struct Resource {
     #[serde(default)]
     force_io_failures: bool,
     #[serde(default)]
-    devices: Vec<Device>,
+    devices: Vec<JsonDevice>,
     #[serde(default)]
-    connections: Vec<Link>,
+    connections: Vec<JsonConnection>,
 }
 
+/// The local device of one volume in drbdsetup's JSON.
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case")]
-struct Device {
+struct JsonDevice {
     volume: u32,
     minor: Option<u32>,
     disk_state: String,
     quorum: Option<bool>,
 }
 
+/// A connection to one peer in drbdsetup's JSON.
 #[derive(Deserialize)]
-struct Link {
+struct JsonConnection {
     #[serde(default)]
     name: String,
     #[serde(rename = "connection-state")]
@@ -43,12 +50,13 @@ struct Link {
     #[serde(rename = "peer-role")]
     role: Option<String>,
     #[serde(default)]
-    peer_devices: Vec<PeerDevice>,
+    peer_devices: Vec<JsonPeerDevice>,
 }
 
+/// A peer's device for one volume in drbdsetup's JSON.
 #[derive(Deserialize)]
 #[serde(rename_all = "kebab-case")]
-struct PeerDevice {
+struct JsonPeerDevice {
     volume: u32,
     replication_state: Option<String>,
     peer_disk_state: Option<String>,
@@ -70,87 +78,91 @@ struct PeerDevice {
     speed_mib_s: Option<f64>,
 }
 
-/// drbdsetup's stand-in for "no end in sight".
-const NEVER: f64 = 987_654_321.0;
+/// The estimate that drbdsetup prints when it cannot predict the end of a resync.
+const UNKNOWN_ETA_SECS: f64 = 987_654_321.0;
 
-/// All volumes of all resources.
-pub(super) fn parse(text: &str) -> Result<Vec<DrbdResource>, FactError> {
-    // A percentage of a device whose size is not known yet.
+/// Parses the output of `drbdsetup status --json` into one entry per volume of each resource.
+pub(super) fn parse_status_json(text: &str) -> Result<Vec<DrbdResource>, FactError> {
+    // For a device whose size is not known yet, drbdsetup prints percentages that are not valid JSON.
     let text = &[": nan", ": -nan", ": inf", ": -inf"].iter().fold(text.to_owned(), |text, word| text.replace(word, ": 0"));
-    let told: Result<Vec<Resource>, _> = serde_json::from_str(text);
-    let resources = told.map_err(|e| FactError::new("drbd", &format!("drbdsetup's JSON ({e})"), text))?;
-    Ok(resources.iter().flat_map(|r| r.devices.iter().map(|d| volume(r, d))).collect())
+    let parsed: Result<Vec<JsonResource>, _> = serde_json::from_str(text);
+    let resources = parsed.map_err(|e| FactError::new("drbd", &format!("drbdsetup's JSON ({e})"), text))?;
+    Ok(resources.iter().flat_map(|r| r.devices.iter().map(|d| volume_status(r, d))).collect())
 }
 
-fn volume(resource: &Resource, device: &Device) -> DrbdResource {
-    let mut links: Vec<(&Link, Option<&PeerDevice>)> =
+/// Builds the status of one volume. The connection to a node that holds data becomes the peer, and the remaining connections become
+/// `other_peers`.
+fn volume_status(resource: &JsonResource, device: &JsonDevice) -> DrbdResource {
+    let mut links: Vec<(&JsonConnection, Option<&JsonPeerDevice>)> =
         resource.connections.iter().map(|l| (l, l.peer_devices.iter().find(|p| p.volume == device.volume))).collect();
     // The peer that holds data comes first: a tiebreaker is a client, or at least diskless.
     links.sort_by_key(|(_, peer)| {
         peer.map_or(1, |p| if p.peer_client { 2 } else { u8::from(p.peer_disk_state.as_deref() == Some("Diskless")) })
     });
 
-    let freezes = [
-        (resource.force_io_failures, Freeze::Forced),
-        (resource.suspended_user, Freeze::User),
-        (resource.suspended_no_data, Freeze::NoData),
-        (resource.suspended_quorum, Freeze::Quorum),
+    let suspend_reasons = [
+        (resource.force_io_failures, IoSuspendReason::Forced),
+        (resource.suspended_user, IoSuspendReason::User),
+        (resource.suspended_no_data, IoSuspendReason::NoData),
+        (resource.suspended_quorum, IoSuspendReason::Quorum),
     ];
-    let mut out = DrbdResource {
+    let mut status = DrbdResource {
         name: Some(resource.name.clone()),
         minor: device.minor,
         volume: device.volume,
-        connection: Connection::StandAlone,
-        role: DrbdRole::from_word(&resource.role),
-        disk: Disk::from_word(&device.disk_state),
+        connection: DrbdConnectionState::StandAlone,
+        role: DrbdResourceRole::from_drbd_name(&resource.role),
+        disk: DrbdDataState::from_drbd_name(&device.disk_state),
         suspended: resource.suspended,
-        frozen_by: freezes.into_iter().find_map(|(is, freeze)| is.then_some(freeze)),
+        frozen_by: suspend_reasons.into_iter().find_map(|(is, freeze)| is.then_some(freeze)),
         quorum: device.quorum,
         ..DrbdResource::default()
     };
     let mut links = links.into_iter();
     if let Some((link, peer)) = links.next() {
-        let other = peer_of(link, peer);
-        (out.connection, out.peer_role, out.peer_disk) = (other.connection, other.role, other.disk);
-        out.peer_name = Some(other.name).filter(|n| !n.is_empty());
-        out.out_of_sync_kib = peer.map_or(0, |p| p.out_of_sync);
-        out.paused_by = peer.and_then(|p| match p.resync_suspended.as_str() {
+        let data_peer = peer_status(link, peer);
+        (status.connection, status.peer_role, status.peer_disk) = (data_peer.connection, data_peer.role, data_peer.disk);
+        status.peer_name = Some(data_peer.name).filter(|n| !n.is_empty());
+        status.out_of_sync_kib = peer.map_or(0, |p| p.out_of_sync);
+        status.paused_by = peer.and_then(|p| match p.resync_suspended.as_str() {
             "" | "no" => None,
-            "peer" => Some(Pause::Peer),
-            reasons => Some(if reasons.contains("user") { Pause::User } else { Pause::Turn }),
+            "peer" => Some(ResyncPauseReason::Peer),
+            reasons => Some(if reasons.contains("user") { ResyncPauseReason::User } else { ResyncPauseReason::Dependency }),
         });
-        out.sync = peer.and_then(|p| progress(p, &out.connection));
+        status.sync = peer.and_then(|p| sync_progress(p, &status.connection));
     }
-    out.other_peers = links.map(|(link, peer)| peer_of(link, peer)).collect();
-    out
+    status.other_peers = links.map(|(link, peer)| peer_status(link, peer)).collect();
+    status
 }
 
-fn peer_of(link: &Link, peer: Option<&PeerDevice>) -> OtherPeer {
-    OtherPeer {
-        name: link.name.clone(),
-        connection: Connection::joined(&link.state, peer.and_then(|p| p.replication_state.as_deref())),
-        role: link.role.as_deref().map_or(DrbdRole::Unknown, DrbdRole::from_word),
-        disk: peer.and_then(|p| p.peer_disk_state.as_deref()).map_or(Disk::DUnknown, Disk::from_word),
+/// Builds the status of one peer from its connection and its device for the volume, if it has one.
+fn peer_status(connection: &JsonConnection, peer: Option<&JsonPeerDevice>) -> DrbdPeer {
+    DrbdPeer {
+        name: connection.name.clone(),
+        connection: DrbdConnectionState::from_drbd9_states(&connection.state, peer.and_then(|p| p.replication_state.as_deref())),
+        role: connection.role.as_deref().map_or(DrbdResourceRole::Unknown, DrbdResourceRole::from_drbd_name),
+        disk: peer.and_then(|p| p.peer_disk_state.as_deref()).map_or(DrbdDataState::DUnknown, DrbdDataState::from_drbd_name),
     }
 }
 
-fn progress(peer: &PeerDevice, connection: &Connection) -> Option<Sync> {
+/// Returns the progress of the running resync or online verification, or `None` if none is running or no percentage is reported.
+fn sync_progress(peer: &JsonPeerDevice, connection: &DrbdConnectionState) -> Option<SyncProgress> {
     let kind = match connection {
-        Connection::SyncSource | Connection::SyncTarget => SyncKind::Resync,
-        Connection::VerifyS | Connection::VerifyT => SyncKind::Verify,
+        DrbdConnectionState::SyncSource | DrbdConnectionState::SyncTarget => SyncKind::Resync,
+        DrbdConnectionState::VerifyS | DrbdConnectionState::VerifyT => SyncKind::Verify,
         _ => return None,
     };
     let percent = peer.percent_resync_done.or(peer.done).or(peer.percent_in_sync)?;
-    // Where writes have left more to do than there was at the start, drbdsetup subtracts below zero without a sign.
-    let gains = (0.0..=100.0).contains(&percent);
+    // If writes have left more to do than there was at the start, drbdsetup's unsigned subtraction wraps around.
+    let is_progressing = (0.0..=100.0).contains(&percent);
     // `as` saturates, and a negative or absent estimate becomes none
-    let whole = |value: f64| (value.is_finite() && value >= 0.0).then_some(value as u64);
-    Some(Sync {
+    let to_integer = |value: f64| (value.is_finite() && value >= 0.0).then_some(value as u64);
+    Some(SyncProgress {
         kind,
-        percent: if gains { percent } else { 0.0 },
+        percent: if is_progressing { percent } else { 0.0 },
         left_kib: (kind == SyncKind::Resync).then_some(peer.out_of_sync),
         total_kib: peer.rs_total.map(|sectors| sectors / 2),
-        finish_seconds: peer.estimated_seconds_to_finish.filter(|s| *s < NEVER).and_then(whole),
-        speed_kib_s: peer.speed_mib_s.filter(|_| gains).and_then(|s| whole(s * 1024.0)),
+        finish_seconds: peer.estimated_seconds_to_finish.filter(|s| *s < UNKNOWN_ETA_SECS).and_then(to_integer),
+        speed_kib_s: peer.speed_mib_s.filter(|_| is_progressing).and_then(|s| to_integer(s * 1024.0)),
     })
 }

@@ -1,28 +1,30 @@
+//! Tests reading and following a node's logs, with captured lines and a fake journalctl.
+
 use jiff::Timestamp;
 
 use super::*;
-use crate::fact::testing::Folder;
-use crate::inventory::layout::logs::sources;
+use crate::fact::testing::FakeNodeDir;
+use crate::inventory::layout::logs::log_sources;
 use crate::remote::local::LocalTransport;
-use crate::remote::{Request, Transport};
-use crate::step::testing::cluster;
+use crate::remote::{CommandRequest, Transport};
+use crate::step::testing::reference_cluster;
 
 /// From a Debian 12 (systemd 252) and, the fourth line, an EL7 (systemd 219), which prints spaces and all fields.
 const JOURNAL: &str = include_str!("../../../tests/fixtures/logs/journal.jsonl");
 const MESSAGES: &str = include_str!("../../../tests/fixtures/logs/messages.txt");
 
-fn masters() -> Vec<Source> {
-    let cluster = cluster();
-    sources(&cluster, cluster.node("node1").unwrap())
+fn master_sources() -> Vec<LogSource> {
+    let cluster = reference_cluster();
+    log_sources(&cluster, cluster.node("node1").unwrap())
 }
 
-fn wanted(sources: &[Source]) -> Wanted<'_> {
-    Wanted { sources, since: None, until: None, lines: 100 }
+fn default_query(sources: &[LogSource]) -> LogQuery<'_> {
+    LogQuery { sources, since: None, until: None, lines: 100 }
 }
 
 #[test]
-fn the_journals_lines() {
-    let lines: Vec<Option<Line>> = JOURNAL.lines().map(journal::line).collect();
+fn parses_journal_lines() {
+    let lines: Vec<Option<NodeLogLine>> = JOURNAL.lines().map(journal::parse_journal_line).collect();
     let [kernel, master, systemd, old, bytes, several, long, torn] = &lines[..] else { unreachable!("{}", lines.len()) };
     let kernel = kernel.as_ref().unwrap();
     assert_eq!((kernel.name.as_str(), kernel.time, kernel.priority), ("kernel", 1_795_550_098_951_861, Some(3)));
@@ -42,15 +44,15 @@ fn the_journals_lines() {
 }
 
 #[test]
-fn lines_of_files_have_the_nodes_zone_and_a_year() {
+fn syslog_lines_get_the_node_time_zone_and_year() {
     // 2 January 2027, 00:00:10 at +0100.
-    let place = syslog::Place::new("+0100", "2027", 1_798_844_410.0).unwrap();
-    let lines: Vec<Line> = MESSAGES.lines().filter_map(|l| place.line(l)).collect();
-    let seen: Vec<(String, &str, Option<u32>)> =
+    let parser = syslog::SyslogParser::new("+0100", "2027", 1_798_844_410.0).unwrap();
+    let lines: Vec<NodeLogLine> = MESSAGES.lines().filter_map(|l| parser.parse_line(l)).collect();
+    let actual: Vec<(String, &str, Option<u32>)> =
         lines.iter().map(|l| (Timestamp::from_microsecond(l.time).unwrap().to_string(), l.name.as_str(), l.pid)).collect();
     let text = |t: &str| t.to_owned();
     assert_eq!(
-        seen,
+        actual,
         [
             (text("2026-12-31T22:59:58Z"), "mfsmaster", Some(1204)),
             (text("2026-12-31T23:00:03Z"), "Keepalived_vrrp", Some(1380)),
@@ -62,12 +64,12 @@ fn lines_of_files_have_the_nodes_zone_and_a_year() {
 }
 
 #[test]
-fn lines_of_files_keep_their_hour_when_clocks_are_set_back() {
+fn syslog_times_are_correct_when_clocks_are_set_back() {
     // 25 October 2026, at +0100 since 03:00 of summer time.
     let at = |now: &str, zone: &str, rules: &str, time: &str| {
         let now = now.parse::<Timestamp>().unwrap().as_second() as f64;
-        let place = syslog::Place::new(zone, &format!("2026 {rules}"), now).unwrap();
-        let line = place.line(&format!("Oct 25 {time} node1 mfsmaster[1204]: x")).unwrap();
+        let parser = syslog::SyslogParser::new(zone, &format!("2026 {rules}"), now).unwrap();
+        let line = parser.parse_line(&format!("Oct 25 {time} node1 mfsmaster[1204]: x")).unwrap();
         Timestamp::from_microsecond(line.time).unwrap().to_string()
     };
     let berlin = "CET-1CEST,M3.5.0,M10.5.0/3";
@@ -82,43 +84,45 @@ fn lines_of_files_keep_their_hour_when_clocks_are_set_back() {
 }
 
 #[test]
-fn an_answer_of_both_parts_in_order_of_time() {
-    let sources = masters();
+fn kernel_and_service_lines_are_merged_by_time() {
+    let sources = master_sources();
     let mut parts = JOURNAL.lines();
     let (kernel, master) = (parts.next().unwrap(), parts.next().unwrap());
     let text = format!("clock 1795550100.5 +0000 2026\njournal\n{master}\n\n@kernel\n{kernel}\n\n@end 1795550100.75\n");
-    let log = parse(&wanted(&sources), &text).unwrap();
+    let log = parse_host_log(&default_query(&sources), &text).unwrap();
     assert_eq!(log.lines.iter().map(|l| l.name.as_str()).collect::<Vec<_>>(), ["kernel", "mfsmaster"]);
-    assert_eq!((log.clock, log.cut, log.from_files, log.odd), ((1_795_550_100.5, 1_795_550_100.75), false, false, 0));
-    let one = Wanted { lines: 1, ..wanted(&sources) };
-    assert!(parse(&one, &text).unwrap().cut, "there may be more");
-    let empty = parse(&wanted(&sources), "clock 1.5 +0000 2026\njournal\n\n@kernel\n\n@end 2.5\n").unwrap();
-    assert!(empty.lines.is_empty() && !empty.cut);
-    assert!(parse(&wanted(&sources), &text.replace("@end", "@")).is_err());
-    assert!(parse(&wanted(&sources), "").is_err());
+    assert_eq!((log.clock, log.truncated, log.from_files, log.unparsed_lines), ((1_795_550_100.5, 1_795_550_100.75), false, false, 0));
+    let one = LogQuery { lines: 1, ..default_query(&sources) };
+    assert!(parse_host_log(&one, &text).unwrap().truncated, "there may be more");
+    let empty = parse_host_log(&default_query(&sources), "clock 1.5 +0000 2026\njournal\n\n@kernel\n\n@end 2.5\n").unwrap();
+    assert!(empty.lines.is_empty() && !empty.truncated);
+    assert!(parse_host_log(&default_query(&sources), &text.replace("@end", "@")).is_err());
+    assert!(parse_host_log(&default_query(&sources), "").is_err());
 }
 
-/// A directory with a stand-in for journalctl, and the script that uses it.
-fn stand_in(script: &str, body: &str) -> (Folder, String) {
-    let dir = Folder::with_programs(&[("journalctl", &format!("echo \"$@\" >>\"${{0%/*}}/asked\"\n{body}"))]);
-    let there =
-        script.replace(HAS_JOURNAL, "true").replace("/var/log/messages", "/no/messages").replace("journalctl", &dir.at("journalctl"));
-    (dir, there)
+/// Creates a fake journalctl that records its arguments in the file `asked` and runs `body`. Returns its directory and `script` rewritten
+/// to use it.
+fn with_fake_journalctl(script: &str, body: &str) -> (FakeNodeDir, String) {
+    let dir = FakeNodeDir::with_programs(&[("journalctl", &format!("echo \"$@\" >>\"${{0%/*}}/asked\"\n{body}"))]);
+    let patched =
+        script.replace(HAS_JOURNAL, "true").replace("/var/log/messages", "/no/messages").replace("journalctl", &dir.path_of("journalctl"));
+    (dir, patched)
 }
 
 #[test]
-fn the_question_asks_the_journal_for_units_names_and_the_kernel_apart() {
-    let sources = masters();
-    let wanted = Wanted { since: Some(1000), until: Some(2000), ..wanted(&sources) };
+fn probe_queries_units_identifiers_and_the_kernel_separately() {
+    let sources = master_sources();
+    let query = LogQuery { since: Some(1000), until: Some(2000), ..default_query(&sources) };
     let kernel = JOURNAL.lines().next().unwrap();
     let body = format!(
         "case $* in *--version*) echo 'systemd 252 (252.38)' ;; *_TRANSPORT=kernel*) echo '{{\"MESSAGE\":\"br0: noise\"}}'; echo '{kernel}' ;; esac"
     );
-    let (dir, script) = stand_in(&ask(&wanted).script, &body);
-    let output = LocalTransport::new("n").run(&Request::script(&script)).unwrap();
-    let log = parse(&wanted, &output.text()).unwrap_or_else(|e| unreachable!("{e}: {} {}", output.text(), output.error_text()));
-    assert_eq!(log.lines.len(), 1, "{}", output.text());
-    let asked = std::fs::read_to_string(dir.at("asked")).unwrap();
+    let (dir, script) = with_fake_journalctl(&log_probe(&query).script, &body);
+    let output = LocalTransport::new("n").run(&CommandRequest::script(&script)).unwrap();
+    let log = parse_host_log(&query, &output.stdout_text())
+        .unwrap_or_else(|e| unreachable!("{e}: {} {}", output.stdout_text(), output.stderr_text()));
+    assert_eq!(log.lines.len(), 1, "{}", output.stdout_text());
+    let calls = std::fs::read_to_string(dir.path_of("asked")).unwrap();
     for part in [
         "--since=@1000",
         "--until=@2000",
@@ -128,68 +132,69 @@ fn the_question_asks_the_journal_for_units_names_and_the_kernel_apart() {
         "SYSLOG_IDENTIFIER=mfsmaster",
         "--output-fields=",
     ] {
-        assert!(asked.contains(part), "{part}: {asked}");
+        assert!(calls.contains(part), "{part}: {calls}");
     }
-    let (_dir, old) = stand_in(&ask(&wanted).script, "case $* in *--output-fields*) exit 1 ;; *--version*) echo 'systemd 219' ;; esac");
-    let output = LocalTransport::new("n").run(&Request::script(&old)).unwrap();
-    assert!(parse(&wanted, &output.text()).is_ok() && output.error_text().is_empty(), "{}", output.error_text());
+    let (_dir, old) =
+        with_fake_journalctl(&log_probe(&query).script, "case $* in *--output-fields*) exit 1 ;; *--version*) echo 'systemd 219' ;; esac");
+    let output = LocalTransport::new("n").run(&CommandRequest::script(&old)).unwrap();
+    assert!(parse_host_log(&query, &output.stdout_text()).is_ok() && output.stderr_text().is_empty(), "{}", output.stderr_text());
 }
 
 #[test]
 fn the_last_lines_are_kept_in_their_order() {
-    let sources = masters();
-    let wanted = Wanted { since: Some(1000), lines: 2, ..wanted(&sources) };
+    let sources = master_sources();
+    let query = LogQuery { since: Some(1000), lines: 2, ..default_query(&sources) };
     // As -r gives them: the newest first.
     let lines = ["newest", "middle", "oldest"].map(|m| format!(r#"{{"__REALTIME_TIMESTAMP":"5","MESSAGE":"{m}"}}"#));
     let body = format!("case $* in *--version*) echo 'systemd 219' ;; *_TRANSPORT=kernel*) ;; *) echo '{}' ;; esac", lines.join("\n"));
-    let (_dir, script) = stand_in(&ask(&wanted).script, &body);
-    let output = LocalTransport::new("n").run(&Request::script(&script)).unwrap();
-    let log = parse(&wanted, &output.text()).unwrap();
+    let (_dir, script) = with_fake_journalctl(&log_probe(&query).script, &body);
+    let output = LocalTransport::new("n").run(&CommandRequest::script(&script)).unwrap();
+    let log = parse_host_log(&query, &output.stdout_text()).unwrap();
     assert_eq!(log.lines.iter().map(|l| l.message.as_str()).collect::<Vec<_>>(), ["middle", "newest"]);
-    assert!(log.cut);
+    assert!(log.truncated);
 }
 
 #[test]
 fn where_there_is_no_journal_files_are_read() {
-    let dir = Folder::with(&[("messages", MESSAGES)]);
-    let sources = masters();
-    let script = ask(&wanted(&sources)).script.replace(HAS_JOURNAL, "false").replace("/var/log/", &dir.at(""));
-    let output = LocalTransport::new("n").run(&Request::script(&script)).unwrap();
-    let log = parse(&wanted(&sources), &output.text()).unwrap();
-    assert!(log.from_files && log.lines.len() == 4, "{log:?} {}", output.error_text());
+    let dir = FakeNodeDir::with_files(&[("messages", MESSAGES)]);
+    let sources = master_sources();
+    let script = log_probe(&default_query(&sources)).script.replace(HAS_JOURNAL, "false").replace("/var/log/", &dir.path_of(""));
+    let output = LocalTransport::new("n").run(&CommandRequest::script(&script)).unwrap();
+    let log = parse_host_log(&default_query(&sources), &output.stdout_text()).unwrap();
+    assert!(log.from_files && log.lines.len() == 4, "{log:?} {}", output.stderr_text());
 }
 
 #[test]
-fn lines_before_the_time_wanted_are_not_missed() {
-    let sources = masters();
+fn lines_older_than_the_query_do_not_count_as_truncation() {
+    let sources = master_sources();
     let text = format!("clock 1798844410.0 +0100 2027\nfiles\n{MESSAGES}\n@kernel\n\n@end 1798844411.0\n");
     // 31 December 2026, 23:00 and 22:00 UTC: one line is older than the first.
-    let cut = |since| parse(&Wanted { since, lines: 4, ..wanted(&sources) }, &text).unwrap().cut;
+    let cut = |since| parse_host_log(&LogQuery { since, lines: 4, ..default_query(&sources) }, &text).unwrap().truncated;
     assert_eq!([Some(1_798_758_000), Some(1_798_754_400), None].map(cut), [false, true, true]);
 }
 
 #[test]
-fn what_was_before_the_boot_is_in_files_where_the_journal_is_in_memory() {
-    let dir = Folder::with(&[("messages", MESSAGES)]);
-    let sources = masters();
+fn times_before_boot_are_read_from_files_if_the_journal_is_volatile() {
+    let dir = FakeNodeDir::with_files(&[("messages", MESSAGES)]);
+    let sources = master_sources();
     let from_files = |since: Option<i64>, now: &str| {
-        let wanted = Wanted { since, ..wanted(&sources) };
-        let script = ask(&wanted).script.replace(HAS_JOURNAL, "true").replace("/var/log/", &dir.at(""));
+        let query = LogQuery { since, ..default_query(&sources) };
+        let script = log_probe(&query).script.replace(HAS_JOURNAL, "true").replace("/var/log/", &dir.path_of(""));
         let script = script.replace("$(date +%s)", now);
         let script = format!("journalctl() {{ :; }}\n{script}");
-        let output = LocalTransport::new("n").run(&Request::script(&script)).unwrap();
-        parse(&wanted, &output.text()).unwrap().from_files
+        let output = LocalTransport::new("n").run(&CommandRequest::script(&script)).unwrap();
+        parse_host_log(&query, &output.stdout_text()).unwrap().from_files
     };
     assert!(from_files(Some(1000), "") && !from_files(Some(i64::from(u32::MAX)), ""));
     assert!(from_files(None, "100000") && !from_files(None, "9999999999"), "for a day");
-    std::fs::create_dir(dir.at("journal")).unwrap();
+    std::fs::create_dir(dir.path_of("journal")).unwrap();
     assert!(!from_files(Some(1000), ""), "it is kept");
 }
 
 #[test]
-fn following_ends_with_its_input_and_its_lines_come_whole() {
+fn following_yields_whole_lines_and_ends_when_stdin_closes() {
     use std::ops::ControlFlow;
-    let sources = masters();
+    let sources = master_sources();
     let mut lines = JOURNAL.lines();
     let (kernel, master) = (lines.next().unwrap(), lines.next().unwrap());
     let body = format!(
@@ -197,38 +202,38 @@ fn following_ends_with_its_input_and_its_lines_come_whole() {
         &master[..40],
         &master[40..]
     );
-    let command = follow(&sources, &From::Time(1000));
-    let (dir, script) = stand_in(&command[2], &body);
-    let mut follower = Follower::new(&sources);
-    let (mut seen, mut enough) = (Vec::new(), None);
-    let end = LocalTransport::new("n").stream(&Request::new(["sh", "-c", &script, "mfsctl-logs"]), &mut |piece| {
-        seen.extend(follower.take(piece));
-        if seen.len() < 2 {
+    let command = follow_command(&sources, &FollowStart::Time(1000));
+    let (dir, script) = with_fake_journalctl(&command[2], &body);
+    let mut follower = LogStreamParser::new(&sources);
+    let (mut received, mut stopped_at) = (Vec::new(), None);
+    let end = LocalTransport::new("n").stream(&CommandRequest::new(["sh", "-c", &script, "mfsctl-logs"]), &mut |piece| {
+        received.extend(follower.feed(piece));
+        if received.len() < 2 {
             return ControlFlow::Continue(());
         }
-        enough = Some(std::time::Instant::now());
+        stopped_at = Some(std::time::Instant::now());
         ControlFlow::Break(())
     });
-    assert!(matches!(end, Ok(crate::remote::Streamed::Stopped)), "{end:?}");
-    let took = enough.unwrap().elapsed();
+    assert!(matches!(end, Ok(crate::remote::StreamOutcome::Stopped)), "{end:?}");
+    let took = stopped_at.unwrap().elapsed();
     assert!(took < std::time::Duration::from_secs(10), "it did not end by itself: {took:?}");
-    assert_eq!(seen.iter().map(|l| l.name.as_str()).collect::<Vec<_>>(), ["kernel", "mfsmaster"]);
-    let asked = std::fs::read_to_string(dir.at("asked")).unwrap();
-    assert!(asked.contains("-f --no-tail --since=@1000") && asked.contains("+ _TRANSPORT=kernel"), "{asked}");
-    assert!(follow(&sources, &From::Cursor("s=1;i=2".to_owned()))[2].contains("'--after-cursor=s=1;i=2'"));
+    assert_eq!(received.iter().map(|l| l.name.as_str()).collect::<Vec<_>>(), ["kernel", "mfsmaster"]);
+    let calls = std::fs::read_to_string(dir.path_of("asked")).unwrap();
+    assert!(calls.contains("-f --no-tail --since=@1000") && calls.contains("+ _TRANSPORT=kernel"), "{calls}");
+    assert!(follow_command(&sources, &FollowStart::Cursor("s=1;i=2".to_owned()))[2].contains("'--after-cursor=s=1;i=2'"));
 }
 
 #[test]
-fn a_clock_that_is_off_is_told_only_when_it_matters() {
-    let exact = Clock::measured(100.0, 100.1, 101.1, 101.2);
-    assert!(exact.ahead.abs() < 1e-6 && (exact.unsure - 0.1).abs() < 1e-6, "{exact:?}");
-    let ahead = Clock::measured(100.0, 102.1, 103.1, 101.2);
+fn clock_offset_is_reported_only_if_it_reorders_lines() {
+    let exact = ClockOffset::from_round_trip(100.0, 100.1, 101.1, 101.2);
+    assert!(exact.ahead.abs() < 1e-6 && (exact.uncertainty - 0.1).abs() < 1e-6, "{exact:?}");
+    let ahead = ClockOffset::from_round_trip(100.0, 102.1, 103.1, 101.2);
     assert!((ahead.ahead - 2.0).abs() < 1e-6, "{ahead:?}");
     let clocks = [exact, ahead];
     let at = |seconds: f64| (seconds * 1e6) as i64;
     // The second node's clock says 103 when it is 101: its line came before the first node's of 102.
-    assert_eq!(misplaced(&[(0, at(102.0)), (1, at(103.0))], &clocks), 1);
-    assert_eq!(misplaced(&[(0, at(102.0)), (1, at(110.0))], &clocks), 0, "far apart the order holds");
-    assert_eq!(misplaced(&[(1, at(102.0)), (1, at(103.0))], &clocks), 0, "a node's own order always holds");
-    assert_eq!(misplaced(&[(0, at(101.0)), (1, at(103.05))], &clocks), 0, "too close to tell");
+    assert_eq!(count_misordered_lines(&[(0, at(102.0)), (1, at(103.0))], &clocks), 1);
+    assert_eq!(count_misordered_lines(&[(0, at(102.0)), (1, at(110.0))], &clocks), 0, "far apart the order holds");
+    assert_eq!(count_misordered_lines(&[(1, at(102.0)), (1, at(103.0))], &clocks), 0, "a node's own order always holds");
+    assert_eq!(count_misordered_lines(&[(0, at(101.0)), (1, at(103.05))], &clocks), 0, "too close to tell");
 }

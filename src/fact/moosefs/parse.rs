@@ -1,60 +1,60 @@
-//! The parser of the answer.
+//! Parses the output of the MooseFS probe. The entry point is [`parse_moosefs_facts`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
-use super::{Header, MetaFile, MooseFs, Process, Space, TenantDir, error, outside};
-use crate::fact::{FactError, sections};
-use crate::inventory::layout::moosefs as layout;
-use crate::inventory::model::{Cluster, Node, Role};
+use super::{DaemonProcess, FilesystemSpace, MetadataFileStat, MetadataHeader, MooseFsFacts, TenantDir, parse_error, stray};
+use crate::fact::{FactError, split_sections};
+use crate::inventory::layout::moosefs as moosefs_layout;
+use crate::inventory::model::{Cluster, Node, NodeRole};
 
 /// Clock ticks a second in `/proc/PID/stat`: USER_HZ, 100 on every Linux architecture supported.
-const TICKS: f64 = 100.0;
+const TICKS_PER_SECOND: f64 = 100.0;
 
-/// Reads the answer to [`super::ask`] for the same cluster and node.
-pub fn parse(cluster: &Cluster, node: &Node, answer: &str) -> Result<MooseFs, FactError> {
-    let sections = sections(answer);
+/// Parses the output of [`super::moosefs_probe`] for the same cluster and node.
+pub fn parse_moosefs_facts(cluster: &Cluster, node: &Node, output: &str) -> Result<MooseFsFacts, FactError> {
+    let sections = split_sections(output);
     if let Some(loose) = sections.get("") {
-        return Err(error("a section", loose[0]));
+        return Err(parse_error("a section", loose[0]));
     }
     let lines = |name: &str| sections.get(name).map(Vec::as_slice).unwrap_or_default();
-    let mut facts = MooseFs::default();
+    let mut facts = MooseFsFacts::default();
     let uptime = match lines("uptime").first() {
-        Some(line) => line.parse().map_err(|_| error("an uptime", line))?,
+        Some(line) => line.parse().map_err(|_| parse_error("an uptime", line))?,
         None => 0.0,
     };
-    // One search finds both: only a process has a name in parentheses.
+    // One grep finds both processes and connections. Only a process has a name in parentheses.
     for line in lines("kernel") {
         if line.contains('(') {
-            facts.processes.push(process(line, uptime)?);
+            facts.processes.push(parse_process_stat(line, uptime)?);
         } else {
-            let [(_, port), (address, _)] = ends(line)?;
+            let [(_, port), (address, _)] = parse_tcp_endpoints(line)?;
             facts.peers.entry(port).or_default().insert(address);
         }
     }
     for line in lines("masters") {
-        let [_, (address, port)] = ends(line)?;
+        let [_, (address, port)] = parse_tcp_endpoints(line)?;
         facts.masters.entry(port).or_default().insert(address);
     }
-    facts.outside = outside::parse(cluster, lines("outside"), &facts.processes)?;
+    facts.stray_daemons = stray::parse_stray_daemons(cluster, lines("outside"), &facts.processes)?;
     facts.unreadable = lines("unreadable").iter().map(|path| (*path).to_owned()).collect();
-    facts.replaced = !lines("replaced").is_empty();
+    facts.chunkserver_binary_replaced = !lines("replaced").is_empty();
     facts.has_vip = !lines("vip").is_empty();
-    let headers = headers(lines("headers"))?;
-    stats(cluster, node, lines("stat"), &mut facts)?;
+    let headers = parse_metadata_headers(lines("headers"))?;
+    add_stat_lines(cluster, node, lines("stat"), &mut facts)?;
     for (path, header) in headers {
-        let (dir, name) = path.rsplit_once('/').ok_or_else(|| error("a path", &path))?;
+        let (dir, name) = path.rsplit_once('/').ok_or_else(|| parse_error("a path", &path))?;
         if name.contains("_ml") {
             facts.metalogger.headers.insert(name.to_owned(), header);
         } else if dir == cluster.data_path() {
             facts.data.headers.insert(name.to_owned(), header);
         } else {
-            facts.elsewhere.insert(path.clone(), header);
+            facts.default_dir_headers.insert(path.clone(), header);
         }
     }
-    facts.metalogger_last = lines("last").iter().filter_map(|l| l.split_once(": ")).filter_map(|(id, _)| id.parse().ok()).max();
+    facts.metalogger_last_change = lines("last").iter().filter_map(|l| l.split_once(": ")).filter_map(|(id, _)| id.parse().ok()).max();
     for line in lines("space") {
-        let (path, space) = space(line)?;
+        let (path, space) = parse_space_line(line)?;
         facts.disks.entry(path).or_default().space = Some(space);
     }
     for line in lines("contents") {
@@ -62,56 +62,58 @@ pub fn parse(cluster: &Cluster, node: &Node, answer: &str) -> Result<MooseFs, Fa
             ["used", path] => facts.disks.entry(path.to_owned()).or_default().used = true,
             ["resolved", path, real] => facts.resolved.extend([(path.to_owned(), real.to_owned())]),
             ["foreign", path, name] => facts.disks.entry(path.to_owned()).or_default().foreign.push(name.to_owned()),
-            _ => return Err(error("the contents of a directory", line)),
+            _ => return Err(parse_error("the contents of a directory", line)),
         }
     }
     for line in lines("answers") {
         if let Some(path) = line.strip_prefix("no answer|") {
-            facts.answers.insert(path.to_owned(), None);
+            facts.mount_space.insert(path.to_owned(), None);
         } else {
-            let (path, space) = space(line)?;
-            facts.answers.insert(path, Some(space));
+            let (path, space) = parse_space_line(line)?;
+            facts.mount_space.insert(path, Some(space));
         }
     }
-    facts.tenants = tenants(lines("tenants"), &facts)?;
-    if let (Some(found), Some(mount)) = (&mut facts.tenants, lines("tenants").first()) {
-        settings(mount, &lines, found);
+    facts.tenants = parse_tenant_dirs(lines("tenants"), &facts)?;
+    if let (Some(tenant_dirs), Some(mount)) = (&mut facts.tenants, lines("tenants").first()) {
+        add_tenant_settings(mount, &lines, tenant_dirs);
     }
     facts.disks.retain(|_, disk| !disk.owner.is_empty());
     Ok(facts)
 }
 
-/// `PID (name) state …`; field 22 is the start in ticks since boot (man proc).
-fn process(line: &str, uptime: f64) -> Result<Process, FactError> {
-    let wrong = || error("a line of /proc/PID/stat", line);
-    let (pid, rest) = line.split_once(" (").ok_or_else(wrong)?;
-    let (name, rest) = rest.split_once(") ").ok_or_else(wrong)?;
-    let started: f64 = rest.split(' ').nth(19).and_then(|t| t.parse().ok()).ok_or_else(wrong)?;
-    Ok(Process { pid: pid.parse().map_err(|_| wrong())?, name: name.to_owned(), age: uptime - started / TICKS })
+/// Parses a line of `/proc/PID/stat`. The process's age is computed from `uptime` and field 22, its start in ticks since boot (proc(5)).
+fn parse_process_stat(line: &str, uptime: f64) -> Result<DaemonProcess, FactError> {
+    let malformed = || parse_error("a line of /proc/PID/stat", line);
+    let (pid, rest) = line.split_once(" (").ok_or_else(malformed)?;
+    let (name, rest) = rest.split_once(") ").ok_or_else(malformed)?;
+    let started: f64 = rest.split(' ').nth(19).and_then(|t| t.parse().ok()).ok_or_else(malformed)?;
+    Ok(DaemonProcess { pid: pid.parse().map_err(|_| malformed())?, name: name.to_owned(), age: uptime - started / TICKS_PER_SECOND })
 }
 
-/// Both ends of a connection, the own one first: `sl local remote state …`, addresses in host byte order (little-endian on every platform
-/// supported), ports in hex.
-fn ends(line: &str) -> Result<[(Ipv4Addr, u16); 2], FactError> {
+/// Parses a line of `/proc/net/tcp` (`sl local remote state …`) into the local and the remote endpoint. Addresses are in host byte order,
+/// which is little-endian on every supported platform, and ports are in hex.
+fn parse_tcp_endpoints(line: &str) -> Result<[(Ipv4Addr, u16); 2], FactError> {
     let end = |word: &str| {
         let (address, port) = word.split_once(':')?;
-        // An IPv4 address within IPv6 stands in the last 32 bits.
+        // An IPv4-mapped IPv6 address has the IPv4 address in its last 32 bits.
         let bits = u32::from_str_radix(address.get(address.len().saturating_sub(8)..)?, 16).ok()?;
         Some((Ipv4Addr::from(bits.swap_bytes()), u16::from_str_radix(port, 16).ok()?))
     };
     let mut words = line.split_whitespace().skip(1).map_while(end);
     let both = words.next().zip(words.next());
-    both.map(|(own, other)| [own, other]).ok_or_else(|| error("a line of /proc/net/tcp", line))
+    both.map(|(local, remote)| [local, remote]).ok_or_else(|| parse_error("a line of /proc/net/tcp", line))
 }
 
-fn stats(cluster: &Cluster, node: &Node, lines: &[&str], facts: &mut MooseFs) -> Result<(), FactError> {
+/// Adds each `stat` line to the part of `facts` that its path belongs to: a chunk directory, a CGI program, the mount point, or a metadata
+/// directory.
+fn add_stat_lines(cluster: &Cluster, node: &Node, lines: &[&str], facts: &mut MooseFsFacts) -> Result<(), FactError> {
     let data = cluster.data_path();
     let disks: BTreeSet<&str> = node.disks.iter().map(|d| d.path.as_str()).collect();
     for line in lines {
         let fields: Vec<&str> = line.splitn(6, '|').collect();
-        let [kind, mode, owner, size, modified, path] = fields[..] else { return Err(error("a stat line", line)) };
-        let mode = u32::from_str_radix(mode, 8).map_err(|_| error("an octal mode", line))?;
-        let (dir, name) = path.rsplit_once('/').ok_or_else(|| error("a path", line))?;
+        let [kind, mode, owner, size, modified, path] = fields[..] else { return Err(parse_error("a stat line", line)) };
+        let mode = u32::from_str_radix(mode, 8).map_err(|_| parse_error("an octal mode", line))?;
+        let (dir, name) = path.rsplit_once('/').ok_or_else(|| parse_error("a path", line))?;
         if disks.contains(path) {
             if kind == "directory" {
                 let disk = facts.disks.entry(path.to_owned()).or_default();
@@ -121,20 +123,20 @@ fn stats(cluster: &Cluster, node: &Node, lines: &[&str], facts: &mut MooseFs) ->
             continue;
         }
         if name.ends_with(".cgi") {
-            facts.cgi.insert(path.to_owned(), mode);
+            facts.cgi_modes.insert(path.to_owned(), mode);
             continue;
         }
-        if node.is(Role::Master) && dir == cluster.mount_point {
+        if node.has_role(NodeRole::Master) && dir == cluster.mount_point {
             facts.under_mount_point.push(name.to_owned());
         }
         if kind == "directory" {
             continue;
         }
-        let file = MetaFile {
-            size: size.parse().map_err(|_| error("a size", line))?,
-            modified: modified.parse().map_err(|_| error("a time", line))?,
+        let file = MetadataFileStat {
+            size: size.parse().map_err(|_| parse_error("a size", line))?,
+            modified: modified.parse().map_err(|_| parse_error("a time", line))?,
         };
-        if name.contains("_ml") && dir == layout::metalogger_dir(node) {
+        if name.contains("_ml") && dir == moosefs_layout::metalogger_dir(node) {
             facts.metalogger.files.insert(name.to_owned(), file);
         } else if dir == data {
             facts.data.files.insert(name.to_owned(), file);
@@ -143,38 +145,41 @@ fn stats(cluster: &Cluster, node: &Node, lines: &[&str], facts: &mut MooseFs) ->
     Ok(())
 }
 
-/// Pairs of a path and lines of `od -tx1`, up to 24 bytes.
-fn headers(lines: &[&str]) -> Result<Vec<(String, Header)>, FactError> {
-    let mut found: Vec<(String, Vec<u8>)> = Vec::new();
+/// Parses the headers of metadata files. Each is given as a path, followed by up to 24 bytes in lines of `od -tx1`.
+fn parse_metadata_headers(lines: &[&str]) -> Result<Vec<(String, MetadataHeader)>, FactError> {
+    let mut files: Vec<(String, Vec<u8>)> = Vec::new();
     for line in lines {
         if line.starts_with('/') {
-            found.push(((*line).to_owned(), Vec::new()));
+            files.push(((*line).to_owned(), Vec::new()));
             continue;
         }
-        let (_, bytes) = found.last_mut().ok_or_else(|| error("a path before bytes", line))?;
+        let (_, bytes) = files.last_mut().ok_or_else(|| parse_error("a path before bytes", line))?;
         for word in line.split_whitespace() {
-            bytes.push(u8::from_str_radix(word, 16).map_err(|_| error("bytes in hex", line))?);
+            bytes.push(u8::from_str_radix(word, 16).map_err(|_| parse_error("bytes in hex", line))?);
         }
     }
-    Ok(found.into_iter().map(|(path, bytes)| (path, Header::read(&bytes))).collect())
+    Ok(files.into_iter().map(|(path, bytes)| (path, MetadataHeader::parse(&bytes))).collect())
 }
 
-/// `block size|blocks|available blocks|path`
-fn space(line: &str) -> Result<(String, Space), FactError> {
+/// Parses `block size|blocks|available blocks|path` into the path and its file system's space.
+fn parse_space_line(line: &str) -> Result<(String, FilesystemSpace), FactError> {
     let fields: Vec<&str> = line.splitn(4, '|').collect();
-    let [unit, blocks, available, path] = fields[..] else { return Err(error("a line of space", line)) };
-    let number = |text: &str| text.parse::<u64>().map_err(|_| error("a number of blocks", line));
-    let unit = number(unit)?;
-    let space = Space { total: unit.saturating_mul(number(blocks)?), available: unit.saturating_mul(number(available)?) };
+    let [block_size, blocks, available, path] = fields[..] else { return Err(parse_error("a line of space", line)) };
+    let number = |text: &str| text.parse::<u64>().map_err(|_| parse_error("a number of blocks", line));
+    let block_size = number(block_size)?;
+    let space =
+        FilesystemSpace { total: block_size.saturating_mul(number(blocks)?), available: block_size.saturating_mul(number(available)?) };
     Ok((path.to_owned(), space))
 }
 
-/// `PATH: VALUE` of storage classes and trash times; quotas are tables, a line with the path before each. What the tools could not
-/// tell is not known, and is set again.
-fn settings<'a>(mount: &str, lines: &dyn Fn(&str) -> &'a [&'a str], found: &mut BTreeMap<String, TenantDir>) {
+/// Adds storage classes, trash times and hard quotas to the `tenants` under `mount`. `lines` returns the lines of a section.
+///
+/// Classes and trash times are lines of `PATH: VALUE`; each quota is a table after a line with its path. A value that the tools did not
+/// report stays unknown, so that it is set again.
+fn add_tenant_settings<'a>(mount: &str, lines: &dyn Fn(&str) -> &'a [&'a str], tenants: &mut BTreeMap<String, TenantDir>) {
     let mut each = |section: &str, put: &dyn Fn(&mut TenantDir, &str)| {
         for (path, value) in lines(section).iter().filter_map(|l| l.rsplit_once(": ")) {
-            if let Some(dir) = path.strip_prefix(mount).and_then(|folder| found.get_mut(folder)) {
+            if let Some(dir) = path.strip_prefix(mount).and_then(|folder| tenants.get_mut(folder)) {
                 put(dir, value.trim());
             }
         }
@@ -186,7 +191,7 @@ fn settings<'a>(mount: &str, lines: &dyn Fn(&str) -> &'a [&'a str], found: &mut 
     let mut current: Option<String> = None;
     for line in lines("quotas") {
         if line.starts_with('/') {
-            // 3.0 goes on with the table's head in this line, 4.x has nothing after the colon.
+            // In 3.0 the table's header follows on this line, whereas 4.x has nothing after the colon.
             let path = line.split_once(": (").map_or_else(|| line.trim_end_matches(':'), |(path, _)| path);
             current = path.strip_prefix(mount).map(str::to_owned);
             continue;
@@ -198,28 +203,29 @@ fn settings<'a>(mount: &str, lines: &dyn Fn(&str) -> &'a [&'a str], found: &mut 
             ["size", _, _, hard, ""] | ["size", _, _, _, hard, _, ""] => hard.parse().ok(),
             _ => continue,
         };
-        if let Some(dir) = current.as_ref().and_then(|folder| found.get_mut(folder)) {
+        if let Some(dir) = current.as_ref().and_then(|folder| tenants.get_mut(folder)) {
             dir.quota = hard;
         }
     }
 }
 
-/// First the mount point, then stat lines, then the exit status: 0 or 1 (some are missing) when the mount answered.
-fn tenants(lines: &[&str], facts: &MooseFs) -> Result<Option<BTreeMap<String, TenantDir>>, FactError> {
+/// Parses the tenants' section: the mount point, then `stat` lines, then the exit status. Returns `None` unless the mount answered, which
+/// means status 0, or 1 if some directories are missing.
+fn parse_tenant_dirs(lines: &[&str], facts: &MooseFsFacts) -> Result<Option<BTreeMap<String, TenantDir>>, FactError> {
     let Some((mount, rest)) = lines.split_first() else { return Ok(None) };
-    let mut found = BTreeMap::new();
+    let mut dirs = BTreeMap::new();
     let mut answered = false;
     for line in rest {
         if let Some(status) = line.strip_prefix("status ") {
-            answered = matches!(status, "0" | "1") && matches!(facts.answers.get(*mount), Some(Some(_)));
+            answered = matches!(status, "0" | "1") && matches!(facts.mount_space.get(*mount), Some(Some(_)));
             continue;
         }
         let fields: Vec<&str> = line.splitn(4, '|').collect();
-        let [mode, ids, names, path] = fields[..] else { return Err(error("a tenant's stat line", line)) };
-        let mode = u32::from_str_radix(mode, 8).map_err(|_| error("an octal mode", line))?;
-        let folder = path.strip_prefix(*mount).ok_or_else(|| error("a path under the mount", line))?;
+        let [mode, ids, names, path] = fields[..] else { return Err(parse_error("a tenant's stat line", line)) };
+        let mode = u32::from_str_radix(mode, 8).map_err(|_| parse_error("an octal mode", line))?;
+        let folder = path.strip_prefix(*mount).ok_or_else(|| parse_error("a path under the mount", line))?;
         let dir = TenantDir { mode, ids: ids.to_owned(), names: names.to_owned(), ..TenantDir::default() };
-        found.insert(folder.to_owned(), dir);
+        dirs.insert(folder.to_owned(), dir);
     }
-    Ok(answered.then_some(found))
+    Ok(answered.then_some(dirs))
 }

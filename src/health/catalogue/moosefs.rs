@@ -1,4 +1,4 @@
-//! Findings about MooseFS: its master's word, chunkservers, disks, chunks, metaloggers, clients.
+//! Finding definitions for MooseFS itself: the master, chunkservers, disks, chunks, metaloggers and clients. [`ALL`] lists them.
 
 super::entries! {
     MASTER_SILENT: Critical "master-silent", "the MooseFS master does not answer",

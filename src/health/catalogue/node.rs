@@ -1,4 +1,4 @@
-//! Findings about any node: reachability, clock, names, ports, files, packages.
+//! Finding definitions for any node: reachability, clock, names, ports, files and packages. [`ALL`] lists them.
 
 super::entries! {
     MASTER_UNREACHABLE: Critical "master-unreachable", "a master cannot be reached",

@@ -1,4 +1,4 @@
-//! Findings about the two masters: the virtual address, DRBD, the volume, who serves.
+//! Finding definitions for the master pair: the virtual IP, DRBD, the metadata volume and which master is active. [`ALL`] lists them.
 
 super::entries! {
     VIP_EARLIER: Warning "vip-earlier", "a master still has an earlier virtual address",

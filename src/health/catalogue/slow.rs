@@ -1,4 +1,4 @@
-//! What makes a cluster slow: findings of `mfsctl doctor slow`.
+//! Finding definitions for the causes of a slow cluster, which `mfsctl doctor slow` reports. [`ALL`] lists them.
 
 super::entries! {
     SLOW_SWAP: Warning "slow-swap", "a node moves memory to its disk and back",

@@ -1,4 +1,5 @@
-//! Findings about the takeover: agent, worker, keepalived, requested roles, votes.
+//! Finding definitions for automatic failover: the HA agent and its worker, keepalived, requested roles and witness votes. [`ALL`] lists
+//! them.
 
 super::entries! {
     AGENT_UNFIT: Warning "agent-unfit", "a master is not healthy for the takeover agent",

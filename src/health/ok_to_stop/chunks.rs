@@ -1,198 +1,231 @@
-//! Chunkservers that stop: bounds of the harm to chunks, and whether copies are made meanwhile.
+//! Checks a stop of chunkservers: bounds for the effect on chunks, and whether the master replicates meanwhile. The entry point is
+//! [`check_chunkserver_stop`].
 
 use serde::Serialize;
 
-use super::{Answer, Impact, StopRequest, list};
-use crate::health::copies::{self, Loss};
-use crate::health::gate::CheckName;
-use crate::health::repair::way_to_whole;
+use super::{CheckResult, StopImpact, StopRequest, join_or_none};
+use crate::health::copy_loss::{self, CopyLoss};
+use crate::health::preflight::CheckName;
+use crate::health::repair::incomplete_chunks_fix;
 use crate::health::{ClusterReport, NodeView};
-use crate::inventory::model::Role;
-use crate::protocol::{Chunkserver, Maintenance, MasterReport, Version};
+use crate::inventory::model::NodeRole;
+use crate::protocol::{ChunkserverInfo, MaintenanceMode, MasterReport, ReleaseVersion};
 
-/// How long the master makes no copies for a chunkserver that was stopped cleanly, seconds (3.0.117 and 4.59.2).
-const HELD_AFTER_CLEAN_STOP: u32 = 1800;
-/// First version that does so.
-const HOLDS: Version = Version::new(3, 0, 75);
+/// How long the master does not replace the copies of a chunkserver that was stopped cleanly (3.0.117 and 4.59.2).
+const CLEAN_STOP_REPLICATION_DELAY_SECS: u32 = 1800;
+/// The first version that delays replication after a clean stop.
+const REPLICATION_DELAY_SINCE: ReleaseVersion = ReleaseVersion::new(3, 0, 75);
 
-/// A number known within bounds.
+/// The lower and upper bound of a count that is not known exactly.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize)]
-pub struct Between {
-    /// At least so many, whichever chunks lie where.
-    pub least: u64,
-    /// At most so many.
-    pub most: u64,
+pub struct CountBounds {
+    /// The lower bound, which holds however the chunks are distributed.
+    #[serde(rename = "least")]
+    pub min: u64,
+    /// The upper bound.
+    #[serde(rename = "most")]
+    pub max: u64,
 }
 
-/// What would become of chunks while the chunkservers are away.
+/// How many chunks would be affected while the chunkservers are stopped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize)]
-pub struct AtRisk {
-    /// Chunks that cannot be read: all their copies are on what stops.
-    pub missing: Between,
-    /// Of these, chunks of which one copy only is wanted.
-    pub single_copy: Between,
-    /// Chunks with one copy left where more are wanted, at most.
-    pub endangered_most: u64,
-    /// Chunks with fewer copies than wanted, the endangered included, at most.
-    pub undergoal_most: u64,
+pub struct ChunksAtRisk {
+    /// Chunks that cannot be read, because all their copies are on the stopped chunkservers.
+    pub missing: CountBounds,
+    /// Those of the missing chunks that have goal 1.
+    pub single_copy: CountBounds,
+    /// The upper bound for chunks that have a higher goal but only one copy left.
+    #[serde(rename = "endangered_most")]
+    pub max_endangered: u64,
+    /// The upper bound for chunks below their goal, including the endangered ones.
+    #[serde(rename = "undergoal_most")]
+    pub max_undergoal: u64,
 }
 
-pub(super) fn judge(report: &ClusterReport, request: &StopRequest, impact: &mut Impact) -> Vec<Answer> {
-    let ending: Vec<&NodeView> = report.nodes.iter().filter(|n| request.ends(n, Role::Chunkserver)).collect();
-    let Some(told) = report.master_report() else {
+/// Evaluates the checks for the chunkservers that `request` stops, and records the effect on chunks in `impact`. Returns no results if no
+/// chunkserver stops.
+pub(super) fn check_chunkserver_stop(report: &ClusterReport, request: &StopRequest, impact: &mut StopImpact) -> Vec<CheckResult> {
+    let stopping_nodes: Vec<&NodeView> = report.nodes.iter().filter(|n| request.stops_role(n, NodeRole::Chunkserver)).collect();
+    let Some(master_report) = report.master_report() else {
         let fix = "see `mfsctl status`: while the master does not answer, it is not known which chunks the chunkservers have";
-        let silent =
-            Answer::unsure("the MooseFS master does not answer", "0 missing, endangered or under goal", fix).named(CheckName::Chunks);
-        return if ending.is_empty() { Vec::new() } else { vec![silent] };
+        let silent = CheckResult::inconclusive("the MooseFS master does not answer", "0 missing, endangered or under goal", fix)
+            .with_name(CheckName::Chunks);
+        return if stopping_nodes.is_empty() { Vec::new() } else { vec![silent] };
     };
-    let ends = |server: &Chunkserver| ending.iter().any(|n| report.comes_from(n, server.address));
-    let (going, staying): (Vec<Chunkserver>, Vec<Chunkserver>) = told.chunkservers.iter().cloned().partition(ends);
+    let is_stopped = |server: &ChunkserverInfo| stopping_nodes.iter().any(|n| report.is_source_address(n, server.address));
+    let (affected, staying): (Vec<ChunkserverInfo>, Vec<ChunkserverInfo>) =
+        master_report.chunkservers.iter().cloned().partition(is_stopped);
     impact.chunkservers_left = staying.iter().filter(|s| s.connected).count();
-    if ending.is_empty() {
+    if stopping_nodes.is_empty() {
         return Vec::new();
     }
-    let stopping: Vec<&Chunkserver> = going.iter().filter(|s| s.connected).collect();
-    // One that does not run has taken its copies along already.
-    let is_down = ending.iter().all(|n| n.chunkserver_running == Some(false)) && stopping.is_empty();
-    let risk = at_risk(told, &stopping);
+    let stopping: Vec<&ChunkserverInfo> = affected.iter().filter(|s| s.connected).collect();
+    // The copies of a chunkserver that is not running are already unavailable.
+    let is_down = stopping_nodes.iter().all(|n| n.chunkserver_running == Some(false)) && stopping.is_empty();
+    let risk = estimate_chunks_at_risk(master_report, &stopping);
     impact.chunks = Some(risk);
-    // Replication is held back while every server that is away is in maintenance (`csdb_replicate_undergoals`). A clean stop begins one.
-    let loose = staying.iter().any(|s| !s.connected && s.maintenance == Maintenance::Off);
-    impact.replication_held_seconds = (!loose && told.version >= HOLDS).then_some(HELD_AFTER_CLEAN_STOP);
-    impact.in_maintenance = !loose && going.iter().all(|s| s.maintenance == Maintenance::On) && !stopping.is_empty();
+    // The master delays replication while every disconnected server is in maintenance mode (`csdb_replicate_undergoals`). A clean stop
+    // starts that mode.
+    let other_is_disconnected = staying.iter().any(|s| !s.connected && s.maintenance == MaintenanceMode::Off);
+    impact.replication_held_seconds =
+        (!other_is_disconnected && master_report.version >= REPLICATION_DELAY_SINCE).then_some(CLEAN_STOP_REPLICATION_DELAY_SECS);
+    impact.in_maintenance = !other_is_disconnected && affected.iter().all(|s| s.maintenance == MaintenanceMode::On) && !stopping.is_empty();
 
-    let mut reasons = vec![now(told, is_down).named(CheckName::Chunks), others(report, request).named(CheckName::OtherChunkservers)];
-    // One that somebody has put into maintenance may go at any moment.
-    let kept = Answer::no_maintenance(report, staying.iter().filter(|s| s.connected)).named(CheckName::Maintenance);
-    reasons.extend((!kept.passed).then_some(kept));
-    reasons.push(lost(told, risk).named(CheckName::ChunksLost));
-    reasons.push(left(told, &staying).named(CheckName::ChunkserversLeft));
-    reasons.push(removal(report, told).named(CheckName::Removal));
-    reasons
+    let mut results = vec![
+        check_chunks_before_stop(master_report, is_down).with_name(CheckName::Chunks),
+        check_other_chunkservers_connected(report, request).with_name(CheckName::OtherChunkservers),
+    ];
+    // A chunkserver that an operator has put into maintenance mode may be stopped at any moment.
+    let maintenance_check =
+        CheckResult::check_none_in_maintenance(report, staying.iter().filter(|s| s.connected)).with_name(CheckName::Maintenance);
+    results.extend((!maintenance_check.passed).then_some(maintenance_check));
+    results.push(check_no_chunk_unreadable(master_report, risk).with_name(CheckName::ChunksLost));
+    results.push(check_chunkservers_remain(master_report, &staying).with_name(CheckName::ChunkserversLeft));
+    results.push(check_no_disk_being_emptied(report, master_report).with_name(CheckName::Removal));
+    results
 }
 
-/// How the chunks are before anything stops. Where nothing stops that serves chunks, only those count that cannot be read without it.
-fn now(told: &MasterReport, is_down: bool) -> Answer {
-    let (sum, wanted) = (&told.chunks.all, "0 missing, endangered or under goal");
-    if !told.chunks.progress.is_settled() {
+/// Checks that no chunk is missing, endangered or below its goal before the stop. If the affected chunkservers are already down
+/// (`is_down`), only missing chunks count.
+fn check_chunks_before_stop(master_report: &MasterReport, is_down: bool) -> CheckResult {
+    let (totals, expected) = (&master_report.chunks.all, "0 missing, endangered or under goal");
+    if !master_report.chunks.progress.is_settled() {
         let fix = "ask again in some seconds: a chunkserver is connecting or disconnecting";
-        return Answer::unsure("the master is still counting chunks", wanted, fix);
+        return CheckResult::inconclusive("the master is still counting chunks", expected, fix);
     }
-    let at_risk = format!("{} missing, {} endangered", sum.missing, sum.endangered);
-    let measured = format!("{at_risk}, {} under goal", sum.undergoal);
-    if is_down && sum.missing == 0 {
-        return Answer::when(true, format!("{measured}; its chunkserver does not run"), "0 missing", "");
+    let at_risk = format!("{} missing, {} endangered", totals.missing, totals.endangered);
+    let measured = format!("{at_risk}, {} under goal", totals.undergoal);
+    if is_down && totals.missing == 0 {
+        return CheckResult::new(true, format!("{measured}; its chunkserver does not run"), "0 missing", "");
     }
-    Answer { stable_measurement: Some(at_risk), ..Answer::when(sum.lacking() == 0, measured, wanted, way_to_whole(&told.chunks)) }
+    CheckResult {
+        stable_measurement: Some(at_risk),
+        ..CheckResult::new(totals.below_goal() == 0, measured, expected, incomplete_chunks_fix(&master_report.chunks))
+    }
 }
 
-/// Chunkservers besides these must all be there.
-fn others(report: &ClusterReport, request: &StopRequest) -> Answer {
-    let stays = |n: &&NodeView| !request.ends(n, Role::Chunkserver);
-    let count = report.with_role(Role::Chunkserver).filter(stays).count();
-    let mut away: Vec<String> = report.away_chunkservers().filter(stays).map(|n| n.name.clone()).collect();
-    // Ones that only the master knows count too: their chunks are away.
-    away.extend(report.unknown_chunkservers().filter(|s| !s.connected).map(|s| s.address.to_string()));
+/// Checks that all chunkservers that are not to be stopped are connected.
+fn check_other_chunkservers_connected(report: &ClusterReport, request: &StopRequest) -> CheckResult {
+    let stays = |n: &&NodeView| !request.stops_role(n, NodeRole::Chunkserver);
+    let count = report.with_role(NodeRole::Chunkserver).filter(stays).count();
+    let mut disconnected: Vec<String> = report.disconnected_chunkservers().filter(stays).map(|n| n.name.clone()).collect();
+    // Chunkservers that only the master knows count too, because their chunks are unavailable.
+    disconnected.extend(report.unknown_chunkservers().filter(|s| !s.connected).map(|s| s.address.to_string()));
     let fix = "bring it back first (`mfsctl start NODE`); if it is dead for good, remove it (`mfsctl node remove NODE`)";
-    Answer::unless("not connected", &away, format!("all {count} others"), "every other chunkserver connected", fix)
+    CheckResult::fail_if_any("not connected", &disconnected, format!("all {count} others"), "every other chunkserver connected", fix)
 }
 
-/// Chunks that could not be read meanwhile.
-fn lost(told: &MasterReport, risk: AtRisk) -> Answer {
-    let single = told.chunks.all.single_copy;
-    let words = |b: Between| if b.least == b.most { b.most.to_string() } else { format!("{} to {}", b.least, b.most) };
-    let measured = match (risk.missing.most, risk.single_copy.most) {
+/// Checks that no chunk can become unreadable during the stop.
+fn check_no_chunk_unreadable(master_report: &MasterReport, risk: ChunksAtRisk) -> CheckResult {
+    let single = master_report.chunks.all.single_copy;
+    let format_bounds = |b: CountBounds| if b.min == b.max { b.max.to_string() } else { format!("{} to {}", b.min, b.max) };
+    let measured = match (risk.missing.max, risk.single_copy.max) {
         (0, _) if single > 0 => format!("none; the {single} chunks with goal 1 are elsewhere"),
         (0, _) => "none: every chunk has a copy elsewhere".to_owned(),
-        (_, 0) => format!("{} chunks may have all their copies there", words(risk.missing)),
+        (_, 0) => format!("{} chunks may have all their copies there", format_bounds(risk.missing)),
         _ => format!(
             "{} chunks, {} of them with goal 1 (the master does not report on which server these are)",
-            words(risk.missing),
-            words(risk.single_copy)
+            format_bounds(risk.missing),
+            format_bounds(risk.single_copy)
         ),
     };
-    let fix = if risk.single_copy.most > 0 {
+    let fix = if risk.single_copy.max > 0 {
         "give files with goal 1 a second copy (`mfsctl goal set 2 PATH --recursive --wait`), or accept that they cannot be read meanwhile"
     } else {
         "stop fewer chunkservers at once"
     };
-    Answer::when(risk.missing.most == 0, measured, "every chunk has a copy elsewhere", fix)
+    CheckResult::new(risk.missing.max == 0, measured, "every chunk has a copy elsewhere", fix)
 }
 
-/// Some must stay to write to, with the labels that new files need where these are strict.
-fn left(told: &MasterReport, stay: &[Chunkserver]) -> Answer {
-    let count = stay.iter().filter(|s| s.connected).count();
-    let lost = copies::by_servers(told.further.classes.as_deref().unwrap_or_default(), &told.chunkservers, stay);
-    let first = lost.iter().find(|loss| loss.is_of_all()).or(lost.first());
+/// Checks that clients can still write: a chunkserver must remain, with the labels that strict storage classes require for new files.
+fn check_chunkservers_remain(master_report: &MasterReport, remaining: &[ChunkserverInfo]) -> CheckResult {
+    let count = remaining.iter().filter(|s| s.connected).count();
+    let losses = copy_loss::losses_from_chunkserver_change(
+        master_report.optional_stats.classes.as_deref().unwrap_or_default(),
+        &master_report.chunkservers,
+        remaining,
+    );
+    let first = losses.iter().find(|loss| loss.leaves_no_copies()).or(losses.first());
     let measured = match first {
         _ if count == 0 => "no chunkserver would be left".to_owned(),
         Some(loss) => format!("{count} are left: until the others are back new chunks get fewer copies: {loss}"),
         None => format!("{count} stay"),
     };
-    Answer::when(
-        count > 0 && !first.is_some_and(Loss::is_of_all),
+    CheckResult::new(
+        count > 0 && !first.is_some_and(CopyLoss::leaves_no_copies),
         measured,
         "at least 1 for each storage class, so that clients can write",
         "leave one running, or stop the whole cluster with `mfsctl stop`",
     )
 }
 
-/// What is being emptied must be empty first.
-fn removal(report: &ClusterReport, told: &MasterReport) -> Answer {
-    let marked: Vec<String> = told
+/// Checks that no disk that is marked for removal is still being emptied.
+fn check_no_disk_being_emptied(report: &ClusterReport, master_report: &MasterReport) -> CheckResult {
+    let marked: Vec<String> = master_report
         .chunkservers
         .iter()
-        .filter(|s| told.is_being_emptied(s))
+        .filter(|s| master_report.is_draining(s))
         .map(|s| format!("{} ({} chunks)", report.name_of(s.address), s.removal_chunks))
         .collect();
     let fix = "wait until its marked disks are empty (`mfsctl status`), or cancel the removal (`mfsctl disk add`, `mfsctl node add`)";
-    Answer::when(marked.is_empty(), format!("being emptied: {}", list(&marked)), "no disk being emptied", fix)
+    CheckResult::new(marked.is_empty(), format!("being emptied: {}", join_or_none(&marked)), "no disk being emptied", fix)
 }
 
-/// Bounds of what happens when these connected servers go. A chunk has its copies on different servers.
-fn at_risk(told: &MasterReport, stopping: &[&Chunkserver]) -> AtRisk {
-    let table = &told.chunks.table;
-    let gone = stopping.len();
+/// Computes bounds for the chunks that are affected if these connected chunkservers stop. It relies on the copies of a chunk being on
+/// different servers.
+fn estimate_chunks_at_risk(master_report: &MasterReport, stopping: &[&ChunkserverInfo]) -> ChunksAtRisk {
+    let table = &master_report.chunks.table;
+    let stopped_count = stopping.len();
     let copies: u64 = stopping.iter().map(|s| u64::from(s.chunks)).sum();
-    let counted: u64 = told.chunkservers.iter().filter(|s| s.connected).map(|s| u64::from(s.chunks)).sum();
-    let in_table: u64 = cells(table).map(|(_, present, count)| present as u64 * count).sum();
-    // A server that has just connected tells of no chunks for a while: then its number says nothing.
-    let current = told.chunks.progress.is_settled() && counted >= in_table;
-    let budget = if current { copies } else { u64::MAX };
-    if gone == 0 {
-        return AtRisk::default();
+    let counted: u64 = master_report.chunkservers.iter().filter(|s| s.connected).map(|s| u64::from(s.chunks)).sum();
+    let in_table: u64 = chunk_matrix_cells(table).map(|(_, present, count)| present as u64 * count).sum();
+    // A server that has just connected reports no chunks for a while, so its count cannot be trusted.
+    let counts_are_current = master_report.chunks.progress.is_settled() && counted >= in_table;
+    let budget = if counts_are_current { copies } else { u64::MAX };
+    if stopped_count == 0 {
+        return ChunksAtRisk::default();
     }
-    let lives = |wanted: usize| wanted > 0;
-    // What cannot be copies of others must be the chunks' only ones.
-    let elsewhere: u64 = cells(table).map(|(_, present, count)| present.min(gone) as u64 * count).sum();
-    let least_of = |goal_one: bool| {
-        let mine: u64 = cells(table).filter(|(w, p, _)| lives(*w) && *p == 1 && (!goal_one || *w == 1)).map(|(_, _, n)| n).sum();
-        if current { copies.saturating_sub(elsewhere - mine).min(mine) } else { 0 }
+    let is_in_use = |goal: usize| goal > 0;
+    // Copies on the stopping servers that cannot belong to other chunks must be the only copies of their chunks.
+    let elsewhere: u64 = chunk_matrix_cells(table).map(|(_, present, count)| present.min(stopped_count) as u64 * count).sum();
+    let lower_bound = |goal_one: bool| {
+        let single_copy_chunks: u64 =
+            chunk_matrix_cells(table).filter(|(w, p, _)| is_in_use(*w) && *p == 1 && (!goal_one || *w == 1)).map(|(_, _, n)| n).sum();
+        if counts_are_current { copies.saturating_sub(elsewhere - single_copy_chunks).min(single_copy_chunks) } else { 0 }
     };
-    let most = |losses: &dyn Fn(usize, usize) -> Option<usize>| at_most(table, gone, budget, losses);
-    AtRisk {
-        missing: Between { least: least_of(false), most: most(&|w, p| (lives(w) && p > 0).then_some(p)) },
-        single_copy: Between { least: least_of(true), most: most(&|w, p| (w == 1 && p == 1).then_some(1)) },
-        endangered_most: most(&|w, p| (w > 1 && p > 1).then(|| p - 1)),
-        undergoal_most: most(&|w, p| (w > 1 && p > 1).then(|| (p + 1).saturating_sub(w).max(1))),
+    let upper_bound = |losses: &dyn Fn(usize, usize) -> Option<usize>| max_affected_chunks(table, stopped_count, budget, losses);
+    ChunksAtRisk {
+        missing: CountBounds { min: lower_bound(false), max: upper_bound(&|w, p| (is_in_use(w) && p > 0).then_some(p)) },
+        single_copy: CountBounds { min: lower_bound(true), max: upper_bound(&|w, p| (w == 1 && p == 1).then_some(1)) },
+        max_endangered: upper_bound(&|w, p| (w > 1 && p > 1).then(|| p - 1)),
+        max_undergoal: upper_bound(&|w, p| (w > 1 && p > 1).then(|| (p + 1).saturating_sub(w).max(1))),
     }
 }
 
-fn cells(table: &[[u32; 11]; 11]) -> impl Iterator<Item = (usize, usize, u64)> + '_ {
-    table.iter().enumerate().flat_map(|(wanted, row)| row.iter().enumerate().map(move |(present, n)| (wanted, present, u64::from(*n))))
+/// Iterates over the master's chunk matrix as (goal, copies present, number of chunks).
+fn chunk_matrix_cells(table: &[[u32; 11]; 11]) -> impl Iterator<Item = (usize, usize, u64)> + '_ {
+    table.iter().enumerate().flat_map(|(goal, row)| row.iter().enumerate().map(move |(present, n)| (goal, present, u64::from(*n))))
 }
 
-/// The most chunks that can lose so many copies each (`losses`; `None`: it does not concern them), with `gone` servers
-/// that hold `budget` copies together: those that need the fewest first.
-fn at_most(table: &[[u32; 11]; 11], gone: usize, budget: u64, losses: &dyn Fn(usize, usize) -> Option<usize>) -> u64 {
-    let mut needs: Vec<(usize, u64)> =
-        cells(table).filter_map(|(w, p, n)| losses(w, p).filter(|l| *l <= gone && n > 0).map(|l| (l, n))).collect();
+/// Returns the largest number of chunks that can be affected if `stopped_count` servers with `budget` copies in total stop.
+///
+/// `copies_to_lose` maps a chunk's goal and present copies to the number of copies that it must lose to be affected, or to `None` if it
+/// cannot be. The chunks that need the fewest losses are counted first.
+fn max_affected_chunks(
+    table: &[[u32; 11]; 11],
+    stopped_count: usize,
+    budget: u64,
+    copies_to_lose: &dyn Fn(usize, usize) -> Option<usize>,
+) -> u64 {
+    let mut needs: Vec<(usize, u64)> = chunk_matrix_cells(table)
+        .filter_map(|(w, p, n)| copies_to_lose(w, p).filter(|l| *l <= stopped_count && n > 0).map(|l| (l, n)))
+        .collect();
     needs.sort_unstable();
-    let (mut left, mut sum) = (budget, 0);
+    let (mut remaining, mut sum) = (budget, 0);
     for (need, count) in needs {
-        let taken = count.min(left / need as u64);
+        let taken = count.min(remaining / need as u64);
         sum += taken;
-        left -= taken * need as u64;
+        remaining -= taken * need as u64;
     }
     sum
 }

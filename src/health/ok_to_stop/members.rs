@@ -1,42 +1,48 @@
-//! Metaloggers and clients that stop.
+//! Checks a stop of metaloggers ([`check_metalogger_stop`]) and of clients ([`check_client_stop`]).
 
-use super::{Answer, Impact, StopRequest};
+use super::{CheckResult, StopImpact, StopRequest};
 use crate::health::{ClusterReport, NodeView};
-use crate::inventory::model::Role;
+use crate::inventory::model::NodeRole;
 
-fn silent(wanted: &str) -> Answer {
-    Answer::unsure("the MooseFS master does not answer", wanted, "see `mfsctl status`")
+/// Returns the inconclusive result for a master that does not answer.
+fn silent_master_result(expected: &str) -> CheckResult {
+    CheckResult::inconclusive("the MooseFS master does not answer", expected, "see `mfsctl status`")
 }
 
-pub(super) fn metaloggers(report: &ClusterReport, request: &StopRequest, impact: &mut Impact) -> Option<Answer> {
-    let wanted = "at least 1 connected, for a copy of every change outside the two masters";
+/// Checks that a connected metalogger remains, and records their number in `impact`. Returns `None` if no connected metalogger stops.
+pub(super) fn check_metalogger_stop(report: &ClusterReport, request: &StopRequest, impact: &mut StopImpact) -> Option<CheckResult> {
+    let expected = "at least 1 connected, for a copy of every change outside the two masters";
     if report.master_report().is_none() {
-        return report.nodes.iter().any(|n| request.ends(n, Role::Metalogger)).then(|| silent(wanted));
+        return report.nodes.iter().any(|n| request.stops_role(n, NodeRole::Metalogger)).then(|| silent_master_result(expected));
     }
-    let all: Vec<&NodeView> = report.with_role(Role::Metalogger).filter(|n| report.metalogger(n).is_some()).collect();
-    let left = all.iter().filter(|n| !request.ends(n, Role::Metalogger)).count();
-    impact.metaloggers_left = left;
+    let connected: Vec<&NodeView> = report.with_role(NodeRole::Metalogger).filter(|n| report.metalogger(n).is_some()).collect();
+    let remaining = connected.iter().filter(|n| !request.stops_role(n, NodeRole::Metalogger)).count();
+    impact.metaloggers_left = remaining;
     let fix = "start another metalogger first, or stop fewer at once";
-    (left < all.len()).then(|| Answer::when(left > 0, format!("{left} of {} are left", all.len()), wanted, fix))
+    (remaining < connected.len())
+        .then(|| CheckResult::new(remaining > 0, format!("{remaining} of {} are left", connected.len()), expected, fix))
 }
 
-/// A client's end hurts its own users only, but a program with an open file there loses it.
-pub(super) fn clients(report: &ClusterReport, request: &StopRequest, impact: &mut Impact) -> Option<Answer> {
-    let ending: Vec<&NodeView> = report.nodes.iter().filter(|n| request.ends(n, Role::Client)).collect();
-    for node in &ending {
+/// Checks that no file is open on the clients that stop, and records their mounts in `impact`. Returns `None` if no client stops.
+///
+/// Stopping a client only affects its own users, but programs there lose their open files.
+pub(super) fn check_client_stop(report: &ClusterReport, request: &StopRequest, impact: &mut StopImpact) -> Option<CheckResult> {
+    let stopping: Vec<&NodeView> = report.nodes.iter().filter(|n| request.stops_role(n, NodeRole::Client)).collect();
+    for node in &stopping {
         let mounted = node.mounts.iter().filter(|m| m.mounted == Some(true));
         impact.mounts.extend(mounted.map(|m| format!("{}:{}", node.name, m.path)));
     }
-    if ending.is_empty() {
+    if stopping.is_empty() {
         return None;
     }
-    let wanted = "no file open through its mounts";
-    let Some(told) = report.master_report() else { return Some(silent(wanted)) };
+    let expected = "no file open through its mounts";
+    let Some(master_report) = report.master_report() else { return Some(silent_master_result(expected)) };
     // Masters' own sessions come from the virtual address; those are not a client's.
-    let from = |address| ending.iter().any(|n| report.comes_from(n, address));
-    impact.open_files = told.sessions.iter().filter(|s| s.connections > 0 && from(s.address)).map(|s| s.open_files).sum();
+    let is_from_stopping_node = |address| stopping.iter().any(|n| report.is_source_address(n, address));
+    impact.open_files =
+        master_report.sessions.iter().filter(|s| s.connections > 0 && is_from_stopping_node(s.address)).map(|s| s.open_files).sum();
     let mounts = impact.mounts.len();
     let measured = format!("{mounts} mounts, {} files open", impact.open_files);
     let fix = "end the programs that use them first (`mfsctl stop NODE` lists them), or accept that their open files fail";
-    Some(Answer::when(impact.open_files == 0, measured, wanted, fix))
+    Some(CheckResult::new(impact.open_files == 0, measured, expected, fix))
 }

@@ -1,58 +1,73 @@
-//! The rule about storage classes: there are chunkservers with their labels.
+//! The health rule for storage classes, [`check_storage_classes`].
 
 use super::super::catalogue::moosefs;
-use super::super::{CLUSTER, ClusterReport, Found, Severity, copies};
+use super::super::{CLUSTER, ClusterReport, Findings, Severity, copy_loss};
 use crate::inventory::daemon;
-use crate::protocol::{Chunkserver, StorageClass};
+use crate::protocol::{ChunkserverInfo, StorageClass};
 
-/// Labels of one that is away and not in the inventory: the master tells those of connected ones alone.
-const ANY: &str = "ABCDEFGHIJKLMNOPQRSTUVWXYZ";
+/// The labels assumed for a disconnected chunkserver that is not in the inventory. The master only reports the labels of connected ones.
+const ALL_LABELS: &str = "ABCDEFGHIJKLMNOPQRSTUVWXYZ";
 
-pub fn fulfilled(report: &ClusterReport, found: &mut Found) {
-    let Some(told) = report.master_report() else { return };
-    let wanted = "chunkservers with the labels of each storage class";
-    let (now, back, planned) = (&told.chunkservers, back(report, false), back(report, true));
-    let used = || told.further.classes.iter().flatten().filter(|class| class.is_used());
+/// Reports storage classes in use for which chunkservers with the required labels are missing. It is only a notice if such chunkservers
+/// exist but cannot take copies at the moment.
+pub fn check_storage_classes(report: &ClusterReport, findings: &mut Findings) {
+    let Some(master_report) = report.master_report() else { return };
+    let expected = "chunkservers with the labels of each storage class";
+    let (current, all_available, with_inventory_labels) =
+        (&master_report.chunkservers, chunkservers_at_best(report, false), chunkservers_at_best(report, true));
+    let used = || master_report.optional_stats.classes.iter().flatten().filter(|class| class.is_used());
     for class in used() {
-        if let Some(loss) = copies::by_labels(class, &back) {
-            let fix = match copies::by_labels(class, &planned) {
+        if let Some(loss) = copy_loss::loss_from_class_labels(class, &all_available) {
+            let fix = match copy_loss::loss_from_class_labels(class, &with_inventory_labels) {
                 None => "`mfsctl provision --only chunkservers` gives the chunkservers the labels of the inventory".to_owned(),
-                Some(_) => moosefs::CLASS_UNFULFILLED.fix_on(CLUSTER),
+                Some(_) => moosefs::CLASS_UNFULFILLED.fix_for_node(CLUSTER),
             };
-            found.tell(&moosefs::CLASS_UNFULFILLED, CLUSTER, format!("storage class {loss}"), wanted, fix);
-        } else if let Some(loss) = copies::by_labels(class, now) {
-            let names = missed(report, class, now, &back);
+            findings.add_with_fix(&moosefs::CLASS_UNFULFILLED, CLUSTER, format!("storage class {loss}"), expected, fix);
+        } else if let Some(loss) = copy_loss::loss_from_class_labels(class, current) {
+            let names = name_needed_chunkservers(report, class, current, &all_available);
             let message = format!("storage class {loss}, until {names} can take copies again");
-            found.tell(&moosefs::CLASS_UNFULFILLED, CLUSTER, message, wanted, format!("bring {names} back, or make room there"));
-            found.milder(Severity::Notice);
+            findings.add_with_fix(
+                &moosefs::CLASS_UNFULFILLED,
+                CLUSTER,
+                message,
+                expected,
+                format!("bring {names} back, or make room there"),
+            );
+            findings.cap_last_severity(Severity::Notice);
         }
     }
-    found.else_ok(CLUSTER, format!("{} storage classes in use have their chunkservers", used().count()), wanted);
+    findings.add_ok_if_none(CLUSTER, format!("{} storage classes in use have their chunkservers", used().count()), expected);
 }
 
-/// All chunkservers, as if each were connected and had room: with their labels, or with those that the inventory gives them.
-fn back(report: &ClusterReport, planned: bool) -> Vec<Chunkserver> {
-    let told = report.master_report().map(|told| told.chunkservers.as_slice()).unwrap_or_default();
-    let ready = |server: &Chunkserver| {
+/// Returns all chunkservers as if each were connected and had free space. Disconnected ones get their labels from the inventory, and so do
+/// all others if `use_inventory_labels` is set.
+fn chunkservers_at_best(report: &ClusterReport, use_inventory_labels: bool) -> Vec<ChunkserverInfo> {
+    let servers = report.master_report().map(|servers| servers.chunkservers.as_slice()).unwrap_or_default();
+    let ready = |server: &ChunkserverInfo| {
         let node = report.inventory.node(&report.name_of(server.address));
         let labels = match node {
-            Some(node) if planned || !server.connected => {
-                node.chunkserver.get("LABELS").map(|value| daemon::labels(value)).unwrap_or_default()
+            Some(node) if use_inventory_labels || !server.connected => {
+                node.chunkserver.get("LABELS").map(|value| daemon::normalize_labels(value)).unwrap_or_default()
             }
-            None if !server.connected => ANY.to_owned(),
+            None if !server.connected => ALL_LABELS.to_owned(),
             _ => server.labels.clone(),
         };
-        Chunkserver { labels, ..server.at_best() }
+        ChunkserverInfo { labels, ..server.as_connected_and_empty() }
     };
-    told.iter().map(ready).collect()
+    servers.iter().map(ready).collect()
 }
 
-/// Those that take no copies now, and would make a difference.
-fn missed(report: &ClusterReport, class: &StorageClass, now: &[Chunkserver], back: &[Chunkserver]) -> String {
-    let names = back.iter().enumerate().filter(|(at, _)| !now[*at].takes_copies()).filter_map(|(at, server)| {
-        let mut with = now.to_vec();
-        with[at] = server.clone();
-        (class.fits(&with) != class.fits(now)).then(|| report.name_of(server.address))
+/// Returns the names, joined with commas, of the chunkservers that take no copies now but would improve the placement of `class`.
+fn name_needed_chunkservers(
+    report: &ClusterReport,
+    class: &StorageClass,
+    current: &[ChunkserverInfo],
+    all_available: &[ChunkserverInfo],
+) -> String {
+    let names = all_available.iter().enumerate().filter(|(index, _)| !current[*index].accepts_copies()).filter_map(|(index, server)| {
+        let mut candidate = current.to_vec();
+        candidate[index] = server.clone();
+        (class.fit_by_phase(&candidate) != class.fit_by_phase(current)).then(|| report.name_of(server.address))
     });
     names.collect::<Vec<_>>().join(", ")
 }
@@ -60,19 +75,19 @@ fn missed(report: &ClusterReport, class: &StorageClass, now: &[Chunkserver], bac
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::health::testing::healthy;
-    use crate::protocol::{Mode, Places};
+    use crate::health::testing::healthy_report;
+    use crate::protocol::{ChunkPlacement, LabelMode};
 
     #[test]
-    fn a_label_that_nobody_has_is_told_apart_from_a_chunkserver_that_is_away() {
-        let mut report = healthy();
+    fn missing_label_is_distinguished_from_disconnected_chunkserver() {
+        let mut report = healthy_report();
         let faults = |report: &ClusterReport| {
-            let mut found = Found { rule: "storage-classes", findings: Vec::new() };
-            fulfilled(report, &mut found);
-            let one = found.findings.remove(0);
+            let mut findings = Findings { rule: "storage-classes", items: Vec::new() };
+            check_storage_classes(report, &mut findings);
+            let one = findings.items.remove(0);
             (one.severity, one.message, one.fix)
         };
-        report.master_report_mut().further.classes.as_mut().unwrap()[0].keep_on = Places::parse("A,S").unwrap();
+        report.master_report_mut().optional_stats.classes.as_mut().unwrap()[0].keep_on = ChunkPlacement::parse("A,S").unwrap();
         let (severity, message, fix) = faults(&report);
         assert_eq!(severity, Severity::Warning);
         assert_eq!(message, "storage class 2: 1 instead of 2 copies on chunkservers with its labels, missing: S (1900 files)");
@@ -90,10 +105,10 @@ mod tests {
         let (severity, message, fix) = faults(&report);
         assert_eq!((severity, fix.as_str()), (Severity::Notice, "bring node5 back, or make room there"));
         assert!(message.ends_with("until node5 can take copies again"), "{message}");
-        report.master_report_mut().further.classes.as_mut().unwrap()[0].modes = [Mode::Strict; 4];
+        report.master_report_mut().optional_stats.classes.as_mut().unwrap()[0].modes = [LabelMode::Strict; 4];
         assert!(faults(&report).1.contains("1 instead of 2 copies"));
-        report.master_report_mut().further.classes.as_mut().unwrap()[0].files = 0;
-        report.master_report_mut().further.classes.as_mut().unwrap()[0].exact = 0;
+        report.master_report_mut().optional_stats.classes.as_mut().unwrap()[0].files = 0;
+        report.master_report_mut().optional_stats.classes.as_mut().unwrap()[0].exact = 0;
         assert_eq!(faults(&report).0, Severity::Ok, "nothing uses it");
     }
 }

@@ -1,16 +1,16 @@
-//! The rule about corruption of the file system on the metadata volume.
+//! The health rule for corruption of the file system on the metadata volume, [`check_volume_corruption`].
 
 use super::super::catalogue::takeover;
-use super::super::{CLUSTER, ClusterReport, Found};
-use super::takeover::masters;
+use super::super::{CLUSTER, ClusterReport, Findings};
+use super::failover::reachable_masters;
 
 /// Reports the earliest corruption that a master has recorded. The volume is replicated, so it concerns both.
-pub fn volume_corruption(report: &ClusterReport, found: &mut Found) {
-    let records = masters(report).filter_map(|node| node.facts.takeover.corruption.as_ref());
-    let wanted = "no corruption since the last repair";
+pub fn check_volume_corruption(report: &ClusterReport, findings: &mut Findings) {
+    let records = reachable_masters(report).filter_map(|node| node.facts.ha_agent.corruption.as_ref());
+    let expected = "no corruption since the last repair";
     let Some(record) = records.min_by_key(|record| (record.origin.is_none(), &record.origin)) else {
-        if masters(report).next().is_some() {
-            found.ok(CLUSTER, "no corruption of the metadata volume is recorded", wanted);
+        if reachable_masters(report).next().is_some() {
+            findings.add_ok(CLUSTER, "no corruption of the metadata volume is recorded", expected);
         }
         return;
     };
@@ -19,5 +19,5 @@ pub fn volume_corruption(report: &ClusterReport, found: &mut Found) {
         None => "a master has recorded".to_owned(),
     };
     let message = format!("the file system on the metadata volume is corrupt; {origin}: {}", record.message);
-    found.say(&takeover::VOLUME_CORRUPT, CLUSTER, message, wanted);
+    findings.add(&takeover::VOLUME_CORRUPT, CLUSTER, message, expected);
 }

@@ -1,110 +1,119 @@
-//! Rules about a node's own files, units and disks.
+//! Health rules for a node's own files, units and disks. Each public `check_` function is a rule; [`check_settings`] is the largest.
 
 use std::net::Ipv4Addr;
 
 use super::super::catalogue::{moosefs, node, pair, takeover};
-use super::super::view::shut_in;
-use super::super::{CLUSTER, ClusterReport, Found, NodeView, Severity, drbd};
+use super::super::node_view::standby_firewall_obstacle;
+use super::super::{CLUSTER, ClusterReport, Findings, NodeView, Severity, drbd};
 use super::versions;
-use crate::fact::moosefs::Header;
-use crate::fact::takeover::{brings, known_vip};
+use crate::fact::ha_agent::{configured_vip, manages_vip};
+use crate::fact::moosefs::MetadataHeader;
 use crate::fact::{HostFacts, capability};
 use crate::inventory::layout::alerts::PATH_UNIT;
-use crate::inventory::layout::moosefs as mfs;
+use crate::inventory::layout::moosefs as moosefs_layout;
 use crate::inventory::layout::storage::HOSTS;
-use crate::inventory::model::{Cluster, Role};
-use crate::metadata::restart_seconds;
+use crate::inventory::model::{Cluster, NodeRole};
+use crate::metadata::estimate_restart_seconds;
 use crate::step::lifecycle::doctor;
-use crate::step::moosefs::mfs_keys::setting;
-use crate::step::storage::lvm::size_word;
+use crate::step::moosefs::daemon_config::read_setting;
+use crate::step::storage::lvm::format_size_setting;
 
-/// Below that much free space of a system disk packages and logs no longer fit, bytes.
-const NODE_LOW: u64 = 256 << 20;
-/// Below that much nothing is written any more, bytes.
-const NODE_FULL: u64 = 16 << 20;
-/// The same two of /run, a part of the memory that holds small notes only; `mfs-ha prove` has the second one too.
-const RUN_LOW: u64 = 4 << 20;
-const RUN_FULL: u64 = 1 << 20;
-/// Percent of a master's memory that mfsmaster may need. Each hour a copy of it stores the metadata, and what changes meanwhile takes more.
-pub const MOST_MEMORY: u64 = 85;
+/// With less free space than this on a system disk, packages and logs no longer fit.
+const SYSTEM_DISK_LOW_BYTES: u64 = 256 << 20;
+/// With less free space than this on a system disk, writes fail.
+const SYSTEM_DISK_FULL_BYTES: u64 = 16 << 20;
+/// The warning threshold for `/run`, which is in memory and only holds small state files.
+const RUN_LOW_BYTES: u64 = 4 << 20;
+/// The critical threshold for `/run`. `mfs-ha prove` uses the same value.
+const RUN_FULL_BYTES: u64 = 1 << 20;
+/// The share of a master's memory that mfsmaster may use. Every hour a forked copy saves the metadata, and pages that change meanwhile need
+/// additional memory.
+pub const MAX_MASTER_MEMORY_PERCENT: u64 = 85;
 
-pub fn under_the_volume(report: &ClusterReport, found: &mut Found) {
-    let place = &report.mount_point;
-    for (view, local) in report.master_locals() {
+/// Reports files in a master's unmounted mount point, the empty metadata template in the `DATA_PATH`, and metadata in the package's own
+/// directory.
+pub fn check_stray_metadata(report: &ClusterReport, findings: &mut Findings) {
+    let mount_point = &report.mount_point;
+    for (view, local) in report.master_local_states() {
         let name = &view.name;
-        // A mount point cannot be renamed: typed a moment too late, on the active master, it moves nothing.
-        let aside = format!("run `mv {place} {place}.$(date +%s) && mkdir {place}` there; it fails where the volume is mounted");
+        // A mount point in use cannot be renamed, so this command is harmless if the node has become active meanwhile.
+        let move_away_fix =
+            format!("run `mv {mount_point} {mount_point}.$(date +%s) && mkdir {mount_point}` there; it fails where the volume is mounted");
         if !local.stale_metadata.is_empty() {
-            let message = format!("metadata is in the unmounted {place}: {}", local.stale_metadata.join(", "));
-            let fix = format!("{aside}; do not start a master there before that");
-            found.tell(&pair::STALE_METADATA, name, message, "an empty directory under the volume", fix);
+            let message = format!("metadata is in the unmounted {mount_point}: {}", local.stale_metadata.join(", "));
+            let fix = format!("{move_away_fix}; do not start a master there before that");
+            findings.add_with_fix(&pair::STALE_METADATA, name, message, "an empty directory under the volume", fix);
         } else if !local.under_mount_point.is_empty() {
-            let message = format!("the unmounted {place} is not empty: {}", local.under_mount_point.join(", "));
-            found.tell(&pair::MOUNT_POINT_NOT_EMPTY, name, message, "an empty directory under the volume", aside);
+            let message = format!("the unmounted {mount_point} is not empty: {}", local.under_mount_point.join(", "));
+            findings.add_with_fix(&pair::MOUNT_POINT_NOT_EMPTY, name, message, "an empty directory under the volume", move_away_fix);
         }
-        if local.template {
+        if local.has_metadata_template {
             let fix = format!("run `rm {}/metadata.mfs.empty` there", report.inventory.data_path());
-            found.tell(&pair::METADATA_TEMPLATE, name, "metadata.mfs.empty is in the DATA_PATH", "no metadata.mfs.empty", fix);
+            findings.add_with_fix(&pair::METADATA_TEMPLATE, name, "metadata.mfs.empty is in the DATA_PATH", "no metadata.mfs.empty", fix);
         }
-        if !local.elsewhere.is_empty() {
-            let message = format!("saved metadata in another place: {}", local.elsewhere.join(", "));
-            found.say(&pair::METADATA_ELSEWHERE, name, message, "metadata on the volume only");
+        if !local.metadata_in_package_dir.is_empty() {
+            let message = format!("saved metadata in another place: {}", local.metadata_in_package_dir.join(", "));
+            findings.add(&pair::METADATA_ELSEWHERE, name, message, "metadata on the volume only");
         }
-        found.else_ok(name, format!("nothing is hidden under {place}"), "an empty directory under the volume");
+        findings.add_ok_if_none(name, format!("nothing is hidden under {mount_point}"), "an empty directory under the volume");
     }
 }
 
-pub fn volume_sizes(report: &ClusterReport, found: &mut Found) {
-    let sizes: Vec<(&str, u64)> = report.master_locals().filter_map(|(n, l)| Some((n.name.as_str(), l.volume_bytes?))).collect();
-    let [(one, a), (two, b)] = sizes[..] else { return };
-    let wanted = "the same size on both";
+/// Reports if the logical volumes under DRBD differ in size between the masters.
+pub fn check_volume_sizes(report: &ClusterReport, findings: &mut Findings) {
+    let sizes: Vec<(&str, u64)> = report.master_local_states().filter_map(|(n, l)| Some((n.name.as_str(), l.volume_bytes?))).collect();
+    let [(first, a), (second, b)] = sizes[..] else { return };
+    let expected = "the same size on both";
     if a == b {
-        found.ok(CLUSTER, format!("both logical volumes have {a} bytes"), wanted);
+        findings.add_ok(CLUSTER, format!("both logical volumes have {a} bytes"), expected);
     } else {
-        let together = report.master_locals().all(|(n, _)| n.drbd.as_ref().is_some_and(|d| d.connection.is_connected()));
-        let fix = if together {
-            format!("run `mfsctl grow --size {}`: both then have the size of the larger one", size_word(a.max(b)))
+        let connected = report.master_local_states().all(|(n, _)| n.drbd.as_ref().is_some_and(|d| d.connection.is_connected()));
+        let fix = if connected {
+            format!("run `mfsctl grow --size {}`: both then have the size of the larger one", format_size_setting(a.max(b)))
         } else {
             "see `mfsctl docs volumes differ`: `mfsctl grow` makes them equal only while the masters are connected".to_owned()
         };
-        found.tell(&pair::VOLUME_SIZES_DIFFER, CLUSTER, format!("{one} has {a} bytes, {two} {b} bytes"), wanted, fix);
+        findings.add_with_fix(&pair::VOLUME_SIZES_DIFFER, CLUSTER, format!("{first} has {a} bytes, {second} {b} bytes"), expected, fix);
     }
 }
 
-/// What only the comparison of both masters shows: whether the standby would serve as the active one does.
-fn would_serve_alike(report: &ClusterReport, found: &mut Found) {
-    let both: Vec<&NodeView> = report.master_locals().map(|(view, _)| view).collect();
+/// Reports a standby that would not serve like the active master because of different configuration files, another virtual IP, too little
+/// memory, a foreign metalogger copy or a stricter firewall.
+fn check_standby_matches_active(report: &ClusterReport, findings: &mut Findings) {
+    let both: Vec<&NodeView> = report.master_local_states().map(|(view, _)| view).collect();
     let (from, to) = match both[..] {
         [a, b] if a.is_primary() == Some(true) => (a, b),
         [a, b] if b.is_primary() == Some(true) => (b, a),
         _ => return,
     };
     let (active, standby) = (&*from.facts, &*to.facts);
-    let (mut wrong, mut fixes) = (Vec::new(), Vec::new());
+    let (mut problems, mut fixes) = (Vec::new(), Vec::new());
     let differs = |path: &&str| active.files.content(path).is_some_and(|text| standby.files.content(path) != Some(text));
-    let files: Vec<&str> = [mfs::EXPORTS_CFG, mfs::MASTER_CFG, mfs::TOPOLOGY_CFG].into_iter().filter(differs).collect();
+    let files: Vec<&str> =
+        [moosefs_layout::EXPORTS_CFG, moosefs_layout::MASTER_CFG, moosefs_layout::TOPOLOGY_CFG].into_iter().filter(differs).collect();
     if !files.is_empty() {
-        wrong.push(format!("{} differs from that of {}", files.join(", "), from.name));
+        problems.push(format!("{} differs from that of {}", files.join(", "), from.name));
         fixes.push("run `mfsctl provision --limit masters --only master-config,serving`".to_owned());
     }
-    let other_vip = |facts: &HostFacts| known_vip(facts).filter(|_| !brings(facts, report.vip));
-    // It was away when that changed, or the run was cut off. Where both masters have another one, the inventory is behind.
+    let other_vip = |facts: &HostFacts| configured_vip(facts).filter(|_| !manages_vip(facts, report.vip));
+    // The standby was offline when the address changed, or that run was interrupted. If both masters have another address, the inventory is
+    // out of date.
     if let (Some(other), None) = (other_vip(standby), other_vip(active))
         && from.vip_present == Some(true)
     {
-        wrong.push(format!("it would bring the virtual address {other}, not {}", report.vip));
+        problems.push(format!("it would bring the virtual address {other}, not {}", report.vip));
         fixes.push("run `mfsctl provision`".to_owned());
     }
-    let (memory, used) = (standby.system.memory, report.master_report().map_or(0, |told| told.info.memory));
+    let (memory, used) = (standby.system.memory, report.master_report().map_or(0, |master_report| master_report.info.memory));
     if memory > 0 && memory < used {
-        wrong.push(format!("it has {} MiB of memory, mfsmaster uses {} MiB", memory >> 20, used >> 20));
+        problems.push(format!("it has {} MiB of memory, mfsmaster uses {} MiB", memory >> 20, used >> 20));
         fixes.push("give it as much memory as the active master has".to_owned());
     }
-    if let Some(id) = active.mounts.at(&report.mount_point).and(active.moosefs.data.id())
-        && let Some(kept) = standby.moosefs.metalogger.headers.get("metadata_ml.mfs.back").and_then(Header::id)
-        && id != kept
+    if let Some(id) = active.mounts.mounted_at(&report.mount_point).and(active.moosefs.data.filesystem_id())
+        && let Some(copy_id) = standby.moosefs.metalogger.headers.get("metadata_ml.mfs.back").and_then(MetadataHeader::file_system_id)
+        && id != copy_id
     {
-        wrong.push(format!("its metalogger keeps another file system ({kept:016X})"));
+        problems.push(format!("its metalogger keeps another file system ({copy_id:016X})"));
         // In an emergency that copy may be the last one of the right file system, and a restart replaces it.
         fixes.push(format!(
             "`mfsctl restore-meta --list` shows which file system is yours; if it is the one that {} serves, run `systemctl restart \
@@ -112,98 +121,104 @@ fn would_serve_alike(report: &ClusterReport, found: &mut Found) {
             from.name
         ));
     }
-    if let Some(lack) = shut_in(report, from, to) {
+    if let Some(obstacle) = standby_firewall_obstacle(report, from, to) {
         fixes.push(format!("run `mfsctl provision --limit {} --only firewall`", to.name));
-        wrong.push(lack.why);
+        problems.push(obstacle.reason);
     }
-    if !wrong.is_empty() {
-        let message = format!("it could not take over as it should: {}", wrong.join("; "));
-        let wanted = "files, memory and metadata as on the active master";
-        found.tell(&takeover::STANDBY_UNREADY, &to.name, message, wanted, fixes.join("; "));
+    if !problems.is_empty() {
+        let message = format!("it could not take over as it should: {}", problems.join("; "));
+        let expected = "files, memory and metadata as on the active master";
+        findings.add_with_fix(&takeover::STANDBY_UNREADY, &to.name, message, expected, fixes.join("; "));
     }
 }
 
-pub fn settings(report: &ClusterReport, found: &mut Found) {
-    would_serve_alike(report, found);
-    let vip_moves = report.vip_to_move().is_some();
-    for (view, local) in report.locals() {
+/// Reports settings that differ from the inventory or are unsafe: secrets, changelog mode, exports, the master's name and address, alerts,
+/// and differences between the masters.
+pub fn check_settings(report: &ClusterReport, findings: &mut Findings) {
+    check_standby_matches_active(report, findings);
+    let vip_moves = report.pending_vip_change_fix().is_some();
+    for (view, local) in report.local_states() {
         let name = &view.name;
         if local.drbd_secret_matches == Some(false) {
-            let mut fix = drbd::fix(&pair::DRBD_SECRET_DIFFERS, report, view);
-            if report.master_locals().all(|(_, master)| master.drbd_secret_matches == Some(false)) {
+            let mut fix = drbd::drbd_finding_fix(&pair::DRBD_SECRET_DIFFERS, report, view);
+            if report.master_local_states().all(|(_, master)| master.drbd_secret_matches == Some(false)) {
                 fix += "; if somebody else changed the secrets, get the inventory with the new ones instead";
             }
-            let wanted = "the inventory's drbd.secret on both masters";
-            found.tell(&pair::DRBD_SECRET_DIFFERS, name, "its DRBD secret is not the inventory's", wanted, fix);
+            let expected = "the inventory's drbd.secret on both masters";
+            findings.add_with_fix(&pair::DRBD_SECRET_DIFFERS, name, "its DRBD secret is not the inventory's", expected, fix);
         }
-        for address in local.earlier_addresses.iter().filter(|_| !vip_moves) {
-            found.say(&pair::VIP_EARLIER, name, format!("it still has the earlier virtual address {address}"), "only the present one");
+        for address in local.previous_vips.iter().filter(|_| !vip_moves) {
+            findings.add(&pair::VIP_EARLIER, name, format!("it still has the earlier virtual address {address}"), "only the present one");
         }
         if let Some(mode) = local.changelog_mode.as_ref().filter(|m| *m != "2") {
-            let told = if mode.is_empty() { "not set (0)" } else { mode };
-            found.say(&pair::CHANGELOG_MODE, name, format!("CHANGELOG_SAVE_MODE is {told}"), "2");
-        } else if let Some(lack) = &local.unsynced {
-            let fix = format!("run `{}`; until then a power cut can lose the last changes", capability::upgrade(report.version_line));
-            found.tell(&pair::CHANGELOG_MODE, name, lack.clone(), "3.0.104 or later, with CHANGELOG_SAVE_MODE = 2", fix);
+            let mode_text = if mode.is_empty() { "not set (0)" } else { mode };
+            findings.add(&pair::CHANGELOG_MODE, name, format!("CHANGELOG_SAVE_MODE is {mode_text}"), "2");
+        } else if let Some(reason) = &local.unsynced_changes_reason {
+            let fix =
+                format!("run `{}`; until then a power cut can lose the last changes", capability::upgrade_command(report.version_line));
+            findings.add_with_fix(&pair::CHANGELOG_MODE, name, reason.clone(), "3.0.104 or later, with CHANGELOG_SAVE_MODE = 2", fix);
             // The setting is right. A warning that lasts as long as the version would hide the others.
-            found.milder(Severity::Notice);
+            findings.cap_last_severity(Severity::Notice);
         }
-        if let Some(version) = &local.never_rotates {
+        if let Some(version) = &local.non_rotating_version {
             let message = format!("with MooseFS {version} changelogs grow without end");
-            found.say(&pair::CHANGELOG_ENDLESS, name, message, "4.57.5 or later");
+            findings.add(&pair::CHANGELOG_ENDLESS, name, message, "4.57.5 or later");
         }
         if local.exports_missing {
-            found.say(&pair::EXPORTS_MISSING, name, "mfsexports.cfg is missing", "mfsexports.cfg beside mfsmaster.cfg");
+            findings.add(&pair::EXPORTS_MISSING, name, "mfsexports.cfg is missing", "mfsexports.cfg beside mfsmaster.cfg");
         }
-        if view.is(Role::Master) && view.facts.files.content(mfs::MASTER_CFG).is_some_and(|text| setting(text, "AUTH_CODE").is_none()) {
+        if view.has_role(NodeRole::Master)
+            && view.facts.files.content(moosefs_layout::MASTER_CFG).is_some_and(|text| read_setting(text, "AUTH_CODE").is_none())
+        {
             let message = "its mfsmaster.cfg has no AUTH_CODE: any chunkserver can connect";
-            found.say(&moosefs::AUTH_CODE_NOT_ASKED, name, message, "the inventory's moosefs.auth in mfsmaster.cfg");
+            findings.add(&moosefs::AUTH_CODE_NOT_ASKED, name, message, "the inventory's moosefs.auth in mfsmaster.cfg");
         }
         if local.auth_matches == Some(false) {
-            let wanted = "the inventory's moosefs.auth in mfschunkserver.cfg";
+            let expected = "the inventory's moosefs.auth in mfschunkserver.cfg";
             let master = report.master_report();
-            let (entry, message) = if master.is_some_and(|told| !capability::ASKED_CODE.is_in(told.version)) {
+            let (definition, message) = if master.is_some_and(|mode_text| !capability::AUTH_CODE_CHECK.is_supported_by(mode_text.version)) {
                 (&moosefs::AUTH_CODE_UNREAD, "its file has another AUTH_CODE, for which the master asks from MooseFS 3.0.65 on")
-            } else if report.serves_chunks(view) || master.is_none() {
+            } else if report.is_chunkserver_connected(view) || master.is_none() {
                 (&moosefs::AUTH_CODE_UNREAD, "its file has another AUTH_CODE, which the daemon has not read yet")
             } else {
                 (&moosefs::AUTH_CODE_DIFFERS, "its AUTH_CODE is not the cluster's, and it is not connected to the master")
             };
-            found.say(entry, name, message, wanted);
+            findings.add(definition, name, message, expected);
         }
-        if let Some(addresses) = misnamed(&report.inventory, &view.facts) {
-            let wanted = format!("{} for the master's name", report.vip);
+        if let Some(addresses) = wrong_vip_addresses_in_hosts(&report.inventory, &view.facts) {
+            let expected = format!("{} for the master's name", report.vip);
             if let Some(other) = addresses.first() {
                 let message = format!("/etc/hosts says that the master is {other}");
-                if let Some(fix) = report.vip_half_moved(*other) {
-                    found.tell(&node::VIP_NAME_WRONG, name, message, wanted, fix);
-                    found.milder(Severity::Warning);
+                if let Some(fix) = report.unfinished_vip_change_fix(*other) {
+                    findings.add_with_fix(&node::VIP_NAME_WRONG, name, message, expected, fix);
+                    findings.cap_last_severity(Severity::Warning);
                 } else {
-                    found.say(&node::VIP_NAME_WRONG, name, message, wanted);
+                    findings.add(&node::VIP_NAME_WRONG, name, message, expected);
                 }
             } else {
                 let message = "/etc/hosts does not name the master: without DNS its daemons do not find it after the next takeover";
-                found.say(&node::VIP_NAME_WRONG, name, message, wanted);
+                findings.add(&node::VIP_NAME_WRONG, name, message, expected);
                 // DNS may know it.
-                found.milder(Severity::Notice);
+                findings.cap_last_severity(Severity::Notice);
             }
         }
-        for (path, host) in &local.master_hosts {
-            let wanted = format!("the virtual address {} by its name", report.vip);
-            found.say(&node::MASTER_HOST_DIFFERS, name, format!("{path}: MASTER_HOST is {host}"), wanted);
+        for (path, host) in &local.wrong_master_hosts {
+            let expected = format!("the virtual address {} by its name", report.vip);
+            findings.add(&node::MASTER_HOST_DIFFERS, name, format!("{path}: MASTER_HOST is {host}"), expected);
         }
-        if view.is(Role::Master) {
-            alerts(&report.inventory, view, found);
+        if view.has_role(NodeRole::Master) {
+            check_alert_delivery(&report.inventory, view, findings);
         }
-        found.else_ok(name, "its settings match the cluster's", "secrets, masters and modes of the inventory");
+        findings.add_ok_if_none(name, "its settings match the cluster's", "secrets, masters and modes of the inventory");
     }
 }
 
-/// Where daemons know the master by its name: the addresses that /etc/hosts gives it, if the virtual one is not among them.
-fn misnamed(cluster: &Cluster, facts: &HostFacts) -> Option<Vec<Ipv4Addr>> {
+/// Returns the addresses that /etc/hosts gives the master's name, if a daemon on the node uses that name and the virtual IP is not among
+/// them. The list is empty if the name is not in the file.
+fn wrong_vip_addresses_in_hosts(cluster: &Cluster, facts: &HostFacts) -> Option<Vec<Ipv4Addr>> {
     let vip = &cluster.vip;
-    let by_name = |path| facts.files.content(path).is_some_and(|text| setting(text, "MASTER_HOST").unwrap_or("mfsmaster") == vip.name);
-    if ![mfs::CHUNKSERVER_CFG, mfs::METALOGGER_CFG].into_iter().any(by_name) {
+    let by_name = |path| facts.files.content(path).is_some_and(|text| read_setting(text, "MASTER_HOST").unwrap_or("mfsmaster") == vip.name);
+    if ![moosefs_layout::CHUNKSERVER_CFG, moosefs_layout::METALOGGER_CFG].into_iter().any(by_name) {
         return None;
     }
     let address = |line: &str| {
@@ -211,126 +226,157 @@ fn misnamed(cluster: &Cluster, facts: &HostFacts) -> Option<Vec<Ipv4Addr>> {
         let address: Ipv4Addr = words.next()?.parse().ok()?;
         words.any(|name| name.eq_ignore_ascii_case(&vip.name)).then_some(address)
     };
-    let found: Vec<Ipv4Addr> = facts.files.content(HOSTS)?.lines().filter_map(address).collect();
-    (!found.contains(&vip.address)).then_some(found)
+    let addresses: Vec<Ipv4Addr> = facts.files.content(HOSTS)?.lines().filter_map(address).collect();
+    (!addresses.contains(&vip.address)).then_some(addresses)
 }
 
-fn alerts(cluster: &Cluster, master: &NodeView, found: &mut Found) {
-    let (notify, sender, wanted) = (&cluster.notify, master.facts.units.get(PATH_UNIT), "alerts reach everybody in `notify`");
-    // What is noted of earlier receivers stays until the next boot.
-    let is_wanted = |way: &&String| notify.to.contains(*way) || (*way == "webhook" && notify.webhook.is_some());
-    let unsent: Vec<String> = master.facts.takeover.unsent.iter().filter(is_wanted).cloned().collect();
+/// Reports a master whose alert unit is not running, or that could not deliver alerts to a configured recipient.
+fn check_alert_delivery(cluster: &Cluster, master: &NodeView, findings: &mut Findings) {
+    let (notify, sender, expected) = (&cluster.notify, master.facts.units.get(PATH_UNIT), "alerts reach everybody in `notify`");
+    // Failures for recipients that are no longer configured stay recorded until the next boot.
+    let is_configured = |recipient: &&String| notify.to.contains(*recipient) || (*recipient == "webhook" && notify.webhook.is_some());
+    let unsent: Vec<String> = master.facts.ha_agent.failing_alert_recipients.iter().filter(is_configured).cloned().collect();
     if !notify.is_empty() && sender.exists() && !sender.is_active() {
         let fix = format!("`systemctl start {PATH_UNIT}` there, and find out why it stopped");
-        found.tell(&takeover::ALERTS_UNSENT, &master.name, format!("it sends no alerts: {PATH_UNIT} does not run"), wanted, fix);
+        findings.add_with_fix(
+            &takeover::ALERTS_UNSENT,
+            &master.name,
+            format!("it sends no alerts: {PATH_UNIT} does not run"),
+            expected,
+            fix,
+        );
     } else if !unsent.is_empty() {
-        found.say(&takeover::ALERTS_UNSENT, &master.name, format!("it cannot send alerts to {}", unsent.join(", ")), wanted);
+        findings.add(&takeover::ALERTS_UNSENT, &master.name, format!("it cannot send alerts to {}", unsent.join(", ")), expected);
     }
 }
 
-pub fn chunk_disks(report: &ClusterReport, found: &mut Found) {
-    for (view, local) in report.locals().filter(|(n, _)| n.is(Role::Chunkserver)) {
+/// Reports chunkservers whose mfshdd.cfg lists no directory, or whose chunk directories are not mounted.
+pub fn check_chunk_directories(report: &ClusterReport, findings: &mut Findings) {
+    for (view, local) in report.local_states().filter(|(n, _)| n.has_role(NodeRole::Chunkserver)) {
         let name = &view.name;
-        if local.directories == Some(0) {
-            found.say(&moosefs::NO_DISKS, name, "mfshdd.cfg names no directory", "every directory of the inventory");
+        if local.directory_count == Some(0) {
+            findings.add(&moosefs::NO_DISKS, name, "mfshdd.cfg names no directory", "every directory of the inventory");
         }
         for path in &local.unmounted_disks {
-            let mut fix = moosefs::DISK_NOT_MOUNTED.fix_on(name);
+            let mut fix = moosefs::DISK_NOT_MOUNTED.fix_for_node(name);
             if super::moosefs::needs_all_disks(report, view) {
                 fix += &format!(
                     "; if the disk is dead, this version does not start: `mfsctl doctor --fix` puts a # before {path} in mfshdd.cfg and \
                      starts it with the others"
                 );
             }
-            found.tell(&moosefs::DISK_NOT_MOUNTED, name, format!("{path} is not mounted"), "its own device mounted there", fix);
+            findings.add_with_fix(&moosefs::DISK_NOT_MOUNTED, name, format!("{path} is not mounted"), "its own device mounted there", fix);
         }
-        found.else_ok(name, "its chunk directories are mounted", "every disk mounted and named");
+        findings.add_ok_if_none(name, "its chunk directories are mounted", "every disk mounted and named");
     }
 }
 
-pub fn node_space(report: &ClusterReport, found: &mut Found) {
-    let needed = report.master_report().map_or(0, |told| told.info.memory);
-    for (view, local) in report.locals() {
+/// Reports system disks that are read-only or nearly full, a nearly full `/run`, and masters on which mfsmaster needs almost all memory.
+pub fn check_node_resources(report: &ClusterReport, findings: &mut Findings) {
+    let needed = report.master_report().map_or(0, |master_report| master_report.info.memory);
+    for (view, local) in report.local_states() {
         let (name, memory) = (&view.name, view.facts.system.memory);
-        // A standby with less than that is told by `would_serve_alike`.
-        if view.is(Role::Master) && needed <= memory && needed * 100 > memory * MOST_MEMORY {
+        // A standby with less memory than mfsmaster needs is reported by `check_standby_matches_active`.
+        if view.has_role(NodeRole::Master) && needed <= memory && needed * 100 > memory * MAX_MASTER_MEMORY_PERCENT {
             let message = format!("it has {} MiB of memory, mfsmaster needs {} MiB", memory >> 20, needed >> 20);
-            found.say(&node::MEMORY_LOW, name, message, format!("at most {MOST_MEMORY} % of it"));
+            findings.add(&node::MEMORY_LOW, name, message, format!("at most {MAX_MASTER_MEMORY_PERCENT} % of it"));
         }
         for path in &local.read_only {
             let first = if view.is_primary() == Some(true) { "run `mfsctl failover`, then " } else { "" };
             let fix = format!("{first}reboot it: the boot checks and repairs the file system; `dmesg` there tells why it became so");
-            found.tell(&node::NODE_FULL, name, format!("{path} is read-only"), "writable", fix);
+            findings.add_with_fix(&node::NODE_FULL, name, format!("{path} is read-only"), "writable", fix);
         }
-        if let Some(free) = local.free.get("/run").filter(|free| **free < RUN_LOW) {
-            let entry = if *free < RUN_FULL { &node::NODE_FULL } else { &node::NODE_LOW };
+        if let Some(free) = local.free_bytes.get("/run").filter(|free| **free < RUN_LOW_BYTES) {
+            let definition = if *free < RUN_FULL_BYTES { &node::NODE_FULL } else { &node::NODE_LOW };
             let fix = "delete what fills /run there: `du -ax /run | sort -n | tail` shows it";
-            found.tell(entry, name, format!("/run has {} KiB free", free >> 10), format!("{} MiB or more", RUN_LOW >> 20), fix);
+            findings.add_with_fix(
+                definition,
+                name,
+                format!("/run has {} KiB free", free >> 10),
+                format!("{} MiB or more", RUN_LOW_BYTES >> 20),
+                fix,
+            );
         }
-        let disks = local.free.iter().filter(|(path, _)| *path != "/run");
+        let disks = local.free_bytes.iter().filter(|(path, _)| *path != "/run");
         let Some((path, free)) = disks.min_by_key(|(_, free)| **free) else { continue };
         let mib = free >> 20;
-        let (message, wanted) = (format!("{path} has {mib} MiB free"), format!("{} MiB or more", NODE_LOW >> 20));
+        let (message, expected) = (format!("{path} has {mib} MiB free"), format!("{} MiB or more", SYSTEM_DISK_LOW_BYTES >> 20));
         let fix = format!("free space under {path} there (`du -x --max-depth=3 {path} | sort -n`, `journalctl --vacuum-size=100M`)");
         match *free {
-            free if free < NODE_FULL => found.tell(&node::NODE_FULL, name, message, wanted, fix),
-            free if free < NODE_LOW => found.tell(&node::NODE_LOW, name, message, wanted, fix),
-            _ => found.else_ok(name, message, wanted),
+            free if free < SYSTEM_DISK_FULL_BYTES => findings.add_with_fix(&node::NODE_FULL, name, message, expected, fix),
+            free if free < SYSTEM_DISK_LOW_BYTES => findings.add_with_fix(&node::NODE_LOW, name, message, expected, fix),
+            _ => findings.add_ok_if_none(name, message, expected),
         }
     }
 }
 
-pub fn secrets(report: &ClusterReport, found: &mut Found) {
-    for (view, local) in report.locals() {
+/// Reports world-readable files with secrets, and passwords in /etc/fstab.
+pub fn check_secret_files(report: &ClusterReport, findings: &mut Findings) {
+    for (view, local) in report.local_states() {
         let name = &view.name;
         for path in &local.readable_secrets {
-            let fix = format!("`{}` there (`mfsctl doctor --fix` does it)", doctor::protect(path));
-            found.tell(&node::SECRET_READABLE, name, format!("everybody can read {path}"), "readable by its owner and group only", fix);
+            let fix = format!("`{}` there (`mfsctl doctor --fix` does it)", doctor::protect_file_command(path));
+            findings.add_with_fix(
+                &node::SECRET_READABLE,
+                name,
+                format!("everybody can read {path}"),
+                "readable by its owner and group only",
+                fix,
+            );
         }
         for line in &local.fstab_passwords {
-            found.say(&node::PASSWORD_IN_FSTAB, name, format!("/etc/fstab line {line} has a password"), "no password there");
+            findings.add(&node::PASSWORD_IN_FSTAB, name, format!("/etc/fstab line {line} has a password"), "no password there");
         }
-        found.else_ok(name, "files with secrets are protected", "readable by its owner and group only");
+        findings.add_ok_if_none(name, "files with secrets are protected", "readable by its owner and group only");
     }
 }
 
-pub fn boot(report: &ClusterReport, found: &mut Found) {
-    for (view, local) in report.locals() {
+/// Reports what would not survive a reboot or was left unfinished: units that are not enabled or not reloaded, daemons started by hand,
+/// DRBD module problems, pending markers and temporary files.
+pub fn check_boot_readiness(report: &ClusterReport, findings: &mut Findings) {
+    for (view, local) in report.local_states() {
         let name = &view.name;
         for unit in &local.not_at_boot {
             let fix = format!("`systemctl enable {unit}` there (`mfsctl doctor --fix` does it)");
-            found.tell(&node::NOT_AT_BOOT, name, format!("{unit} runs and is not enabled at boot"), "enabled", fix);
+            findings.add_with_fix(&node::NOT_AT_BOOT, name, format!("{unit} runs and is not enabled at boot"), "enabled", fix);
         }
-        for stray in &local.strays {
+        for stray in &local.stray_daemons {
             let message = format!("{} was started by hand (process {}), not by {}", stray.process, stray.pid, stray.unit);
-            found.tell(&node::DAEMON_OUTSIDE_UNIT, name, message, "started by its unit", into_unit(report, view, &stray.process));
+            findings.add_with_fix(
+                &node::DAEMON_OUTSIDE_UNIT,
+                name,
+                message,
+                "started by its unit",
+                stray_daemon_fix(report, view, &stray.process),
+            );
         }
         if !local.stale_units.is_empty() {
             let message = format!("changed, but not read by systemd: {}", local.stale_units.join(", "));
-            found.say(&node::UNITS_STALE, name, message, "systemd uses the files on disk");
+            findings.add(&node::UNITS_STALE, name, message, "systemd uses the files on disk");
         }
-        versions::at_next_boot(view, local, found);
-        if !local.pending.is_empty() {
-            let marks: Vec<&str> = local.pending.iter().map(String::as_str).collect();
-            found.say(&node::WORK_UNFINISHED, name, format!("started, but not finished: {}", marks.join(", ")), "nothing unfinished");
+        versions::check_drbd_module_at_next_boot(view, local, findings);
+        if !local.pending_markers.is_empty() {
+            let markers: Vec<&str> = local.pending_markers.iter().map(String::as_str).collect();
+            findings.add(&node::WORK_UNFINISHED, name, format!("started, but not finished: {}", markers.join(", ")), "nothing unfinished");
         }
         for path in &local.leftovers {
             let fix = format!("`rm {path}` there (`mfsctl doctor --fix` does it)");
-            found.tell(&node::LEFTOVERS, name, format!("{path} was left by an interrupted run"), "no such file", fix);
+            findings.add_with_fix(&node::LEFTOVERS, name, format!("{path} was left by an interrupted run"), "no such file", fix);
         }
-        found.else_ok(name, "everything that runs starts at boot, nothing is unfinished", "enabled, nothing unfinished");
+        findings.add_ok_if_none(name, "everything that runs starts at boot, nothing is unfinished", "enabled, nothing unfinished");
     }
 }
 
-/// The command that has a daemon's unit take over from one that was started by hand.
-fn into_unit(report: &ClusterReport, view: &NodeView, process: &str) -> String {
+/// Returns advice on how to replace a daemon that was started by hand with its systemd unit.
+fn stray_daemon_fix(report: &ClusterReport, view: &NodeView, process: &str) -> String {
     let serves = view.is_primary() == Some(true) && view.master_running == Some(true);
     let provision = |stage: &str| format!("`mfsctl provision --limit {} --only {stage}` stops it and starts the unit", view.name);
     match process {
         "keepalived" if serves => format!("`mfsctl failover`, because the service moves when it ends; then {}", provision("standby")),
         "mfsmaster" if serves => {
-            let gap = restart_seconds(report.master_report().map_or(0, |told| told.info.inodes.into()));
-            format!("{}: clients wait about {gap} s; the next `mfsctl failover` does it too", provision("serving"))
+            let downtime_secs =
+                estimate_restart_seconds(report.master_report().map_or(0, |master_report| master_report.info.inodes.into()));
+            format!("{}: clients wait about {downtime_secs} s; the next `mfsctl failover` does it too", provision("serving"))
         }
         "mfsmaster" | "keepalived" => provision("standby"),
         "mfschunkserver" => provision("chunkservers"),

@@ -1,12 +1,12 @@
-//! The rules, by what they look at.
+//! The health rules, grouped by what they examine. [`super::evaluate_health`] applies them.
 
 pub mod classes;
 pub mod corruption;
+pub mod failover;
 pub mod identity;
 pub mod local;
 pub mod members;
 pub mod moosefs;
 pub mod nodes;
 pub mod pair;
-pub mod takeover;
 pub mod versions;

@@ -1,261 +1,314 @@
-//! Rules about the two masters: one of them, and only one, may have each thing.
+//! Health rules for the master pair: DRBD's state, and that exactly one master has the Primary role, the mounted volume, the virtual IP and
+//! a running mfsmaster. Each public `check_` function is a rule, starting with [`check_vip_holder`].
 
-use super::super::catalogue::{Entry, pair};
-use super::super::{CLUSTER, ClusterReport, Found, NodeView, Severity, drbd};
-use super::takeover::{masters, names, way_back};
-use super::versions::modules_apart;
-use crate::fact::drbd_status::{Connection, Disk, DrbdResource, DrbdRole, Freeze, Pause};
-use crate::fact::takeover::lost_address;
-use crate::inventory::model::Role;
+use super::super::catalogue::{FindingDefinition, pair};
+use super::super::{CLUSTER, ClusterReport, Findings, NodeView, Severity, drbd};
+use super::failover::{join_node_names, outage_recovery_fix, reachable_masters};
+use super::versions::describe_incompatible_drbd_modules;
+use crate::fact::drbd_status::{DrbdConnectionState, DrbdDataState, DrbdResource, DrbdResourceRole, IoSuspendReason, ResyncPauseReason};
+use crate::fact::ha_agent::stale_configured_address;
+use crate::inventory::model::NodeRole;
 
-fn unseen(report: &ClusterReport) -> bool {
-    report.with_role(Role::Master).any(|n| !n.reachable)
+/// Returns whether a master could not be surveyed.
+fn is_any_master_unreachable(report: &ClusterReport) -> bool {
+    report.with_role(NodeRole::Master).any(|n| !n.reachable)
 }
 
-/// The virtual address as `ip address` names it on a master: `172.16.0.47/24 dev eth0`.
-fn vip_at(report: &ClusterReport, node: &NodeView) -> Option<String> {
+/// Returns the virtual IP on this master in the form that `ip address` takes, such as `172.16.0.47/24 dev eth0`, or `None` if the master
+/// does not have it.
+fn vip_ip_command_args(report: &ClusterReport, node: &NodeView) -> Option<String> {
     let vip = node.facts.network.addresses.iter().find(|a| a.address == report.vip)?;
     Some(format!("{}/{} dev {}", vip.address, vip.prefix, vip.interface))
 }
 
-pub fn vip_holder(report: &ClusterReport, found: &mut Found) {
-    if masters(report).all(|n| n.vip_present.is_none()) {
+/// Reports if no master or both masters hold the virtual IP.
+pub fn check_vip_holder(report: &ClusterReport, findings: &mut Findings) {
+    if reachable_masters(report).all(|n| n.vip_present.is_none()) {
         return;
     }
-    let holders: Vec<&NodeView> = masters(report).filter(|n| n.vip_present == Some(true)).collect();
-    let wanted = "exactly one holder";
-    if let Some(fix) = report.vip_to_move() {
-        found.tell(&pair::VIP_NOWHERE, CLUSTER, format!("no master has the virtual address {} yet", report.vip), wanted, fix);
-        // Everybody finds the master at the other one.
-        return found.milder(Severity::Warning);
+    let holders: Vec<&NodeView> = reachable_masters(report).filter(|n| n.vip_present == Some(true)).collect();
+    let expected = "exactly one holder";
+    if let Some(fix) = report.pending_vip_change_fix() {
+        findings.add_with_fix(&pair::VIP_NOWHERE, CLUSTER, format!("no master has the virtual address {} yet", report.vip), expected, fix);
+        // The master is still reachable at the previous address.
+        return findings.cap_last_severity(Severity::Warning);
     }
     match holders.as_slice() {
-        [one] => found.ok(&one.name, format!("holds the virtual address {}", report.vip), wanted),
-        [] if unseen(report) => found.say(&pair::VIP_UNSEEN, CLUSTER, format!("no reachable master holds {}", report.vip), wanted),
+        [holder] => findings.add_ok(&holder.name, format!("holds the virtual address {}", report.vip), expected),
+        [] if is_any_master_unreachable(report) => {
+            findings.add(&pair::VIP_UNSEEN, CLUSTER, format!("no reachable master holds {}", report.vip), expected)
+        }
         [] => {
-            let fix = way_back(report).unwrap_or_else(|| pair::VIP_NOWHERE.fix_on(CLUSTER));
-            found.tell(&pair::VIP_NOWHERE, CLUSTER, format!("nobody holds the virtual address {}", report.vip), wanted, fix);
+            let fix = outage_recovery_fix(report).unwrap_or_else(|| pair::VIP_NOWHERE.fix_for_node(CLUSTER));
+            findings.add_with_fix(&pair::VIP_NOWHERE, CLUSTER, format!("nobody holds the virtual address {}", report.vip), expected, fix);
         }
         many => {
-            let spare = many.iter().find(|n| n.is_primary() == Some(false)).filter(|_| many.iter().any(|n| n.is_primary() == Some(true)));
-            let fix = match spare.and_then(|n| Some((&n.name, vip_at(report, n)?))) {
-                Some((name, place)) => format!("{name} does not serve: run `mfsctl exec {name} -- ip address del {place}`"),
+            let surplus_holder =
+                many.iter().find(|n| n.is_primary() == Some(false)).filter(|_| many.iter().any(|n| n.is_primary() == Some(true)));
+            let fix = match surplus_holder.and_then(|n| Some((&n.name, vip_ip_command_args(report, n)?))) {
+                Some((name, address_args)) => format!("{name} does not serve: run `mfsctl exec {name} -- ip address del {address_args}`"),
                 None => "find out which one serves, and remove the address from the other one".to_owned(),
             };
-            found.tell(&pair::VIP_TWO, CLUSTER, format!("{} both hold the virtual address {}", names(many), report.vip), wanted, fix);
+            findings.add_with_fix(
+                &pair::VIP_TWO,
+                CLUSTER,
+                format!("{} both hold the virtual address {}", join_node_names(many), report.vip),
+                expected,
+                fix,
+            );
         }
     }
 }
 
-/// What to do about two primaries, of which so many hold the virtual address.
-pub fn step_down(holders: usize) -> &'static str {
-    if holders == 1 { STEP_DOWN } else { CHOOSE_FIRST }
+/// Returns the advice for two Primaries, depending on how many of them hold the virtual IP.
+pub fn two_primaries_fix(vip_holders: usize) -> &'static str {
+    if vip_holders == 1 { DEMOTE_WITHOUT_VIP_FIX } else { COMPARE_SIDES_FIRST_FIX }
 }
 
-const CHOOSE_FIRST: &str = "the virtual address does not tell which one to stop: run `mfsctl split-brain show` first, it says which side \
+const COMPARE_SIDES_FIRST_FIX: &str = "the virtual address does not tell which one to stop: run `mfsctl split-brain show` first, it says which side \
                             to keep; then at once, on the other one: `mfs-ha hold 3600 two-masters`, then `mfs-ha demote`";
-const STEP_DOWN: &str = "at once, on the one without the virtual address: `mfs-ha hold 3600 two-masters`, then `mfs-ha demote` \
+const DEMOTE_WITHOUT_VIP_FIX: &str = "at once, on the one without the virtual address: `mfs-ha hold 3600 two-masters`, then `mfs-ha demote` \
                          (without the pause the takeover starts its mfsmaster again); then run `mfsctl split-brain show`";
 
-pub fn primary(report: &ClusterReport, found: &mut Found) {
-    if masters(report).all(|n| n.drbd.is_none()) {
+/// Reports if no master or both masters are DRBD Primary.
+pub fn check_single_primary(report: &ClusterReport, findings: &mut Findings) {
+    if reachable_masters(report).all(|n| n.drbd.is_none()) {
         return;
     }
-    let primaries: Vec<&NodeView> = masters(report).filter(|n| n.is_primary() == Some(true)).collect();
-    let wanted = "exactly one Primary";
+    let primaries: Vec<&NodeView> = reachable_masters(report).filter(|n| n.is_primary() == Some(true)).collect();
+    let expected = "exactly one Primary";
     match primaries.as_slice() {
-        [one] => found.ok(&one.name, format!("is the only Primary of {}", report.resource), wanted),
-        [] if unseen(report) || masters(report).any(|n| n.drbd.as_ref().is_some_and(|d| d.peer_role == DrbdRole::Primary)) => {
-            found.say(&pair::DRBD_PRIMARY_UNSEEN, CLUSTER, format!("no reachable master is Primary of {}", report.resource), wanted)
+        [primary] => findings.add_ok(&primary.name, format!("is the only Primary of {}", report.resource), expected),
+        [] if is_any_master_unreachable(report)
+            || reachable_masters(report).any(|n| n.drbd.as_ref().is_some_and(|d| d.peer_role == DrbdResourceRole::Primary)) =>
+        {
+            findings.add(&pair::DRBD_PRIMARY_UNSEEN, CLUSTER, format!("no reachable master is Primary of {}", report.resource), expected)
         }
         [] => {
             let message = format!("neither master is Primary of {}: nothing serves metadata", report.resource);
-            let fix = way_back(report).unwrap_or_else(|| pair::DRBD_NO_PRIMARY.fix_on(CLUSTER));
-            found.tell(&pair::DRBD_NO_PRIMARY, CLUSTER, message, wanted, fix);
+            let fix = outage_recovery_fix(report).unwrap_or_else(|| pair::DRBD_NO_PRIMARY.fix_for_node(CLUSTER));
+            findings.add_with_fix(&pair::DRBD_NO_PRIMARY, CLUSTER, message, expected, fix);
         }
-        many => found.tell(
+        many => findings.add_with_fix(
             &pair::DRBD_TWO_PRIMARIES,
             CLUSTER,
-            format!("{} are both Primary of {}", names(many), report.resource),
-            wanted,
-            step_down(many.iter().filter(|n| n.vip_present == Some(true)).count()),
+            format!("{} are both Primary of {}", join_node_names(many), report.resource),
+            expected,
+            two_primaries_fix(many.iter().filter(|n| n.vip_present == Some(true)).count()),
         ),
     }
 }
 
-pub fn connection(report: &ClusterReport, found: &mut Found) {
-    let alone = masters(report).filter(|n| n.drbd.as_ref().is_some_and(|d| d.connection == Connection::StandAlone)).count();
-    for node in masters(report) {
+/// Reports masters on which DRBD is down or not fully connected, with the cause if the kernel log or the facts reveal it.
+pub fn check_drbd_connection(report: &ClusterReport, findings: &mut Findings) {
+    let standalone_count =
+        reachable_masters(report).filter(|n| n.drbd.as_ref().is_some_and(|d| d.connection == DrbdConnectionState::StandAlone)).count();
+    for node in reachable_masters(report) {
         let Some(drbd) = &node.drbd else {
             if node.volume_mounted == Some(true) {
                 let message = "the volume is mounted, but DRBD does not report its state";
-                found.say(&pair::DRBD_CHANGING, &node.name, message, "Connected");
+                findings.add(&pair::DRBD_CHANGING, &node.name, message, "Connected");
             } else if node.vip_present.is_some() || node.volume_mounted.is_some() {
-                let fix = drbd::fix(&pair::DRBD_DOWN, report, node);
-                found.tell(&pair::DRBD_DOWN, &node.name, format!("DRBD resource {} is not up", report.resource), "Connected", fix);
+                let fix = drbd::drbd_finding_fix(&pair::DRBD_DOWN, report, node);
+                findings.add_with_fix(
+                    &pair::DRBD_DOWN,
+                    &node.name,
+                    format!("DRBD resource {} is not up", report.resource),
+                    "Connected",
+                    fix,
+                );
             }
             continue;
         };
-        let told = drbd::connection(&drbd.connection);
-        let mut message = format!("DRBD is {}: {}", drbd::state(drbd), told.meaning);
-        let lost = report.wanted(node).and_then(|wanted| lost_address(wanted, &node.facts));
-        if let Some(lost) = lost.filter(|_| drbd.connection == Connection::StandAlone) {
+        let explanation = drbd::explain_connection_state(&drbd.connection);
+        let mut message = format!("DRBD is {}: {}", drbd::format_connection_state(drbd), explanation.meaning);
+        let lost = report.inventory_node(node).and_then(|inventory_node| stale_configured_address(inventory_node, &node.facts));
+        if let Some(lost) = lost.filter(|_| drbd.connection == DrbdConnectionState::StandAlone) {
             message += &format!("; it still uses the address {lost}, which this machine no longer has");
             let fix = "run `mfsctl provision`: it gives replication and takeover the new addresses";
-            found.tell(&pair::DRBD_STANDALONE, &node.name, message, "Connected", fix);
+            findings.add_with_fix(&pair::DRBD_STANDALONE, &node.name, message, "Connected", fix);
             continue;
         }
-        // The side that refuses knows why, and the other one may give up without a word.
-        let theirs = masters(report).find_map(|n| n.drbd_log.as_deref()).filter(|_| alone > 1);
-        let refused = refused(drbd, node.drbd_log.as_deref().or(theirs), alone > 1, modules_apart(report, false).is_some());
-        let waits_for = |peer: &&NodeView| peer.drbd.as_ref().is_some_and(|d| d.connection == Connection::StandAlone);
-        if drbd.connection == Connection::WFConnection
-            && refused.is_none()
-            && let Some(peer) = masters(report).find(waits_for)
+        // Only the side that refuses logs the reason. The other side may give up without a message.
+        let any_kernel_message = reachable_masters(report).find_map(|n| n.drbd_log.as_deref()).filter(|_| standalone_count > 1);
+        let refusal = diagnose_refused_connection(
+            drbd,
+            node.drbd_log.as_deref().or(any_kernel_message),
+            standalone_count > 1,
+            describe_incompatible_drbd_modules(report, false).is_some(),
+        );
+        let is_standalone = |peer: &&NodeView| peer.drbd.as_ref().is_some_and(|d| d.connection == DrbdConnectionState::StandAlone);
+        if drbd.connection == DrbdConnectionState::WFConnection
+            && refusal.is_none()
+            && let Some(peer) = reachable_masters(report).find(is_standalone)
         {
             // DRBD 9 leaves one side waiting where the other one refuses it.
-            let message = format!("DRBD is {}: {} does not connect to it", drbd::state(drbd), peer.name);
-            found.tell(&pair::DRBD_WAITING, &node.name, message, "Connected", format!("see the finding about {}", peer.name));
+            let message = format!("DRBD is {}: {} does not connect to it", drbd::format_connection_state(drbd), peer.name);
+            findings.add_with_fix(&pair::DRBD_WAITING, &node.name, message, "Connected", format!("see the finding about {}", peer.name));
             continue;
         }
-        let entry = refused.or(told.entry);
-        if alone > 1 && entry == Some(&pair::SPLIT_BRAIN) {
+        let definition = refusal.or(explanation.definition);
+        if standalone_count > 1 && definition == Some(&pair::SPLIT_BRAIN) {
             message += "; both masters are StandAlone: this may be a split brain";
         }
-        if drbd.out_of_sync_kib > 0 && told.severity > Severity::Ok {
+        if drbd.out_of_sync_kib > 0 && explanation.severity > Severity::Ok {
             message += &format!("; {} KiB differ", drbd.out_of_sync_kib);
         }
         if let (false, Some(log)) = (drbd.connection.is_connected(), &node.drbd_log) {
             message += &format!("; last kernel message: {log}");
         }
-        match entry {
-            None if drbd.paused_by == Some(Pause::User) => {
-                let fix = drbd::fix(&pair::DRBD_SYNC_PAUSED, report, node);
-                found.tell(&pair::DRBD_SYNC_PAUSED, &node.name, message + "; but the next resync would be paused", "Connected", fix);
-                found.milder(Severity::Notice);
+        match definition {
+            None if drbd.paused_by == Some(ResyncPauseReason::User) => {
+                let fix = drbd::drbd_finding_fix(&pair::DRBD_SYNC_PAUSED, report, node);
+                findings.add_with_fix(
+                    &pair::DRBD_SYNC_PAUSED,
+                    &node.name,
+                    message + "; but the next resync would be paused",
+                    "Connected",
+                    fix,
+                );
+                findings.cap_last_severity(Severity::Notice);
             }
-            None => found.ok(&node.name, message, "Connected"),
-            Some(entry) => found.tell(entry, &node.name, message, "Connected", drbd::fix(entry, report, node)),
+            None => findings.add_ok(&node.name, message, "Connected"),
+            Some(definition) => {
+                findings.add_with_fix(definition, &node.name, message, "Connected", drbd::drbd_finding_fix(definition, report, node))
+            }
         }
     }
 }
 
-/// What the kernel's last word makes of a connection that is refused: both sides alone is how a split brain looks
-/// where nothing else is said.
-fn refused(drbd: &DrbdResource, log: Option<&str>, both_alone: bool, modules_apart: bool) -> Option<&'static Entry> {
+/// Returns the finding that explains a refused DRBD connection, based on the kernel's last message. Returns `None` if DRBD is connected or
+/// the cause is unknown.
+///
+/// If both sides are StandAlone and there is no message, it assumes a split brain.
+fn diagnose_refused_connection(
+    drbd: &DrbdResource,
+    log: Option<&str>,
+    both_standalone: bool,
+    modules_incompatible: bool,
+) -> Option<&'static FindingDefinition> {
     if drbd.connection.is_connected() {
         return None;
     }
-    let says = |words: &[&str]| log.is_some_and(|log| words.iter().any(|w| log.contains(w)));
-    let alone = drbd.connection == Connection::StandAlone;
-    if says(&["Authentication of peer failed", "cram-hmac", "expected AuthChallenge"]) {
+    let log_contains = |patterns: &[&str]| log.is_some_and(|log| patterns.iter().any(|w| log.contains(w)));
+    let is_standalone = drbd.connection == DrbdConnectionState::StandAlone;
+    if log_contains(&["Authentication of peer failed", "cram-hmac", "expected AuthChallenge"]) {
         Some(&pair::DRBD_SECRET_DIFFERS)
-    } else if modules_apart || says(&["incompatible DRBD"]) {
+    } else if modules_incompatible || log_contains(&["incompatible DRBD"]) {
         Some(&pair::DRBD_VERSIONS_REFUSE)
-    } else if says(&["size is too small"]) {
+    } else if log_contains(&["size is too small"]) {
         Some(&pair::DRBD_PEER_TOO_SMALL)
-    } else if alone && says(&["nrelated data"]) {
+    } else if is_standalone && log_contains(&["nrelated data"]) {
         Some(&pair::DRBD_UNRELATED)
-    } else if alone && ((both_alone && log.is_none()) || says(&["Split-Brain detected"])) {
+    } else if is_standalone && ((both_standalone && log.is_none()) || log_contains(&["Split-Brain detected"])) {
         Some(&pair::SPLIT_BRAIN)
     } else {
         None
     }
 }
 
-pub fn disk(report: &ClusterReport, found: &mut Found) {
-    for node in masters(report) {
+/// Reports masters whose DRBD disk is not UpToDate, and blocks that a verification found to differ.
+pub fn check_drbd_disk(report: &ClusterReport, findings: &mut Findings) {
+    for node in reachable_masters(report) {
         let Some(drbd) = &node.drbd else { continue };
-        let mut told = drbd::disk(&drbd.disk);
-        if matches!(drbd.disk, Disk::Inconsistent | Disk::Outdated) && drbd::connection(&drbd.connection).entry == Some(&pair::DRBD_SYNCING)
+        let mut explanation = drbd::explain_disk_state(&drbd.disk);
+        if matches!(drbd.disk, DrbdDataState::Inconsistent | DrbdDataState::Outdated)
+            && drbd::explain_connection_state(&drbd.connection).definition == Some(&pair::DRBD_SYNCING)
         {
-            told.severity = Severity::Warning;
+            explanation.severity = Severity::Warning;
         }
-        let message = format!("its copy is {}: {}", drbd.disk, told.meaning);
-        match told.entry {
-            None => found.ok(&node.name, message, "UpToDate"),
-            Some(entry) => {
-                found.tell(entry, &node.name, message, "UpToDate", drbd::fix(entry, report, node));
-                found.milder(told.severity);
+        let message = format!("its copy is {}: {}", drbd.disk, explanation.meaning);
+        match explanation.definition {
+            None => findings.add_ok(&node.name, message, "UpToDate"),
+            Some(definition) => {
+                findings.add_with_fix(definition, &node.name, message, "UpToDate", drbd::drbd_finding_fix(definition, report, node));
+                findings.cap_last_severity(explanation.severity);
             }
         }
-        // The cure ends the connection, and with it a verification that still runs.
-        if drbd.connection == Connection::Connected && drbd.in_sync() && drbd.out_of_sync_kib > 0 {
-            found.tell(
+        // The remedy drops the connection, which would abort a verification that is still running.
+        if drbd.connection == DrbdConnectionState::Connected && drbd.is_in_sync() && drbd.out_of_sync_kib > 0 {
+            findings.add_with_fix(
                 &pair::DRBD_VERIFY_DIFFERS,
                 &node.name,
                 format!("both copies are marked UpToDate, but {} KiB differ (found by `drbdadm verify`)", drbd.out_of_sync_kib),
                 "0 KiB",
-                drbd::fix(&pair::DRBD_VERIFY_DIFFERS, report, node),
+                drbd::drbd_finding_fix(&pair::DRBD_VERIFY_DIFFERS, report, node),
             );
         }
     }
 }
 
-pub fn io(report: &ClusterReport, found: &mut Found) {
-    for node in masters(report) {
+/// Reports masters on which I/O on the metadata volume is suspended or fails, or DRBD has no quorum.
+pub fn check_drbd_io(report: &ClusterReport, findings: &mut Findings) {
+    for node in reachable_masters(report) {
         let Some(drbd) = &node.drbd else { continue };
-        let wanted = "I/O running, quorum held";
-        let (what, fix) = match (drbd.frozen_by, drbd.suspended, drbd.quorum) {
-            (Some(Freeze::Forced), ..) => (
+        let expected = "I/O running, quorum held";
+        let (problem, fix) = match (drbd.frozen_by, drbd.suspended, drbd.quorum) {
+            (Some(IoSuspendReason::Forced), ..) => (
                 "fails: this node was made Secondary by force while the volume was in use",
                 "run `mfs-ha demote` there: DRBD works again when nothing has the volume open".to_owned(),
             ),
-            (Some(Freeze::User), ..) => ("is frozen: somebody suspended it", format!("run `drbdadm resume-io {}` there", report.resource)),
-            (Some(Freeze::NoData), ..) => {
-                ("is frozen: neither side has data that can be used", drbd::fix(&pair::DRBD_DISKLESS, report, node))
+            (Some(IoSuspendReason::User), ..) => {
+                ("is frozen: somebody suspended it", format!("run `drbdadm resume-io {}` there", report.resource))
             }
-            (Some(Freeze::Quorum), ..) => ("is frozen: DRBD has no quorum here", pair::DRBD_NO_QUORUM.fix.to_owned()),
+            (Some(IoSuspendReason::NoData), ..) => {
+                ("is frozen: neither side has data that can be used", drbd::drbd_finding_fix(&pair::DRBD_DISKLESS, report, node))
+            }
+            (Some(IoSuspendReason::Quorum), ..) => ("is frozen: DRBD has no quorum here", pair::DRBD_NO_QUORUM.fix.to_owned()),
             (None, true, _) => {
                 ("is frozen: the peer is lost and this node is not allowed to continue alone", pair::DRBD_FROZEN.fix.to_owned())
             }
             (None, false, Some(false)) => {
-                found.say(&pair::DRBD_NO_QUORUM, &node.name, "DRBD has no quorum here", wanted);
+                findings.add(&pair::DRBD_NO_QUORUM, &node.name, "DRBD has no quorum here", expected);
                 continue;
             }
             (None, false, _) => {
-                found.ok(&node.name, "I/O runs", wanted);
+                findings.add_ok(&node.name, "I/O runs", expected);
                 continue;
             }
         };
-        found.tell(&pair::DRBD_FROZEN, &node.name, format!("I/O on the metadata volume {what}"), wanted, fix);
+        findings.add_with_fix(&pair::DRBD_FROZEN, &node.name, format!("I/O on the metadata volume {problem}"), expected, fix);
     }
 }
 
-pub fn mounted(report: &ClusterReport, found: &mut Found) {
-    for node in masters(report) {
+/// Reports a Primary that has not mounted the metadata volume, and a mount on a master that is not Primary.
+pub fn check_volume_mounted_on_primary(report: &ClusterReport, findings: &mut Findings) {
+    for node in reachable_masters(report) {
         let (Some(mounted), Some(primary)) = (node.volume_mounted, node.is_primary()) else { continue };
-        let (place, wanted) = (&report.mount_point, "mounted on the Primary, and only there");
+        let (mount_point, expected) = (&report.mount_point, "mounted on the Primary, and only there");
         match (mounted, primary) {
-            (true, true) => found.ok(&node.name, format!("{place} is mounted"), wanted),
-            (false, false) => found.ok(&node.name, format!("{place} is not mounted"), wanted),
-            (true, false) => found.tell(
+            (true, true) => findings.add_ok(&node.name, format!("{mount_point} is mounted"), expected),
+            (false, false) => findings.add_ok(&node.name, format!("{mount_point} is not mounted"), expected),
+            (true, false) => findings.add_with_fix(
                 &pair::MOUNTED_NOT_PRIMARY,
                 &node.name,
-                format!("{place} is mounted, but this node is not Primary"),
-                wanted,
-                format!("it is not the replicated volume: look at it (`findmnt {place}`), then run `umount {place}` there"),
+                format!("{mount_point} is mounted, but this node is not Primary"),
+                expected,
+                format!("it is not the replicated volume: look at it (`findmnt {mount_point}`), then run `umount {mount_point}` there"),
             ),
             (false, true) => {
-                let message = format!("this node is Primary, but {place} is not mounted");
-                found.say(&pair::PRIMARY_NOT_MOUNTED, &node.name, message, wanted)
+                let message = format!("this node is Primary, but {mount_point} is not mounted");
+                findings.add(&pair::PRIMARY_NOT_MOUNTED, &node.name, message, expected)
             }
         }
     }
 }
 
-pub fn vip_on_primary(report: &ClusterReport, found: &mut Found) {
-    for node in masters(report).filter(|n| n.vip_present == Some(true)) {
-        let wanted = "the virtual address on the Primary";
+/// Reports a master that holds the virtual IP but is not Primary.
+pub fn check_vip_on_primary(report: &ClusterReport, findings: &mut Findings) {
+    for node in reachable_masters(report).filter(|n| n.vip_present == Some(true)) {
+        let expected = "the virtual address on the Primary";
         match node.is_primary() {
-            Some(true) => found.ok(&node.name, "virtual address and metadata are on the same node", wanted),
-            Some(false) => found.tell(
+            Some(true) => findings.add_ok(&node.name, "virtual address and metadata are on the same node", expected),
+            Some(false) => findings.add_with_fix(
                 &pair::VIP_NOT_ON_PRIMARY,
                 &node.name,
                 format!("holds {}, but is not Primary: clients connect to the wrong node", report.vip),
-                wanted,
-                match vip_at(report, node) {
-                    Some(place) => format!("if no takeover is in progress (`mfsctl ha status`), run `ip address del {place}` there"),
+                expected,
+                match vip_ip_command_args(report, node) {
+                    Some(address_args) => {
+                        format!("if no takeover is in progress (`mfsctl ha status`), run `ip address del {address_args}` there")
+                    }
                     None => "see `mfsctl logs masters --unit ha`: a takeover is in progress or has failed".to_owned(),
                 },
             ),
@@ -264,58 +317,61 @@ pub fn vip_on_primary(report: &ClusterReport, found: &mut Found) {
     }
 }
 
-pub fn vip_and_master(report: &ClusterReport, found: &mut Found) {
-    for node in masters(report) {
+/// Reports a holder of the virtual IP without mfsmaster, and a Primary with mfsmaster but without the virtual IP.
+pub fn check_vip_with_running_master(report: &ClusterReport, findings: &mut Findings) {
+    for node in reachable_masters(report) {
         let (Some(vip), Some(running), Some(primary)) = (node.vip_present, node.master_running, node.is_primary()) else { continue };
-        let wanted = "the virtual address where the master runs";
+        let expected = "the virtual address where the master runs";
         match (vip, running) {
             (true, false) => {
                 let message = format!("holds {}, but no MooseFS master runs here", report.vip);
-                found.say(&pair::VIP_WITHOUT_MASTER, &node.name, message, wanted);
+                findings.add(&pair::VIP_WITHOUT_MASTER, &node.name, message, expected);
             }
             (false, true) if primary => {
                 let message = format!("the MooseFS master runs here on the Primary, but {} is not here", report.vip);
-                match report.vip_to_move() {
+                match report.pending_vip_change_fix() {
                     Some(fix) => {
-                        found.tell(&pair::MASTER_WITHOUT_VIP, &node.name, message, wanted, fix);
-                        found.milder(Severity::Warning);
+                        findings.add_with_fix(&pair::MASTER_WITHOUT_VIP, &node.name, message, expected, fix);
+                        findings.cap_last_severity(Severity::Warning);
                     }
-                    None => found.say(&pair::MASTER_WITHOUT_VIP, &node.name, message, wanted),
+                    None => findings.add(&pair::MASTER_WITHOUT_VIP, &node.name, message, expected),
                 }
             }
-            _ => found.ok(&node.name, "virtual address and master are on the same node", wanted),
+            _ => findings.add_ok(&node.name, "virtual address and master are on the same node", expected),
         }
     }
 }
 
-pub fn master_running(report: &ClusterReport, found: &mut Found) {
-    for node in masters(report) {
+/// Reports a Primary without mfsmaster, and an mfsmaster on a master that is not Primary.
+pub fn check_master_runs_on_primary(report: &ClusterReport, findings: &mut Findings) {
+    for node in reachable_masters(report) {
         let (Some(running), Some(primary)) = (node.master_running, node.is_primary()) else { continue };
-        let wanted = "running on the Primary, and only there";
+        let expected = "running on the Primary, and only there";
         match (running, primary) {
-            (true, true) => found.ok(&node.name, "the MooseFS master runs", wanted),
-            (false, false) => found.ok(&node.name, "the MooseFS master does not run", wanted),
+            (true, true) => findings.add_ok(&node.name, "the MooseFS master runs", expected),
+            (false, false) => findings.add_ok(&node.name, "the MooseFS master does not run", expected),
             (true, false) => {
                 let message = "a MooseFS master runs here, but the metadata volume is not mounted: it serves other metadata, and \
                                metaloggers that connect to it delete their copies";
-                found.say(&pair::MASTER_ON_STANDBY, &node.name, message, wanted)
+                findings.add(&pair::MASTER_ON_STANDBY, &node.name, message, expected)
             }
             (false, true) => {
-                found.say(&pair::MASTER_NOT_RUNNING, &node.name, "this node is Primary, but the MooseFS master does not run", wanted)
+                findings.add(&pair::MASTER_NOT_RUNNING, &node.name, "this node is Primary, but the MooseFS master does not run", expected)
             }
         }
     }
 }
 
-pub fn master_at_boot(report: &ClusterReport, found: &mut Found) {
-    for node in masters(report) {
-        let wanted = "not enabled at boot";
+/// Reports masters whose moosefs-master unit is enabled at boot. Only the HA agent may start it.
+pub fn check_master_not_enabled_at_boot(report: &ClusterReport, findings: &mut Findings) {
+    for node in reachable_masters(report) {
+        let expected = "not enabled at boot";
         match node.master_enabled {
             Some(true) => {
                 let message = "moosefs-master starts at boot by itself, even if the metadata volume is not mounted";
-                found.say(&pair::MASTER_AT_BOOT, &node.name, message, wanted)
+                findings.add(&pair::MASTER_AT_BOOT, &node.name, message, expected)
             }
-            Some(false) => found.ok(&node.name, "moosefs-master is not enabled", wanted),
+            Some(false) => findings.add_ok(&node.name, "moosefs-master is not enabled", expected),
             None => {}
         }
     }

@@ -1,105 +1,137 @@
-//! Rules about versions: of mfsctl's scripts, of MooseFS and of DRBD's module.
+//! Health rules for the versions of mfsctl's scripts ([`check_script_versions`]), and of MooseFS and the DRBD module
+//! ([`check_package_versions`]).
 
 use std::collections::BTreeMap;
 
-use super::super::catalogue::{Entry, moosefs, pair, takeover};
-use super::super::local::Local;
-use super::super::{CLUSTER, ClusterReport, Found, NodeView, Severity};
+use super::super::catalogue::{FindingDefinition, moosefs, pair, takeover};
+use super::super::local::NodeLocalState;
+use super::super::{CLUSTER, ClusterReport, Findings, NodeView, Severity};
 use crate::fact::HostFacts;
-use crate::fact::capability::{self, version_of_package};
-use crate::fact::drbd_versions::{BRIDGE, apart};
-use crate::fact::release::{order, upstream};
-use crate::fact::system::Family;
-use crate::inventory::layout::takeover::MARK_COMPARE;
-use crate::inventory::model::Role;
-use crate::protocol::Version;
+use crate::fact::capability::{self, parse_package_version};
+use crate::fact::drbd_versions::{INCOMPATIBILITY_REMEDY, describe_incompatibility};
+use crate::fact::release::{compare_versions, upstream_version};
+use crate::fact::system::PackageFamily;
+use crate::inventory::layout::high_availability::DRBD_COMPARE_MARKER;
+use crate::inventory::model::NodeRole;
+use crate::protocol::ReleaseVersion;
 
-/// ELRepo builds DRBD's module for each minor release of Enterprise Linux, some time after that.
-const NEWER_MODULE: &str = "`yum update 'kmod-drbd*'` there, before it boots; if that brings none for this kernel, let the running one \
+/// The advice on Enterprise Linux. ELRepo builds the DRBD module for each minor release, some time after that release.
+const UPDATE_KMOD_FIX: &str = "`yum update 'kmod-drbd*'` there, before it boots; if that brings none for this kernel, let the running one \
                             start: `grubby --set-default /boot/vmlinuz-$(uname -r)`";
 
-/// The module of DRBD that the next boot loads.
-pub(super) fn at_next_boot(view: &NodeView, local: &Local, found: &mut Found) {
+/// Reports if the kernel of the next boot has no DRBD module, or if an upgrade to DRBD 9 is pending on a master.
+pub(super) fn check_drbd_module_at_next_boot(view: &NodeView, local: &NodeLocalState, findings: &mut Findings) {
     let name = &view.name;
-    if let Some(kernel) = &view.facts.drbd.next_without {
-        let nine = local.drbd_version.as_ref().is_some_and(|version| !version.starts_with("8."));
-        let message = format!("kernel {kernel}, which the next boot starts, has no module of DRBD{}", if nine { " 9" } else { "" });
-        found.tell(&pair::DRBD_NEXT_BOOT, name, message, "every installed kernel has one", module_for(kernel, &view.facts));
+    if let Some(kernel) = &view.facts.drbd.next_kernel_without_drbd {
+        let is_drbd9 = local.drbd_version.as_ref().is_some_and(|version| !version.starts_with("8."));
+        let message = format!("kernel {kernel}, which the next boot starts, has no module of DRBD{}", if is_drbd9 { " 9" } else { "" });
+        findings.add_with_fix(
+            &pair::DRBD_NEXT_BOOT,
+            name,
+            message,
+            "every installed kernel has one",
+            missing_drbd_module_fix(kernel, &view.facts),
+        );
     }
-    if let Some(due) = drbd_due(&view.facts).filter(|_| view.is(Role::Master)) {
-        found.say(&pair::DRBD_UPGRADE_DUE, name, due, "the installed module runs");
+    if let Some(due) = describe_pending_drbd_upgrade(&view.facts).filter(|_| view.has_role(NodeRole::Master)) {
+        findings.add(&pair::DRBD_UPGRADE_DUE, name, due, "the installed module runs");
     }
 }
 
-/// DRBD 9 that was installed beside a running 8.4, or whose new copy nobody has compared yet.
-fn drbd_due(facts: &HostFacts) -> Option<String> {
-    if facts.pending.contains(MARK_COMPARE) {
+/// Describes an unfinished upgrade to DRBD 9, if there is one: version 9 is installed while 8.4 runs, or the new copy of the data has not
+/// been compared yet.
+fn describe_pending_drbd_upgrade(facts: &HostFacts) -> Option<String> {
+    if facts.pending.contains(DRBD_COMPARE_MARKER) {
         return Some("the change to DRBD 9 was begun, and is not finished".to_owned());
     }
-    let (runs, installed) = (facts.drbd.status.version.as_ref()?, facts.drbd.installed()?);
-    (runs.starts_with("8.") && installed.starts_with("9.")).then(|| format!("DRBD {installed} is installed, and {runs} runs"))
+    let (running, installed) = (facts.drbd.status.version.as_ref()?, facts.drbd.installed_version()?);
+    (running.starts_with("8.") && installed.starts_with("9.")).then(|| format!("DRBD {installed} is installed, and {running} runs"))
 }
 
-/// How a kernel that has no module of DRBD gets one before it is started.
-fn module_for(kernel: &str, facts: &HostFacts) -> String {
+/// Returns the distribution's way to install the DRBD module for `kernel` before that kernel boots.
+fn missing_drbd_module_fix(kernel: &str, facts: &HostFacts) -> String {
     let os = &facts.system.os;
     match os.family() {
-        Some(Family::Apt) if facts.drbd.is_nine() == Some(true) => {
+        Some(PackageFamily::Apt) if facts.drbd.is_drbd9() == Some(true) => {
             format!("`apt-get install linux-headers-{kernel} && dkms autoinstall -k {kernel}` there, before it boots")
         }
-        Some(Family::Apt) if os.id == "ubuntu" => format!("`apt-get install linux-modules-extra-{kernel}` there, before it boots"),
-        Some(Family::Apt) | None => pair::DRBD_NEXT_BOOT.fix.to_owned(),
-        Some(Family::Yum | Family::Dnf) => NEWER_MODULE.to_owned(),
+        Some(PackageFamily::Apt) if os.id == "ubuntu" => format!("`apt-get install linux-modules-extra-{kernel}` there, before it boots"),
+        Some(PackageFamily::Apt) | None => pair::DRBD_NEXT_BOOT.fix.to_owned(),
+        Some(PackageFamily::Yum | PackageFamily::Dnf) => UPDATE_KMOD_FIX.to_owned(),
     }
 }
 
-pub fn scripts(report: &ClusterReport, found: &mut Found) {
-    for (view, local) in report.locals() {
-        let wanted = concat!("those of mfsctl ", env!("CARGO_PKG_VERSION"));
+/// Reports nodes whose HA or witness scripts come from another version of mfsctl.
+pub fn check_script_versions(report: &ClusterReport, findings: &mut Findings) {
+    for (view, local) in report.local_states() {
+        let expected = concat!("those of mfsctl ", env!("CARGO_PKG_VERSION"));
         if !local.newer_scripts.is_empty() {
             let message = format!("from a newer mfsctl than this one: {}", local.newer_scripts.join(", "));
-            let journal = report.with_role(Role::Master).next().map_or("NODE", |master| master.name.as_str());
+            let journal = report.with_role(NodeRole::Master).next().map_or("NODE", |master| master.name.as_str());
             let fix =
                 format!("use that one, or a newer one; `mfsctl history --from {journal}` shows who ran mfsctl, and on which computer");
-            found.tell(&takeover::SCRIPTS_NEWER, &view.name, message, wanted, fix);
+            findings.add_with_fix(&takeover::SCRIPTS_NEWER, &view.name, message, expected, fix);
             continue;
         }
         if local.old_scripts.is_empty() {
-            found.ok(&view.name, "its scripts are from this version of mfsctl", wanted);
+            findings.add_ok(&view.name, "its scripts are from this version of mfsctl", expected);
             continue;
         }
         let message = format!("from another version of mfsctl: {}", local.old_scripts.join(", "));
-        found.say(&takeover::SCRIPTS_OLD, &view.name, message, wanted);
+        findings.add(&takeover::SCRIPTS_OLD, &view.name, message, expected);
     }
 }
 
-/// Modules of DRBD that refuse each other, in words: of those that run, or also of those that the next boot loads.
-pub(super) fn modules_apart(report: &ClusterReport, at_boot: bool) -> Option<String> {
-    apart(
+/// Describes the masters' DRBD modules if they cannot replicate with each other. It compares the loaded modules, and with `at_boot` also
+/// those that the next boot loads.
+pub(super) fn describe_incompatible_drbd_modules(report: &ClusterReport, at_boot: bool) -> Option<String> {
+    describe_incompatibility(
         report
-            .master_locals()
-            .map(|(n, l)| (n.name.as_str(), [l.drbd_version.as_deref(), n.facts.drbd.available.as_deref().filter(|_| at_boot)])),
+            .master_local_states()
+            .map(|(n, l)| (n.name.as_str(), [l.drbd_version.as_deref(), n.facts.drbd.module_on_disk.as_deref().filter(|_| at_boot)])),
     )
 }
 
-pub fn packages(report: &ClusterReport, found: &mut Found) {
-    let wanted = "the same on both masters";
-    if let Some(message) = modules_apart(report, false) {
-        found.tell(&pair::DRBD_VERSIONS_REFUSE, CLUSTER, message, wanted, BRIDGE);
-    } else if let Some(message) = modules_apart(report, true) {
-        found.tell(&pair::DRBD_VERSIONS_REFUSE, CLUSTER, format!("{message}, and the next boot loads what is installed"), wanted, BRIDGE);
-        found.milder(Severity::Warning);
+/// Reports different or incompatible DRBD and MooseFS versions on the masters, and daemons that still run an older version than the
+/// installed one.
+pub fn check_package_versions(report: &ClusterReport, findings: &mut Findings) {
+    let expected = "the same on both masters";
+    if let Some(message) = describe_incompatible_drbd_modules(report, false) {
+        findings.add_with_fix(&pair::DRBD_VERSIONS_REFUSE, CLUSTER, message, expected, INCOMPATIBILITY_REMEDY);
+    } else if let Some(message) = describe_incompatible_drbd_modules(report, true) {
+        findings.add_with_fix(
+            &pair::DRBD_VERSIONS_REFUSE,
+            CLUSTER,
+            format!("{message}, and the next boot loads what is installed"),
+            expected,
+            INCOMPATIBILITY_REMEDY,
+        );
+        findings.cap_last_severity(Severity::Warning);
     } else {
-        let entry = &pair::DRBD_VERSIONS_DIFFER;
-        pair_differs(report, found, "the DRBD module", entry, |l| l.drbd_version.as_deref(), |_| entry.fix.to_owned());
+        let definition = &pair::DRBD_VERSIONS_DIFFER;
+        check_same_version_on_masters(
+            report,
+            findings,
+            "the DRBD module",
+            definition,
+            |l| l.drbd_version.as_deref(),
+            |_| definition.fix.to_owned(),
+        );
     }
-    // Without a version it stays in the inventory's line, which the newer one may have left.
+    // Without `--to` the upgrade stays in the inventory's release line, which the newer version may have left.
     let upgrade = |newest: &str| format!("run `mfsctl upgrade masters --to {newest}`");
-    let entry = &pair::MASTER_PACKAGES_DIFFER;
-    pair_differs(report, found, "moosefs-master", entry, |l| l.installed.get("moosefs-master").map(String::as_str), upgrade);
-    for (view, local) in report.locals() {
-        let server = view.is(Role::Chunkserver).then(|| report.chunkserver(view).and_then(|s| s.version)).flatten();
-        let logger = report.metalogger(view).filter(|_| view.is(Role::Metalogger));
+    let definition = &pair::MASTER_PACKAGES_DIFFER;
+    check_same_version_on_masters(
+        report,
+        findings,
+        "moosefs-master",
+        definition,
+        |l| l.installed.get("moosefs-master").map(String::as_str),
+        upgrade,
+    );
+    for (view, local) in report.local_states() {
+        let server = view.has_role(NodeRole::Chunkserver).then(|| report.chunkserver(view).and_then(|s| s.version)).flatten();
+        let logger = report.metalogger(view).filter(|_| view.has_role(NodeRole::Metalogger));
         let master = report.master_report().filter(|_| view.master_running == Some(true) && view.vip_present == Some(true));
         let running = [
             ("moosefs-chunkserver", server),
@@ -107,62 +139,74 @@ pub fn packages(report: &ClusterReport, found: &mut Found) {
             ("moosefs-master", master.map(|t| t.version)),
         ];
         for (package, version) in running {
-            let installed = local.installed.get(package).and_then(|v| version_of_package(v));
+            let installed = local.installed.get(package).and_then(|v| parse_package_version(v));
             let (Some(version), Some(installed)) = (version, installed) else { continue };
             if version < installed {
                 let daemon = package.trim_start_matches("moosefs-");
                 // Without a version an upgrade stays in the inventory's line, which the packages may have left.
-                let serving = report.master_report().map_or(installed, |told| told.version);
+                let serving = report.master_report().map_or(installed, |master_report| master_report.version);
                 let fix = match daemon {
-                    "master" => renewed_master(report, version, installed),
-                    // An update of the night may have reached some machines only.
+                    "master" => old_master_process_fix(report, version, installed),
+                    // A nightly update may have reached only some machines.
                     _ if serving < installed => format!("`mfsctl upgrade all --to {installed}`: the masters come first"),
                     "chunkserver" => format!(
                         "`systemctl restart {package}` there, one chunkserver at a time, or `mfsctl upgrade chunkservers --to {serving}`{}",
-                        super::moosefs::not_yet(report)
+                        super::moosefs::restart_caveat(report)
                     ),
                     _ => format!("`systemctl restart {package}` there, or `mfsctl upgrade {daemon}s --to {serving}`"),
                 };
                 let message = format!("its {daemon} still runs {version}, but {installed} is installed");
-                found.tell(&moosefs::OLD_PROCESS, &view.name, message, "the installed version", fix);
+                findings.add_with_fix(&moosefs::OLD_PROCESS, &view.name, message, "the installed version", fix);
             }
         }
     }
-    if found.findings.is_empty() {
-        found.ok(CLUSTER, "the installed versions run, the same on both masters", "one version");
+    if findings.items.is_empty() {
+        findings.add_ok(CLUSTER, "the installed versions run, the same on both masters", "one version");
     }
 }
 
-/// How the master's installed version comes to run. A move alone brings it only where the standby has it, too, and makes no backup of
-/// metadata that the present version cannot read afterwards.
-fn renewed_master(report: &ClusterReport, runs: Version, installed: Version) -> String {
-    let has_it = |local: &Local| local.installed.get("moosefs-master").and_then(|v| version_of_package(v)) == Some(installed);
-    let is_one_way = !capability::reads_metadata(runs, installed);
-    if report.master_locals().all(|(_, local)| has_it(local)) && !is_one_way {
+/// Returns advice on how to make the master run its installed version.
+///
+/// A switchover alone only helps if the standby has that version too. It also makes no backup, which is needed if the running version
+/// cannot read the new metadata.
+fn old_master_process_fix(report: &ClusterReport, running: ReleaseVersion, installed: ReleaseVersion) -> String {
+    let has_installed =
+        |local: &NodeLocalState| local.installed.get("moosefs-master").and_then(|v| parse_package_version(v)) == Some(installed);
+    let is_one_way = !capability::can_read_metadata_of(running, installed);
+    if report.master_local_states().all(|(_, local)| has_installed(local)) && !is_one_way {
         return "`mfsctl failover`: the other master then starts with the new version".to_owned();
     }
     let upgrade = format!("`mfsctl upgrade masters --to {installed}`: it backs up the metadata, and has both masters get the new version");
     if !is_one_way {
         return upgrade;
     }
-    format!("{upgrade}; do it soon: after a crash {installed} starts without that backup, and {runs} cannot read what it stores")
+    format!("{upgrade}; do it soon: after a crash {installed} starts without that backup, and {running} cannot read what it stores")
 }
 
-/// What distributions add to the same release is no difference: no upgrade ends it.
-fn pair_differs(
+/// Adds a finding if the masters have different upstream versions of a component. `fix` receives the newest of them.
+///
+/// A distribution's suffix to the same release is ignored, because no upgrade would remove that difference.
+fn check_same_version_on_masters(
     report: &ClusterReport,
-    found: &mut Found,
-    what: &str,
-    entry: &Entry,
-    version: impl Fn(&Local) -> Option<&str>,
+    findings: &mut Findings,
+    component: &str,
+    definition: &FindingDefinition,
+    version: impl Fn(&NodeLocalState) -> Option<&str>,
     fix: impl Fn(&str) -> String,
 ) {
-    let all: BTreeMap<&str, &str> = report.master_locals().filter_map(|(n, l)| Some((n.name.as_str(), upstream(version(l)?)))).collect();
-    let mut words = all.values();
-    let first = words.next();
-    if words.any(|v| Some(v) != first) {
-        let told: Vec<String> = all.iter().map(|(node, v)| format!("{node} {v}")).collect();
-        let newest = all.values().copied().max_by(|l, r| order(l, r)).unwrap_or_default();
-        found.tell(entry, CLUSTER, format!("{what}: {}", told.join(", ")), "the same on both masters", fix(newest));
+    let versions: BTreeMap<&str, &str> =
+        report.master_local_states().filter_map(|(n, l)| Some((n.name.as_str(), upstream_version(version(l)?)))).collect();
+    let mut releases = versions.values();
+    let first = releases.next();
+    if releases.any(|v| Some(v) != first) {
+        let descriptions: Vec<String> = versions.iter().map(|(node, v)| format!("{node} {v}")).collect();
+        let newest = versions.values().copied().max_by(|l, r| compare_versions(l, r)).unwrap_or_default();
+        findings.add_with_fix(
+            definition,
+            CLUSTER,
+            format!("{component}: {}", descriptions.join(", ")),
+            "the same on both masters",
+            fix(newest),
+        );
     }
 }

@@ -1,4 +1,4 @@
-//! Checks that need more than one value: each error with its place and its fix.
+//! Inventory checks that involve more than one value. Each error carries its position and a fix. The entry point is [`check_inventory`].
 
 mod nodes;
 mod settings;
@@ -7,30 +7,31 @@ mod storage;
 
 use std::collections::HashMap;
 
-use super::diagnostic::Findings;
-use super::document::Document;
+use super::diagnostic::DiagnosticCollector;
+use super::document::InventoryDocument;
 use super::merge::MergedNode;
 
-type Names<'n> = HashMap<&'n str, &'n MergedNode<'n>>;
+/// The merged nodes, indexed by name.
+type NodesByName<'n> = HashMap<&'n str, &'n MergedNode<'n>>;
 
-/// Runs every check. Each takes time as the inventory grows, not faster.
-pub fn all(doc: &Document, nodes: &[MergedNode<'_>], witnesses: &[String], findings: &mut Findings) {
-    let names: Names<'_> = nodes.iter().map(|n| (n.name(), n)).collect();
-    settings::known(doc, findings);
-    nodes::names_and_addresses(doc, nodes, findings);
-    nodes::machines(nodes, findings);
-    nodes::groups(doc, &names, findings);
-    nodes::roles(doc, nodes, findings);
-    nodes::priorities(doc, nodes, findings);
-    nodes::without_role(nodes, findings);
-    nodes::witnesses(doc, &names, witnesses, findings);
-    nodes::ports(doc, nodes, witnesses, findings);
-    storage::masters(nodes, findings);
-    storage::volume(doc, nodes, findings);
-    storage::chunkservers(nodes, findings);
-    sharing::mounts(nodes, findings);
-    sharing::tenants(doc, &names, findings);
-    sharing::tenant_folders(doc, nodes, findings);
-    sharing::exports(doc, nodes, findings);
-    sharing::reachable(doc, nodes, findings);
+/// Runs all cross-value checks and records their errors and warnings. The time of each check should grow only linearly with the inventory.
+pub fn check_inventory(doc: &InventoryDocument, nodes: &[MergedNode<'_>], witnesses: &[String], diagnostics: &mut DiagnosticCollector) {
+    let names: NodesByName<'_> = nodes.iter().map(|n| (n.name(), n)).collect();
+    settings::check_daemon_settings(doc, diagnostics);
+    nodes::check_names_and_addresses(doc, nodes, diagnostics);
+    nodes::check_distinct_machines(nodes, diagnostics);
+    nodes::check_groups(doc, &names, diagnostics);
+    nodes::check_roles(doc, nodes, diagnostics);
+    nodes::check_priorities(doc, nodes, diagnostics);
+    nodes::check_settings_without_role(nodes, diagnostics);
+    nodes::check_witnesses(doc, &names, witnesses, diagnostics);
+    nodes::check_ports(doc, nodes, witnesses, diagnostics);
+    storage::check_master_storage(nodes, diagnostics);
+    storage::check_volume_mount_point(doc, nodes, diagnostics);
+    storage::check_chunkserver_disks(nodes, diagnostics);
+    sharing::check_mount_paths(nodes, diagnostics);
+    sharing::check_tenants(doc, &names, diagnostics);
+    sharing::check_tenant_directory_access(doc, nodes, diagnostics);
+    sharing::check_exports(doc, nodes, diagnostics);
+    sharing::check_mounts_are_exported(doc, nodes, diagnostics);
 }

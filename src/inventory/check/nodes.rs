@@ -1,39 +1,39 @@
-//! Names, addresses, roles, priorities, witnesses and ports.
+//! Checks the names, addresses, roles, priorities, witnesses and ports of the nodes. Start with [`check_names_and_addresses`].
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::net::Ipv4Addr;
 
 use ipnet::Ipv4Net;
 
-use super::Names;
-use crate::inventory::diagnostic::{Findings, Placed, Pos};
-use crate::inventory::document::Document;
+use super::NodesByName;
+use crate::inventory::diagnostic::{DiagnosticCollector, Located, SourcePosition};
+use crate::inventory::document::InventoryDocument;
 use crate::inventory::layout::moosefs::CLIENT_PORT;
 use crate::inventory::merge::{self, MergedNode};
-use crate::inventory::model::{PlacedSettings, Role};
+use crate::inventory::model::{LocatedSettings, NodeRole};
 use crate::inventory::reader::did_you_mean;
-use crate::inventory::suggest::listed;
+use crate::inventory::suggest::format_word_list;
 
-/// Addresses are unique, the VIP is free and inside the masters' network.
-pub fn names_and_addresses(doc: &Document, nodes: &[MergedNode<'_>], findings: &mut Findings) {
-    let mut seen: BTreeMap<Ipv4Addr, (&str, Pos)> = BTreeMap::new();
+/// Checks that node names and addresses are unique, and that the virtual IP is unused and lies in the masters' network.
+pub fn check_names_and_addresses(doc: &InventoryDocument, nodes: &[MergedNode<'_>], diagnostics: &mut DiagnosticCollector) {
+    let mut by_address: BTreeMap<Ipv4Addr, (&str, SourcePosition)> = BTreeMap::new();
     for node in nodes {
-        let Some(address) = &node.part.address else { continue };
-        if let Some((other, at)) = seen.insert(address.value, (node.name(), address.at)) {
-            let place = findings.place(at, address.at);
-            findings.error(
+        let Some(address) = &node.written.address else { continue };
+        if let Some((other, at)) = by_address.insert(address.value, (node.name(), address.at)) {
+            let place = diagnostics.format_position(at, address.at);
+            diagnostics.error(
                 address.at,
                 format!("{} is also the address of node {other:?} ({place})", address.value),
                 "each node has an address of its own",
             );
         }
     }
-    let mut lower: HashMap<String, &MergedNode<'_>> = HashMap::new();
+    let mut by_lowercase_name: HashMap<String, &MergedNode<'_>> = HashMap::new();
     for node in nodes {
-        let other = *lower.entry(node.name().to_lowercase()).or_insert(node);
+        let other = *by_lowercase_name.entry(node.name().to_lowercase()).or_insert(node);
         if other.name() != node.name() {
-            findings.error(
-                node.at(),
+            diagnostics.error(
+                node.position(),
                 format!("node name {:?} differs from {:?} only by capitals", node.name(), other.name()),
                 "host names ignore capitals: use another name",
             );
@@ -41,15 +41,15 @@ pub fn names_and_addresses(doc: &Document, nodes: &[MergedNode<'_>], findings: &
     }
     let Some(vip) = &doc.vip else { return };
     if let Some(node) = nodes.iter().find(|n| n.name() == vip.value.name) {
-        findings.error(node.at(), format!("node {:?} has the name of the vip", node.name()), "rename the node, or set vip.name");
+        diagnostics.error(node.position(), format!("node {:?} has the name of the vip", node.name()), "rename the node, or set vip.name");
     }
-    // Earlier inventories may have it: the masters, which know the names of all nodes, can take one for the other.
+    // This is only a warning, because existing inventories may have it. The masters know the names of all nodes and can confuse the two.
     if let Some(node) = nodes.iter().find(|n| n.name() != vip.value.name && n.name().eq_ignore_ascii_case(&vip.value.name)) {
         let message = format!("node {:?} has the name of the vip, {:?}: host names ignore capitals", node.name(), vip.value.name);
-        findings.warn(node.at(), message, "rename the node, or set vip.name");
+        diagnostics.warn(node.position(), message, "rename the node, or set vip.name");
     }
-    if let Some((name, _)) = seen.get(&vip.value.address) {
-        findings.error(
+    if let Some((name, _)) = by_address.get(&vip.value.address) {
+        diagnostics.error(
             vip.at,
             format!("the vip {} is the address of node {name:?}", vip.value.address),
             "use a free address of the masters' network",
@@ -57,15 +57,15 @@ pub fn names_and_addresses(doc: &Document, nodes: &[MergedNode<'_>], findings: &
     }
     let Ok(network) = Ipv4Net::new(vip.value.address, vip.value.prefix) else { return };
     if vip.value.prefix < 31 && [network.network(), network.broadcast()].contains(&vip.value.address) {
-        findings.error(
+        diagnostics.error(
             vip.at,
             format!("the vip {} is the network or broadcast address of its /{}", vip.value.address, vip.value.prefix),
             "use a host address, or correct vip.prefix",
         );
     }
-    // One of 32 is a network of its own.
-    for node in nodes.iter().filter(|n| n.is(Role::Master) && vip.value.prefix < 32) {
-        let Some(address) = &node.part.address else { continue };
+    // A /32 address is a network of its own.
+    for node in nodes.iter().filter(|n| n.has_role(NodeRole::Master) && vip.value.prefix < 32) {
+        let Some(address) = &node.written.address else { continue };
         if !network.contains(&address.value) {
             let message = format!(
                 "the vip {}/{} is outside the network of master {:?} ({})",
@@ -74,139 +74,142 @@ pub fn names_and_addresses(doc: &Document, nodes: &[MergedNode<'_>], findings: &
                 node.name(),
                 address.value
             );
-            findings.error(vip.at, message, "the vip and both masters share one network: correct the address or vip.prefix");
+            diagnostics.error(vip.at, message, "the vip and both masters share one network: correct the address or vip.prefix");
         }
     }
 }
 
-/// Warns of nodes that are reached at one place: whatever is done to one of them is done to the other's machine. Earlier inventories may
-/// have it for a chunkserver and a client on one machine.
-pub fn machines(nodes: &[MergedNode<'_>], findings: &mut Findings) {
-    let mut reached: BTreeMap<_, Vec<&MergedNode<'_>>> = BTreeMap::new();
+/// Warns about nodes that share one SSH endpoint, because a change to one of them also changes the other's machine. It is only a warning,
+/// because existing inventories may describe a chunkserver and a client on one machine in this way.
+pub fn check_distinct_machines(nodes: &[MergedNode<'_>], diagnostics: &mut DiagnosticCollector) {
+    let mut by_endpoint: BTreeMap<_, Vec<&MergedNode<'_>>> = BTreeMap::new();
     for node in nodes {
         let ssh = &node.layer.ssh;
-        let own = node.part.address.as_ref().map(|a| a.value.to_string());
-        let Some(host) = ssh.host.as_ref().map(|host| host.to_lowercase()).or(own) else { continue };
+        let address = node.written.address.as_ref().map(|a| a.value.to_string());
+        let Some(host) = ssh.host.as_ref().map(|host| host.to_lowercase()).or(address) else { continue };
         // A gateway can tell its machines apart by the login name.
-        reached.entry((host, ssh.port, &ssh.user, &ssh.jump, &ssh.netns)).or_default().push(node);
+        by_endpoint.entry((host, ssh.port, &ssh.user, &ssh.jump, &ssh.netns)).or_default().push(node);
     }
-    for ((host, ..), same) in &reached {
-        // Addresses that are there twice were told of.
+    for ((host, ..), same) in &by_endpoint {
+        // Duplicate addresses have already been reported.
         if let [_, second, ..] = same.as_slice()
             && same.iter().any(|n| n.layer.ssh.host.is_some())
         {
             let names: Vec<&str> = same.iter().map(|n| n.name()).collect();
-            findings.warn(
-                second.at(),
-                format!("mfsctl connects to one machine, {host}, for several nodes: {}", listed(&names)),
+            diagnostics.warn(
+                second.position(),
+                format!("mfsctl connects to one machine, {host}, for several nodes: {}", format_word_list(&names)),
                 "make one node of them, or give each its own `ssh: {host: …}`; a machine on the way to the nodes is `ssh: {jump: …}`",
             );
         }
     }
 }
 
-/// Groups name existing nodes, each once.
-pub fn groups(doc: &Document, names: &Names<'_>, findings: &mut Findings) {
+/// Checks that each group lists only existing nodes, and each of them once.
+pub fn check_groups(doc: &InventoryDocument, names: &NodesByName<'_>, diagnostics: &mut DiagnosticCollector) {
     for group in &doc.groups {
-        known_nodes(&group.nodes, &format!("group {:?}", group.name), names, findings);
+        check_node_references(&group.nodes, &format!("group {:?}", group.name), names, diagnostics);
     }
 }
 
-/// Every name is a node's; none is there twice.
-pub fn known_nodes(written: &[Placed<String>], what: &str, names: &Names<'_>, findings: &mut Findings) {
+/// Checks that every name in a list refers to a node and occurs only once. `label` names the list in messages.
+pub fn check_node_references(references: &[Located<String>], label: &str, names: &NodesByName<'_>, diagnostics: &mut DiagnosticCollector) {
     let mut seen = HashSet::new();
-    for name in written {
+    for name in references {
         if !names.contains_key(name.value.as_str()) {
-            let hint = if findings.full() { String::new() } else { did_you_mean(&name.value, &in_order(names)) };
-            findings.error(name.at, format!("{what} names an unknown node {:?}", name.value), hint);
+            let hint = if diagnostics.has_many_errors() { String::new() } else { did_you_mean(&name.value, &names_in_file_order(names)) };
+            diagnostics.error(name.at, format!("{label} names an unknown node {:?}", name.value), hint);
         } else if !seen.insert(&name.value) {
-            findings.error(name.at, format!("{what} names node {:?} twice", name.value), "keep one");
+            diagnostics.error(name.at, format!("{label} names node {:?} twice", name.value), "keep one");
         }
     }
 }
 
-fn in_order<'n>(names: &Names<'n>) -> Vec<&'n str> {
+/// Returns the node names in the order in which the inventory lists them.
+fn names_in_file_order<'n>(names: &NodesByName<'n>) -> Vec<&'n str> {
     let mut all: Vec<&&MergedNode<'_>> = names.values().collect();
-    all.sort_by_key(|n| n.at());
+    all.sort_by_key(|n| n.position());
     all.into_iter().map(|n| n.name()).collect()
 }
 
-/// Two masters exactly; something to store data on; roles for everybody.
-pub fn roles(doc: &Document, nodes: &[MergedNode<'_>], findings: &mut Findings) {
+/// Checks that every node has a role, that there are exactly two masters and at least one chunkserver, and that tenants have a client.
+/// Warns if there is no metalogger.
+pub fn check_roles(doc: &InventoryDocument, nodes: &[MergedNode<'_>], diagnostics: &mut DiagnosticCollector) {
     let start = doc.nodes_at;
-    for node in nodes.iter().filter(|n| n.roles.is_empty() && !n.layer.roles_broken) {
-        findings.error(
-            node.at(),
+    for node in nodes.iter().filter(|n| n.roles.is_empty() && !n.layer.has_invalid_roles) {
+        diagnostics.error(
+            node.position(),
             format!("node {:?} has no roles", node.name()),
             "add `roles: [...]` with one or more of master, metalogger, chunkserver, client",
         );
     }
-    if nodes.is_empty() && findings.clean() {
-        findings.error(start, "no nodes", "write `NAME: {address: …, roles: […]}` lines");
+    if nodes.is_empty() && diagnostics.is_error_free() {
+        diagnostics.error(start, "no nodes", "write `NAME: {address: …, roles: […]}` lines");
     }
-    if nodes.is_empty() || nodes.iter().any(|n| n.layer.roles_broken) {
+    if nodes.is_empty() || nodes.iter().any(|n| n.layer.has_invalid_roles) {
         return;
     }
-    let masters: Vec<&MergedNode<'_>> = nodes.iter().filter(|n| n.is(Role::Master)).collect();
+    let masters: Vec<&MergedNode<'_>> = nodes.iter().filter(|n| n.has_role(NodeRole::Master)).collect();
     let two = "give exactly two nodes the role master";
     if masters.len() < 2 {
-        findings.error(start, format!("{} of two masters", masters.len()), two);
+        diagnostics.error(start, format!("{} of two masters", masters.len()), two);
     } else if let Some(third) = masters.get(2) {
         let names: Vec<&str> = masters.iter().map(|m| m.name()).collect();
-        findings.error(third.at(), format!("{} masters: {}", names.len(), names.join(", ")), two);
+        diagnostics.error(third.position(), format!("{} masters: {}", names.len(), names.join(", ")), two);
     }
-    if !nodes.iter().any(|n| n.is(Role::Chunkserver)) {
-        findings.error(start, "no chunkserver: there is no place to store data", "give at least one node the role chunkserver");
+    if !nodes.iter().any(|n| n.has_role(NodeRole::Chunkserver)) {
+        diagnostics.error(start, "no chunkserver: there is no place to store data", "give at least one node the role chunkserver");
     }
-    if !nodes.iter().any(|n| n.is(Role::Metalogger)) {
-        findings.warn(
+    if !nodes.iter().any(|n| n.has_role(NodeRole::Metalogger)) {
+        diagnostics.warn(
             start,
             "no metalogger: there is no continuous copy of the metadata outside the volume",
             "give the masters the role metalogger too",
         );
     }
-    if !doc.tenants.is_empty() && !nodes.iter().any(|n| n.is(Role::Client)) {
-        findings.error(start, "tenants need a client: mfsctl creates their folders through it", "give a node the role client");
+    if !doc.tenants.is_empty() && !nodes.iter().any(|n| n.has_role(NodeRole::Client)) {
+        diagnostics.error(start, "tenants need a client: mfsctl creates their folders through it", "give a node the role client");
     }
 }
 
-/// Warns of settings for a role that a node does not have.
-pub fn without_role(nodes: &[MergedNode<'_>], findings: &mut Findings) {
+/// Warns about a priority, mounts or disks on a node that lacks the role which uses them.
+pub fn check_settings_without_role(nodes: &[MergedNode<'_>], diagnostics: &mut DiagnosticCollector) {
     for node in nodes.iter().filter(|n| !n.roles.is_empty()) {
-        let (priority, layer) = (node.layer.priority.as_ref().map(|p| p.at), &node.part.layer);
+        let (priority, layer) = (node.layer.priority.as_ref().map(|p| p.at), &node.written.layer);
         let mounts = layer.mounts.iter().flatten().next().map(|m| m.at);
         let disks = layer.disks.iter().flatten().next().map(|d| d.at);
-        for (role, written, what, have, fix) in [
-            (Role::Master, priority, "priority", "has", "remove it"),
-            (Role::Client, mounts, "mounts", "have", "remove them, or add the role"),
-            (Role::Chunkserver, disks, "disks", "have", "remove them, or add the role"),
+        for (role, written, key, have, fix) in [
+            (NodeRole::Master, priority, "priority", "has", "remove it"),
+            (NodeRole::Client, mounts, "mounts", "have", "remove them, or add the role"),
+            (NodeRole::Chunkserver, disks, "disks", "have", "remove them, or add the role"),
         ] {
-            if let Some(at) = written.filter(|_| !node.is(role)) {
-                findings.warn(at, format!("{what} of node {:?} {have} no effect: it is not a {}", node.name(), role.word()), fix);
+            if let Some(at) = written.filter(|_| !node.has_role(role)) {
+                diagnostics.warn(at, format!("{key} of node {:?} {have} no effect: it is not a {}", node.name(), role.as_str()), fix);
             }
         }
     }
 }
 
-/// The preferred master exists, and the two priorities differ.
-pub fn priorities(doc: &Document, nodes: &[MergedNode<'_>], findings: &mut Findings) {
-    let masters: Vec<&str> = nodes.iter().filter(|n| n.is(Role::Master)).map(MergedNode::name).collect();
-    let broken = nodes.iter().any(|n| n.layer.roles_broken);
+/// Checks that the preferred master is a master and that the two masters have different priorities.
+pub fn check_priorities(doc: &InventoryDocument, nodes: &[MergedNode<'_>], diagnostics: &mut DiagnosticCollector) {
+    let masters: Vec<&str> = nodes.iter().filter(|n| n.has_role(NodeRole::Master)).map(MergedNode::name).collect();
+    let broken = nodes.iter().any(|n| n.layer.has_invalid_roles);
     if let Some(preferred) = doc.preferred.as_ref().filter(|p| !broken && !masters.contains(&p.value.as_str())) {
-        findings.error(
+        diagnostics.error(
             preferred.at,
             format!("masters.preferred names {:?}, which is not a master", preferred.value),
             format!("masters: {}", masters.join(", ")),
         );
     }
-    let both: Vec<(&MergedNode<'_>, Option<u8>)> = nodes.iter().zip(merge::priorities(doc, nodes)).filter(|(_, p)| p.is_some()).collect();
-    // Where none is written, they are equal only because of a wrong `preferred`, which was told of.
+    let both: Vec<(&MergedNode<'_>, Option<u8>)> =
+        nodes.iter().zip(merge::effective_priorities(doc, nodes)).filter(|(_, p)| p.is_some()).collect();
+    // Default priorities are equal only if `preferred` is wrong, which has already been reported.
     if let [(a, first), (b, second)] = both.as_slice()
         && first == second
         && [a, b].iter().any(|n| n.layer.priority.is_some())
     {
-        let at = b.layer.priority.as_ref().or(a.layer.priority.as_ref()).map_or(b.at(), |p| p.at);
-        findings.error(
+        let at = b.layer.priority.as_ref().or(a.layer.priority.as_ref()).map_or(b.position(), |p| p.at);
+        diagnostics.error(
             at,
             format!("masters {:?} and {:?} have the same priority", a.name(), b.name()),
             "the higher priority is the preferred master: use different numbers",
@@ -214,13 +217,13 @@ pub fn priorities(doc: &Document, nodes: &[MergedNode<'_>], findings: &mut Findi
     }
 }
 
-/// Witnesses exist, are not masters, share a secret, and are enough for a majority.
-pub fn witnesses(doc: &Document, names: &Names<'_>, witnesses: &[String], findings: &mut Findings) {
+/// Checks that the witnesses exist, are not masters and have a secret. Warns if there are fewer than three, or if an even number is listed.
+pub fn check_witnesses(doc: &InventoryDocument, names: &NodesByName<'_>, witnesses: &[String], diagnostics: &mut DiagnosticCollector) {
     let written = doc.ha.witnesses.as_deref().unwrap_or_default();
-    known_nodes(written, "ha.witnesses", names, findings);
+    check_node_references(written, "ha.witnesses", names, diagnostics);
     for witness in written {
-        if names.get(witness.value.as_str()).is_some_and(|n| n.is(Role::Master)) {
-            findings.error(
+        if names.get(witness.value.as_str()).is_some_and(|n| n.has_role(NodeRole::Master)) {
+            diagnostics.error(
                 witness.at,
                 format!("master {:?} cannot be a witness", witness.value),
                 "witnesses decide between the masters: use chunkservers or metaloggers",
@@ -228,75 +231,76 @@ pub fn witnesses(doc: &Document, names: &Names<'_>, witnesses: &[String], findin
         }
     }
     let at = written.first().map_or(doc.ha_at, |w| w.at);
-    if !witnesses.is_empty() && !doc.ha.secret_written {
-        findings.error(
+    if !witnesses.is_empty() && !doc.ha.has_secret_key {
+        diagnostics.error(
             doc.ha_at,
             "missing key \"witness_secret\" in ha",
             "the masters authenticate to the witnesses with it: any random text of 8 to 128 characters",
         );
     }
-    if names.is_empty() || names.values().any(|n| n.layer.roles_broken) {
+    if names.is_empty() || names.values().any(|n| n.layer.has_invalid_roles) {
         return;
     }
     if witnesses.is_empty() {
         let message = "no witnesses: when the active master fails, the standby never takes over by itself";
-        findings.warn(at, message, "add three chunkservers, or metaloggers that are not masters");
+        diagnostics.warn(at, message, "add three chunkservers, or metaloggers that are not masters");
     } else if witnesses.len() < 3 {
-        let found = if witnesses.len() == 1 { "1 witness" } else { "2 witnesses" };
-        let message = format!("{found} for the takeover, three are needed to survive the loss of one");
-        findings.warn(at, message, "add chunkservers, or metaloggers that are not masters");
+        let count = if witnesses.len() == 1 { "1 witness" } else { "2 witnesses" };
+        let message = format!("{count} for the takeover, three are needed to survive the loss of one");
+        diagnostics.warn(at, message, "add chunkservers, or metaloggers that are not masters");
     } else if !written.is_empty() && witnesses.len().is_multiple_of(2) {
         let message = format!("{} witnesses: an even number is not safer than one witness fewer", witnesses.len());
-        findings.warn(at, message, "name an odd number in ha.witnesses");
+        diagnostics.warn(at, message, "name an odd number in ha.witnesses");
     }
 }
 
-/// No two services of a node listen on one port.
-pub fn ports(doc: &Document, nodes: &[MergedNode<'_>], witnesses: &[String], findings: &mut Findings) {
+/// Checks that no two services on a node listen on the same port.
+pub fn check_ports(doc: &InventoryDocument, nodes: &[MergedNode<'_>], witnesses: &[String], diagnostics: &mut DiagnosticCollector) {
     let witnesses: HashSet<&str> = witnesses.iter().map(String::as_str).collect();
     for node in nodes {
-        let mut used: Vec<(u16, String, Pos)> = Vec::new();
-        // With a host of its own the port may be that of a forwarder.
+        let mut used: Vec<(u16, String, SourcePosition)> = Vec::new();
+        // If `ssh.host` is set, the SSH port may belong to a port forwarder.
         if node.layer.ssh.host.is_none() {
-            used.push((node.layer.ssh.port.unwrap_or(22), "ssh".to_owned(), node.at()));
+            used.push((node.layer.ssh.port.unwrap_or(22), "ssh".to_owned(), node.position()));
         }
-        let mut take = |port: u16, service: &str, at: Pos, findings: &mut Findings| {
+        let mut take = |port: u16, service: &str, at: SourcePosition, diagnostics: &mut DiagnosticCollector| {
             if let Some((_, other, _)) = used.iter().find(|(p, _, _)| *p == port) {
                 let message = format!("port {port} is used twice on node {:?}: {other} and {service}", node.name());
-                findings.error(at, message, "give one of them another port");
+                diagnostics.error(at, message, "give one of them another port");
             }
             used.push((port, service.to_owned(), at));
         };
-        if node.is(Role::Master) {
+        if node.has_role(NodeRole::Master) {
             let settings = doc.moosefs.as_ref().map(|m| &m.master);
-            for (key, usual, service) in [
+            for (key, default_port, service) in [
                 ("MATOML_LISTEN_PORT", 9419, "master (metaloggers)"),
                 ("MATOCS_LISTEN_PORT", 9420, "master (chunkservers)"),
                 ("MATOCL_LISTEN_PORT", CLIENT_PORT, "master (clients)"),
             ] {
-                let (port, at) = listen(settings, key, usual, node.at());
-                take(port, service, at, findings);
+                let (port, at) = listen_port(settings, key, default_port, node.position());
+                take(port, service, at, diagnostics);
             }
             if let Some(moosefs) = &doc.moosefs {
-                take(moosefs.values.cgi_port, "web monitor (cgi_port)", moosefs.cgi_port_at, findings);
+                take(moosefs.values.cgi_port, "web monitor (cgi_port)", moosefs.cgi_port_at, diagnostics);
             }
             if let Some(drbd) = &doc.drbd {
-                take(drbd.value.port, "drbd", drbd.at, findings);
+                take(drbd.value.port, "drbd", drbd.at, diagnostics);
             }
         }
-        if node.is(Role::Chunkserver) {
-            let (port, at) = listen(Some(&node.layer.chunkserver), "CSSERV_LISTEN_PORT", 9422, node.at());
-            take(port, "chunkserver", at, findings);
+        if node.has_role(NodeRole::Chunkserver) {
+            let (port, at) = listen_port(Some(&node.layer.chunkserver), "CSSERV_LISTEN_PORT", 9422, node.position());
+            take(port, "chunkserver", at, diagnostics);
         }
         if witnesses.contains(node.name()) {
-            take(doc.ha.values.witness_port, "witness", doc.ha.port_at, findings);
+            take(doc.ha.values.witness_port, "witness", doc.ha.port_at, diagnostics);
         }
     }
 }
 
-fn listen(settings: Option<&PlacedSettings>, key: &str, usual: u16, at: Pos) -> (u16, Pos) {
+/// Returns the port that the setting `key` configures and its position, or `default_port` and `at` if it is not set.
+fn listen_port(settings: Option<&LocatedSettings>, key: &str, default_port: u16, at: SourcePosition) -> (u16, SourcePosition) {
     match settings.and_then(|s| s.get(key)) {
-        Some(set) => (set.value.parse().unwrap_or(usual), set.at),
-        None => (usual, at),
+        Some(set) => (set.value.parse().unwrap_or(default_port), set.at),
+        None => (default_port, at),
     }
 }

@@ -1,63 +1,65 @@
-//! Free settings of MooseFS's daemons: only what the daemon knows, for it ignores the rest without a word.
+//! Checks the free-form settings of the MooseFS daemons, which silently ignore keys that they do not know. The entry point is
+//! [`check_daemon_settings`].
 
-use crate::inventory::daemon::Daemon;
-use crate::inventory::diagnostic::Findings;
-use crate::inventory::document::Document;
-use crate::inventory::model::{Layer, NodePart, PlacedSettings};
+use crate::inventory::daemon::MooseFsDaemon;
+use crate::inventory::diagnostic::DiagnosticCollector;
+use crate::inventory::document::InventoryDocument;
+use crate::inventory::model::{LocatedSettings, RawNode, SettingsLayer};
 use crate::inventory::setting;
 
-/// Every free setting is one that its daemon has, in the version wanted.
-pub fn known(doc: &Document, findings: &mut Findings) {
+/// Checks that every free-form setting is known to its daemon in the configured version. Warns about values that the daemon would misread
+/// or that are harmful.
+pub fn check_daemon_settings(doc: &InventoryDocument, diagnostics: &mut DiagnosticCollector) {
     let Some(moosefs) = &doc.moosefs else { return };
     let version = moosefs.values.version;
-    let mut check = |daemon: Daemon, settings: &PlacedSettings| {
-        for (key, set) in settings {
-            if let Err(fault) = daemon.check(version, key, &set.value) {
-                findings.error(set.at, fault.found, fault.fix);
+    let mut check = |daemon: MooseFsDaemon, settings: &LocatedSettings| {
+        for (key, entry) in settings {
+            if let Err(fault) = daemon.check_setting(version, key, &entry.value) {
+                diagnostics.error(entry.at, fault.message, fault.fix);
             }
-            // Earlier inventories may have them, and their clusters serve.
-            if let Some((number, fix)) = setting::misread(version, key, &set.value) {
-                findings.warn(set.at, format!("{} reads {key} = {} as {number}", daemon.program(), set.value), fix);
+            // These are only warnings, because existing inventories may have such values and their clusters work.
+            if let Some((number, fix)) = setting::detect_misread_value(version, key, &entry.value) {
+                diagnostics.warn(entry.at, format!("{} reads {key} = {} as {number}", daemon.program(), entry.value), fix);
             }
-            if let Some(fix) = Daemon::keeps_from_starting(version, key, &set.value) {
-                let message = format!("mfsmaster does not start with {key} = {}, and while it runs, it only ignores that", set.value);
-                findings.warn(set.at, message, fix);
+            if let Some(fix) = MooseFsDaemon::fix_for_fatal_value(version, key, &entry.value) {
+                let message = format!("mfsmaster does not start with {key} = {}, and while it runs, it only ignores that", entry.value);
+                diagnostics.warn(entry.at, message, fix);
             }
-            // A chunkserver sends something every third of that, and only by the answer it learns that a master without power is gone.
-            // Without one of its own it has the master's (`masterconn_master_ack` in mfschunkserver/masterconn.c).
-            let timeouts = [(Daemon::Chunkserver, "MASTER_TIMEOUT"), (Daemon::Master, "MATOCS_TIMEOUT")];
-            let patient = |seconds: &u32| timeouts.contains(&(daemon, key.as_str())) && *seconds > 10;
-            if let Some(seconds) = set.value.parse().ok().filter(patient) {
+            // A chunkserver sends a message every third of this timeout, and only the response shows it that a master has lost power.
+            // Without a timeout of its own it uses the master's (`masterconn_master_ack` in mfschunkserver/masterconn.c).
+            let timeouts = [(MooseFsDaemon::Chunkserver, "MASTER_TIMEOUT"), (MooseFsDaemon::Master, "MATOCS_TIMEOUT")];
+            let is_long_timeout = |seconds: &u32| timeouts.contains(&(daemon, key.as_str())) && *seconds > 10;
+            if let Some(seconds) = entry.value.parse().ok().filter(is_long_timeout) {
                 let message = format!("{key} = {seconds}: after a power cut of a master, chunks may be away for {} seconds", seconds / 3);
-                findings.warn(set.at, message, "leave it out: it is 10 then");
+                diagnostics.warn(entry.at, message, "leave it out: it is 10 then");
             }
             let fix = match key.as_str() {
                 "RESERVE_SPACE" => "write 5GiB or 5%",
                 "HDD_LEAVE_SPACE_DEFAULT" => "write 5GiB",
                 _ => continue,
             };
-            if set.value.parse().is_ok_and(|bytes: u64| (1..1 << 20).contains(&bytes)) {
-                findings.warn(set.at, format!("{key} has no unit: {} bytes reserve nothing", set.value), fix);
+            if entry.value.parse().is_ok_and(|bytes: u64| (1..1 << 20).contains(&bytes)) {
+                diagnostics.warn(entry.at, format!("{key} has no unit: {} bytes reserve nothing", entry.value), fix);
             }
         }
     };
-    check(Daemon::Master, &moosefs.master);
+    check(MooseFsDaemon::Master, &moosefs.master);
     let layers = doc.groups.iter().map(|g| &g.layer).chain(doc.nodes.iter().map(|n| &n.layer));
-    for Layer { chunkserver, metalogger, .. } in [&doc.shared].into_iter().chain(layers) {
-        check(Daemon::Chunkserver, chunkserver);
-        check(Daemon::Metalogger, metalogger);
+    for SettingsLayer { chunkserver, metalogger, .. } in [&doc.shared].into_iter().chain(layers) {
+        check(MooseFsDaemon::Chunkserver, chunkserver);
+        check(MooseFsDaemon::Metalogger, metalogger);
     }
-    if let Some((key, message, fix)) = setting::unusable_networks(|key| moosefs.master.get(key).map(|set| set.value.as_str())) {
-        findings.warn(moosefs.master[key].at, message, fix);
+    if let Some((key, message, fix)) = setting::find_invalid_network_map(|key| moosefs.master.get(key).map(|entry| entry.value.as_str())) {
+        diagnostics.warn(moosefs.master[key].at, message, fix);
     }
     for key in ["MATOML_LISTEN_HOST", "MATOCS_LISTEN_HOST", "MATOCL_LISTEN_HOST"] {
-        let Some(set) = moosefs.master.get(key) else { continue };
-        let own = |node: &&NodePart| node.address.as_ref().is_some_and(|address| set.value == address.value.to_string());
-        if let Some(node) = doc.nodes.iter().find(own) {
+        let Some(entry) = moosefs.master.get(key) else { continue };
+        let has_address = |node: &&RawNode| node.address.as_ref().is_some_and(|address| entry.value == address.value.to_string());
+        if let Some(node) = doc.nodes.iter().find(has_address) {
             let name = &node.name.value;
-            findings.warn(
-                set.at,
-                format!("{key} = {} is the address of {name:?}: mfsmaster cannot start on the other master", set.value),
+            diagnostics.warn(
+                entry.at,
+                format!("{key} = {} is the address of {name:?}: mfsmaster cannot start on the other master", entry.value),
                 "leave it out: both masters have the same settings",
             );
         }

@@ -1,51 +1,55 @@
-//! Whose log lines are of interest on which node: units, syslog names, and what the kernel says.
+//! Defines which units, syslog identifiers and kernel messages are relevant on each node. The entry point is [`log_sources`].
 
-use super::super::model::{Cluster, Node, Role};
-use super::{alerts, maintenance, moosefs, takeover};
+use super::super::model::{Cluster, Node, NodeRole};
+use super::{alerts, high_availability, maintenance, moosefs};
 
-/// One subject whose lines can be asked for.
+/// A component whose log lines can be selected, such as DRBD or the master.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Source {
-    /// Its word on the command line.
-    pub word: String,
-    /// systemd units: what they print, and what systemd says of them.
+pub struct LogSource {
+    /// Its name on the command line.
+    pub name: String,
+    /// The systemd units whose output, and systemd's messages about them, belong to it.
     pub units: Vec<String>,
-    /// Names its programs give to syslog.
+    /// The syslog identifiers of its programs.
     pub identifiers: Vec<&'static str>,
-    /// Kernel messages with this word in them.
+    /// A word that selects its kernel messages.
     pub kernel: Option<&'static str>,
 }
 
-/// Every subject's word.
-pub const WORDS: [&str; 9] = ["keepalived", "drbd", "master", "metalogger", "chunkserver", "client", "monitor", "ha", "alert"];
+/// The names of all log sources.
+pub const LOG_SOURCE_NAMES: [&str; 9] = ["keepalived", "drbd", "master", "metalogger", "chunkserver", "client", "monitor", "ha", "alert"];
 
-/// The subjects of this node.
-pub fn sources(cluster: &Cluster, node: &Node) -> Vec<Source> {
+/// Returns the log sources that exist on a node, according to its roles.
+pub fn log_sources(cluster: &Cluster, node: &Node) -> Vec<LogSource> {
     let mut sources = Vec::new();
-    let mut add = |word: &str, units: &[&str], identifiers: &[&'static str], kernel| {
+    let mut add = |name: &str, units: &[&str], identifiers: &[&'static str], kernel| {
         let units = units.iter().map(|u| (*u).to_owned()).collect();
-        sources.push(Source { word: word.to_owned(), units, identifiers: identifiers.to_vec(), kernel });
+        sources.push(LogSource { name: name.to_owned(), units, identifiers: identifiers.to_vec(), kernel });
     };
-    if node.is(Role::Master) {
-        add("keepalived", &[takeover::KEEPALIVED_UNIT], &["Keepalived", "Keepalived_vrrp", "Keepalived_healthcheckers"], None);
-        let (target, instance, volume) =
-            (takeover::drbd_target(cluster), takeover::drbd_instance(cluster), takeover::drbd_lvchange(cluster));
-        add("drbd", &[takeover::DRBD_UNIT, &target, &instance, &volume], &["drbdadm"], Some("drbd"));
+    if node.has_role(NodeRole::Master) {
+        add("keepalived", &[high_availability::KEEPALIVED_UNIT], &["Keepalived", "Keepalived_vrrp", "Keepalived_healthcheckers"], None);
+        let (target, instance, volume) = (
+            high_availability::drbd_target_unit(cluster),
+            high_availability::drbd_instance_unit(cluster),
+            high_availability::drbd_lvchange_unit(cluster),
+        );
+        add("drbd", &[high_availability::DRBD_UNIT, &target, &instance, &volume], &["drbdadm"], Some("drbd"));
         add("master", &[moosefs::MASTER_UNIT], &["mfsmaster"], None);
         add("monitor", moosefs::monitor_units(cluster.moosefs.version), &["mfscgiserv", "mfsgui"], None);
         add("alert", &[alerts::PATH_UNIT, alerts::SERVICE_UNIT, maintenance::SERVICE_UNIT], &["mfs-alert", "mfs-maintenance"], None);
     }
-    if node.is(Role::Master) || takeover::is_witness(cluster, node) {
-        let units: &[&str] = if node.is(Role::Master) { &[takeover::HA_UNIT, takeover::HA_AGENT_UNIT] } else { &[] };
-        add("ha", &[units, &[takeover::WITNESS_SOCKET]].concat(), &["mfs-ha", "mfs-witness"], None);
+    if node.has_role(NodeRole::Master) || high_availability::is_witness(cluster, node) {
+        let units: &[&str] =
+            if node.has_role(NodeRole::Master) { &[high_availability::HA_UNIT, high_availability::HA_AGENT_UNIT] } else { &[] };
+        add("ha", &[units, &[high_availability::WITNESS_SOCKET]].concat(), &["mfs-ha", "mfs-witness"], None);
     }
-    if node.is(Role::Metalogger) {
+    if node.has_role(NodeRole::Metalogger) {
         add("metalogger", &[moosefs::METALOGGER_UNIT], &["mfsmetalogger"], None);
     }
-    if node.is(Role::Chunkserver) {
+    if node.has_role(NodeRole::Chunkserver) {
         add("chunkserver", &[moosefs::CHUNKSERVER_UNIT], &["mfschunkserver"], None);
     }
-    if node.is(Role::Client) {
+    if node.has_role(NodeRole::Client) {
         add("client", &[], &["mfsmount"], None);
     }
     sources
@@ -56,15 +60,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_word_is_somebodys_and_nobody_has_another() {
-        let cluster = crate::step::testing::cluster();
-        let mut words: Vec<String> = cluster.nodes.iter().flat_map(|n| sources(&cluster, n)).map(|s| s.word).collect();
-        words.sort();
-        words.dedup();
-        let mut wanted = WORDS.to_vec();
-        wanted.sort_unstable();
-        assert_eq!(words, wanted);
-        let client = sources(&cluster, cluster.node("node7").unwrap());
+    fn source_names_match_the_sources_of_all_nodes() {
+        let cluster = crate::step::testing::reference_cluster();
+        let mut names: Vec<String> = cluster.nodes.iter().flat_map(|n| log_sources(&cluster, n)).map(|s| s.name).collect();
+        names.sort();
+        names.dedup();
+        let mut expected = LOG_SOURCE_NAMES.to_vec();
+        expected.sort_unstable();
+        assert_eq!(names, expected);
+        let client = log_sources(&cluster, cluster.node("node7").unwrap());
         assert!(client.iter().all(|s| s.kernel.is_none()) && client.iter().any(|s| s.identifiers == ["mfsmount"]));
     }
 }

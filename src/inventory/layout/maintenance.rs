@@ -1,13 +1,14 @@
-//! Where the time of chunkservers in maintenance is kept, on the masters.
+//! The paths and units with which the masters track how long chunkservers are in maintenance. Start with [`SCRIPT`].
 
 pub const SCRIPT: &str = "/usr/local/sbin/mfs-maintenance";
-/// The copy of the program that it calls. The takeover's may be of another version, and only `provision` may replace that.
+/// The copy of the node program that the script calls. The HA agent's copy may be of another version, and only `provision` may replace that
+/// one.
 pub const PROGRAM: &str = "/usr/local/lib/mfs-ha/maintenance";
-/// Runs when it is time.
+/// The service that ends the maintenance of chunkservers whose time has expired.
 pub const SERVICE_UNIT: &str = "mfs-maintenance.service";
-/// Looks whether it is.
+/// The timer that starts [`SERVICE_UNIT`] periodically.
 pub const TIMER_UNIT: &str = "mfs-maintenance.timer";
 pub const SERVICE_UNIT_FILE: &str = "/etc/systemd/system/mfs-maintenance.service";
 pub const TIMER_UNIT_FILE: &str = "/etc/systemd/system/mfs-maintenance.timer";
-/// One file a chunkserver, `IP:PORT`.
+/// The directory with one file per chunkserver, named `IP:PORT`.
 pub const DIR: &str = "/var/lib/mfsctl/maintenance";

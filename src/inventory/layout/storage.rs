@@ -1,15 +1,16 @@
-//! Paths of host names, repositories, packages, disks and the volume's mount.
+//! The paths of host name and repository files, and the packages, devices and mount points of a node. Start with [`surveyed_packages`] and
+//! [`surveyed_devices`].
 
-pub use super::super::model::SMALLEST_VOLUME;
-use super::super::model::{Cluster, Layout, Mirror, MooseFsSource, Node, Role};
-use super::below;
+pub use super::super::model::MIN_VOLUME_BYTES;
+use super::super::model::{Cluster, DiskLayout, MooseFsSource, Node, NodeRole, PackageMirror};
+use super::relative_path;
 
 pub const HOSTS: &str = "/etc/hosts";
-/// What cloud-init writes /etc/hosts from, by family of distributions.
+/// The templates from which cloud-init writes `/etc/hosts`, one for each distribution family.
 pub const HOSTS_TEMPLATES: [&str; 3] =
     ["/etc/cloud/templates/hosts.debian.tmpl", "/etc/cloud/templates/hosts.redhat.tmpl", "/etc/cloud/templates/hosts.suse.tmpl"];
 pub const FSTAB: &str = "/etc/fstab";
-/// Has a file for each device whose formatting was begun and not finished; see `block-device.sh`.
+/// Holds a file for each device whose formatting was begun but not finished; see `block-device.sh`.
 pub const FORMATTING_DIR: &str = "/var/lib/mfsctl/formatting";
 pub const APT_LIST: &str = "/etc/apt/sources.list.d/mfsctl-moosefs.list";
 pub const APT_KEY: &str = "/etc/apt/keyrings/mfsctl-moosefs.asc";
@@ -28,25 +29,26 @@ pub const ELREPO_REPO: &str = "/etc/yum.repos.d/mfsctl-elrepo.repo";
 /// rpm: the key that signs ELRepo's packages.
 pub const ELREPO_KEY: &str = "/etc/pki/rpm-gpg/RPM-GPG-KEY-elrepo.org";
 
-/// Packages looked at on this node: of all families and version lines, because the survey asks before it knows which apply.
-pub fn packages(cluster: &Cluster, node: &Node) -> Vec<String> {
+/// Returns the packages that the survey queries on a node. They cover all distribution families and version lines, because it is not yet
+/// known which apply.
+pub fn surveyed_packages(cluster: &Cluster, node: &Node) -> Vec<String> {
     let mut names = Vec::new();
-    if node.is(Role::Master) {
+    if node.has_role(NodeRole::Master) {
         names.extend(["moosefs-master", "moosefs-cli", "moosefs-cgi", "moosefs-cgiserv", "moosefs-gui", "moosefs-metalogger"]);
         names.extend(["drbd-utils", "drbd84-utils", "kmod-drbd84", "drbd90-utils", "kmod-drbd90", "drbd9x-utils", "kmod-drbd9x"]);
         names.extend(["kmod-drbd", "elrepo-release", "multipath-tools", "device-mapper-multipath"]);
         names.extend(["keepalived", "lvm2", "xfsprogs", "fdisk", "parted", "kmod", "psmisc", "iputils-arping", "iputils"]);
     }
-    if node.is(Role::Metalogger) {
+    if node.has_role(NodeRole::Metalogger) {
         names.push("moosefs-metalogger");
     }
-    if node.is(Role::Chunkserver) {
+    if node.has_role(NodeRole::Chunkserver) {
         names.extend(["moosefs-chunkserver", "lvm2", "xfsprogs", "e2fsprogs"]);
     }
-    if node.is(Role::Client) {
+    if node.has_role(NodeRole::Client) {
         names.extend(["moosefs-client", "fuse", "fuse3"]);
     }
-    if node.is(Role::Master) || matches!(cluster.repositories.moosefs, MooseFsSource::Official) {
+    if node.has_role(NodeRole::Master) || matches!(cluster.repositories.moosefs, MooseFsSource::Official) {
         names.extend(["curl", "curl-minimal", "ca-certificates"]);
     }
     names.extend(["yum-plugin-fastestmirror", "needrestart"]);
@@ -55,11 +57,11 @@ pub fn packages(cluster: &Cluster, node: &Node) -> Vec<String> {
     names.into_iter().map(str::to_owned).collect()
 }
 
-/// Block devices probed on this node.
-pub fn devices(cluster: &Cluster, node: &Node) -> Vec<String> {
+/// Returns the block devices that the survey probes on a node.
+pub fn surveyed_devices(cluster: &Cluster, node: &Node) -> Vec<String> {
     let mut devices = Vec::new();
     if let Some(storage) = &node.storage {
-        if storage.layout != Layout::ExistingVg {
+        if storage.layout != DiskLayout::ExistingVg {
             devices.push(storage.disk.clone());
         }
         devices.push(storage.lv_path());
@@ -72,29 +74,34 @@ pub fn devices(cluster: &Cluster, node: &Node) -> Vec<String> {
     devices
 }
 
-/// Whether LVM is used on this node.
+/// Returns whether the node uses LVM, for the metadata volume or for a chunk disk.
 pub fn uses_lvm(node: &Node) -> bool {
     node.storage.is_some() || node.disks.iter().any(|d| d.lvm.is_some())
 }
 
-/// Directories that are to be mount points of block devices on this node.
-pub fn mount_points(cluster: &Cluster, node: &Node) -> Vec<String> {
+/// Returns the directories of a node on which block devices are to be mounted.
+pub fn device_mount_points(cluster: &Cluster, node: &Node) -> Vec<String> {
     let mut dirs = Vec::new();
-    if node.is(Role::Master) {
+    if node.has_role(NodeRole::Master) {
         dirs.push(cluster.mount_point.clone());
     }
     dirs.extend(node.disks.iter().filter(|d| d.device.is_some()).map(|d| d.path.clone()));
     dirs
 }
 
-/// A directory of a master that does not go with its metadata volume: one for chunks on that, or a client's mount on, in or over it.
-pub fn collides<'a>(volume: &str, mut disks: impl Iterator<Item = &'a str>, mut mounts: impl Iterator<Item = &'a str>) -> Option<&'a str> {
-    let within = |path: &str, above: &str| below(path, above).is_some();
+/// Returns a directory of a master that conflicts with the mount point `volume` of the metadata volume: a chunk directory at or below it,
+/// or a client mount at, below or above it.
+pub fn find_volume_collision<'a>(
+    volume: &str,
+    mut disks: impl Iterator<Item = &'a str>,
+    mut mounts: impl Iterator<Item = &'a str>,
+) -> Option<&'a str> {
+    let within = |path: &str, above: &str| relative_path(path, above).is_some();
     disks.find(|disk| within(disk, volume)).or_else(|| mounts.find(|mount| within(mount, volume) || within(volume, mount)))
 }
 
-/// The mirror MooseFS packages come from, when they come from one.
-pub fn moosefs_mirror(cluster: &Cluster) -> Option<&Mirror> {
+/// Returns the mirror for MooseFS packages, if one is configured.
+pub fn moosefs_mirror(cluster: &Cluster) -> Option<&PackageMirror> {
     match &cluster.repositories.moosefs {
         MooseFsSource::Mirror(mirror) => Some(mirror),
         MooseFsSource::Official | MooseFsSource::Distribution => None,

@@ -1,10 +1,11 @@
-//! The DRBD resource under the metadata.
+//! The `drbd` section of the inventory. See [`DrbdConfig`].
 
 use super::*;
-use crate::inventory::kept::SecretKind;
+use crate::inventory::stored_secret::SecretKind;
 
+/// The settings of the DRBD resource that holds the metadata.
 #[derive(Debug, Clone, Serialize)]
-pub struct Drbd {
+pub struct DrbdConfig {
     pub resource: String,
     pub device: String,
     pub port: u16,
@@ -15,35 +16,36 @@ pub struct Drbd {
     pub startup_timeout: u32,
 }
 
-impl Drbd {
-    /// Placed at its port.
-    pub fn read(f: &mut Fields<'_, '_>) -> Option<Placed<Self>> {
-        let secret =
-            f.must("secret", "shared secret of the two peers, at most 63 characters").cluster_secret(SecretKind::Drbd, rule::drbd_secret);
+impl DrbdConfig {
+    /// Reads the `drbd` section, located at its `port` key. Returns `None` if the secret is missing or invalid.
+    pub fn read(f: &mut FieldReader<'_, '_>) -> Option<Located<Self>> {
+        let secret = f
+            .required_key("secret", "shared secret of the two peers, at most 63 characters")
+            .cluster_secret(SecretKind::Drbd, rule::validate_drbd_secret);
         let drbd = Self {
-            resource: f.key("resource", "resource name; default mfs").text(rule::drbd_name).unwrap_or("mfs".into()),
-            device: f.key("device", "device; default /dev/drbd0").text(rule::drbd_device).unwrap_or("/dev/drbd0".into()),
+            resource: f.key("resource", "resource name; default mfs").text(rule::validate_drbd_resource_name).unwrap_or("mfs".into()),
+            device: f.key("device", "device; default /dev/drbd0").text(rule::validate_drbd_device).unwrap_or("/dev/drbd0".into()),
             port: f.key("port", "replication port; default 7788").port().unwrap_or(7788),
             protocol: f
                 .key("protocol", "replication protocol; default C, the only one that loses nothing")
-                .by(Shape::Word(PROTOCOLS), protocol)
+                .read_with(ValueShape::OneOf(PROTOCOLS), read_protocol)
                 .unwrap_or('C'),
             cram_hmac_alg: f
                 .key("cram_hmac_alg", "algorithm of the peers' authentication; default sha1")
-                .word(&["sha1", "sha256", "sha512", "md5"])
+                .one_of(&["sha1", "sha256", "sha512", "md5"])
                 .unwrap_or("sha1")
                 .into(),
             resync_rate: f
                 .key("resync_rate", "resync rate in bytes per second, with its unit as DRBD writes it; default 200M")
-                .by(Shape::Text, rate)
+                .read_with(ValueShape::Text, read_resync_rate)
                 .unwrap_or("200M".into()),
             startup_timeout: f.key("startup_timeout", "seconds a booting node waits for its peer; default 15").int(1, 3600).unwrap_or(15),
             secret: secret?,
         };
-        Some(Placed::new(drbd, f.place("port")))
+        Some(Located::new(drbd, f.position_of("port")))
     }
 
-    /// Minor number of the device: the digits at its end.
+    /// Returns the minor number of the DRBD device, which is the number at the end of its path.
     pub fn minor(&self) -> u32 {
         self.device.trim_start_matches(|c: char| !c.is_ascii_digit()).parse().unwrap_or(0)
     }
@@ -51,20 +53,22 @@ impl Drbd {
 
 const PROTOCOLS: &[&str] = &["A", "B", "C"];
 
-fn protocol(r: &mut Reader<'_>, tree: &Tree, what: &str) -> Option<char> {
-    let protocol = r.one_of(tree, what, PROTOCOLS)?;
+/// Reads the replication protocol, and warns unless it is C.
+fn read_protocol(reader: &mut ValueReader<'_>, tree: &YamlNode, label: &str) -> Option<char> {
+    let protocol = reader.read_choice(tree, label, PROTOCOLS)?;
     if protocol != "C" {
-        r.findings.warn(tree.at, format!("{what} {protocol} can lose acknowledged writes"), "use C, the default");
+        reader.diagnostics.warn(tree.at, format!("{label} {protocol} can lose acknowledged writes"), "use C, the default");
     }
     protocol.chars().next()
 }
 
-/// Earlier inventories may have a rate without a unit, and their clusters serve: DRBD takes it for KiB a second.
-fn rate(r: &mut Reader<'_>, tree: &Tree, what: &str) -> Option<String> {
-    let text = r.text(tree, what)?;
+/// Reads the resync rate. A number without a unit means KiB per second to DRBD; it only causes a warning, because existing inventories may
+/// have one and their clusters work.
+fn read_resync_rate(reader: &mut ValueReader<'_>, tree: &YamlNode, label: &str) -> Option<String> {
+    let text = reader.read_text(tree, label)?;
     if let Some(kib) = text.value.parse::<u32>().ok().filter(|kib| (1..=4 << 20).contains(kib)) {
-        r.findings.warn(text.at, format!("{what} has no unit: DRBD copies {kib} KiB a second"), format!("write {kib}K, or 200M"));
+        reader.diagnostics.warn(text.at, format!("{label} has no unit: DRBD copies {kib} KiB a second"), format!("write {kib}K, or 200M"));
         return Some(format!("{kib}K"));
     }
-    r.checked(tree, what, rule::drbd_rate).map(|rate| rate.value)
+    reader.read_valid_text(tree, label, rule::validate_drbd_rate).map(|rate| rate.value)
 }

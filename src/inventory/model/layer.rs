@@ -1,113 +1,126 @@
-//! What a node has, and the cluster or a group may give it.
+//! The `nodes` and `groups` sections, and the settings that a node can inherit. Start with [`SettingsLayer`].
 
 use super::*;
 
-/// Settings of nodes that may stand on the cluster, a group or a node.
+/// The node settings that are given at one level: the cluster, a group or a node.
 #[derive(Debug, Default, Clone)]
-pub struct Layer {
-    pub roles: Option<Vec<Role>>,
-    pub ssh: Ssh,
-    pub storage: StoragePart,
-    /// Of a node only.
-    pub priority: Option<Placed<u8>>,
-    pub disks: Option<Vec<Placed<ChunkDisk>>>,
-    pub mounts: Option<Vec<Placed<Mount>>>,
+pub struct SettingsLayer {
+    pub roles: Option<Vec<NodeRole>>,
+    pub ssh: NodeSshConfig,
+    pub storage: RawMasterStorage,
+    /// Only a node can set this.
+    pub priority: Option<Located<u8>>,
+    pub disks: Option<Vec<Located<ChunkDisk>>>,
+    pub mounts: Option<Vec<Located<ClientMount>>>,
     /// mfschunkserver.cfg.
-    pub chunkserver: PlacedSettings,
+    pub chunkserver: LocatedSettings,
     /// mfsmetalogger.cfg.
-    pub metalogger: PlacedSettings,
-    /// Roles were written, but not all could be read: nothing can be said of missing ones.
-    pub roles_broken: bool,
-    /// The same of disks.
-    pub disks_broken: bool,
+    pub metalogger: LocatedSettings,
+    /// Whether some roles could not be read, so that missing roles must not be reported.
+    pub has_invalid_roles: bool,
+    /// Whether some disks could not be read, so that missing disks must not be reported.
+    pub has_invalid_disks: bool,
 }
 
+/// A named group of nodes with shared settings.
 #[derive(Debug)]
-pub struct Group {
+pub struct NodeGroup {
     pub name: String,
-    pub nodes: Vec<Placed<String>>,
-    /// What they share.
-    pub layer: Layer,
+    pub nodes: Vec<Located<String>>,
+    /// The settings that the nodes share.
+    pub layer: SettingsLayer,
 }
 
+/// A node as it is written in the inventory, without inherited settings.
 #[derive(Debug)]
-pub struct NodePart {
-    pub name: Placed<String>,
-    /// Address, when it could be read.
-    pub address: Option<Placed<Ipv4Addr>>,
-    pub layer: Layer,
+pub struct RawNode {
+    pub name: Located<String>,
+    /// The address, or `None` if it is missing or invalid.
+    pub address: Option<Located<Ipv4Addr>>,
+    pub layer: SettingsLayer,
 }
 
-impl Group {
-    pub fn read(f: &mut Fields<'_, '_>, name: Placed<String>) -> Self {
-        let nodes = f.must("nodes", "names of its nodes").texts().unwrap_or_default();
-        Self { name: name.value, nodes, layer: Layer::read(f, false) }
+impl NodeGroup {
+    /// Reads one entry of `groups`.
+    pub fn read(f: &mut FieldReader<'_, '_>, name: Located<String>) -> Self {
+        let nodes = f.required_key("nodes", "names of its nodes").text_list().unwrap_or_default();
+        Self { name: name.value, nodes, layer: SettingsLayer::read(f, false) }
     }
 }
 
-impl NodePart {
-    pub fn read(f: &mut Fields<'_, '_>, name: Placed<String>) -> Self {
-        let address = f.must("address", "IPv4 address in the cluster's network").by(Shape::Text, vip::address);
-        Self { name, address, layer: Layer::read(f, true) }
+impl RawNode {
+    /// Reads one entry of `nodes`.
+    pub fn read(f: &mut FieldReader<'_, '_>, name: Located<String>) -> Self {
+        let address =
+            f.required_key("address", "IPv4 address in the cluster's network").read_with(ValueShape::Text, vip::read_host_address);
+        Self { name, address, layer: SettingsLayer::read(f, true) }
     }
 }
 
-impl Layer {
-    fn read(f: &mut Fields<'_, '_>, is_node: bool) -> Self {
-        let before = f.r.findings.errors();
-        let roles = f.key("roles", "what the node is for").by(Shape::list(Shape::Word(Role::WORDS)), roles);
-        let roles_broken = f.broken || f.r.findings.errors() > before;
-        let ssh = f.key("ssh", "how it is reached").section("ssh", Ssh::read);
-        let storage = f.key("storage", "masters: where this node's storage differs").section("storage", StoragePart::read);
+impl SettingsLayer {
+    /// Reads the keys that groups and nodes have in common, and `priority` if `is_node` is set.
+    fn read(f: &mut FieldReader<'_, '_>, is_node: bool) -> Self {
+        let before = f.reader.diagnostics.error_count();
+        let roles = f.key("roles", "what the node is for").read_with(ValueShape::list(ValueShape::OneOf(NodeRole::NAMES)), read_roles);
+        let has_invalid_roles = f.has_wrong_type || f.reader.diagnostics.error_count() > before;
+        let ssh = f.key("ssh", "how it is reached").section("ssh", NodeSshConfig::read);
+        let storage = f.key("storage", "masters: where this node's storage differs").section("storage", RawMasterStorage::read);
         let priority = is_node.then(|| {
             f.key("priority", "masters: keepalived priority; default 150 for the preferred one, 100 for the other")
-                .by(Shape::Int(1, 253), |r, tree, _| Some(Placed::new(r.int(tree, "priority", 1, 253)?, tree.at)))
+                .read_with(ValueShape::Int(1, 253), |reader, tree, _| {
+                    Some(Located::new(reader.read_int(tree, "priority", 1, 253)?, tree.at))
+                })
         });
-        let before = f.r.findings.errors();
+        let before = f.reader.diagnostics.error_count();
         let disks = f.key("disks", "chunkservers: data directories, instead of the shared ones").disks();
-        let disks_broken = f.r.findings.errors() > before;
+        let has_invalid_disks = f.reader.diagnostics.error_count() > before;
         let mounts = f.key("mounts", "clients: mounts, instead of the shared ones; tenants' mounts are added").mounts();
-        let chunkserver = f.key("chunkserver", "settings of mfschunkserver.cfg, over the shared ones").settings(Daemon::Chunkserver);
-        let metalogger = f.key("metalogger", "settings of mfsmetalogger.cfg, over the shared ones").settings(Daemon::Metalogger);
+        let chunkserver =
+            f.key("chunkserver", "settings of mfschunkserver.cfg, over the shared ones").daemon_settings(MooseFsDaemon::Chunkserver);
+        let metalogger =
+            f.key("metalogger", "settings of mfsmetalogger.cfg, over the shared ones").daemon_settings(MooseFsDaemon::Metalogger);
         let priority = priority.flatten();
-        Self { roles, ssh, storage, priority, disks, mounts, chunkserver, metalogger, roles_broken, disks_broken }
+        Self { roles, ssh, storage, priority, disks, mounts, chunkserver, metalogger, has_invalid_roles, has_invalid_disks }
     }
 
-    /// Lays a more specific layer over this one. Lists are replaced, settings are merged by key.
-    pub fn under(&self, over: &Self) -> Self {
-        let merged = |base: &PlacedSettings, over: &PlacedSettings| base.clone().into_iter().chain(over.clone()).collect();
+    /// Returns this layer with the more specific layer `over` applied. Lists are replaced, and settings are merged by key.
+    pub fn overridden_by(&self, over: &Self) -> Self {
+        let merged = |base: &LocatedSettings, over: &LocatedSettings| base.clone().into_iter().chain(over.clone()).collect();
         Self {
             roles: over.roles.clone().or_else(|| self.roles.clone()),
-            ssh: self.ssh.under(&over.ssh),
-            storage: self.storage.under(&over.storage),
+            ssh: self.ssh.overridden_by(&over.ssh),
+            storage: self.storage.overridden_by(&over.storage),
             priority: over.priority.clone(),
             disks: over.disks.clone().or_else(|| self.disks.clone()),
             mounts: over.mounts.clone().or_else(|| self.mounts.clone()),
             chunkserver: merged(&self.chunkserver, &over.chunkserver),
             metalogger: merged(&self.metalogger, &over.metalogger),
-            roles_broken: if over.roles.is_some() { over.roles_broken } else { self.roles_broken || over.roles_broken },
-            disks_broken: if over.disks.is_some() { over.disks_broken } else { self.disks_broken || over.disks_broken },
+            has_invalid_roles: if over.roles.is_some() { over.has_invalid_roles } else { self.has_invalid_roles || over.has_invalid_roles },
+            has_invalid_disks: if over.disks.is_some() { over.has_invalid_disks } else { self.has_invalid_disks || over.has_invalid_disks },
         }
     }
 }
 
-impl Key<'_, '_, '_> {
-    pub fn disks(self) -> Option<Vec<Placed<ChunkDisk>>> {
+impl KeyReader<'_, '_, '_> {
+    /// Reads a list of chunkserver disks.
+    pub fn disks(self) -> Option<Vec<Located<ChunkDisk>>> {
         self.list(("chunk-disk", Some("path")), "a disk", ChunkDisk::read)
     }
 
-    pub fn mounts(self) -> Option<Vec<Placed<Mount>>> {
-        self.list(("mount", Some("path")), "a mount", Mount::read)
+    /// Reads a list of client mounts.
+    pub fn mounts(self) -> Option<Vec<Located<ClientMount>>> {
+        self.list(("mount", Some("path")), "a mount", ClientMount::read)
     }
 }
 
-fn roles(r: &mut Reader<'_>, tree: &Tree, what: &str) -> Option<Vec<Role>> {
-    let mut roles: Vec<Role> = Vec::new();
-    for item in r.list(tree, what) {
-        let Some(word) = r.one_of(item, &format!("one of {what}"), Role::WORDS) else { continue };
-        let Some(role) = Role::ALL.into_iter().find(|role| role.word() == word) else { continue };
+/// Reads a list of roles, and records an error for unknown and duplicate ones.
+fn read_roles(reader: &mut ValueReader<'_>, tree: &YamlNode, label: &str) -> Option<Vec<NodeRole>> {
+    let mut roles: Vec<NodeRole> = Vec::new();
+    for item in reader.read_list(tree, label) {
+        let Some(word) = reader.read_choice(item, &format!("one of {label}"), NodeRole::NAMES) else { continue };
+        let Some(role) = NodeRole::ALL.into_iter().find(|role| role.as_str() == word) else { continue };
         if roles.contains(&role) {
-            r.error(item.at, format!("{word:?} is written twice in {what}"), "keep one");
+            reader.error(item.at, format!("{word:?} is written twice in {label}"), "keep one");
         }
         roles.push(role);
     }

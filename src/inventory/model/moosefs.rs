@@ -1,83 +1,94 @@
-//! Version, secrets and daemon settings of MooseFS.
+//! The `moosefs` section of the inventory: version, secret and daemon settings. See [`MooseFsConfig`].
 
 use super::*;
-use crate::inventory::kept::SecretKind;
+use crate::inventory::stored_secret::SecretKind;
 
-/// Free key/value settings of one daemon's `.cfg` file, in the order written.
-pub type Settings = IndexMap<String, String>;
+/// The free-form settings of one daemon's `.cfg` file, in the order written.
+pub type DaemonSettings = IndexMap<String, String>;
 
-/// Settings with the place of each key.
-pub type PlacedSettings = IndexMap<String, Placed<String>>;
+/// Daemon settings with the position of each key.
+pub type LocatedSettings = IndexMap<String, Located<String>>;
 
+/// The cluster-wide MooseFS settings.
 #[derive(Debug, Clone, Serialize)]
-pub struct MooseFs {
+pub struct MooseFsConfig {
     pub version: VersionLine,
     pub auth: Secret,
-    pub master: Settings,
+    pub master: DaemonSettings,
     pub data_dir: String,
     pub cgi_port: u16,
 }
 
-/// MooseFS as it is written: with the places that checks need.
+/// The `moosefs` section with the positions that the checks need.
 #[derive(Debug)]
-pub struct MooseFsPart {
-    pub values: MooseFs,
-    pub master: PlacedSettings,
-    pub cgi_port_at: Pos,
+pub struct RawMooseFsConfig {
+    pub values: MooseFsConfig,
+    pub master: LocatedSettings,
+    pub cgi_port_at: SourcePosition,
 }
 
-/// Settings without their places.
-pub fn unplaced(settings: &PlacedSettings) -> Settings {
+/// Returns the settings without their positions.
+pub fn strip_positions(settings: &LocatedSettings) -> DaemonSettings {
     settings.iter().map(|(k, v)| (k.clone(), v.value.clone())).collect()
 }
 
-impl MooseFsPart {
-    /// With it come the settings of all metaloggers and of all chunkservers.
-    pub fn read(f: &mut Fields<'_, '_>) -> (Option<Self>, PlacedSettings, PlacedSettings) {
-        let auth = f.must("auth", "AUTH_CODE shared by master and chunkservers").cluster_secret(SecretKind::AuthCode, rule::auth_code);
-        let version =
-            f.key("version", "line of releases: 2.0, 3.0 (default) or 4").by(Shape::Either(vec![Shape::Text, Shape::Number]), version);
-        let data_dir = f.key("data_dir", "directory under the mount point that holds the metadata; default mfs").text(rule::directory_name);
+impl RawMooseFsConfig {
+    /// Reads the `moosefs` section. Returns it, unless the version or the secret is unusable, followed by the settings shared by all
+    /// metaloggers and by all chunkservers.
+    pub fn read(f: &mut FieldReader<'_, '_>) -> (Option<Self>, LocatedSettings, LocatedSettings) {
+        let auth = f
+            .required_key("auth", "AUTH_CODE shared by master and chunkservers")
+            .cluster_secret(SecretKind::AuthCode, rule::validate_auth_code);
+        let version = f
+            .key("version", "line of releases: 2.0, 3.0 (default) or 4")
+            .read_with(ValueShape::AnyOf(vec![ValueShape::Text, ValueShape::Number]), read_version_line);
+        let data_dir = f
+            .key("data_dir", "directory under the mount point that holds the metadata; default mfs")
+            .text(rule::validate_relative_directory);
         let cgi_port = f.key("cgi_port", "port of the web monitor; default 9425").port();
-        let master = f.key("master", "further settings of mfsmaster.cfg").settings(Daemon::Master);
-        let metalogger = f.key("metalogger", "further settings of mfsmetalogger.cfg on every metalogger").settings(Daemon::Metalogger);
-        let chunkserver = f.key("chunkserver", "further settings of mfschunkserver.cfg on every chunkserver").settings(Daemon::Chunkserver);
+        let master = f.key("master", "further settings of mfsmaster.cfg").daemon_settings(MooseFsDaemon::Master);
+        let metalogger =
+            f.key("metalogger", "further settings of mfsmetalogger.cfg on every metalogger").daemon_settings(MooseFsDaemon::Metalogger);
+        let chunkserver =
+            f.key("chunkserver", "further settings of mfschunkserver.cfg on every chunkserver").daemon_settings(MooseFsDaemon::Chunkserver);
         if let Some(mode) = master.get("CHANGELOG_SAVE_MODE").filter(|mode| mode.value != "2") {
             let message = format!("CHANGELOG_SAVE_MODE = {} loses acknowledged changes when the active master loses power", mode.value);
-            f.r.findings.warn(mode.at, message, "leave it out: mfsctl sets 2, which lost nothing in tests");
+            f.reader.diagnostics.warn(mode.at, message, "leave it out: mfsctl sets 2, which lost nothing in tests");
         }
         let version = if f.get("version").is_some() { version } else { Some(VersionLine::V3) };
         let (data_dir, cgi_port) = (data_dir.unwrap_or("mfs".into()), cgi_port.unwrap_or(9425));
-        let values = version.zip(auth).map(|(version, auth)| MooseFs { version, auth, master: unplaced(&master), data_dir, cgi_port });
-        (values.map(|values| Self { values, master, cgi_port_at: f.place("cgi_port") }), metalogger, chunkserver)
+        let values =
+            version.zip(auth).map(|(version, auth)| MooseFsConfig { version, auth, master: strip_positions(&master), data_dir, cgi_port });
+        (values.map(|values| Self { values, master, cgi_port_at: f.position_of("cgi_port") }), metalogger, chunkserver)
     }
 }
 
-fn version(r: &mut Reader<'_>, tree: &Tree, what: &str) -> Option<VersionLine> {
-    let text = r.text(tree, what)?;
+/// Reads a MooseFS version line, such as `3.0` or `4`.
+fn read_version_line(reader: &mut ValueReader<'_>, tree: &YamlNode, label: &str) -> Option<VersionLine> {
+    let text = reader.read_text(tree, label)?;
     match text.value.as_str() {
         "2" | "2.0" => Some(VersionLine::V2),
         "3" | "3.0" => Some(VersionLine::V3),
         "4" | "4.x" | "4.0" => Some(VersionLine::V4),
         other => {
-            r.error(text.at, format!("unknown MooseFS version {other:?}"), "known lines: 2.0, 3.0, 4");
+            reader.error(text.at, format!("unknown MooseFS version {other:?}"), "known lines: 2.0, 3.0, 4");
             None
         }
     }
 }
 
-impl Key<'_, '_, '_> {
-    /// Reads free settings of a daemon.
-    pub fn settings(self, daemon: Daemon) -> PlacedSettings {
-        let settings = self.by(Shape::Settings, |r, tree, what| {
+impl KeyReader<'_, '_, '_> {
+    /// Reads the free-form settings of a daemon. Malformed settings and those that mfsctl manages itself are errors.
+    pub fn daemon_settings(self, daemon: MooseFsDaemon) -> LocatedSettings {
+        let settings = self.read_with(ValueShape::Settings, |reader, tree, label| {
             let mut settings = IndexMap::new();
-            for (key, value) in r.named(tree, what) {
-                if let Some(instead) = daemon.instead(&key.value) {
-                    r.error(key.at, format!("{} cannot be set in {what}", key.value), instead);
-                } else if let Err(rule) = rule::setting_key(&key.value) {
-                    r.error(key.at, format!("wrong setting name {:?} in {what}", key.value), rule);
-                } else if let Some(text) = r.checked(value, &format!("value of {}", key.value), rule::setting_value) {
-                    settings.insert(key.value.clone(), Placed::new(text.value, key.at));
+            for (key, value) in reader.read_entries(tree, label) {
+                if let Some(instead) = daemon.managed_setting_hint(&key.value) {
+                    reader.error(key.at, format!("{} cannot be set in {label}", key.value), instead);
+                } else if let Err(rule) = rule::validate_setting_key(&key.value) {
+                    reader.error(key.at, format!("wrong setting name {:?} in {label}", key.value), rule);
+                } else if let Some(text) = reader.read_valid_text(value, &format!("value of {}", key.value), rule::validate_setting_value) {
+                    settings.insert(key.value.clone(), Located::new(text.value, key.at));
                 }
             }
             Some(settings)

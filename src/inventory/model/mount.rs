@@ -1,15 +1,16 @@
-//! Mounts of clients.
+//! The client mounts of the inventory. See [`ClientMount`].
 
 use super::*;
-use crate::inventory::kept::SecretKind;
+use crate::inventory::stored_secret::SecretKind;
 
 pub use mount_option::MountForm;
 
-/// Where mfsmaster listens for clients, and mfsmount looks for it, unless they are told otherwise (man mfsmaster.cfg).
+/// The default port on which mfsmaster listens for clients and to which mfsmount connects (see `man mfsmaster.cfg`).
 pub const CLIENT_PORT: u16 = 9421;
 
+/// A mount of the MooseFS directory `folder` at the local `path` of a client.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Mount {
+pub struct ClientMount {
     pub path: String,
     pub folder: String,
     pub port: u16,
@@ -20,9 +21,9 @@ pub struct Mount {
     pub present: bool,
 }
 
-impl Mount {
-    /// One of the whole file system without anything special.
-    pub fn plain(path: String) -> Self {
+impl ClientMount {
+    /// Returns a mount of the whole file system at `path` with default settings.
+    pub fn with_defaults(path: String) -> Self {
         Self {
             path,
             folder: "/".to_owned(),
@@ -34,30 +35,34 @@ impl Mount {
         }
     }
 
-    pub fn read(f: &mut Fields<'_, '_>) -> Option<Placed<Self>> {
-        let path = f.must("path", "mount point, e.g. /mnt/mfs").placed(rule::client_path);
-        let folder = f.key("folder", "folder of the file system; default /").text(rule::path).unwrap_or("/".into());
+    /// Reads one entry of `mounts`, located at its path. Returns `None` if the path is missing or invalid.
+    pub fn read(f: &mut FieldReader<'_, '_>) -> Option<Located<Self>> {
+        let path = f.required_key("path", "mount point, e.g. /mnt/mfs").located_text(rule::validate_client_mount_path);
+        let folder = f.key("folder", "folder of the file system; default /").text(rule::validate_path).unwrap_or("/".into());
         let port = f.key("port", "the master's client port; default: its MATOCL_LISTEN_PORT, 9421").port().unwrap_or(CLIENT_PORT);
-        let written = f.key("options", "further mfsmount options").by(Shape::texts(), |r, tree, what| Some(r.texts(tree, what, true)));
-        let password = f.key("password", "password of the export; never written into fstab").lost("the mount sends none");
-        let password = password.cluster_secret(SecretKind::ExportPassword, rule::export_password);
+        let written = f
+            .key("options", "further mfsmount options")
+            .read_with(ValueShape::text_or_list(), |r, tree, what| Some(r.read_texts(tree, what, true)));
+        let password = f.key("password", "password of the export; never written into fstab").warn_if_swallowed("the mount sends none");
+        let password = password.cluster_secret(SecretKind::ExportPassword, rule::validate_export_password);
         let form = MountForm::read(f);
         let present = f.key("present", "false: make sure it is not mounted; default true").bool().unwrap_or(true);
         let mut options = Vec::new();
         for option in written.unwrap_or_default() {
-            match mount_option::check(&option.value, form) {
+            match mount_option::check_mount_option(&option.value, form) {
                 Ok(()) => options.push(option.value),
-                Err(fault) => f.r.error(option.at, fault.found, fault.fix),
+                Err(fault) => f.reader.error(option.at, fault.message, fault.fix),
             }
         }
-        let Placed { value: path, at } = path?;
-        Some(Placed::new(Self { path, folder, port, options, password, form, present }, at))
+        let Located { value: path, at } = path?;
+        Some(Located::new(Self { path, folder, port, options, password, form, present }, at))
     }
 }
 
 impl MountForm {
-    pub fn read(f: &mut Fields<'_, '_>) -> Self {
-        match f.key("form", "form of the fstab line; default classic").word(&["classic", "nfs"]) {
+    /// Reads the `form` key of a mount or a tenant.
+    pub fn read(f: &mut FieldReader<'_, '_>) -> Self {
+        match f.key("form", "form of the fstab line; default classic").one_of(&["classic", "nfs"]) {
             Some("nfs") => Self::Nfs,
             _ => Self::Classic,
         }

@@ -1,21 +1,22 @@
-//! Who is told of what the takeover does, and how.
+//! The `notify` section of the inventory: who receives alerts, and through which channels. See [`NotifyConfig`].
 
 use super::*;
 
-/// Each receiver is a mail of its own.
-const MOST_RECEIVERS: usize = 16;
+/// The maximum number of mail recipients. Each of them gets a separate mail.
+const MAX_RECIPIENTS: usize = 16;
 
-/// Alert receivers (sent by the nodes; see the takeover documentation).
+/// The recipients and channels of the alerts that the masters send.
 #[derive(Debug, Clone, Default, Serialize)]
-pub struct Notify {
-    pub smtp: Vec<Smtp>,
+pub struct NotifyConfig {
+    pub smtp: Vec<SmtpAccount>,
     pub to: Vec<String>,
-    pub webhook: Option<Webhook>,
+    pub webhook: Option<WebhookConfig>,
     pub ca: Option<Secret>,
 }
 
+/// A mail server account through which alerts are sent.
 #[derive(Debug, Clone, Serialize)]
-pub struct Smtp {
+pub struct SmtpAccount {
     pub host: String,
     pub port: u16,
     pub security: String,
@@ -24,97 +25,108 @@ pub struct Smtp {
     pub from: String,
 }
 
+/// An HTTP endpoint that receives every alert as JSON.
 #[derive(Debug, Clone, Serialize)]
-pub struct Webhook {
-    /// A secret: such addresses carry tokens.
+pub struct WebhookConfig {
+    /// The URL is a secret, because such URLs often contain tokens.
     pub url: Secret,
     pub token: Option<Secret>,
     pub headers: Vec<Secret>,
 }
 
-impl Notify {
-    pub fn read(f: &mut Fields<'_, '_>) -> Self {
-        let smtp = f.key("smtp", "SMTP accounts, tried in turn").list(("smtp", None), "a mail account", Smtp::read).unwrap_or_default();
-        let before = f.r.findings.errors();
-        let to = f.key("to", "receivers of mail, at most 16").by(Shape::texts(), receivers).unwrap_or_default();
-        // What was refused is not missing.
-        let has_accounts = matches!(f.get("smtp").map(|tree| &tree.kind), Some(Kind::List(items)) if !items.is_empty());
-        let has_receivers = !to.is_empty() || f.r.findings.errors() != before;
+impl NotifyConfig {
+    /// Reads the `notify` section, and checks that mail accounts and recipients are either both present or both absent.
+    pub fn read(f: &mut FieldReader<'_, '_>) -> Self {
+        let smtp =
+            f.key("smtp", "SMTP accounts, tried in turn").list(("smtp", None), "a mail account", SmtpAccount::read).unwrap_or_default();
+        let before = f.reader.diagnostics.error_count();
+        let to = f.key("to", "receivers of mail, at most 16").read_with(ValueShape::text_or_list(), read_recipients).unwrap_or_default();
+        // A value that was rejected does not count as missing.
+        let has_accounts = matches!(f.get("smtp").map(|tree| &tree.kind), Some(YamlValue::List(items)) if !items.is_empty());
+        let has_receivers = !to.is_empty() || f.reader.diagnostics.error_count() != before;
         if has_accounts && !has_receivers {
             let at = if f.get("to").is_some() { "to" } else { "smtp" };
-            f.r.error(f.place(at), "notify has mail accounts, but no receiver", "add `to: [ops@example.com]`");
+            f.reader.error(f.position_of(at), "notify has mail accounts, but no receiver", "add `to: [ops@example.com]`");
         } else if has_receivers && !has_accounts {
-            f.r.error(f.place("to"), "notify has receivers, but no mail account", "add `smtp: [{host: …, from: …}]`");
+            f.reader.error(f.position_of("to"), "notify has receivers, but no mail account", "add `smtp: [{host: …, from: …}]`");
         }
         Self {
             smtp,
             to,
             webhook: f
                 .key("webhook", "URL that gets every alert as JSON, or a mapping")
-                .section_or(("webhook", Some("url")), Webhook::read),
-            ca: f.key("ca", "certificates (PEM) trusted besides the system's own, usually `!file ca.pem`").secret(rule::certificates),
+                .section_or_shorthand(("webhook", Some("url")), WebhookConfig::read),
+            ca: f
+                .key("ca", "certificates (PEM) trusted besides the system's own, usually `!file ca.pem`")
+                .secret(rule::validate_certificates),
         }
     }
 
-    /// Whether nobody is to be told of anything.
+    /// Returns whether there is neither a mail recipient nor a webhook.
     pub fn is_empty(&self) -> bool {
         self.to.is_empty() && self.webhook.is_none()
     }
 
-    /// Every secret of it, for masking.
+    /// Returns all secrets of this section, for masking them in output.
     pub fn secrets(&self) -> Vec<Secret> {
         let mut all: Vec<Secret> = self.smtp.iter().filter_map(|s| s.password.clone()).collect();
         if let Some(webhook) = &self.webhook {
             all.push(webhook.url.clone());
             all.extend(webhook.secret_parts());
             all.extend(webhook.token.clone());
-            // What follows the name is the secret, also where it stands alone.
+            // The value of a header is the secret, and must also be masked without its name.
             all.extend(webhook.headers.iter().filter_map(|h| h.expose().split_once(':')).map(|(_, value)| Secret::new(value.trim())));
         }
         all
     }
 
-    /// Whether certificates are checked on any way.
+    /// Returns whether any channel uses TLS and therefore verifies certificates.
     pub fn uses_tls(&self) -> bool {
         self.smtp.iter().any(|s| s.security != "none") || self.webhook.as_ref().is_some_and(|w| w.url.expose().starts_with("https:"))
     }
 }
 
-fn receivers(r: &mut Reader<'_>, tree: &Tree, what: &str) -> Option<Vec<String>> {
+/// Reads the mail recipients, dropping duplicates and reporting invalid addresses.
+fn read_recipients(reader: &mut ValueReader<'_>, tree: &YamlNode, label: &str) -> Option<Vec<String>> {
     let mut to: Vec<String> = Vec::new();
-    for receiver in r.texts(tree, what, true) {
-        match rule::mail(&receiver.value) {
+    for receiver in reader.read_texts(tree, label, true) {
+        match rule::validate_mail_address(&receiver.value) {
             Ok(()) if to.contains(&receiver.value) => {
-                r.findings.warn(receiver.at, format!("{:?} is listed twice", receiver.value), "it gets only one mail");
+                reader.diagnostics.warn(receiver.at, format!("{:?} is listed twice", receiver.value), "it gets only one mail");
             }
             Ok(()) => to.push(receiver.value),
-            Err(rule) => r.error(receiver.at, format!("{:?} is not a mail address", receiver.value), rule),
+            Err(rule) => reader.error(receiver.at, format!("{:?} is not a mail address", receiver.value), rule),
         }
     }
-    if to.len() > MOST_RECEIVERS {
-        let found = format!("{} receivers of mail, at most {MOST_RECEIVERS} are possible", to.len());
-        r.error(tree.at, found, "send to a mailing list");
+    if to.len() > MAX_RECIPIENTS {
+        let message = format!("{} receivers of mail, at most {MAX_RECIPIENTS} are possible", to.len());
+        reader.error(tree.at, message, "send to a mailing list");
     }
     Some(to)
 }
 
-impl Webhook {
-    fn read(f: &mut Fields<'_, '_>) -> Option<Self> {
-        let url = f.must("url", "address that gets a POST with JSON").secret(rule::webhook);
-        let token = f.key("token", "sent as `Authorization: Bearer TOKEN`").lost("the webhook gets none").secret(rule::token);
-        let headers = f.key("headers", "further headers, `Name: value` each").by(Shape::list(Shape::Secret), |r, tree, _| {
-            let items = r.list(tree, "the headers of the webhook");
-            Some(items.iter().filter_map(|tree| r.checked_secret(tree, "webhook header", rule::header)).collect())
-        });
+impl WebhookConfig {
+    /// Reads the `webhook` section. Returns `None` if there is no valid URL.
+    fn read(f: &mut FieldReader<'_, '_>) -> Option<Self> {
+        let url = f.required_key("url", "address that gets a POST with JSON").secret(rule::validate_webhook_url);
+        let token = f
+            .key("token", "sent as `Authorization: Bearer TOKEN`")
+            .warn_if_swallowed("the webhook gets none")
+            .secret(rule::validate_bearer_token);
+        let headers =
+            f.key("headers", "further headers, `Name: value` each").read_with(ValueShape::list(ValueShape::Secret), |reader, tree, _| {
+                let items = reader.read_list(tree, "the headers of the webhook");
+                Some(items.iter().filter_map(|tree| reader.read_valid_secret(tree, "webhook header", rule::validate_http_header)).collect())
+            });
         let url = url?;
         if let (Some(tree), true) = (f.get("token").or(f.get("headers")), url.expose().starts_with("http:")) {
-            f.r.findings.warn(tree.at, "the webhook's secrets are sent unencrypted", "use an https:// address");
+            f.reader.diagnostics.warn(tree.at, "the webhook's secrets are sent unencrypted", "use an https:// address");
         }
         Some(Self { url, token, headers: headers.unwrap_or_default() })
     }
 
-    /// What stands behind the host, and its parts, which a server's answer may name alone. Short words, such as `services`,
-    /// are no secrets.
+    /// Returns the part of the URL after the host, and its segments, for masking: a server's response may quote them on their own. Short
+    /// words such as `services` do not count as secrets.
     fn secret_parts(&self) -> Vec<Secret> {
         let url = self.url.expose();
         let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
@@ -126,33 +138,34 @@ impl Webhook {
     }
 }
 
-impl Smtp {
-    fn read(f: &mut Fields<'_, '_>) -> Option<Self> {
-        let host = f.must("host", "server").text(rule::host);
-        let from = f.must("from", "sender address").text(rule::mail);
+impl SmtpAccount {
+    /// Reads one entry of `smtp`. Returns `None` if the host or the sender is missing or invalid.
+    fn read(f: &mut FieldReader<'_, '_>) -> Option<Self> {
+        let host = f.required_key("host", "server").text(rule::validate_host);
+        let from = f.required_key("from", "sender address").text(rule::validate_mail_address);
         let port = f.key("port", "port; default 25, 587 or 465 by security").port();
-        let security = f.key("security", "starttls (default), tls, or none: unencrypted").word(&["none", "starttls", "tls"]);
+        let security = f.key("security", "starttls (default), tls, or none: unencrypted").one_of(&["none", "starttls", "tls"]);
         let security = security.unwrap_or("starttls");
-        // RFC 6409 and RFC 8314: submission with STARTTLS, with TLS from the start; without either a relay's port.
-        let usual = match security {
+        // RFC 6409 and RFC 8314 define the submission ports for STARTTLS and implicit TLS. Without encryption, the relay port is used.
+        let default_port = match security {
             "none" => 25,
             "tls" => 465,
             _ => 587,
         };
-        let user = f.key("user", "login, when the server asks for one").text(rule::smtp_user);
-        let password = f.key("password", "its password").secret(rule::password);
+        let user = f.key("user", "login, when the server asks for one").text(rule::validate_smtp_user);
+        let password = f.key("password", "its password").secret(rule::validate_password);
         match (f.get("user"), f.get("password")) {
             (Some(tree), None) => {
-                f.r.error(tree.at, "this mail account has a user, but no password", "add `password:`, or remove the user")
+                f.reader.error(tree.at, "this mail account has a user, but no password", "add `password:`, or remove the user")
             }
             (None, Some(tree)) => {
-                f.r.error(tree.at, "this mail account has a password, but no user", "add `user:`, or remove the password")
+                f.reader.error(tree.at, "this mail account has a password, but no user", "add `user:`, or remove the password")
             }
             (Some(_), Some(tree)) if security == "none" => {
-                f.r.findings.warn(tree.at, "the smtp password is sent unencrypted", "use `security: starttls` or `tls`");
+                f.reader.diagnostics.warn(tree.at, "the smtp password is sent unencrypted", "use `security: starttls` or `tls`");
             }
             _ => {}
         }
-        Some(Self { host: host?, port: port.unwrap_or(usual), security: security.to_owned(), user, password, from: from? })
+        Some(Self { host: host?, port: port.unwrap_or(default_port), security: security.to_owned(), user, password, from: from? })
     }
 }

@@ -1,10 +1,10 @@
-//! How nodes are reached.
+//! The `ssh` sections of the inventory. See [`NodeSshConfig`].
 
 use super::*;
 
-/// Unset fields fall back to `~/.ssh/config`, then to ssh's defaults.
+/// The inventory's settings for reaching a node. Unset fields fall back to `~/.ssh/config` and then to ssh's defaults.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
-pub struct Ssh {
+pub struct NodeSshConfig {
     /// The node's address when unset.
     pub host: Option<String>,
     pub port: Option<u16>,
@@ -16,35 +16,47 @@ pub struct Ssh {
     pub password: Option<Secret>,
     pub sudo_password: Option<Secret>,
     pub known_hosts: Option<PathBuf>,
-    /// Network namespace the connecting thread enters first (the lab's).
+    /// The network namespace that the connecting thread enters first. The lab uses this.
     pub netns: Option<PathBuf>,
 }
 
-impl Ssh {
-    pub fn read(f: &mut Fields<'_, '_>) -> Self {
-        let to = f.key("host", "name or address to connect to; default: the node's address").destination();
-        let to = to.unwrap_or_default();
+impl NodeSshConfig {
+    /// Reads an `ssh` section. `port` and `user` override those that are given as part of `host`.
+    pub fn read(f: &mut FieldReader<'_, '_>) -> Self {
+        let destination = f.key("host", "name or address to connect to; default: the node's address").destination();
+        let destination = destination.unwrap_or_default();
         Self {
-            host: (!to.host.is_empty()).then_some(to.host),
-            port: f.key("port", "port; default 22").port().or(to.port),
-            user: f.key("user", "login name; not root: then sudo is used").text(rule::login).or(to.user),
+            host: (!destination.host.is_empty()).then_some(destination.host),
+            port: f.key("port", "port; default 22").port().or(destination.port),
+            user: f.key("user", "login name; not root: then sudo is used").text(rule::validate_login_name).or(destination.user),
             identities: {
-                let one = f.key("identity", "private key file").local_path();
-                let more = f.key("identities", "private key files, tried in order").by(Shape::list(Shape::Text), |r, tree, what| {
-                    Some(r.list(tree, what).iter().filter_map(|tree| r.local_path(tree, what)).collect::<Vec<_>>())
-                });
-                one.into_iter().chain(more.into_iter().flatten()).collect()
+                let identity = f.key("identity", "private key file").local_path();
+                let more = f.key("identities", "private key files, tried in order").read_with(
+                    ValueShape::list(ValueShape::Text),
+                    |reader, tree, label| {
+                        Some(
+                            reader.read_list(tree, label).iter().filter_map(|tree| reader.read_local_path(tree, label)).collect::<Vec<_>>(),
+                        )
+                    },
+                );
+                identity.into_iter().chain(more.into_iter().flatten()).collect()
             },
-            jump: f.key("jump", "jump host, `[user@]host[:port]`").text(|text| rule::destination(text).map(drop)),
-            password: f.key("password", "login password, when keys are not used").lost("mfsctl logs in without one").secret(rule::password),
-            sudo_password: f.key("sudo_password", "password sudo asks for").lost("sudo gets none").secret(rule::password),
+            jump: f.key("jump", "jump host, `[user@]host[:port]`").text(|text| rule::parse_ssh_destination(text).map(drop)),
+            password: f
+                .key("password", "login password, when keys are not used")
+                .warn_if_swallowed("mfsctl logs in without one")
+                .secret(rule::validate_password),
+            sudo_password: f
+                .key("sudo_password", "password sudo asks for")
+                .warn_if_swallowed("sudo gets none")
+                .secret(rule::validate_password),
             known_hosts: f.key("known_hosts", "known_hosts file used instead of ~/.ssh/known_hosts").local_path(),
             netns: f.key("netns", "network namespace (a file) to connect from").local_path(),
         }
     }
 
-    /// Lays more specific ways over these.
-    pub fn under(&self, over: &Self) -> Self {
+    /// Returns these settings with every field that is set in `over` replaced.
+    pub fn overridden_by(&self, over: &Self) -> Self {
         let (base, over) = (self.clone(), over.clone());
         Self {
             host: over.host.or(base.host),

@@ -1,16 +1,17 @@
-//! Businesses with a directory, an export and mounts of their own.
+//! The `tenants` section of the inventory. See [`Tenant`].
 
 use super::*;
-use crate::inventory::kept::SecretKind;
+use crate::inventory::stored_secret::SecretKind;
 
+/// A business or team with its own directory, export and mounts.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct Tenant {
     pub name: String,
     pub folder: String,
     pub owner: Option<String>,
-    #[serde(serialize_with = "octal")]
+    #[serde(serialize_with = "serialize_octal")]
     pub mode: u32,
-    /// Whether the inventory has no mode: the usual one is for a new directory then, and one that was there before keeps its own.
+    /// Whether the inventory gives no mode. The default then applies only to a new directory, and an existing one keeps its mode.
     #[serde(skip)]
     pub keeps_mode: bool,
     pub goal: Option<u8>,
@@ -24,68 +25,80 @@ pub struct Tenant {
     pub mount: String,
 }
 
-/// A tenant as it is written.
+/// A tenant as it is written, with the export and the mount that are derived from it.
 #[derive(Debug)]
-pub struct TenantPart {
-    pub at: Pos,
+pub struct RawTenant {
+    pub at: SourcePosition,
     pub tenant: Tenant,
     /// Its line of mfsexports.cfg.
-    pub export: Export,
-    pub clients: Vec<Placed<String>>,
-    /// What each of them gets.
-    pub mount: Placed<Mount>,
+    pub export: ExportRule,
+    pub clients: Vec<Located<String>>,
+    /// The mount that each of the clients gets.
+    pub mount: Located<ClientMount>,
 }
 
-/// What mfsmaster wants free below a hard limit of the size before it lets a chunk be written, in bytes (3.0.117, measured: a write of
-/// five bytes is refused under 8 MiB, and a file of one block counts 65,536 bytes and a header of 8,192).
-const CHUNK_WITH_HEADER: u64 = 67_117_056;
+/// The space that mfsmaster requires below a hard size quota before it allows a chunk to be written. Measured on 3.0.117: a write of five
+/// bytes is refused under a quota of 8 MiB, and a file of one block counts as 65,536 bytes plus a header of 8,192.
+const CHUNK_WITH_HEADER_BYTES: u64 = 67_117_056;
 
-impl TenantPart {
-    pub fn read(f: &mut Fields<'_, '_>) -> Option<Self> {
-        let name = f.must("name", "name of the tenant").text(rule::plain_name);
-        let folder = f.key("folder", "folder in the file system; default /NAME").placed(rule::path);
+impl RawTenant {
+    /// Reads one entry of `tenants` and derives its export and mount. Returns `None` if the name is missing or invalid.
+    pub fn read(f: &mut FieldReader<'_, '_>) -> Option<Self> {
+        let name = f.required_key("name", "name of the tenant").text(rule::validate_plain_name);
+        let folder = f.key("folder", "folder in the file system; default /NAME").located_text(rule::validate_path);
         if let Some(folder) = folder.as_ref().filter(|f| f.value == "/") {
-            f.r.error(folder.at, "the folder of a tenant cannot be the whole file system", "give it a folder of its own, e.g. /business1");
+            f.reader.error(
+                folder.at,
+                "the folder of a tenant cannot be the whole file system",
+                "give it a folder of its own, e.g. /business1",
+            );
         }
-        let owner = f.key("owner", "owner of the folder, `user:group` or `uid:gid`").text(rule::owner);
+        let owner = f.key("owner", "owner of the folder, `user:group` or `uid:gid`").text(rule::validate_owner);
         let mode = f
             .key("mode", "permissions of the folder, octal; default 0770, or those of a folder that exists")
-            .by(Shape::Either(vec![Shape::Text, Shape::Int(0, 7777)]), mode);
-        let network = share::network(f, "who may mount it; default *");
+            .read_with(ValueShape::AnyOf(vec![ValueShape::Text, ValueShape::Int(0, 7777)]), read_permissions);
+        let network = share::read_network(f, "who may mount it; default *");
         let password = f
             .key("password", "password of its export")
-            .open("clients need none")
-            .cluster_secret(SecretKind::TenantPassword, rule::export_password);
-        let options = f.key("options", "options of its export; default rw,alldirs,maproot=0").by(Shape::texts(), share::options);
+            .warn_if_empty("clients need none")
+            .cluster_secret(SecretKind::TenantPassword, rule::validate_export_password);
+        let options = f
+            .key("options", "options of its export; default rw,alldirs,maproot=0")
+            .read_with(ValueShape::text_or_list(), share::read_export_options);
         let goal = f.key("goal", "copies of each chunk of new files in it; default: as the folder above").int(1, 9);
         let class = f
             .key("class", "storage class of new files in it, instead of a goal: EC4+1, say; default: as the folder above")
-            .placed(rule::storage_class);
+            .located_text(rule::validate_storage_class);
         if let Some(class) = class.as_ref().filter(|_| goal.is_some()) {
-            f.r.error(class.at, "a tenant has either a goal or a storage class", "remove one of them: goal 2 is the storage class 2CP");
+            f.reader.error(
+                class.at,
+                "a tenant has either a goal or a storage class",
+                "remove one of them: goal 2 is the storage class 2CP",
+            );
         }
         let trashtime = f
             .key("trashtime", "how long deleted files stay in the trash: seconds, or 36h, 7d; default: as the folder above")
-            .by(Shape::Either(vec![Shape::Text, Shape::Int(0, 4_294_967_295)]), trashtime);
+            .read_with(ValueShape::AnyOf(vec![ValueShape::Text, ValueShape::Int(0, 4_294_967_295)]), read_trashtime);
         let quota = f
             .key("quota", "hard limit of its size, e.g. 500GiB, of which 64 MiB cannot be used; the export of / needs the option `admin`")
-            .open("the tenant can fill the cluster")
-            .by(Shape::Size, Reader::size);
-        if let Some(small) = quota.as_ref().filter(|q| q.value < CHUNK_WITH_HEADER) {
-            f.r.error(
+            .warn_if_empty("the tenant can fill the cluster")
+            .read_with(ValueShape::Size, ValueReader::read_size);
+        if let Some(small) = quota.as_ref().filter(|q| q.value < CHUNK_WITH_HEADER_BYTES) {
+            f.reader.error(
                 small.at,
                 "with this quota nothing could be written",
                 "before each write MooseFS needs free space for a whole chunk (64 MiB and its header): set the quota 64 MiB higher than the \
                  data",
             );
         }
-        let clients = f.key("clients", "client nodes that mount it").texts().unwrap_or_default();
-        let mount = f.key("mount", "mount point on them; default /mnt/NAME").placed(rule::mount_path);
+        let clients = f.key("clients", "client nodes that mount it").text_list().unwrap_or_default();
+        let mount = f.key("mount", "mount point on them; default /mnt/NAME").located_text(rule::validate_mount_path);
         let form = MountForm::read(f);
         let name = name?;
         let folder = folder.map_or_else(|| format!("/{name}"), |f| f.value);
-        let point = mount.unwrap_or_else(|| Placed::new(format!("/mnt/{name}"), f.place("name")));
-        let mount = Mount { folder: folder.clone(), password: password.clone(), form, ..Mount::plain(point.value.clone()) };
+        let point = mount.unwrap_or_else(|| Located::new(format!("/mnt/{name}"), f.position_of("name")));
+        let mount =
+            ClientMount { folder: folder.clone(), password: password.clone(), form, ..ClientMount::with_defaults(point.value.clone()) };
         let options = options.unwrap_or_else(|| ["rw", "alldirs", "maproot=0"].map(str::to_owned).to_vec());
         let tenant = Tenant {
             name,
@@ -100,63 +113,69 @@ impl TenantPart {
             clients: clients.iter().map(|c| c.value.clone()).collect(),
             mount: point.value,
         };
-        let export = Export { network, path: folder, options, password };
-        Some(Self { at: f.at, export, clients, mount: Placed::new(mount, point.at), tenant })
+        let export = ExportRule { network, path: folder, options, password };
+        Some(Self { at: f.at, export, clients, mount: Located::new(mount, point.at), tenant })
     }
 }
 
 impl Tenant {
-    /// Whether anything but the directory itself is set.
+    /// Returns whether the tenant has a goal, a storage class, a trash time or a quota.
     pub fn has_settings(&self) -> bool {
         self.goal.is_some() || self.class.is_some() || self.trashtime.is_some() || self.quota.is_some()
     }
 
-    /// Whether a folder of the file system is the tenant's, or lies in it.
-    pub fn covers(&self, folder: &str) -> bool {
-        below(folder, &self.folder).is_some()
+    /// Returns whether `directory` is the tenant's directory or lies inside it.
+    pub fn contains_directory(&self, directory: &str) -> bool {
+        relative_path(directory, &self.folder).is_some()
     }
 }
 
-/// The master keeps whole hours, and rounds up. Earlier inventories may have a longer time than it can keep, and their clusters serve.
-fn trashtime(r: &mut Reader<'_>, tree: &Tree, _: &str) -> Option<u32> {
-    let text = r.text(tree, "trash time")?;
-    let Some(seconds) = unit::trashtime(&text.value) else {
-        r.error(text.at, format!("trash time {:?} is not a time", text.value), "write seconds, 36h, 7d or 2w, at most 2730d");
+/// Reads a trash time in seconds, rounded up to whole hours as the master does. A time longer than the master can store is capped with a
+/// warning, because existing inventories may have one and their clusters work.
+fn read_trashtime(reader: &mut ValueReader<'_>, tree: &YamlNode, _: &str) -> Option<u32> {
+    let text = reader.read_text(tree, "trash time")?;
+    let Some(seconds) = unit::parse_trashtime(&text.value) else {
+        reader.error(text.at, format!("trash time {:?} is not a time", text.value), "write seconds, 36h, 7d or 2w, at most 2730d");
         return None;
     };
-    if seconds > unit::LONGEST_TRASHTIME {
-        r.findings.warn(text.at, format!("trash time {:?} is longer than MooseFS can keep: 2730d counts", text.value), "write 2730d");
+    if seconds > unit::MAX_TRASHTIME_SECS {
+        reader.diagnostics.warn(
+            text.at,
+            format!("trash time {:?} is longer than MooseFS can keep: 2730d counts", text.value),
+            "write 2730d",
+        );
     }
-    if unit::lacks_unit(&text.value) {
+    if unit::is_missing_time_unit(&text.value) {
         let message = format!("trash time {seconds} has no unit: it is {seconds} seconds, and MooseFS keeps deleted files for an hour");
-        r.findings.warn(text.at, message, format!("write {seconds}d for days, {seconds}h for hours, or 1h"));
+        reader.diagnostics.warn(text.at, message, format!("write {seconds}d for days, {seconds}h for hours, or 1h"));
     }
-    Some(seconds.min(unit::LONGEST_TRASHTIME).div_ceil(3600) * 3600)
+    Some(seconds.min(unit::MAX_TRASHTIME_SECS).div_ceil(3600) * 3600)
 }
 
-fn mode(r: &mut Reader<'_>, tree: &Tree, _: &str) -> Option<u32> {
-    let text = r.text(tree, "mode")?;
+/// Reads octal permissions, and points out a value that appears to have been converted to decimal.
+fn read_permissions(reader: &mut ValueReader<'_>, tree: &YamlNode, _: &str) -> Option<u32> {
+    let text = reader.read_text(tree, "mode")?;
     let digits = text.value.strip_prefix("0o").unwrap_or(&text.value);
     let mode = u32::from_str_radix(digits, 8).ok().filter(|m| *m <= 0o7777 && digits.len() >= 3 && !digits.starts_with('+'));
-    // Programs that read 0770 as an octal number write 504.
-    let is_number = matches!(tree.kind, Kind::Scalar { plain: true, .. }) && !text.value.starts_with('0');
-    let meant = text.value.parse().ok().filter(|meant: &u32| is_number && *meant <= 0o7777 && meant & 0o700 == 0o700);
-    let hint = match meant {
-        Some(meant) => format!("{} is {meant:04o} as a decimal number: write {meant:04o}", text.value),
+    // A program that reads 0770 as an octal number writes it back as 504.
+    let is_number = matches!(tree.kind, YamlValue::Scalar { plain: true, .. }) && !text.value.starts_with('0');
+    let as_decimal = text.value.parse().ok().filter(|as_decimal: &u32| is_number && *as_decimal <= 0o7777 && as_decimal & 0o700 == 0o700);
+    let hint = match as_decimal {
+        Some(as_decimal) => format!("{} is {as_decimal:04o} as a decimal number: write {as_decimal:04o}", text.value),
         None => "write 0770".to_owned(),
     };
     match mode {
-        None => r.error(text.at, format!("mode {:?} is not octal permissions", text.value), hint),
-        Some(mode) if mode & 0o700 != 0o700 && meant.is_some() => {
+        None => reader.error(text.at, format!("mode {:?} is not octal permissions", text.value), hint),
+        Some(mode) if mode & 0o700 != 0o700 && as_decimal.is_some() => {
             let message = format!("mode {mode:o} does not give the owner all rights in the folder");
-            r.findings.warn(text.at, message, format!("{hint}; or {mode:04o}, if you mean that"));
+            reader.diagnostics.warn(text.at, message, format!("{hint}; or {mode:04o}, if you mean that"));
         }
         Some(_) => {}
     }
     mode
 }
 
-/// Writes permissions as inventories do.
-fn octal<S: serde::Serializer>(mode: &u32, serializer: S) -> Result<S::Ok, S::Error> {
+/// Serializes permissions in inventory notation, such as `0770`.
+fn serialize_octal<S: serde::Serializer>(mode: &u32, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_str(&format!("{mode:04o}"))
 }

@@ -11,7 +11,7 @@ use base64::engine::general_purpose::{STANDARD_NO_PAD, URL_SAFE_NO_PAD};
 use regex::{Captures, Regex};
 
 use crate::inventory::secret::{MASK, Secret};
-use crate::report::mask::Masker;
+use crate::report::mask::SecretMasker;
 use crate::report::redact;
 
 /// Any run of this many characters of a secret is masked. Shorter runs occur in ordinary text too often.
@@ -28,7 +28,7 @@ pub(super) struct Scrubber {
     /// Every encoding of every known secret.
     encodings: Vec<Secret>,
     /// Masks those encodings where they are complete.
-    masker: Masker,
+    masker: SecretMasker,
     /// Every fragment of every encoding of every known secret, without separators. A short secret is one fragment.
     fragments: HashSet<Vec<char>>,
 }
@@ -41,17 +41,17 @@ impl Scrubber {
             self.fragments.extend(characters.windows(characters.len().clamp(1, FRAGMENT_LENGTH)).map(<[char]>::to_vec));
             self.encodings.push(Secret::new(encoded));
         }
-        self.masker = Masker::of(self.encodings.clone());
+        self.masker = SecretMasker::from_secrets(self.encodings.clone());
     }
 
     /// Returns a message or a command line with its secrets masked.
     pub(super) fn scrub(&self, text: &str) -> String {
-        self.scrub_with(text, redact::message)
+        self.scrub_with(text, redact::redact_message)
     }
 
     /// Returns the output of a command with its secrets masked. It may quote a file, where a secret can follow its key without `=`.
     pub(super) fn scrub_output(&self, text: &str) -> String {
-        self.scrub_with(text, redact::file)
+        self.scrub_with(text, redact::redact_config_file)
     }
 
     /// Applies both kinds of masking in an order in which neither spoils the other.
@@ -102,7 +102,7 @@ fn list_encodings(secret: &str) -> Vec<String> {
         );
     }
     encoded.retain(|text| text.len() >= SHORTEST_INSIDE_WORD);
-    [redact::forms(secret), encoded].concat()
+    [redact::escaped_forms(secret), encoded].concat()
 }
 
 /// Masks long hexadecimal or base64 strings: unknown keys and tokens, and digests from which a weak password could be guessed.
@@ -122,7 +122,7 @@ fn mask_long_tokens(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::remote::shell::quote;
+    use crate::remote::shell::shell_quote;
 
     const SECRET: &str = "Zq7'x \"Kw,9\\Jv-密码-Xy41";
 
@@ -137,9 +137,9 @@ mod tests {
         let scrubber = scrubber_for(SECRET);
         let json = serde_json::to_string(SECRET).unwrap();
         let variants = [
-            quote(&quote(&quote(SECRET))),
+            shell_quote(&shell_quote(&shell_quote(SECRET))),
             serde_json::to_string(&json).unwrap(),
-            format!("{:?}", quote(SECRET)),
+            format!("{:?}", shell_quote(SECRET)),
             format!("password={SECRET}"),
             SECRET.replace("Kw", "K\n  w"),
             SECRET[..12].to_owned(),
@@ -188,7 +188,7 @@ mod tests {
     proptest::proptest! {
         #[test]
         fn no_secret_survives(secret in "[A-Za-z0-9é,;=-]{4,30}", before in ".{0,20}", after in ".{0,20}") {
-            let masked = scrubber_for(&secret).scrub_output(&format!("{before}{}{after}", quote(&secret)));
+            let masked = scrubber_for(&secret).scrub_output(&format!("{before}{}{after}", shell_quote(&secret)));
             proptest::prop_assert!(!masked.contains(&secret), "{masked}");
         }
     }

@@ -1,37 +1,44 @@
-//! What the exporter tells of itself, beside what it gathered: above all how old that is.
+//! The exporter's metrics about itself, above all the age of the data that it serves. The entry point is [`render_exporter_metrics`].
 
 use std::fmt::Write;
 
-use super::escaped;
+use super::escape_label_value;
 
-/// The exporter's own figures at the time of a scrape.
+/// The exporter's own statistics at the time of a scrape.
 #[derive(Debug, Clone, Default, PartialEq)]
-pub struct Own {
+pub struct ExporterStats {
     pub cluster: String,
-    /// Age of what was gathered, seconds; nothing was gathered yet without it.
-    pub age: Option<f64>,
-    /// When it was gathered, seconds since 1970.
-    pub time: Option<f64>,
-    /// How long the gathering took, seconds.
-    pub took: Option<f64>,
-    pub gathers: u64,
-    /// Seconds from the beginning of one gathering to the next.
+    /// Age of the collected data in seconds; `None` before the first collection.
+    pub snapshot_age: Option<f64>,
+    /// When the data was collected, in seconds since the Unix epoch.
+    pub snapshot_time: Option<f64>,
+    /// Duration of the last collection, in seconds.
+    pub collection_duration: Option<f64>,
+    pub collections: u64,
+    /// Seconds from the start of one collection to the start of the next.
     pub interval: f64,
 }
 
-pub fn render(own: &Own) -> String {
+/// Renders the `mfs_exporter_*` metrics in the Prometheus text format. Unknown values are omitted.
+pub fn render_exporter_metrics(stats: &ExporterStats) -> String {
     let mut text = String::new();
-    let cluster = escaped(&own.cluster);
-    let mut metric = |name: &str, kind: &str, help: &str, more: &str, value: Option<f64>| {
+    let cluster = escape_label_value(&stats.cluster);
+    let mut metric = |name: &str, kind: &str, help: &str, extra_labels: &str, value: Option<f64>| {
         if let Some(value) = value {
-            let _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} {kind}\n{name}{{cluster=\"{cluster}\"{more}}} {value}");
+            let _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} {kind}\n{name}{{cluster=\"{cluster}\"{extra_labels}}} {value}");
         }
     };
-    metric("mfs_exporter_snapshot_age_seconds", "gauge", "Age of the other metrics on this page.", "", own.age);
-    metric("mfs_exporter_snapshot_timestamp_seconds", "gauge", "When the other metrics on this page were gathered.", "", own.time);
-    metric("mfs_exporter_gather_duration_seconds", "gauge", "How long the last gathering took.", "", own.took);
-    metric("mfs_exporter_gathers_total", "counter", "Gatherings since the exporter began.", "", Some(own.gathers as f64));
-    metric("mfs_exporter_interval_seconds", "gauge", "Time from the beginning of one gathering to the next.", "", Some(own.interval));
+    metric("mfs_exporter_snapshot_age_seconds", "gauge", "Age of the other metrics on this page.", "", stats.snapshot_age);
+    metric(
+        "mfs_exporter_snapshot_timestamp_seconds",
+        "gauge",
+        "When the other metrics on this page were gathered.",
+        "",
+        stats.snapshot_time,
+    );
+    metric("mfs_exporter_gather_duration_seconds", "gauge", "How long the last gathering took.", "", stats.collection_duration);
+    metric("mfs_exporter_gathers_total", "counter", "Gatherings since the exporter began.", "", Some(stats.collections as f64));
+    metric("mfs_exporter_interval_seconds", "gauge", "Time from the beginning of one gathering to the next.", "", Some(stats.interval));
     let version = format!(",version=\"{}\"", env!("CARGO_PKG_VERSION"));
     metric("mfs_exporter_info", "gauge", "The version of mfsctl that exports.", &version, Some(1.0));
     text

@@ -1,15 +1,16 @@
-//! Metaloggers and clients.
+//! The metalogger and client tables of `mfsctl status`. See [`metalogger_rows`] and [`client_rows`].
 
-use super::{Cell, dash, either, unknown, word};
+use super::{TableCell, boolean_cell, dash_cell, text_cell, unknown_cell};
 use crate::health::{ClusterReport, MountView, NodeView};
-use crate::inventory::model::Role;
-use crate::protocol::Session;
-use crate::report::format::{duration, grouped};
-use crate::report::table::Tone;
+use crate::inventory::model::NodeRole;
+use crate::protocol::ClientSession;
+use crate::report::format::{format_duration, format_number};
+use crate::report::table::CellTone;
 
-pub const METALOGGERS: &[&str] = &["node", "daemon", "connected", "version", "behind", "last change", "full copy"];
+pub const METALOGGER_HEADERS: &[&str] = &["node", "daemon", "connected", "version", "behind", "last change", "full copy"];
 
-pub fn headers(wide: bool) -> &'static [&'static str] {
+/// Returns the column headers of the client table, in the wide or the narrow layout.
+pub fn client_headers(wide: bool) -> &'static [&'static str] {
     if wide {
         &["node", "mount", "folder", "mounted", "session", "version", "seen", "ops last hour", "ops this hour", "open files", "address"]
     } else {
@@ -17,72 +18,75 @@ pub fn headers(wide: bool) -> &'static [&'static str] {
     }
 }
 
-/// A row for each metalogger: how far its copy is behind the master, when it last got a change, and its whole copy.
-pub fn metaloggers(report: &ClusterReport, wide: bool) -> Vec<Vec<Cell>> {
-    report.with_role(Role::Metalogger).map(|node| metalogger(report, node, wide)).collect()
+/// Returns a table row for each metalogger of the inventory.
+pub fn metalogger_rows(report: &ClusterReport, wide: bool) -> Vec<Vec<TableCell>> {
+    report.with_role(NodeRole::Metalogger).map(|node| metalogger_row(report, node, wide)).collect()
 }
 
-pub fn metalogger(report: &ClusterReport, node: &NodeView, wide: bool) -> Vec<Cell> {
-    let seen = report.master_report().map(|_| report.metalogger(node));
+/// Returns the row of one metalogger: whether it runs and is connected, how far it lags behind the master, when it last received a change,
+/// and its last full copy.
+pub fn metalogger_row(report: &ClusterReport, node: &NodeView, wide: bool) -> Vec<TableCell> {
+    let connection = report.master_report().map(|_| report.metalogger(node));
     let copy = node.metalogger_copy.as_ref();
-    let age = |seconds: i64| duration(u64::try_from(seconds).unwrap_or(0));
-    let behind = match (copy.and_then(|c| report.master_report().and_then(|t| c.behind(t.info.metadata_version))), copy) {
-        (Some(0), _) => word("0", Tone::Good),
+    let age = |seconds: i64| format_duration(u64::try_from(seconds).unwrap_or(0));
+    let behind = match (copy.and_then(|c| report.master_report().and_then(|t| c.changes_behind(t.info.metadata_version))), copy) {
+        (Some(0), _) => text_cell("0", CellTone::Good),
         (Some(changes), Some(copy)) => {
-            word(grouped(changes), if copy.change_age.is_some_and(|a| a < 60) { Tone::Plain } else { Tone::Warn })
+            text_cell(format_number(changes), if copy.change_age.is_some_and(|a| a < 60) { CellTone::Plain } else { CellTone::Warn })
         }
-        (None, Some(copy)) if copy.next_change.is_none() => word("no copy", Tone::Warn),
-        _ => unknown(),
+        (None, Some(copy)) if copy.next_change.is_none() => text_cell("no copy", CellTone::Warn),
+        _ => unknown_cell(),
     };
-    let saved = copy.map_or_else(unknown, |c| match (c.saved_version, c.saved_age) {
-        (Some(_), Some(seconds)) if !wide => word(format!("{} old", age(seconds)), Tone::Plain),
-        (Some(version), Some(seconds)) => word(format!("{}, {} old", grouped(version), age(seconds)), Tone::Plain),
-        (Some(version), None) => word(grouped(version), Tone::Plain),
-        (None, _) => word("none", Tone::Warn),
+    let saved = copy.map_or_else(unknown_cell, |c| match (c.saved_version, c.saved_age) {
+        (Some(_), Some(seconds)) if !wide => text_cell(format!("{} old", age(seconds)), CellTone::Plain),
+        (Some(version), Some(seconds)) => text_cell(format!("{}, {} old", format_number(version), age(seconds)), CellTone::Plain),
+        (Some(version), None) => text_cell(format_number(version), CellTone::Plain),
+        (None, _) => text_cell("none", CellTone::Warn),
     });
     vec![
-        word(&node.name, Tone::Plain),
-        either(node.metalogger_running, "running", "stopped", Some(true)),
-        either(seen.map(|s| s.is_some()), "yes", "NO", Some(true)),
-        seen.flatten().map_or_else(dash, |m| word(m.version.to_string(), Tone::Plain)),
+        text_cell(&node.name, CellTone::Plain),
+        boolean_cell(node.metalogger_running, "running", "stopped", Some(true)),
+        boolean_cell(connection.map(|s| s.is_some()), "yes", "NO", Some(true)),
+        connection.flatten().map_or_else(dash_cell, |m| text_cell(m.version.to_string(), CellTone::Plain)),
         behind,
-        copy.map_or_else(unknown, |c| c.change_age.map_or_else(dash, |a| word(format!("{} ago", age(a)), Tone::Plain))),
+        copy.map_or_else(unknown_cell, |c| c.change_age.map_or_else(dash_cell, |a| text_cell(format!("{} ago", age(a)), CellTone::Plain))),
         saved,
     ]
 }
 
-/// A row for each mount of the inventory.
-pub fn clients(report: &ClusterReport, wide: bool) -> Vec<Vec<Cell>> {
+/// Returns a table row for each mount of the inventory, with its session on the master.
+pub fn client_rows(report: &ClusterReport, wide: bool) -> Vec<Vec<TableCell>> {
     let mut rows = Vec::new();
-    for node in report.with_role(Role::Client) {
+    for node in report.with_role(NodeRole::Client) {
         for mount in &node.mounts {
             let session = report.session(node, &mount.path);
             let id = match session {
-                None if report.master_report().is_none() => unknown(),
-                // The master sees its client at another address.
-                None if mount.served => dash(),
-                None => word("NONE", Tone::Bad),
-                Some(s) => word(s.id.to_string(), if s.connections == 0 { Tone::Warn } else { Tone::Good }),
+                None if report.master_report().is_none() => unknown_cell(),
+                // The mount works, but the master sees its client at another address.
+                None if mount.served => dash_cell(),
+                None => text_cell("NONE", CellTone::Bad),
+                Some(s) => text_cell(s.id.to_string(), if s.connections == 0 { CellTone::Warn } else { CellTone::Good }),
             };
-            let told = |words: fn(&Session) -> String| session.map_or_else(dash, |s| word(words(s), Tone::Plain));
+            let session_cell =
+                |format: fn(&ClientSession) -> String| session.map_or_else(dash_cell, |s| text_cell(format(s), CellTone::Plain));
             let mut row = vec![
-                word(&node.name, Tone::Plain),
-                word(&mount.path, Tone::Plain),
-                word(&mount.folder, Tone::Plain),
-                mounted(mount),
-                told(|s| s.version.to_string()),
+                text_cell(&node.name, CellTone::Plain),
+                text_cell(&mount.path, CellTone::Plain),
+                text_cell(&mount.directory, CellTone::Plain),
+                mount_state_cell(mount),
+                session_cell(|s| s.version.to_string()),
                 match session {
-                    Some(s) => seen(report, s),
-                    // Without the column of sessions this tells it.
+                    Some(s) => last_seen_cell(report, s),
+                    // The narrow layout has no session column, so this cell shows the missing session.
                     None => id.clone(),
                 },
-                told(|s| grouped(s.operations.1)),
+                session_cell(|s| format_number(s.operations.1)),
             ];
             if wide {
                 row.insert(4, id);
-                row.push(told(|s| grouped(s.operations.0)));
-                row.push(told(|s| grouped(u64::from(s.open_files))));
-                row.push(word(node.address.to_string(), Tone::Dim));
+                row.push(session_cell(|s| format_number(s.operations.0)));
+                row.push(session_cell(|s| format_number(u64::from(s.open_files))));
+                row.push(text_cell(node.address.to_string(), CellTone::Dim));
             }
             rows.push(row);
         }
@@ -90,17 +94,20 @@ pub fn clients(report: &ClusterReport, wide: bool) -> Vec<Vec<Cell>> {
     rows
 }
 
-pub fn mounted(mount: &MountView) -> Cell {
-    if mount.answers == Some(false) { word("HANGS", Tone::Bad) } else { either(mount.mounted, "yes", "NO", Some(true)) }
+/// Returns the cell that shows whether a mount is mounted, missing or hanging.
+pub fn mount_state_cell(mount: &MountView) -> TableCell {
+    if mount.responds == Some(false) { text_cell("HANGS", CellTone::Bad) } else { boolean_cell(mount.mounted, "yes", "NO", Some(true)) }
 }
 
-/// When the master last saw a client. It keeps an absent one's session for a time and tells how much of it is left.
-pub fn seen(report: &ClusterReport, session: &Session) -> Cell {
+/// Returns the cell that shows when the master last saw a client.
+///
+/// The master keeps a disconnected client's session for a fixed time and reports the remainder, from which the age is derived.
+pub fn last_seen_cell(report: &ClusterReport, session: &ClientSession) -> TableCell {
     if session.connections > 0 {
-        return word("now", Tone::Good);
+        return text_cell("now", CellTone::Good);
     }
     match report.session_sustain.checked_sub(session.expires) {
-        Some(away) => word(format!("{} ago", duration(u64::from(away))), Tone::Warn),
-        None => word("away", Tone::Warn),
+        Some(away) => text_cell(format!("{} ago", format_duration(u64::from(away))), CellTone::Warn),
+        None => text_cell("away", CellTone::Warn),
     }
 }

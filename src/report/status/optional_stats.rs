@@ -1,42 +1,47 @@
-//! What `status -v` adds: the matrix of goals, storage classes, quotas, the master's own checks.
+//! The sections that `status -v` adds: the goal matrix, storage classes, quotas and the master's own checks. The entry point is
+//! [`render_optional_stats`].
 
-use super::storage::{bar, fullness};
-use super::{Cell, ago, dash, word};
+use super::storage::{render_usage_bar, usage_tone};
+use super::{TableCell, dash_cell, format_time_ago, text_cell};
 use crate::health::ClusterReport;
-use crate::protocol::{Bound, ChunkMatrix, Fulfilled, MasterReport, OptionalStats, Quota};
-use crate::report::format::{bytes, duration, grouped, wrap};
-use crate::report::table::{Tone, named_row, render_within};
+use crate::protocol::{ChunkMatrix, ClassFulfillment, DirectoryQuota, MasterReport, OptionalStats, QuotaUsage};
+use crate::report::format::{format_bytes, format_duration, format_number, wrap_paragraph};
+use crate::report::table::{CellTone, named_row, render_table_within};
 
-const NAMED: usize = 5;
+const MAX_LISTED_MISSING_CHUNKS: usize = 5;
 
-/// Everything of it; nothing when the master did not answer.
-pub fn render(report: &ClusterReport, color: bool, width: Option<u16>) -> String {
-    let Some(told) = report.master_report() else { return String::new() };
-    let paragraph = usize::from(width.unwrap_or(100));
-    let table = |title: &str, headers: &[&str], rows: &[Vec<Cell>]| format!("\n{}", render_within(title, headers, rows, color, width));
-    let (headers, rows) = matrix(&told.chunks);
+/// Renders all sections that `status -v` adds. Returns an empty string if the master did not respond.
+pub fn render_optional_stats(report: &ClusterReport, color: bool, width: Option<u16>) -> String {
+    let Some(master) = report.master_report() else { return String::new() };
+    let wrap_width = usize::from(width.unwrap_or(100));
+    let table =
+        |title: &str, headers: &[&str], rows: &[Vec<TableCell>]| format!("\n{}", render_table_within(title, headers, rows, color, width));
+    let (headers, rows) = goal_matrix_table(&master.chunks);
     let headers: Vec<&str> = headers.iter().map(String::as_str).collect();
     let mut out = table("Chunks by goal (rows) and copies there (columns)", &headers, &rows);
-    out += &wrap("  ", &progress(told), paragraph);
-    let OptionalStats { quotas, classes, .. } = &told.further;
+    out += &wrap_paragraph("  ", &describe_counting_progress(master), wrap_width);
+    let OptionalStats { quotas, classes, .. } = &master.optional_stats;
     if let Some(classes) = classes {
         let used = classes.iter().filter(|c| c.files > 0 || c.directories > 0 || c.under + c.exact + c.over > 0);
-        let rows: Vec<Vec<Cell>> = used
+        let rows: Vec<Vec<TableCell>> = used
             .map(|c| {
                 vec![
-                    word(&c.name, Tone::Plain),
-                    word(c.archive_ec.map_or_else(|| c.copies.to_string(), |ec| format!("{}, archived {ec}", c.copies)), Tone::Plain),
-                    match c.keep {
-                        Fulfilled::Yes => word("yes", Tone::Good),
-                        Fulfilled::No => word("NO: too few servers", Tone::Bad),
-                        Fulfilled::NoSpace => word("NO: no space", Tone::Bad),
-                        Fulfilled::Overloaded => word("not now: overloaded", Tone::Warn),
+                    text_cell(&c.name, CellTone::Plain),
+                    text_cell(
+                        c.archive_ec.map_or_else(|| c.copies.to_string(), |ec| format!("{}, archived {ec}", c.copies)),
+                        CellTone::Plain,
+                    ),
+                    match c.keep_fulfillment {
+                        ClassFulfillment::Yes => text_cell("yes", CellTone::Good),
+                        ClassFulfillment::No => text_cell("NO: too few servers", CellTone::Bad),
+                        ClassFulfillment::NoSpace => text_cell("NO: no space", CellTone::Bad),
+                        ClassFulfillment::Overloaded => text_cell("not now: overloaded", CellTone::Warn),
                     },
-                    word(grouped(u64::from(c.files)), Tone::Plain),
-                    word(grouped(u64::from(c.directories)), Tone::Plain),
-                    word(grouped(c.under), if c.under == 0 { Tone::Plain } else { Tone::Warn }),
-                    word(grouped(c.exact), Tone::Plain),
-                    word(grouped(c.over), Tone::Plain),
+                    text_cell(format_number(u64::from(c.files)), CellTone::Plain),
+                    text_cell(format_number(u64::from(c.directories)), CellTone::Plain),
+                    text_cell(format_number(c.under), if c.under == 0 { CellTone::Plain } else { CellTone::Warn }),
+                    text_cell(format_number(c.exact), CellTone::Plain),
+                    text_cell(format_number(c.over), CellTone::Plain),
                 ]
             })
             .collect();
@@ -44,124 +49,143 @@ pub fn render(report: &ClusterReport, color: bool, width: Option<u16>) -> String
         out += &table("Storage classes in use", &headers, &rows);
     }
     if let Some(quotas) = quotas.as_ref().filter(|q| !q.is_empty()) {
-        let rows: Vec<Vec<Cell>> = quotas.iter().map(quota).collect();
+        let rows: Vec<Vec<TableCell>> = quotas.iter().map(quota_row).collect();
         out += &table("Quotas", &["directory", "nearest limit", "inodes", "length", "size", "all copies", "state"], &rows);
     }
     out += "\n";
-    out += &wrap("Check of all files: ", &checked(&told.further, report.asked_at), paragraph);
-    out += &wrap("Work on chunks: ", &worked(&told.further, report.asked_at), paragraph);
-    if let Some(missing) = &told.further.missing {
-        let named: Vec<String> =
-            missing.first.iter().take(NAMED).map(|m| format!("{:016X} (inode {}, index {})", m.chunk, m.inode, m.index)).collect();
-        let rest = if missing.listed > NAMED { format!(" and {} more", missing.listed - NAMED) } else { String::new() };
-        let words = if named.is_empty() {
+    out += &wrap_paragraph("Check of all files: ", &describe_file_check_loop(&master.optional_stats, report.observed_at), wrap_width);
+    out += &wrap_paragraph("Work on chunks: ", &describe_chunk_loop(&master.optional_stats, report.observed_at), wrap_width);
+    if let Some(missing) = &master.optional_stats.missing {
+        let named: Vec<String> = missing
+            .first
+            .iter()
+            .take(MAX_LISTED_MISSING_CHUNKS)
+            .map(|m| format!("{:016X} (inode {}, index {})", m.chunk, m.inode, m.index))
+            .collect();
+        let rest = if missing.listed > MAX_LISTED_MISSING_CHUNKS {
+            format!(" and {} more", missing.listed - MAX_LISTED_MISSING_CHUNKS)
+        } else {
+            String::new()
+        };
+        let text = if named.is_empty() {
             "none listed yet: the check of all files has not reached them".to_owned()
         } else {
             named.join(", ") + &rest
         };
-        out += &wrap("Missing chunks: ", &words, paragraph);
+        out += &wrap_paragraph("Missing chunks: ", &text, wrap_width);
     }
-    if !told.further.missing_files.is_empty() {
-        let files = told.further.missing_files.join(", ");
-        out += &wrap("Files with missing chunks: ", &format!("{files}; `mfsctl file check` names all"), paragraph);
+    if !master.optional_stats.missing_files.is_empty() {
+        let files = master.optional_stats.missing_files.join(", ");
+        out += &wrap_paragraph("Files with missing chunks: ", &format!("{files}; `mfsctl file check` names all"), wrap_width);
     }
-    for reason in &told.further.unread {
-        out += &wrap("Not understood: ", reason, paragraph);
+    for reason in &master.optional_stats.decode_errors {
+        out += &wrap_paragraph("Not understood: ", reason, wrap_width);
     }
     out
 }
 
-fn progress(told: &MasterReport) -> String {
-    let progress = told.chunks.progress;
-    let mut words = match (progress.disconnecting, progress.connecting) {
+/// Describes whether the master has finished counting chunks, or is still processing chunkservers that connect or disconnect.
+fn describe_counting_progress(master: &MasterReport) -> String {
+    let progress = master.chunks.progress;
+    let mut text = match (progress.disconnecting, progress.connecting) {
         (false, false) => "counting is finished".to_owned(),
         (true, false) => "still counting: a chunkserver is disconnecting".to_owned(),
         (false, true) => "still counting: a chunkserver is connecting".to_owned(),
         (true, true) => "still counting: chunkservers are connecting and disconnecting".to_owned(),
     };
-    if told.version.major >= 4 {
-        words += "; chunks in EC format are counted as redundancy levels + 1";
+    if master.version.major >= 4 {
+        text += "; chunks in EC format are counted as redundancy levels + 1";
     }
-    words
+    text
 }
 
-/// Rows of goals that have chunks, columns up to the most copies there are. Goal 0 is deleted.
-pub fn matrix(chunks: &ChunkMatrix) -> (Vec<String>, Vec<Vec<Cell>>) {
+/// Returns the headers and rows of the chunk matrix: a row for each goal that has chunks, and a column for each number of copies up to the
+/// highest needed. Goal 0 is shown as `deleted`.
+pub fn goal_matrix_table(chunks: &ChunkMatrix) -> (Vec<String>, Vec<Vec<TableCell>>) {
     let table = &chunks.table;
     let last = (0..table.len()).rev().find(|copies| table.iter().any(|row| row[*copies] > 0)).unwrap_or(0);
-    let most = last.max(chunks.highest_goal()).max(1);
+    let max_copies = last.max(chunks.highest_goal()).max(1);
     let top = table.len() - 1;
     let number = |n: usize| if n == top { format!("{n}+") } else { n.to_string() };
     let mut headers = vec!["goal".to_owned()];
-    headers.extend((0..=most).map(number));
+    headers.extend((0..=max_copies).map(number));
     let cell = |goal: usize, copies: usize, count: u32| match (goal, copies, count) {
-        (_, _, 0) => dash(),
-        (1.., 0, n) => word(grouped(u64::from(n)), Tone::Bad),
-        (goal @ 2.., copies, n) if copies < goal => word(grouped(u64::from(n)), Tone::Warn),
-        (goal @ 1.., copies, n) if copies == goal => word(grouped(u64::from(n)), Tone::Good),
-        (_, _, n) => word(grouped(u64::from(n)), Tone::Plain),
+        (_, _, 0) => dash_cell(),
+        (1.., 0, n) => text_cell(format_number(u64::from(n)), CellTone::Bad),
+        (goal @ 2.., copies, n) if copies < goal => text_cell(format_number(u64::from(n)), CellTone::Warn),
+        (goal @ 1.., copies, n) if copies == goal => text_cell(format_number(u64::from(n)), CellTone::Good),
+        (_, _, n) => text_cell(format_number(u64::from(n)), CellTone::Plain),
     };
     let rows = table.iter().enumerate().filter(|(_, row)| row.iter().any(|n| *n > 0)).map(|(goal, row)| {
         let name = if goal == 0 { "deleted".to_owned() } else { number(goal) };
-        let cells = row.iter().take(most + 1).enumerate().map(|(copies, n)| cell(goal, copies, *n));
+        let cells = row.iter().take(max_copies + 1).enumerate().map(|(copies, n)| cell(goal, copies, *n));
         named_row(&name, cells)
     });
     (headers, rows.collect())
 }
 
-fn quota(quota: &Quota) -> Vec<Cell> {
-    let counted = |bound: &Bound, words: fn(u64) -> String| {
-        let limits: Vec<String> = bound.soft.map(|s| format!("soft {}", words(s))).into_iter().chain(bound.hard.map(&words)).collect();
+/// Returns the row of one quota: how close it is to a limit, the usage of each resource, and whether writes are blocked.
+fn quota_row(quota: &DirectoryQuota) -> Vec<TableCell> {
+    let usage_cell = |bound: &QuotaUsage, format: fn(u64) -> String| {
+        let limits: Vec<String> = bound.soft.map(|s| format!("soft {}", format(s))).into_iter().chain(bound.hard.map(&format)).collect();
         let limits = if limits.is_empty() { String::new() } else { format!(" of {}", limits.join(", ")) };
-        word(words(bound.used) + &limits, Tone::Plain)
+        text_cell(format(bound.used) + &limits, CellTone::Plain)
     };
-    let share = quota.state.share().unwrap_or(0.0);
+    let share = quota.state.max_used_fraction().unwrap_or(0.0);
     let percent = (share * 100.0).round() as u64;
     vec![
-        word(&quota.path, Tone::Plain),
-        (format!("{} {percent} %", bar(percent, 100, 8)), fullness(percent, 100)),
-        counted(&quota.state.inodes, grouped),
-        counted(&quota.state.length, bytes),
-        counted(&quota.state.size, bytes),
-        counted(&quota.state.real_size, bytes),
+        text_cell(&quota.path, CellTone::Plain),
+        (format!("{} {percent} %", render_usage_bar(percent, 100, 8)), usage_tone(percent, 100)),
+        usage_cell(&quota.state.inodes, format_number),
+        usage_cell(&quota.state.length, format_bytes),
+        usage_cell(&quota.state.size, format_bytes),
+        usage_cell(&quota.state.real_size, format_bytes),
         match quota.blocked_in {
-            None => word("ok", Tone::Good),
-            Some(0) => word("EXCEEDED: no more can be written", Tone::Bad),
-            Some(left) => word(format!("soft limit exceeded: blocked in {}", duration(u64::from(left))), Tone::Warn),
+            None => text_cell("ok", CellTone::Good),
+            Some(0) => text_cell("EXCEEDED: no more can be written", CellTone::Bad),
+            Some(left) => text_cell(format!("soft limit exceeded: blocked in {}", format_duration(u64::from(left))), CellTone::Warn),
         },
     ]
 }
 
-fn span(started: Option<u32>, ended: Option<u32>, now: i64) -> String {
+/// Describes when a background loop of the master last finished and how long it took. All arguments are Unix times.
+fn describe_loop_timing(started: Option<u32>, ended: Option<u32>, now: i64) -> String {
     let Some(ended) = ended else { return "none finished since the master started".to_owned() };
-    let when = ago(now, i64::from(ended)).map_or_else(|| "ended".to_owned(), |a| format!("ended {a}"));
+    let when = format_time_ago(now, i64::from(ended)).map_or_else(|| "ended".to_owned(), |a| format!("ended {a}"));
     match started {
-        Some(started) => format!("{when}, took {}", duration(u64::from(ended.saturating_sub(started)))),
+        Some(started) => format!("{when}, took {}", format_duration(u64::from(ended.saturating_sub(started)))),
         None => when,
     }
 }
 
-fn checked(further: &OptionalStats, now: i64) -> String {
-    let Some(check) = &further.check_loop else { return "not known".to_owned() };
+/// Summarizes the master's last check of all files: its timing, and the files and chunks that were under goal or missing.
+fn describe_file_check_loop(stats: &OptionalStats, now: i64) -> String {
+    let Some(check) = &stats.check_loop else { return "not known".to_owned() };
     if check.ended.is_none() || check.files == 0 {
         return "no full check finished since the master started".to_owned();
     }
-    let words = if check.words.is_empty() { String::new() } else { format!(" · it says: {}", check.words.join("; ")) };
+    let text = if check.messages.is_empty() { String::new() } else { format!(" · it says: {}", check.messages.join("; ")) };
     format!(
-        "{} · files {}, under goal {}, missing {} · chunks {}, under goal {}, missing {}{words}",
-        span(check.started, check.ended, now),
-        grouped(u64::from(check.files)),
-        grouped(u64::from(check.undergoal_files)),
-        grouped(u64::from(check.missing_files)),
-        grouped(u64::from(check.chunks)),
-        grouped(u64::from(check.undergoal_chunks)),
-        grouped(u64::from(check.missing_chunks))
+        "{} · files {}, under goal {}, missing {} · chunks {}, under goal {}, missing {}{text}",
+        describe_loop_timing(check.started, check.ended, now),
+        format_number(u64::from(check.files)),
+        format_number(u64::from(check.undergoal_files)),
+        format_number(u64::from(check.missing_files)),
+        format_number(u64::from(check.chunks)),
+        format_number(u64::from(check.undergoal_chunks)),
+        format_number(u64::from(check.missing_chunks))
     )
 }
 
-fn worked(further: &OptionalStats, now: i64) -> String {
-    let Some(work) = &further.chunk_loop else { return "not known".to_owned() };
-    let undone = work.left_undone.map_or_else(String::new, |n| format!(", not done {}", grouped(n)));
-    let when = span(work.started, work.ended, now);
-    format!("{when} · copied {}, moved {}, deleted {}{undone}", grouped(work.copied), grouped(work.moved), grouped(work.deleted))
+/// Summarizes the master's last pass over all chunks: its timing, and how many chunks it copied, moved and deleted.
+fn describe_chunk_loop(stats: &OptionalStats, now: i64) -> String {
+    let Some(work) = &stats.chunk_loop else { return "not known".to_owned() };
+    let undone = work.left_undone.map_or_else(String::new, |n| format!(", not done {}", format_number(n)));
+    let when = describe_loop_timing(work.started, work.ended, now);
+    format!(
+        "{when} · copied {}, moved {}, deleted {}{undone}",
+        format_number(work.copied),
+        format_number(work.moved),
+        format_number(work.deleted)
+    )
 }

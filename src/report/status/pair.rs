@@ -1,84 +1,95 @@
-//! The pair of masters: the layers side by side, and how replication is.
+//! The master pair in `mfsctl status`: both masters side by side, and the progress of DRBD replication. The entry point is
+//! [`master_pair_rows`].
 
-use super::{Cell, dash, either, tone, unknown, word};
-use crate::fact::drbd_status::{DrbdResource, Sync, SyncKind};
+use super::{TableCell, boolean_cell, dash_cell, severity_tone, text_cell, unknown_cell};
+use crate::fact::drbd_status::{DrbdResource, SyncKind, SyncProgress};
 use crate::fact::ha_report::SpaceState;
 use crate::health::{ClusterReport, NodeView, drbd};
-use crate::inventory::model::Role;
-use crate::report::format::{bytes, duration, grouped};
-use crate::report::table::{Tone, named_row};
+use crate::inventory::model::NodeRole;
+use crate::report::format::{format_bytes, format_duration, format_number};
+use crate::report::table::{CellTone, named_row};
 
-/// A row for each property, a column for each master.
-pub fn rows(report: &ClusterReport, masters: &[&NodeView]) -> Vec<Vec<Cell>> {
-    type Reader = fn(&ClusterReport, &NodeView) -> Cell;
-    let rows: [(&str, Reader); 9] = [
-        ("reachable", |_, n| either(Some(n.reachable), "yes", "NO", Some(true))),
+/// Returns the rows of the master pair's table: one for each property, with a column for each of `masters`.
+pub fn master_pair_rows(report: &ClusterReport, masters: &[&NodeView]) -> Vec<Vec<TableCell>> {
+    /// Renders one property of one master.
+    type PairCellReader = fn(&ClusterReport, &NodeView) -> TableCell;
+    let rows: [(&str, PairCellReader); 9] = [
+        ("reachable", |_, n| boolean_cell(Some(n.reachable), "yes", "NO", Some(true))),
         ("virtual address", |r, n| match n.vip_present {
-            Some(true) => word(r.vip.to_string(), if n.is_primary() == Some(false) { Tone::Bad } else { Tone::Good }),
-            Some(false) => dash(),
-            None => unknown(),
+            Some(true) => text_cell(r.vip.to_string(), if n.is_primary() == Some(false) { CellTone::Bad } else { CellTone::Good }),
+            Some(false) => dash_cell(),
+            None => unknown_cell(),
         }),
-        ("DRBD role", |_, n| of_drbd(n, |d| word(d.role.word(), Tone::Plain))),
-        ("DRBD data", |_, n| of_drbd(n, |d| word(d.disk.word(), tone(drbd::disk(&d.disk).severity)))),
-        ("DRBD connection", |_, n| of_drbd(n, |d| word(drbd::state(d), tone(drbd::connection(&d.connection).severity)))),
+        ("DRBD role", |_, n| drbd_cell(n, |d| text_cell(d.role.as_str(), CellTone::Plain))),
+        ("DRBD data", |_, n| drbd_cell(n, |d| text_cell(d.disk.as_str(), severity_tone(drbd::explain_disk_state(&d.disk).severity)))),
+        ("DRBD connection", |_, n| {
+            drbd_cell(n, |d| {
+                text_cell(drbd::format_connection_state(d), severity_tone(drbd::explain_connection_state(&d.connection).severity))
+            })
+        }),
         ("metadata volume", |_, n| {
-            let cell = either(n.volume_mounted, "mounted", "not mounted", n.is_primary());
+            let cell = boolean_cell(n.volume_mounted, "mounted", "not mounted", n.is_primary());
             let Some(space) = n.agent.as_ref().and_then(|a| a.space.as_ref()).filter(|_| n.volume_mounted == Some(true)) else {
                 return cell;
             };
             let text = format!("{}, {} MiB free", cell.0, space.free_mib);
             match space.state {
                 SpaceState::Ok => (text, cell.1),
-                SpaceState::Low => word(text, Tone::Warn),
-                SpaceState::Full => word(format!("{text}: FULL"), Tone::Bad),
+                SpaceState::Low => text_cell(text, CellTone::Warn),
+                SpaceState::Full => text_cell(format!("{text}: FULL"), CellTone::Bad),
             }
         }),
         ("MooseFS master", |_, n| {
-            let cell = either(n.master_running, "running", "stopped", n.is_primary());
-            if n.master_enabled == Some(true) { word(cell.0 + ", starts at boot", Tone::Bad) } else { cell }
+            let cell = boolean_cell(n.master_running, "running", "stopped", n.is_primary());
+            if n.master_enabled == Some(true) { text_cell(cell.0 + ", starts at boot", CellTone::Bad) } else { cell }
         }),
         ("metadata version", |r, n| match r.master_report() {
-            Some(told) if n.master_running == Some(true) && n.vip_present != Some(false) => {
-                word(grouped(told.info.metadata_version), Tone::Plain)
+            Some(master) if n.master_running == Some(true) && n.vip_present != Some(false) => {
+                text_cell(format_number(master.info.metadata_version), CellTone::Plain)
             }
-            _ => dash(),
+            _ => dash_cell(),
         }),
-        ("takeover agent", |_, n| n.agent.as_ref().map_or_else(unknown, |a| word(&a.note, if a.ready() { Tone::Good } else { Tone::Bad }))),
+        ("takeover agent", |_, n| {
+            n.agent.as_ref().map_or_else(unknown_cell, |a| text_cell(&a.note, if a.is_ready() { CellTone::Good } else { CellTone::Bad }))
+        }),
     ];
     rows.iter().map(|(name, cell)| named_row(name, masters.iter().map(|n| cell(report, n)))).collect()
 }
 
-fn of_drbd(node: &NodeView, cell: fn(&DrbdResource) -> Cell) -> Cell {
-    node.drbd.as_ref().map_or_else(|| if node.reachable { word("not up", Tone::Bad) } else { unknown() }, cell)
+/// Returns the cell for a property of the node's DRBD resource: `not up` if it has none, and `?` if the node is unreachable.
+fn drbd_cell(node: &NodeView, cell: fn(&DrbdResource) -> TableCell) -> TableCell {
+    node.drbd.as_ref().map_or_else(|| if node.reachable { text_cell("not up", CellTone::Bad) } else { unknown_cell() }, cell)
 }
 
-/// The node and resource with the word on a sync: its target knows best what is left, else whoever tells of one.
-pub fn syncing(report: &ClusterReport) -> Option<(&NodeView, &DrbdResource, &Sync)> {
-    let told = report.with_role(Role::Master).filter_map(|n| Some((n, n.drbd.as_ref()?, n.drbd.as_ref()?.sync.as_ref()?)));
-    told.max_by_key(|(_, drbd, sync)| (sync.kind == SyncKind::Resync, drbd.connection.word() == "SyncTarget"))
+/// Returns a master that reports a DRBD resync or online verification, with its resource and progress. The resync target is preferred,
+/// because it knows best how much is left.
+pub fn find_running_sync(report: &ClusterReport) -> Option<(&NodeView, &DrbdResource, &SyncProgress)> {
+    let candidates = report.with_role(NodeRole::Master).filter_map(|n| Some((n, n.drbd.as_ref()?, n.drbd.as_ref()?.sync.as_ref()?)));
+    candidates.max_by_key(|(_, drbd, sync)| (sync.kind == SyncKind::Resync, drbd.connection.as_str() == "SyncTarget"))
 }
 
-/// A sync under way in words: what is sent where, how much is left, how fast and how long; `None` without one.
-pub fn replication(report: &ClusterReport) -> Option<String> {
-    let (node, drbd, sync) = syncing(report)?;
-    let peer = report.with_role(Role::Master).find(|n| n.name != node.name).map_or("its peer", |n| n.name.as_str());
-    let what = match (sync.kind, drbd.connection.word()) {
+/// Describes a running resync or online verification: its direction, the remaining data, the speed and the estimated time. Returns `None`
+/// if there is none.
+pub fn describe_running_sync(report: &ClusterReport) -> Option<String> {
+    let (node, drbd, sync) = find_running_sync(report)?;
+    let peer = report.with_role(NodeRole::Master).find(|n| n.name != node.name).map_or("its peer", |n| n.name.as_str());
+    let description = match (sync.kind, drbd.connection.as_str()) {
         (SyncKind::Verify, _) => "both copies are being compared".to_owned(),
         (_, "SyncTarget" | "PausedSyncT") => {
             format!("{} receives missing data from {peer}; until that ends, it cannot take over", node.name)
         }
         _ => format!("{} sends missing data to {peer}; until that ends, {peer} cannot take over", node.name),
     };
-    let mut words = format!("{what}: {:.1} % done", sync.percent);
+    let mut text = format!("{description}: {:.1} % done", sync.percent);
     if let Some(left) = sync.left_kib {
-        words += &format!(", {} left", bytes(left.saturating_mul(1024)));
+        text += &format!(", {} left", format_bytes(left.saturating_mul(1024)));
     }
     match sync.speed_kib_s {
-        Some(0) | None => words += ", paused",
-        Some(speed) => words += &format!(" at {}/s", bytes(speed.saturating_mul(1024))),
+        Some(0) | None => text += ", paused",
+        Some(speed) => text += &format!(" at {}/s", format_bytes(speed.saturating_mul(1024))),
     }
     if let Some(seconds) = sync.finish_seconds {
-        words += &format!(", about {} to go", duration(seconds));
+        text += &format!(", about {} to go", format_duration(seconds));
     }
-    Some(words)
+    Some(text)
 }

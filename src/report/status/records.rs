@@ -1,58 +1,71 @@
-//! The last backup, rehearsal, switchover and drill in words; where nothing is known, where it was looked.
+//! The lines of `mfsctl status` about the last backup, rehearsal, switchover and drill. The entry point is [`describe_records`].
 
-use super::ago;
+use super::format_time_ago;
 use crate::fact::journal::RunResult;
-use crate::health::Records;
-use crate::report::format::{clean, grouped, seconds};
+use crate::health::OperationRecords;
+use crate::report::format::{format_ms_as_seconds, format_number, sanitize_line};
 
-/// A title and its words, for each of the four.
-pub fn lines(records: &Records, now: i64) -> [(&'static str, String); 4] {
-    let backups = clean(&records.looked_for_backups);
+/// Returns a label and a description for the last backup, rehearsal, switchover and drill. If one is unknown, its description states where
+/// it was searched for or how to run one.
+pub fn describe_records(records: &OperationRecords, now: i64) -> [(&'static str, String); 4] {
+    let backups = sanitize_line(&records.backup_location);
     let backup = match &records.backup {
         None => format!("none known (only backups made on this machine are known: {backups})"),
         Some(last) => {
             let degraded = if last.degraded.is_empty() { String::new() } else { format!("; DEGRADED: {}", last.degraded.join("; ")) };
             let path = last.path.display();
-            clean(&format!("{}, version {} of {} in {path}{degraded}", when(&last.time, now), grouped(last.version), last.node))
+            sanitize_line(&format!(
+                "{}, version {} of {} in {path}{degraded}",
+                format_record_time(&last.time, now),
+                format_number(last.version),
+                last.node
+            ))
         }
     };
     let rehearsal = match &records.rehearsal {
         None => format!("none known on this machine ({backups}); `mfsctl restore-meta --rehearse` makes one"),
         Some(last) => {
-            let took = last.took_ms.map_or_else(String::new, |ms| format!(", took {}", seconds(ms)));
-            clean(&format!(
+            let took = last.took_ms.map_or_else(String::new, |ms| format!(", took {}", format_ms_as_seconds(ms)));
+            sanitize_line(&format!(
                 "{}, version {} from {} restored on {}{took}",
-                when(&last.time, now),
-                grouped(last.version),
+                format_record_time(&last.time, now),
+                format_number(last.version),
                 last.source,
                 last.node
             ))
         }
     };
     let switchover = match &records.switchover {
-        None => format!("none known in the history of {}", clean(&records.looked_for_switchovers.join(", "))),
-        Some(last) => clean(&format!("{}, {} → {}, {}", when(&last.time, now), last.from, last.to, came_to(last.gap_ms, &last.result))),
+        None => format!("none known in the history of {}", sanitize_line(&records.switchover_sources.join(", "))),
+        Some(last) => sanitize_line(&format!(
+            "{}, {} → {}, {}",
+            format_record_time(&last.time, now),
+            last.from,
+            last.to,
+            describe_gap_and_result(last.gap_ms, &last.result)
+        )),
     };
     let drill = match &records.drill {
         None => "none known; `mfsctl drill` tests that the standby takes over".to_owned(),
         Some(last) => {
             let kind = if last.crash { ", with a crash" } else { "" };
-            clean(&format!("{}{kind}, {}", when(&last.time, now), came_to(last.gap_ms, &last.result)))
+            sanitize_line(&format!("{}{kind}, {}", format_record_time(&last.time, now), describe_gap_and_result(last.gap_ms, &last.result)))
         }
     };
     [("Last backup: ", backup), ("Last rehearsal: ", rehearsal), ("Last switchover: ", switchover), ("Last drill: ", drill)]
 }
 
-fn came_to(gap_ms: Option<u64>, result: &str) -> String {
-    let gap = gap_ms.map_or_else(|| "gap not measured".to_owned(), |ms| format!("gap {}", seconds(ms)));
+/// Formats the service gap of a switchover or drill, followed by its result unless that is `done`.
+fn describe_gap_and_result(gap_ms: Option<u64>, result: &str) -> String {
+    let gap = gap_ms.map_or_else(|| "gap not measured".to_owned(), |ms| format!("gap {}", format_ms_as_seconds(ms)));
     if result == RunResult::Done.as_str() { gap } else { format!("{gap} ({result})") }
 }
 
-/// `2026-11-22 13:10 UTC, 2d 04:00 ago`; a time that is none stays as it was written.
-fn when(time: &str, now: i64) -> String {
+/// Formats an RFC 3339 time with its age: `2026-11-22 13:10 UTC, 2d 04:00 ago`. Text that cannot be parsed is returned unchanged.
+fn format_record_time(time: &str, now: i64) -> String {
     let Ok(at) = time.parse::<jiff::Timestamp>() else { return time.to_owned() };
     let written = at.strftime("%Y-%m-%d %H:%M UTC").to_string();
-    match ago(now, at.as_second()) {
+    match format_time_ago(now, at.as_second()) {
         Some(age) => format!("{written}, {age}"),
         None => written,
     }

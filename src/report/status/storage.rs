@@ -1,180 +1,208 @@
-//! Chunkservers, their disks, chunks and space.
+//! The sections of `mfsctl status` about chunkservers, disks, chunks and space. Start with [`chunkserver_rows`].
 
-use super::{Cell, ago, dash, unknown, word};
-use crate::health::{ClusterReport, NodeView, SPACE_CRITICAL, SPACE_WARNING};
-use crate::inventory::model::Role;
-use crate::protocol::{Chunkserver, Disk, Load, Maintenance};
-use crate::report::format::{bytes, duration, grouped, percent};
-use crate::report::table::Tone;
+use super::{TableCell, dash_cell, format_time_ago, text_cell, unknown_cell};
+use crate::health::{ClusterReport, NodeView, SPACE_CRITICAL_PERCENT, SPACE_WARNING_PERCENT};
+use crate::inventory::model::NodeRole;
+use crate::protocol::{ChunkserverDisk, ChunkserverInfo, ChunkserverLoad, MaintenanceMode};
+use crate::report::format::{format_bytes, format_duration, format_number, format_percent};
+use crate::report::table::CellTone;
 
-pub const DISKS: &[&str] = &["node", "disk", "state", "used", "size", "chunks", "last error"];
+pub const DISK_HEADERS: &[&str] = &["node", "disk", "state", "used", "size", "chunks", "last error"];
 
-/// Disks shown whatever their state; of more only those with something wrong, unless everything is wanted.
-const FEW: usize = 12;
+/// Up to this many disks are always listed. Of more, only those with a problem are, unless all are requested.
+const MAX_DISKS_SHOWN_IN_FULL: usize = 12;
 
-pub fn headers(wide: bool) -> &'static [&'static str] {
+/// Returns the column headers of the chunkserver table, in the wide or the narrow layout.
+pub fn chunkserver_headers(wide: bool) -> &'static [&'static str] {
     const ALL: &[&str] = &["node", "id", "version", "state", "disks", "used", "chunks", "errors", "queue", "address"];
     if wide { ALL } else { &ALL[..7] }
 }
 
-/// A share as a bar of that many cells: `██░░░░░░░░`. Whatever is used shows at least one full cell.
-pub fn bar(part: u64, whole: u64, width: usize) -> String {
+/// Renders `part` of `whole` as a bar of `width` characters: `██░░░░░░░░`. Any usage above zero fills at least one character.
+pub fn render_usage_bar(part: u64, whole: u64, width: usize) -> String {
     let share = if whole == 0 { 0.0 } else { (part as f64 / whole as f64).clamp(0.0, 1.0) };
     // `as` saturates
     let full = ((share * width as f64).round() as usize).clamp(usize::from(share > 0.0), width);
     "█".repeat(full) + &"░".repeat(width - full)
 }
 
-pub fn fullness(part: u64, whole: u64) -> Tone {
+/// Returns the tone for `part` of `whole` being used, according to the warning and critical thresholds for space.
+pub fn usage_tone(part: u64, whole: u64) -> CellTone {
     let share = if whole == 0 { 0.0 } else { part as f64 / whole as f64 };
     match share {
-        s if s >= f64::from(SPACE_CRITICAL) / 100.0 => Tone::Bad,
-        s if s >= f64::from(SPACE_WARNING) / 100.0 => Tone::Warn,
-        _ => Tone::Plain,
+        s if s >= f64::from(SPACE_CRITICAL_PERCENT) / 100.0 => CellTone::Bad,
+        s if s >= f64::from(SPACE_WARNING_PERCENT) / 100.0 => CellTone::Warn,
+        _ => CellTone::Plain,
     }
 }
 
-/// A row for each disk: all of a few, or of many those that are not ok.
-pub fn disks(report: &ClusterReport, all: bool, wide: bool) -> Vec<Vec<Cell>> {
-    let every: Vec<(&NodeView, &Disk)> = report.nodes.iter().flat_map(|n| n.disks.iter().flatten().map(move |d| (n, d))).collect();
-    let all = all || every.len() <= FEW;
-    every.into_iter().filter(|(_, d)| all || !d.is_ok()).map(|(n, d)| disk_row(report, &n.name, d, wide)).collect()
+/// Returns a table row for each disk. If there are many and `show_all` is not set, only disks with a problem are included.
+pub fn disk_rows(report: &ClusterReport, show_all: bool, wide: bool) -> Vec<Vec<TableCell>> {
+    let every: Vec<(&NodeView, &ChunkserverDisk)> =
+        report.nodes.iter().flat_map(|n| n.disks.iter().flatten().map(move |d| (n, d))).collect();
+    let show_all = show_all || every.len() <= MAX_DISKS_SHOWN_IN_FULL;
+    every.into_iter().filter(|(_, d)| show_all || !d.is_ok()).map(|(n, d)| disk_row(report, &n.name, d, wide)).collect()
 }
 
-fn disk_row(report: &ClusterReport, node: &str, disk: &Disk, wide: bool) -> Vec<Cell> {
+/// Returns the row of one disk: its state, usage, number of chunks and last error.
+fn disk_row(report: &ClusterReport, node: &str, disk: &ChunkserverDisk, wide: bool) -> Vec<TableCell> {
     let state = match disk {
-        Disk { invalid: true, .. } | Disk { damaged: true, .. } => Tone::Bad,
-        Disk { marked_for_removal: true, .. } | Disk { scanning: true, .. } | Disk { last_error: Some(_), .. } => Tone::Warn,
-        _ => Tone::Good,
+        ChunkserverDisk { invalid: true, .. } | ChunkserverDisk { damaged: true, .. } => CellTone::Bad,
+        ChunkserverDisk { marked_for_removal: true, .. }
+        | ChunkserverDisk { scanning: true, .. }
+        | ChunkserverDisk { last_error: Some(_), .. } => CellTone::Warn,
+        _ => CellTone::Good,
     };
-    let error = disk.last_error.map_or_else(dash, |e| {
-        let when = ago(report.asked_at, i64::from(e.time)).unwrap_or_else(|| format!("{} (epoch)", e.time));
-        word(if wide { format!("{when}, chunk {:016X}", e.chunk) } else { when }, Tone::Warn)
+    let error = disk.last_error.map_or_else(dash_cell, |e| {
+        let when = format_time_ago(report.observed_at, i64::from(e.time)).unwrap_or_else(|| format!("{} (epoch)", e.time));
+        text_cell(if wide { format!("{when}, chunk {:016X}", e.chunk) } else { when }, CellTone::Warn)
     });
     let (used, total) = match disk.scanned_percent {
-        Some(scanned) => (word(format!("{scanned} % read"), Tone::Plain), dash()),
+        Some(scanned) => (text_cell(format!("{scanned} % read"), CellTone::Plain), dash_cell()),
         None => {
-            let used = format!("{} {}", bar(disk.used, disk.total, if wide { 10 } else { 6 }), percent(disk.used, disk.total));
-            ((used, fullness(disk.used, disk.total)), word(bytes(disk.total), Tone::Plain))
+            let used =
+                format!("{} {}", render_usage_bar(disk.used, disk.total, if wide { 10 } else { 6 }), format_percent(disk.used, disk.total));
+            ((used, usage_tone(disk.used, disk.total)), text_cell(format_bytes(disk.total), CellTone::Plain))
         }
     };
     vec![
-        word(node, Tone::Plain),
-        word(&disk.path, Tone::Plain),
-        word(disk.state(), state),
+        text_cell(node, CellTone::Plain),
+        text_cell(&disk.path, CellTone::Plain),
+        text_cell(disk.state_label(), state),
         used,
         total,
-        word(grouped(u64::from(disk.chunks)), Tone::Plain),
+        text_cell(format_number(u64::from(disk.chunks)), CellTone::Plain),
         error,
     ]
 }
 
-/// A row for each chunkserver of the inventory, then those only the master knows.
-pub fn chunkservers(report: &ClusterReport, wide: bool) -> Vec<Vec<Cell>> {
-    let mut rows: Vec<Vec<Cell>> =
-        report.with_role(Role::Chunkserver).map(|n| chunkserver_row(report, &n.name, Some(n), report.chunkserver(n), wide)).collect();
+/// Returns a table row for each chunkserver of the inventory, followed by those that only the master knows.
+pub fn chunkserver_rows(report: &ClusterReport, wide: bool) -> Vec<Vec<TableCell>> {
+    let mut rows: Vec<Vec<TableCell>> =
+        report.with_role(NodeRole::Chunkserver).map(|n| chunkserver_row(report, &n.name, Some(n), report.chunkserver(n), wide)).collect();
     rows.extend(report.unknown_chunkservers().map(|s| chunkserver_row(report, &report.name_of(s.address), None, Some(s), wide)));
     rows
 }
 
-fn chunkserver_row(report: &ClusterReport, name: &str, node: Option<&NodeView>, server: Option<&Chunkserver>, wide: bool) -> Vec<Cell> {
-    let disks = node.map_or_else(unknown, disks_of);
-    let state = state_of(report, node, server);
+/// Returns the row of one chunkserver. `node` is `None` if it is not in the inventory, and `server` is `None` if it is not in the master's
+/// list.
+fn chunkserver_row(
+    report: &ClusterReport,
+    name: &str,
+    node: Option<&NodeView>,
+    server: Option<&ChunkserverInfo>,
+    wide: bool,
+) -> Vec<TableCell> {
+    let disks = node.map_or_else(unknown_cell, disk_health_cell);
+    let state = chunkserver_state_cell(report, node, server);
     let Some(server) = server else {
-        let mut row = vec![word(name, Tone::Plain), dash(), dash(), state, disks];
-        row.resize_with(headers(wide).len(), dash);
+        let mut row = vec![text_cell(name, CellTone::Plain), dash_cell(), dash_cell(), state, disks];
+        row.resize_with(chunkserver_headers(wide).len(), dash_cell);
         return row;
     };
     let master = report.master_report().map(|t| t.version);
-    let version = server.version.map_or_else(dash, |v| {
+    let version = server.version.map_or_else(dash_cell, |v| {
         let same = master == Some(v);
-        word(v.to_string(), if same { Tone::Plain } else { Tone::Warn })
+        text_cell(v.to_string(), if same { CellTone::Plain } else { CellTone::Warn })
     });
-    let used = format!("{} of {}", percent(server.used, server.total), bytes(server.total));
+    let used = format!("{} of {}", format_percent(server.used, server.total), format_bytes(server.total));
     let mut row = vec![
-        word(name, Tone::Plain),
-        word(format!("{} {}", server.id, server.labels).trim_end(), Tone::Plain),
+        text_cell(name, CellTone::Plain),
+        text_cell(format!("{} {}", server.id, server.labels).trim_end(), CellTone::Plain),
         version,
         state,
         disks,
         if wide {
-            (format!("{} {used}", bar(server.used, server.total, 10)), fullness(server.used, server.total))
+            (format!("{} {used}", render_usage_bar(server.used, server.total, 10)), usage_tone(server.used, server.total))
         } else {
-            word(used, Tone::Plain)
+            text_cell(used, CellTone::Plain)
         },
-        word(grouped(u64::from(server.chunks)), Tone::Plain),
+        text_cell(format_number(u64::from(server.chunks)), CellTone::Plain),
     ];
     if wide {
-        row.push(word(server.errors.to_string(), if server.errors == 0 { Tone::Plain } else { Tone::Warn }));
-        row.push(word(load(server), if server.load == Load::Overloaded { Tone::Warn } else { Tone::Plain }));
-        row.push(word(server.address.to_string(), Tone::Dim));
+        row.push(text_cell(server.errors.to_string(), if server.errors == 0 { CellTone::Plain } else { CellTone::Warn }));
+        row.push(text_cell(
+            describe_load(server),
+            if server.load == ChunkserverLoad::Overloaded { CellTone::Warn } else { CellTone::Plain },
+        ));
+        row.push(text_cell(server.address.to_string(), CellTone::Dim));
     }
     row
 }
 
-/// How the master uses a chunkserver, with its queue.
-fn load(server: &Chunkserver) -> String {
+/// Formats a chunkserver's queue length, and whether it is recovering, rebalancing or overloaded.
+fn describe_load(server: &ChunkserverInfo) -> String {
     match server.load {
-        Load::Normal => format!("{}", server.queue),
-        Load::Grace(left) => format!("{}, recovering for {left} s", server.queue),
-        Load::FastRebalance | Load::Rebalance => format!("{}, rebalances", server.queue),
-        Load::Overloaded => format!("{}, OVERLOADED", server.queue),
+        ChunkserverLoad::Normal => format!("{}", server.queue),
+        ChunkserverLoad::Grace(left) => format!("{}, recovering for {left} s", server.queue),
+        ChunkserverLoad::FastRebalance | ChunkserverLoad::Rebalance => format!("{}, rebalances", server.queue),
+        ChunkserverLoad::Overloaded => format!("{}, OVERLOADED", server.queue),
     }
 }
 
-/// How the master sees a chunkserver; without its word, whether the daemon runs.
-pub fn state_of(report: &ClusterReport, node: Option<&NodeView>, server: Option<&Chunkserver>) -> Cell {
+/// Returns the cell for a chunkserver's state as the master sees it. If the master did not respond, it shows whether the daemon runs.
+pub fn chunkserver_state_cell(report: &ClusterReport, node: Option<&NodeView>, server: Option<&ChunkserverInfo>) -> TableCell {
     let Some(server) = server else {
         return match node.and_then(|n| n.chunkserver_running) {
-            _ if report.master_report().is_some() => word("never seen", Tone::Bad),
-            Some(true) => word("daemon runs", Tone::Plain),
-            Some(false) => word("stopped", Tone::Bad),
-            None => unknown(),
+            _ if report.master_report().is_some() => text_cell("never seen", CellTone::Bad),
+            Some(true) => text_cell("daemon runs", CellTone::Plain),
+            Some(false) => text_cell("stopped", CellTone::Bad),
+            None => unknown_cell(),
         };
     };
     match (server.connected, server.maintenance) {
-        (true, Maintenance::Off) => word("connected", Tone::Good),
-        (true, _) => word("maintenance", Tone::Warn),
-        (false, Maintenance::Off) => word("AWAY", Tone::Bad),
-        (false, Maintenance::Temporary(Some(left))) => word(format!("away, {} left", duration(u64::from(left))), Tone::Warn),
-        (false, _) => word("away, maintenance", Tone::Warn),
+        (true, MaintenanceMode::Off) => text_cell("connected", CellTone::Good),
+        (true, _) => text_cell("maintenance", CellTone::Warn),
+        (false, MaintenanceMode::Off) => text_cell("AWAY", CellTone::Bad),
+        (false, MaintenanceMode::Temporary(Some(left))) => {
+            text_cell(format!("away, {} left", format_duration(u64::from(left))), CellTone::Warn)
+        }
+        (false, _) => text_cell("away, maintenance", CellTone::Warn),
     }
 }
 
-pub fn disks_of(node: &NodeView) -> Cell {
-    let Some(disks) = &node.disks else { return unknown() };
+/// Returns the cell that shows how many of a node's disks are ok. It is marked as bad if a disk has a problem or an expected disk is
+/// absent.
+pub fn disk_health_cell(node: &NodeView) -> TableCell {
+    let Some(disks) = &node.disks else { return unknown_cell() };
     let good = disks.iter().filter(|d| d.is_ok()).count();
-    let missing = node.disks_wanted.iter().any(|w| !disks.iter().any(|d| d.is_at(w)));
-    let all = disks.len().max(node.disks_wanted.len());
-    if good == disks.len() && !missing { word(format!("{good} ok"), Tone::Good) } else { word(format!("{good} of {all} ok"), Tone::Bad) }
+    let missing = node.expected_disks.iter().any(|w| !disks.iter().any(|d| d.is_at(w)));
+    let all = disks.len().max(node.expected_disks.len());
+    if good == disks.len() && !missing {
+        text_cell(format!("{good} ok"), CellTone::Good)
+    } else {
+        text_cell(format!("{good} of {all} ok"), CellTone::Bad)
+    }
 }
 
-pub fn chunk_line(report: &ClusterReport) -> String {
-    let Some(told) = report.master_report() else { return "not known, the MooseFS master does not answer".to_owned() };
-    let sum = &told.chunks.all;
-    let settled = if told.chunks.progress.is_settled() { "" } else { " (still counting: chunkservers are connecting or disconnecting)" };
+/// Returns one line with the number of chunks, and how many are missing, endangered, under goal and over goal.
+pub fn summarize_chunks(report: &ClusterReport) -> String {
+    let Some(master) = report.master_report() else { return "not known, the MooseFS master does not answer".to_owned() };
+    let sum = &master.chunks.all;
+    let settled = if master.chunks.progress.is_settled() { "" } else { " (still counting: chunkservers are connecting or disconnecting)" };
     format!(
         "{} · missing {} · endangered {} · under goal {} · over goal {}{settled}",
-        grouped(sum.chunks()),
-        grouped(sum.missing),
-        grouped(sum.endangered),
-        grouped(sum.undergoal),
-        grouped(sum.overgoal)
+        format_number(sum.live_chunks()),
+        format_number(sum.missing),
+        format_number(sum.endangered),
+        format_number(sum.undergoal),
+        format_number(sum.overgoal)
     )
 }
 
-pub fn space_line(report: &ClusterReport) -> String {
-    let Some(told) = report.master_report() else { return "not known".to_owned() };
-    let info = &told.info;
-    let used = info.total_space.saturating_sub(info.free());
+/// Returns one line with the used space, the size of the trash, and the numbers of files and directories.
+pub fn summarize_space(report: &ClusterReport) -> String {
+    let Some(master) = report.master_report() else { return "not known".to_owned() };
+    let info = &master.info;
+    let used = info.total_space.saturating_sub(info.free_bytes());
     format!(
         "{} of {} used ({}) · trash {} (files: {}) · files {} · directories {}",
-        bytes(used),
-        bytes(info.total_space),
-        percent(used, info.total_space),
-        bytes(info.trash_space),
-        grouped(u64::from(info.trash_files)),
-        grouped(u64::from(info.files)),
-        grouped(u64::from(info.directories))
+        format_bytes(used),
+        format_bytes(info.total_space),
+        format_percent(used, info.total_space),
+        format_bytes(info.trash_space),
+        format_number(u64::from(info.trash_files)),
+        format_number(u64::from(info.files)),
+        format_number(u64::from(info.directories))
     )
 }

@@ -1,4 +1,4 @@
-//! `mfsctl top` on the whole screen: one of the tables at a time, with the keys of `status --watch`.
+//! The full-screen view of `mfsctl top`: one table at a time, with the key bindings of `status --watch`. The entry point is [`TopScreen`].
 
 use ratatui::Frame;
 use ratatui::layout::{Constraint, Layout};
@@ -6,83 +6,99 @@ use ratatui::style::{Modifier, Style};
 use ratatui::text::Line;
 use ratatui::widgets::Paragraph;
 
-use super::super::format::clean;
-use super::super::watch::sheet::{Sheet, first};
-use super::super::watch::{Effect, Key};
-use super::{CLIENTS, DISKS, NODES, by_tenant, head, place, sheet, sorted, who};
-use crate::health::usage::{ClientUsage, Usage};
+use super::super::format::sanitize_line;
+use super::super::watch::grid::{TextGrid, first_visible_row};
+use super::super::watch::{DashboardEffect, KeyAction};
+use super::{
+    CLIENT_COLUMNS, DISK_COLUMNS, NODE_COLUMNS, aggregate_by_tenant, build_grid, program_directory, program_label, sort_rows, summary_lines,
+};
+use crate::health::usage::{ClientUsage, ClusterUsage};
 
 const TABLES: [&str; 3] = ["Clients", "Disks", "Nodes"];
-const KEYS: &str = " Tab table  s sort  j/k row  Enter open  p pause  r refresh  q quit";
+const KEY_HELP: &str = " Tab table  s sort  j/k row  Enter open  p pause  r refresh  q quit";
 
-/// What is known, and where the operator is in it.
+/// The state of the live view: the latest measurements and the operator's selection.
 #[derive(Debug, Clone, Default)]
-pub struct Screen {
+pub struct TopScreen {
     pub cluster: String,
-    pub usage: Usage,
-    /// The table shown, and the column that each is sorted by; 0 is as it comes.
+    pub usage: ClusterUsage,
+    /// Index of the table that is shown. `sort` has the sort column of each table, counted from 1; 0 keeps the original order.
     table: usize,
     sort: [usize; 3],
-    row: usize,
-    open: bool,
+    selected_row: usize,
+    details_open: bool,
     by_tenant: bool,
     pub paused: bool,
 }
 
-impl Screen {
-    pub fn new(cluster: &str, usage: Usage, by_tenant: bool) -> Self {
+impl TopScreen {
+    pub fn new(cluster: &str, usage: ClusterUsage, by_tenant: bool) -> Self {
         Self { cluster: cluster.to_owned(), usage, by_tenant, ..Self::default() }
     }
 
-    pub fn press(&mut self, key: Key) -> Effect {
-        let rows = self.sheet().rows.len();
+    /// Applies a key press, and returns what the caller has to do.
+    pub fn handle_key(&mut self, key: KeyAction) -> DashboardEffect {
+        let rows = self.current_grid().rows.len();
         match key {
-            Key::Quit => return Effect::Quit,
-            Key::Refresh => return Effect::Refresh,
-            Key::Pause => {
+            KeyAction::Quit => return DashboardEffect::Quit,
+            KeyAction::Refresh => return DashboardEffect::Refresh,
+            KeyAction::Pause => {
                 self.paused = !self.paused;
-                return Effect::Pause(self.paused);
+                return DashboardEffect::Pause(self.paused);
             }
-            Key::Next | Key::Right => (self.table, self.row, self.open) = ((self.table + 1) % TABLES.len(), 0, false),
-            Key::Previous | Key::Left => (self.table, self.row, self.open) = ((self.table + TABLES.len() - 1) % TABLES.len(), 0, false),
-            Key::Sort => self.sort[self.table] = (self.sort[self.table] + 1) % (self.sheet().headers.len() + 1),
-            Key::Down | Key::RowDown | Key::Up | Key::RowUp | Key::Top | Key::Bottom => self.row = key.row(self.row, rows),
-            Key::Open => self.open = !self.open && self.table == 0,
-            Key::Back | Key::Help => self.open = false,
+            KeyAction::Next | KeyAction::Right => {
+                (self.table, self.selected_row, self.details_open) = ((self.table + 1) % TABLES.len(), 0, false)
+            }
+            KeyAction::Previous | KeyAction::Left => {
+                (self.table, self.selected_row, self.details_open) = ((self.table + TABLES.len() - 1) % TABLES.len(), 0, false)
+            }
+            KeyAction::Sort => self.sort[self.table] = (self.sort[self.table] + 1) % (self.current_grid().headers.len() + 1),
+            KeyAction::Down | KeyAction::RowDown | KeyAction::Up | KeyAction::RowUp | KeyAction::Top | KeyAction::Bottom => {
+                self.selected_row = key.move_cursor(self.selected_row, rows)
+            }
+            KeyAction::Open => self.details_open = !self.details_open && self.table == 0,
+            KeyAction::Back | KeyAction::Help => self.details_open = false,
         }
-        Effect::None
+        DashboardEffect::None
     }
 
-    fn clients(&self) -> Vec<ClientUsage> {
-        if self.by_tenant { by_tenant(&self.usage.clients) } else { self.usage.clients.clone() }
+    /// Returns the rows of the client table, aggregated by tenant if that was requested.
+    fn client_rows(&self) -> Vec<ClientUsage> {
+        if self.by_tenant { aggregate_by_tenant(&self.usage.clients) } else { self.usage.clients.clone() }
     }
 
-    /// The column that the table is sorted by.
-    fn by(&self) -> Option<&'static str> {
+    /// Returns the name of the column by which the current table is sorted, if any.
+    fn sort_column(&self) -> Option<&'static str> {
         let headers: Vec<&str> = match self.table {
-            0 => CLIENTS.iter().map(|column| column.0).collect(),
-            1 => DISKS.iter().map(|column| column.0).collect(),
-            _ => NODES.iter().map(|column| column.0).collect(),
+            0 => CLIENT_COLUMNS.iter().map(|column| column.0).collect(),
+            1 => DISK_COLUMNS.iter().map(|column| column.0).collect(),
+            _ => NODE_COLUMNS.iter().map(|column| column.0).collect(),
         };
         headers.get(self.sort[self.table].checked_sub(1)?).copied()
     }
 
-    fn sheet(&self) -> Sheet {
+    /// Builds the table that is currently shown, in its sort order.
+    fn current_grid(&self) -> TextGrid {
         match self.table {
-            0 => sheet(&CLIENTS, &self.clients(), self.by()),
-            1 => sheet(&DISKS, &self.usage.disks, self.by()),
-            _ => sheet(&NODES, &self.usage.nodes, self.by()),
+            0 => build_grid(&CLIENT_COLUMNS, &self.client_rows(), self.sort_column()),
+            1 => build_grid(&DISK_COLUMNS, &self.usage.disks, self.sort_column()),
+            _ => build_grid(&NODE_COLUMNS, &self.usage.nodes, self.sort_column()),
         }
     }
 
-    /// What the selected client's programs do, and what it asks the master for.
-    fn opened(&self) -> Vec<String> {
-        let clients = self.clients();
-        let Some(client) = sorted(&CLIENTS, &clients, self.by()).get(self.row).copied().filter(|_| self.open) else { return Vec::new() };
-        let mut lines = vec![String::new(), format!("{} {}", client.client, clean(&client.mount))];
+    /// Returns the details of the selected client: its programs and its most frequent requests to the master. Empty unless the details are
+    /// open.
+    fn detail_lines(&self) -> Vec<String> {
+        let clients = self.client_rows();
+        let Some(client) =
+            sort_rows(&CLIENT_COLUMNS, &clients, self.sort_column()).get(self.selected_row).copied().filter(|_| self.details_open)
+        else {
+            return Vec::new();
+        };
+        let mut lines = vec![String::new(), format!("{} {}", client.client, sanitize_line(&client.mount))];
         lines.extend(client.programs.iter().map(|program| {
-            let (rate, operation) = (program.operations_per_second, clean(&program.operation));
-            format!("  {:<28} {rate:>7.0}/s, most {operation:<12} {}", who(program), place(program))
+            let (rate, operation) = (program.operations_per_second, sanitize_line(&program.operation));
+            format!("  {:<28} {rate:>7.0}/s, most {operation:<12} {}", program_label(program), program_directory(program))
         }));
         let mut kinds: Vec<(&String, &f64)> = client.operations.iter().collect();
         kinds.sort_by(|a, b| b.1.total_cmp(a.1));
@@ -91,29 +107,35 @@ impl Screen {
         lines
     }
 
+    /// Draws the summary, the current table, the open details and the key help.
     pub fn draw(&self, frame: &mut Frame) {
         let (bold, dim) = (Style::new().add_modifier(Modifier::BOLD), Style::new().add_modifier(Modifier::DIM));
-        let above = head(&self.usage);
+        let above = summary_lines(&self.usage);
         let height = |lines: usize| Constraint::Length(u16::try_from(lines).unwrap_or(u16::MAX));
-        let opened = self.opened();
-        let parts = [height(above.len() + 2), Constraint::Min(0), height(opened.len()), height(1)];
+        let details = self.detail_lines();
+        let parts = [height(above.len() + 2), Constraint::Min(0), height(details.len()), height(1)];
         let [top, body, below, foot] = Layout::vertical(parts).areas(frame.area());
         let tables = TABLES.iter().enumerate().map(|(at, name)| if at == self.table { format!("[{name}]") } else { format!(" {name} ") });
-        let by = self.by().map_or_else(String::new, |column| format!("  by {column}"));
+        let by = self.sort_column().map_or_else(String::new, |column| format!("  by {column}"));
         let paused = if self.paused { "  PAUSED" } else { "" };
         let mut lines: Vec<Line> = above.into_iter().map(Line::raw).collect();
         lines.push(Line::raw(""));
-        lines.push(Line::styled(format!("{}: {}{by}{paused}", clean(&self.cluster), tables.collect::<String>()), bold));
+        lines.push(Line::styled(format!("{}: {}{by}{paused}", sanitize_line(&self.cluster), tables.collect::<String>()), bold));
         frame.render_widget(Paragraph::new(lines), top);
-        let mut texts = self.sheet().lines(usize::from(body.width).saturating_sub(1)).into_iter().map(|line| format!(" {line}"));
+        let mut texts =
+            self.current_grid().render_lines(usize::from(body.width).saturating_sub(1)).into_iter().map(|line| format!(" {line}"));
         let mut lines = vec![Line::styled(texts.next().unwrap_or_default(), dim)];
-        let room = usize::from(body.height).saturating_sub(1);
-        let from = first(self.row, texts.len(), room);
-        for (at, text) in texts.enumerate().skip(from).take(room) {
-            lines.push(if at == self.row { Line::styled(text, Style::new().add_modifier(Modifier::REVERSED)) } else { Line::raw(text) });
+        let visible_rows = usize::from(body.height).saturating_sub(1);
+        let from = first_visible_row(self.selected_row, texts.len(), visible_rows);
+        for (at, text) in texts.enumerate().skip(from).take(visible_rows) {
+            lines.push(if at == self.selected_row {
+                Line::styled(text, Style::new().add_modifier(Modifier::REVERSED))
+            } else {
+                Line::raw(text)
+            });
         }
         frame.render_widget(Paragraph::new(lines), body);
-        frame.render_widget(Paragraph::new(opened.into_iter().map(Line::raw).collect::<Vec<_>>()), below);
-        frame.render_widget(Paragraph::new(Line::styled(KEYS, dim)), foot);
+        frame.render_widget(Paragraph::new(details.into_iter().map(Line::raw).collect::<Vec<_>>()), below);
+        frame.render_widget(Paragraph::new(Line::styled(KEY_HELP, dim)), foot);
     }
 }

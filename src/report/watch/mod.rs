@@ -1,23 +1,24 @@
-//! `mfsctl status --watch`: the live dashboard, in three parts that do not know each other's work.
+//! The live dashboard of `mfsctl status --watch`, in three independent parts. Start with [`update_dashboard`].
 //!
-//! - [`model`]: what is known, node by node, and where the operator is. Plain values.
-//! - [`update`]: messages (a key, a node's look, the clock) → the next model, and what is to be done outside. Pure.
-//! - [`view`]: the model → a frame. Pure but for the frame it is given.
+//! - `model`: plain values for what is known about each node, and for the operator's selection.
+//! - `update`: applies a message (a key, a node's observation, the clock) to the model and returns the effect for the caller. It does no
+//!   I/O.
+//! - `view`: draws the model into a frame, and changes nothing else.
 //!
-//! Threads, terminal and signals are the command's (`command/status/watch.rs`).
+//! Threads, the terminal and signals belong to the command (`command/status/watch.rs`).
 
 mod detail;
+pub mod grid;
 mod keys;
 mod model;
 mod panes;
-pub mod sheet;
 mod update;
 mod view;
 
-pub use keys::key;
-pub use model::{Look, Model, Pane};
-pub use update::{Effect, Key, Message, update};
-pub use view::draw;
+pub use keys::map_key_event;
+pub use model::{DashboardModel, DashboardPane, NodePollResult};
+pub use update::{DashboardEffect, DashboardMessage, KeyAction, update_dashboard};
+pub use view::draw_dashboard;
 
 #[cfg(test)]
 mod tests;

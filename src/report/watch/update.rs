@@ -1,18 +1,20 @@
-//! Messages → the next model, and what is to be done outside. Pure: the clock comes as a message.
+//! Applies messages to the dashboard's model. It does no I/O, and even the clock arrives as a message. The entry point is
+//! [`update_dashboard`].
 
-use super::model::{Look, Model, Open, Pane};
+use super::model::{DashboardModel, DashboardPane, NodePollResult, OpenDetail};
 use super::{detail, panes};
-use crate::health::{MasterAnswer, Records};
+use crate::health::{MasterQueryResult, OperationRecords};
 
+/// The action that a key press requests, in the dashboard and in `mfsctl top`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Key {
+pub enum KeyAction {
     Next,
     Previous,
     Left,
     Right,
-    /// The pane above, or a line up.
+    /// Moves to the pane above, or one line up.
     Up,
-    /// The pane below, or a line down.
+    /// Moves to the pane below, or one line down.
     Down,
     RowUp,
     RowDown,
@@ -21,156 +23,168 @@ pub enum Key {
     Sort,
     Open,
     Back,
-    /// Ask nobody, or ask again.
+    /// Pauses or resumes polling.
     Pause,
     Refresh,
     Help,
     Quit,
 }
 
-impl Key {
-    /// The row that it leads to from this one, among so many.
-    pub fn row(self, at: usize, rows: usize) -> usize {
+impl KeyAction {
+    /// Returns the row to which this action moves a cursor from `current`, in a list of `rows` rows. Other actions leave it in place.
+    pub fn move_cursor(self, current: usize, rows: usize) -> usize {
         let last = rows.saturating_sub(1);
         match self {
-            Key::Down | Key::RowDown => (at + 1).min(last),
-            Key::Up | Key::RowUp => at.saturating_sub(1),
-            Key::Top => 0,
-            Key::Bottom => last,
-            _ => at,
+            KeyAction::Down | KeyAction::RowDown => (current + 1).min(last),
+            KeyAction::Up | KeyAction::RowUp => current.saturating_sub(1),
+            KeyAction::Top => 0,
+            KeyAction::Bottom => last,
+            _ => current,
         }
     }
 }
 
+/// An input to the dashboard.
 #[derive(Debug, Clone)]
-pub enum Message {
-    Key(Key),
-    /// A node is being looked at since then.
-    Asking(String, f64),
-    Looked(Box<Look>),
-    Records(Box<Records>),
-    Size(u16, u16),
-    /// It is that late, seconds since 1970.
+pub enum DashboardMessage {
+    Key(KeyAction),
+    /// A poll of the named node began at this time.
+    PollStarted(String, f64),
+    PollFinished(Box<NodePollResult>),
+    Records(Box<OperationRecords>),
+    Resized(u16, u16),
+    /// The current time, in seconds since the Unix epoch.
     Clock(f64),
 }
 
+/// What the caller has to do after an update.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Effect {
+pub enum DashboardEffect {
     None,
     Quit,
     Refresh,
-    /// Ask nobody (or go on).
+    /// Pause polling (`true`) or resume it (`false`).
     Pause(bool),
 }
 
-/// The panes by column, from the top.
-const COLUMNS: [&[Pane]; 2] =
-    [&[Pane::Pair, Pane::Loggers, Pane::Clients], &[Pane::Replication, Pane::Chunks, Pane::Servers, Pane::Findings]];
+/// The panes of the left and the right column, from top to bottom.
+const PANE_COLUMNS: [&[DashboardPane]; 2] = [
+    &[DashboardPane::Pair, DashboardPane::Metaloggers, DashboardPane::Clients],
+    &[DashboardPane::Replication, DashboardPane::Chunks, DashboardPane::Chunkservers, DashboardPane::Findings],
+];
 
-pub fn update(model: &mut Model, message: Message) -> Effect {
+/// Applies one message to the model, and returns what the caller has to do.
+pub fn update_dashboard(model: &mut DashboardModel, message: DashboardMessage) -> DashboardEffect {
     match message {
-        Message::Key(key) => return press(model, key),
-        Message::Asking(node, at) => {
-            if let Some(seen) = model.seen.get_mut(&node) {
-                seen.asking = Some(at);
+        DashboardMessage::Key(key) => return handle_key(model, key),
+        DashboardMessage::PollStarted(node, at) => {
+            if let Some(poll_state) = model.poll_states.get_mut(&node) {
+                poll_state.polling_since = Some(at);
             }
         }
-        Message::Records(records) => model.shown.records = Some(*records),
-        Message::Size(columns, rows) => {
+        DashboardMessage::Records(records) => model.displayed.records = Some(*records),
+        DashboardMessage::Resized(columns, rows) => {
             model.size = (columns, rows);
-            clamp(model);
+            clamp_cursors(model);
         }
-        Message::Looked(look) => looked(model, *look),
-        Message::Clock(now) => {
-            // A clock set back must not freeze what is measured by it.
-            model.sampled = model.sampled.min(now);
-            model.ticked = model.ticked.min(now);
+        DashboardMessage::PollFinished(observation) => apply_observation(model, *observation),
+        DashboardMessage::Clock(now) => {
+            // A backward jump of the clock must not suspend sampling and rebuilding.
+            model.last_sampled = model.last_sampled.min(now);
+            model.last_tick = model.last_tick.min(now);
             model.now = now;
-            if now.floor() > model.ticked.floor() {
-                model.ticked = now;
-                model.rebuild();
-                model.sample();
+            if now.floor() > model.last_tick.floor() {
+                model.last_tick = now;
+                model.rebuild_reports();
+                model.record_samples();
             }
         }
     }
-    Effect::None
+    DashboardEffect::None
 }
 
-fn looked(model: &mut Model, look: Look) {
-    let Some(seen) = model.seen.get_mut(&look.node) else { return };
-    (seen.asking, seen.ended, seen.word) = (None, true, look.word);
-    model.now = model.now.max(look.at);
-    match look.view {
-        Ok(view) => (seen.good, seen.failed) = (Some((view, look.at)), None),
-        Err(reason) => seen.failed = Some(reason),
+/// Stores the result of polling one node, and rebuilds the reports.
+fn apply_observation(model: &mut DashboardModel, observation: NodePollResult) {
+    let Some(poll_state) = model.poll_states.get_mut(&observation.node) else { return };
+    (poll_state.polling_since, poll_state.has_completed_poll, poll_state.master_reply) = (None, true, observation.master_reply);
+    model.now = model.now.max(observation.at);
+    match observation.view {
+        Ok(view) => (poll_state.last_good, poll_state.last_error) = (Some((view, observation.at)), None),
+        Err(reason) => poll_state.last_error = Some(reason),
     }
-    model.rebuild();
-    // Counters are compared only when the word that counts has just come.
-    if let MasterAnswer::Answered { through, report, .. } = &model.report.master
-        && *through == look.node
+    model.rebuild_reports();
+    // Rates are updated only if the master's report that is in use came with this observation.
+    if let MasterQueryResult::Answered { through, report, .. } = &model.report.master
+        && *through == observation.node
     {
-        model.count(report.sessions.iter().map(|s| (s.id, s.operations)).collect(), look.at);
+        model.update_session_rates(report.sessions.iter().map(|s| (s.id, s.operations)).collect(), observation.at);
     }
-    clamp(model);
+    clamp_cursors(model);
 }
 
-/// Keeps every cursor on a row.
-fn clamp(model: &mut Model) {
-    for pane in Pane::ALL {
-        let last = panes::targets(model, pane).len().saturating_sub(1);
+/// Moves each pane's cursor back onto its last row if it is beyond it.
+fn clamp_cursors(model: &mut DashboardModel) {
+    for pane in DashboardPane::ALL {
+        let last = panes::pane_row_nodes(model, pane).len().saturating_sub(1);
         let cursor = &mut model.cursor[pane.index()];
         *cursor = (*cursor).min(last);
     }
 }
 
-fn press(model: &mut Model, key: Key) -> Effect {
+/// Handles the global keys, and passes the others to the detail view or to the panes. While the help is open, those others are ignored.
+fn handle_key(model: &mut DashboardModel, key: KeyAction) -> DashboardEffect {
     match key {
-        Key::Quit => return Effect::Quit,
-        Key::Refresh => return Effect::Refresh,
-        Key::Pause => {
+        KeyAction::Quit => return DashboardEffect::Quit,
+        KeyAction::Refresh => return DashboardEffect::Refresh,
+        KeyAction::Pause => {
             model.paused = !model.paused;
-            return Effect::Pause(model.paused);
+            return DashboardEffect::Pause(model.paused);
         }
-        Key::Help => model.help = !model.help,
-        Key::Back if model.help => model.help = false,
-        _ if model.help => {}
-        _ => match model.open.take() {
-            Some(open) => model.open = read(model, open, key),
-            None => move_about(model, key),
+        KeyAction::Help => model.help_open = !model.help_open,
+        KeyAction::Back if model.help_open => model.help_open = false,
+        _ if model.help_open => {}
+        _ => match model.detail.take() {
+            Some(open) => model.detail = navigate_detail(model, open, key),
+            None => navigate_panes(model, key),
         },
     }
-    Effect::None
+    DashboardEffect::None
 }
 
-/// What is open after a key.
-fn read(model: &Model, open: Open, key: Key) -> Option<Open> {
+/// Applies a key to the detail view, by scrolling or switching to another node. Returns the new view, or `None` if the key closes it.
+fn navigate_detail(model: &DashboardModel, open: OpenDetail, key: KeyAction) -> Option<OpenDetail> {
     let nodes = &model.cluster.nodes;
     let step = match key {
-        Key::Back => return None,
-        Key::Next | Key::Right => 1,
-        Key::Previous | Key::Left => nodes.len() - 1,
-        _ => return Some(Open { scroll: key.row(open.scroll, detail::lines(model, &open.node).len()), ..open }),
+        KeyAction::Back => return None,
+        KeyAction::Next | KeyAction::Right => 1,
+        KeyAction::Previous | KeyAction::Left => nodes.len() - 1,
+        _ => {
+            return Some(OpenDetail { scroll: key.move_cursor(open.scroll, detail::render_detail_lines(model, &open.node).len()), ..open });
+        }
     };
     let at = nodes.iter().position(|n| n.name == open.node).unwrap_or(0);
-    Some(Open { node: nodes[(at + step) % nodes.len()].name.clone(), scroll: 0 })
+    Some(OpenDetail { node: nodes[(at + step) % nodes.len()].name.clone(), scroll: 0 })
 }
 
-fn move_about(model: &mut Model, key: Key) {
+/// Applies a key to the panes: moves the focus or the cursor, changes the sort order, or opens the selected row.
+fn navigate_panes(model: &mut DashboardModel, key: KeyAction) {
     let at = model.focus.index();
-    let column = usize::from(COLUMNS[1].contains(&model.focus));
-    let row = COLUMNS[column].iter().position(|p| *p == model.focus).unwrap_or(0);
-    let targets = panes::targets(model, model.focus);
+    let column = usize::from(PANE_COLUMNS[1].contains(&model.focus));
+    let row = PANE_COLUMNS[column].iter().position(|p| *p == model.focus).unwrap_or(0);
+    let targets = panes::pane_row_nodes(model, model.focus);
     match key {
-        Key::Next => model.focus = Pane::ALL[(at + 1) % Pane::ALL.len()],
-        Key::Previous => model.focus = Pane::ALL[(at + Pane::ALL.len() - 1) % Pane::ALL.len()],
-        Key::Left | Key::Right => {
-            let other = COLUMNS[usize::from(key == Key::Right)];
+        KeyAction::Next => model.focus = DashboardPane::ALL[(at + 1) % DashboardPane::ALL.len()],
+        KeyAction::Previous => model.focus = DashboardPane::ALL[(at + DashboardPane::ALL.len() - 1) % DashboardPane::ALL.len()],
+        KeyAction::Left | KeyAction::Right => {
+            let other = PANE_COLUMNS[usize::from(key == KeyAction::Right)];
             model.focus = other[row.min(other.len() - 1)];
         }
-        Key::Up | Key::Down => model.focus = COLUMNS[column][key.row(row, COLUMNS[column].len())],
-        Key::RowDown | Key::RowUp | Key::Top | Key::Bottom => model.cursor[at] = key.row(model.cursor[at], targets.len()),
-        Key::Sort => model.sort[at] = (model.sort[at] + 1) % model.focus.sorts().len().max(1),
-        Key::Open => model.open = targets.get(model.cursor[at]).map(|node| Open { node: node.clone(), scroll: 0 }),
-        Key::Back | Key::Pause | Key::Refresh | Key::Help | Key::Quit => {}
+        KeyAction::Up | KeyAction::Down => model.focus = PANE_COLUMNS[column][key.move_cursor(row, PANE_COLUMNS[column].len())],
+        KeyAction::RowDown | KeyAction::RowUp | KeyAction::Top | KeyAction::Bottom => {
+            model.cursor[at] = key.move_cursor(model.cursor[at], targets.len())
+        }
+        KeyAction::Sort => model.sort[at] = (model.sort[at] + 1) % model.focus.sort_orders().len().max(1),
+        KeyAction::Open => model.detail = targets.get(model.cursor[at]).map(|node| OpenDetail { node: node.clone(), scroll: 0 }),
+        KeyAction::Back | KeyAction::Pause | KeyAction::Refresh | KeyAction::Help | KeyAction::Quit => {}
     }
 }

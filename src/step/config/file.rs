@@ -1,75 +1,80 @@
-//! Files a step manages: compared with what stands there, written only when they differ.
+//! Files that a step manages. Each is compared with the surveyed file and written only if it differs. The entry point is [`ensure_file`].
 
 use crate::fact::HostFacts;
 use crate::fact::file::FileFact;
 use crate::inventory::secret::Secret;
-use crate::step::{Action, ActionKind, Refusal, View};
+use crate::step::{ActionKind, HostAction, StepRefusal, StepView};
 
-/// A file as it should be.
+/// The desired content, mode and owner of a file on a node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[must_use]
 pub struct ManagedFile {
-    /// Absolute path, among the paths surveyed (`survey::files`); parent directories are made (0755) when missing.
+    /// Absolute path. It must be one of the surveyed paths (`survey::files`). Missing parent directories are created with mode 0755.
     pub path: String,
     pub content: String,
-    /// What stands there now, for the diff; `None` when there is no file.
-    pub before: Option<String>,
+    /// The content that the write replaces, for the diff. `None` if there is no file.
+    pub previous_content: Option<String>,
     pub mode: u32,
     pub owner: String,
     pub group: String,
-    /// Texts masked where the file is shown.
+    /// Secrets to mask wherever the content is shown.
     pub secrets: Vec<Secret>,
-    /// Marks set before it changes (`moosefs-master:reload`).
-    pub marks: Vec<String>,
+    /// Markers that are set on the node before the file changes, such as `moosefs-master:reload`.
+    pub markers: Vec<String>,
 }
 
 impl ManagedFile {
-    /// A file of root's, mode 0644, without secrets.
+    /// Describes a file owned by `root:root`, with mode 0644 and without secrets or markers.
     pub fn new(path: impl Into<String>, content: impl Into<String>) -> Self {
         Self {
             path: path.into(),
             content: content.into(),
-            before: None,
+            previous_content: None,
             mode: 0o644,
             owner: "root".to_owned(),
             group: "root".to_owned(),
             secrets: Vec::new(),
-            marks: Vec::new(),
+            markers: Vec::new(),
         }
     }
 
-    pub fn mode(mut self, mode: u32) -> Self {
+    /// Sets the permission bits.
+    pub fn with_mode(mut self, mode: u32) -> Self {
         self.mode = mode;
         self
     }
 
-    pub fn owned(mut self, owner: &str, group: &str) -> Self {
+    /// Sets the owning user and group.
+    pub fn with_owner(mut self, owner: &str, group: &str) -> Self {
         owner.clone_into(&mut self.owner);
         group.clone_into(&mut self.group);
         self
     }
 
-    pub fn secret(mut self, secret: &Secret) -> Self {
+    /// Adds a secret to mask wherever the content is shown.
+    pub fn with_secret(mut self, secret: &Secret) -> Self {
         self.secrets.push(secret.clone());
         self
     }
 
-    pub fn marks(mut self, mark: impl Into<String>) -> Self {
-        self.marks.push(mark.into());
+    /// Adds a marker to set on the node before the file changes, so that an interrupted run does not lose the reload or restart that must
+    /// follow.
+    pub fn with_marker(mut self, marker: impl Into<String>) -> Self {
+        self.markers.push(marker.into());
         self
     }
 }
 
-/// The action that makes a file so, or none when it is so.
+/// Returns the action that writes `file`, or `None` if the node already has it with the same content, mode and owner.
 ///
 /// # Errors
-/// When something else than a regular file stands there, it cannot be written, or nobody asked for that path.
-pub fn ensure(view: &View, mut file: ManagedFile) -> Result<Option<Action>, Refusal> {
-    let fact = view.facts.files.get(&file.path).ok_or_else(|| Refusal {
+/// Refuses if the path was not surveyed, is not a regular file, is on a read-only file system or is itself a mount point.
+pub fn ensure_file(view: &StepView, mut file: ManagedFile) -> Result<Option<HostAction>, StepRefusal> {
+    let fact = view.facts.files.get(&file.path).ok_or_else(|| StepRefusal {
         found: format!("{} was not part of the survey", file.path),
         fix: "this is a fault of mfsctl: please report it".to_owned(),
     })?;
-    let found = match fact {
+    let existing_content = match fact {
         FileFact::Missing => None,
         FileFact::Regular { content, meta } => {
             if *content == file.content && meta.mode == file.mode && meta.owner == file.owner && meta.group == file.group {
@@ -77,94 +82,99 @@ pub fn ensure(view: &View, mut file: ManagedFile) -> Result<Option<Action>, Refu
             }
             Some(content)
         }
-        FileFact::Directory(_) => return Err(in_the_way(&file.path, "a directory")),
-        FileFact::Other(kind) => return Err(in_the_way(&file.path, kind)),
+        FileFact::Directory(_) => return Err(not_a_file_refusal(&file.path, "a directory")),
+        FileFact::Other(kind) => return Err(not_a_file_refusal(&file.path, kind)),
     };
-    if let Some(mount) = view.facts.mounts.above(&file.path).filter(|mount| mount.is_read_only()) {
-        let at = &mount.target;
-        return Err(Refusal {
-            found: format!("{at} on {} is read-only, and mfsctl must write {}", view.node.name, file.path),
+    if let Some(mount) = view.facts.mounts.containing_mount(&file.path).filter(|mount| mount.is_read_only()) {
+        let mount_point = &mount.target;
+        return Err(StepRefusal {
+            found: format!("{mount_point} on {} is read-only, and mfsctl must write {}", view.node.name, file.path),
             fix: format!(
-                "run `mount -o remount,rw {at}` there, then this command again; after an error of its disk (`dmesg`), reboot instead"
+                "run `mount -o remount,rw {mount_point}` there, then this command again; after an error of its disk (`dmesg`), reboot instead"
             ),
         });
     }
-    if view.facts.mounts.at(&file.path).is_some() {
+    if view.facts.mounts.mounted_at(&file.path).is_some() {
         let path = &file.path;
-        return Err(Refusal {
+        return Err(StepRefusal {
             found: format!("{path} on {} is mounted by itself (a bind mount, as containers have): it cannot be replaced", view.node.name),
             fix: format!(
                 "change the file that it comes from as `--dry-run --diff` shows it (`findmnt {path}` names that), or run `umount {path}`"
             ),
         });
     }
-    let title = match found {
+    let title = match existing_content {
         None => format!("write {}", file.path),
         Some(text) if *text == file.content => format!("set mode {:04o} {}:{} on {}", file.mode, file.owner, file.group, file.path),
         Some(_) => format!("change {}", file.path),
     };
-    // What an earlier action of the same plan leaves there comes before what was found.
-    file.before = file.before.or_else(|| found.cloned());
-    Ok(Some(Action { title, kind: ActionKind::Write(file), guards: Vec::new(), clears: Vec::new() }))
+    // If an earlier action of this plan writes the file, the diff starts from that content instead of the surveyed one.
+    file.previous_content = file.previous_content.or_else(|| existing_content.cloned());
+    Ok(Some(HostAction { title, kind: ActionKind::Write(file), guards: Vec::new(), cleared_markers: Vec::new() }))
 }
 
-/// Moves away what a package, installed in this very run, may have put where a managed file comes; none when
-/// something stood there at the survey already, since that is shown in the diff.
-pub fn set_packaged_aside(view: &View, path: &str) -> Option<Action> {
+/// Returns a guarded action that renames `path` to `<path>.packaged`, in case a package installed earlier in this run has created it.
+/// Returns `None` unless the survey found the path missing: the replacement of an existing file is shown in the diff.
+pub fn move_packaged_file_aside(view: &StepView, path: &str) -> Option<HostAction> {
     if view.facts.files.get(path) != Some(&FileFact::Missing) {
         return None;
     }
-    let action = Action::run(format!("rename the package's own {path}"), ["mv", "-f", path, &format!("{path}.packaged")]);
+    let action = HostAction::run(format!("rename the package's own {path}"), ["mv", "-f", path, &format!("{path}.packaged")]);
     Some(action.only_if(format!("{path} came with the package"), ["test", "-e", path]))
 }
 
-/// Whether anything stands at a path.
-pub fn stands(facts: &HostFacts, path: &str) -> bool {
+/// Returns whether the survey found anything at `path`. A path that was not surveyed counts as missing.
+pub fn path_exists(facts: &HostFacts, path: &str) -> bool {
     !matches!(facts.files.get(path), None | Some(FileFact::Missing))
 }
 
-/// What the first line that begins with `key` (`NODE=`) assigns in one of our settings files, without its quotes.
-pub fn assigned<'a>(text: &'a str, key: &str) -> Option<&'a str> {
+/// Returns the value of the first line that starts with `key` in one of mfsctl's settings files, without its single quotes. `key` includes
+/// the equals sign, as in `NODE=`.
+pub fn assigned_value<'a>(text: &'a str, key: &str) -> Option<&'a str> {
     text.lines().find_map(|line| line.strip_prefix(key)).map(|value| value.trim_matches('\''))
 }
 
-/// Actions that make several files so.
-pub fn actions(view: &View, files: Vec<ManagedFile>) -> Result<Vec<Action>, Refusal> {
-    files.into_iter().filter_map(|f| ensure(view, f).transpose()).collect()
+/// Returns the write actions for those of `files` that differ from what the node has. See [`ensure_file`].
+pub fn ensure_files(view: &StepView, files: Vec<ManagedFile>) -> Result<Vec<HostAction>, StepRefusal> {
+    files.into_iter().filter_map(|f| ensure_file(view, f).transpose()).collect()
 }
 
-fn in_the_way(path: &str, kind: &str) -> Refusal {
-    Refusal { found: format!("{path} is {kind}"), fix: format!("move it away: mfsctl must write the file {path}") }
+/// Builds the refusal for a path that holds something other than a regular file. `kind` describes it, as in `a directory`.
+fn not_a_file_refusal(path: &str, kind: &str) -> StepRefusal {
+    StepRefusal { found: format!("{path} is {kind}"), fix: format!("move it away: mfsctl must write the file {path}") }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fact::mount::Mounted;
-    use crate::inventory::layout::takeover::HA_SCRIPT;
-    use crate::step::testing::World;
+    use crate::fact::mount::MountEntry;
+    use crate::inventory::layout::high_availability::HA_SCRIPT;
+    use crate::step::testing::StepFixture;
 
     #[test]
-    fn a_file_that_is_mounted_by_itself_is_told_before_anything_is_done() {
-        let mut world = World::new();
-        let hosts = Mounted { source: "/dev/sda2".into(), target: "/etc/hosts".into(), fs: "ext4".into(), options: vec!["rw".into()] };
-        world.facts("node3").mounts.mounted.push(hosts);
+    fn bind_mounted_file_is_refused_at_planning_time() {
+        let mut world = StepFixture::new();
+        let hosts = MountEntry { source: "/dev/sda2".into(), target: "/etc/hosts".into(), fs: "ext4".into(), options: vec!["rw".into()] };
+        world.facts_mut("node3").mounts.mounted.push(hosts);
         let text = world.view("node3").facts.files.content("/etc/hosts").unwrap().to_owned();
-        let refusal = ensure(&world.view("node3"), ManagedFile::new("/etc/hosts", "x\n")).unwrap_err();
+        let refusal = ensure_file(&world.view("node3"), ManagedFile::new("/etc/hosts", "x\n")).unwrap_err();
         assert!(refusal.found.contains("bind mount") && refusal.fix.contains("umount /etc/hosts"), "{refusal:?}");
-        assert!(ensure(&world.view("node3"), ManagedFile::new("/etc/hosts", text)).unwrap().is_none(), "what is there needs no writing");
+        assert!(
+            ensure_file(&world.view("node3"), ManagedFile::new("/etc/hosts", text)).unwrap().is_none(),
+            "what is there needs no writing"
+        );
     }
 
     #[test]
-    fn a_read_only_file_system_is_told_before_anything_is_done() {
-        let mut world = World::new();
+    fn read_only_file_system_is_refused_at_planning_time() {
+        let mut world = StepFixture::new();
         let script = || ManagedFile::new(HA_SCRIPT, "x\n");
-        let usr = Mounted { source: "/dev/sda2".into(), target: "/usr".into(), fs: "ext4".into(), options: vec!["ro".into()] };
-        world.facts("node1").mounts.mounted.push(usr);
-        let refusal = ensure(&world.view("node1"), script()).unwrap_err();
+        let usr = MountEntry { source: "/dev/sda2".into(), target: "/usr".into(), fs: "ext4".into(), options: vec!["ro".into()] };
+        world.facts_mut("node1").mounts.mounted.push(usr);
+        let refusal = ensure_file(&world.view("node1"), script()).unwrap_err();
         assert!(refusal.found.starts_with("/usr on node1 is read-only") && refusal.fix.contains("remount,rw /usr"), "{refusal:?}");
-        assert!(ensure(&world.view("node2"), script()).unwrap().is_some());
-        world.file("node1", HA_SCRIPT, "x\n", 0o644);
-        assert!(ensure(&world.view("node1"), script()).unwrap().is_none(), "what is there needs no writing");
+        assert!(ensure_file(&world.view("node2"), script()).unwrap().is_some());
+        world.set_file("node1", HA_SCRIPT, "x\n", 0o644);
+        assert!(ensure_file(&world.view("node1"), script()).unwrap().is_none(), "what is there needs no writing");
     }
 }

@@ -1,22 +1,25 @@
-//! Lines of /etc/fstab: two blocks of ours, one for chunkservers' disks and one for clients' mounts.
+//! Manages mfsctl's two blocks in `/etc/fstab`: one for the disks of chunkservers and one for the mounts of clients. The entry point is
+//! [`ensure_block`].
 
-use crate::fact::mount::unescape;
-use crate::fact::system::Init;
+use crate::fact::mount::unescape_octal;
+use crate::fact::system::InitSystem;
 use crate::inventory::layout::storage::FSTAB;
-use crate::inventory::model::below;
-use crate::step::config::managed;
-use crate::step::{Action, Refusal, View};
+use crate::inventory::model::relative_path;
+use crate::step::config::managed_block;
+use crate::step::{HostAction, StepRefusal, StepView};
 
+/// One of the two blocks of lines that mfsctl manages in `/etc/fstab`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Block {
+pub enum FstabBlock {
     /// File systems of a chunkserver's data directories.
     ChunkDisks,
     /// Mounts of MooseFS itself.
-    Mounts,
+    ClientMounts,
 }
 
+/// One line of `/etc/fstab`, with its fields unescaped.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Entry {
+pub struct FstabEntry {
     /// First field: device, `LABEL=…`, `mfsmount`, `mfsmaster:/folder`.
     pub source: String,
     pub target: String,
@@ -25,185 +28,210 @@ pub struct Entry {
     pub options: String,
 }
 
-impl Block {
-    /// Name in the markers.
+impl FstabBlock {
+    /// Returns the name that appears in the block's begin and end lines.
     pub fn name(self) -> &'static str {
         match self {
             Self::ChunkDisks => "chunk-disks",
-            Self::Mounts => "mounts",
+            Self::ClientMounts => "mounts",
         }
     }
 
-    /// Mark set before the block changes, cleared by [`settle`].
-    pub fn mark(self) -> String {
+    /// Returns the marker that is set before the block changes. The action from [`reload_systemd_if_changed`] clears it.
+    pub fn marker(self) -> String {
         format!("fstab:{}", self.name())
     }
 
-    /// The text of /etc/fstab with exactly these entries in the block; without the block where there are none.
-    pub fn put(self, text: &str, entries: &[Entry]) -> Result<String, Refusal> {
-        let lines: Vec<String> = entries.iter().map(Entry::line).collect();
-        managed::with_block(FSTAB, text, self.name(), &lines)
+    /// Returns `text`, the content of `/etc/fstab`, with exactly `entries` in this block. The block is removed if `entries` is empty.
+    pub fn replace_in(self, text: &str, entries: &[FstabEntry]) -> Result<String, StepRefusal> {
+        let lines: Vec<String> = entries.iter().map(FstabEntry::to_line).collect();
+        managed_block::replace_block(FSTAB, text, self.name(), &lines)
     }
 }
 
-impl Entry {
-    /// The line itself, without its newline; nothing of ours is dumped or checked at boot.
-    pub fn line(&self) -> String {
-        format!("{} {} {} {} 0 0", escape(&self.source), escape(&self.target), escape(&self.fs), escape(&self.options))
+impl FstabEntry {
+    /// Formats the entry as an fstab line without a newline. The last two fields are 0, so the file system is neither dumped nor checked at
+    /// boot.
+    pub fn to_line(&self) -> String {
+        format!(
+            "{} {} {} {} 0 0",
+            escape_field(&self.source),
+            escape_field(&self.target),
+            escape_field(&self.fs),
+            escape_field(&self.options)
+        )
     }
 }
 
-/// Lines outside our blocks: number from 1, source, mount point.
-pub fn foreign(text: &str) -> Vec<(usize, String, String)> {
-    managed::foreign_lines(text).filter_map(fields).collect()
+/// Returns the fstab entries outside mfsctl's blocks, each as line number (from 1), source and mount point.
+pub fn foreign_entries(text: &str) -> Vec<(usize, String, String)> {
+    managed_block::foreign_lines(text).filter_map(parse_source_and_target).collect()
 }
 
-/// Whether a line outside our blocks mounts something there at each boot.
+/// Returns whether an fstab line outside mfsctl's blocks mounts something at `path` at every boot, that is, without `noauto`.
 pub fn is_mounted_at_boot(text: &str, path: &str) -> bool {
     let is_manual = |line: &str| line.split_whitespace().nth(3).is_some_and(|options| options.split(',').any(|option| option == "noauto"));
-    let mut lines = managed::foreign_lines(text).filter(|(_, line)| !is_manual(line)).filter_map(fields);
-    lines.any(|(_, _, target)| same_path(&target, path))
+    let mut lines = managed_block::foreign_lines(text).filter(|(_, line)| !is_manual(line)).filter_map(parse_source_and_target);
+    lines.any(|(_, _, target)| is_same_mount_point(&target, path))
 }
 
-/// The line in one of our blocks that mounts something there.
-pub fn ours(text: &str, path: &str) -> Option<Entry> {
-    let foreign: Vec<usize> = managed::foreign_lines(text).map(|(at, _)| at).collect();
-    let lines = (1..).zip(text.lines()).filter(|(at, line)| !foreign.contains(at) && !line.trim_start().starts_with('#'));
+/// Returns the entry in one of mfsctl's fstab blocks whose mount point is `path`.
+pub fn find_managed_entry(text: &str, path: &str) -> Option<FstabEntry> {
+    let foreign_line_numbers: Vec<usize> = managed_block::foreign_lines(text).map(|(at, _)| at).collect();
+    let lines = (1..).zip(text.lines()).filter(|(at, line)| !foreign_line_numbers.contains(at) && !line.trim_start().starts_with('#'));
     let entry = |line: &str| {
-        let mut fields = line.split_whitespace().map(unescape);
-        Some(Entry { source: fields.next()?, target: fields.next()?, fs: fields.next()?, options: fields.next()? })
+        let mut fields = line.split_whitespace().map(unescape_octal);
+        Some(FstabEntry { source: fields.next()?, target: fields.next()?, fs: fields.next()?, options: fields.next()? })
     };
-    lines.filter_map(|(_, line)| entry(line)).find(|entry| same_path(&entry.target, path))
+    lines.filter_map(|(_, line)| entry(line)).find(|entry| is_same_mount_point(&entry.target, path))
 }
 
-fn fields((at, line): (usize, &str)) -> Option<(usize, String, String)> {
+/// Parses a numbered fstab line into line number, source and mount point. Returns `None` for a comment or a line with fewer than two
+/// fields.
+fn parse_source_and_target((line_number, line): (usize, &str)) -> Option<(usize, String, String)> {
     let mut fields = line.split_whitespace();
     let (source, target) = (fields.next()?, fields.next()?);
-    (!source.starts_with('#')).then(|| (at, unescape(source), unescape(target)))
+    (!source.starts_with('#')).then(|| (line_number, unescape_octal(source), unescape_octal(target)))
 }
 
-/// The action that makes a block hold exactly these lines, or none when it does.
+/// Returns the action that makes `block` of `/etc/fstab` hold exactly `entries`, or `None` if it already does. Refuses if a line outside
+/// mfsctl's blocks has one of the same mount points.
 ///
-/// Steps of one plan see the same facts: when the chunk disks' block is written earlier in this plan
-/// (its mark is pending), the mounts' block is planned on top of it: `chunk_disks` are its lines.
-pub fn ensure(view: &View, block: Block, entries: &[Entry], chunk_disks: &[Entry]) -> Result<Option<Action>, Refusal> {
+/// All steps of one plan see the same facts. So if the block of chunk disks is written earlier in this plan (its marker is pending), the
+/// block of client mounts is planned on top of that change. `chunk_disks` holds the entries of the earlier block.
+pub fn ensure_block(
+    view: &StepView,
+    block: FstabBlock,
+    entries: &[FstabEntry],
+    chunk_disks: &[FstabEntry],
+) -> Result<Option<HostAction>, StepRefusal> {
     let mut text = view.facts.files.content(FSTAB).unwrap_or_default().to_owned();
-    if block == Block::Mounts && view.pending.contains(&Block::ChunkDisks.mark()) {
-        text = Block::ChunkDisks.put(&text, chunk_disks)?;
+    if block == FstabBlock::ClientMounts && view.pending_markers.contains(&FstabBlock::ChunkDisks.marker()) {
+        text = FstabBlock::ChunkDisks.replace_in(&text, chunk_disks)?;
     }
-    for (line, source, target) in foreign(&text) {
-        if entries.iter().any(|e| same_path(&e.target, &target)) {
+    for (line, source, target) in foreign_entries(&text) {
+        if entries.iter().any(|e| is_same_mount_point(&e.target, &target)) {
             let found = format!("{FSTAB}: line {line} mounts {source} on {target} already");
-            return Err(Refusal { found, fix: format!("remove that line from {FSTAB}, or {target} from the inventory") });
+            return Err(StepRefusal { found, fix: format!("remove that line from {FSTAB}, or {target} from the inventory") });
         }
     }
-    let edited = block.put(&text, entries)?;
-    managed::edit(view, FSTAB, &text, edited, Some(&block.mark()))
+    let edited = block.replace_in(&text, entries)?;
+    managed_block::ensure_edited_file(view, FSTAB, &text, edited, Some(&block.marker()))
 }
 
-/// Makes systemd read /etc/fstab again when it changed, and clears the marks; call it last in a step.
-pub fn settle(view: &View, changed: bool) -> Option<Action> {
-    let marks = [Block::ChunkDisks.mark(), Block::Mounts.mark()];
-    if !changed && !marks.iter().any(|m| view.pending.contains(m)) {
+/// Returns the action that makes systemd reread `/etc/fstab` and clears the markers of both blocks. Returns `None` unless `changed` is set
+/// or one of these markers is pending. Call it last in a step.
+pub fn reload_systemd_if_changed(view: &StepView, changed: bool) -> Option<HostAction> {
+    let markers = [FstabBlock::ChunkDisks.marker(), FstabBlock::ClientMounts.marker()];
+    if !changed && !markers.iter().any(|m| view.pending_markers.contains(m)) {
         return None;
     }
-    let argv: &[&str] = if view.facts.system.init == Init::Systemd { &["systemctl", "daemon-reload"] } else { &["true"] };
-    let mut action = Action::run("make systemd read the new /etc/fstab", argv.iter().copied());
-    action.clears.extend(marks);
+    let argv: &[&str] = if view.facts.system.init == InitSystem::Systemd { &["systemctl", "daemon-reload"] } else { &["true"] };
+    let mut action = HostAction::run("make systemd read the new /etc/fstab", argv.iter().copied());
+    action.cleared_markers.extend(markers);
     Some(action)
 }
 
-/// Refuses a mount point behind a symbolic link. The kernel and systemd know a mount by its real path: it would never count as mounted.
-pub fn without_link(view: &View, path: &str) -> Result<(), Refusal> {
-    let Some(link) = view.facts.mounts.links.iter().find(|link| below(path, link).is_some()) else { return Ok(()) };
-    Err(Refusal {
+/// Refuses a mount point that has a symbolic link in its path. The kernel and systemd identify a mount by its real path, so it would never
+/// count as mounted.
+pub fn refuse_symlinked_mount_point(view: &StepView, path: &str) -> Result<(), StepRefusal> {
+    let Some(link) = view.facts.mounts.links.iter().find(|link| relative_path(path, link).is_some()) else { return Ok(()) };
+    Err(StepRefusal {
         found: format!("{link} on {} is a symbolic link, and the mount point {path} must have none in its path", view.node.name),
         fix: format!("write in the inventory what `readlink -m {path}` prints there"),
     })
 }
 
-/// Whether two spellings are of one mount point.
-pub fn same_path(a: &str, b: &str) -> bool {
+/// Returns whether two paths are equal apart from trailing slashes.
+pub fn is_same_mount_point(a: &str, b: &str) -> bool {
     a.trim_end_matches('/') == b.trim_end_matches('/')
 }
 
-/// fstab(5): blanks within a field are written in octal.
-fn escape(field: &str) -> String {
+/// Escapes backslashes, spaces, tabs and `#` in a field as octal sequences, as fstab(5) requires.
+fn escape_field(field: &str) -> String {
     field.replace('\\', "\\134").replace(' ', "\\040").replace('\t', "\\011").replace('#', "\\043")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::step::Outcome;
+    use crate::step::StepOutcome;
     use crate::step::storage::filesystem;
-    use crate::step::testing::{World, actions, show};
+    use crate::step::testing::{StepFixture, planned_actions, render_outcome};
 
-    const ROOT: &str = "# made by the installer\nUUID=1f4c\t/  ext4 errors=remount-ro 0 1\n";
+    const ROOT_ONLY_FSTAB: &str = "# made by the installer\nUUID=1f4c\t/  ext4 errors=remount-ro 0 1\n";
 
-    fn entry(target: &str) -> Entry {
-        Entry { source: "mfsmount".into(), target: target.into(), fs: "fuse".into(), options: "rw,_netdev".into() }
+    fn client_entry(target: &str) -> FstabEntry {
+        FstabEntry { source: "mfsmount".into(), target: target.into(), fs: "fuse".into(), options: "rw,_netdev".into() }
     }
 
-    fn world(fstab: &str) -> World {
-        let mut world = World::new();
+    fn fixture_with_fstab(fstab: &str) -> StepFixture {
+        let mut world = StepFixture::new();
         world.resurvey();
-        world.file("node6", FSTAB, fstab, 0o664);
+        world.set_file("node6", FSTAB, fstab, 0o664);
         world
     }
 
     #[test]
     fn foreign_lines_and_the_mode_are_kept() {
-        let mut world = world(ROOT);
-        let action = ensure(&world.view("node6"), Block::Mounts, &[entry("/mnt/my files")], &[]).unwrap().unwrap();
-        let outcome = Outcome::Do(vec![action]);
-        insta::assert_snapshot!(show(&outcome));
+        let mut world = fixture_with_fstab(ROOT_ONLY_FSTAB);
+        let action = ensure_block(&world.view("node6"), FstabBlock::ClientMounts, &[client_entry("/mnt/my files")], &[]).unwrap().unwrap();
+        let outcome = StepOutcome::Actions(vec![action]);
+        insta::assert_snapshot!(render_outcome(&outcome));
         world.apply_writes("node6", &outcome);
-        assert_eq!(ensure(&world.view("node6"), Block::Mounts, &[entry("/mnt/my files")], &[]).unwrap(), None);
-        let gone = ensure(&world.view("node6"), Block::Mounts, &[], &[]).unwrap().unwrap();
-        assert_eq!(gone.file().unwrap().content, ROOT);
+        assert_eq!(ensure_block(&world.view("node6"), FstabBlock::ClientMounts, &[client_entry("/mnt/my files")], &[]).unwrap(), None);
+        let gone = ensure_block(&world.view("node6"), FstabBlock::ClientMounts, &[], &[]).unwrap().unwrap();
+        assert_eq!(gone.file().unwrap().content, ROOT_ONLY_FSTAB);
     }
 
     #[test]
-    fn a_foreign_line_for_the_same_place_is_refused() {
-        let world = world(&format!("{ROOT}/dev/sdz1 /mnt/mfs/ xfs defaults 0 0\n#/dev/sdy1 /mnt/other xfs defaults 0 0\n"));
-        let refusal = ensure(&world.view("node6"), Block::Mounts, &[entry("/mnt/mfs")], &[]).unwrap_err();
+    fn foreign_line_with_the_same_mount_point_is_refused() {
+        let world =
+            fixture_with_fstab(&format!("{ROOT_ONLY_FSTAB}/dev/sdz1 /mnt/mfs/ xfs defaults 0 0\n#/dev/sdy1 /mnt/other xfs defaults 0 0\n"));
+        let refusal = ensure_block(&world.view("node6"), FstabBlock::ClientMounts, &[client_entry("/mnt/mfs")], &[]).unwrap_err();
         assert_eq!(refusal.found, "/etc/fstab: line 3 mounts /dev/sdz1 on /mnt/mfs/ already");
-        assert!(ensure(&world.view("node6"), Block::Mounts, &[entry("/mnt/other")], &[]).is_ok());
+        assert!(ensure_block(&world.view("node6"), FstabBlock::ClientMounts, &[client_entry("/mnt/other")], &[]).is_ok());
     }
 
     #[test]
     fn both_blocks_can_be_written_in_one_plan() {
-        let mut world = world(ROOT);
-        world.node("node6").disks = world.cluster.node("node3").unwrap().disks.clone();
-        let entries = filesystem::chunk_entries(&world.view("node6"));
-        let first = Outcome::Do(vec![ensure(&world.view("node6"), Block::ChunkDisks, &entries, &[]).unwrap().unwrap()]);
-        world.pending.insert(Block::ChunkDisks.mark());
-        let second = Outcome::Do(vec![ensure(&world.view("node6"), Block::Mounts, &[entry("/mnt/mfs")], &entries).unwrap().unwrap()]);
-        let (one, two) = (actions(&first)[0].file().unwrap(), actions(&second)[0].file().unwrap());
-        assert_eq!(two.before.as_ref(), Some(&one.content));
+        let mut world = fixture_with_fstab(ROOT_ONLY_FSTAB);
+        world.node_mut("node6").disks = world.cluster.node("node3").unwrap().disks.clone();
+        let entries = filesystem::chunk_fstab_entries(&world.view("node6"));
+        let first = StepOutcome::Actions(vec![ensure_block(&world.view("node6"), FstabBlock::ChunkDisks, &entries, &[]).unwrap().unwrap()]);
+        world.pending_markers.insert(FstabBlock::ChunkDisks.marker());
+        let second = StepOutcome::Actions(vec![
+            ensure_block(&world.view("node6"), FstabBlock::ClientMounts, &[client_entry("/mnt/mfs")], &entries).unwrap().unwrap(),
+        ]);
+        let (one, two) = (planned_actions(&first)[0].file().unwrap(), planned_actions(&second)[0].file().unwrap());
+        assert_eq!(two.previous_content.as_ref(), Some(&one.content));
         assert!(two.content.starts_with(&one.content) && two.content.contains("/mnt/mfs fuse"));
-        assert_eq!(settle(&world.view("node6"), false).unwrap().clears.len(), 2);
+        assert_eq!(reload_systemd_if_changed(&world.view("node6"), false).unwrap().cleared_markers.len(), 2);
     }
 
     #[test]
     fn a_broken_block_is_refused() {
-        let world = world("# mfsctl begin mounts\n");
-        assert!(ensure(&world.view("node6"), Block::Mounts, &[entry("/mnt/mfs")], &[]).unwrap_err().found.contains("line 1"));
+        let world = fixture_with_fstab("# mfsctl begin mounts\n");
+        assert!(
+            ensure_block(&world.view("node6"), FstabBlock::ClientMounts, &[client_entry("/mnt/mfs")], &[])
+                .unwrap_err()
+                .found
+                .contains("line 1")
+        );
     }
 
     #[test]
-    fn no_mount_point_lies_behind_a_link() {
-        let mut world = World::new();
+    fn mount_point_behind_a_symlink_is_refused() {
+        let mut world = StepFixture::new();
         for (node, link, name) in
             [("node1", "/data", "mount-point"), ("node3", "/mnt/mfs1", "chunk-disks"), ("node6", "/mnt", "client-files")]
         {
-            let mut told = |link: &str| {
-                world.facts(node).mounts.links = [link.to_owned()].into();
-                show(&world.plan(node, crate::step::testing::step(name)))
+            let mut plan_with_link = |link: &str| {
+                world.facts_mut(node).mounts.links = [link.to_owned()].into();
+                render_outcome(&world.plan(node, crate::step::testing::step_planner(name)))
             };
-            assert!(told(link).starts_with(&format!("refused: {link} on {node} is a symbolic link")), "{}", told(link));
-            assert!(!told("/mn").contains("symbolic link"));
+            assert!(plan_with_link(link).starts_with(&format!("refused: {link} on {node} is a symbolic link")), "{}", plan_with_link(link));
+            assert!(!plan_with_link("/mn").contains("symbolic link"));
         }
     }
 }

@@ -1,6 +1,7 @@
-//! Configuration files: whole ones, blocks of ours in those of others, templates, /etc/fstab.
+//! Helpers for steps that write configuration: whole files ([`file::ensure_file`], read this first), marked blocks in files that belong to
+//! the administrator, `/etc/fstab`, and templates.
 
 pub mod file;
 pub mod fstab;
-pub mod managed;
+pub mod managed_block;
 pub mod template;

@@ -1,363 +1,432 @@
-//! A pair of masters that was built by hand gets the takeover of mfsctl while it serves. What was there is kept, and put back when
-//! the planned move does not follow.
+//! Steps that install the HA agent on an unmanaged (hand-built) master pair while it keeps serving. The previous setup is backed up, and is
+//! restored if the switchover does not follow. The entry point is [`STEPS`].
 
 use std::time::Duration;
 
-use crate::fact::adoption::{Stage, is_by_hand, stage};
+use crate::fact::adoption::{AdoptionStage, adoption_stage, has_unmanaged_keepalived};
 use crate::fact::capability;
 use crate::fact::file::FileFact;
-use crate::inventory::layout::moosefs as layout;
+use crate::inventory::layout::high_availability as ha_layout;
+use crate::inventory::layout::moosefs as moosefs_layout;
 use crate::inventory::layout::storage::FSTAB;
-use crate::inventory::layout::takeover as at;
-use crate::metadata::checksum;
-use crate::step::config::{fstab, managed};
-use crate::step::moosefs::daemon::script;
-use crate::step::moosefs::{client, master, mfs_keys};
-use crate::step::takeover::{ha, switchover};
-use crate::step::{Action, ActionKind, Outcome, Refusal, StepDef, View, facts_of};
+use crate::metadata::sha256_hex;
+use crate::step::config::{fstab, managed_block};
+use crate::step::ha_agent::{installation, switchover};
+use crate::step::moosefs::daemon::script_command;
+use crate::step::moosefs::{client, daemon_config, master};
+use crate::step::{ActionKind, HostAction, StepDefinition, StepOutcome, StepRefusal, StepView, facts_of};
 
-pub const STEPS: &[StepDef] = &[
-    StepDef { name: "adopt-keep", about: "The present files and units are kept, to be put back", plan: keep },
-    StepDef { name: "adopt-release", about: "The old keepalived ends, the virtual address stays", plan: release },
-    StepDef { name: "adopt-volume", about: "Nothing lies under the mount point, and one file defines DRBD's resource", plan: volume },
-    StepDef { name: "adopt-config", about: "mfsmaster.cfg and mfstopology.cfg, for the next start", plan: |v| config(v).into() },
-    StepDef { name: "adopt-undo", about: "The master is as it was before the adoption", plan: undo },
-    StepDef { name: "adopt-retry", about: "The chunkserver tries a master that is away every second", plan: retry },
-    StepDef { name: "adopt-retry-undo", about: "It tries as often as before the adoption", plan: retry_undo },
-    StepDef { name: "adopt-clear", about: "Old scripts and daemons that would do harm now are gone", plan: clear },
-    StepDef { name: "adopt-mounts", about: "Present mounts are written as mfsctl writes them, and stay mounted", plan: mounts },
-    StepDef { name: "adopt-finish", about: "Nothing is left to adopt", plan: finish },
+pub const STEPS: &[StepDefinition] = &[
+    StepDefinition { name: "adopt-keep", description: "The present files and units are kept, to be put back", plan: plan_backup },
+    StepDefinition {
+        name: "adopt-release",
+        description: "The old keepalived ends, the virtual address stays",
+        plan: plan_end_old_keepalived,
+    },
+    StepDefinition {
+        name: "adopt-volume",
+        description: "Nothing lies under the mount point, and one file defines DRBD's resource",
+        plan: plan_prepare_volume,
+    },
+    StepDefinition {
+        name: "adopt-config",
+        description: "mfsmaster.cfg and mfstopology.cfg, for the next start",
+        plan: |v| plan_master_config(v).into(),
+    },
+    StepDefinition { name: "adopt-undo", description: "The master is as it was before the adoption", plan: plan_undo },
+    StepDefinition {
+        name: "adopt-retry",
+        description: "The chunkserver tries a master that is away every second",
+        plan: plan_fast_reconnect,
+    },
+    StepDefinition { name: "adopt-retry-undo", description: "It tries as often as before the adoption", plan: plan_undo_fast_reconnect },
+    StepDefinition {
+        name: "adopt-clear",
+        description: "Old scripts and daemons that would do harm now are gone",
+        plan: plan_remove_old_setup,
+    },
+    StepDefinition {
+        name: "adopt-mounts",
+        description: "Present mounts are written as mfsctl writes them, and stay mounted",
+        plan: plan_adopt_mounts,
+    },
+    StepDefinition { name: "adopt-finish", description: "Nothing is left to adopt", plan: plan_finish },
 ];
 
-const SCRIPT: &str = concat!(include_str!("../../../playbooks/files/replace.sh"), include_str!("../../../playbooks/files/mfs-adopt.sh"));
-const MOVER: &str = include_str!("../../../playbooks/files/mfs-adopt-move.sh");
-/// Where the mover lies until the adoption is finished.
-const MOVER_PATH: &str = "/var/lib/mfsctl/adopted/move";
-/// Sorted behind mfsctl's own drop-in, whose checks it runs after the mover.
-const DROP_IN: &str = "/etc/systemd/system/moosefs-master.service.d/zz-adopt.conf";
-/// Ending keepalived, putting files back, DRBD's adjustment: seconds each.
-const WITHIN: Duration = Duration::from_secs(180);
+const ADOPT_SCRIPT: &str =
+    concat!(include_str!("../../../playbooks/files/replace.sh"), include_str!("../../../playbooks/files/mfs-adopt.sh"));
+const MOVE_METADATA_SCRIPT: &str = include_str!("../../../playbooks/files/mfs-adopt-move.sh");
+/// Where the script that moves the metadata is installed until the adoption is finished.
+const MOVE_METADATA_SCRIPT_PATH: &str = "/var/lib/mfsctl/adopted/move";
+/// The drop-in that moves the metadata before mfsmaster starts. It sorts after mfsctl's own drop-in, whose checks it runs after the move.
+const DROP_IN_PATH: &str = "/etc/systemd/system/moosefs-master.service.d/zz-adopt.conf";
+/// The timeout of each call of the adoption script. Ending keepalived, restoring files and adjusting DRBD take seconds each.
+const SCRIPT_TIMEOUT: Duration = Duration::from_secs(180);
 
-/// Succeeds when mfsmaster works in the directory `$1`, whatever its configuration says by now.
-const WORKS_IN: &str = r#"for pid in $(pidof mfsmaster); do [ ! "/proc/$pid/cwd" -ef "$1" ] || exit 0; done
+/// Succeeds if the working directory of mfsmaster is `$1`, regardless of what its configuration file now contains.
+const CHECK_WORKING_DIRECTORY: &str = r#"for pid in $(pidof mfsmaster); do [ ! "/proc/$pid/cwd" -ef "$1" ] || exit 0; done
 exit 1"#;
 
-fn act(title: impl Into<String>, words: &[&str]) -> Action {
-    Action::run(title, script(SCRIPT, words)).within(WITHIN)
+/// Returns an action that runs `mfs-adopt.sh` with `arguments`.
+fn adopt_script_action(title: impl Into<String>, arguments: &[&str]) -> HostAction {
+    HostAction::run(title, script_command(ADOPT_SCRIPT, arguments)).with_timeout(SCRIPT_TIMEOUT)
 }
 
-/// Writes a file that no survey asks for, where it is not so yet.
-fn put(path: &str, mode: &str, content: &str) -> Action {
-    let sum = checksum(content.as_bytes());
+/// Returns an action that writes a file which the survey does not read. A guard skips it if the file already has this content.
+fn write_unsurveyed_file(path: &str, mode: &str, content: &str) -> HostAction {
+    let sum = sha256_hex(content.as_bytes());
     let differs = ["sh", "-c", r#"! echo "$1  $2" | sha256sum -c --status 2>/dev/null"#, "mfsctl", &sum, path];
-    act(format!("write {path}"), &["put", path, mode]).input(content).only_if("it is not so yet", differs)
+    adopt_script_action(format!("write {path}"), &["put", path, mode]).with_stdin(content).only_if("it is not so yet", differs)
 }
 
-fn keep(view: &View) -> Outcome {
-    let role = if view.is_active() { (Stage::BegunActive, "active") } else { (Stage::BegunStandby, "standby") };
-    if stage(view.facts) == role.0 {
-        return Outcome::Unchanged("they are kept".to_owned());
+/// Plans `adopt-keep`: backs up the master's configuration files and unit states, and records its current role, so that the adoption can be
+/// undone.
+fn plan_backup(view: &StepView) -> StepOutcome {
+    let role = if view.is_active() { (AdoptionStage::BegunActive, "active") } else { (AdoptionStage::BegunStandby, "standby") };
+    if adoption_stage(view.facts) == role.0 {
+        return StepOutcome::Unchanged("they are kept".to_owned());
     }
-    // What the preparation writes: others may change the rest before it is undone.
-    let written = at::files(view.cluster, view.node);
-    let own = |path: &&str| !["/var/", "/etc/keepalived/", "/etc/drbd.d/"].iter().any(|start| path.starts_with(start));
-    let next = format!("{}.adopted", layout::MASTER_CFG);
-    let configuration = [layout::MASTER_CFG, layout::EXPORTS_CFG, layout::TOPOLOGY_CFG, layout::METALOGGER_CFG, layout::METALOGGER_DROP_IN];
-    let words: Vec<&str> = ["keep", role.1, "/etc/keepalived", "/etc/drbd.d", DROP_IN, &next]
+    // Back up only what the preparation writes, because others may change the remaining files before an undo.
+    let managed_files = ha_layout::high_availability_files(view.cluster, view.node);
+    let needs_own_backup = |path: &&str| !["/var/", "/etc/keepalived/", "/etc/drbd.d/"].iter().any(|start| path.starts_with(start));
+    let adopted_cfg = format!("{}.adopted", moosefs_layout::MASTER_CFG);
+    let configuration = [
+        moosefs_layout::MASTER_CFG,
+        moosefs_layout::EXPORTS_CFG,
+        moosefs_layout::TOPOLOGY_CFG,
+        moosefs_layout::METALOGGER_CFG,
+        moosefs_layout::METALOGGER_DROP_IN,
+    ];
+    let arguments: Vec<&str> = ["keep", role.1, "/etc/keepalived", "/etc/drbd.d", DROP_IN_PATH, &adopted_cfg]
         .into_iter()
         .chain(configuration)
-        .chain(written.iter().map(String::as_str).filter(own))
-        // Last: an undo that is cut off calls it again while the script is there.
-        .chain([at::HA_PROGRAM])
+        .chain(managed_files.iter().map(String::as_str).filter(needs_own_backup))
+        // This comes last, because an interrupted undo calls the program again for as long as the script exists.
+        .chain([ha_layout::HA_PROGRAM])
         .collect();
-    let keep = act("keep the present files under /var/lib/mfsctl/adopted", &words);
-    if role.0 == Stage::BegunStandby {
-        return Outcome::Do(vec![keep]);
+    let keep = adopt_script_action("keep the present files under /var/lib/mfsctl/adopted", &arguments);
+    if role.0 == AdoptionStage::BegunStandby {
+        return StepOutcome::Actions(vec![keep]);
     }
     // The next start must find the metadata that are in use, not an old copy.
-    let data = master::in_mount_point(view.cluster, view.state).map_or_else(|| view.cluster.data_path(), str::to_owned);
-    Outcome::Do(vec![keep.require(format!("mfsmaster works in {data}"), script(WORKS_IN, &[&data]))])
+    let data = master::data_path_if_mount_point(view.cluster, view.state).map_or_else(|| view.cluster.data_path(), str::to_owned);
+    StepOutcome::Actions(vec![keep.require(format!("mfsmaster works in {data}"), script_command(CHECK_WORKING_DIRECTORY, &[&data]))])
 }
 
-fn release(view: &View) -> Outcome {
-    if !is_by_hand(view.facts) {
-        return Outcome::Unchanged("keepalived is mfsctl's, or not there".to_owned());
+/// Plans `adopt-release`: ends the unmanaged keepalived and leaves the virtual IP where it is.
+fn plan_end_old_keepalived(view: &StepView) -> StepOutcome {
+    if !has_unmanaged_keepalived(view.facts) {
+        return StepOutcome::Unchanged("keepalived is mfsctl's, or not there".to_owned());
     }
     let vip = view.cluster.vip.address.to_string();
     let title = match view.is_active() {
         true => format!("end the old keepalived; {vip} stays here"),
         false => "end the old keepalived".to_owned(),
     };
-    Outcome::Do(vec![act(title, &["release", &vip, &ha::vip_prefix(view).to_string()])])
+    StepOutcome::Actions(vec![adopt_script_action(title, &["release", &vip, &installation::effective_vip_prefix(view).to_string()])])
 }
 
-fn volume(view: &View) -> Outcome {
+/// Plans `adopt-volume`: ensures that the mount point exists, moves away files that lie in it while it is unmounted, and renames other
+/// files that define the DRBD resource.
+fn plan_prepare_volume(view: &StepView) -> StepOutcome {
     let mut actions = Vec::new();
-    let point = &view.cluster.mount_point;
-    let below = view.facts.mounts.listed.get(point).map(Vec::as_slice).unwrap_or_default();
-    if view.facts.mounts.at(point).is_none() && !below.is_empty() {
-        actions.push(act(format!("move what lies under {point} ({}) to {point}.before-mfsctl", below.join(", ")), &["empty", point]));
+    let mount_point = &view.cluster.mount_point;
+    let entries = view.facts.mounts.dir_entries.get(mount_point).map(Vec::as_slice).unwrap_or_default();
+    if view.facts.mounts.mounted_at(mount_point).is_none() && !entries.is_empty() {
+        actions.push(adopt_script_action(
+            format!("move what lies under {mount_point} ({}) to {mount_point}.before-mfsctl", entries.join(", ")),
+            &["empty", mount_point],
+        ));
     }
-    if view.facts.files.get(point) == Some(&FileFact::Missing) {
-        actions.push(Action::run(format!("make directory {point}"), ["install", "-d", "-m", "0755", point]));
+    if view.facts.files.get(mount_point) == Some(&FileFact::Missing) {
+        actions.push(HostAction::run(format!("make directory {mount_point}"), ["install", "-d", "-m", "0755", mount_point]));
     }
     let resource = &view.cluster.drbd.resource;
-    if view.facts.files.content(&at::drbd_resource(view.cluster)).is_none() {
-        actions.push(act(format!("rename other files that define the resource {resource}"), &["single", resource]));
+    if view.facts.files.content(&ha_layout::drbd_resource_file(view.cluster)).is_none() {
+        actions.push(adopt_script_action(format!("rename other files that define the resource {resource}"), &["single", resource]));
     }
-    Outcome::from_actions(actions, format!("{point} and the resource {resource} are as they should be"))
+    StepOutcome::from_actions(actions, format!("{mount_point} and the resource {resource} are as they should be"))
 }
 
-/// Metadata in the mount point itself, which no inventory can say, are moved before the first start on the other master. Until then the
-/// running mfsmaster is found, and stopped, by its old configuration.
-fn config(view: &View) -> Result<Outcome, Refusal> {
-    let Some(from) = master::in_mount_point(view.cluster, view.state) else { return master::config(view) };
-    let mut actions = master::config(view)?.actions().to_vec();
-    let is_cfg = |action: &&mut Action| action.file().is_some_and(|file| file.path == layout::MASTER_CFG);
-    if let Some(action) = actions.iter_mut().find(is_cfg).filter(|_| view.facts.moosefs.runs("mfsmaster"))
+/// Plans `adopt-config`: writes the master's configuration for its next start.
+///
+/// The inventory cannot describe metadata that lies directly in the mount point. In that case a drop-in moves it to the data directory
+/// before the first start on the other master. A running mfsmaster keeps its old configuration until then, because that is how it is found
+/// and stopped.
+fn plan_master_config(view: &StepView) -> Result<StepOutcome, StepRefusal> {
+    let Some(from) = master::data_path_if_mount_point(view.cluster, view.state) else { return master::plan_master_config(view) };
+    let mut actions = master::plan_master_config(view)?.actions().to_vec();
+    let is_cfg = |action: &&mut HostAction| action.file().is_some_and(|file| file.path == moosefs_layout::MASTER_CFG);
+    if let Some(action) = actions.iter_mut().find(is_cfg).filter(|_| view.facts.moosefs.is_running("mfsmaster"))
         && let Some(content) = action.file().map(|file| file.content.clone())
     {
-        *action = put(&format!("{}.adopted", layout::MASTER_CFG), "0640", &content);
+        *action = write_unsurveyed_file(&format!("{}.adopted", moosefs_layout::MASTER_CFG), "0640", &content);
     }
-    // Through a shell: from Enterprise Linux 8 on SELinux lets systemd itself run no program in /var/lib.
+    // Run it through a shell: since Enterprise Linux 8, SELinux does not let systemd execute programs in /var/lib.
     let unit = format!(
         "# Written by mfsctl for the adoption; it goes with its end.\n[Service]\nExecStartPre=\n\
-         ExecStartPre=/bin/sh {MOVER_PATH} {from} {} {}\nExecStartPre={} before-master\n",
+         ExecStartPre=/bin/sh {MOVE_METADATA_SCRIPT_PATH} {from} {} {}\nExecStartPre={} before-master\n",
         view.cluster.data_path(),
         view.cluster.mount_point,
-        at::HA_SCRIPT
+        ha_layout::HA_SCRIPT
     );
-    actions.push(put(MOVER_PATH, "0700", MOVER));
-    actions.push(put(DROP_IN, "0644", &unit));
-    actions.push(Action::run("make systemd read its unit files again", ["systemctl", "daemon-reload"]).only_if(
+    actions.push(write_unsurveyed_file(MOVE_METADATA_SCRIPT_PATH, "0700", MOVE_METADATA_SCRIPT));
+    actions.push(write_unsurveyed_file(DROP_IN_PATH, "0644", &unit));
+    actions.push(HostAction::run("make systemd read its unit files again", ["systemctl", "daemon-reload"]).only_if(
         "it has not read them",
-        ["sh", "-c", r#"[ "$(systemctl show -p NeedDaemonReload "$1")" != NeedDaemonReload=no ]"#, "mfsctl", at::MASTER_UNIT],
+        ["sh", "-c", r#"[ "$(systemctl show -p NeedDaemonReload "$1")" != NeedDaemonReload=no ]"#, "mfsctl", ha_layout::MASTER_UNIT],
     ));
-    Ok(Outcome::Do(actions))
+    Ok(StepOutcome::Actions(actions))
 }
 
-fn undo(view: &View) -> Outcome {
+/// Plans `adopt-undo`: restores the files that were backed up, and the old keepalived.
+fn plan_undo(view: &StepView) -> StepOutcome {
     let cluster = view.cluster;
-    let active = facts_of(view.state, &view.active().name);
-    // A move that was rolled back has left them there.
-    let moved = active.is_some_and(|f| !f.moosefs.in_mount_point() && f.moosefs.data.metadata().next().is_some());
+    let active = facts_of(view.state, &view.active_master().name);
+    // A switchover that was rolled back has left the metadata in the data directory.
+    let moved = active.is_some_and(|f| !f.moosefs.has_metadata_in_mount_point() && f.moosefs.data.master_file_names().next().is_some());
     let data = if moved { cluster.data_path() } else { cluster.mount_point.clone() };
     let vip = cluster.vip.address.to_string();
-    let mut words = vec!["undo", &cluster.drbd.resource, &cluster.mount_point, &data];
-    // It serves on, and that is checked.
-    words.extend(view.is_active().then_some(vip.as_str()));
-    Outcome::Do(vec![act("put the kept files and the old keepalived back", &words)])
+    let mut arguments = vec!["undo", &cluster.drbd.resource, &cluster.mount_point, &data];
+    // The active master keeps serving. Passing the virtual IP makes the script verify that.
+    arguments.extend(view.is_active().then_some(vip.as_str()));
+    StepOutcome::Actions(vec![adopt_script_action("put the kept files and the old keepalived back", &arguments)])
 }
 
-/// By default it tries every five seconds, and clients cannot write until it is back. The move comes before chunkservers are configured.
-fn retry(view: &View) -> Outcome {
-    let now = view.facts.files.content(layout::CHUNKSERVER_CFG);
-    if now.is_none_or(|text| mfs_keys::setting(text, "MASTER_RECONNECTION_DELAY") == Some("1")) {
-        return Outcome::Unchanged("it tries every second, or has no configuration".to_owned());
+/// Plans `adopt-retry`: makes the chunkserver try to reconnect to the master every second.
+///
+/// The default is five seconds, during which clients cannot write. This needs its own step because the switchover happens before the
+/// chunkservers are configured.
+fn plan_fast_reconnect(view: &StepView) -> StepOutcome {
+    let config = view.facts.files.content(moosefs_layout::CHUNKSERVER_CFG);
+    if config.is_none_or(|text| daemon_config::read_setting(text, "MASTER_RECONNECTION_DELAY") == Some("1")) {
+        return StepOutcome::Unchanged("it tries every second, or has no configuration".to_owned());
     }
-    // All of them do this at the same time.
-    let older = view.facts.moosefs.replaced.then(|| "it runs an older program than installed".to_owned());
-    if let Some(why) = older.or_else(|| Some(view.facts.lack(&capability::QUIET_RELOAD)?.to_string())) {
-        return Outcome::Unchanged(format!("it keeps its settings until after the move: {why}"));
+    // All chunkservers reload at the same time, so the reload must not disconnect them from the master.
+    let older = view.facts.moosefs.chunkserver_binary_replaced.then(|| "it runs an older program than installed".to_owned());
+    if let Some(reason) = older.or_else(|| Some(view.facts.missing_capability(&capability::RELOAD_KEEPS_CONNECTION)?.to_string())) {
+        return StepOutcome::Unchanged(format!("it keeps its settings until after the move: {reason}"));
     }
-    Outcome::Do(vec![act("let mfschunkserver try a master that is away every second", &["retry", layout::CHUNKSERVER_CFG])])
+    StepOutcome::Actions(vec![adopt_script_action(
+        "let mfschunkserver try a master that is away every second",
+        &["retry", moosefs_layout::CHUNKSERVER_CFG],
+    )])
 }
 
-fn retry_undo(_: &View) -> Outcome {
-    Outcome::Do(vec![act("let mfschunkserver try as often as before", &["retry_undo", layout::CHUNKSERVER_CFG])])
+/// Plans `adopt-retry-undo`: restores the chunkserver's previous reconnection delay.
+fn plan_undo_fast_reconnect(_: &StepView) -> StepOutcome {
+    StepOutcome::Actions(vec![adopt_script_action(
+        "let mfschunkserver try as often as before",
+        &["retry_undo", moosefs_layout::CHUNKSERVER_CFG],
+    )])
 }
 
-fn begun(view: &View) -> bool {
-    matches!(stage(view.facts), Stage::BegunActive | Stage::BegunStandby)
+/// Returns whether an adoption was begun on this master and is not finished.
+fn is_adoption_in_progress(view: &StepView) -> bool {
+    matches!(adoption_stage(view.facts), AdoptionStage::BegunActive | AdoptionStage::BegunStandby)
 }
 
-fn clear(view: &View) -> Outcome {
-    if !begun(view) {
-        return Outcome::Unchanged("nothing is left of the old takeover".to_owned());
+/// Plans `adopt-clear`: removes the old failover scripts and stops a web monitor that was started by hand.
+fn plan_remove_old_setup(view: &StepView) -> StepOutcome {
+    if !is_adoption_in_progress(view) {
+        return StepOutcome::Unchanged("nothing is left of the old takeover".to_owned());
     }
     let title = "remove the old takeover's scripts, and a web monitor started by hand (copies stay under /var/lib/mfsctl/adopted)";
-    Outcome::Do(vec![act(title, &["clear"]).only_if("something of it is left", script(SCRIPT, &["left"]))])
+    StepOutcome::Actions(vec![
+        adopt_script_action(title, &["clear"]).only_if("something of it is left", script_command(ADOPT_SCRIPT, &["left"])),
+    ])
 }
 
-fn finish(view: &View) -> Outcome {
-    if !begun(view) {
-        return Outcome::Unchanged("it is finished".to_owned());
+/// Plans `adopt-finish`: records on the master that the adoption is finished.
+fn plan_finish(view: &StepView) -> StepOutcome {
+    if !is_adoption_in_progress(view) {
+        return StepOutcome::Unchanged("it is finished".to_owned());
     }
-    // A run that was cut off in the move left it open.
-    let mut actions: Vec<Action> = view.facts.takeover.switchover.iter().map(|_| switchover::seen_to_its_end()).collect();
-    actions.push(act("note that the adoption is finished", &["finish"]));
-    Outcome::Do(actions)
+    // A run that was interrupted during the switchover has left it recorded as unfinished.
+    let mut actions: Vec<HostAction> =
+        view.facts.ha_agent.switchover_target.iter().map(|_| switchover::finish_switchover_action()).collect();
+    actions.push(adopt_script_action("note that the adoption is finished", &["finish"]));
+    StepOutcome::Actions(actions)
 }
 
-fn mounts(view: &View) -> Outcome {
-    Outcome::planned(taken_over(view), "its mounts are written as mfsctl writes them")
+/// Plans `adopt-mounts`: rewrites a client's existing MooseFS mounts in mfsctl's form without unmounting them.
+fn plan_adopt_mounts(view: &StepView) -> StepOutcome {
+    StepOutcome::from_result(mount_adoption_actions(view), "its mounts are written as mfsctl writes them")
 }
 
-/// Lines of others for the same mount points make way for ours in one write. What is mounted stays mounted: nothing is marked for it.
-fn taken_over(view: &View) -> Result<Vec<Action>, Refusal> {
+/// Returns the actions that replace unmanaged MooseFS lines in `/etc/fstab` with mfsctl's lines for the same mount points, in a single
+/// write. No remount marker is set, so existing mounts stay mounted.
+fn mount_adoption_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefusal> {
     let text = view.facts.files.content(FSTAB).unwrap_or_default();
-    let entries = client::entries(view);
-    let ours = |target: &str| entries.iter().any(|entry| entry.target == target.trim_end_matches('/'));
+    let entries = client::mount_fstab_entries(view);
+    let is_in_inventory = |target: &str| entries.iter().any(|entry| entry.target == target.trim_end_matches('/'));
     let is_moosefs = |at: usize| {
         let fields: Vec<&str> = text.lines().nth(at - 1).unwrap_or_default().split_whitespace().collect();
         matches!(fields[..], ["mfsmount", ..] | [_, _, "moosefs", ..])
     };
-    let foreign = fstab::foreign(text).into_iter().filter(|(at, _, target)| ours(target) && is_moosefs(*at));
-    let old: Vec<usize> = foreign.map(|(at, ..)| at).collect();
-    let name = fstab::Block::Mounts.name();
-    if old.is_empty() && (entries.is_empty() || text.lines().any(|line| line == managed::begin(name))) {
+    let foreign = fstab::foreign_entries(text).into_iter().filter(|(at, _, target)| is_in_inventory(target) && is_moosefs(*at));
+    let old_line_numbers: Vec<usize> = foreign.map(|(at, ..)| at).collect();
+    let name = fstab::FstabBlock::ClientMounts.name();
+    if old_line_numbers.is_empty() && (entries.is_empty() || text.lines().any(|line| line == managed_block::begin_line(name))) {
         return Ok(Vec::new());
     }
-    let left: String = text.split_inclusive('\n').enumerate().filter(|(at, _)| !old.contains(&(at + 1))).map(|(_, line)| line).collect();
-    let words: Vec<&str> = std::iter::once("boot").chain(entries.iter().map(|entry| entry.target.as_str())).collect();
-    // First, so that a run that is cut off here comes back to it.
-    let mut actions = vec![act("let /etc/rc.local make the same mounts by /etc/fstab, if it has them", &words)];
-    actions.extend(client::options_files(view)?);
-    let edited = fstab::Block::Mounts.put(&left, &entries)?;
-    actions.extend(managed::edit(view, FSTAB, text, edited, Some(&fstab::Block::Mounts.mark()))?);
+    let remaining: String =
+        text.split_inclusive('\n').enumerate().filter(|(at, _)| !old_line_numbers.contains(&(at + 1))).map(|(_, line)| line).collect();
+    let arguments: Vec<&str> = std::iter::once("boot").chain(entries.iter().map(|entry| entry.target.as_str())).collect();
+    // This comes first, so that the next run repeats it if this one is interrupted here.
+    let mut actions = vec![adopt_script_action("let /etc/rc.local make the same mounts by /etc/fstab, if it has them", &arguments)];
+    actions.extend(client::options_file_actions(view)?);
+    let edited = fstab::FstabBlock::ClientMounts.replace_in(&remaining, &entries)?;
+    actions.extend(managed_block::ensure_edited_file(view, FSTAB, text, edited, Some(&fstab::FstabBlock::ClientMounts.marker()))?);
     for action in &mut actions {
         if let ActionKind::Write(write) = &mut action.kind {
-            write.marks.retain(|mark| !mark.ends_with(":remount"));
+            write.markers.retain(|mark| !mark.ends_with(":remount"));
         }
     }
-    actions.extend(fstab::settle(view, true));
+    actions.extend(fstab::reload_systemd_if_changed(view, true));
     Ok(actions)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fact::moosefs::MetaFile;
-    use crate::playbook::plan::{HostPlan, Scope};
-    use crate::step::testing::{World, actions, argv, in_order, show, step};
+    use crate::fact::moosefs::MetadataFileStat;
+    use crate::playbook::plan::{HostPlan, PlanScope};
+    use crate::step::testing::{StepFixture, action_argv, assert_in_order, planned_actions, render_outcome, step_planner};
 
-    /// node1 serves by hand, node2 has keepalived's old scripts.
-    fn world() -> World {
-        let mut world = World::new();
+    /// Returns an unmanaged cluster in which node1 serves and both masters run their old keepalived.
+    fn unmanaged_cluster() -> StepFixture {
+        let mut world = StepFixture::new();
         world.options.adopting = true;
         for node in ["node1", "node2"] {
-            world.file(node, at::KEEPALIVED_CONF, "vrrp_instance mfs { }\n", 0o644);
-            world.unit(node, at::KEEPALIVED_UNIT, "active", "");
+            world.set_file(node, ha_layout::KEEPALIVED_CONF, "vrrp_instance mfs { }\n", 0o644);
+            world.set_unit(node, ha_layout::KEEPALIVED_UNIT, "active", "");
         }
-        world.has_vip("node1");
-        world.runs("node1", "mfsmaster");
-        world.mounted("node1", "/dev/drbd0", "/data/drbd", "xfs");
-        world.facts("node1").moosefs.data.files.insert("metadata.mfs.back".into(), MetaFile::default());
+        world.add_vip("node1");
+        world.add_process("node1", "mfsmaster");
+        world.add_mount("node1", "/dev/drbd0", "/data/drbd", "xfs");
+        world.facts_mut("node1").moosefs.data.files.insert("metadata.mfs.back".into(), MetadataFileStat::default());
         world
     }
 
-    fn planned(world: &World, node: &str, stages: &[&str]) -> HostPlan {
-        world.playbook("adopt", &Scope::only(stages)).host(node).unwrap().clone()
+    /// Plans the given stages of the `adopt` playbook and returns the plan of `node`.
+    fn plan_stages(world: &StepFixture, node: &str, stages: &[&str]) -> HostPlan {
+        world.plan_playbook("adopt", &PlanScope::for_stages(stages)).host(node).unwrap().clone()
     }
 
-    fn titles(world: &World, node: &str, stages: &[&str]) -> Vec<String> {
-        let host = planned(world, node, stages);
-        assert!(host.refusal().is_none(), "{:?}", host.refusal());
+    /// Returns the titles of the actions that the given stages plan for `node`, and asserts that none was refused.
+    fn stage_titles(world: &StepFixture, node: &str, stages: &[&str]) -> Vec<String> {
+        let host = plan_stages(world, node, stages);
+        assert!(host.first_refusal().is_none(), "{:?}", host.first_refusal());
         host.actions().map(|a| a.title.clone()).collect()
     }
 
     #[test]
-    fn the_old_keepalived_ends_before_anything_of_ours_is_written_and_ours_starts_after_it() {
-        let world = world();
-        let all = titles(&world, "node1", &["kept", "serving"]);
-        in_order(&all, &["keep the present files", "end the old keepalived; 172.16.0.47 stays", "keepalived.service.d/mfs-ha.conf"]);
-        in_order(&all, &["change /etc/keepalived/keepalived.conf", "start keepalived"]);
+    fn old_keepalived_ends_before_the_new_one_is_configured_and_started() {
+        let world = unmanaged_cluster();
+        let all = stage_titles(&world, "node1", &["kept", "serving"]);
+        assert_in_order(&all, &["keep the present files", "end the old keepalived; 172.16.0.47 stays", "keepalived.service.d/mfs-ha.conf"]);
+        assert_in_order(&all, &["change /etc/keepalived/keepalived.conf", "start keepalived"]);
         assert!(!all.iter().any(|t| t.contains("restart") && t.contains("mfsmaster")), "{all:#?}");
-        assert!(titles(&world, "node2", &["standby"]).iter().any(|t| t == "end the old keepalived"));
+        assert!(stage_titles(&world, "node2", &["standby"]).iter().any(|t| t == "end the old keepalived"));
     }
 
-    /// With a network of its own it would lead past the router to all others.
+    /// With a wider prefix, the address would add a route that bypasses the router to all other hosts.
     #[test]
-    fn the_address_gets_the_prefix_that_the_takeover_gives_it() {
-        let mut world = world();
-        world.facts("node1").network.addresses[0].prefix = 32;
-        let outcome = world.plan("node1", step("adopt-release"));
-        assert!(argv(&actions(&outcome)[0]).ends_with(&["release", "172.16.0.47", "32"].map(str::to_owned)), "{}", show(&outcome));
+    fn virtual_ip_gets_the_prefix_that_the_ha_agent_uses() {
+        let mut world = unmanaged_cluster();
+        world.facts_mut("node1").network.addresses[0].prefix = 32;
+        let outcome = world.plan("node1", step_planner("adopt-release"));
+        assert!(
+            action_argv(&planned_actions(&outcome)[0]).ends_with(&["release", "172.16.0.47", "32"].map(str::to_owned)),
+            "{}",
+            render_outcome(&outcome)
+        );
     }
 
-    /// Built by hand, they may know the master by its address alone.
+    /// The nodes of an unmanaged cluster may know the master only by its address.
     #[test]
-    fn the_masters_name_is_known_before_anything_asks_for_it() {
-        let mut world = world();
-        in_order(&titles(&world, "node1", &["copies"]), &["/etc/hosts", "/etc/mfs/mfsmetalogger.cfg"]);
-        world.file("node6", FSTAB, "UUID=1 / ext4 defaults 0 1\n", 0o644);
-        let all = titles(&world, "node6", &["mounts"]);
+    fn master_name_is_added_to_hosts_before_it_is_used() {
+        let mut world = unmanaged_cluster();
+        assert_in_order(&stage_titles(&world, "node1", &["copies"]), &["/etc/hosts", "/etc/mfs/mfsmetalogger.cfg"]);
+        world.set_file("node6", FSTAB, "UUID=1 / ext4 defaults 0 1\n", 0o644);
+        let all = stage_titles(&world, "node6", &["mounts"]);
         assert!(all.first().is_some_and(|title| title.contains("/etc/hosts")) && all.len() > 1, "{all:#?}");
-        world.file("node2", "/etc/hosts", "172.16.0.40 mfsmaster\n", 0o644);
-        assert!(planned(&world, "node2", &["copies"]).refusal().is_some(), "it would ask the old address");
+        world.set_file("node2", "/etc/hosts", "172.16.0.40 mfsmaster\n", 0o644);
+        assert!(plan_stages(&world, "node2", &["copies"]).first_refusal().is_some(), "it would ask the old address");
     }
 
     #[test]
-    fn chunkservers_that_wait_longer_try_every_second_before_the_move() {
-        let mut world = world();
-        for (node, text, wanted) in [
+    fn chunkservers_reconnect_every_second_before_the_switchover() {
+        let mut world = unmanaged_cluster();
+        for (node, text, expected) in [
             ("node3", "MASTER_HOST = mfsmaster\n", 1),
             ("node4", "MASTER_RECONNECTION_DELAY = 5\n", 1),
             ("node5", "MASTER_RECONNECTION_DELAY = 1\n", 0),
         ] {
-            world.file(node, layout::CHUNKSERVER_CFG, text, 0o640);
-            assert_eq!(titles(&world, node, &["retry"]).len(), wanted, "{text}");
+            world.set_file(node, moosefs_layout::CHUNKSERVER_CFG, text, 0o640);
+            assert_eq!(stage_titles(&world, node, &["retry"]).len(), expected, "{text}");
         }
-        world.installed("node3", "moosefs-chunkserver", "3.0.97-1.rhsystemd");
-        world.facts("node4").moosefs.replaced = true;
+        world.install_package("node3", "moosefs-chunkserver", "3.0.97-1.rhsystemd");
+        world.facts_mut("node4").moosefs.chunkserver_binary_replaced = true;
         for node in ["node3", "node4"] {
-            assert!(titles(&world, node, &["retry"]).is_empty(), "it would leave the master at once");
+            assert!(stage_titles(&world, node, &["retry"]).is_empty(), "it would leave the master at once");
         }
     }
 
     #[test]
     fn metadata_in_the_mount_point_are_moved_by_the_next_start() {
-        let mut world = world();
-        // An old copy in the directory of the inventory changes nothing: mfsmaster.cfg says where it works.
-        world.file("node1", layout::MASTER_CFG, "DATA_PATH = /data/drbd\n", 0o640);
-        let serving = show(&world.plan("node1", config));
+        let mut world = unmanaged_cluster();
+        // An old copy in the inventory's data directory is irrelevant: mfsmaster.cfg determines the working directory.
+        world.set_file("node1", moosefs_layout::MASTER_CFG, "DATA_PATH = /data/drbd\n", 0o640);
+        let serving = render_outcome(&world.plan("node1", plan_master_config));
         assert!(serving.contains("write /etc/mfs/mfsmaster.cfg.adopted"), "{serving}");
         assert!(!serving.contains("write /etc/mfs/mfsmaster.cfg\n"), "{serving}");
-        let outcome = world.plan("node2", config);
-        let standby = show(&outcome);
-        assert!(standby.contains("write /etc/mfs/mfsmaster.cfg\n") && standby.contains(DROP_IN), "{standby}");
-        let moves = |action: &Action| {
+        let outcome = world.plan("node2", plan_master_config);
+        let standby = render_outcome(&outcome);
+        assert!(standby.contains("write /etc/mfs/mfsmaster.cfg\n") && standby.contains(DROP_IN_PATH), "{standby}");
+        let moves = |action: &HostAction| {
             let order = "ExecStartPre=/bin/sh /var/lib/mfsctl/adopted/move /data/drbd /data/drbd/mfs /data/drbd\n";
             matches!(&action.kind, ActionKind::Run(run) if String::from_utf8_lossy(&run.stdin).contains(order))
         };
-        assert!(actions(&outcome).iter().any(moves), "{standby}");
-        // Any other place can be said in the inventory.
-        world.file("node1", layout::MASTER_CFG, "DATA_PATH = /data/drbd/meta\n", 0o640);
-        assert!(matches!(world.plan("node2", config), Outcome::Refused(_)));
-        world.file("node1", layout::MASTER_CFG, "DATA_PATH = /data/drbd\n", 0o640);
+        assert!(planned_actions(&outcome).iter().any(moves), "{standby}");
+        // Any other location can be described in the inventory.
+        world.set_file("node1", moosefs_layout::MASTER_CFG, "DATA_PATH = /data/drbd/meta\n", 0o640);
+        assert!(matches!(world.plan("node2", plan_master_config), StepOutcome::Refused(_)));
+        world.set_file("node1", moosefs_layout::MASTER_CFG, "DATA_PATH = /data/drbd\n", 0o640);
         world.options.adopting = false;
-        assert!(matches!(world.plan("node2", master::config), Outcome::Refused(_)), "only an adoption moves them");
+        assert!(matches!(world.plan("node2", master::plan_master_config), StepOutcome::Refused(_)), "only an adoption moves them");
     }
 
     #[test]
-    fn the_way_back_knows_who_serves_and_where_the_metadata_are() {
-        let mut world = world();
-        let words = |world: &World, node: &str| argv(&actions(&world.plan(node, undo))[0])[4..].join(" ");
+    fn undo_gets_the_data_path_and_the_virtual_ip_of_the_active_master() {
+        let mut world = unmanaged_cluster();
+        let words = |world: &StepFixture, node: &str| action_argv(&planned_actions(&world.plan(node, plan_undo))[0])[4..].join(" ");
         assert_eq!(words(&world, "node1"), "undo mfs /data/drbd /data/drbd/mfs 172.16.0.47");
         assert_eq!(words(&world, "node2"), "undo mfs /data/drbd /data/drbd/mfs");
-        world.facts("node1").moosefs.under_mount_point.push("metadata.mfs.back".into());
+        world.facts_mut("node1").moosefs.under_mount_point.push("metadata.mfs.back".into());
         assert_eq!(words(&world, "node2"), "undo mfs /data/drbd /data/drbd");
     }
 
     #[test]
-    fn a_move_whose_end_was_not_seen_is_forgotten_at_the_end() {
-        let mut world = world();
-        world.file("node1", at::ADOPTED, "active\n", 0o600);
-        assert_eq!(actions(&world.plan("node1", finish)).len(), 1);
-        world.facts("node1").takeover.switchover = Some("node2".to_owned());
-        assert_eq!(actions(&world.plan("node1", finish))[0].title, "record that the switchover is finished");
+    fn finish_closes_an_interrupted_switchover() {
+        let mut world = unmanaged_cluster();
+        world.set_file("node1", ha_layout::ADOPTION_STATE_FILE, "active\n", 0o600);
+        assert_eq!(planned_actions(&world.plan("node1", plan_finish)).len(), 1);
+        world.facts_mut("node1").ha_agent.switchover_target = Some("node2".to_owned());
+        assert_eq!(planned_actions(&world.plan("node1", plan_finish))[0].title, "record that the switchover is finished");
     }
 
     #[test]
-    fn a_mount_in_use_gets_a_line_of_ours_and_stays() {
-        let mut world = World::new();
+    fn existing_mount_gets_a_managed_fstab_line_and_stays_mounted() {
+        let mut world = StepFixture::new();
         world.resurvey();
         let line = "mfsmount /mnt/mfs fuse mfsmaster=mfsmaster,mfspassword=export-password,_netdev 0 0\n";
-        world.file("node6", FSTAB, &format!("UUID=1 / ext4 defaults 0 1\n{line}"), 0o644);
-        let text = show(&world.settle("node6", mounts));
+        world.set_file("node6", FSTAB, &format!("UUID=1 / ext4 defaults 0 1\n{line}"), 0o644);
+        let text = render_outcome(&world.apply_and_assert_converged("node6", plan_adopt_mounts));
         assert!(!text.contains(line.trim()) && text.contains("UUID=1 / ext4") && !text.contains(":remount"), "{text}");
-        world.mounted("node6", "mfs#mfsmaster:9421", "/mnt/mfs", "fuse");
-        let client = step("client-mounts");
-        assert!(!actions(&world.plan("node6", client)).iter().any(|a| a.title.starts_with("mount ")), "it would be taken away");
+        world.add_mount("node6", "mfs#mfsmaster:9421", "/mnt/mfs", "fuse");
+        let client = step_planner("client-mounts");
+        assert!(!planned_actions(&world.plan("node6", client)).iter().any(|a| a.title.starts_with("mount ")), "it would be taken away");
     }
 }

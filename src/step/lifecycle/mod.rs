@@ -1,4 +1,5 @@
-//! What happens to a whole cluster besides its set-up: adoption, stops, maintenance, upgrades, repairs, a restore, its end.
+//! Steps for everything that happens to a cluster after provisioning: adoption, stop and start, maintenance, upgrades, repairs, restores
+//! and removal. Each module lists its steps in `STEPS`, for example [`start_stop::STEPS`].
 
 pub mod adopt;
 pub mod doctor;

@@ -1,33 +1,47 @@
-//! The steps that repair the file system on the metadata volume. They run as the first part of a restore.
+//! The steps that repair the file system on the metadata volume. They run as the first part of a restore. The entry point is [`STEPS`].
 
-use super::restore::{Restoring, SLOW, on_target, work};
-use crate::fact::program;
-use crate::step::{Action, Outcome, StepDef, View};
+use super::restore::{MetadataRestore, RESTORE_STEP_TIMEOUT, plan_on_restore_target, restore_work_dir};
+use crate::fact::node_program;
+use crate::step::{HostAction, StepDefinition, StepOutcome, StepView};
 
-pub const STEPS: &[StepDef] = &[
-    StepDef {
+pub const STEPS: &[StepDefinition] = &[
+    StepDefinition {
         name: "volume-salvage",
-        about: "The metadata on the damaged volume is saved, as a block image if its files cannot be read",
-        plan: |view| on_target(view, salvage),
+        description: "The metadata on the damaged volume is saved, as a block image if its files cannot be read",
+        plan: |view| plan_on_restore_target(view, salvage_actions),
     },
-    StepDef {
+    StepDefinition {
         name: "volume-repair",
-        about: "xfs_repair makes the file system on the volume sound: the point of no return",
-        plan: |view| on_target(view, repair),
+        description: "xfs_repair makes the file system on the volume sound: the point of no return",
+        plan: |view| plan_on_restore_target(view, repair_actions),
     },
-    StepDef { name: "corruption-forgotten", about: "The master no longer reports the corruption that was repaired", plan: forget },
+    StepDefinition {
+        name: "corruption-forgotten",
+        description: "The master no longer reports the corruption that was repaired",
+        plan: plan_clear_corruption,
+    },
 ];
 
-fn salvage(_: &View, restoring: &Restoring) -> Vec<Action> {
-    let command = program::call(["salvage-volume", &work(&restoring.run), &restoring.served_version.unwrap_or(0).to_string()]);
-    vec![Action::run("save the content of the volume under /var/lib/mfs-ha/split-brain", command).within(SLOW)]
+/// Returns the action that backs up the metadata on the damaged volume, as a block image if its files cannot be read.
+fn salvage_actions(_: &StepView, request: &MetadataRestore) -> Vec<HostAction> {
+    let command = node_program::node_program_call([
+        "salvage-volume",
+        &restore_work_dir(&request.run_id),
+        &request.served_version.unwrap_or(0).to_string(),
+    ]);
+    vec![HostAction::run("save the content of the volume under /var/lib/mfs-ha/split-brain", command).with_timeout(RESTORE_STEP_TIMEOUT)]
 }
 
-fn repair(view: &View, _: &Restoring) -> Vec<Action> {
+/// Returns the action that runs `xfs_repair` on the DRBD device and checks the result.
+fn repair_actions(view: &StepView, _: &MetadataRestore) -> Vec<HostAction> {
     let title = format!("run xfs_repair on {}, and check the result", view.cluster.drbd.device);
-    vec![Action::run(title, program::call(["repair-volume"])).within(SLOW)]
+    vec![HostAction::run(title, node_program::node_program_call(["repair-volume"])).with_timeout(RESTORE_STEP_TIMEOUT)]
 }
 
-fn forget(_: &View) -> Outcome {
-    Outcome::Do(vec![Action::run("remove the record of the corruption", program::call(["forget-corruption"]))])
+/// Plans `corruption-forgotten`: removes the master's record of the corruption that was repaired.
+fn plan_clear_corruption(_: &StepView) -> StepOutcome {
+    StepOutcome::Actions(vec![HostAction::run(
+        "remove the record of the corruption",
+        node_program::node_program_call(["forget-corruption"]),
+    )])
 }

@@ -1,267 +1,333 @@
-//! Restoring the metadata: everything that could be lost is saved first, the metadata is built in a scratch directory
-//! by mfsmaster itself, and only what came out as expected takes its place; then the takeover starts it as ever.
+//! The steps that restore the metadata. The entry point is [`STEPS`], and [`MetadataRestore`] describes what to restore.
+//!
+//! Everything that could be lost is backed up first. mfsmaster itself then builds the metadata in a scratch directory, and the result
+//! replaces the old metadata only if it is as expected. Finally the HA agent starts mfsmaster as usual.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::fact::file::FileFact;
-use crate::fact::program::command;
-use crate::inventory::layout::moosefs as layout;
-use crate::inventory::layout::takeover as at;
-use crate::inventory::model::{Cluster, Role};
-use crate::step::moosefs::daemon::script;
+use crate::fact::node_program::metadata_command;
+use crate::inventory::layout::high_availability as ha_layout;
+use crate::inventory::layout::moosefs as moosefs_layout;
+use crate::inventory::model::{Cluster, NodeRole};
+use crate::step::moosefs::daemon::script_command;
 use crate::step::moosefs::metalogger;
-use crate::step::{Action, Outcome, StepDef, View, takeover};
+use crate::step::{HostAction, StepDefinition, StepOutcome, StepView, ha_agent};
 
-pub const STEPS: &[StepDef] = &[
-    StepDef { name: "restore-begin", about: "The node records that a restore is running", plan: |v| planned(v, begin) },
-    StepDef { name: "restore-hold", about: "The takeover is paused: no master promotes or demotes itself", plan: hold },
-    StepDef { name: "metalogger-quiet", about: "The metalogger is stopped: a restored master would make it delete its copy", plan: quiet },
-    StepDef { name: "metalogger-keep", about: "The metalogger's copy is saved", plan: |v| planned(v, keep_copy) },
-    StepDef { name: "restore-let-go", about: "This master does not serve", plan: let_go },
-    StepDef {
+pub const STEPS: &[StepDefinition] = &[
+    StepDefinition {
+        name: "restore-begin",
+        description: "The node records that a restore is running",
+        plan: |v| plan_with_restore(v, record_start_actions),
+    },
+    StepDefinition {
+        name: "restore-hold",
+        description: "The takeover is paused: no master promotes or demotes itself",
+        plan: plan_pause_ha_agent,
+    },
+    StepDefinition {
+        name: "metalogger-quiet",
+        description: "The metalogger is stopped: a restored master would make it delete its copy",
+        plan: plan_stop_metalogger,
+    },
+    StepDefinition {
+        name: "metalogger-keep",
+        description: "The metalogger's copy is saved",
+        plan: |v| plan_with_restore(v, metalogger_backup_actions),
+    },
+    StepDefinition { name: "restore-let-go", description: "This master does not serve", plan: plan_demote_master },
+    StepDefinition {
         name: "volume-open",
-        about: "The volume is mounted on the node that restores; the witnesses vote as usual",
-        plan: |v| on_target(v, open),
+        description: "The volume is mounted on the node that restores; the witnesses vote as usual",
+        plan: |v| plan_on_restore_target(v, open_volume_actions),
     },
-    StepDef { name: "volume-keep", about: "The content of the volume is saved", plan: |v| on_target(v, keep_volume) },
-    StepDef {
+    StepDefinition {
+        name: "volume-keep",
+        description: "The content of the volume is saved",
+        plan: |v| plan_on_restore_target(v, volume_backup_actions),
+    },
+    StepDefinition {
         name: "restore-build",
-        about: "mfsmaster builds the metadata in a scratch directory; version and id are checked",
-        plan: |v| on_target(v, build),
+        description: "mfsmaster builds the metadata in a scratch directory; version and id are checked",
+        plan: |v| plan_on_restore_target(v, build_metadata_actions),
     },
-    StepDef {
+    StepDefinition {
         name: "restore-install",
-        about: "The new directory replaces the old one, which is kept: the point of no return",
-        plan: |v| on_target(v, install),
+        description: "The new directory replaces the old one, which is kept: the point of no return",
+        plan: |v| plan_on_restore_target(v, install_metadata_actions),
     },
-    StepDef { name: "volume-close", about: "The volume is released", plan: |v| on_target(v, close) },
-    StepDef { name: "faults-forgotten", about: "Earlier faults no longer prevent the election of a master", plan: forget },
-    StepDef { name: "restore-release", about: "The pause of the takeover ends", plan: release },
-    StepDef { name: "restore-serving", about: "mfsmaster answers at the virtual address", plan: serving },
-    StepDef { name: "metalogger-again", about: "The metalogger runs and has downloaded what is served", plan: |v| planned(v, again) },
-    StepDef { name: "metalogger-back", about: "The metalogger runs as it did before", plan: back },
-    StepDef {
+    StepDefinition {
+        name: "volume-close",
+        description: "The volume is released",
+        plan: |v| plan_on_restore_target(v, close_volume_actions),
+    },
+    StepDefinition {
+        name: "faults-forgotten",
+        description: "Earlier faults no longer prevent the election of a master",
+        plan: plan_clear_faults,
+    },
+    StepDefinition { name: "restore-release", description: "The pause of the takeover ends", plan: plan_resume_ha_agent },
+    StepDefinition { name: "restore-serving", description: "mfsmaster answers at the virtual address", plan: plan_wait_for_master },
+    StepDefinition {
+        name: "metalogger-again",
+        description: "The metalogger runs and has downloaded what is served",
+        plan: |v| plan_with_restore(v, metalogger_resync_actions),
+    },
+    StepDefinition { name: "metalogger-back", description: "The metalogger runs as it did before", plan: plan_resume_metalogger },
+    StepDefinition {
         name: "restore-finish",
-        about: "The node records that the restore is finished; the copies stay",
-        plan: |v| planned(v, finish),
+        description: "The node records that the restore is finished; the copies stay",
+        plan: |v| plan_with_restore(v, record_finished_actions),
     },
-    StepDef {
+    StepDefinition {
         name: "restore-undone",
-        about: "The node records that the restore changed nothing; the copies stay",
-        plan: |v| planned(v, undone),
+        description: "The node records that the restore changed nothing; the copies stay",
+        plan: |v| plan_with_restore(v, record_undone_actions),
     },
 ];
 
-/// Why this playbook's hold is set; a hold with another reason is somebody else's.
+/// The reason that a restore gives when it pauses the HA agent. A pause with another reason belongs to somebody else.
 pub const HOLD_REASON: &str = "restore-meta";
-/// Longest time for copying a directory, and for mfsmaster to read and write the metadata.
-pub const SLOW: Duration = Duration::from_secs(7500);
-/// Seconds a metalogger may get nothing of its download, one restart included.
-const COPIED_WITHIN: &str = "120";
+/// The timeout for copying a directory, and for mfsmaster to read and write the metadata.
+pub const RESTORE_STEP_TIMEOUT: Duration = Duration::from_secs(7500);
+/// How many seconds a metalogger's download may make no progress, including one restart.
+const DOWNLOAD_STALL_TIMEOUT_SECS: &str = "120";
 
-/// 0 when this node is paused, Primary and mounted, and no mfsmaster runs.
-const READY: &str = r#"said=$(/usr/local/sbin/mfs-ha status) || exit 1
+/// Succeeds if the HA agent is paused, this node is Primary with the volume mounted, and no mfsmaster runs.
+const CHECK_READY_TO_INSTALL: &str = r#"said=$(/usr/local/sbin/mfs-ha status) || exit 1
 for word in role=Primary mounted=yes listening=no; do
   echo "$said" | grep -qx "$word" || { echo "not $word" >&2; exit 1; }
 done
 echo "$said" | grep -q '^hold=.' || { echo 'the takeover is not paused' >&2; exit 1; }
 ! pgrep -x mfsmaster >/dev/null || { echo 'mfsmaster runs' >&2; exit 1; }"#;
-/// 0 when the hold is the restore's own.
-const OURS: &str = r"/usr/local/sbin/mfs-ha status | grep -qx 'hold=restore-meta'";
-/// 0 when no mfsmaster runs.
-const NONE_RUNS: &str = r#"! pgrep -x mfsmaster >/dev/null || { echo "mfsmaster runs though its unit is stopped: pid $(pgrep -x mfsmaster | tr '\n' ' ')" >&2; exit 1; }"#;
+/// Succeeds if the HA agent was paused by the restore.
+const CHECK_HOLD_IS_OURS: &str = r"/usr/local/sbin/mfs-ha status | grep -qx 'hold=restore-meta'";
+/// Succeeds if no mfsmaster runs.
+const CHECK_NO_MASTER_RUNS: &str = r#"! pgrep -x mfsmaster >/dev/null || { echo "mfsmaster runs though its unit is stopped: pid $(pgrep -x mfsmaster | tr '\n' ' ')" >&2; exit 1; }"#;
 
+/// A metadata restore that the operator confirmed: where it runs, and what it builds.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Restoring {
-    /// Name of its directory on every node.
-    pub run: String,
-    /// The master on which the metadata is built and put in place.
+pub struct MetadataRestore {
+    /// The name of the restore's working directory on every node.
+    pub run_id: String,
+    /// The master on which the metadata is built and installed.
     pub target: String,
-    /// Whether an earlier run of it, or an earlier restore, was cut off.
-    pub continues: bool,
-    /// For a repair of the volume: the version that mfsmaster serves before it.
+    /// Whether this run follows an interrupted restore.
+    pub is_resumed: bool,
+    /// For a repair of the volume, the metadata version that mfsmaster served before the repair.
     pub served_version: Option<u64>,
-    pub build: Build,
-    /// Nodes whose metalogger's copy is a part of that.
-    pub copies: BTreeSet<String>,
+    pub build: MetadataBuildSpec,
+    /// The nodes whose metalogger copy the build needs.
+    pub required_copies: BTreeSet<String>,
 }
 
+/// The inputs from which mfsmaster builds the restored metadata, and the expected result.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Build {
-    /// Names of metadata files, to be tried in turn.
-    pub metadata: Vec<String>,
-    /// The copy they are in, by its name in the restore's directory on the target.
+pub struct MetadataBuildSpec {
+    /// The names of the metadata files to try, in order.
+    pub metadata_files: Vec<String>,
+    /// The copy that holds these files, named as in the restore's working directory on the target.
     pub base: String,
-    /// A copy whose changelogs add to it.
+    /// Another copy whose changelogs continue those of the base.
     pub extension: Option<String>,
-    /// The file system's id; `None` of one that is new.
+    /// The expected id of the file system, or `None` for a new file system.
     pub id: Option<u64>,
-    /// The version it comes to, at least.
+    /// The minimum metadata version that the result must reach.
     pub version: u64,
-    /// Whether later changes are left out.
-    pub until: bool,
+    /// Whether changes after `version` are left out.
+    pub stop_at_version: bool,
 }
 
-pub fn work(run: &str) -> String {
-    format!("{}/{run}", layout::RESTORE_DIR)
+/// Returns the path of a restore's working directory on a node.
+pub fn restore_work_dir(run_id: &str) -> String {
+    format!("{}/{run_id}", moosefs_layout::RESTORE_DIR)
 }
 
-pub fn build_command(run: &str, build: &Build) -> Vec<String> {
+/// Returns the call of the node program that builds the metadata in the restore's working directory and checks its id and version.
+pub fn build_command(run_id: &str, build: &MetadataBuildSpec) -> Vec<String> {
     let id = build.id.map_or_else(|| "-".to_owned(), |id| format!("{id:016x}"));
-    let (work, version) = (work(run), format!("{}{}", if build.until { "=" } else { "" }, build.version));
+    let (work_dir, version) = (restore_work_dir(run_id), format!("{}{}", if build.stop_at_version { "=" } else { "" }, build.version));
     let extension = build.extension.as_deref().unwrap_or("-");
-    let mut words = vec!["build", &work, layout::MASTER_CFG, &id, &version, &build.base, extension];
-    words.extend(build.metadata.iter().map(String::as_str));
-    command(&words)
+    let mut arguments = vec!["build", &work_dir, moosefs_layout::MASTER_CFG, &id, &version, &build.base, extension];
+    arguments.extend(build.metadata_files.iter().map(String::as_str));
+    metadata_command(&arguments)
 }
 
-fn planned(view: &View, plan: fn(&View, &Restoring) -> Vec<Action>) -> Outcome {
+/// Plans the actions that `make_actions` returns for the confirmed restore. Refuses if the run has no restore.
+fn plan_with_restore(view: &StepView, make_actions: fn(&StepView, &MetadataRestore) -> Vec<HostAction>) -> StepOutcome {
     match &view.options.restore {
-        Some(restoring) => Outcome::Do(plan(view, restoring)),
-        None => Outcome::refused("it is not given what to restore", "run `mfsctl restore-meta`"),
+        Some(restore) => StepOutcome::Actions(make_actions(view, restore)),
+        None => StepOutcome::refused("it is not given what to restore", "run `mfsctl restore-meta`"),
     }
 }
 
-/// Plans these actions on the master that restores, and nothing on the other.
-pub(super) fn on_target(view: &View, plan: fn(&View, &Restoring) -> Vec<Action>) -> Outcome {
+/// Plans the actions that `make_actions` returns on the master that performs the restore, and nothing on the other master.
+pub(super) fn plan_on_restore_target(view: &StepView, make_actions: fn(&StepView, &MetadataRestore) -> Vec<HostAction>) -> StepOutcome {
     match &view.options.restore {
-        Some(Restoring { target, .. }) if *target != view.node.name => {
-            Outcome::Unchanged(format!("{target} restores, {} gets the data from there", view.node.name))
+        Some(MetadataRestore { target, .. }) if *target != view.node.name => {
+            StepOutcome::Unchanged(format!("{target} restores, {} gets the data from there", view.node.name))
         }
-        _ => planned(view, plan),
+        _ => plan_with_restore(view, make_actions),
     }
 }
 
-fn begin(view: &View, restoring: &Restoring) -> Vec<Action> {
-    let text = format!("target={}\noperator={}", restoring.target, view.options.operator);
-    vec![Action::run("record that a restore is running", command(&["begin", layout::RESTORE_DIR, &restoring.run, &text]))]
+/// Returns the action that records on the node that a restore is running, with its target and its operator.
+fn record_start_actions(view: &StepView, restore: &MetadataRestore) -> Vec<HostAction> {
+    let text = format!("target={}\noperator={}", restore.target, view.options.operator);
+    vec![HostAction::run(
+        "record that a restore is running",
+        metadata_command(&["begin", moosefs_layout::RESTORE_DIR, &restore.run_id, &text]),
+    )]
 }
 
-fn hold(view: &View) -> Outcome {
-    if let Some(hold) = view.facts.takeover.hold.as_ref().filter(|hold| hold.why != HOLD_REASON) {
-        return Outcome::refused(
-            format!("the takeover is paused by {} for another {}: {}", hold.by, hold.remaining(), hold.why),
+/// Plans `restore-hold`: pauses the HA agent. Refuses if it is already paused for another reason.
+fn plan_pause_ha_agent(view: &StepView) -> StepOutcome {
+    if let Some(hold) = view.facts.ha_agent.hold.as_ref().filter(|hold| hold.reason != HOLD_REASON) {
+        return StepOutcome::refused(
+            format!("the takeover is paused by {} for another {}: {}", hold.set_by, hold.format_remaining(), hold.reason),
             "wait until that ends (an hour at most), or end it with `mfsctl ha release`",
         );
     }
-    Outcome::Do(vec![takeover::hold(view, HOLD_REASON)])
+    StepOutcome::Actions(vec![ha_agent::pause_failover_action(view, HOLD_REASON)])
 }
 
-fn quiet(view: &View) -> Outcome {
-    if !view.facts.units.get(layout::METALOGGER_UNIT).is_active() && !view.facts.moosefs.runs("mfsmetalogger") {
-        return Outcome::Unchanged("the metalogger does not run".to_owned());
+/// Plans `metalogger-quiet`: stops the metalogger, because a restored master would make it delete its copy.
+fn plan_stop_metalogger(view: &StepView) -> StepOutcome {
+    if !view.facts.units.get(moosefs_layout::METALOGGER_UNIT).is_active() && !view.facts.moosefs.is_running("mfsmetalogger") {
+        return StepOutcome::Unchanged("the metalogger does not run".to_owned());
     }
-    let stop = Action::run("stop moosefs-metalogger", ["systemctl", "stop", layout::METALOGGER_UNIT]);
-    Outcome::Do(vec![stop.within(Duration::from_secs(180))])
+    let stop = HostAction::run("stop moosefs-metalogger", ["systemctl", "stop", moosefs_layout::METALOGGER_UNIT]);
+    StepOutcome::Actions(vec![stop.with_timeout(Duration::from_secs(180))])
 }
 
-fn back(view: &View) -> Outcome {
-    // The run that was cut off had stopped it.
-    let continues = view.options.restore.as_ref().is_some_and(|r| r.continues);
-    if !view.facts.units.get(layout::METALOGGER_UNIT).is_active() && !continues {
-        return Outcome::Unchanged("the metalogger did not run".to_owned());
+/// Plans `metalogger-back`: starts the metalogger again if it was running before the restore.
+fn plan_resume_metalogger(view: &StepView) -> StepOutcome {
+    // If an earlier run was interrupted, that run has stopped the metalogger.
+    let is_resumed = view.options.restore.as_ref().is_some_and(|r| r.is_resumed);
+    if !view.facts.units.get(moosefs_layout::METALOGGER_UNIT).is_active() && !is_resumed {
+        return StepOutcome::Unchanged("the metalogger did not run".to_owned());
     }
-    Outcome::Do(vec![Action::run("start moosefs-metalogger", ["systemctl", "start", layout::METALOGGER_UNIT])])
+    StepOutcome::Actions(vec![HostAction::run("start moosefs-metalogger", ["systemctl", "start", moosefs_layout::METALOGGER_UNIT])])
 }
 
-fn keep_copy(view: &View, restoring: &Restoring) -> Vec<Action> {
-    // One with a small disk must not stop a restore that does not need its copy.
-    let how = if restoring.copies.contains(&view.node.name) { "still-or-none" } else { "spare" };
-    vec![keep(restoring, layout::metalogger_dir(view.node), "metalogger", how)]
+/// Returns the action that copies the metalogger's directory into the restore's working directory.
+fn metalogger_backup_actions(view: &StepView, restore: &MetadataRestore) -> Vec<HostAction> {
+    // A metalogger with a small disk must not stop a restore that does not need its copy.
+    let copy_mode = if restore.required_copies.contains(&view.node.name) { "still-or-none" } else { "spare" };
+    vec![directory_backup_action(restore, moosefs_layout::metalogger_dir(view.node), "metalogger", copy_mode)]
 }
 
-fn keep(restoring: &Restoring, dir: &str, name: &str, how: &str) -> Action {
-    let work = work(&restoring.run);
-    Action::run(format!("copy {dir} to {work}/{name}"), command(&["keep", &work, dir, name, how])).within(SLOW)
+/// Returns the action that copies `dir` to `name` in the restore's working directory. `copy_mode` is `still-or-none` for a required copy of
+/// a directory that may be empty, or `spare` for a copy that may be skipped.
+fn directory_backup_action(restore: &MetadataRestore, dir: &str, name: &str, copy_mode: &str) -> HostAction {
+    let work_dir = restore_work_dir(&restore.run_id);
+    HostAction::run(format!("copy {dir} to {work_dir}/{name}"), metadata_command(&["keep", &work_dir, dir, name, copy_mode]))
+        .with_timeout(RESTORE_STEP_TIMEOUT)
 }
 
-fn let_go(view: &View) -> Outcome {
-    let demote = takeover::serves(view).then(|| takeover::demote("stop mfsmaster, unmount, become secondary"));
-    let check = Action::run("check that no mfsmaster runs", script::<&str>(NONE_RUNS, &[]));
-    Outcome::Do(demote.into_iter().chain([check]).collect())
+/// Plans `restore-let-go`: demotes this master if it serves, and verifies that no mfsmaster runs.
+fn plan_demote_master(view: &StepView) -> StepOutcome {
+    let demote = ha_agent::holds_active_resources(view).then(|| ha_agent::demote_action("stop mfsmaster, unmount, become secondary"));
+    let check = HostAction::run("check that no mfsmaster runs", script_command::<&str>(CHECK_NO_MASTER_RUNS, &[]));
+    StepOutcome::Actions(demote.into_iter().chain([check]).collect())
 }
 
-fn open(view: &View, _: &Restoring) -> Vec<Action> {
-    let within = view.cluster.ha.promote_wait + view.cluster.ha.stop_wait + Duration::from_secs(180);
+/// Returns the action that promotes this node to Primary and mounts the volume without starting mfsmaster.
+fn open_volume_actions(view: &StepView, _: &MetadataRestore) -> Vec<HostAction> {
+    let timeout = view.cluster.ha.promote_wait + view.cluster.ha.stop_wait + Duration::from_secs(180);
     let title = format!("become Primary and mount {}, without serving", view.cluster.mount_point);
-    vec![Action::run(title, [at::HA_SCRIPT, "open-volume"]).within(within)]
+    vec![HostAction::run(title, [ha_layout::HA_SCRIPT, "open-volume"]).with_timeout(timeout)]
 }
 
-fn keep_volume(view: &View, restoring: &Restoring) -> Vec<Action> {
-    vec![keep(restoring, &view.cluster.data_path(), "volume", "still-or-none")]
+/// Returns the action that copies the master's data directory into the restore's working directory.
+fn volume_backup_actions(view: &StepView, restore: &MetadataRestore) -> Vec<HostAction> {
+    vec![directory_backup_action(restore, &view.cluster.data_path(), "volume", "still-or-none")]
 }
 
-fn build(_: &View, restoring: &Restoring) -> Vec<Action> {
-    let build = &restoring.build;
-    let title = format!("build the metadata at version {} from {}/{}", build.version, build.base, build.metadata.join(" or "));
-    vec![Action::run(title, build_command(&restoring.run, build)).within(SLOW)]
+/// Returns the action that builds the restored metadata in a scratch directory.
+fn build_metadata_actions(_: &StepView, restore: &MetadataRestore) -> Vec<HostAction> {
+    let build = &restore.build;
+    let title = format!("build the metadata at version {} from {}/{}", build.version, build.base, build.metadata_files.join(" or "));
+    vec![HostAction::run(title, build_command(&restore.run_id, build)).with_timeout(RESTORE_STEP_TIMEOUT)]
 }
 
-/// Where the old directory goes: on the same volume, so that a rename moves it.
-pub fn archive(cluster: &Cluster, run: &str) -> String {
-    format!("{}/{}/{run}", cluster.mount_point, layout::VOLUME_REPLACED)
+/// Returns the directory to which a restore moves the old data directory. It is on the same volume, so that a rename is enough.
+pub fn replaced_metadata_dir(cluster: &Cluster, run_id: &str) -> String {
+    format!("{}/{}/{run_id}", cluster.mount_point, moosefs_layout::VOLUME_REPLACED_DIR)
 }
 
-fn install(view: &View, restoring: &Restoring) -> Vec<Action> {
-    let (work, data, archive) = (work(&restoring.run), view.cluster.data_path(), archive(view.cluster, &restoring.run));
+/// Returns the action that replaces the data directory with the built metadata and keeps the old one. This is the point of no return.
+fn install_metadata_actions(view: &StepView, restore: &MetadataRestore) -> Vec<HostAction> {
+    let (work_dir, data, archive) =
+        (restore_work_dir(&restore.run_id), view.cluster.data_path(), replaced_metadata_dir(view.cluster, &restore.run_id));
     let setting = |key: &str| view.cluster.moosefs.master.get(key).map_or("mfs", String::as_str);
-    let words = ["install", &work, &data, &archive, setting("WORKING_USER"), setting("WORKING_GROUP")];
-    let action = Action::run(format!("replace {data} with it; the old one moves to {archive}"), command(&words)).within(SLOW);
-    vec![action.require("paused, Primary, mounted, and no mfsmaster runs", script::<&str>(READY, &[]))]
+    let arguments = ["install", &work_dir, &data, &archive, setting("WORKING_USER"), setting("WORKING_GROUP")];
+    let action = HostAction::run(format!("replace {data} with it; the old one moves to {archive}"), metadata_command(&arguments))
+        .with_timeout(RESTORE_STEP_TIMEOUT);
+    vec![action.require("paused, Primary, mounted, and no mfsmaster runs", script_command::<&str>(CHECK_READY_TO_INSTALL, &[]))]
 }
 
-fn close(_: &View, _: &Restoring) -> Vec<Action> {
-    vec![takeover::demote("unmount the volume, become secondary")]
+/// Returns the action that unmounts the volume and demotes this node to Secondary.
+fn close_volume_actions(_: &StepView, _: &MetadataRestore) -> Vec<HostAction> {
+    vec![ha_agent::demote_action("unmount the volume, become secondary")]
 }
 
-fn forget(_: &View) -> Outcome {
-    Outcome::Do(vec![Action::run("forget earlier faults", [at::HA_SCRIPT, "clear-fault", "restored"])])
+/// Plans `faults-forgotten`: clears the HA agent's recorded faults, so that they do not prevent the election of a master.
+fn plan_clear_faults(_: &StepView) -> StepOutcome {
+    StepOutcome::Actions(vec![HostAction::run("forget earlier faults", [ha_layout::HA_SCRIPT, "clear-fault", "restored"])])
 }
 
-fn release(_: &View) -> Outcome {
-    let action = Action::run("end the pause of the takeover", [at::HA_SCRIPT, "unhold"]);
-    Outcome::Do(vec![action.only_if("the pause belongs to this restore", script::<&str>(OURS, &[]))])
+/// Plans `restore-release`: ends the pause of the HA agent, if the restore started it.
+fn plan_resume_ha_agent(_: &StepView) -> StepOutcome {
+    let action = HostAction::run("end the pause of the takeover", [ha_layout::HA_SCRIPT, "unhold"]);
+    StepOutcome::Actions(vec![action.only_if("the pause belongs to this restore", script_command::<&str>(CHECK_HOLD_IS_OURS, &[]))])
 }
 
-fn serving(view: &View) -> Outcome {
-    Outcome::Do(vec![takeover::wait_serving(view.cluster)])
+/// Plans `restore-serving`: waits until a master serves at the virtual IP.
+fn plan_wait_for_master(view: &StepView) -> StepOutcome {
+    StepOutcome::Actions(vec![ha_agent::wait_until_any_master_serves(view.cluster)])
 }
 
-fn again(view: &View, restoring: &Restoring) -> Vec<Action> {
-    let (work, dir) = (work(&restoring.run), layout::metalogger_dir(view.node));
-    let words = ["follow", &work, layout::METALOGGER_UNIT, dir, COPIED_WITHIN];
+/// Returns the actions that delete the metalogger's old copy, start the metalogger and wait until it has downloaded the restored metadata.
+fn metalogger_resync_actions(view: &StepView, restore: &MetadataRestore) -> Vec<HostAction> {
+    let (work_dir, dir) = (restore_work_dir(&restore.run_id), moosefs_layout::metalogger_dir(view.node));
+    let arguments = ["follow", &work_dir, moosefs_layout::METALOGGER_UNIT, dir, DOWNLOAD_STALL_TIMEOUT_SECS];
     let title = "delete moosefs-metalogger's old copy and wait for a new download";
-    let mut actions = configured(view);
-    actions.push(Action::run(title, command(&words)).within(SLOW));
+    let mut actions = missing_metalogger_config_actions(view);
+    actions.push(HostAction::run(title, metadata_command(&arguments)).with_timeout(RESTORE_STEP_TIMEOUT));
     actions
 }
 
-/// On a machine that was reinstalled the metalogger may have no settings but the package's, all of them comments: it would look for its
-/// master in the wrong place, and be waited for in vain.
-fn configured(view: &View) -> Vec<Action> {
+/// Returns the action that writes `mfsmetalogger.cfg` if the file is missing or holds only comments.
+///
+/// A reinstalled machine may have only the package's sample file. Its metalogger would look for the master in the wrong place, and the
+/// restore would wait for it in vain.
+fn missing_metalogger_config_actions(view: &StepView) -> Vec<HostAction> {
     let is_set = |line: &str| !line.trim_start().starts_with('#') && !line.trim().is_empty();
-    let bare = match view.facts.files.get(layout::METALOGGER_CFG) {
+    let is_unconfigured = match view.facts.files.get(moosefs_layout::METALOGGER_CFG) {
         Some(FileFact::Missing) => true,
         Some(FileFact::Regular { content, .. }) => !content.lines().any(is_set),
         _ => false,
     };
-    metalogger::cfg(view).ok().flatten().filter(|_| bare).into_iter().collect()
+    metalogger::metalogger_cfg_action(view).ok().flatten().filter(|_| is_unconfigured).into_iter().collect()
 }
 
-fn finish(_: &View, restoring: &Restoring) -> Vec<Action> {
-    let kept = format!("record that the restore is finished; the copies stay in {}", work(&restoring.run));
-    vec![Action::run(kept, command(&["finish", layout::RESTORE_DIR, &restoring.run, "ended"]))]
+/// Returns the action that records on the node that the restore is finished. The backups are kept.
+fn record_finished_actions(_: &StepView, restore: &MetadataRestore) -> Vec<HostAction> {
+    let title = format!("record that the restore is finished; the copies stay in {}", restore_work_dir(&restore.run_id));
+    vec![HostAction::run(title, metadata_command(&["finish", moosefs_layout::RESTORE_DIR, &restore.run_id, "ended"]))]
 }
 
-fn undone(_: &View, restoring: &Restoring) -> Vec<Action> {
-    let kept = format!("record that the restore is undone; the copies stay in {}", work(&restoring.run));
-    vec![Action::run(kept, command(&["finish", layout::RESTORE_DIR, &restoring.run, "undone"]))]
+/// Returns the action that records on the node that the restore was undone. The backups are kept.
+fn record_undone_actions(_: &StepView, restore: &MetadataRestore) -> Vec<HostAction> {
+    let title = format!("record that the restore is undone; the copies stay in {}", restore_work_dir(&restore.run_id));
+    vec![HostAction::run(title, metadata_command(&["finish", moosefs_layout::RESTORE_DIR, &restore.run_id, "undone"]))]
 }
 
-/// Whether a node has a part in a restore: a master, or a keeper of copies.
-pub fn takes_part(node: &crate::inventory::model::Node) -> bool {
-    node.is(Role::Master) || node.is(Role::Metalogger)
+/// Returns whether a restore involves `node`, which is the case for masters and metaloggers.
+pub fn takes_part_in_restore(node: &crate::inventory::model::Node) -> bool {
+    node.has_role(NodeRole::Master) || node.has_role(NodeRole::Metalogger)
 }
 
 #[cfg(test)]

@@ -1,198 +1,228 @@
-//! AUTH_CODE: a chunkserver needs the master's when it connects (mfsmaster/matocsserv.c, `matocsserv_register`), never later.
+//! Decides which `AUTH_CODE` masters and chunkservers get while the code is rotated. The entry points are [`master_auth_code`] and
+//! [`chunkserver_auth_code`].
 //!
-//! MooseFS knows one code at a time, so it changes as MooseFS's own notes say for a first one: both masters ask for none, the
-//! chunkservers get the new one, the masters ask for it. A takeover, a boot or the end of mfsctl in between shuts nobody out.
-//! Each part begins when the facts show that the one before is done, whatever run did it.
+//! A chunkserver needs the master's code only when it connects (mfsmaster/matocsserv.c, `matocsserv_register`). MooseFS accepts one code at
+//! a time, so the rotation follows MooseFS's own instructions for introducing a code: both masters stop requiring one, the chunkservers get
+//! the new code, and then the masters require it. A failover, a reboot or an interruption of mfsctl in between locks nobody out. Each phase
+//! begins when the facts show that the previous one is complete, whichever run completed it.
 
 use std::net::Ipv4Addr;
 
 use crate::fact::HostFacts;
-use crate::inventory::layout::moosefs as layout;
-use crate::inventory::layout::takeover::{MARK_MASTER_RELOAD, MARK_MASTER_RESTART};
-use crate::inventory::model::{Node, Role};
-use crate::step::moosefs::mfs_keys;
-use crate::step::{Refusal, View, facts_of};
+use crate::inventory::layout::high_availability::{MASTER_RELOAD_MARKER, MASTER_RESTART_MARKER};
+use crate::inventory::layout::moosefs as moosefs_layout;
+use crate::inventory::model::{Node, NodeRole};
+use crate::step::moosefs::daemon_config;
+use crate::step::{StepRefusal, StepView, facts_of};
 
-/// Marks of a chunkserver that has not read its settings yet.
-pub const UNREAD: [&str; 3] = ["moosefs-chunkserver:reload", "moosefs-chunkserver:restart", mfs_keys::RECONNECT];
+/// The markers that show that a chunkserver has not yet read its changed configuration.
+pub const UNREAD_CONFIG_MARKERS: [&str; 3] = ["moosefs-chunkserver:reload", "moosefs-chunkserver:restart", daemon_config::RECONNECT_MARKER];
 
-fn found<'a>(facts: &'a HostFacts, path: &str) -> Option<&'a str> {
-    mfs_keys::setting(facts.files.content(path)?, "AUTH_CODE")
+/// Returns the `AUTH_CODE` that the configuration file at `path` sets, if any.
+fn configured_auth_code<'a>(facts: &'a HostFacts, path: &str) -> Option<&'a str> {
+    daemon_config::read_setting(facts.files.content(path)?, "AUTH_CODE")
 }
 
-fn serving<'a>(view: &View<'a>) -> Option<&'a HostFacts> {
-    facts_of(view.state, &view.active().name).filter(|facts| facts.moosefs.runs("mfsmaster"))
+/// Returns the facts of the active master, or `None` if they are unknown or mfsmaster does not run there.
+fn serving_master_facts<'a>(view: &StepView<'a>) -> Option<&'a HostFacts> {
+    facts_of(view.state, &view.active_master().name).filter(|facts| facts.moosefs.is_running("mfsmaster"))
 }
 
-pub fn is_served(view: &View) -> bool {
-    serving(view).is_some()
+/// Returns whether mfsmaster is known to run on the active master.
+pub fn is_master_running(view: &StepView) -> bool {
+    serving_master_facts(view).is_some()
 }
 
-/// Whether a chunkserver is connected to the master that serves. One beside that master may speak to it from the virtual address.
-pub fn is_connected(view: &View, node: &Node) -> bool {
-    let port = layout::port_for_chunkservers(view.cluster);
-    let is_beside = view.active().name == node.name;
-    let is_its = |peer: &Ipv4Addr| *peer == node.address || (is_beside && *peer == view.cluster.vip.address);
-    serving(view).and_then(|facts| facts.moosefs.peers.get(&port)).is_some_and(|peers| peers.iter().any(is_its))
+/// Returns whether the chunkserver on `node` is connected to the active master. A chunkserver on that master's own machine may connect from
+/// the virtual IP.
+pub fn is_chunkserver_connected(view: &StepView, node: &Node) -> bool {
+    let port = moosefs_layout::port_for_chunkservers(view.cluster);
+    let is_on_active_master = view.active_master().name == node.name;
+    let is_node_address = |peer: &Ipv4Addr| *peer == node.address || (is_on_active_master && *peer == view.cluster.vip.address);
+    serving_master_facts(view).and_then(|facts| facts.moosefs.peers.get(&port)).is_some_and(|peers| peers.iter().any(is_node_address))
 }
 
-/// What the masters are to ask for; `None` while it changes.
-pub fn asked<'a>(view: &View<'a>) -> Result<Option<&'a str>, Refusal> {
-    let wanted = view.cluster.moosefs.auth.expose();
-    let Some(now) = serving(view).filter(|facts| facts.files.content(layout::MASTER_CFG).is_some()) else { return Ok(Some(wanted)) };
-    let now = found(now, layout::MASTER_CFG);
-    if now == Some(wanted) {
-        return Ok(Some(wanted));
+/// Returns the `AUTH_CODE` that the masters should require, or `None` during a rotation, while a running chunkserver may still lack the new
+/// code.
+///
+/// Refuses to begin a rotation if a master or a connected chunkserver was not surveyed, because it would be locked out.
+pub fn master_auth_code<'a>(view: &StepView<'a>) -> Result<Option<&'a str>, StepRefusal> {
+    let expected = view.cluster.moosefs.auth.expose();
+    let Some(current) = serving_master_facts(view).filter(|facts| facts.files.content(moosefs_layout::MASTER_CFG).is_some()) else {
+        return Ok(Some(expected));
+    };
+    let current = configured_auth_code(current, moosefs_layout::MASTER_CFG);
+    if current == Some(expected) {
+        return Ok(Some(expected));
     }
-    let (mut lacking, mut unseen) = (false, Vec::new());
-    for node in view.cluster.with_role(Role::Chunkserver) {
+    let (mut any_lacks_code, mut unsurveyed) = (false, Vec::new());
+    for node in view.cluster.nodes_with_role(NodeRole::Chunkserver) {
         match facts_of(view.state, &node.name) {
-            Some(facts) => lacking |= facts.moosefs.runs("mfschunkserver") && !has(facts, wanted),
-            None if is_connected(view, node) => unseen.push(node.name.as_str()),
+            Some(facts) => any_lacks_code |= facts.moosefs.is_running("mfschunkserver") && !has_loaded_auth_code(facts, expected),
+            None if is_chunkserver_connected(view, node) => unsurveyed.push(node.name.as_str()),
             None => {}
         }
     }
-    let away = |node: &&Node| facts_of(view.state, &node.name).is_none();
-    unseen.extend(view.cluster.masters().into_iter().filter(away).map(|node| node.name.as_str()));
-    if now.is_some() && !unseen.is_empty() {
-        let names = unseen.join(", ");
-        return Err(Refusal {
+    let is_unsurveyed = |node: &&Node| facts_of(view.state, &node.name).is_none();
+    unsurveyed.extend(view.cluster.masters().into_iter().filter(is_unsurveyed).map(|node| node.name.as_str()));
+    if current.is_some() && !unsurveyed.is_empty() {
+        let names = unsurveyed.join(", ");
+        return Err(StepRefusal {
             found: format!("moosefs.auth has changed, and {names} cannot be reached or is not part of this run: it would be locked out"),
             fix: "provision all masters and chunkservers in one run; or write the old moosefs.auth into the inventory".to_owned(),
         });
     }
-    Ok((!lacking && unseen.is_empty()).then_some(wanted))
+    Ok((!any_lacks_code && unsurveyed.is_empty()).then_some(expected))
 }
 
-fn has(facts: &HostFacts, wanted: &str) -> bool {
-    found(facts, layout::CHUNKSERVER_CFG) == Some(wanted) && !UNREAD.iter().any(|mark| facts.pending.contains(*mark))
+/// Returns whether a chunkserver's configuration has the code `expected` and the chunkserver has read that configuration.
+fn has_loaded_auth_code(facts: &HostFacts, expected: &str) -> bool {
+    configured_auth_code(facts, moosefs_layout::CHUNKSERVER_CFG) == Some(expected)
+        && !UNREAD_CONFIG_MARKERS.iter().any(|marker| facts.pending.contains(*marker))
 }
 
-/// Whether a chunkserver with the inventory's code may connect, whichever master serves then.
-pub fn is_accepted(view: &View) -> bool {
-    let wanted = view.cluster.moosefs.auth.expose();
+/// Returns whether both masters would accept a chunkserver that has the inventory's code.
+pub fn masters_accept_new_code(view: &StepView) -> bool {
+    let expected = view.cluster.moosefs.auth.expose();
     let accepts = |node: &Node| {
         let Some(facts) = facts_of(view.state, &node.name) else { return false };
-        let unread = [MARK_MASTER_RELOAD, MARK_MASTER_RESTART].iter().any(|mark| facts.pending.contains(*mark));
-        // Where there is no file yet, one with that code comes.
-        !unread && found(facts, layout::MASTER_CFG).is_none_or(|code| code == wanted)
+        let unread = [MASTER_RELOAD_MARKER, MASTER_RESTART_MARKER].iter().any(|marker| facts.pending.contains(*marker));
+        // A master that has no configuration file yet gets one with that code.
+        !unread && configured_auth_code(facts, moosefs_layout::MASTER_CFG).is_none_or(|code| code == expected)
     };
     view.cluster.masters().into_iter().all(accepts)
 }
 
-/// What stands in mfschunkserver.cfg before its turn: while it is connected, its own. With another one it would connect again, and
-/// all chunkservers at once.
-pub fn kept<'a>(view: &View<'a>) -> Option<&'a str> {
-    let wanted = view.cluster.moosefs.auth.expose();
+/// Returns the `AUTH_CODE` that `chunkserver-config` should write to `mfschunkserver.cfg`, or `None` for no code.
+///
+/// A running chunkserver keeps its current code while it is connected, or while the masters do not accept the new one. A changed code makes
+/// it reconnect, which must not happen on all chunkservers at once, so `chunkserver-auth` changes it later.
+pub fn chunkserver_auth_code<'a>(view: &StepView<'a>) -> Option<&'a str> {
+    let expected = view.cluster.moosefs.auth.expose();
     let facts = view.facts;
-    let stays = facts.moosefs.runs("mfschunkserver") && facts.files.content(layout::CHUNKSERVER_CFG).is_some();
-    if !stays || (is_accepted(view) && !is_connected(view, view.node)) {
-        return Some(wanted);
+    let is_running = facts.moosefs.is_running("mfschunkserver") && facts.files.content(moosefs_layout::CHUNKSERVER_CFG).is_some();
+    if !is_running || (masters_accept_new_code(view) && !is_chunkserver_connected(view, view.node)) {
+        return Some(expected);
     }
-    found(facts, layout::CHUNKSERVER_CFG)
+    configured_auth_code(facts, moosefs_layout::CHUNKSERVER_CFG)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::inventory::secret::Secret;
-    use crate::step::Outcome;
-    use crate::step::testing::{World, show, step};
+    use crate::step::StepOutcome;
+    use crate::step::testing::{StepFixture, render_outcome, step_planner};
 
     const SERVERS: [&str; 3] = ["node3", "node4", "node5"];
 
-    fn plan(world: &World, node: &str, name: &str) -> Outcome {
-        world.plan(node, step(name))
+    fn plan_named_step(world: &StepFixture, node: &str, name: &str) -> StepOutcome {
+        world.plan(node, step_planner(name))
     }
 
-    fn act(world: &mut World, node: &str, name: &str) -> String {
-        show(&world.act(node, step(name)))
+    /// Plans the step, applies its file writes to the facts and returns the plan as text.
+    fn apply_named_step(world: &mut StepFixture, node: &str, name: &str) -> String {
+        render_outcome(&world.plan_and_apply(node, step_planner(name)))
     }
 
-    /// A cluster that serves with the code `auth-code`, whose inventory has another one now.
-    fn changed() -> World {
-        let mut world = World::new();
+    /// Returns a cluster that serves with the code `auth-code` while its inventory has a new one.
+    fn cluster_with_changed_code() -> StepFixture {
+        let mut world = StepFixture::new();
         for node in ["node1", "node2"] {
-            act(&mut world, node, "master-config");
+            apply_named_step(&mut world, node, "master-config");
         }
         for node in SERVERS {
-            act(&mut world, node, "chunkserver-config");
-            world.runs(node, "mfschunkserver");
+            apply_named_step(&mut world, node, "chunkserver-config");
+            world.add_process(node, "mfschunkserver");
         }
-        world.joined(&SERVERS);
+        world.connect_chunkservers(&SERVERS);
         world.cluster.moosefs.auth = Secret::new("new-code");
         world
     }
 
-    fn code<'a>(world: &'a World, node: &str, path: &str) -> Option<&'a str> {
-        found(world.state[node].as_ref().unwrap(), path)
+    fn auth_code_on_node<'a>(world: &'a StepFixture, node: &str, path: &str) -> Option<&'a str> {
+        configured_auth_code(world.state[node].as_ref().unwrap(), path)
     }
 
-    /// Each line is what a run that is cut off right after it leaves behind: every chunkserver could connect to either master.
+    /// A run may be interrupted after any of these steps, and every chunkserver must still be able to connect to either master.
     #[test]
-    fn a_new_code_shuts_nobody_out_at_any_moment() {
-        let mut world = changed();
-        let waits = |world: &World, node: &str| matches!(plan(world, node, "chunkserver-auth"), Outcome::Unchanged(why) if why.contains("when both"));
-        let open = act(&mut world, "node1", "master-config");
+    fn code_rotation_never_locks_out_a_chunkserver() {
+        let mut world = cluster_with_changed_code();
+        let waits = |world: &StepFixture, node: &str| matches!(plan_named_step(world, node, "chunkserver-auth"), StepOutcome::Unchanged(reason) if reason.contains("when both"));
+        let open = apply_named_step(&mut world, "node1", "master-config");
         assert!(open.contains("without an AUTH_CODE until every chunkserver has the new one") && !open.contains("| AUTH_CODE"), "{open}");
         assert!(waits(&world, "node3"), "the standby would refuse it");
-        act(&mut world, "node2", "master-config");
-        world.facts("node1").pending.insert(MARK_MASTER_RELOAD.to_owned());
+        apply_named_step(&mut world, "node2", "master-config");
+        world.facts_mut("node1").pending.insert(MASTER_RELOAD_MARKER.to_owned());
         assert!(waits(&world, "node3"), "the master has not read it");
-        world.facts("node1").pending.clear();
+        world.facts_mut("node1").pending.clear();
         for node in SERVERS {
-            assert_eq!(code(&world, "node1", layout::MASTER_CFG), None);
-            assert!(matches!(plan(&world, node, "chunkserver-config"), Outcome::Unchanged(_)), "it would connect with all others at once");
-            let changed = act(&mut world, node, "chunkserver-auth");
+            assert_eq!(auth_code_on_node(&world, "node1", moosefs_layout::MASTER_CFG), None);
+            assert!(
+                matches!(plan_named_step(&world, node, "chunkserver-config"), StepOutcome::Unchanged(_)),
+                "it would connect with all others at once"
+            );
+            let changed = apply_named_step(&mut world, node, "chunkserver-auth");
             assert!(changed.contains("| AUTH_CODE = new-code") && changed.contains("marks [\"moosefs-chunkserver:reload\"]"), "{changed}");
             let connects = changed.contains("connect it to the master") && changed.contains("clears [\"moosefs-chunkserver:reload\"]");
             assert!(connects, "{changed}");
-            assert!(matches!(plan(&world, node, "chunkserver-auth"), Outcome::Unchanged(_)));
+            assert!(matches!(plan_named_step(&world, node, "chunkserver-auth"), StepOutcome::Unchanged(_)));
         }
-        world.facts("node5").pending.insert(UNREAD[0].to_owned());
-        assert!(act(&mut world, "node1", "master-config").contains("no AUTH_CODE until"), "one has not read it");
-        world.facts("node5").pending.clear();
+        world.facts_mut("node5").pending.insert(UNREAD_CONFIG_MARKERS[0].to_owned());
+        assert!(apply_named_step(&mut world, "node1", "master-config").contains("no AUTH_CODE until"), "one has not read it");
+        world.facts_mut("node5").pending.clear();
         for node in ["node1", "node2"] {
-            act(&mut world, node, "master-config");
-            assert_eq!(code(&world, node, layout::MASTER_CFG), Some("new-code"));
+            apply_named_step(&mut world, node, "master-config");
+            assert_eq!(auth_code_on_node(&world, node, moosefs_layout::MASTER_CFG), Some("new-code"));
         }
-        assert!(matches!(plan(&world, "node3", "chunkserver-config"), Outcome::Unchanged(_)));
+        assert!(matches!(plan_named_step(&world, "node3", "chunkserver-config"), StepOutcome::Unchanged(_)));
     }
 
     #[test]
-    fn nothing_begins_while_somebody_would_be_left_out() {
+    fn rotation_is_refused_if_an_unreachable_node_would_be_locked_out() {
         for (node, connected, refused) in [("node4", true, true), ("node4", false, false), ("node2", true, true)] {
-            let mut world = changed();
+            let mut world = cluster_with_changed_code();
             if !connected {
-                world.facts("node1").moosefs.peers.clear();
+                world.facts_mut("node1").moosefs.peers.clear();
             }
             world.state.insert(node.to_owned(), Err("no route".to_owned()));
-            let outcome = plan(&world, "node1", "master-config");
-            assert_eq!(matches!(&outcome, Outcome::Refused(why) if why.found.contains(node)), refused, "{node}: {}", show(&outcome));
-            // Begun already, it stays as it is.
+            let outcome = plan_named_step(&world, "node1", "master-config");
+            assert_eq!(
+                matches!(&outcome, StepOutcome::Refused(reason) if reason.found.contains(node)),
+                refused,
+                "{node}: {}",
+                render_outcome(&outcome)
+            );
+            // With an unchanged code, the unreachable node is no reason to refuse.
             world.cluster.moosefs.auth = Secret::new("auth-code");
-            assert!(!matches!(plan(&world, "node1", "master-config"), Outcome::Refused(_)));
+            assert!(!matches!(plan_named_step(&world, "node1", "master-config"), StepOutcome::Refused(_)));
         }
     }
 
     #[test]
-    fn one_that_is_shut_out_already_gets_the_code_at_once() {
-        let mut world = changed();
+    fn locked_out_chunkserver_gets_the_code_immediately() {
+        let mut world = cluster_with_changed_code();
         world.cluster.moosefs.auth = Secret::new("auth-code");
-        let wrong = world.facts("node3").files.content(layout::CHUNKSERVER_CFG).unwrap().replace("auth-code", "other");
-        world.file("node3", layout::CHUNKSERVER_CFG, &wrong, 0o640);
-        assert!(!show(&plan(&world, "node3", "chunkserver-config")).contains("| AUTH_CODE = auth-code"), "it is connected");
-        assert!(show(&plan(&world, "node3", "chunkserver-auth")).contains("after its other changes"), "its owner differs");
-        world.facts("node1").moosefs.peers.clear();
-        assert!(show(&plan(&world, "node3", "chunkserver-config")).contains("| AUTH_CODE = auth-code"));
+        let wrong = world.facts_mut("node3").files.content(moosefs_layout::CHUNKSERVER_CFG).unwrap().replace("auth-code", "other");
+        world.set_file("node3", moosefs_layout::CHUNKSERVER_CFG, &wrong, 0o640);
+        assert!(
+            !render_outcome(&plan_named_step(&world, "node3", "chunkserver-config")).contains("| AUTH_CODE = auth-code"),
+            "it is connected"
+        );
+        assert!(
+            render_outcome(&plan_named_step(&world, "node3", "chunkserver-auth")).contains("after its other changes"),
+            "its owner differs"
+        );
+        world.facts_mut("node1").moosefs.peers.clear();
+        assert!(render_outcome(&plan_named_step(&world, "node3", "chunkserver-config")).contains("| AUTH_CODE = auth-code"));
     }
 
     #[test]
-    fn a_new_or_stopped_cluster_needs_no_detour() {
-        let mut world = changed();
-        world.facts("node1").moosefs.processes.clear();
-        assert!(show(&plan(&world, "node1", "master-config")).contains("| AUTH_CODE = new-code"));
-        world.facts("node3").moosefs.processes.clear();
-        assert!(show(&plan(&world, "node3", "chunkserver-config")).contains("| AUTH_CODE = new-code"));
+    fn stopped_cluster_gets_the_new_code_directly() {
+        let mut world = cluster_with_changed_code();
+        world.facts_mut("node1").moosefs.processes.clear();
+        assert!(render_outcome(&plan_named_step(&world, "node1", "master-config")).contains("| AUTH_CODE = new-code"));
+        world.facts_mut("node3").moosefs.processes.clear();
+        assert!(render_outcome(&plan_named_step(&world, "node3", "chunkserver-config")).contains("| AUTH_CODE = new-code"));
     }
 }

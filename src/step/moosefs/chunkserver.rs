@@ -1,4 +1,4 @@
-//! Chunkservers: configured, running, and seen by the master.
+//! The steps that configure and start chunkservers, and wait until the master sees them. The entry point is [`STEPS`].
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -6,125 +6,148 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use crate::fact::capability::{self, Program};
-use crate::fact::program;
-use crate::fact::system::Family;
-use crate::fact::takeover::master_port;
+use crate::fact::capability::{self, ExternalProgram};
+use crate::fact::ha_agent::master_client_port;
+use crate::fact::node_program;
+use crate::fact::system::PackageFamily;
 use crate::inventory::layout::PENDING_DIR;
-use crate::inventory::layout::moosefs as layout;
-use crate::inventory::model::{ChunkDisk, MooseFsSource, Node, Role};
+use crate::inventory::layout::moosefs as moosefs_layout;
+use crate::inventory::model::{ChunkDisk, MooseFsSource, Node, NodeRole};
 use crate::inventory::secret::Secret;
 use crate::step::action::UnitOperation;
 use crate::step::config::file::{self, ManagedFile};
-use crate::step::config::fstab::same_path;
+use crate::step::config::fstab::is_same_mount_point;
 use crate::step::config::template;
-use crate::step::moosefs::daemon::{self, mount_unit};
-use crate::step::moosefs::mfs_keys::{self, Daemon, RECONNECT};
-use crate::step::moosefs::{auth_code, chunk_mounts, leaving};
-use crate::step::storage::filesystem::chunk_entries;
-use crate::step::{Action, Outcome, Refusal, StepDef, View};
+use crate::step::moosefs::daemon::{self, mount_unit_name};
+use crate::step::moosefs::daemon_config::{self, MooseFsDaemon, RECONNECT_MARKER};
+use crate::step::moosefs::{auth_code, chunk_mounts, departure};
+use crate::step::storage::filesystem::chunk_fstab_entries;
+use crate::step::{HostAction, StepDefinition, StepOutcome, StepRefusal, StepView};
 
-const HDD: &str = include_str!("../../../playbooks/files/mfshdd.cfg.j2");
-const DROP_IN: &str = include_str!("../../../playbooks/files/mfs-chunkserver-drop-in.conf.j2");
-/// The mark of a change that a reload takes up while the chunkserver stays at the master.
-const RELOAD: &str = "moosefs-chunkserver:reload";
-/// Longest time in which a chunkserver that is on its way back to the master gets no further with its disks and chunks.
-const BACK_WITHIN: Duration = Duration::from_secs(300);
-/// Longest time for reading all its disks after a crash: tens of millions of chunks on slow ones take hours.
-const READ_WITHIN: Duration = Duration::from_secs(6 * 3600);
-/// Longest time until all chunkservers are connected; they try again every second.
-const WAIT_JOINED: Duration = Duration::from_secs(90);
+const HDD_TEMPLATE: &str = include_str!("../../../playbooks/files/mfshdd.cfg.j2");
+const DROP_IN_TEMPLATE: &str = include_str!("../../../playbooks/files/mfs-chunkserver-drop-in.conf.j2");
+/// The marker for a change that a reload applies without a reconnection to the master.
+const RELOAD_MARKER: &str = "moosefs-chunkserver:reload";
+/// How long a reconnecting chunkserver may make no progress with its disks and chunks.
+const REJOIN_STALL_TIMEOUT: Duration = Duration::from_secs(300);
+/// How long a chunkserver may take to scan all its disks after a crash. Tens of millions of chunks on slow disks take hours.
+const DISK_SCAN_TIMEOUT: Duration = Duration::from_secs(6 * 3600);
+/// How long to wait until all chunkservers are connected. They retry every second.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(90);
 
-pub const STEPS: &[StepDef] = &[
-    StepDef { name: "chunkserver-config", about: "mfschunkserver.cfg and mfshdd.cfg", plan: config },
-    StepDef { name: "chunkserver-auth", about: "A chunkserver that is connected gets the new AUTH_CODE", plan: |v| new_auth(v).into() },
-    StepDef { name: "chunkserver-running", about: "The chunkserver runs, at boot too", plan: running },
-    StepDef { name: "chunkservers-joined", about: "The master sees every chunkserver", plan: joined },
+pub const STEPS: &[StepDefinition] = &[
+    StepDefinition { name: "chunkserver-config", description: "mfschunkserver.cfg and mfshdd.cfg", plan: plan_chunkserver_config },
+    StepDefinition {
+        name: "chunkserver-auth",
+        description: "A chunkserver that is connected gets the new AUTH_CODE",
+        plan: |v| plan_rotate_auth_code(v).into(),
+    },
+    StepDefinition { name: "chunkserver-running", description: "The chunkserver runs, at boot too", plan: plan_chunkserver_running },
+    StepDefinition { name: "chunkservers-joined", description: "The master sees every chunkserver", plan: plan_wait_for_chunkservers },
 ];
 
-fn config(view: &View) -> Outcome {
-    if leaving::has_left_for_good(view) {
-        return Outcome::Unchanged(leaving::REMOVED.to_owned());
+/// Plans `chunkserver-config`: writes the chunkserver's configuration files, unless the node was removed from the cluster.
+fn plan_chunkserver_config(view: &StepView) -> StepOutcome {
+    if departure::stays_removed(view) {
+        return StepOutcome::Unchanged(departure::NODE_REMOVED_REASON.to_owned());
     }
-    let node = leaving::effective(view);
-    let view = &View { node: &node, ..*view };
-    Outcome::planned(files(view), "mfschunkserver.cfg and mfshdd.cfg are correct")
+    let node = departure::node_after_departures(view);
+    let view = &StepView { node: &node, ..*view };
+    StepOutcome::from_result(config_file_actions(view), "mfschunkserver.cfg and mfshdd.cfg are correct")
 }
 
-fn files(view: &View) -> Result<Vec<Action>, Refusal> {
+/// Returns the actions that write `mfschunkserver.cfg`, `mfshdd.cfg`, the systemd drop-in, and the list of mount points with its script.
+fn config_file_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefusal> {
     let [mount_list, protect_script] = chunk_mounts::managed_files(view);
-    file::actions(view, vec![cfg(view, auth_code::kept(view))?, mount_list, hdd(view)?, protect_script, drop_in(view)?])
+    file::ensure_files(
+        view,
+        vec![
+            render_chunkserver_cfg(view, auth_code::chunkserver_auth_code(view))?,
+            mount_list,
+            render_hdd_cfg(view)?,
+            protect_script,
+            render_drop_in(view)?,
+        ],
+    )
 }
 
-fn cfg(view: &View, auth: Option<&str>) -> Result<ManagedFile, Refusal> {
-    let port = layout::port_for_chunkservers(view.cluster).to_string();
-    let own = view.node.address.to_string();
-    // Chunks cannot be served while the chunkserver waits to try again: that delay is part of every takeover.
-    // Without the sync a power cut takes what clients had written and synced: five of five files in a trial, none with it.
-    let mut typed = vec![
-        ("DATA_PATH", layout::DATA_DIR),
-        ("HDD_CONF_FILENAME", layout::HDD_CFG),
+/// Renders `mfschunkserver.cfg` with the given `AUTH_CODE`, or without one for `None`.
+fn render_chunkserver_cfg(view: &StepView, auth_code: Option<&str>) -> Result<ManagedFile, StepRefusal> {
+    let port = moosefs_layout::port_for_chunkservers(view.cluster).to_string();
+    let own_address = view.node.address.to_string();
+    // No chunks are served while the chunkserver waits to reconnect, so that delay adds to every failover. Without the fsync, a power cut
+    // loses data that clients had written and synced: five of five files in a trial, and none with it.
+    let mut defaults = vec![
+        ("DATA_PATH", moosefs_layout::DATA_DIR),
+        ("HDD_CONF_FILENAME", moosefs_layout::HDD_CFG),
         ("MASTER_HOST", view.cluster.vip.name.as_str()),
         ("MASTER_RECONNECTION_DELAY", "1"),
         ("HDD_FSYNC_BEFORE_CLOSE", "1"),
     ];
-    if let Some(auth) = auth {
-        typed.insert(4, ("AUTH_CODE", auth));
+    if let Some(auth_code) = auth_code {
+        defaults.insert(4, ("AUTH_CODE", auth_code));
     }
     if port != "9420" {
-        typed.push(("MASTER_PORT", &port));
+        defaults.push(("MASTER_PORT", &port));
     }
-    if takes_virtual_address(view) {
-        typed.push(("BIND_HOST", &own));
+    if would_connect_from_vip(view) {
+        defaults.push(("BIND_HOST", &own_address));
     }
     if view.node.disks.len() > 1 {
         // One dead disk must not keep the others from being served after a boot.
-        typed.push(("ALLOW_STARTING_WITH_INVALID_DISKS", "1"));
+        defaults.push(("ALLOW_STARTING_WITH_INVALID_DISKS", "1"));
     }
-    if view.facts.version_of(Program::Chunkserver).is_some_and(capability::never_tests) {
-        typed.push(("HDD_MIN_TEST_INTERVAL", "0"));
+    if view.facts.version_of(ExternalProgram::Chunkserver).is_some_and(capability::chunkserver_never_tests_chunks) {
+        defaults.push(("HDD_MIN_TEST_INTERVAL", "0"));
     }
-    let file = mfs_keys::file(view, Daemon::Chunkserver, &typed, &view.node.chunkserver)?;
-    Ok(auth.into_iter().fold(file, |file, auth| file.secret(&Secret::new(auth))))
+    let file = daemon_config::render_daemon_config(view, MooseFsDaemon::Chunkserver, &defaults, &view.node.chunkserver)?;
+    Ok(auth_code.into_iter().fold(file, |file, auth_code| file.with_secret(&Secret::new(auth_code))))
 }
 
-/// Gives a chunkserver that is connected a new AUTH_CODE, one after the other: see [`auth_code`].
-fn new_auth(view: &View) -> Result<Outcome, Refusal> {
-    let node = leaving::effective(view);
-    let view = &View { node: &node, ..*view };
-    let wanted = view.cluster.moosefs.auth.expose();
-    let own = auth_code::kept(view);
-    if own == Some(wanted) {
-        return Ok(Outcome::Unchanged("it has the cluster's AUTH_CODE".to_owned()));
+/// Plans `chunkserver-auth`: gives a connected chunkserver the new `AUTH_CODE` and waits until it has rejoined the master. Chunkservers do
+/// this one after the other: see [`auth_code`].
+fn plan_rotate_auth_code(view: &StepView) -> Result<StepOutcome, StepRefusal> {
+    let node = departure::node_after_departures(view);
+    let view = &StepView { node: &node, ..*view };
+    let new_code = view.cluster.moosefs.auth.expose();
+    let current_code = auth_code::chunkserver_auth_code(view);
+    if current_code == Some(new_code) {
+        return Ok(StepOutcome::Unchanged("it has the cluster's AUTH_CODE".to_owned()));
     }
-    if !auth_code::is_accepted(view) {
-        return Ok(Outcome::Unchanged("it gets the new AUTH_CODE when both masters accept it".to_owned()));
+    if !auth_code::masters_accept_new_code(view) {
+        return Ok(StepOutcome::Unchanged("it gets the new AUTH_CODE when both masters accept it".to_owned()));
     }
-    if file::ensure(view, cfg(view, own)?)?.is_some() {
-        return Ok(Outcome::Unchanged("it gets the new AUTH_CODE after its other changes".to_owned()));
+    if file::ensure_file(view, render_chunkserver_cfg(view, current_code)?)?.is_some() {
+        return Ok(StepOutcome::Unchanged("it gets the new AUTH_CODE after its other changes".to_owned()));
     }
-    let write = file::ensure(view, cfg(view, Some(wanted))?)?;
+    let write = file::ensure_file(view, render_chunkserver_cfg(view, Some(new_code))?)?;
     let title = "connect it to the master with the new AUTH_CODE, and wait until its chunks are there again";
-    let rejoin = rejoin(view, title, "reload", &[auth_code::UNREAD[0]]);
-    Ok(Outcome::Do(write.into_iter().chain([rejoin]).collect()))
+    let rejoin = rejoin_action(view, title, "reload", &[auth_code::UNREAD_CONFIG_MARKERS[0]]);
+    Ok(StepOutcome::Actions(write.into_iter().chain([rejoin]).collect()))
 }
 
-/// Whether a chunkserver here would connect from the virtual address while that is here. After a takeover mfsmaster could take the one
-/// beside the other master for this one, and give it its id (mfsmaster/csdb.c, `csdb_new_connection`). The kernel chooses another address
-/// only where the interface has one of the same network before (net/ipv4/fib_frontend.c, `fib_add_ifaddr`). That one stays its choice: a
-/// master that filters by the way back would drop what comes from an address of another interface.
-fn takes_virtual_address(view: &View) -> bool {
-    let (own, vip, here) = (view.node.address, &view.cluster.vip, &view.facts.network);
-    let Some(interface) = here.interface_of(own).map(|found| vip.interface.as_deref().unwrap_or(found)) else { return false };
+/// Returns whether a chunkserver on this master would use the virtual IP as its source address while the master holds it.
+///
+/// After a failover, mfsmaster could then mistake the chunkserver on the other master for this one and give it the same id
+/// (mfsmaster/csdb.c, `csdb_new_connection`). The kernel picks another source only if the interface already has an address in the same
+/// network (net/ipv4/fib_frontend.c, `fib_add_ifaddr`). That choice is left to the kernel, because a master with reverse path filtering
+/// would drop packets from an address of another interface.
+fn would_connect_from_vip(view: &StepView) -> bool {
+    let (own_address, vip, host_network) = (view.node.address, &view.cluster.vip, &view.facts.network);
+    let Some(interface) = host_network.interface_of(own_address).map(|found| vip.interface.as_deref().unwrap_or(found)) else {
+        return false;
+    };
     let network = |address: Ipv4Addr| address.to_bits() >> (32 - u32::from(vip.prefix));
-    let mut others = here.addresses.iter().filter(|found| found.interface == interface && found.address != vip.address);
-    view.node.is(Role::Master) && !others.any(|found| found.prefix == vip.prefix && network(found.address) == network(vip.address))
+    let mut others = host_network.addresses.iter().filter(|found| found.interface == interface && found.address != vip.address);
+    view.node.has_role(NodeRole::Master)
+        && !others.any(|found| found.prefix == vip.prefix && network(found.address) == network(vip.address))
 }
 
-/// mfshdd.cfg: `[mark]PATH [limit]`. An empty one would be accepted, and the chunkserver would store nothing.
-fn hdd(view: &View) -> Result<ManagedFile, Refusal> {
+/// Renders `mfshdd.cfg`, with a line `[mark]PATH [limit]` for each disk. Refuses a node without disks, because the chunkserver would accept
+/// an empty file and store nothing.
+fn render_hdd_cfg(view: &StepView) -> Result<ManagedFile, StepRefusal> {
     if view.node.disks.is_empty() {
-        return Err(Refusal {
+        return Err(StepRefusal {
             found: format!("{} is a chunkserver without a disk", view.node.name),
             fix: "list its data directories under disks".to_owned(),
         });
@@ -134,148 +157,171 @@ fn hdd(view: &View) -> Result<ManagedFile, Refusal> {
         json!({ "mark": disk.mark.map(String::from).unwrap_or_default(), "path": disk.path, "limit": limit })
     };
     let disks: Vec<_> = view.node.disks.iter().map(disk).collect();
-    let content = template::render("mfshdd.cfg.j2", HDD, json!({ "node": view.node.name, "disks": disks }))?;
-    Ok(hdd_file(content).marks(RELOAD))
+    let content = template::render_template("mfshdd.cfg.j2", HDD_TEMPLATE, json!({ "node": view.node.name, "disks": disks }))?;
+    Ok(hdd_cfg_file(content).with_marker(RELOAD_MARKER))
 }
 
-pub(in crate::step) fn hdd_file(content: String) -> ManagedFile {
-    ManagedFile::new(layout::HDD_CFG, content).mode(0o640).owned("root", "mfs")
+/// Returns `mfshdd.cfg` as a managed file with the given content and its usual owner and mode.
+pub(in crate::step) fn hdd_cfg_file(content: String) -> ManagedFile {
+    ManagedFile::new(moosefs_layout::HDD_CFG, content).with_mode(0o640).with_owner("root", "mfs")
 }
 
-/// After= the disks' mounts; not Requires=, so that one dead disk does not stop the chunkserver.
-fn drop_in(view: &View) -> Result<ManagedFile, Refusal> {
-    let lines = chunk_entries(view);
+/// Renders the chunkserver's systemd drop-in. It orders the unit after the disks' mounts with `After=` and not `Requires=`, so that one
+/// dead disk does not stop the chunkserver.
+fn render_drop_in(view: &StepView) -> Result<ManagedFile, StepRefusal> {
+    let lines = chunk_fstab_entries(view);
     let mount_points = view.node.disks.iter().map(|disk| {
-        let has_line = lines.iter().any(|line| same_path(&line.target, &disk.path));
+        let has_line = lines.iter().any(|line| is_same_mount_point(&line.target, &disk.path));
         if has_line { disk.path.as_str() } else { chunk_mounts::expected_mount(view, disk) }
     });
-    let mounts: Vec<String> = mount_points.filter(|mount| *mount != "/").map(mount_unit).collect();
-    // The units of the project's own packages leave it systemd's minute and a half; from 4.57.8 on ten minutes, which this must not
-    // shorten. Only Debian's and Ubuntu's own packages have more.
-    let short = matches!(view.facts.system.os.family(), Some(Family::Yum | Family::Dnf))
+    let mounts: Vec<String> = mount_points.filter(|mount| *mount != "/").map(mount_unit_name).collect();
+    // The units of the upstream packages allow systemd's default of 90 seconds for a stop, and ten minutes since 4.57.8, which the drop-in
+    // must not shorten. Only Debian's and Ubuntu's own packages allow more.
+    let has_short_stop_timeout = matches!(view.facts.system.os.family(), Some(PackageFamily::Yum | PackageFamily::Dnf))
         || view.cluster.repositories.moosefs != MooseFsSource::Distribution;
-    // It reads whether it is to sync only at a reload (mfschunkserver/hddspacemgr.c of 3.0.97: `hdd_reload`, not `hdd_init`).
-    let unsynced = !view.facts.can(&capability::SYNC_FROM_START);
-    let protect = format!("{} {}", layout::PROTECT_SCRIPT, layout::CHUNK_MOUNTS);
-    let context = json!({ "mounts": mounts, "protect": protect, "short": short, "unsynced": unsynced });
-    let content = template::render("mfs-chunkserver-drop-in.conf.j2", DROP_IN, context)?;
-    let file = ManagedFile::new(layout::CHUNKSERVER_DROP_IN, content).marks("moosefs-chunkserver:daemon-reload");
-    // One that runs already is to sync from now on.
-    Ok(if unsynced { file.marks(RELOAD) } else { file })
+    // Old versions read the fsync setting only at a reload (mfschunkserver/hddspacemgr.c of 3.0.97: `hdd_reload`, not `hdd_init`).
+    let needs_reload_for_fsync = !view.facts.has_capability(&capability::SYNC_FROM_START);
+    let protect = format!("{} {}", moosefs_layout::PROTECT_SCRIPT, moosefs_layout::CHUNK_MOUNTS);
+    let context = json!({ "mounts": mounts, "protect": protect, "short": has_short_stop_timeout, "unsynced": needs_reload_for_fsync });
+    let content = template::render_template("mfs-chunkserver-drop-in.conf.j2", DROP_IN_TEMPLATE, context)?;
+    let file = ManagedFile::new(moosefs_layout::CHUNKSERVER_DROP_IN, content).with_marker("moosefs-chunkserver:daemon-reload");
+    // A chunkserver that is already running needs a reload now in order to sync.
+    Ok(if needs_reload_for_fsync { file.with_marker(RELOAD_MARKER) } else { file })
 }
 
-fn running(view: &View) -> Outcome {
-    if leaving::has_left_for_good(view) {
-        return Outcome::Unchanged(leaving::REMOVED.to_owned());
+/// Plans `chunkserver-running`: enables and starts the chunkserver, or reloads or restarts it as its pending markers require. Chunkservers
+/// that serve clients and would disconnect do so one at a time.
+fn plan_chunkserver_running(view: &StepView) -> StepOutcome {
+    if departure::stays_removed(view) {
+        return StepOutcome::Unchanged(departure::NODE_REMOVED_REASON.to_owned());
     }
-    if let Some(refusal) = daemon::masked(view, layout::CHUNKSERVER_UNIT) {
-        return Outcome::Refused(refusal);
+    if let Some(refusal) = daemon::refusal_if_masked(view, moosefs_layout::CHUNKSERVER_UNIT) {
+        return StepOutcome::Refused(refusal);
     }
-    let port = layout::chunkserver_port(view.node);
-    let reconnects = view.pending.contains(RECONNECT);
-    let mut pending = view.pending.clone();
-    pending.extend(reconnects.then(|| RELOAD.to_owned()));
-    // An older program than the installed one may delete chunks at a reload.
-    if view.facts.moosefs.replaced && pending.contains(RELOAD) {
+    let port = moosefs_layout::chunkserver_port(view.node);
+    let reconnects = view.pending_markers.contains(RECONNECT_MARKER);
+    let mut pending = view.pending_markers.clone();
+    pending.extend(reconnects.then(|| RELOAD_MARKER.to_owned()));
+    // A running program that is older than the installed one may delete chunks at a reload.
+    if view.facts.moosefs.chunkserver_binary_replaced && pending.contains(RELOAD_MARKER) {
         pending.insert("moosefs-chunkserver:restart".to_owned());
     }
-    let mut actions = daemon::running(&View { pending: &pending, ..*view }, layout::CHUNKSERVER_UNIT);
-    // Clients use it. With others away at the same time, no copy of a chunk may be left. After a change of the master's port its
-    // connection is not among those that were looked for.
-    let is_used = auth_code::is_connected(view, view.node) || (reconnects && auth_code::is_served(view));
-    let leaves_for_reload = reconnects || !view.facts.can(&capability::QUIET_RELOAD);
+    let mut actions = daemon::ensure_running_actions(&StepView { pending_markers: &pending, ..*view }, moosefs_layout::CHUNKSERVER_UNIT);
+    // If clients use this chunkserver and others are away at the same time, a chunk may have no copy left. After a change of the master's
+    // port, the survey does not see its connection.
+    let serves_clients = auth_code::is_chunkserver_connected(view, view.node) || (reconnects && auth_code::is_master_running(view));
+    let reload_disconnects = reconnects || !view.facts.has_capability(&capability::RELOAD_KEEPS_CONNECTION);
     for action in &mut actions {
-        if reconnects && action.clears.iter().any(|mark| mark == RELOAD) {
-            action.clears.push(RECONNECT.to_owned());
+        if reconnects && action.cleared_markers.iter().any(|marker| marker == RELOAD_MARKER) {
+            action.cleared_markers.push(RECONNECT_MARKER.to_owned());
         }
-        let (operation, how) = match action.unit_operation() {
+        let (operation, verb) = match action.unit_operation() {
             Some(operation @ UnitOperation::Restart) => (operation, "restart"),
             Some(operation @ UnitOperation::Reload) => (operation, "reload"),
             Some(UnitOperation::Start) | None => continue,
         };
-        if is_used && (operation == UnitOperation::Restart || leaves_for_reload) {
+        if serves_clients && (operation == UnitOperation::Restart || reload_disconnects) {
             let title = format!("{}, and wait until its chunks are there again", action.title);
-            let marks: Vec<&str> = action.clears.iter().map(String::as_str).collect();
-            *action = rejoin_in_turn(view, &title, how, &marks).with_unit_operation(operation);
+            let markers: Vec<&str> = action.cleared_markers.iter().map(String::as_str).collect();
+            *action = serialized_rejoin_action(view, &title, verb, &markers).with_unit_operation(operation);
         } else if operation == UnitOperation::Reload {
-            *action = unless_it_deletes(view, action.clone());
+            *action = guard_against_chunk_deletion(view, action.clone());
         }
     }
-    if daemon::starts(&actions) {
-        actions.push(daemon::wait(layout::CHUNKSERVER_UNIT, Some(port)));
+    if daemon::starts_unit(&actions) {
+        actions.push(daemon::wait_for_unit_action(moosefs_layout::CHUNKSERVER_UNIT, Some(port)));
     }
-    Outcome::from_actions(actions, format!("the chunkserver runs at boot and listens on port {port}"))
+    StepOutcome::from_actions(actions, format!("the chunkserver runs at boot and listens on port {port}"))
 }
 
-/// A reload that is refused where it would delete chunks.
-pub(in crate::step) fn unless_it_deletes(view: &View, reload: Action) -> Action {
-    if view.facts.can(&capability::SPARING_RELOAD) {
+/// Adds a guard to the action `reload` that stops the run if the reload would delete chunks. Versions that never do so get no guard.
+pub(in crate::step) fn guard_against_chunk_deletion(view: &StepView, reload: HostAction) -> HostAction {
+    if view.facts.has_capability(&capability::RELOAD_KEEPS_CHUNKS) {
         return reload;
     }
-    let (address, port) = (view.node.address.to_string(), layout::chunkserver_port(view.node).to_string());
-    reload.require("no disk would lose its chunks by that", program::call(["chunks", "spared", &address, &port]))
+    let (address, port) = (view.node.address.to_string(), moosefs_layout::chunkserver_port(view.node).to_string());
+    reload.require("no disk would lose its chunks by that", node_program::node_program_call(["chunks", "spared", &address, &port]))
 }
 
-/// Has a chunkserver that is connected reload or restart, and waits until the master has it with all its chunks. The marks are cleared
-/// once it is connected again: one that needs long for its chunks is not to be restarted once more. One whose program was replaced is
-/// never reloaded.
-fn rejoin(view: &View, title: &str, how: &str, marks: &[&str]) -> Action {
-    let how = if view.facts.moosefs.replaced { "restart" } else { how };
-    // It may wait for another one first, so the condition is no guard.
-    let condition = if how == "reload" && !view.facts.can(&capability::SPARING_RELOAD) { "spared" } else { "" };
+/// Returns an action that reloads or restarts a connected chunkserver (`verb` is `reload` or `restart`), and waits until the master sees it
+/// with all its chunks.
+///
+/// The markers are cleared as soon as it is connected again, so that a chunkserver that is slow to report its chunks is not restarted once
+/// more. A chunkserver whose program was replaced is always restarted, never reloaded.
+fn rejoin_action(view: &StepView, title: &str, verb: &str, markers: &[&str]) -> HostAction {
+    let verb = if view.facts.moosefs.chunkserver_binary_replaced { "restart" } else { verb };
+    // The command may first have to wait for another chunkserver, so it checks the condition itself and not in a guard.
+    let condition = if verb == "reload" && !view.facts.has_capability(&capability::RELOAD_KEEPS_CHUNKS) { "spared" } else { "" };
     let arguments = [
         view.cluster.vip.name.clone(),
-        master_port(view.cluster).to_string(),
-        layout::port_for_chunkservers(view.cluster).to_string(),
-        BACK_WITHIN.as_secs().to_string(),
-        layout::CHUNKSERVER_UNIT.to_owned(),
-        how.to_owned(),
+        master_client_port(view.cluster).to_string(),
+        moosefs_layout::port_for_chunkservers(view.cluster).to_string(),
+        REJOIN_STALL_TIMEOUT.as_secs().to_string(),
+        moosefs_layout::CHUNKSERVER_UNIT.to_owned(),
+        verb.to_owned(),
         view.node.address.to_string(),
-        layout::chunkserver_port(view.node).to_string(),
+        moosefs_layout::chunkserver_port(view.node).to_string(),
         condition.to_owned(),
     ];
-    let files = marks.iter().map(|mark| format!("{PENDING_DIR}/{mark}"));
-    let argv = program::call(["chunks", "rejoin"]).into_iter().chain(arguments).chain(files);
-    let action = Action::run(title, argv).within(daemon::SLOW + READ_WITHIN);
-    marks.iter().fold(action, |action, mark| action.clears(*mark))
+    let files = markers.iter().map(|marker| format!("{PENDING_DIR}/{marker}"));
+    let argv = node_program::node_program_call(["chunks", "rejoin"]).into_iter().chain(arguments).chain(files);
+    let action = HostAction::run(title, argv).with_timeout(daemon::START_STOP_TIMEOUT + DISK_SCAN_TIMEOUT);
+    markers.iter().fold(action, |action, marker| action.clears_marker(*marker))
 }
 
-/// The same, one chunkserver after the other. One that failed keeps the others from it as long as chunks lack their copies.
-pub(in crate::step) fn rejoin_in_turn(view: &View, title: &str, how: &str, marks: &[&str]) -> Action {
-    let port = master_port(view.cluster).to_string();
-    rejoin(view, title, how, marks).in_turn().despite_others(program::call(["chunks", "copied", &view.cluster.vip.name, &port]))
+/// Like [`rejoin_action`], but for one chunkserver at a time. After one has failed, the others proceed only if no chunk lacks copies.
+pub(in crate::step) fn serialized_rejoin_action(view: &StepView, title: &str, verb: &str, markers: &[&str]) -> HostAction {
+    let port = master_client_port(view.cluster).to_string();
+    rejoin_action(view, title, verb, markers).serialized().continue_after_failure_if(node_program::node_program_call([
+        "chunks",
+        "copied",
+        &view.cluster.vip.name,
+        &port,
+    ]))
 }
 
-/// An address that is connected to the master's port for chunkservers counts as joined when nothing else is to be done;
-/// after a change the master itself is asked.
-fn joined(view: &View) -> Outcome {
-    let port = layout::port_for_chunkservers(view.cluster);
+/// Plans `chunkservers-joined`: waits until the master sees every chunkserver.
+///
+/// Nothing is planned if the facts show a connection from each of them to the master's chunkserver port. Otherwise the action queries the
+/// master itself.
+fn plan_wait_for_chunkservers(view: &StepView) -> StepOutcome {
+    let port = moosefs_layout::port_for_chunkservers(view.cluster);
     let peers = view.facts.moosefs.peers.get(&port);
-    let servers = expected(view);
-    if are_joined(view, peers, &servers) {
-        return Outcome::Unchanged(format!("all {} chunkservers are connected", servers.len()));
+    let servers = expected_chunkservers(view);
+    if are_all_connected(view, peers, &servers) {
+        return StepOutcome::Unchanged(format!("all {} chunkservers are connected", servers.len()));
     }
     let settings = &view.cluster.moosefs.master;
     let host = settings.get("MATOCL_LISTEN_HOST").map(String::as_str).filter(|h| *h != "*").unwrap_or("127.0.0.1");
     let title = format!("wait until the master sees all {} chunkservers", servers.len());
-    Outcome::Do(vec![Action::run(title, wait_joined(view, host, WAIT_JOINED, &servers)).within(WAIT_JOINED * 2)])
+    StepOutcome::Actions(vec![
+        HostAction::run(title, wait_for_chunkservers_command(view, host, JOIN_TIMEOUT, &servers)).with_timeout(JOIN_TIMEOUT * 2),
+    ])
 }
 
-/// Those that the master should see. One that cannot be reached is reported as such; waiting for it helps nobody.
-pub(in crate::step) fn expected<'a>(view: &View<'a>) -> Vec<&'a Node> {
-    let dead = |n: &Node| matches!(view.state.get(&n.name), Some(Err(_)));
-    view.cluster.with_role(Role::Chunkserver).filter(|n| !dead(n) && !leaving::has_left(view.state, n)).collect()
+/// Returns the chunkservers that the master should see. Removed nodes are left out, and so are unreachable ones, which are reported
+/// separately and not worth waiting for.
+pub(in crate::step) fn expected_chunkservers<'a>(view: &StepView<'a>) -> Vec<&'a Node> {
+    let is_unreachable = |n: &Node| matches!(view.state.get(&n.name), Some(Err(_)));
+    view.cluster.nodes_with_role(NodeRole::Chunkserver).filter(|n| !is_unreachable(n) && !departure::has_left(view.state, n)).collect()
 }
 
-pub(in crate::step) fn wait_joined(view: &View, master: &str, within: Duration, servers: &[&Node]) -> Vec<String> {
-    let head = program::call(["chunks", "joined", master]).into_iter();
-    let head = head.chain([master_port(view.cluster).to_string(), within.as_secs().to_string()]);
-    let addresses = |node: &Node| view.cluster.seen_at(node).map(|address| address.to_string()).collect::<Vec<_>>().join(",");
+/// Returns the call of the node program that waits up to `timeout` until the master at `master_host` sees all of `servers`.
+pub(in crate::step) fn wait_for_chunkservers_command(
+    view: &StepView,
+    master_host: &str,
+    timeout: Duration,
+    servers: &[&Node],
+) -> Vec<String> {
+    let head = node_program::node_program_call(["chunks", "joined", master_host]).into_iter();
+    let head = head.chain([master_client_port(view.cluster).to_string(), timeout.as_secs().to_string()]);
+    let addresses = |node: &Node| view.cluster.source_addresses(node).map(|address| address.to_string()).collect::<Vec<_>>().join(",");
     head.chain(servers.iter().map(|n| format!("{}={}", n.name, addresses(n)))).collect()
 }
 
-pub(in crate::step) fn are_joined(view: &View, connected: Option<&BTreeSet<Ipv4Addr>>, servers: &[&Node]) -> bool {
-    servers.iter().all(|node| connected.is_some_and(|all| view.cluster.seen_at(node).any(|address| all.contains(&address))))
+/// Returns whether each of `servers` has one of its addresses in `connected`.
+pub(in crate::step) fn are_all_connected(view: &StepView, connected: Option<&BTreeSet<Ipv4Addr>>, servers: &[&Node]) -> bool {
+    servers.iter().all(|node| connected.is_some_and(|all| view.cluster.source_addresses(node).any(|address| all.contains(&address))))
 }
 
 #[cfg(test)]

@@ -1,125 +1,139 @@
-//! Clients' mounts: in /etc/fstab, mounted now, and back by themselves after a boot without a master.
+//! The steps that write a client's mounts to `/etc/fstab` and mount them. The entry point is [`STEPS`].
 //!
-//! A password never stands in fstab or on a command line: it lies in an options file of its own, 0600, which
-//! `mfscfgfile=` names. `mfsdelayedinit` lets the mount come up before the master does and connect later, so a
-//! boot neither hangs nor loses it.
+//! A password never appears in fstab or on a command line. It is kept in a separate options file with mode 0600, which `mfscfgfile=` names.
+//! `mfsdelayedinit` lets the mount come up before the master and connect later, so a boot without a master neither hangs nor loses the
+//! mount.
 
 mod entry;
 mod mount;
 mod state;
 
-pub(in crate::step) use entry::{entries, options_files};
-pub use mount::SERVED;
-pub(in crate::step) use mount::{mounting, mounts_now};
-pub(in crate::step) use state::is_settled;
-pub use state::{is_served, lost, was_mounted_with};
+pub(in crate::step) use entry::{mount_fstab_entries, options_file_actions};
+pub use mount::CHECK_MOUNT_RESPONDS;
+pub(in crate::step) use mount::{mount_action, start_mount_actions};
+pub(in crate::step) use state::has_no_outdated_password;
+pub use state::{is_mount_served, mounts_lost_in_upgrade, was_mounted_with_directory};
 
-use crate::inventory::layout::moosefs as layout;
-use crate::inventory::model::{Mount, MountForm};
+use crate::inventory::layout::moosefs as moosefs_layout;
+use crate::inventory::model::{ClientMount, MountForm};
 use crate::inventory::mount_option;
 use crate::step::config::file::{self, ManagedFile};
-use crate::step::config::fstab::{self, Block, Entry};
-use crate::step::config::managed;
-use crate::step::moosefs::leaving;
-use crate::step::moosefs::unmount::unmount;
-use crate::step::storage::filesystem::chunk_entries;
-use crate::step::{Action, ActionKind, Outcome, Refusal, StepDef, View};
-use entry::entry;
-use mount::mount_now;
+use crate::step::config::fstab::{self, FstabBlock, FstabEntry};
+use crate::step::config::managed_block;
+use crate::step::moosefs::departure;
+use crate::step::moosefs::unmount::unmount_action;
+use crate::step::storage::filesystem::chunk_fstab_entries;
+use crate::step::{ActionKind, HostAction, StepDefinition, StepOutcome, StepRefusal, StepView};
+use entry::mount_fstab_entry;
+use mount::mount_action_if_needed;
 
-/// How the mark of a mount ends that an upgrade takes away.
-const UPGRADE: &str = ":upgrade";
+/// The suffix of the marker for a mount that an upgrade has unmounted.
+const UPGRADE_MARKER_SUFFIX: &str = ":upgrade";
 
-pub const STEPS: &[StepDef] = &[
-    StepDef { name: "client-files", about: "First mounts of MooseFS in fstab", plan: client_files },
-    StepDef { name: "client-mounts", about: "Mounts of MooseFS, in fstab and now", plan: |view| client_mounts(view).into() },
+pub const STEPS: &[StepDefinition] = &[
+    StepDefinition { name: "client-files", description: "First mounts of MooseFS in fstab", plan: plan_client_files },
+    StepDefinition {
+        name: "client-mounts",
+        description: "Mounts of MooseFS, in fstab and now",
+        plan: |view| plan_client_mounts(view).into(),
+    },
 ];
 
-/// The files of a client that had no mount of ours: they need no master, and are written while it starts.
-fn client_files(view: &View) -> Outcome {
-    let node = leaving::effective(view);
-    let view = &View { node: &node, ..*view };
-    if !is_new(view) {
-        return Outcome::Unchanged("they change together with the mounts, when the master serves".to_owned());
+/// Plans `client-files`: writes the configuration of a client that has no managed mounts yet. This needs no master, so it can run while the
+/// master starts.
+fn plan_client_files(view: &StepView) -> StepOutcome {
+    let node = departure::node_after_departures(view);
+    let view = &StepView { node: &node, ..*view };
+    if !is_new_client(view) {
+        return StepOutcome::Unchanged("they change together with the mounts, when the master serves".to_owned());
     }
-    Outcome::planned(files(view), "no mounts in the inventory")
+    StepOutcome::from_result(mount_config_actions(view), "no mounts in the inventory")
 }
 
-/// Whether there are no mounts whose next boot could meet a master that does not know their new password or folder yet.
-fn is_new(view: &View) -> bool {
-    let fstab = view.facts.files.content(layout::FSTAB).unwrap_or_default();
-    let ours = managed::begin(Block::Mounts.name());
-    !fstab.lines().any(|line| line == ours) && !view.node.mounts.iter().any(|m| view.facts.client_mount(&m.path).is_some())
+/// Returns whether the client has no managed block in `/etc/fstab` and none of its mounts is mounted. Only then is there no existing mount
+/// that could, after a reboot, meet a master that does not know its new password or directory yet.
+fn is_new_client(view: &StepView) -> bool {
+    let fstab = view.facts.files.content(moosefs_layout::FSTAB).unwrap_or_default();
+    let block_begin = managed_block::begin_line(FstabBlock::ClientMounts.name());
+    !fstab.lines().any(|line| line == block_begin) && !view.node.mounts.iter().any(|m| view.facts.client_mount(&m.path).is_some())
 }
 
-fn client_mounts(view: &View) -> Result<Outcome, Refusal> {
-    let node = leaving::effective(view);
-    let view = &View { node: &node, ..*view };
-    let mut actions = if is_new(view) { Vec::new() } else { files(view)? };
-    let wanted: Vec<&Mount> = view.node.mounts.iter().filter(|m| m.present).collect();
-    let plural = if wanted.len() == 1 { "mount is" } else { "mounts are" };
-    let set: Vec<String> = actions.iter().filter_map(Action::file).flat_map(|file| &file.marks).cloned().collect();
-    actions.extend(wanted.iter().filter_map(|mount| mount_now(view, mount, &set)));
-    actions.extend(none_lost(view));
-    Ok(Outcome::from_actions(actions, format!("{} {plural} in /etc/fstab, mounted, and answering", wanted.len())))
+/// Plans `client-mounts`: updates the configuration of an existing client, and mounts or remounts whatever differs from the inventory.
+fn plan_client_mounts(view: &StepView) -> Result<StepOutcome, StepRefusal> {
+    let node = departure::node_after_departures(view);
+    let view = &StepView { node: &node, ..*view };
+    let mut actions = if is_new_client(view) { Vec::new() } else { mount_config_actions(view)? };
+    let present_mounts: Vec<&ClientMount> = view.node.mounts.iter().filter(|m| m.present).collect();
+    let plural = if present_mounts.len() == 1 { "mount is" } else { "mounts are" };
+    let new_markers: Vec<String> = actions.iter().filter_map(HostAction::file).flat_map(|file| &file.markers).cloned().collect();
+    actions.extend(present_mounts.iter().filter_map(|mount| mount_action_if_needed(view, mount, &new_markers)));
+    actions.extend(clear_upgrade_markers_action(view));
+    Ok(StepOutcome::from_actions(actions, format!("{} {plural} in /etc/fstab, mounted, and answering", present_mounts.len())))
 }
 
-fn files(view: &View) -> Result<Vec<Action>, Refusal> {
-    let wanted: Vec<&Mount> = view.node.mounts.iter().filter(|m| m.present).collect();
-    wanted.iter().try_for_each(|mount| fstab::without_link(view, &mount.path))?;
-    let entries = entries(view);
-    // What the operator wants unmounted, a step before this one sees to, with its holders asked about.
-    let seen_to = |path: &String| !view.options.unmount.paths.is_empty() && view.options.unmount.covers(&view.node.name, path);
-    let mut actions: Vec<Action> = gone(view)
+/// Returns the actions that unmount obsolete mounts and write the FUSE module list, the options files and `/etc/fstab`. Mounts whose line
+/// changes get a remount marker.
+fn mount_config_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefusal> {
+    let present_mounts: Vec<&ClientMount> = view.node.mounts.iter().filter(|m| m.present).collect();
+    present_mounts.iter().try_for_each(|mount| fstab::refuse_symlinked_mount_point(view, &mount.path))?;
+    let entries = mount_fstab_entries(view);
+    // An earlier step handles the mounts that the operator asked to unmount, and checks who is using them.
+    let is_unmounted_earlier = |path: &String| !view.options.unmount.paths.is_empty() && view.options.unmount.covers(&view.node.name, path);
+    let mut actions: Vec<HostAction> = obsolete_mount_points(view)
         .iter()
-        .filter(|path| view.facts.client_mount(path).is_some() && !seen_to(path))
-        .map(|path| unmount(path, false))
+        .filter(|path| view.facts.client_mount(path).is_some() && !is_unmounted_earlier(path))
+        .map(|path| unmount_action(path, false))
         .collect();
-    if !wanted.is_empty() {
+    if !present_mounts.is_empty() {
         let content = "# Written by mfsctl: mounts of MooseFS need it at boot.\nfuse\n";
-        actions.extend(file::ensure(view, ManagedFile::new(layout::FUSE_MODULE, content))?);
+        actions.extend(file::ensure_file(view, ManagedFile::new(moosefs_layout::FUSE_MODULE, content))?);
     }
-    actions.extend(options_files(view)?);
-    let fstab = view.facts.files.content(layout::FSTAB).unwrap_or_default();
-    let mounted: Vec<String> = fstab.lines().map(mount_option::without_boot).collect();
-    let is_there = |entry: &Entry| mounted.contains(&mount_option::without_boot(&entry.line()));
-    // Both forms mount the same.
-    let differs = |mount: &Mount| ![MountForm::Classic, MountForm::Nfs].iter().any(|form| is_there(&entry(view, mount, *form)));
-    let changed: Vec<String> = wanted.iter().filter(|m| differs(m)).map(|m| mark(&m.path)).collect();
-    let mut table = fstab::ensure(view, Block::Mounts, &entries, &chunk_entries(view))?;
-    if let Some(ActionKind::Write(write)) = table.as_mut().map(|a| &mut a.kind) {
-        write.marks.extend(changed);
+    actions.extend(options_file_actions(view)?);
+    let fstab = view.facts.files.content(moosefs_layout::FSTAB).unwrap_or_default();
+    let mounted: Vec<String> = fstab.lines().map(mount_option::strip_boot_options).collect();
+    let is_there = |entry: &FstabEntry| mounted.contains(&mount_option::strip_boot_options(&entry.to_line()));
+    // Both forms of a line produce the same mount.
+    let differs =
+        |mount: &ClientMount| ![MountForm::Classic, MountForm::Nfs].iter().any(|form| is_there(&mount_fstab_entry(view, mount, *form)));
+    let changed: Vec<String> = present_mounts.iter().filter(|m| differs(m)).map(|m| remount_marker(&m.path)).collect();
+    let mut fstab_write = fstab::ensure_block(view, FstabBlock::ClientMounts, &entries, &chunk_fstab_entries(view))?;
+    if let Some(ActionKind::Write(write)) = fstab_write.as_mut().map(|a| &mut a.kind) {
+        write.markers.extend(changed);
     }
-    let table_changes = table.is_some();
-    actions.extend(table);
-    actions.extend(fstab::settle(view, table_changes));
+    let fstab_changes = fstab_write.is_some();
+    actions.extend(fstab_write);
+    actions.extend(fstab::reload_systemd_if_changed(view, fstab_changes));
     Ok(actions)
 }
 
-/// The mark that a mount must be mounted again.
-fn mark(path: &str) -> String {
-    format!("mount-{}:remount", layout::mount_name(path))
+/// Returns the marker which records that the mount at `path` must be remounted.
+fn remount_marker(path: &str) -> String {
+    format!("mount-{}:remount", moosefs_layout::escape_mount_point(path))
 }
 
-/// The mark of a mount that an upgrade takes away, until it is back.
-pub(in crate::step) fn upgrade_mark(path: &str) -> String {
-    format!("mount-{}{UPGRADE}", layout::mount_name(path))
+/// Returns the marker that is set from when an upgrade unmounts `path` until it is mounted again.
+pub(in crate::step) fn upgrade_marker(path: &str) -> String {
+    format!("mount-{}{UPGRADE_MARKER_SUFFIX}", moosefs_layout::escape_mount_point(path))
 }
 
-/// The action after which no mount counts as lost: by then all that are wanted are mounted.
-fn none_lost(view: &View) -> Option<Action> {
-    let marks: Vec<&String> = view.pending.iter().filter(|mark| mark.starts_with("mount-") && mark.ends_with(UPGRADE)).collect();
-    let action = Action::run("note that no mount is missing since an upgrade", ["true"]);
-    (!marks.is_empty()).then(|| marks.into_iter().fold(action, Action::clears))
+/// Returns the action that clears all pending upgrade markers, or `None` if there are none. It runs after all of the inventory's mounts
+/// have been mounted.
+fn clear_upgrade_markers_action(view: &StepView) -> Option<HostAction> {
+    let markers: Vec<&String> =
+        view.pending_markers.iter().filter(|marker| marker.starts_with("mount-") && marker.ends_with(UPGRADE_MARKER_SUFFIX)).collect();
+    let action = HostAction::run("note that no mount is missing since an upgrade", ["true"]);
+    (!markers.is_empty()).then(|| markers.into_iter().fold(action, HostAction::clears_marker))
 }
 
-/// Mount points that must not be mounted: those marked absent, and those of lines of ours that the inventory no longer has.
-fn gone(view: &View) -> Vec<String> {
+/// Returns the mount points that must not be mounted: those marked absent, and those of managed fstab lines that the inventory no longer
+/// has.
+fn obsolete_mount_points(view: &StepView) -> Vec<String> {
     let listed = |path: &str| view.node.mounts.iter().any(|m| m.path == path);
-    let fstab = view.facts.files.content(layout::FSTAB).unwrap_or_default();
-    let (begin, end) = (managed::begin(Block::Mounts.name()), managed::end(Block::Mounts.name()));
-    let ours = fstab.lines().skip_while(|l| *l != begin).skip(1).take_while(|l| *l != end);
-    let dropped = ours.filter_map(|l| l.split(' ').nth(1)).map(crate::fact::mount::unescape).filter(|path| !listed(path));
+    let fstab = view.facts.files.content(moosefs_layout::FSTAB).unwrap_or_default();
+    let (begin, end) =
+        (managed_block::begin_line(FstabBlock::ClientMounts.name()), managed_block::end_line(FstabBlock::ClientMounts.name()));
+    let managed_lines = fstab.lines().skip_while(|l| *l != begin).skip(1).take_while(|l| *l != end);
+    let dropped = managed_lines.filter_map(|l| l.split(' ').nth(1)).map(crate::fact::mount::unescape_octal).filter(|path| !listed(path));
     let absent = view.node.mounts.iter().filter(|m| !m.present).map(|m| m.path.clone());
     absent.chain(dropped).collect()
 }
@@ -127,45 +141,47 @@ fn gone(view: &View) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fact::moosefs::Space;
-    use crate::step::testing::{World, actions as of, show, titles};
+    use crate::fact::moosefs::FilesystemSpace;
+    use crate::step::testing::{StepFixture, action_titles, planned_actions, render_outcome};
 
-    /// Both steps, as a plan has them: the second sees the marks of the first.
-    pub(super) fn client_mounts(view: &View) -> Outcome {
-        let files = client_files(view);
-        let set = of(&files).iter().filter_map(Action::file).flat_map(|file| &file.marks).cloned();
-        let pending = view.pending.iter().cloned().chain(set).collect();
-        match (&files, Outcome::from(super::client_mounts(&View { pending: &pending, ..*view }))) {
-            (Outcome::Refused(_), _) => files,
-            (_, Outcome::Unchanged(why)) => Outcome::from_actions(of(&files).to_vec(), why),
-            (_, mounts) => Outcome::Do([of(&files), of(&mounts)].concat()),
+    /// Plans `client-files` and `client-mounts` as a playbook does, so that the second sees the markers of the first.
+    pub(super) fn plan_both_client_steps(view: &StepView) -> StepOutcome {
+        let files = plan_client_files(view);
+        let new_markers = planned_actions(&files).iter().filter_map(HostAction::file).flat_map(|file| &file.markers).cloned();
+        let pending = view.pending_markers.iter().cloned().chain(new_markers).collect();
+        match (&files, StepOutcome::from(super::plan_client_mounts(&StepView { pending_markers: &pending, ..*view }))) {
+            (StepOutcome::Refused(_), _) => files,
+            (_, StepOutcome::Unchanged(reason)) => StepOutcome::from_actions(planned_actions(&files).to_vec(), reason),
+            (_, mounts) => StepOutcome::Actions([planned_actions(&files), planned_actions(&mounts)].concat()),
         }
     }
 
-    pub(super) fn world() -> World {
-        let mut world = World::new();
+    /// Returns the reference cluster with an `/etc/fstab` on node6 that has no MooseFS mount.
+    pub(super) fn unconfigured_client() -> StepFixture {
+        let mut world = StepFixture::new();
         world.resurvey();
-        world.file("node6", layout::FSTAB, "UUID=1f4c / ext4 errors=remount-ro 0 1\n", 0o644);
+        world.set_file("node6", moosefs_layout::FSTAB, "UUID=1f4c / ext4 errors=remount-ro 0 1\n", 0o644);
         world
     }
 
-    fn up(world: &mut World, path: &str) {
-        world.mounted("node6", "mfs#mfsmaster:9421", path, "fuse");
-        world.facts("node6").moosefs.answers.insert(path.into(), Some(Space::default()));
+    fn add_responding_mount(world: &mut StepFixture, path: &str) {
+        world.add_mount("node6", "mfs#mfsmaster:9421", path, "fuse");
+        world.facts_mut("node6").moosefs.mount_space.insert(path.into(), Some(FilesystemSpace::default()));
     }
 
-    pub(super) fn settled() -> World {
-        let mut world = world();
-        world.act("node6", client_mounts);
-        up(&mut world, "/mnt/mfs");
-        assert!(matches!(world.plan("node6", client_mounts), Outcome::Unchanged(_)));
+    /// Returns a cluster in which node6 is configured and mounted, so that nothing is left to plan.
+    pub(super) fn provisioned_client() -> StepFixture {
+        let mut world = unconfigured_client();
+        world.plan_and_apply("node6", plan_both_client_steps);
+        add_responding_mount(&mut world, "/mnt/mfs");
+        assert!(matches!(world.plan("node6", plan_both_client_steps), StepOutcome::Unchanged(_)));
         world
     }
 
     #[test]
-    fn both_forms_in_fstab_without_a_password() {
-        let mut world = world();
-        let other = Mount {
+    fn both_mount_forms_keep_the_password_out_of_fstab() {
+        let mut world = unconfigured_client();
+        let other = ClientMount {
             path: "/mnt/business1".into(),
             folder: "/business1".into(),
             port: 9521,
@@ -174,73 +190,76 @@ mod tests {
             form: MountForm::Nfs,
             present: true,
         };
-        world.node("node6").mounts.push(other.clone());
-        world.node("node6").mounts.push(Mount { path: "/mnt/c".into(), form: MountForm::Classic, ..other });
+        world.node_mut("node6").mounts.push(other.clone());
+        world.node_mut("node6").mounts.push(ClientMount { path: "/mnt/c".into(), form: MountForm::Classic, ..other });
         world.resurvey();
-        let outcome = world.plan("node6", client_mounts);
-        let files: Vec<Action> = of(&outcome).iter().filter(|a| a.file().is_some()).cloned().collect();
-        insta::assert_snapshot!(show(&Outcome::Do(files)));
-        let now: Vec<&str> = titles(&outcome).into_iter().filter(|t| t.starts_with("mount ")).collect();
+        let outcome = world.plan("node6", plan_both_client_steps);
+        let files: Vec<HostAction> = planned_actions(&outcome).iter().filter(|a| a.file().is_some()).cloned().collect();
+        insta::assert_snapshot!(render_outcome(&StepOutcome::Actions(files)));
+        let now: Vec<&str> = action_titles(&outcome).into_iter().filter(|t| t.starts_with("mount ")).collect();
         assert_eq!(now, ["mount /mnt/mfs", "mount /mnt/business1", "mount /mnt/c"]);
     }
 
     #[test]
-    fn only_the_mount_that_changed_is_mounted_anew() {
-        let mut world = settled();
-        let mut second = world.node("node6").mounts[0].clone();
+    fn only_the_changed_mount_is_remounted() {
+        let mut world = provisioned_client();
+        let mut second = world.node_mut("node6").mounts[0].clone();
         second.path = "/mnt/second".into();
-        world.node("node6").mounts.push(second);
+        world.node_mut("node6").mounts.push(second);
         world.resurvey();
-        let outcome = world.act("node6", client_mounts);
-        let mounts: Vec<&str> = titles(&outcome).into_iter().filter(|title| title.starts_with("mount ")).collect();
+        let outcome = world.plan_and_apply("node6", plan_both_client_steps);
+        let mounts: Vec<&str> = action_titles(&outcome).into_iter().filter(|title| title.starts_with("mount ")).collect();
         assert_eq!(mounts, ["mount /mnt/second"]);
-        up(&mut world, "/mnt/second");
-        world.node("node6").mounts[0].password = Some(crate::inventory::secret::Secret::new("changed"));
-        let outcome = world.act("node6", client_mounts);
-        assert_eq!(titles(&outcome), ["change /etc/mfs/mounts/mnt-mfs.cfg", "mount /mnt/mfs again, with its new options"]);
-        assert_eq!(of(&outcome)[1].clears, ["mount-mnt-mfs:remount"]);
-        world.pending.insert("mount-mnt-mfs:remount".into());
-        assert_eq!(titles(&world.plan("node6", client_mounts)), ["mount /mnt/mfs again, with its new options"]);
+        add_responding_mount(&mut world, "/mnt/second");
+        world.node_mut("node6").mounts[0].password = Some(crate::inventory::secret::Secret::new("changed"));
+        let outcome = world.plan_and_apply("node6", plan_both_client_steps);
+        assert_eq!(action_titles(&outcome), ["change /etc/mfs/mounts/mnt-mfs.cfg", "mount /mnt/mfs again, with its new options"]);
+        assert_eq!(planned_actions(&outcome)[1].cleared_markers, ["mount-mnt-mfs:remount"]);
+        world.pending_markers.insert("mount-mnt-mfs:remount".into());
+        assert_eq!(action_titles(&world.plan("node6", plan_both_client_steps)), ["mount /mnt/mfs again, with its new options"]);
     }
 
     #[test]
-    fn no_mount_counts_as_lost_after_a_provision() {
-        let mut world = settled();
-        world.pending.insert(upgrade_mark("/mnt/mfs"));
-        let outcome = world.plan("node6", client_mounts);
-        assert_eq!((of(&outcome).len(), of(&outcome)[0].clears.as_slice()), (1, [upgrade_mark("/mnt/mfs")].as_slice()));
-        world.facts("node6").mounts.mounted.clear();
-        let outcome = world.plan("node6", client_mounts);
-        assert_eq!(titles(&outcome)[0], "mount /mnt/mfs", "first it is mounted");
-        assert_eq!(of(&outcome).len(), 2);
+    fn provisioning_clears_upgrade_markers() {
+        let mut world = provisioned_client();
+        world.pending_markers.insert(upgrade_marker("/mnt/mfs"));
+        let outcome = world.plan("node6", plan_both_client_steps);
+        assert_eq!(
+            (planned_actions(&outcome).len(), planned_actions(&outcome)[0].cleared_markers.as_slice()),
+            (1, [upgrade_marker("/mnt/mfs")].as_slice())
+        );
+        world.facts_mut("node6").mounts.mounted.clear();
+        let outcome = world.plan("node6", plan_both_client_steps);
+        assert_eq!(action_titles(&outcome)[0], "mount /mnt/mfs", "first it is mounted");
+        assert_eq!(planned_actions(&outcome).len(), 2);
     }
 
     #[test]
-    fn a_folder_behind_the_master_belongs_to_the_mount() {
-        let mut world = settled();
-        world.facts("node6").mounts.mounted[0].source = "mfs#mfsmaster:9421/business1".into();
-        world.node("node6").mounts[0].folder = "/business1".into();
-        world.settle("node6", client_mounts);
+    fn mount_source_with_a_subdirectory_matches_the_inventory() {
+        let mut world = provisioned_client();
+        world.facts_mut("node6").mounts.mounted[0].source = "mfs#mfsmaster:9421/business1".into();
+        world.node_mut("node6").mounts[0].folder = "/business1".into();
+        world.apply_and_assert_converged("node6", plan_both_client_steps);
     }
 
     #[test]
     fn absent_and_dropped_mounts_are_unmounted_and_forgotten() {
-        let mut world = settled();
-        world.node("node6").mounts[0].present = false;
-        let outcome = world.plan("node6", client_mounts);
-        assert_eq!(titles(&outcome)[..2], ["unmount /mnt/mfs", "remove /etc/mfs/mounts/mnt-mfs.cfg"]);
-        assert!(show(&outcome).contains("/mnt-mfs.cfg.mfsctl-previous\n"), "it may have a password that is still valid");
-        assert!(show(&outcome).contains("change /etc/fstab") && !show(&outcome).contains("| mfsmount"));
-        world.node("node6").mounts.clear();
-        assert_eq!(titles(&world.plan("node6", client_mounts))[0], "unmount /mnt/mfs");
+        let mut world = provisioned_client();
+        world.node_mut("node6").mounts[0].present = false;
+        let outcome = world.plan("node6", plan_both_client_steps);
+        assert_eq!(action_titles(&outcome)[..2], ["unmount /mnt/mfs", "remove /etc/mfs/mounts/mnt-mfs.cfg"]);
+        assert!(render_outcome(&outcome).contains("/mnt-mfs.cfg.mfsctl-previous\n"), "it may have a password that is still valid");
+        assert!(render_outcome(&outcome).contains("change /etc/fstab") && !render_outcome(&outcome).contains("| mfsmount"));
+        world.node_mut("node6").mounts.clear();
+        assert_eq!(action_titles(&world.plan("node6", plan_both_client_steps))[0], "unmount /mnt/mfs");
     }
 
     #[test]
-    fn the_other_form_of_a_line_is_no_reason_to_mount_anew() {
-        let mut world = settled();
-        world.node("node6").mounts[0].form = MountForm::Nfs;
-        let outcome = world.plan("node6", client_mounts);
-        assert!(show(&outcome).contains("/mnt/mfs moosefs "));
-        assert!(!titles(&outcome).iter().any(|title| title.starts_with("mount ")), "{:?}", titles(&outcome));
+    fn changing_the_fstab_form_does_not_remount() {
+        let mut world = provisioned_client();
+        world.node_mut("node6").mounts[0].form = MountForm::Nfs;
+        let outcome = world.plan("node6", plan_both_client_steps);
+        assert!(render_outcome(&outcome).contains("/mnt/mfs moosefs "));
+        assert!(!action_titles(&outcome).iter().any(|title| title.starts_with("mount ")), "{:?}", action_titles(&outcome));
     }
 }

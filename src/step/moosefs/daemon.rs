@@ -1,145 +1,158 @@
-//! MooseFS daemons under systemd: enabled, running, with the configuration that lies on disk.
+//! Helpers that keep MooseFS daemons enabled and running under systemd with the configuration that is on disk. The entry point is
+//! [`ensure_running_actions`].
 
 use std::time::Duration;
 
 use crate::fact::file::FileFact;
-use crate::fact::unit::Unit;
-use crate::inventory::layout::moosefs as layout;
+use crate::fact::unit::UnitFacts;
+use crate::inventory::layout::moosefs as moosefs_layout;
 use crate::step::action::UnitOperation;
-use crate::step::{Action, Refusal, View};
+use crate::step::{HostAction, StepRefusal, StepView};
 
 const WAIT_UNIT: &str = include_str!("../../../playbooks/files/mfs-wait-unit.sh");
-/// Packages of the Debian family enable their units when they are installed, and `enable` is slow there. Why a start failed is only in the
-/// unit's messages.
-const START: &str = r#"systemctl is-enabled --quiet "$1" || systemctl enable "$1" || exit
+/// Enables and starts the unit `$1`. It skips `enable` if possible, because Debian's packages enable their units on installation and the
+/// command is slow there. If the start fails it prints the unit's log, which alone has the reason.
+const START_SCRIPT: &str = r#"systemctl is-enabled --quiet "$1" || systemctl enable "$1" || exit
 systemctl start "$1" && exit
 systemctl status --no-pager --full --lines=10 "$1" >&2
 exit 1"#;
-/// Not `disable --now`: systemd of CentOS 7.3 stops only those that were enabled.
-const STOP_FOR_GOOD: &str = r#"systemctl disable "$@" && systemctl stop "$@""#;
-/// Longest time a stop or start may take: a chunkserver's unit allows ten minutes for its stop.
-pub const SLOW: Duration = Duration::from_secs(660);
-/// Ends a daemon that runs outside its unit: process, name, unit. It gets the time that its unit would give it, and the unit, which
-/// is not tried again and again meanwhile, is free to be started.
-const END_STRAY: &str = r#"systemctl stop "$3" 2>/dev/null
+/// Disables and stops units. It avoids `disable --now`, with which systemd on CentOS 7.3 stops only units that were enabled.
+const DISABLE_AND_STOP_SCRIPT: &str = r#"systemctl disable "$@" && systemctl stop "$@""#;
+/// How long a start or a stop may take. A chunkserver's unit allows ten minutes for its stop.
+pub const START_STOP_TIMEOUT: Duration = Duration::from_secs(660);
+/// Stops a daemon that runs outside its unit. Arguments: the pid, the process name and the unit.
+///
+/// The daemon gets as much time as its unit would give it. The unit is stopped first, so that systemd does not keep retrying it, and can be
+/// started afterwards.
+const STOP_STRAY_SCRIPT: &str = r#"systemctl stop "$3" 2>/dev/null
 [ "$(cat "/proc/$1/comm" 2>/dev/null)" = "$2" ] && kill "$1"
 while [ "$(cat "/proc/$1/comm" 2>/dev/null)" = "$2" ]; do sleep 0.2; done
 systemctl reset-failed "$3" 2>/dev/null || :"#;
-/// Longest time a daemon may take until it listens.
-const WAIT: Duration = Duration::from_secs(60);
+/// How long a daemon may take until it listens.
+const LISTEN_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A script of this project as a command: `sh -c SCRIPT mfsctl ARGUMENT…`.
-pub fn script<S: AsRef<str>>(script: &str, arguments: &[S]) -> Vec<String> {
+/// Returns the command line that runs a shell script with arguments: `sh -c SCRIPT mfsctl ARGUMENT…`.
+pub fn script_command<S: AsRef<str>>(script: &str, arguments: &[S]) -> Vec<String> {
     let head = ["sh", "-c", script, "mfsctl"].into_iter();
     head.chain(arguments.iter().map(AsRef::as_ref)).map(str::to_owned).collect()
 }
 
-pub fn wrote(actions: &[Action], path: &str) -> bool {
+/// Returns whether one of `actions` writes the file at `path`.
+pub fn writes_file(actions: &[HostAction], path: &str) -> bool {
     actions.iter().any(|action| action.writes_file(path))
 }
 
-/// Makes systemd read its unit files again where the actions write one, or it has not read one of these units.
-pub fn read_again(view: &View, units: &[&str], actions: &[Action]) -> Option<Action> {
-    let writes = actions.iter().filter_map(Action::file).any(|file| file.path.starts_with("/etc/systemd/"));
-    // Of one that does not exist, and has a drop-in, systemd 219 says so for good: drbd-utils of Enterprise Linux 7 have no drbd@.service.
-    let stale = |unit: &Unit| unit.exists() && unit.needs_reload;
+/// Returns a `systemctl daemon-reload` action if `actions` write a file under `/etc/systemd`, or if systemd's copy of one of `units` is
+/// outdated.
+pub fn daemon_reload_if_needed(view: &StepView, units: &[&str], actions: &[HostAction]) -> Option<HostAction> {
+    let writes = actions.iter().filter_map(HostAction::file).any(|file| file.path.starts_with("/etc/systemd/"));
+    // systemd 219 always reports a unit that has a drop-in but does not exist as outdated, and drbd-utils on Enterprise Linux 7 has no
+    // drbd@.service.
+    let stale = |unit: &UnitFacts| unit.exists() && unit.needs_reload;
     let needed = writes || units.iter().any(|unit| stale(&view.facts.units.get(unit)));
-    needed.then(|| Action::run("make systemd read its unit files again", ["systemctl", "daemon-reload"]))
+    needed.then(|| HostAction::run("make systemd read its unit files again", ["systemctl", "daemon-reload"]))
 }
 
-pub fn stop_for_good(units: &[&str]) -> Vec<String> {
-    script(STOP_FOR_GOOD, units)
+/// Returns the command line that disables `units` at boot and stops them.
+pub fn disable_and_stop_command(units: &[&str]) -> Vec<String> {
+    script_command(DISABLE_AND_STOP_SCRIPT, units)
 }
 
-/// A TCP port as `/proc/net/tcp` writes it.
+/// Formats a TCP port as `/proc/net/tcp` does.
 pub fn hex_port(port: u16) -> String {
     format!("{port:04X}")
 }
 
-/// The refusal of a unit that nobody can start: what runs in its place would be ended for nothing.
-pub fn masked(view: &View, unit: &str) -> Option<Refusal> {
+/// Returns a refusal if `unit` is masked. Such a unit cannot be started, so a daemon that runs in its place would be stopped for nothing.
+pub fn refusal_if_masked(view: &StepView, unit: &str) -> Option<StepRefusal> {
     let name = unit.trim_end_matches(".service");
-    (view.facts.units.get(unit).load == "masked").then(|| Refusal {
+    (view.facts.units.get(unit).load == "masked").then(|| StepRefusal {
         found: format!("{name} is masked on {}: nothing can start it", view.node.name),
         fix: format!("run `systemctl unmask {name}` there, then this command again"),
     })
 }
 
-/// Actions that make a unit enabled and running with its present files, pending marks taken up; none when it is so.
+/// Returns the actions that enable `unit` and make it run with its current files, applying and clearing its pending markers. The list is
+/// empty if nothing has to be done.
 ///
-/// Marks are `NAME:daemon-reload`, `NAME:restart` and `NAME:reload`, NAME being the unit without `.service`.
-pub fn running(view: &View, unit: &str) -> Vec<Action> {
+/// The markers are `NAME:daemon-reload`, `NAME:restart` and `NAME:reload`, where `NAME` is the unit without `.service`.
+pub fn ensure_running_actions(view: &StepView, unit: &str) -> Vec<HostAction> {
     let name = unit.trim_end_matches(".service");
-    let mark = |what: &str| format!("{name}:{what}");
-    let pending = |what: &str| view.pending.contains(&mark(what));
-    let cleared = |action: Action| action.within(SLOW).clears(mark("restart")).clears(mark("reload"));
+    let marker_for = |operation: &str| format!("{name}:{operation}");
+    let is_pending = |operation: &str| view.pending_markers.contains(&marker_for(operation));
+    let with_markers_cleared = |action: HostAction| {
+        action.with_timeout(START_STOP_TIMEOUT).clears_marker(marker_for("restart")).clears_marker(marker_for("reload"))
+    };
     let fact = view.facts.units.get(unit);
     let mut actions = Vec::new();
-    // Only the package makes it, and only once.
-    let dir = if unit == layout::METALOGGER_UNIT { layout::metalogger_dir(view.node) } else { layout::DATA_DIR };
-    let lost = [layout::METALOGGER_UNIT, layout::CHUNKSERVER_UNIT].contains(&unit)
+    // Only the package creates the data directory, and only on installation.
+    let dir = if unit == moosefs_layout::METALOGGER_UNIT { moosefs_layout::metalogger_dir(view.node) } else { moosefs_layout::DATA_DIR };
+    let is_data_dir_lost = [moosefs_layout::METALOGGER_UNIT, moosefs_layout::CHUNKSERVER_UNIT].contains(&unit)
         && view.facts.files.get(dir) == Some(&FileFact::Missing)
         && view.facts.packages.installed.contains_key(name);
-    if lost {
+    if is_data_dir_lost {
         let argv = ["install", "-d", "-o", "mfs", "-g", "mfs", "-m", "0755", dir];
-        actions.push(Action::run(format!("make {dir} again, which is lost"), argv));
+        actions.push(HostAction::run(format!("make {dir} again, which is lost"), argv));
     }
-    if pending("daemon-reload") || fact.needs_reload {
-        let action = Action::run("make systemd read its units again", ["systemctl", "daemon-reload"]);
-        actions.push(action.clears(mark("daemon-reload")));
+    if is_pending("daemon-reload") || fact.needs_reload {
+        let action = HostAction::run("make systemd read its units again", ["systemctl", "daemon-reload"]);
+        actions.push(action.clears_marker(marker_for("daemon-reload")));
     }
-    let stray = end_stray(view, unit);
+    let stray = stop_stray_daemon_action(view, unit);
     if !fact.is_active() || stray.is_some() {
         actions.extend(stray);
-        actions.push(cleared(
-            Action::run(format!("enable and start {name}"), script(START, &[unit])).with_unit_operation(UnitOperation::Start),
+        actions.push(with_markers_cleared(
+            HostAction::run(format!("enable and start {name}"), script_command(START_SCRIPT, &[unit]))
+                .with_unit_operation(UnitOperation::Start),
         ));
         return actions;
     }
     if !fact.is_enabled() {
-        actions.push(Action::run(format!("start {name} at boot"), ["systemctl", "enable", unit]));
+        actions.push(HostAction::run(format!("start {name} at boot"), ["systemctl", "enable", unit]));
     }
-    if pending("restart") || lost {
-        actions.push(cleared(
-            Action::run(format!("restart {name}"), ["systemctl", "restart", unit]).with_unit_operation(UnitOperation::Restart),
+    if is_pending("restart") || is_data_dir_lost {
+        actions.push(with_markers_cleared(
+            HostAction::run(format!("restart {name}"), ["systemctl", "restart", unit]).with_unit_operation(UnitOperation::Restart),
         ));
-    } else if pending("reload") {
+    } else if is_pending("reload") {
         actions.push(
-            Action::run(format!("reload {name}"), ["systemctl", "reload", unit])
+            HostAction::run(format!("reload {name}"), ["systemctl", "reload", unit])
                 .with_unit_operation(UnitOperation::Reload)
-                .clears(mark("reload")),
+                .clears_marker(marker_for("reload")),
         );
     }
     actions
 }
 
-/// A daemon that somebody started by hand holds lock and port, so that its unit fails again and again: it is stopped cleanly.
-pub fn end_stray(view: &View, unit: &str) -> Option<Action> {
-    let process = view.facts.moosefs.in_the_way(unit, &view.facts.units.get(unit))?;
+/// Returns the action that cleanly stops a daemon that was started by hand outside `unit`, or `None` if there is no such process. It holds
+/// the lock and the port, so the unit would fail repeatedly.
+pub fn stop_stray_daemon_action(view: &StepView, unit: &str) -> Option<HostAction> {
+    let process = view.facts.moosefs.process_blocking_unit(unit, &view.facts.units.get(unit))?;
     let (name, pid) = (process.name.as_str(), process.pid.to_string());
     let title = format!("stop {name} (process {pid}), which was started by hand, outside its unit");
-    Some(Action::run(title, script(END_STRAY, &[pid.as_str(), name, unit])).within(SLOW))
+    Some(HostAction::run(title, script_command(STOP_STRAY_SCRIPT, &[pid.as_str(), name, unit])).with_timeout(START_STOP_TIMEOUT))
 }
 
-/// Whether the actions start or restart the unit, so that it must be waited for.
-pub fn starts(actions: &[Action]) -> bool {
+/// Returns whether `actions` start or restart a unit, which must then be waited for. It recognizes them by their titles.
+pub fn starts_unit(actions: &[HostAction]) -> bool {
     actions.iter().any(|action| matches!(action.unit_operation(), Some(UnitOperation::Start | UnitOperation::Restart)))
 }
 
-/// Waits until a unit is active and listens on a port (or is just active); on failure its last log lines are in the error.
-pub fn wait(unit: &str, port: Option<u16>) -> Action {
+/// Returns an action that waits until `unit` is active and, if `port` is given, listens on it. On failure the error includes the unit's
+/// last log lines.
+pub fn wait_for_unit_action(unit: &str, port: Option<u16>) -> HostAction {
     let name = unit.trim_end_matches(".service");
     let title = match port {
         Some(port) => format!("wait until {name} listens on port {port}"),
         None => format!("wait until {name} runs"),
     };
     let port = port.map_or_else(|| "-".to_owned(), hex_port);
-    let seconds = WAIT.as_secs().to_string();
-    Action::run(title, script(WAIT_UNIT, &[unit, &port, &seconds])).within(WAIT * 2)
+    let seconds = LISTEN_TIMEOUT.as_secs().to_string();
+    HostAction::run(title, script_command(WAIT_UNIT, &[unit, &port, &seconds])).with_timeout(LISTEN_TIMEOUT * 2)
 }
 
-/// Name of a mount point's unit, escaped as `systemd-escape --path` does (man systemd.unit).
-pub fn mount_unit(path: &str) -> String {
+/// Returns the name of the systemd unit for a mount point, escaped as `systemd-escape --path` does (man systemd.unit).
+pub fn mount_unit_name(path: &str) -> String {
     let mut name = String::new();
     for (index, byte) in path.trim_matches('/').bytes().enumerate() {
         match byte {
@@ -156,73 +169,74 @@ pub fn mount_unit(path: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fact::moosefs::Outside;
+    use crate::fact::moosefs::StrayDaemon;
     use crate::inventory::layout::moosefs::CHUNKSERVER_UNIT;
-    use crate::step::testing::{World, run, step};
+    use crate::step::testing::{StepFixture, run_locally, step_planner};
 
     #[test]
-    fn a_daemon_started_by_hand_makes_way_for_its_unit() {
-        let mut world = World::new();
-        world.runs("node3", "mfschunkserver");
-        let planned = |world: &mut World, active: &str, sub: &str, ended: bool| {
-            world.unit("node3", CHUNKSERVER_UNIT, active, "enabled");
-            world.facts("node3").units.0.get_mut(CHUNKSERVER_UNIT).unwrap().sub = sub.into();
-            let actions = running(&world.view("node3"), CHUNKSERVER_UNIT);
+    fn daemon_started_by_hand_is_stopped_before_its_unit_starts() {
+        let mut world = StepFixture::new();
+        world.add_process("node3", "mfschunkserver");
+        let planned = |world: &mut StepFixture, active: &str, sub: &str, ended: bool| {
+            world.set_unit("node3", CHUNKSERVER_UNIT, active, "enabled");
+            world.facts_mut("node3").units.0.get_mut(CHUNKSERVER_UNIT).unwrap().sub = sub.into();
+            let actions = ensure_running_actions(&world.view("node3"), CHUNKSERVER_UNIT);
             assert_eq!(actions.first().is_some_and(|a| a.title.contains("process 77")), ended, "{active} {sub}: {actions:?}");
             assert_eq!(actions.last().is_some_and(|a| a.title.starts_with("enable and start")), ended || active != "active");
         };
         for (active, sub, ended) in [("failed", "failed", true), ("activating", "auto-restart", true), ("activating", "start", false)] {
             planned(&mut world, active, sub, ended);
         }
-        // Its unit fails again and again, and for a moment looks as if it ran.
+        // The unit fails repeatedly, and briefly appears to be running each time.
         planned(&mut world, "active", "running", false);
-        world.facts("node3").moosefs.outside.insert(77, Outside { place: "session-3.scope".into(), same: true });
+        world.facts_mut("node3").moosefs.stray_daemons.insert(77, StrayDaemon { cgroup: "session-3.scope".into(), uses_unit_config: true });
         planned(&mut world, "active", "running", true);
     }
 
     #[test]
-    fn what_runs_is_not_ended_for_a_unit_that_nobody_can_start() {
-        let mut world = World::new();
-        world.runs("node3", "mfschunkserver");
-        world.unit("node3", CHUNKSERVER_UNIT, "inactive", "masked");
-        let outcome = world.plan("node3", step("chunkserver-running"));
-        assert!(crate::step::testing::refused(&outcome).fix.contains("`systemctl unmask moosefs-chunkserver`"));
+    fn running_daemon_is_not_stopped_if_its_unit_is_masked() {
+        let mut world = StepFixture::new();
+        world.add_process("node3", "mfschunkserver");
+        world.set_unit("node3", CHUNKSERVER_UNIT, "inactive", "masked");
+        let outcome = world.plan("node3", step_planner("chunkserver-running"));
+        assert!(crate::step::testing::expect_refusal(&outcome).fix.contains("`systemctl unmask moosefs-chunkserver`"));
     }
 
     #[test]
     fn units_that_are_not_enabled_are_stopped_too() {
-        let mut argv = stop_for_good(&["a.path", "a.service"]);
+        let mut argv = disable_and_stop_command(&["a.path", "a.service"]);
         argv[2].insert_str(0, "systemctl() { echo \"$*\"; }\n");
-        let out = run(&argv);
+        let out = run_locally(&argv);
         assert_eq!(String::from_utf8_lossy(&out.stdout), "disable a.path a.service\nstop a.path a.service\n");
     }
 
     #[test]
     fn a_lost_directory_is_made_again() {
-        let mut world = World::new();
-        let titles =
-            |world: &World| running(&world.view("node1"), layout::METALOGGER_UNIT).into_iter().map(|a| a.title).collect::<Vec<_>>();
-        world.facts("node1").files.insert(layout::DATA_DIR, FileFact::Missing);
+        let mut world = StepFixture::new();
+        let titles = |world: &StepFixture| {
+            ensure_running_actions(&world.view("node1"), moosefs_layout::METALOGGER_UNIT).into_iter().map(|a| a.title).collect::<Vec<_>>()
+        };
+        world.facts_mut("node1").files.insert(moosefs_layout::DATA_DIR, FileFact::Missing);
         assert_eq!(titles(&world), ["enable and start moosefs-metalogger"], "the package will make it");
-        world.installed("node1", "moosefs-metalogger", "3.0.117-1");
+        world.install_package("node1", "moosefs-metalogger", "3.0.117-1");
         assert_eq!(titles(&world), ["make /var/lib/mfs again, which is lost", "enable and start moosefs-metalogger"]);
-        world.unit("node1", layout::METALOGGER_UNIT, "active", "enabled");
+        world.set_unit("node1", moosefs_layout::METALOGGER_UNIT, "active", "enabled");
         assert_eq!(titles(&world), ["make /var/lib/mfs again, which is lost", "restart moosefs-metalogger"]);
     }
 
     #[test]
-    fn a_start_that_fails_tells_why() {
+    fn failed_start_prints_the_unit_log() {
         let systemctl = r#"systemctl() { case $1 in start) return 1 ;; status) echo "can't create lock file" ;; esac; }"#;
-        let argv = script(&format!("{systemctl}\n{START}"), &[CHUNKSERVER_UNIT]);
-        let out = run(&argv);
+        let argv = script_command(&format!("{systemctl}\n{START_SCRIPT}"), &[CHUNKSERVER_UNIT]);
+        let out = run_locally(&argv);
         assert_eq!((out.status.code(), String::from_utf8(out.stderr).unwrap()), (Some(1), "can't create lock file\n".to_owned()));
     }
 
     #[test]
-    fn the_stray_process_is_ended_for_real() {
+    fn stray_script_kills_only_the_named_process() {
         let mut child = std::process::Command::new("sleep").arg("60").spawn().unwrap();
         let pid = child.id().to_string();
-        let end = |name: &str| run(&script(END_STRAY, &[pid.as_str(), name, "mfsctl-no-such.service"])).status;
+        let end = |name: &str| run_locally(&script_command(STOP_STRAY_SCRIPT, &[pid.as_str(), name, "mfsctl-no-such.service"])).status;
         assert!(end("other").success() && child.try_wait().unwrap().is_none(), "another process with that number is left alone");
         let reaper = std::thread::spawn(move || child.wait());
         assert!(end("sleep").success());
@@ -231,7 +245,7 @@ mod tests {
 
     #[test]
     fn mount_units_are_named_as_systemd_does() {
-        assert_eq!(mount_unit("/mnt/mfs1"), "mnt-mfs1.mount");
-        assert_eq!(mount_unit("/srv/chunk-disks/a.b/"), "srv-chunk\\x2ddisks-a.b.mount");
+        assert_eq!(mount_unit_name("/mnt/mfs1"), "mnt-mfs1.mount");
+        assert_eq!(mount_unit_name("/srv/chunk-disks/a.b/"), "srv-chunk\\x2ddisks-a.b.mount");
     }
 }

@@ -1,44 +1,51 @@
-//! Metaloggers: configured, running, and holding a downloaded copy of the metadata.
+//! The steps that configure and start metaloggers, and wait until they have downloaded a copy of the metadata. The entry point is
+//! [`STEPS`].
 
 use std::time::Duration;
 
-use crate::fact::moosefs::Header;
-use crate::fact::program;
-use crate::inventory::layout::moosefs as layout;
+use crate::fact::moosefs::MetadataHeader;
+use crate::fact::node_program;
+use crate::inventory::layout::moosefs as moosefs_layout;
 use crate::step::action::UnitOperation;
 use crate::step::config::file::{self, ManagedFile};
-use crate::step::moosefs::daemon::{self, script};
-use crate::step::moosefs::leaving;
-use crate::step::moosefs::mfs_keys::{self, Daemon};
-use crate::step::{Action, Outcome, Refusal, StepDef, View, facts_of};
+use crate::step::moosefs::daemon::{self, script_command};
+use crate::step::moosefs::daemon_config::{self, MooseFsDaemon};
+use crate::step::moosefs::departure;
+use crate::step::{HostAction, StepDefinition, StepOutcome, StepRefusal, StepView, facts_of};
 
 const DROP_IN: &str = include_str!("../../../playbooks/files/mfs-metalogger-drop-in.conf");
-const WAIT_COPY: &str = include_str!("../../../playbooks/files/mfs-wait-copy.sh");
-/// 0 when somebody listens at an address and port.
-const ANSWERS: &str = r#"timeout 5 bash -c 'exec 3<>"/dev/tcp/$1/$2"' mfsctl "$@""#;
-/// The file a metalogger makes of a complete download.
-const COPY: &str = "metadata_ml.mfs.back";
-/// Longest time in which nothing of a download arrives, one restart included.
-const WAIT: Duration = Duration::from_secs(60);
-/// Longest download: 50 GB at 10 MB/s take an hour and a half.
-const DOWNLOAD: Duration = Duration::from_secs(7200);
+const WAIT_FOR_COPY_SCRIPT: &str = include_str!("../../../playbooks/files/mfs-wait-copy.sh");
+/// Succeeds if a TCP connection to the address `$1` and the port `$2` can be opened.
+const CHECK_PORT_OPEN: &str = r#"timeout 5 bash -c 'exec 3<>"/dev/tcp/$1/$2"' mfsctl "$@""#;
+/// The file in which a metalogger stores a complete download.
+const METADATA_COPY_FILE: &str = "metadata_ml.mfs.back";
+/// How long a download may make no progress, including one restart.
+const DOWNLOAD_STALL_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a whole download may take. 50 GB at 10 MB/s take an hour and a half.
+const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(7200);
 
-pub const STEPS: &[StepDef] = &[
-    StepDef { name: "metalogger-config", about: "mfsmetalogger.cfg", plan: config },
-    StepDef { name: "metalogger-running", about: "The metalogger runs, also after a boot, and has a copy of the metadata", plan: running },
+pub const STEPS: &[StepDefinition] = &[
+    StepDefinition { name: "metalogger-config", description: "mfsmetalogger.cfg", plan: plan_metalogger_config },
+    StepDefinition {
+        name: "metalogger-running",
+        description: "The metalogger runs, also after a boot, and has a copy of the metadata",
+        plan: plan_metalogger_running,
+    },
 ];
 
-fn config(view: &View) -> Outcome {
-    let drop_in = ManagedFile::new(layout::METALOGGER_DROP_IN, DROP_IN).marks("moosefs-metalogger:daemon-reload");
-    let both = cfg(view).and_then(|cfg| Ok(cfg.into_iter().chain(file::ensure(view, drop_in)?)));
-    Outcome::planned(both, "mfsmetalogger.cfg is correct")
+/// Plans `metalogger-config`: writes `mfsmetalogger.cfg` and the systemd drop-in.
+fn plan_metalogger_config(view: &StepView) -> StepOutcome {
+    let drop_in = ManagedFile::new(moosefs_layout::METALOGGER_DROP_IN, DROP_IN).with_marker("moosefs-metalogger:daemon-reload");
+    let actions = metalogger_cfg_action(view).and_then(|cfg| Ok(cfg.into_iter().chain(file::ensure_file(view, drop_in)?)));
+    StepOutcome::from_result(actions, "mfsmetalogger.cfg is correct")
 }
 
-pub fn cfg(view: &View) -> Result<Option<Action>, Refusal> {
-    let port = layout::port_for_metaloggers(view.cluster).to_string();
-    // A download an hour keeps the copy near the changelogs that are kept; reconnecting fast keeps it so after a takeover.
-    let mut typed = vec![
-        ("DATA_PATH", layout::DATA_DIR),
+/// Returns the action that writes `mfsmetalogger.cfg`, or `None` if the file is up to date.
+pub fn metalogger_cfg_action(view: &StepView) -> Result<Option<HostAction>, StepRefusal> {
+    let port = moosefs_layout::port_for_metaloggers(view.cluster).to_string();
+    // An hourly download keeps the copy close to the retained changelogs, and a fast reconnect keeps it so after a failover.
+    let mut defaults = vec![
+        ("DATA_PATH", moosefs_layout::DATA_DIR),
         ("MASTER_HOST", view.cluster.vip.name.as_str()),
         ("MASTER_RECONNECTION_DELAY", "1"),
         ("META_DOWNLOAD_FREQ", "1"),
@@ -46,92 +53,110 @@ pub fn cfg(view: &View) -> Result<Option<Action>, Refusal> {
         ("BACK_LOGS", "50"),
     ];
     if port != "9419" {
-        typed.push(("MASTER_PORT", &port));
+        defaults.push(("MASTER_PORT", &port));
     }
-    let file = mfs_keys::file(view, Daemon::Metalogger, &typed, &view.node.metalogger)?;
-    file::ensure(view, file.mode(0o644).owned("root", "root"))
+    let file = daemon_config::render_daemon_config(view, MooseFsDaemon::Metalogger, &defaults, &view.node.metalogger)?;
+    file::ensure_file(view, file.with_mode(0o644).with_owner("root", "root"))
 }
 
-fn running(view: &View) -> Outcome {
-    if leaving::has_left_for_good(view) {
-        return Outcome::Unchanged(leaving::REMOVED.to_owned());
+/// Plans `metalogger-running`: enables and starts the metalogger, and waits for its first download if it has no copy of the metadata.
+fn plan_metalogger_running(view: &StepView) -> StepOutcome {
+    if departure::stays_removed(view) {
+        return StepOutcome::Unchanged(departure::NODE_REMOVED_REASON.to_owned());
     }
-    if let Some(refusal) = daemon::masked(view, layout::METALOGGER_UNIT) {
-        return Outcome::Refused(refusal);
+    if let Some(refusal) = daemon::refusal_if_masked(view, moosefs_layout::METALOGGER_UNIT) {
+        return StepOutcome::Refused(refusal);
     }
-    let dir = layout::metalogger_dir(view.node);
-    let mut actions = daemon::running(view, layout::METALOGGER_UNIT);
+    let dir = moosefs_layout::metalogger_dir(view.node);
+    let mut actions = daemon::ensure_running_actions(view, moosefs_layout::METALOGGER_UNIT);
     let start = actions.iter().position(|action| action.unit_operation() == Some(UnitOperation::Start));
-    let new_copy = start.and_then(|at| Some((at, start_over(view)?)));
-    let has_copy = new_copy.is_none() && matches!(view.facts.moosefs.metalogger.headers.get(COPY), Some(Header::Saved { .. }));
-    if let Some((at, action)) = new_copy {
-        actions.insert(at, action);
+    let new_copy = start.and_then(|index| Some((index, discard_pre_restore_copy_action(view)?)));
+    let has_copy =
+        new_copy.is_none() && matches!(view.facts.moosefs.metalogger.headers.get(METADATA_COPY_FILE), Some(MetadataHeader::Saved { .. }));
+    if let Some((index, action)) = new_copy {
+        actions.insert(index, action);
     }
-    if daemon::starts(&actions) {
-        actions.push(daemon::wait(layout::METALOGGER_UNIT, None));
+    if daemon::starts_unit(&actions) {
+        actions.push(daemon::wait_for_unit_action(moosefs_layout::METALOGGER_UNIT, None));
     }
     if !has_copy {
-        if actions.is_empty() && nothing_to_download(view) {
-            return Outcome::Unchanged(
+        if actions.is_empty() && has_nothing_to_download(view) {
+            return StepOutcome::Unchanged(
                 "the metalogger runs; the master has not saved metadata yet, so there is nothing to download".to_owned(),
             );
         }
-        if !daemon::starts(&actions) {
+        if !daemon::starts_unit(&actions) {
             let title = "restart moosefs-metalogger, which downloads metadata only when it starts";
-            actions.push(Action::run(title, ["systemctl", "restart", layout::METALOGGER_UNIT]).with_unit_operation(UnitOperation::Restart));
+            actions.push(
+                HostAction::run(title, ["systemctl", "restart", moosefs_layout::METALOGGER_UNIT])
+                    .with_unit_operation(UnitOperation::Restart),
+            );
         }
-        let seconds = WAIT.as_secs().to_string();
-        let wait = script(WAIT_COPY, &[layout::METALOGGER_UNIT, dir, &seconds]);
-        actions.push(Action::run(format!("wait until {dir}/{COPY} is there"), wait).within(DOWNLOAD));
+        let seconds = DOWNLOAD_STALL_TIMEOUT.as_secs().to_string();
+        let wait = script_command(WAIT_FOR_COPY_SCRIPT, &[moosefs_layout::METALOGGER_UNIT, dir, &seconds]);
+        actions.push(HostAction::run(format!("wait until {dir}/{METADATA_COPY_FILE} is there"), wait).with_timeout(DOWNLOAD_TIMEOUT));
     }
-    Outcome::from_actions(actions, format!("the metalogger runs and has a copy in {dir}"))
+    StepOutcome::from_actions(actions, format!("the metalogger runs and has a copy in {dir}"))
 }
 
-/// Takes its old copy from a metalogger that a restore has stopped and not started again; the copy is saved first.
+/// Returns the action that backs up and then deletes the old copy of a metalogger which a restore has stopped and not started again.
+/// Returns `None` if the node records no unfinished restore.
 ///
-/// mfsmetalogger downloads all metadata when it starts, but appends to the changelogs it has, whatever their last number is, and keeps older
-/// metadata (masterconn.c, masterconn_metachanges_log). Behind changes that were given up this makes two histories with the same numbers: a
-/// restore refuses such a copy, or takes the older history, which reaches further. The mark may be that of a restore that has ended without
-/// this node, or changed nothing. Then a new copy is as good, so the mark is no reason to refuse the start.
-pub fn start_over(view: &View) -> Option<Action> {
-    let run = view.facts.files.content(layout::RESTORE_UNDER_WAY).map(str::trim).filter(|run| !run.is_empty())?;
-    let work = format!("{}/{run}", layout::RESTORE_DIR);
-    let argv = program::call(["metadata", "afresh", &work, layout::METALOGGER_UNIT, layout::metalogger_dir(view.node)]);
-    let (vip, port) = (view.cluster.vip.address.to_string(), layout::port_for_metaloggers(view.cluster).to_string());
-    let action = Action::run(format!("save moosefs-metalogger's copy from before the restore {run}, and begin a new one"), argv);
+/// mfsmetalogger downloads all metadata when it starts, but it keeps older metadata and appends to its existing changelogs whatever their
+/// last number is (masterconn.c, `masterconn_metachanges_log`). If a restore has discarded changes, that creates two histories with the
+/// same numbers. A later restore then refuses the copy, or picks the older history because it reaches further.
+///
+/// The marker may also stem from a restore that ended without this node, or that changed nothing. A new copy is just as good then, so the
+/// marker is no reason to refuse the start.
+pub fn discard_pre_restore_copy_action(view: &StepView) -> Option<HostAction> {
+    let run_id = view.facts.files.content(moosefs_layout::RESTORE_IN_PROGRESS_FILE).map(str::trim).filter(|run_id| !run_id.is_empty())?;
+    let work_dir = format!("{}/{run_id}", moosefs_layout::RESTORE_DIR);
+    let argv = node_program::node_program_call([
+        "metadata",
+        "afresh",
+        &work_dir,
+        moosefs_layout::METALOGGER_UNIT,
+        moosefs_layout::metalogger_dir(view.node),
+    ]);
+    let (vip, port) = (view.cluster.vip.address.to_string(), moosefs_layout::port_for_metaloggers(view.cluster).to_string());
+    let action = HostAction::run(format!("save moosefs-metalogger's copy from before the restore {run_id}, and begin a new one"), argv);
     // Without a master to download from, the old copy may be the best there is.
-    Some(action.within(DOWNLOAD).require(format!("a master serves at {vip}"), script(ANSWERS, &[vip, port])))
+    Some(action.with_timeout(DOWNLOAD_TIMEOUT).require(format!("a master serves at {vip}"), script_command(CHECK_PORT_OPEN, &[vip, port])))
 }
 
-/// Whether the active master serves a file system that it has not saved once: such a one is discarded by metaloggers.
-fn nothing_to_download(view: &View) -> bool {
-    let active = facts_of(view.state, &view.active().name);
-    active.is_some_and(|f| f.moosefs.runs("mfsmaster") && f.moosefs.data.headers.get("metadata.mfs.back") == Some(&Header::Fresh))
+/// Returns whether the active master serves a new file system that it has never saved. Metaloggers discard such metadata.
+fn has_nothing_to_download(view: &StepView) -> bool {
+    let active = facts_of(view.state, &view.active_master().name);
+    active.is_some_and(|f| {
+        f.moosefs.is_running("mfsmaster") && f.moosefs.data.headers.get("metadata.mfs.back") == Some(&MetadataHeader::Fresh)
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::step::Otherwise;
-    use crate::step::testing::{World, actions, argv, in_order, run, saved, show, titles};
+    use crate::step::GuardFailurePolicy;
+    use crate::step::testing::{
+        StepFixture, action_argv, action_titles, assert_in_order, planned_actions, render_outcome, run_locally, saved_metadata_header,
+    };
 
-    fn up(world: &mut World) {
-        world.unit("node1", layout::METALOGGER_UNIT, "active", "enabled");
-        world.dir("node1", layout::DATA_DIR, 0o750);
+    fn set_metalogger_running(world: &mut StepFixture) {
+        world.set_unit("node1", moosefs_layout::METALOGGER_UNIT, "active", "enabled");
+        world.set_directory("node1", moosefs_layout::DATA_DIR, 0o750);
     }
 
     #[test]
-    fn the_file_then_nothing() {
-        let mut world = World::new();
-        world.node("node1").metalogger.insert("META_DOWNLOAD_FREQ".into(), "2".into());
-        insta::assert_snapshot!(show(&world.act("node1", config)));
-        assert!(matches!(world.plan("node1", config), Outcome::Unchanged(_)));
+    fn config_files_are_written_once() {
+        let mut world = StepFixture::new();
+        world.node_mut("node1").metalogger.insert("META_DOWNLOAD_FREQ".into(), "2".into());
+        insta::assert_snapshot!(render_outcome(&world.plan_and_apply("node1", plan_metalogger_config)));
+        assert!(matches!(world.plan("node1", plan_metalogger_config), StepOutcome::Unchanged(_)));
     }
 
     #[test]
-    fn half_a_line_at_the_end_of_the_changelog_goes_before_a_start() {
+    fn incomplete_last_changelog_line_is_trimmed_before_a_start() {
         let trim = DROP_IN.split('\'').nth(1).unwrap().replace("$$", "$");
-        assert!(DROP_IN.ends_with(&format!("' trim {}/changelog_ml.0.mfs\n", layout::DATA_DIR)));
+        assert!(DROP_IN.ends_with(&format!("' trim {}/changelog_ml.0.mfs\n", moosefs_layout::DATA_DIR)));
         let log = tempfile::NamedTempFile::new().unwrap();
         for (before, runs, after) in [
             ("1: A\n2: B\n", false, "1: A\n2: B\n"),
@@ -141,56 +166,56 @@ mod tests {
             ("1: A\n2: B", true, "1: A\n2: B"),
         ] {
             std::fs::write(&log, before).unwrap();
-            crate::fact::testing::printed(&format!("pidof() {{ {runs}; }}; set -- {}; {trim}", log.path().display()));
+            crate::fact::testing::run_shell(&format!("pidof() {{ {runs}; }}; set -- {}; {trim}", log.path().display()));
             assert_eq!(std::fs::read_to_string(&log).unwrap(), after, "{before:?}");
         }
     }
 
     #[test]
-    fn it_is_started_waited_for_and_then_left_alone() {
-        let mut world = World::new();
-        let outcome = world.plan("node1", running);
+    fn metalogger_is_started_awaited_and_then_left_alone() {
+        let mut world = StepFixture::new();
+        let outcome = world.plan("node1", plan_metalogger_running);
         let copy = "wait until /var/lib/mfs/metadata_ml.mfs.back is there";
-        assert_eq!(titles(&outcome), ["enable and start moosefs-metalogger", "wait until moosefs-metalogger runs", copy]);
-        up(&mut world);
-        let outcome = world.plan("node1", running);
-        assert_eq!(titles(&outcome), ["restart moosefs-metalogger, which downloads metadata only when it starts", copy]);
-        world.facts("node1").moosefs.metalogger.headers.insert(COPY.into(), saved(2, 1));
-        assert!(matches!(world.plan("node1", running), Outcome::Unchanged(_)));
-        world.pending.insert("moosefs-metalogger:reload".into());
-        assert_eq!(titles(&world.plan("node1", running)), ["reload moosefs-metalogger"]);
-        world.pending.insert("moosefs-metalogger:restart".into());
-        let outcome = world.plan("node1", running);
-        assert_eq!(titles(&outcome), ["restart moosefs-metalogger", "wait until moosefs-metalogger runs"]);
-        assert_eq!(actions(&outcome)[0].clears, ["moosefs-metalogger:restart", "moosefs-metalogger:reload"]);
+        assert_eq!(action_titles(&outcome), ["enable and start moosefs-metalogger", "wait until moosefs-metalogger runs", copy]);
+        set_metalogger_running(&mut world);
+        let outcome = world.plan("node1", plan_metalogger_running);
+        assert_eq!(action_titles(&outcome), ["restart moosefs-metalogger, which downloads metadata only when it starts", copy]);
+        world.facts_mut("node1").moosefs.metalogger.headers.insert(METADATA_COPY_FILE.into(), saved_metadata_header(2, 1));
+        assert!(matches!(world.plan("node1", plan_metalogger_running), StepOutcome::Unchanged(_)));
+        world.pending_markers.insert("moosefs-metalogger:reload".into());
+        assert_eq!(action_titles(&world.plan("node1", plan_metalogger_running)), ["reload moosefs-metalogger"]);
+        world.pending_markers.insert("moosefs-metalogger:restart".into());
+        let outcome = world.plan("node1", plan_metalogger_running);
+        assert_eq!(action_titles(&outcome), ["restart moosefs-metalogger", "wait until moosefs-metalogger runs"]);
+        assert_eq!(planned_actions(&outcome)[0].cleared_markers, ["moosefs-metalogger:restart", "moosefs-metalogger:reload"]);
     }
 
     #[test]
-    fn what_a_restore_has_stopped_starts_without_its_old_copy() {
-        let mut world = World::new();
-        world.facts("node1").moosefs.metalogger.headers.insert(COPY.into(), saved(2, 1));
-        world.file("node1", layout::RESTORE_UNDER_WAY, "20261222T061200\n", 0o600);
-        let outcome = world.plan("node1", running);
-        let titles = titles(&outcome);
-        in_order(
+    fn metalogger_stopped_by_a_restore_starts_without_its_old_copy() {
+        let mut world = StepFixture::new();
+        world.facts_mut("node1").moosefs.metalogger.headers.insert(METADATA_COPY_FILE.into(), saved_metadata_header(2, 1));
+        world.set_file("node1", moosefs_layout::RESTORE_IN_PROGRESS_FILE, "20261222T061200\n", 0o600);
+        let outcome = world.plan("node1", plan_metalogger_running);
+        let titles = action_titles(&outcome);
+        assert_in_order(
             &titles,
             &["begin a new one", "enable and start moosefs-metalogger", "wait until /var/lib/mfs/metadata_ml.mfs.back is there"],
         );
-        let new_copy = &actions(&outcome)[0];
+        let new_copy = &planned_actions(&outcome)[0];
         let words = ["afresh", "/var/lib/mfsctl-restore/20261222T061200", "moosefs-metalogger.service", "/var/lib/mfs"];
-        assert_eq!(argv(new_copy)[..2], [program::CALL, "metadata"]);
-        assert_eq!(argv(new_copy)[2..], words);
-        assert_eq!(new_copy.guards.first().map(|guard| guard.otherwise), Some(Otherwise::Stop));
-        // The mark alone is nothing to do.
-        up(&mut world);
-        assert!(matches!(world.plan("node1", running), Outcome::Unchanged(_)));
+        assert_eq!(action_argv(new_copy)[..2], [node_program::PLACEHOLDER_COMMAND, "metadata"]);
+        assert_eq!(action_argv(new_copy)[2..], words);
+        assert_eq!(new_copy.guards.first().map(|guard| guard.on_failure), Some(GuardFailurePolicy::Stop));
+        // The marker alone causes no action on a running metalogger.
+        set_metalogger_running(&mut world);
+        assert!(matches!(world.plan("node1", plan_metalogger_running), StepOutcome::Unchanged(_)));
     }
 
     #[test]
-    fn a_listener_is_told_from_none() {
+    fn port_check_distinguishes_open_and_closed_ports() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port().to_string();
-        let answers = || run(&script(ANSWERS, &["127.0.0.1", port.as_str()])).status.success();
+        let answers = || run_locally(&script_command(CHECK_PORT_OPEN, &["127.0.0.1", port.as_str()])).status.success();
         assert!(answers());
         drop(listener);
         assert!(!answers());
@@ -198,10 +223,10 @@ mod tests {
 
     #[test]
     fn a_master_that_never_saved_is_not_waited_for() {
-        let mut world = World::new();
-        up(&mut world);
-        world.runs("node1", "mfsmaster");
-        world.facts("node1").moosefs.data.headers.insert("metadata.mfs.back".into(), Header::Fresh);
-        assert!(matches!(world.plan("node1", running), Outcome::Unchanged(_)));
+        let mut world = StepFixture::new();
+        set_metalogger_running(&mut world);
+        world.add_process("node1", "mfsmaster");
+        world.facts_mut("node1").moosefs.data.headers.insert("metadata.mfs.back".into(), MetadataHeader::Fresh);
+        assert!(matches!(world.plan("node1", plan_metalogger_running), StepOutcome::Unchanged(_)));
     }
 }

@@ -1,4 +1,5 @@
-//! MooseFS's daemons, their configuration and what belongs to them: disks, exports, mounts, tenants.
+//! Steps for MooseFS's daemons and their configuration, disks, exports, mounts and tenants. Modules that define steps list them in `STEPS`,
+//! for example [`master::STEPS`]. [`daemon`] has the helpers that they share.
 
 pub mod auth_code;
 pub mod cgi;
@@ -7,13 +8,13 @@ pub mod chunk_mounts;
 pub mod chunkserver;
 pub mod client;
 pub mod daemon;
+pub mod daemon_config;
+pub mod departure;
 pub mod exports;
+pub mod first_metadata;
 pub mod identity;
-pub mod lacking;
-pub mod leaving;
 pub mod master;
-pub mod metadata;
 pub mod metalogger;
-pub mod mfs_keys;
 pub mod tenant;
 pub mod unmount;
+pub mod version_limits;

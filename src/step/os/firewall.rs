@@ -1,8 +1,10 @@
-//! What a node's roles need to be let in, opened in the firewall that is active there: now and after a boot.
+//! Opens the ports that a node's roles need in the firewall that is active there, both now and after a reboot. The entry points are
+//! [`required_openings`] and the step in [`STEPS`].
 //!
-//! Ports that clients and chunkservers use are opened for everybody, as clients are not all in the inventory; what belongs to the
-//! cluster alone (replication, VRRP, votes, and the metaloggers' port, which asks for no password) only for the nodes that need it.
-//! Where somebody's own rules let in all other nodes, nothing is opened for others: the master's port asks for no password either.
+//! Ports that clients and chunkservers use are opened to everybody, because not all clients are in the inventory. Traffic internal to the
+//! cluster (replication, VRRP, votes, and the metaloggers' port, which requires no password) is allowed only from the nodes that need it.
+//! If the administrator's own rules already admit all other nodes, nothing is opened to further hosts, because the master's port requires
+//! no password either.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -11,321 +13,385 @@ use std::ops::RangeInclusive;
 
 use indexmap::IndexSet;
 
-use crate::fact::firewall::{Firewall, Keeper};
-use crate::fact::takeover::master_port;
-use crate::inventory::layout::moosefs as mfs;
-use crate::inventory::layout::takeover::is_witness;
+use crate::fact::firewall::{FirewallBackend, FirewallFacts};
+use crate::fact::ha_agent::master_client_port;
+use crate::inventory::layout::high_availability::is_witness;
+use crate::inventory::layout::moosefs as moosefs_layout;
 use crate::inventory::layout::{NFTABLES_CONF, NFTABLES_CONF_EL};
-use crate::inventory::model::{Cluster, Node, Role};
-use crate::inventory::rule::network;
+use crate::inventory::model::{Cluster, Node, NodeRole};
+use crate::inventory::rule::parse_network_range;
 use crate::remote::shell;
-use crate::step::config::managed;
-use crate::step::{Action, ActionKind, Outcome, Refusal, StepDef, View};
+use crate::step::config::managed_block;
+use crate::step::{ActionKind, HostAction, StepDefinition, StepOutcome, StepRefusal, StepView};
 
-/// Name of our block in nftables' file.
-pub(in crate::step) const BLOCK: &str = "firewall";
+/// Name of mfsctl's block in the configuration file of nftables.
+pub(in crate::step) const NFTABLES_BLOCK: &str = "firewall";
 
-pub const STEPS: &[StepDef] =
-    &[StepDef { name: "firewall", about: "The ports of the node's roles are open in its firewall", plan: firewall }];
+pub const STEPS: &[StepDefinition] =
+    &[StepDefinition { name: "firewall", description: "The ports of the node's roles are open in its firewall", plan: plan_firewall }];
 
-/// Something to be let in.
+/// Incoming traffic that a node's firewall must allow.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Opening {
-    /// A TCP port; `None` is VRRP.
+pub struct FirewallOpening {
+    /// The TCP port. `None` stands for VRRP.
     pub port: Option<u16>,
-    /// From where; `None` is from everywhere.
-    pub from: Option<Ipv4Addr>,
+    /// The permitted source address. `None` permits every source.
+    pub source: Option<Ipv4Addr>,
 }
 
-impl fmt::Display for Opening {
+impl fmt::Display for FirewallOpening {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.port {
             Some(port) => write!(f, "{port}/tcp")?,
             None => f.write_str("vrrp")?,
         }
-        self.from.map_or(Ok(()), |from| write!(f, " from {from}"))
+        self.source.map_or(Ok(()), |from| write!(f, " from {from}"))
     }
 }
 
-/// Everything that must reach a node.
-pub fn openings(cluster: &Cluster, node: &Node) -> Vec<Opening> {
-    let mut all = BTreeSet::new();
-    let others = |role: Role| cluster.with_role(role).filter(|n| n.name != node.name).map(|n| Some(n.address));
-    if node.is(Role::Master) {
-        all.extend([mfs::port_for_chunkservers(cluster), master_port(cluster)].map(|port| Opening { port: Some(port), from: None }));
-        let loggers = mfs::port_for_metaloggers(cluster);
-        all.extend(others(Role::Metalogger).map(|from| Opening { port: Some(loggers), from }));
-        for peer in others(Role::Master) {
-            // The web monitor has no password: who else may use it is the operator's to say.
-            all.extend([Some(cluster.drbd.port), Some(cluster.moosefs.cgi_port), None].map(|port| Opening { port, from: peer }));
+/// Returns all incoming traffic that must reach `node`, given its roles, sorted and without duplicates.
+pub fn required_openings(cluster: &Cluster, node: &Node) -> Vec<FirewallOpening> {
+    let mut openings = BTreeSet::new();
+    let addresses_with_role = |role: NodeRole| cluster.nodes_with_role(role).filter(|n| n.name != node.name).map(|n| Some(n.address));
+    if node.has_role(NodeRole::Master) {
+        openings.extend(
+            [moosefs_layout::port_for_chunkservers(cluster), master_client_port(cluster)]
+                .map(|port| FirewallOpening { port: Some(port), source: None }),
+        );
+        let metalogger_port = moosefs_layout::port_for_metaloggers(cluster);
+        openings
+            .extend(addresses_with_role(NodeRole::Metalogger).map(|from| FirewallOpening { port: Some(metalogger_port), source: from }));
+        for peer in addresses_with_role(NodeRole::Master) {
+            // The web monitor has no password, so it is opened only to the peer. Any further access is the operator's decision.
+            openings
+                .extend([Some(cluster.drbd.port), Some(cluster.moosefs.cgi_port), None].map(|port| FirewallOpening { port, source: peer }));
         }
     }
-    if node.is(Role::Chunkserver) {
-        all.insert(Opening { port: Some(mfs::chunkserver_port(node)), from: None });
+    if node.has_role(NodeRole::Chunkserver) {
+        openings.insert(FirewallOpening { port: Some(moosefs_layout::chunkserver_port(node)), source: None });
     }
     if is_witness(cluster, node) {
-        all.extend(others(Role::Master).map(|from| Opening { port: Some(cluster.ha.witness_port), from }));
+        openings.extend(
+            addresses_with_role(NodeRole::Master).map(|from| FirewallOpening { port: Some(cluster.ha.witness_port), source: from }),
+        );
     }
-    all.into_iter().collect()
+    openings.into_iter().collect()
 }
 
-/// Who keeps a node's rules, and what they do not let in now; `None` where there is nobody that this program knows how to ask.
-pub fn closed(cluster: &Cluster, node: &Node, found: &Firewall) -> Option<(String, Vec<Opening>)> {
-    let (wanted, others) = (openings(cluster, node), others(cluster, node));
-    Some(match &found.keeper {
-        Keeper::Nobody | Keeper::Iptables => return None,
-        Keeper::Firewalld(own) => {
-            let zones = zones(cluster, found, own, &wanted);
+/// Returns the name of the node's firewall, for messages, and the required openings that its running rules do not allow. Returns `None` if
+/// no firewall is active or the node uses plain iptables, whose rules mfsctl cannot interpret.
+pub fn find_closed_openings(cluster: &Cluster, node: &Node, firewall_facts: &FirewallFacts) -> Option<(String, Vec<FirewallOpening>)> {
+    let (required, other_nodes) = (required_openings(cluster, node), other_node_addresses(cluster, node));
+    Some(match &firewall_facts.backend {
+        FirewallBackend::Inactive | FirewallBackend::Iptables => return None,
+        FirewallBackend::Firewalld(interface_zone) => {
+            let zones = openings_by_zone(cluster, firewall_facts, interface_zone, &required);
             let used: Vec<&str> = zones.iter().filter(|(_, openings)| !openings.is_empty()).map(|(zone, _)| *zone).collect();
-            let keeper = match used[..] {
-                [] => format!("firewalld's zone {own}"),
+            let firewall_name = match used[..] {
+                [] => format!("firewalld's zone {interface_zone}"),
                 [zone] => format!("firewalld's zone {zone}"),
                 _ => format!("firewalld's zones {}", used.join(" and ")),
             };
-            let closed: BTreeSet<Opening> =
-                zones.iter().flat_map(|(zone, here)| lacking(&others, part(&found.now, zone), here, in_zone)).collect();
-            (keeper, closed.into_iter().collect())
+            let closed: BTreeSet<FirewallOpening> = zones
+                .iter()
+                .flat_map(|(zone, zone_openings)| {
+                    missing_openings(&other_nodes, lines_of_zone(&firewall_facts.runtime_rules, zone), zone_openings, is_open_in_zone)
+                })
+                .collect();
+            (firewall_name, closed.into_iter().collect())
         }
-        Keeper::Ufw => ("ufw".to_owned(), lacking(&others, &found.now, &wanted, in_ufw)),
-        Keeper::Nftables(chain) => (format!("nftables' {chain}"), lacking(&others, &found.now, &wanted, in_chain)),
+        FirewallBackend::Ufw => {
+            ("ufw".to_owned(), missing_openings(&other_nodes, &firewall_facts.runtime_rules, &required, is_open_in_ufw))
+        }
+        FirewallBackend::Nftables(chain) => {
+            (format!("nftables' {chain}"), missing_openings(&other_nodes, &firewall_facts.runtime_rules, &required, is_open_in_nft_chain))
+        }
     })
 }
 
-/// The nodes that must get through where something is for everybody. In a cluster of two both count: one rule of ours in ufw, that for VRRP,
-/// lets in all of the other one.
-fn others(cluster: &Cluster, node: &Node) -> Vec<Ipv4Addr> {
-    let counts = |other: &&Node| other.name != node.name || cluster.nodes.len() < 3;
-    cluster.nodes.iter().filter(counts).map(|other| other.address).collect()
+/// Returns the addresses that must be admitted for a public port to count as open: those of all other nodes.
+///
+/// In a cluster of two nodes the node's own address is included too. Otherwise mfsctl's own ufw rule for VRRP, which admits all traffic
+/// from the peer, would make every port count as open.
+fn other_node_addresses(cluster: &Cluster, node: &Node) -> Vec<Ipv4Addr> {
+    let is_included = |other: &&Node| other.name != node.name || cluster.nodes.len() < 3;
+    cluster.nodes.iter().filter(is_included).map(|other| other.address).collect()
 }
 
-/// Whether the lines of a firewall let something in; the first argument is [`others`].
-type IsOpen = fn(&[Ipv4Addr], &[String], &Opening) -> bool;
+/// A function that decides whether the listed rules of a firewall allow an opening. Its first argument is the result of
+/// [`other_node_addresses`].
+type OpeningPredicate = fn(&[Ipv4Addr], &[String], &FirewallOpening) -> bool;
 
-/// Those that no rule lets in.
-fn lacking(others: &[Ipv4Addr], lines: &[String], wanted: &[Opening], is_open: IsOpen) -> Vec<Opening> {
-    wanted.iter().filter(|opening| !is_open(others, lines, opening)).copied().collect()
+/// Returns those of the `required` openings that, according to `is_open`, no rule in `lines` allows.
+fn missing_openings(
+    other_nodes: &[Ipv4Addr],
+    lines: &[String],
+    required: &[FirewallOpening],
+    is_open: OpeningPredicate,
+) -> Vec<FirewallOpening> {
+    required.iter().filter(|opening| !is_open(other_nodes, lines, opening)).copied().collect()
 }
 
-/// Whether it is enough to let in these networks and addresses. Of what is for everybody, those of the other nodes are: whoever limits it
-/// to them says who may come.
-fn are_enough<'a>(others: &[Ipv4Addr], opening: &Opening, from: impl Iterator<Item = &'a str>) -> bool {
-    let networks: Vec<(u32, u32)> = from.filter_map(network).collect();
-    let is_in = |address: &Ipv4Addr| networks.iter().any(|(first, last)| (*first..=*last).contains(&u32::from(*address)));
-    match &opening.from {
-        Some(own) => is_in(own),
-        None => others.iter().all(is_in),
+/// Returns whether `allowed_sources` (networks and addresses) include every sender that `opening` needs.
+///
+/// For a public port it is enough that all other nodes are included: an administrator who restricts the port to them has decided who may
+/// connect.
+fn sources_cover_opening<'a>(other_nodes: &[Ipv4Addr], opening: &FirewallOpening, allowed_sources: impl Iterator<Item = &'a str>) -> bool {
+    let networks: Vec<(u32, u32)> = allowed_sources.filter_map(parse_network_range).collect();
+    let is_allowed = |address: &Ipv4Addr| networks.iter().any(|(first, last)| (*first..=*last).contains(&u32::from(*address)));
+    match &opening.source {
+        Some(source) => is_allowed(source),
+        None => other_nodes.iter().all(is_allowed),
     }
 }
 
-/// What is to be open in which of firewalld's zones; that of the node's interface, `own`, comes first. One that is bound to the network
-/// of a sender gets its packets before that. Clients come from the networks of the exports; an export to everybody names none.
-pub(in crate::step) fn zones<'a>(cluster: &Cluster, found: &'a Firewall, own: &'a str, wanted: &[Opening]) -> Vec<(&'a str, Vec<Opening>)> {
-    let mut bound: Vec<(&str, (u32, u32))> = Vec::new();
+/// Assigns the `required` openings to the firewalld zones that receive their senders' packets. `interface_zone`, the zone of the node's
+/// interface, is always the first in the result.
+///
+/// A zone that is bound to a sender's network takes precedence over the interface's zone. Clients are assumed to come from the networks of
+/// the exports; an export to everybody contributes no network.
+pub(in crate::step) fn openings_by_zone<'a>(
+    cluster: &Cluster,
+    firewall_facts: &'a FirewallFacts,
+    interface_zone: &'a str,
+    required: &[FirewallOpening],
+) -> Vec<(&'a str, Vec<FirewallOpening>)> {
+    let mut zone_sources: Vec<(&str, (u32, u32))> = Vec::new();
     let mut zone = "";
-    for line in &found.now {
-        if is_head(line) {
+    for line in &firewall_facts.runtime_rules {
+        if is_zone_header(line) {
             zone = line.split_whitespace().next().unwrap_or_default();
         } else if let Some(sources) = line.trim_start().strip_prefix("sources:") {
-            bound.extend(sources.split_whitespace().filter_map(network).map(|net| (zone, net)));
+            zone_sources.extend(sources.split_whitespace().filter_map(parse_network_range).map(|net| (zone, net)));
         }
     }
     let host = |address: Ipv4Addr| (u32::from(address), u32::from(address));
-    let clients = cluster.exports.iter().filter_map(|e| network(&e.network)).filter(|net| *net != (0, u32::MAX));
-    let all: Vec<(u32, u32)> = cluster.nodes.iter().map(|node| host(node.address)).chain(clients).collect();
-    let is_for = |zone: &str, opening: &Opening| {
-        let senders = opening.from.map_or_else(|| all.clone(), |from| vec![host(from)]);
+    let clients = cluster.exports.iter().filter_map(|e| parse_network_range(&e.network)).filter(|net| *net != (0, u32::MAX));
+    let all_senders: Vec<(u32, u32)> = cluster.nodes.iter().map(|node| host(node.address)).chain(clients).collect();
+    let applies_to_zone = |zone: &str, opening: &FirewallOpening| {
+        let senders = opening.source.map_or_else(|| all_senders.clone(), |from| vec![host(from)]);
         senders.iter().any(|(first, last)| {
-            let holders: Vec<&str> = bound.iter().filter(|(_, net)| net.0 <= *first && *last <= net.1).map(|(zone, _)| *zone).collect();
-            holders.contains(&zone) || (holders.is_empty() && zone == own)
+            let matching_zones: Vec<&str> =
+                zone_sources.iter().filter(|(_, net)| net.0 <= *first && *last <= net.1).map(|(zone, _)| *zone).collect();
+            matching_zones.contains(&zone) || (matching_zones.is_empty() && zone == interface_zone)
         })
     };
-    let names: IndexSet<&str> = [own].into_iter().chain(bound.iter().map(|(zone, _)| *zone)).collect();
-    let here = |zone: &'a str| (zone, wanted.iter().filter(|opening| is_for(zone, opening)).copied().collect::<Vec<Opening>>());
-    names.into_iter().map(here).filter(|(zone, openings)| *zone == own || !openings.is_empty()).collect()
+    let names: IndexSet<&str> = [interface_zone].into_iter().chain(zone_sources.iter().map(|(zone, _)| *zone)).collect();
+    let with_openings =
+        |zone: &'a str| (zone, required.iter().filter(|opening| applies_to_zone(zone, opening)).copied().collect::<Vec<FirewallOpening>>());
+    names.into_iter().map(with_openings).filter(|(zone, openings)| *zone == interface_zone || !openings.is_empty()).collect()
 }
 
-/// Whether a line of `--list-all-zones` begins a zone: `public (active)`.
-fn is_head(line: &str) -> bool {
+/// Returns whether a line of `firewall-cmd --list-all-zones` starts a zone, as `public (active)` does.
+fn is_zone_header(line: &str) -> bool {
     line.starts_with(|c: char| !c.is_whitespace())
 }
 
-/// One zone's lines of `--list-all-zones`.
-pub(in crate::step) fn part<'a>(lines: &'a [String], zone: &str) -> &'a [String] {
-    let mut parts = lines.chunk_by(|_, next| !is_head(next));
-    parts.find(|part| is_head(&part[0]) && part[0].split_whitespace().next() == Some(zone)).unwrap_or_default()
+/// Returns the lines of `firewall-cmd --list-all-zones` that describe `zone`. The slice is empty if the zone is not listed.
+pub(in crate::step) fn lines_of_zone<'a>(lines: &'a [String], zone: &str) -> &'a [String] {
+    let mut parts = lines.chunk_by(|_, next| !is_zone_header(next));
+    parts.find(|part| is_zone_header(&part[0]) && part[0].split_whitespace().next() == Some(zone)).unwrap_or_default()
 }
 
-fn firewall(view: &View) -> Outcome {
-    let wanted = openings(view.cluster, view.node);
-    let found = &view.facts.firewall;
-    let Some((keeper, closed)) = closed(view.cluster, view.node, found) else {
-        return Outcome::Unchanged(match found.keeper {
-            Keeper::Iptables => format!("mfsctl does not change plain iptables rules; they must allow {}", list(&wanted)),
+/// Plans the step `firewall`, which opens the ports of the node's roles. With `firewall: no` in the inventory it changes nothing and only
+/// reports the commands that would open them.
+fn plan_firewall(view: &StepView) -> StepOutcome {
+    let required = required_openings(view.cluster, view.node);
+    let firewall_facts = &view.facts.firewall;
+    let Some((firewall_name, closed)) = find_closed_openings(view.cluster, view.node, firewall_facts) else {
+        return StepOutcome::Unchanged(match firewall_facts.backend {
+            FirewallBackend::Iptables => {
+                format!("mfsctl does not change plain iptables rules; they must allow {}", format_openings(&required))
+            }
             _ => "no firewall blocks anything here".to_owned(),
         });
     };
-    match actions(view, &wanted, &keeper, &closed) {
-        Err(refusal) => Outcome::Refused(refusal),
-        Ok(actions) if !view.cluster.firewall && !actions.is_empty() => Outcome::Unchanged(format!(
-            "with `firewall: no` mfsctl does not change {keeper}; these commands would open the ports: {}",
-            commands(&actions)
+    match opening_actions(view, &required, &firewall_name, &closed) {
+        Err(refusal) => StepOutcome::Refused(refusal),
+        Ok(actions) if !view.cluster.firewall && !actions.is_empty() => StepOutcome::Unchanged(format!(
+            "with `firewall: no` mfsctl does not change {firewall_name}; these commands would open the ports: {}",
+            format_commands(&actions)
         )),
-        Ok(actions) => Outcome::from_actions(actions, format!("{keeper} allows {}", list(&wanted))),
+        Ok(actions) => StepOutcome::from_actions(actions, format!("{firewall_name} allows {}", format_openings(&required))),
     }
 }
 
-/// Openings for people.
-pub fn list(openings: &[Opening]) -> String {
+/// Formats openings as a comma-separated list for messages.
+pub fn format_openings(openings: &[FirewallOpening]) -> String {
     if openings.is_empty() {
         return "nothing, because nothing is needed".to_owned();
     }
     openings.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }
 
-/// The commands of actions, for people.
-fn commands(actions: &[Action]) -> String {
-    let command = |action: &Action| match &action.kind {
-        ActionKind::Run(run) => format!("`{}{}`", shell::join(&run.argv), input(&run.stdin)),
+/// Formats actions as shell commands that the operator can run by hand.
+fn format_commands(actions: &[HostAction]) -> String {
+    let command = |action: &HostAction| match &action.kind {
+        ActionKind::Run(run) => format!("`{}{}`", shell::shell_join(&run.argv), format_here_string(&run.stdin)),
         ActionKind::Write(write) => format!("the same lines at the end of {}", write.path),
     };
     actions.iter().map(command).collect::<Vec<_>>().join("; ")
 }
 
-fn input(stdin: &[u8]) -> String {
-    if stdin.is_empty() { String::new() } else { format!(" <<< {}", shell::quote(String::from_utf8_lossy(stdin).trim_end())) }
+/// Formats a command's standard input as a shell here-string (`<<< '...'`), or as an empty string if there is no input.
+fn format_here_string(stdin: &[u8]) -> String {
+    if stdin.is_empty() { String::new() } else { format!(" <<< {}", shell::shell_quote(String::from_utf8_lossy(stdin).trim_end())) }
 }
 
-fn actions(view: &View, wanted: &[Opening], keeper: &str, closed: &[Opening]) -> Result<Vec<Action>, Refusal> {
-    let found = &view.facts.firewall;
-    Ok(match &found.keeper {
-        Keeper::Nobody | Keeper::Iptables => Vec::new(),
-        Keeper::Firewalld(own) => {
-            let (mut actions, others) = (Vec::new(), others(view.cluster, view.node));
-            for (zone, here) in zones(view.cluster, found, own, wanted) {
-                let [now, kept] = [&found.now, &found.kept].map(|lines| lacking(&others, part(lines, zone), &here, in_zone));
-                actions.extend(firewalld(zone, "add", &[], &now, &format!("open in firewalld's zone {zone}")));
+/// Returns the actions that add the missing openings to firewalld, ufw or nftables, in the running rules and in the permanent
+/// configuration. `closed` holds those of `required` that the running rules block.
+fn opening_actions(
+    view: &StepView,
+    required: &[FirewallOpening],
+    firewall_name: &str,
+    closed: &[FirewallOpening],
+) -> Result<Vec<HostAction>, StepRefusal> {
+    let firewall_facts = &view.facts.firewall;
+    Ok(match &firewall_facts.backend {
+        FirewallBackend::Inactive | FirewallBackend::Iptables => Vec::new(),
+        FirewallBackend::Firewalld(interface_zone) => {
+            let (mut actions, other_nodes) = (Vec::new(), other_node_addresses(view.cluster, view.node));
+            for (zone, zone_openings) in openings_by_zone(view.cluster, firewall_facts, interface_zone, required) {
+                let [now, permanent] = [&firewall_facts.runtime_rules, &firewall_facts.permanent_rules]
+                    .map(|lines| missing_openings(&other_nodes, lines_of_zone(lines, zone), &zone_openings, is_open_in_zone));
+                actions.extend(firewalld_actions(zone, "add", &[], &now, &format!("open in firewalld's zone {zone}")));
                 let title = format!("keep open in firewalld's zone {zone} after a reload");
-                actions.extend(firewalld(zone, "add", &["--permanent"], &kept, &title));
+                actions.extend(firewalld_actions(zone, "add", &["--permanent"], &permanent, &title));
             }
             actions
         }
-        Keeper::Ufw => closed.iter().map(|o| Action::run(format!("open in ufw: {o}"), format!("ufw {}", ufw_rule(o)).split(' '))).collect(),
-        Keeper::Nftables(chain) => {
-            let file = nftables_file(view, chain);
+        FirewallBackend::Ufw => {
+            closed.iter().map(|o| HostAction::run(format!("open in ufw: {o}"), format!("ufw {}", format_ufw_rule(o)).split(' '))).collect()
+        }
+        FirewallBackend::Nftables(chain) => {
+            let file = nftables_boot_file(view, chain);
             let mut actions = Vec::new();
             if !closed.is_empty() {
-                let rules: String = closed.iter().map(|o| nft(chain, o) + "\n").collect();
-                let until = if file.is_some() { "" } else { "; only until the next boot: add these rules where that chain is made" };
-                actions.push(Action::run(format!("open in {keeper}: {}{until}", list(closed)), ["nft", "-f", "-"]).input(rules));
+                let rules: String = closed.iter().map(|o| format_nft_rule(chain, o) + "\n").collect();
+                let boot_note = if file.is_some() { "" } else { "; only until the next boot: add these rules where that chain is made" };
+                actions.push(
+                    HostAction::run(format!("open in {firewall_name}: {}{boot_note}", format_openings(closed)), ["nft", "-f", "-"])
+                        .with_stdin(rules),
+                );
             }
             if let Some((path, text)) = file {
-                let needed = wanted.iter().filter(|o| closed.contains(o) || has_own(&found.now, o));
-                let rules: Vec<String> = needed.map(|o| nft(chain, o)).collect();
-                let edited = managed::with_block(path, text, BLOCK, &rules)?;
-                actions.extend(managed::edit(view, path, text, edited, None)?);
+                let needed = required.iter().filter(|o| closed.contains(o) || nft_has_mfsctl_rule(&firewall_facts.runtime_rules, o));
+                let rules: Vec<String> = needed.map(|o| format_nft_rule(chain, o)).collect();
+                let edited = managed_block::replace_block(path, text, NFTABLES_BLOCK, &rules)?;
+                actions.extend(managed_block::ensure_edited_file(view, path, text, edited, None)?);
             }
             actions
         }
     })
 }
 
-/// Opens (`add`) or closes (`remove`) in a zone. firewalld takes one kind of rule a call, and as many of it as one likes.
-pub(in crate::step) fn firewalld(zone: &str, verb: &str, how: &[&str], openings: &[Opening], title: &str) -> Vec<Action> {
-    let (plain, rich): (Vec<Opening>, Vec<Opening>) = openings.iter().partition(|o| o.port.is_some() && o.from.is_none());
-    let option = |opening: &Opening| match (opening.port, opening.from) {
+/// Returns the `firewall-cmd` calls that open (`verb` is `add`) or close (`remove`) `openings` in `zone`. firewalld accepts any number of
+/// rules per call but only of one kind, so ports and rich rules get a call each.
+pub(in crate::step) fn firewalld_actions(
+    zone: &str,
+    verb: &str,
+    extra_options: &[&str],
+    openings: &[FirewallOpening],
+    title: &str,
+) -> Vec<HostAction> {
+    let (plain, rich): (Vec<FirewallOpening>, Vec<FirewallOpening>) = openings.iter().partition(|o| o.port.is_some() && o.source.is_none());
+    let option = |opening: &FirewallOpening| match (opening.port, opening.source) {
         (Some(_), None) => format!("--{verb}-port={opening}"),
-        _ => format!("--{verb}-rich-rule={}", rich_rule(opening)),
+        _ => format!("--{verb}-rich-rule={}", format_rich_rule(opening)),
     };
-    let command = |openings: Vec<Opening>| {
-        let head = ["firewall-cmd"].into_iter().chain(how.iter().copied()).map(str::to_owned);
+    let command = |openings: Vec<FirewallOpening>| {
+        let head = ["firewall-cmd"].into_iter().chain(extra_options.iter().copied()).map(str::to_owned);
         let argv = head.chain([format!("--zone={zone}")]).chain(openings.iter().map(option));
-        Action::run(format!("{title}: {}", list(&openings)), argv)
+        HostAction::run(format!("{title}: {}", format_openings(&openings)), argv)
     };
     [plain, rich].into_iter().filter(|openings| !openings.is_empty()).map(command).collect()
 }
 
-/// Whether a zone has an opening in just the form in which mfsctl makes it: lines of `--list-all`. firewalld joins neighbouring ports to
-/// one range (since 0.9): one of nothing but `ours` is.
-pub(in crate::step) fn is_zones_own(lines: &[String], opening: &Opening, ours: &[Opening]) -> bool {
-    let rule = rich_rule(opening);
-    let is_ours = |port: u16| ours.contains(&Opening { port: Some(port), from: None });
-    match (opening.port, opening.from) {
+/// Returns whether a firewalld zone has `opening` in exactly the form that mfsctl creates. `lines` is the zone's output of `--list-all`.
+///
+/// Since 0.9 firewalld merges adjacent ports into a range. Such a range counts if each of its ports is in `all_openings`.
+pub(in crate::step) fn zone_has_mfsctl_rule(lines: &[String], opening: &FirewallOpening, all_openings: &[FirewallOpening]) -> bool {
+    let rule = format_rich_rule(opening);
+    let is_ours = |port: u16| all_openings.contains(&FirewallOpening { port: Some(port), source: None });
+    match (opening.port, opening.source) {
         (Some(port), None) => {
             let ports = lines.iter().find_map(|l| l.trim_start().strip_prefix("ports:")).unwrap_or_default();
-            let mut ranges = ports.split_whitespace().filter_map(range);
+            let mut ranges = ports.split_whitespace().filter_map(parse_tcp_port_range);
             ranges.any(|mut range| range.contains(&port) && range.all(is_ours))
         }
         _ => lines.iter().any(|l| l.trim() == rule),
     }
 }
 
-/// `9420-9421/tcp`, or a single port.
-fn range(word: &str) -> Option<RangeInclusive<u16>> {
-    ports(word.strip_suffix("/tcp")?)
+/// Parses `9420-9421/tcp` or `9420/tcp`. Returns `None` for other protocols.
+fn parse_tcp_port_range(token: &str) -> Option<RangeInclusive<u16>> {
+    parse_port_range(token.strip_suffix("/tcp")?)
 }
 
-/// `9420-9421`, or a single port.
-fn ports(text: &str) -> Option<RangeInclusive<u16>> {
+/// Parses a range such as `9420-9421`, or a single port.
+fn parse_port_range(text: &str) -> Option<RangeInclusive<u16>> {
     let (from, to) = text.split_once('-').unwrap_or((text, text));
     Some(from.parse().ok()?..=to.parse().ok()?)
 }
 
-/// Whether a port is in a list: `9419-9421, 9425`, or `9419:9421,9425` as ufw writes it.
-fn is_among(port: u16, list: &str) -> bool {
-    list.replace(':', "-").split(',').filter_map(|part| ports(part.trim())).any(|range| range.contains(&port))
+/// Returns whether `port` is in a list of ports and ranges, such as `9419-9421, 9425` or ufw's `9419:9421,9425`.
+fn is_port_in_list(port: u16, list: &str) -> bool {
+    list.replace(':', "-").split(',').filter_map(|part| parse_port_range(part.trim())).any(|range| range.contains(&port))
 }
 
-/// Deletes an opening of a port from ufw.
-pub(in crate::step) fn close_ufw(opening: &Opening) -> Action {
-    Action::run(format!("close in ufw: {opening}"), format!("ufw delete {}", ufw_rule(opening)).split(' '))
+/// Returns the action that deletes the ufw rule for `opening`.
+pub(in crate::step) fn ufw_delete_action(opening: &FirewallOpening) -> HostAction {
+    HostAction::run(format!("close in ufw: {opening}"), format!("ufw delete {}", format_ufw_rule(opening)).split(' '))
 }
 
-/// Whether ufw has an opening of just this port; what lets in all of another node may be somebody's own.
-pub(in crate::step) fn is_ufws_own(lines: &[String], opening: &Opening) -> bool {
+/// Returns whether ufw has a rule for exactly the port and source of `opening`. Always false for VRRP, because a rule that admits all
+/// traffic from another node may be the administrator's.
+pub(in crate::step) fn ufw_has_mfsctl_rule(lines: &[String], opening: &FirewallOpening) -> bool {
     let Some(port) = opening.port else { return false };
-    let source = opening.from.map_or_else(|| "Anywhere".to_owned(), |from| from.to_string());
-    allowed(lines).any(|(to, from)| to == format!("{port}/tcp") && from == source)
+    let source = opening.source.map_or_else(|| "Anywhere".to_owned(), |from| from.to_string());
+    parse_ufw_allow_rules(lines).any(|(to, from)| to == format!("{port}/tcp") && from == source)
 }
 
-/// Where to and from where the lines of `ufw status` let something in: `TO  ALLOW  FROM`.
-fn allowed(lines: &[String]) -> impl Iterator<Item = (&str, &str)> {
+/// Returns the destination and source of each `TO  ALLOW  FROM` line of `ufw status`.
+fn parse_ufw_allow_rules(lines: &[String]) -> impl Iterator<Item = (&str, &str)> {
     lines.iter().filter_map(|line| match line.split_whitespace().filter(|w| *w != "IN").collect::<Vec<_>>()[..] {
         [to, "ALLOW", from, ..] => Some((to, from)),
         _ => None,
     })
 }
 
-/// As firewalld prints it again.
-fn rich_rule(opening: &Opening) -> String {
-    let from = opening.from.map(|from| format!("family=\"ipv4\" source address=\"{from}\" ")).unwrap_or_default();
+/// Formats `opening` as a firewalld rich rule, exactly as firewalld prints it back.
+fn format_rich_rule(opening: &FirewallOpening) -> String {
+    let from = opening.source.map(|from| format!("family=\"ipv4\" source address=\"{from}\" ")).unwrap_or_default();
     match opening.port {
         Some(port) => format!("rule {from}port port=\"{port}\" protocol=\"tcp\" accept"),
         None => format!("rule {from}protocol value=\"vrrp\" accept"),
     }
 }
 
-/// Whether firewalld's zone lets it in: lines of `--list-all`.
-fn in_zone(others: &[Ipv4Addr], lines: &[String], opening: &Opening) -> bool {
-    let words = |key: &str| lines.iter().find_map(|l| l.trim_start().strip_prefix(key)).unwrap_or_default().split_whitespace();
+/// Returns whether a firewalld zone allows `opening`. `lines` is the zone's output of `--list-all`.
+fn is_open_in_zone(other_nodes: &[Ipv4Addr], lines: &[String], opening: &FirewallOpening) -> bool {
+    let values_of = |key: &str| lines.iter().find_map(|l| l.trim_start().strip_prefix(key)).unwrap_or_default().split_whitespace();
     let plain = match opening.port {
-        Some(port) => words("ports:").filter_map(range).any(|range| range.contains(&port)),
-        None => words("protocols:").any(|word| word == "vrrp"),
+        Some(port) => values_of("ports:").filter_map(parse_tcp_port_range).any(|range| range.contains(&port)),
+        None => values_of("protocols:").any(|token| token == "vrrp"),
     };
-    let rule = rich_rule(opening);
-    let open = plain || words("target:").any(|word| word == "ACCEPT") || lines.iter().any(|l| l.trim() == rule);
-    open || are_enough(others, opening, lines.iter().filter_map(|l| accepted(l.trim(), opening.port)))
+    let rule = format_rich_rule(opening);
+    let open = plain || values_of("target:").any(|token| token == "ACCEPT") || lines.iter().any(|l| l.trim() == rule);
+    open || sources_cover_opening(other_nodes, opening, lines.iter().filter_map(|l| rich_rule_source(l.trim(), opening.port)))
 }
 
-/// From where a rich rule lets in everything, or TCP to this port.
-fn accepted(rule: &str, port: Option<u16>) -> Option<&str> {
-    let (from, what) = rule.strip_prefix("rule family=\"ipv4\" source address=\"")?.split_once("\" ")?;
-    let ports = what.strip_prefix("port port=\"").and_then(|what| what.strip_suffix("\" protocol=\"tcp\" accept"));
-    (what == "accept" || port.zip(ports).is_some_and(|(port, ports)| is_among(port, ports))).then_some(from)
+/// Returns the source address of a firewalld rich rule if the rule accepts all traffic, or TCP to `port`.
+fn rich_rule_source(rule: &str, port: Option<u16>) -> Option<&str> {
+    let (from, remainder) = rule.strip_prefix("rule family=\"ipv4\" source address=\"")?.split_once("\" ")?;
+    let ports = remainder.strip_prefix("port port=\"").and_then(|remainder| remainder.strip_suffix("\" protocol=\"tcp\" accept"));
+    (remainder == "accept" || port.zip(ports).is_some_and(|(port, ports)| is_port_in_list(port, ports))).then_some(from)
 }
 
-/// ufw knows no VRRP in older versions: everything is let in from that address then.
-fn ufw_rule(opening: &Opening) -> String {
-    match (opening.port, opening.from) {
+/// Formats the ufw arguments that allow `opening`. Older versions of ufw do not know VRRP, so for VRRP all traffic from the source address
+/// is allowed.
+fn format_ufw_rule(opening: &FirewallOpening) -> String {
+    match (opening.port, opening.source) {
         (Some(port), None) => format!("allow {port}/tcp"),
         (Some(port), Some(from)) => format!("allow proto tcp from {from} to any port {port}"),
         (None, Some(from)) => format!("allow from {from}"),
@@ -333,47 +399,50 @@ fn ufw_rule(opening: &Opening) -> String {
     }
 }
 
-fn in_ufw(others: &[Ipv4Addr], lines: &[String], opening: &Opening) -> bool {
+/// Returns whether the lines of `ufw status` allow `opening`.
+fn is_open_in_ufw(other_nodes: &[Ipv4Addr], lines: &[String], opening: &FirewallOpening) -> bool {
     let has_port = |to: &str| match (opening.port, to.split_once('/')) {
-        (Some(port), None) => is_among(port, to),
-        (Some(port), Some((ports, "tcp"))) => is_among(port, ports),
+        (Some(port), None) => is_port_in_list(port, to),
+        (Some(port), Some((ports, "tcp"))) => is_port_in_list(port, ports),
         _ => false,
     };
-    let from: Vec<&str> = allowed(lines).filter_map(|(to, from)| (to == "Anywhere" || has_port(to)).then_some(from)).collect();
-    // `10.0.0.0/24/tcp` is all of TCP from there.
+    let from: Vec<&str> =
+        parse_ufw_allow_rules(lines).filter_map(|(to, from)| (to == "Anywhere" || has_port(to)).then_some(from)).collect();
+    // A source such as `10.0.0.0/24/tcp` allows all TCP traffic from that network.
     let sources = from.iter().copied().map(|from| from.strip_suffix("/tcp").filter(|_| opening.port.is_some()).unwrap_or(from));
-    from.contains(&"Anywhere") || are_enough(others, opening, sources)
+    from.contains(&"Anywhere") || sources_cover_opening(other_nodes, opening, sources)
 }
 
-/// The rule for nftables; its comment is how it is found again.
-fn nft(chain: &str, opening: &Opening) -> String {
-    let from = opening.from.map(|from| format!("ip saddr {from} ")).unwrap_or_default();
-    let what = opening.port.map_or_else(|| "ip protocol 112".to_owned(), |port| format!("tcp dport {port}"));
-    format!("insert rule {chain} {from}{what} accept comment \"mfsctl: {opening}\"")
+/// Formats the nftables command that inserts an accept rule for `opening` into `chain`. The rule's comment identifies it later.
+fn format_nft_rule(chain: &str, opening: &FirewallOpening) -> String {
+    let from = opening.source.map(|from| format!("ip saddr {from} ")).unwrap_or_default();
+    let protocol_match = opening.port.map_or_else(|| "ip protocol 112".to_owned(), |port| format!("tcp dport {port}"));
+    format!("insert rule {chain} {from}{protocol_match} accept comment \"mfsctl: {opening}\"")
 }
 
-fn in_chain(others: &[Ipv4Addr], lines: &[String], opening: &Opening) -> bool {
-    let from = lines.iter().filter_map(|line| let_in(line, opening.port)).flat_map(|from| from.split(", "));
-    has_own(lines, opening) || are_enough(others, opening, from)
+/// Returns whether the rules of an nftables chain allow `opening`, through mfsctl's rule or one of the administrator's.
+fn is_open_in_nft_chain(other_nodes: &[Ipv4Addr], lines: &[String], opening: &FirewallOpening) -> bool {
+    let from = lines.iter().filter_map(|line| nft_rule_sources(line, opening.port)).flat_map(|from| from.split(", "));
+    nft_has_mfsctl_rule(lines, opening) || sources_cover_opening(other_nodes, opening, from)
 }
 
-/// Whether nftables has our rule for it.
-fn has_own(lines: &[String], opening: &Opening) -> bool {
+/// Returns whether an nftables chain has mfsctl's rule for `opening`, recognised by its comment.
+fn nft_has_mfsctl_rule(lines: &[String], opening: &FirewallOpening) -> bool {
     let comment = format!("comment \"mfsctl: {opening}\"");
     lines.iter().any(|line| line.contains(&comment))
 }
 
-/// From where a rule of nftables lets in everything, or TCP to this port, on no other condition:
+/// Returns the source addresses of an nftables rule if it accepts all traffic, or TCP to `port`, with no further condition. An example is
 /// `ip saddr { 10.0.0.0/24, 10.1.0.0/24 } tcp dport 9419-9422 accept`.
-fn let_in(rule: &str, port: Option<u16>) -> Option<&str> {
+fn nft_rule_sources(rule: &str, port: Option<u16>) -> Option<&str> {
     let (mut from, mut rest) = (None, rule.split(" comment ").next()?);
     while rest != "accept" {
-        let (what, after) = rest.split_at(rest.match_indices(' ').nth(1)?.0);
+        let (selector, after) = rest.split_at(rest.match_indices(' ').nth(1)?.0);
         let after = after.trim_start();
         let (value, after) = after.strip_prefix("{ ").map_or_else(|| after.split_once(' '), |set| set.split_once(" } "))?;
-        match what {
+        match selector {
             "ip saddr" => from = Some(value),
-            "tcp dport" if port.is_some_and(|port| is_among(port, value)) => {}
+            "tcp dport" if port.is_some_and(|port| is_port_in_list(port, value)) => {}
             "ct state" if value == "new" => {}
             _ => return None,
         }
@@ -382,16 +451,16 @@ fn let_in(rule: &str, port: Option<u16>) -> Option<&str> {
     from
 }
 
-/// The file that nftables loads at boot, if the chain is made there: our rules come at its end. One for a chain that is made elsewhere
-/// would keep the whole file from being loaded.
-fn nftables_file<'a>(view: &View<'a>, chain: &str) -> Option<(&'static str, &'a str)> {
+/// Returns the path and content of the file that nftables loads at boot, provided that this file creates `chain`. mfsctl's rules are
+/// appended to it. A rule for a chain that is created elsewhere would make the whole file fail to load.
+fn nftables_boot_file<'a>(view: &StepView<'a>, chain: &str) -> Option<(&'static str, &'a str)> {
     let [family, table, name] = chain.split(' ').collect::<Vec<_>>()[..] else { return None };
     let (path, text) = [NFTABLES_CONF_EL, NFTABLES_CONF].into_iter().find_map(|path| Some((path, view.facts.files.content(path)?)))?;
-    let words: Vec<&str> = text.split_whitespace().collect();
-    let here = words.windows(3).any(|w| w == ["table", family, table]) && words.windows(2).any(|w| w == ["chain", name]);
-    // Enterprise Linux brings this chain in a file to be included.
+    let tokens: Vec<&str> = text.split_whitespace().collect();
+    let is_defined_here = tokens.windows(3).any(|w| w == ["table", family, table]) && tokens.windows(2).any(|w| w == ["chain", name]);
+    // Enterprise Linux ships this chain in a separate file, which the main file may include.
     let included = chain == "inet nftables_svc INPUT" && text.lines().any(|line| line.trim() == r#"include "/etc/nftables/main.nft""#);
-    (here || included).then_some((path, text))
+    (is_defined_here || included).then_some((path, text))
 }
 
 #[cfg(test)]

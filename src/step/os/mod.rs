@@ -1,6 +1,7 @@
-//! What the operating system gives: names, packages, firewall.
+//! Steps that set up the operating system: host names, package repositories, packages and the firewall. Each module lists its steps in
+//! `STEPS`; start with [`package::STEPS`].
 
 pub mod firewall;
-pub mod names;
+pub mod host_names;
 pub mod package;
 pub mod repository;

@@ -1,35 +1,39 @@
-//! Packages: one installation a host, of everything its roles need and lack.
+//! Installs the packages that a node's roles need and that it lacks, in one installation per host. The entry points are
+//! [`required_packages`] and the step in [`STEPS`].
 
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::fact::HostFacts;
-use crate::fact::drbd_versions::{BRIDGE, refused_by};
-use crate::fact::package::Policy;
+use crate::fact::drbd_versions::{INCOMPATIBILITY_REMEDY, incompatible_releases};
+use crate::fact::package::PolicyRcState;
 use crate::fact::release;
-use crate::fact::system::{Family, Init};
+use crate::fact::system::{InitSystem, PackageFamily};
 use crate::inventory::layout::storage::{APT_LIST, NEEDRESTART_CONF, moosefs_mirror};
-use crate::inventory::model::{Cluster, Layout, Node, Role, VersionLine};
+use crate::inventory::model::{Cluster, DiskLayout, Node, NodeRole, VersionLine};
 use crate::step::config::file::{self, ManagedFile};
-use crate::step::os::repository::{family, prefix, tool};
+use crate::step::os::repository::{package_family, package_tool, version_prefix};
 use crate::step::storage::disk;
-use crate::step::storage::drbd::{apart, earlier_packages};
-use crate::step::{Action, Outcome, Refusal, StepDef, View, facts_of};
+use crate::step::storage::drbd::{incompatible_modules_refusal, leftover_el8_packages_refusal};
+use crate::step::{HostAction, StepDefinition, StepOutcome, StepRefusal, StepView, facts_of};
 
-pub const STEPS: &[StepDef] = &[StepDef { name: "packages", about: "All packages the node's roles need", plan: step }];
+pub const STEPS: &[StepDefinition] =
+    &[StepDefinition { name: "packages", description: "All packages the node's roles need", plan: plan_packages }];
 
-/// Installs with apt; arguments: version line, sources or `-`, `--like` and a release where there is one, packages.
-pub const APT: &str = concat!(
+/// Script that installs packages with apt. Its arguments are the version prefix, the sources list or `-`, optionally `--like` and a
+/// release, and the packages.
+pub const APT_INSTALL_SCRIPT: &str = concat!(
     include_str!("../../../playbooks/files/replace.sh"),
     include_str!("../../../playbooks/files/apt-lists.sh"),
     include_str!("../../../playbooks/files/install-apt.sh")
 );
-/// Installs with yum or dnf; arguments: version line, tool, the rest as with apt.
-pub const RPM: &str = concat!(include_str!("../../../playbooks/files/replace.sh"), include_str!("../../../playbooks/files/install-rpm.sh"));
-/// Fails where the release that tool `$1` offers of package `$2` lies between two of the arguments from `$4` on, and says `$3` of it.
-/// yum 3 breaks long lines; LINBIT's versions go on with that of the kernel.
-const REPLICATES: &str = r#"[ "$1" = yum ] && available=available || available=--available
+/// Script that installs packages with yum or dnf. Its arguments are the version prefix, the tool, and then the same as for apt.
+pub const RPM_INSTALL_SCRIPT: &str =
+    concat!(include_str!("../../../playbooks/files/replace.sh"), include_str!("../../../playbooks/files/install-rpm.sh"));
+/// Script that fails with the message `$3` if the release of package `$2` that tool `$1` offers is within one of the ranges given as pairs
+/// from `$4` on. It allows for yum 3 wrapping long lines, and for LINBIT's versions ending in the kernel's version.
+const CHECK_OFFERED_DRBD_SCRIPT: &str = r#"[ "$1" = yum ] && available=available || available=--available
 offered=$(LC_ALL=C "$1" -q list "$available" "$2" 2>/dev/null </dev/null | tr -s ' ' '\n' | grep -A 1 "^$2\." |
   sed -n 's/^[0-9]*://; s/^\([0-9][0-9.]*\)[-_].*/\1/p' | sort -V | tail -n 1)
 refusal="$2 $offered $3"
@@ -38,204 +42,237 @@ while [ -n "$offered" ] && [ $# -gt 0 ]; do
   if printf '%s\n' "$1" "$offered" "$2" | sort -V -C; then echo "$refusal" >&2; exit 1; fi
   shift 2
 done"#;
-/// Slow nodes install the masters' set in minutes; a mirror over a slow line adds to it.
-pub const INSTALLING: Duration = Duration::from_secs(1800);
-/// Bytes that must be free under `/` and `/var`: the masters' set takes some 60 MB, twice that while it is unpacked.
-const NEEDED: u64 = 200 << 20;
+/// Timeout for an installation. Slow nodes need minutes for a master's packages, and a mirror behind a slow link adds to that.
+pub const INSTALL_TIMEOUT: Duration = Duration::from_secs(1800);
+/// Bytes that must be free under `/` and `/var`. A master's packages take about 60 MB, and twice that while they are unpacked.
+const MIN_FREE_BYTES: u64 = 200 << 20;
 
-fn step(view: &View) -> Outcome {
-    let actions = plan(view).and_then(|installation| Ok(not_restarted(view)?.into_iter().chain(installation)));
-    Outcome::planned(actions, "all packages are installed")
+/// Plans the step `packages`, which installs missing packages and exempts the cluster's daemons from needrestart.
+fn plan_packages(view: &StepView) -> StepOutcome {
+    let actions =
+        missing_package_actions(view).and_then(|installation| Ok(ensure_needrestart_exemptions(view)?.into_iter().chain(installation)));
+    StepOutcome::from_result(actions, "all packages are installed")
 }
 
-/// Ubuntu 24.04 restarts daemons by itself when a library was updated, on all nodes within the same hour: the active master would step
-/// down, and several chunkservers would be away at once.
-fn not_restarted(view: &View) -> Result<Option<Action>, Refusal> {
+/// Returns the action that configures needrestart to leave the daemons of masters and chunkservers alone. Returns `None` if needrestart is
+/// not installed, the node has neither role, or the file is up to date.
+///
+/// Ubuntu 24.04 restarts daemons by itself after a library update, on all nodes within the same hour. The active master would step down,
+/// and several chunkservers would be down at once.
+fn ensure_needrestart_exemptions(view: &StepView) -> Result<Option<HostAction>, StepRefusal> {
     let mut units: Vec<&str> = Vec::new();
-    if view.node.is(Role::Master) {
+    if view.node.has_role(NodeRole::Master) {
         units.extend(["keepalived", "mfs-ha", "mfs-ha-agent", "moosefs-master"]);
     }
-    if view.node.is(Role::Chunkserver) {
+    if view.node.has_role(NodeRole::Chunkserver) {
         units.push("moosefs-chunkserver");
     }
-    if units.is_empty() || !view.facts.packages.has("needrestart") {
+    if units.is_empty() || !view.facts.packages.is_installed("needrestart") {
         return Ok(None);
     }
     let mut text = "# Written by mfsctl: `mfsctl restart` restarts them one after the other.\n".to_owned();
     for unit in units {
         text += &format!("$nrconf{{override_rc}}{{qr(^{unit}\\.service$)}} = 0;\n");
     }
-    file::ensure(view, ManagedFile::new(NEEDRESTART_CONF, text))
+    file::ensure_file(view, ManagedFile::new(NEEDRESTART_CONF, text))
 }
 
-fn plan(view: &View) -> Result<Vec<Action>, Refusal> {
-    let daemon = [Role::Master, Role::Metalogger, Role::Chunkserver].into_iter().find(|role| view.node.is(*role));
-    if let Some(role) = daemon.filter(|_| view.facts.system.init == Init::Sysv) {
-        return Err(Refusal {
-            found: format!("{} has no systemd, which a {} needs here", view.node.name, role.word()),
+/// Returns the actions that install the node's missing packages. If none is missing, it only removes a `policy-rc.d` that an interrupted
+/// installation left behind.
+///
+/// # Errors
+/// Refuses if a daemon would run without systemd, the system is unsupported, another version line of MooseFS or an unusable DRBD is
+/// installed, a required package is held back, or disk space is short.
+fn missing_package_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefusal> {
+    let daemon_role = [NodeRole::Master, NodeRole::Metalogger, NodeRole::Chunkserver].into_iter().find(|role| view.node.has_role(*role));
+    if let Some(role) = daemon_role.filter(|_| view.facts.system.init == InitSystem::Sysv) {
+        return Err(StepRefusal {
+            found: format!("{} has no systemd, which a {} needs here", view.node.name, role.as_str()),
             fix: "use a newer system there (Enterprise Linux 7 or later); clients can stay as they are".to_owned(),
         });
     }
-    let family = family(view)?;
-    let wanted = wanted(view, family);
+    let family = package_family(view)?;
+    let required = required_packages(view, family);
     let facts = &view.facts.packages;
-    right_line(view)?;
-    earlier_packages(view).map_or(Ok(()), Err)?;
-    let missing: Vec<String> = wanted.into_iter().filter(|name| facts.version(name).is_none()).collect();
+    check_version_line(view)?;
+    leftover_el8_packages_refusal(view).map_or(Ok(()), Err)?;
+    let missing: Vec<String> = required.into_iter().filter(|name| facts.version(name).is_none()).collect();
     if missing.is_empty() {
-        if facts.policy == Policy::Stale {
+        if facts.policy == PolicyRcState::Stale {
             let path = "/usr/sbin/policy-rc.d";
-            return Ok(vec![Action::run(format!("remove {path}, left by an interrupted installation"), ["rm", "-f", "--", path])]);
+            return Ok(vec![HostAction::run(format!("remove {path}, left by an interrupted installation"), ["rm", "-f", "--", path])]);
         }
         return Ok(Vec::new());
     }
-    apart(view).filter(|_| view.node.is(Role::Master)).map_or(Ok(()), Err)?;
+    incompatible_modules_refusal(view).filter(|_| view.node.has_role(NodeRole::Master)).map_or(Ok(()), Err)?;
     if let Some(held) = facts.held.iter().find(|name| missing.contains(name)) {
-        return Err(Refusal {
+        return Err(StepRefusal {
             found: format!("package {held} is needed on {}, but held back", view.node.name),
             fix: format!("release it: apt-mark unhold {held}"),
         });
     }
     let system = &view.facts.system;
     for (path, free) in [("/", system.free_root), ("/var", system.free_var)] {
-        if free < NEEDED {
-            return Err(Refusal {
+        if free < MIN_FREE_BYTES {
+            return Err(StepRefusal {
                 found: format!(
                     "{path} on {} has {} free; installing packages needs {}",
                     view.node.name,
-                    disk::human(free),
-                    disk::human(NEEDED)
+                    disk::format_size(free),
+                    disk::format_size(MIN_FREE_BYTES)
                 ),
                 fix: format!("free space under {path}"),
             });
         }
     }
     let mut title = format!("install {}", missing.join(", ").replace('|', " or "));
-    let mut words = Vec::new();
-    if let Some((master, release)) = masters_release(view).filter(|_| missing.iter().any(|name| name.starts_with("moosefs-"))) {
+    let mut args = Vec::new();
+    if let Some((master, release)) = installed_master_release(view).filter(|_| missing.iter().any(|name| name.starts_with("moosefs-"))) {
         title += &format!(" (MooseFS {release} as on {master}, or the newest if that is not offered)");
-        words.extend(["--like", release]);
+        args.extend(["--like", release]);
     }
-    words.extend(missing.iter().map(String::as_str));
-    Ok(replicates(view, family, &missing).into_iter().chain([install(view, family, title, &words)]).collect())
+    args.extend(missing.iter().map(String::as_str));
+    Ok(drbd_compatibility_check(view, family, &missing).into_iter().chain([install_action(view, family, title, &args)]).collect())
 }
 
-/// Runs the family's script for installing; `words` are its options and the packages.
-pub fn install(view: &View, family: Family, title: String, words: &[&str]) -> Action {
-    let (script, second) = match family {
-        Family::Apt => (APT, sources(view.cluster)),
-        Family::Yum | Family::Dnf => (RPM, tool(family)),
+/// Returns the action that runs the installation script for `family`. `args` holds the script's options and the packages.
+pub fn install_action(view: &StepView, family: PackageFamily, title: String, args: &[&str]) -> HostAction {
+    let (script, sources_or_tool) = match family {
+        PackageFamily::Apt => (APT_INSTALL_SCRIPT, exclusive_apt_sources(view.cluster)),
+        PackageFamily::Yum | PackageFamily::Dnf => (RPM_INSTALL_SCRIPT, package_tool(family)),
     };
-    let argv = [&["sh", "-s", "--", prefix(view.cluster.moosefs.version), second], words].concat();
-    Action::run(title, argv).input(script).within(INSTALLING)
+    let argv = [&["sh", "-s", "--", version_prefix(view.cluster.moosefs.version), sources_or_tool], args].concat();
+    HostAction::run(title, argv).with_stdin(script).with_timeout(INSTALL_TIMEOUT)
 }
 
-/// The only list of sources apt may use on this cluster's nodes, or `-`.
-pub fn sources(cluster: &Cluster) -> &'static str {
+/// Returns the path of the only sources list that apt may use if the cluster has an exclusive mirror, or `-` to allow all sources.
+pub fn exclusive_apt_sources(cluster: &Cluster) -> &'static str {
     if moosefs_mirror(cluster).is_some_and(|mirror| mirror.exclusive) { APT_LIST } else { "-" }
 }
 
-/// Holds a module of DRBD that is to be installed against the other master's. Its release is known only when the repositories are there.
-fn replicates(view: &View, family: Family, missing: &[String]) -> Option<Action> {
+/// Returns an action that fails if the DRBD module package on offer cannot replicate with the peer's module. Returns `None` if no module
+/// package is missing or the peer's version is unknown.
+///
+/// The check runs on the node, because the offered release is known only once the repositories are set up.
+fn drbd_compatibility_check(view: &StepView, family: PackageFamily, missing: &[String]) -> Option<HostAction> {
     let package = missing.iter().find(|name| name.starts_with("kmod-drbd"))?;
     let peer = &view.cluster.peer(view.node).name;
-    let theirs = view.peer_facts()?.drbd.module()?;
-    let refusal = format!("is offered, which does not replicate with DRBD {theirs} on {peer}: {BRIDGE}");
-    let mut argv = vec!["sh", "-s", "--", tool(family), package, &refusal];
-    refused_by(theirs).for_each(|releases| argv.extend(releases));
-    Some(Action::run(format!("check that {package} replicates with DRBD {theirs} on {peer}"), argv).input(REPLICATES).within(INSTALLING))
+    let peer_version = view.peer_facts()?.drbd.module_version()?;
+    let refusal = format!("is offered, which does not replicate with DRBD {peer_version} on {peer}: {INCOMPATIBILITY_REMEDY}");
+    let mut argv = vec!["sh", "-s", "--", package_tool(family), package, &refusal];
+    incompatible_releases(peer_version).for_each(|releases| argv.extend(releases));
+    Some(
+        HostAction::run(format!("check that {package} replicates with DRBD {peer_version} on {peer}"), argv)
+            .with_stdin(CHECK_OFFERED_DRBD_SCRIPT)
+            .with_timeout(INSTALL_TIMEOUT),
+    )
 }
 
-/// The release of the master that serves, else of the other one, with its name. What is newer may leave metadata that this master cannot
-/// read, and MooseFS wants masters to be upgraded first. It is no condition: systems offer different releases, and no upgrade can come
-/// first where a master is missing.
-fn masters_release<'a>(view: &'a View) -> Option<(&'a str, &'a str)> {
-    let active = view.active();
-    let of = |master: &'a Node| {
+/// Returns the name and the MooseFS release of the active master, or else of its peer. Returns `None` if neither has MooseFS or the release
+/// is not of the inventory's version line.
+///
+/// New installations prefer this release: a newer one may write metadata that this master cannot read, and MooseFS requires masters to be
+/// upgraded first. It is only a preference, because systems offer different releases, and no upgrade can be run first while a master is
+/// missing.
+fn installed_master_release<'a>(view: &'a StepView) -> Option<(&'a str, &'a str)> {
+    let active = view.active_master();
+    let release_of = |master: &'a Node| {
         let installed = facts_of(view.state, &master.name)?.packages.version("moosefs-master")?;
-        Some((master.name.as_str(), release::upstream(installed)))
+        Some((master.name.as_str(), release::upstream_version(installed)))
     };
-    let found = of(active).or_else(|| of(view.cluster.peer(active)));
-    found.filter(|(_, release)| release.starts_with(prefix(view.cluster.moosefs.version)))
+    let installed_release = release_of(active).or_else(|| release_of(view.cluster.peer(active)));
+    installed_release.filter(|(_, release)| release.starts_with(version_prefix(view.cluster.moosefs.version)))
 }
 
-/// MooseFS packages of another line than the inventory's are an upgrade's business, which takes an order and a backup. One that is
-/// under way leaves both lines in the cluster for a while.
-fn right_line(view: &View) -> Result<(), Refusal> {
-    let prefix = prefix(view.cluster.moosefs.version);
-    let is_right = |version: &str| release::upstream(version).starts_with(prefix);
-    let Some((name, version)) = moosefs(view.facts).find(|(_, version)| !is_right(version)) else { return Ok(()) };
-    if may_stay(view, prefix, version) {
+/// Refuses if the node has MooseFS packages of a version line other than the inventory's, unless it is a client that may stay on an older
+/// line.
+///
+/// Changing the line is the job of `mfsctl upgrade`, which keeps the required order and takes a backup. An unfinished upgrade leaves both
+/// lines in the cluster for a while, and gets its own advice.
+fn check_version_line(view: &StepView) -> Result<(), StepRefusal> {
+    let prefix = version_prefix(view.cluster.moosefs.version);
+    let is_expected_line = |version: &str| release::upstream_version(version).starts_with(prefix);
+    let Some((name, version)) = installed_moosefs_packages(view.facts).find(|(_, version)| !is_expected_line(version)) else {
+        return Ok(());
+    };
+    if can_client_stay_on_older_line(view, prefix, version) {
         return Ok(());
     }
-    let has_all = |facts: &HostFacts| moosefs(facts).next().is_some() && moosefs(facts).all(|(_, version)| is_right(version));
-    let left = view.cluster.nodes.iter().map(|n| n.name.as_str()).filter(|name| facts_of(view.state, name).is_some_and(has_all));
-    let (left, line, upstream) = (left.collect::<Vec<_>>().join(", "), prefix.trim_end_matches('.'), release::upstream(version));
-    if !left.is_empty() && release::order(upstream, line) == Ordering::Greater {
-        return Err(Refusal {
-            found: format!("an upgrade from MooseFS {line} to {upstream} is not finished: {left} still have {line}"),
+    let is_fully_on_line = |facts: &HostFacts| {
+        installed_moosefs_packages(facts).next().is_some()
+            && installed_moosefs_packages(facts).all(|(_, version)| is_expected_line(version))
+    };
+    let not_upgraded =
+        view.cluster.nodes.iter().map(|n| n.name.as_str()).filter(|name| facts_of(view.state, name).is_some_and(is_fully_on_line));
+    let (not_upgraded, line, upstream) =
+        (not_upgraded.collect::<Vec<_>>().join(", "), prefix.trim_end_matches('.'), release::upstream_version(version));
+    if !not_upgraded.is_empty() && release::compare_versions(upstream, line) == Ordering::Greater {
+        return Err(StepRefusal {
+            found: format!("an upgrade from MooseFS {line} to {upstream} is not finished: {not_upgraded} still have {line}"),
             fix: format!(
                 "finish it with `mfsctl upgrade all --to {upstream}`; that also changes moosefs.version in the inventory. If only clients \
                  are to stay on {line}, change it yourself"
             ),
         });
     }
-    let fix = match release::order(upstream, line) {
+    let fix = match release::compare_versions(upstream, line) {
         Ordering::Less => format!("upgrade with `mfsctl upgrade all --to {line}`, or set moosefs.version to the installed version"),
         _ => "set moosefs.version to the installed version; `mfsctl provision` does not upgrade or downgrade".to_owned(),
     };
-    Err(Refusal { found: format!("{name} {version} is installed on {}, the inventory says MooseFS {line}", view.node.name), fix })
+    Err(StepRefusal { found: format!("{name} {version} is installed on {}, the inventory says MooseFS {line}", view.node.name), fix })
 }
 
-/// Installed packages of MooseFS, with their versions.
-fn moosefs(facts: &HostFacts) -> impl Iterator<Item = (&String, &String)> {
+/// Returns the names and versions of the installed MooseFS packages.
+fn installed_moosefs_packages(facts: &HostFacts) -> impl Iterator<Item = (&String, &String)> {
     facts.packages.installed.iter().filter(|(name, _)| name.starts_with("moosefs-"))
 }
 
-/// Clients of the line before work with newer masters, and not every system has the newer line.
-fn may_stay(view: &View, prefix: &str, version: &str) -> bool {
-    let has_it = |master: &Node| {
+/// Returns whether this node may keep MooseFS `version`, which is older than the line `prefix`: it is only a client, and both masters have
+/// that line. Older clients work with newer masters, and the newer line is not available for every system.
+fn can_client_stay_on_older_line(view: &StepView, prefix: &str, version: &str) -> bool {
+    let is_on_line = |master: &Node| {
         let facts = facts_of(view.state, &master.name);
-        facts.and_then(|f| f.packages.version("moosefs-master")).is_some_and(|v| release::upstream(v).starts_with(prefix))
+        facts.and_then(|f| f.packages.version("moosefs-master")).is_some_and(|v| release::upstream_version(v).starts_with(prefix))
     };
-    view.node.roles.iter().all(|role| *role == Role::Client)
-        && release::order(release::upstream(version), prefix) == Ordering::Less
-        && view.cluster.with_role(Role::Master).all(has_it)
+    view.node.roles.iter().all(|role| *role == NodeRole::Client)
+        && release::compare_versions(release::upstream_version(version), prefix) == Ordering::Less
+        && view.cluster.nodes_with_role(NodeRole::Master).all(is_on_line)
 }
 
-/// Packages this node's roles need, by the names of its family; `ONE|OTHER` is the first of them that is offered.
-pub fn wanted(view: &View, family: Family) -> Vec<String> {
+/// Returns the sorted names of the packages that this node's roles need on `family`. `ONE|OTHER` stands for the first of these that is
+/// offered.
+pub fn required_packages(view: &StepView, family: PackageFamily) -> Vec<String> {
     let mut names: BTreeSet<&str> = BTreeSet::new();
     let node = view.node;
-    if node.is(Role::Master) {
+    if node.has_role(NodeRole::Master) {
         names.extend(["moosefs-master", "moosefs-cli"]);
-        names.extend(monitor(view));
-        // A master that falls back to standby keeps its copies as a metalogger.
+        names.extend(web_monitor_packages(view));
+        // A master that becomes the standby runs a metalogger to keep its copies of the metadata.
         names.insert("moosefs-metalogger");
         names.extend(["keepalived", "lvm2", "xfsprogs"]);
-        names.extend(drbd(view, family));
-        names.insert(if family == Family::Apt { "iputils-arping" } else { "iputils" });
-        if node.storage.as_ref().is_some_and(|s| s.layout == Layout::Partition) {
+        names.extend(drbd_packages(view, family));
+        names.insert(if family == PackageFamily::Apt { "iputils-arping" } else { "iputils" });
+        if node.storage.as_ref().is_some_and(|s| s.layout == DiskLayout::Partition) {
             names.extend(match family {
-                Family::Apt => Some("fdisk"),
-                Family::Yum => Some("parted"),
-                Family::Dnf => None,
+                PackageFamily::Apt => Some("fdisk"),
+                PackageFamily::Yum => Some("parted"),
+                PackageFamily::Dnf => None,
             });
         }
         let notify = &view.cluster.notify;
         if !notify.is_empty() {
-            // The small one of Enterprise Linux is in conflict with the other.
-            names.insert(if view.facts.packages.has("curl-minimal") { "curl-minimal" } else { "curl" });
-            // Where certificates of one's own are given, the system's may be missing.
+            // On Enterprise Linux, curl-minimal conflicts with curl.
+            names.insert(if view.facts.packages.is_installed("curl-minimal") { "curl-minimal" } else { "curl" });
+            // The system's certificates are not needed if the inventory provides its own.
             if notify.uses_tls() && notify.ca.is_none() {
                 names.insert("ca-certificates");
             }
         }
     }
-    if node.is(Role::Metalogger) {
+    if node.has_role(NodeRole::Metalogger) {
         names.insert("moosefs-metalogger");
     }
-    if node.is(Role::Chunkserver) {
+    if node.has_role(NodeRole::Chunkserver) {
         names.insert("moosefs-chunkserver");
         for disk in node.disks.iter().filter(|d| d.device.is_some()) {
             names.insert(if disk.fs == "ext4" { "e2fsprogs" } else { "xfsprogs" });
@@ -244,57 +281,61 @@ pub fn wanted(view: &View, family: Family) -> Vec<String> {
             }
         }
     }
-    if node.is(Role::Client) {
+    if node.has_role(NodeRole::Client) {
         names.insert("moosefs-client");
-        names.extend(fuse(view, family));
+        names.extend(fuse_package(view, family));
     }
-    if view.cluster.repositories.fastestmirror && family == Family::Yum {
+    if view.cluster.repositories.fastestmirror && family == PackageFamily::Yum {
         names.insert("yum-plugin-fastestmirror");
     }
     names.into_iter().map(str::to_owned).collect()
 }
 
-/// The web monitor. From 4.57.7 on one package replaces two, and which of them a repository has, only its lists tell.
-fn monitor(view: &View) -> &'static [&'static str] {
+/// Returns the packages of MooseFS's web monitor. From 4.57.7 on, `moosefs-gui` replaces the two CGI packages, and only a repository's
+/// package lists show which it has.
+fn web_monitor_packages(view: &StepView) -> &'static [&'static str] {
     let packages = &view.facts.packages;
-    if view.cluster.moosefs.version != VersionLine::V4 || packages.has("moosefs-cgiserv") {
+    if view.cluster.moosefs.version != VersionLine::V4 || packages.is_installed("moosefs-cgiserv") {
         &["moosefs-cgi", "moosefs-cgiserv"]
-    } else if packages.has("moosefs-gui") {
+    } else if packages.is_installed("moosefs-gui") {
         &["moosefs-gui"]
     } else {
         &["moosefs-gui|moosefs-cgiserv"]
     }
 }
 
-/// Debian's kernels come with DRBD 8.4; Enterprise Linux takes module and tools from ELRepo, whose packages of generation 9 have
-/// another name since EL9. What is installed stays, also LINBIT's own: packages of another generation or origin are in conflict with it.
-fn drbd(view: &View, family: Family) -> &'static [&'static str] {
-    const EIGHT: &[&str] = &["drbd84-utils", "kmod-drbd84"];
-    const NINE: &[&str] = &["drbd90-utils", "kmod-drbd90"];
-    const NEWEST: &[&str] = &["drbd9x-utils", "kmod-drbd9x"];
+/// Returns the packages with DRBD's tools and, where needed, its kernel module.
+///
+/// Debian's kernels include DRBD 8.4. Enterprise Linux gets module and tools from ELRepo, whose DRBD 9 packages have different names from
+/// EL9 on. Installed packages are kept, including LINBIT's own, because packages of another version or origin conflict with them.
+fn drbd_packages(view: &StepView, family: PackageFamily) -> &'static [&'static str] {
+    const ELREPO_84: &[&str] = &["drbd84-utils", "kmod-drbd84"];
+    const ELREPO_90: &[&str] = &["drbd90-utils", "kmod-drbd90"];
+    const ELREPO_9X: &[&str] = &["drbd9x-utils", "kmod-drbd9x"];
     const LINBIT: &[&str] = &["drbd-utils", "kmod-drbd"];
-    let installed = |names: &[&str]| names.iter().any(|name| view.facts.packages.has(name));
+    let installed = |names: &[&str]| names.iter().any(|name| view.facts.packages.is_installed(name));
     match family {
-        Family::Apt => &["drbd-utils"],
-        Family::Yum | Family::Dnf if installed(EIGHT) => EIGHT,
-        Family::Yum | Family::Dnf if installed(NINE) => NINE,
-        Family::Yum | Family::Dnf if installed(NEWEST) => NEWEST,
-        Family::Yum | Family::Dnf if installed(&["kmod-drbd"]) => LINBIT,
-        Family::Yum => EIGHT,
-        Family::Dnf if !view.cluster.repositories.elrepo => LINBIT,
-        Family::Dnf if view.facts.system.os.major() == 8 => NINE,
-        Family::Dnf => NEWEST,
+        PackageFamily::Apt => &["drbd-utils"],
+        PackageFamily::Yum | PackageFamily::Dnf if installed(ELREPO_84) => ELREPO_84,
+        PackageFamily::Yum | PackageFamily::Dnf if installed(ELREPO_90) => ELREPO_90,
+        PackageFamily::Yum | PackageFamily::Dnf if installed(ELREPO_9X) => ELREPO_9X,
+        PackageFamily::Yum | PackageFamily::Dnf if installed(&["kmod-drbd"]) => LINBIT,
+        PackageFamily::Yum => ELREPO_84,
+        PackageFamily::Dnf if !view.cluster.repositories.elrepo => LINBIT,
+        PackageFamily::Dnf if view.facts.system.os.major() == 8 => ELREPO_90,
+        PackageFamily::Dnf => ELREPO_9X,
     }
 }
 
-/// mount(8)'s helper for FUSE, of either generation; no package of MooseFS depends on it.
-fn fuse(view: &View, family: Family) -> Option<&'static str> {
+/// Returns the package with mount(8)'s helper for FUSE 2 or 3, or `None` if an apt system has one already. No MooseFS package depends on
+/// it.
+fn fuse_package(view: &StepView, family: PackageFamily) -> Option<&'static str> {
     let packages = &view.facts.packages;
     match family {
-        Family::Apt if packages.has("fuse") || packages.has("fuse3") => None,
-        // Ubuntu 18.04 has the second generation alone.
-        Family::Apt if view.facts.system.os.major() >= 12 => Some("fuse3|fuse"),
-        Family::Apt | Family::Yum | Family::Dnf => Some("fuse"),
+        PackageFamily::Apt if packages.is_installed("fuse") || packages.is_installed("fuse3") => None,
+        // Ubuntu 18.04 has only FUSE 2.
+        PackageFamily::Apt if view.facts.system.os.major() >= 12 => Some("fuse3|fuse"),
+        PackageFamily::Apt | PackageFamily::Yum | PackageFamily::Dnf => Some("fuse"),
     }
 }
 

@@ -1,85 +1,92 @@
-//! Where packages come from: the MooseFS repository and its key, and ELRepo on Enterprise Linux masters.
+//! Sets up package repositories: MooseFS's with its signing key, and ELRepo on masters that run Enterprise Linux. The entry point is
+//! [`repository_actions`].
 
 use std::cmp::Ordering;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use crate::fact::release;
-use crate::fact::system::Family;
+use crate::fact::system::PackageFamily;
 use crate::inventory::layout::storage::{
     APT_KEY, APT_LIST, ELREPO_KEY, ELREPO_REPO, YUM_BASE, YUM_KEY, YUM_OFFICIAL, YUM_REPO, moosefs_mirror,
 };
-use crate::inventory::model::{Mirror, MooseFsSource, Role, VersionLine};
+use crate::inventory::model::{MooseFsSource, NodeRole, PackageMirror, VersionLine};
 use crate::inventory::pgp;
 use crate::step::config::file::{self, ManagedFile};
-use crate::step::{Action, Outcome, Refusal, StepDef, View};
+use crate::step::{HostAction, StepDefinition, StepOutcome, StepRefusal, StepView};
 
-pub const STEPS: &[StepDef] = &[StepDef { name: "repository", about: "Package repositories and their signing keys", plan: step }];
+pub const STEPS: &[StepDefinition] =
+    &[StepDefinition { name: "repository", description: "Package repositories and their signing keys", plan: plan_repository }];
 
-const FETCH: &str = concat!(include_str!("../../../playbooks/files/replace.sh"), include_str!("../../../playbooks/files/fetch.sh"));
-/// Reads package lists again; arguments: the only list of sources, apt's options.
-const LISTS: &str = concat!(include_str!("../../../playbooks/files/apt-lists.sh"), "sources=$1\nshift\nfresh_lists \"$@\"\n");
-/// Last line of a `.repo` file that was fetched: without it, it is somebody else's.
-const FETCHED: &str = "# fetched by mfsctl";
+/// Script that downloads a small file atomically. Its arguments are the URL, the path, a pattern that must occur in the file, and
+/// optionally a line to append.
+const DOWNLOAD_SCRIPT: &str =
+    concat!(include_str!("../../../playbooks/files/replace.sh"), include_str!("../../../playbooks/files/fetch.sh"));
+/// Script that refreshes apt's package lists. Its arguments are the only sources list to use, and options for apt.
+const APT_UPDATE_SCRIPT: &str = concat!(include_str!("../../../playbooks/files/apt-lists.sh"), "sources=$1\nshift\nfresh_lists \"$@\"\n");
+/// Line that is appended to a `.repo` file that mfsctl downloaded. A file without it belongs to the administrator.
+const DOWNLOADED_COMMENT: &str = "# fetched by mfsctl";
 const KEY_PATTERN: &str = "BEGIN PGP PUBLIC KEY BLOCK";
-const REFRESH: Duration = Duration::from_secs(300);
-/// Package lists must be read again.
-const APT_MARK: &str = "apt:update";
-const YUM_MARK: &str = "yum:refresh";
+const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(300);
+/// Marker that is pending while apt's package lists must be refreshed.
+const APT_UPDATE_MARKER: &str = "apt:update";
+const YUM_REFRESH_MARKER: &str = "yum:refresh";
 
 const OFFICIAL_APT_KEY: &str = "https://repository.moosefs.com/moosefs.key";
 const OFFICIAL_YUM_KEY: &str = "https://repository.moosefs.com/RPM-GPG-KEY-MooseFS";
 const OFFICIAL_ELREPO_KEY: &str = "https://www.elrepo.org/RPM-GPG-KEY-elrepo.org";
-/// What packages for Enterprise Linux 10 are signed with. Its rpm refuses to import the other key, which is of DSA with 1024 bits.
+/// The key that signs ELRepo's packages for Enterprise Linux 10. The rpm of that release refuses to import the older key, which is 1024-bit
+/// DSA.
 const OFFICIAL_ELREPO_KEY_10: &str = "https://www.elrepo.org/RPM-GPG-KEY-v2-elrepo.org";
-/// When that other key was made. A master may have it there already, from an earlier mfsctl or an earlier release of the system.
-const REFUSED_ELREPO_KEY: u32 = 0x49be_ffa4;
-/// Releases of Enterprise Linux. Others of the family, such as Fedora and Amazon Linux, count otherwise.
-const RELEASES: RangeInclusive<u32> = 6..=11;
+/// Creation time of that older key. A master may still have it, from an earlier mfsctl or an earlier release of the system.
+const OLD_ELREPO_KEY_CREATED: u32 = 0x49be_ffa4;
+/// Major releases of Enterprise Linux. Related systems, such as Fedora and Amazon Linux, are numbered differently.
+const ENTERPRISE_LINUX_RELEASES: RangeInclusive<u32> = 6..=11;
 
-fn step(view: &View) -> Outcome {
-    if let Some(why) = stays(view) {
-        return Outcome::Unchanged(why);
+/// Plans the step `repository`, which sets up the package repositories and their signing keys.
+fn plan_repository(view: &StepView) -> StepOutcome {
+    if let Some(reason) = reason_to_skip_client(view) {
+        return StepOutcome::Unchanged(reason);
     }
-    Outcome::planned(actions(view), source(view))
+    StepOutcome::from_result(repository_actions(view), describe_package_source(view))
 }
 
-/// Why a client's repositories are left alone: nobody publishes the inventory's line for its system, and its older one works with newer
-/// masters.
-fn stays(view: &View) -> Option<String> {
-    let is_client = view.node.roles.iter().all(|role| *role == Role::Client);
-    let is_rpm = matches!(family(view), Ok(Family::Yum | Family::Dnf));
+/// Returns the reason to leave a client's repositories unchanged, if there is no official repository of the inventory's version line for
+/// its system and it has an older MooseFS, which works with newer masters. Returns `None` in all other cases.
+fn reason_to_skip_client(view: &StepView) -> Option<String> {
+    let is_client = view.node.roles.iter().all(|role| *role == NodeRole::Client);
+    let is_rpm = matches!(package_family(view), Ok(PackageFamily::Yum | PackageFamily::Dnf));
     if !is_client || !is_rpm || view.cluster.repositories.moosefs != MooseFsSource::Official {
         return None;
     }
-    let nowhere = official_yum(view).err()?;
-    let installed = release::upstream(view.facts.packages.version("moosefs-client")?);
-    let is_older = release::order(installed, prefix(view.cluster.moosefs.version)) == Ordering::Less;
-    is_older.then(|| format!("{}; the client stays on {installed}", nowhere.found))
+    let no_repository = official_repo_file_url(view).err()?;
+    let installed = release::upstream_version(view.facts.packages.version("moosefs-client")?);
+    let is_older = release::compare_versions(installed, version_prefix(view.cluster.moosefs.version)) == Ordering::Less;
+    is_older.then(|| format!("{}; the client stays on {installed}", no_repository.found))
 }
 
-/// What sets the node's repositories up.
-pub(in crate::step) fn actions(view: &View) -> Result<Vec<Action>, Refusal> {
-    match family(view)? {
-        Family::Apt => apt(view),
-        family @ (Family::Yum | Family::Dnf) => rpm(view, family),
+/// Returns the actions that set up the node's repositories for its package manager. The list is empty if they are up to date.
+pub(in crate::step) fn repository_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefusal> {
+    match package_family(view)? {
+        PackageFamily::Apt => apt_repository_actions(view),
+        family @ (PackageFamily::Yum | PackageFamily::Dnf) => rpm_repository_actions(view, family),
     }
 }
 
-/// What mfsctl's list of apt sources is going to say, when an upgrade changes it: the official repository has one for each line of
-/// versions.
-pub fn next_list(view: &View) -> Option<String> {
-    if view.cluster.repositories.moosefs != MooseFsSource::Official || !matches!(family(view), Ok(Family::Apt)) {
+/// Returns the new content of mfsctl's apt sources list if it is about to change, as in an upgrade: the official repository has a separate
+/// URL for each version line. Returns `None` if it is unchanged, or unless the node uses apt with the official repository.
+pub fn pending_apt_sources_list(view: &StepView) -> Option<String> {
+    if view.cluster.repositories.moosefs != MooseFsSource::Official || !matches!(package_family(view), Ok(PackageFamily::Apt)) {
         return None;
     }
-    let actions = apt(view).ok()?;
-    actions.iter().filter_map(Action::file).find(|file| file.path == APT_LIST).map(|file| file.content.clone())
+    let actions = apt_repository_actions(view).ok()?;
+    actions.iter().filter_map(HostAction::file).find(|file| file.path == APT_LIST).map(|file| file.content.clone())
 }
 
-/// How packages are managed on this node.
-pub fn family(view: &View) -> Result<Family, Refusal> {
+/// Returns the node's package manager family, or refuses if its system is unsupported.
+pub fn package_family(view: &StepView) -> Result<PackageFamily, StepRefusal> {
     let os = &view.facts.system.os;
-    os.family().ok_or_else(|| Refusal {
+    os.family().ok_or_else(|| StepRefusal {
         found: format!(
             "{} runs {}, which mfsctl does not support",
             view.node.name,
@@ -89,130 +96,153 @@ pub fn family(view: &View) -> Result<Family, Refusal> {
     })
 }
 
-fn source(view: &View) -> String {
+/// Describes where MooseFS's packages come from, as the message of a step that has nothing to do.
+fn describe_package_source(view: &StepView) -> String {
     match &view.cluster.repositories.moosefs {
         MooseFsSource::Official => "the official MooseFS repository is set up".to_owned(),
         MooseFsSource::Distribution => "packages come from the distribution".to_owned(),
-        MooseFsSource::Mirror(mirror) => format!("{} is set up", shown(&mirror.url)),
+        MooseFsSource::Mirror(mirror) => format!("{} is set up", url_without_credentials(&mirror.url)),
     }
 }
 
-fn apt(view: &View) -> Result<Vec<Action>, Refusal> {
+/// Returns the actions that write MooseFS's apt source and key and refresh its package list. They remove mfsctl's files instead if packages
+/// come from the distribution, and its sources list if the host already has the same source.
+fn apt_repository_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefusal> {
     let os = &view.facts.system.os;
     let mut actions = Vec::new();
     let line = match &view.cluster.repositories.moosefs {
-        MooseFsSource::Distribution => return Ok([APT_LIST, APT_KEY].into_iter().filter_map(|path| remove(view, path)).collect()),
+        MooseFsSource::Distribution => {
+            return Ok([APT_LIST, APT_KEY].into_iter().filter_map(|path| remove_file_if_present(view, path)).collect());
+        }
         MooseFsSource::Official => {
-            actions.extend(fetch_key(view, APT_KEY, OFFICIAL_APT_KEY));
-            format!("deb [signed-by={APT_KEY}] {} {} main\n", official_apt(view)?, os.codename)
+            actions.extend(download_key_if_missing(view, APT_KEY, OFFICIAL_APT_KEY));
+            format!("deb [signed-by={APT_KEY}] {} {} main\n", official_apt_url(view)?, os.codename)
         }
         MooseFsSource::Mirror(mirror) => {
-            if let Some(key) = given_key(mirror, APT_KEY) {
-                actions.extend(file::ensure(view, key.marks(APT_MARK))?);
+            if let Some(key) = mirror_key_file(mirror, APT_KEY) {
+                actions.extend(file::ensure_file(view, key.with_marker(APT_UPDATE_MARKER))?);
             }
             let signed = if mirror.key.is_some() { format!("[signed-by={APT_KEY}] ") } else { String::new() };
             let components = if mirror.suite.ends_with('/') { String::new() } else { format!(" {}", mirror.components.join(" ")) };
             format!("deb {signed}{} {}{components}\n", mirror.url, mirror.suite)
         }
     };
-    let list = ManagedFile::new(APT_LIST, format!("# written by mfsctl\n{line}")).marks(APT_MARK);
-    let list = file::ensure(view, list)?;
-    if list.is_some() && has_source(view, &line) && !moosefs_mirror(view.cluster).is_some_and(|mirror| mirror.exclusive) {
-        return Ok(remove(view, APT_LIST).into_iter().collect());
+    let list = ManagedFile::new(APT_LIST, format!("# written by mfsctl\n{line}")).with_marker(APT_UPDATE_MARKER);
+    let list = file::ensure_file(view, list)?;
+    if list.is_some() && has_apt_source(view, &line) && !moosefs_mirror(view.cluster).is_some_and(|mirror| mirror.exclusive) {
+        return Ok(remove_file_if_present(view, APT_LIST).into_iter().collect());
     }
     actions.extend(list);
-    if !actions.is_empty() || view.pending.contains(APT_MARK) {
-        // Only this list: other sources of the host may be out of reach, and are not our business here.
+    if !actions.is_empty() || view.pending_markers.contains(APT_UPDATE_MARKER) {
+        // Refresh only this list. The host's other sources may be unreachable, and do not matter here.
         let options = ["APT::Update::Error-Mode=any", "Acquire::Retries=2", "Acquire::http::Timeout=20"];
         let argv = ["sh", "-s", "--", APT_LIST].into_iter().chain(options.into_iter().flat_map(|o| ["-o", o]));
         let official = "the official MooseFS repository, and its signing key again if that has changed".to_owned();
-        let from = moosefs_mirror(view.cluster).map_or(official, |m| shown(&m.url));
-        actions.push(Action::run(format!("read the package list of {from}"), argv).input(LISTS).within(REFRESH).clears(APT_MARK));
+        let from = moosefs_mirror(view.cluster).map_or(official, |m| url_without_credentials(&m.url));
+        actions.push(
+            HostAction::run(format!("read the package list of {from}"), argv)
+                .with_stdin(APT_UPDATE_SCRIPT)
+                .with_timeout(DOWNLOAD_TIMEOUT)
+                .clears_marker(APT_UPDATE_MARKER),
+        );
     }
     Ok(actions)
 }
 
-/// Whether a list of the host's own has the source of this line, as after MooseFS's instructions. With one source twice, and two keys for
-/// it, apt reads no list any more (apt-pkg/deb/debmetaindex.cc, `SetSignedBy`). Whether by HTTP or HTTPS is the same to it.
-fn has_source(view: &View, line: &str) -> bool {
-    let bare = |word: &str| shown(word).rsplit("://").next().unwrap_or_default().trim_end_matches('/').to_owned();
-    let wanted: Vec<String> = line.split_whitespace().skip(1).filter(|word| !word.starts_with('[')).map(bare).collect();
-    let mut enabled = view.facts.packages.sources.values().filter(|words| !words.windows(2).any(|pair| pair == ["Enabled:", "no"]));
-    enabled.any(|words| wanted.iter().all(|wanted| words.iter().any(|word| bare(word) == *wanted)))
+/// Returns whether one of the host's own enabled lists already has the apt source in `line`, as it does after following MooseFS's
+/// instructions.
+///
+/// If one source is configured twice with two keys, apt reads no list at all (apt-pkg/deb/debmetaindex.cc, `SetSignedBy`). It treats HTTP
+/// and HTTPS as the same source.
+fn has_apt_source(view: &StepView, line: &str) -> bool {
+    let normalize = |token: &str| url_without_credentials(token).rsplit("://").next().unwrap_or_default().trim_end_matches('/').to_owned();
+    let expected: Vec<String> = line.split_whitespace().skip(1).filter(|token| !token.starts_with('[')).map(normalize).collect();
+    let mut enabled = view.facts.packages.sources.values().filter(|tokens| !tokens.windows(2).any(|pair| pair == ["Enabled:", "no"]));
+    enabled.any(|tokens| expected.iter().all(|expected| tokens.iter().any(|token| normalize(token) == *expected)))
 }
 
-/// Base URL of the official apt repository for this distribution and version line.
-fn official_apt(view: &View) -> Result<String, Refusal> {
+/// Returns the base URL of the official apt repository for this distribution and version line, or refuses if there is none.
+fn official_apt_url(view: &StepView) -> Result<String, StepRefusal> {
     let os = &view.facts.system.os;
     if view.cluster.moosefs.version == VersionLine::V2 || !matches!(os.id.as_str(), "debian" | "ubuntu") || os.codename.is_empty() {
-        return Err(no_official(view));
+        return Err(no_official_repository_refusal(view));
     }
-    Ok(format!("http://repository.moosefs.com/moosefs-{}/apt/{}/{}", digit(view), os.id, os.codename))
+    Ok(format!("http://repository.moosefs.com/moosefs-{}/apt/{}/{}", major_version(view), os.id, os.codename))
 }
 
-fn no_official(view: &View) -> Refusal {
-    let (line, system) = (view.cluster.moosefs.version.word(), &view.facts.system.os.pretty);
-    Refusal {
+/// Builds the refusal for a system that has no official repository of the inventory's version line.
+fn no_official_repository_refusal(view: &StepView) -> StepRefusal {
+    let (line, system) = (view.cluster.moosefs.version.as_str(), &view.facts.system.os.pretty);
+    StepRefusal {
         found: format!("there is no official repository of MooseFS {line} for {system}"),
         fix: "choose another moosefs.version, or set repositories.moosefs to distribution or to a mirror".to_owned(),
     }
 }
 
-fn rpm(view: &View, family: Family) -> Result<Vec<Action>, Refusal> {
-    let mut actions: Vec<Action> = base(view)?.into_iter().collect();
+/// Returns the actions that set up the yum or dnf repositories: CentOS 7's base repositories, MooseFS's, and ELRepo on a master.
+fn rpm_repository_actions(view: &StepView, family: PackageFamily) -> Result<Vec<HostAction>, StepRefusal> {
+    let mut actions: Vec<HostAction> = ensure_centos7_base_repository(view)?.into_iter().collect();
     match &view.cluster.repositories.moosefs {
         MooseFsSource::Distribution => {
-            actions.extend(remove_fetched(view));
-            actions.extend(remove(view, YUM_REPO));
+            actions.extend(remove_downloaded_repo_file(view));
+            actions.extend(remove_file_if_present(view, YUM_REPO));
         }
         MooseFsSource::Official => {
-            let url = official_yum(view)?;
-            actions.extend(fetched_and_imported(view, YUM_KEY, OFFICIAL_YUM_KEY));
-            // That of another line of versions has the same name.
-            let another = |text: &str| {
-                ["2", "3", "4"].iter().any(|n| *n != digit(view) && text.contains(&format!("/moosefs-{n}/")))
-                    || is_of_another_release(view, text, "/yum/")
+            let url = official_repo_file_url(view)?;
+            actions.extend(download_and_import_key(view, YUM_KEY, OFFICIAL_YUM_KEY));
+            // The file for another version line or system release has the same name.
+            let is_outdated = |text: &str| {
+                ["2", "3", "4"].iter().any(|n| *n != major_version(view) && text.contains(&format!("/moosefs-{n}/")))
+                    || names_other_el_release(view, text, "/yum/")
             };
-            let there = view.facts.files.content(YUM_OFFICIAL).is_some_and(|text| text.contains("baseurl") && !another(text));
-            if !there {
-                actions.push(fetch(format!("fetch {url} to {YUM_OFFICIAL}"), &url, YUM_OFFICIAL, &["^gpgcheck *= *1", FETCHED]));
+            let is_current = view.facts.files.content(YUM_OFFICIAL).is_some_and(|text| text.contains("baseurl") && !is_outdated(text));
+            if !is_current {
+                actions.push(download_action(
+                    format!("fetch {url} to {YUM_OFFICIAL}"),
+                    &url,
+                    YUM_OFFICIAL,
+                    &["^gpgcheck *= *1", DOWNLOADED_COMMENT],
+                ));
             }
-            actions.extend(remove(view, YUM_REPO));
+            actions.extend(remove_file_if_present(view, YUM_REPO));
         }
         MooseFsSource::Mirror(mirror) => {
-            actions.extend(remove_fetched(view));
-            actions.extend(mirrored(view, mirror, "mfsctl-moosefs", "MooseFS", YUM_REPO, YUM_KEY)?);
+            actions.extend(remove_downloaded_repo_file(view));
+            actions.extend(rpm_mirror_actions(view, mirror, "mfsctl-moosefs", "MooseFS", YUM_REPO, YUM_KEY)?);
         }
     }
     // LINBIT's module comes from a repository of its own.
-    if view.node.is(Role::Master) && view.cluster.repositories.elrepo && !view.facts.packages.has("kmod-drbd") {
-        actions.extend(elrepo(view, family)?);
+    if view.node.has_role(NodeRole::Master) && view.cluster.repositories.elrepo && !view.facts.packages.is_installed("kmod-drbd") {
+        actions.extend(elrepo_actions(view, family)?);
     }
-    // Lists of a repository that moved must not be served from the cache; a mirror that cannot be reached is told here.
-    let ours = actions.iter().filter_map(Action::file).any(|file| file.marks.iter().any(|m| m == YUM_MARK));
-    if ours || view.pending.contains(YUM_MARK) {
-        let argv = [tool(family), "-q", "--disablerepo=*", "--enablerepo=mfsctl-*", "makecache"];
-        actions.push(Action::run("read the package lists of the mirrors", argv).within(REFRESH).clears(YUM_MARK));
+    // The lists of a repository that moved must not come from the cache. An unreachable mirror is also reported here.
+    let changes_mirror = actions.iter().filter_map(HostAction::file).any(|file| file.markers.iter().any(|m| m == YUM_REFRESH_MARKER));
+    if changes_mirror || view.pending_markers.contains(YUM_REFRESH_MARKER) {
+        let argv = [package_tool(family), "-q", "--disablerepo=*", "--enablerepo=mfsctl-*", "makecache"];
+        actions.push(
+            HostAction::run("read the package lists of the mirrors", argv).with_timeout(DOWNLOAD_TIMEOUT).clears_marker(YUM_REFRESH_MARKER),
+        );
     }
     Ok(actions)
 }
 
-/// CentOS 7's own repositories, served from where the inventory says: its lists of mirrors are gone.
-fn base(view: &View) -> Result<Option<Action>, Refusal> {
+/// Returns the action that points CentOS 7's own repositories to `repositories.base_url`, because its mirror lists no longer exist. Returns
+/// `None` on other systems, without that setting, or if the file is up to date.
+fn ensure_centos7_base_repository(view: &StepView) -> Result<Option<HostAction>, StepRefusal> {
     let os = &view.facts.system.os;
     let Some(url) = view.cluster.repositories.base_url.as_ref().filter(|_| os.id == "centos" && os.major() == 7) else { return Ok(None) };
-    let part = |name: &str, dir: &str| {
+    let section = |name: &str, dir: &str| {
         format!(
             "[{name}]\nname=CentOS-7 - {dir}\nbaseurl={url}/{dir}/$basearch/\nenabled=1\ngpgcheck=1\n\
              gpgkey=file:///etc/pki/rpm-gpg/RPM-GPG-KEY-CentOS-7\n"
         )
     };
-    let text = [("base", "os"), ("updates", "updates"), ("extras", "extras")].map(|(name, dir)| part(name, dir)).join("\n");
-    file::ensure(view, ManagedFile::new(YUM_BASE, format!("# written by mfsctl\n{text}")))
+    let text = [("base", "os"), ("updates", "updates"), ("extras", "extras")].map(|(name, dir)| section(name, dir)).join("\n");
+    file::ensure_file(view, ManagedFile::new(YUM_BASE, format!("# written by mfsctl\n{text}")))
 }
 
-/// What versions of a line begin with.
-pub fn prefix(line: VersionLine) -> &'static str {
+/// Returns what the versions of a MooseFS version line start with, such as `3.`.
+pub fn version_prefix(line: VersionLine) -> &'static str {
     match line {
         VersionLine::V2 => "2.",
         VersionLine::V3 => "3.",
@@ -220,119 +250,142 @@ pub fn prefix(line: VersionLine) -> &'static str {
     }
 }
 
-/// The number by which official repositories are named after the line of versions.
-fn digit(view: &View) -> &'static str {
-    prefix(view.cluster.moosefs.version).trim_end_matches('.')
+/// Returns the major version of the inventory's MooseFS line, such as `3`, as it appears in the names of the official repositories.
+fn major_version(view: &StepView) -> &'static str {
+    version_prefix(view.cluster.moosefs.version).trim_end_matches('.')
 }
 
-/// Name of the package tool.
-pub fn tool(family: Family) -> &'static str {
+/// Returns the package manager's command: `apt-get`, `yum` or `dnf`.
+pub fn package_tool(family: PackageFamily) -> &'static str {
     match family {
-        Family::Apt => "apt-get",
-        Family::Yum => "yum",
-        Family::Dnf => "dnf",
+        PackageFamily::Apt => "apt-get",
+        PackageFamily::Yum => "yum",
+        PackageFamily::Dnf => "dnf",
     }
 }
 
-/// URL of the official `.repo` file.
-fn official_yum(view: &View) -> Result<String, Refusal> {
+/// Returns the URL of the official `.repo` file for this system and version line, or refuses if there is none.
+fn official_repo_file_url(view: &StepView) -> Result<String, StepRefusal> {
     let major = view.facts.system.os.major();
     let host = match (view.cluster.moosefs.version, major) {
         (VersionLine::V2, 6 | 7) | (VersionLine::V3, 6) => "http://ppa.moosefs.com",
         (VersionLine::V3 | VersionLine::V4, 7..=9) => "https://repository.moosefs.com",
-        _ => return Err(no_official(view)),
+        _ => return Err(no_official_repository_refusal(view)),
     };
-    Ok(format!("{host}/MooseFS-{}-el{major}.repo", digit(view)))
+    Ok(format!("{host}/MooseFS-{}-el{major}.repo", major_version(view)))
 }
 
-/// Whether a text names another release of Enterprise Linux, as `el8` behind `before`: the system was upgraded from that one.
-fn is_of_another_release(view: &View, text: &str, before: &str) -> bool {
+/// Returns whether `text` names a release of Enterprise Linux other than the node's, such as `el8`, directly after `preceded_by`. This
+/// shows that the system was upgraded from that release.
+fn names_other_el_release(view: &StepView, text: &str, preceded_by: &str) -> bool {
     let major = view.facts.system.os.major();
-    RELEASES.contains(&major) && RELEASES.into_iter().any(|n| n != major && text.contains(&format!("{before}el{n}")))
+    ENTERPRISE_LINUX_RELEASES.contains(&major)
+        && ENTERPRISE_LINUX_RELEASES.into_iter().any(|n| n != major && text.contains(&format!("{preceded_by}el{n}")))
 }
 
-/// DRBD for Enterprise Linux, whose kernels come without it.
-fn elrepo(view: &View, family: Family) -> Result<Vec<Action>, Refusal> {
+/// Returns the actions that set up ELRepo or its mirror. It provides DRBD for Enterprise Linux, whose kernels lack it. Refuses a system
+/// that ELRepo does not cover.
+fn elrepo_actions(view: &StepView, family: PackageFamily) -> Result<Vec<HostAction>, StepRefusal> {
     if let Some(mirror) = &view.cluster.repositories.elrepo_mirror {
-        return mirrored(view, mirror, "mfsctl-elrepo", "ELRepo", ELREPO_REPO, ELREPO_KEY);
+        return rpm_mirror_actions(view, mirror, "mfsctl-elrepo", "ELRepo", ELREPO_REPO, ELREPO_KEY);
     }
     let major = view.facts.system.os.major();
-    if !RELEASES.contains(&major) {
-        return Err(Refusal {
+    if !ENTERPRISE_LINUX_RELEASES.contains(&major) {
+        return Err(StepRefusal {
             found: format!("ELRepo has no DRBD for {}", view.facts.system.os.pretty),
             fix: "install DRBD there yourself, and set `repositories.elrepo: false`".to_owned(),
         });
     }
     let key = if major >= 10 { OFFICIAL_ELREPO_KEY_10 } else { OFFICIAL_ELREPO_KEY };
-    let mut actions = fetched_and_imported(view, ELREPO_KEY, key);
-    if view.facts.packages.version("elrepo-release").is_none_or(|version| is_of_another_release(view, version, ".")) {
+    let mut actions = download_and_import_key(view, ELREPO_KEY, key);
+    if view.facts.packages.version("elrepo-release").is_none_or(|version| names_other_el_release(view, version, ".")) {
         let file = format!("elrepo-release-{major}.el{major}.elrepo.noarch.rpm");
-        let argv = [tool(family), "-y", "-q", "install", &format!("https://www.elrepo.org/{file}")];
-        actions.push(Action::run("install elrepo-release", argv).within(REFRESH));
+        let argv = [package_tool(family), "-y", "-q", "install", &format!("https://www.elrepo.org/{file}")];
+        actions.push(HostAction::run("install elrepo-release", argv).with_timeout(DOWNLOAD_TIMEOUT));
     }
     Ok(actions)
 }
 
-/// Sets a mirror up for yum or dnf. Enterprise Linux 8 and later skip repositories that cannot be reached, silently: not this one.
-fn mirrored(view: &View, mirror: &Mirror, id: &str, name: &str, path: &str, key_path: &str) -> Result<Vec<Action>, Refusal> {
+/// Returns the actions that write the `.repo` file of `mirror` to `path` and import its key from `key_path`. The file disables
+/// `skip_if_unavailable`, because Enterprise Linux 8 and later otherwise skip an unreachable repository silently.
+fn rpm_mirror_actions(
+    view: &StepView,
+    mirror: &PackageMirror,
+    id: &str,
+    name: &str,
+    path: &str,
+    key_path: &str,
+) -> Result<Vec<HostAction>, StepRefusal> {
     let (url, mut actions) = (&mirror.url, Vec::new());
     let mut text =
         format!("# written by mfsctl\n[{id}]\nname={name} (mirror)\nbaseurl={url}\nenabled=1\ngpgcheck=1\nskip_if_unavailable=0\n");
-    if let Some(key) = given_key(mirror, key_path) {
-        actions = imported(view, file::ensure(view, key.clone().marks(import_mark(key_path)))?, &key.content, key_path);
+    if let Some(key) = mirror_key_file(mirror, key_path) {
+        actions = import_key_actions(
+            view,
+            file::ensure_file(view, key.clone().with_marker(key_import_marker(key_path)))?,
+            &key.content,
+            key_path,
+        );
         text += &format!("gpgkey=file://{key_path}\n");
     }
-    actions.extend(file::ensure(view, ManagedFile::new(path, text).marks(YUM_MARK))?);
+    actions.extend(file::ensure_file(view, ManagedFile::new(path, text).with_marker(YUM_REFRESH_MARKER))?);
     Ok(actions)
 }
 
-/// The mirror's key as a file, when the inventory gives one.
-fn given_key(mirror: &Mirror, path: &str) -> Option<ManagedFile> {
+/// Returns the mirror's signing key as a file at `path`, if the inventory provides one.
+fn mirror_key_file(mirror: &PackageMirror, path: &str) -> Option<ManagedFile> {
     mirror.key.as_ref().map(|key| ManagedFile::new(path, format!("{}\n", key.trim_end())))
 }
 
-fn fetched_and_imported(view: &View, path: &str, url: &str) -> Vec<Action> {
-    imported(view, fetch_key(view, path, url), view.facts.files.content(path).unwrap_or_default(), path)
+/// Returns the actions that download a signing key from `url` to `path` and import it into rpm, as far as that is still needed.
+fn download_and_import_key(view: &StepView, path: &str, url: &str) -> Vec<HostAction> {
+    import_key_actions(view, download_key_if_missing(view, path, url), view.facts.files.content(path).unwrap_or_default(), path)
 }
 
-/// What puts a key there, and its import, unless rpm knows the key.
-fn imported(view: &View, put: Option<Action>, key: &str, path: &str) -> Vec<Action> {
-    let mark = import_mark(path);
-    let is_known = !view.pending.contains(&mark) && view.facts.packages.rpm_keys.iter().any(|name| pgp::is_named(key, name));
-    let import = || Action::run(format!("import {path} into rpm"), ["rpm", "--import", path]).clears(mark);
-    let import = (put.is_some() || !is_known).then(import);
-    put.into_iter().chain(import).collect()
+/// Returns `write_key`, the action that puts a signing key at `path`, followed by the key's import into rpm. The import is omitted if
+/// nothing is written and rpm already knows `key`.
+fn import_key_actions(view: &StepView, write_key: Option<HostAction>, key: &str, path: &str) -> Vec<HostAction> {
+    let marker = key_import_marker(path);
+    let is_known =
+        !view.pending_markers.contains(&marker) && view.facts.packages.rpm_keys.iter().any(|name| pgp::matches_rpm_key_name(key, name));
+    let import = || HostAction::run(format!("import {path} into rpm"), ["rpm", "--import", path]).clears_marker(marker);
+    let import = (write_key.is_some() || !is_known).then(import);
+    write_key.into_iter().chain(import).collect()
 }
 
-fn import_mark(path: &str) -> String {
+/// Returns the marker that is pending while the key at `path` must be imported into rpm.
+fn key_import_marker(path: &str) -> String {
     format!("rpm-import:{}", path.rsplit('/').next().unwrap_or(path))
 }
 
-fn fetch_key(view: &View, path: &str, url: &str) -> Option<Action> {
-    let is_refused = |created: u32| url == OFFICIAL_ELREPO_KEY_10 && created == REFUSED_ELREPO_KEY;
-    let there = view.facts.files.content(path).and_then(pgp::created).is_some_and(|created| !is_refused(created));
-    (!there).then(|| fetch(format!("fetch the signing key from {url} to {path}"), url, path, &[KEY_PATTERN]))
+/// Returns the action that downloads a signing key from `url` to `path`, or `None` if a usable key is already there.
+fn download_key_if_missing(view: &StepView, path: &str, url: &str) -> Option<HostAction> {
+    let is_refused = |created: u32| url == OFFICIAL_ELREPO_KEY_10 && created == OLD_ELREPO_KEY_CREATED;
+    let has_usable_key = view.facts.files.content(path).and_then(pgp::key_creation_time).is_some_and(|created| !is_refused(created));
+    (!has_usable_key).then(|| download_action(format!("fetch the signing key from {url} to {path}"), url, path, &[KEY_PATTERN]))
 }
 
-/// Fetches a file; `rest` is the pattern that must be in it, and a line to add.
-fn fetch(title: String, url: &str, path: &str, rest: &[&str]) -> Action {
-    let argv = ["sh", "-s", "--", url, path].into_iter().chain(rest.iter().copied());
-    Action::run(title, argv).input(FETCH).within(REFRESH)
+/// Returns the action that downloads `url` to `path`. `extra_args` holds a pattern that must occur in the file and, optionally, a line to
+/// append.
+fn download_action(title: String, url: &str, path: &str, extra_args: &[&str]) -> HostAction {
+    let argv = ["sh", "-s", "--", url, path].into_iter().chain(extra_args.iter().copied());
+    HostAction::run(title, argv).with_stdin(DOWNLOAD_SCRIPT).with_timeout(DOWNLOAD_TIMEOUT)
 }
 
-/// Takes the official repository away that mfsctl set up: where it cannot be reached, yum installs nothing from others either.
-fn remove_fetched(view: &View) -> Option<Action> {
-    let is_ours = view.facts.files.content(YUM_OFFICIAL).is_some_and(|text| text.lines().any(|line| line == FETCHED));
-    is_ours.then(|| remove(view, YUM_OFFICIAL)).flatten()
+/// Returns the action that removes the official `.repo` file if mfsctl downloaded it. While that repository is unreachable, yum installs
+/// nothing from the others either.
+fn remove_downloaded_repo_file(view: &StepView) -> Option<HostAction> {
+    let is_ours = view.facts.files.content(YUM_OFFICIAL).is_some_and(|text| text.lines().any(|line| line == DOWNLOADED_COMMENT));
+    is_ours.then(|| remove_file_if_present(view, YUM_OFFICIAL)).flatten()
 }
 
-/// Takes away what an earlier choice of repository left.
-fn remove(view: &View, path: &str) -> Option<Action> {
-    view.facts.files.content(path).map(|_| Action::run(format!("remove {path}"), ["rm", "-f", "--", path]))
+/// Returns the action that removes a file left by an earlier choice of repository, or `None` if the file does not exist.
+fn remove_file_if_present(view: &StepView, path: &str) -> Option<HostAction> {
+    view.facts.files.content(path).map(|_| HostAction::run(format!("remove {path}"), ["rm", "-f", "--", path]))
 }
 
-/// A URL without the login it may carry.
-pub fn shown(url: &str) -> String {
+/// Returns `url` without the user name and password that it may contain.
+pub fn url_without_credentials(url: &str) -> String {
     let Some((scheme, rest)) = url.split_once("://") else { return url.to_owned() };
     let (host, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
     format!("{scheme}://{}{path}", host.rsplit('@').next().unwrap_or(host))

@@ -1,141 +1,169 @@
-//! The metadata volume grows online: disks, volume group, logical volumes on both masters, then DRBD, then XFS.
+//! Steps that grow the metadata volume online: first the disks, volume group and logical volumes on both masters, then DRBD, then XFS. The
+//! entry points are [`compute_target_size`] and [`STEPS`].
 //!
-//! The layers grow from below, each on both sides before the next: DRBD takes the smaller of the two volumes and says
-//! nothing. Between the volumes and DRBD its metadata lies where the volume ended before; DRBD's tools move it when
-//! the volume is attached again, so a power cut there is harmless.
+//! The layers grow from the bottom up, each on both sides before the next, because DRBD silently uses the smaller of the two volumes. After
+//! the volumes have grown and before DRBD has, its metadata are still at the old end of the volume. DRBD's tools move them when the volume
+//! is next attached, so a power cut at that point is harmless.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::fact::growth::Layers;
+use crate::fact::volume_sizes::VolumeSizes;
 use crate::inventory::model::{Cluster, MasterStorage};
-use crate::step::storage::disk::{exact, human, probe};
-use crate::step::storage::drbd::{wait_in_sync, with_state};
-use crate::step::storage::enlarge::{self, AS_LARGE, SMALLER};
-use crate::step::storage::lvm::{self, size_word};
-use crate::step::{Action, Outcome, Refusal, StepDef, View};
+use crate::step::storage::disk::{format_exact_size, format_size, require_writable_device};
+use crate::step::storage::drbd::{drbd_state_command, wait_until_in_sync};
+use crate::step::storage::enlarge::{self, HAS_SIZE_CHECK, IS_SMALLER_CHECK};
+use crate::step::storage::lvm::{self, format_size_setting};
+use crate::step::{HostAction, StepDefinition, StepOutcome, StepRefusal, StepView};
 
-pub const STEPS: &[StepDef] = &[
-    StepDef { name: "grow-space", about: "The volume group uses all of disks that were enlarged", plan: space },
-    StepDef { name: "grow-disk", about: "One more disk in the volume group", plan: disk },
-    StepDef { name: "grow-volume", about: "The logical volume has the new size", plan: volume },
-    StepDef { name: "grow-replica", about: "DRBD uses all of both volumes", plan: replica },
-    StepDef { name: "grow-peer", about: "The standby's device is as large", plan: peer },
-    StepDef { name: "grow-filesystem", about: "XFS uses all of the device, and the new part is synchronised", plan: filesystem },
+pub const STEPS: &[StepDefinition] = &[
+    StepDefinition {
+        name: "grow-space",
+        description: "The volume group uses all of disks that were enlarged",
+        plan: plan_use_enlarged_disks,
+    },
+    StepDefinition { name: "grow-disk", description: "One more disk in the volume group", plan: plan_add_disk },
+    StepDefinition { name: "grow-volume", description: "The logical volume has the new size", plan: plan_extend_volume },
+    StepDefinition { name: "grow-replica", description: "DRBD uses all of both volumes", plan: plan_resize_drbd },
+    StepDefinition { name: "grow-peer", description: "The standby's device is as large", plan: plan_wait_for_standby_device },
+    StepDefinition {
+        name: "grow-filesystem",
+        description: "XFS uses all of the device, and the new part is synchronised",
+        plan: plan_grow_filesystem,
+    },
 ];
 
-/// What was agreed to.
+/// The growth of the metadata volume that the operator has confirmed.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Growing {
-    /// Bytes of both logical volumes afterwards.
-    pub bytes: u64,
+pub struct VolumeGrowth {
+    /// The new size of both logical volumes.
+    pub target_bytes: u64,
     /// Disks to add, by node.
     pub disks: BTreeMap<String, String>,
-    /// Sizes as they were found, by node.
-    pub layers: BTreeMap<String, Layers>,
+    /// The sizes measured before the growth, by node.
+    pub sizes: BTreeMap<String, VolumeSizes>,
 }
 
-/// What the operator asks for.
+/// The operator's options for `mfsctl grow`.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct GrowRequest {
-    /// Bytes; without it the inventory's size, or all there is.
+    /// The requested size in bytes. The default is the inventory's size, or else all available space.
     pub size: Option<u64>,
-    /// All there is, whatever the inventory says.
-    pub all: bool,
+    /// Whether to use all available space, regardless of the inventory's size.
+    pub use_all_space: bool,
     /// Disks to add, by node.
     pub disks: BTreeMap<String, String>,
-    /// Those of them that may be erased, as `NODE:DISK`.
+    /// Those of the new disks that may be erased, each as `NODE:DISK`.
     pub overwrite: BTreeSet<String>,
 }
 
-/// XFS leaves out a last group smaller than 64 blocks; no extent is that small.
-const XFS_REST: u64 = 1 << 20;
+/// Bytes by which XFS may be smaller than its device and still fill it. XFS omits a last allocation group of fewer than 64 blocks, and no
+/// extent is that small.
+const XFS_SIZE_TOLERANCE: u64 = 1 << 20;
 
-/// 0 when both sides are connected, equal, and this one is Primary.
-const EQUAL_AND_PRIMARY: &str = r#"
+/// Shell check that succeeds if both sides are connected and UpToDate, and this side is Primary.
+const PRIMARY_IN_SYNC_CHECK: &str = r#"
 case $(state "$1" "$2") in "cs:Connected ro:Primary/Secondary ds:UpToDate/UpToDate"*) exit 0 ;; esac
 state "$1" "$2" >&2; exit 1"#;
-/// 0 when `$1` is mounted at `$2` as XFS.
-const MOUNTED: &str = r#"grep -q "^$1 $2 xfs " /proc/mounts"#;
+/// Shell check that succeeds if the device `$1` is mounted at `$2` as XFS.
+const XFS_MOUNTED_CHECK: &str = r#"grep -q "^$1 $2 xfs " /proc/mounts"#;
 
-/// Bytes of internal DRBD metadata at the end of a volume (DRBD's guide: a bit for 4 KiB of each peer, and 36 KiB).
-fn metadata_bytes(volume: u64, peers: u64) -> u64 {
-    let sectors = volume / 512;
+/// Returns the size of DRBD's internal metadata at the end of a volume. According to DRBD's guide, they take one bit per 4 KiB for each
+/// peer, plus 36 KiB.
+fn drbd_metadata_bytes(volume_bytes: u64, peers: u64) -> u64 {
+    let sectors = volume_bytes / 512;
     (sectors.div_ceil(1 << 18) * 8 * peers + 72) * 512
 }
 
-/// Least bytes of a device that uses all of a volume. DRBD 9 reserves room for more peers than there are; how many is not told.
-fn least(view: &View, volume: u64) -> u64 {
-    let (page, peers) = (4096, if view.facts.drbd.is_nine() == Some(true) { 8 } else { 1 });
-    volume.saturating_sub(metadata_bytes(volume, peers) + page)
+/// Returns the smallest size that the DRBD device has if it uses all of a volume of `volume_bytes`. DRBD 9 reserves metadata for more peers
+/// than exist and does not report how many, so eight are assumed.
+fn min_drbd_device_bytes(view: &StepView, volume_bytes: u64) -> u64 {
+    let (page, peers) = (4096, if view.facts.drbd.is_drbd9() == Some(true) { 8 } else { 1 });
+    volume_bytes.saturating_sub(drbd_metadata_bytes(volume_bytes, peers) + page)
 }
 
-/// Whether a file system uses all of a device.
-fn fills(filesystem: u64, device: u64) -> bool {
-    filesystem + XFS_REST > device
+/// Returns whether an XFS file system of this size uses all of its device.
+fn filesystem_fills_device(filesystem_bytes: u64, device_bytes: u64) -> bool {
+    filesystem_bytes + XFS_SIZE_TOLERANCE > device_bytes
 }
 
-/// The size both volumes are to get. Space that their disks gained counts as free.
-pub fn target(views: &[View], request: &GrowRequest, layers: &BTreeMap<String, Layers>) -> Result<u64, Refusal> {
-    let mut step = 1;
-    let (mut largest, mut wanted) = (0, None);
-    let mut rooms: Vec<(&str, u64, u64)> = Vec::new();
+/// Computes the new size of both masters' logical volumes, in bytes and whole extents. `views` has one view for each master. Space that
+/// their disks have gained counts as free.
+///
+/// # Errors
+/// Refuses if a volume or a new disk is missing, a volume would shrink, or a master has too little space.
+pub fn compute_target_size(
+    views: &[StepView],
+    request: &GrowRequest,
+    sizes_by_node: &BTreeMap<String, VolumeSizes>,
+) -> Result<u64, StepRefusal> {
+    let mut granularity = 1;
+    let (mut largest_volume, mut inventory_size) = (0, None);
+    let mut capacities: Vec<(&str, u64, u64)> = Vec::new();
     for view in views {
-        let (storage, volume, room) = room(view, &request.disks)?;
-        let extent = lvm::extent(view.facts, storage);
-        let gain = layers.get(&view.node.name).map_or(0, |layers| enlarge::gain(layers, extent));
-        step = lcm(step, extent);
-        largest = largest.max(volume);
-        wanted = wanted.max(storage.size);
-        rooms.push((&view.node.name, volume, room + gain));
+        let (storage, volume, capacity) = volume_size_and_capacity(view, &request.disks)?;
+        let extent = lvm::extent_size(view.facts, storage);
+        let gain = sizes_by_node.get(&view.node.name).map_or(0, |sizes_by_node| enlarge::volume_group_gain(sizes_by_node, extent));
+        granularity = least_common_multiple(granularity, extent);
+        largest_volume = largest_volume.max(volume);
+        inventory_size = inventory_size.max(storage.size);
+        capacities.push((&view.node.name, volume, capacity + gain));
     }
-    let smallest_room = rooms.iter().map(|r| r.2).min().unwrap_or(0);
-    let all = smallest_room / step * step;
-    let inventory = wanted.map(|bytes| bytes.next_multiple_of(step));
+    let smallest_capacity = capacities.iter().map(|r| r.2).min().unwrap_or(0);
+    let max_size = smallest_capacity / granularity * granularity;
+    let inventory = inventory_size.map(|bytes| bytes.next_multiple_of(granularity));
     let target = match (request.size, inventory) {
-        (Some(size), _) => size.next_multiple_of(step),
-        (None, Some(size)) if !request.all && (request.disks.is_empty() || size > largest) => size,
-        (None, _) => all.max(largest),
+        (Some(size), _) => size.next_multiple_of(granularity),
+        (None, Some(size)) if !request.use_all_space && (request.disks.is_empty() || size > largest_volume) => size,
+        (None, _) => max_size.max(largest_volume),
     };
-    if target < largest {
-        let from = if request.size.is_some() { "--size" } else { "masters.size of the inventory" };
-        return Err(Refusal {
-            found: format!("{from} is {}, but the volume has {}", exact(target), exact(largest)),
+    if target < largest_volume {
+        let size_source = if request.size.is_some() { "--size" } else { "masters.size of the inventory" };
+        return Err(StepRefusal {
+            found: format!("{size_source} is {}, but the volume has {}", format_exact_size(target), format_exact_size(largest_volume)),
             fix: "a volume cannot be made smaller, because XFS cannot shrink: choose a larger size, or write its current size".to_owned(),
         });
     }
-    if let Some((node, volume, room)) = rooms.iter().find(|r| r.2 < target) {
-        let sizes: Vec<String> = rooms.iter().map(|(node, volume, _)| format!("{node}'s has {}", human(*volume))).collect();
+    if let Some((node, volume, capacity)) = capacities.iter().find(|r| r.2 < target) {
+        let sizes: Vec<String> = capacities.iter().map(|(node, volume, _)| format!("{node}'s has {}", format_size(*volume))).collect();
         let mut found = format!(
             "{node} has space for {}, but the volumes would have {} ({}); {} more are needed there",
-            exact(*room),
-            exact(target),
+            format_exact_size(*capacity),
+            format_exact_size(target),
             sizes.join(", "),
-            human(target - (*room).max(*volume))
+            format_size(target - (*capacity).max(*volume))
         );
-        for unused in layers.get(*node).map(enlarge::unused).unwrap_or_default() {
+        for unused in sizes_by_node.get(*node).map(enlarge::describe_unusable_space).unwrap_or_default() {
             found += &format!("; {unused}");
         }
         let fix = "choose a smaller size, enlarge the disks of both masters, or add one to each with --disk: `mfsctl docs grow`";
-        return Err(Refusal { found, fix: fix.to_owned() });
+        return Err(StepRefusal { found, fix: fix.to_owned() });
     }
     Ok(target)
 }
 
-/// One master's volume, and how large it could become without larger disks.
-fn room<'a>(view: &View<'a>, disks: &BTreeMap<String, String>) -> Result<(&'a MasterStorage, u64, u64), Refusal> {
+/// Returns a master's storage settings, the size of its logical volume, and the size that the volume can reach with the group's free
+/// extents and the node's disk in `new_disks`. Space on enlarged disks is not included.
+fn volume_size_and_capacity<'a>(
+    view: &StepView<'a>,
+    new_disks: &BTreeMap<String, String>,
+) -> Result<(&'a MasterStorage, u64, u64), StepRefusal> {
     let node = &view.node.name;
-    let missing = |what: String| Refusal { found: format!("{what} on {node}"), fix: "run `mfsctl provision` first".to_owned() };
+    let missing = |problem: String| StepRefusal { found: format!("{problem} on {node}"), fix: "run `mfsctl provision` first".to_owned() };
     let storage = view.node.storage.as_ref().ok_or_else(|| missing("no volume is wanted".to_owned()))?;
     let blocks = &view.facts.blocks;
-    let group = blocks.vg(&storage.vg).ok_or_else(|| missing(format!("there is no volume group {}", storage.vg)))?;
-    let volume = blocks.lv(&storage.vg, &storage.lv).ok_or_else(|| missing(format!("there is no volume {}", storage.lv_path())))?;
-    let room_of = |disk: &String| lvm::room_of(view, storage, disk).map_or_else(|| probe(view, disk, "--disk").map(|_| 0), Ok);
-    let more = disks.get(node).map_or(Ok(0), room_of)?;
-    Ok((storage, volume.size, volume.size + group.free + more))
+    let group = blocks.volume_group(&storage.vg).ok_or_else(|| missing(format!("there is no volume group {}", storage.vg)))?;
+    let volume =
+        blocks.logical_volume(&storage.vg, &storage.lv).ok_or_else(|| missing(format!("there is no volume {}", storage.lv_path())))?;
+    let added_capacity = |disk: &String| {
+        lvm::added_disk_capacity(view, storage, disk).map_or_else(|| require_writable_device(view, disk, "--disk").map(|_| 0), Ok)
+    };
+    let added_bytes = new_disks.get(node).map_or(Ok(0), added_capacity)?;
+    Ok((storage, volume.size, volume.size + group.free + added_bytes))
 }
 
-fn lcm(a: u64, b: u64) -> u64 {
+/// Returns the least common multiple of `a` and `b`.
+fn least_common_multiple(a: u64, b: u64) -> u64 {
     let (mut x, mut y) = (a, b);
     while y > 0 {
         (x, y) = (y, x % y);
@@ -143,108 +171,122 @@ fn lcm(a: u64, b: u64) -> u64 {
     a / x.max(1) * b
 }
 
-/// The line the inventory needs so that it says what is there; `None` when it does.
-pub fn line(cluster: &Cluster, bytes: u64) -> Option<String> {
+/// Returns the `size:` line that the inventory needs to match volumes of `bytes`. Returns `None` if the inventory already has that size or
+/// sets none.
+pub fn inventory_size_line(cluster: &Cluster, bytes: u64) -> Option<String> {
     let differs = cluster.nodes.iter().filter_map(|n| n.storage.as_ref()?.size).any(|size| size != bytes);
-    differs.then(|| format!("size: {}", size_word(bytes)))
+    differs.then(|| format!("size: {}", format_size_setting(bytes)))
 }
 
-/// What was agreed to, and the storage of this master.
-fn growing<'a>(view: &View<'a>) -> Option<(&'a Growing, &'a MasterStorage)> {
-    view.options.growing.as_ref().zip(view.node.storage.as_ref())
+/// Returns the confirmed growth and this master's storage settings, or `None` if the run has no growth or the node has no storage.
+fn growth_and_storage<'a>(view: &StepView<'a>) -> Option<(&'a VolumeGrowth, &'a MasterStorage)> {
+    view.options.volume_growth.as_ref().zip(view.node.storage.as_ref())
 }
 
-fn not_given() -> Outcome {
-    Outcome::refused("the new size of the volume is not given", "run `mfsctl grow`")
+/// Returns the refusal for a grow step that is run outside `mfsctl grow`.
+fn no_size_refusal() -> StepOutcome {
+    StepOutcome::refused("the new size of the volume is not given", "run `mfsctl grow`")
 }
 
-fn space(view: &View) -> Outcome {
-    let Some((growing, storage)) = growing(view) else { return not_given() };
-    match room(view, &growing.disks) {
-        Err(refusal) => Outcome::Refused(refusal),
-        Ok((.., room)) if room >= growing.bytes => Outcome::Unchanged(format!("{} has room for {}", storage.vg, human(growing.bytes))),
+/// Plans the step `grow-space`, which extends partitions and physical volumes over enlarged disks if the volume group needs that space.
+fn plan_use_enlarged_disks(view: &StepView) -> StepOutcome {
+    let Some((growth, storage)) = growth_and_storage(view) else { return no_size_refusal() };
+    match volume_size_and_capacity(view, &growth.disks) {
+        Err(refusal) => StepOutcome::Refused(refusal),
+        Ok((.., capacity)) if capacity >= growth.target_bytes => {
+            StepOutcome::Unchanged(format!("{} has room for {}", storage.vg, format_size(growth.target_bytes)))
+        }
         Ok(_) => {
-            let actions = enlarge::actions(&layers(view, growing), lvm::extent(view.facts, storage));
-            Outcome::from_actions(actions, format!("{} uses all of its disks", storage.vg))
+            let actions = enlarge::resize_physical_volume_actions(&measured_sizes(view, growth), lvm::extent_size(view.facts, storage));
+            StepOutcome::from_actions(actions, format!("{} uses all of its disks", storage.vg))
         }
     }
 }
 
-fn disk(view: &View) -> Outcome {
-    let Some((growing, storage)) = growing(view) else { return not_given() };
-    let Some(disk) = growing.disks.get(&view.node.name) else { return Outcome::Unchanged("there is no disk to add".to_owned()) };
-    Outcome::planned(lvm::extension(view, storage, disk), format!("{disk} is part of {}", storage.vg))
+/// Plans the step `grow-disk`, which adds the disk that the operator gave for this master to its volume group.
+fn plan_add_disk(view: &StepView) -> StepOutcome {
+    let Some((growth, storage)) = growth_and_storage(view) else { return no_size_refusal() };
+    let Some(disk) = growth.disks.get(&view.node.name) else { return StepOutcome::Unchanged("there is no disk to add".to_owned()) };
+    StepOutcome::from_result(lvm::extend_group_actions(view, storage, disk), format!("{disk} is part of {}", storage.vg))
 }
 
-fn volume(view: &View) -> Outcome {
-    let Some((growing, storage)) = growing(view) else { return not_given() };
+/// Plans the step `grow-volume`, which extends the logical volume to the new size.
+fn plan_extend_volume(view: &StepView) -> StepOutcome {
+    let Some((growth, storage)) = growth_and_storage(view) else { return no_size_refusal() };
     let path = storage.lv_path();
-    let Some(lv) = view.facts.blocks.lv(&storage.vg, &storage.lv) else {
-        return Outcome::refused(format!("there is no volume {path}"), "run `mfsctl provision` first");
+    let Some(lv) = view.facts.blocks.logical_volume(&storage.vg, &storage.lv) else {
+        return StepOutcome::refused(format!("there is no volume {path}"), "run `mfsctl provision` first");
     };
-    if lv.size >= growing.bytes {
-        return Outcome::Unchanged(format!("{path} has {}", human(lv.size)));
+    if lv.size >= growth.target_bytes {
+        return StepOutcome::Unchanged(format!("{path} has {}", format_size(lv.size)));
     }
-    let title = format!("extend {path} from {} to {}", human(lv.size), human(growing.bytes));
-    let extend = Action::run(title, ["lvextend", "-y", "-L", &format!("{}b", growing.bytes), &format!("{}/{}", storage.vg, storage.lv)]);
-    let smaller = ["sh", "-c", SMALLER, "mfsctl-smaller", &path, &growing.bytes.to_string()];
-    Outcome::Do(vec![extend.only_if("it is smaller", smaller)])
+    let title = format!("extend {path} from {} to {}", format_size(lv.size), format_size(growth.target_bytes));
+    let extend =
+        HostAction::run(title, ["lvextend", "-y", "-L", &format!("{}b", growth.target_bytes), &format!("{}/{}", storage.vg, storage.lv)]);
+    let smaller = ["sh", "-c", IS_SMALLER_CHECK, "mfsctl-smaller", &path, &growth.target_bytes.to_string()];
+    StepOutcome::Actions(vec![extend.only_if("it is smaller", smaller)])
 }
 
-/// Sizes found on this node before.
-fn layers(view: &View, growing: &Growing) -> Layers {
-    growing.layers.get(&view.node.name).cloned().unwrap_or_default()
+/// Returns the sizes that were measured on this node before the growth.
+fn measured_sizes(view: &StepView, growth: &VolumeGrowth) -> VolumeSizes {
+    growth.sizes.get(&view.node.name).cloned().unwrap_or_default()
 }
 
-/// Whether the volumes below are as large as wanted on both masters already.
-fn volumes_are_there(view: &View, growing: &Growing) -> bool {
+/// Returns whether the logical volumes of both masters already had the target size when they were measured.
+fn are_both_volumes_grown(view: &StepView, growth: &VolumeGrowth) -> bool {
     let masters = view.cluster.masters();
-    masters.iter().all(|n| growing.layers.get(&n.name).is_some_and(|l| l.volume.is_some_and(|v| v >= growing.bytes)))
+    masters.iter().all(|n| growth.sizes.get(&n.name).is_some_and(|l| l.volume.is_some_and(|v| v >= growth.target_bytes)))
 }
 
-fn device_is_there(view: &View, growing: &Growing) -> bool {
-    layers(view, growing).device.is_some_and(|device| device >= least(view, growing.bytes))
+/// Returns whether this node's DRBD device already matched the target size when it was measured.
+fn is_drbd_device_grown(view: &StepView, growth: &VolumeGrowth) -> bool {
+    measured_sizes(view, growth).device.is_some_and(|device| device >= min_drbd_device_bytes(view, growth.target_bytes))
 }
 
-fn wait_as_large(view: &View, growing: &Growing) -> Action {
-    let least = least(view, growing.bytes);
-    let argv = ["sh", "-c", AS_LARGE, "mfsctl-as-large", &view.cluster.drbd.device, &least.to_string()];
-    let title = format!("wait until {} has {}", view.cluster.drbd.device, human(least));
-    Action::wait(title, argv, Duration::from_secs(1), Duration::from_secs(60))
+/// Returns an action that waits up to a minute until the DRBD device matches the target size.
+fn wait_until_device_grown(view: &StepView, growth: &VolumeGrowth) -> HostAction {
+    let min_bytes = min_drbd_device_bytes(view, growth.target_bytes);
+    let argv = ["sh", "-c", HAS_SIZE_CHECK, "mfsctl-as-large", &view.cluster.drbd.device, &min_bytes.to_string()];
+    let title = format!("wait until {} has {}", view.cluster.drbd.device, format_size(min_bytes));
+    HostAction::poll(title, argv, Duration::from_secs(1), Duration::from_secs(60))
 }
 
-fn replica(view: &View) -> Outcome {
-    let Some((growing, _)) = growing(view) else { return not_given() };
+/// Plans the step `grow-replica`, which runs `drbdadm resize` on the Primary, provided that both sides are in sync.
+fn plan_resize_drbd(view: &StepView) -> StepOutcome {
+    let Some((growth, _)) = growth_and_storage(view) else { return no_size_refusal() };
     let device = &view.cluster.drbd.device;
-    if volumes_are_there(view, growing) && device_is_there(view, growing) {
-        return Outcome::Unchanged(format!("{device} uses all of both volumes"));
+    if are_both_volumes_grown(view, growth) && is_drbd_device_grown(view, growth) {
+        return StepOutcome::Unchanged(format!("{device} uses all of both volumes"));
     }
-    let resize = Action::run(format!("make {device} use all of both volumes"), ["drbdadm", "resize", &view.cluster.drbd.resource]);
-    let resize = resize.require("both sides are connected and equal, and this one is Primary", with_state(view.cluster, EQUAL_AND_PRIMARY));
-    Outcome::Do(vec![resize, wait_as_large(view, growing)])
+    let resize = HostAction::run(format!("make {device} use all of both volumes"), ["drbdadm", "resize", &view.cluster.drbd.resource]);
+    let resize = resize
+        .require("both sides are connected and equal, and this one is Primary", drbd_state_command(view.cluster, PRIMARY_IN_SYNC_CHECK));
+    StepOutcome::Actions(vec![resize, wait_until_device_grown(view, growth)])
 }
 
-fn peer(view: &View) -> Outcome {
-    let Some((growing, _)) = growing(view) else { return not_given() };
-    if device_is_there(view, growing) {
-        return Outcome::Unchanged(format!("{} is as large", view.cluster.drbd.device));
+/// Plans the step `grow-peer`, which waits until the standby's DRBD device has the new size too.
+fn plan_wait_for_standby_device(view: &StepView) -> StepOutcome {
+    let Some((growth, _)) = growth_and_storage(view) else { return no_size_refusal() };
+    if is_drbd_device_grown(view, growth) {
+        return StepOutcome::Unchanged(format!("{} is as large", view.cluster.drbd.device));
     }
-    Outcome::Do(vec![wait_as_large(view, growing)])
+    StepOutcome::Actions(vec![wait_until_device_grown(view, growth)])
 }
 
-fn filesystem(view: &View) -> Outcome {
-    let Some((growing, _)) = growing(view) else { return not_given() };
+/// Plans the step `grow-filesystem`, which grows XFS over the whole DRBD device and then waits for the resync of the new part.
+fn plan_grow_filesystem(view: &StepView) -> StepOutcome {
+    let Some((growth, _)) = growth_and_storage(view) else { return no_size_refusal() };
     let (device, path) = (&view.cluster.drbd.device, &view.cluster.mount_point);
-    let found = layers(view, growing);
-    let filled = found.filesystem.zip(found.device).is_some_and(|(fs, device)| fills(fs, device));
-    if filled && volumes_are_there(view, growing) && device_is_there(view, growing) {
-        return Outcome::Unchanged(format!("the file system uses all of {device}"));
+    let sizes = measured_sizes(view, growth);
+    let filled = sizes.filesystem.zip(sizes.device).is_some_and(|(fs, device)| filesystem_fills_device(fs, device));
+    if filled && are_both_volumes_grown(view, growth) && is_drbd_device_grown(view, growth) {
+        return StepOutcome::Unchanged(format!("the file system uses all of {device}"));
     }
-    let grow = Action::run(format!("make the file system at {path} use all of {device}"), ["xfs_growfs", "-d", path]);
-    let mounted = ["sh", "-c", MOUNTED, "mfsctl-mounted", device, path];
-    // Last: on a full volume mfsmaster cannot write its changes until there is room, and the synchronisation may take an hour.
-    let wait = wait_in_sync(view.cluster, "synchronise the new part");
-    Outcome::Do(vec![grow.require(format!("{device} is mounted at {path}"), mounted), wait])
+    let grow = HostAction::run(format!("make the file system at {path} use all of {device}"), ["xfs_growfs", "-d", path]);
+    let mounted = ["sh", "-c", XFS_MOUNTED_CHECK, "mfsctl-mounted", device, path];
+    // The wait comes last: on a full volume mfsmaster cannot write its changes until there is free space, and the resync may take an hour.
+    let wait = wait_until_in_sync(view.cluster, "synchronise the new part");
+    StepOutcome::Actions(vec![grow.require(format!("{device} is mounted at {path}"), mounted), wait])
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Disks, volumes, file systems and DRBD: where data lie.
+//! Steps that set up and grow storage: disks, LVM volumes, DRBD and file systems. Start with [`lvm::STEPS`], the lowest layer.
 
 pub mod disk;
 pub mod drbd;

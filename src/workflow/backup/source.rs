@@ -1,119 +1,132 @@
-//! Where a backup is taken from, and how far it must reach.
+//! Determines the node and directory from which a backup is taken, and the version that it must reach. The entry point is
+//! [`resolve_backup_source`].
 
 use std::net::Ipv4Addr;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::bring::{self, Wanted};
-use crate::archive::Role as Whose;
-use crate::error::{Error, Result, word};
-use crate::inventory::layout::moosefs as layout;
-use crate::inventory::model::{Cluster, Node, Role};
-use crate::metadata::{self, Directory};
+use super::download::{self, DownloadSpec};
+use crate::archive::BackupSourceRole;
+use crate::error::{Error, Result, quote_if_needed};
+use crate::inventory::layout::moosefs as moosefs_layout;
+use crate::inventory::model::{Cluster, Node, NodeRole};
+use crate::metadata::{self, MetadataDirectory};
 use crate::protocol::MasterReport;
-use crate::remote::Request;
+use crate::remote::CommandRequest;
 use crate::step::facts_of;
-use crate::workflow::daemons::ask_master;
+use crate::workflow::daemons::query_master;
 use crate::workflow::operation::Operation;
 
-/// Longest wait for a 4.x master to store its metadata, unless it took long before; without it the changelogs are longer, no more.
-const STORE: Duration = Duration::from_secs(600);
+/// Time to wait for a 4.x master to save its metadata, unless its last save was slow. Without the save, the backup merely has longer
+/// changelogs.
+const MIN_SAVE_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// What was asked for.
+/// The backup source that the operator requested.
 #[derive(Clone, Copy)]
-pub enum Choice<'a> {
-    /// The master that serves.
+pub enum SourceSelection<'a> {
+    /// The active master.
     Master,
-    /// The metalogger of that node.
-    Of(&'a Node),
-    /// The metalogger that reaches furthest.
-    Best,
+    /// The metalogger on this node.
+    Metalogger(&'a Node),
+    /// The metalogger whose copy reaches the highest version.
+    NewestMetalogger,
 }
 
-impl<'a> Choice<'a> {
-    /// Reads `--from`.
-    pub fn read(cluster: &'a Cluster, from: Option<&str>) -> Result<Self> {
+impl<'a> SourceSelection<'a> {
+    /// Parses the value of `--from`: none for the active master, `metalogger` for the newest metalogger, or the name of a node that runs
+    /// one.
+    pub fn parse(cluster: &'a Cluster, from: Option<&str>) -> Result<Self> {
         match from {
             None => Ok(Self::Master),
-            Some("metalogger") => Ok(Self::Best),
+            Some("metalogger") => Ok(Self::NewestMetalogger),
             Some(name) => {
                 let hint = "name a node with the role metalogger, or `metalogger` for the best of them";
-                let node = cluster.node(name).ok_or_else(|| Error::input(format!("--from: there is no node {}", word(name))).hint(hint))?;
-                if !node.is(Role::Metalogger) {
+                let node = cluster
+                    .node(name)
+                    .ok_or_else(|| Error::input(format!("--from: there is no node {}", quote_if_needed(name))).hint(hint))?;
+                if !node.has_role(NodeRole::Metalogger) {
                     return Err(Error::input(format!("--from: {name} has no metalogger")).hint(hint));
                 }
-                Ok(Self::Of(node))
+                Ok(Self::Metalogger(node))
             }
         }
     }
 }
 
-pub struct Source<'a> {
+/// The resolved source of a backup.
+pub struct BackupSource<'a> {
     pub node: &'a Node,
-    pub role: Whose,
-    pub wanted: Wanted,
-    pub moosefs: Option<String>,
-    /// What is not known, and makes the backup less than it should be.
-    pub doubts: Vec<String>,
+    pub role: BackupSourceRole,
+    pub spec: DownloadSpec,
+    pub moosefs_version: Option<String>,
+    /// What could not be determined, and therefore makes the backup degraded.
+    pub warnings: Vec<String>,
 }
 
-struct Serving<'a> {
+/// A master whose mfsmaster responded, with its report and the id of its file system.
+struct RespondingMaster<'a> {
     node: &'a Node,
     address: Ipv4Addr,
     report: Box<MasterReport>,
     id: Option<u64>,
 }
 
-pub fn find<'a>(operation: &mut Operation<'a>, choice: Choice<'a>) -> Result<Source<'a>> {
-    let mut serving = serving(operation);
-    let id = serving.as_ref().ok().and_then(|s| s.id);
-    let (node, role) = match choice {
-        Choice::Master => {
-            let serving = serving.as_mut().map_err(|reason| {
+/// Resolves the selection to a node and a directory, and takes the version that the backup must reach from the active master.
+///
+/// If the source is a 4.x master, it is made to save its metadata first. A metalogger can be the source without any master, but the backup
+/// is then degraded.
+pub fn resolve_backup_source<'a>(operation: &mut Operation<'a>, selection: SourceSelection<'a>) -> Result<BackupSource<'a>> {
+    let mut master = find_responding_master(operation);
+    let id = master.as_ref().ok().and_then(|s| s.id);
+    let (node, role) = match selection {
+        SourceSelection::Master => {
+            let master = master.as_mut().map_err(|reason| {
                 Error::failed(format!("no master to copy from: {reason}")).hint("`--from metalogger` copies a metalogger's files instead")
             })?;
-            if serving.report.version.major >= 4 {
-                store(operation, serving);
+            if master.report.version.major >= 4 {
+                save_metadata_and_wait(operation, master);
             }
-            (serving.node, Whose::Master)
+            (master.node, BackupSourceRole::Master)
         }
-        Choice::Of(node) => (node, Whose::Metalogger),
-        Choice::Best => (furthest(operation, id)?, Whose::Metalogger),
+        SourceSelection::Metalogger(node) => (node, BackupSourceRole::Metalogger),
+        SourceSelection::NewestMetalogger => (find_newest_metalogger(operation, id)?, BackupSourceRole::Metalogger),
     };
-    let dir = if role == Whose::Master { operation.cluster.data_path() } else { layout::metalogger_dir(node).to_owned() };
-    let (at_least, moosefs, doubts) = match serving {
-        Ok(Serving { report, .. }) => (Some(report.info.metadata_version), Some(report.version_text), Vec::new()),
+    let dir =
+        if role == BackupSourceRole::Master { operation.cluster.data_path() } else { moosefs_layout::metalogger_dir(node).to_owned() };
+    let (at_least, moosefs, doubts) = match master {
+        Ok(RespondingMaster { report, .. }) => (Some(report.info.metadata_version), Some(report.version_text), Vec::new()),
         Err(reason) => (None, None, vec![format!("no master could report its metadata version: {reason}")]),
     };
-    Ok(Source { node, role, wanted: Wanted { dir, id, at_least }, moosefs, doubts })
+    Ok(BackupSource { node, role, spec: DownloadSpec { dir, id, min_version: at_least }, moosefs_version: moosefs, warnings: doubts })
 }
 
-/// The master that answers, the one with the virtual address first.
-fn serving<'a>(operation: &mut Operation<'a>) -> std::result::Result<Serving<'a>, String> {
+/// Queries the masters that run mfsmaster, the holder of the virtual IP first, and returns the first that responds. The error lists the
+/// reason for each master.
+fn find_responding_master<'a>(operation: &mut Operation<'a>) -> std::result::Result<RespondingMaster<'a>, String> {
     let cluster = operation.cluster;
-    let masters = cluster.names(Role::Master);
-    let state = operation.observe(&masters);
+    let masters = cluster.names_with_role(NodeRole::Master);
+    let state = operation.observe_hosts(&masters);
     let mut running: Vec<&Node> = Vec::new();
     let mut reasons = Vec::new();
-    for node in cluster.with_role(Role::Master) {
+    for node in cluster.nodes_with_role(NodeRole::Master) {
         match state.get(&node.name) {
-            Some(Ok(facts)) if facts.moosefs.runs("mfsmaster") => running.push(node),
+            Some(Ok(facts)) if facts.moosefs.is_running("mfsmaster") => running.push(node),
             Some(Ok(_)) => reasons.push(format!("{}: mfsmaster does not run", node.name)),
             Some(Err(reason)) => reasons.push(reason.clone()),
             None => {}
         }
     }
     let facts = |node: &Node| facts_of(&state, &node.name);
-    running.sort_by_key(|node| !facts(node).is_some_and(|f| f.network.has(cluster.vip.address)));
+    running.sort_by_key(|node| !facts(node).is_some_and(|f| f.network.has_address(cluster.vip.address)));
     for node in running {
-        let Some(transport) = operation.fleet.slot(&node.name).open() else {
+        let Some(transport) = operation.fleet.slot(&node.name).transport() else {
             reasons.push(format!("{}: the connection is lost", node.name));
             continue;
         };
-        match ask_master(cluster, &[node.address, cluster.vip.address], transport) {
+        match query_master(cluster, &[node.address, cluster.vip.address], transport) {
             Ok((address, report)) => {
-                let id = report.info.metadata_id.filter(|id| *id != 0).or_else(|| facts(node)?.moosefs.data.id());
-                return Ok(Serving { node, address, report, id });
+                let id = report.info.metadata_id.filter(|id| *id != 0).or_else(|| facts(node)?.moosefs.data.filesystem_id());
+                return Ok(RespondingMaster { node, address, report, id });
             }
             Err(reason) => reasons.push(format!("{}: {reason}", node.name)),
         }
@@ -121,54 +134,56 @@ fn serving<'a>(operation: &mut Operation<'a>) -> std::result::Result<Serving<'a>
     Err(reasons.join("; "))
 }
 
-/// Has a 4.x master store its metadata now, and waits for it. A master that does not is copied as it is: the
-/// changelogs carry the rest.
-fn store(operation: &mut Operation, serving: &mut Serving) {
+/// Makes a 4.x master save its metadata now, and waits until it has. If it does not, only a warning is printed: the changelogs contain the
+/// remaining changes.
+fn save_metadata_and_wait(operation: &mut Operation, master: &mut RespondingMaster) {
     let cluster = operation.cluster;
-    let before = stored(&serving.report);
-    let Some(transport) = operation.fleet.slot(&serving.node.name).open() else { return };
-    let request = Request::new(["mfssupervisor", "-H", &serving.address.to_string(), "-s"]).within(Duration::from_secs(30));
-    let asked = transport.run(&request).is_ok_and(|output| output.success());
-    let until = Instant::now() + stored_within(&serving.report);
+    let before = last_save(&master.report);
+    let Some(transport) = operation.fleet.slot(&master.node.name).transport() else { return };
+    let request = CommandRequest::new(["mfssupervisor", "-H", &master.address.to_string(), "-s"]).with_timeout(Duration::from_secs(30));
+    let requested = transport.run(&request).is_ok_and(|output| output.success());
+    let deadline = Instant::now() + save_timeout(&master.report);
     let mut done = false;
-    while asked && !done && Instant::now() < until && !operation.interrupt.requested() {
+    while requested && !done && Instant::now() < deadline && !operation.interrupt.is_requested() {
         thread::sleep(Duration::from_secs(1));
-        let Some(transport) = operation.fleet.slot(&serving.node.name).open() else { break };
-        let Ok((_, report)) = ask_master(cluster, &[serving.address], transport) else { break };
-        done = stored(&report) != before;
-        serving.report = report;
+        let Some(transport) = operation.fleet.slot(&master.node.name).transport() else { break };
+        let Ok((_, report)) = query_master(cluster, &[master.address], transport) else { break };
+        done = last_save(&report) != before;
+        master.report = report;
     }
     if !done {
-        operation
-            .monitor
-            .note("warning: the master did not store its metadata when asked; the last stored metadata and all changes since are copied");
+        operation.monitor.print_note(
+            "warning: the master did not store its metadata when asked; the last stored metadata and all changes since are copied",
+        );
     }
 }
 
-/// With hundreds of millions of files it takes a quarter of an hour and more.
-fn stored_within(report: &MasterReport) -> Duration {
-    STORE.max(2 * Duration::from_millis(report.info.last_store_duration_ms.into()))
+/// Returns how long to wait for a metadata save: twice the duration of the last one, and at least [`MIN_SAVE_TIMEOUT`]. With hundreds of
+/// millions of files a save takes a quarter of an hour or more.
+fn save_timeout(report: &MasterReport) -> Duration {
+    MIN_SAVE_TIMEOUT.max(2 * Duration::from_millis(report.info.last_save_duration_ms.into()))
 }
 
-fn stored(report: &MasterReport) -> (Option<u32>, Option<u64>) {
-    (report.info.last_store_time, report.info.last_store_metadata_version)
+/// Returns the time and the metadata version of the master's last save.
+fn last_save(report: &MasterReport) -> (Option<u32>, Option<u64>) {
+    (report.info.last_save_time, report.info.last_save_metadata_version)
 }
 
-/// The node whose metalogger reaches furthest.
-fn furthest<'a>(operation: &mut Operation<'a>, id: Option<u64>) -> Result<&'a Node> {
-    let seen = operation.fleet.ask(&operation.cluster.names(Role::Metalogger), |node, transport| {
-        bring::look(transport, layout::metalogger_dir(node)).map_err(|e| format!("{}: {e}", node.name))
+/// Scans all metaloggers and returns the node whose copy of the file system `id` reaches the highest version.
+fn find_newest_metalogger<'a>(operation: &mut Operation<'a>, id: Option<u64>) -> Result<&'a Node> {
+    let scans = operation.fleet.query_hosts(&operation.cluster.names_with_role(NodeRole::Metalogger), |node, transport| {
+        download::scan_metadata_directory(transport, moosefs_layout::metalogger_dir(node)).map_err(|e| format!("{}: {e}", node.name))
     });
     let mut reasons = Vec::new();
-    let mut directories: Vec<Directory> = Vec::new();
-    for (node, looked) in seen {
-        match looked {
-            // The host stands in for the path, by which the best one is known again.
-            Ok(directory) => directories.push(Directory { path: node, ..directory }),
+    let mut directories: Vec<MetadataDirectory> = Vec::new();
+    for (node, scan) in scans {
+        match scan {
+            // The path is replaced by the node's name, which identifies the best directory afterwards.
+            Ok(directory) => directories.push(MetadataDirectory { path: node, ..directory }),
             Err(reason) => reasons.push(reason),
         }
     }
-    let best = metadata::best(&directories, id).and_then(|(directory, _)| operation.cluster.node(&directory.path));
+    let best = metadata::best_restore_source(&directories, id).and_then(|(directory, _)| operation.cluster.node(&directory.path));
     best.ok_or_else(|| {
         reasons.extend(directories.iter().map(|d| format!("{}: no complete metadata of this file system", d.path)));
         Error::failed(format!("no metalogger to copy from: {}", reasons.join("; ")))
@@ -181,10 +196,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_master_with_many_files_gets_the_time_to_store_them() {
-        let mut told = crate::health::testing::master_report();
-        assert_eq!(stored_within(&told), STORE);
-        told.info.last_store_duration_ms = 900_000;
-        assert_eq!(stored_within(&told), Duration::from_secs(1800));
+    fn save_timeout_grows_with_the_duration_of_the_last_save() {
+        let mut report = crate::health::testing::healthy_master_report();
+        assert_eq!(save_timeout(&report), MIN_SAVE_TIMEOUT);
+        report.info.last_save_duration_ms = 900_000;
+        assert_eq!(save_timeout(&report), Duration::from_secs(1800));
     }
 }

@@ -1,55 +1,58 @@
-//! Questions for passphrases only before the screen is taken: afterwards nobody could see them.
+//! Allows passphrase prompts only before full-screen mode begins, because they would be invisible afterwards. See [`ClosablePrompt`].
 
 use std::sync::{Mutex, PoisonError};
 
-use crate::remote::ssh::{Prompt, TerminalPrompt};
+use crate::remote::ssh::{SecretPrompt, TerminalPrompt};
 
-/// Asks on the terminal until it is closed.
+/// A passphrase prompt that uses the terminal until it is closed, and declines all requests afterwards.
 #[derive(Default)]
 pub struct ClosablePrompt {
-    state: Mutex<State>,
+    state: Mutex<PromptState>,
 }
 
+/// The number of prompts that are waiting for input, and whether new ones are declined.
 #[derive(Default)]
-struct State {
-    asking: usize,
+struct PromptState {
+    open_prompts: usize,
     closed: bool,
 }
 
 impl ClosablePrompt {
-    pub fn is_asking(&self) -> bool {
-        self.with(|state| state.asking > 0)
+    /// Returns whether a prompt is currently waiting for input.
+    pub fn is_prompting(&self) -> bool {
+        self.with_state(|state| state.open_prompts > 0)
     }
 
-    /// Asks nothing from now on; `false`, and nothing changes, while a question is under way.
-    pub fn close(&self) -> bool {
-        self.with(|state| {
-            state.closed = state.closed || state.asking == 0;
+    /// Disables all further prompts and returns `true`. While a prompt is waiting for input, returns `false` and changes nothing.
+    pub fn try_close(&self) -> bool {
+        self.with_state(|state| {
+            state.closed = state.closed || state.open_prompts == 0;
             state.closed
         })
     }
 
-    fn with<T>(&self, work: impl FnOnce(&mut State) -> T) -> T {
+    /// Runs `work` on the locked state.
+    fn with_state<T>(&self, work: impl FnOnce(&mut PromptState) -> T) -> T {
         work(&mut self.state.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
 
-impl Prompt for ClosablePrompt {
-    fn secret(&self, question: &str) -> Option<String> {
-        let may = self.with(|state| {
-            state.asking += usize::from(!state.closed);
+impl SecretPrompt for ClosablePrompt {
+    fn read_secret(&self, question: &str) -> Option<String> {
+        let allowed = self.with_state(|state| {
+            state.open_prompts += usize::from(!state.closed);
             !state.closed
         });
-        if !may {
+        if !allowed {
             return None;
         }
-        let answer = TerminalPrompt.secret(question);
-        self.with(|state| state.asking -= 1);
+        let answer = TerminalPrompt.read_secret(question);
+        self.with_state(|state| state.open_prompts -= 1);
         answer
     }
 
-    fn listens(&self) -> bool {
-        !self.with(|state| state.closed) && TerminalPrompt.listens()
+    fn is_available(&self) -> bool {
+        !self.with_state(|state| state.closed) && TerminalPrompt.is_available()
     }
 }
 
@@ -58,13 +61,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_question_under_way_keeps_it_open() {
+    fn cannot_be_closed_while_prompting() {
         let prompt = ClosablePrompt::default();
-        prompt.with(|state| state.asking = 1);
-        assert!(prompt.is_asking() && !prompt.close());
-        prompt.with(|state| state.asking = 0);
-        assert!(!prompt.is_asking() && prompt.close());
-        assert_eq!(prompt.secret("passphrase"), None);
-        assert!(!prompt.is_asking());
+        prompt.with_state(|state| state.open_prompts = 1);
+        assert!(prompt.is_prompting() && !prompt.try_close());
+        prompt.with_state(|state| state.open_prompts = 0);
+        assert!(!prompt.is_prompting() && prompt.try_close());
+        assert_eq!(prompt.read_secret("passphrase"), None);
+        assert!(!prompt.is_prompting());
     }
 }

@@ -1,4 +1,5 @@
-//! The recorder on the lab's clients, and the watch on its masters.
+//! Installs and controls the recorder, the program that writes checked records on a client and monitors the masters. Start with
+//! [`RecorderRun::start`].
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -6,23 +7,25 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use crate::harness::World;
+use crate::harness::LabWorld;
 
 /// Where the mount of both clients is.
 const MOUNT: &str = "/mnt/mfs";
-/// Threads with records and the pause between two; ms. In the lab mfschunkserver takes much processor time for chunks that changed in the
-/// last minutes: more load makes every fault take longer.
-const LOAD: (&str, &str) = ("3", "250");
+/// The mount point on both clients.
+/// The number of threads that write records, and the pause between two records. In the lab, mfschunkserver spends much CPU time on chunks
+/// that changed in the last minutes, so more load makes every fault take longer.
+const THREADS_AND_PAUSE_MS: (&str, &str) = ("3", "250");
 
-/// Links the recorder statically and puts it on these nodes.
-pub fn install(world: &World, nodes: &[&str], vip: &str, masters: &[&str]) {
-    let program = build(&std::env::temp_dir());
+/// Builds the recorder and installs it on the clients and the masters. On the masters it also starts the service that logs their state to
+/// the console.
+pub fn install_recorder(world: &LabWorld, clients: &[&str], vip: &str, masters: &[&str]) {
+    let program = build_recorder(&std::env::temp_dir());
     let bytes = fs::read(&program).unwrap();
     let _ = fs::remove_file(&program);
-    for node in nodes.iter().chain(masters) {
+    for node in clients.iter().chain(masters) {
         let put = "cat >/usr/local/bin/recorder.new && chmod 755 /usr/local/bin/recorder.new && \
             mv -f /usr/local/bin/recorder.new /usr/local/bin/recorder && sync";
-        let (code, text) = world.try_sh_with(node, put, &bytes, 120);
+        let (code, text) = world.try_sh_with_input(node, put, &bytes, 120);
         assert!(code == 0, "{node}: {text}");
     }
     let unit = format!(
@@ -33,13 +36,13 @@ pub fn install(world: &World, nodes: &[&str], vip: &str, masters: &[&str]) {
     for master in masters {
         let put = "cat >/etc/systemd/system/chaos-watch.service && systemctl daemon-reload && systemctl enable chaos-watch && \
             systemctl restart chaos-watch && sync";
-        let (code, text) = world.try_sh_with(master, put, unit.as_bytes(), 120);
+        let (code, text) = world.try_sh_with_input(master, put, unit.as_bytes(), 120);
         assert!(code == 0, "{master}: {text}");
     }
 }
 
-/// Builds the recorder into a directory, without any library of the host; gives its path.
-pub fn build(dir: &Path) -> std::path::PathBuf {
+/// Compiles the recorder into `dir`, statically linked so that it needs no library of the host. Returns its path.
+pub fn build_recorder(dir: &Path) -> std::path::PathBuf {
     let program = dir.join(format!("recorder-{}", std::process::id()));
     let rustc = std::env::var("RUSTC").unwrap_or_else(|_| "rustc".into());
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/lab/recorder/main.rs");
@@ -53,56 +56,58 @@ pub fn build(dir: &Path) -> std::path::PathBuf {
     program
 }
 
-/// One run of the recorder. Reader and writer may be the same node: it mounts again then, so that nothing is read from its memory.
-pub struct Client<'a> {
-    world: &'a World,
+/// One run of the recorder, which writes on one node and reads back on another. If both are the same node, it remounts before reading so
+/// that nothing comes from its cache.
+pub struct RecorderRun<'a> {
+    world: &'a LabWorld,
     writer: &'a str,
     reader: &'a str,
     name: String,
 }
 
-/// What was acknowledged and what is there.
+/// The recorder's comparison of what was acknowledged with what can be read back.
 #[derive(Debug, Default, Clone)]
-pub struct Findings {
+pub struct RecorderReport {
     values: BTreeMap<String, String>,
-    /// What is missing or damaged, in words.
-    pub faults: Vec<String>,
+    /// Descriptions of what is missing or damaged.
+    pub problems: Vec<String>,
 }
 
-impl Findings {
-    /// Reads the `key=value` lines of the check.
-    pub fn read(text: &str) -> Self {
-        let mut found = Self::default();
+impl RecorderReport {
+    /// Parses the `key=value` lines of `recorder check`.
+    pub fn parse(text: &str) -> Self {
+        let mut report = Self::default();
         for (key, value) in text.lines().filter_map(|l| l.split_once('=')) {
             if key == "fault" {
-                found.faults.push(value.to_owned());
+                report.problems.push(value.to_owned());
             } else {
-                found.values.insert(key.to_owned(), value.to_owned());
+                report.values.insert(key.to_owned(), value.to_owned());
             }
         }
-        found
+        report
     }
 
-    /// A number; missing ones are a fault of the check itself.
+    /// Returns the numeric value of `key`. Panics if it is missing, which is a defect of the check itself.
     pub fn number(&self, key: &str) -> u64 {
         self.values.get(key).and_then(|v| v.parse().ok()).unwrap_or_else(|| panic!("the check says nothing of {key}: {self:?}"))
     }
 
-    /// The longest of the gaps (`gaps`) or operations (`long`) that began between two times (ms since 1970); s. One that
-    /// outlasts a fault is that fault's, not the next one's.
-    pub fn longest(&self, key: &str, from: u64, to: u64) -> f64 {
+    /// Returns the length of the longest outage (key `gaps`) or operation (key `long`) that began between two times in milliseconds
+    /// since 1970. A span that outlasts a fault is thus attributed to that fault and not to the next.
+    pub fn longest_span_secs(&self, key: &str, from: u64, to: u64) -> f64 {
         let begun = self.spans(key).filter(|(end, took)| (from..to).contains(&end.saturating_sub(*took)));
         begun.map(|(_, took)| took).max().unwrap_or_default() as f64 / 1000.0
     }
 
-    /// The longest of the gaps that touch the time between two: when it ended (s since 1970), and its length; s.
-    pub fn longest_pause(&self, from: u64, to: u64) -> (f64, f64) {
+    /// Returns the longest outage that overlaps the period between two times in milliseconds since 1970, as its end in seconds since 1970
+    /// and its length in seconds.
+    pub fn longest_outage(&self, from: u64, to: u64) -> (f64, f64) {
         let within = self.spans("gaps").filter(|(end, took)| *end >= from && end.saturating_sub(*took) <= to);
         let (took, end) = within.map(|(end, took)| (took, end)).max().unwrap_or_default();
         (end as f64 / 1000.0, took as f64 / 1000.0)
     }
 
-    /// Ends (ms since 1970) and lengths (ms).
+    /// Returns the spans listed under `key`, each as its end in milliseconds since 1970 and its length in milliseconds.
     fn spans(&self, key: &str) -> impl Iterator<Item = (u64, u64)> {
         self.text(key)
             .split(',')
@@ -110,39 +115,40 @@ impl Findings {
             .filter_map(|(a, b)| Some((a.parse::<u64>().ok()?, b.parse::<u64>().ok()?)))
     }
 
-    /// The operations begun between two times (ms since 1970) that failed, in words.
-    pub fn failed(&self, from: u64, to: u64) -> Vec<String> {
-        let told = |span: &str| {
-            let mut words = span.splitn(3, ':');
-            let (end, took) = (words.next()?.parse::<u64>().ok()?, words.next()?.parse::<u64>().ok()?);
+    /// Describes the failed operations that began between two times in milliseconds since 1970.
+    pub fn failed_operations(&self, from: u64, to: u64) -> Vec<String> {
+        let describe = |span: &str| {
+            let mut fields = span.splitn(3, ':');
+            let (end, took) = (fields.next()?.parse::<u64>().ok()?, fields.next()?.parse::<u64>().ok()?);
             let began = (from..to).contains(&end.saturating_sub(took));
             began.then(|| {
                 let (took, begun) = (took as f64 / 1000.0, end.saturating_sub(took).saturating_sub(from) as f64 / 1000.0);
                 format!(
                     "an operation failed after {took:.1} s (operation:errno {}), begun {begun:.1} s after the fault",
-                    words.next().unwrap_or("?")
+                    fields.next().unwrap_or("?")
                 )
             })
         };
-        self.text("failed").split(',').filter_map(told).collect()
+        self.text("failed").split(',').filter_map(describe).collect()
     }
 
+    /// Returns the value of `key`, or an empty string if it is missing.
     pub fn text(&self, key: &str) -> &str {
         self.values.get(key).map_or("", String::as_str)
     }
 
-    /// Records and files that were acknowledged and are not there as acknowledged.
-    pub fn lost(&self) -> u64 {
+    /// Returns the number of acknowledged records and files that are missing or damaged.
+    pub fn lost_count(&self) -> u64 {
         ["lost", "damaged", "files_lost", "files_damaged"].iter().map(|k| self.number(k)).sum()
     }
 }
 
-impl<'a> Client<'a> {
-    /// Starts writing and waits until records are acknowledged.
-    pub fn start(world: &'a World, writer: &'a str, reader: &'a str, name: String) -> Self {
+impl<'a> RecorderRun<'a> {
+    /// Starts the recorder on `writer` and waits until the first records are acknowledged.
+    pub fn start(world: &'a LabWorld, writer: &'a str, reader: &'a str, name: String) -> Self {
         let client = Self { world, writer, reader, name };
-        let (threads, pause) = LOAD;
-        let log = client.log();
+        let (threads, pause) = THREADS_AND_PAUSE_MS;
+        let log = client.log_path();
         let (code, text) = world.try_sh(
             writer,
             &format!(
@@ -153,21 +159,21 @@ impl<'a> Client<'a> {
             100,
         );
         assert!(code == 0, "{writer}: {text}");
-        let why = format!("journalctl -q --no-pager -n 5 -u recorder-{}", client.name);
-        world.wait(writer, &format!("[ \"$(grep -c '^A r' {log})\" -ge 20 ] || {{ {why}; false; }}"), 60);
+        let print_journal = format!("journalctl -q --no-pager -n 5 -u recorder-{}", client.name);
+        world.wait_until(writer, &format!("[ \"$(grep -c '^A r' {log})\" -ge 20 ] || {{ {print_journal}; false; }}"), 60);
         client
     }
 
-    fn log(&self) -> String {
+    fn log_path(&self) -> String {
         format!("/root/{}.log", self.name)
     }
 
-    /// Waits until records are acknowledged again by every thread; `false` when they are not in time.
-    pub fn goes_on(&self, limit: Duration) -> bool {
+    /// Waits until more than ten further writes are acknowledged. Returns `false` on a timeout.
+    pub fn wait_for_progress(&self, timeout: Duration) -> bool {
         let begin = Instant::now();
-        let count = || self.world.try_sh(self.writer, &format!("grep -c '^A [rc]' {}", self.log()), 20).1.trim().parse().unwrap_or(0);
+        let count = || self.world.try_sh(self.writer, &format!("grep -c '^A [rc]' {}", self.log_path()), 20).1.trim().parse().unwrap_or(0);
         let first: u64 = count();
-        while begin.elapsed() < limit {
+        while begin.elapsed() < timeout {
             if count() > first + 10 {
                 return true;
             }
@@ -176,27 +182,27 @@ impl<'a> Client<'a> {
         false
     }
 
-    /// Stops writing and reads all back on the other client.
-    pub fn finish(&self) -> Findings {
+    /// Stops writing, reads everything back on the reader and returns the report. Panics if a write does not finish within 190 s.
+    pub fn finish(&self) -> RecorderReport {
         self.finish_within(Duration::from_secs(190)).unwrap_or_else(|| panic!("{}: a write does not end", self.writer))
     }
 
-    /// The same for a load that must have met no error and lost nothing; gives the longest time that an operation took, s.
+    /// Finishes the run and asserts that it saw no error and lost nothing. Returns the duration of the longest operation in seconds.
     #[track_caller]
-    pub fn unharmed(&self, what: &str) -> f64 {
-        let found = self.finish();
-        let stall = found.longest("long", 0, u64::MAX);
-        println!("  {what}: longest stall {stall:.1} s, {} records", found.number("records"));
-        assert_eq!((found.lost(), found.text("errors")), (0, ""), "{:?}", found.faults);
+    pub fn finish_and_assert_no_loss(&self, label: &str) -> f64 {
+        let report = self.finish();
+        let stall = report.longest_span_secs("long", 0, u64::MAX);
+        println!("  {label}: longest stall {stall:.1} s, {} records", report.number("records"));
+        assert_eq!((report.lost_count(), report.text("errors")), (0, ""), "{:?}", report.problems);
         stall
     }
 
-    /// Stops writing and reads all back; `None` when a write that is under way does not end in time.
-    pub fn finish_within(&self, limit: Duration) -> Option<Findings> {
-        self.world.sh(self.writer, &format!(": >{}.stop", self.log()));
+    /// Stops writing and reads everything back. Returns `None` if a write in progress does not finish within `timeout`.
+    pub fn finish_within(&self, timeout: Duration) -> Option<RecorderReport> {
+        self.world.sh(self.writer, &format!(": >{}.stop", self.log_path()));
         let (begin, ended) = (Instant::now(), format!("! systemctl is-active -q recorder-{}", self.name));
         while self.world.try_sh(self.writer, &ended, 20).0 != 0 {
-            if begin.elapsed() > limit {
+            if begin.elapsed() > timeout {
                 return None;
             }
             std::thread::sleep(Duration::from_millis(500));
@@ -204,23 +210,24 @@ impl<'a> Client<'a> {
         Some(self.read_back())
     }
 
-    fn read_back(&self) -> Findings {
-        let log = self.log();
+    /// Runs `recorder check` on the reader against the writer's log. Deletes the written files if nothing was lost.
+    fn read_back(&self) -> RecorderReport {
+        let log = self.log_path();
         let text = self.world.sh(self.writer, &format!("cat {log}"));
         if self.reader == self.writer {
-            self.world.wait(self.writer, &format!("{{ ! mountpoint -q {MOUNT} || umount {MOUNT}; }} && mount {MOUNT}"), 120);
+            self.world.wait_until(self.writer, &format!("{{ ! mountpoint -q {MOUNT} || umount {MOUNT}; }} && mount {MOUNT}"), 120);
         } else {
-            let (code, said) = self.world.try_sh_with(self.reader, &format!("cat >{log}"), text.as_bytes(), 60);
-            assert!(code == 0, "{}: {said}", self.reader);
+            let (code, output) = self.world.try_sh_with_input(self.reader, &format!("cat >{log}"), text.as_bytes(), 60);
+            assert!(code == 0, "{}: {output}", self.reader);
         }
         let (code, text) = self.world.try_sh(self.reader, &format!("timeout 600 recorder check {MOUNT}/{} {log}", self.name), 620);
         assert!(code == 0, "{}: the check: {code}: {text}", self.reader);
-        let found = Findings::read(&text);
-        if found.lost() == 0 {
-            // Not into the trash: it would grow with every run, and loading the metadata with it.
+        let report = RecorderReport::parse(&text);
+        if report.lost_count() == 0 {
+            // Bypass the trash, which would grow with every run and lengthen the loading of the metadata.
             let clear = format!("mfssettrashtime -r 0 {MOUNT}/{0} >/dev/null; rm -rf {MOUNT}/{0} {log}*", self.name);
             self.world.try_sh(self.writer, &clear, 100);
         }
-        found
+        report
     }
 }

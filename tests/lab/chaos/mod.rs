@@ -1,16 +1,19 @@
-//! Faults made on purpose, one judge for all: nothing acknowledged is lost, never two masters, health comes back by itself.
+//! Injects faults into a cluster under load and checks the same invariants after each: no acknowledged write is lost, there are never two
+//! active masters, and the cluster recovers by itself.
+//!
+//! The entry points are [`run_chaos`] for `make chaos` and [`assert_faults_lose_nothing`] for the lab tests.
 
-// Two test programs share this; each uses a part.
+// Two test programs share this module, and each uses only a part of it.
 #![allow(dead_code)]
 
-pub mod arena;
 pub mod bench;
 pub mod client;
-pub mod files;
-pub mod load;
+pub mod many_files;
 pub mod operators;
-pub mod record;
+pub mod overload;
 pub mod report;
+pub mod runner;
+pub mod saved_runs;
 pub mod scenarios;
 pub mod standby;
 pub mod timeline;
@@ -22,11 +25,11 @@ use rand::SeedableRng;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 
-use crate::harness::World;
-use arena::{Arena, Outcome, Scenario};
+use crate::harness::LabWorld;
+use runner::{ChaosRunner, FaultOutcome, FaultScenario};
 
-/// The faults that matter most, each under a load it shares with the others: the rest take hours.
-const FOREMOST: [&str; 8] = [
+/// The most important faults, which run under one shared client load. The others take hours.
+const KEY_FAULTS: [&str; 8] = [
     "master-killed",
     "planned-switchover",
     "master-hangs",
@@ -37,161 +40,185 @@ const FOREMOST: [&str; 8] = [
     "both-power-cut",
 ];
 
-/// They lose nothing.
-pub const QUICK: &[crate::Scenario] = &[
+/// The scenarios of the group `takeover`, which check that the most important faults lose no data.
+pub const KEY_FAULT_SCENARIOS: &[crate::LabScenario] = &[
     ("the_cluster_is_provisioned", |world| {
-        world.up();
-        world.mfsctl(&["provision", "--yes"], 1200).ends(0);
+        world.boot_lab();
+        world.mfsctl(&["provision", "--yes"], 1200).assert_exit(0);
     }),
-    ("a_takeover_loses_nothing", |world| loses_nothing(world, &FOREMOST)),
+    ("key_faults_lose_no_data", |world| assert_faults_lose_nothing(world, &KEY_FAULTS)),
 ];
 
-/// One cluster from bare machines: provisioned, asked, moved, and without the power of its master.
-pub const FIRST: &[crate::Scenario] = &[
+/// The scenarios of the group `first`: a cluster is provisioned on bare machines and checked, then goes through a switchover and a power
+/// cut of its active master.
+pub const SMOKE_SCENARIOS: &[crate::LabScenario] = &[
     ("provision_makes_a_healthy_cluster_and_then_finds_nothing_to_do", |world| {
-        // A power cut can leave a chunk with one copy until mfsmaster's loop over all chunks comes by: by default up to five minutes.
-        world.edit("auth: chaos-auth-code", "auth: chaos-auth-code, master: {REPLICATIONS_DELAY_INIT: 5, CHUNKS_LOOP_MIN_TIME: 60}");
-        world.up();
-        world.mfsctl(&["provision", "--yes"], 1200).ends(0);
-        world.mfsctl(&["provision", "--yes"], 120).ends(0).says(&["nothing to do: all 7 hosts"]);
-        world.healthy(60);
+        // After a power cut, a chunk can have only one copy until mfsmaster's scan of all chunks reaches it, which takes up to five minutes
+        // by default.
+        world.edit_inventory(
+            "auth: chaos-auth-code",
+            "auth: chaos-auth-code, master: {REPLICATIONS_DELAY_INIT: 5, CHUNKS_LOOP_MIN_TIME: 60}",
+        );
+        world.boot_lab();
+        world.mfsctl(&["provision", "--yes"], 1200).assert_exit(0);
+        world.mfsctl(&["provision", "--yes"], 120).assert_exit(0).assert_output(&["nothing to do: all 7 hosts"]);
+        world.wait_until_healthy(60);
     }),
-    ("a_move_and_a_power_cut_lose_nothing", |world| loses_nothing(world, &["planned-switchover", "active-power-cut"])),
+    ("switchover_and_power_cut_lose_no_data", |world| assert_faults_lose_nothing(world, &["planned-switchover", "active-power-cut"])),
 ];
 
-pub fn loses_nothing(world: &World, faults: &[&str]) {
-    let arena = Arena::new(world);
-    let faults: Vec<Scenario> = faults.iter().map(|name| scenarios::by_name(name)).collect();
-    let outcomes = arena.run(&faults);
-    tell(&outcomes);
-    // Last of all, and whole: what is printed before is long, and of a long text the end is read.
-    let wrong = outcomes.iter().filter(|o| !o.wrong.is_empty());
-    let wrong: Vec<String> = wrong.map(|o| format!("{}: {}\n{}", o.scenario, o.wrong.join("; "), o.start)).collect();
-    assert!(wrong.is_empty() && outcomes.len() == faults.len(), "{} faults; wrong: {}", outcomes.len(), wrong.join("\n"));
+/// Injects the named faults one after another while a client writes, and asserts that all of them ran and violated no invariant.
+pub fn assert_faults_lose_nothing(world: &LabWorld, faults: &[&str]) {
+    let runner = ChaosRunner::new(world);
+    let faults: Vec<FaultScenario> = faults.iter().map(|name| scenarios::find_fault(name)).collect();
+    let outcomes = runner.run_batch(&faults);
+    print_outcomes(&outcomes);
+    // The failures are repeated in full at the end, because the preceding output is long and people read its tail.
+    let failures = outcomes.iter().filter(|o| !o.violations.is_empty());
+    let failures: Vec<String> = failures.map(|o| format!("{}: {}\n{}", o.scenario, o.violations.join("; "), o.metadata_log)).collect();
+    assert!(failures.is_empty() && outcomes.len() == faults.len(), "{} faults; wrong: {}", outcomes.len(), failures.join("\n"));
 }
 
-/// Faults under one load: reading back takes as long as a fault.
-const BATCH: usize = 8;
+/// The number of faults under one client load. Reading the data back takes as long as a fault.
+const FAULTS_PER_BATCH: usize = 8;
 
-/// A number from the environment.
-pub fn setting(name: &str, default: u64) -> u64 {
+/// Reads a number from an environment variable, or returns `default` if it is unset or empty. Panics on any other value.
+pub fn env_number(name: &str, default: u64) -> u64 {
     std::env::var(name)
         .ok()
         .filter(|v| !v.is_empty())
         .map_or(default, |v| v.parse().unwrap_or_else(|_| panic!("{name} is not a number: {v}")))
 }
 
-/// Whether the runs of earlier sittings stay, and count.
-fn keeps() -> bool {
-    setting("KEEP", 0) > 0
+/// Returns whether `KEEP` is set, so that the runs of earlier invocations are kept and counted.
+fn keeps_earlier_runs() -> bool {
+    env_number("KEEP", 0) > 0
 }
 
-/// Each run of that scenario is cut short somewhere else, also when they are made in several sittings.
-fn pass_points<'a>(known: impl Iterator<Item = &'a Outcome>) {
-    operators::points_done(known.filter(|o| o.scenario == "mfsctl-killed").count());
+/// Skips the kill points that the recorded runs of `mfsctl-killed` have used, so that each run kills mfsctl at another point, also across
+/// invocations.
+fn skip_used_kill_points<'a>(recorded: impl Iterator<Item = &'a FaultOutcome>) {
+    operators::set_completed_kill_runs(recorded.filter(|o| o.scenario == "mfsctl-killed").count());
 }
 
-/// The cluster for it, provisioned: with so many FILES; with CHAOS_LAB one that runs already.
-pub fn cluster() -> World {
+/// Returns the running lab that `CHAOS_LAB` names. Otherwise provisions a new one and fills it with as many files as `FILES` specifies.
+pub fn provision_or_attach() -> LabWorld {
     if let Some(name) = std::env::var("CHAOS_LAB").ok().filter(|n| !n.is_empty()) {
-        return World::attach(&name);
+        return LabWorld::attach(&name);
     }
-    let mut world = World::new("chaos-hours", include_str!("../chaos.yaml"));
-    let many = setting("FILES", 0);
-    files::provision_for(&mut world, many);
-    if many > 0 {
-        files::grow_to(&world, many);
+    let mut world = LabWorld::new("chaos-hours", include_str!("../chaos.yaml"));
+    let file_count = env_number("FILES", 0);
+    many_files::provision_for_file_count(&mut world, file_count);
+    if file_count > 0 {
+        many_files::grow_to_file_count(&world, file_count);
     }
     world
 }
 
-/// Runs what the environment asks for (RUNS, ONLY and KEEP, or FAULTS and SEED; MINUTES); `true` when nothing went wrong.
-pub fn main() -> bool {
-    let page = std::env::var_os("REPORT")
+/// Runs the faults that the environment selects and updates the report. Returns `true` if at least one fault ran and none failed.
+///
+/// `RUNS`, `ONLY` and `KEEP` select scenarios, or `FAULTS` and `SEED` a random sequence. `MINUTES` limits the time. With `RUNS=0` the
+/// report is only regenerated from the recorded runs, and the result is `true`.
+pub fn run_chaos() -> bool {
+    let report_path = std::env::var_os("REPORT")
         .map_or_else(|| PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/lab/chaos/results/faults.md"), PathBuf::from);
-    if setting("RUNS", 10) == 0 {
-        let by_chance = record::read(&page, record::RANDOM);
-        tell_scenarios(&page, &record::read(&page, record::SCENARIOS), &by_chance);
-        tell_random(&page, &by_chance, setting("FAULTS", 300), setting("SEED", 1));
+    if env_number("RUNS", 10) == 0 {
+        let random_runs = saved_runs::load_outcomes(&report_path, saved_runs::RANDOM_RUNS_EXTENSION);
+        write_scenarios_section(&report_path, &saved_runs::load_outcomes(&report_path, saved_runs::SELECTED_RUNS_EXTENSION), &random_runs);
+        write_random_section(&report_path, &random_runs, env_number("FAULTS", 300), env_number("SEED", 1));
         return true;
     }
-    let world = cluster();
-    let arena = Arena::new(&world);
-    let until = Instant::now() + Duration::from_secs(60 * setting("MINUTES", 120));
-    let outcomes = if setting("FAULTS", 0) > 0 {
-        random(&arena, setting("FAULTS", 0), setting("SEED", 1), until, &page)
+    let world = provision_or_attach();
+    let runner = ChaosRunner::new(&world);
+    let deadline = Instant::now() + Duration::from_secs(60 * env_number("MINUTES", 120));
+    let outcomes = if env_number("FAULTS", 0) > 0 {
+        run_random_faults(&runner, env_number("FAULTS", 0), env_number("SEED", 1), deadline, &report_path)
     } else {
-        every(&arena, setting("RUNS", 10), until, &page)
+        run_selected_scenarios(&runner, env_number("RUNS", 10), deadline, &report_path)
     };
-    let wrong = outcomes.iter().filter(|o| !o.wrong.is_empty()).count();
-    println!("\n{} faults, {wrong} with something wrong; {}", outcomes.len(), page.display());
-    wrong == 0 && !outcomes.is_empty()
+    let failed = outcomes.iter().filter(|o| !o.violations.is_empty()).count();
+    println!("\n{} faults, {failed} with something wrong; {}", outcomes.len(), report_path.display());
+    failed == 0 && !outcomes.is_empty()
 }
 
-fn tell(outcomes: &[Outcome]) {
+/// Prints a summary line for each outcome, followed by its diagnostics if it has any.
+fn print_outcomes(outcomes: &[FaultOutcome]) {
     for outcome in outcomes {
-        println!("{}", report::line(outcome));
-        if !outcome.said.is_empty() {
-            println!("{}", outcome.said);
+        println!("{}", report::format_outcome(outcome));
+        if !outcome.diagnostics.is_empty() {
+            println!("{}", outcome.diagnostics);
         }
     }
 }
 
-fn tell_scenarios(page: &Path, known: &[Outcome], by_chance: &[Outcome]) {
-    let all: Vec<Outcome> = known.iter().chain(by_chance).cloned().collect();
-    report::write(page, "Scenarios", &report::scenarios(scenarios::ALL, &all));
+/// Rewrites the report's table of scenarios from both the selected and the random runs.
+fn write_scenarios_section(report_path: &Path, recorded: &[FaultOutcome], random_runs: &[FaultOutcome]) {
+    let all: Vec<FaultOutcome> = recorded.iter().chain(random_runs).cloned().collect();
+    report::write_report_section(report_path, "Scenarios", &report::render_scenario_table(scenarios::ALL_FAULTS, &all));
 }
 
-fn tell_random(page: &Path, known: &[Outcome], faults: u64, seed: u64) {
-    report::write(page, "Random faults", &format!("Seed {seed}, {faults} faults wanted.\n\n{}", report::faults(known)));
+/// Rewrites the report's table of random faults.
+fn write_random_section(report_path: &Path, recorded: &[FaultOutcome], faults: u64, seed: u64) {
+    report::write_report_section(
+        report_path,
+        "Random faults",
+        &format!("Seed {seed}, {faults} faults wanted.\n\n{}", report::render_fault_table(recorded)),
+    );
 }
 
-/// The runs of every scenario that are wanted, the rarest first, so that hours on several days add up; those of a random run count.
-fn every(arena: &Arena, runs: u64, until: Instant, page: &Path) -> Vec<Outcome> {
+/// Runs the scenarios of `ONLY`, or all, until each has `runs` runs or the deadline passes. Returns the new outcomes.
+///
+/// The scenarios with the fewest runs go first, so that invocations on several days add up. With `KEEP`, recorded random runs count too.
+fn run_selected_scenarios(runner: &ChaosRunner, runs: u64, deadline: Instant, report_path: &Path) -> Vec<FaultOutcome> {
     let only = std::env::var("ONLY").unwrap_or_default();
     let only: Vec<&str> = only.split([',', ' ']).filter(|w| !w.is_empty()).collect();
-    let wanted: Vec<Scenario> = match only.as_slice() {
-        [] => scenarios::ALL.to_vec(),
-        names => names.iter().map(|name| scenarios::by_name(name)).collect(),
+    let selected: Vec<FaultScenario> = match only.as_slice() {
+        [] => scenarios::ALL_FAULTS.to_vec(),
+        names => names.iter().map(|name| scenarios::find_fault(name)).collect(),
     };
-    // What is not run now stays in the page as it was found before.
-    let mut known = record::read(page, record::SCENARIOS);
-    known.retain(|o| keeps() || !wanted.iter().any(|s| s.name == o.scenario));
-    let by_chance = if keeps() { record::read(page, record::RANDOM) } else { Vec::new() };
-    pass_points(known.iter().chain(&by_chance));
+    // The results of scenarios that are not run now stay in the report.
+    let mut recorded = saved_runs::load_outcomes(report_path, saved_runs::SELECTED_RUNS_EXTENSION);
+    recorded.retain(|o| keeps_earlier_runs() || !selected.iter().any(|s| s.name == o.scenario));
+    let random_runs =
+        if keeps_earlier_runs() { saved_runs::load_outcomes(report_path, saved_runs::RANDOM_RUNS_EXTENSION) } else { Vec::new() };
+    skip_used_kill_points(recorded.iter().chain(&random_runs));
     let mut outcomes = Vec::new();
-    while Instant::now() < until {
-        let count = |s: &Scenario| known.iter().chain(&by_chance).filter(|o| o.scenario == s.name).count() as u64;
-        let mut rarest: Vec<Scenario> = wanted.iter().filter(|s| count(s) < runs).copied().collect();
-        rarest.sort_by_key(count);
-        rarest.truncate(BATCH);
-        if rarest.is_empty() {
+    while Instant::now() < deadline {
+        let count = |s: &FaultScenario| recorded.iter().chain(&random_runs).filter(|o| o.scenario == s.name).count() as u64;
+        let mut least_run: Vec<FaultScenario> = selected.iter().filter(|s| count(s) < runs).copied().collect();
+        least_run.sort_by_key(count);
+        least_run.truncate(FAULTS_PER_BATCH);
+        if least_run.is_empty() {
             break;
         }
-        let found = arena.run(&rarest);
-        tell(&found);
-        known.extend(found.iter().cloned());
-        outcomes.extend(found);
-        record::write(page, record::SCENARIOS, &known);
-        tell_scenarios(page, &known, &by_chance);
+        let batch = runner.run_batch(&least_run);
+        print_outcomes(&batch);
+        recorded.extend(batch.iter().cloned());
+        outcomes.extend(batch);
+        saved_runs::save_outcomes(report_path, saved_runs::SELECTED_RUNS_EXTENSION, &recorded);
+        write_scenarios_section(report_path, &recorded, &random_runs);
     }
     outcomes
 }
 
-/// Each fault is given by the seed and its place in the row; with KEEP a row that was cut short goes on, also with scenarios that are new.
-fn random(arena: &Arena, faults: u64, seed: u64, until: Instant, page: &Path) -> Vec<Outcome> {
-    let dice = |at| StdRng::seed_from_u64(seed << 32 | at);
-    let wanted: Vec<Scenario> = (0..faults).map(|at| *scenarios::ALL.choose(&mut dice(at)).unwrap()).collect();
-    let mut known = if keeps() { record::read(page, record::RANDOM) } else { Vec::new() };
-    pass_points(known.iter());
-    let mut outcomes: Vec<Outcome> = Vec::new();
-    while known.len() < wanted.len() && Instant::now() < until {
-        let found = arena.run(&wanted[known.len()..wanted.len().min(known.len() + BATCH)]);
-        tell(&found);
-        known.extend(found.iter().cloned());
-        outcomes.extend(found);
-        record::write(page, record::RANDOM, &known);
-        tell_random(page, &known, faults, seed);
+/// Runs a random sequence of `faults` faults until it is complete or the deadline passes. Returns the new outcomes.
+///
+/// Each fault is determined by the seed and its position. With `KEEP`, an interrupted sequence continues, even if scenarios were added
+/// since.
+fn run_random_faults(runner: &ChaosRunner, faults: u64, seed: u64, deadline: Instant, report_path: &Path) -> Vec<FaultOutcome> {
+    let rng_at = |at| StdRng::seed_from_u64(seed << 32 | at);
+    let selected: Vec<FaultScenario> = (0..faults).map(|at| *scenarios::ALL_FAULTS.choose(&mut rng_at(at)).unwrap()).collect();
+    let mut recorded =
+        if keeps_earlier_runs() { saved_runs::load_outcomes(report_path, saved_runs::RANDOM_RUNS_EXTENSION) } else { Vec::new() };
+    skip_used_kill_points(recorded.iter());
+    let mut outcomes: Vec<FaultOutcome> = Vec::new();
+    while recorded.len() < selected.len() && Instant::now() < deadline {
+        let batch = runner.run_batch(&selected[recorded.len()..selected.len().min(recorded.len() + FAULTS_PER_BATCH)]);
+        print_outcomes(&batch);
+        recorded.extend(batch.iter().cloned());
+        outcomes.extend(batch);
+        saved_runs::save_outcomes(report_path, saved_runs::RANDOM_RUNS_EXTENSION, &recorded);
+        write_random_section(report_path, &recorded, faults, seed);
     }
     outcomes
 }

@@ -1,476 +1,610 @@
-//! Every fault, each with its own way of making it.
+//! The catalogue of chaos scenarios, [`ALL_FAULTS`], and the functions that inject most of the faults.
 
-use super::arena::{Arena, BLUR, Moves, READER, Roles, Scenario, VIP, WITNESSES, WRITER};
-use super::operators::{mfsctl_killed, on_hold, planned_switchover, two_operators, while_resyncing};
-use super::{load, standby};
+use super::operators::{master_killed_during_hold, mfsctl_killed, planned_switchover, switchover_during_resync, two_operators};
+use super::runner::{
+    ChaosRunner, FailoverExpectation, FaultScenario, OVERLAP_TOLERANCE_SECS, READER_NODE, RolesBeforeFault, VIP, WITNESSES, WRITER_NODE,
+};
+use super::{overload, standby};
 
-pub type Done = Result<(), String>;
+/// The result of injecting a fault. The error describes what did not go as planned.
+pub type InjectionResult = Result<(), String>;
 
-pub const ALL: &[Scenario] = &[
-    scenario("planned-switchover", "mfsctl failover --yes", Moves::Yes, 120, planned_switchover),
-    scenario("master-killed", "mfsmaster of the active node gets SIGKILL: started again there", Moves::No, 120, master_killed),
-    scenario(
+pub const ALL_FAULTS: &[FaultScenario] = &[
+    fault_scenario("planned-switchover", "mfsctl failover --yes", FailoverExpectation::Required, 120, planned_switchover),
+    fault_scenario(
+        "master-killed",
+        "mfsmaster of the active node gets SIGKILL: started again there",
+        FailoverExpectation::Forbidden,
+        120,
+        master_killed,
+    ),
+    fault_scenario(
         "master-killed-twice",
         "it gets SIGKILL again as soon as it serves: the other takes over",
-        Moves::Yes,
+        FailoverExpectation::Required,
         150,
         master_killed_twice,
     ),
-    scenario(
+    fault_scenario(
         "change-unreadable",
         "mfsmaster gets SIGKILL after it wrote a change that it cannot read again: started there with a corrected changelog",
-        Moves::No,
+        FailoverExpectation::Forbidden,
         150,
         change_unreadable,
     ),
-    scenario("master-hangs", "mfsmaster of the active node gets SIGSTOP: killed, started again there", Moves::No, 150, master_hangs),
-    scenario("master-oom", "the kernel's out-of-memory killer takes mfsmaster: started again there", Moves::No, 120, master_oom),
-    scenario("active-power-cut", "the active node loses power, and gets it back when the other serves", Moves::Yes, 150, active_power_cut),
-    scenario("active-rebooted", "the active node is rebooted the clean way", Moves::Yes, 120, active_rebooted),
-    scenario("active-cut-off", "the active node is off the network for 40 s", Moves::Yes, 150, active_cut_off),
-    scenario(
+    fault_scenario(
+        "master-hangs",
+        "mfsmaster of the active node gets SIGSTOP: killed, started again there",
+        FailoverExpectation::Forbidden,
+        150,
+        master_hangs,
+    ),
+    fault_scenario(
+        "master-oom",
+        "the kernel's out-of-memory killer takes mfsmaster: started again there",
+        FailoverExpectation::Forbidden,
+        120,
+        master_oom,
+    ),
+    fault_scenario(
+        "active-power-cut",
+        "the active node loses power, and gets it back when the other serves",
+        FailoverExpectation::Required,
+        150,
+        active_power_cut,
+    ),
+    fault_scenario("active-rebooted", "the active node is rebooted the clean way", FailoverExpectation::Required, 120, active_rebooted),
+    fault_scenario("active-cut-off", "the active node is off the network for 40 s", FailoverExpectation::Required, 150, active_cut_off),
+    fault_scenario(
         "chunkservers-go-first",
         "the active node loses the chunkservers, a second later everything, for 40 s: chunks were made that no chunkserver heard of",
-        Moves::Yes,
+        FailoverExpectation::Required,
         150,
         chunkservers_go_first,
     ),
-    scenario("masters-cut", "the masters do not hear each other for 20 s", Moves::No, 120, masters_cut),
-    scenario("standby-cut-off", "the standby is off the network for 20 s", Moves::No, 120, standby_cut_off),
-    scenario("standby-power-cut", "the standby loses power and gets it back", Moves::No, 150, standby_power_cut),
-    scenario("standby-rebooted", "the standby is rebooted the clean way", Moves::No, 120, standby_rebooted),
-    scenario("both-power-cut", "both masters lose power at once and get it back", Moves::Either, 180, both_power_cut),
-    scenario("keepalived-killed", "keepalived of the active node gets SIGKILL", Moves::Either, 120, keepalived_killed),
-    scenario("agent-killed", "mfs-ha.service of the active node gets SIGKILL", Moves::No, 60, agent_killed),
-    scenario("workers-killed", "both workers get SIGKILL, then mfsmaster does", Moves::Either, 120, workers_killed),
-    scenario("disk-detached", "the active node's disk is detached from DRBD; later attached again", Moves::Yes, 150, disk_detached),
-    scenario("disk-fails", "the active node's disk answers every request with an error", Moves::Yes, 150, disk_fails),
-    scenario("disk-hangs", "the active node's disk does not answer any more, without an error", Moves::Yes, 200, disk_hangs),
-    // It is a chunkserver too. Off the network alone, without a fault of a master, it held up writes for 9.7, 10.0 and 9.9 s.
-    Scenario {
-        beside: 10.0,
-        ..scenario("witness-off", "one witness is off the network while the active node loses power", Moves::Yes, 150, witness_off)
+    fault_scenario("masters-cut", "the masters do not hear each other for 20 s", FailoverExpectation::Forbidden, 120, masters_partitioned),
+    fault_scenario("standby-cut-off", "the standby is off the network for 20 s", FailoverExpectation::Forbidden, 120, standby_cut_off),
+    fault_scenario("standby-power-cut", "the standby loses power and gets it back", FailoverExpectation::Forbidden, 150, standby_power_cut),
+    fault_scenario("standby-rebooted", "the standby is rebooted the clean way", FailoverExpectation::Forbidden, 120, standby_rebooted),
+    fault_scenario("both-power-cut", "both masters lose power at once and get it back", FailoverExpectation::Allowed, 180, both_power_cut),
+    fault_scenario("keepalived-killed", "keepalived of the active node gets SIGKILL", FailoverExpectation::Allowed, 120, keepalived_killed),
+    fault_scenario("agent-killed", "mfs-ha.service of the active node gets SIGKILL", FailoverExpectation::Forbidden, 60, agent_killed),
+    fault_scenario("workers-killed", "both workers get SIGKILL, then mfsmaster does", FailoverExpectation::Allowed, 120, workers_killed),
+    fault_scenario(
+        "disk-detached",
+        "the active node's disk is detached from DRBD; later attached again",
+        FailoverExpectation::Required,
+        150,
+        disk_detached,
+    ),
+    fault_scenario(
+        "disk-fails",
+        "the active node's disk answers every request with an error",
+        FailoverExpectation::Required,
+        150,
+        disk_fails,
+    ),
+    fault_scenario(
+        "disk-hangs",
+        "the active node's disk does not answer any more, without an error",
+        FailoverExpectation::Required,
+        200,
+        disk_hangs,
+    ),
+    // The witness is also a chunkserver. Disconnecting only it, without any fault of a master, stalled writes for 9.7, 10.0 and 9.9 s.
+    FaultScenario {
+        extra_slack_secs: 10.0,
+        ..fault_scenario(
+            "witness-off",
+            "one witness is off the network while the active node loses power",
+            FailoverExpectation::Required,
+            150,
+            witness_off,
+        )
     },
-    scenario("witnesses-off", "no witness answers for 20 s", Moves::No, 60, witnesses_off),
-    Scenario { doubled: 8.0, ..scenario("vip-doubled", "somebody adds the virtual address on the standby", Moves::No, 60, vip_doubled) },
-    scenario("vip-removed", "somebody removes the virtual address from the active node", Moves::Either, 120, vip_removed),
-    scenario("volume-full", "the metadata volume is full for 20 s", Moves::Either, 150, volume_full),
-    scenario(
+    fault_scenario("witnesses-off", "no witness answers for 20 s", FailoverExpectation::Forbidden, 60, witnesses_off),
+    FaultScenario {
+        max_duplicate_vip_secs: 8.0,
+        ..fault_scenario("vip-doubled", "somebody adds the virtual address on the standby", FailoverExpectation::Forbidden, 60, vip_doubled)
+    },
+    fault_scenario(
+        "vip-removed",
+        "somebody removes the virtual address from the active node",
+        FailoverExpectation::Allowed,
+        120,
+        vip_removed,
+    ),
+    fault_scenario("volume-full", "the metadata volume is full for 20 s", FailoverExpectation::Allowed, 150, volume_full),
+    fault_scenario(
         "clock-jumps",
         "the active node's clock is 10 minutes ahead, the standby's behind, then mfsmaster is killed twice",
-        Moves::Yes,
+        FailoverExpectation::Required,
         120,
         clock_jumps,
     ),
-    scenario(
+    fault_scenario(
         "short-cut",
         "the active node is off the network for 6 s: healed inside the window of its self-fence",
-        Moves::Either,
+        FailoverExpectation::Allowed,
         150,
-        short_cut,
+        short_isolation,
     ),
-    scenario(
+    fault_scenario(
         "overlap-healed",
         "the active node is off the network for 9 to 11 s: healed while it, frozen, and its heir may both be Primary",
-        Moves::Either,
+        FailoverExpectation::Allowed,
         150,
-        overlap_healed,
+        reconnected_during_primary_overlap,
     ),
-    scenario("volume-shut-down", "the file system of the active node's volume shuts itself down", Moves::Yes, 150, volume_shut_down),
-    scenario(
+    fault_scenario(
+        "volume-shut-down",
+        "the file system of the active node's volume shuts itself down",
+        FailoverExpectation::Required,
+        150,
+        volume_shut_down,
+    ),
+    fault_scenario(
         "stale-standby",
         "the standby loses its disk, then both lose power, and it is back alone, with old data, for 40 s",
-        Moves::No,
+        FailoverExpectation::Forbidden,
         180,
         stale_standby,
     ),
-    scenario(
+    fault_scenario(
         "stale-active",
         "on hold, the active node loses its disk and goes on; both lose power, and it is back alone, with old data, for 40 s",
-        Moves::Yes,
+        FailoverExpectation::Required,
         150,
         stale_active,
     ),
-    scenario("two-operators", "mfsctl failover twice at once: the second is refused and told of the first", Moves::Yes, 120, two_operators),
-    scenario(
+    fault_scenario(
+        "two-operators",
+        "mfsctl failover twice at once: the second is refused and told of the first",
+        FailoverExpectation::Required,
+        120,
+        two_operators,
+    ),
+    fault_scenario(
         "mfsctl-killed",
         "mfsctl gets SIGKILL at the next of ten points of a switchover, then runs again",
-        Moves::Yes,
+        FailoverExpectation::Required,
         150,
         mfsctl_killed,
     ),
-    scenario("while-resyncing", "mfsctl failover while the standby resynchronises: refused", Moves::No, 120, while_resyncing),
-    scenario("on-hold", "mfsmaster gets SIGKILL on hold: nothing moves; started again by the release", Moves::No, 120, on_hold),
-    scenario(
+    fault_scenario(
+        "while-resyncing",
+        "mfsctl failover while the standby resynchronises: refused",
+        FailoverExpectation::Forbidden,
+        120,
+        switchover_during_resync,
+    ),
+    fault_scenario(
+        "on-hold",
+        "mfsmaster gets SIGKILL on hold: nothing moves; started again by the release",
+        FailoverExpectation::Forbidden,
+        120,
+        master_killed_during_hold,
+    ),
+    fault_scenario(
         "standby-late-address",
         "keepalived of the standby starts before its address is there; a minute later the active node loses power",
-        Moves::Yes,
+        FailoverExpectation::Required,
         150,
         standby::late_address,
     ),
-    scenario(
+    fault_scenario(
         "standby-other-account",
         "mfsmaster's account has another number on the standby; the active node loses power",
-        Moves::Yes,
+        FailoverExpectation::Required,
         150,
-        standby::other_account,
+        standby::different_uid,
     ),
-    scenario(
+    fault_scenario(
         "standby-emergency-left",
         "metadata of an abandoned history lie on the standby, where mfsmaster looks; the active node loses power",
-        Moves::Yes,
+        FailoverExpectation::Required,
         150,
-        standby::emergency_left,
+        standby::stale_emergency_file,
     ),
-    scenario("keepalived-changed", "provision with another router id, and back", Moves::No, 60, standby::keepalived_changed),
-    scenario("word-overtaken", "keepalived's message `backup` comes after the later `master`", Moves::No, 60, standby::word_overtaken),
-    scenario(
+    fault_scenario(
+        "keepalived-changed",
+        "provision with another router id, and back",
+        FailoverExpectation::Forbidden,
+        60,
+        standby::keepalived_changed,
+    ),
+    fault_scenario(
+        "word-overtaken",
+        "keepalived's message `backup` comes after the later `master`",
+        FailoverExpectation::Forbidden,
+        60,
+        standby::notifications_reordered,
+    ),
+    fault_scenario(
         "standby-foreign-data",
         "the standby's volume is another cluster's: refused, then made anew by split-brain resolve",
-        Moves::No,
+        FailoverExpectation::Forbidden,
         120,
         standby::foreign_data,
     ),
-    scenario("cut-one-way", "the standby hears nothing of the active node for 20 s, which hears it", Moves::No, 120, standby::cut_one_way),
-    scenario(
+    fault_scenario(
+        "cut-one-way",
+        "the standby hears nothing of the active node for 20 s, which hears it",
+        FailoverExpectation::Forbidden,
+        120,
+        standby::one_way_partition,
+    ),
+    fault_scenario(
         "witness-forgets",
         "a witness lost its disk, with the word it gave; both masters are off, and the one with old data is back alone for 40 s",
-        // With both off, any one that has the new data may serve.
-        Moves::Either,
+        // With both masters off, either may serve once it has the new data.
+        FailoverExpectation::Allowed,
         180,
-        standby::witness_forgets,
+        standby::witness_loses_vote,
     ),
-    scenario(
+    fault_scenario(
         "standby-off-for-a-day",
         "the standby was off while much changed; as soon as it is ready, the active node loses power",
-        Moves::Yes,
+        FailoverExpectation::Required,
         150,
         standby::off_for_a_day,
     ),
-    scenario(
+    fault_scenario(
         "newest-disk-fails",
         "the standby is shut down, then the active node loses its disk; with old data the standby may not serve until that disk is back",
-        // With all data again, either may.
-        Moves::Either,
+        // Once all data is back, either master may serve.
+        FailoverExpectation::Allowed,
         180,
         standby::newest_disk_fails,
     ),
-    scenario(
+    fault_scenario(
         "answers-lost",
         "the masters do not hear each other for a moment, and the witnesses' answers are lost; a little later the active node loses power",
-        Moves::Either,
+        FailoverExpectation::Allowed,
         150,
-        standby::answers_lost,
+        standby::witness_replies_lost,
     ),
-    scenario(
+    fault_scenario(
         "failed-disk-is-back",
         "the active node's disk fails while no witness answers; both lose power, and it is back alone, with old data, for 40 s",
-        // With all data again, either may.
-        Moves::Either,
+        // Once all data is back, either master may serve.
+        FailoverExpectation::Allowed,
         180,
         standby::failed_disk_is_back,
     ),
-    // Meanwhile each answer of mfsmaster takes seconds, and an operation needs several.
-    Scenario {
-        beside: 40.0,
-        ..scenario("active-overloaded", "a hundred processes compute on the active node for 40 s", Moves::No, 120, load::on_active)
-    },
-    scenario(
-        "standby-overloaded",
-        "a hundred processes compute on the standby; the active node loses power",
-        Moves::Yes,
-        150,
-        load::on_standby,
-    ),
-    // Meanwhile the kernel reads each program from the disk again and again, mfsmaster too.
-    Scenario {
-        beside: 40.0,
-        ..scenario(
-            "active-out-of-memory",
-            "a process takes all memory of the active node, again and again for 40 s",
-            Moves::No,
+    // Under this load each reply of mfsmaster takes seconds, and an operation needs several.
+    FaultScenario {
+        extra_slack_secs: 40.0,
+        ..fault_scenario(
+            "active-overloaded",
+            "a hundred processes compute on the active node for 40 s",
+            FailoverExpectation::Forbidden,
             120,
-            load::no_memory_on_active,
+            overload::active_overloaded,
         )
     },
-    scenario(
+    fault_scenario(
+        "standby-overloaded",
+        "a hundred processes compute on the standby; the active node loses power",
+        FailoverExpectation::Required,
+        150,
+        overload::standby_overloaded,
+    ),
+    // Without free memory, the kernel keeps rereading every program from disk, including mfsmaster.
+    FaultScenario {
+        extra_slack_secs: 40.0,
+        ..fault_scenario(
+            "active-out-of-memory",
+            "a process takes all memory of the active node, again and again for 40 s",
+            FailoverExpectation::Forbidden,
+            120,
+            overload::active_out_of_memory,
+        )
+    },
+    fault_scenario(
         "standby-out-of-memory",
         "a process takes all memory of the standby, again and again; the active node loses power",
-        Moves::Yes,
+        FailoverExpectation::Required,
         150,
-        load::no_memory_on_standby,
+        overload::standby_out_of_memory,
     ),
 ];
 
-const fn scenario(name: &'static str, about: &'static str, moves: Moves, bound: u64, inject: super::arena::Inject) -> Scenario {
-    Scenario { name, about, moves, bound, doubled: BLUR, beside: 0.0, inject }
+/// Builds a scenario with the default tolerances.
+const fn fault_scenario(
+    name: &'static str,
+    description: &'static str,
+    failover: FailoverExpectation,
+    settle_timeout_secs: u64,
+    inject: super::runner::FaultInjector,
+) -> FaultScenario {
+    FaultScenario {
+        name,
+        description,
+        failover,
+        settle_timeout_secs,
+        max_duplicate_vip_secs: OVERLAP_TOLERANCE_SECS,
+        extra_slack_secs: 0.0,
+        inject,
+    }
 }
 
-/// The scenario of that name.
-pub fn by_name(name: &str) -> Scenario {
-    *ALL.iter().find(|s| s.name == name).unwrap_or_else(|| panic!("no scenario {name}"))
+/// Returns the scenario with this name. Panics if there is none.
+pub fn find_fault(name: &str) -> FaultScenario {
+    *ALL_FAULTS.iter().find(|s| s.name == name).unwrap_or_else(|| panic!("no scenario {name}"))
 }
 
-fn master_killed(a: &Arena, r: &Roles) -> Done {
-    forget_restart(a, &r.active)?;
-    a.sh(&r.active, "pkill -KILL -x mfsmaster")?;
-    a.restarted(&r.active, 90)
+fn master_killed(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
+    clear_restart_marker(runner, &roles.active)?;
+    runner.sh(&roles.active, "pkill -KILL -x mfsmaster")?;
+    runner.wait_for_restart(&roles.active, 90)
 }
 
-/// What was started again not long ago is not started again there: each fault begins afresh.
-pub fn forget_restart(a: &Arena, node: &str) -> Done {
-    a.sh(node, "rm -f /run/mfs-ha/restarted").map(drop)
+/// Removes the marker of a recent restart, so that each fault starts afresh. With the marker, the HA agent would not restart mfsmaster on
+/// that node again.
+pub fn clear_restart_marker(runner: &ChaosRunner, node: &str) -> InjectionResult {
+    runner.sh(node, "rm -f /run/mfs-ha/restarted").map(drop)
 }
 
-fn master_killed_twice(a: &Arena, r: &Roles) -> Done {
-    master_killed(a, r)?;
-    a.sh(&r.active, "pkill -KILL -x mfsmaster")?;
-    a.serves(&r.standby, 90)
+fn master_killed_twice(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
+    master_killed(runner, roles)?;
+    runner.sh(&roles.active, "pkill -KILL -x mfsmaster")?;
+    runner.wait_until_serving(&roles.standby, 90)
 }
 
-/// A writer's flock that becomes a reader's without waiting is in no changelog, only that somebody else reads then.
-fn change_unreadable(a: &Arena, r: &Roles) -> Done {
-    forget_restart(a, &r.active)?;
+/// Kills mfsmaster after it logged a change that it cannot replay. When an exclusive flock is downgraded without blocking, the changelog
+/// omits the downgrade but records the other client's shared lock.
+fn change_unreadable(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
+    clear_restart_marker(runner, &roles.active)?;
     let hold = |how: &str| {
         let until = "for i in $(seq 300); do [ ! -e /run/holds ] || exit 0; sleep 0.1; done; exit 1";
         format!("rm -f /run/holds; setsid sh -c 'exec 9>>/mnt/mfs/locked; {how} && >/run/holds; sleep 40' >/dev/null 2>&1 & {until}")
     };
-    a.sh(WRITER, &hold("flock -x 9 && flock -s -n 9"))?;
-    a.sh(READER, &hold("flock -s -n 9"))?;
-    a.sh(&r.active, "pkill -KILL -x mfsmaster")?;
-    a.restarted(&r.active, 120)?;
-    a.sh(&r.active, "journalctl -t mfs-ha --since -3min --no-pager | grep 'one more start'").map(drop)
+    runner.sh(WRITER_NODE, &hold("flock -x 9 && flock -s -n 9"))?;
+    runner.sh(READER_NODE, &hold("flock -s -n 9"))?;
+    runner.sh(&roles.active, "pkill -KILL -x mfsmaster")?;
+    runner.wait_for_restart(&roles.active, 120)?;
+    runner.sh(&roles.active, "journalctl -t mfs-ha --since -3min --no-pager | grep 'one more start'").map(drop)
 }
 
-fn master_hangs(a: &Arena, r: &Roles) -> Done {
-    forget_restart(a, &r.active)?;
-    a.sh(&r.active, "pkill -STOP -x mfsmaster")?;
-    a.restarted(&r.active, 120)
+fn master_hangs(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
+    clear_restart_marker(runner, &roles.active)?;
+    runner.sh(&roles.active, "pkill -STOP -x mfsmaster")?;
+    runner.wait_for_restart(&roles.active, 120)
 }
 
-/// mfsmaster asks the kernel to spare it (DISABLE_OOM_KILLER): that is taken back first.
-fn master_oom(a: &Arena, r: &Roles) -> Done {
-    forget_restart(a, &r.active)?;
-    a.sh(&r.active, "for p in $(pgrep -x mfsmaster); do echo 1000 >/proc/$p/oom_score_adj; done; echo f >/proc/sysrq-trigger")?;
-    a.restarted(&r.active, 90)
+/// Triggers the OOM killer against mfsmaster, after undoing the protection that mfsmaster requests (`DISABLE_OOM_KILLER`).
+fn master_oom(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
+    clear_restart_marker(runner, &roles.active)?;
+    runner.sh(&roles.active, "for p in $(pgrep -x mfsmaster); do echo 1000 >/proc/$p/oom_score_adj; done; echo f >/proc/sysrq-trigger")?;
+    runner.wait_for_restart(&roles.active, 90)
 }
 
-pub fn crash(a: &Arena, node: &str) -> Done {
-    a.world.lab().crash(node).map(drop).map_err(|e| e.to_string())?;
-    a.timeline.away(node, true);
+/// Cuts a node's power and marks it as unreachable in the timeline.
+pub fn power_off(runner: &ChaosRunner, node: &str) -> InjectionResult {
+    runner.world.lab().cut_power(node).map(drop).map_err(|e| e.to_string())?;
+    runner.timeline.set_unreachable(node, true);
     Ok(())
 }
 
-pub fn boot(a: &Arena, node: &str) -> Done {
-    a.timeline.away(node, false);
-    a.world.lab().boot(node).map(drop).map_err(|e| e.to_string())
+/// Marks a node as reachable in the timeline and boots it.
+pub fn power_on(runner: &ChaosRunner, node: &str) -> InjectionResult {
+    runner.timeline.set_unreachable(node, false);
+    runner.world.lab().boot(node).map(drop).map_err(|e| e.to_string())
 }
 
-pub fn active_power_cut(a: &Arena, r: &Roles) -> Done {
-    crash(a, &r.active)?;
-    let took_over = a.serves(&r.standby, 90);
-    boot(a, &r.active)?;
+/// Cuts the active master's power, waits until the standby serves, and boots the old master again.
+pub fn active_power_cut(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
+    power_off(runner, &roles.active)?;
+    let took_over = runner.wait_until_serving(&roles.standby, 90);
+    power_on(runner, &roles.active)?;
     took_over
 }
 
-fn active_rebooted(a: &Arena, r: &Roles) -> Done {
-    a.world.lab().reboot(&r.active).map_err(|e| e.to_string())?;
-    a.serves(&r.standby, 60)
+fn active_rebooted(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
+    runner.world.lab().reboot(&roles.active).map_err(|e| e.to_string())?;
+    runner.wait_until_serving(&roles.standby, 60)
 }
 
-/// Off the network for so long, whatever happens meanwhile.
-fn cut_off(a: &Arena, node: &str, seconds: u64, meanwhile: impl FnOnce() -> Done) -> Done {
-    a.timeline.away(node, true);
-    a.world.lab().cut(node, &[]).map_err(|e| e.to_string())?;
+/// Disconnects a node and runs `while_isolated`. Reconnects the node after at least `seconds`, whatever the result.
+fn isolate_node(runner: &ChaosRunner, node: &str, seconds: u64, while_isolated: impl FnOnce() -> InjectionResult) -> InjectionResult {
+    runner.timeline.set_unreachable(node, true);
+    runner.world.lab().disconnect(node, &[]).map_err(|e| e.to_string())?;
     let begin = std::time::Instant::now();
-    let done = meanwhile();
-    a.pause(seconds.saturating_sub(begin.elapsed().as_secs()));
-    let healed = a.world.lab().heal(Some(node)).map_err(|e| e.to_string());
-    a.timeline.away(node, false);
-    done.and(healed)
+    let result = while_isolated();
+    runner.sleep_secs(seconds.saturating_sub(begin.elapsed().as_secs()));
+    let reconnected = runner.world.lab().reconnect(Some(node)).map_err(|e| e.to_string());
+    runner.timeline.set_unreachable(node, false);
+    result.and(reconnected)
 }
 
-fn active_cut_off(a: &Arena, r: &Roles) -> Done {
-    cut_off(a, &r.active, 40, || a.serves(&r.standby, 90))
+fn active_cut_off(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
+    isolate_node(runner, &roles.active, 40, || runner.wait_until_serving(&roles.standby, 90))
 }
 
-/// What the client begins in that second is nowhere but in the changelog, and has to be taken back before the start.
-fn chunkservers_go_first(a: &Arena, r: &Roles) -> Done {
-    // Sooner after their start chunkservers do not answer for sure.
+/// Disconnects the active master first from the chunkservers and then from everything. A write that the client begins in between exists
+/// only in the changelog, and must be rolled back before mfsmaster starts.
+fn chunkservers_go_first(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
+    // Chunkservers that started more recently do not give a definite answer.
     for chunkserver in WITNESSES {
-        a.until("chunkservers are up for three minutes", 200, || a.sh(chunkserver, "[ $(cut -d. -f1 /proc/uptime) -ge 185 ]").is_ok())?;
+        runner.wait_until("chunkservers are up for three minutes", 200, || {
+            runner.sh(chunkserver, "[ $(cut -d. -f1 /proc/uptime) -ge 185 ]").is_ok()
+        })?;
     }
-    a.world.lab().cut(&r.active, &WITNESSES).map_err(|e| e.to_string())?;
-    // A file that surely begins then.
-    let name = format!("cut-{}", a.sh(&r.active, "date +%s")?.trim());
-    a.sh(READER, &format!("setsid sh -c 'echo new >/mnt/mfs/{name}; rm /mnt/mfs/{name}' </dev/null >/dev/null 2>&1 &"))?;
+    runner.world.lab().disconnect(&roles.active, &WITNESSES).map_err(|e| e.to_string())?;
+    // Make sure that one file is created in that interval.
+    let name = format!("cut-{}", runner.sh(&roles.active, "date +%s")?.trim());
+    runner.sh(READER_NODE, &format!("setsid sh -c 'echo new >/mnt/mfs/{name}; rm /mnt/mfs/{name}' </dev/null >/dev/null 2>&1 &"))?;
     let begun = format!("l=/data/drbd/mfs/changelog.0.mfs; i=$(sed -n 's/.*|CREATE(1,{name},.*)://p' $l) && grep -q \"|WRITE($i,0,1,\" $l");
-    a.until("a file was begun that no chunkserver knows", 10, || a.sh(&r.active, &begun).is_ok())?;
-    active_cut_off(a, r)?;
+    runner.wait_until("a file was begun that no chunkserver knows", 10, || runner.sh(&roles.active, &begun).is_ok())?;
+    active_cut_off(runner, roles)?;
     let back = "journalctl -u moosefs-master --since -3min --no-pager | grep 'a chunk that no chunkserver has'";
-    a.sh(&r.standby, back).map(drop)
+    runner.sh(&roles.standby, back).map(drop)
 }
 
-fn masters_cut(a: &Arena, r: &Roles) -> Done {
-    a.world.lab().cut(&r.active, &[&r.standby]).map_err(|e| e.to_string())?;
-    a.pause(20);
-    a.world.lab().heal(Some(&r.active)).map_err(|e| e.to_string())
+fn masters_partitioned(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
+    runner.world.lab().disconnect(&roles.active, &[&roles.standby]).map_err(|e| e.to_string())?;
+    runner.sleep_secs(20);
+    runner.world.lab().reconnect(Some(&roles.active)).map_err(|e| e.to_string())
 }
 
-fn standby_cut_off(a: &Arena, r: &Roles) -> Done {
-    cut_off(a, &r.standby, 20, || Ok(()))
+fn standby_cut_off(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
+    isolate_node(runner, &roles.standby, 20, || Ok(()))
 }
 
-fn standby_power_cut(a: &Arena, r: &Roles) -> Done {
-    crash(a, &r.standby)?;
-    a.pause(10);
-    boot(a, &r.standby)
+fn standby_power_cut(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
+    power_off(runner, &roles.standby)?;
+    runner.sleep_secs(10);
+    power_on(runner, &roles.standby)
 }
 
-fn standby_rebooted(a: &Arena, r: &Roles) -> Done {
-    a.world.lab().reboot(&r.standby).map_err(|e| e.to_string())
+fn standby_rebooted(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
+    runner.world.lab().reboot(&roles.standby).map_err(|e| e.to_string())
 }
 
-fn both_power_cut(a: &Arena, r: &Roles) -> Done {
-    crash(a, &r.active)?;
-    crash(a, &r.standby)?;
+fn both_power_cut(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
+    power_off(runner, &roles.active)?;
+    power_off(runner, &roles.standby)?;
     std::thread::scope(|scope| {
-        let other = scope.spawn(|| boot(a, &r.standby));
-        let first = boot(a, &r.active);
+        let other = scope.spawn(|| power_on(runner, &roles.standby));
+        let first = power_on(runner, &roles.active);
         first.and(other.join().unwrap_or_else(|_| Err("boot".into())))
     })
 }
 
-fn keepalived_killed(a: &Arena, r: &Roles) -> Done {
-    a.sh(&r.active, "pkill -KILL -x keepalived")?;
-    a.pause(15);
+fn keepalived_killed(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
+    runner.sh(&roles.active, "pkill -KILL -x keepalived")?;
+    runner.sleep_secs(15);
     Ok(())
 }
 
-fn agent_killed(a: &Arena, r: &Roles) -> Done {
-    a.sh(&r.active, "systemctl kill -s KILL mfs-ha")?;
-    a.pause(10);
+fn agent_killed(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
+    runner.sh(&roles.active, "systemctl kill -s KILL mfs-ha")?;
+    runner.sleep_secs(10);
     Ok(())
 }
 
-fn workers_killed(a: &Arena, r: &Roles) -> Done {
-    for node in [&r.active, &r.standby] {
-        a.sh(node, "systemctl kill -s KILL mfs-ha")?;
+fn workers_killed(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
+    for node in [&roles.active, &roles.standby] {
+        runner.sh(node, "systemctl kill -s KILL mfs-ha")?;
     }
-    forget_restart(a, &r.active)?;
-    a.sh(&r.active, "pkill -KILL -x mfsmaster").map(drop)
+    clear_restart_marker(runner, &roles.active)?;
+    runner.sh(&roles.active, "pkill -KILL -x mfsmaster").map(drop)
 }
 
-fn disk_detached(a: &Arena, r: &Roles) -> Done {
-    a.sh(&r.active, "drbdadm detach --force mfs")?;
-    let moved = a.serves(&r.standby, 90);
-    a.pause(3);
-    // A disk is replaced by a person.
-    a.sh(&r.active, "drbdadm attach mfs").map(drop).and(moved)
+fn disk_detached(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
+    runner.sh(&roles.active, "drbdadm detach --force mfs")?;
+    let moved = runner.wait_until_serving(&roles.standby, 90);
+    runner.sleep_secs(3);
+    // In real life an operator would replace the disk.
+    runner.sh(&roles.active, "drbdadm attach mfs").map(drop).and(moved)
 }
 
-/// A device-mapper table of errors under DRBD, and the right one back again.
-fn disk_fails(a: &Arena, r: &Roles) -> Done {
-    let broken = "dm=$(dmsetup ls | cut -f1 | grep -v '^No' | head -n 1) && dmsetup table $dm >/root/table && \
+/// Replaces the device-mapper table under DRBD with one that returns errors, and restores it after the failover.
+fn disk_fails(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
+    let break_disk = "dm=$(dmsetup ls | cut -f1 | grep -v '^No' | head -n 1) && dmsetup table $dm >/root/table && \
         dmsetup reload $dm --table \"0 $(cut -d' ' -f2 /root/table) error\" && dmsetup suspend --noflush --nolockfs $dm && dmsetup resume $dm";
-    a.sh(&r.active, broken)?;
-    let moved = a.serves(&r.standby, 90);
-    a.pause(3);
-    let mended = "dm=$(dmsetup ls | cut -f1 | head -n 1) && dmsetup reload $dm /root/table && dmsetup suspend --noflush --nolockfs $dm && \
+    runner.sh(&roles.active, break_disk)?;
+    let moved = runner.wait_until_serving(&roles.standby, 90);
+    runner.sleep_secs(3);
+    let repair_disk = "dm=$(dmsetup ls | cut -f1 | head -n 1) && dmsetup reload $dm /root/table && dmsetup suspend --noflush --nolockfs $dm && \
         dmsetup resume $dm && drbdadm attach mfs";
-    a.sh(&r.active, mended).map(drop).and(moved)
+    runner.sh(&roles.active, repair_disk).map(drop).and(moved)
 }
 
-/// Nothing that waits for it can be ended or unmounted: the node has to reboot itself, and finds a disk that answers.
-fn disk_hangs(a: &Arena, r: &Roles) -> Done {
-    a.sh(&r.active, "dmsetup suspend --noflush --nolockfs $(dmsetup ls | cut -f1 | head -n 1)")?;
-    a.serves(&r.standby, 120)
+/// Suspends the active master's disk. Nothing that waits for it can be killed or unmounted, so the node must reboot itself, after which the
+/// disk works again.
+fn disk_hangs(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
+    runner.sh(&roles.active, "dmsetup suspend --noflush --nolockfs $(dmsetup ls | cut -f1 | head -n 1)")?;
+    runner.wait_until_serving(&roles.standby, 120)
 }
 
-fn witness_off(a: &Arena, r: &Roles) -> Done {
-    let lab = a.world.lab();
-    lab.cut(WITNESSES[0], &[]).map_err(|e| e.to_string())?;
-    let done = active_power_cut(a, r);
-    lab.heal(Some(WITNESSES[0])).map_err(|e| e.to_string()).and(done)
+fn witness_off(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
+    let lab = runner.world.lab();
+    lab.disconnect(WITNESSES[0], &[]).map_err(|e| e.to_string())?;
+    let result = active_power_cut(runner, roles);
+    lab.reconnect(Some(WITNESSES[0])).map_err(|e| e.to_string()).and(result)
 }
 
-/// Only their votes: the chunkservers go on, so that the client could see any harm done.
-fn witnesses_off(a: &Arena, _: &Roles) -> Done {
+/// Stops only the witness services for 20 s. The chunkservers keep running, so that the client would notice any harm.
+fn witnesses_off(runner: &ChaosRunner, _: &RolesBeforeFault) -> InjectionResult {
     for witness in WITNESSES {
-        a.sh(witness, "systemctl stop mfs-witness.socket")?;
+        runner.sh(witness, "systemctl stop mfs-witness.socket")?;
     }
-    a.pause(20);
-    WITNESSES.iter().try_for_each(|witness| a.sh(witness, "systemctl start mfs-witness.socket").map(drop))
+    runner.sleep_secs(20);
+    WITNESSES.iter().try_for_each(|witness| runner.sh(witness, "systemctl start mfs-witness.socket").map(drop))
 }
 
-/// The interface that holds the node's own address.
-const INTERFACE: &str = "i=$(ip -o -4 addr show | sed -n 's/^[0-9]*: \\([a-z0-9]*\\) *inet 172.16.2.4[12].*/\\1/p' | head -n 1)";
+/// Sets `$i` to the network interface that has the node's own address.
+const SET_INTERFACE_VAR: &str = "i=$(ip -o -4 addr show | sed -n 's/^[0-9]*: \\([a-z0-9]*\\) *inet 172.16.2.4[12].*/\\1/p' | head -n 1)";
 
-fn vip_doubled(a: &Arena, r: &Roles) -> Done {
-    a.sh(&r.standby, &format!("{INTERFACE}; ip addr add {VIP}/24 dev $i && (arping -q -A -c 2 -w 2 -I $i {VIP} || :)"))?;
-    a.pause(5);
+fn vip_doubled(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
+    runner.sh(&roles.standby, &format!("{SET_INTERFACE_VAR}; ip addr add {VIP}/24 dev $i && (arping -q -A -c 2 -w 2 -I $i {VIP} || :)"))?;
+    runner.sleep_secs(5);
     Ok(())
 }
 
-fn vip_removed(a: &Arena, r: &Roles) -> Done {
-    a.sh(
-        &r.active,
+fn vip_removed(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
+    runner.sh(
+        &roles.active,
         &format!("ip addr del $(ip -o -4 addr show | grep -o '{VIP}/[0-9]*') dev $(ip -o -4 addr show | grep '{VIP}/' | cut -d' ' -f2)"),
     )?;
-    a.pause(5);
+    runner.sleep_secs(5);
     Ok(())
 }
 
-fn volume_full(a: &Arena, r: &Roles) -> Done {
-    a.world.lab().fill(&r.active, "/data/drbd", false).map_err(|e| e.to_string())?;
-    a.pause(20);
-    let holder = a.timeline.serving().unwrap_or_else(|| r.active.clone());
-    a.world.lab().fill(&holder, "/data/drbd", true).map_err(|e| e.to_string())
+fn volume_full(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
+    runner.world.lab().fill_file_system(&roles.active, "/data/drbd", false).map_err(|e| e.to_string())?;
+    runner.sleep_secs(20);
+    let holder = runner.timeline.serving_node().unwrap_or_else(|| roles.active.clone());
+    runner.world.lab().fill_file_system(&holder, "/data/drbd", true).map_err(|e| e.to_string())
 }
 
-fn clock_jumps(a: &Arena, r: &Roles) -> Done {
-    let lab = a.world.lab();
-    lab.shift_clock(&r.active, 600).and_then(|()| lab.shift_clock(&r.standby, -600)).map_err(|e| e.to_string())?;
-    a.pause(5);
-    let done = master_killed_twice(a, r);
-    lab.shift_clock(&r.active, -600).and_then(|()| lab.shift_clock(&r.standby, 600)).map_err(|e| e.to_string()).and(done)
+fn clock_jumps(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
+    let lab = runner.world.lab();
+    lab.shift_clock(&roles.active, 600).and_then(|()| lab.shift_clock(&roles.standby, -600)).map_err(|e| e.to_string())?;
+    runner.sleep_secs(5);
+    let result = master_killed_twice(runner, roles);
+    lab.shift_clock(&roles.active, -600).and_then(|()| lab.shift_clock(&roles.standby, 600)).map_err(|e| e.to_string()).and(result)
 }
 
-fn short_cut(a: &Arena, r: &Roles) -> Done {
-    cut_off(a, &r.active, 6, || Ok(()))
+fn short_isolation(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
+    isolate_node(runner, &roles.active, 6, || Ok(()))
 }
 
-fn overlap_healed(a: &Arena, r: &Roles) -> Done {
-    cut_off(a, &r.active, 9 + super::arena::epoch() % 3, || Ok(()))
+fn reconnected_during_primary_overlap(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
+    isolate_node(runner, &roles.active, 9 + super::runner::unix_time_ms() % 3, || Ok(()))
 }
 
-/// As after damage or an error of its log: what mfsmaster writes from then on is lost, and it does not notice.
-fn volume_shut_down(a: &Arena, r: &Roles) -> Done {
-    a.sh(&r.active, "xfs_io -x -c shutdown /data/drbd")?;
-    a.serves(&r.standby, 90)
+/// Shuts down the XFS on the volume, as corruption or a log error would. Everything that mfsmaster writes afterwards is lost without it
+/// noticing.
+fn volume_shut_down(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
+    runner.sh(&roles.active, "xfs_io -x -c shutdown /data/drbd")?;
+    runner.wait_until_serving(&roles.standby, 90)
 }
 
-fn stale_standby(a: &Arena, r: &Roles) -> Done {
-    back_alone(a, &r.standby, &r.active)
+fn stale_standby(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
+    boot_stale_master_alone(runner, &roles.standby, &roles.active)
 }
 
-fn stale_active(a: &Arena, r: &Roles) -> Done {
-    for node in [&r.active, &r.standby] {
-        a.sh(node, "mfs-ha hold 600 chaos")?;
+fn stale_active(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
+    for node in [&roles.active, &roles.standby] {
+        runner.sh(node, "mfs-ha hold 600 chaos")?;
     }
-    back_alone(a, &r.active, &r.standby)
+    boot_stale_master_alone(runner, &roles.active, &roles.standby)
 }
 
-/// One loses its disk, then both lose power, and it is back before the other, which alone has the newest data.
-fn back_alone(a: &Arena, old: &str, newest: &str) -> Done {
-    a.sh(old, "drbdadm detach --force mfs")?;
-    a.until("the one with the data has the votes", 30, || a.sh(newest, "test -s /var/lib/mfs-ha/holding").is_ok())?;
-    a.pause(5);
-    crash(a, newest)?;
-    crash(a, old)?;
-    boot(a, old)?;
-    a.pause(40);
-    let serves = a.sh(old, "drbd | grep -q ro:Primary").is_ok();
-    boot(a, newest)?;
-    if serves { Err(format!("{old} is Primary with old data")) } else { Ok(()) }
+/// Detaches the disk of `stale`, cuts the power of both masters, and boots `stale` 40 s before `newest`, which alone has the newest data.
+/// Fails if `stale` became Primary.
+fn boot_stale_master_alone(runner: &ChaosRunner, stale: &str, newest: &str) -> InjectionResult {
+    runner.sh(stale, "drbdadm detach --force mfs")?;
+    runner.wait_until("the one with the data has the votes", 30, || runner.sh(newest, "test -s /var/lib/mfs-ha/holding").is_ok())?;
+    runner.sleep_secs(5);
+    power_off(runner, newest)?;
+    power_off(runner, stale)?;
+    power_on(runner, stale)?;
+    runner.sleep_secs(40);
+    let is_primary = runner.sh(stale, "drbd | grep -q ro:Primary").is_ok();
+    power_on(runner, newest)?;
+    if is_primary { Err(format!("{stale} is Primary with old data")) } else { Ok(()) }
 }

@@ -1,223 +1,246 @@
-//! Standbys that look well and are not: each of these was green once, and then could not serve.
+//! Faults that make a standby look healthy although it cannot serve. Each of them once passed the health checks and then broke a failover.
 
-use super::arena::{Arena, Roles, WITNESSES};
-use super::scenarios::{Done, active_power_cut, boot, crash};
+use super::runner::{ChaosRunner, RolesBeforeFault, WITNESSES};
+use super::scenarios::{InjectionResult, active_power_cut, power_off, power_on};
 
-/// The node's own address with its prefix in `$a`, its interface in `$i`.
-const OWN: &str = "set -- $(ip -o -4 addr show | sed -n 's/^[0-9]*: \\([a-z0-9]*\\) *inet \\(172.16.2.4[12].[0-9]*\\) .*/\\1 \\2/p' | head -n 1); i=$1 a=$2";
+/// Sets `$a` to the node's own address with its prefix, and `$i` to its interface.
+const SET_ADDRESS_VARS: &str = "set -- $(ip -o -4 addr show | sed -n 's/^[0-9]*: \\([a-z0-9]*\\) *inet \\(172.16.2.4[12].[0-9]*\\) .*/\\1 \\2/p' | head -n 1); i=$1 a=$2";
 
-/// The journal's last entry. A time would not do: an earlier fault may have set the clock.
-const CURSOR: &str = "journalctl -n 1 -o cat --show-cursor --no-pager | sed -n 's/^-- cursor: //p'";
+/// Prints the cursor of the last journal entry. A timestamp would not do, because an earlier fault may have changed the clock.
+const PRINT_JOURNAL_CURSOR: &str = "journalctl -n 1 -o cat --show-cursor --no-pager | sed -n 's/^-- cursor: //p'";
 
-/// The active node's disk fails. mfsmaster ends first, and is not started again: without a disk it would acknowledge what it cannot keep.
-pub const DISK_FAILS: &str =
+/// Simulates a failure of the active master's disk. mfsmaster is killed first and kept from restarting, because without a disk it would
+/// acknowledge changes that it cannot persist.
+pub const FAIL_ACTIVE_DISK: &str =
     "read -r up _ </proc/uptime; echo ${up%.*} >/run/mfs-ha/restarted; pkill -KILL -x mfsmaster; drbdadm detach --force mfs";
-/// 0 when it has stepped down after that, and has the votes.
-pub const STEPPED_DOWN: &str = "test -s /var/lib/mfs-ha/holding && ! grep -q ro:Primary /proc/drbd";
+/// A shell condition that holds once the node has demoted itself after that failure and holds the votes.
+pub const HAS_STEPPED_DOWN: &str = "test -s /var/lib/mfs-ha/holding && ! grep -q ro:Primary /proc/drbd";
 
-/// Waits until the standby says that it could take over, and keepalived agrees.
-fn ready(a: &Arena, node: &str, seconds: u64) -> Done {
-    let all =
+/// Waits until the standby is in sync and reports that it could take over, and keepalived is in the backup state.
+fn wait_until_standby_ready(runner: &ChaosRunner, node: &str, seconds: u64) -> InjectionResult {
+    let condition =
         "mfs-ha check && mfs-ha prove && [ $(cat /run/mfs-ha/wish) = backup ] && grep -q 'cs:Connected .* ds:UpToDate/UpToDate' /proc/drbd";
-    a.until(&format!("{node} could take over"), seconds, || a.sh(node, all).is_ok())
+    runner.wait_until(&format!("{node} could take over"), seconds, || runner.sh(node, condition).is_ok())
 }
 
-/// keepalived binds to the address once, and stays in FAULT where it came later; DRBD gives up for good where it went away.
-pub fn late_address(a: &Arena, r: &Roles) -> Done {
-    let begin = a.sh(&r.standby, CURSOR)?;
-    let waits_for_none = "/run/systemd/system/keepalived.service.d/zz.conf";
+/// Starts keepalived on the standby before its address exists, then forces a failover. keepalived binds to the address only once and stays
+/// in FAULT if it appears later. DRBD gives up for good when the address disappears.
+pub fn late_address(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
+    let cursor = runner.sh(&roles.standby, PRINT_JOURNAL_CURSOR)?;
+    let drop_in = "/run/systemd/system/keepalived.service.d/zz.conf";
     let line = format!(
-        "mkdir -p ${{f%/*}}; printf '[Service]\\nExecStartPre=\\n' >$f; systemctl daemon-reload; {OWN}; systemctl stop keepalived; \
+        "mkdir -p ${{f%/*}}; printf '[Service]\\nExecStartPre=\\n' >$f; systemctl daemon-reload; {SET_ADDRESS_VARS}; systemctl stop keepalived; \
          ip addr del $a dev $i; systemctl start keepalived; sleep 4; ip addr add $a dev $i; rm $f; systemctl daemon-reload"
     );
-    a.sh(
-        &r.standby,
-        &format!("f={waits_for_none}; export f; setsid sh -c '{}' >/root/late 2>&1 </dev/null &", line.replace('\'', "'\\''")),
+    runner.sh(
+        &roles.standby,
+        &format!("f={drop_in}; export f; setsid sh -c '{}' >/root/late 2>&1 </dev/null &", line.replace('\'', "'\\''")),
     )?;
-    a.pause(6);
-    a.until("the address is back", 30, || a.sh(&r.standby, "! test -e /run/systemd/system/keepalived.service.d/zz.conf").is_ok())?;
-    ready(a, &r.standby, 180)?;
-    // Both were so, and neither ended by itself.
-    for mended in ["restarting keepalived", "is StandAlone: trying again"] {
-        a.sh(&r.standby, &format!("journalctl -t mfs-ha --after-cursor='{}' --no-pager | grep '{mended}'", begin.trim()))?;
+    runner.sleep_secs(6);
+    runner.wait_until("the address is back", 30, || {
+        runner.sh(&roles.standby, "! test -e /run/systemd/system/keepalived.service.d/zz.conf").is_ok()
+    })?;
+    wait_until_standby_ready(runner, &roles.standby, 180)?;
+    // Both problems must have occurred and been repaired by the HA agent.
+    for repair_message in ["restarting keepalived", "is StandAlone: trying again"] {
+        runner
+            .sh(&roles.standby, &format!("journalctl -t mfs-ha --after-cursor='{}' --no-pager | grep '{repair_message}'", cursor.trim()))?;
     }
-    active_power_cut(a, r)
+    active_power_cut(runner, roles)
 }
 
-/// Packages give mfsmaster's account the next free number, which differs from machine to machine.
-pub fn other_account(a: &Arena, r: &Roles) -> Done {
+/// Changes the uid of mfsmaster's account on the standby, then forces a failover. Packages assign the next free uid, which differs between
+/// machines.
+pub fn different_uid(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
     let renumber = "systemctl stop moosefs-metalogger; old=$(id -u mfs); new=$((old == 4711 ? 4712 : 4711)); \
         sed -i \"s/^mfs:\\([^:]*\\):$old:/mfs:\\1:$new:/\" /etc/passwd; find /var/lib/mfs /etc/mfs -xdev -user $old -exec chown -h mfs {} +; \
         systemctl start moosefs-metalogger; [ $(id -u mfs) = $new ]";
-    a.sh(&r.standby, renumber)?;
-    active_power_cut(a, r)
+    runner.sh(&roles.standby, renumber)?;
+    active_power_cut(runner, roles)
 }
 
-/// What an abandoned history left: the same file system, and a version above all that will be reached.
-pub fn emergency_left(a: &Arena, r: &Roles) -> Done {
+/// Leaves an emergency metadata file of an abandoned history on the standby, then forces a failover. The file belongs to the same file
+/// system and has a higher version than will ever be reached.
+pub fn stale_emergency_file(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
     let leave = "cp /var/lib/mfs/metadata_ml.mfs.back /tmp/metadata.mfs.emergency && \
         printf '\\000\\000\\000\\000\\177\\000\\000\\000' | dd of=/tmp/metadata.mfs.emergency bs=1 seek=8 conv=notrunc 2>/dev/null && \
         chown mfs /tmp/metadata.mfs.emergency";
-    a.sh(&r.standby, leave)?;
-    active_power_cut(a, r)?;
-    a.sh(&r.standby, "ls /tmp/metadata.mfs.emergency.aside-* && rm /tmp/metadata.mfs.emergency.aside-*").map(drop)
+    runner.sh(&roles.standby, leave)?;
+    active_power_cut(runner, roles)?;
+    runner.sh(&roles.standby, "ls /tmp/metadata.mfs.emergency.aside-* && rm /tmp/metadata.mfs.emergency.aside-*").map(drop)
 }
 
-/// With another router id keepalived forgets whom it had elected.
-pub fn keepalived_changed(a: &Arena, r: &Roles) -> Done {
-    let begin = a.sh(&r.active, CURSOR)?;
-    let own = "vip: 172.16.2.47\n";
+/// Provisions another VRRP router id and then the original one, and checks that the service never moves. With a new router id, keepalived
+/// forgets which master it had elected.
+pub fn keepalived_changed(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
+    let cursor = runner.sh(&roles.active, PRINT_JOURNAL_CURSOR)?;
+    let vip_line = "vip: 172.16.2.47\n";
     let steps = ["provision", "--only", "takeover,serving,standby", "--yes"];
-    let other_id = format!("{own}keepalived: {{router_id: 77}}\n");
-    // Alone the standby would hear nobody, and elect itself.
-    let half = a.world.with(own, &other_id, &[&steps[..], &["--limit", &r.standby]].concat(), 300);
-    if half.code != Some(3) || !half.err.contains("would not hear each other") {
-        return Err(format!("provision of one master: {:?}: {}", half.code, half.err));
+    let other_id = format!("{vip_line}keepalived: {{router_id: 77}}\n");
+    // If only the standby were changed, it would hear no peer and elect itself.
+    let one_master_run =
+        runner.world.mfsctl_with_inventory_edit(vip_line, &other_id, &[&steps[..], &["--limit", &roles.standby]].concat(), 300);
+    if one_master_run.code != Some(3) || !one_master_run.stderr.contains("would not hear each other") {
+        return Err(format!("provision of one master: {:?}: {}", one_master_run.code, one_master_run.stderr));
     }
-    let other = a.world.with(own, &other_id, &steps, 300);
-    let back = a.world.mfsctl(&steps, 300);
-    if (other.code, back.code) != (Some(0), Some(0)) {
-        return Err(format!("provision: {:?} {:?}: {}{}{}{}", other.code, back.code, other.out, other.err, back.out, back.err));
+    let changed_run = runner.world.mfsctl_with_inventory_edit(vip_line, &other_id, &steps, 300);
+    let reverted_run = runner.world.mfsctl(&steps, 300);
+    if (changed_run.code, reverted_run.code) != (Some(0), Some(0)) {
+        return Err(format!(
+            "provision: {:?} {:?}: {}{}{}{}",
+            changed_run.code, reverted_run.code, changed_run.stdout, changed_run.stderr, reverted_run.stdout, reverted_run.stderr
+        ));
     }
-    served_on(a, &r.active, &begin)?;
-    ready(a, &r.standby, 90)
+    check_not_demoted(runner, &roles.active, &cursor)?;
+    wait_until_standby_ready(runner, &roles.standby, 90)
 }
 
-/// Fails where that node let go of the service since then.
-fn served_on(a: &Arena, node: &str, since: &str) -> Done {
-    a.sh(node, &format!("! journalctl -t mfs-ha --after-cursor='{}' --no-pager | grep 'demote: begin'", since.trim())).map(drop)
+/// Fails if the node began a demotion after the journal position `cursor`.
+fn check_not_demoted(runner: &ChaosRunner, node: &str, cursor: &str) -> InjectionResult {
+    runner.sh(node, &format!("! journalctl -t mfs-ha --after-cursor='{}' --no-pager | grep 'demote: begin'", cursor.trim())).map(drop)
 }
 
-/// keepalived's words are processes: the one made first may come last.
-pub fn word_overtaken(a: &Arena, r: &Roles) -> Done {
-    let begin = a.sh(&r.active, CURSOR)?;
-    let words = "setsid sh -c 'sleep 4; exec /usr/local/sbin/mfs-ha notify backup' </dev/null >/dev/null 2>&1 & \
+/// Delivers keepalived's `backup` notification after a later `master`, and checks that it is ignored. Each notification is a process, so
+/// the one started first may arrive last.
+pub fn notifications_reordered(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
+    let cursor = runner.sh(&roles.active, PRINT_JOURNAL_CURSOR)?;
+    let script = "setsid sh -c 'sleep 4; exec /usr/local/sbin/mfs-ha notify backup' </dev/null >/dev/null 2>&1 & \
         sleep 1; /usr/local/sbin/mfs-ha notify master; sleep 8; grep -q master /run/mfs-ha/wish";
-    a.sh(&r.active, words)?;
-    a.sh(&r.active, &format!("journalctl -t mfs-ha --after-cursor='{}' --no-pager | grep 'notify backup: older'", begin.trim()))?;
-    served_on(a, &r.active, &begin)
+    runner.sh(&roles.active, script)?;
+    runner
+        .sh(&roles.active, &format!("journalctl -t mfs-ha --after-cursor='{}' --no-pager | grep 'notify backup: older'", cursor.trim()))?;
+    check_not_demoted(runner, &roles.active, &cursor)
 }
 
-/// Data of another cluster: DRBD refuses them for ever, and one command heals it.
-pub fn foreign_data(a: &Arena, r: &Roles) -> Done {
+/// Makes the standby's volume look like that of another cluster. DRBD refuses it permanently, and one `split-brain resolve` must repair it.
+pub fn foreign_data(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
     let exchange = "d=$(drbdadm sh-ll-dev mfs) && drbdadm down mfs && \
         drbdmeta --force 0 v08 $d internal set-gi 1234567890ABCDEE:0:0:0:1:1:0:0:0:0:0 && drbdadm up mfs";
-    a.sh(&r.standby, exchange)?;
-    a.until("DRBD refuses it", 60, || a.sh(&r.standby, "grep -q cs:StandAlone /proc/drbd").is_ok())?;
-    let healed = a.world.mfsctl(&["split-brain", "resolve", "--keep", &r.active, "--discard", &r.standby, "--yes"], 400);
-    if healed.code != Some(0) {
-        return Err(format!("split-brain resolve: exit {:?}: {} {}", healed.code, healed.out, healed.err));
+    runner.sh(&roles.standby, exchange)?;
+    runner.wait_until("DRBD refuses it", 60, || runner.sh(&roles.standby, "grep -q cs:StandAlone /proc/drbd").is_ok())?;
+    let resolve_run = runner.world.mfsctl(&["split-brain", "resolve", "--keep", &roles.active, "--discard", &roles.standby, "--yes"], 400);
+    if resolve_run.code != Some(0) {
+        return Err(format!("split-brain resolve: exit {:?}: {} {}", resolve_run.code, resolve_run.stdout, resolve_run.stderr));
     }
-    ready(a, &r.standby, 90)
+    wait_until_standby_ready(runner, &roles.standby, 90)
 }
 
-/// The active node hears the standby, which hears nothing of it.
-pub fn cut_one_way(a: &Arena, r: &Roles) -> Done {
-    let other = if r.standby == "m1" { "172.16.2.41" } else { "172.16.2.42" };
-    a.sh(&r.active, &format!("ip route add blackhole {other}/32"))?;
-    a.pause(20);
-    a.sh(&r.active, &format!("ip route del blackhole {other}/32")).map(drop)
+/// Drops the packets from the active master to the standby for 20 s, but not those in the other direction.
+pub fn one_way_partition(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
+    let standby_address = if roles.standby == "m1" { "172.16.2.41" } else { "172.16.2.42" };
+    runner.sh(&roles.active, &format!("ip route add blackhole {standby_address}/32"))?;
+    runner.sleep_secs(20);
+    runner.sh(&roles.active, &format!("ip route del blackhole {standby_address}/32")).map(drop)
 }
 
-/// A witness that lost its disk does not know who has its word: the others still keep old data from serving.
-pub fn witness_forgets(a: &Arena, r: &Roles) -> Done {
-    crash(a, &r.standby)?;
-    let given = format!("grep -q '^{} ' /var/lib/mfs-witness/mfs", r.active);
-    a.until("the active node has the witness's word", 60, || a.sh("cs1", &given).is_ok())?;
-    // What only the active node has.
-    a.pause(5);
-    // The active node would tell it again.
-    a.sh("cs1", "systemctl stop mfs-witness.socket && rm -rf /var/lib/mfs-witness/*")?;
-    crash(a, &r.active)?;
-    a.sh("cs1", "systemctl start mfs-witness.socket")?;
-    boot(a, &r.standby)?;
-    a.pause(40);
-    let serves = a.sh(&r.standby, "grep -q ro:Primary /proc/drbd").is_ok();
-    boot(a, &r.active)?;
-    if serves { Err(format!("{} is Primary with old data", r.standby)) } else { Ok(()) }
+/// Erases one witness's recorded vote while the standby has stale data. The other witnesses must still keep that standby from serving.
+pub fn witness_loses_vote(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
+    power_off(runner, &roles.standby)?;
+    let has_vote = format!("grep -q '^{} ' /var/lib/mfs-witness/mfs", roles.active);
+    runner.wait_until("the active node has the witness's word", 60, || runner.sh("cs1", &has_vote).is_ok())?;
+    // Let the client write data that only the active master has.
+    runner.sleep_secs(5);
+    // The witness stays stopped until the active master is off, which would otherwise renew the vote.
+    runner.sh("cs1", "systemctl stop mfs-witness.socket && rm -rf /var/lib/mfs-witness/*")?;
+    power_off(runner, &roles.active)?;
+    runner.sh("cs1", "systemctl start mfs-witness.socket")?;
+    power_on(runner, &roles.standby)?;
+    runner.sleep_secs(40);
+    let is_primary = runner.sh(&roles.standby, "grep -q ro:Primary /proc/drbd").is_ok();
+    power_on(runner, &roles.active)?;
+    if is_primary { Err(format!("{} is Primary with old data", roles.standby)) } else { Ok(()) }
 }
 
-/// What a day without it makes: more changed blocks than DRBD's activity log names, and changelogs that do not meet its metalogger's.
-pub fn off_for_a_day(a: &Arena, r: &Roles) -> Done {
-    crash(a, &r.standby)?;
-    a.sh(&r.active, "dd if=/dev/urandom of=/data/drbd/day bs=1M count=80 conv=fsync 2>/dev/null; rm /data/drbd/day")?;
-    a.pause(20);
-    boot(a, &r.standby)?;
-    a.until("it answers again", 120, || a.sh(&r.standby, "true").is_ok())?;
-    a.sh(&r.standby, "systemctl stop moosefs-metalogger; rm -f /var/lib/mfs/changelog_ml.*; systemctl start moosefs-metalogger")?;
-    ready(a, &r.standby, 180)?;
-    active_power_cut(a, r)
+/// Simulates a day of downtime of the standby, then forces a failover. More blocks change than DRBD's activity log covers, and the master's
+/// changelogs no longer connect to those of the standby's metalogger.
+pub fn off_for_a_day(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
+    power_off(runner, &roles.standby)?;
+    runner.sh(&roles.active, "dd if=/dev/urandom of=/data/drbd/day bs=1M count=80 conv=fsync 2>/dev/null; rm /data/drbd/day")?;
+    runner.sleep_secs(20);
+    power_on(runner, &roles.standby)?;
+    runner.wait_until("it answers again", 120, || runner.sh(&roles.standby, "true").is_ok())?;
+    runner
+        .sh(&roles.standby, "systemctl stop moosefs-metalogger; rm -f /var/lib/mfs/changelog_ml.*; systemctl start moosefs-metalogger")?;
+    wait_until_standby_ready(runner, &roles.standby, 180)?;
+    active_power_cut(runner, roles)
 }
 
-/// What is acknowledged while the standby is down is on one disk, and that fails. Beside a master without a disk DRBD takes the standby's old
-/// data for the newest. Only when the disk is back, as `mfsctl status` advises, does one of them serve again, and nothing is lost.
-pub fn newest_disk_fails(a: &Arena, r: &Roles) -> Done {
-    a.sh(&r.standby, "drbdadm down mfs")?;
-    a.until("the active node knows that it was shut down", 20, || a.sh(&r.active, "grep -q ds:UpToDate/Outdated /proc/drbd").is_ok())?;
-    // What only the active node has.
-    a.pause(10);
-    a.sh(&r.active, DISK_FAILS)?;
-    let gave_up = a.until("it steps down, and has the votes", 60, || a.sh(&r.active, STEPPED_DOWN).is_ok());
-    a.sh(&r.standby, "drbdadm up mfs")?;
-    // In a fault because the witnesses name the other one; or unfit, where that one has let go of it.
+/// Fails the only disk with the newest data while the standby is down.
+///
+/// Next to a diskless peer, DRBD takes the standby's stale data for the newest. A master may serve again only when the disk is back, as
+/// `mfsctl status` advises, and nothing may be lost.
+pub fn newest_disk_fails(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
+    runner.sh(&roles.standby, "drbdadm down mfs")?;
+    runner.wait_until("the active node knows that it was shut down", 20, || {
+        runner.sh(&roles.active, "grep -q ds:UpToDate/Outdated /proc/drbd").is_ok()
+    })?;
+    // Let the client write data that only the active master has.
+    runner.sleep_secs(10);
+    runner.sh(&roles.active, FAIL_ACTIVE_DISK)?;
+    let stepped_down = runner.wait_until("it steps down, and has the votes", 60, || runner.sh(&roles.active, HAS_STEPPED_DOWN).is_ok());
+    runner.sh(&roles.standby, "drbdadm up mfs")?;
+    // The standby is either in a fault state because the witnesses name its peer, or unfit because the peer has let go of it.
     let refusal = "mfs-ha status | grep -E '^why=.*(no disk now|newer data)'";
-    let refused = a.until("the old data are refused", 60, || a.sh(&r.standby, refusal).is_ok());
-    let advice = a.world.mfsctl(&["status", "--format", "json"], 120).out;
-    let serves = a.sh(&r.standby, "grep -q ro:Primary /proc/drbd").is_ok();
-    // The disk is good, and a boot attaches it.
-    let back = a.world.lab().reboot(&r.active).map_err(|e| e.to_string());
-    if serves {
-        return Err(format!("{} is Primary with old data", r.standby));
+    let refused = runner.wait_until("the old data are refused", 60, || runner.sh(&roles.standby, refusal).is_ok());
+    let status = runner.world.mfsctl(&["status", "--format", "json"], 120).stdout;
+    let is_primary = runner.sh(&roles.standby, "grep -q ro:Primary /proc/drbd").is_ok();
+    // The disk is intact, and a reboot attaches it.
+    let rebooted = runner.world.lab().reboot(&roles.active).map_err(|e| e.to_string());
+    if is_primary {
+        return Err(format!("{} is Primary with old data", roles.standby));
     }
-    gave_up.and(refused).and(back)?;
-    if advice.contains("bring back the disk that is missing") { Ok(()) } else { Err(format!("no advice to bring the disk back: {advice}")) }
+    stepped_down.and(refused).and(rebooted)?;
+    if status.contains("bring back the disk that is missing") { Ok(()) } else { Err(format!("no advice to bring the disk back: {status}")) }
 }
 
-/// The witnesses write the active node's claim down, and their answers are lost until the masters hear each other again. Left there, these votes
-/// would keep the standby from taking over.
-pub fn answers_lost(a: &Arena, r: &Roles) -> Done {
-    let begin = a.sh(&r.active, CURSOR)?;
+/// Lets the witnesses record the active master's claim but drops their replies until the masters are reconnected, then forces a failover.
+/// If those votes stayed, they would keep the standby from taking over.
+pub fn witness_replies_lost(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
+    let cursor = runner.sh(&roles.active, PRINT_JOURNAL_CURSOR)?;
     // Only the first line, the nonce, gets through.
     let lose = "cp -p /usr/local/sbin/mfs-witness /root/witness; sed -i 's/^exec .*/& | sed -n -u 1p/' /usr/local/sbin/mfs-witness";
-    WITNESSES.iter().try_for_each(|witness| a.sh(witness, lose).map(drop))?;
-    let lab = a.world.lab();
-    lab.cut(&r.active, &[&r.standby]).map_err(|e| e.to_string())?;
-    let written = format!("grep '^{} ' /var/lib/mfs-witness/mfs", r.active);
-    let claimed = a.until("the witnesses name the active node", 9, || WITNESSES.iter().all(|witness| a.sh(witness, &written).is_ok()));
-    lab.heal(Some(&r.active)).map_err(|e| e.to_string())?;
-    let back = format!("journalctl -t mfs-ha --after-cursor='{}' --no-pager | grep 'the peer is back'", begin.trim());
-    let unheard = a.until("it hears its peer, not the witnesses", 20, || a.sh(&r.active, &back).is_ok());
-    WITNESSES.iter().try_for_each(|witness| a.sh(witness, "cp -p /root/witness /usr/local/sbin/mfs-witness").map(drop))?;
+    WITNESSES.iter().try_for_each(|witness| runner.sh(witness, lose).map(drop))?;
+    let lab = runner.world.lab();
+    lab.disconnect(&roles.active, &[&roles.standby]).map_err(|e| e.to_string())?;
+    let written = format!("grep '^{} ' /var/lib/mfs-witness/mfs", roles.active);
+    let claimed =
+        runner.wait_until("the witnesses name the active node", 9, || WITNESSES.iter().all(|witness| runner.sh(witness, &written).is_ok()));
+    lab.reconnect(Some(&roles.active)).map_err(|e| e.to_string())?;
+    let back = format!("journalctl -t mfs-ha --after-cursor='{}' --no-pager | grep 'the peer is back'", cursor.trim());
+    let unheard = runner.wait_until("it hears its peer, not the witnesses", 20, || runner.sh(&roles.active, &back).is_ok());
+    WITNESSES.iter().try_for_each(|witness| runner.sh(witness, "cp -p /root/witness /usr/local/sbin/mfs-witness").map(drop))?;
     claimed.and(unheard)?;
-    let active = a.settle(120)?;
-    let standby = Arena::other(&active).to_owned();
-    ready(a, &standby, 60)?;
-    active_power_cut(a, &Roles { active, standby })
+    let active = runner.wait_until_stable(120)?;
+    let standby = ChaosRunner::peer_of(&active).to_owned();
+    wait_until_standby_ready(runner, &standby, 60)?;
+    active_power_cut(runner, &RolesBeforeFault { active, standby })
 }
 
-/// The active node's disk fails while no witness answers: its heir waits for them. Then both lose power, the witnesses lose their votes, and the
-/// failed disk works again: only its own note tells that its data are older.
-pub fn failed_disk_is_back(a: &Arena, r: &Roles) -> Done {
-    WITNESSES.iter().try_for_each(|witness| a.sh(witness, "systemctl stop mfs-witness.socket").map(drop))?;
-    a.sh(&r.active, DISK_FAILS)?;
-    a.pause(15);
-    let waited = a.sh(&r.standby, "! grep ro:Primary /proc/drbd");
-    WITNESSES.iter().try_for_each(|witness| a.sh(witness, "systemctl start mfs-witness.socket").map(drop))?;
-    let moved = waited.and_then(|_| a.serves(&r.standby, 120));
-    // What only that one has.
-    a.pause(10);
-    crash(a, &r.standby)?;
-    crash(a, &r.active)?;
-    WITNESSES.iter().try_for_each(|witness| a.sh(witness, "rm -f /var/lib/mfs-witness/mfs").map(drop))?;
-    boot(a, &r.active)?;
-    a.pause(40);
-    let serves = a.sh(&r.active, "grep -q ro:Primary /proc/drbd").is_ok();
-    let advice = a.world.mfsctl(&["status", "--format", "json"], 120).out;
-    boot(a, &r.standby)?;
+/// Fails the active master's disk while no witness answers, so that the standby has to wait for them.
+///
+/// Then both masters lose power, the witnesses lose their votes, and the failed disk works again. Only the old master's own persistent
+/// state shows that its data is stale.
+pub fn failed_disk_is_back(runner: &ChaosRunner, roles: &RolesBeforeFault) -> InjectionResult {
+    WITNESSES.iter().try_for_each(|witness| runner.sh(witness, "systemctl stop mfs-witness.socket").map(drop))?;
+    runner.sh(&roles.active, FAIL_ACTIVE_DISK)?;
+    runner.sleep_secs(15);
+    let waited = runner.sh(&roles.standby, "! grep ro:Primary /proc/drbd");
+    WITNESSES.iter().try_for_each(|witness| runner.sh(witness, "systemctl start mfs-witness.socket").map(drop))?;
+    let moved = waited.and_then(|_| runner.wait_until_serving(&roles.standby, 120));
+    // Let the client write data that only the new active master has.
+    runner.sleep_secs(10);
+    power_off(runner, &roles.standby)?;
+    power_off(runner, &roles.active)?;
+    WITNESSES.iter().try_for_each(|witness| runner.sh(witness, "rm -f /var/lib/mfs-witness/mfs").map(drop))?;
+    power_on(runner, &roles.active)?;
+    runner.sleep_secs(40);
+    let is_primary = runner.sh(&roles.active, "grep -q ro:Primary /proc/drbd").is_ok();
+    let status = runner.world.mfsctl(&["status", "--format", "json"], 120).stdout;
+    power_on(runner, &roles.standby)?;
     moved?;
-    match serves {
-        true => Err(format!("{} is Primary with old data", r.active)),
-        false if advice.contains("bring back the other master with its disk") => Ok(()),
-        false => Err(format!("no advice to bring back {}: {advice}", r.standby)),
+    match is_primary {
+        true => Err(format!("{} is Primary with old data", roles.active)),
+        false if status.contains("bring back the other master with its disk") => Ok(()),
+        false => Err(format!("no advice to bring back {}: {status}", roles.standby)),
     }
 }

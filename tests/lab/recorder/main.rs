@@ -1,10 +1,10 @@
-//! The numbered-record client: writes records, says which were acknowledged, and reads them back elsewhere.
+//! The recorder: a test client that writes numbered records, logs which were acknowledged, and reads them back on another node.
 //!
-//! Standard library only, so that one call of rustc links it statically for any node of the lab.
+//! It uses only the standard library, so that a single call of rustc links it statically for any node of the lab.
 //!
-//! - `recorder write DIR LOG THREADS PAUSE_MS`: until LOG.stop exists; LOG has only what was fsynced on the mount.
-//! - `recorder check DIR LOG`: reads DIR back, on another client, against LOG; prints `key=value` lines.
-//! - `recorder watch VIP`: on a master, a line about twice a second on the console, which outlives its power.
+//! - `recorder write DIR LOG THREADS PAUSE_MS` writes until `LOG.stop` exists. `LOG` acknowledges only what was fsynced.
+//! - `recorder check DIR LOG` compares `DIR` with `LOG`, on another client, and prints `key=value` lines.
+//! - `recorder watch VIP` prints a master's state about twice a second to the console, which survives a power cut.
 
 #![allow(clippy::print_stdout, clippy::print_stderr)]
 
@@ -17,18 +17,18 @@ use std::path::Path;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    let words: Vec<String> = std::env::args().skip(1).collect();
-    let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    let done = match words.as_slice() {
+    let args: Vec<String> = std::env::args().skip(1).collect();
+    let args: Vec<&str> = args.iter().map(String::as_str).collect();
+    let result = match args.as_slice() {
         ["write", dir, log, threads, pause] => match (threads.parse(), pause.parse()) {
-            (Ok(threads), Ok(pause)) => write::run(Path::new(dir), Path::new(log), threads, pause),
+            (Ok(threads), Ok(pause)) => write::run_write(Path::new(dir), Path::new(log), threads, pause),
             _ => Err(std::io::Error::other("THREADS and PAUSE_MS are numbers")),
         },
-        ["check", dir, log] => check::run(Path::new(dir), Path::new(log)),
-        ["watch", vip] => watch::run(vip),
+        ["check", dir, log] => check::run_check(Path::new(dir), Path::new(log)),
+        ["watch", vip] => watch::run_watch(vip),
         _ => Err(std::io::Error::other("usage: recorder write DIR LOG THREADS PAUSE_MS | check DIR LOG | watch VIP")),
     };
-    match done {
+    match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("recorder: {error}");

@@ -1,54 +1,54 @@
-//! What a record looks like, and where it lies.
+//! Defines the format of a record and the files in which records are stored. Start with [`encode_record`].
 
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-/// Bytes of a record, its newline included.
-pub const SIZE: u64 = 64;
-/// Records in one file; then the next is begun, so that files and chunks are created all the time.
-pub const FILE: u64 = 200;
+/// The size of a record, including its newline.
+pub const RECORD_BYTES: u64 = 64;
+/// The number of records after which a new file is started, so that files and chunks are created all the time.
+pub const RECORDS_PER_FILE: u64 = 200;
 
-/// Milliseconds since 1970.
-pub fn now() -> u64 {
+/// Returns the milliseconds since 1970.
+pub fn now_ms() -> u64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |d| u64::try_from(d.as_millis()).unwrap_or(0))
 }
 
-/// FNV-1a, 64 bit.
-fn sum(bytes: &[u8]) -> u64 {
+/// Computes the 64-bit FNV-1a hash.
+fn fnv1a_hash(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3))
 }
 
-/// The record of a thread with this number.
-pub fn make(thread: usize, id: u64, time: u64) -> Vec<u8> {
+/// Builds the fixed-size, checksummed record with the number `id` of a thread.
+pub fn encode_record(thread: usize, id: u64, time: u64) -> Vec<u8> {
     let head = format!("r {thread:03} {id:010} {time:015}");
-    let mut line = format!("{head} {:016x}", sum(head.as_bytes())).into_bytes();
-    line.resize(usize::try_from(SIZE).unwrap_or(64) - 1, b'.');
+    let mut line = format!("{head} {:016x}", fnv1a_hash(head.as_bytes())).into_bytes();
+    line.resize(usize::try_from(RECORD_BYTES).unwrap_or(64) - 1, b'.');
     line.push(b'\n');
     line
 }
 
-/// Thread and number of a record that is whole.
-pub fn read(line: &[u8]) -> Option<(usize, u64)> {
+/// Returns the thread and the number of a record, or `None` if the record is damaged.
+pub fn decode_record(line: &[u8]) -> Option<(usize, u64)> {
     let text = std::str::from_utf8(line).ok()?.strip_suffix('\n')?.trim_end_matches('.');
-    let (head, given) = text.rsplit_once(' ')?;
-    if line.len() as u64 != SIZE || u64::from_str_radix(given, 16).ok()? != sum(head.as_bytes()) {
+    let (head, checksum) = text.rsplit_once(' ')?;
+    if line.len() as u64 != RECORD_BYTES || u64::from_str_radix(checksum, 16).ok()? != fnv1a_hash(head.as_bytes()) {
         return None;
     }
-    let mut words = head.strip_prefix("r ")?.split(' ');
-    Some((words.next()?.parse().ok()?, words.next()?.parse().ok()?))
+    let mut fields = head.strip_prefix("r ")?.split(' ');
+    Some((fields.next()?.parse().ok()?, fields.next()?.parse().ok()?))
 }
 
-/// File of a record, and its place there.
-pub fn place(dir: &Path, thread: usize, id: u64) -> (PathBuf, u64) {
-    (dir.join(format!("t{thread}.{}", id / FILE)), id % FILE * SIZE)
+/// Returns the file that holds a record and the record's offset in it.
+pub fn record_location(dir: &Path, thread: usize, id: u64) -> (PathBuf, u64) {
+    (dir.join(format!("t{thread}.{}", id / RECORDS_PER_FILE)), id % RECORDS_PER_FILE * RECORD_BYTES)
 }
 
-/// Where a file of the metadata work is before and after its rename. Every fourth is removed in the end.
-pub fn names(dir: &Path, thread: usize, id: u64) -> (PathBuf, PathBuf) {
+/// Returns the paths of a file of the metadata workload before and after its rename. Every fourth file is deleted afterwards.
+pub fn paths_before_and_after_rename(dir: &Path, thread: usize, id: u64) -> (PathBuf, PathBuf) {
     (dir.join(format!("new/{thread}.{id}")), dir.join(format!("kept/{}/{thread}.{id}", id % 8)))
 }
 
-/// Whether a file of the metadata work is removed in the end.
-pub fn passing(id: u64) -> bool {
+/// Returns whether the metadata workload deletes the file with this number in the end.
+pub fn is_deleted_after_rename(id: u64) -> bool {
     id.is_multiple_of(4)
 }

@@ -1,4 +1,4 @@
-//! Writes numbered records and files until told to stop.
+//! Implements `recorder write`, which writes numbered records and files until a stop file appears. The entry point is [`run_write`].
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Write};
@@ -11,23 +11,24 @@ use std::time::{Duration, Instant};
 
 use crate::record;
 
-/// How long an operation may take before the log says that it hangs; ms.
-const STALL: u64 = 4000;
-/// How long the threads get to end; ms. An operation on a mount is given up after about 130 s.
-const LAST: u64 = 170_000;
+/// The time after which an operation is logged as stalled.
+const STALL_THRESHOLD_MS: u64 = 4000;
+/// The time that the threads get to finish. An operation on a mount fails after about 130 s.
+const SHUTDOWN_TIMEOUT_MS: u64 = 170_000;
 
-/// How much longer the pause between two files is than between two records: ten times a second mfschunkserver looks at each chunk that
-/// changed in the last 100 s, and on a lab machine that took more processor time than all else.
-const REST: u32 = 4;
+/// The factor by which the pause between two files exceeds that between two records. Ten times a second, mfschunkserver visits each chunk
+/// that changed in the last 100 s, which took more CPU time on a lab machine than everything else.
+const FILE_PAUSE_FACTOR: u32 = 4;
 
-/// The log on this client's own disk. A line is on the disk before the next operation begins.
-struct Log(Mutex<File>);
+/// The log on the client's own disk. Each line is synced before the next operation begins.
+struct WriteLog(Mutex<File>);
 
-impl Log {
-    fn line(&self, line: &str) {
+impl WriteLog {
+    /// Appends a line and syncs it. Exits the process if that fails.
+    fn append_line(&self, line: &str) {
         if let Ok(mut file) = self.0.lock() {
-            let kept = file.write_all(format!("{line}\n").as_bytes()).and_then(|()| file.sync_data());
-            if let Err(error) = kept {
+            let result = file.write_all(format!("{line}\n").as_bytes()).and_then(|()| file.sync_data());
+            if let Err(error) = result {
                 // Without its log the run proves nothing.
                 eprintln!("recorder: the log: {error}");
                 std::process::exit(3);
@@ -36,46 +37,47 @@ impl Log {
     }
 }
 
-/// What all threads share.
-struct Shared {
+/// The state that all writer threads share.
+struct SharedWriterState {
     dir: PathBuf,
-    log: Log,
+    log: WriteLog,
     begin: Instant,
     stop: AtomicBool,
     pause: Duration,
 }
 
-impl Shared {
-    fn millis(&self) -> u64 {
+impl SharedWriterState {
+    fn elapsed_ms(&self) -> u64 {
         u64::try_from(self.begin.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 }
 
-/// One thread's present operation: when it began (0 when idle), for the watch over stalls.
-struct Worker {
+/// One thread that writes records or files.
+struct WriterThread {
     number: usize,
-    since: Arc<AtomicU64>,
-    shared: Arc<Shared>,
+    /// The start of the current operation, or 0 while the thread is idle. The main thread uses it to detect stalls.
+    operation_started_ms: Arc<AtomicU64>,
+    shared: Arc<SharedWriterState>,
 }
 
-impl Worker {
-    /// Does an operation until it succeeds or the run ends; `true` when it was acknowledged, which is logged.
-    fn until_done(&self, kind: &str, id: u64, mut act: impl FnMut() -> io::Result<()>) -> bool {
-        let first = self.shared.millis();
+impl WriterThread {
+    /// Retries an operation until it succeeds or the run is stopped, and logs each failure and the success. Returns whether it succeeded.
+    fn retry_until_acknowledged(&self, kind: &str, id: u64, mut operation: impl FnMut() -> io::Result<()>) -> bool {
+        let first = self.shared.elapsed_ms();
         loop {
-            let begin = self.shared.millis();
-            self.since.store(begin.max(1), Ordering::Relaxed);
-            let result = act();
-            self.since.store(0, Ordering::Relaxed);
-            let end = self.shared.millis();
+            let begin = self.shared.elapsed_ms();
+            self.operation_started_ms.store(begin.max(1), Ordering::Relaxed);
+            let result = operation();
+            self.operation_started_ms.store(0, Ordering::Relaxed);
+            let end = self.shared.elapsed_ms();
             match result {
                 Ok(()) => {
-                    self.shared.log.line(&format!("A {kind} {} {id} {end} {}", self.number, end - first));
+                    self.shared.log.append_line(&format!("A {kind} {} {id} {end} {}", self.number, end - first));
                     return true;
                 }
                 Err(error) => {
                     let code = error.raw_os_error().unwrap_or(0);
-                    self.shared.log.line(&format!("E {kind} {} {id} {end} {} {code}", self.number, end - begin));
+                    self.shared.log.append_line(&format!("E {kind} {} {id} {end} {} {code}", self.number, end - begin));
                 }
             }
             if self.shared.stop.load(Ordering::Relaxed) {
@@ -85,17 +87,17 @@ impl Worker {
         }
     }
 
-    fn over(&self) -> bool {
+    fn should_stop(&self) -> bool {
         self.shared.stop.load(Ordering::Relaxed)
     }
 
-    /// Appends records. Each has its place, so trying one again cannot make two of it.
-    fn records(&self) {
+    /// Writes and syncs records until the run is stopped. Each record has a fixed offset, so a retry cannot duplicate it.
+    fn write_records(&self) {
         let mut open: Option<(PathBuf, File)> = None;
         for id in 0.. {
-            let (path, at) = record::place(&self.shared.dir, self.number, id);
-            let line = record::make(self.number, id, record::now());
-            let done = self.until_done("r", id, || {
+            let (path, at) = record::record_location(&self.shared.dir, self.number, id);
+            let line = record::encode_record(self.number, id, record::now_ms());
+            let done = self.retry_until_acknowledged("r", id, || {
                 let file = match &mut open {
                     Some((name, file)) if *name == path => file,
                     other => {
@@ -106,24 +108,25 @@ impl Worker {
                 };
                 let written = file.write_all_at(&line, at).and_then(|()| file.sync_all());
                 if written.is_err() {
-                    // A handle that failed once stays failed.
+                    // A file handle that has failed once keeps failing.
                     open = None;
                 }
                 written
             });
-            if !done || self.over() {
+            if !done || self.should_stop() {
                 return;
             }
             thread::sleep(self.shared.pause);
         }
     }
 
-    /// Creates, renames and removes files. After a takeover an operation may have been done already, unanswered.
-    fn files(&self) {
+    /// Creates, renames and deletes files until the run is stopped. After a failover, an operation may already have been applied although
+    /// its reply was lost.
+    fn churn_files(&self) {
         for id in 0.. {
-            let (new, kept) = record::names(&self.shared.dir, self.number, id);
-            let line = record::make(self.number, id, record::now());
-            let created = self.until_done("c", id, || {
+            let (new, renamed_path) = record::paths_before_and_after_rename(&self.shared.dir, self.number, id);
+            let line = record::encode_record(self.number, id, record::now_ms());
+            let created = self.retry_until_acknowledged("c", id, || {
                 let open = || OpenOptions::new().create(true).truncate(true).write(true).open(&new);
                 let file = match open() {
                     Err(e) if e.kind() == ErrorKind::AlreadyExists => open(),
@@ -133,68 +136,69 @@ impl Worker {
                 file.sync_all()
             });
             let renamed = created
-                && self.until_done("m", id, || match fs::rename(&new, &kept) {
-                    Err(e) if e.kind() == ErrorKind::NotFound && kept.try_exists()? => Ok(()),
+                && self.retry_until_acknowledged("m", id, || match fs::rename(&new, &renamed_path) {
+                    Err(e) if e.kind() == ErrorKind::NotFound && renamed_path.try_exists()? => Ok(()),
                     other => other,
                 });
             let done = renamed
-                && (!record::passing(id)
-                    || self.until_done("u", id, || match fs::remove_file(&kept) {
+                && (!record::is_deleted_after_rename(id)
+                    || self.retry_until_acknowledged("u", id, || match fs::remove_file(&renamed_path) {
                         Err(e) if e.kind() == ErrorKind::NotFound => Ok(()),
                         other => other,
                     }));
-            if !done || self.over() {
+            if !done || self.should_stop() {
                 return;
             }
-            thread::sleep(self.shared.pause * REST);
+            thread::sleep(self.shared.pause * FILE_PAUSE_FACTOR);
         }
     }
 }
 
-/// Runs `threads` threads with records and one with files. The directory must not be there yet.
-pub fn run(dir: &Path, log: &Path, threads: usize, pause: u64) -> io::Result<()> {
+/// Runs `threads` threads that write records and one that works on files, until `LOG.stop` exists. `dir` must not exist yet. Exits with
+/// code 4 if threads still hang after the shutdown timeout.
+pub fn run_write(dir: &Path, log: &Path, threads: usize, pause_ms: u64) -> io::Result<()> {
     fs::create_dir(dir)?;
     fs::create_dir(dir.join("new"))?;
     (0..8).try_for_each(|n| fs::create_dir_all(dir.join(format!("kept/{n}"))))?;
     let file = OpenOptions::new().create_new(true).append(true).open(log)?;
     let stop = PathBuf::from(format!("{}.stop", log.display()));
-    let shared = Arc::new(Shared {
+    let shared = Arc::new(SharedWriterState {
         dir: dir.to_owned(),
-        log: Log(Mutex::new(file)),
+        log: WriteLog(Mutex::new(file)),
         begin: Instant::now(),
         stop: AtomicBool::new(false),
-        pause: Duration::from_millis(pause),
+        pause: Duration::from_millis(pause_ms),
     });
-    shared.log.line(&format!("T {}", record::now()));
+    shared.log.append_line(&format!("T {}", record::now_ms()));
     let mut running = Vec::new();
     for number in 0..=threads {
-        let worker = Worker { number, since: Arc::new(AtomicU64::new(0)), shared: Arc::clone(&shared) };
-        let since = Arc::clone(&worker.since);
-        let handle = thread::spawn(move || if worker.number == threads { worker.files() } else { worker.records() });
+        let worker = WriterThread { number, operation_started_ms: Arc::new(AtomicU64::new(0)), shared: Arc::clone(&shared) };
+        let since = Arc::clone(&worker.operation_started_ms);
+        let handle = thread::spawn(move || if worker.number == threads { worker.churn_files() } else { worker.write_records() });
         running.push((number, since, handle, 0));
     }
-    let mut until = None;
+    let mut deadline = None;
     loop {
         thread::sleep(Duration::from_millis(250));
-        let now = shared.millis();
-        for (number, since, _, told) in &mut running {
+        let now = shared.elapsed_ms();
+        for (number, since, _, logged_stall) in &mut running {
             let began = since.load(Ordering::Relaxed);
-            if began != 0 && began != *told && now.saturating_sub(began) > STALL {
-                shared.log.line(&format!("S {number} {began}"));
-                *told = began;
+            if began != 0 && began != *logged_stall && now.saturating_sub(began) > STALL_THRESHOLD_MS {
+                shared.log.append_line(&format!("S {number} {began}"));
+                *logged_stall = began;
             }
         }
-        if until.is_none() && stop.exists() {
+        if deadline.is_none() && stop.exists() {
             shared.stop.store(true, Ordering::Relaxed);
-            until = Some(now + LAST);
+            deadline = Some(now + SHUTDOWN_TIMEOUT_MS);
         }
         if running.iter().all(|(_, _, handle, _)| handle.is_finished()) {
-            shared.log.line("end");
+            shared.log.append_line("end");
             return Ok(());
         }
-        if until.is_some_and(|until| now > until) {
+        if deadline.is_some_and(|deadline| now > deadline) {
             let hanging = running.iter().filter(|(_, _, handle, _)| !handle.is_finished()).count();
-            shared.log.line(&format!("hanging {hanging}"));
+            shared.log.append_line(&format!("hanging {hanging}"));
             std::process::exit(4);
         }
     }

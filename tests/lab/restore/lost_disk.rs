@@ -1,110 +1,115 @@
-//! The active master loses its disk while the standby is shut down: the standby has older metadata, only a metalogger has the newest.
+//! Tests the loss of the active master's disk while the standby is shut down. The standby then has stale metadata, and only a metalogger
+//! has the newest.
 
 use std::fs;
 use std::thread;
 use std::time::Duration;
 
-use super::{RESTORE, active, check_files, in_sync, listed, other, provisioned, restored, write_files};
-use crate::Scenario;
-use crate::chaos::standby::{DISK_FAILS, STEPPED_DOWN};
-use crate::harness::{World, edit_file};
+use super::{
+    RESTORE, active_master, boot_and_provision, list_restore_sources, peer_of, restore_chosen_source, verify_files, wait_until_in_sync,
+    write_files,
+};
+use crate::LabScenario;
+use crate::chaos::standby::{FAIL_ACTIVE_DISK, HAS_STEPPED_DOWN};
+use crate::harness::{LabWorld, replace_in_file};
 
-/// What to do where the newest metadata were on the lost disk.
-const ADVICE: &[&str] = &["bring back the disk that is missing", "`mfsctl restore-meta --list`"];
+/// The advice that mfsctl must give if the newest metadata was on the lost disk.
+const LOST_DISK_ADVICE: &[&str] = &["bring back the disk that is missing", "`mfsctl restore-meta --list`"];
 
-pub const SCENARIOS: &[Scenario] = &[
+pub const SCENARIOS: &[LabScenario] = &[
     ("a_cluster_with_files", |w| {
-        provisioned(w);
+        boot_and_provision(w);
         write_files(w, "both");
     }),
-    ("nor_are_older_metadata_copied_to_a_new_machine", |w| {
-        // A metalogger that is not lost with a master.
-        w.edit("roles: [chunkserver]}", "roles: [chunkserver, metalogger]}");
-        w.mfsctl(&["provision", "--yes"], 900).ends(0);
-        w.wait("cs", "[ -s /var/lib/mfs/metadata_ml.mfs.back ]", 120);
-        let (lost, standby) = written_alone(w, "machine");
-        new_machine(w, &lost);
+    ("stale_metadata_is_not_copied_to_a_replacement_machine", |w| {
+        // Add a metalogger that is not lost together with a master.
+        w.edit_inventory("roles: [chunkserver]}", "roles: [chunkserver, metalogger]}");
+        w.mfsctl(&["provision", "--yes"], 900).assert_exit(0);
+        w.wait_until("cs", "[ -s /var/lib/mfs/metadata_ml.mfs.back ]", 120);
+        let (lost, standby) = write_while_standby_is_down(w, "machine");
+        replace_machine(w, &lost);
         w.lab().boot(standby).unwrap();
-        w.wait(standby, "drbd; drbd | grep 'cs:WFConnection.* ds:Outdated'", 240);
+        w.wait_until(standby, "drbd; drbd | grep 'cs:WFConnection.* ds:Outdated'", 240);
         let advice = ["`mfsctl restore-meta --list`", "`mfsctl docs lost disk`"];
-        w.mfsctl(&["provision", "--yes"], 600).ends(3).says(&["may have had newer metadata"]).says(&advice);
+        w.mfsctl(&["provision", "--yes"], 600).assert_exit(3).assert_output(&["may have had newer metadata"]).assert_output(&advice);
         w.sh(&lost, "! test -e /etc/drbd.d/mfs.res && ! test -e /dev/vgdrbr/mfs");
-        // As docs/disasters.md says: the new machine is off meanwhile.
-        w.lab().crash(&lost).unwrap();
-        // Its changes, and its metadata too where they reach as far as the standby's.
-        let told = w.mfsctl(&["restore-meta", "--list", "--format", "json"], 300).ends(0).json();
+        // Follow docs/disasters.md: the new machine stays off in the meantime.
+        w.lab().cut_power(&lost).unwrap();
+        // The restore uses this metalogger's changes, and also its metadata if that is as recent as the standby's.
+        let told = w.mfsctl(&["restore-meta", "--list", "--format", "json"], 300).assert_exit(0).json();
         assert!(told["choice"]["from"] == "cs" || told["choice"]["with"] == "cs", "{told:#}");
         for command in ["hold 3600 restore-meta", "seize THE-PEER-IS-DEAD", "force-primary I-ACCEPT-THE-LOSS"] {
             let words = [&["exec", standby, "--", "mfs-ha"], &command.split(' ').collect::<Vec<_>>()[..]].concat();
-            w.mfsctl(&words, 120).ends(0);
+            w.mfsctl(&words, 120).assert_exit(0);
         }
-        let told = w.mfsctl(&["restore-meta", "--list", "--format", "json"], 300).ends(0).json();
-        restored(w, &told, &[]);
+        let told = w.mfsctl(&["restore-meta", "--list", "--format", "json"], 300).assert_exit(0).json();
+        restore_chosen_source(w, &told, &[]);
         w.lab().boot(&lost).unwrap();
-        w.mfsctl(&["provision", "--yes"], 900).ends(0);
-        in_sync(w, 300);
-        check_files(w, "both");
-        check_files(w, "machine");
+        w.mfsctl(&["provision", "--yes"], 900).assert_exit(0);
+        wait_until_in_sync(w, 300);
+        verify_files(w, "both");
+        verify_files(w, "machine");
     }),
-    ("older_metadata_is_not_served_and_the_newest_comes_from_a_metalogger", |w| {
-        let (lost, standby) = written_alone(w, "alone");
-        w.sh(&lost, DISK_FAILS);
-        w.wait(&lost, STEPPED_DOWN, 120);
+    ("stale_metadata_is_not_served_and_the_newest_comes_from_a_metalogger", |w| {
+        let (lost, standby) = write_while_standby_is_down(w, "alone");
+        w.sh(&lost, FAIL_ACTIVE_DISK);
+        w.wait_until(&lost, HAS_STEPPED_DOWN, 120);
         replace_disk(w, &lost);
         w.lab().boot(standby).unwrap();
         // Without its disk DRBD does not connect there.
-        w.wait(&lost, "drbd; drbd | grep cs:Unconfigured", 240);
-        w.mfsctl(&["status", "--format", "json"], 120).says(ADVICE);
-        older_data_wait(w, standby);
-        let listed = listed(w);
+        w.wait_until(&lost, "drbd; drbd | grep cs:Unconfigured", 240);
+        w.mfsctl(&["status", "--format", "json"], 120).assert_output(LOST_DISK_ADVICE);
+        assert_stale_data_unused_then_force_primary(w, standby);
+        let listed = list_restore_sources(w);
         assert_eq!(listed["choice"]["from"], lost, "{listed:#}");
-        restored(w, &listed, &[]);
-        w.mfsctl(&["provision", "--yes"], 900).ends(0);
-        in_sync(w, 300);
-        check_files(w, "both");
-        check_files(w, "alone");
+        restore_chosen_source(w, &listed, &[]);
+        w.mfsctl(&["provision", "--yes"], 900).assert_exit(0);
+        wait_until_in_sync(w, 300);
+        verify_files(w, "both");
+        verify_files(w, "alone");
     }),
-    ("nor_is_it_where_that_disk_is_dead_after_a_power_cut", |w| {
-        let (lost, standby) = written_alone(w, "cut");
+    ("stale_metadata_is_not_served_if_the_disk_dies_in_a_power_cut", |w| {
+        let (lost, standby) = write_while_standby_is_down(w, "cut");
         replace_disk(w, &lost);
         w.lab().boot(standby).unwrap();
-        older_data_wait(w, standby);
+        assert_stale_data_unused_then_force_primary(w, standby);
     }),
 ];
 
-/// Writes files that only the active master and a metalogger have: gives that master, and the standby that was shut down before.
+/// Shuts the standby down and writes files that only the active master and the metaloggers know of. Returns the active master and the
+/// standby.
 #[track_caller]
-fn written_alone(w: &World, name: &str) -> (String, &'static str) {
-    let active = active(w);
-    let standby = other(&active);
-    shut_down(w, standby);
+fn write_while_standby_is_down(w: &LabWorld, name: &str) -> (String, &'static str) {
+    let active = active_master(w);
+    let standby = peer_of(&active);
+    shut_down_standby(w, standby);
     write_files(w, name);
-    // A metalogger hears of a change a moment after the client.
+    // A metalogger learns of a change slightly after the client.
     thread::sleep(Duration::from_secs(3));
     (active, standby)
 }
 
-/// Shuts the standby down cleanly: it knows that its data will be older.
+/// Takes DRBD down cleanly on the standby, which marks its data as outdated, and powers the node off.
 #[track_caller]
-fn shut_down(w: &World, standby: &str) {
-    in_sync(w, 300);
+fn shut_down_standby(w: &LabWorld, standby: &str) {
+    wait_until_in_sync(w, 300);
     w.sh(standby, "drbdadm down mfs");
-    w.wait(other(standby), "drbd | grep ds:UpToDate/Outdated", 30);
-    w.lab().crash(standby).unwrap();
+    w.wait_until(peer_of(standby), "drbd | grep ds:UpToDate/Outdated", 30);
+    w.lab().cut_power(standby).unwrap();
 }
 
-/// Switches a master off and on again, with an empty disk in place of its own.
-fn replace_disk(w: &World, node: &str) {
+/// Powers a master off, replaces its data disk with an empty one, and boots it again.
+fn replace_disk(w: &LabWorld, node: &str) {
     w.sh(node, "sync");
-    w.lab().crash(node).unwrap();
+    w.lab().cut_power(node).unwrap();
     fs::remove_file(w.lab().dir().join("nodes").join(node).join("disk1.img")).unwrap();
     w.lab().boot(node).unwrap();
 }
 
-/// Puts a new machine, with a new system and an empty disk, in the place of another; its host key is accepted.
-fn new_machine(w: &World, node: &str) {
+/// Replaces a node with a freshly installed machine that has an empty disk, and accepts its new host key.
+fn replace_machine(w: &LabWorld, node: &str) {
     w.sh(node, "sync");
-    w.lab().crash(node).unwrap();
+    w.lab().cut_power(node).unwrap();
     let dir = w.lab().dir().join("nodes").join(node);
     let key = || fs::read_to_string(dir.join("host-key")).unwrap().split_whitespace().nth(1).unwrap().to_owned();
     let before = key();
@@ -112,28 +117,32 @@ fn new_machine(w: &World, node: &str) {
         fs::remove_file(dir.join(file)).unwrap();
     }
     w.lab().boot(node).unwrap();
-    edit_file(&w.lab().known_hosts(), &before, &key());
+    replace_in_file(&w.lab().known_hosts_path(), &before, &key());
 }
 
-/// The standby's older data are neither served nor copied to the new disk. Made valid as docs/disasters.md says, they can be replaced.
+/// Asserts that the standby's stale data is neither served nor copied to the new disk. Then forces the standby to Primary as
+/// `docs/disasters.md` describes, so that a restore can replace the data.
 #[track_caller]
-fn older_data_wait(w: &World, standby: &str) {
-    w.wait(standby, "drbd; drbd | grep 'cs:WFConnection.* ds:Outdated'", 240);
-    // Long enough for a takeover.
+fn assert_stale_data_unused_then_force_primary(w: &LabWorld, standby: &str) {
+    w.wait_until(standby, "drbd; drbd | grep 'cs:WFConnection.* ds:Outdated'", 240);
+    // Wait long enough for a failover to have happened.
     thread::sleep(Duration::from_secs(60));
-    not_primary(w, standby);
-    w.mfsctl(&["provision", "--yes"], 300).ends(3).says(&["served alone until it lost its disk"]).says(ADVICE);
-    w.mfsctl(RESTORE, 300).ends(3).says(&["`mfsctl docs lost disk`"]);
+    assert_not_primary(w, standby);
+    w.mfsctl(&["provision", "--yes"], 300)
+        .assert_exit(3)
+        .assert_output(&["served alone until it lost its disk"])
+        .assert_output(LOST_DISK_ADVICE);
+    w.mfsctl(RESTORE, 300).assert_exit(3).assert_output(&["`mfsctl docs lost disk`"]);
     for node in ["m1", "m2"] {
         w.sh(node, "mfs-ha hold 3600 restore-meta");
     }
     w.sh(standby, "mfs-ha seize THE-PEER-IS-DEAD && mfs-ha force-primary I-ACCEPT-THE-LOSS");
-    // A metalogger may lack the last second.
-    w.mfsctl(RESTORE, 300).ends(3).says(&["the volume does not show what the last change was", "--accept-loss"]);
+    // A metalogger may lack the changes of the last second.
+    w.mfsctl(RESTORE, 300).assert_exit(3).assert_output(&["the volume does not show what the last change was", "--accept-loss"]);
 }
 
 #[track_caller]
-fn not_primary(w: &World, node: &str) {
-    let (code, seen) = w.try_sh(node, "drbd; ! drbd | grep -q ro:Primary", 20);
-    assert!(code == 0, "{node} serves older metadata: {seen}");
+fn assert_not_primary(w: &LabWorld, node: &str) {
+    let (code, output) = w.try_sh(node, "drbd; ! drbd | grep -q ro:Primary", 20);
+    assert!(code == 0, "{node} serves older metadata: {output}");
 }

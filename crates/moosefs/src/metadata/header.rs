@@ -1,17 +1,18 @@
-//! The first 24 and the last 16 bytes of a metadata file.
+//! Parses the header (the first 24 bytes) and the end marker (the last 16 bytes) of a metadata file. The entry point is
+//! [`MetadataSummary::read`].
 
 use std::io::{self, Read, Seek, SeekFrom};
 
 use serde::Serialize;
 
 pub const HEADER_LENGTH: usize = 24;
-/// The last bytes of a metadata file written to its end (`matoclserv.c`, `metadata.c` of 3.0 and 4.x).
+/// The last bytes of a completely written metadata file (`matoclserv.c` and `metadata.c` of 3.0 and 4.x).
 pub const END_MARKER: &[u8; 16] = b"[MFS EOF MARKER]";
 
 /// The first 24 bytes of a metadata file: 8 bytes of format, then version and id as big-endian 64-bit numbers.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Header {
+pub enum MetadataHeader {
     /// `MFSM NEW`: an empty file system that has not been saved yet.
     Fresh,
     Saved {
@@ -22,13 +23,13 @@ pub enum Header {
         /// Id of the file system.
         id: u64,
     },
-    /// Anything else, as far as it is readable.
+    /// An unrecognized header. Holds its first eight bytes as text, as far as they are readable.
     Foreign(String),
 }
 
-impl Header {
-    /// Reads the first bytes of a file; more than 24 are not looked at.
-    pub fn read(bytes: &[u8]) -> Self {
+impl MetadataHeader {
+    /// Parses the first bytes of a metadata file. Anything beyond 24 bytes is ignored.
+    pub fn parse(bytes: &[u8]) -> Self {
         let number = |from: usize| bytes.get(from..from + 8)?.try_into().ok().map(u64::from_be_bytes);
         let format = String::from_utf8_lossy(bytes.get(..8).unwrap_or(bytes)).into_owned();
         match (format.as_str(), number(8), number(16)) {
@@ -38,8 +39,8 @@ impl Header {
         }
     }
 
-    /// The file system's id; a new one has none yet.
-    pub fn id(&self) -> Option<u64> {
+    /// Returns the id of the file system, or `None` for a file system that was never saved or an unrecognized header.
+    pub fn file_system_id(&self) -> Option<u64> {
         match self {
             Self::Saved { id, .. } => Some(*id),
             _ => None,
@@ -47,16 +48,16 @@ impl Header {
     }
 }
 
-/// Beginning and end of a metadata file.
+/// The header of a metadata file, and whether the file is complete.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Metadata {
-    pub header: Header,
-    /// Whether the end marker is there: it was written to its end.
-    pub sealed: bool,
+pub struct MetadataSummary {
+    pub header: MetadataHeader,
+    /// Whether the file ends with the end marker, which shows that it was written completely.
+    pub has_end_marker: bool,
 }
 
-impl Metadata {
-    /// Reads both ends of a file, whatever its size.
+impl MetadataSummary {
+    /// Reads the header and the end marker of a metadata file of any size, and nothing in between.
     pub fn read<F: Read + Seek>(mut file: F) -> io::Result<Self> {
         let mut head = Vec::new();
         file.by_ref().take(HEADER_LENGTH as u64).read_to_end(&mut head)?;
@@ -64,32 +65,36 @@ impl Metadata {
         let size = file.seek(SeekFrom::End(0))?;
         file.seek(SeekFrom::Start(size.saturating_sub(END_MARKER.len() as u64)))?;
         file.take(END_MARKER.len() as u64).read_to_end(&mut tail)?;
-        Ok(Self { header: Header::read(&head), sealed: tail == END_MARKER })
+        Ok(Self { header: MetadataHeader::parse(&head), has_end_marker: tail == END_MARKER })
     }
 
-    /// Reads what the program on a node tells of a file: its first bytes in hex, and `sealed` or `open`.
-    pub fn from_script(head: &str, seal: &str) -> Option<Self> {
-        let bytes = head.as_bytes().chunks(2).map(|two| u8::from_str_radix(std::str::from_utf8(two).ok()?, 16).ok());
-        let header = Header::read(&bytes.collect::<Option<Vec<u8>>>()?);
-        match seal {
-            "sealed" => Some(Self { header, sealed: true }),
-            "open" => Some(Self { header, sealed: false }),
+    /// Parses the node program's report on a metadata file: its first bytes in hexadecimal, and `sealed` or `open` for the presence of the
+    /// end marker. Returns `None` if either field is malformed.
+    pub fn from_probe_fields(header_hex: &str, seal_state: &str) -> Option<Self> {
+        let bytes = header_hex.as_bytes().chunks(2).map(|two| u8::from_str_radix(std::str::from_utf8(two).ok()?, 16).ok());
+        let header = MetadataHeader::parse(&bytes.collect::<Option<Vec<u8>>>()?);
+        match seal_state {
+            "sealed" => Some(Self { header, has_end_marker: true }),
+            "open" => Some(Self { header, has_end_marker: false }),
             _ => None,
         }
     }
 
-    /// The id of the next change, of a file that is whole: a new one, or one with its end marker in the format
-    /// of 2.0 and later (before, other fields stood there).
+    /// Returns the metadata version, which is the id of the next change, or `None` if the file is not usable.
+    ///
+    /// A file is usable if it is a new, empty file system, or if it has its end marker and format 2.0 or later. Older formats have other
+    /// fields at that position.
     pub fn version(&self) -> Option<u64> {
         match &self.header {
-            Header::Fresh => Some(1),
-            Header::Saved { format, version, .. } if self.sealed && !format.starts_with("MFSM 1") => Some(*version),
+            MetadataHeader::Fresh => Some(1),
+            MetadataHeader::Saved { format, version, .. } if self.has_end_marker && !format.starts_with("MFSM 1") => Some(*version),
             _ => None,
         }
     }
 
-    pub fn id(&self) -> Option<u64> {
-        self.header.id()
+    /// Returns the id of the file system, or `None` if the header has none.
+    pub fn file_system_id(&self) -> Option<u64> {
+        self.header.file_system_id()
     }
 }
 
@@ -98,28 +103,29 @@ mod tests {
     use super::*;
     use std::io::Cursor;
 
-    fn saved(format: &[u8], tail: &[u8]) -> Metadata {
+    /// Builds a metadata file of version 125 and id 7 with the given signature and last bytes, and reads it.
+    fn read_saved_metadata(format: &[u8], tail: &[u8]) -> MetadataSummary {
         let bytes = [format, &125_u64.to_be_bytes(), &7_u64.to_be_bytes(), b"...", tail].concat();
-        Metadata::read(Cursor::new(bytes)).unwrap()
+        MetadataSummary::read(Cursor::new(bytes)).unwrap()
     }
 
     #[test]
-    fn whole_new_torn_old_and_foreign() {
-        let whole = saved(b"MFSM 2.0", END_MARKER);
-        assert_eq!((whole.version(), whole.id(), whole.sealed), (Some(125), Some(7), true));
-        assert_eq!(saved(b"MFSM 2.0", b"[MFS EOF MARKER").version(), None);
-        assert_eq!(saved(b"MFSM 1.7", END_MARKER).version(), None);
-        assert_eq!(saved(b"GIF89a..", END_MARKER).version(), None);
-        let fresh = Metadata::read(Cursor::new(b"MFSM NEW")).unwrap();
-        assert_eq!((fresh.version(), fresh.id()), (Some(1), None));
-        assert_eq!(Metadata::read(Cursor::new(b"")).unwrap().header, Header::Foreign(String::new()));
+    fn only_complete_or_new_metadata_has_a_version() {
+        let whole = read_saved_metadata(b"MFSM 2.0", END_MARKER);
+        assert_eq!((whole.version(), whole.file_system_id(), whole.has_end_marker), (Some(125), Some(7), true));
+        assert_eq!(read_saved_metadata(b"MFSM 2.0", b"[MFS EOF MARKER").version(), None);
+        assert_eq!(read_saved_metadata(b"MFSM 1.7", END_MARKER).version(), None);
+        assert_eq!(read_saved_metadata(b"GIF89a..", END_MARKER).version(), None);
+        let fresh = MetadataSummary::read(Cursor::new(b"MFSM NEW")).unwrap();
+        assert_eq!((fresh.version(), fresh.file_system_id()), (Some(1), None));
+        assert_eq!(MetadataSummary::read(Cursor::new(b"")).unwrap().header, MetadataHeader::Foreign(String::new()));
     }
 
     proptest::proptest! {
         #[test]
         fn any_bytes_can_be_read(bytes in proptest::collection::vec(proptest::num::u8::ANY, 0..64)) {
-            let read = Metadata::read(Cursor::new(&bytes)).unwrap();
-            proptest::prop_assert_eq!(read.sealed, bytes.ends_with(END_MARKER));
+            let read = MetadataSummary::read(Cursor::new(&bytes)).unwrap();
+            proptest::prop_assert_eq!(read.has_end_marker, bytes.ends_with(END_MARKER));
         }
     }
 }

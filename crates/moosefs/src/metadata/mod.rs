@@ -1,15 +1,16 @@
-//! MooseFS metadata as files: headers, changelogs, what a directory can be restored to, whether copies agree.
+//! Parses MooseFS's metadata files and changelogs, and determines what a directory can be restored to and whether two copies agree. The
+//! entry point is [`MetadataDirectory`].
 //!
-//! Pure: readers are given, and each reads a file of any size in little memory. The same is told of a node's
-//! directory by the program there (`crates/node/src/restore/gather.rs`), without copying it here; both give a [`Directory`].
+//! The module is pure: the caller supplies the readers, and a file of any size is read in little memory. The node program reports the same
+//! information about a directory on a node, so that the files need not be downloaded. Both paths produce a [`MetadataDirectory`].
 
 #![cfg_attr(not(test), deny(clippy::disallowed_methods, clippy::disallowed_types))]
 
 mod changelog;
 mod directory;
+mod file_kind;
 mod header;
 mod line;
-mod name;
 
 use std::fmt;
 use std::io::{self, Read};
@@ -17,77 +18,81 @@ use std::io::{self, Read};
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 
-pub use changelog::{Block, Changelog, Lines, Stamp, Tail, digest};
-pub use directory::{Candidate, Content, Directory, File, best};
-pub use header::{Header, Metadata};
-pub use line::{LINE_LIMIT, Line};
-pub use name::Kind;
+pub use changelog::{BlockChecksum, ChangeStamp, ChangelogReader, ChangelogSummary, ChangelogTail, hash_change_range};
+pub use directory::{FileSummary, MetadataDirectory, MetadataDirectoryEntry, RestoreCandidate, best_restore_source};
+pub use file_kind::MetadataFileKind;
+pub use header::{MetadataHeader, MetadataSummary};
+pub use line::{ChangelogLine, MAX_LINE_LENGTH};
 
-/// Milliseconds in which mfsmaster loads the metadata of so many inodes: two for each thousand.
-pub const fn loading_ms(inodes: u64) -> u64 {
+/// Estimates the milliseconds that mfsmaster needs to load metadata with this many inodes, at two per thousand inodes.
+pub const fn estimate_load_ms(inodes: u64) -> u64 {
     inodes / 500
 }
 
-/// Seconds that clients wait for a restart of mfsmaster in place: it also stores the metadata, in half that time.
-pub const fn restart_seconds(inodes: u64) -> u64 {
-    5 + loading_ms(inodes) * 3 / 2 / 1000
+/// Estimates the seconds that clients wait while mfsmaster restarts on the same node. Besides loading the metadata, mfsmaster first saves
+/// it, which takes half of the load time.
+pub const fn estimate_restart_seconds(inodes: u64) -> u64 {
+    5 + estimate_load_ms(inodes) * 3 / 2 / 1000
 }
 
-/// SHA-256, in hex.
-pub fn checksum(content: &[u8]) -> String {
-    hex(Sha256::new_with_prefix(content))
+/// Returns the SHA-256 of `content` in hexadecimal.
+pub fn sha256_hex(content: &[u8]) -> String {
+    finalize_to_hex(Sha256::new_with_prefix(content))
 }
 
-/// The same of a reader; `keep_alive` is called before each megabyte, because gigabytes take longer than a connection may be silent.
+/// Reads `source` to its end and returns its SHA-256 in hexadecimal.
+///
+/// `keep_alive` is called before each megabyte, because hashing gigabytes takes longer than a connection may stay idle.
 ///
 /// # Errors
-/// Those of the reader.
-pub fn checksum_of(mut source: impl Read, keep_alive: &mut dyn FnMut()) -> io::Result<String> {
+/// Passes on the errors of the reader.
+pub fn sha256_hex_of_reader(mut source: impl Read, keep_alive: &mut dyn FnMut()) -> io::Result<String> {
     let mut hash = Sha256::new();
     let mut buffer = vec![0; 1 << 20];
     loop {
         keep_alive();
         match source.read(&mut buffer)? {
-            0 => return Ok(hex(hash)),
+            0 => return Ok(finalize_to_hex(hash)),
             n => hash.update(buffer.get(..n).unwrap_or_default()),
         }
     }
 }
 
-fn hex(hash: Sha256) -> String {
+/// Finalizes the hash and formats the digest in lowercase hexadecimal.
+fn finalize_to_hex(hash: Sha256) -> String {
     hash.finalize().iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Changes that follow each other, both ends included.
+/// An inclusive range of consecutive change ids.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-pub struct Range {
+pub struct ChangeRange {
     pub from: u64,
     pub to: u64,
 }
 
-impl Range {
-    /// What both have.
-    pub fn common(self, other: Self) -> Option<Self> {
+impl ChangeRange {
+    /// Returns the changes that both ranges contain, or `None` if the ranges are disjoint.
+    pub fn intersection(self, other: Self) -> Option<Self> {
         let both = Self { from: self.from.max(other.from), to: self.to.min(other.to) };
         (both.from <= both.to).then_some(both)
     }
 }
 
-impl fmt::Display for Range {
+impl fmt::Display for ChangeRange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}-{}", self.from, self.to)
     }
 }
 
-/// Sorted, and those that touch or overlap made one.
-fn joined(mut ranges: Vec<Range>) -> Vec<Range> {
+/// Sorts the ranges and merges those that overlap or are adjacent.
+fn merge_ranges(mut ranges: Vec<ChangeRange>) -> Vec<ChangeRange> {
     ranges.sort_unstable();
-    let mut joined: Vec<Range> = Vec::new();
+    let mut merged: Vec<ChangeRange> = Vec::new();
     for range in ranges {
-        match joined.last_mut() {
+        match merged.last_mut() {
             Some(last) if range.from <= last.to.saturating_add(1) => last.to = last.to.max(range.to),
-            _ => joined.push(range),
+            _ => merged.push(range),
         }
     }
-    joined
+    merged
 }

@@ -1,35 +1,36 @@
-//! CSERV_LIST: the chunkservers, connected ones and those known from before.
+//! Decodes `CSERV_LIST`, the master's list of connected and previously known chunkservers. The entry point is [`decode_chunkservers`].
 
 use std::net::Ipv4Addr;
 
 use serde::Serialize;
 
-use super::frame::Ask;
-use super::wire::Wire;
-use super::{ChunkMatrix, ProtocolError, Version};
+use super::frame::ProtocolRequest;
+use super::wire::PayloadReader;
+use super::{ChunkMatrix, ProtocolError, ReleaseVersion};
 
-const PLAIN: Ask = Ask { name: "CSERV_LIST", command: 500, payload: &[] };
-const WITH_MAINTENANCE: Ask = Ask { payload: &[1], ..PLAIN };
+const PLAIN_REQUEST: ProtocolRequest = ProtocolRequest { name: "CSERV_LIST", command: 500, payload: &[] };
+const MAINTENANCE_REQUEST: ProtocolRequest = ProtocolRequest { payload: &[1], ..PLAIN_REQUEST };
 
-/// First master that tells how far a removal is.
-const TELLS_REMOVAL: Version = Version::new(3, 0, 38);
+/// The first version of the master that reports the progress of a disk removal.
+const REMOVAL_STATE_SINCE: ReleaseVersion = ReleaseVersion::new(3, 0, 38);
 
-/// One chunkserver as the master sees it. Spaces are bytes.
+/// One chunkserver as the master sees it. Sizes are in bytes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Chunkserver {
+pub struct ChunkserverInfo {
     /// Address it is reached at.
     pub address: Ipv4Addr,
-    /// Address it registered with, which `MULTILAN_*` settings may map to another one: orders name it (since 4.26).
+    /// The address that it registered with, which `MULTILAN_*` settings may map to another one. Chunkserver commands must use this address
+    /// (since 4.26).
     #[serde(skip)]
-    pub registered: Ipv4Addr,
+    pub registered_address: Ipv4Addr,
     /// Its port for clients.
     pub port: u16,
     /// Number the master gave it.
     pub id: u16,
-    /// Labels `A`–`Z`; empty when none.
+    /// The id that the master assigned to it.
     pub labels: String,
     /// Version, while connected.
-    pub version: Option<Version>,
+    pub version: Option<ReleaseVersion>,
     pub connected: bool,
     /// Space used by chunks.
     pub used: u64,
@@ -42,112 +43,117 @@ pub struct Chunkserver {
     pub removal_total: u64,
     /// Chunks on disks marked for removal.
     pub removal_chunks: u32,
-    pub removal: Removal,
+    pub removal: DiskRemovalState,
     /// I/O errors its disks reported.
     pub errors: u32,
     /// Length of its queue of operations.
     pub queue: u32,
-    pub load: Load,
-    pub maintenance: Maintenance,
+    pub load: ChunkserverLoad,
+    pub maintenance: MaintenanceMode,
 }
 
-impl Chunkserver {
-    /// Whether mfsmaster makes copies there: one that is used up to 99 % takes no more (matocsserv.c).
-    pub fn takes_copies(&self) -> bool {
+impl ChunkserverInfo {
+    /// Returns whether mfsmaster can place new copies on this chunkserver: it is connected and less than 99 % full (matocsserv.c).
+    pub fn accepts_copies(&self) -> bool {
         self.connected && self.total > 0 && self.total - self.used.min(self.total) > self.total / 100
     }
 
-    /// The same as if it were there and had room.
-    pub fn at_best(&self) -> Self {
+    /// Returns a copy that describes this chunkserver as if it were connected and empty.
+    pub fn as_connected_and_empty(&self) -> Self {
         Self { connected: true, used: 0, total: self.total.max(1), ..self.clone() }
     }
 }
 
-/// How far the removal of disks marked for it is.
+/// The progress of draining the disks that are marked for removal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Removal {
-    /// Nothing marked holds chunks.
+pub enum DiskRemovalState {
+    /// No marked disk holds chunks.
     None,
-    /// Not checked yet.
+    /// The master has not checked the chunks yet.
     Validating,
-    /// Chunks are still only there.
+    /// Some chunks still depend on the marked disks.
     InProgress,
-    /// Can be taken away.
+    /// The marked disks can be removed.
     Ready,
 }
 
-impl Removal {
-    /// Whether chunks may still be only on the marked disks.
-    pub fn is_under_way(self) -> bool {
+impl DiskRemovalState {
+    /// Returns whether chunks may still depend on the marked disks.
+    pub fn is_pending(self) -> bool {
         matches!(self, Self::Validating | Self::InProgress)
     }
 }
 
-/// How the master uses a chunkserver at present.
+/// The load state that the master assigns to a chunkserver.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case", tag = "state", content = "seconds")]
-pub enum Load {
+pub enum ChunkserverLoad {
     Normal,
-    /// Gently for that many seconds more, after a time of trouble.
+    /// The master spares the chunkserver for this many more seconds, after a period of trouble.
     Grace(u32),
-    /// Moves chunks between its own disks, fast.
+    /// The chunkserver moves chunks between its own disks at high speed.
     FastRebalance,
-    /// Moves chunks between its own disks.
+    /// The chunkserver moves chunks between its own disks.
     Rebalance,
-    /// Overloaded: nothing new is sent there.
+    /// The chunkserver is overloaded and receives no new work.
     Overloaded,
 }
 
-/// Maintenance mode: while on, missing the server starts no replication.
+/// The maintenance mode of a chunkserver. While it is on, the absence of the chunkserver starts no replication.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case", tag = "mode", content = "seconds")]
-pub enum Maintenance {
+pub enum MaintenanceMode {
     Off,
     /// Switched on by an operator.
     On,
-    /// On by itself after a clean stop, ending by itself in that many seconds (told since 4.35).
+    /// Switched on automatically after a clean stop. It expires after this many seconds, which masters report since 4.35.
     Temporary(Option<u32>),
 }
 
-pub(super) fn request(version: Version) -> Ask<'static> {
-    if version >= Version::new(4, 35, 0) { WITH_MAINTENANCE } else { PLAIN }
+/// Returns the `CSERV_LIST` request that a master of this version accepts.
+pub(super) fn chunkservers_request_for(version: ReleaseVersion) -> ProtocolRequest<'static> {
+    if version >= ReleaseVersion::new(4, 35, 0) { MAINTENANCE_REQUEST } else { PLAIN_REQUEST }
 }
 
-pub(super) fn decode(version: Version, payload: &[u8]) -> Result<Vec<Chunkserver>, ProtocolError> {
-    let mut servers = Wire::new(PLAIN.name, payload).records(|wire| record(version, wire))?;
+/// Decodes the `CSERV_LIST` response of a master of this version, and sorts the chunkservers by address and port.
+pub(super) fn decode_chunkservers(version: ReleaseVersion, payload: &[u8]) -> Result<Vec<ChunkserverInfo>, ProtocolError> {
+    let mut servers = PayloadReader::new(PLAIN_REQUEST.name, payload).read_records(|reader| read_chunkserver(version, reader))?;
     servers.sort_by_key(|s| (s.address, s.port));
     Ok(servers)
 }
 
-/// How far removals are where the master does not tell it: at their end when every chunk has its copies on disks that stay.
-pub(super) fn judge_removal(master: Version, chunks: &ChunkMatrix, servers: &mut [Chunkserver]) {
-    let state = match chunks.regular.lacking() {
-        _ if !chunks.progress.is_settled() => Removal::Validating,
-        0 => Removal::Ready,
-        _ => Removal::InProgress,
+/// Derives the removal state of `servers` from the chunk counters, if the master is too old to report it.
+///
+/// A removal is complete when every chunk has all its copies on disks that are not marked for removal.
+pub(super) fn infer_removal_state(master_version: ReleaseVersion, chunks: &ChunkMatrix, servers: &mut [ChunkserverInfo]) {
+    let state = match chunks.regular.below_goal() {
+        _ if !chunks.progress.is_settled() => DiskRemovalState::Validating,
+        0 => DiskRemovalState::Ready,
+        _ => DiskRemovalState::InProgress,
     };
-    for server in servers.iter_mut().filter(|s| master < TELLS_REMOVAL && s.removal != Removal::None) {
+    for server in servers.iter_mut().filter(|s| master_version < REMOVAL_STATE_SINCE && s.removal != DiskRemovalState::None) {
         server.removal = state;
     }
 }
 
-/// 64 bytes, and: labels from 2.1, removal state from 3.0.38, first address from 4.26, end of maintenance from 4.35.
-fn record(master: Version, wire: &mut Wire) -> Result<Chunkserver, ProtocolError> {
-    let flags = wire.u8()?;
-    let version = Version::from_wire(u16::from(wire.u8()?), wire.u8()?, wire.u8()?);
-    let registered = if master >= Version::new(4, 26, 0) { Some(wire.ip()?) } else { None };
-    let (address, port, id) = (wire.ip()?, wire.u16()?, wire.u16()?);
-    let (used, total, chunks) = (wire.u64()?, wire.u64()?, wire.u32()?);
-    let (removal_used, removal_total, removal_chunks) = (wire.u64()?, wire.u64()?, wire.u32()?);
-    let (errors, queue, grace) = (wire.u32()?, wire.u32()?, wire.u32()?);
-    let mask = if master >= Version::new(2, 1, 0) { wire.u32()? } else { 0 };
-    let removal = if master >= TELLS_REMOVAL { wire.u8()? } else { 0 };
-    let ends = if master >= Version::new(4, 35, 0) { wire.u32()? } else { u32::MAX };
+/// Reads one entry of the list. It has 64 bytes, plus the labels since 2.1, the removal state since 3.0.38, the registered address since
+/// 4.26, and the end of maintenance since 4.35.
+fn read_chunkserver(master_version: ReleaseVersion, reader: &mut PayloadReader) -> Result<ChunkserverInfo, ProtocolError> {
+    let flags = reader.read_u8()?;
+    let version = ReleaseVersion::from_wire(u16::from(reader.read_u8()?), reader.read_u8()?, reader.read_u8()?);
+    let registered = if master_version >= ReleaseVersion::new(4, 26, 0) { Some(reader.read_ipv4()?) } else { None };
+    let (address, port, id) = (reader.read_ipv4()?, reader.read_u16()?, reader.read_u16()?);
+    let (used, total, chunks) = (reader.read_u64()?, reader.read_u64()?, reader.read_u32()?);
+    let (removal_used, removal_total, removal_chunks) = (reader.read_u64()?, reader.read_u64()?, reader.read_u32()?);
+    let (errors, queue, grace) = (reader.read_u32()?, reader.read_u32()?, reader.read_u32()?);
+    let mask = if master_version >= ReleaseVersion::new(2, 1, 0) { reader.read_u32()? } else { 0 };
+    let removal = if master_version >= REMOVAL_STATE_SINCE { reader.read_u8()? } else { 0 };
+    let maintenance_seconds_left = if master_version >= ReleaseVersion::new(4, 35, 0) { reader.read_u32()? } else { u32::MAX };
     let connected = flags & 1 == 0;
-    Ok(Chunkserver {
+    Ok(ChunkserverInfo {
         address,
-        registered: registered.unwrap_or(address),
+        registered_address: registered.unwrap_or(address),
         port,
         id,
         labels: if mask == u32::MAX {
@@ -164,24 +170,24 @@ fn record(master: Version, wire: &mut Wire) -> Result<Chunkserver, ProtocolError
         removal_total,
         removal_chunks,
         removal: match (removal_chunks, removal) {
-            (0, _) => Removal::None,
-            (_, 1) => Removal::InProgress,
-            (_, 2) => Removal::Ready,
-            _ => Removal::Validating,
+            (0, _) => DiskRemovalState::None,
+            (_, 1) => DiskRemovalState::InProgress,
+            (_, 2) => DiskRemovalState::Ready,
+            _ => DiskRemovalState::Validating,
         },
         errors,
         queue,
         load: match grace {
-            0xC000_0000.. => Load::Overloaded,
-            0x8000_0000.. => Load::Rebalance,
-            0x4000_0000.. => Load::FastRebalance,
-            1.. => Load::Grace(grace),
-            0 => Load::Normal,
+            0xC000_0000.. => ChunkserverLoad::Overloaded,
+            0x8000_0000.. => ChunkserverLoad::Rebalance,
+            0x4000_0000.. => ChunkserverLoad::FastRebalance,
+            1.. => ChunkserverLoad::Grace(grace),
+            0 => ChunkserverLoad::Normal,
         },
         maintenance: match flags & 6 {
-            0 => Maintenance::Off,
-            2 => Maintenance::On,
-            _ => Maintenance::Temporary((ends != u32::MAX).then_some(ends)),
+            0 => MaintenanceMode::Off,
+            2 => MaintenanceMode::On,
+            _ => MaintenanceMode::Temporary((maintenance_seconds_left != u32::MAX).then_some(maintenance_seconds_left)),
         },
     })
 }

@@ -1,16 +1,17 @@
-//! SCLASS_INFO: storage classes. An empty request gets form 0 from every version; 3.0 (since 3.0.75) and 4.x fill it differently.
-//! From 4.57.0 on form 0 ends in as many bytes of old memory as the classes have descriptions, so form 5 is asked for there: its
-//! length is exact.
+//! Decodes `SCLASS_INFO`, the list of storage classes. The entry point is [`decode_classes`].
+//!
+//! An empty request returns format 0 in every version, but 3.0 (since 3.0.75) and 4.x fill it differently. Since 4.57.0, format 0 ends with
+//! as many bytes of stale memory as the classes have descriptions. Those masters are asked for format 5, whose length is exact.
 
 use serde::Serialize;
 
-use super::frame::Ask;
-use super::labels::{ErasureCode, Fit, Mode, Places};
-use super::wire::Wire;
-use super::{Chunkserver, ProtocolError, Version};
+use super::frame::ProtocolRequest;
+use super::labels::{ChunkPlacement, ErasureCode, LabelMode, PlacementFit};
+use super::wire::PayloadReader;
+use super::{ChunkserverInfo, ProtocolError, ReleaseVersion};
 
-const ASK: Ask = Ask { name: "SCLASS_INFO", command: 542, payload: &[] };
-const DESCRIBED: Ask = Ask { payload: &[5], ..ASK };
+const REQUEST: ProtocolRequest = ProtocolRequest { name: "SCLASS_INFO", command: 542, payload: &[] };
+const DESCRIBED_REQUEST: ProtocolRequest = ProtocolRequest { payload: &[5], ..REQUEST };
 
 /// One storage class. In 3.0 the first nine are the goals 1–9.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -18,37 +19,38 @@ pub struct StorageClass {
     pub id: u8,
     pub name: String,
     pub admin_only: bool,
-    /// What is done where chunkservers with its labels are missing, for each [`Part`].
+    /// The label mode for each [`StoragePhase`], which decides what happens when chunkservers with the required labels are missing.
     #[serde(skip)]
-    pub modes: [Mode; 4],
+    pub modes: [LabelMode; 4],
     pub files: u32,
     pub directories: u32,
     pub copies: u8,
-    pub keep_on: Places,
-    /// Whether the chunkservers there are now can keep them.
-    pub keep: Fulfilled,
-    /// Where new chunks are written first, if not there.
+    pub keep_on: ChunkPlacement,
+    /// Whether the current chunkservers can satisfy `keep_on`.
+    #[serde(rename = "keep")]
+    pub keep_fulfillment: ClassFulfillment,
+    /// Where new chunks are written first, if that differs from `keep_on`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub create_on: Option<Places>,
-    /// What becomes of files that nobody changed for some time.
+    pub create_on: Option<ChunkPlacement>,
+    /// The rule for files that have not changed for some time.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub archive: Option<Archive>,
+    pub archive: Option<ArchiveRule>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub archive_ec: Option<ErasureCode>,
-    /// Where chunks of deleted files are kept, if not there (since 4.0).
+    /// Where the chunks of deleted files are stored, if that differs from `keep_on` (since 4.0).
     #[serde(skip)]
-    pub trash_on: Option<Places>,
-    /// Chunks with fewer copies than wanted, in any of its states.
+    pub trash_on: Option<ChunkPlacement>,
+    /// The number of chunks with fewer copies than the goal, over all phases.
     pub under: u64,
-    /// Chunks as wanted.
+    /// The number of chunks that meet the goal exactly.
     pub exact: u64,
-    /// Chunks with more copies than wanted.
+    /// The number of chunks with more copies than the goal.
     pub over: u64,
 }
 
-/// A time in the life of a file, for which a class says where its copies are.
+/// A phase in the life of a file for which a storage class defines the placement of copies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Part {
+pub enum StoragePhase {
     Keep,
     Create,
     Archive,
@@ -56,18 +58,18 @@ pub enum Part {
 }
 
 impl StorageClass {
-    /// A class that nothing uses yet.
-    pub fn new(name: impl Into<String>, keep_on: Places) -> Self {
+    /// Creates an unused class that has only a keep placement.
+    pub fn new(name: impl Into<String>, keep_on: ChunkPlacement) -> Self {
         Self {
             id: 0,
             name: name.into(),
             admin_only: false,
-            modes: [Mode::Standard; 4],
+            modes: [LabelMode::Standard; 4],
             files: 0,
             directories: 0,
             copies: keep_on.copies(),
             keep_on,
-            keep: Fulfilled::Yes,
+            keep_fulfillment: ClassFulfillment::Yes,
             create_on: None,
             archive: None,
             archive_ec: None,
@@ -78,152 +80,168 @@ impl StorageClass {
         }
     }
 
-    /// Whether files or chunks depend on it.
+    /// Returns whether any file or chunk uses this class.
     pub fn is_used(&self) -> bool {
         self.files > 0 || self.under + self.exact + self.over > 0
     }
 
-    /// Where its copies are to be in each part that it has.
-    pub fn parts(&self) -> impl Iterator<Item = (Part, &Places, Mode)> {
+    /// Returns the placement and the label mode of each phase that this class defines.
+    pub fn phases(&self) -> impl Iterator<Item = (StoragePhase, &ChunkPlacement, LabelMode)> {
         let all = [
-            (Part::Keep, Some(&self.keep_on)),
-            (Part::Create, self.create_on.as_ref()),
-            (Part::Archive, self.archive.as_ref().map(|a| &a.on)),
-            (Part::Trash, self.trash_on.as_ref()),
+            (StoragePhase::Keep, Some(&self.keep_on)),
+            (StoragePhase::Create, self.create_on.as_ref()),
+            (StoragePhase::Archive, self.archive.as_ref().map(|a| &a.placement)),
+            (StoragePhase::Trash, self.trash_on.as_ref()),
         ];
         all.into_iter().zip(self.modes).filter_map(|((part, on), mode)| Some((part, on?, mode)))
     }
 
-    /// How many copies its chunks can have on these chunkservers, in each of its parts.
-    pub fn fits(&self, servers: &[Chunkserver]) -> Vec<(Part, Fit)> {
+    /// Returns, for each phase of this class, how many copies of a chunk can be placed on `servers`.
+    pub fn fit_by_phase(&self, servers: &[ChunkserverInfo]) -> Vec<(StoragePhase, PlacementFit)> {
         let keep = self.keep_on.fit(self.modes[0], servers);
-        // Where there are too few chunkservers for erasure coding, the whole copies stay.
-        let fit = |on: &Places, mode| {
-            if on.code.is_some() { Some(on.fit(mode, servers)).filter(|f| f.made > 0).unwrap_or(keep) } else { on.fit(mode, servers) }
+        // With too few chunkservers for erasure coding, the full copies remain.
+        let fit = |on: &ChunkPlacement, mode| {
+            if on.erasure_code.is_some() {
+                Some(on.fit(mode, servers)).filter(|f| f.placed > 0).unwrap_or(keep)
+            } else {
+                on.fit(mode, servers)
+            }
         };
-        self.parts().map(|(part, on, mode)| (part, fit(on, mode))).collect()
+        self.phases().map(|(part, on, mode)| (part, fit(on, mode))).collect()
     }
 }
 
-/// Where old files are kept.
+/// Where and when a storage class archives files that no longer change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Archive {
-    /// Their copies or parts.
-    pub on: Places,
+pub struct ArchiveRule {
+    /// The placement of the archived copies or erasure-coded parts.
+    #[serde(rename = "on")]
+    pub placement: ChunkPlacement,
     /// Hours after the last change.
     pub after_hours: u32,
 }
 
-/// How a version fills the answer.
+/// The layout of the `SCLASS_INFO` response, which depends on the master's version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Form {
-    /// 3.0.
-    Three,
-    /// Form 0 of 4.x.
-    Four,
-    /// Form 5.
+enum ClassInfoFormat {
+    /// Format 0 of 3.0.
+    V3,
+    /// Format 0 of 4.x.
+    V4,
+    /// Format 5, which includes descriptions.
     Described,
 }
 
-impl Form {
-    fn of(master: Version) -> Self {
-        match master {
-            _ if master.major < 4 => Self::Three,
-            _ if master < Version::new(4, 57, 0) => Self::Four,
+impl ClassInfoFormat {
+    /// Returns the layout that is requested from a master of this version.
+    fn for_version(master_version: ReleaseVersion) -> Self {
+        match master_version {
+            _ if master_version.major < 4 => Self::V3,
+            _ if master_version < ReleaseVersion::new(4, 57, 0) => Self::V4,
             _ => Self::Described,
         }
     }
 }
 
-/// Whether what a class wants can be had.
+/// Whether the chunkservers can satisfy the placement of a storage class.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Fulfilled {
-    /// Too few servers fit.
+pub enum ClassFulfillment {
+    /// Too few chunkservers match.
     No,
-    /// Servers that fit have no space.
+    /// The matching chunkservers have no space.
     NoSpace,
-    /// Servers that fit are overloaded.
+    /// The matching chunkservers are overloaded.
     Overloaded,
     Yes,
 }
 
-/// The request for a master of that version, if it answers in one of these forms.
-pub(super) fn request(master: Version) -> Option<Ask<'static>> {
-    let ask = if Form::of(master) == Form::Described { DESCRIBED } else { ASK };
-    (master >= Version::new(3, 0, 75)).then_some(ask)
+/// Returns the `SCLASS_INFO` request for a master of this version, or `None` before 3.0.75.
+pub(super) fn classes_request_for(master_version: ReleaseVersion) -> Option<ProtocolRequest<'static>> {
+    let request = if ClassInfoFormat::for_version(master_version) == ClassInfoFormat::Described { DESCRIBED_REQUEST } else { REQUEST };
+    (master_version >= ReleaseVersion::new(3, 0, 75)).then_some(request)
 }
 
-pub(super) fn decode(master: Version, payload: &[u8]) -> Result<Vec<StorageClass>, ProtocolError> {
-    let form = Form::of(master);
-    let mut wire = Wire::new(ASK.name, payload);
-    wire.u16()?; // servers connected
-    wire.records(|wire| record(form, wire))
+/// Decodes the `SCLASS_INFO` response of a master of this version.
+pub(super) fn decode_classes(master_version: ReleaseVersion, payload: &[u8]) -> Result<Vec<StorageClass>, ProtocolError> {
+    let format = ClassInfoFormat::for_version(master_version);
+    let mut reader = PayloadReader::new(REQUEST.name, payload);
+    reader.read_u16()?; // servers connected
+    reader.read_records(|reader| read_class(format, reader))
 }
 
-/// What is told of a part before its labels.
-struct State {
+/// The fields of one phase that precede its label expressions in the response.
+struct PhaseHeader {
     fulfilled: u8,
     count: u8,
     code: Option<ErasureCode>,
-    apart: u32,
-    mode: Mode,
+    distinct_mask: u32,
+    mode: LabelMode,
 }
 
-impl State {
-    /// Erasure coding may come without labels.
+impl PhaseHeader {
+    /// Returns whether the class defines this phase. Erasure coding may be set without any labels.
     fn is_set(&self) -> bool {
         self.count > 0 || self.code.is_some()
     }
 }
 
-fn record(form: Form, wire: &mut Wire) -> Result<StorageClass, ProtocolError> {
-    let id = wire.u8()?;
-    let name = wire.short_text()?;
-    let described = form == Form::Described;
+/// Reads one storage class in the given layout.
+fn read_class(format: ClassInfoFormat, reader: &mut PayloadReader) -> Result<StorageClass, ProtocolError> {
+    let id = reader.read_u8()?;
+    let name = reader.read_short_string()?;
+    let described = format == ClassInfoFormat::Described;
     if described {
-        wire.short_bytes()?;
+        reader.read_short_bytes()?;
     }
-    let (files, directories) = (wire.u32()?, wire.u32()?);
+    let (files, directories) = (reader.read_u32()?, reader.read_u32()?);
     // counters of keep and archive, of the trash in 4.x, and of all three in erasure coding
-    let states = match form {
-        Form::Three => 2,
-        Form::Four => 3,
-        Form::Described => 6,
+    let states = match format {
+        ClassInfoFormat::V3 => 2,
+        ClassInfoFormat::V4 => 3,
+        ClassInfoFormat::Described => 6,
     };
-    let sum = |wire: &mut Wire| (0..states).try_fold(0_u64, |sum, _| wire.u64().map(|n| sum.saturating_add(n)));
-    let (under, exact, over) = (sum(wire)?, sum(wire)?, sum(wire)?);
+    let sum = |reader: &mut PayloadReader| (0..states).try_fold(0_u64, |sum, _| reader.read_u64().map(|n| sum.saturating_add(n)));
+    let (under, exact, over) = (sum(reader)?, sum(reader)?, sum(reader)?);
     if described {
-        wire.bytes(5)?; // priority, export group
+        reader.read_bytes(5)?; // priority, export group
     }
-    let admin_only = wire.u8()? != 0;
-    let four = form != Form::Three;
-    let mode = wire.u8()?;
-    wire.bytes(usize::from(described))?; // which time of a file counts
-    let delay = u32::from(wire.u16()?);
+    let admin_only = reader.read_u8()? != 0;
+    let is_v4 = format != ClassInfoFormat::V3;
+    let mode = reader.read_u8()?;
+    reader.read_bytes(usize::from(described))?; // which time of a file counts
+    let delay = u32::from(reader.read_u16()?);
     // least size of archived files; time in the trash
-    wire.bytes(match form {
-        Form::Three => 0,
-        Form::Four => 2,
-        Form::Described => 10,
+    reader.read_bytes(match format {
+        ClassInfoFormat::V3 => 0,
+        ClassInfoFormat::V4 => 2,
+        ClassInfoFormat::Described => 10,
     })?;
-    // Erasure coding is told of the archive and the trash, a mask of labels that must differ and a label mode of all.
-    let state = |wire: &mut Wire, coded: bool| -> Result<State, ProtocolError> {
-        let (fulfilled, count) = (wire.u8()?, wire.u8()?);
-        let code = if four && coded { ErasureCode::read(wire.u8()?) } else { None };
-        let apart = if four { wire.u32()? } else { 0 };
-        let own = wire.bytes(usize::from(described))?.first().copied().and_then(Mode::read);
-        Ok(State { fulfilled, count, code, apart, mode: own.or(Mode::read(mode)).unwrap_or(Mode::Standard) })
+    // Erasure coding is sent for the archive and the trash only. Every phase has a mask of labels that must differ, and a label mode.
+    let state = |reader: &mut PayloadReader, coded: bool| -> Result<PhaseHeader, ProtocolError> {
+        let (fulfilled, count) = (reader.read_u8()?, reader.read_u8()?);
+        let code = if is_v4 && coded { ErasureCode::from_wire(reader.read_u8()?) } else { None };
+        let apart = if is_v4 { reader.read_u32()? } else { 0 };
+        let own_mode = reader.read_bytes(usize::from(described))?.first().copied().and_then(LabelMode::from_wire);
+        Ok(PhaseHeader {
+            fulfilled,
+            count,
+            code,
+            distinct_mask: apart,
+            mode: own_mode.or(LabelMode::from_wire(mode)).unwrap_or(LabelMode::Standard),
+        })
     };
-    let (create, keep, archive) = (state(wire, false)?, state(wire, false)?, state(wire, true)?);
-    let none = State { fulfilled: 0, count: 0, code: None, apart: 0, mode: Mode::Standard };
-    let trash = if four { state(wire, true)? } else { none };
-    let places = |wire: &mut Wire, state: &State| Places::read(wire, state.count, state.code, state.apart, !four);
-    let (create_on, keep_on, archive_on) = (places(wire, &create)?, places(wire, &keep)?, places(wire, &archive)?);
-    let trash_on = places(wire, &trash)?;
-    // 3.0 has no class without an archive: it is the same then.
-    let archived = if four { archive.is_set() } else { delay > 0 && archive_on != keep_on };
-    let hours = if four { 1 } else { 24 };
+    let (create, keep, archive) = (state(reader, false)?, state(reader, false)?, state(reader, true)?);
+    let none = PhaseHeader { fulfilled: 0, count: 0, code: None, distinct_mask: 0, mode: LabelMode::Standard };
+    let trash = if is_v4 { state(reader, true)? } else { none };
+    let places = |reader: &mut PayloadReader, state: &PhaseHeader| {
+        ChunkPlacement::read(reader, state.count, state.code, state.distinct_mask, !is_v4)
+    };
+    let (create_on, keep_on, archive_on) = (places(reader, &create)?, places(reader, &keep)?, places(reader, &archive)?);
+    let trash_on = places(reader, &trash)?;
+    // In 3.0 every class has an archive placement. Without archiving, it equals the keep placement.
+    let archived = if is_v4 { archive.is_set() } else { delay > 0 && archive_on != keep_on };
+    let hours = if is_v4 { 1 } else { 24 };
     Ok(StorageClass {
         id,
         name,
@@ -234,13 +252,13 @@ fn record(form: Form, wire: &mut Wire) -> Result<StorageClass, ProtocolError> {
         copies: keep.count,
         create_on: (create.count > 0 && create_on != keep_on).then_some(create_on),
         keep_on,
-        keep: match keep.fulfilled {
-            0 => Fulfilled::No,
-            1 => Fulfilled::NoSpace,
-            2 => Fulfilled::Overloaded,
-            _ => Fulfilled::Yes,
+        keep_fulfillment: match keep.fulfilled {
+            0 => ClassFulfillment::No,
+            1 => ClassFulfillment::NoSpace,
+            2 => ClassFulfillment::Overloaded,
+            _ => ClassFulfillment::Yes,
         },
-        archive: archived.then_some(Archive { on: archive_on, after_hours: delay * hours }),
+        archive: archived.then_some(ArchiveRule { placement: archive_on, after_hours: delay * hours }),
         archive_ec: archive.code,
         trash_on: trash.is_set().then_some(trash_on),
         under,

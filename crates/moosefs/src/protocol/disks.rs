@@ -1,25 +1,25 @@
-//! HDD_LIST: the disks of one chunkserver, asked on its own port.
+//! Decodes `HDD_LIST`, the disks of one chunkserver, which is queried on that chunkserver's own port. The entry point is [`decode_disks`].
 
 use serde::Serialize;
 
 use super::ProtocolError;
-use super::frame::Ask;
-use super::wire::Wire;
+use super::frame::ProtocolRequest;
+use super::wire::PayloadReader;
 
-pub(super) const ASK: Ask = Ask { name: "HDD_LIST", command: 600, payload: &[] };
+pub(super) const REQUEST: ProtocolRequest = ProtocolRequest { name: "HDD_LIST", command: 600, payload: &[] };
 
-/// One data directory. Spaces are bytes.
+/// One data directory of a chunkserver. Sizes are in bytes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Disk {
+pub struct ChunkserverDisk {
     /// Directory, with a slash at its end.
     pub path: String,
     /// Marked for removal in mfshdd.cfg.
     pub marked_for_removal: bool,
     /// Taken out of use after errors.
     pub damaged: bool,
-    /// Being read through after a start.
+    /// Whether the chunkserver is scanning the disk after a start.
     pub scanning: bool,
-    /// How far it is read through, percent; its space is not known until then.
+    /// The progress of the scan in percent. The disk's space is unknown until the scan ends.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub scanned_percent: Option<u8>,
     /// Not usable as configured.
@@ -32,75 +32,80 @@ pub struct Disk {
     pub chunks: u32,
     /// Blocks read in the last full minute.
     #[serde(skip)]
-    pub last_minute: Reads,
-    /// All that was done in the last full minute.
+    pub last_minute_reads: DiskReadStats,
+    /// All I/O of the last full minute.
     #[serde(skip)]
-    pub work: DiskWork,
-    /// Blocks read in the 59 minutes before that one.
+    pub last_minute_io: DiskIoStats,
+    /// Blocks read in the 59 minutes before the last full minute.
     #[serde(skip)]
-    pub hour_before: Reads,
+    pub earlier_reads: DiskReadStats,
 }
 
-/// Blocks of 64 KiB read from a disk, or from the cache of its file system.
+/// The number and duration of reads of 64 KiB blocks from a disk, or from the cache of its file system.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Reads {
+pub struct DiskReadStats {
     pub count: u32,
-    /// Microseconds that all of them took together.
+    /// The total duration of the reads in microseconds.
     pub micros: u64,
 }
 
-impl Reads {
-    fn without(self, some: Self) -> Self {
-        Self { count: self.count.saturating_sub(some.count), micros: self.micros.saturating_sub(some.micros) }
+impl DiskReadStats {
+    /// Subtracts the reads in `other`, stopping at zero.
+    fn saturating_sub(self, other: Self) -> Self {
+        Self { count: self.count.saturating_sub(other.count), micros: self.micros.saturating_sub(other.micros) }
     }
 
-    /// Milliseconds that one took on average; 0 without any.
+    /// Returns the average duration of a read in milliseconds, or 0 if there were no reads.
     pub fn average_ms(self) -> u64 {
         self.micros / 1000 / u64::from(self.count.max(1))
     }
 }
 
-/// What a disk did in some time.
+/// The I/O statistics of a disk for one period.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct DiskWork {
+pub struct DiskIoStats {
     pub bytes_read: u64,
     pub bytes_written: u64,
-    pub read: Timed,
-    pub write: Timed,
-    pub fsync: Timed,
+    pub read: LatencyStats,
+    pub write: LatencyStats,
+    pub fsync: LatencyStats,
 }
 
-/// How long operations of a kind took, microseconds.
+/// The number of operations of one kind, and their total and longest duration in microseconds.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Timed {
+pub struct LatencyStats {
     pub count: u32,
     pub sum: u64,
     pub longest: u32,
 }
 
-impl Timed {
-    /// What one took on average; `None` without any.
-    pub fn average(self) -> Option<u64> {
+impl LatencyStats {
+    /// Returns the average duration in microseconds, or `None` if there were no operations.
+    pub fn average_micros(self) -> Option<u64> {
         self.sum.checked_div(u64::from(self.count))
     }
 }
 
-impl DiskWork {
-    /// Bytes read and written; microseconds of reads, writes and syncs; how many of each; the longest of each.
-    fn decode(wire: &mut Wire) -> Result<Self, ProtocolError> {
-        if wire.is_empty() {
+impl DiskIoStats {
+    /// Reads the statistics of one period, or returns zeros if the payload is exhausted.
+    ///
+    /// The layout is the bytes read and written, followed by the total microseconds, the counts and the longest durations, each for reads,
+    /// writes and syncs.
+    fn decode(reader: &mut PayloadReader) -> Result<Self, ProtocolError> {
+        if reader.is_empty() {
             return Ok(Self::default());
         }
-        let (bytes_read, bytes_written) = (wire.u64()?, wire.u64()?);
-        let sums = [wire.u64()?, wire.u64()?, wire.u64()?];
-        let counts = [wire.u32()?, wire.u32()?, wire.u32()?];
-        let longest = [wire.u32()?, wire.u32()?, wire.u32()?];
-        let [read, write, fsync] = [0, 1, 2].map(|at| Timed { count: counts[at], sum: sums[at], longest: longest[at] });
+        let (bytes_read, bytes_written) = (reader.read_u64()?, reader.read_u64()?);
+        let sums = [reader.read_u64()?, reader.read_u64()?, reader.read_u64()?];
+        let counts = [reader.read_u32()?, reader.read_u32()?, reader.read_u32()?];
+        let longest = [reader.read_u32()?, reader.read_u32()?, reader.read_u32()?];
+        let [read, write, fsync] = [0, 1, 2].map(|at| LatencyStats { count: counts[at], sum: sums[at], longest: longest[at] });
         Ok(Self { bytes_read, bytes_written, read, write, fsync })
     }
 
-    fn reads(self) -> Reads {
-        Reads { count: self.read.count, micros: self.read.sum }
+    /// Returns the number and the total duration of the reads.
+    fn read_stats(self) -> DiskReadStats {
+        DiskReadStats { count: self.read.count, micros: self.read.sum }
     }
 }
 
@@ -113,47 +118,50 @@ pub struct DiskError {
     pub time: u32,
 }
 
-impl Disk {
-    /// Whether it is the directory at that path, which may be written without the slash.
+impl ChunkserverDisk {
+    /// Returns whether this disk is the directory `path`. A trailing slash is ignored.
     pub fn is_at(&self, path: &str) -> bool {
         self.path.trim_end_matches('/') == path.trim_end_matches('/')
     }
 
-    /// Whether it works and is meant to.
+    /// Returns whether the disk is neither damaged nor invalid, and has reported no I/O error.
     pub fn is_ok(&self) -> bool {
         !self.damaged && !self.invalid && self.last_error.is_none()
     }
 
-    /// Whether its space is known: a chunkserver tells it when the disk is read through.
-    pub fn is_measured(&self) -> bool {
+    /// Returns whether the disk's space is known. A chunkserver reports it only after scanning the disk.
+    pub fn has_known_space(&self) -> bool {
         self.scanned_percent.is_none()
     }
 
-    pub fn state(&self) -> &'static str {
+    /// Returns the disk's most significant condition as a short text for display, such as `damaged` or `ok`.
+    pub fn state_label(&self) -> &'static str {
         match self {
-            Disk { invalid: true, .. } => "invalid",
-            Disk { scanning: true, .. } => "scanning",
-            Disk { damaged: true, .. } => "damaged",
-            Disk { marked_for_removal: true, .. } => "marked for removal",
-            Disk { last_error: Some(_), .. } => "had errors",
+            ChunkserverDisk { invalid: true, .. } => "invalid",
+            ChunkserverDisk { scanning: true, .. } => "scanning",
+            ChunkserverDisk { damaged: true, .. } => "damaged",
+            ChunkserverDisk { marked_for_removal: true, .. } => "marked for removal",
+            ChunkserverDisk { last_error: Some(_), .. } => "had errors",
             _ => "ok",
         }
     }
 }
 
-/// Each entry is preceded by its own size; it ends with I/O statistics of a minute, an hour and a day. While a disk is read through, the
-/// progress stands in the place of the space used.
-pub(super) fn decode(payload: &[u8]) -> Result<Vec<Disk>, ProtocolError> {
-    Wire::new(ASK.name, payload).records(|wire| {
-        let size = usize::from(wire.u16()?);
-        let mut entry = Wire::new(ASK.name, wire.bytes(size)?);
-        let path = entry.short_text()?;
-        let flags = entry.u8()?;
-        let (chunk, time) = (entry.u64()?, entry.u32()?);
-        let (used, total, chunks) = (entry.u64()?, entry.u64()?, entry.u32()?);
-        let (work, last_hour) = (DiskWork::decode(&mut entry)?, DiskWork::decode(&mut entry)?.reads());
+/// Decodes an `HDD_LIST` response.
+///
+/// Each entry is preceded by its size, and ends with the I/O statistics of a minute, an hour and a day. While a disk is being scanned, the
+/// field for used space holds the progress.
+pub(super) fn decode_disks(payload: &[u8]) -> Result<Vec<ChunkserverDisk>, ProtocolError> {
+    PayloadReader::new(REQUEST.name, payload).read_records(|reader| {
+        let size = usize::from(reader.read_u16()?);
+        let mut entry = PayloadReader::new(REQUEST.name, reader.read_bytes(size)?);
+        let path = entry.read_short_string()?;
+        let flags = entry.read_u8()?;
+        let (chunk, time) = (entry.read_u64()?, entry.read_u32()?);
+        let (used, total, chunks) = (entry.read_u64()?, entry.read_u64()?, entry.read_u32()?);
+        let (work, last_hour) = (DiskIoStats::decode(&mut entry)?, DiskIoStats::decode(&mut entry)?.read_stats());
         let scanning = flags & 4 != 0;
-        Ok(Disk {
+        Ok(ChunkserverDisk {
             path,
             marked_for_removal: flags & 1 != 0,
             damaged: flags & 2 != 0,
@@ -164,9 +172,9 @@ pub(super) fn decode(payload: &[u8]) -> Result<Vec<Disk>, ProtocolError> {
             used: if scanning { 0 } else { used },
             total: if scanning { 0 } else { total },
             chunks,
-            last_minute: work.reads(),
-            work,
-            hour_before: last_hour.without(work.reads()),
+            last_minute_reads: work.read_stats(),
+            last_minute_io: work,
+            earlier_reads: last_hour.saturating_sub(work.read_stats()),
         })
     })
 }

@@ -1,69 +1,71 @@
-//! EXPORTS: the lines of mfsexports.cfg in force. Form 1, since 3.0.72 form 2, which adds the umask, and since 3.0.112 and 4.21
-//! form 3, which adds the operations switched off.
+//! Decodes `EXPORTS_INFO`, the lines of mfsexports.cfg that are in effect. The entry point is [`decode_exports`].
+//!
+//! Format 1 is the base. Format 2 (since 3.0.72) adds the umask, and format 3 (since 3.0.112 and 4.21) adds the disabled operations.
 
 use std::net::Ipv4Addr;
 
 use serde::Serialize;
 
-use super::frame::Ask;
-use super::sessions::Allowed;
-use super::wire::Wire;
-use super::{ProtocolError, Version};
+use super::frame::ProtocolRequest;
+use super::sessions::ExportAccessOptions;
+use super::wire::PayloadReader;
+use super::{ProtocolError, ReleaseVersion};
 
-const ASK: Ask = Ask { name: "EXPORTS_INFO", command: 520, payload: &[3] };
-const WITH_UMASK: Ask = Ask { payload: &[2], ..ASK };
-const PLAIN: Ask = Ask { payload: &[1], ..ASK };
+const REQUEST: ProtocolRequest = ProtocolRequest { name: "EXPORTS_INFO", command: 520, payload: &[3] };
+const UMASK_REQUEST: ProtocolRequest = ProtocolRequest { payload: &[2], ..REQUEST };
+const PLAIN_REQUEST: ProtocolRequest = ProtocolRequest { payload: &[1], ..REQUEST };
 
-/// First master with form 2.
-const UMASK: Version = Version::new(3, 0, 72);
-/// First master with form 3.
-const SWITCHES: Version = Version::new(3, 0, 112);
+/// The first version of the master with format 2.
+const UMASK_SINCE: ReleaseVersion = ReleaseVersion::new(3, 0, 72);
+/// The first version of the master with format 3.
+const DISABLE_OPTION_SINCE: ReleaseVersion = ReleaseVersion::new(3, 0, 112);
 
-/// One line of mfsexports.cfg, as loaded. Passwords are never told, only that there is one.
+/// One line of mfsexports.cfg, as the master loaded it. The master reports only whether there is a password, never the password.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct ExportEntry {
     pub from: Ipv4Addr,
     pub to: Ipv4Addr,
-    /// Folder; `.` for the meta file system.
+    /// The exported directory, or `.` for the meta file system.
     pub path: String,
-    /// Folders below may be mounted too.
+    /// Whether subdirectories may be mounted too.
     pub all_dirs: bool,
     pub password: bool,
     #[serde(flatten)]
-    pub allowed: Allowed,
+    pub options: ExportAccessOptions,
 }
 
-/// What the options of an export allow.
+/// What the options of an export permit a session to do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Rights {
-    /// To change something.
+pub struct SessionRights {
+    /// Whether the session may change anything.
     pub write: bool,
-    /// Root to stay root.
+    /// Whether root keeps its identity and is not mapped to another user.
     pub root: bool,
-    /// To set quotas and make storage classes.
+    /// Whether the session may set quotas and create storage classes.
     pub admin: bool,
-    /// To delete files and folders, and so to remove snapshots.
+    /// Whether the session may delete files and directories, and therefore remove snapshots.
     pub delete: bool,
 }
 
-/// The request for a master of that version; from 4.0 to 4.20 it answers in none of these forms.
-pub(super) fn request(master: Version) -> Option<Ask<'static>> {
-    match master {
-        _ if (Version::new(4, 0, 0)..Version::new(4, 21, 0)).contains(&master) => None,
-        _ if master >= SWITCHES => Some(ASK),
-        _ if master >= UMASK => Some(WITH_UMASK),
-        _ => Some(PLAIN),
+/// Returns the `EXPORTS_INFO` request for a master of this version, or `None` for 4.0 to 4.20, which support none of these formats.
+pub(super) fn exports_request_for(master_version: ReleaseVersion) -> Option<ProtocolRequest<'static>> {
+    match master_version {
+        _ if (ReleaseVersion::new(4, 0, 0)..ReleaseVersion::new(4, 21, 0)).contains(&master_version) => None,
+        _ if master_version >= DISABLE_OPTION_SINCE => Some(REQUEST),
+        _ if master_version >= UMASK_SINCE => Some(UMASK_REQUEST),
+        _ => Some(PLAIN_REQUEST),
     }
 }
 
-pub(super) fn decode(master: Version, payload: &[u8]) -> Result<Vec<ExportEntry>, ProtocolError> {
-    Wire::new(ASK.name, payload).records(|wire| {
-        let (from, to, path) = (wire.ip()?, wire.ip()?, wire.text()?);
-        wire.u32()?; // lowest client version allowed
-        let (export, allowed) = (wire.u8()?, Allowed::read(wire)?);
-        wire.bytes(if master >= UMASK { 2 } else { 0 })?; // umask
-        let allowed = allowed.with_users(wire)?;
-        wire.bytes(if master >= SWITCHES { 14 } else { 10 })?; // bounds of goals and trash times, operations switched off
-        Ok(ExportEntry { from, to, path, all_dirs: export & 1 != 0, password: export & 2 != 0, allowed })
+/// Decodes the `EXPORTS_INFO` response of a master of this version.
+pub(super) fn decode_exports(master_version: ReleaseVersion, payload: &[u8]) -> Result<Vec<ExportEntry>, ProtocolError> {
+    PayloadReader::new(REQUEST.name, payload).read_records(|reader| {
+        let (from, to, path) = (reader.read_ipv4()?, reader.read_ipv4()?, reader.read_string()?);
+        reader.read_u32()?; // lowest client version allowed
+        let (export, allowed) = (reader.read_u8()?, ExportAccessOptions::read_flags(reader)?);
+        reader.read_bytes(if master_version >= UMASK_SINCE { 2 } else { 0 })?; // umask
+        let allowed = allowed.read_user_mappings(reader)?;
+        reader.read_bytes(if master_version >= DISABLE_OPTION_SINCE { 14 } else { 10 })?; // bounds of goals and trash times, disabled operations
+        Ok(ExportEntry { from, to, path, all_dirs: export & 1 != 0, password: export & 2 != 0, options: allowed })
     })
 }

@@ -1,91 +1,97 @@
-//! FSTEST_INFO and CHUNKSTEST_INFO: the master's own check of all files, and its work on chunks, each of the last whole loop.
+//! Decodes `FSTEST_INFO` and `CHUNKSTEST_INFO`, the results of the master's last complete loops over all files and over all chunks. The
+//! entry points are [`decode_file_check_loop`] and [`decode_chunk_loop`].
 
 use serde::Serialize;
 
 use super::ProtocolError;
-use super::frame::Ask;
-use super::wire::Wire;
+use super::frame::ProtocolRequest;
+use super::wire::PayloadReader;
 
-pub(super) const FILES: Ask = Ask { name: "FSTEST_INFO", command: 512, payload: &[] };
-pub(super) const CHUNKS: Ask = Ask { name: "CHUNKSTEST_INFO", command: 514, payload: &[] };
+pub(super) const FILE_CHECK_REQUEST: ProtocolRequest = ProtocolRequest { name: "FSTEST_INFO", command: 512, payload: &[] };
+pub(super) const CHUNK_LOOP_REQUEST: ProtocolRequest = ProtocolRequest { name: "CHUNKSTEST_INFO", command: 514, payload: &[] };
 
-/// Most lines kept of the check's own words.
-const LINES: usize = 20;
+/// The maximum number of lines that are retained of the check's messages.
+const MAX_MESSAGE_LINES: usize = 20;
 
-/// The last whole check of all files.
+/// The results of the master's last complete check of all files.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct CheckLoop {
+pub struct FileCheckLoop {
     /// When it began, seconds since 1970; `None` when none has ended since the master's start.
     pub started: Option<u32>,
     pub ended: Option<u32>,
-    /// Files looked at.
+    /// The number of files checked.
     pub files: u32,
     pub undergoal_files: u32,
     pub missing_files: u32,
-    /// Chunks looked at.
+    /// The number of chunks checked.
     pub chunks: u32,
     pub undergoal_chunks: u32,
     pub missing_chunks: u32,
-    /// Its own words on what it found, the first twenty lines.
-    pub words: Vec<String>,
+    /// The first twenty lines of the master's messages about what it found.
+    #[serde(rename = "words")]
+    pub messages: Vec<String>,
 }
 
-/// The last whole loop over all chunks: what was done to bring them to their goals.
+/// The work that the master did in its last complete loop over all chunks to bring them to their goals.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub struct ChunkLoop {
     /// When it began, seconds since 1970; `None` when none has ended since the master's start.
     pub started: Option<u32>,
     pub ended: Option<u32>,
-    /// Copies and parts made because too few were there, or on the wrong servers.
+    /// Copies and parts that were created because there were too few, or because they were on the wrong chunkservers.
     pub copied: u64,
     /// Copies moved for balance.
     pub moved: u64,
     /// Copies and parts deleted: invalid, superfluous, or on disks marked for removal.
     pub deleted: u64,
-    /// What could not be done in the loop (not told by 4.x).
+    /// Operations that could not be done in the loop. 4.x does not report them.
     pub left_undone: Option<u64>,
 }
 
-fn time(seconds: u32) -> Option<u32> {
+/// Returns the timestamp, or `None` for 0, which the master sends for "never".
+fn nonzero_timestamp(seconds: u32) -> Option<u32> {
     (seconds > 0).then_some(seconds)
 }
 
-pub(super) fn files(payload: &[u8]) -> Result<CheckLoop, ProtocolError> {
-    let mut wire = Wire::new(FILES.name, payload);
-    let check = CheckLoop {
-        started: time(wire.u32()?),
-        ended: time(wire.u32()?),
-        files: wire.u32()?,
-        undergoal_files: wire.u32()?,
-        missing_files: wire.u32()?,
-        chunks: wire.u32()?,
-        undergoal_chunks: wire.u32()?,
-        missing_chunks: wire.u32()?,
-        words: wire.text()?.lines().take(LINES).map(str::to_owned).collect(),
+/// Decodes an `FSTEST_INFO` response.
+pub(super) fn decode_file_check_loop(payload: &[u8]) -> Result<FileCheckLoop, ProtocolError> {
+    let mut reader = PayloadReader::new(FILE_CHECK_REQUEST.name, payload);
+    let check = FileCheckLoop {
+        started: nonzero_timestamp(reader.read_u32()?),
+        ended: nonzero_timestamp(reader.read_u32()?),
+        files: reader.read_u32()?,
+        undergoal_files: reader.read_u32()?,
+        missing_files: reader.read_u32()?,
+        chunks: reader.read_u32()?,
+        undergoal_chunks: reader.read_u32()?,
+        missing_chunks: reader.read_u32()?,
+        messages: reader.read_string()?.lines().take(MAX_MESSAGE_LINES).map(str::to_owned).collect(),
     };
-    wire.end()?;
+    reader.expect_end()?;
     Ok(check)
 }
 
-/// 60 bytes: pairs of what was done and what was not (2.0); 72 bytes: the same with copies on wrong labels (3.0); 96 bytes: 4.x, which
-/// tells copies and parts of EC apart.
-pub(super) fn chunks(payload: &[u8]) -> Result<ChunkLoop, ProtocolError> {
-    let mut wire = Wire::new(CHUNKS.name, payload);
-    // Where in it stands what was copied, moved and deleted, and what was not done.
+/// Decodes a `CHUNKSTEST_INFO` response, whose length identifies the layout.
+///
+/// 60 bytes (2.0) hold pairs of done and undone operations. 72 bytes (3.0) add the copies on wrong labels. 96 bytes (4.x) distinguish
+/// copies from erasure-coded parts.
+pub(super) fn decode_chunk_loop(payload: &[u8]) -> Result<ChunkLoop, ProtocolError> {
+    let mut reader = PayloadReader::new(CHUNK_LOOP_REQUEST.name, payload);
+    // The indices of the counters for copied, moved and deleted chunks, and for undone operations.
     let (copied, moved, deleted, undone): (&[usize], usize, &[usize], &[usize]) = match payload.len() {
         60 => (&[10], 12, &[2, 4, 6, 8], &[3, 5, 7, 9, 11]),
         72 => (&[10, 12], 14, &[2, 4, 6, 8], &[3, 5, 7, 9, 11, 13]),
         96 => (&[12, 13, 14, 15, 16, 17, 18, 19, 20], 23, &[4, 5, 6, 7, 8, 9, 10, 11], &[]),
-        _ => return Err(wire.malformed("60, 72 or 96 bytes expected")),
+        _ => return Err(reader.malformed_error("60, 72 or 96 bytes expected")),
     };
-    let mut n = [0; 24];
-    for number in n.iter_mut().take(payload.len() / 4) {
-        *number = wire.u32()?;
+    let mut counters = [0; 24];
+    for number in counters.iter_mut().take(payload.len() / 4) {
+        *number = reader.read_u32()?;
     }
-    let sum = |fields: &[usize]| fields.iter().map(|at| u64::from(n[*at])).sum::<u64>();
+    let sum = |fields: &[usize]| fields.iter().map(|at| u64::from(counters[*at])).sum::<u64>();
     Ok(ChunkLoop {
-        started: time(n[0]),
-        ended: time(n[1]),
+        started: nonzero_timestamp(counters[0]),
+        ended: nonzero_timestamp(counters[1]),
         copied: sum(copied),
         moved: sum(&[moved]),
         deleted: sum(deleted),

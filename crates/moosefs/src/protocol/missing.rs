@@ -1,20 +1,21 @@
-//! MISSING_CHUNKS: the chunks the check of all files found missing. The list is as old as that check: it stays empty while
-//! the matrix tells of missing chunks already.
+//! Decodes `MISSING_CHUNKS`, the chunks that the master's check of all files found missing. The entry point is [`decode_missing_summary`].
+//!
+//! The list is as old as that check, so it can be empty while the chunk matrix already counts missing chunks.
 
 use serde::Serialize;
 
-use super::frame::Ask;
-use super::wire::Wire;
-use super::{ProtocolError, Version};
+use super::frame::ProtocolRequest;
+use super::wire::PayloadReader;
+use super::{ProtocolError, ReleaseVersion};
 
-pub(super) const ASK: Ask = Ask { name: "MISSING_CHUNKS", command: 544, payload: &[] };
+pub(super) const REQUEST: ProtocolRequest = ProtocolRequest { name: "MISSING_CHUNKS", command: 544, payload: &[] };
 
-/// Most chunks kept; a master lists up to a million.
-const KEPT: usize = 100;
-/// Bytes of an entry.
-const ENTRY: usize = 16;
+/// The maximum number of chunks in a summary. A master lists up to a million.
+const MAX_RETAINED_CHUNKS: usize = 100;
+/// The length of an entry in bytes.
+const ENTRY_LENGTH: usize = 16;
 
-/// Chunks without a copy.
+/// The number of chunks without any copy, and a sample of them.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
 pub struct MissingChunks {
     pub listed: usize,
@@ -22,35 +23,39 @@ pub struct MissingChunks {
     pub first: Vec<MissingChunk>,
 }
 
+/// A chunk without any copy, and the file that it belongs to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub struct MissingChunk {
     pub chunk: u64,
     pub inode: u32,
-    /// Its place in the file, 0 for the first.
+    /// The chunk's position in the file, starting at 0.
     pub index: u32,
 }
 
-/// Whether a master of that version answers in this form.
-pub(super) fn known_to(version: Version) -> bool {
-    version >= Version::new(3, 0, 25)
+/// Returns whether a master of this version sends the list of missing chunks in the supported layout.
+pub(super) fn is_supported_by(version: ReleaseVersion) -> bool {
+    version >= ReleaseVersion::new(3, 0, 25)
 }
 
-pub(super) fn decode(payload: &[u8]) -> Result<MissingChunks, ProtocolError> {
-    Ok(MissingChunks { listed: payload.len() / ENTRY, first: some(payload, KEPT)? })
+/// Decodes a `MISSING_CHUNKS` response into the number of missing chunks and the first hundred of them.
+pub(super) fn decode_missing_summary(payload: &[u8]) -> Result<MissingChunks, ProtocolError> {
+    Ok(MissingChunks { listed: payload.len() / ENTRY_LENGTH, first: decode_missing_entries(payload, MAX_RETAINED_CHUNKS)? })
 }
 
-pub(super) fn all(payload: &[u8]) -> Result<Vec<MissingChunk>, ProtocolError> {
-    some(payload, usize::MAX)
+/// Decodes every entry of a `MISSING_CHUNKS` response.
+pub(super) fn decode_all_missing(payload: &[u8]) -> Result<Vec<MissingChunk>, ProtocolError> {
+    decode_missing_entries(payload, usize::MAX)
 }
 
-fn some(payload: &[u8], most: usize) -> Result<Vec<MissingChunk>, ProtocolError> {
-    let mut wire = Wire::new(ASK.name, payload);
-    if !payload.len().is_multiple_of(ENTRY) {
-        return Err(wire.malformed(format!("entries of {ENTRY} bytes expected")));
+/// Decodes at most `limit` entries of a `MISSING_CHUNKS` response.
+fn decode_missing_entries(payload: &[u8], limit: usize) -> Result<Vec<MissingChunk>, ProtocolError> {
+    let mut reader = PayloadReader::new(REQUEST.name, payload);
+    if !payload.len().is_multiple_of(ENTRY_LENGTH) {
+        return Err(reader.malformed_error(format!("entries of {ENTRY_LENGTH} bytes expected")));
     }
     let mut chunks = Vec::new();
-    for _ in 0..(payload.len() / ENTRY).min(most) {
-        chunks.push(MissingChunk { chunk: wire.u64()?, inode: wire.u32()?, index: wire.u32()? });
+    for _ in 0..(payload.len() / ENTRY_LENGTH).min(limit) {
+        chunks.push(MissingChunk { chunk: reader.read_u64()?, inode: reader.read_u32()?, index: reader.read_u32()? });
     }
     Ok(chunks)
 }

@@ -1,17 +1,19 @@
-//! MooseFS's own protocol: how a master and its chunkservers are, orders about chunkservers, and a client's session ([`files`]).
+//! A client for MooseFS's own protocol: the status of a master and its chunkservers, chunkserver commands, and file system sessions
+//! ([`files`]). The entry point is [`MasterClient::query_report`].
 //!
-//! One TCP connection to the client port (9421) answers in under a millisecond what the `mfscli`
-//! program takes a tenth of a second for, and tells failures apart, which `mfscli` does not.
-//! No registration is needed; a request of the wrong size makes the master close the connection,
-//! so its version is asked first. Questions only read; [`Master::order`] and a session may change something.
+//! One TCP connection to the client port (9421) answers in under a millisecond what the `mfscli` program needs a tenth of a second for, and
+//! it distinguishes failures, which `mfscli` does not. No registration is needed. A request of the wrong size makes the master close the
+//! connection, so its version is queried first. Queries are read-only; only [`MasterClient::send_chunkserver_command`] and sessions can
+//! change something.
 //!
-//! Layouts: comments of `mfscommon/MFSCommunication.h` in the MooseFS sources; each field is
-//! checked against what `mfscli` decoded from the same cluster at the same time (3.0.117, 4.59.2).
+//! The message layouts come from the comments of `mfscommon/MFSCommunication.h` in the MooseFS sources. Each field is tested against what
+//! `mfscli` decoded from the same cluster at the same time (3.0.117 and 4.59.2).
 //!
-//! Pure but for [`Master::ask`], [`Master::order`], [`Disks::ask`] and sessions, which exchange over a stream they are given.
+//! The module is pure except for [`MasterClient`], [`ChunkserverClient`] and sessions, which use a stream that the caller supplies.
 
 mod activity;
 mod charts;
+mod chunkserver_command;
 mod chunkservers;
 mod classes;
 mod disks;
@@ -24,7 +26,6 @@ mod loops;
 mod matrix;
 mod metaloggers;
 mod missing;
-mod orders;
 mod quotas;
 mod resolve;
 mod sessions;
@@ -39,204 +40,221 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-pub use activity::{Activity, Operations};
-pub use chunkservers::{Chunkserver, Load, Maintenance, Removal};
-pub use classes::{Archive, Fulfilled, Part, StorageClass};
-pub use disks::{Disk, DiskError, DiskWork, Reads, Timed};
-pub use exports::{ExportEntry, Rights};
-pub use info::{MasterInfo, StoreStatus};
-pub use labels::{ErasureCode, Fit, LabelExpressionError, Mode, ParsePlacementError, Places, Word};
-pub use loops::{CheckLoop, ChunkLoop};
-pub use matrix::{ChunkMatrix, Progress, Summary};
-pub use metaloggers::Metalogger;
+pub use activity::{MasterActivity, OperationCounters};
+pub use chunkserver_command::{ChunkserverCommand, ChunkserverCommandStatus};
+pub use chunkservers::{ChunkserverInfo, ChunkserverLoad, DiskRemovalState, MaintenanceMode};
+pub use classes::{ArchiveRule, ClassFulfillment, StorageClass, StoragePhase};
+pub use disks::{ChunkserverDisk, DiskError, DiskIoStats, DiskReadStats, LatencyStats};
+pub use exports::{ExportEntry, SessionRights};
+pub use info::{MasterInfo, MetadataSaveStatus};
+pub use labels::{ChunkPlacement, ErasureCode, LabelExpressionError, LabelMode, LabelWord, ParsePlacementError, PlacementFit};
+pub use loops::{ChunkLoop, FileCheckLoop};
+pub use matrix::{ChunkHealthSummary, ChunkMatrix, RecountProgress};
+pub use metaloggers::MetaloggerInfo;
 pub use missing::{MissingChunk, MissingChunks};
-pub use orders::{ServerAnswer, ServerOrder};
-pub use quotas::{Bound, Quota, QuotaState};
-pub use resolve::Place;
-pub use sessions::{Allowed, Session};
-pub use version::Version;
+pub use quotas::{DirectoryQuota, QuotaState, QuotaUsage};
+pub use resolve::InodeLocation;
+pub use sessions::{ClientSession, ExportAccessOptions};
+pub use version::ReleaseVersion;
 
-/// A connection to a daemon's port for clients, however it came about.
-pub trait Stream: Read + Write {}
-impl<T: Read + Write + ?Sized> Stream for T {}
+/// A connection to the client port of a MooseFS daemon, over any kind of transport.
+pub trait ProtocolStream: Read + Write {}
+impl<T: Read + Write + ?Sized> ProtocolStream for T {}
 
-/// Missing chunks whose files are named.
-const NAMED: usize = 10;
+/// The maximum number of missing chunks whose files are resolved to paths.
+const MAX_RESOLVED_MISSING_CHUNKS: usize = 10;
 
-/// Why an exchange failed. Names of messages are MooseFS's.
+/// The reason why an exchange with a daemon failed. Each `message` field holds MooseFS's name for the message.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ProtocolError {
-    /// Sending or receiving failed, or nothing came within the stream's deadline.
+    /// Sending or receiving failed, or nothing arrived within the stream's timeout.
     #[error("{message}: {source}")]
     Io {
         message: &'static str,
         #[source]
         source: std::io::Error,
     },
-    /// The other side closed the connection: it does not know the request, or it is not MooseFS.
+    /// The peer closed the connection: it does not know the request, or it is not MooseFS.
     #[error("{message}: connection closed before the answer was complete")]
     Closed { message: &'static str },
-    /// An answer claims more bytes than it can have.
+    /// A response announces more bytes than the limit allows.
     #[error("{message}: answer of {length} bytes is over the limit of {limit}")]
     TooLarge { message: &'static str, length: u32, limit: u32 },
-    /// Another message came than the answer.
+    /// A message other than the expected response arrived.
     #[error("{message}: answer {got} instead of {wanted}")]
     Unexpected { message: &'static str, wanted: u32, got: u32 },
-    /// The answer has another form than this version of MooseFS gives.
+    /// The response does not have the layout expected from this version of MooseFS.
     #[error("{message}: cannot read the answer of {length} bytes: {reason}")]
     Malformed { message: &'static str, length: usize, reason: String },
 }
 
-/// Everything a running master tells of its cluster.
+/// Everything that a running master reports about its cluster.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct MasterReport {
-    pub version: Version,
+    pub version: ReleaseVersion,
     /// Version and build as the master writes it, `3.0.117-1`.
     pub version_text: String,
     pub info: MasterInfo,
-    /// Chunkservers, connected or known from before, ordered by address.
-    pub chunkservers: Vec<Chunkserver>,
+    /// The connected and the previously known chunkservers, ordered by address.
+    pub chunkservers: Vec<ChunkserverInfo>,
     pub chunks: ChunkMatrix,
-    /// Sessions of clients, the ones without a connection included.
-    pub sessions: Vec<Session>,
+    /// The client sessions, including those without a connection.
+    pub sessions: Vec<ClientSession>,
     /// Connected metaloggers, ordered by address.
-    pub metaloggers: Vec<Metalogger>,
-    /// Exports in force; `None` from masters 4.0 to 4.20.
+    pub metaloggers: Vec<MetaloggerInfo>,
+    /// The exports in effect. `None` for masters 4.0 to 4.20.
     pub exports: Option<Vec<ExportEntry>>,
-    /// What is good to know, and a master may tell in a form this program does not know.
-    pub further: OptionalStats,
+    /// Supplementary data, which a master may send in a format that this program does not know.
+    #[serde(rename = "further")]
+    pub optional_stats: OptionalStats,
 }
 
-/// Chunks that a master looks at in a second (`CHUNKS_LOOP_MAX_CPS`).
-const LOOKED_AT: u64 = 100_000;
+/// The number of chunks that a master checks per second (`CHUNKS_LOOP_MAX_CPS`).
+const CHUNKS_CHECKED_PER_SECOND: u64 = 100_000;
 
 impl MasterReport {
-    /// How long a loop over all chunks takes: an hour with hundreds of millions. Until the first has ended after a start, as after a
-    /// failover, it is reckoned.
-    pub fn chunk_loop_lasts(&self) -> Duration {
-        let last = self.further.chunk_loop.and_then(|l| l.ended?.checked_sub(l.started?)).map(u64::from);
-        Duration::from_secs(last.unwrap_or(self.chunks.all.chunks() / LOOKED_AT))
+    /// Returns how long the master's loop over all chunks takes, which is an hour with hundreds of millions of chunks.
+    ///
+    /// Until the first loop has ended after a start, such as after a failover, the duration is estimated from the number of chunks.
+    pub fn chunk_loop_duration(&self) -> Duration {
+        let last = self.optional_stats.chunk_loop.and_then(|l| l.ended?.checked_sub(l.started?)).map(u64::from);
+        Duration::from_secs(last.unwrap_or(self.chunks.all.live_chunks() / CHUNKS_CHECKED_PER_SECOND))
     }
 
-    /// Whether chunks may still need disks of this chunkserver that are marked for removal. The master's own word is worth nothing for two
-    /// loops over all chunks after any chunkserver has left it (mfsmaster/chunks.c, `mfr_state`); its counters know it at once.
-    pub fn is_being_emptied(&self, server: &Chunkserver) -> bool {
-        let elsewhere = self.chunks.progress.is_settled() && self.chunks.regular.lacking() == 0;
-        server.connected && server.removal.is_under_way() && !elsewhere
+    /// Returns whether chunks may still depend on the disks of this chunkserver that are marked for removal.
+    ///
+    /// The master's own removal state is unreliable for two loops over all chunks after any chunkserver has disconnected
+    /// (mfsmaster/chunks.c, `mfr_state`). Its chunk counters are correct at once, so they are consulted as well.
+    pub fn is_draining(&self, server: &ChunkserverInfo) -> bool {
+        let is_replicated_elsewhere = self.chunks.progress.is_settled() && self.chunks.regular.below_goal() == 0;
+        server.connected && server.removal.is_pending() && !is_replicated_elsewhere
     }
 }
 
-/// What a master tells beside. Nothing of it is needed to judge the cluster: an answer that cannot be read is named, not fatal.
+/// Supplementary data from a master. None of it is needed to evaluate the cluster, so a response that cannot be decoded is recorded and is
+/// not fatal.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize)]
 pub struct OptionalStats {
     /// Quotas by directory; `None` from masters before 3.0.10.
-    pub quotas: Option<Vec<Quota>>,
+    pub quotas: Option<Vec<DirectoryQuota>>,
     /// Storage classes; `None` from masters before 3.0.75.
     pub classes: Option<Vec<StorageClass>>,
-    pub check_loop: Option<CheckLoop>,
+    pub check_loop: Option<FileCheckLoop>,
     pub chunk_loop: Option<ChunkLoop>,
-    /// Missing chunks by name; asked only when the matrix has some.
+    /// The list of missing chunks. It is queried only if the chunk matrix counts some.
     pub missing: Option<MissingChunks>,
-    /// Some of the files they are missing in, for people: what is no text is replaced.
+    /// The paths of some files with missing chunks, for display. Bytes that are not printable text are replaced.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub missing_files: Vec<String>,
-    /// Answers that could not be read, and why.
-    pub unread: Vec<String>,
+    /// The error messages for the responses that could not be decoded.
+    #[serde(rename = "unread")]
+    pub decode_errors: Vec<String>,
 }
 
 impl OptionalStats {
-    /// Keeps what was read, or why it was not.
-    fn read<T>(&mut self, decoded: Result<T, ProtocolError>) -> Option<T> {
-        decoded.map_err(|e| self.unread.push(e.to_string())).ok()
+    /// Returns the decoded value, or records the error in `decode_errors` and returns `None`.
+    fn ok_or_record<T>(&mut self, decoded: Result<T, ProtocolError>) -> Option<T> {
+        decoded.map_err(|e| self.decode_errors.push(e.to_string())).ok()
     }
 }
 
-/// The master's side of the protocol.
-pub struct Master;
+/// The queries and commands that a master accepts without a session. Each function takes a stream to the master's client port.
+pub struct MasterClient;
 
-impl Master {
-    /// Asks everything over one connection to its port for clients: the version, then the rest at once.
-    pub fn ask<S: Stream + ?Sized>(stream: &mut S) -> Result<MasterReport, ProtocolError> {
-        let (version, version_text) = version::ask(stream)?;
-        let list = chunkservers::request(version);
-        let (lines, quota, class) = (exports::request(version), quotas::request(version), classes::request(version));
-        let always = [info::ASK, list, matrix::ASK, sessions::ASK, metaloggers::ASK];
+impl MasterClient {
+    /// Queries the complete status of the cluster over one connection: first the version, then everything else in one batch.
+    pub fn query_report<S: ProtocolStream + ?Sized>(stream: &mut S) -> Result<MasterReport, ProtocolError> {
+        let (version, version_text) = version::query_version(stream)?;
+        let chunkservers_request = chunkservers::chunkservers_request_for(version);
+        let (exports_request, quotas_request, classes_request) =
+            (exports::exports_request_for(version), quotas::quotas_request_for(version), classes::classes_request_for(version));
+        let always = [info::REQUEST, chunkservers_request, matrix::REQUEST, sessions::REQUEST, metaloggers::REQUEST];
         let mut batch = Vec::new();
-        for ask in always.into_iter().chain(lines).chain(quota).chain(class).chain([loops::FILES, loops::CHUNKS]) {
-            ask.encode(&mut batch);
+        for request in always
+            .into_iter()
+            .chain(exports_request)
+            .chain(quotas_request)
+            .chain(classes_request)
+            .chain([loops::FILE_CHECK_REQUEST, loops::CHUNK_LOOP_REQUEST])
+        {
+            request.encode(&mut batch);
         }
-        frame::send(stream, info::ASK.name, &batch)?;
+        frame::send_frames(stream, info::REQUEST.name, &batch)?;
         let mut report = MasterReport {
             version,
             version_text,
-            info: info::decode(&info::ASK.answer(stream)?)?,
-            chunkservers: chunkservers::decode(version, &list.answer(stream)?)?,
-            chunks: matrix::decode(&matrix::ASK.answer(stream)?)?,
-            sessions: sessions::decode(&sessions::ASK.answer(stream)?)?,
-            metaloggers: metaloggers::decode(&metaloggers::ASK.answer(stream)?)?,
-            exports: lines.map(|ask| exports::decode(version, &ask.answer(stream)?)).transpose()?,
-            further: OptionalStats::default(),
+            info: info::decode_master_info(&info::REQUEST.receive_response(stream)?)?,
+            chunkservers: chunkservers::decode_chunkservers(version, &chunkservers_request.receive_response(stream)?)?,
+            chunks: matrix::decode_chunk_matrix(&matrix::REQUEST.receive_response(stream)?)?,
+            sessions: sessions::decode_sessions(&sessions::REQUEST.receive_response(stream)?)?,
+            metaloggers: metaloggers::decode_metaloggers(&metaloggers::REQUEST.receive_response(stream)?)?,
+            exports: exports_request.map(|request| exports::decode_exports(version, &request.receive_response(stream)?)).transpose()?,
+            optional_stats: OptionalStats::default(),
         };
-        chunkservers::judge_removal(version, &report.chunks, &mut report.chunkservers);
+        chunkservers::infer_removal_state(version, &report.chunks, &mut report.chunkservers);
         let now = report.info.clock_us.and_then(|us| u32::try_from(us / 1_000_000).ok());
-        let told = &mut report.further;
-        if let Some(ask) = quota {
-            told.quotas = told.read(quotas::decode(&ask.answer(stream)?, now));
+        let stats = &mut report.optional_stats;
+        if let Some(request) = quotas_request {
+            stats.quotas = stats.ok_or_record(quotas::decode_quotas(&request.receive_response(stream)?, now));
         }
-        if let Some(ask) = class {
-            told.classes = told.read(classes::decode(version, &ask.answer(stream)?));
+        if let Some(request) = classes_request {
+            stats.classes = stats.ok_or_record(classes::decode_classes(version, &request.receive_response(stream)?));
         }
-        told.check_loop = told.read(loops::files(&loops::FILES.answer(stream)?));
-        told.chunk_loop = told.read(loops::chunks(&loops::CHUNKS.answer(stream)?));
-        if report.chunks.all.missing > 0 && missing::known_to(version) {
-            let told = &mut report.further;
-            told.missing = told.read(missing::decode(&missing::ASK.exchange(stream)?));
-            let inodes: BTreeSet<u32> = told.missing.iter().flat_map(|m| &m.first).map(|m| m.inode).take(NAMED).collect();
+        stats.check_loop = stats.ok_or_record(loops::decode_file_check_loop(&loops::FILE_CHECK_REQUEST.receive_response(stream)?));
+        stats.chunk_loop = stats.ok_or_record(loops::decode_chunk_loop(&loops::CHUNK_LOOP_REQUEST.receive_response(stream)?));
+        if report.chunks.all.missing > 0 && missing::is_supported_by(version) {
+            let stats = &mut report.optional_stats;
+            stats.missing = stats.ok_or_record(missing::decode_missing_summary(&missing::REQUEST.exchange(stream)?));
+            let inodes: BTreeSet<u32> =
+                stats.missing.iter().flat_map(|m| &m.first).map(|m| m.inode).take(MAX_RESOLVED_MISSING_CHUNKS).collect();
             if !inodes.is_empty() {
-                let places = Master::places(stream, &inodes.into_iter().collect::<Vec<_>>());
+                let places = MasterClient::resolve_paths(stream, &inodes.into_iter().collect::<Vec<_>>());
                 let paths =
-                    report.further.read(places).into_iter().flat_map(BTreeMap::into_values).flatten().filter_map(|place| match place {
-                        Place::At(path) => Some(String::from_utf8_lossy(&path).replace(char::is_control, "?")),
-                        _ => None,
+                    report.optional_stats.ok_or_record(places).into_iter().flat_map(BTreeMap::into_values).flatten().filter_map(|place| {
+                        match place {
+                            InodeLocation::Live(path) => Some(String::from_utf8_lossy(&path).replace(char::is_control, "?")),
+                            _ => None,
+                        }
                     });
-                report.further.missing_files = paths.collect();
+                report.optional_stats.missing_files = paths.collect();
             }
         }
         Ok(report)
     }
 
-    /// Asks only for the master itself.
-    pub fn info<S: Stream + ?Sized>(stream: &mut S) -> Result<MasterInfo, ProtocolError> {
-        info::decode(&info::ASK.exchange(stream)?)
+    /// Queries only the master's own status and the totals of the file system.
+    pub fn query_info<S: ProtocolStream + ?Sized>(stream: &mut S) -> Result<MasterInfo, ProtocolError> {
+        info::decode_master_info(&info::REQUEST.exchange(stream)?)
     }
 
-    /// Asks only for its chunkservers.
-    pub fn chunkservers<S: Stream + ?Sized>(stream: &mut S) -> Result<Vec<Chunkserver>, ProtocolError> {
-        let (version, _) = version::ask(stream)?;
-        chunkservers::decode(version, &chunkservers::request(version).exchange(stream)?)
+    /// Queries only the master's list of chunkservers.
+    pub fn query_chunkservers<S: ProtocolStream + ?Sized>(stream: &mut S) -> Result<Vec<ChunkserverInfo>, ProtocolError> {
+        let (version, _) = version::query_version(stream)?;
+        chunkservers::decode_chunkservers(version, &chunkservers::chunkservers_request_for(version).exchange(stream)?)
     }
 
-    /// Asks only for the counters of chunks.
-    pub fn chunks<S: Stream + ?Sized>(stream: &mut S) -> Result<ChunkMatrix, ProtocolError> {
-        matrix::decode(&matrix::ASK.exchange(stream)?)
-    }
-}
-
-impl Master {
-    /// By how many bytes a day the master's memory grew in the last three months; `None` where it has noted too few days.
-    pub fn memory_growth<S: Stream + ?Sized>(stream: &mut S) -> Result<Option<u64>, ProtocolError> {
-        charts::growth(&charts::MEMORY.exchange(stream)?)
+    /// Queries only the counts of chunks by goal and by number of copies.
+    pub fn query_chunk_matrix<S: ProtocolStream + ?Sized>(stream: &mut S) -> Result<ChunkMatrix, ProtocolError> {
+        matrix::decode_chunk_matrix(&matrix::REQUEST.exchange(stream)?)
     }
 }
 
-/// The chunkserver's side of the protocol.
-pub struct Disks;
+impl MasterClient {
+    /// Queries by how many bytes per day the master's memory use grew in the last three months. Returns `None` if the master has recorded
+    /// too few days.
+    pub fn query_memory_growth<S: ProtocolStream + ?Sized>(stream: &mut S) -> Result<Option<u64>, ProtocolError> {
+        charts::decode_memory_growth(&charts::MEMORY_REQUEST.exchange(stream)?)
+    }
+}
 
-impl Disks {
-    /// Asks a chunkserver for its disks over one connection to its port for clients.
-    pub fn ask<S: Stream + ?Sized>(stream: &mut S) -> Result<Vec<Disk>, ProtocolError> {
-        disks::decode(&disks::ASK.exchange(stream)?)
+/// The queries that a chunkserver answers on its client port.
+pub struct ChunkserverClient;
+
+impl ChunkserverClient {
+    /// Queries the list of a chunkserver's disks over a connection to its client port.
+    pub fn query_disks<S: ProtocolStream + ?Sized>(stream: &mut S) -> Result<Vec<ChunkserverDisk>, ProtocolError> {
+        disks::decode_disks(&disks::REQUEST.exchange(stream)?)
     }
 }
 

@@ -1,31 +1,32 @@
-//! QUOTA_INFO: directories with a quota. An entry has its own grace period since 3.0.10; the layout without one is not read.
+//! Decodes `QUOTA_INFO`, the directories that have a quota. The entry point is [`decode_quotas`].
 //!
-//! The comment in MFSCommunication.h has a field in front that no master sends: two quotas of 4.59.2, on `/proj` and `/ec`,
-//! came in 212 bytes, beginning with an inode.
+//! An entry has its own grace period since 3.0.10, and the older layout is not supported. The comment in MFSCommunication.h shows a leading
+//! field that no master sends: two quotas of 4.59.2, on `/proj` and `/ec`, came in 212 bytes and began with an inode.
 
 use serde::Serialize;
 
-use super::frame::Ask;
-use super::wire::Wire;
-use super::{ProtocolError, Version};
+use super::frame::ProtocolRequest;
+use super::wire::PayloadReader;
+use super::{ProtocolError, ReleaseVersion};
 
-const ASK: Ask = Ask { name: "QUOTA_INFO", command: 518, payload: &[] };
-const WITH_DEFAULTS: Ask = Ask { payload: &[1], ..ASK };
+const REQUEST: ProtocolRequest = ProtocolRequest { name: "QUOTA_INFO", command: 518, payload: &[] };
+const DEFAULTS_REQUEST: ProtocolRequest = ProtocolRequest { payload: &[1], ..REQUEST };
 
 /// Grace period of a quota that has none of its own.
 const DEFAULT_GRACE: u32 = 0;
-/// Time until writing is blocked when no soft limit is exceeded.
-const NEVER: u32 = u32::MAX;
+/// The value of the time until writes are blocked while no soft limit is exceeded.
+const NEVER_BLOCKED: u32 = u32::MAX;
 
+/// A directory with a quota, as the master lists it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Quota {
+pub struct DirectoryQuota {
     pub path: String,
-    /// Its number; [`super::Master::places`] knows the bytes of its path.
+    /// The directory's inode, which [`super::MasterClient::resolve_paths`] resolves to the exact bytes of its path.
     #[serde(skip)]
     pub inode: u32,
     /// Whether a soft limit is exceeded.
     pub exceeded: bool,
-    /// Since when, seconds since 1970, while the grace period runs.
+    /// When the soft limit was exceeded, in seconds since 1970. It is known only while the grace period runs.
     pub since: Option<u32>,
     /// Seconds until nothing more can be written there; 0 when the grace period is over.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -34,24 +35,24 @@ pub struct Quota {
     pub state: QuotaState,
 }
 
-/// What is counted in a folder, and the limits.
+/// The usage and the quota limits of a directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 pub struct QuotaState {
-    /// Seconds a soft limit may be exceeded; `None`: as the master is set, in 3.x not at all.
+    /// The seconds for which a soft limit may be exceeded. `None` means the master's default, which in 3.x is no grace at all.
     pub grace: Option<u32>,
     /// Files and folders.
-    pub inodes: Bound,
+    pub inodes: QuotaUsage,
     /// Sum of the files' lengths, bytes.
-    pub length: Bound,
+    pub length: QuotaUsage,
     /// Sum of their chunks, bytes.
-    pub size: Bound,
+    pub size: QuotaUsage,
     /// Sum of all copies of their chunks, bytes.
-    pub real_size: Bound,
+    pub real_size: QuotaUsage,
 }
 
-/// What is used of a limit, and the limits.
+/// The usage of one resource, with its soft and hard limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize)]
-pub struct Bound {
+pub struct QuotaUsage {
     pub used: u64,
     /// May be exceeded for the grace period.
     pub soft: Option<u64>,
@@ -59,63 +60,71 @@ pub struct Bound {
     pub hard: Option<u64>,
 }
 
-impl Bound {
-    /// Share of the nearer limit that is used; `None` without a limit, above 1 when exceeded.
-    pub fn share(&self) -> Option<f64> {
+impl QuotaUsage {
+    /// Returns the usage as a fraction of the lower limit, which is above 1 if that limit is exceeded. Returns `None` without a limit.
+    pub fn used_fraction(&self) -> Option<f64> {
         let limit = self.soft.into_iter().chain(self.hard).min()?;
         Some(if limit == 0 { f64::from(u8::from(self.used > 0)) } else { self.used as f64 / limit as f64 })
     }
 }
 
 impl QuotaState {
-    fn bounds(&self) -> [Bound; 4] {
+    /// Returns the usage and limits of all four resources.
+    fn resources(&self) -> [QuotaUsage; 4] {
         [self.inodes, self.length, self.size, self.real_size]
     }
 
-    /// Whether there is any limit.
-    pub fn is_set(&self) -> bool {
-        self.bounds().iter().any(|b| b.soft.or(b.hard).is_some())
+    /// Returns whether any soft or hard limit is set.
+    pub fn has_limits(&self) -> bool {
+        self.resources().iter().any(|b| b.soft.or(b.hard).is_some())
     }
 
-    /// The largest share of any of its limits.
-    pub fn share(&self) -> Option<f64> {
-        self.bounds().iter().filter_map(Bound::share).max_by(f64::total_cmp)
+    /// Returns the highest fraction that is used of any limit, or `None` without limits.
+    pub fn max_used_fraction(&self) -> Option<f64> {
+        self.resources().iter().filter_map(QuotaUsage::used_fraction).max_by(f64::total_cmp)
     }
 
-    /// All soft limits, all hard ones, then what is used, each in the order above. The flags say which limits there are: soft ones 1, 2, 4,
-    /// 8 in this order, hard ones 16 times that. The grace period may be the master's own.
-    pub(super) fn read(wire: &mut Wire, flags: u8, grace: u32, is_masters: bool) -> Result<Self, ProtocolError> {
-        let mut four = || -> Result<[u64; 4], ProtocolError> { Ok([u64::from(wire.u32()?), wire.u64()?, wire.u64()?, wire.u64()?]) };
-        let (soft, hard, used) = (four()?, four()?, four()?);
-        let [inodes, length, size, real_size] = [0, 1, 2, 3].map(|at| Bound {
+    /// Reads all soft limits, all hard limits and then the usage, each in the order inodes, length, size and real size.
+    ///
+    /// `flags` shows which limits are set: 1, 2, 4 and 8 for the soft limits in that order, and 16 times these for the hard limits.
+    /// `is_default_grace` means that `grace` is the master's default and not set on the directory.
+    pub(super) fn read(reader: &mut PayloadReader, flags: u8, grace: u32, is_default_grace: bool) -> Result<Self, ProtocolError> {
+        let mut read_four = || -> Result<[u64; 4], ProtocolError> {
+            Ok([u64::from(reader.read_u32()?), reader.read_u64()?, reader.read_u64()?, reader.read_u64()?])
+        };
+        let (soft, hard, used) = (read_four()?, read_four()?, read_four()?);
+        let [inodes, length, size, real_size] = [0, 1, 2, 3].map(|at| QuotaUsage {
             used: used[at],
             soft: (flags & (1 << at) != 0).then_some(soft[at]),
             hard: (flags & (16 << at) != 0).then_some(hard[at]),
         });
-        let grace = (!is_masters && grace != DEFAULT_GRACE && grace != u32::MAX).then_some(grace);
+        let grace = (!is_default_grace && grace != DEFAULT_GRACE && grace != u32::MAX).then_some(grace);
         Ok(Self { grace, inodes, length, size, real_size })
     }
 }
 
-/// The request for a master of that version, if it answers in this form: since 4.51 it tells its own grace period where a quota has none,
-/// and says so when asked.
-pub(super) fn request(version: Version) -> Option<Ask<'static>> {
-    let ask = if version >= Version::new(4, 51, 0) { WITH_DEFAULTS } else { ASK };
-    (version >= Version::new(3, 0, 10)).then_some(ask)
+/// Returns the `QUOTA_INFO` request for a master of this version, or `None` before 3.0.10.
+///
+/// Since 4.51, a master reports its default grace period for a quota without one, and flags this on request.
+pub(super) fn quotas_request_for(version: ReleaseVersion) -> Option<ProtocolRequest<'static>> {
+    let request = if version >= ReleaseVersion::new(4, 51, 0) { DEFAULTS_REQUEST } else { REQUEST };
+    (version >= ReleaseVersion::new(3, 0, 10)).then_some(request)
 }
 
-/// `now` is the master's clock, where it tells it. The marks: 1 says that a grace period is over, which the time left says as well; 2
-/// that the grace period is the master's own.
-pub(super) fn decode(payload: &[u8], now: Option<u32>) -> Result<Vec<Quota>, ProtocolError> {
-    let mut quotas = Wire::new(ASK.name, payload).records(|wire| {
-        let inode = wire.u32()?;
-        let path = wire.text()?;
-        let grace = wire.u32()?;
-        let (marks, flags, left) = (wire.u8()?, wire.u8()?, wire.u32()?);
-        let state = QuotaState::read(wire, flags, grace, marks & 2 != 0)?;
-        let blocked_in = (left != NEVER).then_some(left);
+/// Decodes a `QUOTA_INFO` response and sorts the quotas by path. `now` is the master's clock in seconds since 1970, if it reports one.
+///
+/// In an entry's state byte, 1 means that the grace period is over, which the remaining time shows as well. 2 means that the grace period
+/// is the master's default.
+pub(super) fn decode_quotas(payload: &[u8], now: Option<u32>) -> Result<Vec<DirectoryQuota>, ProtocolError> {
+    let mut quotas = PayloadReader::new(REQUEST.name, payload).read_records(|reader| {
+        let inode = reader.read_u32()?;
+        let path = reader.read_string()?;
+        let grace = reader.read_u32()?;
+        let (state_bits, flags, left) = (reader.read_u8()?, reader.read_u8()?, reader.read_u32()?);
+        let state = QuotaState::read(reader, flags, grace, state_bits & 2 != 0)?;
+        let blocked_in = (left != NEVER_BLOCKED).then_some(left);
         let passed = blocked_in.filter(|left| *left > 0).and_then(|left| grace.checked_sub(left));
-        Ok(Quota {
+        Ok(DirectoryQuota {
             path,
             inode,
             exceeded: blocked_in.is_some(),

@@ -1,76 +1,82 @@
-//! MASS_RESOLVE_PATHS: where files of given numbers are. Every master since 3.0.75 answers it without registration.
+//! Resolves inodes to paths with `MASS_RESOLVE_PATHS`, which every master since 3.0.75 answers without registration. The entry point is
+//! [`MasterClient::resolve_paths`].
 
 use std::collections::BTreeMap;
 
-use super::frame::{self, Ask};
-use super::wire::Wire;
-use super::{Master, ProtocolError, Stream};
+use super::frame::{self, ProtocolRequest};
+use super::wire::PayloadReader;
+use super::{MasterClient, ProtocolError, ProtocolStream};
 
-const ASK: Ask = Ask { name: "MASS_RESOLVE_PATHS", command: 536, payload: &[] };
-/// Files in one question.
-const PART: usize = 2000;
-/// Questions asked at once.
-const AT_ONCE: usize = 16;
+const REQUEST: ProtocolRequest = ProtocolRequest { name: "MASS_RESOLVE_PATHS", command: 536, payload: &[] };
+/// The number of inodes in one request.
+const INODES_PER_REQUEST: usize = 2000;
+/// The number of requests that are pipelined.
+const REQUESTS_PER_BATCH: usize = 16;
 
-/// Where a file is. Paths are the bytes of its names.
+/// A path of an inode, as bytes, and whether the file is live or deleted.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Place {
-    /// In the file system; one for each of its names.
-    At(Vec<u8>),
+pub enum InodeLocation {
+    /// A path in the file system. There is one for each hard link.
+    Live(Vec<u8>),
     /// Deleted, in the trash.
     Trash(Vec<u8>),
     /// Deleted, and still open somewhere.
     Sustained(Vec<u8>),
 }
 
-impl Place {
-    fn read(text: &[u8]) -> Option<Self> {
-        let deleted = |mark: &[u8]| text.strip_prefix(mark).and_then(|t| t.strip_suffix(b")")).map(absolute);
+impl InodeLocation {
+    /// Parses a path as the master reports it. Returns `None` for `(deleted)`, an inode that no longer exists.
+    fn parse(text: &[u8]) -> Option<Self> {
+        let deleted = |mark: &[u8]| text.strip_prefix(mark).and_then(|t| t.strip_suffix(b")")).map(to_absolute_path);
         if text == b"(deleted)" {
             return None;
         }
         // No live path begins with a dot and a slash.
         let trash = deleted(b"./TRASH (").map(Self::Trash);
-        trash.or_else(|| deleted(b"./SUSTAINED (").map(Self::Sustained)).or_else(|| Some(Self::At(absolute(text))))
+        trash.or_else(|| deleted(b"./SUSTAINED (").map(Self::Sustained)).or_else(|| Some(Self::Live(to_absolute_path(text))))
     }
 }
 
-/// The path with one slash in front.
-fn absolute(path: &[u8]) -> Vec<u8> {
+/// Returns the path with exactly one leading slash.
+fn to_absolute_path(path: &[u8]) -> Vec<u8> {
     let start = path.iter().position(|b| *b != b'/').unwrap_or(path.len());
     [b"/", &path[start..]].concat()
 }
 
-impl Master {
-    /// The places of files, over a connection to its port for clients. One that is gone has none.
-    pub fn places<S: Stream + ?Sized>(stream: &mut S, inodes: &[u32]) -> Result<BTreeMap<u32, Vec<Place>>, ProtocolError> {
-        let mut found = BTreeMap::new();
-        // Many questions on the way: each wait for an answer costs some 40 ms behind an ssh server.
-        for many in inodes.chunks(PART * AT_ONCE) {
+impl MasterClient {
+    /// Resolves inodes to their paths over a connection to the master's client port. An inode that no longer exists has no path.
+    pub fn resolve_paths<S: ProtocolStream + ?Sized>(
+        stream: &mut S,
+        inodes: &[u32],
+    ) -> Result<BTreeMap<u32, Vec<InodeLocation>>, ProtocolError> {
+        let mut locations = BTreeMap::new();
+        // Requests are pipelined, because each wait for a response costs about 40 ms behind an SSH server.
+        for batch in inodes.chunks(INODES_PER_REQUEST * REQUESTS_PER_BATCH) {
             let mut frames = Vec::new();
-            for part in many.chunks(PART) {
+            for part in batch.chunks(INODES_PER_REQUEST) {
                 let payload: Vec<u8> = part.iter().flat_map(|inode| inode.to_be_bytes()).collect();
-                Ask { payload: &payload, ..ASK }.encode(&mut frames);
+                ProtocolRequest { payload: &payload, ..REQUEST }.encode(&mut frames);
             }
-            frame::send(stream, ASK.name, &frames)?;
-            for _ in many.chunks(PART) {
-                decode(&ASK.answer(stream)?, &mut found)?;
+            frame::send_frames(stream, REQUEST.name, &frames)?;
+            for _ in batch.chunks(INODES_PER_REQUEST) {
+                decode_locations(&REQUEST.receive_response(stream)?, &mut locations)?;
             }
         }
-        Ok(found)
+        Ok(locations)
     }
 }
 
-fn decode(payload: &[u8], found: &mut BTreeMap<u32, Vec<Place>>) -> Result<(), ProtocolError> {
-    let mut wire = Wire::new(ASK.name, payload);
-    while !wire.is_empty() {
-        let inode = wire.u32()?;
-        let size = wire.u32()? as usize;
-        let mut paths = Wire::new(ASK.name, wire.bytes(size)?);
-        let places = found.entry(inode).or_default();
+/// Decodes one `MASS_RESOLVE_PATHS` response and adds its paths to `locations`.
+fn decode_locations(payload: &[u8], locations: &mut BTreeMap<u32, Vec<InodeLocation>>) -> Result<(), ProtocolError> {
+    let mut reader = PayloadReader::new(REQUEST.name, payload);
+    while !reader.is_empty() {
+        let inode = reader.read_u32()?;
+        let size = reader.read_u32()? as usize;
+        let mut paths = PayloadReader::new(REQUEST.name, reader.read_bytes(size)?);
+        let places = locations.entry(inode).or_default();
         while !paths.is_empty() {
-            let length = paths.u32()? as usize;
-            places.extend(Place::read(paths.bytes(length)?));
+            let length = paths.read_u32()? as usize;
+            places.extend(InodeLocation::parse(paths.read_bytes(length)?));
         }
     }
     Ok(())
@@ -81,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn live_deleted_and_forgotten_files() {
+    fn live_deleted_and_purged_files_are_distinguished() {
         let mut payload = Vec::new();
         let mut add = |inode: u32, paths: &[&[u8]]| {
             payload.extend(inode.to_be_bytes());
@@ -95,12 +101,12 @@ mod tests {
         add(3, &[b"./TRASH (a/(1))"]);
         add(4, &[b"./SUSTAINED (/a)"]);
         add(5, &[b"(deleted)"]);
-        let mut found = BTreeMap::new();
-        decode(&payload, &mut found).unwrap();
-        assert_eq!(found[&2], [Place::At(b"/a/b \xC4\xE3".to_vec()), Place::At(b"/TRASH (x)".to_vec())]);
-        assert_eq!(found[&3], [Place::Trash(b"/a/(1)".to_vec())]);
-        assert_eq!(found[&4], [Place::Sustained(b"/a".to_vec())]);
-        assert!(found[&5].is_empty());
-        assert!(decode(&payload[..payload.len() - 1], &mut found).is_err());
+        let mut locations = BTreeMap::new();
+        decode_locations(&payload, &mut locations).unwrap();
+        assert_eq!(locations[&2], [InodeLocation::Live(b"/a/b \xC4\xE3".to_vec()), InodeLocation::Live(b"/TRASH (x)".to_vec())]);
+        assert_eq!(locations[&3], [InodeLocation::Trash(b"/a/(1)".to_vec())]);
+        assert_eq!(locations[&4], [InodeLocation::Sustained(b"/a".to_vec())]);
+        assert!(locations[&5].is_empty());
+        assert!(decode_locations(&payload[..payload.len() - 1], &mut locations).is_err());
     }
 }

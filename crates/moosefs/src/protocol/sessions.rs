@@ -1,52 +1,54 @@
-//! SESSION_LIST: the clients. Form 2 of it, which every version since 1.7.8 gives alike.
+//! Decodes `SESSION_LIST`, the client sessions, in format 2, which is the same in every version since 1.7.8. The entry point is
+//! [`decode_sessions`].
 
 use std::net::Ipv4Addr;
 
 use serde::Serialize;
 
-use super::frame::Ask;
-use super::wire::Wire;
-use super::{Operations, ProtocolError, Version};
+use super::frame::ProtocolRequest;
+use super::wire::PayloadReader;
+use super::{OperationCounters, ProtocolError, ReleaseVersion};
 
-pub(super) const ASK: Ask = Ask { name: "SESSION_LIST", command: 508, payload: &[2] };
+pub(super) const REQUEST: ProtocolRequest = ProtocolRequest { name: "SESSION_LIST", command: 508, payload: &[2] };
 
-/// One session of a client: one mount.
+/// The session of one client mount, as the master lists it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Session {
+pub struct ClientSession {
     pub id: u32,
-    /// Address it came from.
+    /// The address from which the client connected.
     pub address: Ipv4Addr,
-    pub version: Version,
+    pub version: ReleaseVersion,
     pub mount_point: String,
-    /// Folder of the file system that is mounted; `.` for the meta file system.
-    pub folder: String,
+    /// The mounted directory of the file system, or `.` for the meta file system.
+    #[serde(rename = "folder")]
+    pub directory: String,
     pub open_files: u32,
-    /// Connections; 0 while the client is away.
+    /// The number of connections, which is 0 while the client is disconnected.
     pub connections: u8,
     /// Seconds until an absent client is forgotten.
     pub expires: u32,
     #[serde(flatten)]
-    pub allowed: Allowed,
-    /// Operations asked of the master in this hour and in the last one, all kinds together.
+    pub options: ExportAccessOptions,
+    /// The total numbers of operations requested from the master in this hour and in the last hour.
     pub operations: (u64, u64),
 }
 
-impl Session {
-    /// Whether the folder that it mounted was deleted.
-    pub fn has_lost_folder(&self) -> bool {
-        self.folder.starts_with("(not ")
+impl ClientSession {
+    /// Returns whether the directory that the session mounted has been deleted.
+    pub fn is_directory_deleted(&self) -> bool {
+        self.directory.starts_with("(not ")
     }
 }
 
-/// What an export allows its sessions, and whom it makes of their users.
+/// The permissions and the user mapping that an export gives its sessions.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
-pub struct Allowed {
+pub struct ExportAccessOptions {
     pub read_only: bool,
-    /// To come back from another address.
+    /// Whether a client may reconnect from another address.
     pub any_address: bool,
-    /// Group lists are not looked at.
+    /// Whether group lists are ignored in permission checks.
     pub ignore_gid: bool,
-    /// To administer quotas and the like.
+    /// Whether a client may administer quotas and the like.
     pub admin: bool,
     /// All users are mapped to one.
     pub map_all: bool,
@@ -56,50 +58,52 @@ pub struct Allowed {
     pub all: (u32, u32),
 }
 
-impl Allowed {
-    /// One byte, which the master tells of exports, of sessions, and to each client.
-    pub(super) fn read(wire: &mut Wire) -> Result<Self, ProtocolError> {
-        let flags = wire.u8()?;
+impl ExportAccessOptions {
+    /// Reads the flag byte that the master sends for exports, for sessions and at registration. The user mappings are left at zero.
+    pub(super) fn read_flags(reader: &mut PayloadReader) -> Result<Self, ProtocolError> {
+        let flags = reader.read_u8()?;
         let has = |bit: u8| flags & bit != 0;
         let (read_only, any_address, ignore_gid, admin, map_all) = (has(1), has(2), has(4), has(8), has(16));
         Ok(Self { read_only, any_address, ignore_gid, admin, map_all, ..Self::default() })
     }
 
-    /// The users, which follow somewhere behind it.
-    pub(super) fn with_users(self, wire: &mut Wire) -> Result<Self, ProtocolError> {
-        Ok(Self { root: (wire.u32()?, wire.u32()?), all: (wire.u32()?, wire.u32()?), ..self })
+    /// Reads the mappings of root and of all users, which come some bytes after the flags, and returns the completed options.
+    pub(super) fn read_user_mappings(self, reader: &mut PayloadReader) -> Result<Self, ProtocolError> {
+        Ok(Self { root: (reader.read_u32()?, reader.read_u32()?), all: (reader.read_u32()?, reader.read_u32()?), ..self })
     }
 }
 
-pub(super) fn decode(payload: &[u8]) -> Result<Vec<Session>, ProtocolError> {
-    Ok(counted(payload)?.into_iter().map(|(session, _)| session).collect())
+/// Decodes a `SESSION_LIST` response and sorts the sessions by address and id.
+pub(super) fn decode_sessions(payload: &[u8]) -> Result<Vec<ClientSession>, ProtocolError> {
+    Ok(decode_sessions_with_counters(payload)?.into_iter().map(|(session, _)| session).collect())
 }
 
-/// The same with what each asked for, by kind.
-pub(super) fn counted(payload: &[u8]) -> Result<Vec<(Session, Operations)>, ProtocolError> {
-    let mut wire = Wire::new(ASK.name, payload);
-    let counters = usize::from(wire.u16()?);
-    let mut sessions = wire.records(|wire| record(counters, wire))?;
+/// Decodes a `SESSION_LIST` response into the sessions, sorted by address and id, each with its operation counters.
+pub(super) fn decode_sessions_with_counters(payload: &[u8]) -> Result<Vec<(ClientSession, OperationCounters)>, ProtocolError> {
+    let mut reader = PayloadReader::new(REQUEST.name, payload);
+    let counter_count = usize::from(reader.read_u16()?);
+    let mut sessions = reader.read_records(|reader| read_session(counter_count, reader))?;
     sessions.sort_by_key(|(s, _)| (s.address, s.id));
     Ok(sessions)
 }
 
-fn record(counters: usize, wire: &mut Wire) -> Result<(Session, Operations), ProtocolError> {
-    let session = Session {
-        id: wire.u32()?,
-        address: wire.ip()?,
-        version: wire.version()?,
-        open_files: wire.u32()?,
-        connections: wire.u8()?,
-        expires: wire.u32()?,
-        mount_point: wire.text()?,
-        folder: wire.text()?,
-        allowed: Allowed::read(wire)?.with_users(wire)?,
+/// Reads one session and its operation counters, of which there are `counter_count` for each hour.
+fn read_session(counter_count: usize, reader: &mut PayloadReader) -> Result<(ClientSession, OperationCounters), ProtocolError> {
+    let session = ClientSession {
+        id: reader.read_u32()?,
+        address: reader.read_ipv4()?,
+        version: reader.read_version()?,
+        open_files: reader.read_u32()?,
+        connections: reader.read_u8()?,
+        expires: reader.read_u32()?,
+        mount_point: reader.read_string()?,
+        directory: reader.read_string()?,
+        options: ExportAccessOptions::read_flags(reader)?.read_user_mappings(reader)?,
         operations: (0, 0),
     };
-    wire.bytes(10)?; // bounds of goals and trash times
-    let mut hour = || (0..counters).map(|_| wire.u32()).collect::<Result<Vec<u32>, _>>();
-    let operations = Operations { this_hour: hour()?, last_hour: hour()? };
+    reader.read_bytes(10)?; // bounds of goals and trash times
+    let mut hour = || (0..counter_count).map(|_| reader.read_u32()).collect::<Result<Vec<u32>, _>>();
+    let operations = OperationCounters { this_hour: hour()?, last_hour: hour()? };
     let sum = |hour: &[u32]| hour.iter().copied().map(u64::from).sum();
-    Ok((Session { operations: (sum(&operations.this_hour), sum(&operations.last_hour)), ..session }, operations))
+    Ok((ClientSession { operations: (sum(&operations.this_hour), sum(&operations.last_hour)), ..session }, operations))
 }

@@ -1,67 +1,71 @@
+//! Tests the decoders against captured responses and against what `mfscli` printed for the same clusters, and with malformed input.
+
 use std::collections::VecDeque;
 use std::io::{self, Read, Write};
 
 use proptest::prelude::*;
 
-use super::testing::Peer;
+use super::testing::ScriptedPeer;
 use super::*;
 
-mod further;
+mod optional_stats;
 
 const VERSIONS: [&str; 2] = ["3.0.117", "4.59.2"];
 const STATES: [&str; 4] = ["healthy", "one-in-maintenance", "one-stopped-gracefully", "one-stopped-one-killed"];
 
-fn fixture(version: &str, name: &str) -> String {
+fn read_fixture(version: &str, name: &str) -> String {
     std::fs::read_to_string(format!("{}/../../tests/fixtures/wire/{version}/{name}", env!("CARGO_MANIFEST_DIR"))).unwrap()
 }
 
-fn unhex(text: &str) -> Vec<u8> {
+fn decode_hex(text: &str) -> Vec<u8> {
     text.as_bytes().chunks(2).map(|pair| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap()).collect()
 }
 
-/// A peer that answers with captured messages, a few bytes at a time, with NOPs between them.
-struct Replay {
+/// A peer that responds with captured messages, a few bytes at a time and with NOPs between them.
+struct ReplayPeer {
     messages: Vec<serde_json::Value>,
     input: Vec<u8>,
     output: VecDeque<u8>,
     step: usize,
 }
 
-impl Replay {
+impl ReplayPeer {
+    /// Loads the capture of a cluster of this version in this state.
     fn new(version: &str, state: &str) -> Self {
-        let capture: serde_json::Value = serde_json::from_str(&fixture(version, &format!("{state}.json"))).unwrap();
+        let capture: serde_json::Value = serde_json::from_str(&read_fixture(version, &format!("{state}.json"))).unwrap();
         Self { messages: capture["messages"].as_array().unwrap().clone(), input: Vec::new(), output: VecDeque::new(), step: 3 }
     }
 
-    /// Only the disks of one chunkserver.
-    fn chunkserver(version: &str, state: &str, ip: &str) -> Self {
+    /// Loads only the captured disk list of the chunkserver at `ip`.
+    fn for_chunkserver(version: &str, state: &str, ip: &str) -> Self {
         let mut replay = Self::new(version, state);
         replay.messages.retain(|m| m["name"] == format!("HDD_LIST {ip}"));
         replay
     }
 
-    fn say(&mut self, command: u32, payload: &[u8]) {
+    fn queue_frame(&mut self, command: u32, payload: &[u8]) {
         self.output.extend(command.to_be_bytes());
         self.output.extend(u32::try_from(payload.len()).unwrap().to_be_bytes());
         self.output.extend(payload);
     }
 
-    fn answer(&mut self) {
+    /// Queues a NOP and the captured response for each request received so far.
+    fn answer_requests(&mut self) {
         while self.input.len() >= 8 {
             let command = u32::from_be_bytes(self.input[..4].try_into().unwrap());
             let length = u32::from_be_bytes(self.input[4..8].try_into().unwrap()) as usize;
             let frame: Vec<u8> = self.input.drain(..8 + length).collect();
             let payload: String = frame[8..].iter().map(|b| format!("{b:02x}")).collect();
-            let found = self.messages.iter().find(|m| m["command"] == command && m["payload"] == payload);
-            let found = found.unwrap_or_else(|| panic!("no capture of {command} {payload:?}"));
-            let data = unhex(found["data"].as_str().expect("the master closed the connection"));
-            self.say(0, b"");
-            self.say(command + 1, &data);
+            let capture = self.messages.iter().find(|m| m["command"] == command && m["payload"] == payload);
+            let capture = capture.unwrap_or_else(|| panic!("no capture of {command} {payload:?}"));
+            let data = decode_hex(capture["data"].as_str().expect("the master closed the connection"));
+            self.queue_frame(0, b"");
+            self.queue_frame(command + 1, &data);
         }
     }
 }
 
-impl Read for Replay {
+impl Read for ReplayPeer {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         self.step = self.step % 7 + 1;
         let count = self.step.min(buffer.len()).min(self.output.len());
@@ -72,10 +76,10 @@ impl Read for Replay {
     }
 }
 
-impl Write for Replay {
+impl Write for ReplayPeer {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.input.extend(bytes);
-        self.answer();
+        self.answer_requests();
         Ok(bytes.len())
     }
 
@@ -84,39 +88,40 @@ impl Write for Replay {
     }
 }
 
-/// Lines of an mfscli answer without the label, empty ones left out.
-fn told(version: &str, name: &str) -> Vec<Vec<String>> {
-    fixture(version, name).lines().filter(|l| l.contains('|')).map(|l| l.split('|').map(str::to_owned).collect()).collect()
+/// Reads a fixture of `mfscli` output as rows of `|`-separated fields, of which the first is the label. Other lines are omitted.
+fn read_mfscli_rows(version: &str, name: &str) -> Vec<Vec<String>> {
+    read_fixture(version, name).lines().filter(|l| l.contains('|')).map(|l| l.split('|').map(str::to_owned).collect()).collect()
 }
 
-fn yes(value: bool) -> &'static str {
+fn yes_or_no(value: bool) -> &'static str {
     if value { "yes" } else { "no" }
 }
 
-fn each(mut check: impl FnMut(&str, &str, MasterReport)) {
+/// Calls `check` with the version, the state and the decoded report of every capture.
+fn for_each_report(mut check: impl FnMut(&str, &str, MasterReport)) {
     for version in VERSIONS {
         for state in STATES {
-            check(version, state, Master::ask(&mut Replay::new(version, state)).unwrap());
+            check(version, state, MasterClient::query_report(&mut ReplayPeer::new(version, state)).unwrap());
         }
     }
 }
 
 #[test]
-fn chunkservers_are_what_mfscli_says() {
-    each(|version, state, report| {
+fn chunkservers_match_mfscli() {
+    for_each_report(|version, state, report| {
         let mut lines = Vec::new();
         for s in report.chunkservers.iter().filter(|s| s.connected) {
             let maintenance = match s.maintenance {
-                Maintenance::Off => "maintenance_off",
-                Maintenance::On => "maintenance_on",
-                Maintenance::Temporary(_) => "maintenance_tmp_on",
+                MaintenanceMode::Off => "maintenance_off",
+                MaintenanceMode::On => "maintenance_on",
+                MaintenanceMode::Temporary(_) => "maintenance_tmp_on",
             };
             let mut line = format!("{}|{}|{}|{}|{}|{}", s.address, s.port, s.id, s.labels, s.version.unwrap(), s.queue);
             if version.starts_with('4') {
-                assert_eq!(s.load, Load::Normal);
+                assert_eq!(s.load, ChunkserverLoad::Normal);
                 line += "|Normal";
             }
-            assert_eq!(s.removal, Removal::None);
+            assert_eq!(s.removal, DiskRemovalState::None);
             line += &format!(
                 "|{maintenance}|{}|{}|{}|-|{}|{}|{}",
                 s.chunks, s.used, s.total, s.removal_chunks, s.removal_used, s.removal_total
@@ -126,21 +131,21 @@ fn chunkservers_are_what_mfscli_says() {
         for s in report.chunkservers.iter().filter(|s| !s.connected) {
             assert_eq!(s.version, None);
             let maintenance = match (s.maintenance, version.starts_with('4')) {
-                (Maintenance::Off, false) => "maintenance_off".to_owned(),
-                (Maintenance::Off, true) => "maintenance off".to_owned(),
-                (Maintenance::Temporary(None), false) => "maintenance_temp_on".to_owned(),
-                (Maintenance::Temporary(Some(left)), true) => format!("maintenance on (temp ; {left} seconds left)"),
+                (MaintenanceMode::Off, false) => "maintenance_off".to_owned(),
+                (MaintenanceMode::Off, true) => "maintenance off".to_owned(),
+                (MaintenanceMode::Temporary(None), false) => "maintenance_temp_on".to_owned(),
+                (MaintenanceMode::Temporary(Some(left)), true) => format!("maintenance on (temp ; {left} seconds left)"),
                 other => format!("{other:?}"),
             };
             lines.push(format!("{}|{}|{}|{maintenance}", s.address, s.port, s.id));
         }
-        let expected: Vec<String> = told(version, &format!("{state}.CS.txt")).iter().map(|l| l[1..].join("|")).collect();
-        // mfscli asked a moment before or after: the countdown may differ by that
-        if let (Some(mine), Some(theirs)) = (lines.last_mut(), expected.last())
-            && let (Some(a), Some(b)) = (seconds_left(mine), seconds_left(theirs))
+        let expected: Vec<String> = read_mfscli_rows(version, &format!("{state}.CS.txt")).iter().map(|l| l[1..].join("|")).collect();
+        // mfscli ran a moment earlier or later, so the countdown may differ slightly.
+        if let (Some(actual), Some(theirs)) = (lines.last_mut(), expected.last())
+            && let (Some(a), Some(b)) = (parse_seconds_left(actual), parse_seconds_left(theirs))
         {
-            assert!(a.abs_diff(b) <= 10, "{mine} / {theirs}");
-            mine.clone_from(theirs);
+            assert!(a.abs_diff(b) <= 10, "{actual} / {theirs}");
+            actual.clone_from(theirs);
         }
         assert_eq!(lines, expected, "{version} {state}");
     });
@@ -148,39 +153,39 @@ fn chunkservers_are_what_mfscli_says() {
 
 #[test]
 fn old_masters_show_the_end_of_a_removal_in_their_counters() {
-    let mut report = Master::ask(&mut Replay::new("3.0.117", "healthy")).unwrap();
-    let mut removal = |master: Version, change: &dyn Fn(&mut ChunkMatrix)| {
+    let mut report = MasterClient::query_report(&mut ReplayPeer::new("3.0.117", "healthy")).unwrap();
+    let mut removal = |master: ReleaseVersion, change: &dyn Fn(&mut ChunkMatrix)| {
         let mut chunks = report.chunks.clone();
         change(&mut chunks);
-        report.chunkservers[0].removal = Removal::Validating;
-        chunkservers::judge_removal(master, &chunks, &mut report.chunkservers);
-        assert_eq!(report.chunkservers[1].removal, Removal::None);
+        report.chunkservers[0].removal = DiskRemovalState::Validating;
+        chunkservers::infer_removal_state(master, &chunks, &mut report.chunkservers);
+        assert_eq!(report.chunkservers[1].removal, DiskRemovalState::None);
         report.chunkservers[0].removal
     };
-    let old = Version::new(2, 0, 91);
-    assert_eq!(removal(old, &|_| {}), Removal::Ready);
-    assert_eq!(removal(old, &|chunks| chunks.regular.undergoal = 3), Removal::InProgress);
-    assert_eq!(removal(old, &|chunks| chunks.progress.connecting = true), Removal::Validating);
-    assert_eq!(removal(Version::new(3, 0, 97), &|_| {}), Removal::Validating, "it tells that itself");
+    let old = ReleaseVersion::new(2, 0, 91);
+    assert_eq!(removal(old, &|_| {}), DiskRemovalState::Ready);
+    assert_eq!(removal(old, &|chunks| chunks.regular.undergoal = 3), DiskRemovalState::InProgress);
+    assert_eq!(removal(old, &|chunks| chunks.progress.connecting = true), DiskRemovalState::Validating);
+    assert_eq!(removal(ReleaseVersion::new(3, 0, 97), &|_| {}), DiskRemovalState::Validating, "it tells that itself");
 }
 
-fn seconds_left(line: &str) -> Option<u32> {
+fn parse_seconds_left(line: &str) -> Option<u32> {
     line.split_once("temp ; ")?.1.split_whitespace().next()?.parse().ok()
 }
 
 #[test]
-fn the_master_is_what_mfscli_says() {
-    each(|version, state, report| {
+fn master_info_matches_mfscli() {
+    for_each_report(|version, state, report| {
         let info = &report.info;
         assert!(info.serving);
         assert_eq!(info.version.to_string(), version);
         assert_eq!(report.version_text, format!("{version}-1"));
-        let im = told(version, &format!("{state}.IM.txt")).remove(0);
+        let im = read_mfscli_rows(version, &format!("{state}.IM.txt")).remove(0);
         let v4 = version.starts_with('4');
         assert_eq!(im[5].replace(' ', ""), info.metadata_version.to_string());
         assert_eq!(im.last().unwrap(), &format!("{:016X}", info.exports_checksum.unwrap()));
         assert_eq!(info.metadata_id.map(|id| format!("{id:016X}")), v4.then(|| im[6].clone()));
-        assert_eq!((info.last_store_time, info.last_store_duration_ms, info.last_store_status), (None, 0, StoreStatus::Background));
+        assert_eq!((info.last_save_time, info.last_save_duration_ms, info.last_save_status), (None, 0, MetadataSaveStatus::Background));
         let clock: f64 = im[4].parse().unwrap();
         assert!((info.clock_us.unwrap() as f64 / 1e6 - clock).abs() < 20.0, "{version} {state}");
 
@@ -202,23 +207,23 @@ fn the_master_is_what_mfscli_says() {
             ("chunks", info.chunks.to_string()),
         ];
         lines.push((if v4 { "all full chunk copies" } else { "all chunk copies" }, info.chunk_copies.to_string()));
-        let told = told(version, &format!("{state}.IN.txt"));
+        let rows = read_mfscli_rows(version, &format!("{state}.IN.txt"));
         for (key, value) in lines {
-            let line = told.iter().find(|l| l[1] == key).unwrap_or_else(|| panic!("{key}"));
+            let line = rows.iter().find(|l| l[1] == key).unwrap_or_else(|| panic!("{key}"));
             assert_eq!(line[2], value, "{version} {state}: {key}");
         }
     });
 }
 
 #[test]
-fn chunk_health_is_what_mfscli_says() {
-    each(|version, state, report| {
+fn chunk_health_matches_mfscli() {
+    for_each_report(|version, state, report| {
         let chunks = &report.chunks;
         assert!(chunks.progress.is_settled());
         assert_eq!(chunks.all, chunks.regular);
         assert_eq!(chunks.all.single_copy, 0);
-        assert_eq!(chunks.all.chunks(), 7);
-        let told = told(version, &format!("{state}.IC.txt"));
+        assert_eq!(chunks.all.live_chunks(), 7);
+        let rows = read_mfscli_rows(version, &format!("{state}.IC.txt"));
         for (class, count) in [
             ("missing", chunks.all.missing),
             ("endangered", chunks.all.endangered),
@@ -228,10 +233,10 @@ fn chunk_health_is_what_mfscli_says() {
             ("pending deletion", chunks.all.pending_deletion),
             ("to be removed", chunks.all.ready_to_be_removed),
         ] {
-            let line = told.iter().find(|l| l[1] == format!("chunkclass {class}:")).unwrap();
+            let line = rows.iter().find(|l| l[1] == format!("chunkclass {class}:")).unwrap();
             assert_eq!(line[2], count.to_string(), "{version} {state}: {class}");
         }
-        for line in told.iter().filter(|l| l.len() == 5) {
+        for line in rows.iter().filter(|l| l.len() == 5) {
             // 4.x counts redundancy levels: one less than copies
             let shift = usize::from(version.starts_with('4'));
             let number = |word: &str| if word == "missing" { 0 } else { word.parse::<usize>().unwrap() + shift };
@@ -241,12 +246,12 @@ fn chunk_health_is_what_mfscli_says() {
 }
 
 #[test]
-fn sessions_are_what_mfscli_says() {
-    each(|version, state, report| {
-        let expected: Vec<Vec<String>> = told(version, &format!("{state}.MS.txt"));
+fn sessions_match_mfscli() {
+    for_each_report(|version, state, report| {
+        let expected: Vec<Vec<String>> = read_mfscli_rows(version, &format!("{state}.MS.txt"));
         assert_eq!(report.sessions.len(), expected.len());
         for (s, line) in report.sessions.iter().zip(expected) {
-            let mine = format!(
+            let actual = format!(
                 "{}|{}|{}|{}|{}|{}|{}|{}|{}|{}|{}|{}|{}",
                 s.id,
                 s.address,
@@ -254,35 +259,35 @@ fn sessions_are_what_mfscli_says() {
                 s.open_files,
                 s.connections,
                 s.version,
-                s.folder,
-                if s.allowed.read_only { "ro" } else { "rw" },
-                yes(!s.allowed.any_address),
-                yes(s.allowed.ignore_gid),
-                yes(s.allowed.admin),
-                s.allowed.root.0,
-                s.allowed.root.1
+                s.directory,
+                if s.options.read_only { "ro" } else { "rw" },
+                yes_or_no(!s.options.any_address),
+                yes_or_no(s.options.ignore_gid),
+                yes_or_no(s.options.admin),
+                s.options.root.0,
+                s.options.root.1
             );
-            assert_eq!(mine, line[1..14].join("|"), "{version} {state}");
-            assert_eq!((s.allowed.map_all, line[14].as_str()), (false, "-"));
+            assert_eq!(actual, line[1..14].join("|"), "{version} {state}");
+            assert_eq!((s.options.map_all, line[14].as_str()), (false, "-"));
         }
     });
 }
 
 #[test]
-fn metaloggers_are_what_mfscli_says() {
-    each(|version, state, report| {
-        let mine: Vec<String> = report.metaloggers.iter().map(|m| format!("{}|{}", m.address, m.version)).collect();
-        let expected: Vec<String> = told(version, &format!("{state}.MB.txt")).iter().map(|l| l[1..].join("|")).collect();
-        assert_eq!(mine, expected);
+fn metaloggers_match_mfscli() {
+    for_each_report(|version, state, report| {
+        let actual: Vec<String> = report.metaloggers.iter().map(|m| format!("{}|{}", m.address, m.version)).collect();
+        let expected: Vec<String> = read_mfscli_rows(version, &format!("{state}.MB.txt")).iter().map(|l| l[1..].join("|")).collect();
+        assert_eq!(actual, expected);
     });
 }
 
 #[test]
-fn exports_are_what_mfscli_says() {
+fn exports_match_mfscli() {
     for version in VERSIONS {
-        let report = Master::ask(&mut Replay::new(version, "healthy")).unwrap();
-        let mut mine: Vec<String> = report.exports.unwrap().iter().map(export_line).collect();
-        let mut expected: Vec<String> = told(version, "healthy.EX.txt")
+        let report = MasterClient::query_report(&mut ReplayPeer::new(version, "healthy")).unwrap();
+        let mut actual: Vec<String> = report.exports.unwrap().iter().map(format_export_like_mfscli).collect();
+        let mut expected: Vec<String> = read_mfscli_rows(version, "healthy.EX.txt")
             .iter()
             .map(|l| {
                 let mut words = l[1..=14].to_vec();
@@ -290,19 +295,21 @@ fn exports_are_what_mfscli_says() {
                 words.join("|")
             })
             .collect();
-        mine.sort();
+        actual.sort();
         expected.sort();
-        assert_eq!(mine, expected, "{version}");
+        assert_eq!(actual, expected, "{version}");
     }
 }
 
-/// Their forms are the newest one without what came later.
+/// The older formats are built from the newest one by removing the fields that were added later.
 #[test]
 fn exports_of_older_masters() {
-    let newest = payload("3.0.117", "EXPORTS", "03");
-    let expected = exports::decode(Version::new(3, 0, 117), &newest).unwrap();
+    let newest = captured_response("3.0.117", "EXPORTS", "03");
+    let expected = exports::decode_exports(ReleaseVersion::new(3, 0, 117), &newest).unwrap();
     assert!(!expected.is_empty());
-    for (version, form, umask) in [(Version::new(3, 0, 97), 2, 2), (Version::new(3, 0, 71), 1, 0), (Version::new(2, 0, 91), 1, 0)] {
+    for (version, form, umask) in
+        [(ReleaseVersion::new(3, 0, 97), 2, 2), (ReleaseVersion::new(3, 0, 71), 1, 0), (ReleaseVersion::new(2, 0, 91), 1, 0)]
+    {
         let (mut old, mut rest) = (Vec::<u8>::new(), newest.as_slice());
         while !rest.is_empty() {
             let path = 12 + u32::from_be_bytes(rest[8..12].try_into().unwrap()) as usize;
@@ -310,24 +317,24 @@ fn exports_of_older_masters() {
             old.extend(&rest[path + 8..path + 34]);
             rest = &rest[path + 38..];
         }
-        assert_eq!(exports::request(version).unwrap().payload, [form]);
-        assert_eq!(exports::decode(version, &old).unwrap(), expected, "{version}");
+        assert_eq!(exports::exports_request_for(version).unwrap().payload, [form]);
+        assert_eq!(exports::decode_exports(version, &old).unwrap(), expected, "{version}");
     }
 }
 
-fn export_line(e: &ExportEntry) -> String {
-    let (meta, may) = (e.path == ".", e.allowed);
+fn format_export_like_mfscli(e: &ExportEntry) -> String {
+    let (meta, may) = (e.path == ".", e.options);
     let dash = |word: String| if meta { "-".to_owned() } else { word };
     [
         e.from.to_string(),
         e.to.to_string(),
         if meta { ". (META)".to_owned() } else { e.path.clone() },
-        dash(yes(e.all_dirs).to_owned()),
-        yes(e.password).to_owned(),
+        dash(yes_or_no(e.all_dirs).to_owned()),
+        yes_or_no(e.password).to_owned(),
         if may.read_only { "ro" } else { "rw" }.to_owned(),
-        yes(!may.any_address).to_owned(),
-        dash(yes(may.ignore_gid).to_owned()),
-        dash(yes(may.admin).to_owned()),
+        yes_or_no(!may.any_address).to_owned(),
+        dash(yes_or_no(may.ignore_gid).to_owned()),
+        dash(yes_or_no(may.admin).to_owned()),
         dash(may.root.0.to_string()),
         dash(may.root.1.to_string()),
         if may.map_all { may.all.0.to_string() } else { "-".to_owned() },
@@ -337,18 +344,18 @@ fn export_line(e: &ExportEntry) -> String {
 }
 
 #[test]
-fn disks_are_what_mfscli_says() {
-    let mut seen = 0;
+fn disks_match_mfscli() {
+    let mut checked = 0;
     for version in VERSIONS {
         for state in STATES {
-            for line in told(version, &format!("{state}.HD.txt")) {
+            for line in read_mfscli_rows(version, &format!("{state}.HD.txt")) {
                 let mut place = line[1].splitn(3, ':');
                 let (ip, _, path) = (place.next().unwrap(), place.next().unwrap(), place.next().unwrap());
-                let mut replay = Replay::chunkserver(version, state, ip);
+                let mut replay = ReplayPeer::for_chunkserver(version, state, ip);
                 if replay.messages.is_empty() {
                     continue; // not every chunkserver's answer was kept in every state
                 }
-                let disks = Disks::ask(&mut replay).unwrap();
+                let disks = ChunkserverClient::query_disks(&mut replay).unwrap();
                 assert_eq!(disks.len(), 1);
                 let disk = &disks[0];
                 assert_eq!(disk.path, path);
@@ -357,72 +364,72 @@ fn disks_are_what_mfscli_says() {
                     (line[2].clone(), line[13].clone(), line[14].clone())
                 );
                 assert_eq!((line[3].as_str(), disk.last_error), ("no errors", None));
-                assert_eq!(line[4], disk.state());
+                assert_eq!(line[4], disk.state_label());
                 assert!(disk.is_ok());
-                seen += 1;
+                checked += 1;
             }
         }
     }
-    assert!(seen >= 8, "{seen}");
+    assert!(checked >= 8, "{checked}");
 }
 
-/// `MULTILAN_*` settings show a chunkserver at an address that the master does not take in orders.
+/// With `MULTILAN_*` settings, the master lists a chunkserver at an address that it does not accept in commands.
 #[test]
-fn a_mapped_chunkserver_keeps_the_address_that_orders_want() {
-    let mut list = payload("4.59.2", "CSERV_LIST", "01");
-    let version = Version::new(4, 59, 2);
-    let before = chunkservers::decode(version, &list).unwrap();
-    assert!(before.iter().all(|s| s.registered == s.address));
+fn mapped_chunkserver_keeps_its_registered_address() {
+    let mut list = captured_response("4.59.2", "CSERV_LIST", "01");
+    let version = ReleaseVersion::new(4, 59, 2);
+    let before = chunkservers::decode_chunkservers(version, &list).unwrap();
+    assert!(before.iter().all(|s| s.registered_address == s.address));
     list[4..8].copy_from_slice(&[10, 9, 8, 7]);
-    let after = chunkservers::decode(version, &list).unwrap();
-    let mapped: Vec<_> = after.iter().filter(|s| s.registered != s.address).collect();
+    let after = chunkservers::decode_chunkservers(version, &list).unwrap();
+    let mapped: Vec<_> = after.iter().filter(|s| s.registered_address != s.address).collect();
     assert_eq!(mapped.len(), 1);
-    assert_eq!(mapped[0].registered, std::net::Ipv4Addr::new(10, 9, 8, 7));
+    assert_eq!(mapped[0].registered_address, std::net::Ipv4Addr::new(10, 9, 8, 7));
     assert!(before.iter().any(|s| s.address == mapped[0].address));
 }
 
-fn disk(entry: &[u8]) -> Disk {
+fn decode_disk_entry(entry: &[u8]) -> ChunkserverDisk {
     let size = u16::try_from(entry.len()).unwrap().to_be_bytes();
-    disks::decode(&[&size[..], entry].concat()).unwrap().remove(0)
+    disks::decode_disks(&[&size[..], entry].concat()).unwrap().remove(0)
 }
 
 #[test]
-fn a_disk_that_is_read_through_has_no_space_yet() {
+fn disk_being_scanned_has_no_known_space() {
     let mut entry = vec![1, b'd', 0b100];
     entry.extend([0; 12]);
     entry.extend(37_u64.to_be_bytes());
     entry.extend([0; 12]);
-    let disk = disk(&entry);
-    assert!(disk.scanning && !disk.is_measured());
+    let disk = decode_disk_entry(&entry);
+    assert!(disk.scanning && !disk.has_known_space());
     assert_eq!((disk.scanned_percent, disk.used, disk.total), (Some(37), 0, 0));
 }
 
 #[test]
-fn flags_of_disks() {
+fn disk_flags_are_decoded() {
     let mut entry = vec![1, b'd', 0b1001];
     entry.extend(5_u64.to_be_bytes());
     entry.extend(1_700_000_000_u32.to_be_bytes());
     entry.extend([0; 20]);
-    let disk = disk(&entry);
+    let disk = decode_disk_entry(&entry);
     assert!(disk.marked_for_removal && disk.invalid && !disk.damaged && !disk.scanning && !disk.is_ok());
     assert_eq!(disk.last_error, Some(DiskError { chunk: 5, time: 1_700_000_000 }));
 }
 
 #[test]
-fn how_long_a_disk_was_read() {
+fn disk_io_statistics_are_decoded() {
     let mut entry = vec![1, b'd', 0];
     entry.extend([0; 32]);
     for (micros, count) in [(3_000_000_u64, 2_u32), (9_000_000, 5), (9_000_000, 5)] {
         entry.extend([64_000_u64, 4096, micros, 700, 80_000].map(u64::to_be_bytes).concat());
         entry.extend([count, 1, 4, 2_000_000, 700, 50_000].map(u32::to_be_bytes).concat());
     }
-    let disk = disk(&entry);
-    let DiskWork { bytes_read, bytes_written, read, write, fsync } = disk.work;
-    assert_eq!((bytes_read, bytes_written, write), (64_000, 4096, Timed { count: 1, sum: 700, longest: 700 }));
-    assert_eq!((read.average(), fsync.average(), fsync.longest), (Some(1_500_000), Some(20_000), 50_000));
-    assert_eq!(Timed::default().average(), None);
-    assert_eq!((disk.last_minute.count, disk.last_minute.average_ms()), (2, 1500));
-    assert_eq!((disk.hour_before.count, disk.hour_before.average_ms()), (3, 2000));
+    let disk = decode_disk_entry(&entry);
+    let DiskIoStats { bytes_read, bytes_written, read, write, fsync } = disk.last_minute_io;
+    assert_eq!((bytes_read, bytes_written, write), (64_000, 4096, LatencyStats { count: 1, sum: 700, longest: 700 }));
+    assert_eq!((read.average_micros(), fsync.average_micros(), fsync.longest), (Some(1_500_000), Some(20_000), 50_000));
+    assert_eq!(LatencyStats::default().average_micros(), None);
+    assert_eq!((disk.last_minute_reads.count, disk.last_minute_reads.average_ms()), (2, 1500));
+    assert_eq!((disk.earlier_reads.count, disk.earlier_reads.average_ms()), (3, 2000));
 }
 
 #[test]
@@ -430,45 +437,53 @@ fn versions_on_the_wire() {
     for ((major, minor, last), text) in
         [((3, 0, 234), "3.0.117"), ((4, 59, 4), "4.59.2"), ((4, 5, 3), "4.5.3"), ((2, 0, 179), "2.0.89"), ((1, 6, 27), "1.6.27")]
     {
-        assert_eq!(Version::from_wire(major, minor, last).to_string(), text);
+        assert_eq!(ReleaseVersion::from_wire(major, minor, last).to_string(), text);
     }
-    assert!(Version::new(3, 0, 117) < Version::new(4, 0, 0));
+    assert!(ReleaseVersion::new(3, 0, 117) < ReleaseVersion::new(4, 0, 0));
 }
 
 #[test]
 fn wrong_answers_are_errors_that_name_the_message() {
     let version: &[u8] = &[0, 3, 0, 0xea];
-    let cases: [(&str, Box<Peer>, &str); 7] = [
-        ("silence", Peer::with(&[]), "GET_VERSION: connection closed before the answer was complete"),
-        ("ssh", Box::new(Peer::of(*b"SSH-2.0-OpenSSH_9.2p1\r\n")), "GET_VERSION: answer of 841887789 bytes is over the limit of 536870911"),
-        ("another answer", Peer::with(&[(501, b"")]), "GET_VERSION: answer 501 instead of 11"),
+    let cases: [(&str, Box<ScriptedPeer>, &str); 7] = [
+        ("silence", ScriptedPeer::from_frames(&[]), "GET_VERSION: connection closed before the answer was complete"),
+        (
+            "ssh",
+            Box::new(ScriptedPeer::from_bytes(*b"SSH-2.0-OpenSSH_9.2p1\r\n")),
+            "GET_VERSION: answer of 841887789 bytes is over the limit of 536870911",
+        ),
+        ("another answer", ScriptedPeer::from_frames(&[(501, b"")]), "GET_VERSION: answer 501 instead of 11"),
         (
             "a short version",
-            Peer::with(&[(11, b"\0")]),
+            ScriptedPeer::from_frames(&[(11, b"\0")]),
             "GET_VERSION: cannot read the answer of 1 bytes: 2 more bytes expected at byte 0, 1 left",
         ),
         (
             "an old master",
-            Peer::with(&[(11, &[0, 1, 6, 27])]),
+            ScriptedPeer::from_frames(&[(11, &[0, 1, 6, 27])]),
             "GET_VERSION: cannot read the answer of 4 bytes: version 1.6.27 is not supported",
         ),
-        ("only NOPs", Peer::with(&vec![(0, &b""[..]); 1100]), "GET_VERSION: answer 0 instead of 11"),
-        ("a new form", Peer::with(&[(11, version), (511, &[0; 150])]), "INFO: cannot read the answer of 150 bytes: unknown form"),
+        ("only NOPs", ScriptedPeer::from_frames(&vec![(0, &b""[..]); 1100]), "GET_VERSION: answer 0 instead of 11"),
+        (
+            "a new form",
+            ScriptedPeer::from_frames(&[(11, version), (511, &[0; 150])]),
+            "INFO: cannot read the answer of 150 bytes: unknown form",
+        ),
     ];
     for (name, mut peer, expected) in cases {
-        assert_eq!(Master::ask(&mut peer).unwrap_err().to_string(), expected, "{name}");
+        assert_eq!(MasterClient::query_report(&mut peer).unwrap_err().to_string(), expected, "{name}");
     }
 }
 
 #[test]
-fn io_errors_keep_the_systems_words() {
-    struct Late;
-    impl Read for Late {
+fn io_errors_keep_the_system_message() {
+    struct TimingOutStream;
+    impl Read for TimingOutStream {
         fn read(&mut self, _: &mut [u8]) -> io::Result<usize> {
             Err(io::Error::new(io::ErrorKind::TimedOut, "timed out"))
         }
     }
-    impl Write for Late {
+    impl Write for TimingOutStream {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
             Ok(bytes.len())
         }
@@ -476,44 +491,50 @@ fn io_errors_keep_the_systems_words() {
             Ok(())
         }
     }
-    assert_eq!(Disks::ask(&mut Late).unwrap_err().to_string(), "HDD_LIST: timed out");
+    assert_eq!(ChunkserverClient::query_disks(&mut TimingOutStream).unwrap_err().to_string(), "HDD_LIST: timed out");
 }
 
-/// The captured payload of a message.
-fn payload(version: &str, name: &str, payload: &str) -> Vec<u8> {
-    let replay = Replay::new(version, "one-stopped-gracefully");
+/// Returns the captured response to the message `name` whose request had this hexadecimal payload.
+fn captured_response(version: &str, name: &str, payload: &str) -> Vec<u8> {
+    let replay = ReplayPeer::new(version, "one-stopped-gracefully");
     let found = replay.messages.iter().find(|m| m["name"].as_str().unwrap().starts_with(name) && m["payload"] == payload).unwrap();
-    unhex(found["data"].as_str().unwrap())
+    decode_hex(found["data"].as_str().unwrap())
 }
 
-fn decode_all(bytes: &[u8]) {
-    let _ = info::decode(bytes);
-    let _ = matrix::decode(bytes);
-    let _ = sessions::decode(bytes);
-    let _ = metaloggers::decode(bytes);
-    let _ = disks::decode(bytes);
-    let _ = version::decode(bytes);
-    let _ = quotas::decode(bytes, None);
-    let _ = loops::files(bytes);
-    let _ = loops::chunks(bytes);
-    let _ = missing::decode(bytes);
-    for v in [Version::new(2, 0, 89), Version::new(3, 0, 30), Version::new(3, 0, 117), Version::new(4, 30, 0), Version::new(4, 59, 2)] {
-        let _ = chunkservers::decode(v, bytes);
-        let _ = exports::decode(v, bytes);
-        let _ = classes::decode(v, bytes);
+fn run_all_decoders(bytes: &[u8]) {
+    let _ = info::decode_master_info(bytes);
+    let _ = matrix::decode_chunk_matrix(bytes);
+    let _ = sessions::decode_sessions(bytes);
+    let _ = metaloggers::decode_metaloggers(bytes);
+    let _ = disks::decode_disks(bytes);
+    let _ = version::decode_version(bytes);
+    let _ = quotas::decode_quotas(bytes, None);
+    let _ = loops::decode_file_check_loop(bytes);
+    let _ = loops::decode_chunk_loop(bytes);
+    let _ = missing::decode_missing_summary(bytes);
+    for v in [
+        ReleaseVersion::new(2, 0, 89),
+        ReleaseVersion::new(3, 0, 30),
+        ReleaseVersion::new(3, 0, 117),
+        ReleaseVersion::new(4, 30, 0),
+        ReleaseVersion::new(4, 59, 2),
+    ] {
+        let _ = chunkservers::decode_chunkservers(v, bytes);
+        let _ = exports::decode_exports(v, bytes);
+        let _ = classes::decode_classes(v, bytes);
     }
 }
 
 proptest! {
     #[test]
     fn arbitrary_payloads_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..600)) {
-        decode_all(&bytes);
+        run_all_decoders(&bytes);
     }
 
     #[test]
     fn arbitrary_bytes_from_a_peer_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
-        let _ = Master::ask(&mut Peer::of(bytes.clone()));
-        let _ = Disks::ask(&mut Peer::of(bytes));
+        let _ = MasterClient::query_report(&mut ScriptedPeer::from_bytes(bytes.clone()));
+        let _ = ChunkserverClient::query_disks(&mut ScriptedPeer::from_bytes(bytes));
     }
 
     #[test]
@@ -523,26 +544,26 @@ proptest! {
             ("SCLASS", ""), ("FSLOOP", ""), ("CHUNKLOOP", ""),
         ];
         let (name, request) = names[which];
-        let mut bytes = payload(VERSIONS[v], name, request);
+        let mut bytes = captured_response(VERSIONS[v], name, request);
         let at = cut.index(bytes.len());
-        decode_all(&bytes[..at]);
+        run_all_decoders(&bytes[..at]);
         bytes[at] = byte;
-        decode_all(&bytes);
+        run_all_decoders(&bytes);
     }
 
     #[test]
     fn a_connection_cut_anywhere_is_an_error(at in any::<prop::sample::Index>()) {
-        let mut replay = Replay::new("4.59.2", "healthy");
+        let mut replay = ReplayPeer::new("4.59.2", "healthy");
         // all answers one after the other, as the master would send them
         let mut all = Vec::new();
         for (command, request) in [(10, ""), (510, ""), (500, "01"), (516, ""), (508, "02"), (522, ""), (520, "03"), (518, "01"), (542, ""), (512, ""), (514, "")] {
             let data = replay.messages.iter().find(|m| m["command"] == command && m["payload"] == request).unwrap()["data"].as_str().unwrap();
-            let data = unhex(data);
-            replay.say(command + 1, &data);
+            let data = decode_hex(data);
+            replay.queue_frame(command + 1, &data);
         }
         all.extend(replay.output.iter());
-        prop_assert!(Master::ask(&mut Peer::of(all.clone())).is_ok());
+        prop_assert!(MasterClient::query_report(&mut ScriptedPeer::from_bytes(all.clone())).is_ok());
         all.truncate(at.index(all.len()));
-        prop_assert!(Master::ask(&mut Peer::of(all)).is_err());
+        prop_assert!(MasterClient::query_report(&mut ScriptedPeer::from_bytes(all)).is_err());
     }
 }

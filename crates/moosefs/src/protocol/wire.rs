@@ -1,87 +1,92 @@
-//! Reading numbers and texts off a payload; running short is an error, never a panic.
+//! Reads big-endian numbers and strings from a payload. A payload that is too short is an error and never a panic. See [`PayloadReader`].
 
 use std::net::Ipv4Addr;
 
-use super::{ProtocolError, Version};
+use super::{ProtocolError, ReleaseVersion};
 
-/// A payload being read from front to back.
-pub(super) struct Wire<'a> {
+/// A cursor that reads the fields of a payload from front to back.
+pub(super) struct PayloadReader<'a> {
     message: &'static str,
     length: usize,
     rest: &'a [u8],
 }
 
-impl<'a> Wire<'a> {
+impl<'a> PayloadReader<'a> {
+    /// Creates a reader for `payload`. `message` is MooseFS's name for the message, which appears in errors.
     pub fn new(message: &'static str, payload: &'a [u8]) -> Self {
         Self { message, length: payload.len(), rest: payload }
     }
 
+    /// Returns whether the whole payload has been read.
     pub fn is_empty(&self) -> bool {
         self.rest.is_empty()
     }
 
-    /// The error that the payload is not as expected.
-    pub fn malformed(&self, reason: impl Into<String>) -> ProtocolError {
+    /// Builds a [`ProtocolError::Malformed`] for this payload.
+    pub fn malformed_error(&self, reason: impl Into<String>) -> ProtocolError {
         ProtocolError::Malformed { message: self.message, length: self.length, reason: reason.into() }
     }
 
-    pub fn bytes(&mut self, count: usize) -> Result<&'a [u8], ProtocolError> {
+    /// Reads the next `count` bytes.
+    pub fn read_bytes(&mut self, count: usize) -> Result<&'a [u8], ProtocolError> {
         let (taken, rest) = self.rest.split_at_checked(count).ok_or_else(|| {
-            self.malformed(format!("{count} more bytes expected at byte {}, {} left", self.length - self.rest.len(), self.rest.len()))
+            self.malformed_error(format!("{count} more bytes expected at byte {}, {} left", self.length - self.rest.len(), self.rest.len()))
         })?;
         self.rest = rest;
         Ok(taken)
     }
 
-    fn array<const N: usize>(&mut self) -> Result<[u8; N], ProtocolError> {
+    /// Reads the next `N` bytes as an array.
+    fn read_array<const N: usize>(&mut self) -> Result<[u8; N], ProtocolError> {
         let mut out = [0; N];
-        out.copy_from_slice(self.bytes(N)?);
+        out.copy_from_slice(self.read_bytes(N)?);
         Ok(out)
     }
 
-    pub fn u8(&mut self) -> Result<u8, ProtocolError> {
-        Ok(u8::from_be_bytes(self.array()?))
+    pub fn read_u8(&mut self) -> Result<u8, ProtocolError> {
+        Ok(u8::from_be_bytes(self.read_array()?))
     }
 
-    pub fn u16(&mut self) -> Result<u16, ProtocolError> {
-        Ok(u16::from_be_bytes(self.array()?))
+    pub fn read_u16(&mut self) -> Result<u16, ProtocolError> {
+        Ok(u16::from_be_bytes(self.read_array()?))
     }
 
-    pub fn u32(&mut self) -> Result<u32, ProtocolError> {
-        Ok(u32::from_be_bytes(self.array()?))
+    pub fn read_u32(&mut self) -> Result<u32, ProtocolError> {
+        Ok(u32::from_be_bytes(self.read_array()?))
     }
 
-    pub fn u64(&mut self) -> Result<u64, ProtocolError> {
-        Ok(u64::from_be_bytes(self.array()?))
+    pub fn read_u64(&mut self) -> Result<u64, ProtocolError> {
+        Ok(u64::from_be_bytes(self.read_array()?))
     }
 
-    pub fn ip(&mut self) -> Result<Ipv4Addr, ProtocolError> {
-        Ok(Ipv4Addr::from(self.array::<4>()?))
+    pub fn read_ipv4(&mut self) -> Result<Ipv4Addr, ProtocolError> {
+        Ok(Ipv4Addr::from(self.read_array::<4>()?))
     }
 
-    pub fn version(&mut self) -> Result<Version, ProtocolError> {
-        Ok(Version::from_wire(self.u16()?, self.u8()?, self.u8()?))
+    /// Reads a MooseFS version in its four-byte wire format.
+    pub fn read_version(&mut self) -> Result<ReleaseVersion, ProtocolError> {
+        Ok(ReleaseVersion::from_wire(self.read_u16()?, self.read_u8()?, self.read_u8()?))
     }
 
-    /// A text preceded by its length in 32 bits; undecodable bytes are replaced.
-    pub fn text(&mut self) -> Result<String, ProtocolError> {
-        let length = self.u32()? as usize;
-        Ok(String::from_utf8_lossy(self.bytes(length)?).into_owned())
+    /// Reads a string that is preceded by its length in 32 bits. Invalid UTF-8 is replaced.
+    pub fn read_string(&mut self) -> Result<String, ProtocolError> {
+        let length = self.read_u32()? as usize;
+        Ok(String::from_utf8_lossy(self.read_bytes(length)?).into_owned())
     }
 
-    /// Bytes preceded by their number in 8 bits.
-    pub fn short_bytes(&mut self) -> Result<&'a [u8], ProtocolError> {
-        let length = usize::from(self.u8()?);
-        self.bytes(length)
+    /// Reads bytes that are preceded by their count in 8 bits.
+    pub fn read_short_bytes(&mut self) -> Result<&'a [u8], ProtocolError> {
+        let length = usize::from(self.read_u8()?);
+        self.read_bytes(length)
     }
 
-    /// A text preceded by its length in 8 bits; undecodable bytes are replaced.
-    pub fn short_text(&mut self) -> Result<String, ProtocolError> {
-        Ok(String::from_utf8_lossy(self.short_bytes()?).into_owned())
+    /// Reads a string that is preceded by its length in 8 bits. Invalid UTF-8 is replaced.
+    pub fn read_short_string(&mut self) -> Result<String, ProtocolError> {
+        Ok(String::from_utf8_lossy(self.read_short_bytes()?).into_owned())
     }
 
-    /// What `read` reads, again and again until nothing is left.
-    pub fn records<T>(&mut self, mut read: impl FnMut(&mut Self) -> Result<T, ProtocolError>) -> Result<Vec<T>, ProtocolError> {
+    /// Calls `read` repeatedly until the payload is exhausted, and collects the results.
+    pub fn read_records<T>(&mut self, mut read: impl FnMut(&mut Self) -> Result<T, ProtocolError>) -> Result<Vec<T>, ProtocolError> {
         let mut records = Vec::new();
         while !self.is_empty() {
             records.push(read(self)?);
@@ -89,8 +94,8 @@ impl<'a> Wire<'a> {
         Ok(records)
     }
 
-    /// Makes sure that all was read.
-    pub fn end(&self) -> Result<(), ProtocolError> {
-        if self.rest.is_empty() { Ok(()) } else { Err(self.malformed(format!("{} bytes too many", self.rest.len()))) }
+    /// Fails if any bytes of the payload are left unread.
+    pub fn expect_end(&self) -> Result<(), ProtocolError> {
+        if self.rest.is_empty() { Ok(()) } else { Err(self.malformed_error(format!("{} bytes too many", self.rest.len()))) }
     }
 }

@@ -1,4 +1,6 @@
-//! One run of curl. It reads its settings from its standard input: no secret is on a command line.
+//! Runs curl for one delivery attempt. The entry point is [`CurlRequest`].
+//!
+//! curl reads its options from standard input, so that no secret appears on a command line.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Read, Write};
@@ -8,115 +10,124 @@ use std::process::{Child, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::conf::Conf;
-use super::queue::LONGEST_TEXT;
-use super::text::clean;
+use super::config::AlertConfig;
+use super::queue::MAX_TEXT_BYTES;
+use super::text::sanitize_line;
 
-const BUNDLES: [&str; 2] = ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt"];
-/// An answer is cut off at so many bytes.
-const ANSWER: u64 = 32 << 10;
-/// curl is killed when it overruns its own deadline by so much, as it does while it waits for a name to resolve.
-const GRACE: Duration = Duration::from_secs(10);
+const SYSTEM_CA_BUNDLES: [&str; 2] = ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt"];
+/// A response body is truncated to this many bytes.
+const MAX_RESPONSE_BYTES: u64 = 32 << 10;
+/// curl is killed when it overruns its own timeout by this much, which happens while it waits for name resolution.
+const KILL_GRACE: Duration = Duration::from_secs(10);
 
-/// How a try ended.
-pub struct Tried {
-    pub ok: bool,
-    /// curl's exit status, or what timeout(1) would give for it; -1 where it was not run.
-    pub curl: i32,
-    /// Why it failed, or what the server said to it.
-    pub said: String,
+/// The result of one delivery attempt.
+pub struct DeliveryResult {
+    pub succeeded: bool,
+    /// curl's exit status, or the status that timeout(1) would report for it. It is -1 if curl was not run.
+    pub curl_status: i32,
+    /// The reason for the failure, or the server's reply.
+    pub detail: String,
 }
 
-impl Tried {
-    pub fn no_room() -> Self {
-        Self { ok: false, curl: -1, said: "the message cannot be written: is /run full?".to_owned() }
+impl DeliveryResult {
+    /// Returns the result of an attempt whose files could not be written, so that curl was not run.
+    pub fn write_failed() -> Self {
+        Self { succeeded: false, curl_status: -1, detail: "the message cannot be written: is /run full?".to_owned() }
     }
 }
 
-/// Of what is said on the line only the server's words are kept: ours hold the password.
+/// The exit status and the output of curl. Of the traced conversation only the server's side is kept, because the client's side contains
+/// the password.
 #[derive(Default)]
-pub struct Heard {
+pub struct CurlOutput {
     pub status: i32,
-    /// The server's last words, and curl's own.
-    pub reply: String,
-    pub failure: String,
-    pub answer: Vec<u8>,
+    /// The server's last HTTP or SMTP status line.
+    pub server_reply: String,
+    /// curl's own error message.
+    pub curl_error: String,
+    pub response_body: Vec<u8>,
 }
 
-/// Its files go with it.
-pub struct Curl<'a> {
-    conf: &'a Conf,
-    /// The name of its files, without their endings.
-    scratch: &'a Path,
+/// One invocation of curl that is being prepared. Its temporary files are removed on drop.
+pub struct CurlRequest<'a> {
+    conf: &'a AlertConfig,
+    /// The path of the temporary files, without their extensions.
+    scratch_path: &'a Path,
     files: Vec<PathBuf>,
-    settings: String,
+    /// The text of the configuration that curl reads from standard input.
+    options: String,
 }
 
-impl<'a> Curl<'a> {
-    pub fn new(conf: &'a Conf, scratch: &'a Path) -> Self {
-        Self { conf, scratch, files: Vec::new(), settings: String::new() }
+impl<'a> CurlRequest<'a> {
+    pub fn new(conf: &'a AlertConfig, scratch_path: &'a Path) -> Self {
+        Self { conf, scratch_path, files: Vec::new(), options: String::new() }
     }
 
-    /// No value can end its quotes or its line.
-    pub fn set(&mut self, name: &str, value: &str) {
+    /// Adds an option with a value. The value is escaped, so that it cannot end its quotes or its line.
+    pub fn set_option(&mut self, name: &str, value: &str) {
         let value = value.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n").replace('\r', r"\r");
-        self.settings += &format!("{name} = \"{value}\"\n");
+        self.options += &format!("{name} = \"{value}\"\n");
     }
 
-    pub fn switch_on(&mut self, name: &str) {
-        self.settings += &format!("{name}\n");
+    /// Adds an option that takes no value.
+    pub fn set_flag(&mut self, name: &str) {
+        self.options += &format!("{name}\n");
     }
 
-    /// Writes a file for curl, and gives its name.
-    pub fn file(&mut self, ending: &str, content: &[u8]) -> io::Result<String> {
-        let path = self.scratch.with_extension(ending);
+    /// Writes a temporary file for curl and returns its path.
+    pub fn write_temp_file(&mut self, extension: &str, content: &[u8]) -> io::Result<String> {
+        let path = self.scratch_path.with_extension(extension);
         self.files.push(path.clone());
-        // A new one: the curl of a worker that was killed may be reading the old one still.
+        // Create a new file, because the curl of a killed worker may still be reading the old one.
         let _ = fs::remove_file(&path);
         fs::write(&path, content).map(|()| path.display().to_string())
     }
 
-    /// The inventory's certificates besides the system's: curl takes one file.
-    pub fn trust(&mut self) -> io::Result<()> {
-        let Some(own) = &self.conf.ca else { return Ok(()) };
-        let path = self.file("ca", &[])?;
-        let mut all = File::create(&path)?;
-        for mut part in BUNDLES.iter().map(Path::new).chain([own.as_path()]).flat_map(File::open) {
-            io::copy(&mut part, &mut all)?;
+    /// Makes curl trust the inventory's certificates, if there are any, in addition to the system's. They are concatenated, because curl
+    /// accepts only one file.
+    pub fn trust_configured_ca(&mut self) -> io::Result<()> {
+        let Some(ca_file) = &self.conf.ca_file else { return Ok(()) };
+        let path = self.write_temp_file("ca", &[])?;
+        let mut bundle = File::create(&path)?;
+        for mut part in SYSTEM_CA_BUNDLES.iter().map(Path::new).chain([ca_file.as_path()]).flat_map(File::open) {
+            io::copy(&mut part, &mut bundle)?;
         }
-        self.set("cacert", &path);
+        self.set_option("cacert", &path);
         Ok(())
     }
 
-    pub fn run(self) -> Heard {
-        self.listen().unwrap_or_else(|error| {
+    /// Runs curl and returns its output. If curl cannot be started, the status is 127 or 126, as in a shell.
+    pub fn run(self) -> CurlOutput {
+        self.spawn_and_capture().unwrap_or_else(|error| {
             let status = if error.kind() == io::ErrorKind::NotFound { 127 } else { 126 };
-            Heard { status, failure: format!("curl cannot be run: {error}"), ..Heard::default() }
+            CurlOutput { status, curl_error: format!("curl cannot be run: {error}"), ..CurlOutput::default() }
         })
     }
 
-    fn listen(&self) -> io::Result<Heard> {
-        let (connect, deadline) = (self.conf.connect, self.conf.deadline);
-        let mut curl = self.conf.command("curl");
+    /// Starts curl, passes it the options, and collects its output until it exits or is killed for overrunning its timeout.
+    fn spawn_and_capture(&self) -> io::Result<CurlOutput> {
+        let (connect, deadline) = (self.conf.connect_timeout, self.conf.attempt_timeout);
+        let mut curl = self.conf.system_command("curl");
         curl.args(["-q", "-s", "-S", "-v", "-K", "-", "--connect-timeout", &connect.to_string(), "--max-time", &deadline.to_string()]);
         let mut child = curl.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
-        let (input, output, errors) = (child.stdin.take(), child.stdout.take(), child.stderr.take());
+        let (stdin, stdout, stderr) = (child.stdin.take(), child.stdout.take(), child.stderr.take());
         thread::scope(|scope| {
-            let answer = thread::Builder::new().spawn_scoped(scope, || {
-                let mut answer = Vec::new();
-                let _ = output.map(|output| output.take(ANSWER).read_to_end(&mut answer));
-                answer
+            let body = thread::Builder::new().spawn_scoped(scope, || {
+                let mut body = Vec::new();
+                let _ = stdout.map(|stdout| stdout.take(MAX_RESPONSE_BYTES).read_to_end(&mut body));
+                body
             });
-            let heard = thread::Builder::new().spawn_scoped(scope, || errors.map(|errors| hear(BufReader::new(errors))));
-            // Without its settings it sends nothing: what is sent has to be heard of.
-            let _ = input.filter(|_| answer.is_ok() && heard.is_ok()).map(|mut input| input.write_all(self.settings.as_bytes()));
-            let status = wait(&mut child, Duration::from_secs(deadline.into()) + GRACE)?;
-            Ok(Heard { status, answer: answer?.join().unwrap_or_default(), ..heard?.join().ok().flatten().unwrap_or_default() })
+            let trace = thread::Builder::new().spawn_scoped(scope, || stderr.map(|stderr| parse_verbose_output(BufReader::new(stderr))));
+            // curl gets its options, and so sends anything, only if both reader threads have started. Otherwise a delivery would go
+            // unnoticed.
+            let _ = stdin.filter(|_| body.is_ok() && trace.is_ok()).map(|mut stdin| stdin.write_all(self.options.as_bytes()));
+            let status = wait_or_kill(&mut child, Duration::from_secs(deadline.into()) + KILL_GRACE)?;
+            Ok(CurlOutput { status, response_body: body?.join().unwrap_or_default(), ..trace?.join().ok().flatten().unwrap_or_default() })
         })
     }
 }
 
-impl Drop for Curl<'_> {
+impl Drop for CurlRequest<'_> {
     fn drop(&mut self) {
         for file in &self.files {
             let _ = fs::remove_file(file);
@@ -124,9 +135,11 @@ impl Drop for Curl<'_> {
     }
 }
 
-fn wait(child: &mut Child, limit: Duration) -> io::Result<i32> {
+/// Waits for `child` and returns its exit status as a shell reports it. After `timeout` the child is killed and the status is 124, as with
+/// timeout(1).
+fn wait_or_kill(child: &mut Child, timeout: Duration) -> io::Result<i32> {
     let begin = Instant::now();
-    while begin.elapsed() < limit {
+    while begin.elapsed() < timeout {
         if let Some(status) = child.try_wait()? {
             return Ok(status.code().unwrap_or_else(|| 128 + status.signal().unwrap_or(0)));
         }
@@ -136,31 +149,31 @@ fn wait(child: &mut Child, limit: Duration) -> io::Result<i32> {
     child.wait().map(|_| 124)
 }
 
-/// Reads what `curl -v` tells.
-fn hear(lines: impl BufRead) -> Heard {
-    let mut heard = Heard::default();
+/// Extracts the server's last status line and curl's error message from the standard error of `curl -v`.
+fn parse_verbose_output(lines: impl BufRead) -> CurlOutput {
+    let mut output = CurlOutput::default();
     for line in lines.split(b'\n').map_while(Result::ok) {
-        let line = clean(line.strip_suffix(b"\r").unwrap_or(&line), LONGEST_TEXT);
+        let line = sanitize_line(line.strip_suffix(b"\r").unwrap_or(&line), MAX_TEXT_BYTES);
         match line.split_once(' ') {
-            Some(("<", reply)) if is_reply(reply) => reply.clone_into(&mut heard.reply),
-            // So far it was the proxy that answered.
-            Some(("*", note)) if is_through_proxy(note) => heard.reply.clear(),
-            Some(("curl:", failure)) if failure.starts_with('(') => failure.clone_into(&mut heard.failure),
+            Some(("<", reply)) if is_status_line(reply) => reply.clone_into(&mut output.server_reply),
+            // The replies up to here came from the proxy.
+            Some(("*", note)) if is_proxy_tunnel_established(note) => output.server_reply.clear(),
+            Some(("curl:", failure)) if failure.starts_with('(') => failure.clone_into(&mut output.curl_error),
             _ => {}
         }
     }
-    heard
+    output
 }
 
-/// A status of HTTP or SMTP, but not the mail server's goodbye.
-fn is_reply(line: &str) -> bool {
-    let of_mail = matches!(line.as_bytes(), [b'0'..=b'9', b'0'..=b'9', b'0'..=b'9', b' ' | b'-', ..]);
-    line.starts_with("HTTP/") || (of_mail && !line.starts_with("221"))
+/// Returns whether `line` is an HTTP or SMTP status line other than the mail server's goodbye (221).
+fn is_status_line(line: &str) -> bool {
+    let is_smtp = matches!(line.as_bytes(), [b'0'..=b'9', b'0'..=b'9', b'0'..=b'9', b' ' | b'-', ..]);
+    line.starts_with("HTTP/") || (is_smtp && !line.starts_with("221"))
 }
 
-/// As the versions of curl since 7.29 say it.
-fn is_through_proxy(note: &str) -> bool {
+/// Returns whether a line of curl's trace reports that the tunnel through a proxy is open, in any wording that curl has used since 7.29.
+fn is_proxy_tunnel_established(note: &str) -> bool {
     ["CONNECT tunnel established", "CONNECT phase completed", "Proxy replied 200 to CONNECT", "Proxy replied OK to CONNECT"]
         .iter()
-        .any(|words| note.contains(words))
+        .any(|phrase| note.contains(phrase))
 }

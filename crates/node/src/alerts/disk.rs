@@ -1,5 +1,7 @@
-//! Whatever touches the disk. It may be stuck there, so a process of its own does it, with no lock of ours: a thread that is stuck would
-//! keep the whole program from ending, and its locks from being freed.
+//! All disk access of `mfs-alert`. The entry point is [`run_disk_job`].
+//!
+//! The disk may hang, so each job runs in a separate process that holds none of the locks. A blocked thread would keep the whole program
+//! from exiting, and its locks from being released.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -9,92 +11,98 @@ use std::process::{Command, Stdio};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::time::Duration;
 
-use super::Failure;
-use super::conf::Conf;
-use super::queue::{self, entries, entries_below, name_of};
-use super::way::Way;
+use super::AlertCommandError;
+use super::channel::AlertChannel;
+use super::config::AlertConfig;
+use super::queue::{self, file_name_of, list_entries, list_subdirectory_entries};
 
-/// `mfs-alert on-disk JOB NAME...`, which only the program itself calls.
-pub const COMMAND: &str = "on-disk";
-const PATIENCE: Duration = Duration::from_secs(3);
+/// The name of the internal command `mfs-alert on-disk JOB NAME...`, which only the program itself calls.
+pub const DISK_SUBCOMMAND: &str = "on-disk";
+const DISK_JOB_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// An operation on the copies of alerts in `VAR`.
 #[derive(Clone, Copy)]
-pub enum Job {
-    /// Copies these alerts.
-    Keep,
-    /// Notes that a way, the first name, is done with these while another is not.
-    Mark,
-    /// Removes the copies of these.
-    Forget,
-    /// Takes what a node said before it rebooted.
-    LastWords,
-    /// Takes the copies into the queue.
+pub enum DiskJob {
+    /// Copies the named alerts from the queue to the disk.
+    Persist,
+    /// Records that one channel (the first name) is done with the other named alerts, while another channel may not be.
+    MarkDone,
+    /// Removes the copies of the named alerts.
+    Remove,
+    /// Moves the alerts that the node wrote to disk before it rebooted into the inbox.
+    ImportSelfFenceAlerts,
+    /// Loads the copies into the queue.
     Load,
-    /// Removes what was sent already, and fails where something is left.
-    Tidy,
+    /// Removes the copies of alerts that were already sent, and fails if any copy is left.
+    CleanUp,
 }
 
-impl Job {
-    const ALL: [Self; 6] = [Self::Keep, Self::Mark, Self::Forget, Self::LastWords, Self::Load, Self::Tidy];
+impl DiskJob {
+    const ALL: [Self; 6] = [Self::Persist, Self::MarkDone, Self::Remove, Self::ImportSelfFenceAlerts, Self::Load, Self::CleanUp];
 
-    fn word(self) -> &'static str {
+    /// Returns the name of the job on the command line.
+    fn as_str(self) -> &'static str {
         match self {
-            Self::Keep => "keep",
-            Self::Mark => "mark",
-            Self::Forget => "forget",
-            Self::LastWords => "last-words",
+            Self::Persist => "keep",
+            Self::MarkDone => "mark",
+            Self::Remove => "forget",
+            Self::ImportSelfFenceAlerts => "last-words",
             Self::Load => "load",
-            Self::Tidy => "tidy",
+            Self::CleanUp => "tidy",
         }
     }
 }
 
-pub enum Outcome {
+/// The state of a disk job after its caller has stopped waiting for it.
+pub enum DiskJobOutcome {
     Done,
     Failed,
-    /// It goes on. This tells whether it succeeded, once it ends.
-    Slow(Receiver<bool>),
+    /// The job is still running. The receiver reports whether it succeeded, once it ends.
+    StillRunning(Receiver<bool>),
 }
 
-/// Waits three seconds at most.
-pub fn run(job: Job, names: &[String]) -> Outcome {
-    // By this name it is found also after `provision` has replaced it.
+/// Runs `job` on the named alerts in a child process, and waits at most three seconds for it.
+pub fn run_disk_job(job: DiskJob, names: &[String]) -> DiskJobOutcome {
+    // This path still works after `provision` has replaced the executable.
     let mut program = Command::new("/proc/self/exe");
-    program.arg0("mfs-alert").args(["alert", COMMAND, job.word()]).args(names);
+    program.arg0("mfs-alert").args(["alert", DISK_SUBCOMMAND, job.as_str()]).args(names);
     program.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-    let (tell, told) = mpsc::channel();
-    let _ = std::thread::Builder::new().spawn(move || tell.send(program.status().is_ok_and(|status| status.success())));
-    match told.recv_timeout(PATIENCE) {
-        Ok(true) => Outcome::Done,
-        Ok(false) | Err(RecvTimeoutError::Disconnected) => Outcome::Failed,
-        Err(RecvTimeoutError::Timeout) => Outcome::Slow(told),
+    let (sender, receiver) = mpsc::channel();
+    let _ = std::thread::Builder::new().spawn(move || sender.send(program.status().is_ok_and(|status| status.success())));
+    match receiver.recv_timeout(DISK_JOB_TIMEOUT) {
+        Ok(true) => DiskJobOutcome::Done,
+        Ok(false) | Err(RecvTimeoutError::Disconnected) => DiskJobOutcome::Failed,
+        Err(RecvTimeoutError::Timeout) => DiskJobOutcome::StillRunning(receiver),
     }
 }
 
-pub fn command(conf: &Conf, words: &[String]) -> Result<(), Failure> {
-    let (word, names) = words.split_first().filter(|(_, names)| !names.iter().any(|name| name.starts_with('/'))).ok_or(Failure::Usage)?;
-    let done = match Job::ALL.into_iter().find(|job| job.word() == word).ok_or(Failure::Usage)? {
-        Job::Keep => each(names, |name| keep(conf, name)),
-        Job::Mark => names.split_first().map_or(Ok(()), |(way, names)| mark(conf, way, names)),
-        Job::Forget => each(names, |name| forget(conf, name)),
-        Job::LastWords => each(entries(&conf.var.join("in")), |file| hear(conf, &file)),
-        Job::Load => load(conf),
-        Job::Tidy => tidy(conf),
+/// Executes `mfs-alert on-disk JOB NAME...` in this process. This is the child's side of [`run_disk_job`].
+pub fn execute_disk_subcommand(conf: &AlertConfig, args: &[String]) -> Result<(), AlertCommandError> {
+    let (job_name, names) =
+        args.split_first().filter(|(_, names)| !names.iter().any(|name| name.starts_with('/'))).ok_or(AlertCommandError::Usage)?;
+    let result = match DiskJob::ALL.into_iter().find(|job| job.as_str() == job_name).ok_or(AlertCommandError::Usage)? {
+        DiskJob::Persist => try_all(names, |name| persist_alert(conf, name)),
+        DiskJob::MarkDone => names.split_first().map_or(Ok(()), |(way, names)| persist_done_markers(conf, way, names)),
+        DiskJob::Remove => try_all(names, |name| remove_persisted_alert(conf, name)),
+        DiskJob::ImportSelfFenceAlerts => try_all(list_entries(&conf.var_dir.join("in")), |file| import_self_fence_alert(conf, &file)),
+        DiskJob::Load => load_persisted_alerts(conf),
+        DiskJob::CleanUp => remove_stale_copies(conf),
     };
-    done.map_err(|error| Failure::Other(error.to_string()))
+    result.map_err(|error| AlertCommandError::Other(error.to_string()))
 }
 
-/// One that fails does not stop the others.
-fn each<T>(all: impl IntoIterator<Item = T>, work: impl Fn(T) -> io::Result<()>) -> io::Result<()> {
-    let results: Vec<io::Result<()>> = all.into_iter().map(work).collect();
+/// Applies `action` to every item, even after a failure, and returns the first error.
+fn try_all<T>(items: impl IntoIterator<Item = T>, action: impl Fn(T) -> io::Result<()>) -> io::Result<()> {
+    let results: Vec<io::Result<()>> = items.into_iter().map(action).collect();
     results.into_iter().collect()
 }
 
-fn keep(conf: &Conf, name: &str) -> io::Result<()> {
-    let (line, copies) = (fs::read(queue::file(conf, name))?, conf.var.join("queue"));
+/// Copies a queued alert to `VAR/queue`, atomically and durably.
+fn persist_alert(conf: &AlertConfig, name: &str) -> io::Result<()> {
+    let (line, copies) = (fs::read(queue::queue_file_path(conf, name))?, conf.var_dir.join("queue"));
     fs::create_dir_all(&copies)?;
-    // Each has a draft of its own: an earlier one may be stuck still.
-    let draft = conf.var.join(format!("new.{name}"));
+    // Each alert has its own temporary file, because an earlier write may still be blocked.
+    let draft = conf.var_dir.join(format!("new.{name}"));
     let mut file = File::create(&draft)?;
     file.write_all(&line)?;
     file.sync_all()?;
@@ -102,32 +110,36 @@ fn keep(conf: &Conf, name: &str) -> io::Result<()> {
     File::open(copies)?.sync_all()
 }
 
-fn mark(conf: &Conf, way: &str, names: &[String]) -> io::Result<()> {
-    let marks = conf.var.join("done").join(way);
-    fs::create_dir_all(&marks)?;
-    each(names.iter().filter(|name| conf.var.join("queue").join(name).exists()), |name| fs::write(marks.join(name), ""))
+/// Records on disk that `channel` is done with those of the named alerts that have a copy there.
+fn persist_done_markers(conf: &AlertConfig, channel: &str, names: &[String]) -> io::Result<()> {
+    let markers = conf.var_dir.join("done").join(channel);
+    fs::create_dir_all(&markers)?;
+    try_all(names.iter().filter(|name| conf.var_dir.join("queue").join(name).exists()), |name| fs::write(markers.join(name), ""))
 }
 
-fn forget(conf: &Conf, name: &str) -> io::Result<()> {
-    let marks = entries(&conf.var.join("done")).into_iter().map(|way| way.join(name));
-    let copies = [conf.var.join("queue").join(name), conf.var.join(format!("new.{name}"))];
-    each(copies.into_iter().chain(marks), |file| crate::files::remove(&file))
+/// Removes an alert's copy on disk, with its temporary file and the done markers of all channels.
+fn remove_persisted_alert(conf: &AlertConfig, name: &str) -> io::Result<()> {
+    let markers = list_entries(&conf.var_dir.join("done")).into_iter().map(|channel_dir| channel_dir.join(name));
+    let copies = [conf.var_dir.join("queue").join(name), conf.var_dir.join(format!("new.{name}"))];
+    try_all(copies.into_iter().chain(markers), |file| crate::files::remove_if_exists(&file))
 }
 
-fn hear(conf: &Conf, file: &Path) -> io::Result<()> {
+/// Moves an alert file from the inbox on disk to the regular inbox. A marker in `RUN/heard` prevents a second import if the file cannot be
+/// removed.
+fn import_self_fence_alert(conf: &AlertConfig, file: &Path) -> io::Result<()> {
     let name = file.file_name().unwrap_or_default();
-    let heard = conf.run.join("heard").join(name);
-    if !file.is_file() || heard.exists() {
+    let imported_marker = conf.run_dir.join("heard").join(name);
+    if !file.is_file() || imported_marker.exists() {
         return Ok(());
     }
-    copy(conf, file, &conf.run.join("in").join(name))?;
-    fs::write(heard, "")?;
+    copy_into_run_dir(conf, file, &conf.run_dir.join("in").join(name))?;
+    fs::write(imported_marker, "")?;
     fs::remove_file(file)
 }
 
-/// Into `RUN`: whole or not at all, and with its time.
-fn copy(conf: &Conf, from: &Path, to: &Path) -> io::Result<()> {
-    let draft = conf.run.join(format!("load.{}", std::process::id()));
+/// Copies a file to a path under `RUN`, atomically and with its modification time.
+fn copy_into_run_dir(conf: &AlertConfig, from: &Path, to: &Path) -> io::Result<()> {
+    let draft = conf.run_dir.join(format!("load.{}", std::process::id()));
     let write = || {
         let (mut old, mut new) = (File::open(from)?, File::create(&draft)?);
         io::copy(&mut old, &mut new)?;
@@ -137,25 +149,33 @@ fn copy(conf: &Conf, from: &Path, to: &Path) -> io::Result<()> {
     write().inspect_err(|_| drop(fs::remove_file(&draft)))
 }
 
-fn load(conf: &Conf) -> io::Result<()> {
-    let in_queue = |file: &Path| queue::file(conf, &name_of(file));
-    let missing = entries(&conf.var.join("queue")).into_iter().filter(|file| file.is_file() && !in_queue(file).exists());
-    let copied = each(missing, |file| copy(conf, &file, &in_queue(&file)));
-    for way in Way::all(conf) {
-        let marks = entries(&conf.var.join("done").join(way.name));
-        way.done_with(&marks.iter().filter(|mark| in_queue(mark).exists()).map(|mark| name_of(mark)).collect::<Vec<_>>());
+/// Restores the queue and the channels' done markers from the disk. Creates `RUN/loaded` if every alert was copied.
+fn load_persisted_alerts(conf: &AlertConfig) -> io::Result<()> {
+    let in_queue = |file: &Path| queue::queue_file_path(conf, &file_name_of(file));
+    let missing = list_entries(&conf.var_dir.join("queue")).into_iter().filter(|file| file.is_file() && !in_queue(file).exists());
+    let copied = try_all(missing, |file| copy_into_run_dir(conf, &file, &in_queue(&file)));
+    for channel in AlertChannel::all(conf) {
+        let markers = list_entries(&conf.var_dir.join("done").join(channel.name));
+        channel
+            .mark_done(&markers.iter().filter(|marker| in_queue(marker).exists()).map(|marker| file_name_of(marker)).collect::<Vec<_>>());
     }
-    copied.and_then(|()| fs::write(conf.run.join("loaded"), ""))
+    copied.and_then(|()| fs::write(conf.run_dir.join("loaded"), ""))
 }
 
-fn tidy(conf: &Conf) -> io::Result<()> {
-    // Before all copies are loaded none is known to be too many.
-    fs::metadata(conf.run.join("loaded"))?;
-    let (copies, last_words) = (conf.var.join("queue"), conf.var.join("in"));
-    let drafts = entries(&conf.var).into_iter().filter(|file| name_of(file).starts_with("new."));
-    let kept = entries(&copies).into_iter().chain(entries_below(&conf.var.join("done"))).chain(drafts);
-    let sent = kept.filter(|file| !queue::file(conf, name_of(file).trim_start_matches("new.")).exists());
-    let heard = entries(&last_words).into_iter().filter(|file| conf.run.join("heard").join(file.file_name().unwrap_or_default()).exists());
-    let _ = each(sent.chain(heard), fs::remove_file);
-    if entries(&copies).is_empty() && entries(&last_words).is_empty() { Ok(()) } else { Err(io::ErrorKind::DirectoryNotEmpty.into()) }
+/// Removes the files on disk that belong to alerts which are no longer queued or were already imported. Fails if any alert remains on disk.
+fn remove_stale_copies(conf: &AlertConfig) -> io::Result<()> {
+    // Until all copies are loaded, none of them is known to be stale.
+    fs::metadata(conf.run_dir.join("loaded"))?;
+    let (copies, disk_inbox) = (conf.var_dir.join("queue"), conf.var_dir.join("in"));
+    let drafts = list_entries(&conf.var_dir).into_iter().filter(|file| file_name_of(file).starts_with("new."));
+    let persisted = list_entries(&copies).into_iter().chain(list_subdirectory_entries(&conf.var_dir.join("done"))).chain(drafts);
+    let sent = persisted.filter(|file| !queue::queue_file_path(conf, file_name_of(file).trim_start_matches("new.")).exists());
+    let imported =
+        list_entries(&disk_inbox).into_iter().filter(|file| conf.run_dir.join("heard").join(file.file_name().unwrap_or_default()).exists());
+    let _ = try_all(sent.chain(imported), fs::remove_file);
+    if list_entries(&copies).is_empty() && list_entries(&disk_inbox).is_empty() {
+        Ok(())
+    } else {
+        Err(io::ErrorKind::DirectoryNotEmpty.into())
+    }
 }

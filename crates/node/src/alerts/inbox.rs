@@ -1,7 +1,7 @@
-//! Takes what was dropped into the queue.
+//! Moves alert files from the inbox into the queue. The entry point is [`drain_inbox`].
 //!
-//! A dropped file is named `ANYTHING.PID.NUMBER` and holds severity, kind, text, and a line with a dot when it is whole. The alert's time is
-//! the file's.
+//! A file in the inbox is named `ANYTHING.PID.NUMBER`. It holds the severity, the kind and the text, followed by a line with a dot once it
+//! is complete. The time of the alert is the file's modification time.
 
 use std::fs::{self, File};
 use std::io::Read;
@@ -9,100 +9,110 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use super::conf::Conf;
-use super::disk::{self, Job};
-use super::queue::{self, Alert, LONGEST_TEXT, Lock};
-use super::text::clean;
-use super::upkeep;
-use super::way::Way;
-use super::{Failure, epoch};
-use crate::alert::Severity;
+use super::channel::AlertChannel;
+use super::config::AlertConfig;
+use super::disk::{self, DiskJob};
+use super::housekeeping;
+use super::queue::{self, MAX_TEXT_BYTES, QueueLock, QueuedAlert};
+use super::text::sanitize_line;
+use super::{AlertCommandError, unix_time};
+use crate::alert::AlertSeverity;
 
-/// How long another process is waited for that takes alerts in.
-const PATIENCE: Duration = Duration::from_secs(20);
-/// Bytes that are read of a file. One that is longer is taken without a look at its end.
-const READ: usize = 4000;
-/// Seconds in which half a file may still become whole.
-const ON_ITS_WAY: i64 = 5;
+/// How long to wait for another process that is draining the inbox.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(20);
+/// The most bytes that are read from a file. A longer file is accepted without checking its end marker.
+const MAX_READ_BYTES: usize = 4000;
+/// The time during which an incomplete file is assumed to be still being written.
+const INCOMPLETE_GRACE_SECONDS: i64 = 5;
 
-enum Taken {
-    /// By this name in the queue.
-    As(String),
-    Never,
-    Later,
+/// What became of one file in the inbox.
+enum EnqueueOutcome {
+    /// The alert is in the queue under this name.
+    Queued(String),
+    /// The file is not a valid alert and is to be removed.
+    Rejected,
+    /// The file stays in the inbox for the next pass.
+    Deferred,
 }
 
-pub fn take_in(conf: &Conf) -> Result<(), Failure> {
-    let dropped = queue::entries(&conf.run.join("in"));
-    if dropped.is_empty() {
+/// Moves all complete alerts from the inbox into the queue, copies them to disk, and enforces the queue's size limit. Fails only if another
+/// process holds the lock for too long.
+pub fn drain_inbox(conf: &AlertConfig) -> Result<(), AlertCommandError> {
+    let inbox_files = queue::list_entries(&conf.run_dir.join("in"));
+    if inbox_files.is_empty() {
         return Ok(());
     }
-    let _lock = lock(conf)?;
-    let mut new = Vec::new();
-    for file in dropped.iter().filter(|file| file.is_file()) {
-        match admit(conf, file) {
-            Taken::As(name) => new.push(name),
-            Taken::Never => {}
-            Taken::Later => continue,
+    let _lock = lock_inbox(conf)?;
+    let mut queued = Vec::new();
+    for file in inbox_files.iter().filter(|file| file.is_file()) {
+        match enqueue_file(conf, file) {
+            EnqueueOutcome::Queued(name) => queued.push(name),
+            EnqueueOutcome::Rejected => {}
+            EnqueueOutcome::Deferred => continue,
         }
         let _ = fs::remove_file(file);
     }
-    if !new.is_empty() {
-        disk::run(Job::Keep, &new);
+    if !queued.is_empty() {
+        disk::run_disk_job(DiskJob::Persist, &queued);
     }
-    upkeep::bound(conf);
+    housekeeping::enforce_queue_limit(conf);
     Ok(())
 }
 
-fn lock(conf: &Conf) -> Result<Lock, Failure> {
+/// Takes the lock for draining the inbox, waiting up to [`LOCK_TIMEOUT`] for it.
+fn lock_inbox(conf: &AlertConfig) -> Result<QueueLock, AlertCommandError> {
     let begin = Instant::now();
-    while begin.elapsed() < PATIENCE {
-        if let Some(lock) = Lock::try_take(&conf.run.join("lock")) {
+    while begin.elapsed() < LOCK_TIMEOUT {
+        if let Some(lock) = QueueLock::try_acquire(&conf.run_dir.join("lock")) {
             return Ok(lock);
         }
         std::thread::sleep(Duration::from_millis(50));
     }
-    Err(Failure::Busy)
+    Err(AlertCommandError::Busy)
 }
 
-fn admit(conf: &Conf, file: &Path) -> Taken {
-    let name = queue::name_of(file);
+/// Parses one file of the inbox and writes it to the queue. The caller removes the original. A critical alert also ends the backoff of all
+/// channels.
+fn enqueue_file(conf: &AlertConfig, file: &Path) -> EnqueueOutcome {
+    let name = queue::file_name_of(file);
     let mut numbers = name.rsplit('.').map(|part| (!part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit())).then_some(part));
     let (Some(Some(number)), Some(Some(pid))) = (numbers.next(), numbers.next()) else {
         conf.log(&format!("not an alert: {name}"));
-        return Taken::Never;
+        return EnqueueOutcome::Rejected;
     };
     let mut bytes = Vec::new();
-    let read = File::open(file).and_then(|file| (&file).take(READ as u64).read_to_end(&mut bytes).and_then(|_| file.metadata()));
-    let Ok(written) = read else { return Taken::Later };
-    let Some(alert) = parse(&bytes, written.mtime()) else {
-        if written.mtime() >= epoch() - ON_ITS_WAY {
-            return Taken::Later;
+    let read = File::open(file).and_then(|file| (&file).take(MAX_READ_BYTES as u64).read_to_end(&mut bytes).and_then(|_| file.metadata()));
+    let Ok(metadata) = read else { return EnqueueOutcome::Deferred };
+    let Some(alert) = parse_inbox_file(&bytes, metadata.mtime()) else {
+        if metadata.mtime() >= unix_time() - INCOMPLETE_GRACE_SECONDS {
+            return EnqueueOutcome::Deferred;
         }
         conf.log(&format!("incomplete alert dropped: {name}"));
-        return Taken::Never;
+        return EnqueueOutcome::Rejected;
     };
-    // Hundredths of a second, and numbers of one length: names sort by time.
+    // The name has the time in hundredths of a second and a number of fixed length, so that names sort by time.
     let number = number.get(number.len().saturating_sub(6)..).unwrap_or(number);
-    let name = format!("{}{:02}.{pid}.{number:0>6}", alert.time, written.mtime_nsec() / 10_000_000);
-    let draft = conf.run.join(format!("new.{}", std::process::id()));
-    if fs::write(&draft, alert.line()).and_then(|()| fs::rename(&draft, queue::file(conf, &name))).is_err() {
+    let name = format!("{}{:02}.{pid}.{number:0>6}", alert.time, metadata.mtime_nsec() / 10_000_000);
+    let draft = conf.run_dir.join(format!("new.{}", std::process::id()));
+    if fs::write(&draft, alert.to_line()).and_then(|()| fs::rename(&draft, queue::queue_file_path(conf, &name))).is_err() {
         let _ = fs::remove_file(draft);
-        return Taken::Later;
+        return EnqueueOutcome::Deferred;
     }
-    // After hours without a mail server the pause is a quarter of an hour, and the server may be back.
-    if alert.severity == Severity::Critical {
-        Way::all(conf).for_each(|way| way.end_pause());
+    // After hours without a mail server the backoff is a quarter of an hour, and the server may be back by now.
+    if alert.severity == AlertSeverity::Critical {
+        AlertChannel::all(conf).for_each(|channel| channel.cancel_backoff());
     }
-    Taken::As(name)
+    EnqueueOutcome::Queued(name)
 }
 
-/// `None` where it is not whole.
-fn parse(bytes: &[u8], time: i64) -> Option<Alert> {
-    let whole = bytes.strip_suffix(b"\n.\n").or((bytes.len() >= READ).then_some(bytes))?;
-    let mut lines = whole.splitn(3, |byte| *byte == b'\n').map(|line| clean(line, LONGEST_TEXT));
-    let severity = Severity::parse(lines.next()?.trim()).unwrap_or(Severity::Warning);
+/// Parses the content of a file in the inbox. Returns `None` if it is incomplete. An unknown severity becomes a warning, and an invalid
+/// kind becomes `other`.
+fn parse_inbox_file(bytes: &[u8], time: i64) -> Option<QueuedAlert> {
+    let content = bytes.strip_suffix(b"\n.\n").or((bytes.len() >= MAX_READ_BYTES).then_some(bytes))?;
+    let mut lines = content.splitn(3, |byte| *byte == b'\n').map(|line| sanitize_line(line, MAX_TEXT_BYTES));
+    let severity = AlertSeverity::parse(lines.next()?.trim()).unwrap_or(AlertSeverity::Warning);
     let kind = lines.next()?;
-    let kind = Some(kind.trim()).filter(|kind| !kind.is_empty() && kind.chars().all(|sign| sign.is_ascii_lowercase() || sign == '-'));
-    Some(Alert { time, severity, kind: kind.unwrap_or("other").to_owned(), text: lines.next().unwrap_or_default() })
+    let kind = Some(kind.trim())
+        .filter(|kind| !kind.is_empty() && kind.chars().all(|character| character.is_ascii_lowercase() || character == '-'));
+    Some(QueuedAlert { time, severity, kind: kind.unwrap_or("other").to_owned(), text: lines.next().unwrap_or_default() })
 }

@@ -1,82 +1,102 @@
-//! A message as a mail to one receiver.
+//! Composes a mail from an [`AlertMessage`] and sends it to one recipient. The entry point is [`send_mail`].
 
 use std::io;
 use std::path::Path;
 use std::time::Duration;
 
-use super::conf::{Account, Conf};
-use super::curl::{Curl, Tried};
-use super::epoch;
-use super::message::Message;
-use super::text::{self, base64};
-use crate::alert::Severity;
-use crate::files::one_line;
+use super::config::{AlertConfig, MailRelayAccount};
+use super::curl::{CurlRequest, DeliveryResult};
+use super::message::AlertMessage;
+use super::text::{self, encode_base64};
+use super::unix_time;
+use crate::alert::AlertSeverity;
+use crate::files::to_single_line;
 
-/// All but Kerberos: where a server offers it, as Exchange does, curl would try nothing else, and there is no ticket. Before 7.34
-/// (Enterprise Linux 7) curl knows neither that nor this setting.
-const LOGINS: &str = "AUTH=PLAIN;AUTH=LOGIN;AUTH=CRAM-MD5;AUTH=DIGEST-MD5;AUTH=NTLM";
-/// SMTP allows lines of 998 characters.
-const WIDTH: usize = 900;
+/// All authentication mechanisms except Kerberos. If a server offers Kerberos, as Exchange does, curl would try nothing else, and there is
+/// no ticket. Before 7.34 (Enterprise Linux 7) curl knows neither that mechanism nor this option.
+const LOGIN_OPTIONS: &str = "AUTH=PLAIN;AUTH=LOGIN;AUTH=CRAM-MD5;AUTH=DIGEST-MD5;AUTH=NTLM";
+/// Longer lines are folded, because SMTP allows only 998 characters.
+const MAX_LINE_WIDTH: usize = 900;
 
-pub fn send(conf: &Conf, account: &Account, receiver: &str, message: &Message, scratch: &Path) -> Tried {
-    let mut curl = Curl::new(conf, scratch);
-    if settings(&mut curl, conf, account, receiver, message).is_err() {
-        return Tried::no_room();
+/// Makes one attempt to send `message` to `recipient` through `account`. `scratch` is the base path for temporary files.
+pub fn send_mail(
+    conf: &AlertConfig,
+    account: &MailRelayAccount,
+    recipient: &str,
+    message: &AlertMessage,
+    scratch: &Path,
+) -> DeliveryResult {
+    let mut curl = CurlRequest::new(conf, scratch);
+    if configure_smtp_request(&mut curl, conf, account, recipient, message).is_err() {
+        return DeliveryResult::write_failed();
     }
-    let heard = curl.run();
-    let said = if heard.reply.starts_with(['4', '5']) || heard.failure.is_empty() { heard.reply } else { heard.failure };
-    Tried { ok: heard.status == 0, curl: heard.status, said }
+    let output = curl.run();
+    let detail =
+        if output.server_reply.starts_with(['4', '5']) || output.curl_error.is_empty() { output.server_reply } else { output.curl_error };
+    DeliveryResult { succeeded: output.status == 0, curl_status: output.status, detail }
 }
 
-fn settings(curl: &mut Curl, conf: &Conf, account: &Account, receiver: &str, message: &Message) -> io::Result<()> {
-    let file = curl.file("mail", compose(conf, &account.from, message).as_bytes())?;
-    // curl greets with the path; without one that would be the name of the file it uploads.
-    curl.set("url", &format!("{}/{}", account.address(), full_name(conf)));
+/// Writes the mail to a temporary file, and sets curl's options for the server, TLS, the envelope and the login.
+fn configure_smtp_request(
+    curl: &mut CurlRequest,
+    conf: &AlertConfig,
+    account: &MailRelayAccount,
+    recipient: &str,
+    message: &AlertMessage,
+) -> io::Result<()> {
+    let file = curl.write_temp_file("mail", compose_mail(conf, &account.from, message).as_bytes())?;
+    // curl uses the URL's path as its EHLO name. Without a path it would use the name of the uploaded file.
+    curl.set_option("url", &format!("{}/{}", account.url(), ehlo_hostname(conf)));
     if account.security == "starttls" {
-        curl.switch_on("ssl-reqd");
+        curl.set_flag("ssl-reqd");
     }
     if account.security != "none" {
-        curl.trust()?;
+        curl.trust_configured_ca()?;
     }
-    curl.set("mail-from", &format!("<{}>", one_line(&account.from)));
-    curl.set("mail-rcpt", &format!("<{receiver}>"));
+    curl.set_option("mail-from", &format!("<{}>", to_single_line(&account.from)));
+    curl.set_option("mail-rcpt", &format!("<{recipient}>"));
     if !account.login.is_empty() {
-        curl.set("user", &format!("{}:{}", account.login, account.password));
-        curl.set("login-options", LOGINS);
+        curl.set_option("user", &format!("{}:{}", account.login, account.password));
+        curl.set_option("login-options", LOGIN_OPTIONS);
     }
-    curl.set("upload-file", &file);
+    curl.set_option("upload-file", &file);
     Ok(())
 }
 
-/// What a mail server wants to be greeted with.
-fn full_name(conf: &Conf) -> String {
-    let is_a_name = |name: &String| {
-        !name.is_empty() && !name.starts_with("localhost") && name.chars().all(|sign| sign.is_ascii_alphanumeric() || ".-".contains(sign))
+/// Returns the host name with which to greet a mail server: the output of `hostname -f` if that is usable, otherwise the kernel's node
+/// name.
+fn ehlo_hostname(conf: &AlertConfig) -> String {
+    let is_usable = |name: &String| {
+        !name.is_empty()
+            && !name.starts_with("localhost")
+            && name.chars().all(|character| character.is_ascii_alphanumeric() || ".-".contains(character))
     };
-    let resolved = crate::program::run(Duration::from_secs(3), conf.command("hostname").arg("-f")).ok().filter(is_a_name);
+    let resolved =
+        crate::subprocess::run_with_timeout(Duration::from_secs(3), conf.system_command("hostname").arg("-f")).ok().filter(is_usable);
     resolved.unwrap_or_else(|| rustix::system::uname().nodename().to_string_lossy().into_owned())
 }
 
-/// With lines ended as SMTP wants them. ASCII stays readable, everything else is base64.
-fn compose(conf: &Conf, from: &str, message: &Message) -> String {
-    let (node, from) = (one_line(&conf.node), one_line(from));
-    let mut body = message.words(conf);
+/// Returns the headers and the body of the mail, with the CRLF line ends that SMTP requires. A body of plain ASCII stays readable, and any
+/// other is encoded in base64.
+fn compose_mail(conf: &AlertConfig, from: &str, message: &AlertMessage) -> String {
+    let (node, from) = (to_single_line(&conf.node), to_single_line(from));
+    let mut body = message.body_lines(conf);
     let signature = format!("mfs-alert on {node}, cluster {}. More there: journalctl -t mfs-ha; and: mfsctl status", conf.cluster);
     body.extend([String::new(), "-- ".to_owned(), signature]);
-    let (charset, encoding, body): (_, _, Vec<String>) = if body.iter().all(|line| is_plain(line)) {
-        ("us-ascii", "7bit", body.iter().flat_map(|line| fold(line)).collect())
+    let (charset, encoding, body): (_, _, Vec<String>) = if body.iter().all(|line| is_printable_ascii(line)) {
+        ("us-ascii", "7bit", body.iter().flat_map(|line| fold_line(line)).collect())
     } else {
-        ("UTF-8", "base64", (body.join("\n") + "\n").as_bytes().chunks(57).map(base64).collect())
+        ("UTF-8", "base64", (body.join("\n") + "\n").as_bytes().chunks(57).map(encode_base64).collect())
     };
     let mut lines = vec![
         format!("From: MooseFS on {node} <{from}>"),
-        format!("To: {}", conf.to.join(",\r\n ")),
-        format!("Subject: {}", header(&message.subject(conf))),
-        format!("Date: {}", text::time(epoch(), &text::zone(), "%a, %d %b %Y %H:%M:%S %z")),
+        format!("To: {}", conf.recipients.join(",\r\n ")),
+        format!("Subject: {}", encode_header_value(&message.subject(conf))),
+        format!("Date: {}", text::format_time(unix_time(), &text::local_time_zone(), "%a, %d %b %Y %H:%M:%S %z")),
         format!("Message-ID: <{}.{node}@{}>", message.id, from.split_once('@').map_or(from.as_str(), |(_, domain)| domain)),
         "Auto-Submitted: auto-generated".to_owned(),
     ];
-    lines.extend((message.severity == Severity::Critical).then(|| "Importance: high".to_owned()));
+    lines.extend((message.severity == AlertSeverity::Critical).then(|| "Importance: high".to_owned()));
     lines.extend([
         "MIME-Version: 1.0".to_owned(),
         format!("Content-Type: text/plain; charset={charset}"),
@@ -87,33 +107,34 @@ fn compose(conf: &Conf, from: &str, message: &Message) -> String {
     lines.join("\r\n") + "\r\n"
 }
 
-fn is_plain(text: &str) -> bool {
+fn is_printable_ascii(text: &str) -> bool {
     text.bytes().all(|byte| matches!(byte, b' '..=b'~'))
 }
 
-/// A long line of ASCII as several, broken after a blank where there is one.
-fn fold(mut rest: &str) -> Vec<String> {
+/// Splits an ASCII line into lines of at most [`MAX_LINE_WIDTH`] characters, after a space where possible.
+fn fold_line(mut rest: &str) -> Vec<String> {
     let mut lines = Vec::new();
-    while let Some(most) = rest.get(..WIDTH).filter(|_| rest.len() > WIDTH) {
-        let (line, behind) = rest.split_at(most.rfind(' ').map_or(WIDTH, |blank| blank + 1));
+    while let Some(longest) = rest.get(..MAX_LINE_WIDTH).filter(|_| rest.len() > MAX_LINE_WIDTH) {
+        let (line, remainder) = rest.split_at(longest.rfind(' ').map_or(MAX_LINE_WIDTH, |blank| blank + 1));
         lines.push(line.to_owned());
-        rest = behind;
+        rest = remainder;
     }
     lines.push(rest.to_owned());
     lines
 }
 
-/// As it is where it is plain ASCII that no reader would decode, else in encoded words (RFC 2047) of whole characters.
-fn header(text: &str) -> String {
-    if is_plain(text) && !text.contains("=?") {
+/// Encodes `text` for a mail header. Printable ASCII that no reader would decode stays unchanged. Anything else becomes RFC 2047 encoded
+/// words, each with whole characters.
+fn encode_header_value(text: &str) -> String {
+    if is_printable_ascii(text) && !text.contains("=?") {
         return text.to_owned();
     }
     let mut pieces: Vec<String> = Vec::new();
-    for sign in text.chars() {
+    for character in text.chars() {
         match pieces.last_mut() {
-            Some(piece) if piece.len() < 36 => piece.push(sign),
-            _ => pieces.push(sign.into()),
+            Some(piece) if piece.len() < 36 => piece.push(character),
+            _ => pieces.push(character.into()),
         }
     }
-    pieces.iter().map(|piece| format!("=?UTF-8?B?{}?=", base64(piece.as_bytes()))).collect::<Vec<_>>().join("\r\n ")
+    pieces.iter().map(|piece| format!("=?UTF-8?B?{}?=", encode_base64(piece.as_bytes()))).collect::<Vec<_>>().join("\r\n ")
 }

@@ -1,81 +1,104 @@
-//! What waits on a way goes in one message.
+//! Combines all alerts that wait on one channel into a single [`AlertMessage`].
 
-use super::conf::Conf;
-use super::queue::Alert;
-use super::text::{self, clean, clock};
-use crate::alert::Severity;
-use crate::files::one_line;
+use super::config::AlertConfig;
+use super::queue::QueuedAlert;
+use super::text::{self, format_date_time, sanitize_line};
+use crate::alert::AlertSeverity;
+use crate::files::to_single_line;
 
-/// Bytes of a subject, without the count of further alerts.
-const SUBJECT: usize = 160;
-/// Of very many alerts so many of the first and of the last are shown.
-const FIRST: usize = 10;
-const LAST: usize = 50;
+/// The longest subject, not counting the number of further alerts that is appended to it.
+const MAX_SUBJECT_BYTES: usize = 160;
+/// A very long message shows only this many of its first alerts, and [`TRAILING_GROUPS_SHOWN`] of its last ones.
+const LEADING_GROUPS_SHOWN: usize = 10;
+const TRAILING_GROUPS_SHOWN: usize = 50;
 
-/// The same words several times are one line with a count.
-pub struct Line {
-    pub first: i64,
+/// Alerts with the same severity, kind and text, which are shown as one line with a count.
+pub struct AlertGroup {
+    /// The time of the first occurrence, in seconds since 1970.
+    pub first_time: i64,
     pub count: usize,
-    pub last: Alert,
+    pub latest: QueuedAlert,
 }
 
-pub struct Message {
+/// The content of one mail or webhook request, which summarises one or more alerts.
+pub struct AlertMessage {
     pub id: String,
-    /// Of the gravest alert, the last of these.
-    pub severity: Severity,
+    /// The severity of the most severe alert, or of the latest of several such. `kind` and `text` are from the same alert.
+    pub severity: AlertSeverity,
     pub kind: String,
     pub text: String,
-    /// In the order of their last time.
-    pub lines: Vec<Line>,
-    /// Alerts that were dropped, and not reported on this way.
-    pub lost: i64,
+    /// The alerts, ordered by their latest occurrence.
+    pub groups: Vec<AlertGroup>,
+    /// The number of dropped alerts that have not been reported on this channel yet.
+    pub dropped_count: i64,
 }
 
-impl Message {
-    /// Of these files of the queue; `None` where none can be read.
-    pub fn of(conf: &Conf, names: &[String], lost: i64) -> Option<Self> {
-        Self::new(format!("{}-{}", names.first()?, names.last()?), names.iter().filter_map(|name| Alert::read(conf, name)), lost)
+impl AlertMessage {
+    /// Builds a message from the named files of the queue. Returns `None` if none of them can be read.
+    pub fn from_queue(conf: &AlertConfig, names: &[String], dropped_count: i64) -> Option<Self> {
+        Self::new(
+            format!("{}-{}", names.first()?, names.last()?),
+            names.iter().filter_map(|name| QueuedAlert::read(conf, name)),
+            dropped_count,
+        )
     }
 
-    pub fn new(id: String, alerts: impl IntoIterator<Item = Alert>, lost: i64) -> Option<Self> {
-        let mut lines: Vec<Line> = Vec::new();
+    /// Builds a message from `alerts` and groups identical ones. Returns `None` if there are no alerts.
+    pub fn new(id: String, alerts: impl IntoIterator<Item = QueuedAlert>, dropped_count: i64) -> Option<Self> {
+        let mut groups: Vec<AlertGroup> = Vec::new();
         for alert in alerts {
-            let same = |Line { last, .. }: &Line| last.severity == alert.severity && last.kind == alert.kind && last.text == alert.text;
-            let earlier = lines.iter().position(same).map(|at| lines.remove(at));
-            let (first, before) = earlier.map_or((alert.time, 0), |line| (line.first, line.count));
-            lines.push(Line { first, count: before + 1, last: alert });
+            let same = |AlertGroup { latest: last, .. }: &AlertGroup| {
+                last.severity == alert.severity && last.kind == alert.kind && last.text == alert.text
+            };
+            let earlier = groups.iter().position(same).map(|at| groups.remove(at));
+            let (first, before) = earlier.map_or((alert.time, 0), |line| (line.first_time, line.count));
+            groups.push(AlertGroup { first_time: first, count: before + 1, latest: alert });
         }
-        let gravest = lines.iter().map(|line| &line.last).max_by_key(|alert| alert.severity)?;
-        Some(Self { id, severity: gravest.severity, kind: gravest.kind.clone(), text: gravest.text.clone(), lines, lost })
+        let most_severe = groups.iter().map(|line| &line.latest).max_by_key(|alert| alert.severity)?;
+        Some(Self {
+            id,
+            severity: most_severe.severity,
+            kind: most_severe.kind.clone(),
+            text: most_severe.text.clone(),
+            groups,
+            dropped_count,
+        })
     }
 
-    pub fn subject(&self, conf: &Conf) -> String {
-        let whole = one_line(&format!("[{}] {}: {}", conf.cluster, conf.node, self.text));
-        let subject = if whole.len() > SUBJECT { clean(whole.as_bytes(), SUBJECT - 3) + "..." } else { whole };
-        match self.lines.len() {
+    /// Returns the subject: the cluster, the node, the text of the most severe alert, and the number of further alerts.
+    pub fn subject(&self, conf: &AlertConfig) -> String {
+        let full_subject = to_single_line(&format!("[{}] {}: {}", conf.cluster, conf.node, self.text));
+        let subject = if full_subject.len() > MAX_SUBJECT_BYTES {
+            sanitize_line(full_subject.as_bytes(), MAX_SUBJECT_BYTES - 3) + "..."
+        } else {
+            full_subject
+        };
+        match self.groups.len() {
             0 | 1 => subject,
-            all => format!("{subject} (+{})", all - 1),
+            total => format!("{subject} (+{})", total - 1),
         }
     }
 
-    /// The alerts in lines of words.
-    pub fn words(&self, conf: &Conf) -> Vec<String> {
-        let (zone, mut words) = (text::zone(), Vec::new());
-        let hidden = FIRST..self.lines.len().saturating_sub(LAST);
-        for (number, Line { first, count, last }) in self.lines.iter().enumerate() {
+    /// Returns the body as lines of text, with each alert's local time, severity and repeat count.
+    pub fn body_lines(&self, conf: &AlertConfig) -> Vec<String> {
+        let (zone, mut body) = (text::local_time_zone(), Vec::new());
+        let hidden = LEADING_GROUPS_SHOWN..self.groups.len().saturating_sub(TRAILING_GROUPS_SHOWN);
+        for (number, AlertGroup { first_time: first, count, latest: last }) in self.groups.iter().enumerate() {
             if hidden.contains(&number) {
-                words.extend((number == FIRST).then(|| format!("... {} more ...", hidden.len())));
+                body.extend((number == LEADING_GROUPS_SHOWN).then(|| format!("... {} more ...", hidden.len())));
                 continue;
             }
-            words.push(format!("{}  {}  {}: {}", clock(last.time, &zone), last.severity.word(), conf.node, last.text));
+            body.push(format!("{}  {}  {}: {}", format_date_time(last.time, &zone), last.severity.as_str(), conf.node, last.text));
             if *count > 1 {
-                words.push(format!("    {count} times since {}", clock(*first, &zone)));
+                body.push(format!("    {count} times since {}", format_date_time(*first, &zone)));
             }
         }
-        if self.lost > 0 {
-            words
-                .push(format!("{} older alerts were dropped: too many were waiting, or for too long. See journalctl -t mfs-ha", self.lost));
+        if self.dropped_count > 0 {
+            body.push(format!(
+                "{} older alerts were dropped: too many were waiting, or for too long. See journalctl -t mfs-ha",
+                self.dropped_count
+            ));
         }
-        words
+        body
     }
 }

@@ -1,29 +1,29 @@
-//! `mfs-alert`: tells people what happens to the takeover, by mail and webhook. See docs/watching.md.
+//! `mfs-alert`: delivers the HA agent's alerts by mail and webhook. The entry point is [`run_alert_command`]. See docs/watching.md.
 //!
-//! `mfs-ha` drops a small file into `RUN/in` and goes on: nothing here can delay or fail a takeover. A path unit of systemd then starts
-//! the worker, which keeps a copy on the disk, sends it, and tries for five days.
+//! `mfs-ha` writes a small file to `RUN/in` and continues, so nothing here can delay a failover or make it fail. A systemd path unit then
+//! starts the worker, which keeps a copy on disk, sends the alert, and retries for five days.
 
-mod conf;
+mod channel;
+mod cli;
+mod config;
 mod curl;
 mod disk;
+mod housekeeping;
 mod inbox;
 mod mail;
 mod message;
-mod people;
 mod queue;
 mod text;
-mod upkeep;
-mod way;
 mod webhook;
 mod worker;
 
 use std::io::Write;
 use std::process::ExitCode;
 
-use conf::Conf;
+use config::AlertConfig;
 use rustix::fs::Mode;
 
-const CONF: &str = "/etc/mfs-alert.conf";
+const CONFIG_PATH: &str = "/etc/mfs-alert.conf";
 
 const USAGE: &str = "\
 usage: mfs-alert COMMAND
@@ -32,50 +32,54 @@ usage: mfs-alert COMMAND
   send SEVERITY KIND TEXT...    send an alert (severity: critical, warning, notice)
   for systemd and mfs-ha: work save";
 
-/// Why a command did not do its work.
-enum Failure {
+/// The reason why an `mfs-alert` command failed.
+enum AlertCommandError {
     Usage,
     /// Another process keeps the queue locked.
     Busy,
     Other(String),
 }
 
-pub fn main(words: &[String]) -> ExitCode {
-    let Some((command, rest)) = words.split_first().filter(|(first, _)| !matches!(first.as_str(), "" | "help" | "-h" | "--help")) else {
-        return crate::say((USAGE.to_owned(), 64));
+/// Runs the `mfs-alert` command that `args` name.
+///
+/// The exit status is 64 for wrong usage, 75 if the queue stays locked, 78 if the configuration is unreadable, and 1 for other failures.
+pub fn run_alert_command(args: &[String]) -> ExitCode {
+    let Some((command, rest)) = args.split_first().filter(|(first, _)| !matches!(first.as_str(), "" | "help" | "-h" | "--help")) else {
+        return crate::print_with_status((USAGE.to_owned(), 64));
     };
     rustix::process::umask(Mode::from_raw_mode(0o077));
-    let file = crate::conf(CONF, "MFS_ALERT_CONF");
-    let Ok(text) = std::fs::read(&file) else { return complain(&format!("mfs-alert: cannot read {file}"), 78) };
-    let conf = Conf::parse(&String::from_utf8_lossy(&text));
-    let done = match command.as_str() {
-        "work" => worker::work(&conf),
-        "save" => upkeep::prepare(&conf).and_then(|()| inbox::take_in(&conf)),
-        "send" => people::send(&conf, rest),
-        "queue" => people::queue(&conf),
-        "test" => people::test(&conf),
-        disk::COMMAND => disk::command(&conf, rest),
-        _ => Err(Failure::Usage),
+    let file = crate::resolve_config_path(CONFIG_PATH, "MFS_ALERT_CONF");
+    let Ok(text) = std::fs::read(&file) else { return fail_with_message(&format!("mfs-alert: cannot read {file}"), 78) };
+    let conf = AlertConfig::parse(&String::from_utf8_lossy(&text));
+    let result = match command.as_str() {
+        "work" => worker::run_worker(&conf),
+        "save" => housekeeping::create_queue_directories(&conf).and_then(|()| inbox::drain_inbox(&conf)),
+        "send" => cli::run_send(&conf, rest),
+        "queue" => cli::run_queue(&conf),
+        "test" => cli::run_test(&conf),
+        disk::DISK_SUBCOMMAND => disk::execute_disk_subcommand(&conf, rest),
+        _ => Err(AlertCommandError::Usage),
     };
-    match done {
+    match result {
         Ok(()) => ExitCode::SUCCESS,
-        Err(Failure::Usage) => complain(USAGE, 64),
-        Err(Failure::Busy) => ExitCode::from(75),
-        Err(Failure::Other(why)) => complain(&format!("mfs-alert: {why}"), 1),
+        Err(AlertCommandError::Usage) => fail_with_message(USAGE, 64),
+        Err(AlertCommandError::Busy) => ExitCode::from(75),
+        Err(AlertCommandError::Other(reason)) => fail_with_message(&format!("mfs-alert: {reason}"), 1),
     }
 }
 
-fn complain(words: &str, status: u8) -> ExitCode {
-    let _ = writeln!(std::io::stderr(), "{words}");
+/// Prints `message` to standard error and returns `status` as an exit code.
+fn fail_with_message(message: &str, status: u8) -> ExitCode {
+    let _ = writeln!(std::io::stderr(), "{message}");
     ExitCode::from(status)
 }
 
-/// Seconds since the boot. They never jump, as the clock may: pauses and rates go by them.
-fn uptime() -> i64 {
-    i64::try_from(crate::machine::uptime() / 1000).unwrap_or_default()
+/// Returns the seconds since boot. Backoff and rate limits use them, because they never jump as the wall clock may.
+fn uptime_seconds() -> i64 {
+    i64::try_from(crate::machine::uptime_ms() / 1000).unwrap_or_default()
 }
 
-/// Seconds since 1970.
-fn epoch() -> i64 {
+/// Returns the seconds since 1970.
+fn unix_time() -> i64 {
     jiff::Timestamp::now().as_second()
 }

@@ -1,103 +1,108 @@
-//! What waits to be sent. Other versions read and write the same files.
+//! The files of the alert queue, whose entries are [`QueuedAlert`]s. Other versions of the program read and write the same files.
 //!
-//! | file | what |
+//! | file | content |
 //! |---|---|
-//! | `RUN/in` | alerts as they were dropped; `VAR/in`: by a node that was about to reboot |
-//! | `RUN/heard` | those of `VAR/in` that were taken in |
-//! | `RUN/queue` | a file an alert, whose name sorts by time; `VAR/queue`: copies that survive a reboot |
-//! | `RUN/done/WAY` | what a way has sent or given up; `VAR/done/WAY`: the same of copies that another way has still to send |
-//! | `RUN/tried` | when an alert failed first |
-//! | `RUN/dropped` | how many were too many since the boot; `RUN/overflow`: a line for each that `mfs-ha` took out of `RUN/in` |
-//! | `RUN/way/WAY` | see way.rs |
+//! | `RUN/in` | the inbox of new alerts; `VAR/in`: those of a node that was about to reboot |
+//! | `RUN/heard` | markers for the files of `VAR/in` that were imported |
+//! | `RUN/queue` | one file per alert, whose name sorts by time; `VAR/queue`: copies that survive a reboot |
+//! | `RUN/done/CHANNEL` | markers for what a channel has sent or given up; `VAR/done/CHANNEL`: the same for copies that another channel still has to send |
+//! | `RUN/tried` | the time of each alert's first failure |
+//! | `RUN/dropped` | the number of alerts dropped since boot; `RUN/overflow`: one line for each that `mfs-ha` removed from `RUN/in` |
+//! | `RUN/way/CHANNEL` | the state of a channel, see `AlertChannel` |
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{FlockOperation, flock};
 
-use super::conf::Conf;
-use super::text::clean;
-use crate::alert::Severity;
+use super::config::AlertConfig;
+use super::text::sanitize_line;
+use crate::alert::AlertSeverity;
 use crate::files;
 
-/// Bytes of an alert's text.
-pub const LONGEST_TEXT: usize = 1000;
+/// The longest text of an alert.
+pub const MAX_TEXT_BYTES: usize = 1000;
 
-/// A file of the queue: `EPOCH TAB SEVERITY TAB KIND TAB TEXT`.
-pub struct Alert {
+/// An alert in the queue. Its file holds `EPOCH TAB SEVERITY TAB KIND TAB TEXT`.
+pub struct QueuedAlert {
     pub time: i64,
-    pub severity: Severity,
+    pub severity: AlertSeverity,
     pub kind: String,
     pub text: String,
 }
 
-impl Alert {
-    /// `None` where it is gone, or damaged.
-    pub fn read(conf: &Conf, name: &str) -> Option<Self> {
-        let bytes = fs::read(file(conf, name)).ok()?;
+impl QueuedAlert {
+    /// Reads the named alert from the queue. Returns `None` if its file is gone or damaged.
+    pub fn read(conf: &AlertConfig, name: &str) -> Option<Self> {
+        let bytes = fs::read(queue_file_path(conf, name)).ok()?;
         let line = bytes.split(|byte| *byte == b'\n').next()?;
-        let mut fields = line.splitn(4, |byte| *byte == b'\t').map(|field| clean(field, LONGEST_TEXT));
-        let (time, severity) = (fields.next()?.parse().ok()?, Severity::parse(&fields.next()?)?);
+        let mut fields = line.splitn(4, |byte| *byte == b'\t').map(|field| sanitize_line(field, MAX_TEXT_BYTES));
+        let (time, severity) = (fields.next()?.parse().ok()?, AlertSeverity::parse(&fields.next()?)?);
         Some(Self { time, severity, kind: fields.next()?, text: fields.next()? })
     }
 
-    pub fn line(&self) -> String {
-        format!("{}\t{}\t{}\t{}\n", self.time, self.severity.word(), self.kind, self.text)
+    /// Returns the content of this alert's file in the queue.
+    pub fn to_line(&self) -> String {
+        format!("{}\t{}\t{}\t{}\n", self.time, self.severity.as_str(), self.kind, self.text)
     }
 }
 
-/// Held until it is dropped.
-pub struct Lock(File);
+/// An exclusive `flock` on a file, which is released on drop.
+pub struct QueueLock(File);
 
-impl Lock {
-    pub fn try_take(path: &Path) -> Option<Self> {
+impl QueueLock {
+    /// Creates and locks the file without waiting. Returns `None` if it is already locked or cannot be created.
+    pub fn try_acquire(path: &Path) -> Option<Self> {
         let file = File::create(path).ok()?;
         flock(&file, FlockOperation::NonBlockingLockExclusive).ok().map(|()| Self(file))
     }
 }
 
-impl Drop for Lock {
-    /// Closing is not enough: a child that is stuck before its `exec` has the file open too.
+impl Drop for QueueLock {
+    /// Unlocks explicitly. Closing the file is not enough, because a child that hangs before its `exec` has it open too.
     fn drop(&mut self) {
         let _ = flock(&self.0, FlockOperation::Unlock);
     }
 }
 
-/// What is in a directory and not hidden, sorted.
-pub fn entries(dir: &Path) -> Vec<PathBuf> {
-    let all = fs::read_dir(dir).into_iter().flatten().flatten();
-    let mut paths: Vec<PathBuf> = all.map(|entry| entry.path()).filter(|path| !name_of(path).starts_with('.')).collect();
+/// Returns the sorted paths in a directory, without hidden files. An unreadable directory counts as empty.
+pub fn list_entries(dir: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
+    let mut paths: Vec<PathBuf> = entries.map(|entry| entry.path()).filter(|path| !file_name_of(path).starts_with('.')).collect();
     paths.sort();
     paths
 }
 
-/// What is in the directories of a directory.
-pub fn entries_below(dir: &Path) -> Vec<PathBuf> {
-    entries(dir).iter().flat_map(|dir| entries(dir)).collect()
+/// Returns the paths in all direct subdirectories of `dir`.
+pub fn list_subdirectory_entries(dir: &Path) -> Vec<PathBuf> {
+    list_entries(dir).iter().flat_map(|dir| list_entries(dir)).collect()
 }
 
-pub fn name_of(path: &Path) -> String {
+/// Returns the last component of `path` as a string.
+pub fn file_name_of(path: &Path) -> String {
     path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }
 
-pub fn number(path: &Path) -> Option<i64> {
-    files::first_line(path)?.trim().parse().ok()
+/// Reads the integer in the first line of a file. Returns `None` if the file is missing or holds none.
+pub fn read_number(path: &Path) -> Option<i64> {
+    files::read_first_line(path)?.trim().parse().ok()
 }
 
-/// Changes the count in a file.
-pub fn add(path: &Path, more: i64) {
-    let _ = files::put(path, &(number(path).unwrap_or(0) + more).to_string());
+/// Adds `delta` to the number in a file, ignoring errors. A missing file counts as 0.
+pub fn add_to_counter(path: &Path, delta: i64) {
+    let _ = files::write_atomically(path, &(read_number(path).unwrap_or(0) + delta).to_string());
 }
 
-pub fn count<T>(all: &[T]) -> i64 {
-    i64::try_from(all.len()).unwrap_or(i64::MAX)
+pub fn len_as_i64<T>(items: &[T]) -> i64 {
+    i64::try_from(items.len()).unwrap_or(i64::MAX)
 }
 
-pub fn file(conf: &Conf, name: &str) -> PathBuf {
-    conf.run.join("queue").join(name)
+/// Returns the path of the named alert in `RUN/queue`.
+pub fn queue_file_path(conf: &AlertConfig, name: &str) -> PathBuf {
+    conf.run_dir.join("queue").join(name)
 }
 
-/// Of all that wait, the oldest first.
-pub fn names(conf: &Conf) -> Vec<String> {
-    entries(&conf.run.join("queue")).iter().filter(|path| path.is_file()).map(|path| name_of(path)).collect()
+/// Returns the file names of all queued alerts, oldest first.
+pub fn list_queued_names(conf: &AlertConfig) -> Vec<String> {
+    list_entries(&conf.run_dir.join("queue")).iter().filter(|path| path.is_file()).map(|path| file_name_of(path)).collect()
 }

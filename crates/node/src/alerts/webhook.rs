@@ -1,151 +1,163 @@
-//! A message as a document for the webhook.
+//! Renders an [`AlertMessage`] as JSON and posts it to the webhook. The entry point is [`send_webhook`].
 
 use std::io;
 use std::path::Path;
 
 use jiff::tz::TimeZone;
 
-use super::conf::{Conf, Hook};
-use super::curl::{Curl, Tried};
-use super::message::{Line, Message};
-use super::text::{self, clean, json};
-use crate::files::one_line;
+use super::config::{AlertConfig, WebhookTarget};
+use super::curl::{CurlRequest, DeliveryResult};
+use super::message::{AlertGroup, AlertMessage};
+use super::text::{self, quote_json, sanitize_line};
+use crate::files::to_single_line;
 
-/// Bytes of an answer that are kept.
-const ANSWER: usize = 200;
-/// Shorter parts of a secret are common words.
-const SECRET: usize = 8;
+/// The most bytes of a response body that are kept for the result.
+const MAX_QUOTED_RESPONSE_BYTES: usize = 200;
+/// Shorter parts of a URL or a token are common words, and do not count as secrets.
+const MIN_SECRET_LENGTH: usize = 8;
 
-/// Services that show no `text`, or take nothing else.
+/// A chat service that needs its own payload, because it ignores the field `text` or accepts no other fields.
 #[derive(Clone, Copy)]
-enum Chat {
-    /// DingTalk and WeCom.
-    Robot,
+enum ChatService {
+    /// DingTalk and WeCom, whose bots share one format.
+    DingTalkOrWeCom,
     Feishu,
     Discord,
     Google,
     Teams,
 }
 
-impl Hook {
-    /// Scheme, host with port, and what stands behind them.
-    fn parts(&self) -> (&str, &str, &str) {
-        let (scheme, rest) = self.address.split_once("://").unwrap_or(("http", &self.address));
+impl WebhookTarget {
+    /// Splits the URL into its scheme, its host with the port, and the rest. A user name and password are dropped.
+    fn split_url(&self) -> (&str, &str, &str) {
+        let (scheme, rest) = self.url.split_once("://").unwrap_or(("http", &self.url));
         let (authority, path) = rest.split_once(['/', '?', '#']).unwrap_or((rest, ""));
         (scheme, authority.rsplit_once('@').map_or(authority, |(_, host)| host), path)
     }
 
-    /// The address without its secrets.
-    pub fn shown(&self) -> String {
-        let (scheme, host, _) = self.parts();
+    /// Returns the scheme and the host of the URL, without the parts that may be secret.
+    pub fn redacted_url(&self) -> String {
+        let (scheme, host, _) = self.split_url();
         format!("{scheme}://{host}")
     }
 
-    fn chat(&self) -> Option<Chat> {
-        let host = self.parts().1.split(':').next()?;
+    /// Recognises a chat service by the URL. Returns `None` if the webhook gets the generic JSON document.
+    fn chat_service(&self) -> Option<ChatService> {
+        let host = self.split_url().1.split(':').next()?;
         match host {
-            "oapi.dingtalk.com" | "qyapi.weixin.qq.com" => Some(Chat::Robot),
-            // Not its older robots, which show `text`, nor flows of its users, which may read the rest.
-            "open.feishu.cn" | "open.larksuite.com" => self.address.contains("/bot/v2/").then_some(Chat::Feishu),
-            "chat.googleapis.com" => Some(Chat::Google),
-            // Not its addresses for the documents of Slack.
+            "oapi.dingtalk.com" | "qyapi.weixin.qq.com" => Some(ChatService::DingTalkOrWeCom),
+            // Feishu's older bots show `text`, and flows of its users may read the other fields, so both get the generic document.
+            "open.feishu.cn" | "open.larksuite.com" => self.url.contains("/bot/v2/").then_some(ChatService::Feishu),
+            "chat.googleapis.com" => Some(ChatService::Google),
+            // Discord's Slack-compatible URLs get the generic document.
             _ if matches!(host, "discord.com" | "discordapp.com") || host.ends_with(".discord.com") => {
-                (!self.address.contains("/slack")).then_some(Chat::Discord)
+                (!self.url.contains("/slack")).then_some(ChatService::Discord)
             }
-            _ => (host.ends_with(".logic.azure.com") || host.ends_with(".powerplatform.com")).then_some(Chat::Teams),
+            _ => (host.ends_with(".logic.azure.com") || host.ends_with(".powerplatform.com")).then_some(ChatService::Teams),
         }
     }
 
-    /// Many servers name the path in a 404, and some the key that they refuse.
-    fn is_betrayed_by(&self, answer: &str) -> bool {
+    /// Returns whether `response` contains a secret from the URL, the token or a header. Many servers repeat the path in a 404, and some
+    /// repeat the key that they refuse.
+    fn is_secret_leaked_by(&self, response: &str) -> bool {
         let keys = self.headers.iter().filter_map(|header| header.split_once(':')).map(|(_, value)| value.trim());
-        let mut secrets = self.parts().2.split(['/', '?', '#', '&', '=']).chain(self.token.as_deref()).chain(keys);
-        secrets.any(|secret| secret.len() >= SECRET && answer.contains(secret))
+        let mut secrets = self.split_url().2.split(['/', '?', '#', '&', '=']).chain(self.token.as_deref()).chain(keys);
+        secrets.any(|secret| secret.len() >= MIN_SECRET_LENGTH && response.contains(secret))
     }
 
-    /// Robots of chat services refuse with status 200, and say so in the answer only.
-    fn refuses_with(&self, answer: &str) -> bool {
-        let field = match self.chat() {
-            Some(Chat::Robot) => r#""errcode":"#,
-            Some(Chat::Feishu) => r#""code":"#,
+    /// Returns whether a response body holds a chat service's error code. Their bots reject a message with status 200, and report that only
+    /// in the body.
+    fn is_rejection(&self, response: &str) -> bool {
+        let field = match self.chat_service() {
+            Some(ChatService::DingTalkOrWeCom) => r#""errcode":"#,
+            Some(ChatService::Feishu) => r#""code":"#,
             _ => return false,
         };
-        answer.replace(' ', "").split(field).skip(1).any(|value| value.starts_with(|sign| matches!(sign, '1'..='9' | '-')))
+        response.replace(' ', "").split(field).skip(1).any(|value| value.starts_with(|character| matches!(character, '1'..='9' | '-')))
     }
 }
 
-pub fn send(conf: &Conf, hook: &Hook, message: &Message, scratch: &Path) -> Tried {
-    let mut curl = Curl::new(conf, scratch);
-    if settings(&mut curl, hook, &document(conf, hook, message)).is_err() {
-        return Tried::no_room();
+/// Makes one attempt to post `message` to the webhook. The result quotes the response body unless that contains a secret. `scratch` is the
+/// base path for temporary files.
+pub fn send_webhook(conf: &AlertConfig, hook: &WebhookTarget, message: &AlertMessage, scratch: &Path) -> DeliveryResult {
+    let mut curl = CurlRequest::new(conf, scratch);
+    if configure_webhook_request(&mut curl, hook, &render_payload(conf, hook, message)).is_err() {
+        return DeliveryResult::write_failed();
     }
-    let mut heard = curl.run();
-    heard.answer.retain(|byte| *byte != 0);
-    let answer = clean(heard.answer.trim_ascii_end(), ANSWER);
-    let ok = status(&heard.reply).is_some_and(|status| status / 100 == 2) && !hook.refuses_with(&answer);
-    let said = if !heard.reply.starts_with("HTTP/") {
-        if heard.failure.is_empty() { "no answer".to_owned() } else { heard.failure }
-    } else if answer.is_empty() || hook.is_betrayed_by(&String::from_utf8_lossy(&heard.answer)) {
-        heard.reply
+    let mut output = curl.run();
+    output.response_body.retain(|byte| *byte != 0);
+    let body = sanitize_line(output.response_body.trim_ascii_end(), MAX_QUOTED_RESPONSE_BYTES);
+    let ok = parse_http_status(&output.server_reply).is_some_and(|status| status / 100 == 2) && !hook.is_rejection(&body);
+    let detail = if !output.server_reply.starts_with("HTTP/") {
+        if output.curl_error.is_empty() { "no answer".to_owned() } else { output.curl_error }
+    } else if body.is_empty() || hook.is_secret_leaked_by(&String::from_utf8_lossy(&output.response_body)) {
+        output.server_reply
     } else {
-        format!("{}: {answer}", heard.reply)
+        format!("{}: {body}", output.server_reply)
     };
-    Tried { ok, curl: heard.status, said }
+    DeliveryResult { succeeded: ok, curl_status: output.status, detail }
 }
 
-/// Whether these words of a failure say that the webhook was there, and did not take the message.
-pub fn was_refused(said: &str) -> bool {
-    status(said).is_some_and(|status| matches!(status / 100, 2 | 4))
+/// Returns whether the text of a failed delivery shows that the webhook was reached and rejected the message, with a status of 2xx or 4xx.
+pub fn was_rejected_by_server(error: &str) -> bool {
+    parse_http_status(error).is_some_and(|status| matches!(status / 100, 2 | 4))
 }
 
-fn status(reply: &str) -> Option<u16> {
+/// Returns the code in an HTTP status line, or `None` for any other text.
+fn parse_http_status(reply: &str) -> Option<u16> {
     reply.strip_prefix("HTTP/")?.split_once(' ')?.1.get(..3)?.parse().ok()
 }
 
-fn settings(curl: &mut Curl, hook: &Hook, document: &str) -> io::Result<()> {
-    let file = curl.file("json", format!("{document}\n").as_bytes())?;
-    curl.set("url", &hook.address);
-    curl.trust()?;
-    curl.set("header", "Content-Type: application/json");
-    curl.set("header", "Expect:");
+/// Writes `document` to a temporary file, and sets curl's options for posting it: the URL, the certificates and the headers.
+fn configure_webhook_request(curl: &mut CurlRequest, hook: &WebhookTarget, document: &str) -> io::Result<()> {
+    let file = curl.write_temp_file("json", format!("{document}\n").as_bytes())?;
+    curl.set_option("url", &hook.url);
+    curl.trust_configured_ca()?;
+    curl.set_option("header", "Content-Type: application/json");
+    curl.set_option("header", "Expect:");
     for header in hook.token.iter().map(|token| format!("Authorization: Bearer {token}")).chain(hook.headers.iter().cloned()) {
-        curl.set("header", &one_line(&header));
+        curl.set_option("header", &to_single_line(&header));
     }
-    curl.set("data-binary", &format!("@{file}"));
+    curl.set_option("data-binary", &format!("@{file}"));
     Ok(())
 }
 
-fn document(conf: &Conf, hook: &Hook, message: &Message) -> String {
-    let lines = [vec![message.subject(conf)], message.words(conf)].concat();
-    let text = json(&lines.join("\n"));
-    match hook.chat() {
-        Some(Chat::Robot) => format!(r#"{{"msgtype":"text","text":{{"content":{text}}}}}"#),
-        Some(Chat::Feishu) => format!(r#"{{"msg_type":"text","content":{{"text":{text}}}}}"#),
-        Some(Chat::Discord) => format!(r#"{{"content":{text}}}"#),
-        Some(Chat::Google) => format!(r#"{{"text":{text}}}"#),
-        // A workflow of Microsoft Teams shows cards only, and one made by hand may read the rest. A single line feed ends no line there.
-        Some(Chat::Teams) => {
-            let block = format!(r#"{{"type":"TextBlock","wrap":true,"text":{}}}"#, json(&lines.join("\n\n")));
+/// Renders `message` as the JSON document that the webhook's service expects.
+fn render_payload(conf: &AlertConfig, hook: &WebhookTarget, message: &AlertMessage) -> String {
+    let lines = [vec![message.subject(conf)], message.body_lines(conf)].concat();
+    let text = quote_json(&lines.join("\n"));
+    match hook.chat_service() {
+        Some(ChatService::DingTalkOrWeCom) => format!(r#"{{"msgtype":"text","text":{{"content":{text}}}}}"#),
+        Some(ChatService::Feishu) => format!(r#"{{"msg_type":"text","content":{{"text":{text}}}}}"#),
+        Some(ChatService::Discord) => format!(r#"{{"content":{text}}}"#),
+        Some(ChatService::Google) => format!(r#"{{"text":{text}}}"#),
+        // A Microsoft Teams workflow shows only cards, but a custom one may read the other fields. A single line feed does not break a line
+        // there.
+        Some(ChatService::Teams) => {
+            let block = format!(r#"{{"type":"TextBlock","wrap":true,"text":{}}}"#, quote_json(&lines.join("\n\n")));
             let card = format!(r#"{{"type":"AdaptiveCard","version":"1.2","body":[{block}]}}"#);
             let attachment = format!(r#"{{"contentType":"application/vnd.microsoft.card.adaptive","content":{card}}}"#);
-            format!(r#"{{"type":"message","attachments":[{attachment}],{}}}"#, fields(conf, message, &text))
+            format!(r#"{{"type":"message","attachments":[{attachment}],{}}}"#, render_generic_fields(conf, message, &text))
         }
-        None => format!("{{{}}}", fields(conf, message, &text)),
+        None => format!("{{{}}}", render_generic_fields(conf, message, &text)),
     }
 }
 
-/// Those of the whole document. `text`, a JSON string, is what most chat services show.
-fn fields(conf: &Conf, message: &Message, text: &str) -> String {
+/// Renders the members of the generic JSON document, without the enclosing braces. `text` is a JSON string, and is what most chat services
+/// show.
+fn render_generic_fields(conf: &AlertConfig, message: &AlertMessage, text: &str) -> String {
     let [id, cluster, node, kind, subject] =
-        [&message.id, &conf.cluster, &conf.node, &message.kind, &message.subject(conf)].map(|s| json(s));
-    let (severity, dropped) = (message.severity.word(), message.lost);
-    let alerts = message.lines.iter().map(alert).collect::<Vec<_>>().join(",");
+        [&message.id, &conf.cluster, &conf.node, &message.kind, &message.subject(conf)].map(|s| quote_json(s));
+    let (severity, dropped) = (message.severity.as_str(), message.dropped_count);
+    let alerts = message.groups.iter().map(render_alert_group).collect::<Vec<_>>().join(",");
     format!(r#""format":1,"id":{id},"cluster":{cluster},"node":{node},"severity":"{severity}","kind":{kind},"#)
         + &format!(r#""subject":{subject},"text":{text},"dropped":{dropped},"alerts":[{alerts}]"#)
 }
 
-fn alert(line: &Line) -> String {
-    let [first, last] = [line.first, line.last.time].map(|time| text::time(time, &TimeZone::UTC, "%Y-%m-%dT%H:%M:%SZ"));
-    let (count, severity, kind, text) = (line.count, line.last.severity.word(), json(&line.last.kind), json(&line.last.text));
+/// Renders one element of the array `alerts` as a JSON object.
+fn render_alert_group(group: &AlertGroup) -> String {
+    let [first, last] = [group.first_time, group.latest.time].map(|time| text::format_time(time, &TimeZone::UTC, "%Y-%m-%dT%H:%M:%SZ"));
+    let (count, severity, kind, text) =
+        (group.count, group.latest.severity.as_str(), quote_json(&group.latest.kind), quote_json(&group.latest.text));
     format!(r#"{{"first":"{first}","last":"{last}","count":{count},"severity":"{severity}","kind":{kind},"text":{text}}}"#)
 }

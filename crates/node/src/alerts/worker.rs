@@ -1,151 +1,163 @@
-//! `mfs-alert work`: sends until nothing is waiting.
+//! `mfs-alert work`: sends alerts until none is waiting. The entry point is [`run_worker`].
 
 use std::sync::mpsc::{Receiver, TryRecvError};
 use std::thread::{self, Scope};
 
-use super::conf::{Conf, WEBHOOK};
-use super::curl::Tried;
-use super::disk::{self, Job, Outcome};
-use super::message::Message;
-use super::queue::{self, Lock};
-use super::upkeep;
-use super::way::Way;
-use super::{Failure, inbox, mail, uptime, webhook};
+use super::channel::AlertChannel;
+use super::config::{AlertConfig, WEBHOOK_CHANNEL};
+use super::curl::DeliveryResult;
+use super::disk::{self, DiskJob, DiskJobOutcome};
+use super::housekeeping;
+use super::message::AlertMessage;
+use super::queue::{self, QueueLock};
+use super::{AlertCommandError, inbox, mail, uptime_seconds, webhook};
 
-pub fn work(conf: &Conf) -> Result<(), Failure> {
-    upkeep::prepare(conf)?;
-    disk::run(Job::LastWords, &[]);
-    // Once a boot: copies that cannot be removed later must not come again and again.
-    if !conf.run.join("loaded").exists() {
-        disk::run(Job::Load, &[]);
+/// Loads the alerts that were saved on disk, then delivers on all channels until the inbox, the queue and the copies on disk are empty.
+pub fn run_worker(conf: &AlertConfig) -> Result<(), AlertCommandError> {
+    housekeeping::create_queue_directories(conf)?;
+    disk::run_disk_job(DiskJob::ImportSelfFenceAlerts, &[]);
+    // Load only once per boot, so that copies which cannot be removed later are not sent repeatedly.
+    if !conf.run_dir.join("loaded").exists() {
+        disk::run_disk_job(DiskJob::Load, &[]);
     }
-    // A start is a reason to try at once.
-    Way::all(conf).for_each(|way| way.end_pause());
-    let mut tidying = Tidying::default();
+    // A start of the worker is a reason to retry at once.
+    AlertChannel::all(conf).for_each(|channel| channel.cancel_backoff());
+    let mut cleanup = DiskCleanup::default();
     loop {
-        thread::scope(|tries| {
+        thread::scope(|attempts| {
             loop {
-                let _ = inbox::take_in(conf);
-                Way::all(conf).for_each(|way| start(tries, way));
-                if upkeep::sweep(conf) && tidying.is_done() {
+                let _ = inbox::drain_inbox(conf);
+                AlertChannel::all(conf).for_each(|channel| spawn_attempt_if_due(attempts, channel));
+                if housekeeping::remove_finished_alerts(conf) && cleanup.try_finish() {
                     break;
                 }
-                thread::sleep(conf.nap);
+                thread::sleep(conf.poll_interval);
             }
         });
-        // systemd before 246 may start nobody for what came while the last tries were ending.
-        if upkeep::sweep(conf) {
+        // systemd before 246 may not start the worker again for alerts that arrived while the last attempts were ending.
+        if housekeeping::remove_finished_alerts(conf) {
             return Ok(());
         }
     }
 }
 
-/// While the disk holds what was sent already, systemd would start the worker again and again. So it stays, and tries to remove that once
-/// a minute.
+/// The removal of sent alerts from the disk. As long as any remain there, systemd would start the worker repeatedly. So the worker keeps
+/// running and retries once a minute.
 #[derive(Default)]
-struct Tidying {
-    slow: Option<Receiver<bool>>,
-    next: i64,
+struct DiskCleanup {
+    /// The result of a removal that had not ended in time.
+    running_job: Option<Receiver<bool>>,
+    /// The uptime, in seconds, of the next attempt.
+    next_attempt_at: i64,
 }
 
-impl Tidying {
-    fn is_done(&mut self) -> bool {
-        match self.slow.as_ref().map(Receiver::try_recv) {
+impl DiskCleanup {
+    /// Runs the cleanup if it is due and none is running. Returns whether it succeeded, so that the disk holds no alert any more.
+    fn try_finish(&mut self) -> bool {
+        match self.running_job.as_ref().map(Receiver::try_recv) {
             Some(Err(TryRecvError::Empty)) => return false,
-            Some(Ok(true)) => self.next = 0,
+            Some(Ok(true)) => self.next_attempt_at = 0,
             _ => {}
         }
-        self.slow = None;
-        if uptime() < self.next {
+        self.running_job = None;
+        if uptime_seconds() < self.next_attempt_at {
             return false;
         }
-        match disk::run(Job::Tidy, &[]) {
-            Outcome::Done => return true,
-            Outcome::Failed => {}
-            Outcome::Slow(end) => self.slow = Some(end),
+        match disk::run_disk_job(DiskJob::CleanUp, &[]) {
+            DiskJobOutcome::Done => return true,
+            DiskJobOutcome::Failed => {}
+            DiskJobOutcome::StillRunning(end) => self.running_job = Some(end),
         }
-        self.next = uptime() + 60;
+        self.next_attempt_at = uptime_seconds() + 60;
         false
     }
 }
 
-/// One try where it is due; never two at once on a way.
-fn start<'scope>(tries: &'scope Scope<'scope, '_>, way: Way<'scope>) {
-    let Some(lock) = Lock::try_take(&way.file("lock")) else { return };
-    let waiting = way.pending();
-    if way.is_due(&waiting) {
-        // Without memory for a thread it is due again in the next round.
-        let _ = thread::Builder::new().spawn_scoped(tries, move || {
-            attempt(way, &waiting);
+/// Starts a delivery attempt for `channel` in a new thread, if one is due. A lock prevents two simultaneous attempts on one channel.
+fn spawn_attempt_if_due<'scope>(attempts: &'scope Scope<'scope, '_>, channel: AlertChannel<'scope>) {
+    let Some(lock) = QueueLock::try_acquire(&channel.state_file("lock")) else { return };
+    let pending = channel.pending_alerts();
+    if channel.is_due(&pending) {
+        // If there is no memory for a thread, the attempt is still due in the next round.
+        let _ = thread::Builder::new().spawn_scoped(attempts, move || {
+            attempt_delivery(channel, &pending);
             drop(lock);
         });
     }
 }
 
-fn attempt(way: Way, waiting: &[String]) {
-    let conf = way.conf;
-    let names = if way.error().is_some_and(|error| webhook::was_refused(&error)) { fewer(waiting, way.fails()) } else { waiting };
-    let Some(message) = Message::of(conf, names, way.lost()) else {
-        conf.log(&format!("{}: {} alerts cannot be read, and are left out", way.name, names.len()));
-        return way.done_with(names);
+/// Sends the `pending` alerts as one message on `channel`, and records the success or the failure.
+fn attempt_delivery(channel: AlertChannel, pending: &[String]) {
+    let conf = channel.conf;
+    let names = if channel.last_error().is_some_and(|error| webhook::was_rejected_by_server(&error)) {
+        shrink_batch(pending, channel.failure_count())
+    } else {
+        pending
     };
-    if let Err(said) = deliver(way, &message) {
-        way.note_failure(&said);
-        return give_up(way, &said);
+    let Some(message) = AlertMessage::from_queue(conf, names, channel.unreported_drop_count()) else {
+        conf.log(&format!("{}: {} alerts cannot be read, and are left out", channel.name, names.len()));
+        return channel.mark_done(names);
+    };
+    if let Err(failure) = deliver_message(channel, &message) {
+        channel.record_failure(&failure);
+        return give_up_expired_alerts(channel, &failure);
     }
-    way.done_with(names);
-    if Way::all(conf).count() > 1 {
-        disk::run(Job::Mark, &[&[way.name.to_owned()], names].concat());
+    channel.mark_done(names);
+    if AlertChannel::all(conf).count() > 1 {
+        disk::run_disk_job(DiskJob::MarkDone, &[&[channel.name.to_owned()], names].concat());
     }
-    way.works();
-    way.count_as_told(message.lost);
-    way.note_message(message.severity);
-    conf.log(&format!("{}: {} sent: {}", way.name, names.len(), message.text));
+    channel.clear_failures();
+    channel.add_reported_drops(message.dropped_count);
+    channel.record_sent_message(message.severity);
+    conf.log(&format!("{}: {} sent: {}", channel.name, names.len(), message.text));
 }
 
-/// The newest, half as many after each failure: chat services refuse what is too long for them, and what waits only grows.
-fn fewer(names: &[String], fails: i64) -> &[String] {
-    let keep = (names.len() >> fails.clamp(0, 30)).max(1);
+/// Returns the newest of `names`: half as many for each failure, but at least one. Chat services reject messages that are too long, and the
+/// backlog would only grow.
+fn shrink_batch(names: &[String], failure_count: i64) -> &[String] {
+    let keep = (names.len() >> failure_count.clamp(0, 30)).max(1);
     names.get(names.len().saturating_sub(keep)..).unwrap_or(names)
 }
 
-/// Mail goes by the accounts in turn.
-fn deliver(way: Way, message: &Message) -> Result<(), String> {
-    let (conf, scratch) = (way.conf, way.file("try"));
-    if let Some(hook) = conf.hook.as_ref().filter(|_| way.name == WEBHOOK) {
-        let Tried { ok, said, .. } = webhook::send(conf, hook, message, &scratch);
-        return if ok { Ok(()) } else { Err(said) };
+/// Sends `message` on `channel`. For mail, the accounts are tried in turn until one succeeds, and the error lists the failure of each.
+fn deliver_message(channel: AlertChannel, message: &AlertMessage) -> Result<(), String> {
+    let (conf, scratch) = (channel.conf, channel.state_file("try"));
+    if let Some(hook) = conf.webhook.as_ref().filter(|_| channel.name == WEBHOOK_CHANNEL) {
+        let DeliveryResult { succeeded: ok, detail: error, .. } = webhook::send_webhook(conf, hook, message, &scratch);
+        return if ok { Ok(()) } else { Err(error) };
     }
     let mut failures = Vec::new();
     for account in &conf.accounts {
-        let tried = mail::send(conf, account, way.name, message, &scratch);
-        if tried.ok {
+        let result = mail::send_mail(conf, account, channel.name, message, &scratch);
+        if result.succeeded {
             if !failures.is_empty() {
-                conf.log(&format!("{}: sent by {}; failed before: {}", way.name, account.address(), failures.join("; ")));
+                conf.log(&format!("{}: sent by {}; failed before: {}", channel.name, account.url(), failures.join("; ")));
             }
             return Ok(());
         }
-        failures.push(format!("{}: {}", account.address(), tried.said));
+        failures.push(format!("{}: {}", account.url(), result.detail));
     }
     Err(failures.join("; "))
 }
 
-/// Five days since an alert failed first are enough, as with mail servers. By the uptime, so that a clock that jumps ends nothing early.
-fn give_up(way: Way, said: &str) {
-    let (conf, now) = (way.conf, uptime());
-    let mut old = Vec::new();
-    for name in way.pending() {
-        let tried = conf.run.join("tried").join(&name);
-        match queue::number(&tried) {
-            Some(first) if now - first >= conf.longest => old.push(name),
+/// Gives up the pending alerts whose first failure is too long ago, and records the first failure of the others.
+///
+/// The default is five days, as with mail servers. It is measured in uptime, so that a jump of the clock expires nothing early.
+fn give_up_expired_alerts(channel: AlertChannel, error: &str) {
+    let (conf, now) = (channel.conf, uptime_seconds());
+    let mut expired = Vec::new();
+    for name in channel.pending_alerts() {
+        let first_failure_file = conf.run_dir.join("tried").join(&name);
+        match queue::read_number(&first_failure_file) {
+            Some(first) if now - first >= conf.give_up_after => expired.push(name),
             Some(_) => {}
-            None => drop(std::fs::write(tried, format!("{now}\n"))),
+            None => drop(std::fs::write(first_failure_file, format!("{now}\n"))),
         }
     }
-    if !old.is_empty() {
-        way.done_with(&old);
-        conf.log(&format!("{}: {} alerts are given up after {} s: {said}", way.name, old.len(), conf.longest));
-        // The next message says so, as of those that were dropped.
-        way.count_as_told(-queue::count(&old));
+    if !expired.is_empty() {
+        channel.mark_done(&expired);
+        conf.log(&format!("{}: {} alerts are given up after {} s: {error}", channel.name, expired.len(), conf.give_up_after));
+        // The next message reports them together with the dropped alerts.
+        channel.add_reported_drops(-queue::len_as_i64(&expired));
     }
 }

@@ -1,4 +1,5 @@
-//! Whether chunks have their copies, by the master's counters.
+//! Checks by the master's counters whether chunks have their copies: [`check_fully_replicated`], [`check_disks_drained`] and
+//! [`wait_until_no_chunk_missing`].
 
 use std::fs;
 use std::io;
@@ -6,16 +7,17 @@ use std::path::{Path, PathBuf};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use moosefs::protocol::{ChunkMatrix, Master};
+use moosefs::protocol::{ChunkMatrix, MasterClient};
 
-use super::{Daemon, Result, SECOND};
+use super::{ChunksResult, DaemonEndpoint, SECOND};
 use crate::files;
-use crate::program::aside;
+use crate::subprocess::run_in_thread_with_timeout;
 
-/// The counters, once the master has counted. `question` is what they are to tell.
-fn counted(master: &Daemon, question: &str) -> Result<ChunkMatrix> {
+/// Returns the master's chunk counters, waiting up to 20 seconds until it has finished counting. `subject` completes the error message "the
+/// master does not tell whether ...".
+fn query_settled_counters(master: &DaemonEndpoint, subject: &str) -> ChunksResult<ChunkMatrix> {
     for _ in 0..20 {
-        let chunks = master.ask(Master::chunks).map_err(|_| format!("the master does not tell whether {question}"))?;
+        let chunks = master.query(MasterClient::query_chunk_matrix).map_err(|_| format!("the master does not tell whether {subject}"))?;
         if chunks.progress.is_settled() {
             return Ok(chunks);
         }
@@ -24,34 +26,37 @@ fn counted(master: &Daemon, question: &str) -> Result<ChunkMatrix> {
     Err("the master is still counting chunks".to_owned())
 }
 
-/// Fails unless every chunk has all its copies: then a chunkserver can be away for a moment though another one is away already.
-pub fn copied(master: &Daemon) -> Result<()> {
-    match counted(master, "chunks lack copies")?.all.lacking() {
+/// Fails unless every chunk has all its copies. If they have, a chunkserver may be away briefly even though another one is already away.
+pub fn check_fully_replicated(master: &DaemonEndpoint) -> ChunksResult<()> {
+    match query_settled_counters(master, "chunks lack copies")?.all.below_goal() {
         0 => Ok(()),
         _ => Err("chunks lack copies: MooseFS makes new ones by itself, then this goes on".to_owned()),
     }
 }
 
-/// Fails where chunks still need their copies in directories that are marked for removal. These stay there when others are made, so the master
-/// is asked.
-pub fn emptied(master: &Daemon, node: &str, dirs: &[&str]) -> Result<()> {
+/// Fails if chunks still need their copies in `dirs`, the directories of `node` that are marked for removal.
+///
+/// The files stay in such a directory after they were replicated elsewhere, so only the master can tell whether they are needed.
+pub fn check_disks_drained(master: &DaemonEndpoint, node: &str, dirs: &[&str]) -> ChunksResult<()> {
     let Some(dir) = dirs.iter().find(|dir| may_have_chunks(dir.into())) else { return Ok(()) };
-    let why = match counted(master, &format!("{dir} is still needed")) {
-        Ok(chunks) if !chunks.needs_marked => return Ok(()),
+    let reason = match query_settled_counters(master, &format!("{dir} is still needed")) {
+        Ok(chunks) if !chunks.needs_marked_disks => return Ok(()),
         Ok(_) => "chunks on marked disks lack copies elsewhere".to_owned(),
-        Err(why) => why,
+        Err(reason) => reason,
     };
     Err(format!(
-        "{why}\nput {dir} back into the disks of {node} in the inventory; `mfsctl disk remove {node} {dir}` moves its chunks elsewhere first"
+        "{reason}\nput {dir} back into the disks of {node} in the inventory; `mfsctl disk remove {node} {dir}` moves its chunks elsewhere first"
     ))
 }
 
-/// False only if the directory was read to its end without a chunk in it, or does not exist. After an error or a timeout the master decides: the
-/// disk may only be slow, and it does not count the copies on a dead one.
+/// Returns whether a chunkserver's directory may contain chunks.
+///
+/// The result is false only if the directory was read to its end without a chunk in it, or does not exist. After an error or a timeout the
+/// master decides: the disk may only be slow, and the master does not count the copies on a dead one.
 fn may_have_chunks(dir: PathBuf) -> bool {
     let search = move || -> io::Result<bool> {
-        for folder in list_directory(&dir)? {
-            for file in list_directory(&folder?.path())? {
+        for subdirectory in list_directory(&dir)? {
+            for file in list_directory(&subdirectory?.path())? {
                 if file?.file_name().as_encoded_bytes().starts_with(b"chunk_") {
                     return Ok(true);
                 }
@@ -59,10 +64,10 @@ fn may_have_chunks(dir: PathBuf) -> bool {
         }
         Ok(false)
     };
-    !matches!(aside(20 * SECOND, search), Some(Ok(false)))
+    !matches!(run_in_thread_with_timeout(20 * SECOND, search), Some(Ok(false)))
 }
 
-/// The entries of a directory; none if there is no directory at that path.
+/// Returns the entries of a directory, or no entries if there is no directory at that path.
 fn list_directory(dir: &Path) -> io::Result<impl Iterator<Item = io::Result<fs::DirEntry>> + use<>> {
     let entries = match fs::read_dir(dir) {
         Err(error) if files::means_absent(&error) => None,
@@ -71,29 +76,32 @@ fn list_directory(dir: &Path) -> io::Result<impl Iterator<Item = io::Result<fs::
     Ok(entries.into_iter().flatten())
 }
 
-/// Waits until no chunk is missing, twice in a row: the master counts while chunkservers register. One that reads its disks tells of their
-/// chunks little by little: the time begins again with each that comes back.
-pub fn whole(master: &Daemon, limit: Duration) -> Result<()> {
-    let (mut began, mut was_whole, mut last) = (Instant::now(), false, 0);
+/// Waits until the master reports no missing chunk twice in a row. One report is not enough, because the master counts while chunkservers
+/// register.
+///
+/// A chunkserver that scans its disks reports their chunks gradually, so `timeout` starts again whenever the number of missing chunks
+/// falls.
+pub fn wait_until_no_chunk_missing(master: &DaemonEndpoint, timeout: Duration) -> ChunksResult<()> {
+    let (mut began, mut was_complete, mut last_missing) = (Instant::now(), false, 0);
     loop {
-        let missing = master.ask(Master::chunks).map(|chunks| chunks.all.missing);
-        if missing == Ok(0) && was_whole {
+        let missing = master.query(MasterClient::query_chunk_matrix).map(|chunks| chunks.all.missing);
+        if missing == Ok(0) && was_complete {
             return Ok(());
         }
-        was_whole = missing == Ok(0);
+        was_complete = missing == Ok(0);
         if let Ok(missing) = missing {
-            if missing < last {
+            if missing < last_missing {
                 began = Instant::now();
             }
-            last = missing;
+            last_missing = missing;
         }
-        if began.elapsed() >= limit {
-            let limit = limit.as_secs();
+        if began.elapsed() >= timeout {
+            let timeout = timeout.as_secs();
             return Err(match missing {
                 Ok(missing) => format!(
-                    "{missing} chunks are still missing, and none came back for {limit} s: clients are mounted only when every chunk has a copy"
+                    "{missing} chunks are still missing, and none came back for {timeout} s: clients are mounted only when every chunk has a copy"
                 ),
-                Err(why) => format!("the master at {master} does not report its chunks after {limit} s: {why}"),
+                Err(reason) => format!("the master at {master} does not report its chunks after {timeout} s: {reason}"),
             });
         }
         sleep(SECOND);

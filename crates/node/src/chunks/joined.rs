@@ -1,41 +1,44 @@
-//! Waits until every chunkserver named is connected to the master.
+//! `chunks joined`: waits for chunkservers to connect to the master. The entry point is [`wait_for_chunkservers`].
 
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use moosefs::protocol::{Chunkserver, Master};
+use moosefs::protocol::{ChunkserverInfo, MasterClient};
 
-use super::{Daemon, Result, SECOND, journal};
+use super::{ChunksResult, DaemonEndpoint, SECOND, last_journal_lines};
 
-/// Each of `servers` is `NODE=ADDRESS[,ADDRESS]…`, and may connect from any of these.
-pub fn wait(master: &Daemon, limit: Duration, servers: &[&str]) -> Result<()> {
-    let servers: Vec<(&str, &str)> = servers.iter().map(|word| word.split_once('=').unwrap_or((word, word))).collect();
+/// Waits until all `servers` are connected to the master. After `timeout` the error names the missing ones and likely causes.
+///
+/// Each of `servers` is `NODE=ADDRESS[,ADDRESS]…`, and may connect from any of these addresses.
+pub fn wait_for_chunkservers(master: &DaemonEndpoint, timeout: Duration, servers: &[&str]) -> ChunksResult<()> {
+    let servers: Vec<(&str, &str)> = servers.iter().map(|arg| arg.split_once('=').unwrap_or((arg, arg))).collect();
     let began = Instant::now();
-    let (answer, missing) = loop {
-        let answer = master.ask(Master::chunkservers).map(|all| all.into_iter().filter(|one| one.connected).collect::<Vec<_>>());
-        let missing = servers.iter().filter(|(_, addresses)| !answer.iter().flatten().any(|one| is_at(one, addresses)));
+    let (connected, missing) = loop {
+        let connected =
+            master.query(MasterClient::query_chunkservers).map(|all| all.into_iter().filter(|server| server.connected).collect::<Vec<_>>());
+        let missing = servers.iter().filter(|(_, addresses)| !connected.iter().flatten().any(|server| has_any_address(server, addresses)));
         let missing: Vec<String> = missing.map(|(node, addresses)| format!("{node} ({addresses})")).collect();
         if missing.is_empty() {
             return Ok(());
         }
-        if began.elapsed() >= limit {
-            break (answer, missing);
+        if began.elapsed() >= timeout {
+            break (connected, missing);
         }
         sleep(SECOND);
     };
-    let mut lines = vec![format!("not connected after {} s: {}", limit.as_secs(), missing.join(" "))];
-    if answer.is_err() {
+    let mut lines = vec![format!("not connected after {} s: {}", timeout.as_secs(), missing.join(" "))];
+    if connected.is_err() {
         lines.push(format!("the master does not answer on {master}"));
     }
     // A machine with several networks may connect from another address.
-    let others = answer.iter().flatten().filter(|one| !servers.iter().any(|(_, addresses)| is_at(one, addresses)));
-    let others = others.map(|one| one.registered.to_string()).collect::<Vec<_>>().join(", ");
+    let others = connected.iter().flatten().filter(|server| !servers.iter().any(|(_, addresses)| has_any_address(server, addresses)));
+    let others = others.map(|server| server.registered_address.to_string()).collect::<Vec<_>>().join(", ");
     if !others.is_empty() {
         lines.push(format!(
             "connected from other addresses: {others}; if one of them is missing above, correct its address in the inventory"
         ));
     }
-    let denied = journal(&["--since=-5min"], "access denied");
+    let denied = last_journal_lines(&["--since=-5min"], "access denied");
     if !denied.is_empty() {
         lines.push("the master refused a chunkserver: its AUTH_CODE is different".to_owned());
         lines.extend(denied);
@@ -43,6 +46,7 @@ pub fn wait(master: &Daemon, limit: Duration, servers: &[&str]) -> Result<()> {
     Err(lines.join("\n"))
 }
 
-fn is_at(server: &Chunkserver, addresses: &str) -> bool {
-    addresses.split(',').filter_map(|word| word.parse().ok()).any(|address| [server.registered, server.address].contains(&address))
+/// Returns whether the master knows `server` under one of the comma-separated `addresses`.
+fn has_any_address(server: &ChunkserverInfo, addresses: &str) -> bool {
+    addresses.split(',').filter_map(|text| text.parse().ok()).any(|address| [server.registered_address, server.address].contains(&address))
 }

@@ -1,11 +1,14 @@
-//! `program chunks COMMAND…`: what mfsctl waits for, and makes sure of, around a change of chunkservers. It runs on any server, and needs no
-//! settings. Daemons are asked in their own protocol: what mfscli prints changes between versions.
+//! `program chunks COMMAND…`: the waits and checks that mfsctl needs around a change of chunkservers. The entry point is
+//! [`run_chunks_command`].
+//!
+//! It runs on any server and needs no settings. Daemons are queried in their own protocol, because the output of mfscli changes between
+//! versions.
 
 mod copies;
 pub mod daemon;
 mod joined;
 mod rejoin;
-mod spared;
+mod reload_safety;
 
 use std::collections::VecDeque;
 use std::io::{BufRead, BufReader, Write};
@@ -13,57 +16,65 @@ use std::process::{Command, ExitCode, Stdio};
 use std::str::FromStr;
 use std::time::Duration;
 
-use daemon::Daemon;
-use rejoin::Rejoin;
+use daemon::DaemonEndpoint;
+use rejoin::ChunkserverRejoin;
 
-/// The error is for the operator, and may have several lines.
-type Result<T> = std::result::Result<T, String>;
+/// The result of a `chunks` command. The error is a message for the operator, and may have several lines.
+type ChunksResult<T> = std::result::Result<T, String>;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-pub fn main(args: &[String]) -> ExitCode {
-    let words: Vec<&str> = args.iter().map(String::as_str).collect();
-    let Err(why) = run(&words) else { return ExitCode::SUCCESS };
-    let _ = writeln!(std::io::stderr(), "{why}");
+/// Runs the `chunks` command that `args` name. On failure it prints the reason to standard error and exits with 1.
+pub fn run_chunks_command(args: &[String]) -> ExitCode {
+    let argv: Vec<&str> = args.iter().map(String::as_str).collect();
+    let Err(reason) = dispatch_chunks_command(&argv) else { return ExitCode::SUCCESS };
+    let _ = writeln!(std::io::stderr(), "{reason}");
     ExitCode::FAILURE
 }
 
-fn run(words: &[&str]) -> Result<()> {
-    let at = |host: &str, port: &str| number(port).map(|port| Daemon { host: host.to_owned(), port });
-    let seconds = |word: &str| number(word).map(Duration::from_secs);
-    match *words {
-        ["copied", master, port] => copies::copied(&at(master, port)?),
-        ["emptied", master, port, node, ref dirs @ ..] => copies::emptied(&at(master, port)?, node, dirs),
-        ["whole", master, port, limit] => copies::whole(&at(master, port)?, seconds(limit)?),
-        ["joined", master, port, limit, ref servers @ ..] => joined::wait(&at(master, port)?, seconds(limit)?, servers),
-        ["spared", address, port] => spared::check(&at(address, port)?),
-        ["rejoin", master, port, remote, limit, unit, how, address, own, condition @ ("" | "spared"), ref marks @ ..] => Rejoin {
-            master: at(master, port)?,
-            port_for_chunkservers: number(remote)?,
-            limit: seconds(limit)?,
-            unit,
-            how,
-            own: at(address, own)?,
-            may_delete: !condition.is_empty(),
-            marks,
+/// Parses the arguments of a `chunks` command and calls the function that implements it.
+fn dispatch_chunks_command(args: &[&str]) -> ChunksResult<()> {
+    let endpoint = |host: &str, port: &str| parse_number(port).map(|port| DaemonEndpoint { host: host.to_owned(), port });
+    let seconds = |arg: &str| parse_number(arg).map(Duration::from_secs);
+    match *args {
+        ["copied", master, port] => copies::check_fully_replicated(&endpoint(master, port)?),
+        ["emptied", master, port, node, ref dirs @ ..] => copies::check_disks_drained(&endpoint(master, port)?, node, dirs),
+        ["whole", master, port, limit] => copies::wait_until_no_chunk_missing(&endpoint(master, port)?, seconds(limit)?),
+        ["joined", master, port, limit, ref servers @ ..] => {
+            joined::wait_for_chunkservers(&endpoint(master, port)?, seconds(limit)?, servers)
         }
-        .run(),
-        _ => Err(format!("chunks: unknown command {}", words.join(" "))),
+        ["spared", address, port] => reload_safety::check_reload_is_safe(&endpoint(address, port)?),
+        ["rejoin", master, port, remote, limit, unit, how, address, own, condition @ ("" | "spared"), ref marks @ ..] => {
+            ChunkserverRejoin {
+                master: endpoint(master, port)?,
+                port_for_chunkservers: parse_number(remote)?,
+                stall_timeout: seconds(limit)?,
+                unit,
+                systemctl_verb: how,
+                chunkserver: endpoint(address, own)?,
+                reload_may_delete_chunks: !condition.is_empty(),
+                markers: marks,
+            }
+            .reload_and_wait()
+        }
+        _ => Err(format!("chunks: unknown command {}", args.join(" "))),
     }
 }
 
-fn number<T: FromStr>(word: &str) -> Result<T> {
-    word.parse().map_err(|_| format!("{word} is not a number"))
+/// Parses a numeric argument. The error names the argument.
+fn parse_number<T: FromStr>(arg: &str) -> ChunksResult<T> {
+    arg.parse().map_err(|_| format!("{arg} is not a number"))
 }
 
-/// The last three lines with that text, of the part of the journal that these words choose.
-fn journal(words: &[&str], with: &str) -> VecDeque<String> {
+/// Returns the last three lines that contain `pattern` in the part of the journal that `journalctl_args` select. The result is empty if
+/// journalctl cannot run.
+fn last_journal_lines(journalctl_args: &[&str], pattern: &str) -> VecDeque<String> {
     let mut last = VecDeque::new();
     let mut command = Command::new("journalctl");
-    command.args(["-q", "--no-pager"]).args(words).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
+    command.args(["-q", "--no-pager"]).args(journalctl_args).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
     let Ok(mut child) = command.spawn() else { return last };
     let lines = child.stdout.take().into_iter().flat_map(|out| BufReader::new(out).split(b'\n')).map_while(std::io::Result::ok);
-    for line in lines.map(|line| String::from_utf8_lossy(&line).into_owned()).filter(|line| line.contains(with)) {
+    for line in lines.map(|line| String::from_utf8_lossy(&line).into_owned()).filter(|line| line.contains(pattern)) {
         if last.len() == 3 {
             last.pop_front();
         }

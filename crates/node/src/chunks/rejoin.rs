@@ -1,5 +1,8 @@
-//! Makes the chunkserver of this node read its settings again, and waits until the master has it with all its chunks: it leaves the master for
-//! a new AUTH_CODE (mfschunkserver/masterconn.c, `masterconn_reload`), and the next one may do so only then.
+//! `chunks rejoin`: makes this node's chunkserver reread its settings, and waits until the master has all its chunks again. The entry point
+//! is [`ChunkserverRejoin::reload_and_wait`].
+//!
+//! A chunkserver disconnects from the master when it gets a new `AUTH_CODE` (mfschunkserver/masterconn.c, `masterconn_reload`). The next
+//! one may do so only after this one is back.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
@@ -8,94 +11,103 @@ use std::process::Command;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use moosefs::protocol::{Disks, Master};
+use moosefs::protocol::{ChunkserverClient, MasterClient};
 
-use super::{Daemon, Result, SECOND, journal, spared};
+use super::{ChunksResult, DaemonEndpoint, SECOND, last_journal_lines, reload_safety};
 
-/// It leaves at once, or not at all: then it had that code already, and only its file was wrong.
-const LEAVES_WITHIN: Duration = Duration::from_secs(10);
+/// A chunkserver disconnects at once or not at all. In the latter case it already used the new code, and only its file was wrong.
+const DISCONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
-pub struct Rejoin<'a> {
-    pub master: Daemon,
+/// The parameters for reloading or restarting the local chunkserver and waiting for its return to the master.
+pub struct ChunkserverRejoin<'a> {
+    pub master: DaemonEndpoint,
     pub port_for_chunkservers: u16,
-    /// Counts only while no more of its disks is read.
-    pub limit: Duration,
+    /// How long to wait. The wait for this chunkserver is extended as long as the scan of its disks makes progress.
+    pub stall_timeout: Duration,
     pub unit: &'a str,
-    /// `reload` or `restart`.
-    pub how: &'a str,
-    pub own: Daemon,
-    /// Whether it is of a version that may delete chunks by that.
-    pub may_delete: bool,
-    /// Files that go once it is connected with the new settings.
-    pub marks: &'a [&'a str],
+    /// Either `reload` or `restart`.
+    pub systemctl_verb: &'a str,
+    /// The local chunkserver.
+    pub chunkserver: DaemonEndpoint,
+    /// Whether the chunkserver has a version that may delete chunks at a reload.
+    pub reload_may_delete_chunks: bool,
+    /// Marker files that are removed once the chunkserver is connected with the new settings.
+    pub markers: &'a [&'a str],
 }
 
-impl Rejoin<'_> {
-    pub fn run(&self) -> Result<()> {
-        // Another one may still be on its way since an earlier run.
+impl ChunkserverRejoin<'_> {
+    /// Waits until no other chunkserver is registering, reloads or restarts the local one, and waits until it is back at the master.
+    pub fn reload_and_wait(&self) -> ChunksResult<()> {
+        // Another chunkserver may still be registering after an earlier run.
         let began = Instant::now();
-        while self.one_is_coming() == Ok(true) {
-            if began.elapsed() >= self.limit {
+        while self.is_any_chunkserver_registering() == Ok(true) {
+            if began.elapsed() >= self.stall_timeout {
                 return Err("not done: the master does not have all chunks of another chunkserver yet, which has just started".to_owned());
             }
             sleep(SECOND);
         }
-        // Not before that wait, in which a disk may go out of use.
-        if self.may_delete {
-            spared::check(&self.own)?;
+        // Check only after that wait, because a disk may go out of use during it.
+        if self.reload_may_delete_chunks {
+            reload_safety::check_reload_is_safe(&self.chunkserver)?;
         }
-        let before = self.connections();
-        match Command::new("systemctl").args([self.how, self.unit]).status() {
-            Ok(status) if status.success() => self.comes_back(&before),
-            Ok(status) => Err(format!("systemctl {} {}: {status}", self.how, self.unit)),
+        let before = self.master_connections();
+        match Command::new("systemctl").args([self.systemctl_verb, self.unit]).status() {
+            Ok(status) if status.success() => self.wait_until_reconnected(&before),
+            Ok(status) => Err(format!("systemctl {} {}: {status}", self.systemctl_verb, self.unit)),
             Err(error) => Err(format!("systemctl: {error}")),
         }
     }
 
-    fn comes_back(&self, before: &BTreeSet<String>) -> Result<()> {
+    /// Waits until the chunkserver has reconnected and registered all its chunks, or has kept `old_connections` for [`DISCONNECT_TIMEOUT`].
+    fn wait_until_reconnected(&self, old_connections: &BTreeSet<String>) -> ChunksResult<()> {
         let began = Instant::now();
-        let (mut since, mut seen) = (began, Vec::new());
+        let (mut last_progress_at, mut last_progress) = (began, Vec::new());
         loop {
-            let now = self.connections();
-            if !now.is_empty() && now == *before && began.elapsed() >= LEAVES_WITHIN {
+            let current = self.master_connections();
+            if !current.is_empty() && current == *old_connections && began.elapsed() >= DISCONNECT_TIMEOUT {
                 return Ok(());
             }
-            if !now.is_empty() && now != *before {
-                // It says who it is first.
+            if !current.is_empty() && current != *old_connections {
+                // The chunkserver authenticates first, so a new connection counts only if it lasts.
                 sleep(SECOND / 2);
-                if self.connections() == now {
-                    self.marks.iter().for_each(|mark| drop(fs::remove_file(mark)));
-                    if self.one_is_coming() == Ok(false) {
+                if self.master_connections() == current {
+                    self.markers.iter().for_each(|marker| drop(fs::remove_file(marker)));
+                    if self.is_any_chunkserver_registering() == Ok(false) {
                         return Ok(());
                     }
                 }
             }
-            if since.elapsed() >= self.limit {
-                let more = self.reading();
-                if more == seen {
+            if last_progress_at.elapsed() >= self.stall_timeout {
+                let progress = self.disk_scan_progress();
+                if progress == last_progress {
                     break;
                 }
-                (since, seen) = (Instant::now(), more);
+                (last_progress_at, last_progress) = (Instant::now(), progress);
             }
             sleep(SECOND / 5);
         }
         let mut lines = vec![format!("not back at the master with all its chunks after {} s", began.elapsed().as_secs())];
-        lines.extend(journal(&["-u", self.unit, "--since=-2min"], ""));
+        lines.extend(last_journal_lines(&["-u", self.unit, "--since=-2min"], ""));
         Err(lines.join("\n"))
     }
 
-    /// Whether a chunkserver is about to tell the master its chunks, also one whose disks are still being read.
-    fn one_is_coming(&self) -> Result<bool> {
-        self.master.ask(Master::chunks).map(|chunks| chunks.progress.connecting)
+    /// Returns whether any chunkserver has yet to report its chunks to the master, including one that is still scanning its disks.
+    fn is_any_chunkserver_registering(&self) -> ChunksResult<bool> {
+        self.master.query(MasterClient::query_chunk_matrix).map(|chunks| chunks.progress.connecting)
     }
 
-    /// How far the disks are that it still reads: percent and chunks of each.
-    fn reading(&self) -> Vec<(u8, u32)> {
-        self.own.ask(Disks::ask).iter().flatten().filter_map(|disk| Some((disk.scanned_percent?, disk.chunks))).collect()
+    /// Returns the percentage and the chunk count of each disk that the local chunkserver is still scanning.
+    fn disk_scan_progress(&self) -> Vec<(u8, u32)> {
+        self.chunkserver
+            .query(ChunkserverClient::query_disks)
+            .iter()
+            .flatten()
+            .filter_map(|disk| Some((disk.scanned_percent?, disk.chunks)))
+            .collect()
     }
 
-    /// The local ends of the established connections to the master.
-    fn connections(&self) -> BTreeSet<String> {
+    /// Returns the local addresses of the established connections to the master's port for chunkservers, as `/proc/net/tcp` writes them.
+    fn master_connections(&self) -> BTreeSet<String> {
         let remote = format!(":{:04X}", self.port_for_chunkservers);
         let tables = ["/proc/net/tcp", "/proc/net/tcp6"].into_iter().flat_map(File::open);
         let local = |line: String| match line.split_whitespace().collect::<Vec<_>>()[..] {

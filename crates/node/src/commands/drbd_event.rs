@@ -1,25 +1,26 @@
-//! DRBD's handlers that only tell people. It waits for the end of some of them.
+//! The DRBD handlers that only notify operators. The entry point is [`run_drbd_event`]. DRBD waits for some of these handlers to end.
 
-use super::report::or;
-use super::{Done, misuse};
-use crate::alert::{Severity, alert};
-use crate::log;
-use crate::machine::Machine;
-use crate::machine::drbd::Volume;
-use crate::settings::Settings;
+use super::report::non_empty_or;
+use super::{CommandResult, usage_error};
+use crate::alert::{AlertSeverity, raise_alert};
+use crate::log_message;
+use crate::machine::LocalMachine;
+use crate::machine::drbd::DrbdResourceState;
+use crate::settings::HaSettings;
 
-pub(super) fn tell(settings: &Settings, handler: &str) -> Done {
-    let what = match handler {
+/// Runs `drbd-event HANDLER`, which logs the event with DRBD's current state and raises a critical alert.
+pub(super) fn run_drbd_event(settings: &HaSettings, handler: &str) -> CommandResult {
+    let description = match handler {
         "split-brain" => "SPLIT BRAIN: both sides changed data, replication stays off until you choose one (mfsctl split-brain show)",
         "initial-split-brain" => "DRBD sees a split brain",
         "pri-lost-after-sb" => "after a split brain the other side was chosen, not this primary",
         "pri-on-incon-degr" => "this primary has no valid data: its disk is inconsistent and the peer is away",
         "local-io-error" => "an I/O error on this node's disk",
-        _ => return misuse(format!("drbd-event: unknown handler {handler}")),
+        _ => return usage_error(format!("drbd-event: unknown handler {handler}")),
     };
-    let Volume { role, connection, disk, peer_disk, .. } = Machine::new(&settings.proc).volume(settings);
-    let words = format!("{what} ({role}, {connection}, {disk}/{})", or(&peer_disk, "DUnknown"));
-    log(&format!("drbd: {words}"));
-    alert(Severity::Critical, handler, &words);
+    let DrbdResourceState { role, connection, disk, peer_disk, .. } = LocalMachine::new(&settings.proc).read_drbd_state(settings);
+    let message = format!("{description} ({role}, {connection}, {disk}/{})", non_empty_or(&peer_disk, "DUnknown"));
+    log_message(&format!("drbd: {message}"));
+    raise_alert(AlertSeverity::Critical, handler, &message);
     Ok(())
 }

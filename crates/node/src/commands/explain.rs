@@ -1,190 +1,230 @@
-//! In words: what this node sees, what it would do if the other master died now, and why. The core itself answers that, in a world that changes nothing.
+//! `mfs-ha explain`: describes what this node observes, what it would do if its peer died now, and why. The entry point is
+//! [`render_explanation`].
+//!
+//! The prediction comes from the failover core itself, which runs in a simulation that changes nothing.
 
 use std::time::Duration;
 
-use takeover::{Action, Core, Disk, HealthProblem, Input, Link, Memory, Ms, Notes, RebootCause, Reply, Role, Seen, Step, Verb, Wish};
+use takeover::{
+    CoreAction, CoreEvent, DrbdDiskState, DrbdLinkState, DrbdRole, FailoverCore, FailoverStep, HealthProblem, Millis, NodeObservation,
+    PersistentState, RebootCause, RequestedRole, RuntimeState, WitnessReply, WitnessVerb,
+};
 
-use super::report::{or, unit};
-use crate::keep::Files;
-use crate::machine::drbd::Volume;
-use crate::machine::{Machine, uptime};
-use crate::settings::{Settings, times};
-use crate::watch::ballots::{counted, holders};
-use crate::watch::transitions;
-use crate::witness::{Tokens, witnesses};
+use super::report::{non_empty_or, query_unit_state};
+use crate::machine::drbd::DrbdResourceState;
+use crate::machine::{LocalMachine, uptime_ms};
+use crate::monitors::transitions;
+use crate::monitors::vote_counts::{count_answering_witnesses, query_vote_holders};
+use crate::settings::{HaSettings, core_timeouts};
+use crate::state_files::StateFiles;
+use crate::witness_client::{TokenRegistry, configured_witnesses};
 
-/// Seconds. Longer no takeover takes that is not refused.
-const LONGEST: u64 = 60;
-/// Seconds until keepalived misses the other master.
-const ELECTION: u64 = 4;
+/// The length of the simulation. No failover takes longer unless it is refused.
+const MAX_SIMULATED_SECONDS: u64 = 60;
+/// The time until keepalived notices that the peer is gone.
+const ELECTION_DELAY_SECONDS: u64 = 4;
 
-/// How it ends.
+/// What this node does after the simulated loss of its peer.
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum End {
-    /// After so many seconds.
+enum PeerLossOutcome {
+    /// The node is active after this many seconds.
     Serves(u64),
-    /// Why not, in the core's words.
+    /// The node is not active, for the reason that the failover core gives.
     Refuses(&'static str),
     Reboots(RebootCause),
 }
 
-/// The answer for a person.
-pub fn explain(settings: &Settings) -> String {
-    let Settings { node, peer, .. } = settings;
-    let holders = holders(settings, Duration::from_secs(3));
-    let (mut machine, mut files, now) = (Machine::new(&settings.proc), Files::new(settings), uptime());
-    let mut memory = Memory { wish: files.wish(), age_asked: true, age_known: true, ..Memory::default() };
-    files.remember(&mut memory);
-    let mut core = Core::new(1, 1, witnesses(settings).0, Notes::default(), memory);
-    core.times = times(settings);
-    files.read(&mut core, &Tokens::default());
-    let volume = machine.volume(settings);
-    let seen = machine.look(settings, &volume);
-    core.see(now, &seen);
-    let wrong = transitions::why(&core, settings, &files, &volume, now / 1000);
-    let paused = files.paused(now / 1000).map(|(left, why)| format!("the takeover is paused for another {left} s ({why})"));
-    let stopped = ["mfs-ha", "keepalived"].into_iter().find(|name| matches!(unit(name).as_str(), "inactive" | "failed"));
+/// Returns the text of `mfs-ha explain`: this node's state and health, the vote of each witness, and what the node would do if its peer
+/// died now.
+pub fn render_explanation(settings: &HaSettings) -> String {
+    let HaSettings { node, peer, .. } = settings;
+    let holders = query_vote_holders(settings, Duration::from_secs(3));
+    let (mut machine, mut files, now) = (LocalMachine::new(&settings.proc), StateFiles::new(settings), uptime_ms());
+    let mut memory =
+        RuntimeState { requested_role: files.requested_role(), epoch_queried: true, epoch_confirmed: true, ..RuntimeState::default() };
+    files.restore_runtime_state(&mut memory);
+    let mut core = FailoverCore::new(1, 1, configured_witnesses(settings).0, PersistentState::default(), memory);
+    core.timeouts = core_timeouts(settings);
+    files.load_core_state(&mut core, &TokenRegistry::default());
+    let volume = machine.read_drbd_state(settings);
+    let observation = machine.observe(settings, &volume);
+    core.set_observation(now, &observation);
+    let problem = transitions::explain_health_problem(&core, settings, &files, &volume, now / 1000);
+    let paused = files.active_pause(now / 1000).map(|(left, reason)| format!("the takeover is paused for another {left} s ({reason})"));
+    let stopped = ["mfs-ha", "keepalived"].into_iter().find(|name| matches!(query_unit_state(name).as_str(), "inactive" | "failed"));
     let stopped = stopped.map(|name| format!("{name}.service does not run here"));
-    let lacks = if seen.primary() { Vec::new() } else { lacks(settings) };
-    let has_votes = core.notes.votes.is_some();
+    let missing_prerequisites = if observation.is_primary() { Vec::new() } else { read_missing_prerequisites(settings) };
+    let has_votes = core.persistent.held_votes.is_some();
 
     let vote = |holder: Option<&str>| match holder {
-        None => Reply::Silent,
+        None => WitnessReply::Silent,
         Some(holder) => {
             let other = holder != "-" && holder != node;
-            Reply::Says { yes: !other, own: None, other, age: 0 }
+            WitnessReply::Answered { granted: !other, own_token: None, held_by_other: other, epoch: 0 }
         }
     };
-    let votes: Vec<Reply> = holders.iter().map(|(_, holder)| vote(holder.as_deref())).collect();
-    let agree = votes.iter().filter(|vote| matches!(vote, Reply::Says { yes: true, .. })).count();
-    let (count, total) = (counted(settings, &holders), votes.len());
-    let end = without_peer(core, seen, now, &|witness| votes.get(usize::from(witness)).copied().unwrap_or(Reply::Silent));
+    let votes: Vec<WitnessReply> = holders.iter().map(|(_, holder)| vote(holder.as_deref())).collect();
+    let agree = votes.iter().filter(|vote| matches!(vote, WitnessReply::Answered { granted: true, .. })).count();
+    let (count, total) = (count_answering_witnesses(settings, &holders), votes.len());
+    let outcome =
+        simulate_peer_loss(core, observation, now, &|witness| votes.get(usize::from(witness)).copied().unwrap_or(WitnessReply::Silent));
 
-    let against = if total == 0 {
+    let quorum_obstacle = if total == 0 {
         Some("there are no witnesses, so only a person can say that the other one is dead (mfsctl failover --force)".to_owned())
-    } else if !count.verdict.quorate {
-        Some(format!("{} of {total} witnesses answer, no majority", count.seen))
+    } else if !count.tally.quorate {
+        Some(format!("{} of {total} witnesses answer, no majority", count.answered))
     } else {
         (agree * 2 <= total).then(|| format!("the witnesses name {peer}, which may have newer data"))
     };
-    let right = match () {
+    let justification = match () {
         () if has_votes => "it has the votes".to_owned(),
-        () if seen.peer_known_older() => format!("the data of {peer} are known to be older"),
+        () if observation.is_peer_known_stale() => format!("the data of {peer} are known to be older"),
         () if total == 0 => "without witnesses the one that serves goes on".to_owned(),
         () => "it has all data, and a majority of the witnesses would agree".to_owned(),
     };
-    let verb = if seen.primary() { "go on serving" } else { "take over" };
-    let obstacle = paused.clone().or_else(|| Some(wrong.clone()).filter(|wrong| !wrong.is_empty()));
-    let would = match (end, &stopped) {
-        (_, Some(stopped)) if !seen.primary() => format!("NOT {verb}: {stopped}"),
-        (End::Reboots(cause), _) => format!("NOT {verb}, and would reboot: {}", against.as_deref().unwrap_or(cause.message())),
-        (End::Refuses(why), _) => format!("NOT {verb}: {}", obstacle.or(against).as_deref().unwrap_or(why)),
-        (End::Serves(_), Some(stopped)) => format!("try to {verb}, and may fail: {stopped}"),
-        (End::Serves(_), _) if !lacks.is_empty() => format!("try to {verb}, and may fail: {}", lacks.join("; ")),
-        (End::Serves(seconds), _) => match obstacle {
-            Some(obstacle) if seconds > 2 * ELECTION => format!("{verb} only after about {seconds} s: {obstacle}"),
-            _ => format!("{verb}: {right}"),
+    let verb = if observation.is_primary() { "go on serving" } else { "take over" };
+    let obstacle = paused.clone().or_else(|| Some(problem.clone()).filter(|problem| !problem.is_empty()));
+    let prediction = match (outcome, &stopped) {
+        (_, Some(stopped)) if !observation.is_primary() => format!("NOT {verb}: {stopped}"),
+        (PeerLossOutcome::Reboots(cause), _) => {
+            format!("NOT {verb}, and would reboot: {}", quorum_obstacle.as_deref().unwrap_or(cause.message()))
+        }
+        (PeerLossOutcome::Refuses(reason), _) => format!("NOT {verb}: {}", obstacle.or(quorum_obstacle).as_deref().unwrap_or(reason)),
+        (PeerLossOutcome::Serves(_), Some(stopped)) => format!("try to {verb}, and may fail: {stopped}"),
+        (PeerLossOutcome::Serves(_), _) if !missing_prerequisites.is_empty() => {
+            format!("try to {verb}, and may fail: {}", missing_prerequisites.join("; "))
+        }
+        (PeerLossOutcome::Serves(seconds), _) => match obstacle {
+            Some(obstacle) if seconds > 2 * ELECTION_DELAY_SECONDS => format!("{verb} only after about {seconds} s: {obstacle}"),
+            _ => format!("{verb}: {justification}"),
         },
     };
 
-    let mut lines = vec![state(settings, &volume, &seen)];
-    let health = if wrong.is_empty() { "healthy".to_owned() } else { format!("not healthy: {wrong}") };
-    let wish = files.said("wish").map_or_else(|| "no role".to_owned(), |wish| format!("the role {wish}"));
-    lines.push(format!("keepalived requests {wish}; {}", paused.unwrap_or_else(|| format!("this node is {health}"))));
+    let mut lines = vec![describe_node_state(settings, &volume, &observation)];
+    let health = if problem.is_empty() { "healthy".to_owned() } else { format!("not healthy: {problem}") };
+    let requested_role =
+        files.read_value("wish").map_or_else(|| "no role".to_owned(), |requested_role| format!("the role {requested_role}"));
+    lines.push(format!("keepalived requests {requested_role}; {}", paused.unwrap_or_else(|| format!("this node is {health}"))));
     lines.extend(stopped);
-    lines.extend(files.unreadable_state().filter(|error| *error != wrong));
+    lines.extend(files.unreadable_state_error().filter(|error| *error != problem));
     lines.push(format!("witnesses that would agree: {agree} of {total}"));
     lines.extend(holders.iter().map(|(witness, holder)| match holder.as_deref() {
         None => format!("  {} does not answer", witness.ip()),
         Some("-") => format!("  {} names nobody", witness.ip()),
         Some(holder) => format!("  {} names {holder}", witness.ip()),
     }));
-    lines.push(format!("if {peer} died now, it would {would}\n"));
+    lines.push(format!("if {peer} died now, it would {prediction}\n"));
     lines.join("\n")
 }
 
-fn state(settings: &Settings, volume: &Volume, seen: &Seen) -> String {
-    let Settings { node, peer, resource, .. } = settings;
-    if seen.role == Role::Unknown {
+/// Returns one line with whether this node is serving, its DRBD role, the connection state, and both disk states.
+fn describe_node_state(settings: &HaSettings, volume: &DrbdResourceState, observation: &NodeObservation) -> String {
+    let HaSettings { node, peer, resource, .. } = settings;
+    if observation.role == DrbdRole::Unknown {
         return format!("{node} does not serve: resource {resource} is not up");
     }
-    let Volume { role, connection, disk, peer_disk, .. } = volume;
-    let serves = if seen.primary() && seen.mounted && seen.address && seen.listens { "serves" } else { "does not serve" };
-    format!("{node} {serves}: it is {role} in DRBD, {connection}; its disk is {disk}, that of {peer} {}", or(peer_disk, "DUnknown"))
+    let DrbdResourceState { role, connection, disk, peer_disk, .. } = volume;
+    let serves = if observation.is_primary() && observation.mounted && observation.has_vip && observation.master_listening {
+        "serves"
+    } else {
+        "does not serve"
+    };
+    format!(
+        "{node} {serves}: it is {role} in DRBD, {connection}; its disk is {disk}, that of {peer} {}",
+        non_empty_or(peer_disk, "DUnknown")
+    )
 }
 
-/// What the standby's last check found missing for a promotion. The witnesses and the units were asked just now.
-fn lacks(settings: &Settings) -> Vec<String> {
-    let ready = std::fs::read_to_string(settings.run.join("ready")).unwrap_or_default();
+/// Returns what the standby's last readiness check found missing for a promotion. Findings about witnesses and units are omitted, because
+/// the caller has just queried those.
+fn read_missing_prerequisites(settings: &HaSettings) -> Vec<String> {
+    let ready = std::fs::read_to_string(settings.run_dir.join("ready")).unwrap_or_default();
     let lacks = ready.lines().skip(1).filter_map(|line| line.split_once(' '));
-    lacks.filter(|(kind, _)| !matches!(*kind, "votes" | "worker" | "keepalived")).map(|(_, why)| why.to_owned()).collect()
+    lacks.filter(|(kind, _)| !matches!(*kind, "votes" | "worker" | "keepalived")).map(|(_, reason)| reason.to_owned()).collect()
 }
 
-/// Plays DRBD, keepalived and the steps for the core. `votes` is what each witness would say to a claim.
-fn without_peer(mut core: Core, mut seen: Seen, now: Ms, votes: &dyn Fn(u8) -> Reply) -> End {
-    let (mut inputs, mut why, mut frozen) = (Vec::new(), "", false);
-    for second in 0..LONGEST {
-        // At its first look the peer is still there: the core must see it go.
-        if second == 1 && seen.connected() {
-            (seen.link, seen.peer_role) = (Link::Connecting, Role::Unknown);
-            if !seen.peer_known_older() {
-                seen.peer_disk = Disk::Unknown;
-                frozen = seen.primary();
-                inputs.extend(frozen.then_some(Input::Fence));
+/// Runs the failover core through a simulated loss of the peer, and returns the outcome.
+///
+/// This function stands in for DRBD, keepalived and the steps. `votes` returns each witness's reply to a claim.
+fn simulate_peer_loss(
+    mut core: FailoverCore,
+    mut observation: NodeObservation,
+    now: Millis,
+    votes: &dyn Fn(u8) -> WitnessReply,
+) -> PeerLossOutcome {
+    let (mut inputs, mut last_message, mut frozen) = (Vec::new(), "", false);
+    for second in 0..MAX_SIMULATED_SECONDS {
+        // The peer is still present at the first tick, because the core must observe its disappearance.
+        if second == 1 && observation.is_connected() {
+            (observation.link, observation.peer_role) = (DrbdLinkState::Connecting, DrbdRole::Unknown);
+            if !observation.is_peer_known_stale() {
+                observation.peer_disk = DrbdDiskState::Unknown;
+                frozen = observation.is_primary();
+                inputs.extend(frozen.then_some(CoreEvent::FenceRequested));
             }
         }
-        let wish = if core.memory.healthy { Wish::Master } else { Wish::Fault };
-        if second >= ELECTION && wish != core.memory.wish {
-            inputs.push(Input::Wish(wish));
+        let requested_role = if core.runtime.healthy { RequestedRole::Master } else { RequestedRole::Fault };
+        if second >= ELECTION_DELAY_SECONDS && requested_role != core.runtime.requested_role {
+            inputs.push(CoreEvent::RoleRequested(requested_role));
         }
-        inputs.push(Input::Look);
+        inputs.push(CoreEvent::Tick);
         while let Some(input) = inputs.pop() {
             let mut actions = Vec::new();
-            core.step(now + second * 1000, &seen, input, &mut actions);
+            core.handle_event(now + second * 1000, &observation, input, &mut actions);
             for action in actions {
                 match action {
-                    Action::Ask { question, witness, verb, .. } => {
-                        let reply = if matches!(verb, Verb::Release) { Reply::Silent } else { votes(witness) };
-                        inputs.push(Input::Answer { question, witness, reply });
+                    CoreAction::QueryWitness { query_id: question, witness, verb, .. } => {
+                        let reply = if matches!(verb, WitnessVerb::Release) { WitnessReply::Silent } else { votes(witness) };
+                        inputs.push(CoreEvent::WitnessReplied { query_id: question, witness, reply });
                     }
-                    // DRBD asks before a node becomes Primary, unless it knows that the peer's data are older.
-                    Action::Do(Step::Primary) if !seen.connected() && !seen.peer_known_older() => inputs.push(Input::Fence),
-                    Action::Do(Step::Primary) | Action::Fenced(_) if !seen.primary() => {
-                        let ok = action != Action::Fenced(false) && seen.disk >= Disk::Consistent;
+                    // DRBD calls the fence handler before a node becomes Primary, unless it knows that the peer's data are older.
+                    CoreAction::RunStep(FailoverStep::PromoteDrbd) if !observation.is_connected() && !observation.is_peer_known_stale() => {
+                        inputs.push(CoreEvent::FenceRequested)
+                    }
+                    CoreAction::RunStep(FailoverStep::PromoteDrbd) | CoreAction::AnswerFence(_) if !observation.is_primary() => {
+                        let ok = action != CoreAction::AnswerFence(false) && observation.disk >= DrbdDiskState::Consistent;
                         if ok {
-                            (seen.role, seen.disk) = (Role::Primary, Disk::UpToDate);
+                            (observation.role, observation.disk) = (DrbdRole::Primary, DrbdDiskState::UpToDate);
                         }
-                        inputs.push(Input::Done { step: Step::Primary, ok });
+                        inputs.push(CoreEvent::StepFinished { step: FailoverStep::PromoteDrbd, succeeded: ok });
                     }
-                    Action::Fenced(true) => frozen = false,
-                    // DRBD holds back every write until it has its answer.
-                    Action::Do(step @ Step::Unmount) if frozen => inputs.push(Input::Done { step, ok: false }),
-                    Action::Do(step) => {
-                        take(step, &mut seen);
-                        inputs.push(Input::Done { step, ok: true });
+                    CoreAction::AnswerFence(true) => frozen = false,
+                    // DRBD suspends all writes until the fence handler has answered.
+                    CoreAction::RunStep(step @ FailoverStep::UnmountVolume) if frozen => {
+                        inputs.push(CoreEvent::StepFinished { step, succeeded: false })
                     }
-                    Action::Reboot(cause) => return End::Reboots(cause),
-                    Action::Tell(event) => why = event.message(),
+                    CoreAction::RunStep(step) => {
+                        apply_simulated_step(step, &mut observation);
+                        inputs.push(CoreEvent::StepFinished { step, succeeded: true });
+                    }
+                    CoreAction::SelfFence(cause) => return PeerLossOutcome::Reboots(cause),
+                    CoreAction::Report(event) => last_message = event.message(),
                     _ => {}
                 }
             }
         }
-        if second > ELECTION && seen.primary() && seen.listens && core.by_right() && core.what_is_wrong().is_none() {
-            return End::Serves(second);
+        if second > ELECTION_DELAY_SECONDS
+            && observation.is_primary()
+            && observation.master_listening
+            && core.has_right_to_serve()
+            && core.health_problem().is_none()
+        {
+            return PeerLossOutcome::Serves(second);
         }
     }
-    End::Refuses(core.what_is_wrong().map_or(why, HealthProblem::message))
+    PeerLossOutcome::Refuses(core.health_problem().map_or(last_message, HealthProblem::message))
 }
 
-fn take(step: Step, seen: &mut Seen) {
+/// Updates `observation` as if `step` had succeeded.
+fn apply_simulated_step(step: FailoverStep, observation: &mut NodeObservation) {
     match step {
-        Step::Address => seen.address = true,
-        Step::Mount => (seen.mounted, seen.writable) = (true, true),
-        Step::Start => (seen.runs, seen.listens) = (true, true),
-        Step::Stop => (seen.runs, seen.listens) = (false, false),
-        Step::DropAddress => seen.address = false,
-        Step::Unmount => seen.mounted = false,
-        Step::Secondary => seen.role = Role::Secondary,
+        FailoverStep::AddVip => observation.has_vip = true,
+        FailoverStep::MountVolume => (observation.mounted, observation.writable) = (true, true),
+        FailoverStep::StartMaster => (observation.master_running, observation.master_listening) = (true, true),
+        FailoverStep::StopMaster => (observation.master_running, observation.master_listening) = (false, false),
+        FailoverStep::RemoveVip => observation.has_vip = false,
+        FailoverStep::UnmountVolume => observation.mounted = false,
+        FailoverStep::DemoteDrbd => observation.role = DrbdRole::Secondary,
         _ => {}
     }
 }

@@ -1,7 +1,8 @@
-//! Block images of this side's backing volume, for a side whose files cannot be saved: a file system that does not mount can often be repaired.
+//! Block images of this side's backing volume, for a side whose files cannot be saved: a file system that does not mount can often be
+//! repaired. The entry point is [`save_image`].
 //!
-//! An image is a sparse file in a directory that is named after its DRBD generation and its checksum. These commands only read the settings and the
-//! volume, so mfsctl can run them with its own program on a node that has an older release installed.
+//! An image is a sparse file in a directory that is named after its DRBD generation and its checksum. These commands only read the settings
+//! and the volume, so mfsctl can run them with its own node program on a node that has an older release installed.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom};
@@ -9,45 +10,46 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use moosefs::metadata::checksum_of;
+use moosefs::metadata::sha256_hex_of_reader;
 use rustix::fs::{Advice, fadvise};
 
-use super::saved::{self, checked, copy_directory, current_generation, free_kib};
-use super::side::{SPARE, kib};
-use super::{Refusal, refuse};
-use crate::machine::Machine;
-use crate::settings::Settings;
-use crate::{copies, files, signals, view};
+use super::saved::{self, copy_directory, current_generation, free_kib, verify_and_report_copy};
+use super::side::{SPARE_KIB, disk_usage_kib};
+use super::{CommandRefusal, refuse_command};
+use crate::machine::LocalMachine;
+use crate::settings::HaSettings;
+use crate::{copies, files, signals, volume_view};
 
 const IMAGE_FILE: &str = "volume.img";
 /// A block of this size that holds only zeros becomes a hole in the image.
 const BLOCK_BYTES: usize = 64 << 10;
 const LOCK_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A directory of its own, so that `saved-side` and `restore-meta` do not take an image for a copy of the files.
-fn images_directory(settings: &Settings) -> PathBuf {
-    saved::home(settings).join("images")
+/// Returns the directory of all images. It is separate, so that `saved-side` and `restore-meta` do not take an image for a copy of the
+/// files.
+fn images_directory(settings: &HaSettings) -> PathBuf {
+    saved::copies_directory(settings).join("images")
 }
 
-/// Where an image is written until it has been verified.
-fn draft_directory(settings: &Settings) -> PathBuf {
+/// Returns the directory in which an image is kept until it has been verified.
+fn draft_directory(settings: &HaSettings) -> PathBuf {
     images_directory(settings).join("new")
 }
 
-/// `image-space`: prints `room=NEEDED FREE` in KiB. Changes nothing.
-pub(super) fn report_space(settings: &Settings) -> Result<String, Refusal> {
-    let estimate = BackingVolume::find(settings).and_then(|volume| estimate_space(settings, &volume));
+/// Runs `image-space`, which changes nothing. Returns `room=NEEDED FREE`, the space for an image in KiB.
+pub(super) fn run_image_space(settings: &HaSettings) -> Result<String, CommandRefusal> {
+    let estimate = BackingVolume::open(settings).and_then(|volume| estimate_space(settings, &volume));
     estimate
         .map(|estimate| format!("room={} {}\n", estimate.needed_kib, estimate.free_kib))
-        .or_else(|why| refuse(format!("image-space: {why}")))
+        .or_else(|reason| refuse_command(format!("image-space: {reason}")))
 }
 
-/// `save-image`: writes and verifies an image, and prints it as `save-side` prints a copy.
-pub(super) fn save(settings: &Settings) -> Result<String, Refusal> {
-    save_image(settings, AllowedReplication::Disconnected).or_else(|why| refuse(format!("save-image: {why}")))
+/// Runs `save-image`, which writes and verifies an image on a disconnected Secondary. Returns a report in the format of `save-side`.
+pub(super) fn run_save_image(settings: &HaSettings) -> Result<String, CommandRefusal> {
+    save_image(settings, AllowedReplication::Disconnected).or_else(|reason| refuse_command(format!("save-image: {reason}")))
 }
 
-/// The state of replication in which an image is taken.
+/// The state of replication in which an image may be taken.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum AllowedReplication {
     Disconnected,
@@ -55,28 +57,32 @@ pub(super) enum AllowedReplication {
     MayBeConnected,
 }
 
-/// Writes and verifies an image, and returns its report.
-pub(super) fn save_image(settings: &Settings, replication: AllowedReplication) -> Result<String, String> {
-    let _lock =
-        files::lock(&settings.run.join("image.lock"), LOCK_TIMEOUT).ok_or("another image is being written: wait until that ends")?;
-    let _until_the_draft_is_removed = signals::Deferred::begin();
+/// Writes and verifies an image of the backing volume, and returns its report. It holds a lock meanwhile, and removes an unfinished image
+/// even after a signal.
+pub(super) fn save_image(settings: &HaSettings, replication: AllowedReplication) -> Result<String, String> {
+    let _lock = files::acquire_lock_file(&settings.run_dir.join("image.lock"), LOCK_TIMEOUT)
+        .ok_or("another image is being written: wait until that ends")?;
+    let _until_the_draft_is_removed = signals::DeferredSignals::begin();
     let saved = write_verified_image(settings, replication);
     let _ = fs::remove_dir_all(draft_directory(settings));
     saved
 }
 
-/// `saved-image`: prints the verified image of the current generation. It succeeds only while the volume is idle, so it can guard the discarding.
-pub(super) fn find(settings: &Settings) -> Result<String, Refusal> {
-    let image = saved::newest_copy(settings, &images_directory(settings));
+/// Runs `saved-image`, which returns the report of the verified image of the current generation. It succeeds only while the volume is idle,
+/// so it can guard the discarding of this side's data.
+pub(super) fn run_saved_image(settings: &HaSettings) -> Result<String, CommandRefusal> {
+    let image = saved::report_newest_copy(settings, &images_directory(settings));
     image
         .and_then(|image| require_idle(settings, AllowedReplication::Disconnected).map(|()| image))
-        .or_else(|why| refuse(format!("saved-image: {why}")))
+        .or_else(|reason| refuse_command(format!("saved-image: {reason}")))
 }
 
-fn write_verified_image(settings: &Settings, replication: AllowedReplication) -> Result<String, String> {
+/// Copies the idle volume, checks that nothing was written to it meanwhile, gives the image its final name, and verifies its checksum.
+/// Returns the image's report.
+fn write_verified_image(settings: &HaSettings, replication: AllowedReplication) -> Result<String, String> {
     require_idle(settings, replication)?;
-    let written_before = view::written(settings).ok_or("DRBD's count of written data cannot be read")?;
-    let volume = BackingVolume::find(settings)?;
+    let written_before = volume_view::written_counter(settings).ok_or("DRBD's count of written data cannot be read")?;
+    let volume = BackingVolume::open(settings)?;
     let (images, draft) = (images_directory(settings), draft_directory(settings));
     let _ = fs::remove_dir_all(&draft);
     let estimate = estimate_space(settings, &volume)?;
@@ -87,21 +93,23 @@ fn write_verified_image(settings: &Settings, replication: AllowedReplication) ->
     let is_saved = estimate.existing_checksum.is_some();
     let checksum = estimate.existing_checksum.map_or_else(|| write_draft(settings, &volume), Ok)?;
     require_idle(settings, replication)?;
-    if view::written(settings) != Some(written_before) {
+    if volume_view::written_counter(settings) != Some(written_before) {
         return Err("the volume was written to while it was read".to_owned());
     }
     let image = copy_directory(settings, &images, &volume.generation, &checksum);
     if !is_saved && !image.is_dir() {
-        fs::rename(&draft, &image).and_then(|()| files::sync_name(&image)).map_err(|error| unwritable(&image, &error))?;
+        fs::rename(&draft, &image)
+            .and_then(|()| files::sync_parent_directory(&image))
+            .map_err(|error| format_write_error(&image, &error))?;
     }
-    let report = checked(&image).ok_or_else(|| format!("the image {} is damaged: move it away", image.display()))?;
+    let report = verify_and_report_copy(&image).ok_or_else(|| format!("the image {} is damaged: move it away", image.display()))?;
     saved::mark_newest(&image);
     Ok(report)
 }
 
 /// Succeeds only if DRBD's state is known, and nothing can write to the volume in that state.
-fn require_idle(settings: &Settings, replication: AllowedReplication) -> Result<(), String> {
-    let volume = Machine::new(&settings.proc).volume(settings);
+fn require_idle(settings: &HaSettings, replication: AllowedReplication) -> Result<(), String> {
+    let volume = LocalMachine::new(&settings.proc).read_drbd_state(settings);
     match volume.role.as_str() {
         "" => Err(format!("resource {} is not up", settings.resource)),
         "Secondary"
@@ -109,31 +117,33 @@ fn require_idle(settings: &Settings, replication: AllowedReplication) -> Result<
         {
             Ok(())
         }
-        "Secondary" if volume.connected() => Err(format!("it is {}: it may receive the peer's writes", volume.connection)),
+        "Secondary" if volume.is_connected() => Err(format!("it is {}: it may receive the peer's writes", volume.connection)),
         "Secondary" => Ok(()),
         role => Err(format!("it is {role}: demote this node first")),
     }
 }
 
-fn unwritable(path: &Path, error: &io::Error) -> String {
+fn format_write_error(path: &Path, error: &io::Error) -> String {
     format!("{} cannot be written: {error}", path.display())
 }
 
 /// Copies the volume into the draft directory, which only root can read. Returns the checksum of what was read.
-fn write_draft(settings: &Settings, volume: &BackingVolume) -> Result<String, String> {
+fn write_draft(settings: &HaSettings, volume: &BackingVolume) -> Result<String, String> {
     let draft = draft_directory(settings);
-    for directory in [saved::home(settings), images_directory(settings), draft.clone()] {
-        files::make_private(&directory).and_then(|()| files::sync_name(&directory)).map_err(|error| unwritable(&directory, &error))?;
+    for directory in [saved::copies_directory(settings), images_directory(settings), draft.clone()] {
+        files::create_private_directory(&directory)
+            .and_then(|()| files::sync_parent_directory(&directory))
+            .map_err(|error| format_write_error(&directory, &error))?;
     }
     let path = draft.join(IMAGE_FILE);
-    let write_error = |error| unwritable(&path, &error);
-    let image = copies::private_file(&path).map_err(write_error)?;
+    let write_error = |error| format_write_error(&path, &error);
+    let image = copies::create_private_file(&path).map_err(write_error)?;
     image.set_len(volume.bytes).map_err(write_error)?;
     let checksum = volume.scan(|offset, block| image.write_all_at(block, offset).map_err(write_error))?;
     image.sync_all().map_err(write_error)?;
     // The verification must read the disk, not the page cache.
     let _ = fadvise(&image, 0, None, Advice::DontNeed);
-    copies::write_sums(&draft, &format!("{checksum}  {IMAGE_FILE}\n")).map_err(|error| unwritable(&draft, &error))?;
+    copies::write_checksum_list(&draft, &format!("{checksum}  {IMAGE_FILE}\n")).map_err(|error| format_write_error(&draft, &error))?;
     Ok(checksum)
 }
 
@@ -145,12 +155,13 @@ struct SpaceEstimate {
     existing_checksum: Option<String>,
 }
 
-/// Reads the volume only if its full size does not fit.
-fn estimate_space(settings: &Settings, volume: &BackingVolume) -> Result<SpaceEstimate, String> {
+/// Returns the space that an image needs and the space that is free. It reads the volume, to count the blocks with data, only if its full
+/// size does not fit.
+fn estimate_space(settings: &HaSettings, volume: &BackingVolume) -> Result<SpaceEstimate, String> {
     let images = images_directory(settings);
     // The draft of a killed run is removed before the next one is written.
-    let free_kib = free_kib(&images) + kib(&draft_directory(settings));
-    let full_kib = volume.bytes.div_ceil(1024) + SPARE;
+    let free_kib = free_kib(&images) + disk_usage_kib(&draft_directory(settings));
+    let full_kib = volume.bytes.div_ceil(1024) + SPARE_KIB;
     if full_kib <= free_kib {
         return Ok(SpaceEstimate { needed_kib: full_kib, free_kib, existing_checksum: None });
     }
@@ -160,7 +171,7 @@ fn estimate_space(settings: &Settings, volume: &BackingVolume) -> Result<SpaceEs
         Ok(())
     })?;
     let is_saved = copy_directory(settings, &images, &volume.generation, &checksum).is_dir();
-    let needed_kib = if is_saved { 0 } else { data_bytes.div_ceil(1024) + SPARE };
+    let needed_kib = if is_saved { 0 } else { data_bytes.div_ceil(1024) + SPARE_KIB };
     Ok(SpaceEstimate { needed_kib, free_kib, existing_checksum: is_saved.then_some(checksum) })
 }
 
@@ -174,9 +185,10 @@ struct BackingVolume {
 }
 
 impl BackingVolume {
-    fn find(settings: &Settings) -> Result<Self, String> {
+    /// Opens the backing device of the DRBD resource, and reads its size and current generation.
+    fn open(settings: &HaSettings) -> Result<Self, String> {
         let generation = current_generation(settings).ok_or("the generation of this side cannot be read")?;
-        let path = view::backing_device(settings)?;
+        let path = volume_view::backing_device(settings)?;
         let opened = File::open(&path).and_then(|mut file| Ok((file.seek(SeekFrom::End(0))?, file)));
         match opened.map_err(|error| format!("{path} cannot be read: {error}"))? {
             (0, _) => Err(format!("{path} cannot be read: its size is 0")),
@@ -188,7 +200,7 @@ impl BackingVolume {
     fn scan(&self, on_data: impl FnMut(u64, &[u8]) -> Result<(), String>) -> Result<String, String> {
         // DRBD's writes bypass the page cache of the backing device, so pages that were cached earlier may be stale.
         fadvise(&self.file, 0, None, Advice::DontNeed).map_err(|error| format!("the cache of {} cannot be dropped: {error}", self.path))?;
-        checksum_of(VolumeReader { volume: self, offset: 0, on_data }, &mut || {}).map_err(|error| error.to_string())
+        sha256_hex_of_reader(VolumeReader { volume: self, offset: 0, on_data }, &mut || {}).map_err(|error| error.to_string())
     }
 }
 
@@ -202,7 +214,7 @@ struct VolumeReader<'a, F> {
 impl<F: FnMut(u64, &[u8]) -> Result<(), String>> Read for VolumeReader<'_, F> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         static ZEROS: [u8; BLOCK_BYTES] = [0; BLOCK_BYTES];
-        if signals::interrupted() {
+        if signals::is_termination_pending() {
             return Err(io::Error::other("interrupted"));
         }
         let BackingVolume { path, file, bytes, .. } = self.volume;

@@ -1,98 +1,110 @@
-//! keepalived: its messages, its start, and a change of its configuration.
+//! The commands for keepalived: [`run_notify`] for its state changes, [`run_before_keepalived`] for its start, and
+//! [`run_reload_keepalived`] for a change of its configuration.
 
 use std::process::Command;
 use std::thread::sleep;
 use std::time::Duration;
 
-use super::{Done, misuse, now, put, refuse};
-use crate::keep::{born, requested_role, wake};
-use crate::machine::{Machine, uptime};
-use crate::settings::Settings;
-use crate::{files, log, program, signals};
+use super::{CommandResult, refuse_command, uptime_seconds, usage_error, write_run_file};
+use crate::machine::{LocalMachine, uptime_ms};
+use crate::settings::HaSettings;
+use crate::state_files::{process_start_stamp, read_requested_role_name, wake_agent};
+use crate::{files, log_message, signals, subprocess};
 
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Whether the first was made before the second. Numbers of one tick may have begun again. What cannot be read holds no message back.
-fn is_older(one: &str, other: &str) -> bool {
+/// Returns whether the process with `stamp` was started before the one with `other_stamp`.
+///
+/// A stamp is `TICK PID`. Within one clock tick the process IDs decide, and may have wrapped around. An unreadable stamp gives false, so
+/// that it suppresses no notification.
+fn was_started_before(stamp: &str, other_stamp: &str) -> bool {
     let read = |born: &str| born.split_once(' ').and_then(|(tick, number)| Some((tick.parse::<u64>().ok()?, number.parse::<u64>().ok()?)));
-    let (Some((tick, number)), Some((other_tick, other_number))) = (read(one), read(other)) else { return false };
-    let begun_again = number.abs_diff(other_number) > 10_000;
-    if tick == other_tick { (number <= other_number) != begun_again } else { tick < other_tick }
+    let (Some((tick, number)), Some((other_tick, other_number))) = (read(stamp), read(other_stamp)) else { return false };
+    let wrapped_around = number.abs_diff(other_number) > 10_000;
+    if tick == other_tick { (number <= other_number) != wrapped_around } else { tick < other_tick }
 }
 
-/// keepalived starts a process for each of its messages, and on a machine short of time the later one may be here first: a message that is older than
-/// the one that counts is ignored.
-pub(super) fn notify(settings: &Settings, word: &str) -> Done {
-    let known = ["master", "backup", "fault", "stop"].into_iter().find(|state| word == *state || word == state.to_uppercase());
-    let Some(state) = known else { return misuse(format!("notify: unknown state {word}")) };
-    let (run, born) = (&settings.run, born());
-    // Without the lock it counts all the same.
-    let lock = files::lock(&run.join("wish.lock"), Duration::from_secs(5));
-    if files::first_line(&run.join("wish-born")).is_some_and(|last| is_older(&born, &last)) {
+/// Runs `notify STATE`, which records the role that keepalived requests and wakes the HA agent.
+///
+/// keepalived starts one process per notification, and on an overloaded machine a later one may arrive first. So a notification that is
+/// older than the recorded one is ignored.
+pub(super) fn run_notify(settings: &HaSettings, state_name: &str) -> CommandResult {
+    let known = ["master", "backup", "fault", "stop"].into_iter().find(|state| state_name == *state || state_name == state.to_uppercase());
+    let Some(state) = known else { return usage_error(format!("notify: unknown state {state_name}")) };
+    let (run, start_stamp) = (&settings.run_dir, process_start_stamp());
+    // The notification takes effect even if the lock cannot be taken.
+    let lock = files::acquire_lock_file(&run.join("wish.lock"), Duration::from_secs(5));
+    if files::read_first_line(&run.join("wish-born")).is_some_and(|last| was_started_before(&start_stamp, &last)) {
         drop(lock);
-        log(&format!("notify {state}: older than the last one, ignored"));
+        log_message(&format!("notify {state}: older than the last one, ignored"));
         return Ok(());
     }
-    let before = requested_role(settings);
-    // keepalived begins as backup before anybody was elected: that is no order to release a volume in use.
+    let before = read_requested_role_name(settings);
+    // keepalived starts in the backup state before any election has taken place. That is no order to release a volume in use.
     let new = if state == "backup" && matches!(before.as_str(), "none" | "stop" | "undecided") { "undecided" } else { state };
-    put(settings, &format!("notify {state}"), "wish", new)?;
-    let _ = files::put(&run.join("wish-born"), &born);
+    write_run_file(settings, &format!("notify {state}"), "wish", new)?;
+    let _ = files::write_atomically(&run.join("wish-born"), &start_stamp);
     drop(lock);
-    wake(settings);
-    log(&format!("notify {state}: requested role {before} -> {new}"));
+    wake_agent(settings);
+    log_message(&format!("notify {state}: requested role {before} -> {new}"));
     Ok(())
 }
 
-/// keepalived does not notice an address that comes after its start. After a minute it begins without one.
-pub(super) fn before(settings: &Settings) -> Done {
-    let (machine, end) = (Machine::new(&settings.proc), now() + 60);
-    while !machine.has_address(&settings.address) && now() < end {
-        sleep(LOOK_EVERY);
+/// Runs `before-keepalived`, which waits until the node has its own IP address, because keepalived does not notice an address that appears
+/// after its start. After a minute it lets keepalived start anyway.
+pub(super) fn run_before_keepalived(settings: &HaSettings) -> CommandResult {
+    let (machine, deadline) = (LocalMachine::new(&settings.proc), uptime_seconds() + 60);
+    while !machine.has_address(&settings.address) && uptime_seconds() < deadline {
+        sleep(POLL_INTERVAL);
     }
     Ok(())
 }
 
-/// With another router id, interface or way of the adverts keepalived forgets that it had elected this node: it says backup, and some seconds later
-/// master. The one that serves serves on meanwhile.
-pub(super) fn reload(settings: &Settings) -> Done {
-    if Machine::new(&settings.proc).volume(settings).role != "Primary" {
-        // Both masters do this at once, and the first to be elected stays: so the one that serves goes first.
+/// Runs `reload-keepalived`, which reloads keepalived without moving the service.
+///
+/// After a change of the router ID, the interface or the advertisement method, keepalived forgets that it had elected this node: it reports
+/// backup, and master some seconds later. So the active node pauses failover and keeps serving until it is elected again.
+pub(super) fn run_reload_keepalived(settings: &HaSettings) -> CommandResult {
+    if LocalMachine::new(&settings.proc).read_drbd_state(settings).role != "Primary" {
+        // Both masters reload at the same time, and the first to be elected stays elected. So the standby lets the active node go first.
         sleep(Duration::from_secs(1));
-        return ask_systemd();
+        return reload_keepalived_unit();
     }
-    let end = now() + settings.settle + 40;
-    let _until_the_pause_is_over = signals::Deferred::begin();
-    put(settings, "reload-keepalived", "restarting", &format!("{} keepalived reads its configuration", end + 5))?;
-    let elected = ask_systemd().and_then(|()| elected_again(settings, end));
-    let _ = files::remove(&settings.run.join("restarting"));
-    wake(settings);
+    let deadline = uptime_seconds() + settings.settle_time + 40;
+    let _until_the_pause_is_over = signals::DeferredSignals::begin();
+    write_run_file(settings, "reload-keepalived", "restarting", &format!("{} keepalived reads its configuration", deadline + 5))?;
+    let elected = reload_keepalived_unit().and_then(|()| wait_for_reelection(settings, deadline));
+    let _ = files::remove_if_exists(&settings.run_dir.join("restarting"));
+    wake_agent(settings);
     elected
 }
 
-fn ask_systemd() -> Done {
-    let reloaded = program::run(Duration::from_secs(120), Command::new("systemctl").args(["reload", "keepalived"]));
-    reloaded.map(drop).or_else(|said| refuse(format!("reload-keepalived: systemctl reload failed: {said}")))
+/// Runs `systemctl reload keepalived`.
+fn reload_keepalived_unit() -> CommandResult {
+    let reloaded = subprocess::run_with_timeout(Duration::from_secs(120), Command::new("systemctl").args(["reload", "keepalived"]));
+    reloaded.map(drop).or_else(|output| refuse_command(format!("reload-keepalived: systemctl reload failed: {output}")))
 }
 
-fn elected_again(settings: &Settings, end: u64) -> Done {
-    // Its messages may be late on a slow machine.
-    let settled = uptime() + settings.settle * 1000;
+/// Waits for the settle time, and then until keepalived requests the master role. Fails after a signal, or at `deadline`, an uptime in
+/// seconds.
+fn wait_for_reelection(settings: &HaSettings, deadline: u64) -> CommandResult {
+    // keepalived's notifications may be late on a slow machine.
+    let settled = uptime_ms() + settings.settle_time * 1000;
     loop {
-        let role = requested_role(settings);
-        if signals::interrupted() {
-            return refuse("reload-keepalived: interrupted");
+        let role = read_requested_role_name(settings);
+        if signals::is_termination_pending() {
+            return refuse_command("reload-keepalived: interrupted");
         }
-        if uptime() >= settled && role == "master" {
+        if uptime_ms() >= settled && role == "master" {
             return Ok(());
         }
-        if uptime() >= settled && now() >= end {
+        if uptime_ms() >= settled && uptime_seconds() >= deadline {
             let peer = &settings.peer;
-            return refuse(format!(
+            return refuse_command(format!(
                 "reload-keepalived: keepalived does not elect this node again (requested role: {role}): the service moves to {peer}"
             ));
         }
-        sleep(LOOK_EVERY);
+        sleep(POLL_INTERVAL);
     }
 }
 
@@ -101,10 +113,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_tick_decides_then_the_number_which_may_have_begun_again() {
+    fn start_order_compares_ticks_then_wrapping_process_ids() {
         for (older, later) in [("100 900", "101 500"), ("100 500", "100 501"), ("100 4194300", "100 310"), ("99 7", "100 7")] {
-            assert!(is_older(older, later) && !is_older(later, older), "{older}, {later}");
+            assert!(was_started_before(older, later) && !was_started_before(later, older), "{older}, {later}");
         }
-        assert!(!is_older("100 500", "torn"));
+        assert!(!was_started_before("100 500", "torn"));
     }
 }

@@ -1,140 +1,151 @@
-//! What people, mfsctl and keepalived ask of a master. A command writes the files that the service reads, and wakes it: so it also counts where the
-//! service does not run yet.
+//! The `mfs-ha` commands that operators, mfsctl and keepalived run on a master. The entry point is [`dispatch_master_command`].
+//!
+//! A command writes the files that the HA agent reads, and then wakes the agent. So it also takes effect if the agent is not running yet.
 
 mod down;
 mod drbd_event;
 mod explain;
 mod image;
 mod keepalived;
+mod local_state;
 mod pause;
 mod report;
 mod salvage;
 mod saved;
 mod side;
-mod signs;
 mod switchover;
 mod wait;
 
 use std::io::Write;
 use std::process::ExitCode;
 
-use crate::files::one_line;
-use crate::keep::prepare;
-use crate::settings::Settings;
+use crate::files::to_single_line;
+use crate::monitors::readiness;
+use crate::settings::HaSettings;
 use crate::start::trial;
-use crate::watch::ready;
-use crate::{die, files, say, view};
+use crate::state_files::prepare_run_directory;
+use crate::{files, log_failure, print_with_status, volume_view};
 
 pub const USAGE: &str = include_str!("usage.txt");
 
-/// Why a command does not do it, and its exit status.
-struct Refusal(String, u8);
+/// The reason why a command was refused or failed, and its exit status.
+struct CommandRefusal(String, u8);
 
-type Done = Result<(), Refusal>;
+/// The result of a command that returns no output.
+type CommandResult = Result<(), CommandRefusal>;
 
-fn refuse<T>(why: impl Into<String>) -> Result<T, Refusal> {
-    Err(Refusal(why.into(), 1))
+/// Returns an error with `reason` and exit status 1.
+fn refuse_command<T>(reason: impl Into<String>) -> Result<T, CommandRefusal> {
+    Err(CommandRefusal(reason.into(), 1))
 }
 
-fn misuse<T>(why: impl Into<String>) -> Result<T, Refusal> {
-    Err(Refusal(why.into(), 64))
+/// Returns an error with `reason` and exit status 64, for wrong arguments.
+fn usage_error<T>(reason: impl Into<String>) -> Result<T, CommandRefusal> {
+    Err(CommandRefusal(reason.into(), 64))
 }
 
-/// What follows a command's name.
+/// The arguments that follow a command's name.
 #[derive(Clone, Copy)]
-struct Arguments<'a>(&'a [String]);
+struct CommandArguments<'a>(&'a [String]);
 
-impl<'a> Arguments<'a> {
-    /// An empty one counts as none.
-    fn or(self, index: usize, usual: &'a str) -> &'a str {
-        report::or(self.0.get(index).map_or("", String::as_str), usual)
+impl<'a> CommandArguments<'a> {
+    /// Returns the argument at `index`, or `default` if it is missing or empty.
+    fn get_or(self, index: usize, default: &'a str) -> &'a str {
+        report::non_empty_or(self.0.get(index).map_or("", String::as_str), default)
     }
 
-    /// Digits only, without a sign.
-    fn number(self, index: usize) -> Option<u64> {
-        let word = self.0.get(index).filter(|word| !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_digit()))?;
-        Some(word.parse().unwrap_or(u64::MAX))
+    /// Parses the argument at `index` as an unsigned number, which saturates at `u64::MAX`. Returns `None` unless it consists of digits
+    /// only.
+    fn number_at(self, index: usize) -> Option<u64> {
+        let digits = self.0.get(index).filter(|digits| !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit()))?;
+        Some(digits.parse().unwrap_or(u64::MAX))
     }
 
-    /// The first one: how long something is to last.
-    fn seconds(self, command: &str, most: u64) -> Result<u64, Refusal> {
-        match self.number(0) {
-            None => misuse(format!("{command}: give a number of seconds")),
-            Some(seconds) if seconds > most => misuse(format!("{command}: at most {most} seconds")),
+    /// Parses the first argument as a duration in seconds. A missing number, or one above `max_seconds`, is a usage error.
+    fn duration_seconds(self, command: &str, max_seconds: u64) -> Result<u64, CommandRefusal> {
+        match self.number_at(0) {
+            None => usage_error(format!("{command}: give a number of seconds")),
+            Some(seconds) if seconds > max_seconds => usage_error(format!("{command}: at most {max_seconds} seconds")),
             Some(seconds) => Ok(seconds),
         }
     }
 
-    /// Why a person wants it, and who: the second and the third, each as one line.
-    fn why_and_who(self, settings: &Settings) -> (String, String) {
-        (one_line(self.or(1, "by hand")), one_line(self.or(2, &format!("root@{}", settings.node))))
+    /// Returns the second and third arguments, each as one line: the reason for the command, and who gave it. They default to `by hand` and
+    /// `root@NODE`.
+    fn reason_and_operator(self, settings: &HaSettings) -> (String, String) {
+        (to_single_line(self.get_or(1, "by hand")), to_single_line(self.get_or(2, &format!("root@{}", settings.node))))
     }
 }
 
-/// Uptime in seconds.
-fn now() -> u64 {
-    crate::machine::uptime() / 1000
+/// Returns the seconds since boot.
+fn uptime_seconds() -> u64 {
+    crate::machine::uptime_ms() / 1000
 }
 
-/// Writes a file under /run without which the command would have no effect.
-fn put(settings: &Settings, command: &str, name: &str, text: &str) -> Done {
-    let full = |_| refuse(format!("{command}: refused: {} cannot be written: is it full?", settings.run.display()));
-    files::put(&settings.run.join(name), text).or_else(full)
+/// Writes a file under `/run/mfs-ha` that `command` needs in order to take effect, and refuses the command if that fails.
+fn write_run_file(settings: &HaSettings, command: &str, name: &str, text: &str) -> CommandResult {
+    let full = |_| refuse_command(format!("{command}: refused: {} cannot be written: is it full?", settings.run_dir.display()));
+    files::write_atomically(&settings.run_dir.join(name), text).or_else(full)
 }
 
-/// Nobody may listen any more.
-fn print(text: &str) {
+/// Writes `text` to standard output. Errors are ignored, because the reader may be gone.
+fn print_text(text: &str) {
     let _ = std::io::stdout().write_all(text.as_bytes());
 }
 
-fn prepared(settings: &Settings) -> Done {
-    let missing = [&settings.run, &settings.var].into_iter().find(|dir| !dir.is_dir());
-    missing.map_or(Ok(()), |dir| refuse(format!("prepare: {} cannot be made", dir.display())))
+/// Implements `prepare`: fails unless both state directories of `mfs-ha` exist.
+fn check_state_directories(settings: &HaSettings) -> CommandResult {
+    let missing = [&settings.run_dir, &settings.var_dir].into_iter().find(|dir| !dir.is_dir());
+    missing.map_or(Ok(()), |dir| refuse_command(format!("prepare: {} cannot be made", dir.display())))
 }
 
-/// None for another command.
-pub fn command(settings: &Settings, words: &[String]) -> Option<ExitCode> {
-    let (name, arguments) = words.split_first()?;
-    let arguments = Arguments(arguments);
-    let told = |text: String| {
-        print(&text);
+/// Runs the command that `argv` names and returns its exit code, or `None` if the command does not belong to this module.
+pub fn dispatch_master_command(settings: &HaSettings, argv: &[String]) -> Option<ExitCode> {
+    let (name, arguments) = argv.split_first()?;
+    let arguments = CommandArguments(arguments);
+    let print_output = |text: String| {
+        print_text(&text);
         Ok(())
     };
     // mfsctl runs these with its own program, also next to an installed release whose files must stay as they are.
     if !matches!(name.as_str(), "image-space" | "save-image" | "saved-image") {
-        prepare(settings);
+        prepare_run_directory(settings);
     }
-    let done = match name.as_str() {
-        "prepare" => prepared(settings),
-        "explain" => told(explain::explain(settings)),
-        "status" => told(report::status(settings)),
-        "report" => told(report::report(settings)),
-        "votes" => told(report::votes(settings)),
-        "timeline" => told(switchover::timeline(settings)),
-        "hold" => pause::hold(settings, arguments),
-        "unhold" => pause::unhold(settings),
-        "stand" => pause::stand(settings),
-        "yield" => switchover::begin(settings, arguments),
-        "let-go" => switchover::let_go(settings),
-        "unyield" => switchover::end(settings),
-        "stay-down" => down::stay_down(settings, arguments),
-        "come-back" => down::come_back(settings),
-        "notify" => keepalived::notify(settings, arguments.or(0, "(none)")),
-        "before-keepalived" => keepalived::before(settings),
-        "reload-keepalived" => keepalived::reload(settings),
-        "drbd-event" => drbd_event::tell(settings, arguments.or(0, "(none)")),
-        "side" => side::show(settings),
-        "save-side" => saved::save(settings).and_then(told),
-        "saved-side" => saved::find(settings).and_then(told),
-        "salvage-volume" => salvage::salvage(settings, arguments.or(0, ""), arguments.number(1)).and_then(told),
-        "image-space" => image::report_space(settings).and_then(told),
-        "save-image" => image::save(settings).and_then(told),
-        "saved-image" => image::find(settings).and_then(told),
-        "await" => return Some(wait::until(settings, arguments).unwrap_or_else(|Refusal(why, status)| die(&why, status))),
-        "prove" => return Some(say(ready::command(settings))),
-        "trial" => return Some(say(trial::command(settings))),
-        "view" => return Some(view::command(settings, std::env::args_os().skip(2))),
+    let result = match name.as_str() {
+        "prepare" => check_state_directories(settings),
+        "explain" => print_output(explain::render_explanation(settings)),
+        "status" => print_output(report::render_status(settings)),
+        "report" => print_output(report::render_report(settings)),
+        "votes" => print_output(report::render_votes(settings)),
+        "timeline" => print_output(switchover::render_timeline(settings)),
+        "hold" => pause::run_hold(settings, arguments),
+        "unhold" => pause::run_unhold(settings),
+        "stand" => pause::run_stand(settings),
+        "yield" => switchover::run_yield(settings, arguments),
+        "let-go" => switchover::run_let_go(settings),
+        "unyield" => switchover::run_unyield(settings),
+        "stay-down" => down::run_stay_down(settings, arguments),
+        "come-back" => down::run_come_back(settings),
+        "notify" => keepalived::run_notify(settings, arguments.get_or(0, "(none)")),
+        "before-keepalived" => keepalived::run_before_keepalived(settings),
+        "reload-keepalived" => keepalived::run_reload_keepalived(settings),
+        "drbd-event" => drbd_event::run_drbd_event(settings, arguments.get_or(0, "(none)")),
+        "side" => side::run_side(settings),
+        "save-side" => saved::run_save_side(settings).and_then(print_output),
+        "saved-side" => saved::run_saved_side(settings).and_then(print_output),
+        "salvage-volume" => salvage::run_salvage_volume(settings, arguments.get_or(0, ""), arguments.number_at(1)).and_then(print_output),
+        "image-space" => image::run_image_space(settings).and_then(print_output),
+        "save-image" => image::run_save_image(settings).and_then(print_output),
+        "saved-image" => image::run_saved_image(settings).and_then(print_output),
+        "await" => {
+            return Some(
+                wait::run_await(settings, arguments).unwrap_or_else(|CommandRefusal(reason, status)| log_failure(&reason, status)),
+            );
+        }
+        "prove" => return Some(print_with_status(readiness::run_prove(settings))),
+        "trial" => return Some(print_with_status(trial::run_trial_command(settings))),
+        "view" => return Some(volume_view::run_view(settings, std::env::args_os().skip(2))),
         _ => return None,
     };
-    Some(done.map_or_else(|Refusal(why, status)| die(&why, status), |()| ExitCode::SUCCESS))
+    Some(result.map_or_else(|CommandRefusal(reason, status)| log_failure(&reason, status), |()| ExitCode::SUCCESS))
 }

@@ -1,49 +1,56 @@
-//! A person's pause of the takeover. The file `hold` has the uptime at which it ends and its reason, then who set it.
+//! An operator's pause of failover, which [`run_hold`] begins and [`run_unhold`] ends.
+//!
+//! The first line of the file `hold` has the uptime at which the pause ends and its reason. The second line names the operator.
 
-use super::signs::is_down;
-use super::{Arguments, Done, now, put, refuse};
-use crate::alert::{Severity, alert};
-use crate::keep::{Files, wake};
-use crate::settings::Settings;
-use crate::{files, log};
+use super::local_state::is_stopped_on_purpose;
+use super::{CommandArguments, CommandResult, refuse_command, uptime_seconds, write_run_file};
+use crate::alert::{AlertSeverity, raise_alert};
+use crate::settings::HaSettings;
+use crate::state_files::{StateFiles, wake_agent};
+use crate::{files, log_message};
 
-pub(super) fn hold(settings: &Settings, arguments: Arguments) -> Done {
-    let seconds = arguments.seconds("hold", 3600)?;
-    let (why, who) = arguments.why_and_who(settings);
-    put(settings, "hold", "hold", &format!("{} {why}\n{who}", now() + seconds))?;
-    wake(settings);
-    log(&format!("takeover paused for {seconds} s: {why} ({who})"));
-    alert(Severity::Notice, "hold", &format!("takeover paused for {seconds} s: {why}"));
+/// Runs `hold SECONDS [WHY [WHO]]`, which pauses all promotions and demotions on this node for at most an hour.
+pub(super) fn run_hold(settings: &HaSettings, arguments: CommandArguments) -> CommandResult {
+    let seconds = arguments.duration_seconds("hold", 3600)?;
+    let (reason, operator) = arguments.reason_and_operator(settings);
+    write_run_file(settings, "hold", "hold", &format!("{} {reason}\n{operator}", uptime_seconds() + seconds))?;
+    wake_agent(settings);
+    log_message(&format!("takeover paused for {seconds} s: {reason} ({operator})"));
+    raise_alert(AlertSeverity::Notice, "hold", &format!("takeover paused for {seconds} s: {reason}"));
     Ok(())
 }
 
-/// The pause of a restart of mfsmaster goes on.
-pub(super) fn unhold(settings: &Settings) -> Done {
-    let held = Files::new(settings).in_force("hold", now());
-    let _ = files::remove(&settings.run.join("hold"));
-    wake(settings);
+/// Runs `unhold`, which ends an operator's pause. A pause for a restart of mfsmaster stays in force.
+pub(super) fn run_unhold(settings: &HaSettings) -> CommandResult {
+    let held = StateFiles::new(settings).active_timer("hold", uptime_seconds());
+    let _ = files::remove_if_exists(&settings.run_dir.join("hold"));
+    wake_agent(settings);
     if let Some((left, _)) = held {
-        log(&format!("pause of the takeover ended, {left} s before its time"));
+        log_message(&format!("pause of the takeover ended, {left} s before its time"));
     }
-    alert(Severity::Notice, "hold-released", "the pause of the takeover has ended");
+    raise_alert(AlertSeverity::Notice, "hold-released", "the pause of the takeover has ended");
     Ok(())
 }
 
-/// While paused the service leaves what keepalived hears as it is.
-pub(super) fn stand(settings: &Settings) -> Done {
-    if Files::new(settings).paused(now()).is_none() {
-        return refuse("stand: refused: only while the takeover is paused");
+/// Runs `stand`, which reports this node as healthy so that keepalived can elect it.
+///
+/// It is allowed only while failover is paused, because only then does the HA agent leave the reported health unchanged.
+pub(super) fn run_stand(settings: &HaSettings) -> CommandResult {
+    if StateFiles::new(settings).active_pause(uptime_seconds()).is_none() {
+        return refuse_command("stand: refused: only while the takeover is paused");
     }
-    if is_down(settings) {
-        return refuse("stand: refused: this node is stopped on purpose (mfsctl start, or mfs-ha come-back, ends that)");
+    if is_stopped_on_purpose(settings) {
+        return refuse_command("stand: refused: this node is stopped on purpose (mfsctl start, or mfs-ha come-back, ends that)");
     }
-    put(settings, "stand", "health", "0")?;
-    wake(settings);
-    log("stand: reported as healthy to keepalived, by hand");
+    write_run_file(settings, "stand", "health", "0")?;
+    wake_agent(settings);
+    log_message("stand: reported as healthy to keepalived, by hand");
     Ok(())
 }
 
-/// For what must not happen in a pause.
-pub(super) fn not_paused(settings: &Settings, command: &str) -> Done {
-    Files::new(settings).paused(now()).map_or(Ok(()), |(_, why)| refuse(format!("{command}: refused: the takeover is paused ({why})")))
+/// Refuses `command` if failover is paused.
+pub(super) fn require_not_paused(settings: &HaSettings, command: &str) -> CommandResult {
+    StateFiles::new(settings)
+        .active_pause(uptime_seconds())
+        .map_or(Ok(()), |(_, reason)| refuse_command(format!("{command}: refused: the takeover is paused ({reason})")))
 }

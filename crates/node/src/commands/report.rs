@@ -1,4 +1,4 @@
-//! What this master tells people and mfsctl of itself: `status`, `report` and `votes`.
+//! The reports of a master for operators and mfsctl: [`render_status`], [`render_report`] and [`render_votes`].
 
 use std::fmt::{Display, Write};
 use std::process::Command;
@@ -6,119 +6,123 @@ use std::time::Duration;
 
 use agent_status::VoteHolder;
 
-use super::signs::Signs;
-use crate::keep::Files;
-use crate::keep::codes::{HEALTH_CODES, READINESS_CODES, read_codes};
-use crate::machine::{Machine, uptime};
-use crate::program::run;
-use crate::settings::Settings;
-use crate::watch::ballots::holders;
+use super::local_state::LocalServiceState;
+use crate::machine::{LocalMachine, uptime_ms};
+use crate::monitors::vote_counts::query_vote_holders;
+use crate::settings::HaSettings;
+use crate::state_files::StateFiles;
+use crate::state_files::codes::{HEALTH_CODES, READINESS_CODES, read_codes};
+use crate::subprocess::run_with_timeout;
 
-/// systemd answers late on a machine under load, and while it reads its units again.
-const PATIENCE: Duration = Duration::from_secs(20);
+/// The timeout is long because systemd answers late on a machine under load, and while it reloads its units.
+const SYSTEMCTL_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Lines of `key=value`.
+/// A text that consists of `key=value` lines.
 #[derive(Default)]
-pub struct Report(pub String);
+pub struct KeyValueReport(pub String);
 
-impl Report {
-    pub fn say(&mut self, key: &str, value: impl Display) {
+impl KeyValueReport {
+    /// Appends the line `key=value`.
+    pub fn add(&mut self, key: &str, value: impl Display) {
         let _ = writeln!(self.0, "{key}={value}");
     }
 }
 
-pub fn yes_no(yes: bool) -> &'static str {
-    if yes { "yes" } else { "no" }
+pub fn format_yes_no(value: bool) -> &'static str {
+    if value { "yes" } else { "no" }
 }
 
-/// That word, or the other one where it is empty.
-pub fn or<'a>(word: &'a str, other: &'a str) -> &'a str {
-    if word.is_empty() { other } else { word }
+/// Returns `value`, or `fallback` if `value` is empty.
+pub fn non_empty_or<'a>(value: &'a str, fallback: &'a str) -> &'a str {
+    if value.is_empty() { fallback } else { value }
 }
 
-/// What systemctl says, its warnings included.
-fn systemctl(words: &[&str]) -> String {
-    run(PATIENCE, Command::new("systemctl").args(words)).unwrap_or_else(|said| said)
+/// Runs systemctl and returns its output, including warnings, whether or not it succeeds.
+fn systemctl_output(args: &[&str]) -> String {
+    run_with_timeout(SYSTEMCTL_TIMEOUT, Command::new("systemctl").args(args)).unwrap_or_else(|output| output)
 }
 
-/// The state of systemd's unit.
-pub fn unit(name: &str) -> String {
-    systemctl(&["is-active", name]).lines().find(|line| !line.is_empty() && !line.contains(' ')).unwrap_or("unknown").to_owned()
+/// Returns the state of a systemd unit as `systemctl is-active` prints it, or `unknown`.
+pub fn query_unit_state(name: &str) -> String {
+    systemctl_output(&["is-active", name]).lines().find(|line| !line.is_empty() && !line.contains(' ')).unwrap_or("unknown").to_owned()
 }
 
-pub fn status(settings: &Settings) -> String {
-    let (files, now) = (Files::new(settings), uptime() / 1000);
-    let (volume, signs) = (Machine::new(&settings.proc).volume(settings), Signs::read(settings));
-    let said = |name: &str| files.said(name).unwrap_or_default();
-    let reason = |name: &str| files.in_force(name, now).map(|(_, why)| why).unwrap_or_default();
-    let master = systemctl(&["show", "-p", "ActiveState", &settings.master_unit]);
-    let mut report = Report::default();
-    report.say("node", &settings.node);
-    report.say("wish", &signs.wish);
-    report.say("role", or(&volume.role, "unknown"));
-    report.say("peer_role", or(&volume.peer_role, "Unknown"));
-    report.say("connection", or(&volume.connection, "unknown"));
-    report.say("disk", or(&volume.disk, "unknown"));
-    report.say("peer_disk", or(&volume.peer_disk, "DUnknown"));
-    report.say("mounted", yes_no(signs.mounted));
-    report.say("master", master.lines().find_map(|line| line.strip_prefix("ActiveState=")).unwrap_or_default());
-    report.say("listening", yes_no(signs.listens));
-    report.say("vip", yes_no(signs.address));
-    report.say("health", or(&said("health"), "unknown"));
-    report.say("why", said("why"));
-    report.say("fault", reason("fault"));
-    report.say("hold", files.paused(now).map(|(_, why)| why).unwrap_or_default());
-    report.say("yield", reason("yield"));
-    report.say("switchover", said("switchover"));
-    report.say("space", said("space"));
-    report.say("holding", yes_no(files.votes().is_some()));
-    report.say("witnesses", crate::witness::witnesses(settings).1.len());
-    if let Some(error) = files.unreadable_state() {
-        report.say("state_error", error);
+/// Returns the output of `mfs-ha status`: this node's requested role, DRBD state, health, fault and pause as `key=value` lines.
+pub fn render_status(settings: &HaSettings) -> String {
+    let (files, now) = (StateFiles::new(settings), uptime_ms() / 1000);
+    let (volume, local_state) = (LocalMachine::new(&settings.proc).read_drbd_state(settings), LocalServiceState::read(settings));
+    let first_line_of = |name: &str| files.read_value(name).unwrap_or_default();
+    let reason = |name: &str| files.active_timer(name, now).map(|(_, why)| why).unwrap_or_default();
+    let master = systemctl_output(&["show", "-p", "ActiveState", &settings.master_unit]);
+    let mut report = KeyValueReport::default();
+    report.add("node", &settings.node);
+    report.add("wish", &local_state.requested_role);
+    report.add("role", non_empty_or(&volume.role, "unknown"));
+    report.add("peer_role", non_empty_or(&volume.peer_role, "Unknown"));
+    report.add("connection", non_empty_or(&volume.connection, "unknown"));
+    report.add("disk", non_empty_or(&volume.disk, "unknown"));
+    report.add("peer_disk", non_empty_or(&volume.peer_disk, "DUnknown"));
+    report.add("mounted", format_yes_no(local_state.mounted));
+    report.add("master", master.lines().find_map(|line| line.strip_prefix("ActiveState=")).unwrap_or_default());
+    report.add("listening", format_yes_no(local_state.listening));
+    report.add("vip", format_yes_no(local_state.has_vip));
+    report.add("health", non_empty_or(&first_line_of("health"), "unknown"));
+    report.add("why", first_line_of("why"));
+    report.add("fault", reason("fault"));
+    report.add("hold", files.active_pause(now).map(|(_, why)| why).unwrap_or_default());
+    report.add("yield", reason("yield"));
+    report.add("switchover", first_line_of("switchover"));
+    report.add("space", first_line_of("space"));
+    report.add("holding", format_yes_no(files.held_votes().is_some()));
+    report.add("witnesses", crate::witness_client::configured_witnesses(settings).1.len());
+    if let Some(error) = files.unreadable_state_error() {
+        report.add("state_error", error);
     }
     report.0
 }
 
-pub fn report(settings: &Settings) -> String {
-    let (files, now) = (Files::new(settings), uptime() / 1000);
-    let mut report = Report(status(settings));
-    let left = |name: &str| files.in_force(name, now).map(|(left, _)| left.to_string()).unwrap_or_default();
-    let text = |name: &str| std::fs::read_to_string(settings.run.join(name)).unwrap_or_default();
+/// Returns the output of `mfs-ha report`: the status, followed by the remaining times of pauses and faults, the states of the units, the
+/// standby's readiness, and the vote of each witness.
+pub fn render_report(settings: &HaSettings) -> String {
+    let (files, now) = (StateFiles::new(settings), uptime_ms() / 1000);
+    let mut report = KeyValueReport(render_status(settings));
+    let left = |name: &str| files.active_timer(name, now).map(|(left, _)| left.to_string()).unwrap_or_default();
+    let text = |name: &str| std::fs::read_to_string(settings.run_dir.join(name)).unwrap_or_default();
     let since = |name: &str| {
-        let at = files.said(name).and_then(|line| line.split(' ').next()?.parse::<u64>().ok());
+        let at = files.read_value(name).and_then(|line| line.split(' ').next()?.parse::<u64>().ok());
         at.map(|at| now.saturating_sub(at).to_string()).unwrap_or_default()
     };
-    report.say("fault_left", left("fault"));
-    report.say("hold_left", left("hold"));
-    report.say("hold_by", text("hold").lines().nth(1).filter(|_| !left("hold").is_empty()).unwrap_or_default());
-    report.say("restarting_left", left("restarting"));
-    report.say("busy", yes_no(settings.run.join("busy").exists()));
-    report.say("keepalived", unit("keepalived"));
-    // One unit does the work of both, and every version of mfsctl asks for both.
-    let service = unit("mfs-ha");
-    report.say("worker", &service);
-    report.say("agent", &service);
-    report.say("lost_since", since("lost"));
-    report.say("ready_age", since("ready"));
-    text("ready").lines().skip(1).for_each(|lack| report.say("lacks", lack));
-    [HEALTH_CODES, READINESS_CODES].iter().flat_map(|name| read_codes(settings, name)).for_each(|line| report.say("code", line));
+    report.add("fault_left", left("fault"));
+    report.add("hold_left", left("hold"));
+    report.add("hold_by", text("hold").lines().nth(1).filter(|_| !left("hold").is_empty()).unwrap_or_default());
+    report.add("restarting_left", left("restarting"));
+    report.add("busy", format_yes_no(settings.run_dir.join("busy").exists()));
+    report.add("keepalived", query_unit_state("keepalived"));
+    // One unit does the work of the former worker and agent, and every version of mfsctl expects both keys.
+    let service = query_unit_state("mfs-ha");
+    report.add("worker", &service);
+    report.add("agent", &service);
+    report.add("lost_since", since("lost"));
+    report.add("ready_age", since("ready"));
+    text("ready").lines().skip(1).for_each(|lack| report.add("lacks", lack));
+    [HEALTH_CODES, READINESS_CODES].iter().flat_map(|name| read_codes(settings, name)).for_each(|line| report.add("code", line));
     let lists = |list: &[String]| if list.is_empty() { "none".to_owned() } else { list.join(" ") };
-    report.say("witnesses_change", yes_no(settings.earlier.is_some()));
-    report.say(
+    report.add("witnesses_change", format_yes_no(settings.earlier_witnesses.is_some()));
+    report.add(
         "witness_lists",
-        match &settings.earlier {
+        match &settings.earlier_witnesses {
             None => settings.witnesses.join(" "),
             Some(earlier) => format!("{};{}", lists(&settings.witnesses), lists(earlier)),
         },
     );
-    for (witness, holder) in holders(settings, Duration::from_secs(3)) {
-        report.say("vote", format!("{} {}", witness.ip(), holder.as_deref().unwrap_or("?")));
+    for (witness, holder) in query_vote_holders(settings, Duration::from_secs(3)) {
+        report.add("vote", format!("{} {}", witness.ip(), holder.as_deref().unwrap_or("?")));
     }
     report.0
 }
 
-/// Who has the vote of each witness, for people.
-pub fn votes(settings: &Settings) -> String {
+/// Queries all witnesses and returns the output of `mfs-ha votes`: one line per witness with the holder of its vote.
+pub fn render_votes(settings: &HaSettings) -> String {
     let line = |(witness, holder): (std::net::SocketAddr, Option<String>)| {
         let holder = match holder.as_deref() {
             Some("-") => VoteHolder::Nobody,
@@ -127,5 +131,5 @@ pub fn votes(settings: &Settings) -> String {
         };
         format!("{}: {holder}\n", witness.ip())
     };
-    holders(settings, Duration::from_secs(settings.witness_wait)).into_iter().map(line).collect()
+    query_vote_holders(settings, Duration::from_secs(settings.witness_timeout)).into_iter().map(line).collect()
 }

@@ -1,109 +1,122 @@
-//! Copies of this side's metadata and changelogs. Each is a directory named after its generation and content: the same again is the same directory.
-//! Both commands print `saved=DIRECTORY`, and `file=SHA256 BYTES NAME` for each file.
+//! Saves and finds copies of this side's metadata and changelogs: [`run_save_side`] and [`run_saved_side`].
+//!
+//! Each copy is a directory named after its DRBD generation and its content, so saving the same data again gives the same directory. Both
+//! commands print `saved=DIRECTORY`, and `file=SHA256 BYTES NAME` for each file.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use moosefs::metadata::checksum;
+use moosefs::metadata::sha256_hex;
 
-use super::report::Report;
-use super::side::{SPARE, generation, kib, names};
-use super::signs::Signs;
-use super::{Refusal, refuse};
-use crate::settings::Settings;
+use super::local_state::LocalServiceState;
+use super::report::KeyValueReport;
+use super::side::{SPARE_KIB, disk_usage_kib, list_file_names, read_generation_identifiers};
+use super::{CommandRefusal, refuse_command};
+use crate::settings::HaSettings;
 use crate::start::release;
-use crate::{copies, files, view};
+use crate::{copies, files, volume_view};
 
-pub(super) fn home(settings: &Settings) -> PathBuf {
-    settings.var.join("split-brain")
+/// Returns the directory that holds all saved copies, `split-brain` under `/var/lib/mfs-ha`.
+pub(super) fn copies_directory(settings: &HaSettings) -> PathBuf {
+    settings.var_dir.join("split-brain")
 }
 
-pub(super) fn current_generation(settings: &Settings) -> Option<String> {
-    Some(generation(settings)?.split(':').next()?.to_owned())
+/// Returns DRBD's current generation identifier of this side, or `None` if it cannot be read.
+pub(super) fn current_generation(settings: &HaSettings) -> Option<String> {
+    Some(read_generation_identifiers(settings)?.split(':').next()?.to_owned())
 }
 
-/// The directory under `parent` for the copy with this generation and checksum.
-pub(super) fn copy_directory(settings: &Settings, parent: &Path, generation: &str, checksum: &str) -> PathBuf {
+/// Returns the directory under `parent` for the copy with this generation and checksum.
+pub(super) fn copy_directory(settings: &HaSettings, parent: &Path, generation: &str, checksum: &str) -> PathBuf {
     let content: String = checksum.chars().take(12).collect();
     parent.join(format!("{}-{generation}-{content}", settings.resource))
 }
 
-/// Makes this the copy that [`newest_copy`] finds first.
+/// Updates the modification time of `copy`, so that [`report_newest_copy`] finds it first.
 pub(super) fn mark_newest(copy: &Path) {
     let _ = File::open(copy).and_then(|dir| dir.set_modified(SystemTime::now()));
 }
 
-/// KiB free on the file system that holds `dir`, or will hold it once it is created.
+/// Returns the KiB that are free on the file system that holds `dir`, or will hold it once it is created.
 pub(super) fn free_kib(dir: &Path) -> u64 {
-    dir.ancestors().find(|dir| dir.is_dir()).map_or(0, |dir| release::free(dir) >> 10)
+    dir.ancestors().find(|dir| dir.is_dir()).map_or(0, |dir| release::free_bytes(dir) >> 10)
 }
 
-pub(super) fn save(settings: &Settings) -> Result<String, Refusal> {
-    save_files(settings).map(|(_, report)| report).or_else(|why| refuse(format!("save-side: {why}")))
+/// Runs `save-side`, which saves a verified copy of this side's metadata and changelogs. Returns the copy's report.
+pub(super) fn run_save_side(settings: &HaSettings) -> Result<String, CommandRefusal> {
+    save_files(settings).map(|(_, report)| report).or_else(|reason| refuse_command(format!("save-side: {reason}")))
 }
 
 /// Saves a verified copy of the metadata and changelogs, and returns its directory and its report.
-pub(super) fn save_files(settings: &Settings) -> Result<(PathBuf, String), String> {
+pub(super) fn save_files(settings: &HaSettings) -> Result<(PathBuf, String), String> {
     let generation = current_generation(settings).ok_or("the generation of this side cannot be read")?;
-    let new = home(settings).join("new");
-    // It gets its name only when the view has ended well: what was written to meanwhile is no copy.
-    let saved = view::with(settings, |data, _| copy(settings, data, &new)).and_then(|sums| {
-        let saved = copy_directory(settings, &home(settings), &generation, &checksum(sums.as_bytes()));
-        let named = if saved.is_dir() { Ok(()) } else { fs::rename(&new, &saved).and_then(|()| File::open(home(settings))?.sync_all()) };
+    let draft = copies_directory(settings).join("new");
+    // The copy gets its final name only after the read has succeeded, because data that changed meanwhile are no valid copy.
+    let saved = volume_view::with_data_directory(settings, |data, _| copy_metadata_files(settings, data, &draft)).and_then(|sums| {
+        let saved = copy_directory(settings, &copies_directory(settings), &generation, &sha256_hex(sums.as_bytes()));
+        let named = if saved.is_dir() {
+            Ok(())
+        } else {
+            fs::rename(&draft, &saved).and_then(|()| File::open(copies_directory(settings))?.sync_all())
+        };
         named.map_err(|error| format!("{} cannot be written to the disk: {error}", saved.display()))?;
-        let told = checked(&saved).ok_or_else(|| format!("the copy {} is damaged: move it away", saved.display()))?;
+        let report = verify_and_report_copy(&saved).ok_or_else(|| format!("the copy {} is damaged: move it away", saved.display()))?;
         mark_newest(&saved);
-        Ok((saved, told))
+        Ok((saved, report))
     });
-    let _ = fs::remove_dir_all(&new);
+    let _ = fs::remove_dir_all(&draft);
     saved
 }
 
-/// Makes `new` a copy that is on the disk and only for root, and gives its sums.
-fn copy(settings: &Settings, data: &Path, new: &Path) -> Result<String, String> {
-    if Signs::read(settings).listens {
+/// Copies the metadata and changelogs from `data` to the directory `draft`, durably and readable only by root. Returns the list of their
+/// checksums.
+///
+/// Fails if mfsmaster runs on this node, if there is no metadata, or if space is short.
+fn copy_metadata_files(settings: &HaSettings, data: &Path, draft: &Path) -> Result<String, String> {
+    if LocalServiceState::read(settings).listening {
         return Err("mfsmaster runs here, its files change: demote this node first".to_owned());
     }
-    let (home, all) = (home(settings), names(data)?);
-    let keep = home.display();
-    let _ = fs::remove_dir_all(new);
-    files::make_private(&home).map_err(|_| format!("{keep} cannot be written"))?;
-    let wanted: Vec<String> =
-        ["metadata", "changelog"].iter().flat_map(|kind| all.iter().filter(move |name| name.starts_with(kind))).cloned().collect();
-    let (need, free) = (wanted.iter().map(|name| kib(&data.join(name))).sum::<u64>() + SPARE, free_kib(&home));
-    if free < need {
-        return Err(format!("{keep} has {} MiB free, {} MiB are needed", free >> 10, need >> 10));
+    let (parent, all_names) = (copies_directory(settings), list_file_names(data)?);
+    let parent_name = parent.display();
+    let _ = fs::remove_dir_all(draft);
+    files::create_private_directory(&parent).map_err(|_| format!("{parent_name} cannot be written"))?;
+    let selected: Vec<String> =
+        ["metadata", "changelog"].iter().flat_map(|kind| all_names.iter().filter(move |name| name.starts_with(kind))).cloned().collect();
+    let (needed, free) = (selected.iter().map(|name| disk_usage_kib(&data.join(name))).sum::<u64>() + SPARE_KIB, free_kib(&parent));
+    if free < needed {
+        return Err(format!("{parent_name} has {} MiB free, {} MiB are needed", free >> 10, needed >> 10));
     }
-    if wanted.is_empty() {
+    if selected.is_empty() {
         return Err(format!("there is no metadata in {} on this side", settings.data_path.display()));
     }
-    copies::make(data, &wanted, new)
+    copies::copy_with_checksums(data, &selected, draft)
 }
 
-/// What is printed of a copy, if each of its files has its sum.
-pub(super) fn checked(dir: &Path) -> Option<String> {
-    let mut report = Report::default();
-    report.say("saved", dir.display());
-    for (sum, name) in copies::whole(dir)? {
-        report.say("file", format!("{sum} {} {name}", fs::metadata(dir.join(&name)).ok()?.len()));
+/// Verifies the checksums of the copy in `dir` and returns its report. Returns `None` if the copy is incomplete or damaged.
+pub(super) fn verify_and_report_copy(dir: &Path) -> Option<String> {
+    let mut report = KeyValueReport::default();
+    report.add("saved", dir.display());
+    for (sum, name) in copies::verify_copy(dir)? {
+        report.add("file", format!("{sum} {} {name}", fs::metadata(dir.join(&name)).ok()?.len()));
     }
     Some(report.0)
 }
 
-pub(super) fn find(settings: &Settings) -> Result<String, Refusal> {
-    newest_copy(settings, &home(settings)).or_else(|why| refuse(format!("saved-side: {why}")))
+/// Runs `saved-side`, which returns the report of the newest verified copy of this side's current generation.
+pub(super) fn run_saved_side(settings: &HaSettings) -> Result<String, CommandRefusal> {
+    report_newest_copy(settings, &copies_directory(settings)).or_else(|reason| refuse_command(format!("saved-side: {reason}")))
 }
 
-/// The report of the newest verified copy under `parent` that has this side's current generation.
-pub(super) fn newest_copy(settings: &Settings, parent: &Path) -> Result<String, String> {
+/// Returns the report of the newest verified copy under `parent` that has this side's current generation.
+pub(super) fn report_newest_copy(settings: &HaSettings, parent: &Path) -> Result<String, String> {
     let generation = current_generation(settings);
     let prefix = format!("{}-{}-", settings.resource, generation.as_deref().unwrap_or("none"));
     let entries = fs::read_dir(parent).into_iter().flatten().flatten();
-    let ours = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(&prefix));
-    let mut copies: Vec<_> = ours.filter_map(|entry| Some((entry.metadata().ok()?.modified().ok()?, entry.path()))).collect();
+    let matching = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(&prefix));
+    let mut copies: Vec<_> = matching.filter_map(|entry| Some((entry.metadata().ok()?.modified().ok()?, entry.path()))).collect();
     copies.sort();
     let generation = generation.as_deref().unwrap_or("(unknown)");
-    let newest = copies.iter().rev().find_map(|(_, dir)| checked(dir));
+    let newest = copies.iter().rev().find_map(|(_, dir)| verify_and_report_copy(dir));
     newest.ok_or_else(|| format!("there is no complete copy of this side's generation {generation}"))
 }

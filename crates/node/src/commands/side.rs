@@ -1,4 +1,5 @@
-//! This side of a split brain: its state, its metadata and its newest changes. Nothing is changed.
+//! `mfs-ha side`: shows this side of a split brain, with its state, its metadata and its newest changes. The entry point is [`run_side`].
+//! Nothing is changed.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom, Write};
@@ -7,88 +8,95 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use moosefs::metadata::{Kind, Metadata};
+use moosefs::metadata::{MetadataFileKind, MetadataSummary};
 
-use super::report::{Report, or, yes_no};
-use super::signs::Signs;
-use super::{Done, now, print, saved};
-use crate::keep::Files;
-use crate::machine::Machine;
+use super::local_state::LocalServiceState;
+use super::report::{KeyValueReport, format_yes_no, non_empty_or};
+use super::{CommandResult, print_text, saved, uptime_seconds};
+use crate::machine::LocalMachine;
 use crate::metadata::changes;
-use crate::settings::Settings;
-use crate::{program, view};
+use crate::settings::HaSettings;
+use crate::state_files::StateFiles;
+use crate::{subprocess, volume_view};
 
-/// The newest changes that are shown; with them the other side's are compared.
-const CHANGES: usize = 20_000;
-/// KiB that must stay free beside a copy.
-pub(super) const SPARE: u64 = 65_536;
+/// The number of newest changes that are printed. mfsctl compares them with those of the other side.
+const MAX_CHANGES_SHOWN: usize = 20_000;
+/// The space that must stay free after a copy is made.
+pub(super) const SPARE_KIB: u64 = 65_536;
 
-pub(super) fn show(settings: &Settings) -> Done {
-    let (files, volume, signs) = (Files::new(settings), Machine::new(&settings.proc).volume(settings), Signs::read(settings));
-    let mut report = Report::default();
-    report.say("node", &settings.node);
-    report.say("time", jiff::Timestamp::now().as_second());
-    report.say("role", or(&volume.role, "unknown"));
-    report.say("connection", or(&volume.connection, "unknown"));
-    report.say("disk", or(&volume.disk, "unknown"));
-    report.say("peer_role", or(&volume.peer_role, "Unknown"));
-    report.say("peer_disk", or(&volume.peer_disk, "DUnknown"));
-    report.say("mounted", yes_no(signs.mounted));
-    report.say("listening", yes_no(signs.listens));
-    report.say("vip", yes_no(signs.address));
-    report.say("hold", files.in_force("hold", now()).map(|(_, why)| why).unwrap_or_default());
-    report.say("holding", yes_no(files.votes().is_some()));
-    report.say("generation", generation(settings).unwrap_or_default());
-    refusals().iter().for_each(|line| report.say("kernel", line));
-    print(&report.0);
+/// Runs `side`, which prints this node's state, its DRBD generations, its metadata files and its newest changes. A volume that cannot be
+/// read is reported as `unread=REASON`, and is no failure.
+pub(super) fn run_side(settings: &HaSettings) -> CommandResult {
+    let (files, volume, local_state) =
+        (StateFiles::new(settings), LocalMachine::new(&settings.proc).read_drbd_state(settings), LocalServiceState::read(settings));
+    let mut report = KeyValueReport::default();
+    report.add("node", &settings.node);
+    report.add("time", jiff::Timestamp::now().as_second());
+    report.add("role", non_empty_or(&volume.role, "unknown"));
+    report.add("connection", non_empty_or(&volume.connection, "unknown"));
+    report.add("disk", non_empty_or(&volume.disk, "unknown"));
+    report.add("peer_role", non_empty_or(&volume.peer_role, "Unknown"));
+    report.add("peer_disk", non_empty_or(&volume.peer_disk, "DUnknown"));
+    report.add("mounted", format_yes_no(local_state.mounted));
+    report.add("listening", format_yes_no(local_state.listening));
+    report.add("vip", format_yes_no(local_state.has_vip));
+    report.add("hold", files.active_timer("hold", uptime_seconds()).map(|(_, reason)| reason).unwrap_or_default());
+    report.add("holding", format_yes_no(files.held_votes().is_some()));
+    report.add("generation", read_generation_identifiers(settings).unwrap_or_default());
+    recent_connection_refusals().iter().for_each(|line| report.add("kernel", line));
+    print_text(&report.0);
     let mut torn = false;
-    let read = view::with(settings, |data, how| {
-        print(&contents(settings, data, how)?);
+    let read = volume_view::with_data_directory(settings, |data, source| {
+        print_text(&render_data_directory(settings, data, source)?);
         print_changes(data, &mut torn).map_err(|error| format!("its changelogs cannot be read: {error}"))
     });
-    if let Err(why) = read {
-        // Only in a line of its own mfsctl finds it.
-        print(&format!("{}unread={}\n", if torn { "\n" } else { "" }, why.replace('\n', " ")));
+    if let Err(reason) = read {
+        // mfsctl finds this key only at the beginning of a line.
+        print_text(&format!("{}unread={}\n", if torn { "\n" } else { "" }, reason.replace('\n', " ")));
     }
     Ok(())
 }
 
-/// Current, bitmap and two older identifiers: `A:B:C:D`.
-pub(super) fn generation(settings: &Settings) -> Option<String> {
-    let said = program::run(Duration::from_secs(5), Command::new("drbdadm").args(["get-gi", &settings.resource])).ok()?;
+/// Returns DRBD's generation identifiers as `CURRENT:BITMAP:HISTORY1:HISTORY2`, or `None` if `drbdadm get-gi` does not report them.
+pub(super) fn read_generation_identifiers(settings: &HaSettings) -> Option<String> {
+    let output = subprocess::run_with_timeout(Duration::from_secs(5), Command::new("drbdadm").args(["get-gi", &settings.resource])).ok()?;
     let is_identifier = |word: &&str| word.len() == 16 && word.bytes().all(|byte| byte.is_ascii_hexdigit());
-    said.split_whitespace().find_map(|word| {
+    output.split_whitespace().find_map(|word| {
         let identifiers: Vec<&str> = word.split(':').take_while(is_identifier).collect();
         Some(identifiers.get(..4)?.join(":"))
     })
 }
 
-/// The kernel's last words about refused connections. Its log may be larger than this program may be.
-fn refusals() -> Vec<String> {
+/// Returns the last five lines of the kernel log in which DRBD refused a connection. The log is streamed, because it may be larger than
+/// this program's memory limit.
+fn recent_connection_refusals() -> Vec<String> {
     let Ok(mut dmesg) = Command::new("dmesg").stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn() else {
         return Vec::new();
     };
-    let lines = dmesg.stdout.take().into_iter().flat_map(|said| BufReader::new(said).split(b'\n').map_while(Result::ok));
-    let mut found: Vec<String> = lines.map(|line| String::from_utf8_lossy(&line).into_owned()).filter(|line| is_refusal(line)).collect();
+    let lines = dmesg.stdout.take().into_iter().flat_map(|stdout| BufReader::new(stdout).split(b'\n').map_while(Result::ok));
+    let mut refusals: Vec<String> =
+        lines.map(|line| String::from_utf8_lossy(&line).into_owned()).filter(|line| is_connection_refusal(line)).collect();
     let _ = dmesg.wait();
-    found.split_off(found.len().saturating_sub(5))
+    refusals.split_off(refusals.len().saturating_sub(5))
 }
 
-fn is_refusal(line: &str) -> bool {
+/// Returns whether a line of the kernel log reports that DRBD refused its peer, for example because of a split brain or a wrong secret.
+fn is_connection_refusal(line: &str) -> bool {
     let reasons =
         ["disk size is too small", "Split-Brain detected", "Unrelated data", "unrelated data", "cram-hmac", "expected AuthChallenge"];
-    // A line that broke off while they compared their secrets is no refusal: `failed, trying again`.
+    // A connection that broke during authentication is no refusal. Its line ends with `failed, trying again`.
     line.contains("drbd") && (line.ends_with("Authentication of peer failed") || reasons.iter().any(|reason| line.contains(reason)))
 }
 
-/// The sorted names of the files in a directory. A listing that is incomplete is an error: a copy made from it would lack files.
-pub(super) fn names(dir: &Path) -> Result<Vec<String>, String> {
+/// Returns the sorted names of the regular files in a directory. An incomplete listing is an error, because a copy made from it would lack
+/// files.
+pub(super) fn list_file_names(dir: &Path) -> Result<Vec<String>, String> {
     let unreadable = |path: &Path, error: io::Error| format!("{} cannot be read: {error}", path.display());
     let mut names = Vec::new();
     for entry in fs::read_dir(dir).map_err(|error| unreadable(dir, error))? {
         let entry = entry.map_err(|error| unreadable(dir, error))?;
         match fs::metadata(entry.path()) {
-            Ok(found) if found.is_file() => names.extend(entry.file_name().into_string()),
+            Ok(metadata) if metadata.is_file() => names.extend(entry.file_name().into_string()),
             // A running master renames its files.
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(unreadable(&entry.path(), error)),
             _ => {}
@@ -98,38 +106,48 @@ pub(super) fn names(dir: &Path) -> Result<Vec<String>, String> {
     Ok(names)
 }
 
-/// What a file, or a directory with all in it, takes on its disk.
-pub(super) fn kib(path: &Path) -> u64 {
-    let Ok(found) = fs::symlink_metadata(path) else { return 0 };
-    let inside = found.is_dir().then(|| fs::read_dir(path).ok()).flatten();
-    found.blocks().div_ceil(2) + inside.into_iter().flatten().flatten().map(|entry| kib(&entry.path())).sum::<u64>()
+/// Returns the KiB that a file, or a directory with all its content, occupies on disk. A path that cannot be read counts as 0.
+pub(super) fn disk_usage_kib(path: &Path) -> u64 {
+    let Ok(metadata) = fs::symlink_metadata(path) else { return 0 };
+    let inside = metadata.is_dir().then(|| fs::read_dir(path).ok()).flatten();
+    metadata.blocks().div_ceil(2) + inside.into_iter().flatten().flatten().map(|entry| disk_usage_kib(&entry.path())).sum::<u64>()
 }
 
-fn contents(settings: &Settings, data: &Path, how: &str) -> Result<String, String> {
-    let mut report = Report::default();
-    report.say("read", how);
-    report.say("room", format!("{} {}", kib(data) + SPARE, saved::free_kib(&saved::home(settings))));
-    for name in names(data)?.iter().filter(|name| matches!(Kind::of(name), Kind::Current | Kind::Back(_))) {
-        let whole = File::open(data.join(name)).and_then(Metadata::read).ok().and_then(|file| Some((file.version()?, file.id())));
-        match whole {
-            Some((version, Some(id))) => report.say("metadata", format!("{name} {version} {id:016x}")),
-            Some((version, None)) => report.say("metadata", format!("{name} {version} -")),
-            None => report.say("metadata", format!("{name} - -")),
+/// Returns the report lines about the directory `data`: its `source`, the space for a copy, and the version and ID of each metadata file.
+/// The last line is `@changes`.
+fn render_data_directory(settings: &HaSettings, data: &Path, source: &str) -> Result<String, String> {
+    let mut report = KeyValueReport::default();
+    report.add("read", source);
+    report.add("room", format!("{} {}", disk_usage_kib(data) + SPARE_KIB, saved::free_kib(&saved::copies_directory(settings))));
+    for name in list_file_names(data)?
+        .iter()
+        .filter(|name| matches!(MetadataFileKind::from_name(name), MetadataFileKind::Current | MetadataFileKind::Back(_)))
+    {
+        let header = File::open(data.join(name))
+            .and_then(MetadataSummary::read)
+            .ok()
+            .and_then(|file| Some((file.version()?, file.file_system_id())));
+        match header {
+            Some((version, Some(id))) => report.add("metadata", format!("{name} {version} {id:016x}")),
+            Some((version, None)) => report.add("metadata", format!("{name} {version} -")),
+            None => report.add("metadata", format!("{name} - -")),
         }
     }
     Ok(report.0 + "@changes\n")
 }
 
-/// Oldest first. Only the ends of the changelogs are read: two days of changes may be a hundred gigabytes.
+/// Prints the newest [`MAX_CHANGES_SHOWN`] changes, oldest first. Afterwards `torn` is true if the output may end within a line.
+///
+/// Only the ends of the changelogs are read, because two days of changes may be a hundred gigabytes.
 fn print_changes(data: &Path, torn: &mut bool) -> io::Result<()> {
-    let (mut ends, mut wanted) = (Vec::new(), CHANGES);
-    for log in changes::logs(data) {
-        if wanted == 0 {
+    let (mut ends, mut remaining) = (Vec::new(), MAX_CHANGES_SHOWN);
+    for log in changes::list_changelogs(data) {
+        if remaining == 0 {
             break;
         }
         let file = File::open(&log.path)?;
         let size = file.metadata()?.len();
-        let from = last_lines(&file, size, &mut wanted)?;
+        let from = find_start_of_last_lines(&file, size, &mut remaining)?;
         ends.push((file, from, size));
     }
     let mut out = io::stdout().lock();
@@ -137,7 +155,7 @@ fn print_changes(data: &Path, torn: &mut bool) -> io::Result<()> {
         let mut last = [0];
         file.read_exact_at(&mut last, size.saturating_sub(1))?;
         file.seek(SeekFrom::Start(from))?;
-        // The torn end of one must not swallow the first change of the next.
+        // The torn last line of one changelog must not swallow the first change of the next.
         if std::mem::replace(torn, true) {
             out.write_all(b"\n")?;
         }
@@ -147,22 +165,22 @@ fn print_changes(data: &Path, torn: &mut bool) -> io::Result<()> {
     out.flush()
 }
 
-/// Where so many last lines of a file begin; `wanted` is left with how many it lacks.
-fn last_lines(file: &File, size: u64, wanted: &mut usize) -> io::Result<u64> {
-    // The last byte ends a line, whatever it is.
+/// Returns the offset at which the last `remaining` lines of a file begin, and subtracts the number of lines found from `remaining`.
+fn find_start_of_last_lines(file: &File, size: u64, remaining: &mut usize) -> io::Result<u64> {
+    // The last byte counts as the end of a line, even if it is no newline.
     let mut end = size.saturating_sub(1);
     while end > 0 {
         let from = end.saturating_sub(1 << 16);
         let mut piece = vec![0; usize::try_from(end - from).unwrap_or(0)];
         file.read_exact_at(&mut piece, from)?;
         for (at, _) in piece.iter().enumerate().rev().filter(|(_, byte)| **byte == b'\n') {
-            *wanted -= 1;
-            if *wanted == 0 {
+            *remaining -= 1;
+            if *remaining == 0 {
                 return Ok(from + at as u64 + 1);
             }
         }
         end = from;
     }
-    *wanted -= 1;
+    *remaining -= 1;
     Ok(0)
 }

@@ -1,95 +1,118 @@
-//! `await STATE SECONDS`: 0 when this node is so, 1 when it is not within that time, 3 when something keeps it from it.
+//! `mfs-ha await STATE SECONDS`: waits until this node reaches a state. The entry point is [`run_await`].
 
 use std::net::SocketAddr;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use takeover::{Ms, Role};
+use takeover::{DrbdRole, Millis};
 
-use super::report::or;
-use super::signs::{Signs, is_down};
-use super::{Arguments, Refusal, misuse, now};
-use crate::keep::Files;
-use crate::machine::drbd::{self, Volume};
-use crate::machine::{Machine, pulse, uptime};
-use crate::say;
-use crate::settings::Settings;
+use super::local_state::{LocalServiceState, is_stopped_on_purpose};
+use super::report::non_empty_or;
+use super::{CommandArguments, CommandRefusal, uptime_seconds, usage_error};
+use crate::machine::drbd::{self, DrbdResourceState};
+use crate::machine::{LocalMachine, liveness, uptime_ms};
+use crate::print_with_status;
+use crate::settings::HaSettings;
+use crate::state_files::StateFiles;
 
-/// In a planned move clients wait for this.
-const LOOK_EVERY: Duration = Duration::from_millis(25);
-/// Once the volume is mounted they wait for mfsmaster, which loads its metadata slower beside such looks.
-const LOOK_WHILE_LOADING: Duration = Duration::from_millis(300);
-/// DRBD 9 tells its state only to a process: it is asked when anything else has changed, and else so often.
-const ASK_EVERY: Ms = 200;
+/// The interval is short because clients wait for this command during a switchover.
+const POLL_INTERVAL: Duration = Duration::from_millis(25);
+/// Once the volume is mounted, clients wait for mfsmaster, and frequent polling would slow down its loading of the metadata.
+const LOADING_POLL_INTERVAL: Duration = Duration::from_millis(300);
+/// Reading the state of DRBD 9 takes a process. So it is read only when anything else has changed, or after this interval.
+const DRBD_QUERY_INTERVAL_MS: Millis = 200;
 
+/// A state of this node that `await` can wait for.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum State {
+enum AwaitedState {
+    /// keepalived requests the master role.
     Elected,
+    /// The node is Primary in DRBD.
     Primary,
+    /// The promotion is complete, and mfsmaster answers at the virtual IP.
     Serving,
+    /// The node is Secondary, without the mount, the virtual IP and mfsmaster.
     Standby,
+    /// The node is a standby that is stopped on purpose, and its demotion is complete.
     Down,
 }
 
-pub(super) fn until(settings: &Settings, arguments: Arguments) -> Result<ExitCode, Refusal> {
-    let name = arguments.or(0, "(none)");
+/// Runs `await STATE SECONDS`. The exit code is 0 once this node is in that state, 1 after the timeout, and 3 if something prevents the
+/// state.
+pub(super) fn run_await(settings: &HaSettings, arguments: CommandArguments) -> Result<ExitCode, CommandRefusal> {
+    let name = arguments.get_or(0, "(none)");
     let state = match name {
-        "elected" => State::Elected,
-        "primary" => State::Primary,
-        "serving" => State::Serving,
-        "standby" => State::Standby,
-        "down" => State::Down,
-        _ => return misuse(format!("await: unknown state {name}")),
+        "elected" => AwaitedState::Elected,
+        "primary" => AwaitedState::Primary,
+        "serving" => AwaitedState::Serving,
+        "standby" => AwaitedState::Standby,
+        "down" => AwaitedState::Down,
+        _ => return usage_error(format!("await: unknown state {name}")),
     };
-    let Some(seconds) = arguments.number(1) else { return misuse("await: give a number of seconds") };
-    let end = uptime().saturating_add(seconds.saturating_mul(1000));
-    let mut machine = Machine::new(&settings.proc);
-    let by_process = drbd::is_nine(&std::fs::read_to_string(settings.proc.join("drbd")).unwrap_or_default());
-    let (mut before, mut ask_at) = (None, 0);
+    let Some(seconds) = arguments.number_at(1) else { return usage_error("await: give a number of seconds") };
+    let deadline = uptime_ms().saturating_add(seconds.saturating_mul(1000));
+    let mut machine = LocalMachine::new(&settings.proc);
+    let needs_process = drbd::is_drbd9(&std::fs::read_to_string(settings.proc.join("drbd")).unwrap_or_default());
+    let (mut previous_state, mut next_query_at) = (None, 0);
     loop {
-        let (signs, over) = (Signs::read(settings), uptime() >= end);
-        if !by_process || over || before.as_ref() != Some(&signs) || uptime() >= ask_at {
-            let volume = machine.volume(settings);
-            if state.is_reached(settings, &signs, &volume, &mut machine) {
+        let (local_state, timed_out) = (LocalServiceState::read(settings), uptime_ms() >= deadline);
+        if !needs_process || timed_out || previous_state.as_ref() != Some(&local_state) || uptime_ms() >= next_query_at {
+            let volume = machine.read_drbd_state(settings);
+            if state.is_reached(settings, &local_state, &volume, &mut machine) {
                 return Ok(ExitCode::SUCCESS);
             }
-            if let Some(why) = state.obstacle(settings, &volume) {
-                return Ok(say((why, 3)));
+            if let Some(reason) = state.blocking_reason(settings, &volume) {
+                return Ok(print_with_status((reason, 3)));
             }
-            if over {
-                let (role, connection) = (or(&volume.role, "no role"), or(&volume.connection, "not connected"));
-                let disks = format!("{}/{}", volume.disk, or(&volume.peer_disk, "DUnknown"));
-                return Ok(say((format!("not {name}: requested role {}, {role}, {connection}, {disks}", signs.wish), 1)));
+            if timed_out {
+                let (role, connection) = (non_empty_or(&volume.role, "no role"), non_empty_or(&volume.connection, "not connected"));
+                let disks = format!("{}/{}", volume.disk, non_empty_or(&volume.peer_disk, "DUnknown"));
+                return Ok(print_with_status((
+                    format!("not {name}: requested role {}, {role}, {connection}, {disks}", local_state.requested_role),
+                    1,
+                )));
             }
-            ask_at = uptime() + ASK_EVERY;
+            next_query_at = uptime_ms() + DRBD_QUERY_INTERVAL_MS;
         }
-        std::thread::sleep(if state == State::Serving && signs.mounted { LOOK_WHILE_LOADING } else { LOOK_EVERY });
-        before = Some(signs);
+        std::thread::sleep(if state == AwaitedState::Serving && local_state.mounted { LOADING_POLL_INTERVAL } else { POLL_INTERVAL });
+        previous_state = Some(local_state);
     }
 }
 
-impl State {
-    fn is_reached(self, settings: &Settings, signs: &Signs, volume: &Volume, machine: &mut Machine) -> bool {
-        let answers = || settings.vip.parse().is_ok_and(|vip| pulse::answers(SocketAddr::new(vip, settings.master_port)));
-        let mut passive = || volume.role() == Role::Secondary && !signs.mounted && !signs.address && machine.master().is_none();
+impl AwaitedState {
+    /// Returns whether the node is in this state now.
+    fn is_reached(
+        self,
+        settings: &HaSettings,
+        local_state: &LocalServiceState,
+        volume: &DrbdResourceState,
+        machine: &mut LocalMachine,
+    ) -> bool {
+        let answers = || settings.vip.parse().is_ok_and(|vip| liveness::is_master_responding(SocketAddr::new(vip, settings.master_port)));
+        let mut passive =
+            || volume.role() == DrbdRole::Secondary && !local_state.mounted && !local_state.has_vip && machine.find_master_pid().is_none();
         match self {
-            Self::Elected => signs.wish == "master",
-            Self::Primary => volume.role() == Role::Primary,
-            Self::Serving => volume.role() == Role::Primary && signs.listens && signs.address && !signs.busy && answers(),
+            Self::Elected => local_state.requested_role == "master",
+            Self::Primary => volume.role() == DrbdRole::Primary,
+            Self::Serving => {
+                volume.role() == DrbdRole::Primary && local_state.listening && local_state.has_vip && !local_state.busy && answers()
+            }
             Self::Standby => passive(),
-            Self::Down => !signs.busy && is_down(settings) && passive(),
+            Self::Down => !local_state.busy && is_stopped_on_purpose(settings) && passive(),
         }
     }
 
-    /// Why waiting is in vain.
-    fn obstacle(self, settings: &Settings, volume: &Volume) -> Option<String> {
-        let files = Files::new(settings);
-        if let Some((_, why)) = files.in_force("fault", now()).filter(|_| !matches!(self, Self::Standby | Self::Down)) {
-            return Some(format!("fault: {why}"));
+    /// Returns why waiting for this state is pointless: a fault is in force, or the service has moved to the peer. Returns `None` if the
+    /// state may still be reached.
+    fn blocking_reason(self, settings: &HaSettings, volume: &DrbdResourceState) -> Option<String> {
+        let files = StateFiles::new(settings);
+        if let Some((_, reason)) = files.active_timer("fault", uptime_seconds()).filter(|_| !matches!(self, Self::Standby | Self::Down)) {
+            return Some(format!("fault: {reason}"));
         }
-        // Asked of one that stepped once the other has it: nothing brings it back by itself.
-        let connected = volume.connected();
-        let moved = connected && (volume.role(), volume.peer_role()) == (Role::Secondary, Role::Primary);
-        (self == Self::Serving && moved && files.in_force("yield", now()).is_none()).then(|| format!("{} is Primary", settings.peer))
+        // This node has stepped down and the peer has taken over, so the service will not come back by itself.
+        let connected = volume.is_connected();
+        let moved = connected && (volume.role(), volume.peer_role()) == (DrbdRole::Secondary, DrbdRole::Primary);
+        (self == Self::Serving && moved && files.active_timer("yield", uptime_seconds()).is_none())
+            .then(|| format!("{} is Primary", settings.peer))
     }
 }

@@ -1,12 +1,14 @@
-//! What this machine shows at a look, from the kernel's own files: no process is started for it, a look a second for years.
+//! Observes the local machine: DRBD, mounts, addresses and mfsmaster. The entry point is [`LocalMachine::observe`].
+//!
+//! The HA agent does this every second for years, so it reads the kernel's own files instead of starting processes.
 
-mod bell;
+mod activity;
 pub mod config;
 pub mod drbd;
+mod drbd_events;
+mod kernel_table;
+pub mod liveness;
 mod ports;
-pub mod pulse;
-mod table;
-mod work;
 
 use std::cell::RefCell;
 use std::fs::{self, File};
@@ -16,239 +18,265 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
-use takeover::{Ms, Role, Seen};
+use takeover::{DrbdRole, Millis, NodeObservation};
 
-use self::bell::Bell;
-use self::drbd::Volume;
-use self::ports::Socket;
-pub use self::ports::{address, listeners, listens};
-use self::table::Table;
-pub use self::work::Work;
-use crate::settings::Settings;
-use crate::{files, program};
+pub use self::activity::ActivityMonitor;
+use self::drbd::DrbdResourceState;
+use self::drbd_events::DrbdEventStream;
+use self::kernel_table::KernelTableCache;
+use self::ports::MasterSocketCache;
+pub use self::ports::{is_port_listening, parse_proc_net_address, read_listening_sockets};
+use crate::settings::HaSettings;
+use crate::{files, subprocess};
 
-/// mfsmaster's unit, by which its process is found.
-pub const UNIT: &str = "moosefs-master.service";
+/// The systemd unit of mfsmaster, by which its process is identified.
+pub const MASTER_UNIT: &str = "moosefs-master.service";
 
-/// The kernel drops an event for which it has no memory, and a listener may be stopped: DRBD 9 is asked again after this time whatever the bell says.
-const TRUSTED: Ms = 60_000;
-/// A state that is not known counts as a resource that is not up: a machine short of time gets this for its answer.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// The time after which DRBD 9 is queried again even without an event. The kernel drops events when it lacks memory, and the listener may
+/// have been stopped.
+const DRBD_STATE_MAX_AGE_MS: Millis = 60_000;
+/// How long `drbdsetup` may take. It is generous for overloaded machines, because an unknown state counts as a resource that is not up.
+const DRBDSETUP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Where the kernel's files are.
-pub struct Machine {
+/// Reads the state of this machine from `/proc` and `/sys`, and caches what is expensive to read.
+pub struct LocalMachine {
     proc: PathBuf,
-    /// mfsmaster's process at the last look.
-    master: Option<u32>,
-    /// What the kernel's file of DRBD showed at the last look: nothing of version 9.
-    glance: Volume,
-    bell: Option<Arc<Bell>>,
-    /// What DRBD 9 answered last, and when.
-    known: Option<(Ms, Volume)>,
-    /// Where systemd keeps the groups of its services; none where it is not found.
-    slice: Option<PathBuf>,
-    socket: Socket,
-    mounts: RefCell<Table>,
-    routes: RefCell<Table>,
+    /// The pid of mfsmaster at the last observation.
+    master_pid: Option<u32>,
+    /// The state that `/proc/drbd` showed at the last observation. With DRBD 9 that file shows none.
+    proc_drbd_state: DrbdResourceState,
+    drbd_events: Option<Arc<DrbdEventStream>>,
+    /// When DRBD 9 was last queried, and its answer.
+    cached_drbd9_state: Option<(Millis, DrbdResourceState)>,
+    /// The cgroup directory of systemd's services, or `None` if it was not found.
+    system_slice: Option<PathBuf>,
+    master_socket: MasterSocketCache,
+    mounts: RefCell<KernelTableCache>,
+    routes: RefCell<KernelTableCache>,
 }
 
-/// Uptime: it never jumps.
-pub fn uptime() -> Ms {
+/// Returns the milliseconds since the boot, including time in suspend. This clock never jumps.
+pub fn uptime_ms() -> Millis {
     let now = rustix::time::clock_gettime(rustix::time::ClockId::Boottime);
     u64::try_from(now.tv_sec).unwrap_or(0) * 1000 + u64::try_from(now.tv_nsec).unwrap_or(0) / 1_000_000
 }
 
-/// Settings of the kernel that nobody chose. A large mfsmaster has to fork to store its metadata, or it answers nobody meanwhile. Where the network
-/// loses large packets only, the kernel has to try smaller ones, or each write waits.
-pub fn tune(settings: &Settings) {
+/// Enables memory overcommit and TCP MTU probing if they are at their default of 0.
+///
+/// A large mfsmaster must be able to fork to save its metadata, or it answers nobody during the save. On a network that loses only large
+/// packets, the kernel must try smaller ones, or every write waits.
+pub fn tune_kernel(settings: &HaSettings) {
     for name in ["sys/vm/overcommit_memory", "sys/net/ipv4/tcp_mtu_probing"] {
         let setting = settings.proc.join(name);
-        if files::first_line(&setting).as_deref() == Some("0") {
+        if files::read_first_line(&setting).as_deref() == Some("0") {
             let _ = fs::write(setting, "1\n");
         }
     }
 }
 
-impl Machine {
+impl LocalMachine {
     pub fn new(proc: impl Into<PathBuf>) -> Self {
         Self {
             proc: proc.into(),
-            master: None,
-            glance: Volume::default(),
-            bell: None,
-            known: None,
-            slice: None,
-            socket: Socket::default(),
+            master_pid: None,
+            proc_drbd_state: DrbdResourceState::default(),
+            drbd_events: None,
+            cached_drbd9_state: None,
+            system_slice: None,
+            master_socket: MasterSocketCache::default(),
             mounts: RefCell::default(),
             routes: RefCell::default(),
         }
     }
 
-    /// With room for all of it at once: the kernel makes such a file anew for each piece.
-    fn read(&self, name: &str) -> String {
+    /// Reads a file below `/proc`, and returns an empty string if that fails. The buffer is large enough for one read, because the kernel
+    /// generates such a file again for each piece.
+    fn read_proc_file(&self, name: &str) -> String {
         let mut bytes = Vec::with_capacity(8192);
         let _ = File::open(self.proc.join(name)).and_then(|file| file.take(u64::MAX).read_to_end(&mut bytes));
-        String::from_utf8(bytes).unwrap_or_else(|other| String::from_utf8_lossy(other.as_bytes()).into_owned())
+        String::from_utf8(bytes).unwrap_or_else(|error| String::from_utf8_lossy(error.as_bytes()).into_owned())
     }
 
-    /// For the service: `wake` is called when DRBD's state may have changed.
-    pub fn watch(&mut self, settings: &Settings, wake: impl Fn() + Send + 'static) {
-        self.bell = Some(Bell::start(self.proc.join("drbd"), settings.resource.clone(), wake));
-        self.mounts = Table::of_mounts(&self.proc.join("mounts"), uptime()).into();
-        self.routes = Table::of_routes(&self.proc.join("net/fib_trie"), uptime()).into();
+    /// Subscribes to changes of DRBD, the mounts and the routes, so that they can be cached. `wake` is called when DRBD's state may have
+    /// changed. Only the HA agent needs this.
+    pub fn subscribe_to_changes(&mut self, settings: &HaSettings, wake: impl Fn() + Send + 'static) {
+        self.drbd_events = Some(DrbdEventStream::start(self.proc.join("drbd"), settings.resource.clone(), wake));
+        self.mounts = KernelTableCache::for_mounts(&self.proc.join("mounts"), uptime_ms()).into();
+        self.routes = KernelTableCache::for_routes(&self.proc.join("net/fib_trie"), uptime_ms()).into();
     }
 
-    /// Mounts and addresses are read anew, whatever the kernel has told.
-    pub fn forget_tables(&mut self) {
-        self.mounts.get_mut().forget();
-        self.routes.get_mut().forget();
+    /// Makes the next observation read the mounts and addresses again, even if the kernel has reported no change.
+    pub fn invalidate_tables(&mut self) {
+        self.mounts.get_mut().invalidate();
+        self.routes.get_mut().invalidate();
     }
 
-    /// Whether it would be called now.
-    pub fn hears(&self) -> bool {
-        self.bell.as_ref().is_some_and(|bell| bell.hears())
+    /// Returns whether the stream of DRBD events is running, so that a change would wake the agent.
+    pub fn receives_drbd_events(&self) -> bool {
+        self.drbd_events.as_ref().is_some_and(|events| events.is_listening())
     }
 
-    fn rang(&self) -> bool {
-        self.bell.as_ref().is_some_and(|bell| bell.rang())
+    /// Returns whether DRBD has reported an event since its state was last read.
+    fn has_pending_drbd_event(&self) -> bool {
+        self.drbd_events.as_ref().is_some_and(|events| events.has_pending_event())
     }
 
-    /// Whether DRBD's state may be another than at the last look.
-    pub fn changed(&self, settings: &Settings) -> bool {
-        self.rang() || drbd::of_eight(&self.read("drbd"), &settings.minor) != self.glance
+    /// Returns whether DRBD's state may differ from the last observation. Starts no process.
+    pub fn may_drbd_state_have_changed(&self, settings: &HaSettings) -> bool {
+        self.has_pending_drbd_event() || drbd::parse_drbd8_state(&self.read_proc_file("drbd"), &settings.minor) != self.proc_drbd_state
     }
 
-    /// As the kernel has it now.
-    pub fn volume(&mut self, settings: &Settings) -> Volume {
-        self.volume_within(0, settings)
+    /// Reads DRBD's current state from the kernel. With DRBD 9 this runs `drbdsetup`.
+    pub fn read_drbd_state(&mut self, settings: &HaSettings) -> DrbdResourceState {
+        self.drbd_state_not_older_than(0, settings)
     }
 
-    /// The same without a process while nothing changes. A change of the last milliseconds may be missing.
-    pub fn known_volume(&mut self, settings: &Settings) -> Volume {
-        self.volume_within(TRUSTED, settings)
+    /// Like [`Self::read_drbd_state`], but starts no process while DRBD reports no event. A change of the last few milliseconds may be
+    /// missing.
+    pub fn cached_drbd_state(&mut self, settings: &HaSettings) -> DrbdResourceState {
+        self.drbd_state_not_older_than(DRBD_STATE_MAX_AGE_MS, settings)
     }
 
-    fn volume_within(&mut self, age: Ms, settings: &Settings) -> Volume {
-        // In this order: a listener that begins rings before it hears.
-        let (hears, rang) = (self.hears(), self.rang());
-        if let Some(bell) = self.bell.as_ref().filter(|_| rang) {
-            bell.reset();
+    /// Returns DRBD's state. With DRBD 9, reuses an answer that is younger than `max_age` if the event stream is running and has reported
+    /// nothing since. A failed query yields the state of a resource that is not up.
+    fn drbd_state_not_older_than(&mut self, max_age: Millis, settings: &HaSettings) -> DrbdResourceState {
+        // The order matters: a stream that starts signals an event before it is marked as listening.
+        let (is_listening, has_event) = (self.receives_drbd_events(), self.has_pending_drbd_event());
+        if let Some(stream) = self.drbd_events.as_ref().filter(|_| has_event) {
+            stream.clear_pending_event();
         }
-        let (now, text) = (uptime(), self.read("drbd"));
-        self.glance = drbd::of_eight(&text, &settings.minor);
-        self.known = self.known.take().filter(|(at, _)| hears && !rang && now < at + age);
-        if !drbd::is_nine(&text) {
-            return self.glance.clone();
+        let (now, proc_drbd) = (uptime_ms(), self.read_proc_file("drbd"));
+        self.proc_drbd_state = drbd::parse_drbd8_state(&proc_drbd, &settings.minor);
+        self.cached_drbd9_state = self.cached_drbd9_state.take().filter(|(at, _)| is_listening && !has_event && now < at + max_age);
+        if !drbd::is_drbd9(&proc_drbd) {
+            return self.proc_drbd_state.clone();
         }
-        if self.known.is_none() {
-            // `drbdsetup status` would wait for any other command of DRBD that hangs.
-            let events = program::run(PATIENCE, Command::new("drbdsetup").args(["events2", "--now", &settings.resource]));
-            self.known = events.ok().map(|events| (now, drbd::of_nine(&events, &settings.peer)));
+        if self.cached_drbd9_state.is_none() {
+            // `drbdsetup status` would wait for any other DRBD command that hangs.
+            let events =
+                subprocess::run_with_timeout(DRBDSETUP_TIMEOUT, Command::new("drbdsetup").args(["events2", "--now", &settings.resource]));
+            self.cached_drbd9_state = events.ok().map(|events| (now, drbd::parse_drbd9_state(&events, &settings.peer)));
         }
-        self.known.as_ref().map(|(_, volume)| volume.clone()).unwrap_or_default()
+        self.cached_drbd9_state.as_ref().map(|(_, drbd_state)| drbd_state.clone()).unwrap_or_default()
     }
 
+    /// Returns whether this IPv4 address, given without a prefix length, is configured on this machine.
     pub fn has_address(&self, address: &str) -> bool {
-        addresses(self.routes.borrow_mut().text(uptime(), || self.read("net/fib_trie"))).any(|own| own == address)
+        parse_local_addresses(self.routes.borrow_mut().get_or_read(uptime_ms(), || self.read_proc_file("net/fib_trie")))
+            .any(|local| local == address)
     }
 
-    pub fn mounts(&self) -> String {
-        self.read("mounts")
+    /// Reads the current text of `/proc/mounts`, bypassing the cache.
+    pub fn read_mount_table(&self) -> String {
+        self.read_proc_file("mounts")
     }
 
-    /// All but what mfsmaster's pulse tells.
-    pub fn look(&mut self, settings: &Settings, volume: &Volume) -> Seen {
-        let point = &settings.mount_point;
-        // On a standby whatever is mounted there is in the way of the next takeover, and has to go.
-        let counts = |source: &str| source == settings.device || volume.role() != Role::Primary;
-        let mounted = mounted(self.mounts.borrow_mut().text(uptime(), || self.read("mounts")), point).is_some_and(counts);
-        if self.slice.is_none() {
-            self.slice = slice(&settings.sys);
+    /// Builds the failover core's observation of this node from `drbd_state` and the kernel's tables. The two fields about mfsmaster's
+    /// liveness are left at their defaults.
+    pub fn observe(&mut self, settings: &HaSettings, drbd_state: &DrbdResourceState) -> NodeObservation {
+        let mount_point = &settings.mount_point;
+        // On a standby, anything at the mount point would block the next failover and has to be unmounted.
+        let is_relevant = |source: &str| source == settings.device || drbd_state.role() != DrbdRole::Primary;
+        let mounted = find_mount_source(self.mounts.borrow_mut().get_or_read(uptime_ms(), || self.read_proc_file("mounts")), mount_point)
+            .is_some_and(is_relevant);
+        if self.system_slice.is_none() {
+            self.system_slice = find_system_slice(&settings.sys);
         }
-        // A standby whose unit of mfsmaster has no process is spared the walk through all processes and connections.
-        let rests = volume.role() == Role::Secondary && !mounted && self.master.is_none();
-        let rests = rests && self.slice.as_ref().is_some_and(|slice| members(slice, UNIT).is_empty());
-        Seen {
-            role: volume.role(),
-            peer_role: volume.peer_role(),
-            link: volume.link(),
-            disk: volume.disk(),
-            peer_disk: volume.peer_disk(),
-            address: self.has_address(&settings.vip),
+        // A standby on which mfsmaster's unit has no process skips the scan of all processes and connections.
+        let is_idle_standby = drbd_state.role() == DrbdRole::Secondary && !mounted && self.master_pid.is_none();
+        let is_idle_standby =
+            is_idle_standby && self.system_slice.as_ref().is_some_and(|slice| list_unit_pids(slice, MASTER_UNIT).is_empty());
+        NodeObservation {
+            role: drbd_state.role(),
+            peer_role: drbd_state.peer_role(),
+            link: drbd_state.link(),
+            disk: drbd_state.disk(),
+            peer_disk: drbd_state.peer_disk(),
+            has_vip: self.has_address(&settings.vip),
             mounted,
-            // XFS that shut itself down is still mounted, but nothing on it can be looked at. Asked of memory alone: it waits for no disk.
-            writable: mounted && Path::new(point).join(".").exists(),
-            runs: !rests && self.master().is_some(),
-            listens: !rests && self.socket.listens(&self.proc, settings.master_port, self.master),
-            silent: 0,
-            sleeps: false,
+            // An XFS that has shut itself down stays mounted, but every lookup on it fails. This check is answered from memory and waits
+            // for no disk.
+            writable: mounted && Path::new(mount_point).join(".").exists(),
+            master_running: !is_idle_standby && self.find_master_pid().is_some(),
+            master_listening: !is_idle_standby && self.master_socket.is_port_listening(&self.proc, settings.master_port, self.master_pid),
+            master_unresponsive_for: 0,
+            master_hung: false,
         }
     }
 
-    /// mfsmaster's process. One that tries its configuration beside it belongs to another unit; one that it forked to store its metadata is not it.
-    pub fn master(&mut self) -> Option<u32> {
-        let named = |process: &u32| self.read(&format!("{process}/comm")) == "mfsmaster\n";
-        let first = |processes: Vec<u32>| {
-            let ours: Vec<u32> =
-                processes.into_iter().filter(|one| named(one) && self.read(&format!("{one}/cgroup")).contains(UNIT)).collect();
-            let parent =
-                |one: &u32| self.read(&format!("{one}/status")).lines().find_map(|line| line.strip_prefix("PPid:")?.trim().parse().ok());
-            ours.iter().copied().find(|one| parent(one).is_none_or(|parent| !ours.contains(&parent)))
+    /// Returns the pid of the main mfsmaster process of [`MASTER_UNIT`], or `None` if it does not run. An mfsmaster that tests the
+    /// configuration belongs to another unit, and a child that saves the metadata is skipped.
+    pub fn find_master_pid(&mut self) -> Option<u32> {
+        let is_mfsmaster = |process: &u32| self.read_proc_file(&format!("{process}/comm")) == "mfsmaster\n";
+        let find_main_process = |pids: Vec<u32>| {
+            let candidates: Vec<u32> = pids
+                .into_iter()
+                .filter(|pid| is_mfsmaster(pid) && self.read_proc_file(&format!("{pid}/cgroup")).contains(MASTER_UNIT))
+                .collect();
+            let parent = |pid: &u32| {
+                self.read_proc_file(&format!("{pid}/status")).lines().find_map(|line| line.strip_prefix("PPid:")?.trim().parse().ok())
+            };
+            candidates.iter().copied().find(|pid| parent(pid).is_none_or(|parent| !candidates.contains(&parent)))
         };
-        let of_unit = || first(members(self.slice.as_ref()?, UNIT));
-        self.master = self.master.filter(named).or_else(of_unit).or_else(|| first(processes(&self.proc)));
-        self.master
+        let from_cgroup = || find_main_process(list_unit_pids(self.system_slice.as_ref()?, MASTER_UNIT));
+        self.master_pid = self.master_pid.filter(is_mfsmaster).or_else(from_cgroup).or_else(|| find_main_process(list_pids(&self.proc)));
+        self.master_pid
     }
 
-    /// What mfsmaster does from that moment on.
-    pub fn work(&self, since: Ms) -> Work {
-        Work::since(since, &self.proc, "mfsmaster", None)
+    /// Returns a monitor of mfsmaster's activity, which takes `since` for the time of its last activity.
+    pub fn master_activity_since(&self, since: Millis) -> ActivityMonitor {
+        ActivityMonitor::start_at(since, &self.proc, "mfsmaster", None)
     }
 
-    /// The state of a process, and how often it was scheduled: the same twice means that it did nothing.
-    pub fn life_signs(&self, process: u32) -> Option<(char, u64)> {
-        let status = self.read(&format!("{process}/status"));
+    /// Returns the state letter of a process and its number of context switches, or `None` if it does not exist. Two equal results mean
+    /// that it has not run in between.
+    pub fn scheduler_state(&self, pid: u32) -> Option<(char, u64)> {
+        let status = self.read_proc_file(&format!("{pid}/status"));
         let value = |name: &str| status.lines().find_map(|line| line.strip_prefix(name)).map(str::trim);
         let switches = ["voluntary_ctxt_switches:", "nonvoluntary_ctxt_switches:"].map(|name| value(name)?.parse::<u64>().ok());
         Some((value("State:")?.chars().next()?, switches[0]? + switches[1]?))
     }
 }
 
-pub fn processes(proc: &Path) -> Vec<u32> {
+/// Returns the pids of all processes.
+pub fn list_pids(proc: &Path) -> Vec<u32> {
     let entries = fs::read_dir(proc).into_iter().flatten().flatten();
     entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect()
 }
 
-/// With control groups of version 2, or of version 1 (Enterprise Linux 7 and 8).
-fn slice(sys: &Path) -> Option<PathBuf> {
-    ["fs/cgroup/system.slice", "fs/cgroup/systemd/system.slice"].into_iter().map(|place| sys.join(place)).find(|slice| slice.is_dir())
+/// Returns the cgroup directory of systemd's `system.slice`, for cgroups version 2 or version 1 (Enterprise Linux 7 and 8).
+fn find_system_slice(sys: &Path) -> Option<PathBuf> {
+    ["fs/cgroup/system.slice", "fs/cgroup/systemd/system.slice"].into_iter().map(|path| sys.join(path)).find(|slice| slice.is_dir())
 }
 
-fn members(slice: &Path, unit: &str) -> Vec<u32> {
+/// Returns the pids in the cgroup of a systemd unit. The list is empty if it cannot be read.
+fn list_unit_pids(slice: &Path, unit: &str) -> Vec<u32> {
     let list = fs::read_to_string(slice.join(unit).join("cgroup.procs")).unwrap_or_default();
     list.lines().filter_map(|number| number.parse().ok()).collect()
 }
 
-/// Whether that unit is seen to have a process, without a question to systemd.
-pub fn has_processes(settings: &Settings, unit: &str) -> bool {
-    slice(&settings.sys).is_some_and(|slice| !members(&slice, unit).is_empty())
+/// Returns whether the cgroup of a systemd unit contains a process, without querying systemd. Returns false if the cgroup cannot be read.
+pub fn unit_has_processes(settings: &HaSettings, unit: &str) -> bool {
+    find_system_slice(&settings.sys).is_some_and(|slice| !list_unit_pids(&slice, unit).is_empty())
 }
 
-/// What is mounted there: the last one covers those before it.
-pub fn mounted<'a>(mounts: &'a str, point: &str) -> Option<&'a str> {
+/// Returns the device that is mounted at `mount_point`, according to the text of `/proc/mounts`. Of several mounts the last one counts,
+/// because it covers the others.
+pub fn find_mount_source<'a>(mounts: &'a str, mount_point: &str) -> Option<&'a str> {
     let mut fields = mounts.lines().filter_map(|line| line.split_once(' '));
-    fields.rfind(|(_, rest)| rest.split(' ').next() == Some(point)).map(|(source, _)| source)
+    fields.rfind(|(_, rest)| rest.split(' ').next() == Some(mount_point)).map(|(source, _)| source)
 }
 
-/// This machine's own addresses, by the kernel's table of routes: `|-- 10.0.0.9`, then `/32 host LOCAL`.
-fn addresses(fib_trie: &str) -> impl Iterator<Item = &str> {
-    let mut place = "";
+/// Extracts this machine's own addresses from the text of `/proc/net/fib_trie`, in which a line `|-- 10.0.0.9` is followed by `/32 host
+/// LOCAL`.
+fn parse_local_addresses(fib_trie: &str) -> impl Iterator<Item = &str> {
+    let mut current = "";
     fib_trie.lines().filter_map(move |line| {
         let line = line.trim_start();
         if let Some(address) = line.strip_prefix("|-- ") {
-            place = address;
+            current = address;
         }
-        (line == "/32 host LOCAL").then_some(place)
+        (line == "/32 host LOCAL").then_some(current)
     })
 }
 
@@ -257,16 +285,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn mounts_and_addresses() {
+    fn parses_mount_sources_and_local_addresses() {
         let mounts =
             "/dev/sda1 / ext4 rw 0 0\n/dev/sdb /data/drbd xfs rw 0 0\n/dev/drbd0 /data/drbd xfs rw 0 0\n/dev/sdc /data/drbd2 xfs rw 0 0\n";
-        assert_eq!((mounted(mounts, "/data/drbd"), mounted(mounts, "/data")), (Some("/dev/drbd0"), None));
+        assert_eq!((find_mount_source(mounts, "/data/drbd"), find_mount_source(mounts, "/data")), (Some("/dev/drbd0"), None));
         let trie = "Main:\n  +-- 0.0.0.0/0 3 0 5\n     |-- 10.0.0.0\n        /24 link UNICAST\n     |-- 10.0.0.9\n        /32 host LOCAL\n     |-- 10.0.0.255\n        /32 link BROADCAST\n";
-        assert_eq!(addresses(trie).collect::<Vec<_>>(), ["10.0.0.9"]);
+        assert_eq!(parse_local_addresses(trie).collect::<Vec<_>>(), ["10.0.0.9"]);
     }
 
     #[test]
-    fn the_master_is_the_one_of_its_unit() {
+    fn finds_only_the_main_mfsmaster_process_of_its_unit() {
         let dir = tempfile::tempdir().unwrap();
         let process = |number: u32, name: &str, unit: &str| {
             let dir = dir.path().join(number.to_string());
@@ -276,36 +304,40 @@ mod tests {
             fs::write(dir.join("status"), "Name:\tx\nState:\tS (sleeping)\nvoluntary_ctxt_switches:\t40\nnonvoluntary_ctxt_switches:\t2\n")
                 .unwrap();
         };
-        let mut machine = Machine::new(dir.path());
+        let mut machine = LocalMachine::new(dir.path());
         process(10, "mfsmaster", "mfs-ha.service");
-        process(11, "sh", UNIT);
-        assert_eq!(machine.master(), None);
-        process(12, "mfsmaster", UNIT);
-        assert_eq!((machine.master(), machine.life_signs(12)), (Some(12), Some(('S', 42))));
+        process(11, "sh", MASTER_UNIT);
+        assert_eq!(machine.find_master_pid(), None);
+        process(12, "mfsmaster", MASTER_UNIT);
+        assert_eq!((machine.find_master_pid(), machine.scheduler_state(12)), (Some(12), Some(('S', 42))));
         fs::remove_dir_all(dir.path().join("12")).unwrap();
-        assert_eq!((machine.master(), machine.life_signs(12)), (None, None));
-        process(13, "mfsmaster", UNIT);
-        process(14, "mfsmaster", UNIT);
+        assert_eq!((machine.find_master_pid(), machine.scheduler_state(12)), (None, None));
+        process(13, "mfsmaster", MASTER_UNIT);
+        process(14, "mfsmaster", MASTER_UNIT);
         for (forked, parent) in [(13, 14), (14, 13)] {
             fs::write(dir.path().join(format!("{forked}/status")), format!("PPid:\t{parent}\n")).unwrap();
             fs::write(dir.path().join(format!("{parent}/status")), "PPid:\t1\n").unwrap();
-            assert_eq!(Machine::new(dir.path()).master(), Some(parent));
+            assert_eq!(LocalMachine::new(dir.path()).find_master_pid(), Some(parent));
         }
     }
 
     #[test]
-    fn only_a_standby_trusts_the_group_of_the_unit() {
+    fn only_a_standby_relies_on_the_units_cgroup_to_skip_the_process_scan() {
         for place in ["fs/cgroup/system.slice", "fs/cgroup/systemd/system.slice"] {
             let dir = tempfile::tempdir().unwrap();
-            let settings = Settings::parse(&format!("NODE=m1 PEER=m2 VIP=127.0.0.9 SYS={}", dir.path().display())).unwrap();
-            let (group, process) = (dir.path().join(place).join(UNIT), dir.path().join("12"));
+            let settings = HaSettings::parse(&format!("NODE=m1 PEER=m2 VIP=127.0.0.9 SYS={}", dir.path().display())).unwrap();
+            let (group, process) = (dir.path().join(place).join(MASTER_UNIT), dir.path().join("12"));
             [&group, &process].iter().for_each(|made| fs::create_dir_all(made).unwrap());
             fs::write(process.join("comm"), "mfsmaster\n").unwrap();
-            fs::write(process.join("cgroup"), format!("0::/other.slice/{UNIT}\n")).unwrap();
-            let runs = |role: &str| Machine::new(dir.path()).look(&settings, &Volume { role: role.to_owned(), ..Volume::default() }).runs;
+            fs::write(process.join("cgroup"), format!("0::/other.slice/{MASTER_UNIT}\n")).unwrap();
+            let runs = |role: &str| {
+                LocalMachine::new(dir.path())
+                    .observe(&settings, &DrbdResourceState { role: role.to_owned(), ..DrbdResourceState::default() })
+                    .master_running
+            };
             assert_eq!([runs("Secondary"), runs("Primary")], [false, true]);
             fs::write(group.join("cgroup.procs"), "12\n").unwrap();
-            assert!(runs("Secondary") && has_processes(&settings, UNIT));
+            assert!(runs("Secondary") && unit_has_processes(&settings, MASTER_UNIT));
         }
     }
 }

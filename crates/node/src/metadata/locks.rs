@@ -1,6 +1,8 @@
-//! Locks of writes that were under way. mfsmaster locks a chunk for 120 s (LOCKTIMEOUT) when a client begins to write, and keeps that in its
-//! metadata. When it dies before its answer, the client does not know of the lock and is refused until it ends: writes hang for two minutes.
-//! Whoever held a lock asks again anyway, because after a start every chunk gets a new version with its next write. So the locks are released
+//! Releases the chunk locks of writes that were in progress when mfsmaster died. The entry point is [`release_write_locks`].
+//!
+//! mfsmaster locks a chunk for 120 s (`LOCKTIMEOUT`) when a client begins to write, and keeps that lock in its metadata. If it dies before
+//! it has answered, the client does not know of the lock and is refused until it expires, so writes hang for two minutes. A client that
+//! held a lock asks again anyway, because after a start every chunk gets a new version with its next write. So the locks are released
 //! before the start, with the changes that mfsmaster itself would have written.
 
 use std::collections::BTreeMap;
@@ -8,127 +10,150 @@ use std::fs::{self, File};
 use std::io::{self, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
-use moosefs::metadata::{Line, Lines, Stamp};
+use moosefs::metadata::{ChangeStamp, ChangelogLine, ChangelogReader};
 
 use super::append_changes;
-use super::changes::{Changes, Log, last_change, logs};
-use super::new_chunks::{self, New};
-use crate::log;
+use super::changes::{ChangeSequence, ChangelogFile, list_changelogs, read_last_change};
+use super::new_chunks::{self, CreatedChunk};
+use crate::log_message;
 
-const LOCKED_FOR: u64 = 120;
-/// Most that is read of a changelog: more changes than two minutes have.
-const READ: u64 = 64 << 20;
+const LOCK_TIMEOUT_SECONDS: u64 = 120;
+/// The most that is read from one changelog. It holds more changes than two minutes can produce.
+const MAX_READ_BYTES: u64 = 64 << 20;
 
-/// What was under way at the end of the changes.
+/// The writes that had not finished at the end of the changelogs.
 #[derive(Debug, Default)]
-pub struct Under {
-    pub last: Option<Stamp>,
-    /// Chunks that were locked and not unlocked, with the time of that.
-    pub locked: BTreeMap<u64, u64>,
+pub struct WritesInProgress {
+    pub last_change: Option<ChangeStamp>,
+    /// The chunks that were locked and not unlocked, each with the time of its lock.
+    pub locked_chunks: BTreeMap<u64, u64>,
 }
 
-/// Writes that were under way before the change `next`, by the newest changelogs: the last change, and those of the chunks that were the first at
-/// their place.
+/// Reads the ends of the newest changelogs, and returns the writes that were in progress before change `next`. The second value lists those
+/// of their chunks that were the first at their position in a file.
+///
+/// No chunk counts as locked unless the changelogs end directly before `next`.
 ///
 /// # Errors
 /// Which changelog cannot be read.
-pub fn find(data: &Path, next: u64) -> Result<(Under, Vec<New>), String> {
-    let (mut under, mut creations) = (Under::default(), new_chunks::Creations::default());
-    let ends = ends(data)?;
-    let mut left = ends.iter().map(|(_, bytes)| bytes).sum();
-    for (path, bytes) in ends.iter().rev() {
-        read(path, *bytes, &mut left, &mut under, &mut creations).map_err(|e| format!("{}: {e}", path.display()))?;
+pub fn find_writes_in_progress(data: &Path, next: u64) -> Result<(WritesInProgress, Vec<CreatedChunk>), String> {
+    let (mut writes, mut creations) = (WritesInProgress::default(), new_chunks::ChunkCreationTracker::default());
+    let tails = select_changelog_tails(data)?;
+    let mut bytes_left = tails.iter().map(|(_, bytes)| bytes).sum();
+    for (path, bytes) in tails.iter().rev() {
+        scan_changelog_tail(path, *bytes, &mut bytes_left, &mut writes, &mut creations).map_err(|e| format!("{}: {e}", path.display()))?;
     }
-    match under.last.filter(|last| last.id + 1 == next) {
-        Some(last) => under.locked.retain(|chunk, since| *chunk > 0 && *since + LOCKED_FOR >= last.time),
-        None => under.locked.clear(),
+    match writes.last_change.filter(|last| last.id + 1 == next) {
+        Some(last) => writes.locked_chunks.retain(|chunk, since| *chunk > 0 && *since + LOCK_TIMEOUT_SECONDS >= last.time),
+        None => writes.locked_chunks.clear(),
     }
-    let first = creations.first(&under.locked);
-    Ok((under, first))
+    let created = creations.still_locked_chunks(&writes.locked_chunks);
+    Ok((writes, created))
 }
 
-/// Appends the unlocks, and for chunks that are nowhere the rollbacks. Cut short by a power cut, they are cut off and written again.
+/// Appends an UNLOCK change for each write that was in progress, or a ROLLBACK if its new chunk exists on no chunkserver.
+///
+/// If a power cut interrupts the append, the next start cuts off the torn line and writes the rest again.
 ///
 /// # Errors
 /// Which changelog cannot be read or written. The locks then expire by themselves.
-pub fn release(data: &Path, base: &str, ask: &new_chunks::Ask, changes: &mut Changes) -> Result<(), String> {
-    let (under, first) = find(data, changes.next)?;
-    let Some(last) = under.last.filter(|_| !under.locked.is_empty()) else { return Ok(()) };
-    let nowhere = if first.is_empty() {
+pub fn release_write_locks(
+    data: &Path,
+    base: &str,
+    find_nonexistent_chunks: &new_chunks::NonexistentChunkFinder,
+    changes: &mut ChangeSequence,
+) -> Result<(), String> {
+    let (writes, created) = find_writes_in_progress(data, changes.next_id)?;
+    let Some(last) = writes.last_change.filter(|_| !writes.locked_chunks.is_empty()) else { return Ok(()) };
+    let nonexistent = if created.is_empty() {
         Vec::new()
     } else {
-        ask(data, base, &changes.with_changes, &first).unwrap_or_else(|why| {
-            log(&format!("metadata: writes were creating chunks, and it is not certain that no chunkserver has them ({why}): they stay"));
+        find_nonexistent_chunks(data, base, &changes.changelog_numbers, &created).unwrap_or_else(|reason| {
+            log_message(&format!(
+                "metadata: writes were creating chunks, and it is not certain that no chunkserver has them ({reason}): they stay"
+            ));
             Vec::new()
         })
     };
     let mut lines = Vec::new();
-    for chunk in under.locked.keys() {
-        let place = nowhere.iter().find(|new| new.chunk == *chunk);
-        let change = place.map_or_else(|| format!("UNLOCK({chunk})"), |new| format!("ROLLBACK({},{},0,{chunk})", new.inode, new.index));
+    for chunk in writes.locked_chunks.keys() {
+        let to_roll_back = nonexistent.iter().find(|new| new.chunk == *chunk);
+        let change =
+            to_roll_back.map_or_else(|| format!("UNLOCK({chunk})"), |new| format!("ROLLBACK({},{},0,{chunk})", new.inode, new.index));
         lines.push((last.time, change));
     }
     append_changes(data, base, changes, &lines)?;
-    log(&format!("metadata: {} writes were in progress: their locks are released", under.locked.len()));
-    if !nowhere.is_empty() {
-        log(&format!("metadata: {} of them had created a chunk that no chunkserver has: rolled back", nowhere.len()));
+    log_message(&format!("metadata: {} writes were in progress: their locks are released", writes.locked_chunks.len()));
+    if !nonexistent.is_empty() {
+        log_message(&format!("metadata: {} of them had created a chunk that no chunkserver has: rolled back", nonexistent.len()));
     }
     Ok(())
 }
 
-/// The newest changelogs, each with so many of its last bytes that they reach further back than a lock lasts. Newest first, and without a gap.
-fn ends(data: &Path) -> Result<Vec<(PathBuf, u64)>, String> {
-    let (logs, mut ends) = (logs(data), Vec::new());
-    let last = logs.first().and_then(|log| last_change(&log.path)).map_or(0, |(_, time)| time);
-    for Log { path, .. } in logs.into_iter().take(2) {
+/// Returns the newest changelogs, each with the number of its last bytes to read so that they reach back further than a lock lasts. They
+/// are ordered newest first, and have no gap between them.
+fn select_changelog_tails(data: &Path) -> Result<Vec<(PathBuf, u64)>, String> {
+    let (logs, mut tails) = (list_changelogs(data), Vec::new());
+    let last = logs.first().and_then(|log| read_last_change(&log.path)).map_or(0, |(_, time)| time);
+    for ChangelogFile { path, .. } in logs.into_iter().take(2) {
         let size = fs::metadata(&path).map_err(|e| format!("{}: {e}", path.display()))?.len();
-        let begins = |bytes| Some(end_of(&path, bytes).ok()?.change().ok()??.time);
-        let mut bytes = new_chunks::READ;
-        while bytes < size.min(READ) && begins(bytes).is_none_or(|time| time + LOCKED_FOR >= last) {
+        let first_time = |bytes| Some(open_changelog_tail(&path, bytes).ok()?.next_change().ok()??.time);
+        let mut bytes = new_chunks::CREATION_SCAN_BYTES;
+        while bytes < size.min(MAX_READ_BYTES) && first_time(bytes).is_none_or(|time| time + LOCK_TIMEOUT_SECONDS >= last) {
             bytes *= 2;
         }
-        ends.push((path, bytes.min(size)));
+        tails.push((path, bytes.min(size)));
         if bytes < size {
             break;
         }
     }
-    Ok(ends)
+    Ok(tails)
 }
 
-fn end_of(path: &Path, bytes: u64) -> io::Result<Lines<File>> {
+/// Opens the last `bytes` bytes of a changelog for reading line by line.
+fn open_changelog_tail(path: &Path, bytes: u64) -> io::Result<ChangelogReader<File>> {
     let mut file = File::open(path)?;
     file.seek(SeekFrom::End(-bytes.cast_signed()))?;
-    Ok(Lines::new(file, bytes))
+    Ok(ChangelogReader::new(file, bytes))
 }
 
-/// `left` counts the bytes of all changelogs that are still to be read: `creations` must miss no change behind the first that it hears.
-fn read(path: &Path, bytes: u64, left: &mut u64, under: &mut Under, creations: &mut new_chunks::Creations) -> io::Result<()> {
-    let mut lines = end_of(path, bytes)?;
-    while let Some(taken) = lines.take()? {
-        *left = left.saturating_sub(taken.bytes);
-        let Some(line) = Line::read(&lines.line).filter(|_| taken.ended) else { continue };
-        // Where changes are missing the chunk may be gone, and nothing starts after an UNLOCK of such a one.
-        if under.last.is_none_or(|last| line.id != last.id + 1) {
-            under.locked.clear();
-            creations.forget();
+/// Reads the last `bytes` bytes of a changelog, and updates `writes` and `creations` with its changes.
+///
+/// `bytes_left` counts the bytes of all changelogs that are still to be read, because `creations` must miss no change after the first one
+/// that it gets.
+fn scan_changelog_tail(
+    path: &Path,
+    bytes: u64,
+    bytes_left: &mut u64,
+    writes: &mut WritesInProgress,
+    creations: &mut new_chunks::ChunkCreationTracker,
+) -> io::Result<()> {
+    let mut lines = open_changelog_tail(path, bytes)?;
+    while let Some(taken) = lines.read_line()? {
+        *bytes_left = bytes_left.saturating_sub(taken.bytes);
+        let Some(line) = ChangelogLine::parse(&lines.line).filter(|_| taken.has_newline) else { continue };
+        // After a gap a locked chunk may be gone, and mfsmaster does not start after an UNLOCK of a chunk that is gone.
+        if writes.last_change.is_none_or(|last| line.id != last.id + 1) {
+            writes.locked_chunks.clear();
+            creations.forget_all_files();
         }
-        under.last = Some(Stamp { id: line.id, time: line.time });
+        writes.last_change = Some(ChangeStamp { id: line.id, time: line.time });
         let number = |text: Option<&[u8]>| std::str::from_utf8(text?).ok()?.parse::<u64>().ok();
-        let mut words = line.arguments.split(|byte| *byte == b',');
+        let mut fields = line.arguments.split(|byte| *byte == b',');
         let result = || lines.line.rsplit(|byte| *byte == b')').next().and_then(|rest| rest.strip_prefix(b":"));
-        let ends = match line.operation {
+        let unlocked = match line.operation {
             "WRITE" | "TRUNC" => {
-                under.locked.extend(number(result()).map(|chunk| (chunk, line.time)));
+                writes.locked_chunks.extend(number(result()).map(|chunk| (chunk, line.time)));
                 None
             }
-            "UNLOCK" | "CHUNKDEL" => number(words.next()),
-            "ROLLBACK" => number(words.next_back()),
+            "UNLOCK" | "CHUNKDEL" => number(fields.next()),
+            "ROLLBACK" => number(fields.next_back()),
             _ => None,
         };
-        ends.map(|chunk| under.locked.remove(&chunk));
-        if *left < new_chunks::READ {
+        unlocked.map(|chunk| writes.locked_chunks.remove(&chunk));
+        if *bytes_left < new_chunks::CREATION_SCAN_BYTES {
             let arguments = String::from_utf8_lossy(line.arguments);
-            creations.hear(line.time, line.operation, &arguments, &String::from_utf8_lossy(result().unwrap_or_default()));
+            creations.record_change(line.time, line.operation, &arguments, &String::from_utf8_lossy(result().unwrap_or_default()));
         }
     }
     Ok(())

@@ -1,14 +1,17 @@
-//! The metadata before each start of mfsmaster: what it starts from, and what has to be mended first. mfsmaster itself skips a whole changelog
-//! whose last line is incomplete, and goes on without changes that are missing.
+//! Checks and repairs the metadata before each start of mfsmaster, and decides what it starts from. The entry point is
+//! [`prepare_metadata_for_start`].
+//!
+//! mfsmaster cannot be left to do that itself: it skips a whole changelog whose last line is incomplete, and continues despite missing
+//! changes.
 
-mod aside;
 pub mod base;
 pub mod changes;
-pub mod correct;
+pub mod corrections;
 pub mod edit;
 pub mod locks;
 mod metalogger;
 pub mod new_chunks;
+mod quarantine;
 mod repair;
 mod scan;
 pub mod sessions;
@@ -17,134 +20,158 @@ mod tails;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-pub use aside::{Aside, sets};
-use base::Base;
-use changes::{Changes, Log};
-use repair::RepairPlan;
+use base::BaseMetadata;
+use changes::{ChangeSequence, ChangelogFile};
+pub use quarantine::{QuarantineDirectory, list_quarantine_directories};
+use repair::ChangelogRepairPlan;
 
-use crate::alert::{Severity, alert};
-use crate::settings::UNREADABLE;
-use crate::{files, log};
+use crate::alert::{AlertSeverity, raise_alert};
+use crate::settings::REFUSED_CHANGES_FILE;
+use crate::{files, log_message};
 
 /// `mfsmaster -a` divides by zero if this divides the version of its metadata and more than one change follows (merger.c, `merger_loop`).
 const FATAL_DIVISOR: u64 = 2497;
 
-/// Where the metadata are, and what may help.
-pub struct Place {
-    /// mfsmaster's own directory, on the volume.
-    pub data: PathBuf,
-    /// What the takeover keeps on the volume.
-    pub kept: PathBuf,
-    /// The directory of the metalogger beside it.
-    pub metalogger: PathBuf,
-    /// The volume was full, or its reserve is gone: changes may be missing at the end.
+/// The directories and the facts about this node that the check of the metadata needs.
+pub struct MetadataEnvironment {
+    /// mfsmaster's data directory, on the volume.
+    pub data_dir: PathBuf,
+    /// The HA agent's directory on the volume.
+    pub agent_dir: PathBuf,
+    /// The data directory of the metalogger on this node.
+    pub metalogger_dir: PathBuf,
+    /// Whether the volume was full or its reserve is gone, so that the last changes may be missing.
     pub was_full: bool,
-    /// The file that tells the next start so.
-    pub full_note: PathBuf,
-    /// What `mfsmaster -v` says.
-    pub release: String,
+    /// The marker file that sets `was_full` for the next start.
+    pub was_full_marker: PathBuf,
+    /// The output of `mfsmaster -v`.
+    pub version_output: String,
     /// `SESSION_SUSTAIN_TIME` in seconds.
     pub session_sustain: u64,
 }
 
 /// How mfsmaster is to be started.
-pub struct Start {
-    /// With `-a`: it looks for the best metadata, and reads the changes after them.
-    pub recovers: bool,
-    pub from: String,
-    pub checked: Checked,
-    /// It begins with metadata that were left outside the volume.
-    pub emergency: bool,
+pub struct StartDecision {
+    /// Whether mfsmaster gets `-a`, with which it looks for the best metadata and replays the changes after them.
+    pub needs_recovery: bool,
+    /// What mfsmaster starts from, as text for the log.
+    pub description: String,
+    pub files: StartFiles,
+    /// Whether mfsmaster starts from emergency metadata that were left outside the volume.
+    pub uses_emergency_metadata: bool,
 }
 
-/// Examines the metadata that an mfsmaster left outside the volume, and returns the files that the start may use.
-pub type Emergencies<'a> = dyn FnMut(&Checked) -> Result<Vec<PathBuf>, String> + 'a;
+/// A callback that examines the emergency metadata which an mfsmaster left outside the volume, and returns the files that the start may
+/// use.
+pub type EmergencyMetadataSelector<'a> = dyn FnMut(&StartFiles) -> Result<Vec<PathBuf>, String> + 'a;
 
 /// Decides how mfsmaster starts, then repairs its files. A refusal changes no changelog, so the next attempt reaches the same decision.
 ///
 /// # Errors
 /// Why mfsmaster must not start, and what to do.
-pub fn check(place: &Place, aside: &Aside, ask: &new_chunks::Ask, emergencies: &mut Emergencies) -> Result<Start, String> {
-    let data = &place.data;
-    let (best, plain) = base::try_best(data, None)?;
+pub fn prepare_metadata_for_start(
+    environment: &MetadataEnvironment,
+    quarantine: &QuarantineDirectory,
+    find_nonexistent_chunks: &new_chunks::NonexistentChunkFinder,
+    select_emergency_files: &mut EmergencyMetadataSelector,
+) -> Result<StartDecision, String> {
+    let data_dir = &environment.data_dir;
+    let (best, clean_metadata) = base::try_find_newest_base(data_dir, None)?;
     let Some(mut best) = best else {
-        let empty = data.join("metadata.mfs.empty").exists();
+        let empty = data_dir.join("metadata.mfs.empty").exists();
         let more = if empty { " (metadata.mfs.empty would start an EMPTY file system)" } else { "" };
-        return Err(format!("no valid metadata in {}{more}", data.display()));
+        return Err(format!("no valid metadata in {}{more}", data_dir.display()));
     };
-    let mut plan = RepairPlan::new(place, &best, plain.as_ref().map(|plain| plain.version))?;
-    let has_write_locks = || locks::find(data, plan.changes.next).is_ok_and(|(under, _)| !under.locked.is_empty());
-    let recovers = plain.as_ref().is_none_or(|plain| plain.version < plan.changes.next) || has_write_locks();
+    let mut plan = ChangelogRepairPlan::new(environment, &best, clean_metadata.as_ref().map(|clean_metadata| clean_metadata.version))?;
+    let has_write_locks =
+        || locks::find_writes_in_progress(data_dir, plan.changes.next_id).is_ok_and(|(writes, _)| !writes.locked_chunks.is_empty());
+    let recovers = clean_metadata.as_ref().is_none_or(|clean_metadata| clean_metadata.version < plan.changes.next_id) || has_write_locks();
     let (mut emergency_files, mut fatal_version, mut refused) = (Vec::new(), None, None);
     if recovers {
-        emergency_files = emergencies(&Checked::of(&best, &plan.changes))?;
-        if emergency_files.is_empty() && best.version.is_multiple_of(FATAL_DIVISOR) && plan.changes.next > best.version + 1 {
+        emergency_files = select_emergency_files(&StartFiles::new(&best, &plan.changes))?;
+        if emergency_files.is_empty() && best.version.is_multiple_of(FATAL_DIVISOR) && plan.changes.next_id > best.version + 1 {
             fatal_version = Some(best.version);
-            (best, plan) = plan_from_earlier_base(place, best.version, plan.changes.next)?;
+            (best, plan) = plan_from_earlier_base(environment, best.version, plan.changes.next_id)?;
         }
-        let note = place.kept.join(UNREADABLE);
-        refused = files::read_optional(&note).map_err(|e| format!("cannot read {}: {e}: delete it", note.display()))?;
+        let refusals_file = environment.agent_dir.join(REFUSED_CHANGES_FILE);
+        refused = files::read_optional(&refusals_file).map_err(|e| format!("cannot read {}: {e}: delete it", refusals_file.display()))?;
         if let Some(refused) = &refused {
-            plan.add_corrections(place, refused.lines().last().unwrap_or_default())?;
+            plan.add_corrections(environment, refused.lines().last().unwrap_or_default())?;
         }
     }
 
-    // The start is allowed. The changelogs come last, so that they are unchanged if another file cannot be moved.
-    // With -a this one would count as metadata.
-    aside.take(&data.join("metadata.mfs.empty"))?;
-    if plain.is_none() && files::may_exist(&data.join("metadata.mfs")) {
-        log("metadata: metadata.mfs is incomplete: moved away");
-        aside.take(&data.join("metadata.mfs"))?;
+    // The start is allowed. The changelogs come last, so that they are unchanged if another file cannot be moved. With -a, mfsmaster would
+    // take `metadata.mfs.empty` for metadata.
+    quarantine.move_file_in(&data_dir.join("metadata.mfs.empty"))?;
+    if clean_metadata.is_none() && files::may_exist(&data_dir.join("metadata.mfs")) {
+        log_message("metadata: metadata.mfs is incomplete: moved away");
+        quarantine.move_file_in(&data_dir.join("metadata.mfs"))?;
     }
     if let Some(version) = fatal_version {
-        set_aside_bases_from(data, aside, version, &best)?;
+        quarantine_metadata_from_version(data_dir, quarantine, version, &best)?;
     }
-    plan.apply(place, aside, &best)?;
+    plan.apply(environment, quarantine, &best)?;
 
-    let RepairPlan { mut changes, sessions, .. } = plan;
+    let ChangelogRepairPlan { mut changes, sessions, .. } = plan;
     let may_append = recovers && !best.version.is_multiple_of(FATAL_DIVISOR);
-    if may_append && let Err(why) = locks::release(data, &best.name, ask, &mut changes) {
-        log(&format!("metadata: writes that were in progress stay locked for two minutes: {why}"));
+    if may_append && let Err(reason) = locks::release_write_locks(data_dir, &best.name, find_nonexistent_chunks, &mut changes) {
+        log_message(&format!("metadata: writes that were in progress stay locked for two minutes: {reason}"));
     }
-    if let Err(why) = sessions::protect_sessions(place, &best, &emergency_files, &sessions, may_append, &mut changes) {
-        log(&format!("metadata: clients may lose their file locks if the load takes more than two minutes: {why}"));
+    if let Err(reason) = sessions::protect_sessions(environment, &best, &emergency_files, &sessions, may_append, &mut changes) {
+        log_message(&format!("metadata: clients may lose their file locks if the load takes more than two minutes: {reason}"));
     }
     // These appends are optional, but one that failed and could not be undone would make mfsmaster skip the whole changelog.
-    let current = Log::current(data).path;
+    let current = ChangelogFile::current(data_dir).path;
     if may_append && files::may_exist(&current) {
-        let (_, last) = changes::last_line(&current).map_err(|e| format!("cannot read {}: {e}", current.display()))?;
+        let (_, last) = changes::read_last_line(&current).map_err(|e| format!("cannot read {}: {e}", current.display()))?;
         if !last.is_empty() && !last.ends_with(b"\n") {
             return Err(format!("a write to {} failed halfway: check the disk; the next start repairs the line", current.display()));
         }
     }
     let from = if recovers {
-        aside.keep_links(data, refused.is_none());
-        format!("{} at version {} and changelogs up to version {}", best.name, best.version, changes.next)
-    } else if best.fresh {
+        quarantine.link_current_files(data_dir, refused.is_none());
+        format!("{} at version {} and changelogs up to version {}", best.name, best.version, changes.next_id)
+    } else if best.is_fresh {
         "a new, empty file system".to_owned()
     } else {
         format!("metadata.mfs is complete at version {}", best.version)
     };
-    Ok(Start { recovers, from, checked: Checked::of(&best, &changes), emergency: !emergency_files.is_empty() })
+    Ok(StartDecision {
+        needs_recovery: recovers,
+        description: from,
+        files: StartFiles::new(&best, &changes),
+        uses_emergency_metadata: !emergency_files.is_empty(),
+    })
 }
 
-/// The metadata and the changelogs that a start needs.
-pub struct Checked {
+/// The metadata file and the changelogs that a start needs.
+pub struct StartFiles {
+    /// The name of the metadata file.
     pub base: String,
     pub version: u64,
-    pub logs: Vec<u32>,
+    pub changelog_numbers: Vec<u32>,
 }
 
-impl Checked {
-    fn of(base: &Base, changes: &Changes) -> Self {
-        Self { base: base.name.clone(), version: base.version, logs: changes.with_changes.clone() }
+impl StartFiles {
+    fn new(base: &BaseMetadata, changes: &ChangeSequence) -> Self {
+        Self { base: base.name.clone(), version: base.version, changelog_numbers: changes.changelog_numbers.clone() }
     }
 }
 
-/// Plans a start from the metadata before `fatal_version`, whose changes must lead to the same version `next`.
-fn plan_from_earlier_base(place: &Place, fatal_version: u64, next: u64) -> Result<(Base, RepairPlan), String> {
-    let earlier = base::try_best(&place.data, Some(fatal_version))?.0.filter(|base| !base.version.is_multiple_of(FATAL_DIVISOR));
-    let plan = earlier.as_ref().and_then(|base| RepairPlan::new(place, base, None).ok()).filter(|plan| plan.changes.next == next);
+/// Plans a start from the newest metadata before `fatal_version`, a version from which mfsmaster would crash. Fails unless the changes
+/// after those metadata lead to the same version `next`.
+fn plan_from_earlier_base(
+    environment: &MetadataEnvironment,
+    fatal_version: u64,
+    next: u64,
+) -> Result<(BaseMetadata, ChangelogRepairPlan), String> {
+    let earlier = base::try_find_newest_base(&environment.data_dir, Some(fatal_version))?
+        .0
+        .filter(|base| !base.version.is_multiple_of(FATAL_DIVISOR));
+    let plan = earlier
+        .as_ref()
+        .and_then(|base| ChangelogRepairPlan::new(environment, base, None).ok())
+        .filter(|plan| plan.changes.next_id == next);
     earlier.zip(plan).ok_or_else(|| {
         format!(
             "mfsmaster divides by zero when it starts from version {fatal_version} of the metadata, and there is none before: \
@@ -153,11 +180,16 @@ fn plan_from_earlier_base(place: &Place, fatal_version: u64, next: u64) -> Resul
     })
 }
 
-/// Moves the metadata files from `fatal_version` on away, so that mfsmaster loads `earlier`.
-fn set_aside_bases_from(data: &Path, aside: &Aside, fatal_version: u64, earlier: &Base) -> Result<(), String> {
-    for name in base::names(data).map_err(|e| format!("cannot read {}: {e}", data.display()))? {
-        if base::read(data, &name).is_some_and(|base| base.version >= fatal_version) {
-            aside.take(&data.join(name))?;
+/// Moves all metadata files of `fatal_version` or later into the quarantine, so that mfsmaster loads `earlier`.
+fn quarantine_metadata_from_version(
+    data: &Path,
+    quarantine: &QuarantineDirectory,
+    fatal_version: u64,
+    earlier: &BaseMetadata,
+) -> Result<(), String> {
+    for name in base::list_metadata_files(data).map_err(|e| format!("cannot read {}: {e}", data.display()))? {
+        if base::read_base(data, &name).is_some_and(|base| base.version >= fatal_version) {
+            quarantine.move_file_in(&data.join(name))?;
         }
     }
     // Metaloggers ask for this name.
@@ -165,33 +197,36 @@ fn set_aside_bases_from(data: &Path, aside: &Aside, fatal_version: u64, earlier:
     if !usual.exists() {
         fs::hard_link(data.join(&earlier.name), &usual).map_err(|e| format!("{}: {e}", usual.display()))?;
     }
-    log(&format!("metadata: mfsmaster cannot start from version {fatal_version}: moved away"));
+    log_message(&format!("metadata: mfsmaster cannot start from version {fatal_version}: moved away"));
     Ok(())
 }
 
-/// Appends changes, each with its time, to `changelog.0.mfs`: all of them or none.
-fn append_changes(data: &Path, base: &str, changes: &mut Changes, new: &[(u64, String)]) -> Result<(), String> {
-    let text: String = (changes.next..).zip(new).map(|(id, (time, change))| format!("{id}: {time}|{change}\n")).collect();
-    let path = Log::current(data).path;
-    edit::append(&path, &data.join(base), text.as_bytes()).map_err(|e| format!("cannot write to {}: {e}", path.display()))?;
-    changes.next += new.len() as u64;
+/// Appends `new`, pairs of a time and a change, to `changelog.0.mfs`, and updates `changes`. It appends all of them or none. The changelog
+/// gets the owner of the metadata file `base`.
+fn append_changes(data: &Path, base: &str, changes: &mut ChangeSequence, new: &[(u64, String)]) -> Result<(), String> {
+    let text: String = (changes.next_id..).zip(new).map(|(id, (time, change))| format!("{id}: {time}|{change}\n")).collect();
+    let path = ChangelogFile::current(data).path;
+    edit::append_all_or_nothing(&path, &data.join(base), text.as_bytes())
+        .map_err(|e| format!("cannot write to {}: {e}", path.display()))?;
+    changes.next_id += new.len() as u64;
     changes.include_current_log();
     Ok(())
 }
 
-/// The version to which the files of a master lead.
+/// Returns the version that the newest metadata file in `data` and the changelogs after it lead to.
 ///
 /// # Errors
-/// Which changes are missing on the way.
-pub fn reach(data: &Path) -> Result<u64, String> {
-    let best = base::best(data, None).0.ok_or("no valid metadata on the volume")?;
-    let missing =
-        |gap: changes::Gap| format!("changes {} to {} are missing before changelog.{}.mfs", gap.missing.from, gap.missing.to, gap.before);
-    changes::read(data, best.version).map(|changes| changes.next).map_err(missing)
+/// There is no valid metadata file, or changes are missing between those that exist.
+pub fn reachable_version(data: &Path) -> Result<u64, String> {
+    let best = base::find_newest_base(data, None).0.ok_or("no valid metadata on the volume")?;
+    let missing = |gap: changes::ChangelogGap| {
+        format!("changes {} to {} are missing before changelog.{}.mfs", gap.missing.from, gap.missing.to, gap.following_changelog)
+    };
+    changes::read_change_sequence(data, best.version).map(|changes| changes.next_id).map_err(missing)
 }
 
-/// Notes in the journal and for people that something was mended.
-fn mended(severity: Severity, kind: &str, what: &str) {
-    log(&format!("metadata: {what}"));
-    alert(severity, kind, &format!("metadata: {what}"));
+/// Logs a repair of the metadata and raises an alert about it.
+fn report_repair(severity: AlertSeverity, kind: &str, message: &str) {
+    log_message(&format!("metadata: {message}"));
+    raise_alert(severity, kind, &format!("metadata: {message}"));
 }

@@ -1,7 +1,9 @@
-//! New chunks that are nowhere. mfsmaster writes down a new chunk, WRITE(INODE,INDEX,1,…):CHUNK, before it tells a chunkserver to create it. When it
-//! dies in between, the file has a chunk that is nowhere, and the client's write ends with ENXIO after two minutes. mfsmaster's own answer to a
-//! chunk that could not be created is ROLLBACK. It is written here too, but only where the chunk was surely the first at its place, and surely no
-//! chunkserver has it: taken back after a client wrote to it, its data would be zeros.
+//! Finds new chunks that mfsmaster logged but no chunkserver has created. The entry point is [`ChunkCreationTracker`].
+//!
+//! mfsmaster logs a new chunk, `WRITE(INODE,INDEX,1,…):CHUNK`, before it orders a chunkserver to create it. If it dies in between, the file
+//! has a chunk that exists nowhere, and the client's write fails with ENXIO after two minutes. mfsmaster's own answer to a chunk that could
+//! not be created is ROLLBACK. The same change is written before a start, but only if the chunk was certainly the first at its position,
+//! and certainly no chunkserver has it. Rolling back a chunk that a client has written to would turn its data into zeros.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -10,17 +12,17 @@ use std::net::Ipv4Addr;
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use moosefs::metadata::Lines;
+use moosefs::metadata::ChangelogReader;
 
-use super::changes::reaches;
+use super::changes::may_reach_change;
 
-/// Of the end of the changelogs: more changes than these minutes have.
-pub const READ: u64 = 2 << 20;
-/// Witnesses answer for the last three minutes.
-const RECENT: u64 = 150;
-const AHEAD: u64 = 30;
-/// Changes that cannot give a file's place another chunk.
-const KNOWN: [&str; 19] = [
+/// How much of the end of the changelogs is searched for new chunks. It holds more changes than these few minutes have.
+pub const CREATION_SCAN_BYTES: u64 = 2 << 20;
+/// Older writes are not considered, because witnesses can answer only for the last three minutes.
+const MAX_AGE_SECONDS: u64 = 150;
+const MAX_FUTURE_SECONDS: u64 = 30;
+/// The operations that cannot put another chunk at a file's position without the tracker noticing.
+const UNDERSTOOD_OPERATIONS: [&str; 19] = [
     "ACCESS",
     "ACQUIRE",
     "AMTIME",
@@ -42,120 +44,129 @@ const KNOWN: [&str; 19] = [
     "WRITE",
 ];
 
-/// A chunk that was the first at its place.
+/// A chunk that was the first one at its position (`index`) in a file.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct New {
+pub struct CreatedChunk {
     pub chunk: u64,
     pub inode: u64,
     pub index: u64,
 }
 
-/// Which of these no chunkserver has; else why that is not certain. It gets the metadata's directory, its base, and the changelogs after it.
-pub type Ask<'a> = dyn Fn(&Path, &str, &[u32], &[New]) -> Result<Vec<New>, String> + 'a;
+/// A callback that returns those of the given chunks that no chunkserver has, or the reason why that is not certain.
+///
+/// Its other arguments are the data directory, the name of the metadata file, and the numbers of the changelogs after it.
+pub type NonexistentChunkFinder<'a> = dyn Fn(&Path, &str, &[u32], &[CreatedChunk]) -> Result<Vec<CreatedChunk>, String> + 'a;
 
-/// Files that were created within the last changes, and their chunks.
+/// Tracks the files that were created within the last changes, and the chunk that each of them has most recently got.
 #[derive(Debug, Default)]
-pub struct Creations {
-    created: BTreeSet<u64>,
-    named: BTreeMap<(String, String), u64>,
-    first: BTreeMap<u64, New>,
-    written: BTreeSet<(u64, u64)>,
+pub struct ChunkCreationTracker {
+    created_inodes: BTreeSet<u64>,
+    inodes_by_name: BTreeMap<(String, String), u64>,
+    latest_chunks: BTreeMap<u64, CreatedChunk>,
+    written_positions: BTreeSet<(u64, u64)>,
 }
 
-impl Creations {
-    pub fn forget(&mut self) {
-        self.created.clear();
-        self.first.clear();
+impl ChunkCreationTracker {
+    /// Forgets all created files and their chunks, after a gap or an operation whose effect is unknown.
+    pub fn forget_all_files(&mut self) {
+        self.created_inodes.clear();
+        self.latest_chunks.clear();
     }
 
     fn forget_file(&mut self, inode: u64) {
-        self.created.remove(&inode);
-        self.first.remove(&inode);
+        self.created_inodes.remove(&inode);
+        self.latest_chunks.remove(&inode);
     }
 
-    pub fn hear(&mut self, time: u64, operation: &str, arguments: &str, result: &str) {
-        if !KNOWN.contains(&operation) {
-            return self.forget();
+    /// Updates the tracker with the next change. `result` is the text after the change's arguments, such as an inode or a chunk ID.
+    pub fn record_change(&mut self, time: u64, operation: &str, arguments: &str, result: &str) {
+        if !UNDERSTOOD_OPERATIONS.contains(&operation) {
+            return self.forget_all_files();
         }
-        let words: Vec<&str> = arguments.split(',').collect();
-        let word = |at: usize| words.get(at).copied().unwrap_or_default();
+        let fields: Vec<&str> = arguments.split(',').collect();
+        let field = |at: usize| fields.get(at).copied().unwrap_or_default();
         let number = |text: &str| text.parse::<u64>().ok();
-        let name = |at: usize| (word(at).to_owned(), word(at + 1).to_owned());
+        let name = |at: usize| (field(at).to_owned(), field(at + 1).to_owned());
         match operation {
             "CREATE" => {
                 if let Some(inode) = number(result) {
-                    self.created.insert(inode);
-                    self.named.insert(name(0), inode);
+                    self.created_inodes.insert(inode);
+                    self.inodes_by_name.insert(name(0), inode);
                 }
             }
             "UNLINK" => {
                 number(result).into_iter().for_each(|inode| self.forget_file(inode));
             }
-            // By names: what has the new one is replaced, and where both exchange theirs MooseFS 4 tells no inode.
+            // Go by names: a file that has the new name is replaced, and MooseFS 4 logs no inode when two files exchange their names.
             "MOVE" => {
-                let both = [name(0), name(2)].map(|name| self.named.get(&name).copied());
+                let both = [name(0), name(2)].map(|name| self.inodes_by_name.get(&name).copied());
                 both.into_iter().flatten().for_each(|inode| self.forget_file(inode));
             }
             "LENGTH" => {
-                number(word(0)).map(|inode| self.first.remove(&inode));
+                number(field(0)).map(|inode| self.latest_chunks.remove(&inode));
             }
             "WRITE" => {
-                let (Some(inode), Some(index)) = (number(word(0)), number(word(1))) else { return };
-                self.first.remove(&inode);
+                let (Some(inode), Some(index)) = (number(field(0)), number(field(1))) else { return };
+                self.latest_chunks.remove(&inode);
                 let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_secs());
-                let recent = time + RECENT >= now && time <= now + AHEAD;
-                if let Some(chunk) =
-                    number(result).filter(|_| recent && self.created.contains(&inode) && !self.written.contains(&(inode, index)))
+                let recent = time + MAX_AGE_SECONDS >= now && time <= now + MAX_FUTURE_SECONDS;
+                if let Some(chunk) = number(result)
+                    .filter(|_| recent && self.created_inodes.contains(&inode) && !self.written_positions.contains(&(inode, index)))
                 {
-                    self.first.insert(inode, New { chunk, inode, index });
+                    self.latest_chunks.insert(inode, CreatedChunk { chunk, inode, index });
                 }
-                self.written.insert((inode, index));
+                self.written_positions.insert((inode, index));
             }
             _ => {}
         }
     }
 
-    /// Those that are locked still.
-    pub fn first(&self, locked: &BTreeMap<u64, u64>) -> Vec<New> {
-        self.first.values().filter(|new| locked.contains_key(&new.chunk)).cloned().collect()
+    /// Returns the newly created chunks that are among the `locked` ones.
+    pub fn still_locked_chunks(&self, locked: &BTreeMap<u64, u64>) -> Vec<CreatedChunk> {
+        self.latest_chunks.values().filter(|new| locked.contains_key(&new.chunk)).cloned().collect()
     }
 }
 
-/// The addresses of all chunkservers that mfsmaster knows: those in the metadata it starts from, and those that came since.
-pub fn chunkservers(data: &Path, base: &str, logs: &[u32]) -> Result<BTreeSet<Ipv4Addr>, String> {
-    let unread = || format!("the chunkservers in {base} cannot be read");
-    let version = super::base::read(data, base).ok_or_else(unread)?.version;
-    let mut servers = in_metadata(&data.join(base)).ok_or_else(unread)?;
-    for path in logs.iter().map(|number| data.join(format!("changelog.{number}.mfs"))).filter(|path| reaches(path, version)) {
-        let mut lines = Lines::new(File::open(path).map_err(|e| e.to_string())?, u64::MAX);
-        while let Some(line) = lines.change().map_err(|e| e.to_string())? {
+/// Returns the addresses of all chunkservers that mfsmaster knows: those in the metadata file `base`, and those in the changelogs after it.
+///
+/// Fails if a file cannot be read, if no chunkserver is known, or if two share an address.
+pub fn known_chunkserver_addresses(data: &Path, base: &str, changelog_numbers: &[u32]) -> Result<BTreeSet<Ipv4Addr>, String> {
+    let read_error = || format!("the chunkservers in {base} cannot be read");
+    let version = super::base::read_base(data, base).ok_or_else(read_error)?.version;
+    let mut servers = read_chunkservers_from_metadata(&data.join(base)).ok_or_else(read_error)?;
+    for path in
+        changelog_numbers.iter().map(|number| data.join(format!("changelog.{number}.mfs"))).filter(|path| may_reach_change(path, version))
+    {
+        let mut lines = ChangelogReader::new(File::open(path).map_err(|e| e.to_string())?, u64::MAX);
+        while let Some(line) = lines.next_change().map_err(|e| e.to_string())? {
             // CSDBOP(OPERATION,IP,PORT,ID)
             if line.operation == "CSDBOP" {
                 let text = String::from_utf8_lossy(line.arguments);
-                let mut words = text.split(',').skip(1).map(|word| word.parse::<u32>().unwrap_or(0));
-                let (ip, port) = (words.next().unwrap_or(0), words.next().unwrap_or(0));
+                let mut fields = text.split(',').skip(1).map(|field| field.parse::<u32>().unwrap_or(0));
+                let (ip, port) = (fields.next().unwrap_or(0), fields.next().unwrap_or(0));
                 servers.insert((Ipv4Addr::from(ip), u16::try_from(port).unwrap_or(0)));
             }
         }
     }
     let mut addresses = BTreeSet::new();
-    if let Some((twice, _)) = servers.into_iter().find(|(address, _)| !addresses.insert(*address)) {
-        return Err(format!("there are two chunkservers at {twice}"));
+    if let Some((duplicate, _)) = servers.into_iter().find(|(address, _)| !addresses.insert(*address)) {
+        return Err(format!("there are two chunkservers at {duplicate}"));
     }
     if addresses.is_empty() { Err("no chunkserver is known".to_owned()) } else { Ok(addresses) }
 }
 
-/// The section `CSDB 1.3` has 4 bytes, and 13 for each chunkserver.
-fn in_metadata(path: &Path) -> Option<BTreeSet<(Ipv4Addr, u16)>> {
+/// Returns the address and port of each chunkserver in a metadata file, or `None` if it has no readable section `CSDB 1.3`. That section
+/// has 4 bytes, and then 13 for each chunkserver.
+fn read_chunkservers_from_metadata(path: &Path) -> Option<BTreeSet<(Ipv4Addr, u16)>> {
     let mut file = File::open(path).ok()?;
     let section = super::base::find_section(&file, b"CSDB").ok()?.filter(|section| section.version == *b"1.3")?;
     let mut content = Vec::new();
-    file.seek(SeekFrom::Start(section.at)).ok()?;
+    file.seek(SeekFrom::Start(section.offset)).ok()?;
     file.take(section.length.min(1 << 20)).read_to_end(&mut content).ok()?;
     content
         .get(4..)?
         .chunks_exact(13)
-        .map(|one| match *one {
+        .map(|record| match *record {
             [a, b, c, d, high, low, ..] => Some((Ipv4Addr::new(a, b, c, d), u16::from_be_bytes([high, low]))),
             _ => None,
         })

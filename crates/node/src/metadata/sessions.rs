@@ -1,12 +1,12 @@
-//! Keeps client sessions, and with them file locks, through a long load on MooseFS 3.0.
+//! Keeps client sessions, and with them file locks, through a long load on MooseFS 3.0. The entry point is `protect_sessions`.
 //!
-//! mfsmaster removes a session without a connection when its disconnection time plus `SESSION_SUSTAIN_TIME` has passed. A session that was connected
-//! when the last mfsmaster ended has the time 0, so only a grace period of 120 seconds protects it. MooseFS 3.0 counts that from before the load
-//! (sessions.c, `sessions_init` and `sessions_check`); MooseFS 4 counts it from after the load.
+//! mfsmaster removes a session without a connection when its disconnection time plus `SESSION_SUSTAIN_TIME` has passed. A session that was
+//! connected when the last mfsmaster ended has the time 0, so only a grace period of 120 seconds protects it. MooseFS 3.0 counts that from
+//! before the load (sessions.c, `sessions_init` and `sessions_check`); MooseFS 4 counts it from after the load.
 //!
-//! So before a start each session gets a disconnection time with which it outlasts the load. A client that reconnects resets it, and mfsmaster itself
-//! removes the sessions of the others. The time is written into the metadata file, which keeps its version: a clean start stays one, and metaloggers
-//! see no gap. Only a session that the replayed changes create or disconnect needs a change of its own.
+//! So before a start each session gets a disconnection time with which it outlasts the load. A client that reconnects resets it, and
+//! mfsmaster itself removes the sessions of the others. The time is written into the metadata file, which keeps its version: a clean start
+//! stays one, and metaloggers see no gap. Only a session that the replayed changes create or disconnect needs a change of its own.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -15,13 +15,13 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use moosefs::metadata::Line;
+use moosefs::metadata::ChangelogLine;
 
-use super::base::{self, Base, find_section};
-use super::changes::{Changes, last_change, logs};
-use super::correct::NOTHING;
-use super::{Place, append_changes};
-use crate::log;
+use super::base::{self, BaseMetadata, find_section};
+use super::changes::{ChangeSequence, list_changelogs, read_last_change};
+use super::corrections::NO_OP_CHANGE;
+use super::{MetadataEnvironment, append_changes};
+use crate::log_message;
 
 /// mfsmaster's own grace period for clients, in seconds.
 const RECONNECT_GRACE: u64 = 120;
@@ -43,8 +43,8 @@ pub struct SessionLog {
 }
 
 impl SessionLog {
-    /// Takes one change, in any order. `text` is its whole line.
-    pub fn record(&mut self, line: &Line, text: &[u8]) {
+    /// Records what one change does to sessions and locks. Changes may come in any order. `text` is the whole line.
+    pub fn record(&mut self, line: &ChangelogLine, text: &[u8]) {
         let (session, disconnected) = match line.operation {
             "FLOCK" | "POSIXLOCK" => return self.has_locks = true,
             "SESADD" => (text.rsplit(|byte| *byte == b':').next().unwrap_or_default(), Some(0)),
@@ -58,7 +58,7 @@ impl SessionLog {
         }
     }
 
-    /// The sessions whose disconnection time after the replay is before `earliest`.
+    /// Returns the sessions whose disconnection time after the replay is before `earliest`.
     fn disconnected_before(&self, earliest: u32) -> Vec<u64> {
         let is_early = |time: &Option<u64>| time.is_some_and(|time| time < u64::from(earliest));
         self.sessions.iter().filter(|(_, time)| is_early(time)).map(|(session, _)| *session).collect()
@@ -70,20 +70,21 @@ impl SessionLog {
 /// # Errors
 /// Which file cannot be read or written. That is no reason to refuse the start.
 pub(super) fn protect_sessions(
-    place: &Place,
-    base: &Base,
+    environment: &MetadataEnvironment,
+    base: &BaseMetadata,
     emergency_files: &[PathBuf],
     replayed: &SessionLog,
     may_append: bool,
-    changes: &mut Changes,
+    changes: &mut ChangeSequence,
 ) -> Result<(), String> {
-    if !needs_protection(&place.release) {
+    if !needs_protection(&environment.version_output) {
         return Ok(());
     }
     // Of several files with the same version, mfsmaster loads the one that it finds first.
-    let names = base::names(&place.data).map_err(|e| format!("{}: {e}", place.data.display()))?;
-    let is_candidate = |name: &&String| base::read(&place.data, name).is_some_and(|found| found.version == base.version);
-    let candidates = names.iter().filter(is_candidate).map(|name| place.data.join(name));
+    let names = base::list_metadata_files(&environment.data_dir).map_err(|e| format!("{}: {e}", environment.data_dir.display()))?;
+    let is_candidate =
+        |name: &&String| base::read_base(&environment.data_dir, name).is_some_and(|metadata| metadata.version == base.version);
+    let candidates = names.iter().filter(is_candidate).map(|name| environment.data_dir.join(name));
     let metadata_files: Vec<PathBuf> = candidates.chain(emergency_files.iter().cloned()).collect();
     let mut has_locks = replayed.has_locks;
     for path in &metadata_files {
@@ -92,12 +93,15 @@ pub(super) fn protect_sessions(
     if !has_locks {
         return Ok(());
     }
-    let needed_logs: Vec<PathBuf> =
-        logs(&place.data).into_iter().filter(|log| changes.with_changes.contains(&log.number)).map(|log| log.path).collect();
+    let needed_logs: Vec<PathBuf> = list_changelogs(&environment.data_dir)
+        .into_iter()
+        .filter(|log| changes.changelog_numbers.contains(&log.number))
+        .map(|log| log.path)
+        .collect();
     let bytes: u64 = metadata_files.iter().chain(&needed_logs).flat_map(fs::metadata).map(|meta| meta.len()).sum();
     let seconds = LOAD_BASE_SECONDS + bytes / LOAD_BYTES_PER_SECOND + RECONNECT_GRACE;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_secs());
-    let earliest = u32::try_from((now + seconds).saturating_sub(place.session_sustain)).map_err(|e| e.to_string())?;
+    let earliest = u32::try_from((now + seconds).saturating_sub(environment.session_sustain)).map_err(|e| e.to_string())?;
     for path in &metadata_files {
         raise_disconnection_times(path, earliest).map_err(|e| format!("{}: {e}", path.display()))?;
     }
@@ -106,32 +110,34 @@ pub(super) fn protect_sessions(
     if may_append && emergency_files.is_empty() && !sessions.is_empty() {
         let mut lines: Vec<_> = sessions.iter().map(|session| (u64::from(earliest), format!("SESDISCONNECTED({session})"))).collect();
         // A restore compares histories by the time of their last change, so that time must stay.
-        let last_time = needed_logs.first().and_then(|path| last_change(path)).map_or(now, |(_, time)| time);
-        lines.push((last_time, NOTHING.to_owned()));
-        append_changes(&place.data, &base.name, changes, &lines)?;
+        let last_time = needed_logs.first().and_then(|path| read_last_change(path)).map_or(now, |(_, time)| time);
+        lines.push((last_time, NO_OP_CHANGE.to_owned()));
+        append_changes(&environment.data_dir, &base.name, changes, &lines)?;
     }
-    log(&format!("metadata: clients that do not reconnect keep their file locks for {seconds} s"));
+    log_message(&format!("metadata: clients that do not reconnect keep their file locks for {seconds} s"));
     Ok(())
 }
 
-/// Whether this mfsmaster counts its grace period from before the load, by the output of `mfsmaster -v`. An unknown one may.
+/// Returns whether this mfsmaster counts its grace period from before the load, given the output of `mfsmaster -v`. An unknown version is
+/// assumed to do so.
 fn needs_protection(version_output: &str) -> bool {
     let major = version_output.split("version: ").nth(1).and_then(|version| version.split('.').next()?.parse::<u32>().ok());
     major.is_none_or(|major| major < 4)
 }
 
-/// `SESSION_SUSTAIN_TIME` in seconds, as MooseFS 3.0 reads it.
+/// Parses the value of `SESSION_SUSTAIN_TIME` into seconds as MooseFS 3.0 does. The default is one day, and the result is between a minute
+/// and a week.
 pub fn parse_sustain_time(value: Option<&str>) -> u64 {
     let Some(value) = value else { return 86_400 };
     let (digits, radix) = match value.strip_prefix("0x") {
         Some(hex) => (hex, 16),
         None => (value, if value.starts_with('0') { 8 } else { 10 }),
     };
-    let digits = digits.split(|sign: char| !sign.is_digit(radix)).next().unwrap_or_default();
+    let digits = digits.split(|character: char| !character.is_digit(radix)).next().unwrap_or_default();
     u64::from_str_radix(digits, radix).unwrap_or(0).clamp(60, 7 * 86_400)
 }
 
-/// Whether a metadata file contains a file lock.
+/// Returns whether a metadata file contains a file lock.
 fn has_stored_locks(path: &Path) -> io::Result<bool> {
     let file = File::open(path)?;
     for (name, end_record) in LOCK_SECTIONS {
@@ -148,20 +154,20 @@ fn raise_disconnection_times(path: &Path, earliest: u32) -> io::Result<()> {
     let file = fs::OpenOptions::new().read(true).write(true).open(path)?;
     let Some(section) = find_section(&file, b"SESS")? else { return Ok(()) };
     let mut content = vec![0; usize::try_from(section.length.min(MAX_SECTION_BYTES)).unwrap_or(0)];
-    file.read_exact_at(&mut content, section.at)?;
+    file.read_exact_at(&mut content, section.offset)?;
     let times =
         find_disconnection_times(section.version, &content).ok_or_else(|| io::Error::other("its sessions have an unknown format"))?;
     let modified = file.metadata()?.modified()?;
     for (offset, _) in times.into_iter().filter(|(_, time)| *time < earliest) {
-        file.write_all_at(&earliest.to_be_bytes(), section.at + offset as u64)?;
+        file.write_all_at(&earliest.to_be_bytes(), section.offset + offset as u64)?;
     }
     file.set_modified(modified)
 }
 
-/// The offset and value of each disconnection time in a `SESS` section; `None` unless its records fill the section exactly.
+/// Returns the offset and value of each disconnection time in a `SESS` section, or `None` unless its records fill the section exactly.
 ///
-/// The section begins with the next session id and the number of counters. A record has fixed fields that begin with the session id and end with the
-/// disconnection time, then two sets of counters, then a text. A record with the id 0 ends the list.
+/// The section begins with the next session id and the number of counters. A record has fixed fields that begin with the session id and end
+/// with the disconnection time, then two sets of counters, then a text. A record with the id 0 ends the list.
 fn find_disconnection_times(version: [u8; 3], content: &[u8]) -> Option<Vec<(usize, u32)>> {
     let (fixed_size, text_length_at) = match &version {
         b"1.2" => (47, 4),

@@ -1,9 +1,9 @@
-//! Decides whether the damage at the end of the changelogs may be dropped.
+//! Decides whether the damage at the end of the changelogs may be dropped. The entry point is [`is_damage_recoverable`].
 //!
-//! mfsmaster flushes each line before it answers (`CHANGELOG_SAVE_MODE = 2`). So a power cut interrupts one line at most, and no client knows of
-//! that change. Any further damage covers changes that were acknowledged.
+//! mfsmaster flushes each line before it answers (`CHANGELOG_SAVE_MODE = 2`). So a power cut interrupts one line at most, and no client
+//! knows of that change. Any further damage covers changes that were acknowledged.
 
-use moosefs::metadata::Line;
+use moosefs::metadata::ChangelogLine;
 
 use super::scan::DamagedTail;
 
@@ -11,8 +11,9 @@ use super::scan::DamagedTail;
 /// 25 to 120 bytes.
 const MAX_UNREADABLE_LINE: u64 = 128;
 
-/// Whether the `supplied` lines of a metalogger replace all of the damage except one interrupted write. `next` is the version after them.
-pub fn is_recoverable(tails: &[&DamagedTail], supplied: &[Vec<u8>], next: u64) -> bool {
+/// Returns whether the `supplied` lines of a metalogger replace all of the damaged `tails` except one interrupted write. `next` is the
+/// version after those lines.
+pub fn is_damage_recoverable(tails: &[&DamagedTail], supplied: &[Vec<u8>], next: u64) -> bool {
     let Some(first) = tails.first() else { return true };
     let lines: u64 = tails.iter().map(|tail| tail.lines).sum();
     if lines > supplied.len() as u64 + 1 || leading_id(&first.first_line).is_some_and(|id| id > next) {
@@ -25,13 +26,13 @@ pub fn is_recoverable(tails: &[&DamagedTail], supplied: &[Vec<u8>], next: u64) -
         || (lines == 1 && is_beginning_of_one_line(first))
 }
 
-/// The number of the change with which a damaged line begins.
+/// Returns the change ID with which a damaged line begins, if it is readable.
 fn leading_id(line: &[u8]) -> Option<u64> {
     let colon = line.iter().position(|byte| *byte == b':')?;
     std::str::from_utf8(line.get(..colon)?).ok()?.parse().ok()
 }
 
-/// Whether the tail is an undamaged beginning of a single line, of any length.
+/// Returns whether the tail is the undamaged beginning of a single line, of any length.
 fn is_beginning_of_one_line(tail: &DamagedTail) -> bool {
-    tail.length == tail.first_line.len() as u64 && Line::read(&[&tail.first_line[..], b")"].concat()).is_some()
+    tail.length == tail.first_line.len() as u64 && ChangelogLine::parse(&[&tail.first_line[..], b")"].concat()).is_some()
 }

@@ -1,100 +1,128 @@
-//! Changelogs in a scratch directory, made so that mfsmaster reads them. Each change keeps its number.
+//! Rewrites the changelogs in a scratch directory so that mfsmaster can replay them. Each change keeps its ID. Start with
+//! [`apply_known_corrections`] and [`leave_out_refused_change`].
 
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
-use moosefs::metadata::{Kind, Line, Lines, Metadata};
+use moosefs::metadata::{ChangelogLine, ChangelogReader, MetadataFileKind, MetadataSummary};
 
-use super::Result;
-use super::disk::{self, Failed, beside};
+use super::RestoreResult;
+use super::disk::{self, PathErrorContext, path_with_suffix};
 use crate::files;
-use crate::metadata::changes::last_change;
-use crate::metadata::correct::{self, NOTHING};
-use crate::metadata::edit::{self, Edit};
+use crate::metadata::changes::read_last_change;
+use crate::metadata::corrections::{self, NO_OP_CHANGE};
+use crate::metadata::edit::{self, ByteRangeEdit};
 
-/// So many that are left out are no exception.
-const MOST: usize = 100;
+/// The most refused changes that are left out. More than these cannot be isolated cases.
+const MAX_LEFT_OUT_CHANGES: usize = 100;
 
-/// A change in a changelog.
-pub struct Found {
+/// A change that was looked up in a changelog.
+pub struct LocatedChange {
     pub id: u64,
     operation: String,
-    /// Its line, without the newline.
+    /// The whole line, without its newline.
     pub text: Vec<u8>,
 }
 
-fn logs(dir: &Path) -> Result<impl Iterator<Item = PathBuf>> {
-    Ok(disk::plain_files(dir)?.into_iter().filter(|name| Kind::of(name).is_changelog()).map(move |name| dir.join(name)))
+/// Returns the paths of all changelogs in `dir`, sorted by name.
+fn list_changelog_paths(dir: &Path) -> RestoreResult<impl Iterator<Item = PathBuf>> {
+    Ok(disk::list_plain_files(dir)?
+        .into_iter()
+        .filter(|name| MetadataFileKind::from_name(name).is_changelog())
+        .map(move |name| dir.join(name)))
 }
 
-pub fn find(dir: &Path, id: u64) -> Option<Found> {
-    // After `past_zero` the last line is not the newest.
-    logs(dir).ok()?.find_map(|log| {
-        let mut lines = Lines::new(File::open(log).ok()?, u64::MAX);
-        while let Some(line) = lines.change().ok()? {
+/// Searches all changelogs in `dir` for change `id`. Returns `None` if no readable one contains it.
+pub fn find_change(dir: &Path, id: u64) -> Option<LocatedChange> {
+    // Read every changelog, because after `avoid_division_by_zero` the last line is not the newest.
+    list_changelog_paths(dir).ok()?.find_map(|log| {
+        let mut lines = ChangelogReader::new(File::open(log).ok()?, u64::MAX);
+        while let Some(line) = lines.next_change().ok()? {
             if line.id == id {
                 let operation = line.operation.to_owned();
-                return Some(Found { id, operation, text: lines.line });
+                return Some(LocatedChange { id, operation, text: lines.line });
             }
         }
         None
     })
 }
 
-/// What is known of changes that the mfsmaster that says `told` of its version writes, and cannot read.
-pub fn correct(dir: &Path, told: &str) -> Result<()> {
-    logs(dir)?.try_for_each(|log| {
-        let edits = correct::known_edits(&log, told).of(&log, "cannot be read")?;
-        if edits.is_empty() { Ok(()) } else { rewrite(&log, edits.into_iter().map(Ok)) }
+/// Rewrites the changelogs in `dir` to correct the changes that this mfsmaster is known to write but be unable to replay. `version_output`
+/// is the output of `mfsmaster -v`.
+pub fn apply_known_corrections(dir: &Path, version_output: &str) -> RestoreResult<()> {
+    list_changelog_paths(dir)?.try_for_each(|log| {
+        let edits = corrections::known_corrections(&log, version_output).with_path(&log, "cannot be read")?;
+        if edits.is_empty() { Ok(()) } else { rewrite_changelog(&log, edits.into_iter().map(Ok)) }
     })
 }
 
-/// mfsmaster dies of a division by zero when 2497 divides the metadata's version and more than one change follows it: its progress is divided by
-/// the distance from the first change (merger.c, `merger_loop`). It reckons none when the first change is also the last, and takes the number in
-/// a changelog's last line for that, but reads only as far as the numbers rise. So the first change is written there once more.
-pub fn past_zero(dir: &Path) -> Result<()> {
-    let mut bases = disk::plain_files(dir)?.into_iter().filter(|name| name.starts_with("metadata"));
-    let version = bases.find_map(|name| Metadata::read(File::open(dir.join(name)).ok()?).ok()?.version());
-    let Some(first) = version.filter(|version| version.is_multiple_of(2497)).and_then(|version| find(dir, version)) else { return Ok(()) };
-    // mfsmaster passes over one that ends before it; with this line it would not.
-    logs(dir)?.filter(|log| last_change(log).is_some_and(|(last, _)| last >= first.id)).try_for_each(|log| append(&log, &first.text))
+/// Works around a crash of mfsmaster by repeating the first change at the end of the changelogs. Does nothing unless 2497 divides the
+/// version of the metadata.
+///
+/// For such a version, followed by more than one change, mfsmaster divides its progress by a distance of zero from the first change
+/// (merger.c, `merger_loop`). It computes no progress if the first change is also the last. It takes the last change from a changelog's
+/// last line, but replays only as long as the IDs ascend.
+pub fn avoid_division_by_zero(dir: &Path) -> RestoreResult<()> {
+    let mut bases = disk::list_plain_files(dir)?.into_iter().filter(|name| name.starts_with("metadata"));
+    let version = bases.find_map(|name| MetadataSummary::read(File::open(dir.join(name)).ok()?).ok()?.version());
+    let Some(first) = version.filter(|version| version.is_multiple_of(2497)).and_then(|version| find_change(dir, version)) else {
+        return Ok(());
+    };
+    // mfsmaster skips a changelog that ends before the first change. With the appended line it would not.
+    list_changelog_paths(dir)?
+        .filter(|log| read_last_change(log).is_some_and(|(last, _)| last >= first.id))
+        .try_for_each(|log| append_line(&log, &first.text))
 }
 
-/// Whether mfsmaster can do without the change that it refused. Then nothing stands in its place, and `noted` has it.
-pub fn leave_out(dir: &Path, refused: &Found, noted: &Path) -> Result<bool> {
-    // Where one names another version of its chunk, more may: each try reads all of the metadata.
-    let all = refused.operation == "CHUNKDEL";
-    if !(all || correct::is_dispensable(&refused.operation)) || disk::text(noted).lines().count() >= MOST {
+/// Replaces a change that mfsmaster refused with a no-op, and appends its line to `left_out_file`. Returns false and changes nothing if the
+/// change is indispensable, or if too many were left out already.
+pub fn leave_out_refused_change(dir: &Path, refused: &LocatedChange, left_out_file: &Path) -> RestoreResult<bool> {
+    // If one CHUNKDEL names another version of its chunk, others may too. All are left out at once, because each attempt loads the whole
+    // metadata.
+    let is_chunk_deletion = refused.operation == "CHUNKDEL";
+    if !(is_chunk_deletion || corrections::is_dispensable(&refused.operation))
+        || disk::read_text_or_empty(left_out_file).lines().count() >= MAX_LEFT_OUT_CHANGES
+    {
         return Ok(false);
     }
-    append(noted, &refused.text)?;
-    let goes = |line: &Line| if all { line.operation == refused.operation } else { line.id == refused.id };
-    for log in logs(dir)? {
-        let (mut lines, mut end) = (Lines::new(File::open(&log).of(&log, "cannot be read")?, u64::MAX), 0);
+    append_line(left_out_file, &refused.text)?;
+    let is_left_out = |line: &ChangelogLine| if is_chunk_deletion { line.operation == refused.operation } else { line.id == refused.id };
+    for log in list_changelog_paths(dir)? {
+        let (mut lines, mut end) = (ChangelogReader::new(File::open(&log).with_path(&log, "cannot be read")?, u64::MAX), 0);
         let mut next = || {
-            while let Some(taken) = lines.take()? {
+            while let Some(taken) = lines.read_line()? {
                 let at = end;
                 end += taken.bytes;
-                if let Some(Line { id, time, .. }) = Line::read(&lines.line).filter(|line| taken.ended && goes(line)) {
-                    return Ok(Some(Edit { at, length: taken.bytes, text: format!("{id}: {time}|{NOTHING}\n").into_bytes() }));
+                if let Some(ChangelogLine { id, time, .. }) =
+                    ChangelogLine::parse(&lines.line).filter(|line| taken.has_newline && is_left_out(line))
+                {
+                    return Ok(Some(ByteRangeEdit {
+                        offset: at,
+                        length: taken.bytes,
+                        text: format!("{id}: {time}|{NO_OP_CHANGE}\n").into_bytes(),
+                    }));
                 }
             }
             Ok(None)
         };
-        rewrite(&log, std::iter::from_fn(|| next().transpose()))?;
+        rewrite_changelog(&log, std::iter::from_fn(|| next().transpose()))?;
     }
     Ok(true)
 }
 
-fn append(file: &Path, line: &[u8]) -> Result<()> {
+/// Appends `line` and a newline to `file`, which is created if necessary.
+fn append_line(file: &Path, line: &[u8]) -> RestoreResult<()> {
     let opened = File::options().append(true).create(true).open(file);
-    opened.and_then(|mut file| file.write_all(&[line, b"\n"].concat())).of(file, "cannot be written")
+    opened.and_then(|mut file| file.write_all(&[line, b"\n"].concat())).with_path(file, "cannot be written")
 }
 
-fn rewrite(log: &Path, edits: impl Iterator<Item = io::Result<Edit>>) -> Result<()> {
-    let new = beside(disk::parent(log), ".corrected");
-    let done = edit::write(log, edits, &new).and_then(|()| files::own_like(&new, log)).and_then(|()| fs::rename(&new, log));
-    let _ = files::remove(&new);
-    done.of(log, "cannot be written")
+/// Replaces the changelog `log` with a copy that has `edits` applied and the same owner.
+fn rewrite_changelog(log: &Path, edits: impl Iterator<Item = io::Result<ByteRangeEdit>>) -> RestoreResult<()> {
+    let draft = path_with_suffix(disk::parent_or_self(log), ".corrected");
+    let result = edit::write_edited_copy(log, edits, &draft)
+        .and_then(|()| files::copy_ownership(&draft, log))
+        .and_then(|()| fs::rename(&draft, log));
+    let _ = files::remove_if_exists(&draft);
+    result.with_path(log, "cannot be written")
 }

@@ -1,30 +1,36 @@
-//! A copy of a metadata directory: its files with their checksums in `SHA256SUMS`. Nothing writes to it any more.
+//! Verified copies of a metadata directory. Start with [`is_copy_intact`] and [`seal_copy`].
+//!
+//! A copy holds the files and their checksums in `SHA256SUMS`. Nothing writes to it once it is complete.
 
 use std::fs;
 use std::path::Path;
 
-use super::Result;
-use super::disk::{self, Failed, beside};
+use super::RestoreResult;
+use super::disk::{self, PathErrorContext, path_with_suffix};
 
-pub const SUMS: &str = "SHA256SUMS";
-/// The answer where there is no copy.
-pub const NONE: &str = "saved=\n";
+pub const CHECKSUM_FILE: &str = "SHA256SUMS";
+/// The report that tells mfsctl that there is no copy.
+pub const NO_COPY_REPORT: &str = "saved=\n";
 
-/// Metadata and changelogs in a directory, metadata first and changelogs from the newest on. A running master's files copied in that order
-/// belong together: what it writes meanwhile is in a changelog read later, or has not been when it began.
-pub fn files_of(dir: &Path) -> Result<Vec<String>> {
-    let mut names = disk::plain_files(dir)?;
+/// Returns the names of the metadata files and changelogs in `dir`: first the metadata, then the changelogs from the newest on. Temporary
+/// files are omitted.
+///
+/// A running master's files are consistent if they are copied in this order. What it writes meanwhile is either in a changelog that is read
+/// later, or did not exist when the copy began.
+pub fn list_files_to_copy(dir: &Path) -> RestoreResult<Vec<String>> {
+    let mut names = disk::list_plain_files(dir)?;
     names.retain(|name| (name.starts_with("metadata") || name.starts_with("changelog")) && !name.ends_with(".tmp"));
     names.sort_by_key(|name| (name.starts_with("changelog"), name.split('.').nth(1).and_then(|n| n.parse().ok()).unwrap_or(0_u64)));
     Ok(names)
 }
 
-pub fn bytes_of(dir: &Path) -> Result<u64> {
-    Ok(files_of(dir)?.iter().map(|name| disk::size(&dir.join(name))).sum())
+/// Returns the total size of the metadata files and changelogs in `dir`.
+pub fn total_bytes_to_copy(dir: &Path) -> RestoreResult<u64> {
+    Ok(list_files_to_copy(dir)?.iter().map(|name| disk::file_size_or_zero(&dir.join(name))).sum())
 }
 
-/// Checksums and names, as `sha256sum` writes and reads them.
-fn listed(list: &str) -> impl Iterator<Item = (&str, &str)> {
+/// Returns the pairs of checksum and file name in a list in the format of `sha256sum`.
+fn parse_checksum_list(list: &str) -> impl Iterator<Item = (&str, &str)> {
     list.lines().filter_map(|line| {
         let (sum, rest) = line.split_once(' ')?;
         let name = rest.strip_prefix([' ', '*'])?;
@@ -32,58 +38,66 @@ fn listed(list: &str) -> impl Iterator<Item = (&str, &str)> {
     })
 }
 
-/// Whether it has a list, and is as that says.
-pub fn whole(dir: &Path) -> bool {
-    let list = disk::text(&dir.join(SUMS));
-    listed(&list).next().is_some() && listed(&list).all(|(sum, name)| disk::sha256(&dir.join(name)).is_ok_and(|found| found == sum))
+/// Returns whether `dir` has a non-empty checksum list, and every listed file matches its checksum.
+pub fn is_copy_intact(dir: &Path) -> bool {
+    let list = disk::read_text_or_empty(&dir.join(CHECKSUM_FILE));
+    parse_checksum_list(&list).next().is_some()
+        && parse_checksum_list(&list).all(|(sum, name)| disk::sha256_of_file(&dir.join(name)).is_ok_and(|actual| actual == sum))
 }
 
-/// What it holds, as mfsctl reads it.
-pub fn tell(dir: &Path) -> String {
-    let list = disk::text(&dir.join(SUMS));
-    let files: String = listed(&list).map(|(sum, name)| format!("file={sum} {} {name}\n", disk::size(&dir.join(name)))).collect();
+/// Returns the report of a copy for mfsctl: `saved=DIR`, then `file=SHA256 BYTES NAME` for each listed file. It verifies nothing.
+pub fn render_copy_report(dir: &Path) -> String {
+    let list = disk::read_text_or_empty(&dir.join(CHECKSUM_FILE));
+    let files: String =
+        parse_checksum_list(&list).map(|(sum, name)| format!("file={sum} {} {name}\n", disk::file_size_or_zero(&dir.join(name)))).collect();
     format!("saved={}\n{files}", dir.display())
 }
 
-/// `DIR.new` gets its sums, then its name.
-pub fn seal(dir: &Path) -> Result<()> {
-    let new = beside(dir, ".new");
-    let line = |name: &String| Ok(format!("{}  {name}\n", disk::sha256(&new.join(name)).of(&new, "cannot be read back")?));
-    let list = disk::names(&new)?.iter().map(line).collect::<Result<String>>()?;
-    fs::write(new.join(SUMS), list).of(&new, "cannot be written")?;
-    take_place(dir)
+/// Writes the checksum list of the files in `DIR.new`, and then renames that directory to `dir`.
+pub fn seal_copy(dir: &Path) -> RestoreResult<()> {
+    let draft = path_with_suffix(dir, ".new");
+    let line =
+        |name: &String| Ok(format!("{}  {name}\n", disk::sha256_of_file(&draft.join(name)).with_path(&draft, "cannot be read back")?));
+    let list = disk::list_entry_names(&draft)?.iter().map(line).collect::<RestoreResult<String>>()?;
+    fs::write(draft.join(CHECKSUM_FILE), list).with_path(&draft, "cannot be written")?;
+    commit_copy(dir)
 }
 
-/// What has that name is not whole, or it would have been used.
-fn take_place(dir: &Path) -> Result<()> {
-    disk::flush_all(&beside(dir, ".new"))?;
+/// Syncs `DIR.new` and renames it to `dir`. An existing `dir` is moved to `DIR.damaged`: it cannot be intact, or the caller would have used
+/// it.
+fn commit_copy(dir: &Path) -> RestoreResult<()> {
+    disk::sync_directory_and_files(&path_with_suffix(dir, ".new"))?;
     if dir.exists() {
-        let damaged = beside(dir, ".damaged");
-        disk::remove(&damaged)?;
-        fs::rename(dir, &damaged).of(dir, "cannot be moved away")?;
+        let damaged = path_with_suffix(dir, ".damaged");
+        disk::remove_recursively(&damaged)?;
+        fs::rename(dir, &damaged).with_path(dir, "cannot be moved away")?;
     }
-    disk::take_name(dir)
+    disk::rename_draft_directory(dir)
 }
 
-/// Before a copy made elsewhere is brought here in pieces. What is whole is not brought again.
-pub fn receive(work: &Path, name: &str, bytes: u64) -> Result<String> {
+/// Prepares an empty `WORK/NAME.new` for a copy of `bytes` bytes that is transferred from elsewhere in pieces, checks the free space, and
+/// returns [`NO_COPY_REPORT`].
+///
+/// If an intact copy is already there, it returns that copy's report, so that it is not transferred again.
+pub fn prepare_to_receive_copy(work: &Path, name: &str, bytes: u64) -> RestoreResult<String> {
     let dir = work.join(name);
-    if whole(&dir) {
-        return Ok(tell(&dir));
+    if is_copy_intact(&dir) {
+        return Ok(render_copy_report(&dir));
     }
-    disk::make_empty(&beside(&dir, ".new"))?;
-    disk::room(work, bytes)?;
-    Ok(NONE.to_owned())
+    disk::recreate_empty_directory(&path_with_suffix(&dir, ".new"))?;
+    disk::require_free_space(work, bytes)?;
+    Ok(NO_COPY_REPORT.to_owned())
 }
 
-/// What was brought is as it was there; its list was brought with it.
-pub fn arrived(dir: &Path) -> Result<()> {
-    if whole(dir) {
+/// Verifies the transferred copy in `DIR.new` against the checksum list that came with it, and renames it to `dir`. Does nothing if `dir`
+/// is already intact.
+pub fn accept_received_copy(dir: &Path) -> RestoreResult<()> {
+    if is_copy_intact(dir) {
         return Ok(());
     }
-    let new = beside(dir, ".new");
-    if !whole(&new) {
-        return Err(format!("{} is incomplete", new.display()));
+    let draft = path_with_suffix(dir, ".new");
+    if !is_copy_intact(&draft) {
+        return Err(format!("{} is incomplete", draft.display()));
     }
-    take_place(dir)
+    commit_copy(dir)
 }

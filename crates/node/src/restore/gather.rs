@@ -1,4 +1,5 @@
-//! What lies in a metadata directory, told in lines and without a change. mfsctl's `fact/metadata_dir.rs` reads them.
+//! Reports the content of a metadata directory without changing it. The entry point is [`run_gather`]. mfsctl's `fact` module parses the
+//! lines:
 //!
 //! ```text
 //! dir|present or dir|absent, or nothing but unlisted|REASON
@@ -16,144 +17,156 @@ use std::io::{self, Read, Seek, SeekFrom};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use moosefs::metadata::{Changelog, LINE_LIMIT, Lines, Metadata, Range, Stamp, Tail};
+use moosefs::metadata::{ChangeRange, ChangeStamp, ChangelogReader, ChangelogSummary, ChangelogTail, MAX_LINE_LENGTH, MetadataSummary};
 
-use super::copy::SUMS;
-use super::disk::{self, UpToFault};
-use super::system::Programs;
-use super::{Result, say};
+use super::copy::CHECKSUM_FILE;
+use super::disk::{self, ReadUntilError};
+use super::system::SystemTools;
+use super::{RestoreResult, print_report};
 use crate::files;
 
-/// Bytes of a changelog; an hour's is far below.
-const SCAN_LIMIT: u64 = 8 << 30;
-/// Bytes of a file that no disk holds.
-const HOLES_LIMIT: u64 = 64 << 20;
-const FILES_LIMIT: usize = 500;
-/// So many changes before the newest metadata are read, to compare others with.
-const MARGIN: u64 = 1000;
-/// The account whose home may have emergency metadata.
-const ACCOUNT: &str = "mfs";
+/// A larger changelog is not read. One hour of changes is far smaller.
+const MAX_CHANGELOG_BYTES: u64 = 8 << 30;
+/// A changelog counts as sparse only if more than this many of its bytes are not allocated on disk.
+const MAX_SPARSE_BYTES: u64 = 64 << 20;
+const MAX_FILES: usize = 500;
+/// This many changes before the newest metadata are read too, so that other copies can be compared with them.
+const COMPARISON_MARGIN: u64 = 1000;
+/// The account whose home directory may contain emergency metadata.
+const MASTER_ACCOUNT: &str = "mfs";
 
-pub fn directory(programs: &Programs, dir: &Path) -> Result<()> {
-    programs.give_way();
-    tell(dir)
+/// Runs `metadata gather DIR`, which lowers this process's priority and prints the report of one directory.
+pub fn run_gather(programs: &SystemTools, dir: &Path) -> RestoreResult<()> {
+    programs.lower_own_priority();
+    print_directory_report(dir)
 }
 
-/// Those of these directories that are copies, then metadata that a master stored elsewhere: each after `copy|PATH`, and `copies|end` at last.
-pub fn kept(programs: &Programs, dirs: &[&str]) -> Result<()> {
-    programs.give_way();
-    for dir in dirs.iter().filter(|dir| disk::size(&Path::new(dir).join(SUMS)) > 0) {
-        say(&format!("copy|{dir}\n"))?;
+/// Runs `metadata kept DIR...`, which reports those of `dirs` that are saved copies, and then each emergency metadata file.
+///
+/// Each report begins with `copy|PATH`, and the last line is `copies|end`.
+pub fn run_gather_saved_copies(programs: &SystemTools, dirs: &[&str]) -> RestoreResult<()> {
+    programs.lower_own_priority();
+    for dir in dirs.iter().filter(|dir| disk::file_size_or_zero(&Path::new(dir).join(CHECKSUM_FILE)) > 0) {
+        print_report(&format!("copy|{dir}\n"))?;
         // An earlier copy that cannot be listed is shown as unusable, and must not hide the others. Nothing deletes it.
-        tell_files(Path::new(dir), &disk::plain_files(Path::new(dir)).unwrap_or_default())?;
+        print_file_reports(Path::new(dir), &disk::list_plain_files(Path::new(dir)).unwrap_or_default())?;
     }
-    for file in programs.emergency_files(ACCOUNT).into_iter().chain(programs.emergency_files_aside(ACCOUNT)) {
-        say(&format!("copy|{}\ndir|present\n{}end\n", file.display(), of_file(&file, &mut 0)))?;
+    for file in programs.find_emergency_files(MASTER_ACCOUNT).into_iter().chain(programs.find_quarantined_emergency_files(MASTER_ACCOUNT)) {
+        print_report(&format!("copy|{}\ndir|present\n{}end\n", file.display(), render_file_report(&file, &mut 0)))?;
     }
-    say("copies|end\n")
+    print_report("copies|end\n")
 }
 
-fn tell(dir: &Path) -> Result<()> {
-    if fs::metadata(dir).map_or_else(|error| files::means_absent(&error), |about| !about.is_dir()) {
-        return say("dir|absent\nend\n");
+/// Prints the report of a directory, or that it is absent or cannot be listed.
+fn print_directory_report(dir: &Path) -> RestoreResult<()> {
+    if fs::metadata(dir).map_or_else(|error| files::means_absent(&error), |metadata| !metadata.is_dir()) {
+        return print_report("dir|absent\nend\n");
     }
-    match disk::plain_files(dir) {
-        Ok(names) => tell_files(dir, &names),
-        Err(why) => say(&format!("unlisted|{why}\n")),
+    match disk::list_plain_files(dir) {
+        Ok(names) => print_file_reports(dir, &names),
+        Err(reason) => print_report(&format!("unlisted|{reason}\n")),
     }
 }
 
-fn tell_files(dir: &Path, names: &[String]) -> Result<()> {
-    say("dir|present\n")?;
-    let mut newest = 0;
-    let of = |kind: &'static str| names.iter().filter(move |name| name.starts_with(kind));
-    for name in of("metadata").chain(of("changelog")).take(FILES_LIMIT) {
-        say(&of_file(&dir.join(name), &mut newest))?;
+/// Prints the report of an existing directory: the lines for the metadata files among `names`, and then those for the changelogs.
+fn print_file_reports(dir: &Path, names: &[String]) -> RestoreResult<()> {
+    print_report("dir|present\n")?;
+    let mut newest_version = 0;
+    let with_prefix = |prefix: &'static str| names.iter().filter(move |name| name.starts_with(prefix));
+    for name in with_prefix("metadata").chain(with_prefix("changelog")).take(MAX_FILES) {
+        print_report(&render_file_report(&dir.join(name), &mut newest_version))?;
     }
-    say("end\n")
+    print_report("end\n")
 }
 
-/// `newest` is the highest version of the metadata so far.
-fn of_file(file: &Path, newest: &mut u64) -> String {
+/// Returns the report lines for one file, or nothing if it has disappeared. `newest_version` is the highest metadata version so far, and is
+/// raised by a newer metadata file.
+fn render_file_report(file: &Path, newest_version: &mut u64) -> String {
     let name = file.file_name().unwrap_or_default().to_string_lossy();
-    let about = match fs::metadata(file) {
-        Ok(about) => about,
+    let metadata = match fs::metadata(file) {
+        Ok(metadata) => metadata,
         // A running master renames its files.
         Err(error) if files::means_absent(&error) => return String::new(),
         Err(_) => return format!("file|{name}|0|0\nunread|cannot be read\n"),
     };
     let content = if name.starts_with("metadata") {
-        head(file).map(|(line, version)| {
-            *newest = version.unwrap_or_default().max(*newest);
+        render_metadata_header(file).map(|(line, version)| {
+            *newest_version = version.unwrap_or_default().max(*newest_version);
             line
         })
     } else if name.ends_with(".mfs") {
-        changelog(file, &about, *newest)
+        render_changelog_report(file, &metadata, *newest_version)
     } else {
         Ok(String::new())
     };
-    format!("file|{name}|{}|{}\n{}", about.len(), about.mtime(), content.unwrap_or_else(|_| "unread|cannot be read\n".to_owned()))
+    format!("file|{name}|{}|{}\n{}", metadata.len(), metadata.mtime(), content.unwrap_or_else(|_| "unread|cannot be read\n".to_owned()))
 }
 
-/// The line for a file of metadata, and its version where it is whole.
-pub fn head(file: &Path) -> io::Result<(String, Option<u64>)> {
+/// Returns the `head` line for a metadata file, and the file's version if it is complete.
+pub fn render_metadata_header(file: &Path) -> io::Result<(String, Option<u64>)> {
     let (mut file, mut begin) = (File::open(file)?, Vec::new());
     (&mut file).take(24).read_to_end(&mut begin)?;
     file.rewind()?;
-    let read = Metadata::read(file)?;
+    let read = MetadataSummary::read(file)?;
     let hex: String = begin.iter().map(|byte| format!("{byte:02x}")).collect();
-    Ok((format!("head|{hex}|{}\n", if read.sealed { "sealed" } else { "open" }), read.version()))
+    Ok((format!("head|{hex}|{}\n", if read.has_end_marker { "sealed" } else { "open" }), read.version()))
 }
 
-fn changelog(file: &Path, about: &fs::Metadata, newest: u64) -> io::Result<String> {
-    let (size, held) = (about.len(), about.blocks().saturating_mul(512));
-    if size > SCAN_LIMIT {
-        return Ok(format!("unread|larger than {SCAN_LIMIT} bytes\n"));
+/// Returns the report lines for a changelog. An oversized or sparse one is not read. If it ends well before `newest_version`, only its
+/// first and last change are read.
+fn render_changelog_report(file: &Path, metadata: &fs::Metadata, newest_version: u64) -> io::Result<String> {
+    let (size, allocated) = (metadata.len(), metadata.blocks().saturating_mul(512));
+    if size > MAX_CHANGELOG_BYTES {
+        return Ok(format!("unread|larger than {MAX_CHANGELOG_BYTES} bytes\n"));
     }
     // ZFS compresses changelogs, but never to a 64th.
-    if size.saturating_sub(held) > HOLES_LIMIT && held.saturating_mul(64) < size {
+    if size.saturating_sub(allocated) > MAX_SPARSE_BYTES && allocated.saturating_mul(64) < size {
         return Ok("unread|sparse: most of it is not on the disk\n".to_owned());
     }
-    if newest > MARGIN
-        && let Some(Range { from, to }) = ends(file, size)
-        && to + MARGIN < newest
+    if newest_version > COMPARISON_MARGIN
+        && let Some(ChangeRange { from, to }) = read_change_id_range(file, size)
+        && to + COMPARISON_MARGIN < newest_version
     {
         return Ok(format!("log|ends|{from}|{to}\n"));
     }
-    let mut source = UpToFault::open(file);
-    let mut log = Changelog::read(&mut source, size)?;
-    // At the end of a line nothing else would show it.
-    if source.failed() {
-        log.tail = Tail::Nul;
+    let mut source = ReadUntilError::open(file);
+    let mut log = ChangelogSummary::read(&mut source, size)?;
+    // A read error exactly at the end of a line would otherwise go unnoticed.
+    if source.has_failed() {
+        log.tail = ChangelogTail::Nul;
     }
-    Ok(whole(&log))
+    Ok(render_scanned_changelog(&log))
 }
 
-/// Its first and its last change. Twice the longest line holds a whole one, also where an incomplete one ends the file.
-fn ends(file: &Path, size: u64) -> Option<Range> {
-    let (mut file, reach) = (File::open(file).ok()?, 2 * (LINE_LIMIT as u64 + 2));
-    let from = Lines::new(&mut file, reach.min(size)).change().ok()??.id;
-    let begin = file.seek(SeekFrom::Start(size.saturating_sub(reach))).ok()?;
-    let (mut lines, mut last) = (Lines::new(file, size - begin), None);
-    // The end of a line may look like a whole one with a lower number.
+/// Returns the IDs of the first and the last change in a changelog, or `None` if either is not found.
+///
+/// At each end it reads twice the longest line, which holds a complete line even if the file ends with an incomplete one.
+fn read_change_id_range(file: &Path, size: u64) -> Option<ChangeRange> {
+    let (mut file, window) = (File::open(file).ok()?, 2 * (MAX_LINE_LENGTH as u64 + 2));
+    let from = ChangelogReader::new(&mut file, window.min(size)).next_change().ok()??.id;
+    let begin = file.seek(SeekFrom::Start(size.saturating_sub(window))).ok()?;
+    let (mut lines, mut last) = (ChangelogReader::new(file, size - begin), None);
+    // Skip the partial first line, which may look like a complete one with a lower ID.
     if begin > 0 {
-        lines.take().ok()?;
+        lines.read_line().ok()?;
     }
-    while let Some(line) = lines.change().ok()? {
+    while let Some(line) = lines.next_change().ok()? {
         last = Some(line.id);
     }
-    last.map(|to| Range { from, to })
+    last.map(|to| ChangeRange { from, to })
 }
 
-fn whole(log: &Changelog) -> String {
-    let Changelog { first, last, lines, damaged, disordered, gaps, missing, whole, tail, meta_id, blocks } = log;
+/// Returns the `gap`, `block` and `log|whole` lines for a changelog that was read completely.
+fn render_scanned_changelog(log: &ChangelogSummary) -> String {
+    let ChangelogSummary { first, last, lines, damaged, disordered, gaps, missing, valid_length: whole, tail, meta_id, blocks } = log;
     let missing = missing.iter().map(|gap| format!("gap|{}|{}\n", gap.from, gap.to));
     let blocks = blocks.iter().map(|block| format!("{}  -\nblock|{}|{}|{}\n", block.sha256, block.range.from, block.range.to, block.lines));
-    let [first, last] = [first, last].map(|stamp| stamp.map_or_else(|| "-|-".to_owned(), |Stamp { id, time }| format!("{id}|{time}")));
+    let [first, last] =
+        [first, last].map(|stamp| stamp.map_or_else(|| "-|-".to_owned(), |ChangeStamp { id, time }| format!("{id}|{time}")));
     let tail = match tail {
-        Tail::Clean => "clean",
-        Tail::Torn => "torn",
-        Tail::Nul => "nul",
+        ChangelogTail::Clean => "clean",
+        ChangelogTail::Torn => "torn",
+        ChangelogTail::Nul => "nul",
     };
     let id = meta_id.map_or_else(|| "-".to_owned(), |id| id.to_string());
     missing.chain(blocks).chain([format!("log|whole|{first}|{last}|{lines}|{damaged}|{disordered}|{gaps}|{whole}|{tail}|{id}\n")]).collect()

@@ -1,74 +1,88 @@
-//! A metalogger after a restore: its copy starts over, and what it had is kept.
+//! Makes a metalogger start over after a restore, and keeps what it had. The entry point is [`resync_metalogger`].
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Duration;
 
-use super::Result;
-use super::copy::{bytes_of, files_of};
-use super::disk::{self, Failed, beside};
-use super::keep::{How, Kept, keep};
-use super::rebuild::Head;
-use super::system::Programs;
+use super::RestoreResult;
+use super::copy::{list_files_to_copy, total_bytes_to_copy};
+use super::disk::{self, PathErrorContext, path_with_suffix};
+use super::preserve::{PreserveMode, PreserveOutcome, preserve_copy};
+use super::rebuild::MetadataIdentity;
+use super::system::SystemTools;
 
-const METADATA: &str = "metadata_ml.mfs.back";
+const METALOGGER_METADATA_FILE: &str = "metadata_ml.mfs.back";
 
-/// Its copy starts over, once. It would write the changes of the restored metadata behind those that were given up, into the same file and under
-/// the same numbers, and nobody could tell the two histories apart again.
+/// Stops the metalogger and clears its metadata and changelogs from `dir`, once per restore.
 ///
-/// What it had is in `work`, checked, before it goes. Where that was passed over it stays beside the new copy; without room only the newest.
-pub fn afresh(programs: &Programs, work: &Path, unit: &str, dir: &Path) -> Result<()> {
-    let mark = work.join("afresh");
-    if mark.exists() {
+/// Otherwise it would append the changes of the restored metadata to those that were given up, in the same file and with the same IDs, and
+/// nobody could tell the two histories apart again.
+///
+/// The files are first saved as a verified copy in `work`. If that copy is skipped, they are moved to a subdirectory instead. If space is
+/// short there, older metadata files are deleted.
+pub fn reset_metalogger(programs: &SystemTools, work: &Path, unit: &str, dir: &Path) -> RestoreResult<()> {
+    let marker = work.join("afresh");
+    if marker.exists() {
         return Ok(());
     }
-    programs.systemctl("stop", unit).map_err(|said| format!("{said}\n{unit} does not stop"))?;
-    let aside = (keep(work, dir, "metalogger", How::Spare)? == Kept::PassedOver).then(|| aside(work, dir)).transpose()?;
-    // Beside it there must be room for as much again.
-    let narrow = aside.is_some() && disk::roomy(dir, bytes_of(dir)?).is_err();
-    let is_own = |name: &String| ["metadata_ml.", "changelog_ml.", "changelog_ml_back."].iter().any(|begin| name.starts_with(begin));
-    for name in files_of(dir)?.into_iter().filter(is_own) {
+    programs.run_systemctl("stop", unit).map_err(|output| format!("{output}\n{unit} does not stop"))?;
+    let quarantine = (preserve_copy(work, dir, "metalogger", PreserveMode::Optional)? == PreserveOutcome::Skipped)
+        .then(|| create_quarantine_directory(work, dir))
+        .transpose()?;
+    // Next to the old files there must be space for as much again.
+    let is_space_short = quarantine.is_some() && disk::check_free_space(dir, total_bytes_to_copy(dir)?).is_err();
+    let is_metalogger_file =
+        |name: &String| ["metadata_ml.", "changelog_ml.", "changelog_ml_back."].iter().any(|begin| name.starts_with(begin));
+    for name in list_files_to_copy(dir)?.into_iter().filter(is_metalogger_file) {
         let file = dir.join(&name);
-        // The next downloads would remove older metadata, too.
-        match aside.as_ref().filter(|_| !(narrow && name.starts_with("metadata_ml.mfs.back."))) {
-            Some(aside) => fs::rename(&file, aside.join(&name)).of(&file, "cannot be removed")?,
-            None => disk::remove(&file)?,
+        // The next downloads would remove the older metadata anyway.
+        match quarantine.as_ref().filter(|_| !(is_space_short && name.starts_with("metadata_ml.mfs.back."))) {
+            Some(quarantine) => fs::rename(&file, quarantine.join(&name)).with_path(&file, "cannot be removed")?,
+            None => disk::remove_recursively(&file)?,
         }
     }
-    // The mark may be on another disk, and must not outlast this.
-    aside.iter().map(PathBuf::as_path).chain(dir.is_dir().then_some(dir)).try_for_each(disk::flush)?;
-    disk::remove(&disk::parent(work).join("missed"))?;
-    disk::put(&mark, &disk::now().to_string())
+    // Sync first: the marker may be on another disk, and must not become durable before these changes.
+    quarantine.iter().map(PathBuf::as_path).chain(dir.is_dir().then_some(dir)).try_for_each(disk::sync_path)?;
+    disk::remove_recursively(&disk::parent_or_self(work).join("missed"))?;
+    disk::write_text_durably(&marker, &disk::unix_time().to_string())
 }
 
-fn aside(work: &Path, dir: &Path) -> Result<PathBuf> {
-    let mut aside = dir.join(".mfsctl-restore").join(work.file_name().unwrap_or_default());
-    // What was kept there before stays. A run that was cut off had moved the metadata first, and goes on there.
-    while aside.join(METADATA).exists() && dir.join(METADATA).exists() {
-        aside = beside(&aside, "+");
+/// Creates and returns the subdirectory of `dir` to which this restore moves the metalogger's old files.
+fn create_quarantine_directory(work: &Path, dir: &Path) -> RestoreResult<PathBuf> {
+    let mut quarantine = dir.join(".mfsctl-restore").join(work.file_name().unwrap_or_default());
+    // Never overwrite what was kept there before. An interrupted run has moved the metadata first, and so continues in the same directory.
+    while quarantine.join(METALOGGER_METADATA_FILE).exists() && dir.join(METALOGGER_METADATA_FILE).exists() {
+        quarantine = path_with_suffix(&quarantine, "+");
     }
-    disk::make(&aside).map(|()| aside)
+    disk::create_directory(&quarantine).map(|()| quarantine)
 }
 
-/// Starts it and waits until it has downloaded what is served: it does so when it starts, so a start before the master answered is made good by
-/// one restart half way. Gigabytes take many minutes, and a restart begins them again: only seconds in which nothing arrives count.
-pub fn follow(programs: &Programs, work: &Path, unit: &str, dir: &Path, seconds: u64) -> Result<()> {
-    afresh(programs, work, unit, dir)?;
-    let (following, metadata) = (work.join("following"), dir.join(METADATA));
-    let modified = |file: &Path| fs::metadata(file).and_then(|about| about.modified());
-    let began = fs::write(&following, "").and_then(|()| modified(&following)).of(&following, "cannot be written")?;
-    programs.systemctl("restart", unit).map_err(|said| format!("{said}\n{unit} does not start"))?;
-    let (mut silent, mut got) = (0, 0);
-    while !(modified(&metadata).is_ok_and(|time| time > began) && Head::of(&metadata).is_ok_and(|head| head.id.is_some())) {
-        let had = std::mem::replace(&mut got, disk::size(&dir.join("metadata_ml.tmp")));
-        silent = if got > had { 1 } else { silent + 1 };
-        if silent >= seconds {
-            let status = programs.ask("systemctl", &["status", "--no-pager", "--full", "--lines=15", unit]).unwrap_or_else(|said| said);
-            return Err(format!("{status}\n{} was not downloaded: nothing arrived for {seconds} s", metadata.display()));
+/// Resets and restarts the metalogger, and waits until it has downloaded the master's metadata. Fails after `stall_timeout` seconds in
+/// which nothing arrives.
+///
+/// A metalogger downloads when it starts, so one more restart halfway through the timeout makes up for a start before the master answered.
+/// Only seconds without progress count, because gigabytes take many minutes and a restart begins them again.
+pub fn resync_metalogger(programs: &SystemTools, work: &Path, unit: &str, dir: &Path, stall_timeout: u64) -> RestoreResult<()> {
+    reset_metalogger(programs, work, unit, dir)?;
+    let (following, metadata) = (work.join("following"), dir.join(METALOGGER_METADATA_FILE));
+    let modified = |file: &Path| fs::metadata(file).and_then(|info| info.modified());
+    let began = fs::write(&following, "").and_then(|()| modified(&following)).with_path(&following, "cannot be written")?;
+    programs.run_systemctl("restart", unit).map_err(|output| format!("{output}\n{unit} does not start"))?;
+    let (mut stalled_seconds, mut received) = (0, 0);
+    while !(modified(&metadata).is_ok_and(|time| time > began)
+        && MetadataIdentity::read(&metadata).is_ok_and(|head| head.file_system_id.is_some()))
+    {
+        let previous = std::mem::replace(&mut received, disk::file_size_or_zero(&dir.join("metadata_ml.tmp")));
+        stalled_seconds = if received > previous { 1 } else { stalled_seconds + 1 };
+        if stalled_seconds >= stall_timeout {
+            let status = programs
+                .capture_output("systemctl", &["status", "--no-pager", "--full", "--lines=15", unit])
+                .unwrap_or_else(|output| output);
+            return Err(format!("{status}\n{} was not downloaded: nothing arrived for {stall_timeout} s", metadata.display()));
         }
-        if silent == seconds / 2 {
-            let _ = programs.systemctl("restart", unit);
+        if stalled_seconds == stall_timeout / 2 {
+            let _ = programs.run_systemctl("restart", unit);
         }
         thread::sleep(Duration::from_secs(1));
     }

@@ -1,20 +1,23 @@
-//! `program metadata COMMAND…`: mfsctl's work on metadata, on masters and metaloggers. It reads copies, rebuilds the metadata from what is
-//! left of it, and puts it in its place. It needs no settings of the takeover. See docs/backup.md.
+//! `program metadata COMMAND…`: mfsctl's work on metadata, on masters and metaloggers. The entry point is [`run_metadata_command`]. See
+//! docs/backup.md.
 //!
-//! A restore has one directory, WORK, on each node it touches. Every command may be cut off anywhere and run again: what it makes gets its name
-//! only once it is whole, and nothing that was there is ever deleted.
+//! The commands read copies, rebuild the metadata from what is left, and install the result. They do not need the settings of the HA agent.
+//!
+//! A restore has one directory, WORK, on each node that it touches. Every command may be interrupted at any point and run again: what it
+//! creates gets its final name only once it is complete, and the metadata that it replaces are kept. The one exception is the older
+//! metadata of a metalogger whose disk lacks space.
 
 mod changelogs;
 mod copy;
 mod disk;
 mod gather;
 mod install;
-mod keep;
 mod master;
 mod merge;
 mod metalogger;
-mod notes;
+mod preserve;
 mod rebuild;
+mod records;
 mod sorted;
 mod system;
 mod verify;
@@ -26,86 +29,96 @@ use std::str::FromStr;
 
 use rustix::fs::Mode;
 
-use disk::alone;
-use system::Programs;
+use disk::with_work_directory_lock;
+use system::SystemTools;
 
-/// The error is a sentence for the operator.
-type Result<T> = std::result::Result<T, String>;
+/// The result of a `metadata` command. The error is a sentence for the operator.
+type RestoreResult<T> = std::result::Result<T, String>;
 
-pub fn main(args: &[String]) -> ExitCode {
+/// Runs the `metadata` command that `args` name and prints its report. On failure it prints the reason to standard error and exits with 1.
+pub fn run_metadata_command(args: &[String]) -> ExitCode {
     rustix::process::umask(Mode::from_raw_mode(0o077));
-    let words: Vec<&str> = args.iter().map(String::as_str).collect();
-    match run(&words).and_then(|answer| say(&answer)) {
+    let argv: Vec<&str> = args.iter().map(String::as_str).collect();
+    match dispatch_metadata_command(&argv).and_then(|report| print_report(&report)) {
         Ok(()) => ExitCode::SUCCESS,
-        Err(why) => {
-            complain(&why);
+        Err(reason) => {
+            print_error(&reason);
             ExitCode::FAILURE
         }
     }
 }
 
-/// Gives the answer, as mfsctl reads it.
-fn run(words: &[&str]) -> Result<String> {
-    let (path, silent) = (Path::new::<str>, |()| String::new());
-    let programs = Programs::of_system();
-    match *words {
-        ["gather", dir] => gather::directory(&programs, &source(dir)?).map(silent),
-        ["kept", ref dirs @ ..] => gather::kept(&programs, dirs).map(silent),
-        ["verify", scratch, seconds] => verify::verify(path(scratch), number(seconds)?),
-        ["begin", home, run, plan] => notes::begin(path(home), run, plan).map(silent),
-        ["finish", home, run, how] => notes::finish(path(home), run, how).map(silent),
-        ["forget", home, run] => notes::forget(path(home), run).map(silent),
+/// Parses the arguments of a `metadata` command, runs it, and returns the report that mfsctl reads.
+fn dispatch_metadata_command(args: &[&str]) -> RestoreResult<String> {
+    let (path, no_report) = (Path::new::<str>, |()| String::new());
+    let programs = SystemTools::with_system_path();
+    match *args {
+        ["gather", dir] => gather::run_gather(&programs, &resolve_source_path(dir)?).map(no_report),
+        ["kept", ref dirs @ ..] => gather::run_gather_saved_copies(&programs, dirs).map(no_report),
+        ["verify", scratch, seconds] => verify::run_verify(path(scratch), parse_number(seconds)?),
+        ["begin", home, run, plan] => records::record_restore_begin(path(home), run, plan).map(no_report),
+        ["finish", home, run, how] => records::record_restore_end(path(home), run, how).map(no_report),
+        ["forget", home, run] => records::remove_rehearsal(path(home), run).map(no_report),
         ["keep", work, from, name, how] => {
-            let (from, how) = (source(from)?, how.parse()?);
-            alone(work, |work| Ok(keep::keep(work, &from, name, how)?.tell()))
+            let (from, how) = (resolve_source_path(from)?, how.parse()?);
+            with_work_directory_lock(work, |work| Ok(preserve::preserve_copy(work, &from, name, how)?.render_report()))
         }
-        ["receive", work, name, bytes] => alone(work, |work| copy::receive(work, name, number(bytes)?)),
-        ["arrived", work, name] => alone(work, |work| copy::arrived(&work.join(name))).map(silent),
-        ["build", work, config, id, version, base, extension, ref metadata @ ..] => alone(work, |work| {
-            let order = rebuild::Order {
+        ["receive", work, name, bytes] => {
+            with_work_directory_lock(work, |work| copy::prepare_to_receive_copy(work, name, parse_number(bytes)?))
+        }
+        ["arrived", work, name] => with_work_directory_lock(work, |work| copy::accept_received_copy(&work.join(name))).map(no_report),
+        ["build", work, config, id, version, base, extension, ref metadata @ ..] => with_work_directory_lock(work, |work| {
+            let request = rebuild::RebuildRequest {
                 work,
                 config: path(config),
-                id: given(id),
-                version: number(version.trim_start_matches('='))?,
-                until: version.starts_with('='),
+                file_system_id: optional_argument(id),
+                target_version: parse_number(version.trim_start_matches('='))?,
+                stop_at_target: version.starts_with('='),
                 base: work.join(base),
-                extension: given(extension).map(|name| work.join(name)),
+                extension: optional_argument(extension).map(|name| work.join(name)),
             };
-            order.build(&programs, metadata)
+            request.build_metadata(&programs, metadata)
         }),
-        ["install", work, data, archive, user, group] => {
-            alone(work, |work| install::install(&programs, work, path(data), path(archive), &format!("{user}:{group}")))
+        ["install", work, data, archive, user, group] => with_work_directory_lock(work, |work| {
+            install::install_metadata(&programs, work, path(data), path(archive), &format!("{user}:{group}"))
+        }),
+        ["untouched", work, data, archive] => install::check_untouched(path(work), path(data), path(archive)).map(no_report),
+        ["afresh", work, unit, dir] => {
+            with_work_directory_lock(work, |work| metalogger::reset_metalogger(&programs, work, unit, path(dir))).map(no_report)
         }
-        ["untouched", work, data, archive] => install::untouched(path(work), path(data), path(archive)).map(silent),
-        ["afresh", work, unit, dir] => alone(work, |work| metalogger::afresh(&programs, work, unit, path(dir))).map(silent),
         ["follow", work, unit, dir, seconds] => {
-            alone(work, |work| metalogger::follow(&programs, work, unit, path(dir), number(seconds)?)).map(silent)
+            with_work_directory_lock(work, |work| metalogger::resync_metalogger(&programs, work, unit, path(dir), parse_number(seconds)?))
+                .map(no_report)
         }
-        _ => Err(format!("mfs-restore: unknown command {}", words.join(" "))),
+        _ => Err(format!("mfs-restore: unknown command {}", args.join(" "))),
     }
 }
 
-/// `@VIEW` is the directory that `mfs-ha view` shows.
-fn source(word: &str) -> Result<PathBuf> {
-    if word != "@VIEW" {
-        return Ok(word.into());
+/// Converts an argument to a path. `@VIEW` stands for the directory that `mfs-ha view` provides.
+fn resolve_source_path(arg: &str) -> RestoreResult<PathBuf> {
+    if arg != "@VIEW" {
+        return Ok(arg.into());
     }
     std::env::var_os("VIEW").map(PathBuf::from).ok_or_else(|| "@VIEW is known only under `mfs-ha view`".to_owned())
 }
 
-fn given(word: &str) -> Option<&str> {
-    (word != "-").then_some(word)
+/// Returns `arg`, or `None` if it is the placeholder `-`.
+fn optional_argument(arg: &str) -> Option<&str> {
+    (arg != "-").then_some(arg)
 }
 
-fn number<T: FromStr>(word: &str) -> Result<T> {
-    word.parse().map_err(|_| format!("{word} is not a number"))
+/// Parses a numeric argument. The error names the argument.
+fn parse_number<T: FromStr>(arg: &str) -> RestoreResult<T> {
+    arg.parse().map_err(|_| format!("{arg} is not a number"))
 }
 
-fn say(text: &str) -> Result<()> {
+/// Writes `text` to standard output and flushes it.
+fn print_report(text: &str) -> RestoreResult<()> {
     let mut out = std::io::stdout();
     out.write_all(text.as_bytes()).and_then(|()| out.flush()).map_err(|error| format!("the answer cannot be given: {error}"))
 }
 
-fn complain(why: &str) {
-    let _ = writeln!(std::io::stderr(), "{why}");
+/// Writes `message` to standard error, and ignores write errors.
+fn print_error(message: &str) {
+    let _ = writeln!(std::io::stderr(), "{message}");
 }

@@ -1,33 +1,36 @@
-//! The metadata, built from copies in a scratch directory, as `WORK/result`: with the version and the id that were to be expected, or not at all.
+//! Rebuilds the metadata from saved copies in a scratch directory. The entry point is [`RebuildRequest::build_metadata`].
+//!
+//! The result becomes `WORK/result` only if it has the expected version and file system ID.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use moosefs::metadata::{Header, Metadata, checksum};
+use moosefs::metadata::{MetadataHeader, MetadataSummary, sha256_hex};
 
-use super::copy::{SUMS, whole};
-use super::disk::{self, Failed, beside};
-use super::master::{Master, Scratch};
-use super::merge::{Merged, Sources};
-use super::system::Programs;
-use super::{Result, complain};
+use super::copy::{CHECKSUM_FILE, is_copy_intact};
+use super::disk::{self, PathErrorContext, path_with_suffix};
+use super::master::{InstalledMfsmaster, ReplayDirectory};
+use super::merge::{MergeSources, MergeSummary};
+use super::system::SystemTools;
+use super::{RestoreResult, print_error};
 
-/// Seconds that mfsmaster gets: hundreds of millions of files are loaded and stored for an hour.
-const SECONDS: u64 = 7200;
+/// The timeout for mfsmaster, in seconds. Loading and saving hundreds of millions of files takes an hour.
+const MAX_REBUILD_SECONDS: u64 = 7200;
 
-/// What a whole file of metadata says of itself.
-pub struct Head {
-    /// The number of the next change.
+/// The version and the file system ID of a complete metadata file.
+pub struct MetadataIdentity {
+    /// The ID of the next change.
     pub version: u64,
-    /// In hex. An empty file system that was never saved has none.
-    pub id: Option<String>,
+    /// The ID in hex. An empty file system that was never saved has none.
+    pub file_system_id: Option<String>,
 }
 
-impl Head {
-    pub fn of(file: &Path) -> Result<Self> {
-        let read = File::open(file).and_then(Metadata::read).of(file, "cannot be read")?;
-        if let Header::Saved { format, .. } | Header::Foreign(format) = &read.header
+impl MetadataIdentity {
+    /// Reads the header of a metadata file. Fails if the file is unreadable, truncated, or not of MooseFS 2 or later.
+    pub fn read(file: &Path) -> RestoreResult<Self> {
+        let read = File::open(file).and_then(MetadataSummary::read).with_path(file, "cannot be read")?;
+        if let MetadataHeader::Saved { format, .. } | MetadataHeader::Foreign(format) = &read.header
             && !matches!(format.as_bytes(), [b'M', b'F', b'S', b'M', b' ', b'2'..=b'9', b'.', _])
         {
             return Err(format!(
@@ -37,124 +40,143 @@ impl Head {
             ));
         }
         let version = read.version().ok_or_else(|| format!("{} is cut off: it has no end marker", file.display()))?;
-        Ok(Self { version, id: read.id().map(|id| format!("{id:016x}")) })
+        Ok(Self { version, file_system_id: read.file_system_id().map(|id| format!("{id:016x}")) })
     }
 }
 
-/// `WORK/result`: the metadata, and `about` with lines of `KEY=VALUE`.
-pub struct Built {
-    pub metadata: PathBuf,
-    about: String,
+/// The result of a rebuild in `WORK/result`: the metadata file, and the `KEY=VALUE` lines of the file `about`.
+pub struct RebuiltMetadata {
+    pub metadata_path: PathBuf,
+    properties: String,
 }
 
-impl Built {
-    pub fn of(work: &Path) -> Option<Self> {
-        let about = disk::text(&work.join("result/about"));
-        (!about.is_empty()).then(|| Self { metadata: work.join("result/metadata.mfs"), about })
+impl RebuiltMetadata {
+    /// Loads the result of the restore in `work`. Returns `None` if there is none.
+    pub fn load(work: &Path) -> Option<Self> {
+        let properties = disk::read_text_or_empty(&work.join("result/about"));
+        (!properties.is_empty()).then(|| Self { metadata_path: work.join("result/metadata.mfs"), properties })
     }
 
-    fn value(&self, key: &str) -> Option<&str> {
-        self.about.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('='))
+    /// Returns the value of `key` in the file `about`.
+    fn property(&self, key: &str) -> Option<&str> {
+        self.properties.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('='))
     }
 
-    /// Whether that file is what was built.
-    pub fn is(&self, file: &Path) -> bool {
-        disk::sha256(file).is_ok_and(|sum| Some(sum.as_str()) == self.value("sha256"))
+    /// Returns whether `file` has the checksum of the rebuilt metadata.
+    pub fn matches_checksum(&self, file: &Path) -> bool {
+        disk::sha256_of_file(file).is_ok_and(|sum| Some(sum.as_str()) == self.property("sha256"))
     }
 }
 
-pub struct Order<'a> {
+/// The sources and the target version for rebuilding the metadata.
+pub struct RebuildRequest<'a> {
     pub work: &'a Path,
-    /// mfsmaster's own configuration, for its account.
+    /// mfsmaster's regular configuration file, from which its account is read.
     pub config: &'a Path,
-    /// The file system's, in hex; none of one that is new.
-    pub id: Option<&'a str>,
-    /// The version to reach, at least.
-    pub version: u64,
-    /// Later changes are left out.
-    pub until: bool,
-    /// The copy with the metadata.
+    /// The expected file system ID in hex, or `None` for a new file system.
+    pub file_system_id: Option<&'a str>,
+    /// The version that the result must reach at least.
+    pub target_version: u64,
+    /// Whether changes after the target version are left out.
+    pub stop_at_target: bool,
+    /// The copy that contains the metadata files.
     pub base: PathBuf,
-    /// A copy whose changelogs add to it.
+    /// Another copy, whose changelogs supplement those of `base`.
     pub extension: Option<PathBuf>,
 }
 
-impl Order<'_> {
-    /// The metadata files are tried in turn: mfsmaster may find one damaged inside, and another reaches the same with more changes.
-    pub fn build(&self, programs: &Programs, metadata: &[&str]) -> Result<String> {
-        // An earlier run that was cut off may have built it of the very same files.
-        let same = |built: &Built| metadata.iter().any(|name| built.value("inputs") == Some(&self.inputs(name)));
-        if Built::of(self.work).is_some_and(|built| same(&built) && built.is(&built.metadata)) {
-            return Ok(self.tell());
+impl RebuildRequest<'_> {
+    /// Builds `WORK/result` from the first of the metadata files `candidates` that works, and returns the report for mfsctl.
+    ///
+    /// The files are tried in turn, because mfsmaster may find one damaged inside, and another reaches the same version with more changes.
+    pub fn build_metadata(&self, programs: &SystemTools, candidates: &[&str]) -> RestoreResult<String> {
+        // An interrupted earlier run may already have built the result from the very same files.
+        let has_same_inputs =
+            |built: &RebuiltMetadata| candidates.iter().any(|name| built.property("inputs") == Some(&self.inputs_fingerprint(name)));
+        if RebuiltMetadata::load(self.work).is_some_and(|built| has_same_inputs(&built) && built.matches_checksum(&built.metadata_path)) {
+            return Ok(self.render_report());
         }
-        for name in metadata {
-            match self.prepare(name).and_then(|expected| self.rebuild(programs, name, &expected)) {
-                Ok(()) => return Ok(self.tell()),
-                Err(why) => complain(&format!("{why}\n{name}: not used")),
+        for name in candidates {
+            match self.prepare_scratch_directory(name).and_then(|expected| self.replay_and_save_result(programs, name, &expected)) {
+                Ok(()) => return Ok(self.render_report()),
+                Err(reason) => print_error(&format!("{reason}\n{name}: not used")),
             }
         }
         Err("no metadata could be built: nothing was changed".to_owned())
     }
 
-    fn copies(&self) -> impl Iterator<Item = &PathBuf> {
+    fn source_copies(&self) -> impl Iterator<Item = &PathBuf> {
         std::iter::once(&self.base).chain(&self.extension)
     }
 
-    /// What a result was built of.
-    fn inputs(&self, name: &str) -> String {
-        let (id, until) = (self.id.unwrap_or("-"), if self.until { " until" } else { "" });
+    /// Returns a checksum of everything that a result from the metadata file `name` depends on.
+    fn inputs_fingerprint(&self, name: &str) -> String {
+        let (id, until) = (self.file_system_id.unwrap_or("-"), if self.stop_at_target { " until" } else { "" });
         let (base, extension) = (self.base.display(), self.extension.as_deref().unwrap_or(Path::new("")).display());
-        let sums: String = self.copies().map(|copy| disk::text(&copy.join(SUMS))).collect();
-        checksum(format!("{name} {} {id} {base} {extension}{until}\n{sums}", self.version).as_bytes())
+        let sums: String = self.source_copies().map(|copy| disk::read_text_or_empty(&copy.join(CHECKSUM_FILE))).collect();
+        sha256_hex(format!("{name} {} {id} {base} {extension}{until}\n{sums}", self.target_version).as_bytes())
     }
 
-    fn tell(&self) -> String {
-        let prepared = disk::text(&self.work.join("prepared"));
-        // Of the same names only the result's counts.
-        let more: String = prepared.split_inclusive('\n').filter(|line| !line.starts_with("id=")).collect();
-        disk::text(&self.work.join("result/about")) + &more
+    /// Returns the `KEY=VALUE` report for mfsctl: the result's properties, followed by the statistics of the merge.
+    fn render_report(&self) -> String {
+        let prepared = disk::read_text_or_empty(&self.work.join("prepared"));
+        // Both files have the key `id`, and only the result's counts.
+        let statistics: String = prepared.split_inclusive('\n').filter(|line| !line.starts_with("id=")).collect();
+        disk::read_text_or_empty(&self.work.join("result/about")) + &statistics
     }
 
-    /// `WORK/scratch` with that metadata file and one changelog of all that follows it. Gives what will come of it; `WORK/prepared` has more.
-    fn prepare(&self, name: &str) -> Result<Head> {
+    /// Fills `WORK/scratch` with the metadata file `name` and one merged changelog of all changes after it. Returns the version and ID that
+    /// the replay must produce, and writes further details to `WORK/prepared`.
+    fn prepare_scratch_directory(&self, name: &str) -> RestoreResult<MetadataIdentity> {
         let (scratch, source) = (self.work.join("scratch"), self.base.join(name));
-        if let Some(copy) = self.copies().find(|copy| !whole(copy)) {
+        if let Some(copy) = self.source_copies().find(|copy| !is_copy_intact(copy)) {
             return Err(format!("{} was changed after it was copied: its checksums differ", copy.display()));
         }
-        let head = Head::of(&source)?;
-        if let Some((found, wanted)) = head.id.as_deref().zip(self.id).filter(|(found, wanted)| found != wanted) {
-            return Err(format!("{} belongs to the file system {found}, not {wanted}: foreign metadata is never used", source.display()));
+        let head = MetadataIdentity::read(&source)?;
+        if let Some((actual, expected_id)) =
+            head.file_system_id.as_deref().zip(self.file_system_id).filter(|(actual, expected_id)| actual != expected_id)
+        {
+            return Err(format!(
+                "{} belongs to the file system {actual}, not {expected_id}: foreign metadata is never used",
+                source.display()
+            ));
         }
-        let same = head.id.as_deref().zip(self.extension.as_deref()).map_or(Ok(false), |(id, copy)| has_metadata_of(copy, id))?;
-        let sources = Sources::new(head.version, &self.base, self.extension.as_deref())?;
-        disk::make_empty(&scratch)?;
-        // The metadata as it is and as it will be; the changes in one file, and once more while they are corrected.
-        disk::room(self.work, 2 * (disk::size(&source) + sources.bytes()))?;
-        let merged = sources.merge(self.until.then_some(self.version), same, &scratch.join("changelog.0.mfs"))?;
-        if head.id.is_none() && merged.changes == 0 {
+        let same_file_system =
+            head.file_system_id.as_deref().zip(self.extension.as_deref()).map_or(Ok(false), |(id, copy)| has_metadata_with_id(copy, id))?;
+        let sources = MergeSources::new(head.version, &self.base, self.extension.as_deref())?;
+        disk::recreate_empty_directory(&scratch)?;
+        // Space is needed for the old and the new metadata, and twice for the merged changelog while it is corrected.
+        disk::require_free_space(self.work, 2 * (disk::file_size_or_zero(&source) + sources.total_bytes()))?;
+        let merged = sources.write_merged_changelog(
+            self.stop_at_target.then_some(self.target_version),
+            same_file_system,
+            &scratch.join("changelog.0.mfs"),
+        )?;
+        if head.file_system_id.is_none() && merged.changes == 0 {
             return Err(format!("{} is an empty file system, and there is no change after it", source.display()));
         }
-        if merged.expected < self.version {
+        if merged.next_id < self.target_version {
             let gap = merged.gap.map_or_else(String::new, |gap| format!(": changes {} to {} are missing", gap.from, gap.to));
-            return Err(format!("its changes reach version {}, not {}{gap}", merged.expected, self.version));
+            return Err(format!("its changes reach version {}, not {}{gap}", merged.next_id, self.target_version));
         }
-        disk::copy(&source, &scratch.join("metadata.mfs.back")).of(&source, "cannot be copied")?;
-        disk::put(&self.work.join("prepared"), &prepared(name, &head, &merged))?;
-        Ok(Head { version: merged.expected, id: head.id })
+        disk::copy_with_mode_and_time(&source, &scratch.join("metadata.mfs.back")).with_path(&source, "cannot be copied")?;
+        disk::write_text_durably(&self.work.join("prepared"), &render_merge_summary(name, &head, &merged))?;
+        Ok(MetadataIdentity { version: merged.next_id, file_system_id: head.file_system_id })
     }
 
-    /// Lets mfsmaster itself read `WORK/scratch` and write it again.
-    fn rebuild(&self, programs: &Programs, name: &str, expected: &Head) -> Result<()> {
-        let master = Master::here(programs).map_err(|why| format!("{why}: choose another node with --on"))?;
-        let (user, group) = (self.account("WORKING_USER"), self.account("WORKING_GROUP"));
-        let scratch = Scratch { dir: self.work.join("scratch"), log: self.work.join("restore.log"), user, group };
+    /// Runs mfsmaster on `WORK/scratch`, checks that the new metadata have the `expected` version and ID, and makes them `WORK/result`.
+    fn replay_and_save_result(&self, programs: &SystemTools, name: &str, expected: &MetadataIdentity) -> RestoreResult<()> {
+        let master = InstalledMfsmaster::detect(programs).map_err(|reason| format!("{reason}: choose another node with --on"))?;
+        let (user, group) = (self.configured_account("WORKING_USER"), self.configured_account("WORKING_GROUP"));
+        let scratch = ReplayDirectory { dir: self.work.join("scratch"), output_file: self.work.join("restore.log"), user, group };
         let began = Instant::now();
-        match master.restore(&scratch, SECONDS)? {
+        match master.replay_changelogs(&scratch, MAX_REBUILD_SECONDS)? {
             0 => {}
-            status => return Err(failure(&scratch, status)),
+            status => return Err(describe_replay_failure(&scratch, status)),
         }
-        let (took, made) = (began.elapsed().as_secs(), scratch.dir.join("metadata.mfs"));
-        let Head { version, id } = Head::of(&made).map_err(|why| format!("mfsmaster reported success, but {why}"))?;
+        let (took, output_path) = (began.elapsed().as_secs(), scratch.dir.join("metadata.mfs"));
+        let MetadataIdentity { version, file_system_id: id } =
+            MetadataIdentity::read(&output_path).map_err(|reason| format!("mfsmaster reported success, but {reason}"))?;
         if version != expected.version {
             return Err(format!(
                 "the restored metadata has version {version}, not {}: changes were skipped; it is not used",
@@ -162,73 +184,80 @@ impl Order<'_> {
             ));
         }
         let id = id.unwrap_or_default();
-        if let Some(wanted) = expected.id.as_ref().filter(|wanted| **wanted != id) {
-            return Err(format!("the restored metadata belongs to file system {id}, not {wanted}: it is not used"));
+        if let Some(expected_id) = expected.file_system_id.as_ref().filter(|expected_id| **expected_id != id) {
+            return Err(format!("the restored metadata belongs to file system {id}, not {expected_id}: it is not used"));
         }
-        if disk::size(&scratch.left_out()) > 0 {
-            fs::rename(scratch.left_out(), self.work.join("left-out")).of(&scratch.left_out(), "cannot be moved")?;
+        if disk::file_size_or_zero(&scratch.left_out_path()) > 0 {
+            fs::rename(scratch.left_out_path(), self.work.join("left-out")).with_path(&scratch.left_out_path(), "cannot be moved")?;
         }
         let result = self.work.join("result");
-        let new = beside(&result, ".new");
-        let metadata = new.join("metadata.mfs");
-        disk::make_empty(&new)?;
-        fs::rename(&made, &metadata).of(&made, "cannot be moved")?;
-        let (bytes, sum, inputs) =
-            (disk::size(&metadata), disk::sha256(&metadata).of(&metadata, "cannot be read back")?, self.inputs(name));
-        disk::put(
-            &new.join("about"),
+        let draft = path_with_suffix(&result, ".new");
+        let metadata = draft.join("metadata.mfs");
+        disk::recreate_empty_directory(&draft)?;
+        fs::rename(&output_path, &metadata).with_path(&output_path, "cannot be moved")?;
+        let (bytes, sum, inputs) = (
+            disk::file_size_or_zero(&metadata),
+            disk::sha256_of_file(&metadata).with_path(&metadata, "cannot be read back")?,
+            self.inputs_fingerprint(name),
+        );
+        disk::write_text_durably(
+            &draft.join("about"),
             &format!("version={version}\nid={id}\nbytes={bytes}\nsha256={sum}\nseconds={took}\ninputs={inputs}"),
         )?;
-        disk::flush_all(&new)?;
-        disk::remove(&result)?;
-        disk::take_name(&result)
+        disk::sync_directory_and_files(&draft)?;
+        disk::remove_recursively(&result)?;
+        disk::rename_draft_directory(&result)
     }
 
-    /// The last one counts. A comment may follow it directly.
-    fn account(&self, key: &str) -> String {
-        let text = disk::text(self.config);
+    /// Returns the user or group that `key` names in mfsmaster's configuration, or `mfs`. The last assignment counts, and a comment may
+    /// follow it directly.
+    fn configured_account(&self, key: &str) -> String {
+        let text = disk::read_text_or_empty(self.config);
         let last = text.lines().rev().find_map(|line| line.trim_start().strip_prefix(key)?.trim_start().strip_prefix('='));
         let name = last.and_then(|value| value.split('#').next()?.split_whitespace().next());
         name.unwrap_or("mfs").to_owned()
     }
 }
 
-fn has_metadata_of(copy: &Path, id: &str) -> Result<bool> {
-    let mut files = disk::plain_files(copy)?.into_iter().filter(|name| name.starts_with("metadata"));
-    Ok(files.any(|name| Head::of(&copy.join(name)).is_ok_and(|head| head.id.as_deref() == Some(id))))
+/// Returns whether the directory `copy` has a valid metadata file of the file system `id`.
+fn has_metadata_with_id(copy: &Path, id: &str) -> RestoreResult<bool> {
+    let mut files = disk::list_plain_files(copy)?.into_iter().filter(|name| name.starts_with("metadata"));
+    Ok(files.any(|name| MetadataIdentity::read(&copy.join(name)).is_ok_and(|head| head.file_system_id.as_deref() == Some(id))))
 }
 
-fn prepared(name: &str, base: &Head, merged: &Merged) -> String {
-    let Merged { expected, changes, added, dropped, first_time, last_time, gap, beyond } = merged;
+/// Returns the content of `WORK/prepared`: the metadata file that is used and the statistics of the merge, as `KEY=VALUE` lines.
+fn render_merge_summary(name: &str, base: &MetadataIdentity, merged: &MergeSummary) -> String {
+    let MergeSummary { next_id: expected, changes, added, dropped, first_time, last_time, gap, last_seen_id: beyond } = merged;
     let [first_time, last_time] = [first_time, last_time].map(|time| time.map_or_else(|| "-".to_owned(), |time| time.to_string()));
     let gap = gap.map_or_else(String::new, |gap| format!("{} {}", gap.from, gap.to));
     format!(
         "metadata={name}\nbase_version={}\nid={}\nexpected={expected}\nchanges={changes}\nadded={added}\ndropped={dropped}\n\
          first_time={first_time}\nlast_time={last_time}\ngap={gap}\nbeyond={beyond}",
         base.version,
-        base.id.as_deref().unwrap_or("-")
+        base.file_system_id.as_deref().unwrap_or("-")
     )
 }
 
-/// mfsmaster's last complaints, and what they mean.
-fn failure(scratch: &Scratch, status: i32) -> String {
-    let said = scratch.said().replace(|sign: char| matches!(sign, '\0'..='\x08' | '\x0e'..='\x1f'), "");
-    let has = |line: &str, words: &[&str]| words.iter().any(|word| line.contains(word));
+/// Returns the error message for a replay that ended with `status`: mfsmaster's last five error lines, followed by what they mean.
+fn describe_replay_failure(scratch: &ReplayDirectory, status: i32) -> String {
+    let output = scratch.read_output_tail().replace(|character: char| matches!(character, '\0'..='\x08' | '\x0e'..='\x1f'), "");
+    let contains_any = |line: &str, words: &[&str]| words.iter().any(|word| line.contains(word));
     let complaints = ["error", "wrong", "found", "missing", "hole", "cannot", "can't", "not enough", "denied"];
-    // Never -i, which mfsmaster advises: it goes on without what it cannot read, whatever that is.
-    let lines: Vec<&str> = said.lines().filter(|line| has(line, &complaints) && !has(line, &["can't resolve", "'-i' flag"])).collect();
+    // Never pass on mfsmaster's advice to use -i, with which it skips whatever it cannot read.
+    let lines: Vec<&str> =
+        output.lines().filter(|line| contains_any(line, &complaints) && !contains_any(line, &["can't resolve", "'-i' flag"])).collect();
     let last: String = lines.iter().skip(lines.len().saturating_sub(5)).flat_map(|line| [line, "\n"]).collect();
-    let log = scratch.log.display();
-    let why = match (scratch.refused(), status) {
+    let log = scratch.output_file.display();
+    let explanation = match (scratch.refused_change(), status) {
         (Some(refused), _) => {
             let (id, line) = (refused.id, String::from_utf8_lossy(&refused.text).chars().take(200).collect::<String>());
             let change = line.split_once('|').map_or("", |(_, change)| change);
             format!("mfsmaster cannot read change {id}, {change}: `mfsctl restore-meta --before-change {id}` goes back to before it")
         }
-        (None, 124) => format!("mfsmaster did not finish within {SECONDS} s"),
+        (None, 124) => format!("mfsmaster did not finish within {MAX_REBUILD_SECONDS} s"),
         (None, 137) => "mfsmaster was killed, probably because of too little memory: choose a node with more memory (--on)".to_owned(),
         (None, 134 | 139) => format!("mfsmaster crashed (exit {status}): the metadata is damaged inside; see {log}"),
         (None, _) => format!("mfsmaster failed (exit {status}); see {log}"),
     };
-    last + &why
+    last + &explanation
 }

@@ -1,36 +1,39 @@
-//! The trial of a backup: restores `SCRATCH/data`, and tells what came of it. mfsctl judges that.
+//! Tests a backup by restoring it in a scratch directory. The entry point is [`run_verify`]. mfsctl evaluates the report.
 
 use std::path::Path;
 
 use rustix::process::{getegid, geteuid};
 
-use super::master::{Master, Scratch};
-use super::system::{self, Programs};
-use super::{Result, gather};
+use super::master::{InstalledMfsmaster, ReplayDirectory};
+use super::system::{self, SystemTools};
+use super::{RestoreResult, gather};
 
-/// Characters of what mfsmaster said last.
-const LAST_WORDS: usize = 2000;
+/// The number of characters from the end of mfsmaster's output that are reported.
+const MAX_REPORTED_OUTPUT_CHARS: usize = 2000;
 
-/// `rc|STATUS`, `mfsmaster|VERSION`, `head|HEX|sealed` or `open`; then `@log` and the end of what it said.
+/// Runs `metadata verify`, which lets mfsmaster restore the backup in `scratch_root/data`.
+///
+/// The report has the lines `rc|STATUS`, `mfsmaster|VERSION`, and `head|HEX|sealed` or `head|HEX|open`. Then follow `@log` and the end of
+/// mfsmaster's output.
 ///
 /// # Errors
-/// Why it could not be tried, which says nothing of the backup.
-pub fn verify(place: &Path, seconds: u64) -> Result<String> {
-    let programs = Programs::of_user();
-    let master = Master::here(&programs)?;
+/// Why the test could not run, which implies nothing about the backup.
+pub fn run_verify(scratch_root: &Path, timeout_seconds: u64) -> RestoreResult<String> {
+    let programs = SystemTools::with_user_path();
+    let master = InstalledMfsmaster::detect(&programs)?;
     let (user, group) = if system::is_root() {
-        let user = if programs.ask("id", &["mfs"]).is_ok() { "mfs" } else { "nobody" };
-        (user.to_owned(), programs.ask("id", &["-gn", user])?)
+        let user = if programs.capture_output("id", &["mfs"]).is_ok() { "mfs" } else { "nobody" };
+        (user.to_owned(), programs.capture_output("id", &["-gn", user])?)
     } else {
-        // They may have no names, as in a container.
+        // Use numeric IDs, because the user and group may have no names, as in a container.
         (geteuid().as_raw().to_string(), getegid().as_raw().to_string())
     };
-    programs.give(place, &format!("{user}:{group}"))?;
-    let scratch = Scratch { dir: place.join("data"), log: place.join("log"), user, group };
-    let status = master.restore(&scratch, seconds)?;
-    let version = master.told.strip_prefix("version:").unwrap_or_default().trim_start();
-    let head = gather::head(&scratch.dir.join("metadata.mfs")).map(|(line, _)| line).unwrap_or_default();
-    let said = scratch.said();
-    let last: String = said.chars().skip(said.chars().count().saturating_sub(LAST_WORDS)).collect();
+    programs.chown_recursively(scratch_root, &format!("{user}:{group}"))?;
+    let scratch = ReplayDirectory { dir: scratch_root.join("data"), output_file: scratch_root.join("log"), user, group };
+    let status = master.replay_changelogs(&scratch, timeout_seconds)?;
+    let version = master.version_line.strip_prefix("version:").unwrap_or_default().trim_start();
+    let head = gather::render_metadata_header(&scratch.dir.join("metadata.mfs")).map(|(line, _)| line).unwrap_or_default();
+    let output = scratch.read_output_tail();
+    let last: String = output.chars().skip(output.chars().count().saturating_sub(MAX_REPORTED_OUTPUT_CHARS)).collect();
     Ok(format!("rc|{status}\nmfsmaster|{version}\n{head}@log\n{}", last.replace('\r', "\n").replace('\0', "?")))
 }

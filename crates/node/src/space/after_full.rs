@@ -1,36 +1,40 @@
-//! After the volume was full, or somebody deleted a changelog, changes may be in mfsmaster's memory only. A restart in place stores its whole
-//! metadata: once, where there is room for them.
+//! Restores changes that exist only in mfsmaster's memory, after the volume was full or somebody deleted a changelog. The entry point is
+//! [`check_for_missing_changes`].
+//!
+//! A restart in place makes mfsmaster save its whole metadata. It is requested once, and only if there is space for them.
 
 use std::fs;
 use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::time::Duration;
 
-use moosefs::protocol::Master;
-use takeover::Wish;
+use moosefs::protocol::MasterClient;
+use takeover::RequestedRole;
 
-use super::room::{Room, Sizes, metadata_mib};
-use crate::alert::{Severity, alert};
-use crate::keep::Files;
-use crate::machine::{Machine, uptime};
-use crate::settings::Settings;
-use crate::{files, log, metadata, readers};
+use super::capacity::{SpaceThresholds, VolumeSpace, largest_metadata_file_mib};
+use crate::alert::{AlertSeverity, raise_alert};
+use crate::machine::{LocalMachine, uptime_ms};
+use crate::settings::HaSettings;
+use crate::state_files::StateFiles;
+use crate::{files, log_message, metadata, readers};
 
-const PATIENCE: Duration = Duration::from_secs(5);
-const HOUR: u64 = 3600;
+const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
+const MIN_RESTART_INTERVAL_SECONDS: u64 = 3600;
 
-/// The number of mfsmaster's next change, as it reports it.
-fn version(settings: &Settings) -> Option<u64> {
+/// Asks mfsmaster at the virtual IP for its metadata version, which is the ID of its next change. Returns `None` if it reports none.
+fn query_metadata_version(settings: &HaSettings) -> Option<u64> {
     let address = SocketAddr::new(settings.vip.parse::<IpAddr>().ok()?, settings.master_port);
-    let mut stream = TcpStream::connect_timeout(&address, PATIENCE).ok()?;
-    stream.set_read_timeout(Some(PATIENCE)).ok()?;
-    Master::info(&mut stream).ok().map(|info| info.metadata_version).filter(|version| *version > 0)
+    let mut stream = TcpStream::connect_timeout(&address, QUERY_TIMEOUT).ok()?;
+    stream.set_read_timeout(Some(QUERY_TIMEOUT)).ok()?;
+    MasterClient::query_info(&mut stream).ok().map(|info| info.metadata_version).filter(|version| *version > 0)
 }
 
-/// What is missing on the volume, or up to which version it has everything; `None` where mfsmaster does not answer, or a demotion
-/// interrupted the scan.
-fn missing(settings: &Settings) -> Option<Result<u64, String>> {
-    let version = version(settings)?;
-    let reached = metadata::reach(&settings.data_path);
+/// Compares the files on the volume with the running mfsmaster's version. Returns the version that they reach if they are complete, and
+/// otherwise an error that names the missing changes.
+///
+/// Returns `None` if mfsmaster does not answer, or if a demotion interrupted the scan.
+fn verify_changes_on_volume(settings: &HaSettings) -> Option<Result<u64, String>> {
+    let version = query_metadata_version(settings)?;
+    let reached = metadata::reachable_version(&settings.data_path);
     if readers::was_interrupted() {
         return None;
     }
@@ -42,105 +46,114 @@ fn missing(settings: &Settings) -> Option<Result<u64, String>> {
     }))
 }
 
-/// Whether mfsmaster still writes to a changelog that somebody deleted: after a crash nothing of it would be there.
-fn log_deleted(settings: &Settings) -> bool {
+/// Returns whether mfsmaster still writes to a changelog that somebody has deleted. A crash would lose all of its changes.
+fn is_writing_to_deleted_changelog(settings: &HaSettings) -> bool {
     !settings.data_path.join("changelog.0.mfs").exists()
-        && Machine::new(&settings.proc).master().is_some_and(|process| {
+        && LocalMachine::new(&settings.proc).find_master_pid().is_some_and(|process| {
             let open = fs::read_dir(settings.proc.join(process.to_string()).join("fd")).into_iter().flatten().flatten();
             open.filter_map(|file| fs::read_link(file.path()).ok())
                 .any(|file| file.to_string_lossy().ends_with("/changelog.0.mfs (deleted)"))
         })
 }
 
-/// Seen incomplete twice, as a look may fall into a rotation, it asks for the restart in `mend`.
-pub fn look(settings: &Settings, room: Room, sizes: Sizes) {
-    let run = |name: &str| settings.run.join(name);
-    let (full, holed) = (run("was-full"), run("holed"));
-    if !full.exists() && log_deleted(settings) {
-        let _ = fs::write(&full, "");
+/// Checks whether changes are missing on the volume after it was full or a changelog was deleted. If so, it requests a restart of mfsmaster
+/// through the file `mend`.
+///
+/// The changes must be missing in two checks, because one check may coincide with a rotation. If there is no space for the metadata, or the
+/// last such restart was within an hour, it only raises an alert.
+pub fn check_for_missing_changes(settings: &HaSettings, space: VolumeSpace, thresholds: SpaceThresholds) {
+    let run_file = |name: &str| settings.run_dir.join(name);
+    let (full_marker, gap_marker) = (run_file("was-full"), run_file("holed"));
+    if !full_marker.exists() && is_writing_to_deleted_changelog(settings) {
+        let _ = fs::write(&full_marker, "");
     }
-    let now = uptime() / 1000;
-    let next: u64 = files::first_line(&full).and_then(|at| at.parse().ok()).unwrap_or(0);
-    if !full.exists() || now < next {
+    let now = uptime_ms() / 1000;
+    let next: u64 = files::read_first_line(&full_marker).and_then(|at| at.parse().ok()).unwrap_or(0);
+    if !full_marker.exists() || now < next {
         return;
     }
-    let again_in = |seconds: u64| drop(files::put(&full, &(now + seconds).to_string()));
-    again_in(10);
-    let notes = Files::new(settings);
-    if run("mend").exists() || notes.paused(now).is_some() || notes.wish() != Wish::Master {
+    let recheck_in = |seconds: u64| drop(files::write_atomically(&full_marker, &(now + seconds).to_string()));
+    recheck_in(10);
+    let state_files = StateFiles::new(settings);
+    if run_file("mend").exists() || state_files.active_pause(now).is_some() || state_files.requested_role() != RequestedRole::Master {
         return;
     }
-    let why = match missing(settings) {
+    let reason = match verify_changes_on_volume(settings) {
         None => return,
         Some(Ok(reached)) => {
-            let _ = files::remove(&holed);
-            // Full still: a look a minute, and nothing to report.
-            again_in(60);
-            if room.free >= sizes.last {
-                let _ = files::remove(&full);
-                log(&format!("space: after the volume was full: all changes are on it, up to version {reached}"));
+            let _ = files::remove_if_exists(&gap_marker);
+            // While the volume stays full, check once a minute and report nothing.
+            recheck_in(60);
+            if space.free_mib >= thresholds.full_below_mib {
+                let _ = files::remove_if_exists(&full_marker);
+                log_message(&format!("space: after the volume was full: all changes are on it, up to version {reached}"));
             }
             return;
         }
-        Some(Err(why)) => why,
+        Some(Err(reason)) => reason,
     };
-    let before = files::first_line(&holed);
-    let note = |word: &str| drop(files::put(&holed, &format!("{word} {why}")));
-    let Some(before) = before else { return note("seen") };
-    again_in(60);
+    let before = files::read_first_line(&gap_marker);
+    let record_stage = |stage: &str| drop(files::write_atomically(&gap_marker, &format!("{stage} {reason}")));
+    let Some(before) = before else { return record_stage("seen") };
+    recheck_in(60);
     let before = before.split(' ').next().unwrap_or_default();
     if !matches!(before, "seen" | "full") {
         return;
     }
-    let began = if log_deleted(settings) { "somebody deleted changelog.0.mfs" } else { "the volume was full" };
-    let what = format!("{began} and {why}");
-    let mended = files::first_line(&run("mended")).and_then(|at| at.parse::<u64>().ok());
-    if room.free < metadata_mib(&settings.data_path) * 2 + sizes.last {
+    let cause = if is_writing_to_deleted_changelog(settings) { "somebody deleted changelog.0.mfs" } else { "the volume was full" };
+    let message = format!("{cause} and {reason}");
+    let last_restart_at = files::read_first_line(&run_file("mended")).and_then(|at| at.parse::<u64>().ok());
+    if space.free_mib < largest_metadata_file_mib(&settings.data_path) * 2 + thresholds.full_below_mib {
         if before == "full" {
             return;
         }
-        note("full");
+        record_stage("full");
         let advice = "free or add space (mfsctl grow), do not stop mfsmaster";
-        let lack = format!("mfsmaster has them only in memory, and there is no space to store its metadata ({} MiB free)", room.free);
-        alert(Severity::Critical, "volume-hole", &format!("{what}; {lack}: {advice}"));
-    } else if mended.is_some_and(|at| now < at + HOUR) {
-        note("told");
+        let lack = format!("mfsmaster has them only in memory, and there is no space to store its metadata ({} MiB free)", space.free_mib);
+        raise_alert(AlertSeverity::Critical, "volume-hole", &format!("{message}; {lack}: {advice}"));
+    } else if last_restart_at.is_some_and(|at| now < at + MIN_RESTART_INTERVAL_SECONDS) {
+        record_stage("told");
         let again = "mfsmaster was already restarted for that within the last hour and is not restarted again";
         let advice = "it stores its metadata at the next full hour; do not stop it before";
-        alert(Severity::Critical, "volume-hole", &format!("{what}; {again}: {advice}"));
+        raise_alert(AlertSeverity::Critical, "volume-hole", &format!("{message}; {again}: {advice}"));
     } else {
-        note("restarting");
-        let _ = files::put(&run("mended"), &now.to_string());
-        let _ = files::put(&run("mend"), &what);
+        record_stage("restarting");
+        let _ = files::write_atomically(&run_file("mended"), &now.to_string());
+        let _ = files::write_atomically(&run_file("mend"), &message);
     }
-    log(&format!("space: {what}"));
+    log_message(&format!("space: {message}"));
 }
 
-/// Why mfsmaster is to be restarted now, told to people.
-pub fn begin(settings: &Settings) -> Option<String> {
-    let note = settings.run.join("mend");
-    let why = files::first_line(&note)?;
-    let _ = files::remove(&note);
-    log(&format!("space: {why}: restarting mfsmaster so that it stores its whole metadata"));
+/// Consumes a pending request to restart mfsmaster, announces the restart in the log and by an alert, and returns its reason. Returns
+/// `None` if there is no request.
+pub fn take_restart_request(settings: &HaSettings) -> Option<String> {
+    let request_file = settings.run_dir.join("mend");
+    let reason = files::read_first_line(&request_file)?;
+    let _ = files::remove_if_exists(&request_file);
+    log_message(&format!("space: {reason}: restarting mfsmaster so that it stores its whole metadata"));
     let how = "mfsmaster is restarted in place, so that it stores its whole metadata from memory";
-    alert(Severity::Warning, "volume-hole", &format!("{why}; {how}"));
-    Some(why)
+    raise_alert(AlertSeverity::Warning, "volume-hole", &format!("{reason}; {how}"));
+    Some(reason)
 }
 
-/// After that restart.
-pub fn end(settings: &Settings) {
-    match missing(settings) {
+/// Checks after the requested restart whether the volume has all changes again, and raises an alert with the result.
+pub fn verify_after_restart(settings: &HaSettings) {
+    match verify_changes_on_volume(settings) {
         Some(Ok(reached)) => {
-            let _ = files::remove(&settings.run.join("was-full"));
-            let _ = files::remove(&settings.run.join("holed"));
-            log(&format!("space: repaired: all changes are on the volume, up to version {reached}"));
-            let words = format!("all changes are on the metadata volume again, up to version {reached}");
-            alert(Severity::Notice, "volume-mended", &words);
+            let _ = files::remove_if_exists(&settings.run_dir.join("was-full"));
+            let _ = files::remove_if_exists(&settings.run_dir.join("holed"));
+            log_message(&format!("space: repaired: all changes are on the volume, up to version {reached}"));
+            let message = format!("all changes are on the metadata volume again, up to version {reached}");
+            raise_alert(AlertSeverity::Notice, "volume-mended", &message);
         }
         other => {
-            let why = other.and_then(Result::err).unwrap_or_else(|| "mfsmaster does not report its version".to_owned());
-            let _ = files::put(&settings.run.join("holed"), &format!("told {why}"));
-            alert(Severity::Critical, "volume-hole", &format!("mfsmaster was restarted, but {why}: see journalctl -t mfs-ha"));
+            let reason = other.and_then(Result::err).unwrap_or_else(|| "mfsmaster does not report its version".to_owned());
+            let _ = files::write_atomically(&settings.run_dir.join("holed"), &format!("told {reason}"));
+            raise_alert(
+                AlertSeverity::Critical,
+                "volume-hole",
+                &format!("mfsmaster was restarted, but {reason}: see journalctl -t mfs-ha"),
+            );
         }
     }
 }
@@ -152,8 +165,8 @@ mod tests {
 
     use super::*;
 
-    /// A master at version 21 on loopback, and changes 1 to `last` on its volume but for those in `missing`.
-    fn master(last: u64, missing: std::ops::Range<u64>) -> (tempfile::TempDir, Settings) {
+    /// Starts a mock master at version 21 on loopback, whose volume has the changes 1 to `last` except those in `missing`.
+    fn start_mock_master(last: u64, missing: std::ops::Range<u64>) -> (tempfile::TempDir, HaSettings) {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();
         std::thread::spawn(move || {
@@ -175,34 +188,35 @@ mod tests {
         let lines = (1..=last).filter(|change| !missing.contains(change)).map(|change| format!("{change}: 1795|CREATE(1,f{change})\n"));
         fs::write(data.join("changelog.0.mfs"), lines.collect::<String>()).unwrap();
         fs::write(dir.path().join("wish"), "master\n").unwrap();
-        (dir, Settings::parse(&text).unwrap())
+        (dir, HaSettings::parse(&text).unwrap())
     }
 
-    fn look_twice(settings: &Settings, free: u64) -> Option<String> {
+    /// Runs the check twice with `free` MiB of space, and returns the reason of the restart request, if there is one.
+    fn restart_request_after_two_checks(settings: &HaSettings, free: u64) -> Option<String> {
         for _ in 0..2 {
-            fs::write(settings.run.join("was-full"), "").unwrap();
-            look(settings, Room::of(free), Sizes::tiny());
+            fs::write(settings.run_dir.join("was-full"), "").unwrap();
+            check_for_missing_changes(settings, VolumeSpace::with_free_mib(free), SpaceThresholds::tiny());
         }
-        files::first_line(&settings.run.join("mend"))
+        files::read_first_line(&settings.run_dir.join("mend"))
     }
 
     #[test]
-    fn a_restart_is_asked_for_once_where_there_is_room() {
-        for (last, missing, words) in
+    fn restart_is_requested_once_and_only_with_enough_space() {
+        for (last, missing, expected) in
             [(20, 8..12, "changes 8 to 11 are missing before changelog.0.mfs"), (15, 0..0, "changes 16 to 20 are missing at the end")]
         {
-            let (_dir, settings) = master(last, missing);
-            assert_eq!(look_twice(&settings, 2), None, "no room to store them");
-            let why = look_twice(&settings, 800).unwrap();
-            assert!(why.starts_with("the volume was full and ") && why.contains(words), "{why}");
-            assert!(begin(&settings).is_some() && begin(&settings).is_none());
-            end(&settings);
-            assert_eq!(look_twice(&settings, 800), None, "never a loop");
-            files::remove(&settings.run.join("holed")).unwrap();
-            assert_eq!(look_twice(&settings, 800), None, "not within an hour");
+            let (_dir, settings) = start_mock_master(last, missing);
+            assert_eq!(restart_request_after_two_checks(&settings, 2), None, "no room to store them");
+            let reason = restart_request_after_two_checks(&settings, 800).unwrap();
+            assert!(reason.starts_with("the volume was full and ") && reason.contains(expected), "{reason}");
+            assert!(take_restart_request(&settings).is_some() && take_restart_request(&settings).is_none());
+            verify_after_restart(&settings);
+            assert_eq!(restart_request_after_two_checks(&settings, 800), None, "never a loop");
+            files::remove_if_exists(&settings.run_dir.join("holed")).unwrap();
+            assert_eq!(restart_request_after_two_checks(&settings, 800), None, "not within an hour");
         }
-        let (_dir, settings) = master(20, 0..0);
-        assert_eq!(look_twice(&settings, 800), None);
-        assert!(!settings.run.join("was-full").exists());
+        let (_dir, settings) = start_mock_master(20, 0..0);
+        assert_eq!(restart_request_after_two_checks(&settings, 800), None);
+        assert!(!settings.run_dir.join("was-full").exists());
     }
 }

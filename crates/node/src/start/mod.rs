@@ -1,4 +1,5 @@
-//! The start of mfsmaster by its unit: refused where it must not run, and as its metadata need it.
+//! The commands with which mfsmaster's systemd unit starts it. [`run_before_master`] refuses a start where mfsmaster must not run and
+//! prepares its metadata, and [`exec_master`] starts it with the option that they need.
 
 pub mod emergency;
 pub mod refused;
@@ -12,68 +13,76 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use takeover::Verb;
+use takeover::WitnessVerb;
 
-use crate::alert::{Severity, alert};
-use crate::machine::{Machine, config, mounted, uptime};
-use crate::metadata::new_chunks::{self, New};
-use crate::metadata::{self, Aside, Place};
-use crate::settings::Settings;
-use crate::witness::{self, Question};
-use crate::{files, log, look, space};
+use crate::alert::{AlertSeverity, raise_alert};
+use crate::machine::{LocalMachine, config, find_mount_source, uptime_ms};
+use crate::metadata::new_chunks::{self, CreatedChunk};
+use crate::metadata::{self, MetadataEnvironment, QuarantineDirectory};
+use crate::settings::HaSettings;
+use crate::witness_client::{self, WitnessRequest};
+use crate::{files, log_message, space, tick};
 
-/// mfsmaster waits for their answers, and its clients with it.
-const PATIENCE: Duration = Duration::from_secs(3);
-/// A question holds so many chunks.
-const CHUNKS: usize = 16;
-const HOUR: u64 = 3600;
+/// The timeout is short because mfsmaster, and with it its clients, waits for the chunkservers' answers.
+const CHUNK_QUERY_TIMEOUT: Duration = Duration::from_secs(3);
+/// The most chunks that one request to a witness may name.
+const MAX_CHUNKS_PER_QUERY: usize = 16;
+const REFUSAL_ALERT_INTERVAL_SECONDS: u64 = 3600;
 const MIB: u64 = 1 << 20;
 
-/// ExecStartPre.
+/// Runs `before-master`, the unit's `ExecStartPre`: checks that mfsmaster may start, repairs its metadata, and records the start option for
+/// [`exec_master`].
 ///
 /// # Errors
-/// Why mfsmaster is not started.
-pub fn before(settings: &Settings) -> Result<(), String> {
-    let run = |name: &str| settings.run.join(name);
-    for name in ["refused", "start-option", RECOVERS_WITHOUT_ROOM] {
-        let _ = files::remove(&run(name));
+/// Why mfsmaster must not start. The reason is also written to the file `refused` and raised as an alert.
+pub fn run_before_master(settings: &HaSettings) -> Result<(), String> {
+    let run_file = |name: &str| settings.run_dir.join(name);
+    for name in ["refused", "start-option", RECOVERY_FALLBACK_MARKER] {
+        let _ = files::remove_if_exists(&run_file(name));
     }
-    match prepared(settings) {
-        Ok(recovers) => {
-            let option = if recovers { "-a" } else { "" };
-            // With /run full the name of an empty file says it, which takes no room.
-            let noted = fs::write(run("start-option"), format!("{option}\n")).or_else(|_| match recovers {
-                true => fs::write(run(RECOVERS_WITHOUT_ROOM), ""),
+    match check_and_prepare_start(settings) {
+        Ok(needs_recovery) => {
+            let option = if needs_recovery { "-a" } else { "" };
+            // If /run is full, the name of an empty file records the option, which takes no space.
+            let recorded = fs::write(run_file("start-option"), format!("{option}\n")).or_else(|_| match needs_recovery {
+                true => fs::write(run_file(RECOVERY_FALLBACK_MARKER), ""),
                 false => Ok(()),
             });
-            noted.map_err(|e| format!("cannot write to {}: {e}", settings.run.display()))?;
-            let _ = files::remove(&run("told-start"));
+            recorded.map_err(|e| format!("cannot write to {}: {e}", settings.run_dir.display()))?;
+            let _ = files::remove_if_exists(&run_file("told-start"));
             Ok(())
         }
-        Err(why) => {
-            let _ = files::put(&run("refused"), &why);
-            // Both masters try again every few minutes for as long as nobody repairs it.
-            if look::due(&run("told-start"), uptime() / 1000, HOUR, why.lines().next().unwrap_or_default()) {
-                alert(Severity::Critical, "start-refused", &format!("mfsmaster not started: {why}"));
+        Err(reason) => {
+            let _ = files::write_atomically(&run_file("refused"), &reason);
+            // Limit the alerts, because both masters try again every few minutes until somebody repairs the cause.
+            if tick::claim_notification_slot(
+                &run_file("told-start"),
+                uptime_ms() / 1000,
+                REFUSAL_ALERT_INTERVAL_SECONDS,
+                reason.lines().next().unwrap_or_default(),
+            ) {
+                raise_alert(AlertSeverity::Critical, "start-refused", &format!("mfsmaster not started: {reason}"));
             }
-            Err(why)
+            Err(reason)
         }
     }
 }
 
-const RECOVERS_WITHOUT_ROOM: &str = "start-option=-a";
+/// The name of the empty file that stands for the start option `-a` when `/run` is full.
+const RECOVERY_FALLBACK_MARKER: &str = "start-option=-a";
 
-/// Whether mfsmaster has to read its changelogs.
-fn prepared(settings: &Settings) -> Result<bool, String> {
-    let (mut machine, data, point) = (Machine::new(&settings.proc), &settings.data_path, &settings.mount_point);
-    let mounts = machine.mounts();
-    let from = mounted(&mounts, point);
-    if from != Some(&settings.device) {
-        return Err(format!("{} is mounted on {point}, not {}", from.unwrap_or("nothing"), settings.device));
+/// Checks the mount, the DRBD role and the configuration, and then prepares the files on the volume. Returns whether mfsmaster needs `-a`
+/// to replay its changelogs.
+fn check_and_prepare_start(settings: &HaSettings) -> Result<bool, String> {
+    let (mut machine, data, point) = (LocalMachine::new(&settings.proc), &settings.data_path, &settings.mount_point);
+    let mounts = machine.read_mount_table();
+    let mounted_device = find_mount_source(&mounts, point);
+    if mounted_device != Some(&settings.device) {
+        return Err(format!("{} is mounted on {point}, not {}", mounted_device.unwrap_or("nothing"), settings.device));
     }
-    emergency::drop_cut(data);
-    let was_full = space::before_start(settings);
-    let volume = machine.volume(settings);
+    emergency::remove_truncated_emergency_file(data);
+    let was_full = space::prepare_space_for_start(settings);
+    let volume = machine.read_drbd_state(settings);
     if volume.role != "Primary" {
         let role = if volume.role.is_empty() { "not configured" } else { &volume.role };
         return Err(format!("this node is {role} in resource {}, not Primary", settings.resource));
@@ -81,52 +90,71 @@ fn prepared(settings: &Settings) -> Result<bool, String> {
     if !data.is_dir() {
         return Err(format!("there is no directory {}", data.display()));
     }
-    own_directory(settings)?;
-    if mounted(&mounts, &data.to_string_lossy()).is_some() {
+    check_configured_data_path(settings)?;
+    if find_mount_source(&mounts, &data.to_string_lossy()).is_some() {
         return Err(format!("{} is a separate mount, not on {}", data.display(), settings.device));
     }
-    let (user, group, home) = config::account(&settings.master_cfg, &settings.passwd)?;
-    right_owners(data, user, group)?;
-    let kept = settings.notes();
-    let metalogger = config::value(&settings.metalogger_cfg, "DATA_PATH").map_or_else(|| PathBuf::from("/var/lib/mfs"), PathBuf::from);
-    let said = release::said(&settings.master_bin);
-    let now = time_name();
-    let aside =
-        if release::free(Path::new(point)) < MIB { Aside::new(&settings.var.join("set-aside"), &now) } else { Aside::new(&kept, &now) };
-    let session_sustain = metadata::sessions::parse_sustain_time(config::value(&settings.master_cfg, "SESSION_SUSTAIN_TIME").as_deref());
-    let full_note = settings.run.join("was-full");
-    let place = Place { data: data.clone(), kept, metalogger, was_full, full_note, release: said.clone(), session_sustain };
-    let ask = |data: &Path, base: &str, logs: &[u32], new: &[New]| nowhere(settings, data, base, logs, new);
-    let start = metadata::check(&place, &aside, &ask, &mut |checked| emergency::judge(settings, user, home.as_deref(), checked))?;
-    release::judge(settings, &said, &start.checked);
-    if !start.emergency {
-        emergency::note_start(settings);
+    let (user, group, home) = config::resolve_master_account(&settings.master_cfg, &settings.passwd)?;
+    fix_data_ownership(data, user, group)?;
+    let agent_dir = settings.agent_directory();
+    let metalogger =
+        config::read_config_value(&settings.metalogger_cfg, "DATA_PATH").map_or_else(|| PathBuf::from("/var/lib/mfs"), PathBuf::from);
+    let version_output = release::query_version_output(&settings.master_bin);
+    let now = timestamp_name();
+    let quarantine = if release::free_bytes(Path::new(point)) < MIB {
+        QuarantineDirectory::new(&settings.var_dir.join("set-aside"), &now)
+    } else {
+        QuarantineDirectory::new(&agent_dir, &now)
+    };
+    let session_sustain =
+        metadata::sessions::parse_sustain_time(config::read_config_value(&settings.master_cfg, "SESSION_SUSTAIN_TIME").as_deref());
+    let was_full_marker = settings.run_dir.join("was-full");
+    let environment = MetadataEnvironment {
+        data_dir: data.clone(),
+        agent_dir,
+        metalogger_dir: metalogger,
+        was_full,
+        was_full_marker,
+        version_output: version_output.clone(),
+        session_sustain,
+    };
+    let find_nonexistent =
+        |data: &Path, base: &str, logs: &[u32], new: &[CreatedChunk]| find_nonexistent_chunks(settings, data, base, logs, new);
+    let start = metadata::prepare_metadata_for_start(&environment, &quarantine, &find_nonexistent, &mut |start_files| {
+        emergency::select_emergency_metadata(settings, user, home.as_deref(), start_files)
+    })?;
+    release::handle_release_change(settings, &version_output, &start.files);
+    if !start.uses_emergency_metadata {
+        emergency::record_start(settings);
     }
-    log(&format!("metadata: {}; start option: {}", start.from, if start.recovers { "-a" } else { "none" }));
-    Ok(start.recovers)
+    log_message(&format!("metadata: {}; start option: {}", start.description, if start.needs_recovery { "-a" } else { "none" }));
+    Ok(start.needs_recovery)
 }
 
-/// mfsmaster works where its own configuration says. One without a `DATA_PATH`, as packages bring it, would make it serve what they put into their
-/// own directory: an empty file system, for which metaloggers give up their copies.
-pub fn own_directory(settings: &Settings) -> Result<(), String> {
+/// Fails unless `DATA_PATH` in mfsmaster's own configuration is the data directory on the volume.
+///
+/// With a configuration that lacks it, as packages ship it, mfsmaster would serve the packages' own directory. That is an empty file
+/// system, for which metaloggers give up their copies.
+pub fn check_configured_data_path(settings: &HaSettings) -> Result<(), String> {
     let (cfg, data) = (&settings.master_cfg, &settings.data_path);
     files::read_optional(cfg).map_err(|e| format!("cannot read {}: {e}", cfg.display()))?;
-    let own = config::value(cfg, "DATA_PATH");
-    if own.as_ref().is_some_and(|own| config::same_place(Path::new(own), data)) {
+    let configured = config::read_config_value(cfg, "DATA_PATH");
+    if configured.as_ref().is_some_and(|configured| config::is_same_file(Path::new(configured), data)) {
         return Ok(());
     }
     Err(format!(
         "{} has {} as DATA_PATH, not {}: mfsmaster would serve another file system (mfsctl provision --only master-config corrects it)",
         cfg.display(),
-        own.as_deref().unwrap_or("no directory"),
+        configured.as_deref().unwrap_or("no directory"),
         data.display()
     ))
 }
 
-/// The account of mfsmaster may have another number on each master: the files on the volume belong to the one that starts.
-fn right_owners(data: &Path, user: u32, group: u32) -> Result<(), String> {
-    let (mut changed, mut left) = (false, vec![data.to_path_buf()]);
-    while let Some(path) = left.pop() {
+/// Gives everything under `data` to `user` and `group`. mfsmaster's account may have other IDs on each master, and the files must belong to
+/// the one that starts.
+fn fix_data_ownership(data: &Path, user: u32, group: u32) -> Result<(), String> {
+    let (mut changed, mut pending) = (false, vec![data.to_path_buf()]);
+    while let Some(path) = pending.pop() {
         let Ok(meta) = fs::symlink_metadata(&path) else { continue };
         if (meta.uid(), meta.gid()) != (user, group) {
             lchown(&path, Some(user), Some(group))
@@ -134,81 +162,98 @@ fn right_owners(data: &Path, user: u32, group: u32) -> Result<(), String> {
             changed = true;
         }
         if meta.is_dir() {
-            left.extend(fs::read_dir(&path).into_iter().flatten().flatten().map(|entry| entry.path()));
+            pending.extend(fs::read_dir(&path).into_iter().flatten().flatten().map(|entry| entry.path()));
         }
     }
     if changed {
-        log(&format!("metadata: owner changed to {user}:{group}, which is another one here than on the other master"));
+        log_message(&format!("metadata: owner changed to {user}:{group}, which is another one here than on the other master"));
     }
     Ok(())
 }
 
-/// A time that sorts as a name.
-fn time_name() -> String {
+/// Returns the current UTC time as `YYYYMMDDTHHMMSS`, a file name that sorts by time.
+fn timestamp_name() -> String {
     jiff::Timestamp::now().strftime("%Y%m%dT%H%M%S").to_string()
 }
 
-/// Those of the new chunks that no chunkserver has, as they answer as witnesses.
-fn nowhere(settings: &Settings, data: &Path, base: &str, logs: &[u32], new: &[New]) -> Result<Vec<New>, String> {
-    let servers = new_chunks::chunkservers(data, base, logs)?;
-    let witnesses = settings.witnesses.iter().chain(settings.earlier.iter().flatten());
+/// Asks every chunkserver, through its witness, for the last [`MAX_CHUNKS_PER_QUERY`] of the `new` chunks, and returns those that none of
+/// them has.
+///
+/// Fails if a chunkserver is not a witness or gives no definite answer.
+fn find_nonexistent_chunks(
+    settings: &HaSettings,
+    data: &Path,
+    base: &str,
+    changelog_numbers: &[u32],
+    new: &[CreatedChunk],
+) -> Result<Vec<CreatedChunk>, String> {
+    let servers = new_chunks::known_chunkserver_addresses(data, base, changelog_numbers)?;
+    let witnesses = settings.witnesses.iter().chain(settings.earlier_witnesses.iter().flatten());
     let witnesses: Vec<&String> = witnesses.collect();
     if let Some(other) = servers.iter().find(|server| !witnesses.contains(&&server.to_string())) {
         return Err(format!("chunkserver {other} is not a witness"));
     }
-    let new = new.get(new.len().saturating_sub(CHUNKS)..).unwrap_or_default();
+    let new = new.get(new.len().saturating_sub(MAX_CHUNKS_PER_QUERY)..).unwrap_or_default();
     let chunks: Vec<u64> = new.iter().map(|new| new.chunk).collect();
-    let Settings { resource, node, witness_secret: secret, witness_port: port, .. } = settings;
-    let question = Question { resource, node, secret, verb: Verb::Get, token: 0 };
+    let HaSettings { resource, node, witness_secret: secret, witness_port: port, .. } = settings;
+    let request = WitnessRequest { resource, node, secret, verb: WitnessVerb::Get, token: 0 };
     let answers = std::thread::scope(|scope| {
-        let asked: Vec<_> = servers
+        let queries: Vec<_> = servers
             .iter()
             .map(|server| {
-                let (question, chunks) = (&question, &chunks);
-                (server, scope.spawn(move || witness::ask_for_chunks((*server, *port).into(), PATIENCE, question, chunks)))
+                let (request, chunks) = (&request, &chunks);
+                (
+                    server,
+                    scope.spawn(move || witness_client::query_new_chunks((*server, *port).into(), CHUNK_QUERY_TIMEOUT, request, chunks)),
+                )
             })
             .collect();
-        asked.into_iter().map(|(server, asked)| (server, asked.join().ok().flatten())).collect::<Vec<_>>()
+        queries.into_iter().map(|(server, queries)| (server, queries.join().ok().flatten())).collect::<Vec<_>>()
     });
-    let mut held = Vec::new();
+    let mut existing = Vec::new();
     for (server, answer) in answers {
-        held.extend(answer.ok_or_else(|| format!("chunkserver {server} does not report its new chunks: see its journal"))?);
+        existing.extend(answer.ok_or_else(|| format!("chunkserver {server} does not report its new chunks: see its journal"))?);
     }
-    Ok(new.iter().filter(|new| !held.contains(&new.chunk)).cloned().collect())
+    Ok(new.iter().filter(|new| !existing.contains(&new.chunk)).cloned().collect())
 }
 
-/// Of a running mfsmaster, this program, that an earlier takeover started: what it may leave in an emergency counts too, and its packages may have
-/// been replaced since.
-pub fn note(settings: &Settings, program: &str) {
-    if !files::may_exist(&settings.var.join("served")) {
-        emergency::note_start(settings);
+/// Runs `note-start`, which adds the records of the start and of the release for an mfsmaster that an earlier version of the HA agent
+/// started. `program` is its executable.
+///
+/// Emergency metadata that this mfsmaster may leave must count too, and its packages may have been replaced since it started.
+pub fn record_running_master(settings: &HaSettings, program: &str) {
+    if !files::may_exist(&settings.var_dir.join("served")) {
+        emergency::record_start(settings);
     }
-    if !files::may_exist(&release::noted(settings))
-        && let Some(release) = release::version(&release::said(program))
+    if !files::may_exist(&release::release_record_path(settings))
+        && let Some(release) = release::parse_release(&release::query_version_output(program))
     {
-        release::note(settings, &release);
+        release::record_release(settings, &release);
     }
 }
 
-/// ExecStart: becomes mfsmaster.
-pub fn exec(settings: &Settings) -> String {
-    let note = settings.run.join("start-option");
+/// Runs `exec-master`, the unit's `ExecStart`: replaces this process with mfsmaster, with `-a` if [`run_before_master`] has recorded that.
+/// It returns only on failure, with the error message.
+pub fn exec_master(settings: &HaSettings) -> String {
+    let option_file = settings.run_dir.join("start-option");
     // Without -a mfsmaster would ignore the changelogs.
-    let recovers = match files::read_optional(&note) {
-        Ok(option) => option.is_some_and(|option| option.trim() == "-a") || files::may_exist(&settings.run.join(RECOVERS_WITHOUT_ROOM)),
-        Err(e) => return format!("cannot read {}: {e}", note.display()),
+    let needs_recovery = match files::read_optional(&option_file) {
+        Ok(option) => {
+            option.is_some_and(|option| option.trim() == "-a") || files::may_exist(&settings.run_dir.join(RECOVERY_FALLBACK_MARKER))
+        }
+        Err(e) => return format!("cannot read {}: {e}", option_file.display()),
     };
     let mut master = Command::new(&settings.master_bin);
-    master.arg("-c").arg(&settings.master_cfg).args(recovers.then_some("-a")).args(["-f", "start"]);
+    master.arg("-c").arg(&settings.master_cfg).args(needs_recovery.then_some("-a")).args(["-f", "start"]);
     master.exec().to_string()
 }
 
 #[cfg(test)]
 mod tests {
     #[test]
-    fn names_are_times() {
-        let name = super::time_name();
-        let said = std::process::Command::new("date").args(["-u", "+%Y%m%dT%H%M"]).output().unwrap();
-        assert!(name.len() == 15 && name.starts_with(String::from_utf8(said.stdout).unwrap().trim()), "{name}");
+    fn timestamp_name_is_the_current_utc_time() {
+        let name = super::timestamp_name();
+        let output = std::process::Command::new("date").args(["-u", "+%Y%m%dT%H%M"]).output().unwrap();
+        assert!(name.len() == 15 && name.starts_with(String::from_utf8(output.stdout).unwrap().trim()), "{name}");
     }
 }

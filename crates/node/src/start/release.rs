@@ -1,132 +1,148 @@
-//! Another release of MooseFS, started by nobody's wish, as after a crash or a boot with new packages.
+//! Notices an unplanned start of another MooseFS release, as after a crash or a boot with new packages. The entry point is
+//! [`handle_release_change`].
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use moosefs::protocol::Version;
-use moosefs::release::{reads_metadata, version_of_package};
+use moosefs::protocol::ReleaseVersion;
+use moosefs::release::{can_read_metadata_of, parse_package_version};
 
-use crate::alert::{Severity, alert};
-use crate::metadata::Checked;
-use crate::settings::Settings;
-use crate::{copies, files, log, program};
+use crate::alert::{AlertSeverity, raise_alert};
+use crate::metadata::StartFiles;
+use crate::settings::HaSettings;
+use crate::{copies, files, log_message, subprocess};
 
-/// What must stay free beside a copy.
-const SPARE: u64 = 64 << 20;
+/// The space that must stay free after a copy is made.
+const SPARE_BYTES: u64 = 64 << 20;
 
-/// What that mfsmaster says of its version.
-pub fn said(master: &str) -> String {
-    program::run(Duration::from_secs(10), Command::new(master).arg("-v")).unwrap_or_else(|said| said)
+/// Runs `master_bin -v` and returns its output, or the error message if that fails.
+pub fn query_version_output(master_bin: &str) -> String {
+    subprocess::run_with_timeout(Duration::from_secs(10), Command::new(master_bin).arg("-v")).unwrap_or_else(|output| output)
 }
 
-pub fn version(said: &str) -> Option<String> {
-    let version: String = said.split("version: ").nth(1)?.chars().take_while(|sign| sign.is_ascii_digit() || *sign == '.').collect();
+/// Returns the version number, such as `3.0.117`, in the output of `mfsmaster -v`.
+pub fn parse_release(version_output: &str) -> Option<String> {
+    let version: String =
+        version_output.split("version: ").nth(1)?.chars().take_while(|character| character.is_ascii_digit() || *character == '.').collect();
     (!version.is_empty()).then_some(version)
 }
 
-/// Whether the old one cannot read what the new one stores.
-fn new_format(old: &str, new: &str) -> bool {
-    let [old, new] = [old, new].map(|release| version_of_package(release).unwrap_or(Version::new(0, 0, 0)));
-    !reads_metadata(old, new)
+/// Returns whether the release `old` cannot read the metadata that the release `new` saves.
+fn changes_metadata_format(old: &str, new: &str) -> bool {
+    let [old, new] = [old, new].map(|release| parse_package_version(release).unwrap_or(ReleaseVersion::new(0, 0, 0)));
+    !can_read_metadata_of(old, new)
 }
 
-/// Somebody has to serve, with or without a copy of the metadata from before.
-pub fn judge(settings: &Settings, said: &str, checked: &Checked) {
-    let Some(release) = version(said) else { return };
-    let note_path = noted(settings);
-    let before = files::read_optional(&note_path).unwrap_or_else(|e| {
-        let words = format!(
+/// Records the release that is about to start, and raises an alert if another one served before. If that one cannot read the new format,
+/// the current metadata are copied first.
+///
+/// It never refuses the start, because some master has to serve, with or without that copy.
+pub fn handle_release_change(settings: &HaSettings, version_output: &str, start_files: &StartFiles) {
+    let Some(release) = parse_release(version_output) else { return };
+    let record_path = release_record_path(settings);
+    let before = files::read_optional(&record_path).unwrap_or_else(|e| {
+        let message = format!(
             "MooseFS {release} starts, and {} cannot be read: {e}: if another release served before, its metadata are not kept",
-            note_path.display()
+            record_path.display()
         );
-        alert(Severity::Critical, "new-release", &words);
-        log(&format!("metadata: {words}"));
+        raise_alert(AlertSeverity::Critical, "new-release", &message);
+        log_message(&format!("metadata: {message}"));
         None
     });
     let before = before.and_then(|text| text.lines().next().map(str::to_owned));
     if let Some(before) = before.filter(|before| !before.is_empty() && *before != release) {
-        let words = format!("MooseFS {release} starts, {before} served before");
-        let (severity, words) = if !new_format(&before, &release) {
-            (Severity::Notice, words)
+        let message = format!("MooseFS {release} starts, {before} served before");
+        let (severity, message) = if !changes_metadata_format(&before, &release) {
+            (AlertSeverity::Notice, message)
         } else {
-            match keep(settings, &before, checked) {
+            match copy_metadata_of_old_release(settings, &before, start_files) {
                 Ok(kept) => {
                     let kept = kept.display();
-                    (Severity::Warning, format!("{words} and cannot read what it stores: the metadata from before are kept in {kept}"))
+                    (
+                        AlertSeverity::Warning,
+                        format!("{message} and cannot read what it stores: the metadata from before are kept in {kept}"),
+                    )
                 }
-                Err(why) => (
-                    Severity::Critical,
-                    format!("{words} and cannot read what it stores, and the metadata from before are not kept: {why}"),
+                Err(reason) => (
+                    AlertSeverity::Critical,
+                    format!("{message} and cannot read what it stores, and the metadata from before are not kept: {reason}"),
                 ),
             }
         };
-        alert(severity, "new-release", &words);
-        log(&format!("metadata: {words}"));
+        raise_alert(severity, "new-release", &message);
+        log_message(&format!("metadata: {message}"));
     }
-    note(settings, &release);
+    record_release(settings, &release);
 }
 
-/// The release that served last, on the volume.
-pub fn noted(settings: &Settings) -> PathBuf {
-    settings.notes().join("release")
+/// Returns the path of the file on the volume that names the release which served last.
+pub fn release_record_path(settings: &HaSettings) -> PathBuf {
+    settings.agent_directory().join("release")
 }
 
-/// It is also noted on the node, with the time, where it can be read while nobody serves.
-pub fn note(settings: &Settings, release: &str) {
+/// Records `release` on the volume, and with the time on this node, where it can be read while no master serves.
+pub fn record_release(settings: &HaSettings, release: &str) {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |now| now.as_secs());
-    let noted = noted(settings);
-    let _ = noted.parent().map(files::make_private);
-    let _ = files::put(&noted, release);
-    let _ = files::put(&settings.var.join("release"), &format!("{release} {now}"));
+    let record_path = release_record_path(settings);
+    let _ = record_path.parent().map(files::create_private_directory);
+    let _ = files::write_atomically(&record_path, release);
+    let _ = files::write_atomically(&settings.var_dir.join("release"), &format!("{release} {now}"));
 }
 
-/// The newest metadata and the changes since, in a directory of that name. Earlier ones are removed when this one is whole, or before, where that
-/// makes room for it.
-fn keep(settings: &Settings, before: &str, checked: &Checked) -> Result<PathBuf, String> {
-    let names = std::iter::once(checked.base.clone()).chain(checked.logs.iter().map(|number| format!("changelog.{number}.mfs")));
+/// Makes a verified copy of the newest metadata and the changelogs after them in `/var/lib/mfs-ha/before-RELEASE`, and returns that
+/// directory.
+///
+/// The copies of earlier releases are removed once this one is complete, or beforehand if that makes enough space for it.
+fn copy_metadata_of_old_release(settings: &HaSettings, old_release: &str, start_files: &StartFiles) -> Result<PathBuf, String> {
+    let names = std::iter::once(start_files.base.clone())
+        .chain(start_files.changelog_numbers.iter().map(|number| format!("changelog.{number}.mfs")));
     let names: Vec<String> = names.filter(|name| files::may_exist(&settings.data_path.join(name))).collect();
-    let size = bytes(names.iter().map(|name| settings.data_path.join(name)));
-    let kept = settings.var.join(format!("before-{before}"));
-    let new = settings.var.join("before-new");
-    let _ = fs::remove_dir_all(&new);
-    let files = earlier(&settings.var).into_iter().flat_map(fs::read_dir).flatten().flatten();
+    let size = total_file_bytes(names.iter().map(|name| settings.data_path.join(name)));
+    let destination = settings.var_dir.join(format!("before-{old_release}"));
+    let draft = settings.var_dir.join("before-new");
+    let _ = fs::remove_dir_all(&draft);
+    let files = list_release_copies(&settings.var_dir).into_iter().flat_map(fs::read_dir).flatten().flatten();
     // Earlier copies are deleted only for a lack of space that was measured.
-    let room = rustix::fs::statvfs(&settings.var).map_err(|e| format!("{}: {e}", settings.var.display()))?;
-    let lacks = (size + SPARE).saturating_sub(room.f_bavail * room.f_frsize);
-    if (1..=bytes(files.map(|file| file.path()))).contains(&lacks) {
-        earlier(&settings.var).iter().for_each(|dir| drop(fs::remove_dir_all(dir)));
+    let stats = rustix::fs::statvfs(&settings.var_dir).map_err(|e| format!("{}: {e}", settings.var_dir.display()))?;
+    let shortfall = (size + SPARE_BYTES).saturating_sub(stats.f_bavail * stats.f_frsize);
+    if (1..=total_file_bytes(files.map(|file| file.path()))).contains(&shortfall) {
+        list_release_copies(&settings.var_dir).iter().for_each(|dir| drop(fs::remove_dir_all(dir)));
     }
-    if free(&settings.var) < size + SPARE {
+    if free_bytes(&settings.var_dir) < size + SPARE_BYTES {
         return Err(format!(
             "{} has {} MiB free, {} MiB are needed",
-            settings.var.display(),
-            free(&settings.var) >> 20,
-            (size + SPARE) >> 20
+            settings.var_dir.display(),
+            free_bytes(&settings.var_dir) >> 20,
+            (size + SPARE_BYTES) >> 20
         ));
     }
-    copies::make(&settings.data_path, &names, &new)
-        .and_then(|_| copies::whole(&new).ok_or_else(|| "their copy is different".to_owned()))
-        .inspect_err(|_| drop(fs::remove_dir_all(&new)))?;
-    let _ = fs::remove_dir_all(&kept);
-    fs::rename(&new, &kept).and_then(|()| files::sync_name(&kept)).map_err(|e| e.to_string())?;
-    earlier(&settings.var).iter().filter(|dir| **dir != kept).for_each(|dir| drop(fs::remove_dir_all(dir)));
-    Ok(kept)
+    copies::copy_with_checksums(&settings.data_path, &names, &draft)
+        .and_then(|_| copies::verify_copy(&draft).ok_or_else(|| "their copy is different".to_owned()))
+        .inspect_err(|_| drop(fs::remove_dir_all(&draft)))?;
+    let _ = fs::remove_dir_all(&destination);
+    fs::rename(&draft, &destination).and_then(|()| files::sync_parent_directory(&destination)).map_err(|e| e.to_string())?;
+    list_release_copies(&settings.var_dir).iter().filter(|dir| **dir != destination).for_each(|dir| drop(fs::remove_dir_all(dir)));
+    Ok(destination)
 }
 
-fn bytes(files: impl Iterator<Item = PathBuf>) -> u64 {
+/// Returns the total size of `files`. Those that cannot be examined count as 0.
+fn total_file_bytes(files: impl Iterator<Item = PathBuf>) -> u64 {
     files.flat_map(fs::metadata).map(|meta| meta.len()).sum()
 }
 
-fn earlier(var: &Path) -> Vec<PathBuf> {
+/// Returns the directories `before-RELEASE` in `var`, which hold the metadata of earlier releases.
+fn list_release_copies(var: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(var).into_iter().flatten().flatten();
-    let of_a_release = |name: &str| name.strip_prefix("before-").is_some_and(|rest| rest.starts_with(|sign: char| sign.is_ascii_digit()));
-    entries.filter(|entry| entry.file_name().to_str().is_some_and(of_a_release)).map(|entry| entry.path()).collect()
+    let is_release_copy =
+        |name: &str| name.strip_prefix("before-").is_some_and(|rest| rest.starts_with(|character: char| character.is_ascii_digit()));
+    entries.filter(|entry| entry.file_name().to_str().is_some_and(is_release_copy)).map(|entry| entry.path()).collect()
 }
 
-pub fn free(dir: &Path) -> u64 {
-    rustix::fs::statvfs(dir).map_or(0, |room| room.f_bavail * room.f_frsize)
+/// Returns the bytes that are available on the file system of `dir`, or 0 if that cannot be read.
+pub fn free_bytes(dir: &Path) -> u64 {
+    rustix::fs::statvfs(dir).map_or(0, |stats| stats.f_bavail * stats.f_frsize)
 }
 
 #[cfg(test)]
@@ -134,7 +150,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn which_releases_read_what_others_store() {
+    fn metadata_format_changes_between_releases_are_known() {
         for (old, new, cannot) in [
             ("3.0.117", "3.0.118", false),
             ("3.0.111", "3.0.112", true),
@@ -142,9 +158,9 @@ mod tests {
             ("4.56.6", "4.57.5", true),
             ("4.57.5", "4.59.2", false),
         ] {
-            assert_eq!(new_format(old, new), cannot, "{old} {new}");
+            assert_eq!(changes_metadata_format(old, new), cannot, "{old} {new}");
         }
-        assert_eq!(version("mfsmaster\nversion: 3.0.117-1 ; build: 1").as_deref(), Some("3.0.117"));
-        assert_eq!(version("not found"), None);
+        assert_eq!(parse_release("mfsmaster\nversion: 3.0.117-1 ; build: 1").as_deref(), Some("3.0.117"));
+        assert_eq!(parse_release("not found"), None);
     }
 }

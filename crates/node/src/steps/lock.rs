@@ -1,51 +1,58 @@
-//! One change of the role at a time, whether the service makes it or a person's command.
+//! The file locks that allow only one change of role at a time, whether by the HA agent or by an operator's command. The main type is
+//! [`StepLock`].
 
 use std::fs::File;
 
 use rustix::fs::{FlockOperation, flock};
 use rustix::io::{Errno, retry_on_intr};
 
-use super::job::within;
-use crate::settings::Settings;
+use super::context::poll_until;
+use crate::settings::HaSettings;
 
-pub const ROLE: &str = "lock";
+pub const ROLE_LOCK_FILE: &str = "lock";
 
-/// Held until it is dropped. Where not even its file can be made nobody has it, and the work is done all the same.
-pub struct Lock {
+/// An exclusive lock on a file in the run directory, held until it is dropped. If the file cannot be created, nobody can hold the lock, and
+/// the work proceeds without it.
+pub struct StepLock {
     file: Option<File>,
     waited: bool,
 }
 
-impl Lock {
-    fn open(settings: &Settings, name: &str) -> Self {
-        Self { file: File::options().append(true).create(true).open(settings.run.join(name)).ok(), waited: false }
+impl StepLock {
+    /// Opens or creates the lock file without locking it.
+    fn open(settings: &HaSettings, name: &str) -> Self {
+        Self { file: File::options().append(true).create(true).open(settings.run_dir.join(name)).ok(), waited: false }
     }
 
-    fn gets(&self) -> bool {
+    /// Tries to take the lock without blocking. Returns false only if it is held elsewhere.
+    fn try_acquire(&self) -> bool {
         self.file.as_ref().is_none_or(|file| flock(file, FlockOperation::NonBlockingLockExclusive) != Err(Errno::WOULDBLOCK))
     }
 
-    pub fn wait(settings: &Settings, name: &str) -> Self {
+    /// Takes the lock on the file `name`, and blocks for as long as that takes.
+    pub fn acquire(settings: &HaSettings, name: &str) -> Self {
         let mut lock = Self::open(settings, name);
-        lock.waited = !lock.gets();
+        lock.waited = !lock.try_acquire();
         if let Some(file) = lock.file.as_ref().filter(|_| lock.waited) {
             let _ = retry_on_intr(|| flock(file, FlockOperation::LockExclusive));
         }
         lock
     }
 
-    pub fn within(settings: &Settings, name: &str, seconds: u64) -> Option<Self> {
+    /// Takes the lock on the file `name`, or returns `None` if it is still held elsewhere after `seconds`.
+    pub fn acquire_within(settings: &HaSettings, name: &str, seconds: u64) -> Option<Self> {
         let lock = Self::open(settings, name);
-        within(seconds, || lock.gets()).then_some(lock)
+        poll_until(seconds, || lock.try_acquire()).then_some(lock)
     }
 
-    pub fn waited(&self) -> bool {
+    /// Returns whether [`Self::acquire`] found the lock held elsewhere.
+    pub fn had_to_wait(&self) -> bool {
         self.waited
     }
 }
 
-impl Drop for Lock {
-    /// A program that another thread is just starting has the file open, too.
+impl Drop for StepLock {
+    /// Unlocks explicitly, because a program that another thread is just starting has the file open too.
     fn drop(&mut self) {
         if let Some(file) = &self.file {
             let _ = flock(file, FlockOperation::Unlock);
@@ -53,7 +60,7 @@ impl Drop for Lock {
     }
 }
 
-/// For the service, while it takes no step itself: whether a person's command does.
-pub fn by_hand(settings: &Settings) -> bool {
-    settings.run.join("busy").exists() && !Lock::open(settings, ROLE).gets()
+/// Returns whether an operator's command is changing the role. Meaningful only while the HA agent runs no such step itself.
+pub fn is_manual_step_running(settings: &HaSettings) -> bool {
+    settings.run_dir.join("busy").exists() && !StepLock::open(settings, ROLE_LOCK_FILE).try_acquire()
 }

@@ -1,186 +1,220 @@
-//! The steps of a promotion and a demotion. Each ends within its own time, and says why it failed. When and whether is the core's matter, or a
-//! person's. Clients wait meanwhile, and each process takes its time: what the kernel's files tell is not asked of a program.
+//! The steps of a promotion and a demotion. The entry point is [`execute_step`].
+//!
+//! Each step ends within its own timeout and returns the reason of a failure. The failover core or an operator decides whether and when it
+//! runs. Clients wait meanwhile and every process takes time, so no program is run for what the kernel's files show.
 
-mod address;
-mod by_hand;
+mod blocking_processes;
+mod context;
 mod deadline;
 mod error;
-mod holders;
-mod job;
-mod load;
 mod lock;
+mod manual;
+mod master_start;
+mod master_stop;
+mod master_unit;
 mod repair;
 mod replication;
-mod stop;
+mod skip_save;
 mod stop_monitor;
-mod unit;
-mod unstored;
+mod vip;
 mod volume;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use takeover::{Ms, Step};
+use takeover::{FailoverStep, Millis};
 
-pub use by_hand::command;
 pub use error::StepError;
-pub use lock::by_hand;
+pub use lock::is_manual_step_running;
+pub use manual::run_step_command;
 
-use crate::alert::{Severity, alert};
-use crate::machine::uptime;
-use crate::settings::Settings;
-use crate::{log, program};
-use job::Job;
-use lock::Lock;
+use crate::alert::{AlertSeverity, raise_alert};
+use crate::machine::uptime_ms;
+use crate::settings::HaSettings;
+use crate::{log_message, subprocess};
+use context::StepContext;
+use lock::StepLock;
 
-/// How many stops the service has begun. A start that began before the last one is not wanted any more.
-static STOPS: AtomicU64 = AtomicU64::new(0);
+/// The number of stops of mfsmaster that the HA agent has begun. A start that began before the latest stop is cancelled.
+static STOP_COUNT: AtomicU64 = AtomicU64::new(0);
 
+/// Whether a change of role is a promotion or a demotion.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum To {
-    Active,
-    Passive,
+enum RoleChangeDirection {
+    Promotion,
+    Demotion,
 }
 
-impl To {
-    fn of(step: Step) -> Option<Self> {
+impl RoleChangeDirection {
+    /// Returns the direction to which `step` belongs, or `None` for a step that changes no role.
+    fn of_step(step: FailoverStep) -> Option<Self> {
         match step {
-            Step::Primary | Step::Address | Step::Mount | Step::Start => Some(Self::Active),
-            Step::Stop | Step::DropAddress | Step::Unmount | Step::Secondary => Some(Self::Passive),
-            Step::Up | Step::Down | Step::Kill | Step::Reconnect | Step::Elect | Step::Renew => None,
+            FailoverStep::PromoteDrbd | FailoverStep::AddVip | FailoverStep::MountVolume | FailoverStep::StartMaster => {
+                Some(Self::Promotion)
+            }
+            FailoverStep::StopMaster | FailoverStep::RemoveVip | FailoverStep::UnmountVolume | FailoverStep::DemoteDrbd => {
+                Some(Self::Demotion)
+            }
+            FailoverStep::DrbdUp
+            | FailoverStep::DrbdDown
+            | FailoverStep::KillMaster
+            | FailoverStep::ReconnectDrbd
+            | FailoverStep::RestartKeepalived
+            | FailoverStep::FullResync => None,
         }
     }
 }
 
-/// The way to another role: its times are for people, and for mfsctl, which shows them after a switchover.
+/// Tracks when the current promotion or demotion began, so that each step can log its elapsed time. Operators read these times, and mfsctl
+/// shows them after a switchover.
 #[derive(Default)]
-pub struct Way {
-    began: Option<(Ms, To)>,
+pub struct RoleChangeTimeline {
+    current: Option<(Millis, RoleChangeDirection)>,
 }
 
-impl Way {
-    /// Gives what does the step. What is repaired in place, a restart of mfsmaster or a lost address, is no way to anywhere.
-    pub fn begins(&mut self, step: Step, in_place: bool, settings: &Arc<Settings>) -> impl FnOnce() -> Result<(), StepError> + use<> {
-        if step == Step::Stop {
-            STOPS.fetch_add(1, Ordering::Relaxed);
+impl RoleChangeTimeline {
+    /// Returns a closure that runs `step`, and starts a new timeline if the step begins a change of role. A step that runs `in_place`, to
+    /// restart mfsmaster or to restore the virtual IP, belongs to no change of role.
+    pub fn prepare_step(
+        &mut self,
+        step: FailoverStep,
+        in_place: bool,
+        settings: &Arc<HaSettings>,
+    ) -> impl FnOnce() -> Result<(), StepError> + use<> {
+        if step == FailoverStep::StopMaster {
+            STOP_COUNT.fetch_add(1, Ordering::Relaxed);
         }
-        let to = To::of(step).filter(|_| !in_place);
-        let mut job = Job::new(Arc::clone(settings), self.since(to));
-        job.in_place = in_place;
-        // The address also goes by itself.
-        if let Some(to) = to.filter(|_| job.began.is_none() && step != Step::DropAddress) {
-            let now = uptime();
-            self.began = Some((now, to));
-            job.begin(now, to);
-            if step == Step::Address {
-                job.log_promotion("primary");
+        let direction = RoleChangeDirection::of_step(step).filter(|_| !in_place);
+        let mut context = StepContext::new(Arc::clone(settings), self.started_at(direction));
+        context.in_place = in_place;
+        // The virtual IP is also removed on its own, outside a demotion.
+        if let Some(direction) = direction.filter(|_| context.role_change_started_at.is_none() && step != FailoverStep::RemoveVip) {
+            let now = uptime_ms();
+            self.current = Some((now, direction));
+            context.begin_role_change(now, direction);
+            if step == FailoverStep::AddVip {
+                context.log_promotion("primary");
             }
         }
-        move || run_step(step, &job, locked)
+        move || run_step_with_deadline(step, &context, execute_step_with_lock)
     }
 
-    pub fn ended(&mut self, step: Step, ok: bool, _: &Settings) {
-        // To become Primary is tried again for a while. A start that was given up ends when the demotion has begun.
-        let last = matches!(step, Step::Start | Step::Secondary) || (!ok && step != Step::Primary);
-        if last && self.since(To::of(step)).is_some() {
-            self.began = None;
+    /// Ends the timeline if `step` has completed or failed the change of role to which it belongs.
+    pub fn on_step_finished(&mut self, step: FailoverStep, succeeded: bool, _: &HaSettings) {
+        // Becoming Primary is retried for a while. An aborted start ends only after the demotion has begun, and must not end its timeline.
+        let is_last =
+            matches!(step, FailoverStep::StartMaster | FailoverStep::DemoteDrbd) || (!succeeded && step != FailoverStep::PromoteDrbd);
+        if is_last && self.started_at(RoleChangeDirection::of_step(step)).is_some() {
+            self.current = None;
         }
     }
 
-    /// A promotion is over between two steps.
-    pub fn give_up(&mut self) {
-        self.began.take_if(|(_, to)| *to == To::Active);
+    /// Ends the timeline of a promotion that was abandoned between two steps.
+    pub fn abandon_promotion(&mut self) {
+        self.current.take_if(|(_, direction)| *direction == RoleChangeDirection::Promotion);
     }
 
-    fn since(&self, to: Option<To>) -> Option<Ms> {
-        self.began.filter(|(_, way)| Some(*way) == to).map(|(began, _)| began)
+    /// Returns when the current change of role began, if it has this direction.
+    fn started_at(&self, direction: Option<RoleChangeDirection>) -> Option<Millis> {
+        self.current.filter(|(_, current_direction)| Some(*current_direction) == direction).map(|(began, _)| began)
     }
 }
 
-/// One step, outside of the service's way.
-pub fn take(step: Step, settings: &Settings, began: Option<Ms>) -> Result<(), String> {
-    run_step(step, &Job::new(Arc::new(settings.clone()), began), locked).map_err(|error| error.to_string())
+/// Runs one step under its lock in the calling thread, outside the HA agent's timeline.
+pub fn run_standalone_step(step: FailoverStep, settings: &HaSettings, role_change_started_at: Option<Millis>) -> Result<(), String> {
+    run_step_with_deadline(step, &StepContext::new(Arc::new(settings.clone()), role_change_started_at), execute_step_with_lock)
+        .map_err(|error| error.to_string())
 }
 
-/// At the start of the service: what an earlier one, or an earlier version, left undone.
-pub fn resume(settings: &Arc<Settings>) {
-    let job = Job::new(Arc::clone(settings), None);
-    load::usual_pages(settings);
-    if job.has_address(&settings.vip) {
-        address::note(&job);
+/// Completes, at the start of the HA agent, what an earlier process or version has left undone: restores the huge page setting, and records
+/// a configured virtual IP and a running mfsmaster.
+pub fn resume_after_restart(settings: &Arc<HaSettings>) {
+    let context = StepContext::new(Arc::clone(settings), None);
+    master_start::restore_huge_pages_setting(settings);
+    if context.has_address(&settings.vip) {
+        vip::record_configured_vips(&context);
     }
-    if job.mounted() && job.listening() {
-        program::background(move || load::note_earlier_start(&job));
+    if context.is_mounted() && context.is_master_port_listening() {
+        subprocess::spawn_detached(move || master_start::record_start_by_earlier_version(&context));
     }
 }
 
 /// Runs a step with `run`, under the deadline of a demotion if it belongs to one.
-fn run_step(step: Step, job: &Job, run: fn(Step, &Job) -> Result<(), StepError>) -> Result<(), StepError> {
-    if To::of(step) != Some(To::Passive) {
-        return run(step, job);
+fn run_step_with_deadline(
+    step: FailoverStep,
+    context: &StepContext,
+    run: fn(FailoverStep, &StepContext) -> Result<(), StepError>,
+) -> Result<(), StepError> {
+    if RoleChangeDirection::of_step(step) != Some(RoleChangeDirection::Demotion) {
+        return run(step, context);
     }
-    let supervised = job.clone();
-    deadline::supervise(&job.settings, &job.deadline, move || run(step, &supervised))
+    let supervised = context.clone();
+    deadline::supervise_demotion_step(&context.settings, &context.deadline, move || run(step, &supervised))
 }
 
-fn locked(step: Step, job: &Job) -> Result<(), StepError> {
+fn execute_step_with_lock(step: FailoverStep, context: &StepContext) -> Result<(), StepError> {
     let lock = match step {
-        // A restart of keepalived has this node step down, which takes the lock.
-        Step::Kill | Step::DropAddress | Step::Elect => None,
-        // Replication must not wait for a master that loads for minutes, nor a takeover for a drbdadm that hangs.
-        Step::Up | Step::Reconnect => Some(Lock::wait(&job.settings, "up.lock")),
-        _ => Some(Lock::wait(&job.settings, lock::ROLE)),
+        // Restarting keepalived demotes this node, which needs the lock itself.
+        FailoverStep::KillMaster | FailoverStep::RemoveVip | FailoverStep::RestartKeepalived => None,
+        // Replication must not wait for an mfsmaster that loads for minutes, nor a failover for a `drbdadm` that hangs.
+        FailoverStep::DrbdUp | FailoverStep::ReconnectDrbd => Some(StepLock::acquire(&context.settings, "up.lock")),
+        _ => Some(StepLock::acquire(&context.settings, lock::ROLE_LOCK_FILE)),
     };
-    if job.deadline.has_expired() {
+    if context.deadline.has_expired() {
         return Err(StepError::Failed("the lock was released after the deadline".to_owned()));
     }
-    // A person may have made it step down meanwhile.
-    if lock.as_ref().is_some_and(Lock::waited) && matches!(step, Step::Address | Step::Mount | Step::Start) && !job.primary() {
+    // An operator may have demoted this node meanwhile.
+    if lock.as_ref().is_some_and(StepLock::had_to_wait)
+        && matches!(step, FailoverStep::AddVip | FailoverStep::MountVolume | FailoverStep::StartMaster)
+        && !context.is_primary()
+    {
         return Err(StepError::Failed("this node is not Primary any more".to_owned()));
     }
-    perform(step, job)
+    execute_step(step, context)
 }
 
-fn perform(step: Step, job: &Job) -> Result<(), StepError> {
+fn execute_step(step: FailoverStep, context: &StepContext) -> Result<(), StepError> {
     let result = match step {
-        Step::Primary => return replication::primary(job).map(|()| job.log_promotion("primary")),
-        Step::Address if job.in_place => address::restore(job),
-        Step::Address => stop::end_others_without_volume(job).and_then(|()| address::take(job)),
+        FailoverStep::PromoteDrbd => return replication::try_promote_drbd(context).map(|()| context.log_promotion("primary")),
+        FailoverStep::AddVip if context.in_place => vip::restore_missing_vip(context),
+        FailoverStep::AddVip => master_stop::kill_foreign_masters_if_unmounted(context).and_then(|()| vip::add_vip_for_promotion(context)),
         // The active master passes this step when it restarts mfsmaster.
-        Step::Mount if job.mounted() => volume::mount(job),
-        Step::Mount => replication::require_readable_state(job).and_then(|()| volume::mount(job)),
-        Step::Start if job.in_place => load::start(job),
-        Step::Start => load::start(job).map(|()| {
-            for note in ["silence", "mute", "hung"] {
-                job.forget(note);
+        FailoverStep::MountVolume if context.is_mounted() => volume::mount_volume(context),
+        FailoverStep::MountVolume => replication::require_readable_state(context).and_then(|()| volume::mount_volume(context)),
+        FailoverStep::StartMaster if context.in_place => master_start::start_master(context),
+        FailoverStep::StartMaster => master_start::start_master(context).map(|()| {
+            for marker in ["silence", "mute", "hung"] {
+                context.remove_marker(marker);
             }
-            address::announce(job, 5);
+            vip::announce_vips(context, 5);
         }),
-        Step::Stop => stop::stop(job).map(|()| stop::note_stored(job)),
-        Step::DropAddress => {
-            address::give_up(job);
+        FailoverStep::StopMaster => master_stop::stop_master(context).map(|()| master_stop::record_saved_metadata_state(context)),
+        FailoverStep::RemoveVip => {
+            vip::remove_vips(context);
             Ok(())
         }
-        Step::Unmount => volume::unmount(job),
-        Step::Secondary => replication::secondary(job).map(|()| job.log_demotion("done")),
-        Step::Up | Step::Reconnect => replication::up(job),
-        Step::Down => job.drbdadm(30, "down"),
-        Step::Renew => replication::adjust(job).and_then(|()| job.drbdadm(30, "invalidate")),
-        Step::Kill => stop::kill_hung(job),
-        Step::Elect => revive_keepalived(job),
+        FailoverStep::UnmountVolume => volume::unmount_volume(context),
+        FailoverStep::DemoteDrbd => replication::demote_drbd(context).map(|()| context.log_demotion("done")),
+        FailoverStep::DrbdUp | FailoverStep::ReconnectDrbd => replication::bring_resource_up(context),
+        FailoverStep::DrbdDown => context.run_drbdadm(30, "down"),
+        FailoverStep::FullResync => replication::adjust_resource(context).and_then(|()| context.run_drbdadm(30, "invalidate")),
+        FailoverStep::KillMaster => master_stop::kill_hung_master(context),
+        FailoverStep::RestartKeepalived => restart_keepalived(context),
     };
     result.map_err(StepError::Failed)
 }
 
-fn revive_keepalived(job: &Job) -> Result<(), String> {
-    // One that was stopped was stopped by somebody; one that ended is started by systemd.
-    if job::call(10, "systemctl", &["is-active", "keepalived"]).as_deref() != Ok("active") {
+/// Restarts a running keepalived that takes no part in elections, and raises an alert. Does nothing if its unit is not active.
+fn restart_keepalived(context: &StepContext) -> Result<(), String> {
+    // A stopped keepalived was stopped on purpose, and one that has crashed is restarted by systemd.
+    if context::run_with_timeout(10, "systemctl", &["is-active", "keepalived"]).as_deref() != Ok("active") {
         return Ok(());
     }
-    let wish = job.files().said("wish").unwrap_or_else(|| "none".to_owned());
-    let words = format!("keepalived would not elect this node although it is healthy (its last message: {wish}): restarting keepalived");
-    log(&words);
-    alert(Severity::Warning, "keepalived-restarted", &words);
-    let restarted = job::call(job.settings.stop_wait + 100, "systemctl", &["restart", "keepalived"]);
-    restarted.map(drop).map_err(|said| format!("systemctl restart keepalived: {said}"))
+    let requested_role = context.state_files().read_value("wish").unwrap_or_else(|| "none".to_owned());
+    let message =
+        format!("keepalived would not elect this node although it is healthy (its last message: {requested_role}): restarting keepalived");
+    log_message(&message);
+    raise_alert(AlertSeverity::Warning, "keepalived-restarted", &message);
+    let restarted = context::run_with_timeout(context.settings.stop_timeout + 100, "systemctl", &["restart", "keepalived"]);
+    restarted.map(drop).map_err(|output| format!("systemctl restart keepalived: {output}"))
 }

@@ -1,4 +1,5 @@
-//! DRBD's resource: its role, and its way up.
+//! The steps that act on the DRBD resource: promoting it, demoting it and bringing it up. The entry points are [`try_promote_drbd`],
+//! [`demote_drbd`] and [`bring_resource_up`].
 
 use std::net::SocketAddr;
 use std::process::Command;
@@ -6,163 +7,178 @@ use std::sync::Arc;
 use std::sync::mpsc::channel;
 use std::time::Duration;
 
-use takeover::{Disk, Reply, Role, Verb, Witnesses};
+use takeover::{DrbdDiskState, DrbdRole, WitnessMask, WitnessReply, WitnessVerb};
 
-use super::job::{Clock, Job, call, no_secret, pause};
-use super::{StepError, holders, volume};
-use crate::machine::{pulse, uptime};
-use crate::witness::{self, Question, Tokens};
-use crate::{files, program, view};
+use super::context::{StepContext, UptimeStopwatch, redact_shared_secret, run_with_timeout, sleep_before_retry};
+use super::{StepError, blocking_processes, volume};
+use crate::machine::{liveness, uptime_ms};
+use crate::witness_client::{self, TokenRegistry, WitnessRequest};
+use crate::{files, subprocess, volume_view};
 
-/// One try. Without its peer DRBD asks its fence handler, and so the witnesses.
-pub fn primary(job: &Job) -> Result<(), StepError> {
-    require_readable_state(job)?;
-    let tried = job.drbdadm(job.settings.fence_wait + 25, "primary");
-    tried.map_err(|why| if job.volume().connected() { StepError::Failed(why) } else { StepError::PeerLost(why) })
+/// Makes one attempt to become Primary. Without its peer, DRBD calls its fence-peer handler, which queries the witnesses.
+pub fn try_promote_drbd(context: &StepContext) -> Result<(), StepError> {
+    require_readable_state(context)?;
+    let result = context.run_drbdadm(context.settings.fence_timeout + 25, "primary");
+    result.map_err(|error| if context.read_drbd_state().is_connected() { StepError::Failed(error) } else { StepError::PeerLost(error) })
 }
 
 /// Refuses a promotion while a state file cannot be read: it may say that the data here are older, or that this node must stay down.
-pub fn require_readable_state(job: &Job) -> Result<(), String> {
-    job.files().unreadable_state().map_or(Ok(()), Err)
+pub fn require_readable_state(context: &StepContext) -> Result<(), String> {
+    context.state_files().unreadable_state_error().map_or(Ok(()), Err)
 }
 
-/// For a person, where no core judges. Whoever restores the metadata needs the volume also where its data are the older ones.
-pub fn primary_by_hand(job: &Job) -> Result<(), String> {
-    require_readable_state(job)?;
-    let (settings, clock) = (&job.settings, Clock::start());
-    let (mut patience, mut arrived) = ((settings.promote_wait + settings.stop_wait) * 1000, None);
+/// Becomes Primary for an operator's command, without the failover core. Waits for the peer's demotion, and retries until `promote_wait`
+/// has passed. The markers for outdated data are ignored, because a restore of the metadata needs the volume even if its data are the older
+/// ones.
+pub fn promote_drbd_manually(context: &StepContext) -> Result<(), String> {
+    require_readable_state(context)?;
+    let (settings, stopwatch) = (&context.settings, UptimeStopwatch::start());
+    let (mut peer_timeout, mut received_before) = ((settings.promote_timeout + settings.stop_timeout) * 1000, None);
     loop {
-        let volume = job.volume();
-        match volume.role() {
-            Role::Unknown => return Err(format!("resource {} is not up", settings.resource)),
-            Role::Primary => break,
-            Role::Secondary => {}
+        let drbd_state = context.read_drbd_state();
+        match drbd_state.role() {
+            DrbdRole::Unknown => return Err(format!("resource {} is not up", settings.resource)),
+            DrbdRole::Primary => break,
+            DrbdRole::Secondary => {}
         }
-        if volume.connected() && volume.peer_role() == Role::Primary {
-            // The peer steps down: it gets the time it may need for that, and more while it has stopped serving and stores its metadata.
-            let before = arrived.get_or_insert_with(|| view::received(settings));
-            if clock.ms() >= patience {
-                let now = view::received(settings);
-                if now == *before || job.master_address().is_some_and(pulse::answers) {
+        if drbd_state.is_connected() && drbd_state.peer_role() == DrbdRole::Primary {
+            // The peer is demoting itself. It gets the time that this may take, and more while it no longer serves but is saving its
+            // metadata.
+            let before = received_before.get_or_insert_with(|| volume_view::received_counter(settings));
+            if stopwatch.elapsed_ms() >= peer_timeout {
+                let received = volume_view::received_counter(settings);
+                if received == *before || context.master_address().is_some_and(liveness::is_master_responding) {
                     return Err("the peer stays primary".to_owned());
                 }
-                (*before, patience) = (now, clock.ms() + 10_000);
+                (*before, peer_timeout) = (received, stopwatch.elapsed_ms() + 10_000);
             }
-            clock.nap();
+            stopwatch.sleep_before_next_poll();
             continue;
         }
-        if !volume.connected() && volume.peer_disk() == Disk::Outdated && peer_has_votes(job) {
+        if !drbd_state.is_connected() && drbd_state.peer_disk() == DrbdDiskState::Outdated && is_claim_refused_by_witnesses(context) {
             return Err(format!("the witnesses name {}, which may serve already", settings.peer));
         }
-        match primary(job) {
+        match try_promote_drbd(context) {
             Ok(()) => break,
-            Err(error) if clock.past(settings.promote_wait) => return Err(error.to_string()),
-            Err(_) => pause(),
+            Err(error) if stopwatch.has_elapsed(settings.promote_timeout) => return Err(error.to_string()),
+            Err(_) => sleep_before_retry(),
         }
     }
-    job.log_promotion("primary");
+    context.log_promotion("primary");
     Ok(())
 }
 
-/// DRBD asks for no votes where it holds the peer's data for older. A person may have let that peer take over since, and where the masters do not
-/// hear each other nobody else would tell. Without an answer it goes on: a standby that was shut down needs no witnesses. Nor does a person who has
-/// just said that the peer is dead.
-fn peer_has_votes(job: &Job) -> bool {
-    let (settings, notes) = (&job.settings, job.files());
-    let (lists, witnesses) = witness::witnesses(settings);
-    if witnesses.is_empty() || (notes.votes().is_some() && notes.in_force("alone", uptime() / 1000).is_some()) {
+/// Claims the votes, records them if a majority grants them, and returns true only if a majority votes for the peer.
+///
+/// DRBD sends no fence request if it considers the peer outdated. An operator may have let that peer take over since, and while the masters
+/// cannot reach each other only the witnesses know. Without their answer the promotion proceeds, because no witnesses are needed after a
+/// clean shutdown of the standby. They are not queried if an operator has just confirmed that the peer is dead.
+fn is_claim_refused_by_witnesses(context: &StepContext) -> bool {
+    let (settings, state_files) = (&context.settings, context.state_files());
+    let (witness_set, witnesses) = witness_client::configured_witnesses(settings);
+    if witnesses.is_empty() || (state_files.held_votes().is_some() && state_files.active_timer("alone", uptime_ms() / 1000).is_some()) {
         return false;
     }
-    let (tokens, (told, answers)) = (Arc::new(Tokens::default()), channel());
-    let word = tokens.word(CLAIM);
-    for (bit, witness) in (0..Witnesses::BITS).map(|number| -> Witnesses { 1 << number }).zip(witnesses) {
-        let (job, tokens, told) = (job.clone(), Arc::clone(&tokens), told.clone());
-        program::background(move || {
-            let _ = told.send((bit, claim(&job, witness, &tokens)));
+    let (tokens, (sender, replies)) = (Arc::new(TokenRegistry::default()), channel());
+    let token_text = tokens.text_for(MANUAL_CLAIM_TOKEN);
+    for (bit, witness) in (0..WitnessMask::BITS).map(|number| -> WitnessMask { 1 << number }).zip(witnesses) {
+        let (context, tokens, sender) = (context.clone(), Arc::clone(&tokens), sender.clone());
+        subprocess::spawn_detached(move || {
+            let _ = sender.send((bit, request_vote(&context, witness, &tokens)));
         });
     }
-    drop(told);
-    let (mut agreed, mut refused) = (0, 0);
-    for (bit, reply) in answers {
+    drop(sender);
+    let (mut granted, mut refused) = (0, 0);
+    for (bit, reply) in replies {
         match reply {
-            Reply::Says { yes: true, .. } => agreed |= bit,
-            Reply::Says { .. } => refused |= bit,
-            Reply::Silent => {}
+            WitnessReply::Answered { granted: true, .. } => granted |= bit,
+            WitnessReply::Answered { .. } => refused |= bit,
+            WitnessReply::Silent => {}
         }
-        let verdict = lists.judge(agreed, refused, false);
-        if verdict.refused {
+        let tally = witness_set.tally(granted, refused, false);
+        if tally.refused {
             return true;
         }
-        if verdict.agreed {
-            // A disk that is full, or can only be read, takes nothing away from the votes.
-            let (on_disk, in_memory) = (settings.var.join("holding"), settings.run.join("holding"));
-            let _ = files::put_durable(&on_disk, &word).map_or_else(|_| files::put(&in_memory, &word), |()| files::remove(&in_memory));
+        if tally.granted {
+            // A full or read-only disk must not lose the votes, so they are then recorded under `/run`.
+            let (on_disk, in_memory) = (settings.var_dir.join("holding"), settings.run_dir.join("holding"));
+            let _ = files::write_durably(&on_disk, &token_text)
+                .map_or_else(|_| files::write_atomically(&in_memory, &token_text), |()| files::remove_if_exists(&in_memory));
             break;
         }
     }
     false
 }
 
-/// The number of the only claim that a command makes at a time.
-const CLAIM: u64 = 1;
+/// The token number of a command's claim. A command makes only one claim at a time.
+const MANUAL_CLAIM_TOKEN: u64 = 1;
 
-fn claim(job: &Job, witness: SocketAddr, tokens: &Tokens) -> Reply {
-    let settings = &job.settings;
-    let question =
-        Question { resource: &settings.resource, node: &settings.node, secret: &settings.witness_secret, verb: Verb::Claim, token: CLAIM };
-    witness::ask(witness, Duration::from_secs(settings.witness_wait), &question, tokens)
+/// Asks one witness for its vote, and returns the reply.
+fn request_vote(context: &StepContext, witness: SocketAddr, tokens: &TokenRegistry) -> WitnessReply {
+    let settings = &context.settings;
+    let request = WitnessRequest {
+        resource: &settings.resource,
+        node: &settings.node,
+        secret: &settings.witness_secret,
+        verb: WitnessVerb::Claim,
+        token: MANUAL_CLAIM_TOKEN,
+    };
+    witness_client::query_witness(witness, Duration::from_secs(settings.witness_timeout), &request, tokens)
 }
 
-pub fn secondary(job: &Job) -> Result<(), String> {
-    let clock = Clock::start();
-    while job.primary() {
-        let Err(why) = job.drbdadm(10, "secondary") else { break };
-        if clock.past(15) {
-            return job.cannot_demote(why);
+/// Makes the resource Secondary. While DRBD refuses, releases whatever still holds the device and retries for 15 seconds.
+pub fn demote_drbd(context: &StepContext) -> Result<(), String> {
+    let stopwatch = UptimeStopwatch::start();
+    while context.is_primary() {
+        let Err(error) = context.run_drbdadm(10, "secondary") else { break };
+        if stopwatch.has_elapsed(15) {
+            return context.fail_demotion(error);
         }
-        // A mount that was given up may have ended since.
-        volume::release_mount_point(job)?;
-        holders::kill_private_mounts(job);
-        pause();
+        // A mount that had timed out may have completed since.
+        volume::release_mount_point(context)?;
+        blocking_processes::kill_private_mount_holders(context);
+        sleep_before_retry();
     }
-    job.log_demotion("secondary");
+    context.log_demotion("secondary");
     Ok(())
 }
 
-/// Makes the resource what its configuration says. What it has done until it fails stays done.
-pub fn adjust(job: &Job) -> Result<(), String> {
-    let clock = Clock::start();
-    let ran = program::run_while(Command::new("drbdadm").args(["adjust", &job.settings.resource]), || !clock.past(60));
-    // The statuses are those that a shell gives.
-    let (status, said) = match ran {
-        Ok(ran) => (ran.status.map_or(124, |status| status.code().unwrap_or(128)), ran.said),
+/// Runs `drbdadm adjust`, which brings the resource in line with its configuration. Changes made before a failure stay in effect.
+pub fn adjust_resource(context: &StepContext) -> Result<(), String> {
+    let stopwatch = UptimeStopwatch::start();
+    let outcome =
+        subprocess::run_while(Command::new("drbdadm").args(["adjust", &context.settings.resource]), || !stopwatch.has_elapsed(60));
+    // The exit statuses are those that a shell would report.
+    let (status, output) = match outcome {
+        Ok(outcome) => (outcome.status.map_or(124, |status| status.code().unwrap_or(128)), outcome.output),
         Err(error) => (127, error.to_string()),
     };
-    let words = format!("drbdadm adjust: exit {status}: {}", no_secret(&said).replace('\n', " "));
+    let message = format!("drbdadm adjust: exit {status}: {}", redact_shared_secret(&output).replace('\n', " "));
     if status != 0 {
-        return Err(words);
+        return Err(message);
     }
-    if !said.is_empty() {
-        job.log(&words);
+    if !output.is_empty() {
+        context.log(&message);
     }
     Ok(())
 }
 
-/// A slow machine exceeds the 5 s that drbdadm gives each command. Left before it connects, the resource would pass for one that a person has
-/// disconnected.
-pub fn bring_up(job: &Job) -> Result<(), String> {
+/// Runs `drbdadm adjust` up to three times. A slow machine exceeds the 5 s that `drbdadm` gives each command, and a resource that is left
+/// before it connects would look as if an operator had disconnected it.
+pub fn adjust_resource_with_retries(context: &StepContext) -> Result<(), String> {
     for _ in 0..2 {
-        let Err(why) = adjust(job) else { return Ok(()) };
-        job.log(&why);
+        let Err(error) = adjust_resource(context) else { return Ok(()) };
+        context.log(&error);
         std::thread::sleep(Duration::from_secs(2));
     }
-    adjust(job)
+    adjust_resource(context)
 }
 
-pub fn up(job: &Job) -> Result<(), String> {
-    bring_up(job)?;
-    job.forget("gave-up");
-    // With a unit that stays failed, it would come up again after a person has taken it down.
-    let _ = call(10, "systemctl", &["reset-failed", &format!("drbd@{}.service", job.settings.resource), "drbd.service"]);
+/// Brings the DRBD resource up or reconnects it, and clears the failed state of its systemd units.
+pub fn bring_resource_up(context: &StepContext) -> Result<(), String> {
+    adjust_resource_with_retries(context)?;
+    context.remove_marker("gave-up");
+    // If a unit stayed failed, the resource would be brought up again after an operator has taken it down.
+    let _ = run_with_timeout(10, "systemctl", &["reset-failed", &format!("drbd@{}.service", context.settings.resource), "drbd.service"]);
     Ok(())
 }

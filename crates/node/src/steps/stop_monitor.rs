@@ -10,28 +10,28 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, TryRecvError, channel};
 use std::time::{Duration, SystemTime};
 
-use takeover::Ms;
+use takeover::Millis;
 
+use super::context::{StepContext, UptimeStopwatch};
 use super::deadline::record_progress;
-use super::job::{Clock, Job};
-use super::{holders, volume};
-use crate::alert::{Severity, alert};
-use crate::machine::{self, Machine, Work, config, uptime};
-use crate::settings::Settings;
+use super::{blocking_processes, volume};
+use crate::alert::{AlertSeverity, raise_alert};
+use crate::machine::{self, ActivityMonitor, LocalMachine, config, uptime_ms};
+use crate::settings::HaSettings;
 use crate::start::emergency;
-use crate::{files, metadata, program, space};
+use crate::{files, metadata, space, subprocess};
 
 /// A process that sleeps for this long without being scheduled is in the pause between two attempts: mfsmaster's main loop wakes many times
 /// a second, and a wait for a disk has another state.
-const PAUSE_RECOGNISED_AFTER: Ms = 3_000;
-/// One attempt follows a pause within this time. A longer sleep is a hang.
-const LONGEST_PAUSE: Ms = 15_000;
+const RETRY_PAUSE_MIN_MS: Millis = 3_000;
+/// The next attempt follows a pause within this time. A longer sleep is a hang.
+const RETRY_PAUSE_MAX_MS: Millis = 15_000;
 /// Seconds between two scans of the changelogs, which may be gigabytes.
-const SCAN_INTERVAL: u64 = 60;
+const SCAN_INTERVAL_SECS: u64 = 60;
 /// The time that freeing space on the volume may take.
 const VOLUME_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Why waiting for mfsmaster is of no use any more.
+/// The reason why a stopping mfsmaster is no longer waited for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StopFailure {
     Idle { seconds: u64 },
@@ -49,69 +49,71 @@ impl fmt::Display for StopFailure {
     }
 }
 
-/// Where mfsmaster is in its loop of attempts.
+/// The position of mfsmaster in its loop of attempts to save.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum SavePhase {
     /// No attempt has failed lately.
     NotRetrying,
     /// An attempt has failed, and the next one runs.
     Retrying,
-    /// It sleeps after a failed attempt. The first one failed so long ago.
-    Paused { failing_for: Ms },
+    /// mfsmaster sleeps after a failed attempt. `failing_for` is the time since the first failure.
+    Paused { failing_for: Millis },
 }
 
 /// Recognises the pauses between failed attempts from the scheduler's counters, without touching a disk.
 #[derive(Default)]
 struct RetryDetector {
     /// The process state and its number of context switches, and since when they are the same.
-    unchanged: Option<((char, u64), Ms)>,
-    first_pause: Option<Ms>,
-    last_pause: Ms,
+    unchanged: Option<((char, u64), Millis)>,
+    first_pause: Option<Millis>,
+    last_pause: Millis,
 }
 
 impl RetryDetector {
-    /// `worked_at` is when any process of mfsmaster last did some work: the main one may be waiting for a child that saves.
-    fn observe(&mut self, now: Ms, life_signs: Option<(char, u64)>, worked_at: Ms) -> SavePhase {
-        self.unchanged = life_signs.map(|signs| self.unchanged.filter(|(before, _)| *before == signs).unwrap_or((signs, now)));
+    /// Takes one sample of mfsmaster's process state and context switches, and returns its current phase. `worked_at` is when any process
+    /// of mfsmaster last did some work, because the main one may be waiting for a child that saves.
+    fn observe(&mut self, now: Millis, scheduler_state: Option<(char, u64)>, worked_at: Millis) -> SavePhase {
+        self.unchanged = scheduler_state.map(|sample| self.unchanged.filter(|(before, _)| *before == sample).unwrap_or((sample, now)));
         let Some(((state, _), since)) = self.unchanged else { return SavePhase::NotRetrying };
         let still_for = now.saturating_sub(since.max(worked_at));
-        if state == 'S' && (PAUSE_RECOGNISED_AFTER..LONGEST_PAUSE).contains(&still_for) {
+        if state == 'S' && (RETRY_PAUSE_MIN_MS..RETRY_PAUSE_MAX_MS).contains(&still_for) {
             self.last_pause = now;
             return SavePhase::Paused { failing_for: now - *self.first_pause.get_or_insert(now - still_for) };
         }
-        let retrying = self.first_pause.is_some() && now < self.last_pause + LONGEST_PAUSE && still_for < LONGEST_PAUSE;
+        let retrying = self.first_pause.is_some() && now < self.last_pause + RETRY_PAUSE_MAX_MS && still_for < RETRY_PAUSE_MAX_MS;
         if retrying { SavePhase::Retrying } else { SavePhase::NotRetrying }
     }
 }
 
 /// Watches one stop of mfsmaster, and reports its progress to the demotion's deadline.
 pub struct StopMonitor<'a> {
-    job: &'a Job,
-    machine: Machine,
-    began: SystemTime,
-    second: Clock,
+    context: &'a StepContext,
+    machine: LocalMachine,
+    started_at: SystemTime,
+    check_timer: UptimeStopwatch,
     /// Created at the first check, which a quick stop never needs.
-    work: Option<Work>,
-    worked_at: Ms,
+    activity: Option<ActivityMonitor>,
+    worked_at: Millis,
     retries: RetryDetector,
     phase: SavePhase,
     /// The version of the metadata in mfsmaster's memory, once an emergency copy has shown it.
     version_in_memory: Option<u64>,
     /// The latest scan for changes that are only in memory, and its age.
-    scan: Option<(Receiver<bool>, Clock)>,
+    scan: Option<(Receiver<bool>, UptimeStopwatch)>,
     waits_for_space: bool,
     pub failure: Option<StopFailure>,
 }
 
 impl<'a> StopMonitor<'a> {
-    pub fn start(job: &'a Job) -> Self {
+    /// Starts to monitor a stop, which counts as progress of the demotion.
+    pub fn start(context: &'a StepContext) -> Self {
         record_progress();
         Self {
-            job,
-            machine: job.machine(),
-            began: SystemTime::now(),
-            second: Clock::start(),
-            work: None,
+            context,
+            machine: context.machine(),
+            started_at: SystemTime::now(),
+            check_timer: UptimeStopwatch::start(),
+            activity: None,
             worked_at: 0,
             retries: RetryDetector::default(),
             phase: SavePhase::NotRetrying,
@@ -122,28 +124,29 @@ impl<'a> StopMonitor<'a> {
         }
     }
 
-    /// Whether mfsmaster is still waited for; otherwise [`Self::failure`] says why not. It may be called at any rate: it checks once a
-    /// second, and calls `each_second` then.
-    pub fn keeps_waiting(&mut self, each_second: impl FnOnce()) -> bool {
-        if self.failure.is_none() && self.second.every(1) {
+    /// Returns whether mfsmaster should still be waited for. If not, [`Self::failure`] holds the reason. May be called at any rate: it
+    /// checks once a second, and calls `each_second` then.
+    pub fn should_keep_waiting(&mut self, each_second: impl FnOnce()) -> bool {
+        if self.failure.is_none() && self.check_timer.restart_if_elapsed(1) {
             each_second();
             self.failure = self.find_failure();
         }
         self.failure.is_none()
     }
 
+    /// Samples mfsmaster, records any progress for the demotion's deadline, and returns the reason to stop waiting if there is one.
     fn find_failure(&mut self) -> Option<StopFailure> {
-        let (job, seconds) = (self.job, self.job.settings.stop_wait);
-        if volume::is_shut_down(job) {
+        let (context, seconds) = (self.context, self.context.settings.stop_timeout);
+        if volume::is_shut_down(context) {
             return Some(StopFailure::FileSystemShutDown);
         }
-        let work = self.work.get_or_insert_with(|| Work::begin(&job.settings, None));
-        let now = uptime();
-        let worked_at = work.last(now, seconds);
+        let activity = self.activity.get_or_insert_with(|| ActivityMonitor::start(&context.settings, None));
+        let now = uptime_ms();
+        let worked_at = activity.sample_last_activity(now, seconds);
         let worked = std::mem::replace(&mut self.worked_at, worked_at) != worked_at;
         // MooseFS 3.0 sleeps in the same loop while its hourly save is still running in a child process.
-        let master = self.master_process().filter(|master| !is_saved_by_child(&job.settings, *master));
-        let phase = self.retries.observe(now, master.and_then(|master| self.machine.life_signs(master)), worked_at);
+        let master = self.find_master_pid().filter(|master| !is_saved_by_child(&context.settings, *master));
+        let phase = self.retries.observe(now, master.and_then(|master| self.machine.scheduler_state(master)), worked_at);
         let was_paused = matches!(std::mem::replace(&mut self.phase, phase), SavePhase::Paused { .. });
         // The retries have their own limit below, and their end must be a kill between two attempts, not a reboot.
         if worked || phase != SavePhase::NotRetrying {
@@ -157,95 +160,101 @@ impl<'a> StopMonitor<'a> {
                 if !was_paused {
                     self.prepare_next_attempt();
                 }
-                let gives_up = failing_for >= seconds * 1000 && !self.waits_for_unsaved_changes();
+                let gives_up = failing_for >= seconds * 1000 && !self.may_have_unsaved_changes();
                 gives_up.then_some(StopFailure::SaveFails { seconds })
             }
         }
     }
 
-    /// The unit's mfsmaster, or one that was started by hand.
-    fn master_process(&mut self) -> Option<u32> {
-        let settings = &self.job.settings;
-        let is_master = |process: &u32| holders::is_master(settings, &settings.proc.join(process.to_string()));
-        self.machine.master().or_else(|| machine::processes(&settings.proc).into_iter().filter(is_master).min())
+    /// Returns the pid of the unit's mfsmaster, or else of one that was started by hand.
+    fn find_master_pid(&mut self) -> Option<u32> {
+        let settings = &self.context.settings;
+        let is_master = |pid: &u32| blocking_processes::is_master(settings, &settings.proc.join(pid.to_string()));
+        self.machine.find_master_pid().or_else(|| machine::list_pids(&settings.proc).into_iter().filter(is_master).min())
     }
 
-    /// Frees what space there is for the next attempt, and learns from the failed one which version mfsmaster holds.
+    /// Frees as much space as possible for the next attempt, and learns from the failed attempt's emergency copy which metadata version
+    /// mfsmaster holds.
     fn prepare_next_attempt(&mut self) {
         if !self.waits_for_space {
-            self.job.log_demotion("mfsmaster failed to save its metadata, and tries again");
+            self.context.log_demotion("mfsmaster failed to save its metadata, and tries again");
         }
-        self.work.iter_mut().for_each(Work::renew_allowance);
-        let (settings, began) = (Arc::clone(&self.job.settings), self.began);
-        let version = program::aside(VOLUME_TIMEOUT, move || {
-            let version = read_emergency_version(&settings, began);
+        self.activity.iter_mut().for_each(ActivityMonitor::renew_allowance);
+        let (settings, started_at) = (Arc::clone(&self.context.settings), self.started_at);
+        let version = subprocess::run_in_thread_with_timeout(VOLUME_TIMEOUT, move || {
+            let version = read_emergency_version(&settings, started_at);
             // The first emergency copy goes to the volume, where its beginning takes all free space.
-            emergency::drop_cut(&settings.data_path);
-            space::make_room_for_save(&settings);
+            emergency::remove_truncated_emergency_file(&settings.data_path);
+            space::release_reserve_after_failed_save(&settings);
             version
         });
         self.version_in_memory = self.version_in_memory.max(version.flatten());
     }
 
-    /// Whether a kill could lose changes. On a full volume mfsmaster acknowledges changes that it cannot write to its changelog, so it is left
-    /// alone until a scan has found them all on the volume.
-    fn waits_for_unsaved_changes(&mut self) -> bool {
-        if !files::may_exist(&self.job.settings.run.join("was-full")) {
+    /// Returns whether a kill could lose changes, and starts a background scan of the changelogs when one is due. On a full volume
+    /// mfsmaster acknowledges changes that it cannot write to its changelog, so it is left alone until a scan has found them all on the
+    /// volume.
+    fn may_have_unsaved_changes(&mut self) -> bool {
+        if !files::may_exist(&self.context.settings.run_dir.join("was-full")) {
             return false;
         }
-        match self.scan.as_ref().map(|(result, age)| (result.try_recv(), age.past(SCAN_INTERVAL))) {
+        match self.scan.as_ref().map(|(result, age)| (result.try_recv(), age.has_elapsed(SCAN_INTERVAL_SECS))) {
             Some((Ok(true), _)) => return false,
             Some((Err(TryRecvError::Empty), _)) => {}
             Some((_, false)) => self.report_wait_for_space(),
             Some((_, true)) | None => {
-                let (data, in_memory, (sender, result)) = (self.job.settings.data_path.clone(), self.version_in_memory, channel());
-                let has_all = move || in_memory.is_some_and(|version| metadata::reach(&data).is_ok_and(|reached| reached >= version));
-                program::background(move || _ = sender.send(has_all()));
-                self.scan = Some((result, Clock::start()));
+                let (data, in_memory, (sender, result)) = (self.context.settings.data_path.clone(), self.version_in_memory, channel());
+                let has_all =
+                    move || in_memory.is_some_and(|version| metadata::reachable_version(&data).is_ok_and(|reached| reached >= version));
+                subprocess::spawn_detached(move || _ = sender.send(has_all()));
+                self.scan = Some((result, UptimeStopwatch::start()));
             }
         }
         true
     }
 
+    /// Logs and alerts, once, that the demotion is waiting for free space, and updates the report of the full volume.
     fn report_wait_for_space(&mut self) {
-        let settings = Arc::clone(&self.job.settings);
+        let settings = Arc::clone(&self.context.settings);
         if !std::mem::replace(&mut self.waits_for_space, true) {
             let message = format!(
                 "mfsmaster cannot save its metadata because {} is full, and may hold changes that are not on the volume. It is not killed, \
                  and nobody serves until it has saved them: delete other files from the volume on {}",
                 settings.mount_point, settings.node
             );
-            self.job.log_demotion(&message);
-            alert(Severity::Critical, "volume-full", &message);
+            self.context.log_demotion(&message);
+            raise_alert(AlertSeverity::Critical, "volume-full", &message);
         }
-        program::aside(VOLUME_TIMEOUT, move || space::report_full(&settings));
+        subprocess::run_in_thread_with_timeout(VOLUME_TIMEOUT, move || space::report_full(&settings));
     }
 }
 
 impl Drop for StopMonitor<'_> {
     fn drop(&mut self) {
         if self.waits_for_space {
-            self.job.forget("space");
+            self.context.remove_marker("space");
         }
     }
 }
 
-/// Whether a process of mfsmaster other than `master` has the file open into which the metadata are saved.
-fn is_saved_by_child(settings: &Settings, master: u32) -> bool {
-    let name = holders::master_name(settings);
-    let others = machine::processes(&settings.proc).into_iter().filter(|process| *process != master);
+/// Returns whether a process of mfsmaster other than `master_pid` has the file open into which the metadata are saved.
+fn is_saved_by_child(settings: &HaSettings, master_pid: u32) -> bool {
+    let name = blocking_processes::master_name(settings);
+    let others = machine::list_pids(&settings.proc).into_iter().filter(|process| *process != master_pid);
     others
         .map(|process| settings.proc.join(process.to_string()))
-        .filter(|process| files::first_line(&process.join("comm")).is_some_and(|command| command.starts_with(name)))
-        .any(|process| holders::open_files(&process).any(|file| file == settings.data_path.join(volume::HALF)))
+        .filter(|process| files::read_first_line(&process.join("comm")).is_some_and(|command| command.starts_with(name)))
+        .any(|process| {
+            blocking_processes::list_open_files(&process).any(|file| file == settings.data_path.join(volume::PARTIAL_METADATA_FILE))
+        })
 }
 
-/// The version in the header of an emergency copy that mfsmaster wrote after `since`, complete or not.
-fn read_emergency_version(settings: &Settings, since: SystemTime) -> Option<u64> {
-    let home = config::account(&settings.master_cfg, &settings.passwd).ok().and_then(|(_, _, home)| home.map(PathBuf::from));
-    let places = settings.emergency_places.iter().chain([&settings.data_path]).chain(&home);
-    let is_new = |file: &PathBuf| fs::metadata(file).and_then(|about| about.modified()).is_ok_and(|written| written >= since);
-    let copies = places.map(|place| place.join(emergency::NAME)).filter(is_new);
+/// Returns the highest metadata version in the header of any emergency copy that mfsmaster has written after `since`, complete or not.
+fn read_emergency_version(settings: &HaSettings, since: SystemTime) -> Option<u64> {
+    let home = config::resolve_master_account(&settings.master_cfg, &settings.passwd).ok().and_then(|(_, _, home)| home.map(PathBuf::from));
+    let directories = settings.emergency_directories.iter().chain([&settings.data_path]).chain(&home);
+    let is_new = |file: &PathBuf| fs::metadata(file).and_then(|attributes| attributes.modified()).is_ok_and(|written| written >= since);
+    let copies = directories.map(|directory| directory.join(emergency::EMERGENCY_FILE)).filter(is_new);
     copies.filter_map(|file| volume::read_header_version(&file).ok()).max()
 }
 
@@ -253,8 +262,9 @@ fn read_emergency_version(settings: &Settings, since: SystemTime) -> Option<u64>
 mod tests {
     use super::*;
 
-    /// The phase at each second of a process whose state, context switches and last work are given by the second.
-    fn phases(process: impl Fn(u64) -> (char, u64, u64)) -> Vec<SavePhase> {
+    /// Returns the phase at each of 60 seconds. `process` gives the state, the context switches and the time of the last work for each
+    /// second.
+    fn simulate_phases(process: impl Fn(u64) -> (char, u64, u64)) -> Vec<SavePhase> {
         let mut detector = RetryDetector::default();
         let observe = |second| {
             let (state, switches, worked_at) = process(second);
@@ -265,22 +275,22 @@ mod tests {
 
     #[test]
     fn pauses_between_attempts_count_from_the_first_failure() {
-        let seen = phases(|second| ('S', second / 10, second / 10 * 10));
-        assert_eq!(seen[2], SavePhase::NotRetrying);
-        assert_eq!(seen[3], SavePhase::Paused { failing_for: 3_000 });
-        assert_eq!(seen[11], SavePhase::Retrying);
-        assert_eq!(seen[55], SavePhase::Paused { failing_for: 55_000 });
+        let phases = simulate_phases(|second| ('S', second / 10, second / 10 * 10));
+        assert_eq!(phases[2], SavePhase::NotRetrying);
+        assert_eq!(phases[3], SavePhase::Paused { failing_for: 3_000 });
+        assert_eq!(phases[11], SavePhase::Retrying);
+        assert_eq!(phases[55], SavePhase::Paused { failing_for: 55_000 });
     }
 
     #[test]
     fn a_slow_disk_and_a_child_that_saves_are_no_retries() {
-        let slow_disk = phases(|second| ('D', second / 10, second / 10 * 10));
-        let child_saves = phases(|second| ('S', 1, second));
+        let slow_disk = simulate_phases(|second| ('D', second / 10, second / 10 * 10));
+        let child_saves = simulate_phases(|second| ('S', 1, second));
         assert!(slow_disk.iter().chain(&child_saves).all(|phase| *phase == SavePhase::NotRetrying));
     }
 
     #[test]
     fn a_sleep_that_never_ends_is_a_hang() {
-        assert!(phases(|_| ('S', 1, 0))[15..].iter().all(|phase| *phase == SavePhase::NotRetrying));
+        assert!(simulate_phases(|_| ('S', 1, 0))[15..].iter().all(|phase| *phase == SavePhase::NotRetrying));
     }
 }

@@ -1,4 +1,4 @@
-//! The file system on the replicated volume.
+//! Mounts and unmounts the file system on the replicated volume. The entry points are [`mount_volume`] and [`unmount_volume`].
 
 use std::ffi::OsString;
 use std::fs::{self, File};
@@ -10,14 +10,14 @@ use std::sync::Arc;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
 
+use super::blocking_processes;
+use super::context::{StepContext, UptimeStopwatch, run_with_timeout, sleep_before_retry};
 use super::deadline::record_progress;
-use super::holders;
-use super::job::{Clock, Job, call, pause};
 use crate::metadata::base;
-use crate::{corruption, program, readers};
+use crate::{corruption, readers, subprocess};
 
-/// What mfsmaster stores into, until that is complete.
-pub const HALF: &str = "metadata.mfs.back.tmp";
+/// The file into which mfsmaster saves its metadata until the save is complete.
+pub const PARTIAL_METADATA_FILE: &str = "metadata.mfs.back.tmp";
 
 /// Reads the version from the header of a metadata file, which need not be complete.
 pub fn read_header_version(path: &Path) -> io::Result<u64> {
@@ -27,108 +27,119 @@ pub fn read_header_version(path: &Path) -> io::Result<u64> {
     Ok(u64::from_be_bytes(version))
 }
 
-/// Whether XFS has shut itself down, as it does after corruption or an I/O error of its log. It stays mounted then, but every call fails.
-/// The check does not wait for the disk.
-pub fn is_shut_down(job: &Job) -> bool {
-    job.mounted() && !Path::new(&job.settings.mount_point).join(".").exists()
+/// Returns whether XFS has shut itself down, as it does after corruption or an I/O error of its log. It stays mounted then, but every call
+/// fails. The check does not wait for the disk.
+pub fn is_shut_down(context: &StepContext) -> bool {
+    context.is_mounted() && !Path::new(&context.settings.mount_point).join(".").exists()
 }
 
-pub fn mount(job: &Job) -> Result<(), String> {
-    let (device, point) = (&job.settings.device, &job.settings.mount_point);
-    if !job.mounted() {
-        run_mount(job).map_err(|said| {
+/// Mounts the volume unless something is mounted there already, and verifies that the mount point holds the DRBD device.
+pub fn mount_volume(context: &StepContext) -> Result<(), String> {
+    let (device, mount_point) = (&context.settings.device, &context.settings.mount_point);
+    if !context.is_mounted() {
+        // The damage is on both masters, because DRBD replicates it too.
+        run_mount(context).map_err(|output| {
             // On both masters: DRBD copies that, too.
-            let advice = if is_damage(&said) { "the file system is damaged, run `mfsctl restore-meta --repair-volume`: " } else { "" };
-            format!("{advice}mount {device}: {said}")
+            let advice =
+                if indicates_damage(&output) { "the file system is damaged, run `mfsctl restore-meta --repair-volume`: " } else { "" };
+            format!("{advice}mount {device}: {output}")
         })?;
     }
-    let from = job.mounted_from();
-    if from.as_ref() != Some(device) {
-        return Err(format!("{} is mounted on {point}, not {device}", from.as_deref().unwrap_or("nothing")));
+    let source = context.mount_source();
+    if source.as_ref() != Some(device) {
+        return Err(format!("{} is mounted on {mount_point}, not {device}", source.as_deref().unwrap_or("nothing")));
     }
-    job.log_promotion(&format!("{point} mounted"));
+    context.log_promotion(&format!("{mount_point} mounted"));
     Ok(())
 }
 
-/// Whether the output of `mount` names an error with which XFS refuses a damaged file system: `EUCLEAN`, `EBADMSG` or `EINVAL`.
-pub fn is_damage(mount_output: &str) -> bool {
+/// Returns whether the output of `mount` names an error with which XFS refuses a damaged file system: `EUCLEAN`, `EBADMSG` or `EINVAL`.
+pub fn indicates_damage(mount_output: &str) -> bool {
     ["needs cleaning", "Bad message", "bad superblock"].iter().any(|error| mount_output.contains(error))
 }
 
 /// Mounts the volume, which replays the log of its file system.
-pub fn run_mount(job: &Job) -> Result<String, String> {
-    call(60, "mount", &["-t", "xfs", "-o", "noatime,nodev,nosuid,noexec", &job.settings.device, &job.settings.mount_point])
+pub fn run_mount(context: &StepContext) -> Result<String, String> {
+    run_with_timeout(
+        60,
+        "mount",
+        &["-t", "xfs", "-o", "noatime,nodev,nosuid,noexec", &context.settings.device, &context.settings.mount_point],
+    )
 }
 
 /// Mounts a file system once more that has shut down because of corruption, to leave the record on it. The other master finds it there, even
 /// if this one never comes back. That costs little time, because this mount replays the log in place of the other master's.
-fn record_corruption_on_volume(job: &Job) -> Result<(), String> {
-    if corruption::check_kernel_log(&job.settings) && job.primary() && run_mount(job).is_ok() {
-        let settings = Arc::clone(&job.settings);
-        program::aside(Duration::from_secs(5), move || corruption::exchange_records(&settings));
+fn record_corruption_on_volume(context: &StepContext) -> Result<(), String> {
+    if corruption::check_kernel_log(&context.settings) && context.is_primary() && run_mount(context).is_ok() {
+        let settings = Arc::clone(&context.settings);
+        subprocess::run_in_thread_with_timeout(Duration::from_secs(5), move || corruption::exchange_records(&settings));
     }
-    release_mount_point(job)
+    release_mount_point(context)
 }
 
 /// Unmounts whatever is at the mount point. Processes that keep it busy are killed, and this process's own readers interrupted.
-pub fn release_mount_point(job: &Job) -> Result<(), String> {
-    let (point, clock) = (&job.settings.mount_point, Clock::start());
-    while job.mounted() {
-        readers::interrupt_all();
-        let unmounted = umount(10, Path::new(point));
-        if !job.mounted() {
+pub fn release_mount_point(context: &StepContext) -> Result<(), String> {
+    let (mount_point, stopwatch) = (&context.settings.mount_point, UptimeStopwatch::start());
+    while context.is_mounted() {
+        readers::interrupt_all_readers();
+        let unmounted = run_umount(10, Path::new(mount_point));
+        if !context.is_mounted() {
             break;
         }
-        if clock.past(20) {
-            return job.cannot_demote(format!("umount {point}: {}", unmounted.err().unwrap_or_default()));
+        if stopwatch.has_elapsed(20) {
+            return context.fail_demotion(format!("umount {mount_point}: {}", unmounted.err().unwrap_or_default()));
         }
-        // Else another mount was below it.
+        // If the unmount succeeded, another mount was below it.
         if unmounted.is_err() {
-            holders::kill_users(job, Path::new(point));
-            pause();
+            blocking_processes::kill_mount_users(context, Path::new(mount_point));
+            sleep_before_retry();
         }
     }
     Ok(())
 }
 
-pub fn unmount(job: &Job) -> Result<(), String> {
-    let was_shut_down = is_shut_down(job);
-    if job.mounted() {
-        write_out(job);
+/// Flushes the saved metadata, and unmounts the volume from its mount point and from any other place. Records the corruption if the file
+/// system had shut down. Only a failure at the regular mount point is an error.
+pub fn unmount_volume(context: &StepContext) -> Result<(), String> {
+    let was_shut_down = is_shut_down(context);
+    if context.is_mounted() {
+        flush_saved_metadata(context);
     }
-    release_mount_point(job)?;
+    release_mount_point(context)?;
     if was_shut_down {
         record_progress();
-        record_corruption_on_volume(job)?;
+        record_corruption_on_volume(context)?;
     }
-    job.log_demotion(&format!("{} unmounted", job.settings.mount_point));
+    context.log_demotion(&format!("{} unmounted", context.settings.mount_point));
     // Somebody may have mounted or bound the volume at another place, too: each of these mounts holds the device.
-    for place in mounts(job) {
-        job.log_demotion(&format!("{} is mounted at {}, too: unmounting it", job.settings.device, place.display()));
-        let unmounted = umount(5, &place).or_else(|_| {
-            holders::kill_users(job, &place);
-            pause();
-            umount(5, &place)
+    for path in list_volume_mounts(context) {
+        context.log_demotion(&format!("{} is mounted at {}, too: unmounting it", context.settings.device, path.display()));
+        let unmounted = run_umount(5, &path).or_else(|_| {
+            blocking_processes::kill_mount_users(context, &path);
+            sleep_before_retry();
+            run_umount(5, &path)
         });
-        if let Err(said) = unmounted {
-            job.log_demotion(&format!("umount {}: {said}", place.display()));
+        if let Err(output) = unmounted {
+            context.log_demotion(&format!("umount {}: {output}", path.display()));
         }
     }
     Ok(())
 }
 
-fn umount(seconds: u64, point: &Path) -> Result<String, String> {
-    program::run(Duration::from_secs(seconds), Command::new("umount").arg(point))
+/// Runs `umount` with a timeout, and returns its output.
+fn run_umount(timeout_seconds: u64, mount_point: &Path) -> Result<String, String> {
+    subprocess::run_with_timeout(Duration::from_secs(timeout_seconds), Command::new("umount").arg(mount_point))
 }
 
-/// Where the volume is mounted.
-pub fn mounts(job: &Job) -> Vec<PathBuf> {
-    let place = |line: &str| Some(unescaped(line.strip_prefix(&job.settings.device)?.strip_prefix(' ')?.split(' ').next()?));
-    job.machine().mounts().lines().filter_map(place).collect()
+/// Returns every path at which the DRBD device is mounted.
+pub fn list_volume_mounts(context: &StepContext) -> Vec<PathBuf> {
+    let parse_mount_point =
+        |line: &str| Some(unescape_mount_path(line.strip_prefix(&context.settings.device)?.strip_prefix(' ')?.split(' ').next()?));
+    context.machine().read_mount_table().lines().filter_map(parse_mount_point).collect()
 }
 
-/// The kernel writes blanks and backslashes as `\040` and `\134`.
-fn unescaped(name: &str) -> PathBuf {
+/// Decodes a path from `/proc/mounts`, where the kernel writes spaces and backslashes as `\040` and `\134`.
+fn unescape_mount_path(name: &str) -> PathBuf {
     let mut parts = name.split('\\');
     let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
     for part in parts {
@@ -139,39 +150,43 @@ fn unescaped(name: &str) -> PathBuf {
     OsString::from_vec(bytes).into()
 }
 
-/// What mfsmaster has just stored, but did not flush. Gigabytes on a slow disk or line take longer than an unmount may, so they go first, as long as
-/// some get through. Only the thread in the background touches the volume: on a disk that hangs even a look at a name may never end.
-fn write_out(job: &Job) {
-    let (data, (writes, written)) = (job.settings.data_path.clone(), channel::<()>());
-    program::background(move || {
-        // What it was storing when its time was over nobody can read: gigabytes that need not be written.
-        if matches!(base::try_read(&data, HALF), Ok(None)) {
-            let _ = fs::remove_file(data.join(HALF));
+/// Flushes the metadata that mfsmaster has just saved, and waits for as long as data reach the disk. Gives up after five seconds without
+/// progress.
+///
+/// Gigabytes on a slow disk or link take longer than an unmount may, so they are flushed first. Only a background thread touches the
+/// volume, because on a hanging disk even the lookup of a name may never return.
+fn flush_saved_metadata(context: &StepContext) {
+    let (data, (done_sender, done)) = (context.settings.data_path.clone(), channel::<()>());
+    subprocess::spawn_detached(move || {
+        // A save that was interrupted is unreadable, so its gigabytes need not be written.
+        if matches!(base::try_read_base(&data, PARTIAL_METADATA_FILE), Ok(None)) {
+            let _ = fs::remove_file(data.join(PARTIAL_METADATA_FILE));
         }
-        for name in [HALF, "metadata.mfs"] {
+        for name in [PARTIAL_METADATA_FILE, "metadata.mfs"] {
             let _ = File::open(data.join(name)).and_then(|file| file.sync_all());
         }
-        drop(writes);
+        drop(done_sender);
     });
-    let (mut last, mut since) = (None, Clock::start());
-    while written.recv_timeout(Duration::from_millis(100)) == Err(RecvTimeoutError::Timeout) {
-        let now = progress(job);
-        if now != last {
-            (last, since) = (now, Clock::start());
+    let (mut last, mut idle_timer) = (None, UptimeStopwatch::start());
+    while done.recv_timeout(Duration::from_millis(100)) == Err(RecvTimeoutError::Timeout) {
+        let counters = read_write_counters(context);
+        if counters != last {
+            (last, idle_timer) = (counters, UptimeStopwatch::start());
             record_progress();
-        } else if since.past(5) {
-            // A disk that empties its cache hangs for some seconds, too.
-            return job.log_demotion("the stored metadata do not get to the disk");
+        } else if idle_timer.has_elapsed(5) {
+            // A disk that is flushing its cache also stalls for some seconds.
+            return context.log_demotion("the stored metadata do not get to the disk");
         }
     }
 }
 
-/// Sectors that were written, and requests under way: some kernels count the first when they begin, others when they are done.
-fn progress(job: &Job) -> Option<[String; 2]> {
-    let table = fs::read_to_string(job.settings.proc.join("diskstats")).ok()?;
+/// Returns the DRBD device's written sectors and requests in flight from `/proc/diskstats`. Both are needed, because some kernels count
+/// sectors when a request begins and others when it completes.
+fn read_write_counters(context: &StepContext) -> Option<[String; 2]> {
+    let table = fs::read_to_string(context.settings.proc.join("diskstats")).ok()?;
     table.lines().find_map(|line| match line.split_whitespace().collect::<Vec<_>>()[..] {
-        ["147", minor, _, _, _, _, _, _, _, sectors, _, flying, ..] if minor == job.settings.minor => {
-            Some([sectors, flying].map(str::to_owned))
+        ["147", minor, _, _, _, _, _, _, _, sectors, _, in_flight, ..] if minor == context.settings.minor => {
+            Some([sectors, in_flight].map(str::to_owned))
         }
         _ => None,
     })

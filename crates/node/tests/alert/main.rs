@@ -1,12 +1,13 @@
-//! The sender of alerts, as it runs on a master: its queue in a directory of its own, curl against real little servers for mail and
-//! webhooks on loopback.
+//! Tests `mfs-alert`, the sender of alerts, as it runs on a master. Start with `sandbox::AlertSandbox`.
+//!
+//! Its queue is in a temporary directory, and the real curl talks to small mail and webhook servers on the loopback interface.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 #[path = "../ha/built.rs"]
 mod built;
-mod harm;
+mod cli;
+mod durability;
 mod mail;
-mod people;
 mod queue;
 mod sandbox;
 mod server;

@@ -1,4 +1,4 @@
-//! A master's world for the sender of alerts, in a directory.
+//! The environment of `mfs-alert` on a master, in a temporary directory. The entry point is [`AlertSandbox`].
 
 use std::ffi::OsStr;
 use std::fs;
@@ -11,54 +11,60 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::built;
-use crate::server::Hook;
+use crate::server::WebhookServer;
 
-/// A sandboxed master with the sender installed.
-pub struct Node {
+/// A temporary directory with the settings and the queue of `mfs-alert`, and with fakes of `hostname`, `logger` and `systemctl`. The fake
+/// `logger` appends to the file `log`.
+pub struct AlertSandbox {
     pub dir: tempfile::TempDir,
 }
 
-impl Node {
-    /// Settings as the node's file has them, shell assignments; short pauses are set already.
+impl AlertSandbox {
+    /// Creates a sandbox with short retry delays. `settings` are further shell assignments, as in the node's settings file.
     pub fn new(settings: &str) -> Self {
-        // Before any test measures a time.
+        // Build the program now, before any test measures a duration.
         built::program();
         let node = Self { dir: tempfile::tempdir().unwrap() };
         let dir = node.dir.path().display().to_string();
         fs::create_dir(node.path("bin")).unwrap();
-        node.program("bin/hostname", "#!/bin/sh\necho m1.example.com\n");
-        node.program("bin/logger", &format!("#!/bin/sh\nshift 3\necho \"$*\" >>{dir}/log\n"));
-        node.program("bin/systemctl", "#!/bin/sh\necho active\n");
-        let path = quote(&format!("{dir}/bin:{}", std::env::var("PATH").unwrap()));
-        node.set("# Written by mfsctl.\nNODE=m1\nCLUSTER=test\nHOOK_SECRET=''\nTOKEN_SECRET=''\nHEADERS=0\nCA=''");
-        node.set(&format!("RUN={dir}/run VAR={dir}/var PATH={path} FIRST_PAUSE=1 LAST_PAUSE=2 CONNECT=20 DEADLINE=20 NAP=0.1\n{settings}"));
-        // What the path unit makes.
-        for sub in ["run/in", "var/in"] {
-            fs::create_dir_all(node.path(sub)).unwrap();
+        node.write_executable("bin/hostname", "#!/bin/sh\necho m1.example.com\n");
+        node.write_executable("bin/logger", &format!("#!/bin/sh\nshift 3\necho \"$*\" >>{dir}/log\n"));
+        node.write_executable("bin/systemctl", "#!/bin/sh\necho active\n");
+        let path = shell_quote(&format!("{dir}/bin:{}", std::env::var("PATH").unwrap()));
+        node.add_settings("# Written by mfsctl.\nNODE=m1\nCLUSTER=test\nHOOK_SECRET=''\nTOKEN_SECRET=''\nHEADERS=0\nCA=''");
+        node.add_settings(&format!(
+            "RUN={dir}/run VAR={dir}/var PATH={path} FIRST_PAUSE=1 LAST_PAUSE=2 CONNECT=20 DEADLINE=20 NAP=0.1\n{settings}"
+        ));
+        // On a real node, the path unit creates these directories.
+        for relative_path in ["run/in", "var/in"] {
+            fs::create_dir_all(node.path(relative_path)).unwrap();
         }
         node
     }
 
-    pub fn path(&self, sub: &str) -> PathBuf {
-        self.dir.path().join(sub)
+    /// Returns the absolute path of a file in the sandbox.
+    pub fn path(&self, relative_path: &str) -> PathBuf {
+        self.dir.path().join(relative_path)
     }
 
-    pub fn read(&self, sub: &str) -> String {
-        fs::read_to_string(self.path(sub)).unwrap_or_default()
+    /// Returns the content of a file in the sandbox, or an empty string if it cannot be read.
+    pub fn read(&self, relative_path: &str) -> String {
+        fs::read_to_string(self.path(relative_path)).unwrap_or_default()
     }
 
-    pub fn program(&self, sub: &str, text: &str) {
-        fs::write(self.path(sub), text).unwrap();
-        fs::set_permissions(self.path(sub), fs::Permissions::from_mode(0o755)).unwrap();
+    /// Writes an executable file into the sandbox.
+    pub fn write_executable(&self, relative_path: &str, text: &str) {
+        fs::write(self.path(relative_path), text).unwrap();
+        fs::set_permissions(self.path(relative_path), fs::Permissions::from_mode(0o755)).unwrap();
     }
 
-    /// Adds to the settings.
-    pub fn set(&self, more: &str) {
-        fs::write(self.path("conf"), self.read("conf") + more + "\n").unwrap();
+    /// Appends shell assignments to the settings file. The last assignment of a variable wins.
+    pub fn add_settings(&self, settings: &str) {
+        fs::write(self.path("conf"), self.read("conf") + settings + "\n").unwrap();
     }
 
-    /// Something that runs with this node's settings, and without the machine's proxy.
-    fn here(&self, program: impl AsRef<OsStr>) -> Command {
+    /// Returns a command for `program` that uses this sandbox's settings and ignores the machine's proxy variables.
+    fn sandboxed_command(&self, program: impl AsRef<OsStr>) -> Command {
         let mut command = Command::new(program);
         for proxy in ["http_proxy", "https_proxy", "all_proxy", "no_proxy"] {
             command.env_remove(proxy).env_remove(proxy.to_uppercase());
@@ -67,144 +73,151 @@ impl Node {
         command
     }
 
-    pub fn command(&self, args: &[&str]) -> Command {
-        let mut command = self.here(built::program());
+    /// Returns the command `mfs-alert ARGS` for this sandbox, without starting it.
+    pub fn alert_command(&self, args: &[&str]) -> Command {
+        let mut command = self.sandboxed_command(built::program());
         command.arg("alert").args(args);
         command
     }
 
-    /// What `mfs-alert test` tells.
+    /// Runs `mfs-alert test`, which must succeed, and returns its parsed result lines.
     #[track_caller]
-    pub fn test(&self) -> Vec<Tried> {
-        results(self.says(&["test"]).as_bytes())
+    pub fn run_delivery_test(&self) -> Vec<DeliveryTestRow> {
+        parse_delivery_test(self.alert_stdout(&["test"]).as_bytes())
     }
 
-    /// Runs `mfs-alert ARGS` to its end.
-    pub fn run(&self, args: &[&str]) -> Output {
-        self.command(args).output().unwrap()
+    /// Runs `mfs-alert ARGS` and waits for it to exit.
+    pub fn run_alert(&self, args: &[&str]) -> Output {
+        self.alert_command(args).output().unwrap()
     }
 
-    /// What `mfs-alert ARGS` prints; it must succeed.
+    /// Runs `mfs-alert ARGS`, asserts that it succeeds, and returns its standard output.
     #[track_caller]
-    pub fn says(&self, args: &[&str]) -> String {
-        let out = self.run(args);
+    pub fn alert_stdout(&self, args: &[&str]) -> String {
+        let out = self.run_alert(args);
         assert!(out.status.success(), "{args:?}: {out:?}");
         String::from_utf8(out.stdout).unwrap()
     }
 
-    /// The worker in the background.
-    pub fn worker(&self) -> Running {
-        Running(self.command(&["work"]).process_group(0).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap())
+    /// Starts `mfs-alert work` in the background, in a process group of its own.
+    pub fn spawn_worker(&self) -> WorkerProcess {
+        WorkerProcess(self.alert_command(&["work"]).process_group(0).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap())
     }
 
-    /// Runs the worker until nothing is waiting.
+    /// Runs the worker until it exits, which it does when no alert is pending. Panics after two minutes.
     #[track_caller]
-    pub fn work(&self) {
+    pub fn drain_queue(&self) {
         let end = Instant::now() + Duration::from_secs(120);
-        let mut worker = self.worker();
+        let mut worker = self.spawn_worker();
         while worker.0.try_wait().unwrap().is_none() {
-            assert!(Instant::now() < end, "it does not end; log:\n{}\n{}", self.read("log"), self.says(&["queue"]));
+            assert!(Instant::now() < end, "it does not end; log:\n{}\n{}", self.read("log"), self.alert_stdout(&["queue"]));
             std::thread::sleep(Duration::from_millis(20));
         }
     }
 
-    /// Runs a script where mounts are its own; `$D` is the node's directory, `$P` the program. Needs root.
+    /// Runs a shell script in a private mount namespace and asserts that it succeeds. `$D` is the sandbox's directory and `$P` the node
+    /// program. Needs root.
     #[track_caller]
-    pub fn in_a_mount_namespace(&self, script: &str) -> Output {
-        let mut unshare = self.here("unshare");
+    pub fn run_in_mount_namespace(&self, script: &str) -> Output {
+        let mut unshare = self.sandboxed_command("unshare");
         unshare.args(["-m", "--propagation", "private", "sh", "-c", script]);
         let out = unshare.env("D", self.dir.path()).env("P", built::program()).output().unwrap();
         assert!(out.status.success(), "{out:?}: {}", self.read("log"));
         out
     }
 
-    /// Drops one alert as the takeover does.
-    pub fn alert(&self, severity: &str, kind: &str, text: impl AsRef<[u8]>) {
-        self.drop_in("run/in", severity, kind, text.as_ref());
+    /// Writes one alert to the inbox, as the HA agent does.
+    pub fn raise_alert(&self, severity: &str, kind: &str, text: impl AsRef<[u8]>) {
+        self.write_inbox_file("run/in", severity, kind, text.as_ref());
     }
 
-    /// Notices `alert N`.
-    pub fn alerts(&self, numbers: RangeInclusive<usize>) {
-        numbers.for_each(|n| self.alert("notice", "test", format!("alert {n}")));
+    /// Raises one notice with the text `alert N` for each number.
+    pub fn raise_numbered_alerts(&self, numbers: RangeInclusive<usize>) {
+        numbers.for_each(|n| self.raise_alert("notice", "test", format!("alert {n}")));
     }
 
-    /// What a node says that is about to reboot.
-    pub fn last_words(&self, text: &str) {
-        self.drop_in("var/in", "critical", "self-fence", text.as_bytes());
+    /// Writes a critical `self-fence` alert to the inbox on disk, as a node does that is about to reboot.
+    pub fn raise_self_fence_alert(&self, text: &str) {
+        self.write_inbox_file("var/in", "critical", "self-fence", text.as_bytes());
     }
 
-    fn drop_in(&self, sub: &str, severity: &str, kind: &str, text: &[u8]) {
+    /// Writes a complete alert file with a unique name to the directory `inbox`.
+    fn write_inbox_file(&self, inbox: &str, severity: &str, kind: &str, text: &[u8]) {
         static NUMBER: AtomicU32 = AtomicU32::new(100_000);
         let name = format!("4711.7.{}", NUMBER.fetch_add(1, Ordering::Relaxed));
-        fs::write(self.path(sub).join(name), [format!("{severity}\n{kind}\n").as_bytes(), text, b"\n.\n"].concat()).unwrap();
+        fs::write(self.path(inbox).join(name), [format!("{severity}\n{kind}\n").as_bytes(), text, b"\n.\n"].concat()).unwrap();
     }
 
+    /// Polls until `condition` is true. Panics with `description` and the log after one minute.
     #[track_caller]
-    pub fn until(&self, what: &str, holds: impl Fn(&Self) -> bool) {
+    pub fn wait_until(&self, description: &str, condition: impl Fn(&Self) -> bool) {
         let end = Instant::now() + Duration::from_secs(60);
-        while !holds(self) {
-            assert!(Instant::now() < end, "{what} did not happen; log:\n{}", self.read("log"));
+        while !condition(self) {
+            assert!(Instant::now() < end, "{description} did not happen; log:\n{}", self.read("log"));
             std::thread::sleep(Duration::from_millis(20));
         }
     }
 
-    /// So many files lie in a directory.
-    pub fn count(&self, sub: &str) -> usize {
-        fs::read_dir(self.path(sub)).map_or(0, Iterator::count)
+    /// Returns the number of entries in a directory of the sandbox, or 0 if it does not exist.
+    pub fn count_entries(&self, relative_path: &str) -> usize {
+        fs::read_dir(self.path(relative_path)).map_or(0, Iterator::count)
     }
 }
 
-/// A process of a test, ended with it.
-pub struct Running(pub Child);
+/// A running `mfs-alert work`, which is killed on drop.
+pub struct WorkerProcess(pub Child);
 
-impl Drop for Running {
+impl Drop for WorkerProcess {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
 }
 
-/// Settings of a mail account.
-pub fn account(number: usize, port: u16, security: &str) -> String {
+/// Returns the settings of mail account `number` for a server at a loopback port. They also set the count of accounts to `number`.
+pub fn account_settings(number: usize, port: u16, security: &str) -> String {
     format!(
         "ACCOUNTS={number}\nA{number}_HOST=127.0.0.1\nA{number}_PORT={port}\nA{number}_SECURITY={security}\n\
          A{number}_FROM=mfs@example.com\nA{number}_LOGIN=''\nA{number}_PASSWORD=''\n"
     )
 }
 
-/// Settings of a webhook.
-pub fn hook(hook: &Hook) -> String {
-    format!("HOOK_SECRET=http://{}/T0/path-secret\n", hook.address)
+/// Returns the setting that makes `server` the webhook, with a secret path in its URL.
+pub fn webhook_settings(server: &WebhookServer) -> String {
+    format!("HOOK_SECRET=http://{}/T0/path-secret\n", server.address)
 }
 
-/// A webhook that takes nothing.
-pub fn hook_away() -> Hook {
-    Hook::start(&["503 Service Unavailable\r\n\r\nback soon"])
+/// Starts a webhook server that answers every request with status 503.
+pub fn start_unavailable_webhook() -> WebhookServer {
+    WebhookServer::start(&["503 Service Unavailable\r\n\r\nback soon"])
 }
 
-/// As mfsctl quotes a value.
-pub fn quote(value: &str) -> String {
+/// Quotes a value for the settings file, as mfsctl does.
+pub fn shell_quote(value: &str) -> String {
     format!("'{}'", value.replace('\'', r"'\''"))
 }
 
-/// A line of `mfs-alert test`, with the fields that mfsctl needs.
+/// One result line of `mfs-alert test`, with the fields that mfsctl needs.
 #[derive(Debug)]
-pub struct Tried {
-    pub way: String,
+pub struct DeliveryTestRow {
+    /// `worker`, `mail` or `webhook`.
+    pub channel: String,
     pub account: String,
     pub to: String,
     pub ok: bool,
-    pub curl: i64,
-    pub words: String,
+    pub curl_status: i64,
+    /// The server's response, or the reason for the failure.
+    pub message: String,
     pub seconds: f64,
 }
 
-pub fn results(printed: &[u8]) -> Vec<Tried> {
+/// Parses the output of `mfs-alert test`, which has one JSON object per line.
+pub fn parse_delivery_test(stdout: &[u8]) -> Vec<DeliveryTestRow> {
     let row = |line: &str| {
         let json: serde_json::Value = serde_json::from_str(line).unwrap();
-        let [way, account, to, words] = ["way", "account", "to", "words"].map(|name| json[name].as_str().unwrap().to_owned());
-        let (ok, curl, seconds) = (json["ok"].as_bool().unwrap(), json["curl"].as_i64().unwrap(), json["seconds"].as_f64().unwrap());
-        Tried { way, account, to, ok, curl, words, seconds }
+        let [channel, account, to, message] = ["way", "account", "to", "words"].map(|name| json[name].as_str().unwrap().to_owned());
+        let (ok, curl_status, seconds) = (json["ok"].as_bool().unwrap(), json["curl"].as_i64().unwrap(), json["seconds"].as_f64().unwrap());
+        DeliveryTestRow { channel, account, to, ok, curl_status, message, seconds }
     };
-    std::str::from_utf8(printed).unwrap().lines().map(row).collect()
+    std::str::from_utf8(stdout).unwrap().lines().map(row).collect()
 }

@@ -1,4 +1,5 @@
-//! A little mail server and a little webhook, with what real ones do to their clients.
+//! A small SMTP server ([`MailServer`]) and a small HTTP server ([`WebhookServer`]) that record what they receive and can misbehave as real
+//! ones do.
 #![allow(dead_code)]
 
 use std::io::{Read, Write};
@@ -18,13 +19,14 @@ use openssl::ssl::{SslAcceptor, SslMethod};
 use openssl::x509::extension::{BasicConstraints, SubjectAlternativeName};
 use openssl::x509::{X509, X509NameBuilder};
 
-/// A key and a certificate signed with itself, for these addresses.
-pub struct Identity {
+/// A private key and its self-signed certificate.
+pub struct TlsIdentity {
     key: PKey<Private>,
     certificate: X509,
 }
 
-impl Identity {
+impl TlsIdentity {
+    /// Generates a key and a certificate that is valid for these IP addresses.
     pub fn new(addresses: &[&str]) -> Self {
         let key = PKey::from_rsa(Rsa::generate(2048).unwrap()).unwrap();
         let mut name = X509NameBuilder::new().unwrap();
@@ -51,11 +53,12 @@ impl Identity {
         Self { key, certificate: builder.build() }
     }
 
-    /// The certificate as PEM.
+    /// Returns the certificate in PEM format.
     pub fn pem(&self) -> String {
         String::from_utf8(self.certificate.to_pem().unwrap()).unwrap()
     }
 
+    /// Returns a TLS acceptor that presents this certificate.
     fn acceptor(&self) -> SslAcceptor {
         let mut builder = SslAcceptor::mozilla_intermediate_v5(SslMethod::tls()).unwrap();
         builder.set_private_key(&self.key).unwrap();
@@ -64,9 +67,9 @@ impl Identity {
     }
 }
 
-/// A mail that was taken.
+/// A mail that the server has accepted.
 #[derive(Debug, Clone)]
-pub struct Mail {
+pub struct ReceivedMail {
     pub from: String,
     pub to: Vec<String>,
     pub data: String,
@@ -74,135 +77,142 @@ pub struct Mail {
     pub tls: bool,
 }
 
-impl Mail {
-    /// A header's value, unfolded.
+impl ReceivedMail {
+    /// Returns the unfolded value of a header. Panics if the mail has no such header.
     pub fn header(&self, name: &str) -> String {
         let head = self.data.split("\r\n\r\n").next().unwrap().replace("\r\n ", " ");
         let line = head.lines().find_map(|l| l.strip_prefix(&format!("{name}: ")).map(str::to_owned));
         line.unwrap_or_else(|| panic!("no {name} in {}", self.data))
     }
 
-    /// The text, decoded.
+    /// Returns the body, decoded from base64 if necessary.
     pub fn text(&self) -> String {
         let body = self.data.split_once("\r\n\r\n").unwrap().1;
         if self.header("Content-Transfer-Encoding") == "base64" {
-            let packed: String = body.split_whitespace().collect();
-            return String::from_utf8(decode_block(&packed).unwrap()).unwrap();
+            let encoded: String = body.split_whitespace().collect();
+            return String::from_utf8(decode_block(&encoded).unwrap()).unwrap();
         }
         body.replace("\r\n", "\n")
     }
 }
 
-/// How a mail server behaves.
+/// How a [`MailServer`] behaves. By default it accepts every mail, without TLS and without a login.
 #[derive(Default)]
-pub struct Manners {
-    /// Its certificate; without `implicit` offered by STARTTLS.
-    pub identity: Option<Identity>,
-    /// TLS from the first byte.
-    pub implicit: bool,
-    /// User and password it asks for.
+pub struct MailServerBehaviour {
+    /// The server's certificate. It is offered by STARTTLS, unless `implicit_tls` is set.
+    pub identity: Option<TlsIdentity>,
+    /// Whether a connection uses TLS from its first byte.
+    pub implicit_tls: bool,
+    /// The user name and the password that the server requires.
     pub login: Option<(&'static str, &'static str)>,
-    /// What it says instead of a greeting, and hangs up.
-    pub greeting: Option<&'static str>,
-    /// Receivers refused, and how.
-    pub refused: Vec<(&'static str, &'static str)>,
-    /// So many RCPT are put off with 451 first.
-    pub grey: usize,
-    /// Says nothing at all.
+    /// A reply that is sent in place of the greeting, after which the server closes the connection.
+    pub rejection: Option<&'static str>,
+    /// Recipients that are rejected, each with the reply to its `RCPT`.
+    pub rejected_recipients: Vec<(&'static str, &'static str)>,
+    /// The number of `RCPT` commands that are deferred with 451 before any is accepted.
+    pub greylist_count: usize,
+    /// Whether the server accepts connections but never sends anything.
     pub silent: bool,
-    /// Takes this long after the end of a message, and then has it.
-    pub slow: Duration,
-    /// Gone meanwhile: connections are closed at once.
+    /// The delay between the end of a message and its acceptance.
+    pub accept_delay: Duration,
+    /// While this is set, the server closes every connection at once.
     pub down: Arc<AtomicBool>,
 }
 
-struct Shared {
-    manners: Manners,
+/// The state that a [`MailServer`] shares with the threads of its connections.
+struct MailServerState {
+    behaviour: MailServerBehaviour,
     acceptor: Option<SslAcceptor>,
-    grey: AtomicUsize,
-    mails: Mutex<Vec<Mail>>,
-    said: Mutex<Vec<String>>,
+    greylist_remaining: AtomicUsize,
+    mails: Mutex<Vec<ReceivedMail>>,
+    commands: Mutex<Vec<String>>,
 }
 
-/// A mail server at work.
+/// An SMTP server that runs in background threads until the test process exits.
 pub struct MailServer {
     pub port: u16,
-    shared: Arc<Shared>,
+    shared: Arc<MailServerState>,
 }
 
-trait Wire: Read + Write {}
-impl<T: Read + Write> Wire for T {}
+/// A connection with or without TLS.
+trait DuplexStream: Read + Write {}
+impl<T: Read + Write> DuplexStream for T {}
 
 impl MailServer {
-    pub fn start(manners: Manners) -> Self {
-        Self::on(TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap(), manners)
+    /// Starts a server on a free loopback port.
+    pub fn start(behaviour: MailServerBehaviour) -> Self {
+        Self::start_on(TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap(), behaviour)
     }
 
-    /// At work on a listener made elsewhere (in another network namespace).
-    pub fn on(listener: TcpListener, manners: Manners) -> Self {
+    /// Starts a server on an existing listener, which may belong to another network namespace.
+    pub fn start_on(listener: TcpListener, behaviour: MailServerBehaviour) -> Self {
         let port = listener.local_addr().unwrap().port();
-        let acceptor = manners.identity.as_ref().map(Identity::acceptor);
-        let grey = AtomicUsize::new(manners.grey);
-        let shared = Arc::new(Shared { manners, acceptor, grey, mails: Mutex::default(), said: Mutex::default() });
-        let at_work = Arc::clone(&shared);
+        let acceptor = behaviour.identity.as_ref().map(TlsIdentity::acceptor);
+        let greylist_remaining = AtomicUsize::new(behaviour.greylist_count);
+        let shared =
+            Arc::new(MailServerState { behaviour, acceptor, greylist_remaining, mails: Mutex::default(), commands: Mutex::default() });
+        let listener_state = Arc::clone(&shared);
         thread::spawn(move || {
             for stream in listener.incoming().flatten() {
-                let shared = Arc::clone(&at_work);
-                thread::spawn(move || shared.serve(stream));
+                let shared = Arc::clone(&listener_state);
+                thread::spawn(move || shared.serve_connection(stream));
             }
         });
         Self { port, shared }
     }
 
-    pub fn mails(&self) -> Vec<Mail> {
+    /// Returns the mails that were accepted so far, oldest first.
+    pub fn mails(&self) -> Vec<ReceivedMail> {
         self.shared.mails.lock().unwrap().clone()
     }
 
-    /// Everything clients said, line by line.
-    pub fn said(&self) -> Vec<String> {
-        self.shared.said.lock().unwrap().clone()
+    /// Returns the SMTP command lines that clients have sent so far.
+    pub fn received_commands(&self) -> Vec<String> {
+        self.shared.commands.lock().unwrap().clone()
     }
 
-    /// Waits for so many mails.
+    /// Waits until at least `count` mails were accepted, and returns all of them. Panics on a timeout.
     #[track_caller]
-    pub fn wait(&self, count: usize, seconds: u64) -> Vec<Mail> {
-        let end = Instant::now() + Duration::from_secs(seconds);
+    pub fn wait_for_mails(&self, count: usize, timeout_seconds: u64) -> Vec<ReceivedMail> {
+        let end = Instant::now() + Duration::from_secs(timeout_seconds);
         while self.mails().len() < count {
-            assert!(Instant::now() < end, "{} mails instead of {count}; it heard: {:?}", self.mails().len(), self.said());
+            assert!(Instant::now() < end, "{} mails instead of {count}; it heard: {:?}", self.mails().len(), self.received_commands());
             thread::sleep(Duration::from_millis(20));
         }
         self.mails()
     }
 }
 
-impl Shared {
-    fn serve(&self, stream: TcpStream) -> Option<()> {
-        if self.manners.down.load(Ordering::Relaxed) {
+impl MailServerState {
+    /// Handles one client connection. The `Option` only serves to return early on an error.
+    fn serve_connection(&self, stream: TcpStream) -> Option<()> {
+        if self.behaviour.down.load(Ordering::Relaxed) {
             return None;
         }
         stream.set_read_timeout(Some(Duration::from_secs(120))).ok()?;
-        if self.manners.silent {
+        if self.behaviour.silent {
             thread::sleep(Duration::from_secs(100));
             return None;
         }
-        if self.manners.implicit {
+        if self.behaviour.implicit_tls {
             let stream = self.acceptor.as_ref()?.accept(stream).ok()?;
-            return self.talk(Box::new(stream), None, true);
+            return self.run_smtp_session(Box::new(stream), None, true);
         }
-        let again = stream.try_clone().ok()?;
-        self.talk(Box::new(stream), Some(again), false)
+        let raw = stream.try_clone().ok()?;
+        self.run_smtp_session(Box::new(stream), Some(raw), false)
     }
 
-    fn talk(&self, mut wire: Box<dyn Wire>, raw: Option<TcpStream>, mut tls: bool) -> Option<()> {
+    /// Speaks SMTP until the client quits or an error occurs. `raw` is a second handle of the TCP connection, for STARTTLS.
+    fn run_smtp_session(&self, mut stream: Box<dyn DuplexStream>, raw: Option<TcpStream>, mut tls: bool) -> Option<()> {
         let mut raw = raw;
-        if let Some(words) = self.manners.greeting {
-            return say(&mut wire, words);
+        if let Some(words) = self.behaviour.rejection {
+            return write_reply(&mut stream, words);
         }
-        say(&mut wire, "220 mail under test")?;
+        write_reply(&mut stream, "220 mail under test")?;
         let (mut login, mut from, mut to) = (None, String::new(), Vec::new());
         loop {
-            let line = hear(&mut wire)?;
-            self.said.lock().unwrap().push(line.clone());
+            let line = read_line(&mut stream)?;
+            self.commands.lock().unwrap().push(line.clone());
             let verb = line.split([' ', ':']).next().unwrap_or_default().to_ascii_uppercase();
             match verb.as_str() {
                 "EHLO" => {
@@ -210,84 +220,86 @@ impl Shared {
                     if self.acceptor.is_some() && !tls {
                         words.push("250-STARTTLS");
                     }
-                    if self.manners.login.is_some() {
+                    if self.behaviour.login.is_some() {
                         words.push("250-AUTH GSSAPI PLAIN");
                     }
                     words.push("250 SIZE 100000");
-                    say(&mut wire, &words.join("\r\n"))?;
+                    write_reply(&mut stream, &words.join("\r\n"))?;
                 }
                 "STARTTLS" => {
-                    say(&mut wire, "220 go ahead")?;
-                    wire = Box::new(self.acceptor.as_ref()?.accept(raw.take()?).ok()?);
+                    write_reply(&mut stream, "220 go ahead")?;
+                    stream = Box::new(self.acceptor.as_ref()?.accept(raw.take()?).ok()?);
                     tls = true;
                 }
                 "AUTH" => {
-                    let mut packed = line.split(' ').nth(2).unwrap_or_default().to_owned();
-                    if packed.is_empty() {
-                        say(&mut wire, "334 ")?;
-                        packed = hear(&mut wire)?;
+                    let mut encoded = line.split(' ').nth(2).unwrap_or_default().to_owned();
+                    if encoded.is_empty() {
+                        write_reply(&mut stream, "334 ")?;
+                        encoded = read_line(&mut stream)?;
                     }
-                    let words = String::from_utf8(decode_block(&packed).ok()?).ok()?;
-                    let wanted = self.manners.login.map(|(user, password)| format!("\0{user}\0{password}"));
-                    if Some(words) == wanted {
-                        login = self.manners.login.map(|(user, _)| user.to_owned());
-                        say(&mut wire, "235 2.7.0 welcome")?;
+                    let words = String::from_utf8(decode_block(&encoded).ok()?).ok()?;
+                    let expected = self.behaviour.login.map(|(user, password)| format!("\0{user}\0{password}"));
+                    if Some(words) == expected {
+                        login = self.behaviour.login.map(|(user, _)| user.to_owned());
+                        write_reply(&mut stream, "235 2.7.0 welcome")?;
                     } else {
-                        say(&mut wire, "535 5.7.8 authentication failed")?;
+                        write_reply(&mut stream, "535 5.7.8 authentication failed")?;
                     }
                 }
-                "MAIL" if self.manners.login.is_some() && login.is_none() => say(&mut wire, "530 5.7.0 log in first")?,
+                "MAIL" if self.behaviour.login.is_some() && login.is_none() => write_reply(&mut stream, "530 5.7.0 log in first")?,
                 "MAIL" => {
                     line.clone_into(&mut from);
                     to.clear();
-                    say(&mut wire, "250 2.1.0 fine")?;
+                    write_reply(&mut stream, "250 2.1.0 fine")?;
                 }
                 "RCPT" => {
                     let address = line.split(['<', '>']).nth(1).unwrap_or_default().to_owned();
-                    let refused = self.manners.refused.iter().find(|(who, _)| *who == address);
-                    let grey = self.grey.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |n| n.checked_sub(1)).is_ok();
+                    let refused = self.behaviour.rejected_recipients.iter().find(|(who, _)| *who == address);
+                    let is_greylisted =
+                        self.greylist_remaining.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |n| n.checked_sub(1)).is_ok();
                     match refused {
-                        Some((_, words)) => say(&mut wire, words)?,
-                        None if grey => say(&mut wire, "451 4.7.1 greylisted, come again")?,
+                        Some((_, words)) => write_reply(&mut stream, words)?,
+                        None if is_greylisted => write_reply(&mut stream, "451 4.7.1 greylisted, come again")?,
                         None => {
                             to.push(address);
-                            say(&mut wire, "250 2.1.5 fine")?;
+                            write_reply(&mut stream, "250 2.1.5 fine")?;
                         }
                     }
                 }
                 "DATA" => {
-                    say(&mut wire, "354 go on")?;
+                    write_reply(&mut stream, "354 go on")?;
                     let mut data = String::new();
                     loop {
-                        let line = hear(&mut wire)?;
+                        let line = read_line(&mut stream)?;
                         if line == "." {
                             break;
                         }
                         data.push_str(line.strip_prefix('.').unwrap_or(&line));
                         data.push_str("\r\n");
                     }
-                    thread::sleep(self.manners.slow);
-                    let mail = Mail { from: from.clone(), to: to.clone(), data, login: login.clone(), tls };
+                    thread::sleep(self.behaviour.accept_delay);
+                    let mail = ReceivedMail { from: from.clone(), to: to.clone(), data, login: login.clone(), tls };
                     self.mails.lock().unwrap().push(mail);
-                    say(&mut wire, "250 2.0.0 queued as 4711")?;
+                    write_reply(&mut stream, "250 2.0.0 queued as 4711")?;
                 }
-                "QUIT" => return say(&mut wire, "221 bye"),
-                _ => say(&mut wire, "250 fine")?,
+                "QUIT" => return write_reply(&mut stream, "221 bye"),
+                _ => write_reply(&mut stream, "250 fine")?,
             }
         }
     }
 }
 
-fn say(wire: &mut Box<dyn Wire>, words: &str) -> Option<()> {
-    wire.write_all(format!("{words}\r\n").as_bytes()).and_then(|()| wire.flush()).ok()
+/// Sends an SMTP reply followed by CRLF. Returns `None` on an error.
+fn write_reply(stream: &mut Box<dyn DuplexStream>, reply: &str) -> Option<()> {
+    stream.write_all(format!("{reply}\r\n").as_bytes()).and_then(|()| stream.flush()).ok()
 }
 
-/// A line, byte by byte: what follows STARTTLS belongs to TLS.
-fn hear(wire: &mut Box<dyn Wire>) -> Option<String> {
+/// Reads one line without its line ending. It reads byte by byte, because whatever follows STARTTLS belongs to the TLS handshake.
+fn read_line(stream: &mut Box<dyn DuplexStream>) -> Option<String> {
     let mut line = Vec::new();
     let mut byte = [0];
     loop {
-        wire.read_exact(&mut byte).ok()?;
+        stream.read_exact(&mut byte).ok()?;
         if byte[0] == b'\n' {
             return Some(String::from_utf8_lossy(&line).trim_end_matches('\r').to_owned());
         }
@@ -295,52 +307,57 @@ fn hear(wire: &mut Box<dyn Wire>) -> Option<String> {
     }
 }
 
-/// What a webhook was sent.
+/// An HTTP request that a [`WebhookServer`] has received.
 #[derive(Debug, Clone)]
-pub struct Post {
+pub struct ReceivedPost {
     pub head: String,
     pub body: Vec<u8>,
 }
 
-impl Post {
+impl ReceivedPost {
+    /// Parses the body as JSON. Panics if it is invalid.
     pub fn json(&self) -> serde_json::Value {
         serde_json::from_slice(&self.body).unwrap_or_else(|e| panic!("{e}: {}", String::from_utf8_lossy(&self.body)))
     }
 }
 
-/// A webhook at work: answers with these, one after the other; the last one for good.
-pub struct Hook {
+/// An HTTP server that records each request and replies from a fixed list of responses.
+pub struct WebhookServer {
     pub address: SocketAddr,
-    posts: Arc<Mutex<Vec<Post>>>,
+    posts: Arc<Mutex<Vec<ReceivedPost>>>,
 }
 
-impl Hook {
-    pub fn start(answers: &[&'static str]) -> Self {
-        Self::on(TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap(), answers)
+impl WebhookServer {
+    /// Starts a server on a free loopback port. It sends `responses` in order and then repeats the last one. Each is the text after
+    /// `HTTP/1.1 `.
+    pub fn start(responses: &[&'static str]) -> Self {
+        Self::start_on(TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap(), responses)
     }
 
-    /// At work on a listener made elsewhere.
-    pub fn on(listener: TcpListener, answers: &[&'static str]) -> Self {
+    /// Like [`Self::start`], but on an existing listener.
+    pub fn start_on(listener: TcpListener, responses: &[&'static str]) -> Self {
         let address = listener.local_addr().unwrap();
-        let posts: Arc<Mutex<Vec<Post>>> = Arc::default();
-        let (seen, answers) = (Arc::clone(&posts), answers.to_vec());
+        let posts: Arc<Mutex<Vec<ReceivedPost>>> = Arc::default();
+        let (recorded, responses) = (Arc::clone(&posts), responses.to_vec());
         thread::spawn(move || {
             for (count, stream) in listener.incoming().flatten().enumerate() {
-                let answer = answers.get(count).or(answers.last()).copied().unwrap_or("200 OK\r\n\r\nok");
-                let seen = Arc::clone(&seen);
-                thread::spawn(move || take_post(stream, answer, &seen));
+                let response = responses.get(count).or(responses.last()).copied().unwrap_or("200 OK\r\n\r\nok");
+                let recorded = Arc::clone(&recorded);
+                thread::spawn(move || handle_post(stream, response, &recorded));
             }
         });
         Self { address, posts }
     }
 
-    pub fn posts(&self) -> Vec<Post> {
+    /// Returns the requests that were received so far.
+    pub fn posts(&self) -> Vec<ReceivedPost> {
         self.posts.lock().unwrap().clone()
     }
 
+    /// Waits until at least `count` requests were received, and returns all of them. Panics on a timeout.
     #[track_caller]
-    pub fn wait(&self, count: usize, seconds: u64) -> Vec<Post> {
-        let end = Instant::now() + Duration::from_secs(seconds);
+    pub fn wait_for_posts(&self, count: usize, timeout_seconds: u64) -> Vec<ReceivedPost> {
+        let end = Instant::now() + Duration::from_secs(timeout_seconds);
         while self.posts().len() < count {
             assert!(Instant::now() < end, "{} posts instead of {count}", self.posts().len());
             thread::sleep(Duration::from_millis(20));
@@ -349,23 +366,24 @@ impl Hook {
     }
 }
 
-fn take_post(mut stream: TcpStream, answer: &str, posts: &Mutex<Vec<Post>>) -> Option<()> {
+/// Reads one HTTP request, appends it to `posts`, and sends `response`. Returns `None` on an error.
+fn handle_post(mut stream: TcpStream, response: &str, posts: &Mutex<Vec<ReceivedPost>>) -> Option<()> {
     stream.set_read_timeout(Some(Duration::from_secs(20))).ok()?;
-    let (mut heard, mut block) = (Vec::new(), [0; 4096]);
+    let (mut received, mut block) = (Vec::new(), [0; 4096]);
     let head = loop {
         let n = stream.read(&mut block).ok().filter(|n| *n > 0)?;
-        heard.extend_from_slice(&block[..n]);
-        if let Some(at) = heard.windows(4).position(|w| w == b"\r\n\r\n") {
+        received.extend_from_slice(&block[..n]);
+        if let Some(at) = received.windows(4).position(|w| w == b"\r\n\r\n") {
             break at;
         }
     };
-    let text = String::from_utf8_lossy(&heard[..head]).into_owned();
+    let text = String::from_utf8_lossy(&received[..head]).into_owned();
     let length = text.lines().find_map(|l| l.to_ascii_lowercase().strip_prefix("content-length:").map(str::trim).map(str::to_owned));
     let length: usize = length?.parse().ok()?;
-    while heard.len() < head + 4 + length {
+    while received.len() < head + 4 + length {
         let n = stream.read(&mut block).ok().filter(|n| *n > 0)?;
-        heard.extend_from_slice(&block[..n]);
+        received.extend_from_slice(&block[..n]);
     }
-    posts.lock().unwrap().push(Post { head: text, body: heard[head + 4..].to_vec() });
-    stream.write_all(format!("HTTP/1.1 {answer}").as_bytes()).ok()
+    posts.lock().unwrap().push(ReceivedPost { head: text, body: received[head + 4..].to_vec() });
+    stream.write_all(format!("HTTP/1.1 {response}").as_bytes()).ok()
 }

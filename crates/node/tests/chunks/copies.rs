@@ -1,69 +1,75 @@
-//! What the master's counters of chunks tell.
+//! Tests `chunks copied`, `chunks emptied` and `chunks whole`, which decide by the master's chunk counters.
 
 use std::fs;
 use std::sync::atomic::Ordering;
 
-use crate::sandbox::{MATRIX, Node, answering, coming, table};
+use crate::sandbox::{CHUNKS_MATRIX, ChunksSandbox, chunk_counter_table, empty_counters_response, start_counting_daemon};
 
-/// Chunks by wanted and present copies; those on marked disks do not count in the second table.
-fn master(all: &[(usize, usize)], others: &[(usize, usize)]) -> u16 {
-    let tables = [vec![0], table(7, all), table(7, others)].concat();
-    answering(MATRIX, move |_| tables.clone()).0
+/// Starts a fake master and returns its port. It reports seven chunks for each pair of goal and number of copies. Its second table does not
+/// count copies on disks that are marked for removal.
+fn start_master_with_counters(all: &[(usize, usize)], without_marked_disks: &[(usize, usize)]) -> u16 {
+    let tables = [vec![0], chunk_counter_table(7, all), chunk_counter_table(7, without_marked_disks)].concat();
+    start_counting_daemon(CHUNKS_MATRIX, move |_| tables.clone()).0
 }
 
 #[test]
-fn another_chunkserver_may_be_away_when_every_chunk_has_its_copies() {
-    let node = Node::new();
-    let copied = |port: u16| node.chunks("copied", port, &[]);
-    // No copy is wanted of what was deleted.
-    assert_eq!(copied(master(&[(0, 0), (0, 3), (1, 1), (2, 2), (2, 5), (10, 10)], &[(2, 1)])), Ok(()));
+fn copied_succeeds_only_when_every_chunk_has_its_copies() {
+    let node = ChunksSandbox::new();
+    let copied = |port: u16| node.run_chunks("copied", port, &[]);
+    // Deleted chunks have the goal 0.
+    assert_eq!(copied(start_master_with_counters(&[(0, 0), (0, 3), (1, 1), (2, 2), (2, 5), (10, 10)], &[(2, 1)])), Ok(()));
     for lacking in [(1, 0), (2, 1), (10, 9)] {
-        assert!(copied(master(&[(3, 3), lacking], &[(2, 1)])).unwrap_err().starts_with("chunks lack copies"), "{lacking:?}");
+        assert!(
+            copied(start_master_with_counters(&[(3, 3), lacking], &[(2, 1)])).unwrap_err().starts_with("chunks lack copies"),
+            "{lacking:?}"
+        );
     }
-    assert!(copied(node.closed()).unwrap_err().contains("does not tell"));
-    let (counts, asked) = answering(MATRIX, |before| coming(before == 0));
-    assert_eq!((copied(counts), asked.load(Ordering::SeqCst)), (Ok(()), 2));
+    assert!(copied(node.closed_port()).unwrap_err().contains("does not tell"));
+    let (counts, request_count) = start_counting_daemon(CHUNKS_MATRIX, |before| empty_counters_response(before == 0));
+    assert_eq!((copied(counts), request_count.load(Ordering::SeqCst)), (Ok(()), 2));
 }
 
 #[test]
-fn a_marked_disk_is_given_up_only_when_no_chunk_needs_it() {
-    let node = Node::new();
-    let disk = node.text("disk");
+fn emptied_succeeds_only_when_no_chunk_needs_the_marked_disk() {
+    let node = ChunksSandbox::new();
+    let disk = node.path_string("disk");
     let refused = |port: u16| {
-        let said = node.chunks("emptied", port, &["node3", &node.text("none"), &disk]).err();
-        said.inspect(|said| assert!(said.contains(&format!("`mfsctl disk remove node3 {disk}`")), "{said}")).is_some()
+        let stderr = node.run_chunks("emptied", port, &["node3", &node.path_string("none"), &disk]).err();
+        stderr.inspect(|stderr| assert!(stderr.contains(&format!("`mfsctl disk remove node3 {disk}`")), "{stderr}")).is_some()
     };
     fs::create_dir_all(node.path("disk/0A")).unwrap();
-    assert!(!refused(node.closed()), "there are no chunks");
+    assert!(!refused(node.closed_port()), "there are no chunks");
     fs::write(node.path("disk/0A/chunk_000000000000000A_00000001.mfs"), "").unwrap();
-    assert!(refused(node.closed()), "nobody can tell");
-    assert!(!refused(master(&[(2, 3), (3, 2)], &[(2, 2), (3, 2)])), "the chunks that lack copies have none there");
-    assert!(refused(master(&[(1, 1)], &[(1, 0)])), "the only copy");
-    assert!(refused(master(&[(2, 2)], &[(2, 1)])));
-    assert!(refused(master(&[(4, 3)], &[(4, 2)])), "they would lack more");
+    assert!(refused(node.closed_port()), "nobody can tell");
+    assert!(!refused(start_master_with_counters(&[(2, 3), (3, 2)], &[(2, 2), (3, 2)])), "the chunks that lack copies have none there");
+    assert!(refused(start_master_with_counters(&[(1, 1)], &[(1, 0)])), "the only copy");
+    assert!(refused(start_master_with_counters(&[(2, 2)], &[(2, 1)])));
+    assert!(refused(start_master_with_counters(&[(4, 3)], &[(4, 2)])), "they would lack more");
 }
 
-/// Chunkservers read their disks after a power cut, which may take longer than any limit.
+/// Chunkservers scan their disks after a power cut, which may take longer than any fixed limit.
 #[test]
 fn missing_chunks_are_waited_for_as_long_as_some_come_back() {
-    let node = Node::new();
+    let node = ChunksSandbox::new();
     let waited = |missing: &'static [u8]| {
-        let answer = move |before: usize| [vec![0], table(missing[before.min(missing.len() - 1)], &[(2, 0)]), table(0, &[])].concat();
-        let (port, asked) = answering(MATRIX, answer);
-        node.chunks("whole", port, &["3"]).map(|()| asked.load(Ordering::SeqCst))
+        let answer = move |before: usize| {
+            [vec![0], chunk_counter_table(missing[before.min(missing.len() - 1)], &[(2, 0)]), chunk_counter_table(0, &[])].concat()
+        };
+        let (port, request_count) = start_counting_daemon(CHUNKS_MATRIX, answer);
+        node.run_chunks("whole", port, &["3"]).map(|()| request_count.load(Ordering::SeqCst))
     };
     assert_eq!(waited(&[5, 4, 3, 2, 1, 0]), Ok(7), "none is missing twice in a row");
-    let said = waited(&[3]).unwrap_err();
-    assert!(said.starts_with("3 chunks are still missing, and none came back for 3 s"), "{said}");
-    assert!(node.chunks("whole", node.closed(), &["0"]).unwrap_err().contains("does not report its chunks after 0 s"));
+    let stderr = waited(&[3]).unwrap_err();
+    assert!(stderr.starts_with("3 chunks are still missing, and none came back for 3 s"), "{stderr}");
+    assert!(node.run_chunks("whole", node.closed_port(), &["0"]).unwrap_err().contains("does not report its chunks after 0 s"));
 }
 
 #[test]
 fn the_master_decides_about_a_marked_disk_that_cannot_be_read() {
-    let node = Node::new();
+    let node = ChunksSandbox::new();
     // Opening this link fails with an error other than "not found".
     std::os::unix::fs::symlink("disk", node.path("disk")).unwrap();
-    let emptied = |port: u16| node.chunks("emptied", port, &["node3", &node.text("disk")]);
-    assert!(emptied(master(&[(1, 1)], &[(1, 0)])).unwrap_err().contains("lack copies elsewhere"));
-    assert_eq!(emptied(master(&[(2, 2)], &[(2, 2)])), Ok(()), "a dead disk can be given up");
+    let emptied = |port: u16| node.run_chunks("emptied", port, &["node3", &node.path_string("disk")]);
+    assert!(emptied(start_master_with_counters(&[(1, 1)], &[(1, 0)])).unwrap_err().contains("lack copies elsewhere"));
+    assert_eq!(emptied(start_master_with_counters(&[(2, 2)], &[(2, 2)])), Ok(()), "a dead disk can be given up");
 }

@@ -1,4 +1,5 @@
-//! `program chunks` and `program maintenance`, with stand-ins for the daemons, systemd and its journal.
+//! Tests `program chunks` and `program maintenance`, with fakes of the daemons, systemd and its journal. Start with
+//! `sandbox::ChunksSandbox`.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 #[path = "../ha/built.rs"]
@@ -7,5 +8,5 @@ mod copies;
 mod joined;
 mod maintenance;
 mod rejoin;
+mod reload_safety;
 mod sandbox;
-mod spared;

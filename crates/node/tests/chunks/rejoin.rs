@@ -1,90 +1,105 @@
-//! The reload of a chunkserver that is connected.
+//! Tests `chunks rejoin`, which reloads a connected chunkserver and waits until it is back at the master.
 
 use std::fs;
 use std::net::{TcpListener, TcpStream};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use crate::sandbox::{DISKS, HERE, MATRIX, Node, answering, coming, one_disk};
+use crate::sandbox::{
+    CHUNKS_MATRIX, ChunksSandbox, HDD_LIST, LOOPBACK, empty_counters_response, single_disk_response, start_counting_daemon,
+};
 
-/// A disk that is being read, with so many chunks by now.
-fn being_read(chunks: u8) -> Vec<u8> {
-    one_disk("/", 4, chunks)
+/// Returns a chunkserver's response for one disk that is being scanned, with `chunks` found so far.
+fn scanning_disk_response(chunks: u8) -> Vec<u8> {
+    single_disk_response("/", 4, chunks)
 }
 
-/// The ports are the master's for clients and for chunkservers, and its own.
-fn rejoined(node: &Node, [port, servers, own]: [u16; 3], seconds: u16, condition: &str) -> Result<(), String> {
-    let [servers, own, seconds] = [servers, own, seconds].map(|number| number.to_string());
+/// Creates the reload marker and runs `chunks rejoin`. The ports are the master's for clients, the master's for chunkservers, and the
+/// chunkserver's own.
+fn run_rejoin(node: &ChunksSandbox, [port, servers, chunkserver_port]: [u16; 3], seconds: u16, condition: &str) -> Result<(), String> {
+    let [servers, chunkserver_port, seconds] = [servers, chunkserver_port, seconds].map(|number| number.to_string());
     fs::write(node.path("mark"), "").unwrap();
-    node.chunks("rejoin", port, &[&servers, &seconds, "a.service", "reload", HERE, &own, condition, &node.text("mark")])
+    node.run_chunks(
+        "rejoin",
+        port,
+        &[&servers, &seconds, "a.service", "reload", LOOPBACK, &chunkserver_port, condition, &node.path_string("mark")],
+    )
 }
 
-/// Reloads a chunkserver that comes back on another connection, while the master and its own port answer like this.
-fn comes_back(node: &Node, port: u16, own: u16, seconds: u16) -> Result<(), String> {
-    let servers = TcpListener::bind((HERE, 0)).unwrap();
+/// Runs `chunks rejoin` for a fake chunkserver that drops its connection to the master on the reload and opens a new one. The caller serves
+/// `master_port` and `chunkserver_port`.
+fn rejoin_with_reconnect(node: &ChunksSandbox, master_port: u16, chunkserver_port: u16, seconds: u16) -> Result<(), String> {
+    let servers = TcpListener::bind((LOOPBACK, 0)).unwrap();
     let master = servers.local_addr().unwrap();
-    let (line, reloaded) = (TcpStream::connect(master).unwrap(), node.path("reloaded"));
+    let (connection, reloaded) = (TcpStream::connect(master).unwrap(), node.path("reloaded"));
     let daemon = std::thread::spawn(move || {
         while !reloaded.exists() {
             std::thread::sleep(Duration::from_millis(20));
         }
-        drop(line);
+        drop(connection);
         std::thread::sleep(Duration::from_millis(400));
         TcpStream::connect(master).unwrap()
     });
-    let ended = rejoined(node, [port, master.port(), own], seconds, "");
-    assert!(node.path("reloaded").exists(), "{ended:?}");
+    let result = run_rejoin(node, [master_port, master.port(), chunkserver_port], seconds, "");
+    assert!(node.path("reloaded").exists(), "{result:?}");
     drop((daemon.join().unwrap(), servers));
-    ended
+    result
 }
 
-/// Its file alone was wrong: somebody changed it, and the daemon has not read it.
+/// Only its file was wrong: somebody had changed it, and the daemon had not read it.
 #[test]
-fn a_chunkserver_that_had_the_code_stays_connected() {
-    let (node, servers) = (Node::new(), TcpListener::bind((HERE, 0)).unwrap());
-    let _line = TcpStream::connect(servers.local_addr().unwrap()).unwrap();
-    assert_eq!(rejoined(&node, [node.closed(), servers.local_addr().unwrap().port(), node.closed()], 60, ""), Ok(()));
+fn chunkserver_that_already_has_the_auth_code_stays_connected() {
+    let (node, servers) = (ChunksSandbox::new(), TcpListener::bind((LOOPBACK, 0)).unwrap());
+    let _connection = TcpStream::connect(servers.local_addr().unwrap()).unwrap();
+    assert_eq!(run_rejoin(&node, [node.closed_port(), servers.local_addr().unwrap().port(), node.closed_port()], 60, ""), Ok(()));
     assert!(node.path("reloaded").exists());
 }
 
 #[test]
 fn a_chunkserver_is_waited_for_until_the_master_has_its_chunks_again() {
-    let node = Node::new();
-    // Another one comes first.
-    let (port, asked) = answering(MATRIX, |before| coming([0, 2].contains(&before)));
-    assert_eq!(comes_back(&node, port, node.closed(), 60), Ok(()));
+    let node = ChunksSandbox::new();
+    // Another chunkserver is still registering at first.
+    let (port, master_requests) = start_counting_daemon(CHUNKS_MATRIX, |before| empty_counters_response([0, 2].contains(&before)));
+    assert_eq!(rejoin_with_reconnect(&node, port, node.closed_port(), 60), Ok(()));
     assert_eq!(fs::read_to_string(node.path("reloaded")).unwrap(), "reload a.service\n");
-    assert_eq!(asked.load(Ordering::SeqCst), 4);
+    assert_eq!(master_requests.load(Ordering::SeqCst), 4);
 }
 
 #[test]
 fn a_chunkserver_is_waited_for_as_long_as_it_reads_its_disks() {
-    let node = Node::new();
-    let (own, told) = answering(DISKS, |before| being_read(u8::try_from(before).unwrap()));
-    let (port, _) = answering(MATRIX, move |before| coming(before > 0 && told.load(Ordering::SeqCst) < 3));
-    assert_eq!(comes_back(&node, port, own, 2), Ok(()));
+    let node = ChunksSandbox::new();
+    let (chunkserver_port, disk_requests) = start_counting_daemon(HDD_LIST, |before| scanning_disk_response(u8::try_from(before).unwrap()));
+    let (port, _) =
+        start_counting_daemon(CHUNKS_MATRIX, move |before| empty_counters_response(before > 0 && disk_requests.load(Ordering::SeqCst) < 3));
+    assert_eq!(rejoin_with_reconnect(&node, port, chunkserver_port, 2), Ok(()));
 }
 
 #[test]
-fn a_chunkserver_that_gets_no_further_is_not_restarted_once_more() {
-    let node = Node::new();
-    let (own, told) = answering(DISKS, |_| being_read(7));
-    let (port, _) = answering(MATRIX, |before| coming(before > 0));
-    assert!(comes_back(&node, port, own, 2).unwrap_err().contains("not back at the master with all its chunks"));
-    assert_eq!(told.load(Ordering::SeqCst), 2);
+fn chunkserver_without_progress_fails_and_is_not_reloaded_again() {
+    let node = ChunksSandbox::new();
+    let (chunkserver_port, disk_requests) = start_counting_daemon(HDD_LIST, |_| scanning_disk_response(7));
+    let (port, _) = start_counting_daemon(CHUNKS_MATRIX, |before| empty_counters_response(before > 0));
+    assert!(rejoin_with_reconnect(&node, port, chunkserver_port, 2).unwrap_err().contains("not back at the master with all its chunks"));
+    assert_eq!(disk_requests.load(Ordering::SeqCst), 2);
     assert!(!node.path("mark").exists(), "it is connected with its new settings");
     fs::remove_file(node.path("reloaded")).unwrap();
-    assert!(rejoined(&node, [port, node.closed(), own], 2, "").unwrap_err().contains("does not have all chunks of another chunkserver"));
+    assert!(
+        run_rejoin(&node, [port, node.closed_port(), chunkserver_port], 2, "")
+            .unwrap_err()
+            .contains("does not have all chunks of another chunkserver")
+    );
     assert!(!node.path("reloaded").exists() && node.path("mark").exists(), "two would be away");
 }
 
-/// While it waits for another one, a disk may go out of use.
+/// A disk may go out of use while the command waits for another chunkserver.
 #[test]
-fn what_a_reload_would_delete_is_looked_for_after_the_wait() {
-    let node = Node::new();
-    let (port, asked) = answering(MATRIX, |before| coming(before < 2));
-    let disk = node.text("");
-    let (own, told) = answering(DISKS, move |_| one_disk(&disk, if asked.load(Ordering::SeqCst) == 3 { 2 } else { 0 }, 7));
-    assert!(rejoined(&node, [port, node.closed(), own], 5, "spared").unwrap_err().contains("is out of use"));
-    assert!(told.load(Ordering::SeqCst) == 1 && !node.path("reloaded").exists() && node.path("mark").exists());
+fn reload_safety_is_checked_after_the_wait() {
+    let node = ChunksSandbox::new();
+    let (port, master_requests) = start_counting_daemon(CHUNKS_MATRIX, |before| empty_counters_response(before < 2));
+    let disk = node.path_string("");
+    let (chunkserver_port, disk_requests) = start_counting_daemon(HDD_LIST, move |_| {
+        single_disk_response(&disk, if master_requests.load(Ordering::SeqCst) == 3 { 2 } else { 0 }, 7)
+    });
+    assert!(run_rejoin(&node, [port, node.closed_port(), chunkserver_port], 5, "spared").unwrap_err().contains("is out of use"));
+    assert!(disk_requests.load(Ordering::SeqCst) == 1 && !node.path("reloaded").exists() && node.path("mark").exists());
 }

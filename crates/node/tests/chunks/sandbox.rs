@@ -1,4 +1,4 @@
-//! A node in a directory, and daemons that say what a test wants.
+//! A node in a temporary directory ([`ChunksSandbox`]), and fake MooseFS daemons with scripted responses ([`start_fake_daemon`]).
 
 use std::fs;
 use std::io::{Read, Write};
@@ -13,65 +13,76 @@ use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, socket_with};
 
 use crate::built::program;
 
-pub const HERE: &str = "127.0.0.1";
-/// CHUNKS_MATRIX
-pub const MATRIX: u32 = 516;
-/// HDD_LIST
-pub const DISKS: u32 = 600;
+pub const LOOPBACK: &str = "127.0.0.1";
+/// The request for the master's chunk counters.
+pub const CHUNKS_MATRIX: u32 = 516;
+/// The request for a chunkserver's disks.
+pub const HDD_LIST: u32 = 600;
 
-pub struct Node {
+/// A temporary directory with fakes of `systemctl`, `ss` and `journalctl`. The fake `systemctl` writes its arguments to the file
+/// `reloaded`.
+pub struct ChunksSandbox {
     dir: tempfile::TempDir,
-    /// Holds a port at which nobody listens.
-    closed: TcpListener,
+    /// A socket that is bound but does not listen, so connections to its port are refused.
+    closed_socket: TcpListener,
 }
 
-impl Node {
+impl ChunksSandbox {
     pub fn new() -> Self {
         let closed = socket_with(AddressFamily::INET, SocketType::STREAM, SocketFlags::CLOEXEC, None).unwrap();
         bind(&closed, &SocketAddrV4::new(Ipv4Addr::LOCALHOST, 0)).unwrap();
-        let node = Self { dir: tempfile::tempdir().unwrap(), closed: closed.into() };
+        let node = Self { dir: tempfile::tempdir().unwrap(), closed_socket: closed.into() };
         fs::create_dir(node.path("bin")).unwrap();
-        node.program("systemctl", "echo \"$*\" >\"$STATE/reloaded\"");
-        node.program("ss", "");
-        node.program("journalctl", "");
+        node.fake_program("systemctl", "echo \"$*\" >\"$STATE/reloaded\"");
+        node.fake_program("ss", "");
+        node.fake_program("journalctl", "");
         node
     }
 
+    /// Returns the absolute path of a file in the sandbox.
     pub fn path(&self, name: &str) -> PathBuf {
         self.dir.path().join(name)
     }
 
-    pub fn text(&self, name: &str) -> String {
+    /// Returns the absolute path of a file in the sandbox as a string.
+    pub fn path_string(&self, name: &str) -> String {
         self.path(name).display().to_string()
     }
 
-    pub fn closed(&self) -> u16 {
-        self.closed.local_addr().unwrap().port()
+    /// Returns a loopback port that refuses connections.
+    pub fn closed_port(&self) -> u16 {
+        self.closed_socket.local_addr().unwrap().port()
     }
 
-    pub fn program(&self, name: &str, text: &str) {
+    /// Installs a shell script as the program `name` on the sandbox's `PATH`.
+    pub fn fake_program(&self, name: &str, script: &str) {
         let path = self.path("bin").join(name);
-        fs::write(&path, format!("#!/bin/sh\n{text}\n")).unwrap();
+        fs::write(&path, format!("#!/bin/sh\n{script}\n")).unwrap();
         fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
     }
 
-    pub fn run(&self, part: &str, words: &[&str]) -> Output {
+    /// Runs the node program with `subcommand` and `args` in the sandbox.
+    pub fn run_program(&self, subcommand: &str, args: &[&str]) -> Output {
         let mut command = Command::new(program());
-        command.arg(part).args(words).env("PATH", self.path("bin")).env("STATE", self.dir.path());
+        command.arg(subcommand).args(args).env("PATH", self.path("bin")).env("STATE", self.dir.path());
         command.env("MFS_MAINTENANCE_DIR", self.path("limits")).output().unwrap()
     }
 
-    /// `program chunks COMMAND 127.0.0.1 PORT WORDS`; the error is what it complained of.
-    pub fn chunks(&self, command: &str, port: u16, words: &[&str]) -> Result<(), String> {
-        let output = self.run("chunks", &[&[command, HERE, &port.to_string()], words].concat());
-        let said = String::from_utf8(output.stderr).unwrap();
-        assert_eq!(output.status.code(), Some(i32::from(!said.is_empty())), "{said}");
-        if said.is_empty() { Ok(()) } else { Err(said) }
+    /// Runs `program chunks COMMAND 127.0.0.1 PORT ARGS`. The error is its standard error. Asserts that it exits with 1 if it printed an
+    /// error, and with 0 otherwise.
+    pub fn run_chunks(&self, command: &str, port: u16, args: &[&str]) -> Result<(), String> {
+        let output = self.run_program("chunks", &[&[command, LOOPBACK, &port.to_string()], args].concat());
+        let stderr = String::from_utf8(output.stderr).unwrap();
+        assert_eq!(output.status.code(), Some(i32::from(!stderr.is_empty())), "{stderr}");
+        if stderr.is_empty() { Ok(()) } else { Err(stderr) }
     }
 }
 
-/// Answers each request of every connection, behind a sign of life, or hangs up; the thread ends with the test's process.
-pub fn serve(address: &str, answer: impl Fn(u32, &[u8]) -> Option<Vec<u8>> + Send + 'static) -> u16 {
+/// Starts a server for the MooseFS protocol and returns its port. It runs until the test process exits.
+///
+/// `respond` gets the command and the payload of each request. Its response is sent after a keep-alive message, and `None` closes the
+/// connection.
+pub fn start_fake_daemon(address: &str, respond: impl Fn(u32, &[u8]) -> Option<Vec<u8>> + Send + 'static) -> u16 {
     let listener = TcpListener::bind((address, 0)).unwrap();
     let port = listener.local_addr().unwrap().port();
     std::thread::spawn(move || {
@@ -81,7 +92,7 @@ pub fn serve(address: &str, answer: impl Fn(u32, &[u8]) -> Option<Vec<u8>> + Sen
                 let [command, length] = [0, 4].map(|at| u32::from_be_bytes(head[at..at + 4].try_into().unwrap()));
                 let mut payload = vec![0; length as usize];
                 stream.read_exact(&mut payload).unwrap();
-                let Some(data) = answer(command, &payload) else { break };
+                let Some(data) = respond(command, &payload) else { break };
                 let head = [0, 0, command + 1, u32::try_from(data.len()).unwrap()].map(u32::to_be_bytes).concat();
                 stream.write_all(&[head, data].concat()).unwrap();
             }
@@ -90,19 +101,21 @@ pub fn serve(address: &str, answer: impl Fn(u32, &[u8]) -> Option<Vec<u8>> + Sen
     port
 }
 
-/// Answers one question with what `answer` makes of how often it was asked before. Gives its port, and that number.
-pub fn answering(question: u32, answer: impl Fn(usize) -> Vec<u8> + Send + 'static) -> (u16, Arc<AtomicUsize>) {
-    let asked = Arc::new(AtomicUsize::new(0));
-    let count = Arc::clone(&asked);
-    let port = serve(HERE, move |command, payload| {
-        assert_eq!((command, payload.len()), (question, 0));
-        Some(answer(count.fetch_add(1, Ordering::SeqCst)))
+/// Starts a fake daemon that accepts only `expected_command`. `respond` gets the number of earlier requests. Returns the port and the
+/// request counter.
+pub fn start_counting_daemon(expected_command: u32, respond: impl Fn(usize) -> Vec<u8> + Send + 'static) -> (u16, Arc<AtomicUsize>) {
+    let request_count = Arc::new(AtomicUsize::new(0));
+    let count = Arc::clone(&request_count);
+    let port = start_fake_daemon(LOOPBACK, move |command, payload| {
+        assert_eq!((command, payload.len()), (expected_command, 0));
+        Some(respond(count.fetch_add(1, Ordering::SeqCst)))
     });
-    (port, asked)
+    (port, request_count)
 }
 
-/// What a master of that version answered, with 10.45.0.2 connected, and 10.45.0.3 and 10.45.0.4 away.
-pub fn captured(version: &str, command: u32, payload: &[u8]) -> Option<Vec<u8>> {
+/// Returns the recorded response of a real master of `version`, or `None` if the request was not recorded. 10.45.0.2 was connected, and
+/// 10.45.0.3 and 10.45.0.4 were not.
+pub fn recorded_response(version: &str, command: u32, payload: &[u8]) -> Option<Vec<u8>> {
     let file = format!("{}/../../tests/fixtures/wire/{version}/one-stopped-one-killed.json", env!("CARGO_MANIFEST_DIR"));
     let capture: serde_json::Value = serde_json::from_str(&fs::read_to_string(file).unwrap()).unwrap();
     let payload: String = payload.iter().map(|byte| format!("{byte:02x}")).collect();
@@ -110,20 +123,20 @@ pub fn captured(version: &str, command: u32, payload: &[u8]) -> Option<Vec<u8>> 
     Some((0..data.len()).step_by(2).map(|at| u8::from_str_radix(&data[at..at + 2], 16).unwrap()).collect())
 }
 
-/// So many chunks at each of these numbers of wanted and present copies.
-pub fn table(chunks: u8, cells: &[(usize, usize)]) -> Vec<u8> {
+/// Encodes one table of the master's chunk counters, with `chunks` in each of `cells`. A cell is a goal and a number of copies.
+pub fn chunk_counter_table(chunks: u8, cells: &[(usize, usize)]) -> Vec<u8> {
     let mut table = vec![0_u8; 4 * 11 * 11];
-    cells.iter().for_each(|(wanted, copies)| table[4 * (11 * wanted + copies) + 3] = chunks);
+    cells.iter().for_each(|(goal, copies)| table[4 * (11 * goal + copies) + 3] = chunks);
     table
 }
 
-/// The counters of a master without chunks, to which a chunkserver is on its way, or none.
-pub fn coming(one: bool) -> Vec<u8> {
-    [vec![if one { 2 } else { 0 }], table(0, &[]), table(0, &[])].concat()
+/// Encodes the chunk counters of a master without chunks. `is_registering` sets the flag that a chunkserver is still registering.
+pub fn empty_counters_response(is_registering: bool) -> Vec<u8> {
+    [vec![if is_registering { 2 } else { 0 }], chunk_counter_table(0, &[]), chunk_counter_table(0, &[])].concat()
 }
 
-/// A chunkserver's answer about one disk.
-pub fn one_disk(path: &str, flags: u8, chunks: u8) -> Vec<u8> {
+/// Encodes a chunkserver's response to `HDD_LIST` with one disk.
+pub fn single_disk_response(path: &str, flags: u8, chunks: u8) -> Vec<u8> {
     let length = u8::try_from(path.len()).unwrap();
     [&[0, 34 + length, length], path.as_bytes(), &[flags], &[0; 31], &[chunks]].concat()
 }

@@ -1,14 +1,14 @@
-//! Figures for `scripts/bench-takeover`.
+//! Reports measurements to `scripts/bench-takeover`. The entry point is [`report_benchmark_row`].
 
 use std::process::Command;
 
-/// For how long it measures; none in a test.
-pub fn seconds() -> Option<u64> {
+/// Returns the duration of a measurement from `COST_SECONDS`, or `None` in an ordinary test run.
+pub fn benchmark_seconds() -> Option<u64> {
     std::env::var("COST_SECONDS").ok().map(|seconds| seconds.parse().unwrap())
 }
 
-/// Prints a row of the table; whether the figure is within its limit.
-pub fn row(what: &str, figure: f64, unit: &str, limit: f64) -> bool {
+/// Prints one row of the benchmark table, and returns whether `figure` is within `limit`.
+pub fn report_benchmark_row(label: &str, figure: f64, unit: &str, limit: f64) -> bool {
     let mut row = Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../../scripts/bench-row"));
-    row.args([what, &format!("{figure:.2}"), unit, "-", "-", &limit.to_string(), "1"]).status().unwrap().success()
+    row.args([label, &format!("{figure:.2}"), unit, "-", "-", &limit.to_string(), "1"]).status().unwrap().success()
 }

@@ -1,10 +1,12 @@
-//! The program under test.
+//! Builds and locates the node program under test. The entry point is [`program`].
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::OnceLock;
 
-/// It is an example, and cargo builds none for a test that is named. `MFS_HA_PROGRAM` names another build, by its whole path.
+/// Returns the path of the node program, which the first call builds. `MFS_HA_PROGRAM` selects another build by its absolute path.
+///
+/// The program is a Cargo example, and Cargo builds no examples when a test target is selected by name.
 pub fn program() -> &'static Path {
     static PROGRAM: OnceLock<PathBuf> = OnceLock::new();
     PROGRAM.get_or_init(|| {

@@ -1,13 +1,15 @@
-//! The program on a master, in a sandbox: its own /run, /var and /proc, fake system programs on PATH, and real witnesses on loopback addresses.
+//! Tests the node program as it runs on a master. Start with `sandbox::MasterSandbox`.
+//!
+//! Each test has its own `/run`, `/var` and `/proc`, fake system programs on `PATH`, and real witnesses on loopback addresses.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod bench;
 mod built;
 mod commands;
+mod ha_agent;
+mod monitors;
 mod sandbox;
-mod service;
 mod start;
 mod steps;
-mod voter;
-mod watch;
+mod witness_server;
 mod witnesses;

@@ -1,4 +1,4 @@
-//! One node's world in a directory. The fake programs keep its state in files and note every call.
+//! The environment of one master, in a temporary directory. The entry point is [`MasterSandbox`].
 
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt};
@@ -11,9 +11,12 @@ use agent_status::legacy::FromLegacyMessage;
 
 use crate::built::program;
 
-/// No process has the number of this mfsmaster.
-/// drbdadm: `primary` obeys the file `primary-fails`; mount and umount edit /proc/mounts; systemctl keeps `unit`.
-const FAKES: &[(&str, &str)] = &[
+/// The names and shell scripts of the fake system programs. `$S` is the sandbox's directory.
+///
+/// `drbdadm` edits `proc/drbd`, `mount` and `umount` edit `proc/mounts`, and `systemctl` keeps the state of mfsmaster's unit in `unit`. A
+/// test injects a failure by creating a file such as `primary-fails`. The fake mfsmaster has the PID 5000000, which no real process can
+/// have.
+const FAKE_PROGRAMS: &[(&str, &str)] = &[
     (
         "drbdadm",
         r#"
@@ -65,7 +68,7 @@ esac"#,
     ("reboot", r#"echo reboot >>"$S/calls""#),
 ];
 
-/// A way to make a file unreadable, with its name.
+/// The name of a way to make a file unreadable, and the function that does it.
 pub type ReadFault = (&'static str, fn(&Path));
 
 /// The ways in which a file is unreadable even for root.
@@ -80,27 +83,34 @@ pub const UNREADABLE_FILES: [ReadFault; 3] = [
     ("link loop", |path| replace_with_link(path, path)),
 ];
 
+/// Atomically replaces `path` with a symbolic link to `target`.
 fn replace_with_link(path: &Path, target: &Path) {
     let link = path.with_extension("link");
     std::os::unix::fs::symlink(target, &link).unwrap();
     fs::rename(link, path).unwrap();
 }
 
-/// A sandboxed node.
-pub struct Node {
+/// A simulated master on which the real node program runs: a temporary directory with its settings, its state files, a fake `/proc` and
+/// fake system programs.
+///
+/// The fake programs keep the machine's state in files, and append each call to the file `calls`. Log messages go to the file `log`.
+pub struct MasterSandbox {
     pub dir: tempfile::TempDir,
     name: String,
 }
 
-/// By this name mfsmaster tries a configuration, and accepts it.
-const TRIAL: &str = "[ \"${0##*/}\" != mfs-trial ] || exec echo 'mfsmaster daemon initialized properly'";
+/// A line of shell that makes a fake mfsmaster accept its configuration when it is started as `mfs-trial`.
+const ACCEPT_CONFIG_TRIAL: &str = "[ \"${0##*/}\" != mfs-trial ] || exec echo 'mfsmaster daemon initialized properly'";
 
-impl Node {
-    /// A healthy, connected standby called `name` (node1 or node2), with these witnesses.
-    pub fn new(name: &str, witnesses: &str, port: u16) -> Self {
+impl MasterSandbox {
+    /// Creates a healthy, connected standby called `name`, which is `node1` or `node2`. `witnesses` lists the witnesses' addresses,
+    /// separated by spaces.
+    pub fn new(name: &str, witnesses: &str, witness_port: u16) -> Self {
         let node = Self { dir: tempfile::tempdir().unwrap(), name: name.to_owned() };
-        for sub in ["bin", "run", "var", "etc", "emergency", "home", "process", "sys", "proc/net", "proc/sys/kernel/random", "data/mfs"] {
-            fs::create_dir_all(node.path(sub)).unwrap();
+        for relative_path in
+            ["bin", "run", "var", "etc", "emergency", "home", "process", "sys", "proc/net", "proc/sys/kernel/random", "data/mfs"]
+        {
+            fs::create_dir_all(node.path(relative_path)).unwrap();
         }
         let peer = if name == "node1" { "node2" } else { "node1" };
         let dir = node.dir.path().display();
@@ -109,13 +119,13 @@ impl Node {
             "mfs-ha",
             &format!("#!/bin/sh\n. \"$MFS_HA_CONF\"; export PATH MFS_HA_SANDBOX={dir}; exec {} \"$@\"\n", program().display()),
         );
-        node.executable("mfs-ha");
+        node.make_executable("mfs-ha");
         node.write(
             "conf",
             &format!(
                 "NODE={name} PEER={peer} ADDRESS=10.0.0.1 PEER_ADDRESS=10.0.0.2 INTERFACE=\n\
                  VIP=127.0.0.9 VIP_PREFIX=24 MOUNT_POINT={dir}/data DATA_PATH={dir}/data/mfs\n\
-                 WITNESSES='{witnesses}' WITNESS_PORT={port} WITNESS_SECRET='s3cret $x' WITNESS_WAIT=20\n\
+                 WITNESSES='{witnesses}' WITNESS_PORT={witness_port} WITNESS_SECRET='s3cret $x' WITNESS_WAIT=20\n\
                  RUN={dir}/run VAR={dir}/var PROC={dir}/proc MASTER_BIN={dir}/bin/mfsmaster\n\
                  PROGRAM={} MASTER_CFG={dir}/etc/mfsmaster.cfg PASSWD={dir}/etc/passwd EMERGENCY_PLACES={dir}/emergency\n\
                  PROMOTE_WAIT=2 STOP_WAIT=20 FENCE_WAIT=20 FENCE_HANDICAP_CENTIS=0 SETTLE=1\n\
@@ -123,16 +133,16 @@ impl Node {
                 program().display()
             ),
         );
-        for (program, body) in FAKES {
-            node.fake(program, body);
+        for (program, body) in FAKE_PROGRAMS {
+            node.fake_program(program, body);
         }
         node.write("process/comm", "mfsmaster\n");
         node.write("process/cgroup", "0::/system.slice/moosefs-master.service\n");
         let owner = fs::metadata(node.path("data/mfs")).unwrap();
-        node.master_cfg(&format!("WORKING_USER = #{}\nWORKING_GROUP = #{}\n", owner.uid(), owner.gid()));
+        node.write_master_cfg(&format!("WORKING_USER = #{}\nWORKING_GROUP = #{}\n", owner.uid(), owner.gid()));
         node.write("etc/mfsexports.cfg", "* / rw\n");
-        node.write("bin/mfsmaster", &format!("#!/bin/sh\n{TRIAL}\necho \"mfsmaster $*\"\n"));
-        node.executable("bin/mfsmaster");
+        node.write("bin/mfsmaster", &format!("#!/bin/sh\n{ACCEPT_CONFIG_TRIAL}\necho \"mfsmaster $*\"\n"));
+        node.make_executable("bin/mfsmaster");
         node.write("addresses", "1: lo inet 127.0.0.1/8 scope host lo\n2: eth0 inet 10.0.0.1/24 brd 10.0.0.255 scope global eth0\n");
         node.write("unit", "inactive\n");
         node.write("proc/mounts", "/dev/sda1 / ext4 rw 0 0\n");
@@ -141,88 +151,93 @@ impl Node {
             let path = node.path(&format!("proc/{live}"));
             std::os::unix::fs::symlink(Path::new("/proc").join(live), path).unwrap();
         }
-        node.in_sync("Secondary/Secondary");
+        node.set_in_sync("Secondary/Secondary");
         node
     }
 
-    /// A connected standby without witnesses.
-    pub fn alone(name: &str) -> Self {
+    /// Creates a connected standby that has no witnesses.
+    pub fn without_witnesses(name: &str) -> Self {
         Self::new(name, "", 1)
     }
 
-    /// node1, which serves, without witnesses.
-    pub fn active() -> Self {
-        let node = Self::alone("node1");
-        node.serving();
+    /// Creates `node1` as a serving master that has no witnesses.
+    pub fn active_master() -> Self {
+        let node = Self::without_witnesses("node1");
+        node.set_serving();
         node
     }
 
-    pub fn path(&self, sub: &str) -> PathBuf {
-        self.dir.path().join(sub)
+    /// Returns the absolute path of a file in the sandbox.
+    pub fn path(&self, relative_path: &str) -> PathBuf {
+        self.dir.path().join(relative_path)
     }
 
-    /// Whoever reads it meanwhile sees the old text or the new one. Its mode stays.
-    pub fn write(&self, sub: &str, text: &str) {
-        let (path, new) = (self.path(sub), self.path(&format!("{sub}.new")));
+    /// Atomically replaces a file in the sandbox, and keeps its mode. Writing `addresses` also updates `proc/net/fib_trie`.
+    pub fn write(&self, relative_path: &str, text: &str) {
+        let (path, new) = (self.path(relative_path), self.path(&format!("{relative_path}.new")));
         fs::write(&new, text).unwrap();
         if let Ok(old) = fs::metadata(&path) {
             fs::set_permissions(&new, old.permissions()).unwrap();
         }
         fs::rename(new, path).unwrap();
-        // The program reads the kernel's own table of them.
-        if sub == "addresses" {
+        // The node program reads the addresses from the kernel's routing table.
+        if relative_path == "addresses" {
             let address = |line: &str| Some(line.split(" inet ").nth(1)?.split('/').next()?.to_owned());
             let table = text.lines().filter_map(address).map(|address| format!("|-- {address}\n/32 host LOCAL\n"));
             self.write("proc/net/fib_trie", &table.collect::<String>());
         }
     }
 
-    /// Writes mfsmaster's configuration: its directory, and this.
-    pub fn master_cfg(&self, more: &str) {
-        self.write("etc/mfsmaster.cfg", &format!("DATA_PATH = {}\n{more}", self.path("data/mfs").display()));
+    /// Writes `mfsmaster.cfg` with the sandbox's `DATA_PATH`, followed by `settings`.
+    pub fn write_master_cfg(&self, settings: &str) {
+        self.write("etc/mfsmaster.cfg", &format!("DATA_PATH = {}\n{settings}", self.path("data/mfs").display()));
     }
 
-    /// Adds to the settings: the last value counts.
-    pub fn set(&self, more: &str) {
-        self.write("conf", &format!("{}\n{more}\n", self.read("conf")));
+    /// Appends shell assignments to the settings of `mfs-ha`. The last assignment of a variable wins.
+    pub fn add_settings(&self, settings: &str) {
+        self.write("conf", &format!("{}\n{settings}\n", self.read("conf")));
     }
 
-    pub fn read(&self, sub: &str) -> String {
-        fs::read_to_string(self.path(sub)).unwrap_or_default()
+    /// Returns the content of a file in the sandbox, or an empty string if it cannot be read.
+    pub fn read(&self, relative_path: &str) -> String {
+        fs::read_to_string(self.path(relative_path)).unwrap_or_default()
     }
 
-    pub fn exists(&self, sub: &str) -> bool {
-        self.path(sub).exists()
+    /// Returns whether a file exists in the sandbox.
+    pub fn exists(&self, relative_path: &str) -> bool {
+        self.path(relative_path).exists()
     }
 
-    /// Puts a fake program, a shell script, in place of a real one.
-    pub fn fake(&self, program: &str, body: &str) {
-        self.write(&format!("bin/{program}"), &format!("#!/bin/sh\n{TRIAL}\necho \"{program} $*\" >>\"$S/calls\"\n{body}\n"));
-        self.executable(&format!("bin/{program}"));
+    /// Installs a fake of `program` that records its call in `calls` and then runs the shell script `body`.
+    pub fn fake_program(&self, program: &str, body: &str) {
+        self.write(&format!("bin/{program}"), &format!("#!/bin/sh\n{ACCEPT_CONFIG_TRIAL}\necho \"{program} $*\" >>\"$S/calls\"\n{body}\n"));
+        self.make_executable(&format!("bin/{program}"));
     }
 
-    pub fn executable(&self, sub: &str) {
-        fs::set_permissions(self.path(sub), fs::Permissions::from_mode(0o755)).unwrap();
+    /// Sets the mode of a file in the sandbox to 0755.
+    pub fn make_executable(&self, relative_path: &str) {
+        fs::set_permissions(self.path(relative_path), fs::Permissions::from_mode(0o755)).unwrap();
     }
 
-    /// Sets the state line of /proc/drbd.
-    pub fn drbd(&self, state: &str) {
+    /// Sets the state line of `/proc/drbd`, in the format of DRBD 8.4.
+    pub fn set_drbd_state(&self, state: &str) {
         self.write("proc/drbd", &format!("version: 8.4.11 (api:1/proto:86-101)\nsrcversion: 059B\n 0: {state}\n    ns:0 nr:0\n"));
     }
 
-    /// Connected, and both sides have all data; `roles`: its own and the peer's.
-    pub fn in_sync(&self, roles: &str) {
-        self.drbd(&format!("cs:Connected ro:{roles} ds:UpToDate/UpToDate C r-----"));
+    /// Sets DRBD to connected with both disks up to date. `roles` holds this node's role and the peer's, such as `Primary/Secondary`.
+    pub fn set_in_sync(&self, roles: &str) {
+        self.set_drbd_state(&format!("cs:Connected ro:{roles} ds:UpToDate/UpToDate C r-----"));
     }
 
-    /// Its peer is gone.
-    pub fn lost(&self, role: &str) {
-        self.drbd(&format!("cs:WFConnection ro:{role}/Unknown ds:UpToDate/DUnknown C r-----"));
+    /// Sets DRBD to waiting for a lost peer, with this node in `role` and its disk up to date.
+    pub fn set_peer_lost(&self, role: &str) {
+        self.set_drbd_state(&format!("cs:WFConnection ro:{role}/Unknown ds:UpToDate/DUnknown C r-----"));
     }
 
-    /// Primary, mounted, with the address, mfsmaster listening.
-    pub fn serving(&self) {
-        self.in_sync("Primary/Secondary");
+    /// Sets the state of a serving master: DRBD is Primary and in sync, the volume is mounted, the virtual IP is present, and mfsmaster
+    /// listens.
+    pub fn set_serving(&self) {
+        self.set_in_sync("Primary/Secondary");
         self.write("proc/mounts", &format!("/dev/drbd0 {} xfs rw 0 0\n", self.path("data").display()));
         self.write("unit", "active\n");
         fs::create_dir_all(self.path("proc/5000000")).unwrap();
@@ -233,118 +248,129 @@ impl Node {
         self.write("addresses", "2: eth0 inet 10.0.0.1/24 scope global eth0\n2: eth0 inet 127.0.0.9/24 scope global eth0\n");
     }
 
-    /// Its mfsmaster listens at this port of loopback, where its virtual address is too.
-    pub fn serves_at(&self, port: u16) {
-        self.set(&format!("VIP=127.0.0.1 MASTER_PORT={port} INTERFACE=lo"));
+    /// Makes 127.0.0.1 the virtual IP, and makes mfsmaster appear to listen on `port`. The caller provides the server.
+    pub fn set_listening_on(&self, port: u16) {
+        self.add_settings(&format!("VIP=127.0.0.1 MASTER_PORT={port} INTERFACE=lo"));
         self.write("proc/net/tcp", &format!("  sl\n0: 00000000:{port:04X} 00000000:0000 0A x\n"));
         self.write("addresses", "1: lo inet 127.0.0.1/8 scope host lo\n");
     }
 
-    pub fn command(&self, shell: &str) -> Command {
-        // Who runs the tests in the background may have them ignore an interruption.
+    /// Returns a command for `program` with this sandbox's settings and the default signal handlers, without starting it.
+    pub fn command(&self, program: &str) -> Command {
+        // If the tests run in the background, they may have inherited an ignored SIGINT.
         let mut command = Command::new("env");
-        command.args(["--default-signal", shell]).env("MFS_HA_CONF", self.path("conf")).stdin(Stdio::null());
+        command.args(["--default-signal", program]).env("MFS_HA_CONF", self.path("conf")).stdin(Stdio::null());
         command
     }
 
-    /// Runs `mfs-ha ARGS`.
-    pub fn ha(&self, args: &[&str]) -> Output {
+    /// Runs `mfs-ha ARGS` and waits for it to exit.
+    pub fn run_ha(&self, args: &[&str]) -> Output {
         self.command("sh").arg(self.path("mfs-ha")).args(args).output().unwrap()
     }
 
     /// Starts `mfs-ha ARGS` in the background.
-    pub fn spawn(&self, args: &[&str]) -> Running {
+    pub fn spawn_ha(&self, args: &[&str]) -> ChildGuard {
         let child = self.command("sh").arg(self.path("mfs-ha")).args(args).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
-        Running(child.unwrap())
+        ChildGuard(child.unwrap())
     }
 
-    /// Starts the service. What it tells the journal goes to the file `log`.
-    pub fn service(&self) -> Running {
+    /// Starts the HA agent in the background. What it would write to the journal goes to the file `log`.
+    pub fn spawn_agent(&self) -> ChildGuard {
         let log = fs::OpenOptions::new().append(true).create(true).open(self.path("log")).unwrap();
-        Running(self.command("sh").arg(self.path("mfs-ha")).arg("worker").stdout(Stdio::null()).stderr(log).spawn().unwrap())
+        ChildGuard(self.command("sh").arg(self.path("mfs-ha")).arg("worker").stdout(Stdio::null()).stderr(log).spawn().unwrap())
     }
 
-    /// Runs a script that mfsctl sends, with this node's takeover.
-    pub fn sent(&self, script: &str, args: &[&str]) -> Output {
+    /// Runs a shell script as mfsctl would send it, with the installed paths of `mfs-ha` replaced by those of the sandbox.
+    pub fn run_mfsctl_script(&self, script: &str, args: &[&str]) -> Output {
         let places = [("/usr/local/sbin/mfs-ha", "mfs-ha"), ("/etc/mfs-ha.conf", "conf"), ("/run/mfs-ha", "run")];
-        let here = |text: String, (path, own): (&str, &str)| text.replace(path, &self.path(own).display().to_string());
-        let script = places.into_iter().fold(script.to_owned(), here);
+        let relocate =
+            |text: String, (path, relative_path): (&str, &str)| text.replace(path, &self.path(relative_path).display().to_string());
+        let script = places.into_iter().fold(script.to_owned(), relocate);
         let path = format!("{}:{}", self.path("bin").display(), std::env::var("PATH").unwrap());
         let mut command = self.command("sh");
         command.args(["-c", &script, "mfsctl"]).args(args).env("PATH", path).env("S", self.dir.path());
         command.output().unwrap()
     }
 
-    /// What a script prints where something has filled /run, after `before` ran there; `$HA` is mfs-ha.
-    pub fn with_full_run(&self, before: &str, script: &str) -> String {
+    /// Mounts a small tmpfs on the run directory, runs the shell commands `setup`, fills the tmpfs, and runs `script`. Returns their
+    /// standard output. `$HA` runs `mfs-ha`.
+    pub fn run_with_full_run_dir(&self, setup: &str, script: &str) -> String {
         let script = format!(
-            "HA=\"sh $S/mfs-ha\"; mount -t tmpfs -o size=64k none \"$S/run\" || exit; {before}
+            "HA=\"sh $S/mfs-ha\"; mount -t tmpfs -o size=64k none \"$S/run\" || exit; {setup}
             head -c 100000 /dev/zero >\"$S/run/filler\"; {script}"
         );
-        self.with_own_mounts(&script)
+        self.run_in_mount_namespace(&script)
     }
 
-    /// What a script prints where something has filled the file system of a directory, which has so many KiB and what was there before.
-    pub fn with_full(&self, dir: &str, kib: u32, script: &str) -> String {
+    /// Copies `dir` to a tmpfs of `kib` KiB that is mounted in its place, fills the tmpfs, and runs `script`. Returns its standard output.
+    /// `$HA` runs `mfs-ha`.
+    pub fn run_with_full_dir(&self, dir: &str, kib: u32, script: &str) -> String {
         let script = format!(
             "HA=\"sh $S/mfs-ha\"; mkdir \"$S/full\" && mount -t tmpfs -o size={kib}k none \"$S/full\" && cp -a \"$S/{dir}/.\" \"$S/full\" &&
             mount --move \"$S/full\" \"$S/{dir}\" || exit; head -c {kib}000 /dev/zero >\"$S/{dir}/filler\"; {script}"
         );
-        self.with_own_mounts(&script)
+        self.run_in_mount_namespace(&script)
     }
 
-    fn with_own_mounts(&self, script: &str) -> String {
+    /// Runs a shell script in a private mount namespace and returns its standard output. `$S` is the sandbox's directory.
+    fn run_in_mount_namespace(&self, script: &str) -> String {
         let mut unshare = Command::new("unshare");
         unshare.args(["--mount", "sh", "-c", script]).env("S", self.dir.path()).env("MFS_HA_CONF", self.path("conf"));
-        text(&unshare.output().unwrap().stdout)
+        lossy_text(&unshare.output().unwrap().stdout)
     }
 
-    /// Exit status of `mfs-ha ARGS`.
-    pub fn status(&self, args: &[&str]) -> i32 {
-        self.ha(args).status.code().unwrap_or(-1)
+    /// Runs `mfs-ha ARGS` and returns its exit status, or -1 if a signal ended it.
+    pub fn ha_exit_status(&self, args: &[&str]) -> i32 {
+        self.run_ha(args).status.code().unwrap_or(-1)
     }
 
-    /// `mfs-ha ARGS` fails, and says why.
-    pub fn refuses(&self, args: &[&str], why: &str) {
-        let out = self.ha(args);
-        assert!(!out.status.success() && text(&out.stderr).contains(why), "{args:?}: no {why:?} in {}", text(&out.stderr));
+    /// Runs `mfs-ha ARGS` and asserts that it fails with `reason` in its standard error.
+    pub fn assert_refuses(&self, args: &[&str], reason: &str) {
+        let out = self.run_ha(args);
+        assert!(
+            !out.status.success() && lossy_text(&out.stderr).contains(reason),
+            "{args:?}: no {reason:?} in {}",
+            lossy_text(&out.stderr)
+        );
     }
 
-    /// What `mfs-ha ARGS` prints.
-    pub fn tells(&self, args: &[&str]) -> String {
-        text(&self.ha(args).stdout)
+    /// Runs `mfs-ha ARGS` and returns its standard output, whatever its exit status.
+    pub fn ha_stdout(&self, args: &[&str]) -> String {
+        lossy_text(&self.run_ha(args).stdout)
     }
 
-    /// A word of keepalived.
+    /// Reports a state change of keepalived with `mfs-ha notify`, and asserts that the command succeeds.
     pub fn notify(&self, state: &str) {
-        assert_eq!(self.status(&["notify", state]), 0);
+        assert_eq!(self.ha_exit_status(&["notify", state]), 0);
     }
 
-    /// A word of keepalived, and what the service, which must run, makes of it.
-    pub fn wish(&self, state: &str) {
+    /// Reports a state change of keepalived, and waits with `mfs-ha reconcile` until the node has acted on it.
+    pub fn notify_and_reconcile(&self, state: &str) {
         self.notify(state);
-        assert_eq!(self.status(&["reconcile"]), 0, "{}", self.read("log"));
+        assert_eq!(self.ha_exit_status(&["reconcile"]), 0, "{}", self.read("log"));
     }
 
-    /// Its programs were called in this order; each call by its beginning, and when it came first.
-    pub fn called_in_order(&self, calls: &[&str]) {
+    /// Asserts that the fake programs were called in this order. Each entry is a prefix of a command line, and only its first occurrence
+    /// counts.
+    pub fn assert_call_order(&self, calls: &[&str]) {
         let all = self.read("calls");
         let at = |call: &&str| all.lines().position(|l| l.starts_with(*call)).unwrap_or_else(|| panic!("no {call} in {all}"));
         assert!(calls.iter().map(at).is_sorted(), "{calls:?}: {all}");
     }
 
-    /// Names of what is in a directory, in order.
-    pub fn names(&self, sub: &str) -> Vec<String> {
-        let mut names: Vec<String> = fs::read_dir(self.path(sub)).unwrap().map(|e| e.unwrap().file_name().into_string().unwrap()).collect();
+    /// Returns the sorted names of the entries in a directory of the sandbox.
+    pub fn list_dir(&self, relative_path: &str) -> Vec<String> {
+        let mut names: Vec<String> =
+            fs::read_dir(self.path(relative_path)).unwrap().map(|e| e.unwrap().file_name().into_string().unwrap()).collect();
         names.sort();
         names
     }
 
-    /// Value of a key of `mfs-ha status`.
-    pub fn says(&self, key: &str) -> String {
-        let out = self.tells(&["status"]);
-        let found = out.lines().find_map(|l| l.strip_prefix(key)?.strip_prefix('=').map(str::to_owned));
-        found.unwrap_or_else(|| panic!("no {key} in {out}"))
+    /// Returns the value of `key` in the output of `mfs-ha status`. Panics if the key is missing.
+    pub fn status_value(&self, key: &str) -> String {
+        let out = self.ha_stdout(&["status"]);
+        let value = out.lines().find_map(|l| l.strip_prefix(key)?.strip_prefix('=').map(str::to_owned));
+        value.unwrap_or_else(|| panic!("no {key} in {out}"))
     }
 
     /// Waits until a state file has a message with this status code. Released versions know only the message, so it must also mean that code
@@ -353,7 +379,7 @@ impl Node {
     where
         Code: StatusCode + FromLegacyMessage + PartialEq + std::fmt::Debug,
     {
-        self.until(&format!("{code:?} for {file}"), |node| {
+        self.wait_until(&format!("{code:?} for {file}"), |node| {
             let (codes, messages) = (node.read(&format!("{file}.codes")), node.read(file));
             let mut entries = codes.lines().filter_map(|line| line.split_once(' '));
             entries
@@ -361,46 +387,50 @@ impl Node {
         });
     }
 
-    /// Waits for something, at most half a minute: what comes by itself once a minute is too late.
-    pub fn until(&self, what: &str, holds: impl Fn(&Self) -> bool) {
+    /// Polls until `condition` is true, and panics with `description` and the log after 30 seconds. The timeout is short enough that work
+    /// done once a minute does not satisfy a test.
+    pub fn wait_until(&self, description: &str, condition: impl Fn(&Self) -> bool) {
         let end = Instant::now() + Duration::from_secs(30);
-        while !holds(self) {
-            assert!(Instant::now() < end, "{}: {what} did not happen; log:\n{}", self.name, self.read("log"));
+        while !condition(self) {
+            assert!(Instant::now() < end, "{}: {description} did not happen; log:\n{}", self.name, self.read("log"));
             std::thread::sleep(Duration::from_millis(30));
         }
     }
 }
 
-impl Drop for Node {
-    /// Some work is done aside, in processes that outlive the program. Their environment names this directory, which no other process knows.
+impl Drop for MasterSandbox {
+    /// Kills the background processes that have outlived the node program. They are recognised by the sandbox's directory in their
+    /// environment, which no other process has.
     fn drop(&mut self) {
-        let script = format!("MFS_HA_SANDBOX={}\0", self.dir.path().display());
+        let marker = format!("MFS_HA_SANDBOX={}\0", self.dir.path().display());
         let processes =
             fs::read_dir("/proc").unwrap().flatten().filter_map(|entry| entry.file_name().into_string().ok()?.parse::<u32>().ok());
-        let ours = |process: &u32| fs::read(format!("/proc/{process}/environ")).is_ok_and(|words| text(&words).contains(&script));
-        let numbers: Vec<String> = processes.filter(ours).map(|process| process.to_string()).collect();
-        if !numbers.is_empty() {
-            let _ = Command::new("kill").arg("-KILL").args(numbers).stderr(Stdio::null()).status();
+        let ours = |process: &u32| {
+            fs::read(format!("/proc/{process}/environ")).is_ok_and(|environment| lossy_text(&environment).contains(&marker))
+        };
+        let pids: Vec<String> = processes.filter(ours).map(|process| process.to_string()).collect();
+        if !pids.is_empty() {
+            let _ = Command::new("kill").arg("-KILL").args(pids).stderr(Stdio::null()).status();
         }
     }
 }
 
-/// A process of a test, ended with it.
-pub struct Running(pub Child);
+/// A child process that is killed on drop.
+pub struct ChildGuard(pub Child);
 
-impl Drop for Running {
+impl Drop for ChildGuard {
     fn drop(&mut self) {
         let _ = self.0.kill();
         let _ = self.0.wait();
     }
 }
 
-/// Seconds since 1970.
-pub fn epoch() -> u64 {
+/// Returns the current time in seconds since 1970.
+pub fn unix_seconds() -> u64 {
     std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_secs()
 }
 
-/// Bytes as text.
-pub fn text(bytes: &[u8]) -> String {
+/// Decodes bytes as UTF-8, replacing invalid sequences.
+pub fn lossy_text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }

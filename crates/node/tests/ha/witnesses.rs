@@ -1,4 +1,4 @@
-//! Real witnesses for the masters of a sandbox.
+//! Real witnesses for sandboxed masters. The entry point is [`WitnessSandbox`].
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -9,27 +9,29 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use crate::built::program;
-use crate::sandbox::{Node, text};
+use crate::sandbox::{MasterSandbox, lossy_text};
 
-/// Witnesses on 127.0.0.1, .2, .3…, one port, started once a connection as systemd does.
-pub struct Witnesses {
+/// Witnesses that listen on 127.0.0.1, 127.0.0.2 and so on, all on one port, and are numbered from 1. Each connection starts one process,
+/// as under systemd.
+pub struct WitnessSandbox {
     dir: tempfile::TempDir,
     port: u16,
-    deaf: Vec<Arc<AtomicBool>>,
-    mute: Arc<AtomicBool>,
+    unreachable: Vec<Arc<AtomicBool>>,
+    responses_lost: Arc<AtomicBool>,
 }
 
-impl Witnesses {
+impl WitnessSandbox {
+    /// Starts `count` witnesses that run the node program.
     pub fn new(count: usize) -> Self {
-        Self::running(&format!("exec {} witness", program().display()), count)
+        Self::with_script(&format!("exec {} witness", program().display()), count)
     }
 
-    /// Each is this script.
-    pub fn running(program: &str, count: usize) -> Self {
+    /// Starts `count` witnesses that run the shell script `source`, such as the witness of an earlier release.
+    pub fn with_script(source: &str, count: usize) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        std::fs::write(dir.path().join("mfs-witness"), program).unwrap();
+        std::fs::write(dir.path().join("mfs-witness"), source).unwrap();
         let mut port = 0;
-        let (mut deaf, mute) = (Vec::new(), Arc::new(AtomicBool::new(false)));
+        let (mut unreachable, responses_lost) = (Vec::new(), Arc::new(AtomicBool::new(false)));
         for n in 1..=count {
             let listener = TcpListener::bind((format!("127.0.0.{n}"), port)).unwrap();
             port = listener.local_addr().unwrap().port();
@@ -43,17 +45,17 @@ impl Witnesses {
             );
             std::fs::write(&conf, text).unwrap();
             let script = dir.path().join("mfs-witness");
-            let silent = Arc::new(AtomicBool::new(false));
-            deaf.push(Arc::clone(&silent));
-            let mute = Arc::clone(&mute);
+            let is_unreachable = Arc::new(AtomicBool::new(false));
+            unreachable.push(Arc::clone(&is_unreachable));
+            let responses_lost = Arc::clone(&responses_lost);
             std::thread::spawn(move || {
                 for stream in listener.incoming().flatten() {
-                    if silent.load(Ordering::SeqCst) {
+                    if is_unreachable.load(Ordering::SeqCst) {
                         continue;
                     }
                     let (input, output) = (OwnedFd::from(stream.try_clone().unwrap()), OwnedFd::from(stream));
                     let mut command = Command::new("sh");
-                    if mute.load(Ordering::SeqCst) {
+                    if responses_lost.load(Ordering::SeqCst) {
                         command.args(["-c", "sh \"$0\" | sed -n -u 1p"]);
                     }
                     command.arg(&script).env("MFS_WITNESS_CONF", &conf).env("REMOTE_ADDR", "127.0.0.1");
@@ -63,60 +65,65 @@ impl Witnesses {
                 }
             });
         }
-        Self { dir, port, deaf, mute }
+        Self { dir, port, unreachable, responses_lost }
     }
 
-    pub fn node(&self, name: &str) -> Node {
-        let all: Vec<String> = (1..=self.deaf.len()).map(|n| format!("127.0.0.{n}")).collect();
-        Node::new(name, &all.join(" "), self.port)
+    /// Creates a connected standby called `name` that uses all of these witnesses.
+    pub fn create_master(&self, name: &str) -> MasterSandbox {
+        let all: Vec<String> = (1..=self.unreachable.len()).map(|n| format!("127.0.0.{n}")).collect();
+        MasterSandbox::new(name, &all.join(" "), self.port)
     }
 
-    /// A file or directory of the witnesses' side.
-    pub fn path(&self, sub: &str) -> std::path::PathBuf {
-        self.dir.path().join(sub)
+    /// Returns the absolute path of a file in the witnesses' directory. Witness N has its settings in `confN` and its vote in `wN/mfs`.
+    pub fn path(&self, relative_path: &str) -> std::path::PathBuf {
+        self.dir.path().join(relative_path)
     }
 
-    /// Takes a witness away, or gives it back.
-    pub fn deafen(&self, witness: usize, deaf: bool) {
-        self.deaf[witness - 1].store(deaf, Ordering::SeqCst);
+    /// Sets whether one witness closes every connection without responding.
+    pub fn set_unreachable(&self, witness: usize, is_unreachable: bool) {
+        self.unreachable[witness - 1].store(is_unreachable, Ordering::SeqCst);
     }
 
-    pub fn deafen_all(&self, deaf: bool) {
-        (1..=self.deaf.len()).for_each(|witness| self.deafen(witness, deaf));
+    /// Sets whether all witnesses close every connection without responding.
+    pub fn set_all_unreachable(&self, is_unreachable: bool) {
+        (1..=self.unreachable.len()).for_each(|witness| self.set_unreachable(witness, is_unreachable));
     }
 
-    /// They write everything down, and the line loses what they answer.
-    pub fn lose_answers(&self, lost: bool) {
-        self.mute.store(lost, Ordering::SeqCst);
+    /// Sets whether responses are lost on the network. The witnesses still receive and record each request.
+    pub fn set_responses_lost(&self, lost: bool) {
+        self.responses_lost.store(lost, Ordering::SeqCst);
     }
 
-    /// Who holds that witness's word.
-    pub fn holder(&self, witness: usize) -> String {
-        let word = std::fs::read_to_string(self.dir.path().join(format!("w{witness}/mfs"))).unwrap_or_default();
-        word.split_whitespace().next().unwrap_or("-").to_owned()
+    /// Returns the master that holds the vote of `witness`, or `-` if none does.
+    pub fn vote_holder(&self, witness: usize) -> String {
+        let record = std::fs::read_to_string(self.dir.path().join(format!("w{witness}/mfs"))).unwrap_or_default();
+        record.split_whitespace().next().unwrap_or("-").to_owned()
     }
 
-    pub fn holders(&self) -> Vec<String> {
-        (1..=self.deaf.len()).map(|n| self.holder(n)).collect()
+    /// Returns the holder of each witness's vote, with `-` for none.
+    pub fn vote_holders(&self) -> Vec<String> {
+        (1..=self.unreachable.len()).map(|n| self.vote_holder(n)).collect()
     }
 
-    /// Whether a majority names that node. A command that ends with the first majority may not have reached the rest.
-    pub fn agree_on(&self, node: &str) -> bool {
-        2 * self.holders().iter().filter(|holder| *holder == node).count() > self.deaf.len()
+    /// Returns whether `node` holds the votes of a majority. A command that exits at the first majority may not have reached the other
+    /// witnesses.
+    pub fn has_majority_for(&self, node: &str) -> bool {
+        2 * self.vote_holders().iter().filter(|holder| *holder == node).count() > self.unreachable.len()
     }
 
-    /// A node knows its votes at the first majority.
-    pub fn until_all_name(&self, node: &Node, holder: &str) {
-        node.until(&format!("every witness names {holder}"), |_| self.holders().iter().all(|h| h == holder));
+    /// Waits until `holder` holds every vote, where `-` means that all are released. A node already acts at the first majority.
+    pub fn wait_until_all_vote_for(&self, node: &MasterSandbox, holder: &str) {
+        node.wait_until(&format!("every witness names {holder}"), |_| self.vote_holders().iter().all(|h| h == holder));
     }
 
-    /// Sends raw bytes after the nonce; what comes back before the end.
-    pub fn raw(&self, send: impl Fn(&str) -> String) -> String {
+    /// Connects to the first witness, sends what `build_request` makes of its nonce, and returns everything received until the connection
+    /// closes.
+    pub fn exchange_raw(&self, build_request: impl Fn(&str) -> String) -> String {
         let mut stream = TcpStream::connect(("127.0.0.1", self.port)).unwrap();
         stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
         let mut nonce = [0; 37];
         stream.read_exact(&mut nonce).unwrap();
-        stream.write_all(send(text(&nonce).trim()).as_bytes()).unwrap();
+        stream.write_all(build_request(lossy_text(&nonce).trim()).as_bytes()).unwrap();
         let mut rest = String::new();
         let _ = stream.read_to_string(&mut rest);
         rest

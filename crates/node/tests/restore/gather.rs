@@ -1,36 +1,40 @@
-//! What a directory holds, in the lines that mfsctl reads. That mfsctl reads them as it reads a directory itself is in its `tests/metadata.rs`.
+//! Tests the lines in which `metadata gather` and `metadata kept` report the content of a directory.
+//!
+//! mfsctl's `tests/metadata.rs` checks that parsing these lines gives the same result as reading the directory directly.
 
 use std::fs;
 use std::os::unix::fs::FileExt;
 
-use crate::sandbox::Node;
+use crate::sandbox::RestoreSandbox;
 
-const LOG: &str = "data/changelog.0.mfs";
+const CHANGELOG: &str = "data/changelog.0.mfs";
 
-fn crashed() -> Node {
-    let node = Node::new();
-    node.with("metadata-dirs/m1.crash2", "data");
+/// Returns a sandbox whose data directory is the fixture of a crashed master.
+fn crashed_master() -> RestoreSandbox {
+    let node = RestoreSandbox::new();
+    node.copy_fixture("metadata-dirs/m1.crash2", "data");
     node
 }
 
-fn gather(node: &Node) -> String {
-    node.ran(&["gather", &node.text("data")]).unwrap()
+/// Runs `metadata gather` on the data directory and returns its report.
+fn run_gather(node: &RestoreSandbox) -> String {
+    node.run_metadata(&["gather", &node.path_string("data")]).unwrap()
 }
 
-/// The line that ends what is told of the changelog.
-fn log(told: &str) -> &str {
-    told.lines().rev().nth(1).unwrap()
+/// Returns the report's last line before `end`, which summarises the last changelog.
+fn changelog_summary(report: &str) -> &str {
+    report.lines().rev().nth(1).unwrap()
 }
 
 #[test]
-fn a_real_directory_and_none() {
-    let node = crashed();
+fn real_and_missing_directories_are_reported() {
+    let node = crashed_master();
     fs::write(node.path("data/metadata with spaces|and\nmore"), b"x").unwrap();
     fs::create_dir(node.path("data/changelog.7.mfs")).unwrap();
-    let told = gather(&node);
+    let report = run_gather(&node);
     let without_time = |line: &str| if line.starts_with("file|") { line.rsplit_once('|').unwrap().0 } else { line }.to_owned();
     assert_eq!(
-        told.lines().map(without_time).collect::<Vec<_>>(),
+        report.lines().map(without_time).collect::<Vec<_>>(),
         [
             "dir|present",
             "file|metadata.mfs.back|5807",
@@ -44,81 +48,89 @@ fn a_real_directory_and_none() {
             "end"
         ]
     );
-    assert_eq!(node.ran(&["gather", "@VIEW"]).unwrap(), told);
-    assert_eq!(node.ran(&["gather", &node.text("none")]).unwrap(), "dir|absent\nend\n");
+    assert_eq!(node.run_metadata(&["gather", "@VIEW"]).unwrap(), report);
+    assert_eq!(node.run_metadata(&["gather", &node.path_string("none")]).unwrap(), "dir|absent\nend\n");
 }
 
 #[test]
-fn gaps_and_tails() {
-    let node = crashed();
-    node.lines(LOG, |n, l| (!(150..=160).contains(&n)).then(|| l.to_owned()));
-    let whole = fs::metadata(node.path(LOG)).unwrap().len();
+fn gaps_and_damaged_tails_are_reported() {
+    let node = crashed_master();
+    node.edit_changelog_lines(CHANGELOG, |n, l| (!(150..=160).contains(&n)).then(|| l.to_owned()));
+    let whole = fs::metadata(node.path(CHANGELOG)).unwrap().len();
     for (more, tail) in [(&b""[..], "clean"), (b"203: 17953424", "torn"), (b"\0\0", "nul")] {
-        node.edit(LOG, |b| [&b[..], more].concat());
-        let told = gather(&node);
-        assert!(told.contains("\ngap|150|160\n") && log(&told).contains(&format!("|191|0|0|1|{whole}|{tail}|")), "{told}");
+        node.edit_file(CHANGELOG, |b| [&b[..], more].concat());
+        let report = run_gather(&node);
+        assert!(
+            report.contains("\ngap|150|160\n") && changelog_summary(&report).contains(&format!("|191|0|0|1|{whole}|{tail}|")),
+            "{report}"
+        );
     }
 }
 
-/// Here it does so behind a whole line.
+/// The read fails directly after a complete line.
 #[test]
-fn a_changelog_whose_disk_fails_is_incomplete() {
-    let node = Node::new();
-    // So many bytes are read at once.
+fn changelog_with_a_read_error_is_reported_as_incomplete() {
+    let node = RestoreSandbox::new();
+    // The first two lines fill exactly one read.
     let line = |id: u64, length: usize| format!("{id}: 1|WRITE({})\n", "x".repeat(length - 13));
-    fs::write(node.path(LOG), line(1, 100_000) + &line(2, moosefs::metadata::LINE_LIMIT + 1 - 100_000) + &line(3, 20)).unwrap();
-    assert!(log(&gather(&node)).starts_with("log|whole|1|1|3|1|3|"));
-    let told = node.ran_with_bad_block(LOG, 2, &["gather", &node.text("data")]).unwrap();
-    assert_eq!(log(&told), "log|whole|1|1|2|1|2|0|0|0|200017|nul|-");
+    fs::write(node.path(CHANGELOG), line(1, 100_000) + &line(2, moosefs::metadata::MAX_LINE_LENGTH + 1 - 100_000) + &line(3, 20)).unwrap();
+    assert!(changelog_summary(&run_gather(&node)).starts_with("log|whole|1|1|3|1|3|"));
+    let report = node.run_with_read_error(CHANGELOG, 2, &["gather", &node.path_string("data")]).unwrap();
+    assert_eq!(changelog_summary(&report), "log|whole|1|1|2|1|2|0|0|0|200017|nul|-");
 }
 
 #[test]
 fn a_sparse_file_is_not_read_but_a_compressed_one_is() {
-    let node = crashed();
-    let file = fs::OpenOptions::new().write(true).open(node.path(LOG)).unwrap();
+    let node = crashed_master();
+    let file = fs::OpenOptions::new().write(true).open(node.path(CHANGELOG)).unwrap();
     let whole = file.metadata().unwrap().len();
-    for (size, why) in [(9 << 30, "unread|larger than 8589934592 bytes"), (1 << 30, "unread|sparse: most of it is not on the disk")] {
+    for (size, expected) in [(9 << 30, "unread|larger than 8589934592 bytes"), (1 << 30, "unread|sparse: most of it is not on the disk")] {
         file.set_len(size).unwrap();
-        assert_eq!(log(&gather(&node)), why);
+        assert_eq!(changelog_summary(&run_gather(&node)), expected);
     }
-    // ZFS tells fewer blocks than a changelog has bytes. Holes do the same here.
+    // With compression, ZFS reports fewer blocks than the changelog's size needs. Holes have the same effect here.
     file.set_len(whole).unwrap();
     for hole in 1..=1200 {
         file.write_all_at(b"\n", whole + hole * 65_536).unwrap();
     }
-    assert!(log(&gather(&node)).contains(&format!("|202|0|0|0|{whole}|nul|")));
+    assert!(changelog_summary(&run_gather(&node)).contains(&format!("|202|0|0|0|{whole}|nul|")));
 }
 
 #[test]
-fn of_a_changelog_long_before_the_newest_metadata_only_the_ends_are_read() {
-    let node = crashed();
+fn only_the_ends_of_a_changelog_long_before_the_newest_metadata_are_read() {
+    let node = crashed_master();
     let lines: String = (203..=20_000).map(|id| format!("{id}: 1795342932|WRITE(1,0,1,{id},0):{id}\n")).collect();
-    fs::write(node.path(LOG), lines + "20001: 17").unwrap();
+    fs::write(node.path(CHANGELOG), lines + "20001: 17").unwrap();
     for (version, begin) in [(21_000_u64, "log|whole|203|"), (21_001, "log|ends|203|20000")] {
-        node.edit("data/metadata.mfs.back", |b| [&b[..8], &version.to_be_bytes(), &b[16..]].concat());
-        assert!(log(&gather(&node)).starts_with(begin), "{version}");
+        node.edit_file("data/metadata.mfs.back", |b| [&b[..8], &version.to_be_bytes(), &b[16..]].concat());
+        assert!(changelog_summary(&run_gather(&node)).starts_with(begin), "{version}");
     }
 }
 
 #[test]
-fn copies_and_emergency_metadata_are_offered_also_what_a_takeover_set_aside() {
-    let node = crashed();
-    node.keep("data", "volume").unwrap();
-    let (file, aside) = (node.text("emergency/metadata.mfs.emergency"), node.text("emergency/metadata.mfs.emergency.aside-17"));
+fn kept_lists_copies_and_emergency_metadata_including_quarantined_ones() {
+    let node = crashed_master();
+    node.run_keep("data", "volume").unwrap();
+    let (file, aside) =
+        (node.path_string("emergency/metadata.mfs.emergency"), node.path_string("emergency/metadata.mfs.emergency.aside-17"));
     for to in [&file, &aside] {
         fs::copy(node.path("data/metadata.mfs.back"), to).unwrap();
     }
-    let told = node.ran(&["kept", &node.text("work/volume"), &node.text("data"), &node.text("home/*/volume*")]).unwrap();
-    let copies: Vec<&str> = told.lines().filter_map(|line| line.strip_prefix("copy|")).collect();
-    assert_eq!(copies, [&node.text("work/volume"), &file, &aside]);
-    assert!(told.ends_with("\nhead|4d46534d20322e30000000000000007d6b02c020d883eb1c|sealed\nend\ncopies|end\n"), "{told}");
+    let report = node
+        .run_metadata(&["kept", &node.path_string("work/volume"), &node.path_string("data"), &node.path_string("home/*/volume*")])
+        .unwrap();
+    let copies: Vec<&str> = report.lines().filter_map(|line| line.strip_prefix("copy|")).collect();
+    assert_eq!(copies, [&node.path_string("work/volume"), &file, &aside]);
+    assert!(report.ends_with("\nhead|4d46534d20322e30000000000000007d6b02c020d883eb1c|sealed\nend\ncopies|end\n"), "{report}");
 }
 
 #[test]
 fn what_cannot_be_listed_or_examined_is_not_reported_as_absent() {
-    let node = crashed();
-    let report = node.ran_with_unlistable("data", &["gather", &node.text("data")]).unwrap();
+    let node = crashed_master();
+    let report = node.run_with_unlistable_dir("data", &["gather", &node.path_string("data")]).unwrap();
     assert!(report.starts_with("unlisted|") && report.contains("cannot be listed"), "{report}");
-    let report = node.ran_with(&["-P", &node.text(LOG), "-e", "inject=%%stat:error=EIO"], &["gather", &node.text("data")]).unwrap();
+    let report = node
+        .run_under_strace(&["-P", &node.path_string(CHANGELOG), "-e", "inject=%%stat:error=EIO"], &["gather", &node.path_string("data")])
+        .unwrap();
     assert!(report.contains("file|changelog.0.mfs|0|0\nunread|"), "{report}");
 }

@@ -1,15 +1,17 @@
-//! `program metadata`, command by command: on directories that real masters and metaloggers left, damaged in every way known, with the real
-//! mfsmaster where its package is at hand and a stand-in elsewhere; cut off at every step. Needs strace; full disks need root.
+//! Tests each command of `program metadata`. Start with `sandbox::RestoreSandbox`.
+//!
+//! The tests use directories that real masters and metaloggers left behind, damage them in every known way, and kill the commands at every
+//! step. They run a fake mfsmaster, and also the real one if its package is cached. They need strace, and those with full disks need root.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stderr)]
 
 mod build;
 #[path = "../ha/built.rs"]
 mod built;
-mod follow;
 mod gather;
 mod install;
 mod merge;
-mod notes;
+mod metalogger;
+mod program_upload;
+mod records;
 mod sandbox;
-mod sent;
 mod verify;

@@ -1,4 +1,4 @@
-//! A node in a directory: its restore directory, a volume, programs on a path of their own.
+//! A node for a restore, in a temporary directory. The entry point is [`RestoreSandbox`].
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -8,11 +8,14 @@ use std::sync::OnceLock;
 
 use crate::built::program;
 
-pub const ID: &str = "6b02c020d883eb1c";
+/// The ID of the file system in the fixtures.
+pub const FILE_SYSTEM_ID: &str = "6b02c020d883eb1c";
 
-/// Reads and writes metadata as mfsmaster 3.0.117's `restore` does, as far as the program can tell: the newest base, the
-/// last number up to which the changelog's rise, and one, as version; exit 134 for metadata damaged inside, 136 for a division by zero.
-const STAND_IN: &str = r#"#!/bin/sh
+/// A script that imitates `mfsmaster restore` of 3.0.117, as far as the node program can tell.
+///
+/// The version of its result is one more than the last ID up to which the changelog ascends. It exits with 134 for internally damaged
+/// metadata, and with 136 for a division by zero.
+const FAKE_MFSMASTER: &str = r#"#!/bin/sh
 case $1 in -v) echo 'version: 3.0.117-1 ; build: 1341'; exit 0 ;; esac
 [ "$1 $2 $4" = '-n -c restore' ] || exit 9
 dir=$(sed -n 's/^DATA_PATH = //p' "$3")
@@ -29,99 +32,108 @@ for i in 1 2 3 4 5 6 7 8; do version="\\$(printf %03o $((n % 256)))$version"; n=
 rm "$dir/metadata.mfs.back"
 "#;
 
-/// The calls of the kernel by which a command changes something, on any architecture.
-const STEPS: &str = "rename renameat renameat2 unlink unlinkat mkdir mkdirat fsync syncfs copy_file_range";
+/// The system calls by which a command changes something, on any architecture.
+const MODIFYING_SYSCALLS: &str = "rename renameat renameat2 unlink unlinkat mkdir mkdirat fsync syncfs copy_file_range";
 
-pub struct Node {
+/// A temporary directory with a restore's directory (`work`), a master's data directory (`data`), a metalogger's (`ml`), a fake `/proc` and
+/// fake programs.
+pub struct RestoreSandbox {
     dir: tempfile::TempDir,
 }
 
-/// A file system of its own, for as long as this lives.
-pub struct Disk(PathBuf);
+/// A mounted tmpfs, which is unmounted on drop.
+pub struct TmpfsMount(PathBuf);
 
-impl Disk {
+impl TmpfsMount {
+    /// Remounts the tmpfs with another size, such as `3500k`.
     pub fn resize(&self, size: &str) {
         assert!(Command::new("mount").args(["-o", &format!("remount,size={size}")]).arg(&self.0).status().unwrap().success());
     }
 }
 
-impl Drop for Disk {
+impl Drop for TmpfsMount {
     fn drop(&mut self) {
         let _ = Command::new("umount").arg("-l").arg(&self.0).status();
     }
 }
 
-/// The real mfsmaster: unpacked from the lab's package cache, when that was made on this machine.
-fn real() -> Option<&'static Path> {
+/// Returns the real mfsmaster 3.0, which the first call unpacks from the lab's package cache. Returns `None` if no cached package runs on
+/// this machine.
+fn find_real_mfsmaster() -> Option<&'static Path> {
     static REAL: OnceLock<Option<PathBuf>> = OnceLock::new();
     let find = || {
         let found = Command::new("find").args(["/var/cache/mfsctl", "-path", "*/pool/moosefs-master_3.0*_amd64.deb"]).output().ok()?;
         let dir = Path::new(env!("CARGO_TARGET_TMPDIR")).join("moosefs-master");
         let program = dir.join("usr/sbin/mfsmaster");
-        let ended_well = |command: &mut Command| command.output().is_ok_and(|out| out.status.success());
+        let succeeds = |command: &mut Command| command.output().is_ok_and(|out| out.status.success());
         // Labs of other systems have packages that do not run here.
-        let runs =
-            |deb: &&str| ended_well(Command::new("dpkg").args(["-x", *deb]).arg(&dir)) && ended_well(Command::new(&program).arg("-v"));
+        let runs = |deb: &&str| succeeds(Command::new("dpkg").args(["-x", *deb]).arg(&dir)) && succeeds(Command::new(&program).arg("-v"));
         String::from_utf8(found.stdout).ok()?.lines().find(runs).map(|_| program.clone())
     };
     REAL.get_or_init(find).as_deref()
 }
 
-/// With each mfsmaster there is: the stand-in, and the real one.
-pub fn with_each(test: impl Fn(&Node)) {
-    test(&Node::new());
-    if let Some(real) = real() {
-        let node = Node::new();
+/// Runs `test` in a new sandbox with the fake mfsmaster, and again with the real one if that is available.
+pub fn with_each_mfsmaster(test: impl Fn(&RestoreSandbox)) {
+    test(&RestoreSandbox::new());
+    if let Some(real) = find_real_mfsmaster() {
+        let node = RestoreSandbox::new();
         fs::remove_file(node.path("bin/mfsmaster")).unwrap();
         std::os::unix::fs::symlink(real, node.path("bin/mfsmaster")).unwrap();
         test(&node);
     }
 }
 
-impl Node {
+impl RestoreSandbox {
+    /// Creates a sandbox with empty directories and the fake mfsmaster.
     pub fn new() -> Self {
-        Self::within(tempfile::tempdir().unwrap())
+        Self::in_directory(tempfile::tempdir().unwrap())
     }
 
-    /// One on a disk of that size; none where this user cannot mount one.
-    pub fn on_disk(size: &str) -> Option<(Self, Disk)> {
+    /// Creates a sandbox on a tmpfs of `size`. Returns `None` if this user cannot mount one.
+    pub fn on_tmpfs(size: &str) -> Option<(Self, TmpfsMount)> {
         let dir = tempfile::tempdir().unwrap();
         let mounted = Command::new("mount").args(["-t", "tmpfs", "-o", &format!("size={size}"), "tmpfs"]).arg(dir.path()).status();
         if !mounted.is_ok_and(|status| status.success()) {
             eprintln!("not root: a small file system cannot be mounted");
             return None;
         }
-        let disk = Disk(dir.path().to_owned());
-        Some((Self::within(dir), disk))
+        let disk = TmpfsMount(dir.path().to_owned());
+        Some((Self::in_directory(dir), disk))
     }
 
-    fn within(dir: tempfile::TempDir) -> Self {
+    /// Sets up a sandbox in `dir`.
+    fn in_directory(dir: tempfile::TempDir) -> Self {
         let node = Self { dir };
-        for sub in ["bin", "work", "data", "ml", "proc/7", "emergency"] {
-            fs::create_dir_all(node.path(sub)).unwrap();
+        for relative_path in ["bin", "work", "data", "ml", "proc/7", "emergency"] {
+            fs::create_dir_all(node.path(relative_path)).unwrap();
         }
-        node.program("mfsmaster", STAND_IN);
+        node.fake_program("mfsmaster", FAKE_MFSMASTER);
         fs::write(node.path("proc/7/comm"), "mfsmetalogger\n").unwrap();
-        fs::write(node.path("m.cfg"), format!("WORKING_USER = {}\nWORKING_GROUP={}\n", user("-un"), user("-gn"))).unwrap();
+        fs::write(node.path("m.cfg"), format!("WORKING_USER = {}\nWORKING_GROUP={}\n", current_identity("-un"), current_identity("-gn")))
+            .unwrap();
         node
     }
 
-    pub fn path(&self, sub: &str) -> PathBuf {
-        self.dir.path().join(sub)
+    /// Returns the absolute path of a file in the sandbox.
+    pub fn path(&self, relative_path: &str) -> PathBuf {
+        self.dir.path().join(relative_path)
     }
 
-    pub fn text(&self, sub: &str) -> String {
-        self.path(sub).display().to_string()
+    /// Returns the absolute path of a file in the sandbox as a string.
+    pub fn path_string(&self, relative_path: &str) -> String {
+        self.path(relative_path).display().to_string()
     }
 
-    pub fn program(&self, name: &str, body: &str) {
+    /// Installs the script `body`, which must have its own shebang line, as the program `name` on the sandbox's `PATH`.
+    pub fn fake_program(&self, name: &str, body: &str) {
         let path = self.path("bin").join(name);
         fs::write(&path, body).unwrap();
         fs::set_permissions(path, fs::Permissions::from_mode(0o755)).unwrap();
     }
 
-    /// What a real directory of the fixtures holds, in `to`.
-    pub fn with(&self, fixture: &str, to: &str) {
+    /// Copies the files of a directory under `tests/fixtures` into the sandbox's directory `to`.
+    pub fn copy_fixture(&self, fixture: &str, to: &str) {
         let from = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/fixtures").join(fixture);
         for entry in fs::read_dir(from).unwrap() {
             let entry = entry.unwrap();
@@ -129,126 +141,155 @@ impl Node {
         }
     }
 
-    pub fn edit(&self, sub: &str, change: impl Fn(Vec<u8>) -> Vec<u8>) {
-        fs::write(self.path(sub), change(fs::read(self.path(sub)).unwrap())).unwrap();
+    /// Replaces the content of a file in the sandbox with the result of `change`.
+    pub fn edit_file(&self, relative_path: &str, change: impl Fn(Vec<u8>) -> Vec<u8>) {
+        fs::write(self.path(relative_path), change(fs::read(self.path(relative_path)).unwrap())).unwrap();
     }
 
-    pub fn lines(&self, sub: &str, keep: impl Fn(u64, &str) -> Option<String>) {
-        let text = String::from_utf8(fs::read(self.path(sub)).unwrap()).unwrap();
+    /// Rewrites a changelog. `edit` gets the ID and the text of each line, and returns its replacement, or `None` to delete it.
+    pub fn edit_changelog_lines(&self, relative_path: &str, edit: impl Fn(u64, &str) -> Option<String>) {
+        let text = String::from_utf8(fs::read(self.path(relative_path)).unwrap()).unwrap();
         let number = |l: &str| l.split(':').next().unwrap().parse().unwrap();
-        let kept: String = text.lines().filter_map(|l| keep(number(l), l)).map(|l| l + "\n").collect();
-        fs::write(self.path(sub), kept).unwrap();
+        let kept: String = text.lines().filter_map(|l| edit(number(l), l)).map(|l| l + "\n").collect();
+        fs::write(self.path(relative_path), kept).unwrap();
     }
 
-    /// While it is so, no disk has the room that is asked for.
-    pub fn full(&self, full: bool) {
-        fs::write(self.path("margin"), if full { "99999999999" } else { "1" }).unwrap();
+    /// Sets whether every check of free space fails, which it does by requiring a huge margin.
+    pub fn simulate_full_disk(&self, is_full: bool) {
+        fs::write(self.path("margin"), if is_full { "99999999999" } else { "1" }).unwrap();
     }
 
-    /// `faults` are words for strace, which makes calls of the kernel fail.
-    fn start<S: AsRef<str>>(&self, faults: &[&str], words: &[S]) -> Command {
-        let mut start = if faults.is_empty() { Command::new(program()) } else { Command::new("strace") };
-        if !faults.is_empty() {
-            start.args(["-qq", "-o", "/dev/null"]).args(faults).arg(program());
+    /// Returns the command `program metadata ARGS` for this sandbox. If there are `strace_args`, it runs under strace, which can make
+    /// system calls fail.
+    fn metadata_command<S: AsRef<str>>(&self, strace_args: &[&str], args: &[S]) -> Command {
+        let mut command = if strace_args.is_empty() { Command::new(program()) } else { Command::new("strace") };
+        if !strace_args.is_empty() {
+            command.args(["-qq", "-o", "/dev/null"]).args(strace_args).arg(program());
         }
-        start.arg("metadata").args(words.iter().map(AsRef::as_ref)).stdin(Stdio::null());
-        let path = format!("{}:/usr/sbin:/usr/bin:/sbin:/bin", self.text("bin"));
-        start.env("MFS_RESTORE_PATH", &path).env("PATH", path).env("MFS_RESTORE_WAIT", "2");
-        start.env("MFS_RESTORE_MARGIN", fs::read_to_string(self.path("margin")).unwrap_or_else(|_| "1".to_owned()));
-        start.env("MFS_RESTORE_PROC", self.path("proc")).env("MFS_RESTORE_EMERGENCY", self.path("emergency"));
-        start.env("VIEW", self.path("data"));
-        start
+        command.arg("metadata").args(args.iter().map(AsRef::as_ref)).stdin(Stdio::null());
+        let path = format!("{}:/usr/sbin:/usr/bin:/sbin:/bin", self.path_string("bin"));
+        command.env("MFS_RESTORE_PATH", &path).env("PATH", path).env("MFS_RESTORE_WAIT", "2");
+        command.env("MFS_RESTORE_MARGIN", fs::read_to_string(self.path("margin")).unwrap_or_else(|_| "1".to_owned()));
+        command.env("MFS_RESTORE_PROC", self.path("proc")).env("MFS_RESTORE_EMERGENCY", self.path("emergency"));
+        command.env("VIEW", self.path("data"));
+        command
     }
 
-    /// Runs a command: its output when it succeeds, its complaint when not.
-    pub fn ran<S: AsRef<str>>(&self, words: &[S]) -> Result<String, String> {
-        self.ran_with(&[], words)
+    /// Runs `program metadata ARGS`. Returns its standard output if it succeeds, or else its standard error.
+    pub fn run_metadata<S: AsRef<str>>(&self, args: &[S]) -> Result<String, String> {
+        self.run_under_strace(&[], args)
     }
 
-    pub fn ran_with<S: AsRef<str>>(&self, faults: &[&str], words: &[S]) -> Result<String, String> {
-        let out = self.start(faults, words).output().expect("strace: install the package strace");
+    /// Like [`Self::run_metadata`], but under strace with `strace_args`, unless they are empty.
+    pub fn run_under_strace<S: AsRef<str>>(&self, strace_args: &[&str], args: &[S]) -> Result<String, String> {
+        let out = self.metadata_command(strace_args, args).output().expect("strace: install the package strace");
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         if out.status.success() { Ok(text(&out.stdout)) } else { Err(text(&out.stderr)) }
     }
 
-    /// The same, where the disk gives nothing of that file from the N-th read on.
-    pub fn ran_with_bad_block<S: AsRef<str>>(&self, file: &str, from: u32, words: &[S]) -> Result<String, String> {
-        self.ran_with(&["-P", &self.text(file), "-e", &format!("inject=read,copy_file_range,sendfile:error=EIO:when={from}+")], words)
+    /// Like [`Self::run_metadata`], but reading `file` fails with an I/O error from read number `first_failing_read` on, counted from 1.
+    pub fn run_with_read_error<S: AsRef<str>>(&self, file: &str, first_failing_read: u32, args: &[S]) -> Result<String, String> {
+        self.run_under_strace(
+            &["-P", &self.path_string(file), "-e", &format!("inject=read,copy_file_range,sendfile:error=EIO:when={first_failing_read}+")],
+            args,
+        )
     }
 
-    /// Runs a command while listing that directory fails with an I/O error.
-    pub fn ran_with_unlistable<S: AsRef<str>>(&self, dir: &str, words: &[S]) -> Result<String, String> {
-        self.ran_with(&["-P", &self.text(dir), "-e", "inject=getdents64:error=EIO"], words)
+    /// Like [`Self::run_metadata`], but listing `dir` fails with an I/O error.
+    pub fn run_with_unlistable_dir<S: AsRef<str>>(&self, dir: &str, args: &[S]) -> Result<String, String> {
+        self.run_under_strace(&["-P", &self.path_string(dir), "-e", "inject=getdents64:error=EIO"], args)
     }
 
-    pub fn keep(&self, from: &str, name: &str) -> Result<String, String> {
-        self.ran(&["keep", &self.text("work"), &self.text(from), name, "still"])
+    /// Runs `metadata keep`, which saves a verified copy of the sandbox's directory `from` as `work/NAME`.
+    pub fn run_keep(&self, from: &str, name: &str) -> Result<String, String> {
+        self.run_metadata(&["keep", &self.path_string("work"), &self.path_string(from), name, "still"])
     }
 
-    pub fn build_words(&self, version: u64, base: &str, extension: &str, metadata: &[&str]) -> Vec<String> {
-        let mut words: Vec<String> = vec!["build".into(), self.text("work"), self.text("m.cfg"), ID.into(), version.to_string()];
-        words.extend([base.to_owned(), extension.to_owned()]);
-        words.extend(metadata.iter().map(|m| (*m).to_owned()));
-        words
+    /// Returns the arguments of `metadata build` for the target `version`. `base` and `extension` name saved copies, with `-` for no
+    /// extension, and `metadata` lists the metadata files to try.
+    pub fn build_args(&self, version: u64, base: &str, extension: &str, metadata: &[&str]) -> Vec<String> {
+        let mut args: Vec<String> =
+            vec!["build".into(), self.path_string("work"), self.path_string("m.cfg"), FILE_SYSTEM_ID.into(), version.to_string()];
+        args.extend([base.to_owned(), extension.to_owned()]);
+        args.extend(metadata.iter().map(|m| (*m).to_owned()));
+        args
     }
 
-    /// Builds from the copies; the values it tells.
-    pub fn build(&self, version: u64, base: &str, extension: &str, metadata: &[&str]) -> Result<String, String> {
-        self.ran(&self.build_words(version, base, extension, metadata))
+    /// Runs `metadata build` with [`Self::build_args`], and returns its `key=value` report or its error message.
+    pub fn run_build(&self, version: u64, base: &str, extension: &str, metadata: &[&str]) -> Result<String, String> {
+        self.run_metadata(&self.build_args(version, base, extension, metadata))
     }
 
-    /// Copies the volume, and the metalogger's directory where there is one, and builds.
-    pub fn restore(&self, version: u64, metadata: &[&str]) -> Result<String, String> {
-        self.keep("data", "volume")?;
+    /// Saves copies of the data directory and, unless it is empty, of the metalogger's directory. Then rebuilds the metadata up to
+    /// `version` from them, without installing the result.
+    pub fn keep_and_build(&self, version: u64, metadata: &[&str]) -> Result<String, String> {
+        self.run_keep("data", "volume")?;
         let extension = fs::read_dir(self.path("ml")).unwrap().next().is_some();
         if extension {
-            self.keep("ml", "metalogger")?;
+            self.run_keep("ml", "metalogger")?;
         }
-        self.build(version, "volume", if extension { "metalogger" } else { "-" }, metadata)
+        self.run_build(version, "volume", if extension { "metalogger" } else { "-" }, metadata)
     }
 
-    pub fn install_words(&self) -> Vec<String> {
-        vec!["install".into(), self.text("work"), self.text("data"), self.text("archive/run"), user("-un"), user("-gn")]
+    /// Returns the arguments of `metadata install`, which replaces `data` and moves the old directory under `archive/run`.
+    pub fn install_args(&self) -> Vec<String> {
+        vec![
+            "install".into(),
+            self.path_string("work"),
+            self.path_string("data"),
+            self.path_string("archive/run"),
+            current_identity("-un"),
+            current_identity("-gn"),
+        ]
     }
 
-    pub fn install(&self) -> Result<String, String> {
-        self.ran(&self.install_words())
+    /// Runs `metadata install`, and returns its standard output or its error message.
+    pub fn run_install(&self) -> Result<String, String> {
+        self.run_metadata(&self.install_args())
     }
 }
 
-/// Kills a command before each of its steps in turn, each time on a new node, which `then` gets with the name of the step. Gives how often.
-pub fn killed_at_every_step(new: impl Fn() -> Node, words: impl Fn(&Node) -> Vec<String>, then: impl Fn(&Node, &str)) -> u32 {
-    let mut node = new();
-    let seen = node.text("calls");
-    node.ran_with(&["-o", &seen], &words(&node)).unwrap();
-    let (calls, mut count) = (fs::read_to_string(seen).unwrap(), 0);
-    for call in STEPS.split(' ') {
-        // One that fails changes nothing.
+/// Kills a command before each of its modifying system calls in turn, each time in a new sandbox. Then calls `verify` with the sandbox and
+/// the name of the step.
+///
+/// Returns the number of kills.
+pub fn kill_at_every_step(
+    create_sandbox: impl Fn() -> RestoreSandbox,
+    args: impl Fn(&RestoreSandbox) -> Vec<String>,
+    verify: impl Fn(&RestoreSandbox, &str),
+) -> u32 {
+    let mut node = create_sandbox();
+    let trace_file = node.path_string("calls");
+    node.run_under_strace(&["-o", &trace_file], &args(&node)).unwrap();
+    let (calls, mut count) = (fs::read_to_string(trace_file).unwrap(), 0);
+    for call in MODIFYING_SYSCALLS.split(' ') {
+        // A call that fails changes nothing.
         let made = calls.lines().filter(|line| line.starts_with(&format!("{call}(")));
         for (at, _) in (1..).zip(made).filter(|(_, line)| !line.contains(" = -1 ")) {
-            node = new();
-            let status = node.start(&["-e", &format!("inject={call}:signal=KILL:when={at}")], &words(&node)).output().unwrap().status;
+            node = create_sandbox();
+            let status =
+                node.metadata_command(&["-e", &format!("inject={call}:signal=KILL:when={at}")], &args(&node)).output().unwrap().status;
             assert_eq!(status.code(), None, "{call} {at}");
-            then(&node, &format!("{call} {at}"));
+            verify(&node, &format!("{call} {at}"));
             count += 1;
         }
     }
     count
 }
 
-/// Who runs the tests, as `id` tells it with that flag.
-pub fn user(flag: &str) -> String {
+/// Returns the output of `id FLAG` for the user who runs the tests, such as the user name for `-un`.
+pub fn current_identity(flag: &str) -> String {
     String::from_utf8(Command::new("id").arg(flag).output().unwrap().stdout).unwrap().trim().to_owned()
 }
 
-/// A value of `key=value` lines.
-pub fn value(text: &str, key: &str) -> String {
+/// Returns the first value of `key` in `key=value` lines. Panics if there is none.
+pub fn value_of_key(text: &str, key: &str) -> String {
     let found = text.lines().find_map(|l| l.strip_prefix(key)?.strip_prefix('='));
     found.unwrap_or_else(|| panic!("no {key} in {text}")).to_owned()
 }
 
-/// Version in the header of a metadata file.
-pub fn version(path: &Path) -> u64 {
+/// Returns the version in the header of a metadata file. Panics if the file lacks its end marker.
+pub fn metadata_version(path: &Path) -> u64 {
     let bytes = fs::read(path).unwrap();
     assert!(bytes.ends_with(b"[MFS EOF MARKER]"), "{}", path.display());
     u64::from_be_bytes(bytes[8..16].try_into().unwrap())

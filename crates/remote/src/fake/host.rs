@@ -1,141 +1,147 @@
-//! One fake node: its script and its history.
+//! The scripted behaviour and the recorded history of one fake node. See [`FakeHost`].
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
-use super::Reply;
-use crate::{RemoteError, Request, lock, shell};
+use super::FakeReply;
+use crate::{CommandRequest, RemoteError, lock_ignoring_poison, shell};
 
-type Predicate = Arc<dyn Fn(&Request) -> bool + Send + Sync>;
-pub(super) type Service = Arc<dyn Fn(&[u8]) -> Vec<u8> + Send + Sync>;
+/// Decides whether a rule applies to a command.
+type RequestMatcher = Arc<dyn Fn(&CommandRequest) -> bool + Send + Sync>;
+/// Computes a fake TCP server's response from the bytes that it received.
+pub(super) type FakeTcpService = Arc<dyn Fn(&[u8]) -> Vec<u8> + Send + Sync>;
 
-/// One thing that was done to a fake node.
+/// One operation that was performed on a fake node.
 #[derive(Debug, Clone)]
-pub enum Call {
-    /// A connection was asked for (also when it was refused).
+pub enum RecordedCall {
+    /// A connection was attempted, whether or not it was refused.
     Connect,
-    Run(Request),
-    /// A command was run whose output is taken as it comes.
-    Stream(Request),
-    /// A command was started to be held.
-    Hold(Request),
+    Run(CommandRequest),
+    /// A command was run with streamed output.
+    Stream(CommandRequest),
+    /// A held command was started.
+    Hold(CommandRequest),
     /// A line was sent to the held command.
-    Tell(String),
+    SendLine(String),
     Tcp(String, u16),
     Close,
 }
 
-struct Rule {
-    matches: Predicate,
-    reply: Reply,
-    left: usize,
+/// A scripted reply for matching commands, which applies a limited number of times.
+struct ReplyRule {
+    matches: RequestMatcher,
+    reply: FakeReply,
+    remaining_uses: usize,
 }
 
+/// The script and the history that all handles of one fake node share.
 #[derive(Default)]
-pub(super) struct State {
-    rules: Vec<Rule>,
-    otherwise: Option<Reply>,
+pub(super) struct FakeHostState {
+    rules: Vec<ReplyRule>,
+    default_reply: Option<FakeReply>,
     pub(super) down: Option<RemoteError>,
     pub(super) forbids_forwarding: bool,
-    pub(super) hold: Option<Result<String, RemoteError>>,
-    pub(super) holder_dead: bool,
-    pub(super) services: BTreeMap<u16, Service>,
-    pub(super) breaths: usize,
-    history: Vec<Call>,
+    pub(super) hold_result: Option<Result<String, RemoteError>>,
+    pub(super) held_command_ended: bool,
+    pub(super) services: BTreeMap<u16, FakeTcpService>,
+    pub(super) keepalive_count: usize,
+    history: Vec<RecordedCall>,
 }
 
-/// A handle on one fake node; says what it answers and what was done to it.
+/// A handle to one fake node, which scripts its replies and exposes its history.
 #[derive(Clone)]
 pub struct FakeHost {
     pub(super) name: String,
-    pub(super) state: Arc<Mutex<State>>,
+    pub(super) state: Arc<Mutex<FakeHostState>>,
 }
 
 impl FakeHost {
-    /// Answers every command that `matches`; the rule added last is asked first, so that a test can
-    /// override a general script with a special case.
-    pub fn on(&self, matches: impl Fn(&Request) -> bool + Send + Sync + 'static, reply: Reply) -> &Self {
+    /// Replies with `reply` to every command that `matches`. The rule that was added last is tried first, so that a test can override a
+    /// general script with a special case.
+    pub fn on(&self, matches: impl Fn(&CommandRequest) -> bool + Send + Sync + 'static, reply: FakeReply) -> &Self {
         self.on_times(usize::MAX, matches, reply)
     }
 
     /// Like [`FakeHost::on`], for the next `times` matching commands only.
-    pub fn on_times(&self, times: usize, matches: impl Fn(&Request) -> bool + Send + Sync + 'static, reply: Reply) -> &Self {
-        lock(&self.state).rules.push(Rule { matches: Arc::new(matches), reply, left: times });
+    pub fn on_times(&self, times: usize, matches: impl Fn(&CommandRequest) -> bool + Send + Sync + 'static, reply: FakeReply) -> &Self {
+        lock_ignoring_poison(&self.state).rules.push(ReplyRule { matches: Arc::new(matches), reply, remaining_uses: times });
         self
     }
 
-    /// Answers commands whose argv, joined as a shell would read it, contains `part`.
-    pub fn on_command(&self, part: &str, reply: Reply) -> &Self {
+    /// Replies with `reply` to every command whose shell-quoted command line contains `part`.
+    pub fn on_command(&self, part: &str, reply: FakeReply) -> &Self {
         let part = part.to_owned();
-        self.on(move |r| shell::join(&r.argv).contains(&part), reply)
+        self.on(move |r| shell::shell_join(&r.argv).contains(&part), reply)
     }
 
-    /// What a command gets that no rule matches; at first exit 0 and no output.
-    pub fn otherwise(&self, reply: Reply) -> &Self {
-        lock(&self.state).otherwise = Some(reply);
+    /// Sets the reply to commands that match no rule. Initially that is exit code 0 without output.
+    pub fn set_default_reply(&self, reply: FakeReply) -> &Self {
+        lock_ignoring_poison(&self.state).default_reply = Some(reply);
         self
     }
 
-    /// Takes the node down: connections are refused with this error, and open ones are lost; `None` brings it back.
-    pub fn down(&self, error: Option<RemoteError>) -> &Self {
-        lock(&self.state).down = error;
+    /// Takes the node down: new connections fail with `error`, and open ones are lost. `None` brings the node back up.
+    pub fn set_down(&self, error: Option<RemoteError>) -> &Self {
+        lock_ignoring_poison(&self.state).down = error;
         self
     }
 
     /// Makes every TCP connection through this node fail with [`RemoteError::ForwardingForbidden`].
     pub fn forbid_forwarding(&self) -> &Self {
-        lock(&self.state).forbids_forwarding = true;
+        lock_ignoring_poison(&self.state).forbids_forwarding = true;
         self
     }
 
-    /// The first line a held command prints (at first `locked`), or why it could not be started.
-    pub fn hold_answers(&self, answer: Result<String, RemoteError>) -> &Self {
-        lock(&self.state).hold = Some(answer);
+    /// Sets the first line that a held command prints (initially `locked`), or the error with which it fails to start.
+    pub fn set_hold_result(&self, result: Result<String, RemoteError>) -> &Self {
+        lock_ignoring_poison(&self.state).hold_result = Some(result);
         self
     }
 
-    /// Serves a TCP port: each read is answered with what `answer` makes of the bytes written since the last one.
-    /// An empty answer reads as end of stream.
-    pub fn serve(&self, port: u16, answer: impl Fn(&[u8]) -> Vec<u8> + Send + Sync + 'static) -> &Self {
-        lock(&self.state).services.insert(port, Arc::new(answer));
+    /// Serves a TCP port. Each read returns what `respond` computes from the bytes written since the previous read, and an empty response
+    /// reads as the end of the stream.
+    pub fn serve_tcp(&self, port: u16, respond: impl Fn(&[u8]) -> Vec<u8> + Send + Sync + 'static) -> &Self {
+        lock_ignoring_poison(&self.state).services.insert(port, Arc::new(respond));
         self
     }
 
-    /// Everything done to this node, in order.
-    pub fn history(&self) -> Vec<Call> {
-        lock(&self.state).history.clone()
+    /// Returns every operation performed on this node, in order.
+    pub fn history(&self) -> Vec<RecordedCall> {
+        lock_ignoring_poison(&self.state).history.clone()
     }
 
-    /// The commands run on this node, in order, each joined as a shell would read it.
+    /// Returns the commands run on this node, in order, as shell-quoted command lines.
     pub fn commands(&self) -> Vec<String> {
-        self.requests().iter().map(|request| shell::join(&request.argv)).collect()
+        self.requests().iter().map(|request| shell::shell_join(&request.argv)).collect()
     }
 
-    /// The requests run on this node, in order, with their input and deadline.
-    pub fn requests(&self) -> Vec<Request> {
-        let run = |call: &Call| if let Call::Run(request) = call { Some(request.clone()) } else { None };
-        lock(&self.state).history.iter().filter_map(run).collect()
+    /// Returns the requests run on this node, in order, including their input and timeout.
+    pub fn requests(&self) -> Vec<CommandRequest> {
+        let run = |call: &RecordedCall| if let RecordedCall::Run(request) = call { Some(request.clone()) } else { None };
+        lock_ignoring_poison(&self.state).history.iter().filter_map(run).collect()
     }
 
-    /// How often an idle connection to it was kept alive.
-    pub fn breaths(&self) -> usize {
-        lock(&self.state).breaths
+    /// Returns how often a connection to this node was kept alive.
+    pub fn keepalive_count(&self) -> usize {
+        lock_ignoring_poison(&self.state).keepalive_count
     }
 
-    /// How many connections were asked for.
-    pub fn connections(&self) -> usize {
-        lock(&self.state).history.iter().filter(|c| matches!(c, Call::Connect)).count()
+    /// Returns how many connections to this node were attempted.
+    pub fn connection_count(&self) -> usize {
+        lock_ignoring_poison(&self.state).history.iter().filter(|c| matches!(c, RecordedCall::Connect)).count()
     }
 
-    pub(super) fn record(&self, call: Call) {
-        lock(&self.state).history.push(call);
+    /// Appends an operation to the node's history.
+    pub(super) fn record(&self, call: RecordedCall) {
+        lock_ignoring_poison(&self.state).history.push(call);
     }
 
-    pub(super) fn next_reply(&self, request: &Request) -> Reply {
-        let mut state = lock(&self.state);
-        let found = state.rules.iter_mut().rfind(|rule| rule.left > 0 && (rule.matches)(request));
-        let Some(rule) = found else { return state.otherwise.clone().unwrap_or_else(|| Reply::ok("")) };
-        rule.left -= 1;
+    /// Returns the reply of the newest rule that matches `request` and consumes one of its uses. Falls back to the default reply.
+    pub(super) fn next_reply(&self, request: &CommandRequest) -> FakeReply {
+        let mut state = lock_ignoring_poison(&self.state);
+        let matching_rule = state.rules.iter_mut().rfind(|rule| rule.remaining_uses > 0 && (rule.matches)(request));
+        let Some(rule) = matching_rule else { return state.default_reply.clone().unwrap_or_else(|| FakeReply::ok("")) };
+        rule.remaining_uses -= 1;
         rule.reply.clone()
     }
 }

@@ -1,71 +1,73 @@
-//! What a fake node answers.
+//! The scripted replies of a fake node to commands. See [`FakeReply`].
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::{Exit, Output, Request};
+use crate::{CommandExit, CommandOutput, CommandRequest};
 
-type Dynamic = Arc<dyn Fn(&Request) -> Output + Send + Sync>;
+/// Computes the output of a command from its request.
+type OutputFactory = Arc<dyn Fn(&CommandRequest) -> CommandOutput + Send + Sync>;
 
-/// What a fake node does with a command.
+/// How a fake node reacts to a command.
 #[derive(Clone)]
-pub struct Reply {
-    pub(super) what: ReplyKind,
+pub struct FakeReply {
+    pub(super) kind: FakeReplyKind,
     pub(super) delay: Duration,
 }
 
+/// The behaviour of a [`FakeReply`] after its delay.
 #[derive(Clone)]
-pub(super) enum ReplyKind {
-    Output(Output),
-    Dynamic(Dynamic),
-    Lose,
-    Flow(Vec<(Duration, Vec<u8>)>),
+pub(super) enum FakeReplyKind {
+    Output(CommandOutput),
+    Dynamic(OutputFactory),
+    LoseConnection,
+    EndlessStream(Vec<(Duration, Vec<u8>)>),
 }
 
-impl Reply {
-    fn new(what: ReplyKind) -> Self {
-        Self { what, delay: Duration::ZERO }
+impl FakeReply {
+    fn new(kind: FakeReplyKind) -> Self {
+        Self { kind, delay: Duration::ZERO }
     }
 
-    /// Exits with 0 after printing `stdout`.
+    /// Creates a reply that prints `stdout` and exits with code 0.
     pub fn ok(stdout: impl Into<Vec<u8>>) -> Self {
-        Self::new(ReplyKind::Output(output(Exit::Code(0), stdout.into(), Vec::new())))
+        Self::new(FakeReplyKind::Output(fake_output(CommandExit::Code(0), stdout.into(), Vec::new())))
     }
 
-    /// Exits with `code` after printing `stderr`.
+    /// Creates a reply that prints `stderr` and exits with `code`.
     pub fn exit(code: i32, stderr: impl Into<Vec<u8>>) -> Self {
-        Self::new(ReplyKind::Output(output(Exit::Code(code), Vec::new(), stderr.into())))
+        Self::new(FakeReplyKind::Output(fake_output(CommandExit::Code(code), Vec::new(), stderr.into())))
     }
 
-    /// Is killed by a signal, named without `SIG`.
+    /// Creates a reply in which the command is killed by a signal, named without `SIG`.
     pub fn signal(name: &str) -> Self {
-        Self::new(ReplyKind::Output(output(Exit::Signal(name.to_owned()), Vec::new(), Vec::new())))
+        Self::new(FakeReplyKind::Output(fake_output(CommandExit::Signal(name.to_owned()), Vec::new(), Vec::new())))
     }
 
-    /// Computes the output, for nodes that have a state. No lock is held while `answer` runs.
-    pub fn from_fn(answer: impl Fn(&Request) -> Output + Send + Sync + 'static) -> Self {
-        Self::new(ReplyKind::Dynamic(Arc::new(answer)))
+    /// Creates a reply that is computed from the request, for nodes that have state. No lock is held while `compute_output` runs.
+    pub fn from_fn(compute_output: impl Fn(&CommandRequest) -> CommandOutput + Send + Sync + 'static) -> Self {
+        Self::new(FakeReplyKind::Dynamic(Arc::new(compute_output)))
     }
 
-    /// Prints these pieces, each after its pause, and then nothing more for ever: until whoever takes a stream wants no
-    /// more, or the request's deadline passes.
-    pub fn flow<B: Into<Vec<u8>>>(pieces: impl IntoIterator<Item = (Duration, B)>) -> Self {
-        Self::new(ReplyKind::Flow(pieces.into_iter().map(|(pause, piece)| (pause, piece.into())).collect()))
+    /// Creates a reply that prints each of `pieces` after its pause and then stays silent. The command ends only when the consumer stops
+    /// the stream or the request times out.
+    pub fn endless_stream<B: Into<Vec<u8>>>(pieces: impl IntoIterator<Item = (Duration, B)>) -> Self {
+        Self::new(FakeReplyKind::EndlessStream(pieces.into_iter().map(|(pause, piece)| (pause, piece.into())).collect()))
     }
 
-    /// The connection dies in mid-command and stays dead; a new connection works again.
-    pub fn lose() -> Self {
-        Self::new(ReplyKind::Lose)
+    /// Creates a reply in which the connection is lost during the command and stays lost. A new connection works again.
+    pub fn lose_connection() -> Self {
+        Self::new(FakeReplyKind::LoseConnection)
     }
 
-    /// Takes this long first (real time).
-    pub fn after(mut self, delay: Duration) -> Self {
+    /// Delays the reply by `delay` of real time.
+    pub fn with_delay(mut self, delay: Duration) -> Self {
         self.delay = delay;
         self
     }
 }
 
-/// An output with no time elapsed.
-pub fn output(exit: Exit, stdout: Vec<u8>, stderr: Vec<u8>) -> Output {
-    Output { exit, stdout, stderr, elapsed: Duration::ZERO }
+/// Builds a [`CommandOutput`] with zero elapsed time.
+pub fn fake_output(exit: CommandExit, stdout: Vec<u8>, stderr: Vec<u8>) -> CommandOutput {
+    CommandOutput { exit, stdout, stderr, elapsed: Duration::ZERO }
 }

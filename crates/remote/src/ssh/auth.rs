@@ -1,7 +1,8 @@
-//! Logging in: what asks nobody first, questions to the operator last.
+//! Authenticates an SSH session. Methods that need no prompt are tried first, and those that prompt the operator last. The entry point is
+//! [`authenticate_session`].
 //!
-//! Agent identities are walked one by one (libssh2's own agent login tries only the first).
-//! Those that belong to a configured key go first, because sshd gives up after six attempts.
+//! The agent's identities are tried one by one, because libssh2's own agent login tries only the first. Those that belong to a configured
+//! key come first, because sshd gives up after six attempts.
 
 use std::fs;
 use std::os::fd::BorrowedFd;
@@ -15,22 +16,26 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::process::getuid;
 use ssh2::{Error, Session};
 
-use super::code::{bad_key, disconnected, known_key, refused, timed_out, unanswered, words};
-use super::dialog::Dialog;
-use super::prompt::{Asked, Asker};
-use super::settings::Settings;
-use super::{PERSON_TIME, unreachable};
+use super::dialog::KeyboardDialog;
+use super::error_code::{
+    is_auth_refused, is_auth_unanswered, is_disconnected, is_partial_key_success, is_timeout, is_unreadable_key, ssh_error_message,
+};
+use super::prompt::{SecretCache, SecretOutcome};
+use super::settings::ResolvedSshSettings;
+use super::{LOGIN_GRACE_THRESHOLD, unreachable_error};
 use crate::{AuthFailure, RemoteError};
 
-/// How long after its last word a server may take to close the connection.
-const HANG_UP_TIME: Duration = Duration::from_millis(200);
-/// Most attempts with passwords and codes; sshd listens to six in all (`MaxAuthTries`, sshd_config(5)).
-const ROUNDS: usize = 5;
+/// How long a server may take to close the connection after its last message.
+const DISCONNECT_WAIT: Duration = Duration::from_millis(200);
+/// The maximum number of attempts with passwords and one-time codes. sshd allows six attempts in total (`MaxAuthTries`, sshd_config(5)).
+const MAX_PASSWORD_ATTEMPTS: usize = 5;
 
+/// The reason why authentication failed.
 pub(super) enum LoginError {
-    HungUp(RemoteError),
-    /// It hung up on a password that is right elsewhere, which is not tried there again.
-    Again(RemoteError),
+    /// The server closed the connection.
+    Disconnected(RemoteError),
+    /// The server disconnected after a password that is valid on another node. The login is retried without that password.
+    Retry(RemoteError),
     Failed(RemoteError),
 }
 
@@ -40,69 +45,91 @@ impl From<RemoteError> for LoginError {
     }
 }
 
-/// Logs in, or says everything that was tried.
-pub(super) fn login(session: &Session, socket: BorrowedFd<'_>, settings: &Settings, asker: &Asker) -> Result<(), LoginError> {
-    let configured = settings.identities.iter().filter_map(|path| public_key(path)).collect();
-    let mut login = Login { session, socket, settings, asker, tried: Vec::new(), agent_attempts: 0, methods: Vec::new(), configured };
-    let done = login.ask_methods()? || login.all()?;
+/// Authenticates the session with keys, the agent and passwords. If all fail, the error lists everything that was tried.
+pub(super) fn authenticate_session(
+    session: &Session,
+    socket: BorrowedFd<'_>,
+    settings: &ResolvedSshSettings,
+    secrets: &SecretCache,
+) -> Result<(), LoginError> {
+    let configured = settings.identities.iter().filter_map(|path| read_public_key(path)).collect();
+    let mut authenticator = SshAuthenticator {
+        session,
+        socket,
+        settings,
+        secrets,
+        tried: Vec::new(),
+        agent_attempts: 0,
+        methods: Vec::new(),
+        configured_public_keys: configured,
+    };
+    let done = authenticator.refresh_methods()? || authenticator.try_all_methods()?;
     if done {
         // A server may need several methods; the last one that was tried completed the login.
-        let (method, tried) = (login.tried.last().map_or("none", String::as_str), login.tried.join(", "));
+        let (method, tried) = (authenticator.tried.last().map_or("none", String::as_str), authenticator.tried.join(", "));
         tracing::debug!(target: "ssh", node = settings.node, user = settings.user, method, tried, "authenticated");
     }
-    if done { Ok(()) } else { Err(LoginError::Failed(login.refusal(AuthFailure::CredentialsRejected, None))) }
+    if done { Ok(()) } else { Err(LoginError::Failed(authenticator.auth_error(AuthFailure::CredentialsRejected, None))) }
 }
 
-struct Login<'a> {
+/// The state of the authentication of one session. Its methods return `Ok(true)` once the session is authenticated.
+struct SshAuthenticator<'a> {
     session: &'a Session,
     socket: BorrowedFd<'a>,
-    settings: &'a Settings,
-    asker: &'a Asker,
+    settings: &'a ResolvedSshSettings,
+    secrets: &'a SecretCache,
+    /// Descriptions of the attempts so far, for the error message.
     tried: Vec<String>,
     /// How many entries of `tried` concern the SSH agent.
     agent_attempts: usize,
+    /// The authentication methods that the server currently accepts.
     methods: Vec<String>,
-    /// Public keys of the configured identities, as the agent names them.
-    configured: Vec<Vec<u8>>,
+    /// The public keys of the configured identities, in the form in which the agent lists them.
+    configured_public_keys: Vec<Vec<u8>>,
 }
 
-impl Login<'_> {
-    fn all(&mut self) -> Result<bool, LoginError> {
-        let keys = if self.offers("publickey") { self.keys() } else { Vec::new() };
-        let (chosen, given) = (self.settings.chosen, self.settings.password.is_some());
-        // Keys somebody named go before the rest of the agent's, which may use up the server's patience.
-        if self.agent(true)? || (!chosen && self.agent(false)?) {
+impl SshAuthenticator<'_> {
+    /// Tries the agent, key files and passwords, with everything that prompts the operator last. Returns whether the session is
+    /// authenticated.
+    fn try_all_methods(&mut self) -> Result<bool, LoginError> {
+        let keys = if self.server_offers("publickey") { self.load_keys() } else { Vec::new() };
+        let (has_explicit_keys, has_password) = (self.settings.has_explicit_identities, self.settings.password.is_some());
+        // Explicitly configured keys come before the agent's other keys, which may use up the server's limit of attempts.
+        if self.try_agent(true)? || (!has_explicit_keys && self.try_agent(false)?) {
             return Ok(true);
         }
-        let (locked, open): (Vec<Key>, Vec<Key>) = keys.into_iter().partition(|k| k.encrypted && !self.asker.knows(&k.question()));
-        Ok(self.any_key(&open)?
-            || (chosen && self.agent(false)?)
-            || (given && self.password()?)
-            || self.any_key(&locked)?
-            || (!given && self.password()?))
+        let (locked, unlocked): (Vec<PrivateKeyFile>, Vec<PrivateKeyFile>) =
+            keys.into_iter().partition(|k| k.encrypted && !self.secrets.has_accepted_secret(&k.passphrase_prompt()));
+        Ok(self.try_keys(&unlocked)?
+            || (has_explicit_keys && self.try_agent(false)?)
+            || (has_password && self.try_password()?)
+            || self.try_keys(&locked)?
+            || (!has_password && self.try_password()?))
     }
 
-    fn any_key(&mut self, keys: &[Key]) -> Result<bool, LoginError> {
+    /// Tries each key in turn while the server accepts public keys. Returns whether the session is authenticated.
+    fn try_keys(&mut self, keys: &[PrivateKeyFile]) -> Result<bool, LoginError> {
         for key in keys {
-            if self.offers("publickey") && self.key(key)? {
+            if self.server_offers("publickey") && self.try_key(key)? {
                 return Ok(true);
             }
         }
         Ok(false)
     }
 
-    /// Asks which methods the server takes now; whether it wants none.
-    fn ask_methods(&mut self) -> Result<bool, LoginError> {
+    /// Queries the authentication methods that the server currently accepts. Returns `true` if the session is authenticated and needs none.
+    fn refresh_methods(&mut self) -> Result<bool, LoginError> {
         let methods = self.session.auth_methods(&self.settings.user);
-        // One that lets everybody in gives neither a list nor an error.
+        // A server that requires no authentication returns neither a list nor an error.
         if self.session.authenticated() {
             return Ok(true);
         }
-        self.methods = methods.map_err(|e| self.broken(&e))?.split(',').map(str::to_owned).collect();
+        self.methods = methods.map_err(|e| self.classify_fatal_error(&e))?.split(',').map(str::to_owned).collect();
         Ok(false)
     }
 
-    fn offers(&self, method: &str) -> bool {
+    /// Returns whether the server currently accepts this authentication method.
+    fn server_offers(&self, method: &str) -> bool {
         self.methods.iter().any(|m| m == method)
     }
 
@@ -112,7 +139,7 @@ impl Login<'_> {
         self.agent_attempts += 1;
     }
 
-    fn refusal(&self, cause: AuthFailure, note: Option<&str>) -> RemoteError {
+    fn auth_error(&self, cause: AuthFailure, note: Option<&str>) -> RemoteError {
         let mut tried = if self.tried.is_empty() { "nothing: no key, no agent, no password".to_owned() } else { self.tried.join(", ") };
         tried += &note.map_or_else(|| format!("; the server takes {}", self.methods.join(", ")), |note| format!("; {note}"));
         if !self.settings.skipped.is_empty() {
@@ -123,49 +150,53 @@ impl Login<'_> {
             user: self.settings.user.clone(),
             tried,
             cause,
-            is_jump_host: self.settings.is_hop,
+            is_jump_host: self.settings.is_jump_host,
         }
     }
 
-    /// An error that ends the login altogether.
-    fn broken(&self, error: &Error) -> LoginError {
-        if disconnected(error) || self.hung_up(HANG_UP_TIME) {
-            // Few servers have enough of two (`MaxAuthTries`). After a right key they hang up where PAM turns the user away (auth2.c).
+    /// Converts a libssh2 error that ends the authentication into a disconnection, a timeout or a refusal.
+    fn classify_fatal_error(&self, error: &Error) -> LoginError {
+        if is_disconnected(error) || self.is_closed_within(DISCONNECT_WAIT) {
+            // Few servers give up after two attempts (`MaxAuthTries`). They do disconnect after a valid key if PAM rejects the user
+            // (auth2.c).
             let (cause, why) = match self.tried.len() {
                 1 | 2 => (AuthFailure::AccountRejected, "because PAM turns this user away, or after too many attempts"),
                 _ if self.agent_attempts > 1 => (AuthFailure::TooManyAgentKeys, "probably after too many attempts"),
                 _ => (AuthFailure::CredentialsRejected, "probably after too many attempts"),
             };
-            return LoginError::HungUp(self.refusal(cause, Some(&format!("then the server closed the connection, {why}"))));
+            return LoginError::Disconnected(self.auth_error(cause, Some(&format!("then the server closed the connection, {why}"))));
         }
-        if timed_out(error) || unanswered(error) {
-            return LoginError::Failed(unreachable(self.settings, "no answer while logging in".to_owned()));
+        if is_timeout(error) || is_auth_unanswered(error) {
+            return LoginError::Failed(unreachable_error(self.settings, "no answer while logging in".to_owned()));
         }
-        LoginError::Failed(self.refusal(AuthFailure::CredentialsRejected, Some(&words(error))))
+        LoginError::Failed(self.auth_error(AuthFailure::CredentialsRejected, Some(&ssh_error_message(error))))
     }
 
-    /// Whether an attempt succeeded; an error if the connection is of no more use.
-    fn settle(&mut self, outcome: Result<(), Error>) -> Result<bool, LoginError> {
+    /// Returns whether an authentication attempt completed the login. Fails if the connection is no longer usable.
+    fn evaluate_attempt(&mut self, outcome: Result<(), Error>) -> Result<bool, LoginError> {
         match outcome {
             Ok(()) => Ok(self.session.authenticated()),
-            Err(e) if disconnected(&e) || timed_out(&e) || unanswered(&e) || self.hung_up(Duration::ZERO) => Err(self.broken(&e)),
-            // It may want a password too (`AuthenticationMethods`, sshd_config(5)).
-            Err(e) if known_key(&e) => self.ask_methods(),
+            Err(e) if is_disconnected(&e) || is_timeout(&e) || is_auth_unanswered(&e) || self.is_closed_within(Duration::ZERO) => {
+                Err(self.classify_fatal_error(&e))
+            }
+            // The server may require a password in addition (`AuthenticationMethods`, sshd_config(5)).
+            Err(e) if is_partial_key_success(&e) => self.refresh_methods(),
             Err(_) => Ok(false),
         }
     }
 
-    /// Whether the server closed the connection, or does so within `patience`.
-    fn hung_up(&self, patience: Duration) -> bool {
+    /// Returns whether the server has closed the connection, or does so within `timeout`.
+    fn is_closed_within(&self, timeout: Duration) -> bool {
         let ends = PollFlags::RDHUP | PollFlags::HUP | PollFlags::ERR;
         let mut fds = [PollFd::from_borrowed_fd(self.socket, ends)];
-        let seen = poll(&mut fds, Timespec::try_from(patience).ok().as_ref());
-        seen.is_ok_and(|n| n > 0) && fds.iter().any(|fd| fd.revents().intersects(ends))
+        let ready = poll(&mut fds, Timespec::try_from(timeout).ok().as_ref());
+        ready.is_ok_and(|n| n > 0) && fds.iter().any(|fd| fd.revents().intersects(ends))
     }
 
-    /// Walks the agent's identities: those of configured keys, or all others.
-    fn agent(&mut self, configured: bool) -> Result<bool, LoginError> {
-        if !self.offers("publickey") || (!configured && self.settings.identities_only) {
+    /// Tries the agent's identities: those that belong to configured keys if `configured` is true, and otherwise all others. Returns
+    /// whether the session is authenticated.
+    fn try_agent(&mut self, configured: bool) -> Result<bool, LoginError> {
+        if !self.server_offers("publickey") || (!configured && self.settings.identities_only) {
             return Ok(false);
         }
         let Some(socket) = self.settings.agent.clone() else { return Ok(false) };
@@ -183,7 +214,9 @@ impl Login<'_> {
             return Ok(false);
         };
         for identity in &identities {
-            if !self.offers("publickey") || self.configured.iter().any(|key| belongs(identity.blob(), key)) != configured {
+            if !self.server_offers("publickey")
+                || self.configured_public_keys.iter().any(|key| is_key_or_its_certificate(identity.blob(), key)) != configured
+            {
                 continue;
             }
             if is_security_key(identity.blob()) {
@@ -191,32 +224,36 @@ impl Login<'_> {
                 continue;
             }
             self.record_agent_attempt(identity.comment());
-            if self.settle(agent.userauth(&self.settings.user, identity))? {
+            if self.evaluate_attempt(agent.userauth(&self.settings.user, identity))? {
                 return Ok(true);
             }
         }
         Ok(false)
     }
 
-    fn keys(&mut self) -> Vec<Key> {
+    /// Loads the private keys of the configured identities with their certificates. Unusable keys are noted for the error message, except
+    /// for absent default keys.
+    fn load_keys(&mut self) -> Vec<PrivateKeyFile> {
         let mut keys = Vec::new();
         for path in &self.settings.identities {
-            match Key::read(path) {
-                Ok(_) if public_key(path).is_some_and(|key| is_security_key(&key)) => {
+            match PrivateKeyFile::read(path) {
+                Ok(_) if read_public_key(path).is_some_and(|key| is_security_key(&key)) => {
                     self.tried.push(format!("{} ({NO_SECURITY_KEYS})", path.display()));
                 }
                 Ok(mut key) => {
-                    key.certify(&self.settings.certificates);
+                    key.find_certificate(&self.settings.certificates);
                     keys.push(key);
                 }
-                Err(_) if !self.settings.chosen && !path.exists() => {}
-                Err(why) => self.tried.push(format!("{} ({why})", path.display())),
+                Err(_) if !self.settings.has_explicit_identities && !path.exists() => {}
+                Err(reason) => self.tried.push(format!("{} ({reason})", path.display())),
             }
         }
         keys
     }
 
-    fn key(&mut self, key: &Key) -> Result<bool, LoginError> {
+    /// Tries one private key, first with its certificate if it has one, and prompts for the passphrase if necessary. Returns whether the
+    /// session is authenticated.
+    fn try_key(&mut self, key: &PrivateKeyFile) -> Result<bool, LoginError> {
         let name = key.path.display().to_string();
         let plain = |passphrase: Option<&str>| self.session.userauth_pubkey_memory(&self.settings.user, None, &key.text, passphrase);
         let attempt = |passphrase: Option<&str>| {
@@ -224,64 +261,67 @@ impl Login<'_> {
             let with = certified.map(|c| self.session.userauth_pubkey_memory(&self.settings.user, Some(c), &key.text, passphrase));
             match with {
                 Some(Ok(())) => Ok(()),
-                Some(Err(e)) if bad_key(&e) || disconnected(&e) || timed_out(&e) || unanswered(&e) => Err(e),
+                Some(Err(e)) if is_unreadable_key(&e) || is_disconnected(&e) || is_timeout(&e) || is_auth_unanswered(&e) => Err(e),
                 _ => plain(passphrase),
             }
         };
         if !key.encrypted {
             let outcome = attempt(None);
-            let unreadable = outcome.as_ref().err().filter(|e| !refused(e) && !disconnected(e) && !timed_out(e)).map(words);
-            self.tried.push(unreadable.map_or(name.clone(), |why| format!("{name} ({why})")));
-            return self.settle(outcome);
+            let unreadable =
+                outcome.as_ref().err().filter(|e| !is_auth_refused(e) && !is_disconnected(e) && !is_timeout(e)).map(ssh_error_message);
+            self.tried.push(unreadable.map_or(name.clone(), |reason| format!("{name} ({reason})")));
+            return self.evaluate_attempt(outcome);
         }
-        let asked = self.asker.ask(&key.question(), "", |passphrase| {
+        let lookup = self.secrets.find_secret(&key.passphrase_prompt(), "", |passphrase| {
             let outcome = attempt(Some(passphrase));
-            // Only libssh2's own reading of the key fails this way; any word from the server means the key was opened.
-            Ok(if outcome.as_ref().is_err_and(bad_key) { None } else { Some(outcome) })
+            // Only libssh2's own decryption of the key fails this way. Any response from the server means that the passphrase was right.
+            Ok(if outcome.as_ref().is_err_and(is_unreadable_key) { None } else { Some(outcome) })
         })?;
-        let why = match asked {
-            Asked::Right(outcome) => {
+        let reason = match lookup {
+            SecretOutcome::Accepted(outcome) => {
                 self.tried.push(name);
-                return self.settle(outcome);
+                return self.evaluate_attempt(outcome);
             }
-            Asked::Wrong => "wrong passphrase",
-            Asked::Nobody => "encrypted; no terminal to ask for the passphrase",
+            SecretOutcome::Rejected => "wrong passphrase",
+            SecretOutcome::Unavailable => "encrypted; no terminal to ask for the passphrase",
         };
-        self.tried.push(format!("{name} ({why})"));
+        self.tried.push(format!("{name} ({reason})"));
         Ok(false)
     }
 
-    /// Logs in with the password, and with what else the server asks for.
-    fn password(&mut self) -> Result<bool, LoginError> {
-        if !(self.offers("password") || self.offers("keyboard-interactive")) {
+    /// Tries passwords, and answers any further prompts of the server. Returns whether the session is authenticated.
+    fn try_password(&mut self) -> Result<bool, LoginError> {
+        if !(self.server_offers("password") || self.server_offers("keyboard-interactive")) {
             return Ok(false);
         }
-        let (settings, asker) = (self.settings, self.asker);
-        // A jump host is the same one for all nodes behind it.
-        let (place, node) = if settings.is_hop { (format!(" on {}", settings.host), "") } else { (String::new(), settings.node.as_str()) };
-        let what = format!("login password of {}{place}", settings.user);
-        let slot = asker.slot(&what);
-        let mut dialog = Dialog::new(asker, &settings.node, asker.search(&slot, &what, node, settings.password.clone()));
-        let begun = Instant::now();
-        for _ in 0..ROUNDS {
-            if !dialog.password.may_find() {
+        let (settings, secrets) = (self.settings, self.secrets);
+        // A jump host has the same password for all nodes behind it.
+        let (place, node) =
+            if settings.is_jump_host { (format!(" on {}", settings.host), "") } else { (String::new(), settings.node.as_str()) };
+        let secret_name = format!("login password of {}{place}", settings.user);
+        let slot = secrets.slot(&secret_name);
+        let mut dialog =
+            KeyboardDialog::new(secrets, &settings.node, secrets.start_search(&slot, &secret_name, node, settings.password.clone()));
+        let started = Instant::now();
+        for _ in 0..MAX_PASSWORD_ATTEMPTS {
+            if !dialog.password.has_candidates() {
                 break;
             }
-            match self.round(&mut dialog) {
+            match self.try_password_once(&mut dialog) {
                 Ok(true) => {
-                    dialog.password.right();
+                    dialog.password.mark_accepted();
                     return Ok(true);
                 }
-                Ok(false) if dialog.goes_on() => {}
+                Ok(false) if dialog.prepare_retry() => {}
                 Ok(false) => break,
-                // Its time was over while a person was waited for, which says nothing of the password.
-                Err(LoginError::HungUp(error)) if begun.elapsed() >= PERSON_TIME => {
-                    dialog.password.keep();
-                    return Err(LoginError::HungUp(error));
+                // The login timed out while the operator was typing, so the password may still be right.
+                Err(LoginError::Disconnected(error)) if started.elapsed() >= LOGIN_GRACE_THRESHOLD => {
+                    dialog.password.save_for_next_connection();
+                    return Err(LoginError::Disconnected(error));
                 }
-                Err(LoginError::HungUp(error)) if dialog.password.is_borrowed() => {
-                    dialog.password.wrong();
-                    return Err(LoginError::Again(error));
+                Err(LoginError::Disconnected(error)) if dialog.password.is_borrowed() => {
+                    dialog.password.mark_rejected();
+                    return Err(LoginError::Retry(error));
                 }
                 Err(error) => return Err(error),
             }
@@ -289,142 +329,155 @@ impl Login<'_> {
         Ok(false)
     }
 
-    /// One attempt; in ssh's order, since a server that wants more than a password says so only in a dialog.
-    fn round(&mut self, dialog: &mut Dialog) -> Result<bool, LoginError> {
+    /// Makes one attempt with the current password. Returns whether the session is authenticated.
+    ///
+    /// As in ssh, keyboard-interactive comes before `password`, because a server that requires more than a password reveals that only in a
+    /// dialog.
+    fn try_password_once(&mut self, dialog: &mut KeyboardDialog) -> Result<bool, LoginError> {
         let user = &self.settings.user;
-        (dialog.told, dialog.typed) = (false, false);
-        if self.offers("keyboard-interactive") {
+        (dialog.password_sent, dialog.operator_answered) = (false, false);
+        if self.server_offers("keyboard-interactive") {
             let mut outcome = self.session.userauth_keyboard_interactive(user, dialog);
-            // The server's time ran while a person typed; the same call goes on where it was.
-            while outcome.as_ref().is_err_and(timed_out) && std::mem::take(&mut dialog.waited) {
+            // The timeout expired while the operator was typing. Repeating the call resumes the exchange.
+            while outcome.as_ref().is_err_and(is_timeout) && std::mem::take(&mut dialog.waited_for_operator) {
                 outcome = self.session.userauth_keyboard_interactive(user, dialog);
             }
-            let open = dialog.open.take().map(|question| format!(" (nobody answered `{question}`)"));
-            self.tried.push(format!("keyboard-interactive{}", open.unwrap_or_default()));
-            if self.settle(outcome)? {
+            let unanswered_note = dialog.unanswered_prompt.take().map(|question| format!(" (nobody answered `{question}`)"));
+            self.tried.push(format!("keyboard-interactive{}", unanswered_note.unwrap_or_default()));
+            if self.evaluate_attempt(outcome)? {
                 return Ok(true);
             }
-            // After a refused `password`, sshd hangs up on a dialog that lets us in: PAM still holds the refusal (pam_setcred). So that
-            // method goes last.
-            if dialog.told && !dialog.password.is_last() {
+            // After a refused `password` attempt, sshd disconnects even when a later dialog succeeds, because PAM still holds the refusal
+            // (pam_setcred). That method is therefore tried last.
+            if dialog.password_sent && !dialog.password.is_last_candidate() {
                 return Ok(false);
             }
         }
-        if !self.offers("password") || dialog.typed {
+        if !self.server_offers("password") || dialog.operator_answered {
             return Ok(false);
         }
-        let Some(password) = dialog.password.secret() else { return Ok(false) };
-        dialog.told = true;
+        let Some(password) = dialog.password.current_secret() else { return Ok(false) };
+        dialog.password_sent = true;
         self.tried.push("password".to_owned());
-        if self.settle(self.session.userauth_password(user, &password))? {
+        if self.evaluate_attempt(self.session.userauth_password(user, &password))? {
             return Ok(true);
         }
-        // It may have been right, and a code is wanted after it (`AuthenticationMethods`, sshd_config(5)).
-        let only = self.methods == ["password"];
-        if only && self.ask_methods()? {
+        // The password may have been right, with a one-time code required after it (`AuthenticationMethods`, sshd_config(5)).
+        let is_only_method = self.methods == ["password"];
+        if is_only_method && self.refresh_methods()? {
             return Ok(true);
         }
-        if only && !self.offers("password") { self.round(dialog) } else { Ok(false) }
+        if is_only_method && !self.server_offers("password") { self.try_password_once(dialog) } else { Ok(false) }
     }
 }
 
-/// Why a key was passed over.
+/// The reason that is reported for skipping a FIDO key.
 const NO_SECURITY_KEYS: &str = "a FIDO key, which mfsctl cannot use";
 
-/// Begins OpenSSH's own form of private keys.
-const MAGIC: &[u8] = b"openssh-key-v1\0";
+/// The first bytes of a private key in OpenSSH's own format.
+const OPENSSH_KEY_MAGIC: &[u8] = b"openssh-key-v1\0";
 
-struct Key {
+/// A private key that was loaded from a file.
+struct PrivateKeyFile {
     path: PathBuf,
     text: String,
     encrypted: bool,
-    /// A certificate for it, as a line.
+    /// The line of a certificate for this key.
     certificate: Option<String>,
 }
 
-/// A public key or certificate from a file of one line.
-pub(super) fn public_line(text: &str) -> Option<Vec<u8>> {
+/// Decodes the blob of a public key or certificate from a line of the form `TYPE BASE64 COMMENT`.
+pub(super) fn decode_public_key_line(text: &str) -> Option<Vec<u8>> {
     STANDARD.decode(text.split_ascii_whitespace().nth(1)?).ok()
 }
 
-fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
+/// Appends `suffix` to the file name of `path`.
+fn path_with_suffix(path: &Path, suffix: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(suffix);
     name.into()
 }
 
-/// The public half of an identity: the file itself, the one beside it, or what OpenSSH's form of private keys holds in clear.
-fn public_key(path: &Path) -> Option<Vec<u8>> {
-    let beside = if path.extension().is_some_and(|e| e == "pub") { path.to_owned() } else { with_suffix(path, ".pub") };
-    let beside = fs::read_to_string(beside).ok().and_then(|text| public_line(&text));
-    beside.or_else(|| public_half(&fs::read_to_string(path).ok()?))
+/// Returns the public key blob of an identity file. It comes from the file itself if that is a `.pub` file, from the `.pub` file beside it,
+/// or from the unencrypted part of an OpenSSH private key.
+fn read_public_key(path: &Path) -> Option<Vec<u8>> {
+    let beside = if path.extension().is_some_and(|e| e == "pub") { path.to_owned() } else { path_with_suffix(path, ".pub") };
+    let beside = fs::read_to_string(beside).ok().and_then(|text| decode_public_key_line(&text));
+    beside.or_else(|| extract_public_key(&fs::read_to_string(path).ok()?))
 }
 
-/// After the magic word stand cipher, key derivation and its options, the number of keys, and the public one (openssh PROTOCOL.key).
-fn public_half(text: &str) -> Option<Vec<u8>> {
-    let bytes = openssh_body(text)?;
-    let mut rest = bytes.strip_prefix(MAGIC)?;
+/// Extracts the public key blob from a private key in OpenSSH's format. After the magic bytes come the cipher, the key derivation and its
+/// options, the number of keys, and the public key (openssh PROTOCOL.key).
+fn extract_public_key(text: &str) -> Option<Vec<u8>> {
+    let bytes = decode_pem_body(text)?;
+    let mut rest = bytes.strip_prefix(OPENSSH_KEY_MAGIC)?;
     for _ in 0..3 {
-        rest = counted(rest)?.1;
+        rest = split_ssh_string(rest)?.1;
     }
-    Some(counted(rest.get(4..)?)?.0.to_vec())
+    Some(split_ssh_string(rest.get(4..)?)?.0.to_vec())
 }
 
-/// A counted string (RFC 4251, 5), and what follows.
-pub(super) fn counted(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+/// Splits a length-prefixed string (RFC 4251, section 5) from `bytes`, and returns it and the remainder.
+pub(super) fn split_ssh_string(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let (length, rest) = bytes.split_first_chunk::<4>()?;
     rest.split_at_checked(usize::try_from(u32::from_be_bytes(*length)).ok()?)
 }
 
-/// Whether something is this public key, or a certificate for it: that holds the key's own fields after a type and a nonce
-/// (openssh PROTOCOL.certkeys).
-fn belongs(blob: &[u8], key: &[u8]) -> bool {
-    counted(key).is_some_and(|(_, fields)| blob.windows(fields.len().max(1)).any(|w| w == fields))
+/// Returns whether `blob` is the public key `key` or a certificate for it. A certificate holds the key's own fields after a type and a
+/// nonce (openssh PROTOCOL.certkeys).
+fn is_key_or_its_certificate(blob: &[u8], key: &[u8]) -> bool {
+    split_ssh_string(key).is_some_and(|(_, fields)| blob.windows(fields.len().max(1)).any(|w| w == fields))
 }
 
-/// Whether a public key belongs to a FIDO device (openssh PROTOCOL.u2f). libssh2 leaves flags and counter out of what an agent signs with
-/// one (agent.c, `agent_sign`): somebody would touch the device, and the server would refuse the login.
+/// Returns whether a public key belongs to a FIDO device (openssh PROTOCOL.u2f).
+///
+/// libssh2 omits the flags and the counter from an agent's signature with such a key (agent.c, `agent_sign`). The operator would touch the
+/// device, and the server would still refuse the login.
 fn is_security_key(public: &[u8]) -> bool {
-    counted(public).is_some_and(|(kind, _)| kind.starts_with(b"sk-"))
+    split_ssh_string(public).is_some_and(|(kind, _)| kind.starts_with(b"sk-"))
 }
 
-impl Key {
+impl PrivateKeyFile {
+    /// Loads a private key file. Fails if it holds no private key, or if the current user owns it and others can access it.
     fn read(path: &Path) -> Result<Self, String> {
         let metadata = fs::metadata(path).map_err(|e| e.to_string())?;
         let text = fs::read_to_string(path).map_err(|e| e.to_string())?;
         if !text.contains("PRIVATE KEY-----") || text.contains('\0') {
             return Err("no private key".into());
         }
-        // As in ssh, whoever owns a key that is shared decides who may read it.
+        // As in ssh, the permissions of a key that another user owns are up to that user.
         if metadata.uid() == getuid().as_raw() && metadata.mode() & 0o077 != 0 {
             return Err(format!("mode {:04o} lets others read it; chmod 600", metadata.mode() & 0o7777));
         }
         Ok(Self { path: path.to_owned(), encrypted: is_encrypted(&text), text, certificate: None })
     }
 
-    /// Finds the certificate made for this key: the one beside it, else among those configured.
-    fn certify(&mut self, configured: &[PathBuf]) {
-        let Some(key) = public_key(&self.path) else { return };
-        let fits = |text: &String| public_line(text).is_some_and(|certificate| belongs(&certificate, &key));
-        let beside = with_suffix(&self.path, "-cert.pub");
+    /// Finds and stores the certificate for this key: the `-cert.pub` file beside it, or else one of `configured`.
+    fn find_certificate(&mut self, configured: &[PathBuf]) {
+        let Some(key) = read_public_key(&self.path) else { return };
+        let fits = |text: &String| decode_public_key_line(text).is_some_and(|certificate| is_key_or_its_certificate(&certificate, &key));
+        let beside = path_with_suffix(&self.path, "-cert.pub");
         self.certificate = std::iter::once(&beside).chain(configured).filter_map(|path| fs::read_to_string(path).ok()).find(fits);
     }
 
-    fn question(&self) -> String {
+    /// Returns the prompt for this key's passphrase, which is also the passphrase's name in the cache.
+    fn passphrase_prompt(&self) -> String {
         format!("passphrase of {}", self.path.display())
     }
 }
 
-/// Whether a private key needs a passphrase: OpenSSH's own form names its cipher after the magic word
-/// (openssh PROTOCOL.key); PEM and PKCS#8 say so in their headers.
+/// Returns whether a private key needs a passphrase. OpenSSH's format names its cipher after the magic bytes (openssh PROTOCOL.key), and
+/// PEM and PKCS#8 show it in their headers.
 fn is_encrypted(text: &str) -> bool {
     if !text.contains("BEGIN OPENSSH PRIVATE KEY") {
         return text.contains("BEGIN ENCRYPTED PRIVATE KEY") || text.contains("Proc-Type: 4,ENCRYPTED");
     }
-    openssh_body(text).is_some_and(|bytes| bytes.strip_prefix(MAGIC).is_some_and(|rest| !rest.starts_with(b"\0\0\0\x04none")))
+    decode_pem_body(text)
+        .is_some_and(|bytes| bytes.strip_prefix(OPENSSH_KEY_MAGIC).is_some_and(|rest| !rest.starts_with(b"\0\0\0\x04none")))
 }
 
-fn openssh_body(text: &str) -> Option<Vec<u8>> {
+/// Decodes the base64 text between the `BEGIN` and `END` lines of a private key.
+fn decode_pem_body(text: &str) -> Option<Vec<u8>> {
     let body: String = text.lines().map(str::trim).filter(|line| !line.starts_with("-----")).collect();
     STANDARD.decode(body).ok()
 }
@@ -432,7 +485,7 @@ fn openssh_body(text: &str) -> Option<Vec<u8>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ssh::testing::blob;
+    use crate::ssh::testing::fake_public_key;
 
     #[test]
     fn encryption_is_read_from_the_key_itself() {
@@ -450,10 +503,10 @@ mod tests {
     }
 
     #[test]
-    fn fido_keys_are_told_by_their_type() {
+    fn fido_keys_are_recognized_by_their_type() {
         for kind in ["sk-ssh-ed25519@openssh.com", "sk-ecdsa-sha2-nistp256@openssh.com", "sk-ssh-ed25519-cert-v01@openssh.com"] {
-            assert!(is_security_key(&blob(kind, 0)), "{kind}");
+            assert!(is_security_key(&fake_public_key(kind, 0)), "{kind}");
         }
-        assert!(!is_security_key(&blob("ssh-ed25519", 0)) && !is_security_key(b"sk-"));
+        assert!(!is_security_key(&fake_public_key("ssh-ed25519", 0)) && !is_security_key(b"sk-"));
     }
 }

@@ -1,7 +1,8 @@
-//! Jump hosts: the target's session runs through a channel of the jump host's session.
+//! Connects through jump hosts, by running the target's session inside a channel of the jump host's session. The entry point is
+//! [`open_tunnel`].
 //!
-//! libssh2 wants a socket, so a socket pair stands between, and a thread that owns the
-//! jump host's session from then on carries bytes between the two.
+//! libssh2 requires a socket, so a socket pair sits in between. A thread takes over the jump host's session and relays bytes between the
+//! channel and the socket pair.
 
 use std::collections::VecDeque;
 use std::io::{self, Read, Write};
@@ -14,40 +15,43 @@ use std::time::{Duration, Instant};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use ssh2::{BlockDirections, Channel, Session};
 
-use super::code::{channel_refused, words};
-use super::link::{Fault, Link};
-use super::settings::Settings;
-use super::{unreachable, wrong};
-use crate::{RemoteError, Target};
+use super::error_code::{is_channel_refused, ssh_error_message};
+use super::link::{LinkFailure, SshLink};
+use super::settings::ResolvedSshSettings;
+use super::{settings_error, unreachable_error};
+use crate::{ConnectionTarget, RemoteError};
 
-/// Bytes carried at once in each direction.
-const CHUNK: usize = 64 * 1024;
+/// The number of bytes that are relayed at once in each direction.
+const BUFFER_SIZE: usize = 64 * 1024;
 
-/// Reads `[user@]host[:port]`, also behind `ssh://`; an IPv6 address with a port stands in brackets.
-pub fn destination(text: &str) -> Option<Target> {
+/// Parses `[user@]host[:port]`, optionally prefixed with `ssh://`. An IPv6 address with a port must be in brackets. Returns `None` if the
+/// text is invalid.
+pub fn parse_destination(text: &str) -> Option<ConnectionTarget> {
     let text = text.strip_prefix("ssh://").unwrap_or(text);
-    let (user, place) = text.rsplit_once('@').map_or((None, text), |(user, place)| (Some(user.to_owned()), place));
-    let (host, port) = match place.strip_prefix('[').and_then(|p| p.split_once(']')) {
+    let (user, host_and_port) = text.rsplit_once('@').map_or((None, text), |(user, host_and_port)| (Some(user.to_owned()), host_and_port));
+    let (host, port) = match host_and_port.strip_prefix('[').and_then(|p| p.split_once(']')) {
         Some((host, rest)) => (host, rest.strip_prefix(':').or(rest.is_empty().then_some(""))?),
-        None if place.matches(':').count() == 1 => place.split_once(':')?,
-        None => (place, ""),
+        None if host_and_port.matches(':').count() == 1 => host_and_port.split_once(':')?,
+        None => (host_and_port, ""),
     };
     let port = if port.is_empty() { None } else { Some(port.parse().ok().filter(|p| *p != 0)?) };
     if host.is_empty() || user.as_deref() == Some("") {
         return None;
     }
-    Some(Target { host: host.to_owned(), port, user, ..Target::default() })
+    Some(ConnectionTarget { host: host.to_owned(), port, user, ..ConnectionTarget::default() })
 }
 
-/// The hop next to the target of a chain `a,b,c`, as a target that is reached through the hops before it.
+/// Returns the last jump host of the chain `a,b,c`, as a target that is reached through the preceding hops. Returns `None` without a jump
+/// host.
 ///
-/// It is offered the target's keys, which gives nothing away, but never its passwords.
-pub(super) fn last_hop(settings: &Settings, target: &Target) -> Result<Option<Target>, RemoteError> {
+/// The jump host is offered the target's keys, which discloses nothing, but never the target's passwords.
+pub(super) fn last_jump_host(settings: &ResolvedSshSettings, target: &ConnectionTarget) -> Result<Option<ConnectionTarget>, RemoteError> {
     let Some(chain) = &settings.jump else { return Ok(None) };
     let (before, last) = chain.rsplit_once(',').map_or((None, chain.as_str()), |(before, last)| (Some(before), last));
-    let hop = destination(last.trim()).ok_or_else(|| wrong(settings, format!("`{last}` is not a jump host; write [user@]host[:port]")))?;
-    Ok(Some(Target {
-        name: format!("{} (jump host {})", base_name(&settings.node), hop.host),
+    let hop = parse_destination(last.trim())
+        .ok_or_else(|| settings_error(settings, format!("`{last}` is not a jump host; write [user@]host[:port]")))?;
+    Ok(Some(ConnectionTarget {
+        name: format!("{} (jump host {})", strip_jump_host_suffix(&settings.node), hop.host),
         identities: target.identities.clone(),
         jump: before.map(str::to_owned),
         known_hosts: target.known_hosts.clone(),
@@ -56,95 +60,100 @@ pub(super) fn last_hop(settings: &Settings, target: &Target) -> Result<Option<Ta
     }))
 }
 
-fn base_name(node: &str) -> &str {
+/// Returns a node's name without the ` (jump host …)` suffix.
+fn strip_jump_host_suffix(node: &str) -> &str {
     node.split(" (jump host ").next().unwrap_or(node)
 }
 
-/// Connects from the jump host to the target and gives this machine's end of it.
-pub(super) fn through(mut jump: Link, settings: &Settings, timeout: Duration) -> Result<OwnedFd, RemoteError> {
-    let opened = jump.drive(Instant::now() + timeout, |session| session.channel_direct_tcpip(&settings.host, settings.port, None));
-    let (gate, address) = (&jump.node, settings.address());
+/// Opens a tunnel from the jump host to the host of `settings`, and returns a local socket that is connected to it. A new thread takes over
+/// `jump` and relays the data.
+pub(super) fn open_tunnel(mut jump: SshLink, settings: &ResolvedSshSettings, timeout: Duration) -> Result<OwnedFd, RemoteError> {
+    let opened = jump.retry_until(Instant::now() + timeout, |session| session.channel_direct_tcpip(&settings.host, settings.port, None));
+    let (jump_host, address) = (&jump.node, settings.address());
     let channel = opened.map_err(|fault| match fault {
-        Fault::Lost(error) => error,
-        Fault::Late => unreachable(settings, format!("{gate} cannot reach {address} in time")),
-        Fault::Ssh(e) if words(&e).contains("prohibited") => {
-            wrong(settings, format!("{gate} forbids forwarding (AllowTcpForwarding in its sshd_config)"))
+        LinkFailure::Lost(error) => error,
+        LinkFailure::TimedOut => unreachable_error(settings, format!("{jump_host} cannot reach {address} in time")),
+        LinkFailure::Ssh(e) if ssh_error_message(&e).contains("prohibited") => {
+            settings_error(settings, format!("{jump_host} forbids forwarding (AllowTcpForwarding in its sshd_config)"))
         }
-        Fault::Ssh(e) if channel_refused(&e) => unreachable(settings, format!("{gate} cannot connect to {address}")),
-        Fault::Ssh(e) => unreachable(settings, format!("{gate}: {}", words(&e))),
+        LinkFailure::Ssh(e) if is_channel_refused(&e) => unreachable_error(settings, format!("{jump_host} cannot connect to {address}")),
+        LinkFailure::Ssh(e) => unreachable_error(settings, format!("{jump_host}: {}", ssh_error_message(&e))),
     })?;
-    let failed = |e: io::Error| unreachable(settings, format!("no bridge to the jump host: {e}"));
+    let failed = |e: io::Error| unreachable_error(settings, format!("no bridge to the jump host: {e}"));
     let (near, far) = UnixStream::pair().map_err(failed)?;
     far.set_nonblocking(true).map_err(failed)?;
     let (session, socket) = jump.into_parts();
-    let pump = Pump { session, socket, channel, local: far, up: VecDeque::new(), down: VecDeque::new() };
+    let pump = TunnelRelay { session, socket, channel, local: far, to_target: VecDeque::new(), from_target: VecDeque::new() };
     thread::Builder::new().name("jump".to_owned()).spawn(move || pump.run()).map_err(failed)?;
     Ok(near.into())
 }
 
-struct Pump {
+/// Relays bytes between a local socket and a channel of the jump host's session.
+struct TunnelRelay {
     // Dropped in this order: the channel before its session.
     channel: Channel,
     session: Session,
     socket: Arc<OwnedFd>,
     local: UnixStream,
-    /// On the way to the target.
-    up: VecDeque<u8>,
-    /// On the way back.
-    down: VecDeque<u8>,
+    /// The bytes that are waiting to be sent to the target.
+    to_target: VecDeque<u8>,
+    /// The bytes from the target that are waiting to be written to the local socket.
+    from_target: VecDeque<u8>,
 }
 
-impl Pump {
-    /// Carries until either side ends; then both ends close with this thread, and the target's session sees it.
+impl TunnelRelay {
+    /// Relays data until either side ends. Both ends then close with this thread, which the target's session notices.
     fn run(mut self) {
-        while let Ok(progress) = self.carry() {
-            if !progress && self.sleep().is_err() {
+        while let Ok(progress) = self.relay_once() {
+            if !progress && self.wait_until_ready().is_err() {
                 break;
             }
         }
         let _ = self.channel.close();
     }
 
-    /// One step each way; an error is the end.
-    fn carry(&mut self) -> io::Result<bool> {
-        let mut buffer = vec![0; CHUNK];
+    /// Performs one nonblocking read and write in each direction, and returns whether any data moved. An error, including the end of either
+    /// stream, ends the tunnel.
+    fn relay_once(&mut self) -> io::Result<bool> {
+        let mut buffer = vec![0; BUFFER_SIZE];
         let mut progress = false;
-        if self.up.is_empty()
-            && let Some(n) = step(self.local.read(&mut buffer))?
+        if self.to_target.is_empty()
+            && let Some(n) = none_if_would_block(self.local.read(&mut buffer))?
         {
-            self.up.extend(buffer.get(..n).filter(|b| !b.is_empty()).ok_or(io::ErrorKind::UnexpectedEof)?);
+            self.to_target.extend(buffer.get(..n).filter(|b| !b.is_empty()).ok_or(io::ErrorKind::UnexpectedEof)?);
             progress = true;
         }
-        if !self.up.is_empty()
-            && let Some(n) = step(self.channel.write(self.up.make_contiguous()))?
+        if !self.to_target.is_empty()
+            && let Some(n) = none_if_would_block(self.channel.write(self.to_target.make_contiguous()))?
         {
-            self.up.drain(..n);
+            self.to_target.drain(..n);
             progress |= n > 0;
         }
-        if self.down.is_empty()
-            && let Some(n) = step(self.channel.read(&mut buffer))?
+        if self.from_target.is_empty()
+            && let Some(n) = none_if_would_block(self.channel.read(&mut buffer))?
         {
             if n == 0 && self.channel.eof() {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
-            self.down.extend(buffer.get(..n).unwrap_or_default());
+            self.from_target.extend(buffer.get(..n).unwrap_or_default());
             progress |= n > 0;
         }
-        if !self.down.is_empty()
-            && let Some(n) = step(self.local.write(self.down.make_contiguous()))?
+        if !self.from_target.is_empty()
+            && let Some(n) = none_if_would_block(self.local.write(self.from_target.make_contiguous()))?
         {
-            self.down.drain(..n);
+            self.from_target.drain(..n);
             progress |= n > 0;
         }
         Ok(progress)
     }
 
-    fn sleep(&self) -> rustix::io::Result<()> {
+    /// Waits for at most a second until one of the two sockets is ready for the pending work.
+    fn wait_until_ready(&self) -> rustix::io::Result<()> {
         let mut local = PollFlags::empty();
-        local.set(PollFlags::IN, self.up.is_empty());
-        local.set(PollFlags::OUT, !self.down.is_empty());
+        local.set(PollFlags::IN, self.to_target.is_empty());
+        local.set(PollFlags::OUT, !self.from_target.is_empty());
         let mut remote = PollFlags::empty();
-        remote.set(PollFlags::IN, self.down.is_empty() || !self.up.is_empty());
+        remote.set(PollFlags::IN, self.from_target.is_empty() || !self.to_target.is_empty());
         remote.set(PollFlags::OUT, matches!(self.session.block_directions(), BlockDirections::Outbound | BlockDirections::Both));
         let mut fds = [PollFd::new(&self.local, local), PollFd::from_borrowed_fd(self.socket.as_fd(), remote)];
         match poll(&mut fds, Some(&Timespec { tv_sec: 1, tv_nsec: 0 })) {
@@ -154,7 +163,8 @@ impl Pump {
     }
 }
 
-fn step(outcome: io::Result<usize>) -> io::Result<Option<usize>> {
+/// Converts the result of a nonblocking read or write, and returns `None` if the call would block or was interrupted.
+fn none_if_would_block(outcome: io::Result<usize>) -> io::Result<Option<usize>> {
     match outcome {
         Ok(n) => Ok(Some(n)),
         Err(e) if e.kind() == io::ErrorKind::WouldBlock || e.kind() == io::ErrorKind::Interrupted => Ok(None),
@@ -165,27 +175,28 @@ fn step(outcome: io::Result<usize>) -> io::Result<Option<usize>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ssh::testing::home;
+    use crate::ssh::testing::temp_home;
 
-    fn hop(jump: &str) -> Result<Target, RemoteError> {
-        let (_home, options) = home(&[]);
+    fn resolve_last_hop(jump: &str) -> Result<ConnectionTarget, RemoteError> {
+        let (_home, options) = temp_home(&[]);
         let password = Some("geheim".to_owned());
-        let target = Target { name: "n1".into(), host: "n1".into(), jump: Some(jump.into()), password, ..Target::default() };
-        last_hop(&Settings::resolve(&target, &options)?, &target).map(Option::unwrap)
+        let target =
+            ConnectionTarget { name: "n1".into(), host: "n1".into(), jump: Some(jump.into()), password, ..ConnectionTarget::default() };
+        last_jump_host(&ResolvedSshSettings::resolve(&target, &options)?, &target).map(Option::unwrap)
     }
 
     #[test]
-    fn jump_hosts_are_taken_apart() {
-        let parts = |jump: &str| hop(jump).map(|t| (t.user, t.host, t.port, t.jump)).unwrap();
+    fn jump_host_chains_are_parsed() {
+        let parts = |jump: &str| resolve_last_hop(jump).map(|t| (t.user, t.host, t.port, t.jump)).unwrap();
         assert_eq!(parts("gate"), (None, "gate".into(), None, None));
         assert_eq!(parts("me@gate:2222"), (Some("me".into()), "gate".into(), Some(2222), None));
         assert_eq!(parts("a@b@[fd00::1]:22"), (Some("a@b".into()), "fd00::1".into(), Some(22), None));
         assert_eq!(parts("fd00::1"), (None, "fd00::1".into(), None, None));
         assert_eq!(parts("fd00::1:22"), (None, "fd00::1:22".into(), None, None), "a port stands behind brackets");
         assert_eq!(parts("one,two:5"), (None, "two".into(), Some(5), Some("one".into())));
-        assert_eq!(hop("gate").unwrap().password, None);
+        assert_eq!(resolve_last_hop("gate").unwrap().password, None);
         for wrong in ["@gate", "gate:x", "gate:0", "a,", "[fd00::1]x"] {
-            assert!(matches!(hop(wrong), Err(RemoteError::Settings { .. })), "{wrong}");
+            assert!(matches!(resolve_last_hop(wrong), Err(RemoteError::Settings { .. })), "{wrong}");
         }
     }
 }

@@ -1,8 +1,8 @@
-//! Host keys: nothing is believed that a known_hosts file does not say.
+//! Verifies host keys, and trusts only what a known_hosts file lists. The entry point is [`verify_host_key`].
 //!
-//! libssh2 matches names, hashed ones too, but knows no patterns and no markers, takes the
-//! entry for port 22 for every port, and gives up on a file with one odd line. So lines are
-//! taken apart here and libssh2 is asked only whether a hashed line speaks of a name.
+//! libssh2 matches names, including hashed ones, but it supports neither patterns nor markers, applies the entry for port 22 to every port,
+//! and rejects a whole file for one odd line. The lines are therefore parsed here, and libssh2 only decides whether a hashed line matches a
+//! name.
 
 use std::fs::{self, DirBuilder, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom, Write};
@@ -15,188 +15,201 @@ use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 use rustix::fs::{FlockOperation, flock};
 use ssh2::{CheckResult, HashType, KnownHostFileKind, MethodType, Session};
 
-use super::auth::counted;
-use super::code::words;
-use super::config::listed;
-use super::settings::Settings;
-use super::{revoked, wrong};
-use crate::{RemoteError, lock};
+use super::auth::split_ssh_string;
+use super::config::matches_host_patterns;
+use super::error_code::ssh_error_message;
+use super::settings::ResolvedSshSettings;
+use super::{revoked, settings_error};
+use crate::{RemoteError, lock_ignoring_poison};
 
 /// One line of a known_hosts file (sshd(8), SSH_KNOWN_HOSTS FILE FORMAT).
-struct Entry {
+struct KnownHostsEntry {
     file: PathBuf,
     revoked: bool,
     key_type: String,
     key: Vec<u8>,
 }
 
-/// What the files say about a key shown.
+/// The result of comparing a server's host key with the known_hosts files.
 #[derive(Debug, PartialEq, Eq)]
-enum Verdict {
+enum HostKeyMatch {
     Known,
     Unknown,
     Changed(PathBuf),
     Revoked(PathBuf),
-    /// The server is known by keys of another type, which it did not show though it was asked to.
+    /// The server is known only by keys of another type, which it did not present although that type was preferred.
     OtherType(PathBuf, String),
 }
 
-/// The name a key is looked up by, and at ports other than 22 a second one, which only ever confirms.
-fn names(settings: &Settings) -> (String, Option<String>) {
+/// Returns the name under which the host key is looked up and, for ports other than 22, a fallback name. An entry for the fallback name can
+/// confirm a key, but never counts as a mismatch.
+fn lookup_names(settings: &ResolvedSshSettings) -> (String, Option<String>) {
     let plain = settings.key_name.clone();
     let with_port = format!("[{plain}]:{}", settings.port);
     match settings.port {
         22 => (plain, None),
-        // ssh puts no port behind an alias.
-        _ if settings.aliased => (plain, Some(with_port)),
+        // ssh does not append the port to an alias.
+        _ if settings.has_key_alias => (plain, Some(with_port)),
         _ => (with_port, Some(plain)),
     }
 }
 
-/// Makes the server show a key of a type that is known for it, as ssh does; a server with several keys would else
-/// show one never seen.
-pub(super) fn prefer_known_types(session: &Session, settings: &Settings) -> Result<(), RemoteError> {
-    let (name, plain) = names(settings);
-    let mut entries = entries_for(session, settings, &name)?;
+/// Orders the session's host key algorithms so that the server presents a key type that is already known for it, as ssh does. A server with
+/// several keys might otherwise present an unknown one.
+pub(super) fn prefer_known_key_types(session: &Session, settings: &ResolvedSshSettings) -> Result<(), RemoteError> {
+    let (name, plain) = lookup_names(settings);
+    let mut entries = read_entries_for(session, settings, &name)?;
     if let (true, Some(plain)) = (entries.is_empty(), &plain) {
-        entries = entries_for(session, settings, plain)?;
+        entries = read_entries_for(session, settings, plain)?;
     }
-    let failed = |e: ssh2::Error| wrong(settings, format!("host key algorithms: {}", words(&e)));
+    let failed = |e: ssh2::Error| settings_error(settings, format!("host key algorithms: {}", ssh_error_message(&e)));
     let supported = session.supported_algs(MethodType::HostKey).map_err(failed)?;
-    let known = |algorithm: &str| entries.iter().any(|e| !e.revoked && key_type_of(algorithm) == e.key_type);
-    // A certificate would be taken for the key, and is another one after each renewal.
+    let known = |algorithm: &str| entries.iter().any(|e| !e.revoked && key_type_for_algorithm(algorithm) == e.key_type);
+    // A certificate would be mistaken for the key, and it changes with each renewal.
     let mut preferred: Vec<&str> = supported.iter().copied().filter(|a| !a.contains("-cert-")).collect();
-    // Signatures with SHA-1 are for servers that know nothing better.
+    // SHA-1 signatures come last, for servers that support nothing better.
     preferred.sort_by_key(|a| (!known(a), a.starts_with("ssh-rsa")));
     session.method_pref(MethodType::HostKey, &preferred.join(",")).map_err(failed)
 }
 
-/// The key type behind a signature algorithm (RFC 8332: RSA keys sign with SHA-2 under other names).
-fn key_type_of(algorithm: &str) -> &str {
+/// Returns the key type that a signature algorithm uses. RSA keys sign with SHA-2 under other names (RFC 8332).
+fn key_type_for_algorithm(algorithm: &str) -> &str {
     if algorithm.starts_with("rsa-sha2-") { "ssh-rsa" } else { algorithm }
 }
 
-/// Checks the key the server showed; remembers an unknown one if `accept_new`.
-pub(super) fn verify(session: &Session, settings: &Settings, accept_new: bool) -> Result<(), RemoteError> {
-    let missing = || wrong(settings, format!("{} showed no host key", settings.address()));
+/// Verifies the server's host key against the revocation files and the known_hosts files.
+///
+/// An unknown key is accepted and recorded if `accept_new` or the user's ssh configuration allows it. A changed or revoked key is always an
+/// error.
+pub(super) fn verify_host_key(session: &Session, settings: &ResolvedSshSettings, accept_new: bool) -> Result<(), RemoteError> {
+    let missing = || settings_error(settings, format!("{} showed no host key", settings.address()));
     let key = session.host_key().map(|(key, _)| key.to_vec()).ok_or_else(missing)?;
     let hash = session.host_key_hash(HashType::Sha256).ok_or_else(missing)?;
     let fingerprint = format!("SHA256:{}", STANDARD_NO_PAD.encode(hash));
-    let gone = |file: &Path| {
+    let revoked_error = |file: &Path| {
         let reason = format!("the host key of {} ({fingerprint}) is revoked in {}", settings.address(), file.display());
-        wrong(settings, reason)
+        settings_error(settings, reason)
     };
-    for file in &settings.revoked {
-        let unread = |why| wrong(settings, format!("no host key is good while RevokedHostKeys {} cannot be read: {why}", file.display()));
-        if revoked::lists(file, key_type_in(&key).unwrap_or_default(), &key).map_err(unread)? {
-            return Err(gone(file));
+    for file in &settings.revocation_files {
+        let unreadable_error = |cause| {
+            settings_error(settings, format!("no host key is good while RevokedHostKeys {} cannot be read: {cause}", file.display()))
+        };
+        if revoked::is_key_revoked(file, key_type_of_blob(&key).unwrap_or_default(), &key).map_err(unreadable_error)? {
+            return Err(revoked_error(file));
         }
     }
-    let mut verdict = judge(session, settings, &key)?;
-    if verdict == Verdict::Unknown && (accept_new || settings.welcomes_new) {
-        verdict = if settings.forgets { Verdict::Known } else { remember(session, settings, &key)? };
+    let mut key_match = match_host_key(session, settings, &key)?;
+    if key_match == HostKeyMatch::Unknown && (accept_new || settings.accepts_new_keys) {
+        key_match = if settings.skips_recording_keys { HostKeyMatch::Known } else { record_host_key(session, settings, &key)? };
     }
     let node = settings.node.clone();
     // The name by which `ssh-keygen -R` finds the known key.
-    let known_as = if settings.aliased { settings.key_name.clone() } else { settings.address() };
-    Err(match verdict {
-        Verdict::Known => return Ok(()),
-        Verdict::Unknown => RemoteError::HostKeyUnknown { node, address: settings.address(), fingerprint },
-        Verdict::Revoked(file) => gone(&file),
-        Verdict::Changed(file) => {
+    let known_as = if settings.has_key_alias { settings.key_name.clone() } else { settings.address() };
+    Err(match key_match {
+        HostKeyMatch::Known => return Ok(()),
+        HostKeyMatch::Unknown => RemoteError::HostKeyUnknown { node, address: settings.address(), fingerprint },
+        HostKeyMatch::Revoked(file) => revoked_error(&file),
+        HostKeyMatch::Changed(file) => {
             RemoteError::HostKeyChanged { node, address: known_as, fingerprint, known_hosts: file.display().to_string() }
         }
-        Verdict::OtherType(file, known) => {
-            RemoteError::HostKeyOther { node, address: known_as, fingerprint, known_hosts: file.display().to_string(), known }
+        HostKeyMatch::OtherType(file, known) => {
+            RemoteError::HostKeyTypeChanged { node, address: known_as, fingerprint, known_hosts: file.display().to_string(), known }
         }
     })
 }
 
-fn judge(session: &Session, settings: &Settings, key: &[u8]) -> Result<Verdict, RemoteError> {
-    let (name, plain) = names(settings);
-    let own = entries_for(session, settings, &name)?;
-    let plain = plain.map(|plain| entries_for(session, settings, &plain)).transpose()?.unwrap_or_default();
-    if let Some(entry) = own.iter().chain(&plain).find(|e| e.revoked && e.key == key) {
-        return Ok(Verdict::Revoked(entry.file.clone()));
+/// Compares `key` with the host's entries in the known_hosts files.
+fn match_host_key(session: &Session, settings: &ResolvedSshSettings, key: &[u8]) -> Result<HostKeyMatch, RemoteError> {
+    let (name, plain) = lookup_names(settings);
+    let primary = read_entries_for(session, settings, &name)?;
+    let plain = plain.map(|plain| read_entries_for(session, settings, &plain)).transpose()?.unwrap_or_default();
+    if let Some(entry) = primary.iter().chain(&plain).find(|e| e.revoked && e.key == key) {
+        return Ok(HostKeyMatch::Revoked(entry.file.clone()));
     }
-    let holds = |entries: &[Entry]| entries.iter().any(|e| !e.revoked && e.key == key);
-    if holds(&own) {
-        return Ok(Verdict::Known);
+    let holds = |entries: &[KnownHostsEntry]| entries.iter().any(|e| !e.revoked && e.key == key);
+    if holds(&primary) {
+        return Ok(HostKeyMatch::Known);
     }
-    let shown = key_type_in(key).unwrap_or_default();
-    if let Some(entry) = own.iter().find(|e| !e.revoked && e.key_type == shown) {
-        return Ok(Verdict::Changed(entry.file.clone()));
+    let presented_type = key_type_of_blob(key).unwrap_or_default();
+    if let Some(entry) = primary.iter().find(|e| !e.revoked && e.key_type == presented_type) {
+        return Ok(HostKeyMatch::Changed(entry.file.clone()));
     }
-    // Never welcome by itself: else an attacker would only have to show a key of another type.
-    if let Some(entry) = own.iter().find(|e| !e.revoked) {
-        return Ok(Verdict::OtherType(entry.file.clone(), entry.key_type.clone()));
+    // A key of another type is never accepted automatically. Otherwise an attacker would only have to present such a key.
+    if let Some(entry) = primary.iter().find(|e| !e.revoked) {
+        return Ok(HostKeyMatch::OtherType(entry.file.clone(), entry.key_type.clone()));
     }
-    Ok(if holds(&plain) { Verdict::Known } else { Verdict::Unknown })
+    Ok(if holds(&plain) { HostKeyMatch::Known } else { HostKeyMatch::Unknown })
 }
 
-fn entries_for(session: &Session, settings: &Settings, name: &str) -> Result<Vec<Entry>, RemoteError> {
-    let mut found = Vec::new();
+/// Returns the entries of all known_hosts files that match the host `name`.
+fn read_entries_for(session: &Session, settings: &ResolvedSshSettings, name: &str) -> Result<Vec<KnownHostsEntry>, RemoteError> {
+    let mut entries = Vec::new();
     for file in &settings.known_hosts {
         match fs::read(file) {
-            Ok(text) => found.extend(String::from_utf8_lossy(&text).lines().filter_map(|line| entry(session, file, line, name))),
+            Ok(text) => {
+                entries.extend(String::from_utf8_lossy(&text).lines().filter_map(|line| parse_matching_entry(session, file, line, name)))
+            }
             Err(e) if e.kind() == io::ErrorKind::NotFound => {}
-            // ssh passes over all it cannot read; the first one is where new keys are remembered.
+            // ssh skips every file that it cannot read. Only the first one must be readable here, because new keys are recorded in it.
             Err(_) if settings.known_hosts.first() != Some(file) => {}
-            Err(e) => return Err(wrong(settings, format!("cannot read {}: {e}", file.display()))),
+            Err(e) => return Err(settings_error(settings, format!("cannot read {}: {e}", file.display()))),
         }
     }
-    Ok(found)
+    Ok(entries)
 }
 
-/// The line's key if the line speaks of `name`. Lines that make no sense are passed over, as ssh does.
-fn entry(session: &Session, file: &Path, line: &str, name: &str) -> Option<Entry> {
+/// Parses a known_hosts line, and returns its entry if it matches the host `name`. Malformed lines are skipped, as in ssh.
+fn parse_matching_entry(session: &Session, file: &Path, line: &str, name: &str) -> Option<KnownHostsEntry> {
     let line = line.trim();
-    let mut words = line.split_ascii_whitespace().peekable();
-    let revoked = words.next_if_eq(&"@revoked").is_some();
-    // A certificate authority's line says nothing about a plain key.
-    let hosts = words.next().filter(|hosts| revoked || !hosts.starts_with(['#', '@']))?;
-    let key_type = words.next()?.to_owned();
-    let text = words.next()?;
+    let mut fields = line.split_ascii_whitespace().peekable();
+    let revoked = fields.next_if_eq(&"@revoked").is_some();
+    // The line of a certificate authority does not apply to a plain key.
+    let hosts = fields.next().filter(|hosts| revoked || !hosts.starts_with(['#', '@']))?;
+    let key_type = fields.next()?.to_owned();
+    let text = fields.next()?;
     let key = STANDARD.decode(text).ok()?;
-    let speaks = if hosts.starts_with("|1|") {
-        hashed(session, hosts, &key_type, text, name)
+    let is_match = if hosts.starts_with("|1|") {
+        matches_hashed_name(session, hosts, &key_type, text, name)
     } else {
-        listed(name, hosts.to_ascii_lowercase().split(','))
+        matches_host_patterns(name, hosts.to_ascii_lowercase().split(','))
     };
-    speaks.then(|| Entry { file: file.to_owned(), revoked, key_type, key })
+    is_match.then(|| KnownHostsEntry { file: file.to_owned(), revoked, key_type, key })
 }
 
-fn hashed(session: &Session, hosts: &str, key_type: &str, key: &str, name: &str) -> bool {
+/// Returns whether the hashed host field `hosts` of a known_hosts line is the hash of `name`.
+fn matches_hashed_name(session: &Session, hosts: &str, key_type: &str, key: &str, name: &str) -> bool {
     let line = format!("{hosts} {key_type} {key}\n");
-    let Ok(mut one) = session.known_hosts() else { return false };
-    // Any key but the right one reads as a mismatch, which says that the name is meant.
-    let asked = one.read_str(&line, KnownHostFileKind::OpenSSH).map(|()| one.check(name, b"mfsctl"));
-    matches!(asked, Ok(CheckResult::Match | CheckResult::Mismatch))
+    let Ok(mut known_hosts) = session.known_hosts() else { return false };
+    // libssh2 reports a mismatch for the dummy key, which still shows that the name matches.
+    let result = known_hosts.read_str(&line, KnownHostFileKind::OpenSSH).map(|()| known_hosts.check(name, b"mfsctl"));
+    matches!(result, Ok(CheckResult::Match | CheckResult::Mismatch))
 }
 
-/// Adds the key to the first file, unless another thread or process did meanwhile.
-fn remember(session: &Session, settings: &Settings, key: &[u8]) -> Result<Verdict, RemoteError> {
+/// Appends `key` to the first known_hosts file, under a lock, and returns [`HostKeyMatch::Known`]. If another thread or process has
+/// recorded a key for the host meanwhile, it only returns the result of the comparison.
+fn record_host_key(session: &Session, settings: &ResolvedSshSettings, key: &[u8]) -> Result<HostKeyMatch, RemoteError> {
     static ONE_WRITER: Mutex<()> = Mutex::new(());
-    let _writer = lock(&ONE_WRITER);
-    let path = settings.known_hosts.first().ok_or_else(|| wrong(settings, "no known_hosts file to remember host keys in".to_owned()))?;
-    let failed = |e: io::Error| wrong(settings, format!("cannot remember the host key in {}: {e}", path.display()));
+    let _writer = lock_ignoring_poison(&ONE_WRITER);
+    let path =
+        settings.known_hosts.first().ok_or_else(|| settings_error(settings, "no known_hosts file to remember host keys in".to_owned()))?;
+    let failed = |e: io::Error| settings_error(settings, format!("cannot remember the host key in {}: {e}", path.display()));
     if let Some(directory) = path.parent().filter(|d| !d.exists()) {
         DirBuilder::new().recursive(true).mode(0o700).create(directory).map_err(failed)?;
     }
     let mut file = OpenOptions::new().read(true).append(true).create(true).mode(0o600).open(path).map_err(failed)?;
     flock(&file, FlockOperation::LockExclusive).map_err(|e| failed(e.into()))?;
-    let verdict = judge(session, settings, key)?;
-    if verdict != Verdict::Unknown {
-        return Ok(verdict);
+    let key_match = match_host_key(session, settings, key)?;
+    if key_match != HostKeyMatch::Unknown {
+        return Ok(key_match);
     }
-    let kind = key_type_in(key).ok_or_else(|| wrong(settings, format!("{} sent an invalid host key", settings.address())))?;
-    let line = format!("{} {kind} {}\n", names(settings).0, STANDARD.encode(key));
-    let line = if ends_in_line(&mut file).map_err(failed)? { line } else { format!("\n{line}") };
+    let kind = key_type_of_blob(key).ok_or_else(|| settings_error(settings, format!("{} sent an invalid host key", settings.address())))?;
+    let line = format!("{} {kind} {}\n", lookup_names(settings).0, STANDARD.encode(key));
+    let line = if is_empty_or_ends_with_newline(&mut file).map_err(failed)? { line } else { format!("\n{line}") };
     file.write_all(line.as_bytes()).and_then(|()| file.sync_data()).map_err(failed)?;
-    Ok(Verdict::Known)
+    Ok(HostKeyMatch::Known)
 }
 
-fn ends_in_line(file: &mut fs::File) -> io::Result<bool> {
+fn is_empty_or_ends_with_newline(file: &mut fs::File) -> io::Result<bool> {
     if file.metadata()?.len() == 0 {
         return Ok(true);
     }
@@ -206,65 +219,89 @@ fn ends_in_line(file: &mut fs::File) -> io::Result<bool> {
     Ok(last == *b"\n")
 }
 
-/// A key blob begins with its type as a counted string (RFC 4253, 6.6).
-fn key_type_in(key: &[u8]) -> Option<&str> {
-    std::str::from_utf8(counted(key)?.0).ok().filter(|n| !n.is_empty() && n.bytes().all(|b| b.is_ascii_graphic()))
+/// Returns the type of a key blob, which starts with it as a length-prefixed string (RFC 4253, section 6.6). Returns `None` if it is
+/// malformed.
+fn key_type_of_blob(key: &[u8]) -> Option<&str> {
+    std::str::from_utf8(split_ssh_string(key)?.0).ok().filter(|n| !n.is_empty() && n.bytes().all(|b| b.is_ascii_graphic()))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Target;
-    use crate::ssh::testing::{blob, home};
+    use crate::ConnectionTarget;
+    use crate::ssh::testing::{fake_public_key, temp_home};
 
-    fn line(hosts: &str, kind: &str, body: u8) -> String {
-        format!("{hosts} {kind} {}\n", STANDARD.encode(blob(kind, body)))
+    fn known_hosts_line(hosts: &str, kind: &str, body: u8) -> String {
+        format!("{hosts} {kind} {}\n", STANDARD.encode(fake_public_key(kind, body)))
     }
 
-    fn judged(text: &str, port: u16, key: &[u8]) -> Verdict {
-        let (home, options) = home(&[("kh", text)]);
-        let target = Target { host: "Node1".into(), port: Some(port), known_hosts: Some(home.path().join("kh")), ..Target::default() };
-        let settings = Settings::resolve(&target, &options).unwrap();
-        match judge(&Session::new().unwrap(), &settings, key).unwrap() {
-            Verdict::Changed(_) => Verdict::Changed(PathBuf::new()),
-            Verdict::Revoked(_) => Verdict::Revoked(PathBuf::new()),
-            verdict => verdict,
+    /// Compares `key` for the host `Node1` with a known_hosts file that contains `text`. The path in a changed or revoked result is
+    /// cleared.
+    fn match_against_file(text: &str, port: u16, key: &[u8]) -> HostKeyMatch {
+        let (home, options) = temp_home(&[("kh", text)]);
+        let target = ConnectionTarget {
+            host: "Node1".into(),
+            port: Some(port),
+            known_hosts: Some(home.path().join("kh")),
+            ..ConnectionTarget::default()
+        };
+        let settings = ResolvedSshSettings::resolve(&target, &options).unwrap();
+        match match_host_key(&Session::new().unwrap(), &settings, key).unwrap() {
+            HostKeyMatch::Changed(_) => HostKeyMatch::Changed(PathBuf::new()),
+            HostKeyMatch::Revoked(_) => HostKeyMatch::Revoked(PathBuf::new()),
+            key_match => key_match,
         }
     }
 
-    const ED: &str = "ssh-ed25519";
+    const ED25519: &str = "ssh-ed25519";
 
     #[test]
     fn plain_lists_and_patterns_match() {
-        let changed = Verdict::Changed(PathBuf::new());
+        let changed = HostKeyMatch::Changed(PathBuf::new());
         for hosts in ["node1", "other,NODE1", "node?", "*,!node2"] {
-            assert_eq!(judged(&line(hosts, ED, 1), 22, &blob(ED, 1)), Verdict::Known, "{hosts}");
-            assert_eq!(judged(&line(hosts, ED, 1), 22, &blob(ED, 2)), changed, "{hosts}");
+            assert_eq!(
+                match_against_file(&known_hosts_line(hosts, ED25519, 1), 22, &fake_public_key(ED25519, 1)),
+                HostKeyMatch::Known,
+                "{hosts}"
+            );
+            assert_eq!(match_against_file(&known_hosts_line(hosts, ED25519, 1), 22, &fake_public_key(ED25519, 2)), changed, "{hosts}");
         }
         for hosts in ["node10", "*,!node1", "[node1]:2222", "|1|bad|bad", "# node1"] {
-            assert_eq!(judged(&line(hosts, ED, 1), 22, &blob(ED, 1)), Verdict::Unknown, "{hosts}");
+            assert_eq!(
+                match_against_file(&known_hosts_line(hosts, ED25519, 1), 22, &fake_public_key(ED25519, 1)),
+                HostKeyMatch::Unknown,
+                "{hosts}"
+            );
         }
     }
 
     #[test]
-    fn another_key_type_is_told_apart_and_one_of_several_suffices() {
+    fn other_key_type_is_reported_and_any_known_key_suffices() {
         let ecdsa = "ecdsa-sha2-nistp256";
-        let both = line("node1", ED, 1) + "rubbish\n\n" + &line("node1", ecdsa, 2);
-        assert_eq!(judged(&both, 22, &blob(ecdsa, 2)), Verdict::Known);
-        assert!(matches!(judged(&line("node1", ED, 1), 22, &blob(ecdsa, 2)), Verdict::OtherType(_, known) if known == ED));
+        let both = known_hosts_line("node1", ED25519, 1) + "rubbish\n\n" + &known_hosts_line("node1", ecdsa, 2);
+        assert_eq!(match_against_file(&both, 22, &fake_public_key(ecdsa, 2)), HostKeyMatch::Known);
+        assert!(
+            matches!(match_against_file(&known_hosts_line("node1", ED25519, 1), 22, &fake_public_key(ecdsa, 2)), HostKeyMatch::OtherType(_, known) if known == ED25519)
+        );
     }
 
     #[test]
-    fn the_plain_name_confirms_another_port_and_never_accuses_it() {
-        assert_eq!(judged(&line("node1", ED, 1), 2222, &blob(ED, 1)), Verdict::Known);
-        assert_eq!(judged(&line("node1", ED, 1), 2222, &blob(ED, 2)), Verdict::Unknown);
-        assert_eq!(judged(&line("[node1]:2222", ED, 1), 2222, &blob(ED, 2)), Verdict::Changed(PathBuf::new()));
+    fn entry_without_port_confirms_other_ports_but_never_conflicts() {
+        assert_eq!(match_against_file(&known_hosts_line("node1", ED25519, 1), 2222, &fake_public_key(ED25519, 1)), HostKeyMatch::Known);
+        assert_eq!(match_against_file(&known_hosts_line("node1", ED25519, 1), 2222, &fake_public_key(ED25519, 2)), HostKeyMatch::Unknown);
+        assert_eq!(
+            match_against_file(&known_hosts_line("[node1]:2222", ED25519, 1), 2222, &fake_public_key(ED25519, 2)),
+            HostKeyMatch::Changed(PathBuf::new())
+        );
     }
 
     #[test]
     fn revoked_keys_are_refused_and_authorities_ignored() {
-        let revoked = line("node1", ED, 1) + "@revoked * " + line("", ED, 1).trim_start();
-        assert_eq!(judged(&revoked, 22, &blob(ED, 1)), Verdict::Revoked(PathBuf::new()));
-        assert_eq!(judged(&format!("@cert-authority {}", line("node1", ED, 1)), 22, &blob(ED, 1)), Verdict::Unknown);
+        let revoked = known_hosts_line("node1", ED25519, 1) + "@revoked * " + known_hosts_line("", ED25519, 1).trim_start();
+        assert_eq!(match_against_file(&revoked, 22, &fake_public_key(ED25519, 1)), HostKeyMatch::Revoked(PathBuf::new()));
+        assert_eq!(
+            match_against_file(&format!("@cert-authority {}", known_hosts_line("node1", ED25519, 1)), 22, &fake_public_key(ED25519, 1)),
+            HostKeyMatch::Unknown
+        );
     }
 }

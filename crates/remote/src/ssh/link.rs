@@ -1,9 +1,9 @@
-//! One logged-in session and its socket: waiting, keepalive, and the held command.
+//! Drives one authenticated, nonblocking SSH session: waiting for its socket, keepalives, and the held command. The entry point is
+//! [`SshLink`].
 //!
-//! The session never blocks. Whoever has to wait does so in [`Link::wait`], where everything
-//! periodic happens too: the `alive` lines, the keepalives, and the notice that the peer is gone.
-//! libssh2 goes on with a half-sent packet only when the same call is repeated; so after EAGAIN
-//! a call is either repeated to its end or the link is given up.
+//! All waiting happens in [`SshLink::wait`], which also does the periodic work: it sends the `alive` lines and the keepalives, and detects
+//! a dead peer. libssh2 continues a partly sent packet only when the same call is repeated, so after EAGAIN a call must either be repeated
+//! until it completes or the link must be abandoned.
 
 use std::collections::VecDeque;
 use std::io::{self, Read, Write};
@@ -16,127 +16,152 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use ssh2::{BlockDirections, Channel, Session};
 
 use super::SshOptions;
-use super::code::{again, channel_refused, disconnected, words};
-use crate::{Exit, RemoteError};
+use super::error_code::{is_channel_refused, is_disconnected, is_would_block, ssh_error_message};
+use crate::{CommandExit, RemoteError};
 
 /// How long a peer may take to open or close a channel.
-pub(super) const CHANNEL_TIME: Duration = Duration::from_secs(15);
-/// How long its first answer after a login may take: sshd opens the PAM session before it listens again, and pam_systemd waits 25 s for a
-/// systemd-logind that hangs. Newer ones wait for two minutes, which is too long here: everybody waits for a host that hangs itself, and no
-/// longer than for one that hangs before the login (three times `connect_timeout`).
-const FIRST_ANSWER: Duration = Duration::from_secs(30);
-/// How often room for a command is asked for, over a second in all.
-const ROOM_TRIES: u32 = 8;
-/// Longest sleep between two looks at the clock.
-const TICK: Duration = Duration::from_secs(1);
-/// Seconds libssh2 itself leaves between keepalives; its smallest value.
-const LIBRARY_INTERVAL: u32 = 2;
-/// Bytes of the held command's output kept to explain its end.
-const HELD_TAIL: usize = 2048;
+pub(super) const CHANNEL_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long the first response after a login may take.
+///
+/// sshd opens the PAM session before it reads again, and pam_systemd waits 25 s for a hanging systemd-logind. Newer versions wait two
+/// minutes, which is too long here: all hosts wait for a hanging one, and they should wait no longer than for a host that hangs before the
+/// login (three times `connect_timeout`).
+const FIRST_RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+/// How often opening a channel is attempted while the server refuses it. The attempts take just over a second in total.
+const MAX_CHANNEL_OPEN_ATTEMPTS: u32 = 8;
+/// The longest sleep between two checks of the clock.
+const MAX_POLL_TIME: Duration = Duration::from_secs(1);
+/// The keepalive interval that libssh2 itself enforces, in seconds. This is its smallest possible value.
+const LIBSSH2_KEEPALIVE_SECONDS: u32 = 2;
+/// The number of bytes that are retained of the held command's output, to explain why it ended.
+const HELD_OUTPUT_TAIL_LENGTH: usize = 2048;
 
-/// Why an operation did not end well.
-pub(super) enum Fault {
-    /// Its time is over; the operation may be half done.
-    Late,
-    /// The peer said no.
+/// The reason why an operation on an [`SshLink`] failed.
+pub(super) enum LinkFailure {
+    /// The deadline passed, and the operation may be half done.
+    TimedOut,
+    /// libssh2 reported an error other than a disconnection, such as a refusal by the peer.
     Ssh(ssh2::Error),
     Lost(RemoteError),
 }
 
-/// A logged-in session.
-pub(super) struct Link {
+/// An authenticated, nonblocking SSH session with its socket and its keepalive state.
+pub(super) struct SshLink {
     pub node: String,
     session: Session,
     socket: Arc<OwnedFd>,
-    /// [`SshOptions::keepalive`].
-    interval: Duration,
-    /// [`SshOptions::silence`].
-    silence: Duration,
+    /// See [`SshOptions::keepalive_interval`].
+    keepalive_interval: Duration,
+    /// See [`SshOptions::silence_timeout`].
+    silence_timeout: Duration,
     last_keepalive: Instant,
-    unanswered: Option<Instant>,
-    /// Whether the peer has said anything since the login.
+    unanswered_since: Option<Instant>,
+    /// Whether the peer has sent anything since the login.
     has_answered: bool,
-    held: Option<Held>,
-    lost: Option<String>,
+    held_command: Option<HeldCommand>,
+    lost_reason: Option<String>,
 }
 
-struct Held {
+/// A command that runs for the lifetime of the link and receives periodic `alive` lines.
+struct HeldCommand {
     channel: Channel,
     outgoing: VecDeque<u8>,
-    last_beat: Instant,
-    tail: VecDeque<u8>,
-    ended: Option<String>,
+    last_heartbeat: Instant,
+    output_tail: VecDeque<u8>,
+    end_reason: Option<String>,
 }
 
-impl Link {
-    /// Takes over a session that is logged in; `socket` is the one it uses.
+impl SshLink {
+    /// Takes over an authenticated session and makes it nonblocking. `socket` is the socket that the session uses.
     pub fn new(node: &str, session: Session, socket: Arc<OwnedFd>, options: &SshOptions) -> Self {
         session.set_blocking(false);
-        // libssh2 is asked only when a keepalive is due here.
-        session.set_keepalive(true, LIBRARY_INTERVAL);
+        // libssh2 is called only when a keepalive is due by this link's own interval.
+        session.set_keepalive(true, LIBSSH2_KEEPALIVE_SECONDS);
         let last_keepalive = Instant::now();
-        let (node, interval, silence) = (node.to_owned(), options.keepalive, options.silence);
-        Self { node, session, socket, interval, silence, last_keepalive, unanswered: None, has_answered: false, held: None, lost: None }
+        let (node, interval, silence) = (node.to_owned(), options.keepalive_interval, options.silence_timeout);
+        Self {
+            node,
+            session,
+            socket,
+            keepalive_interval: interval,
+            silence_timeout: silence,
+            last_keepalive,
+            unanswered_since: None,
+            has_answered: false,
+            held_command: None,
+            lost_reason: None,
+        }
     }
 
-    /// The parts, for a pump thread that goes on with them alone.
+    /// Returns the session and its socket, for a relay thread that continues with them on its own.
     pub fn into_parts(self) -> (Session, Arc<OwnedFd>) {
         (self.session, self.socket)
     }
 
-    /// Its socket, for those who wait for something else too.
+    /// Returns the session's socket, for callers that poll it together with other descriptors.
     pub fn socket(&self) -> Arc<OwnedFd> {
         Arc::clone(&self.socket)
     }
 
-    /// Marks the link as gone for good and says so.
-    pub fn lose(&mut self, reason: impl Into<String>) -> RemoteError {
-        let reason = self.lost.get_or_insert_with(|| reason.into()).clone();
+    /// Marks the link as permanently lost and returns the error for that. The first reason is retained.
+    pub fn mark_lost(&mut self, reason: impl Into<String>) -> RemoteError {
+        let reason = self.lost_reason.get_or_insert_with(|| reason.into()).clone();
         RemoteError::Lost { node: self.node.clone(), reason }
     }
 
-    /// Fails if the link was lost before.
-    pub fn check(&self) -> Result<(), RemoteError> {
-        match &self.lost {
+    /// Fails if the link has been marked as lost.
+    pub fn check_not_lost(&self) -> Result<(), RemoteError> {
+        match &self.lost_reason {
             Some(reason) => Err(RemoteError::Lost { node: self.node.clone(), reason: reason.clone() }),
             None => Ok(()),
         }
     }
 
-    /// Repeats an operation until it is done, refused, or `until` has passed.
-    pub fn drive<T>(&mut self, until: Instant, mut operation: impl FnMut(&Session) -> Result<T, ssh2::Error>) -> Result<T, Fault> {
+    /// Repeats a nonblocking libssh2 operation, waiting for the socket in between, until it succeeds, fails, or `deadline` has passed.
+    pub fn retry_until<T>(
+        &mut self,
+        deadline: Instant,
+        mut operation: impl FnMut(&Session) -> Result<T, ssh2::Error>,
+    ) -> Result<T, LinkFailure> {
         loop {
-            self.check().map_err(Fault::Lost)?;
+            self.check_not_lost().map_err(LinkFailure::Lost)?;
             match operation(&self.session) {
                 Ok(value) => return Ok(value),
-                Err(e) if again(&e) => {}
-                Err(e) if disconnected(&e) => return Err(Fault::Lost(self.lose(words(&e)))),
-                Err(e) => return Err(Fault::Ssh(e)),
+                Err(e) if is_would_block(&e) => {}
+                Err(e) if is_disconnected(&e) => return Err(LinkFailure::Lost(self.mark_lost(ssh_error_message(&e)))),
+                Err(e) => return Err(LinkFailure::Ssh(e)),
             }
-            if Instant::now() >= until {
-                return Err(Fault::Late);
+            if Instant::now() >= deadline {
+                return Err(LinkFailure::TimedOut);
             }
-            self.wait(until).map_err(Fault::Lost)?;
+            self.wait(deadline).map_err(LinkFailure::Lost)?;
         }
     }
 
-    /// Like [`Link::drive`] for the opening and closing of channels, where no end and refusal mean a broken peer.
-    pub fn must<T>(&mut self, what: &str, operation: impl FnMut(&Session) -> Result<T, ssh2::Error>) -> Result<T, RemoteError> {
-        let patience = self.patience(CHANNEL_TIME);
-        match self.drive(Instant::now() + patience, operation) {
+    /// Completes a channel operation, such as opening or closing, within the channel timeout. A timeout or a refusal means a broken peer,
+    /// and marks the link as lost with `description` in the reason.
+    pub fn complete_or_mark_lost<T>(
+        &mut self,
+        description: &str,
+        operation: impl FnMut(&Session) -> Result<T, ssh2::Error>,
+    ) -> Result<T, RemoteError> {
+        let timeout = self.effective_timeout(CHANNEL_TIMEOUT);
+        match self.retry_until(Instant::now() + timeout, operation) {
             Ok(value) => Ok(value),
-            Err(Fault::Lost(error)) => Err(error),
-            Err(Fault::Late) => Err(self.lose(format!("{what}: no answer within {} s", patience.as_secs()))),
-            Err(Fault::Ssh(e)) => Err(self.lose(format!("{what}: {}", words(&e)))),
+            Err(LinkFailure::Lost(error)) => Err(error),
+            Err(LinkFailure::TimedOut) => Err(self.mark_lost(format!("{description}: no answer within {} s", timeout.as_secs()))),
+            Err(LinkFailure::Ssh(e)) => Err(self.mark_lost(format!("{description}: {}", ssh_error_message(&e)))),
         }
     }
 
-    /// Opens a channel for a command or a shell. sshd still counts a command whose end it has read together with this wish
-    /// (`MaxSessions`, sshd_config(5)), so a refusal holds only when it is repeated. The connection goes on then.
-    pub fn open(&mut self) -> Result<Channel, RemoteError> {
-        for pause in (0..ROOM_TRIES).map(|tries| Duration::from_millis(5 << tries)) {
-            let opened = self.must("opening a channel", |session| match session.channel_session() {
-                Err(e) if channel_refused(&e) => Ok(None),
+    /// Opens a channel for a command or a shell.
+    ///
+    /// sshd still counts a command whose end it has read together with this request (`MaxSessions`, sshd_config(5)), so a refusal is final
+    /// only when it repeats. The link stays usable after that error.
+    pub fn open_channel(&mut self) -> Result<Channel, RemoteError> {
+        for pause in (0..MAX_CHANNEL_OPEN_ATTEMPTS).map(|tries| Duration::from_millis(5 << tries)) {
+            let opened = self.complete_or_mark_lost("opening a channel", |session| match session.channel_session() {
+                Err(e) if is_channel_refused(&e) => Ok(None),
                 opened => opened.map(Some),
             })?;
             if let Some(channel) = opened {
@@ -148,165 +173,184 @@ impl Link {
         Err(RemoteError::Settings { node: self.node.clone(), reason: reason.to_owned() })
     }
 
-    /// Opens a channel and starts a command in it.
-    pub fn start(&mut self, line: &str) -> Result<Channel, RemoteError> {
-        let mut channel = self.open()?;
-        self.must("starting a command", |_| channel.exec(line))?;
+    /// Opens a channel and starts `command_line` in it.
+    pub fn start_command(&mut self, command_line: &str) -> Result<Channel, RemoteError> {
+        let mut channel = self.open_channel()?;
+        self.complete_or_mark_lost("starting a command", |_| channel.exec(command_line))?;
         Ok(channel)
     }
 
-    /// Takes one step of reading or writing: `None` when it has to wait.
-    pub fn step(&mut self, outcome: io::Result<usize>) -> Result<Option<usize>, RemoteError> {
+    /// Converts the result of a nonblocking read or write. Returns `None` if the call would block, and marks the link as lost on any other
+    /// error.
+    pub fn check_io_result(&mut self, outcome: io::Result<usize>) -> Result<Option<usize>, RemoteError> {
         match outcome {
             Ok(n) => Ok(Some(n)),
             Err(e) if e.kind() == io::ErrorKind::WouldBlock => Ok(None),
-            Err(e) => Err(self.lose(e.to_string())),
+            Err(e) => Err(self.mark_lost(e.to_string())),
         }
     }
 
-    /// How the command of a channel ended; its output must have come to an end.
-    pub fn finish(&mut self, channel: &mut Channel) -> Result<Exit, RemoteError> {
-        self.must("closing a channel", |_| channel.close())?;
-        self.must("waiting for an exit status", |_| channel.wait_close())?;
-        // The status of a killed command reads as 0, so the signal is asked for first.
+    /// Closes a channel and returns how its command ended. The channel's output must have reached its end.
+    pub fn close_and_read_exit(&mut self, channel: &mut Channel) -> Result<CommandExit, RemoteError> {
+        self.complete_or_mark_lost("closing a channel", |_| channel.close())?;
+        self.complete_or_mark_lost("waiting for an exit status", |_| channel.wait_close())?;
+        // The exit status of a killed command reads as 0, so the signal is checked first.
         let signal = channel.exit_signal().ok().and_then(|s| s.exit_signal);
-        let status = channel.exit_status().map_err(|e| self.lose(words(&e)))?;
-        Ok(signal.map_or(Exit::Code(status), Exit::Signal))
+        let status = channel.exit_status().map_err(|e| self.mark_lost(ssh_error_message(&e)))?;
+        Ok(signal.map_or(CommandExit::Code(status), CommandExit::Signal))
     }
 
-    /// Sleeps until the socket is ready, something periodic is due, or `until`; then does what is due.
-    pub fn wait(&mut self, until: Instant) -> Result<(), RemoteError> {
-        self.ask_for_life()?;
+    /// Sleeps until the socket is ready, periodic work is due, or `deadline` has passed, and then does the periodic work. Fails if the link
+    /// is lost.
+    pub fn wait(&mut self, deadline: Instant) -> Result<(), RemoteError> {
+        self.send_keepalive_if_due()?;
         let mut flags = PollFlags::IN;
-        if self.outbound_blocked() {
+        if self.is_outbound_blocked() {
             flags |= PollFlags::OUT;
         }
-        let time = until.saturating_duration_since(Instant::now()).min(TICK).min(self.interval);
-        if self.look(flags, time)?.contains(PollFlags::OUT) {
-            // The peer took something, be it slowly: its silence counts again.
-            self.unanswered = self.unanswered.map(|_| Instant::now());
+        let time = deadline.saturating_duration_since(Instant::now()).min(MAX_POLL_TIME).min(self.keepalive_interval);
+        if self.poll_socket(flags, time)?.contains(PollFlags::OUT) {
+            // The peer accepted data, however slowly, so the silence timeout starts again.
+            self.unanswered_since = self.unanswered_since.map(|_| Instant::now());
         }
-        self.tend()
+        self.run_periodic_checks()
     }
 
-    /// Does what is due without waiting, and sees whether the peer still lives.
+    /// Does the periodic work without waiting, and fails if the peer is gone.
     pub fn keep_alive(&mut self) -> Result<(), RemoteError> {
-        self.check()?;
-        self.ask_for_life()?;
-        let seen = self.look(PollFlags::IN, Duration::ZERO)?;
-        self.tend()?;
-        // Nobody is reading here, so an end would go unseen.
-        if seen.intersects(PollFlags::RDHUP | PollFlags::HUP) { Err(self.lose("the server closed the connection")) } else { Ok(()) }
+        self.check_not_lost()?;
+        self.send_keepalive_if_due()?;
+        let events = self.poll_socket(PollFlags::IN, Duration::ZERO)?;
+        self.run_periodic_checks()?;
+        // Nothing is reading from the socket here, so a closed connection would otherwise go unnoticed.
+        if events.intersects(PollFlags::RDHUP | PollFlags::HUP) { Err(self.mark_lost("the server closed the connection")) } else { Ok(()) }
     }
 
-    /// How long an answer is waited for that usually takes `usual` at most.
-    fn patience(&self, usual: Duration) -> Duration {
-        if self.has_answered { usual } else { usual.max(FIRST_ANSWER).max(self.silence) }
+    /// Returns the timeout for a response: `usual`, or a longer one until the peer's first response after the login.
+    fn effective_timeout(&self, usual: Duration) -> Duration {
+        if self.has_answered { usual } else { usual.max(FIRST_RESPONSE_TIMEOUT).max(self.silence_timeout) }
     }
 
-    fn outbound_blocked(&self) -> bool {
+    /// Returns whether libssh2 is waiting for the socket to become writable.
+    fn is_outbound_blocked(&self) -> bool {
         matches!(self.session.block_directions(), BlockDirections::Outbound | BlockDirections::Both)
     }
 
-    fn look(&mut self, flags: PollFlags, time: Duration) -> Result<PollFlags, RemoteError> {
+    /// Polls the socket for `flags` for at most `timeout`, and returns the events. Incoming data counts as a sign of life, and a socket
+    /// error marks the link as lost.
+    fn poll_socket(&mut self, flags: PollFlags, timeout: Duration) -> Result<PollFlags, RemoteError> {
         let socket = Arc::clone(&self.socket);
         let mut fds = [PollFd::from_borrowed_fd(socket.as_fd(), flags | PollFlags::RDHUP)];
-        let time = Timespec::try_from(time).ok();
-        match poll(&mut fds, time.as_ref()) {
+        let timeout = Timespec::try_from(timeout).ok();
+        match poll(&mut fds, timeout.as_ref()) {
             Ok(_) | Err(rustix::io::Errno::INTR) => {}
-            Err(e) => return Err(self.lose(format!("poll: {e}"))),
+            Err(e) => return Err(self.mark_lost(format!("poll: {e}"))),
         }
-        let seen = fds.first().map_or(PollFlags::empty(), PollFd::revents);
-        if seen.contains(PollFlags::IN) {
-            (self.unanswered, self.has_answered) = (None, true);
+        let events = fds.first().map_or(PollFlags::empty(), PollFd::revents);
+        if events.contains(PollFlags::IN) {
+            (self.unanswered_since, self.has_answered) = (None, true);
         }
-        // What arrived before the end has to be read first; without any command there is nobody to read it.
+        // Data that arrived before the error must be read first. Without a running command, nothing would read it.
         let end = PollFlags::ERR | PollFlags::NVAL;
-        if seen.intersects(end) && !seen.contains(PollFlags::IN) {
-            let why = rustix::net::sockopt::socket_error(&*socket).ok().and_then(Result::err);
-            return Err(self.lose(why.map_or("the connection broke".to_owned(), |e| io::Error::from(e).to_string())));
+        if events.intersects(end) && !events.contains(PollFlags::IN) {
+            let socket_error = rustix::net::sockopt::socket_error(&*socket).ok().and_then(Result::err);
+            return Err(self.mark_lost(socket_error.map_or("the connection broke".to_owned(), |e| io::Error::from(e).to_string())));
         }
-        Ok(seen)
+        Ok(events)
     }
 
-    /// Sends a keepalive where one is due. A `look` must come before the next read: libssh2 takes the answer, and tells nobody.
-    fn ask_for_life(&mut self) -> Result<(), RemoteError> {
+    /// Sends a keepalive if one is due, and starts the silence timeout.
+    ///
+    /// `poll_socket` must be called before the next read, because libssh2 consumes the reply without reporting it.
+    fn send_keepalive_if_due(&mut self) -> Result<(), RemoteError> {
         let now = Instant::now();
-        if now.duration_since(self.last_keepalive) >= self.interval && !self.outbound_blocked() {
-            // Sent only where it surely fits: libssh2 never finishes a half-sent keepalive.
-            if self.look(PollFlags::OUT, Duration::ZERO)?.contains(PollFlags::OUT) {
+        if now.duration_since(self.last_keepalive) >= self.keepalive_interval && !self.is_outbound_blocked() {
+            // The keepalive is sent only if the socket is writable, because libssh2 never completes a partly sent one.
+            if self.poll_socket(PollFlags::OUT, Duration::ZERO)?.contains(PollFlags::OUT) {
                 match self.session.keepalive_send() {
-                    // Right after sending, the whole interval is left; less means that libssh2 found it too early.
-                    Ok(left) if left >= LIBRARY_INTERVAL => {
+                    // Right after sending, the whole interval remains. A smaller value means that libssh2 considered it too early.
+                    Ok(left) if left >= LIBSSH2_KEEPALIVE_SECONDS => {
                         self.last_keepalive = now;
-                        self.unanswered.get_or_insert(now);
+                        self.unanswered_since.get_or_insert(now);
                     }
                     Ok(_) => {}
-                    Err(e) if again(&e) => {}
-                    Err(e) => return Err(self.lose(words(&e))),
+                    Err(e) if is_would_block(&e) => {}
+                    Err(e) => return Err(self.mark_lost(ssh_error_message(&e))),
                 }
             }
-        } else if self.outbound_blocked() {
-            // Nothing can be sent, not even a question: the silence counts from here.
-            self.unanswered.get_or_insert(now);
+        } else if self.is_outbound_blocked() {
+            // Nothing can be sent, not even a keepalive, so the silence timeout starts now.
+            self.unanswered_since.get_or_insert(now);
         }
         Ok(())
     }
 
-    fn tend(&mut self) -> Result<(), RemoteError> {
-        self.tend_held()?;
-        let silence = self.patience(self.silence);
-        match self.unanswered {
-            Some(since) if since.elapsed() >= silence => Err(self.lose(format!("no answer for {} s", silence.as_secs()))),
+    /// Services the held command, and marks the link as lost if the peer has been silent for too long.
+    fn run_periodic_checks(&mut self) -> Result<(), RemoteError> {
+        self.service_held_command()?;
+        let silence = self.effective_timeout(self.silence_timeout);
+        match self.unanswered_since {
+            Some(since) if since.elapsed() >= silence => Err(self.mark_lost(format!("no answer for {} s", silence.as_secs()))),
             _ => Ok(()),
         }
     }
 
-    /// Keeps a command for the life of the link. What it printed beyond its first line is kept to explain its end.
-    pub fn hold(&mut self, channel: Channel, printed: &[u8]) {
-        let mut held = Held { channel, outgoing: VecDeque::new(), last_beat: Instant::now(), tail: VecDeque::new(), ended: None };
-        held.keep(printed);
-        self.held = Some(held);
+    /// Makes the command in `channel` the held command for the lifetime of the link. `initial_output` is what it printed after its first
+    /// line, which is retained to explain its end.
+    pub fn set_held_command(&mut self, channel: Channel, initial_output: &[u8]) {
+        let mut held = HeldCommand {
+            channel,
+            outgoing: VecDeque::new(),
+            last_heartbeat: Instant::now(),
+            output_tail: VecDeque::new(),
+            end_reason: None,
+        };
+        held.append_output(initial_output);
+        self.held_command = Some(held);
     }
 
-    /// Whether the held command still runs.
-    pub fn check_held(&self, needed: bool) -> Result<(), RemoteError> {
-        let reason = match &self.held {
-            Some(Held { ended: Some(reason), .. }) => reason.clone(),
-            None if needed => "no command is held".to_owned(),
+    /// Fails if the held command has ended, or if there is none although `is_required` is set.
+    pub fn check_held_command(&self, is_required: bool) -> Result<(), RemoteError> {
+        let reason = match &self.held_command {
+            Some(HeldCommand { end_reason: Some(reason), .. }) => reason.clone(),
+            None if is_required => "no command is held".to_owned(),
             _ => return Ok(()),
         };
         Err(RemoteError::Lost { node: self.node.clone(), reason })
     }
 
+    /// Sends one line to the held command and waits until it is written. Fails if there is no held command, or if it accepts no input in
+    /// time.
     pub fn send_line(&mut self, line: &str) -> Result<(), RemoteError> {
-        if let Some(held) = &mut self.held {
+        if let Some(held) = &mut self.held_command {
             held.outgoing.extend(line.bytes().chain([b'\n']));
         }
-        let until = Instant::now() + CHANNEL_TIME;
+        let deadline = Instant::now() + CHANNEL_TIMEOUT;
         loop {
             self.keep_alive()?;
-            self.check_held(true)?;
-            if self.held.as_ref().is_some_and(|held| held.outgoing.is_empty()) {
+            self.check_held_command(true)?;
+            if self.held_command.as_ref().is_some_and(|held| held.outgoing.is_empty()) {
                 return Ok(());
             }
-            if Instant::now() >= until {
-                return Err(self.lose("the held command takes no input"));
+            if Instant::now() >= deadline {
+                return Err(self.mark_lost("the held command takes no input"));
             }
-            self.wait(until)?;
+            self.wait(deadline)?;
         }
     }
 
-    /// Writes what the held command is to hear and reads what it says.
-    fn tend_held(&mut self) -> Result<(), RemoteError> {
-        let Some(held) = &mut self.held else { return Ok(()) };
-        held.tend(self.interval).map_err(|e| self.lose(e.to_string()))
+    /// Exchanges pending input and output with the held command, if there is one. An I/O error marks the link as lost.
+    fn service_held_command(&mut self) -> Result<(), RemoteError> {
+        let Some(held) = &mut self.held_command else { return Ok(()) };
+        held.exchange_io(self.keepalive_interval).map_err(|e| self.mark_lost(e.to_string()))
     }
 }
 
-impl Held {
-    fn tend(&mut self, interval: Duration) -> io::Result<()> {
-        if self.ended.is_some() {
+impl HeldCommand {
+    /// Drains the command's output, detects its end, queues an `alive` line once per `interval`, and writes pending input, all without
+    /// blocking.
+    fn exchange_io(&mut self, interval: Duration) -> io::Result<()> {
+        if self.end_reason.is_some() {
             return Ok(());
         }
         let mut buffer = [0; 4096];
@@ -314,20 +358,20 @@ impl Held {
             loop {
                 match self.channel.stream(stream).read(&mut buffer) {
                     Ok(0) => break,
-                    Ok(n) => self.keep(buffer.get(..n).unwrap_or_default()),
+                    Ok(n) => self.append_output(buffer.get(..n).unwrap_or_default()),
                     Err(e) if e.kind() == io::ErrorKind::WouldBlock => break,
                     Err(e) => return Err(e),
                 }
             }
         }
         if self.channel.eof() {
-            let said = String::from_utf8_lossy(self.tail.make_contiguous()).trim().to_owned();
-            let said = if said.is_empty() { said } else { format!(": {said}") };
-            self.ended = Some(format!("the held command ended{said}"));
+            let output = String::from_utf8_lossy(self.output_tail.make_contiguous()).trim().to_owned();
+            let output = if output.is_empty() { output } else { format!(": {output}") };
+            self.end_reason = Some(format!("the held command ended{output}"));
             return Ok(());
         }
-        if self.last_beat.elapsed() >= interval {
-            self.last_beat = Instant::now();
+        if self.last_heartbeat.elapsed() >= interval {
+            self.last_heartbeat = Instant::now();
             if self.outgoing.is_empty() {
                 self.outgoing.extend(b"alive\n");
             }
@@ -342,9 +386,10 @@ impl Held {
         Ok(())
     }
 
-    fn keep(&mut self, bytes: &[u8]) {
-        self.tail.extend(bytes);
-        let over = self.tail.len().saturating_sub(HELD_TAIL);
-        self.tail.drain(..over);
+    /// Appends `bytes` to the retained output, and discards all but the last [`HELD_OUTPUT_TAIL_LENGTH`] bytes.
+    fn append_output(&mut self, bytes: &[u8]) {
+        self.output_tail.extend(bytes);
+        let over = self.output_tail.len().saturating_sub(HELD_OUTPUT_TAIL_LENGTH);
+        self.output_tail.drain(..over);
     }
 }

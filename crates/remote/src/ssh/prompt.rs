@@ -1,276 +1,303 @@
-//! Asking the operator for secrets: once for the whole process, one question at a time.
+//! Prompts the operator for passwords and passphrases, one prompt at a time, and caches them for the whole process. The entry point is
+//! [`SecretCache::find_secret`].
 
 use std::collections::HashMap;
 use std::io::{ErrorKind, IsTerminal};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use crate::{RemoteError, lock};
+use crate::{RemoteError, lock_ignoring_poison};
 
-/// How often a person is asked for one secret of one node.
-const ATTEMPTS: usize = 3;
-/// How many answers that are right on other nodes are tried on one: a few wrong ones lock an account in some places.
-const BORROWED: usize = 2;
+/// How often the operator is prompted for one secret of one node.
+const MAX_PROMPTS_PER_NODE: usize = 3;
+/// How many secrets that are valid on other nodes are tried on one node. At some sites, a few wrong ones lock the account.
+const MAX_BORROWED_SECRETS: usize = 2;
 
-/// Where secrets are asked for.
-pub trait Prompt: Send + Sync {
-    /// Shows `question` and reads an answer without showing it; `None` when nobody can answer.
-    fn secret(&self, question: &str) -> Option<String>;
+/// A way to prompt the operator for secrets.
+pub trait SecretPrompt: Send + Sync {
+    /// Shows `question` and reads an answer without echo. Returns `None` if no answer can be obtained.
+    fn read_secret(&self, question: &str) -> Option<String>;
 
-    /// Whether anybody may answer.
-    fn listens(&self) -> bool {
+    /// Returns whether an operator can be prompted.
+    fn is_available(&self) -> bool {
         true
     }
 }
 
-/// Whether a question was answered with Ctrl-C. A second one ends the process at once, and would leave the terminal as a question
-/// has it: without echo.
-static BROKEN_OFF: AtomicBool = AtomicBool::new(false);
+/// Whether a prompt was interrupted with Ctrl-C. A second Ctrl-C ends the process immediately, and during another prompt it would leave the
+/// terminal without echo.
+static PROMPT_INTERRUPTED: AtomicBool = AtomicBool::new(false);
 
-/// Asks on the terminal, if standard input and standard error are one; after Ctrl-C never again.
+/// Prompts on the terminal, if standard input and standard error are terminals. After Ctrl-C it never prompts again.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct TerminalPrompt;
 
-impl Prompt for TerminalPrompt {
-    fn secret(&self, question: &str) -> Option<String> {
-        if !self.listens() {
+impl SecretPrompt for TerminalPrompt {
+    fn read_secret(&self, question: &str) -> Option<String> {
+        if !self.is_available() {
             return None;
         }
         let answer = rpassword::prompt_password(format!("{question}: "));
         if answer.as_ref().is_err_and(|e| e.kind() == ErrorKind::Interrupted) {
-            BROKEN_OFF.store(true, Ordering::Relaxed);
+            PROMPT_INTERRUPTED.store(true, Ordering::Relaxed);
         }
         answer.ok()
     }
 
-    fn listens(&self) -> bool {
-        !BROKEN_OFF.load(Ordering::Relaxed) && std::io::stdin().is_terminal() && std::io::stderr().is_terminal()
+    fn is_available(&self) -> bool {
+        !PROMPT_INTERRUPTED.load(Ordering::Relaxed) && std::io::stdin().is_terminal() && std::io::stderr().is_terminal()
     }
 }
 
+/// A prompt for non-interactive use, which never returns an answer.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct NoPrompt;
 
-impl Prompt for NoPrompt {
-    fn secret(&self, _question: &str) -> Option<String> {
+impl SecretPrompt for NoPrompt {
+    fn read_secret(&self, _question: &str) -> Option<String> {
         None
     }
 
-    fn listens(&self) -> bool {
+    fn is_available(&self) -> bool {
         false
     }
 }
 
-/// What asking led to.
-pub(super) enum Asked<T> {
-    /// A right secret was found.
-    Right(T),
-    /// Secrets were given, none was right.
-    Wrong,
-    Nobody,
+/// The result of searching for a secret.
+pub(super) enum SecretOutcome<T> {
+    /// A secret was accepted. Holds the result of that attempt.
+    Accepted(T),
+    /// Secrets were tried, and all were rejected.
+    Rejected,
+    /// No secret was known, and the operator supplied none.
+    Unavailable,
 }
 
-/// What is known of one secret; nodes may differ in it.
+/// The shared state of one named secret, whose value may differ between nodes.
 #[derive(Default)]
-pub(super) struct Slot {
-    /// Held by whoever asks a person, until the answer is tried.
-    turn: Mutex<()>,
-    known: Mutex<Known>,
+pub(super) struct SecretSlot {
+    /// Held by the thread that prompts the operator, until the answer has been tried.
+    prompt_lock: Mutex<()>,
+    history: Mutex<SecretHistory>,
 }
 
+/// The values that were entered for one secret, and where they were accepted or rejected.
 #[derive(Default)]
-struct Known {
-    /// Right answers, the newest last.
-    right: Vec<String>,
-    nodes: HashMap<String, Node>,
-    asked: bool,
-    /// A question got no answer: there is nobody, or nobody who wants to.
-    silent: bool,
-    /// An answer that no server has heard yet.
+struct SecretHistory {
+    /// The values that were accepted somewhere, the newest last.
+    accepted: Vec<String>,
+    nodes: HashMap<String, NodeSecretHistory>,
+    has_prompted: bool,
+    /// Whether a prompt got no answer, because there is no operator or the operator declined.
+    prompt_unanswered: bool,
+    /// An answer that has not reached any server yet.
     untried: Option<String>,
 }
 
+/// The attempts with one secret on one node.
 #[derive(Default)]
-struct Node {
-    right: Option<String>,
-    wrong: Vec<String>,
-    questions: usize,
+struct NodeSecretHistory {
+    accepted: Option<String>,
+    rejected: Vec<String>,
+    prompt_count: usize,
 }
 
-impl Known {
-    /// What to try on a node without a question: its own answer, else the newest one of the others.
-    fn answer(&self, node: &str) -> Option<String> {
-        let Some(here) = self.nodes.get(node) else { return self.right.last().cloned() };
-        let elsewhere = || self.right.iter().rev().find(|secret| !here.wrong.contains(secret)).filter(|_| here.wrong.len() < BORROWED);
-        here.right.as_ref().or_else(elsewhere).cloned()
+impl SecretHistory {
+    /// Returns the value to try on `node` without prompting: the one that the node accepted before, or else the newest one from other nodes
+    /// that it has not rejected. After [`MAX_BORROWED_SECRETS`] rejections, no more values are borrowed.
+    fn cached_secret_for(&self, node: &str) -> Option<String> {
+        let Some(node_history) = self.nodes.get(node) else { return self.accepted.last().cloned() };
+        let elsewhere = || {
+            self.accepted
+                .iter()
+                .rev()
+                .find(|secret| !node_history.rejected.contains(secret))
+                .filter(|_| node_history.rejected.len() < MAX_BORROWED_SECRETS)
+        };
+        node_history.accepted.as_ref().or_else(elsewhere).cloned()
     }
 }
 
-/// Secrets asked for, by what they are for; shared by all threads.
-pub(super) struct Asker {
-    prompt: Arc<dyn Prompt>,
-    slots: Mutex<HashMap<String, Arc<Slot>>>,
+/// The secrets that the operator entered, by name. All threads share one cache.
+pub(super) struct SecretCache {
+    prompt: Arc<dyn SecretPrompt>,
+    slots: Mutex<HashMap<String, Arc<SecretSlot>>>,
     terminal: Mutex<()>,
 }
 
-impl Asker {
-    pub fn new(prompt: Arc<dyn Prompt>) -> Self {
+impl SecretCache {
+    pub fn new(prompt: Arc<dyn SecretPrompt>) -> Self {
         Self { prompt, slots: Mutex::default(), terminal: Mutex::default() }
     }
 
-    /// Finds the secret `what` (which is also the question) by trying it: one known from before, else the operator's answers.
-    /// Threads in need of the same secret wait for the first one to find it right. Where that one is wrong, a question names
-    /// the node; `node` is empty for a secret that has nothing to do with one. `attempt` gives nothing for a wrong one.
-    pub fn ask<T>(
+    /// Finds a valid secret by calling `attempt` with cached values and then with the operator's answers. `attempt` returns `None` for a
+    /// wrong value.
+    ///
+    /// `secret_name` is also the text of the prompt. Threads that need the same secret wait until the first has found a valid value. If
+    /// that value is wrong on a node, the next prompt names the node. `node` is empty for a secret that does not depend on a node.
+    pub fn find_secret<T>(
         &self,
-        what: &str,
+        secret_name: &str,
         node: &str,
         mut attempt: impl FnMut(&str) -> Result<Option<T>, RemoteError>,
-    ) -> Result<Asked<T>, RemoteError> {
-        let slot = self.slot(what);
-        let mut search = self.search(&slot, what, node, None);
-        while let Some(secret) = search.secret() {
+    ) -> Result<SecretOutcome<T>, RemoteError> {
+        let slot = self.slot(secret_name);
+        let mut search = self.start_search(&slot, secret_name, node, None);
+        while let Some(secret) = search.current_secret() {
             if let Some(value) = attempt(&secret)? {
-                search.right();
-                return Ok(Asked::Right(value));
+                search.mark_accepted();
+                return Ok(SecretOutcome::Accepted(value));
             }
-            search.wrong();
+            search.mark_rejected();
         }
-        let failed = lock(&slot.known).nodes.get(node).is_some_and(|here| !here.wrong.is_empty());
-        Ok(if failed { Asked::Wrong } else { Asked::Nobody })
+        let failed = lock_ignoring_poison(&slot.history).nodes.get(node).is_some_and(|node_history| !node_history.rejected.is_empty());
+        Ok(if failed { SecretOutcome::Rejected } else { SecretOutcome::Unavailable })
     }
 
-    /// What is known of the secret `what`.
-    pub fn slot(&self, what: &str) -> Arc<Slot> {
-        Arc::clone(lock(&self.slots).entry(what.to_owned()).or_default())
+    /// Returns the shared state of the secret with this name, and creates it if necessary.
+    pub fn slot(&self, secret_name: &str) -> Arc<SecretSlot> {
+        Arc::clone(lock_ignoring_poison(&self.slots).entry(secret_name.to_owned()).or_default())
     }
 
-    /// [`Asker::ask`] step by step, for whoever learns only later whether the secret is wanted. A `given` one is the only one.
-    pub fn search<'a>(&'a self, slot: &'a Slot, what: &'a str, node: &'a str, given: Option<String>) -> Search<'a> {
-        Search { asker: self, slot, what, node, given, turn: None, secret: None, late: false }
+    /// Starts the stepwise form of [`SecretCache::find_secret`], for callers that learn only later whether the secret is needed. A
+    /// `configured` value is the only one that is tried.
+    pub fn start_search<'a>(
+        &'a self,
+        slot: &'a SecretSlot,
+        secret_name: &'a str,
+        node: &'a str,
+        configured: Option<String>,
+    ) -> SecretSearch<'a> {
+        SecretSearch { cache: self, slot, secret_name, node, configured, prompt_guard: None, candidate: None, is_carried_over: false }
     }
 
-    /// Asks a person, whose answer is kept nowhere.
-    pub fn question(&self, question: &str) -> Option<String> {
-        let _one_at_a_time = lock(&self.terminal);
-        self.prompt.secret(question).filter(|answer| !answer.contains(['\0', '\n']))
+    /// Prompts the operator and does not cache the answer. Returns `None` without an answer, or if it contains a NUL or a newline.
+    pub fn prompt_uncached(&self, question: &str) -> Option<String> {
+        let _one_at_a_time = lock_ignoring_poison(&self.terminal);
+        self.prompt.read_secret(question).filter(|answer| !answer.contains(['\0', '\n']))
     }
 
-    /// Whether a secret is known already, so that trying it asks nobody.
-    pub fn knows(&self, what: &str) -> bool {
-        let slot = lock(&self.slots).get(what).cloned();
-        slot.is_some_and(|slot| !lock(&slot.known).right.is_empty())
+    /// Returns whether a value of this secret has been accepted before, so that it can be tried without a prompt.
+    pub fn has_accepted_secret(&self, secret_name: &str) -> bool {
+        let slot = lock_ignoring_poison(&self.slots).get(secret_name).cloned();
+        slot.is_some_and(|slot| !lock_ignoring_poison(&slot.history).accepted.is_empty())
     }
 }
 
-/// The search for one secret of one node.
-pub(super) struct Search<'a> {
-    asker: &'a Asker,
-    slot: &'a Slot,
-    what: &'a str,
+/// The stepwise search for one secret of one node.
+pub(super) struct SecretSearch<'a> {
+    cache: &'a SecretCache,
+    slot: &'a SecretSlot,
+    secret_name: &'a str,
     node: &'a str,
-    given: Option<String>,
-    turn: Option<MutexGuard<'a, ()>>,
-    secret: Option<String>,
-    /// The secret was typed for an earlier connection.
-    late: bool,
+    configured: Option<String>,
+    prompt_guard: Option<MutexGuard<'a, ()>>,
+    candidate: Option<String>,
+    /// Whether the candidate was entered for an earlier connection.
+    is_carried_over: bool,
 }
 
-impl Search<'_> {
-    /// What to try now: the same until it is called right or wrong.
-    pub fn secret(&mut self) -> Option<String> {
-        if self.given.is_some() {
-            return self.given.clone();
+impl SecretSearch<'_> {
+    /// Returns the value to try now, and prompts the operator if none is cached. The value stays the same until it is marked as accepted or
+    /// rejected. Returns `None` if there is nothing left to try.
+    pub fn current_secret(&mut self) -> Option<String> {
+        if self.configured.is_some() {
+            return self.configured.clone();
         }
-        while self.secret.is_none() {
-            let known = lock(&self.slot.known).answer(self.node);
-            if known.is_some() {
-                self.turn = None;
-                self.secret = known;
-            } else if self.turn.is_none() {
-                // Whoever has it now may find an answer for this node too.
-                self.turn = Some(lock(&self.slot.turn));
+        while self.candidate.is_none() {
+            let cached = lock_ignoring_poison(&self.slot.history).cached_secret_for(self.node);
+            if cached.is_some() {
+                self.prompt_guard = None;
+                self.candidate = cached;
+            } else if self.prompt_guard.is_none() {
+                // The thread that holds the lock now may find a value for this node too.
+                self.prompt_guard = Some(lock_ignoring_poison(&self.slot.prompt_lock));
             } else {
-                let untried = lock(&self.slot.known).untried.take();
-                self.late = untried.is_some();
-                self.secret = Some(untried.or_else(|| self.question())?);
+                let untried = lock_ignoring_poison(&self.slot.history).untried.take();
+                self.is_carried_over = untried.is_some();
+                self.candidate = Some(untried.or_else(|| self.prompt_operator())?);
             }
         }
-        self.secret.clone()
+        self.candidate.clone()
     }
 
-    /// Asks a person; only the very first question names no node.
-    fn question(&self) -> Option<String> {
-        let mut known = lock(&self.slot.known);
-        if known.silent {
+    /// Prompts the operator, unless an earlier prompt went unanswered or this node's prompts are used up. Every prompt but the very first
+    /// names the node.
+    fn prompt_operator(&self) -> Option<String> {
+        let mut history = lock_ignoring_poison(&self.slot.history);
+        if history.prompt_unanswered {
             return None;
         }
-        let first = !std::mem::replace(&mut known.asked, true);
-        let here = known.nodes.entry(self.node.to_owned()).or_default();
-        if here.questions == ATTEMPTS {
+        let first = !std::mem::replace(&mut history.has_prompted, true);
+        let node_history = history.nodes.entry(self.node.to_owned()).or_default();
+        if node_history.prompt_count == MAX_PROMPTS_PER_NODE {
             return None;
         }
-        here.questions += 1;
-        let again = if here.questions > 1 && !here.wrong.is_empty() { "wrong, try again: " } else { "" };
-        drop(known);
+        node_history.prompt_count += 1;
+        let again = if node_history.prompt_count > 1 && !node_history.rejected.is_empty() { "wrong, try again: " } else { "" };
+        drop(history);
         let place = if first || self.node.is_empty() { String::new() } else { format!(" on {}", self.node) };
-        let answer = self.asker.question(&format!("{again}{}{place}", self.what));
-        lock(&self.slot.known).silent = answer.is_none();
+        let answer = self.cache.prompt_uncached(&format!("{again}{}{place}", self.secret_name));
+        lock_ignoring_poison(&self.slot.history).prompt_unanswered = answer.is_none();
         answer
     }
 
-    /// Whether there is something to try, or somebody to ask.
-    pub fn may_find(&self) -> bool {
-        let known = lock(&self.slot.known);
-        self.given.is_some() || self.secret.is_some() || known.answer(self.node).is_some() || self.may_ask(&known)
+    /// Returns whether there is a value to try, or the operator can be prompted for one.
+    pub fn has_candidates(&self) -> bool {
+        let history = lock_ignoring_poison(&self.slot.history);
+        self.configured.is_some() || self.candidate.is_some() || history.cached_secret_for(self.node).is_some() || self.can_prompt(&history)
     }
 
-    /// Whether nobody will be asked for another one if this is wrong.
-    pub fn is_last(&self) -> bool {
-        self.given.is_some() || !self.may_ask(&lock(&self.slot.known))
+    /// Returns whether the operator will not be prompted for another value if the current one is rejected.
+    pub fn is_last_candidate(&self) -> bool {
+        self.configured.is_some() || !self.can_prompt(&lock_ignoring_poison(&self.slot.history))
     }
 
-    fn may_ask(&self, known: &Known) -> bool {
-        let asked_enough = known.nodes.get(self.node).is_some_and(|here| here.questions >= ATTEMPTS);
-        !known.silent && !asked_enough && self.asker.prompt.listens()
+    /// Returns whether the operator is available, has not declined a prompt, and has prompts left for this node.
+    fn can_prompt(&self, history: &SecretHistory) -> bool {
+        let asked_enough = history.nodes.get(self.node).is_some_and(|node_history| node_history.prompt_count >= MAX_PROMPTS_PER_NODE);
+        !history.prompt_unanswered && !asked_enough && self.cache.prompt.is_available()
     }
 
-    /// Whether nobody typed for this connection what is tried now, and this node has not taken it before.
+    /// Returns whether the current value was not entered for this connection, and this node has not accepted a value before.
     pub fn is_borrowed(&self) -> bool {
-        let own = || lock(&self.slot.known).nodes.get(self.node).is_some_and(|here| here.right.is_some());
-        self.secret.is_some() && (self.turn.is_none() || self.late) && !own()
+        let has_own_secret =
+            || lock_ignoring_poison(&self.slot.history).nodes.get(self.node).is_some_and(|node_history| node_history.accepted.is_some());
+        self.candidate.is_some() && (self.prompt_guard.is_none() || self.is_carried_over) && !has_own_secret()
     }
 
-    /// After a wrong one: whether there is another.
-    pub fn another(&mut self) -> bool {
-        self.wrong();
-        self.given.is_none() && self.secret().is_some()
+    /// Marks the current value as rejected and obtains the next one, by prompting if necessary. Returns whether there is one.
+    pub fn reject_and_advance(&mut self) -> bool {
+        self.mark_rejected();
+        self.configured.is_none() && self.current_secret().is_some()
     }
 
-    /// Keeps what a person typed for the next connection: this one ended before it was heard.
-    pub fn keep(&mut self) {
-        if self.turn.is_some() {
-            lock(&self.slot.known).untried = self.secret.take();
+    /// Saves the value that the operator entered for the next connection, because this one ended before the server checked it.
+    pub fn save_for_next_connection(&mut self) {
+        if self.prompt_guard.is_some() {
+            lock_ignoring_poison(&self.slot.history).untried = self.candidate.take();
         }
     }
 
-    pub fn right(&mut self) {
-        if let Some(secret) = self.secret.take() {
-            let mut known = lock(&self.slot.known);
-            if !known.right.contains(&secret) {
-                known.right.push(secret.clone());
+    /// Records that the node accepted the current value, and lets the waiting threads continue.
+    pub fn mark_accepted(&mut self) {
+        if let Some(secret) = self.candidate.take() {
+            let mut history = lock_ignoring_poison(&self.slot.history);
+            if !history.accepted.contains(&secret) {
+                history.accepted.push(secret.clone());
             }
-            known.nodes.entry(self.node.to_owned()).or_default().right = Some(secret);
+            history.nodes.entry(self.node.to_owned()).or_default().accepted = Some(secret);
         }
-        self.turn = None;
+        self.prompt_guard = None;
     }
 
-    pub fn wrong(&mut self) {
-        if let Some(secret) = self.secret.take() {
-            let mut known = lock(&self.slot.known);
-            let here = known.nodes.entry(self.node.to_owned()).or_default();
-            here.right = None;
-            here.wrong.push(secret);
+    /// Records that the node rejected the current value.
+    pub fn mark_rejected(&mut self) {
+        if let Some(secret) = self.candidate.take() {
+            let mut history = lock_ignoring_poison(&self.slot.history);
+            let node_history = history.nodes.entry(self.node.to_owned()).or_default();
+            node_history.accepted = None;
+            node_history.rejected.push(secret);
         }
     }
 }
@@ -278,68 +305,68 @@ impl Search<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ssh::testing::asker;
+    use crate::ssh::testing::scripted_secret_cache;
 
-    fn attempt(secret: &str) -> Result<Option<()>, RemoteError> {
+    fn accept_only_right(secret: &str) -> Result<Option<()>, RemoteError> {
         Ok((secret == "right").then_some(()))
     }
 
     #[test]
-    fn threads_share_one_question() {
-        let (asker, prompt) = asker(&["wrong", "right"]);
+    fn threads_share_one_prompt() {
+        let (cache, prompt) = scripted_secret_cache(&["wrong", "right"]);
         std::thread::scope(|scope| {
             for _ in 0..16 {
-                scope.spawn(|| assert!(matches!(asker.ask("key", "", attempt), Ok(Asked::Right(())))));
+                scope.spawn(|| assert!(matches!(cache.find_secret("key", "", accept_only_right), Ok(SecretOutcome::Accepted(())))));
             }
         });
-        assert_eq!(lock(&prompt.1).len(), 2);
-        assert!(asker.knows("key") && !asker.knows("other"));
+        assert_eq!(lock_ignoring_poison(&prompt.1).len(), 2);
+        assert!(cache.has_accepted_secret("key") && !cache.has_accepted_secret("other"));
     }
 
     #[test]
-    fn a_person_is_not_asked_for_ever() {
-        let (wrong, prompt) = asker(&["a", "b", "c", "right"]);
-        assert!(matches!(wrong.ask("key", "", attempt), Ok(Asked::Wrong)));
-        assert!(matches!(wrong.ask("key", "", attempt), Ok(Asked::Wrong)));
-        assert_eq!(lock(&prompt.1).len(), 3);
-        let (nobody, prompt) = asker(&[]);
-        assert!(matches!(nobody.ask("key", "", attempt), Ok(Asked::Nobody)));
-        assert!(matches!(nobody.ask("key", "", attempt), Ok(Asked::Nobody)));
-        assert_eq!(lock(&prompt.1).len(), 1);
+    fn prompts_are_limited() {
+        let (wrong, prompt) = scripted_secret_cache(&["a", "b", "c", "right"]);
+        assert!(matches!(wrong.find_secret("key", "", accept_only_right), Ok(SecretOutcome::Rejected)));
+        assert!(matches!(wrong.find_secret("key", "", accept_only_right), Ok(SecretOutcome::Rejected)));
+        assert_eq!(lock_ignoring_poison(&prompt.1).len(), 3);
+        let (nobody, prompt) = scripted_secret_cache(&[]);
+        assert!(matches!(nobody.find_secret("key", "", accept_only_right), Ok(SecretOutcome::Unavailable)));
+        assert!(matches!(nobody.find_secret("key", "", accept_only_right), Ok(SecretOutcome::Unavailable)));
+        assert_eq!(lock_ignoring_poison(&prompt.1).len(), 1);
     }
 
     #[test]
-    fn an_answer_that_came_too_late_is_not_asked_for_again() {
-        let (asker, prompt) = asker(&["right"]);
-        let slot = asker.slot("password");
+    fn answer_entered_too_late_is_reused_for_the_next_connection() {
+        let (cache, prompt) = scripted_secret_cache(&["right"]);
+        let slot = cache.slot("password");
         for (node, late) in [("n1", false), ("n2", true)] {
-            let mut search = asker.search(&slot, "password", node, None);
-            assert_eq!(search.secret().as_deref(), Some("right"));
+            let mut search = cache.start_search(&slot, "password", node, None);
+            assert_eq!(search.current_secret().as_deref(), Some("right"));
             assert_eq!(search.is_borrowed(), late, "where the server hangs up on it, somebody is asked again");
-            search.keep();
+            search.save_for_next_connection();
         }
-        assert!(matches!(asker.ask("password", "n1", attempt), Ok(Asked::Right(()))));
-        assert_eq!(lock(&prompt.1).len(), 1);
+        assert!(matches!(cache.find_secret("password", "n1", accept_only_right), Ok(SecretOutcome::Accepted(()))));
+        assert_eq!(lock_ignoring_poison(&prompt.1).len(), 1);
     }
 
     #[test]
-    fn a_question_names_the_node_where_the_answer_of_the_others_is_wrong() {
-        let (asker, prompt) = asker(&["one", "typo", "two", "three"]);
+    fn prompt_names_the_node_that_rejects_the_shared_secret() {
+        let (cache, prompt) = scripted_secret_cache(&["one", "typo", "two", "three"]);
         let login = |node: &str, right: &str| {
             let mut tries = Vec::new();
-            let asked = asker.ask("password", node, |secret| {
+            let outcome = cache.find_secret("password", node, |secret| {
                 tries.push(secret.to_owned());
                 Ok((secret == right).then_some(()))
             });
-            assert!(matches!(asked, Ok(Asked::Right(()))), "{node}: {tries:?}");
+            assert!(matches!(outcome, Ok(SecretOutcome::Accepted(()))), "{node}: {tries:?}");
             tries
         };
         assert_eq!((login("n1", "one"), login("n2", "one")), (vec!["one".to_owned()], vec!["one".to_owned()]));
         assert_eq!(login("n3", "two"), ["one", "typo", "two"]);
-        // Who shares the second password is not asked; each node keeps its own.
+        // A node that shares the second password causes no prompt, and each node keeps its own password.
         assert_eq!((login("n4", "two"), login("n1", "one")), (vec!["two".to_owned()], vec!["one".to_owned()]));
         assert_eq!(login("n5", "three"), ["two", "one", "three"]);
         let questions = ["password", "password on n3", "wrong, try again: password on n3", "password on n5"];
-        assert_eq!(*lock(&prompt.1), questions);
+        assert_eq!(*lock_ignoring_poison(&prompt.1), questions);
     }
 }

@@ -1,4 +1,4 @@
-//! `ProxyCommand`: a program whose input and output are the connection.
+//! Runs a `ProxyCommand`, a program whose standard input and output are the connection. The entry point is [`ProxyProcess::start`].
 
 use std::io::{self, Read};
 use std::os::fd::OwnedFd;
@@ -10,47 +10,48 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
-use super::settings::Settings;
-use super::wrong;
+use super::settings::ResolvedSshSettings;
+use super::settings_error;
 use crate::RemoteError;
 
-/// What a program that failed gets to say why.
-const LAST_WORDS: Duration = Duration::from_millis(500);
+/// How long to wait for a failed program to exit and deliver its error message.
+const EXIT_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// The program's standard error, once it has ended.
-pub(super) struct Proxy(mpsc::Receiver<String>);
+/// A running `ProxyCommand`. It delivers the program's standard error once the program has ended.
+pub(super) struct ProxyProcess(mpsc::Receiver<String>);
 
-impl Proxy {
-    /// Starts it, and gives this machine's end of the connection. It ends when that closes.
-    pub fn start(settings: &Settings, line: &str) -> Result<(Self, OwnedFd), RemoteError> {
-        let failed = |e: io::Error| wrong(settings, format!("ProxyCommand {line}: {e}"));
+impl ProxyProcess {
+    /// Starts `command_line` in the user's shell, and returns the process and the local end of the connection. The program ends when that
+    /// socket closes.
+    pub fn start(settings: &ResolvedSshSettings, command_line: &str) -> Result<(Self, OwnedFd), RemoteError> {
+        let failed = |e: io::Error| settings_error(settings, format!("ProxyCommand {command_line}: {e}"));
         let (near, far) = UnixStream::pair().map_err(failed)?;
         let shell = std::env::var_os("SHELL").filter(|shell| !shell.is_empty()).unwrap_or_else(|| "/bin/sh".into());
-        // Apart from our group, Ctrl-C reaches only us: what was begun is brought to its end. Apart from our session too, a program
-        // that wants to ask on the terminal fails with words; else it would be stopped there in silence.
+        // In its own process group, the program does not receive Ctrl-C, so mfsctl can finish what it has started. In its own session too,
+        // a program that prompts on the terminal fails with a message instead of being stopped silently.
         let mut command = Command::new(which::which("setsid").as_deref().unwrap_or(Path::new("env")));
-        command.arg(shell).arg("-c").arg(format!("exec {line}")).process_group(0);
+        command.arg(shell).arg("-c").arg(format!("exec {command_line}")).process_group(0);
         command.stdin(OwnedFd::from(far.try_clone().map_err(failed)?)).stdout(OwnedFd::from(far)).stderr(Stdio::piped());
         let mut child = command.spawn().map_err(failed)?;
-        // It holds the far end; the connection ends only when nobody does.
+        // The command holds the far end of the socket pair, and the connection ends only when all copies of it are closed.
         drop(command);
         let (send, receive) = mpsc::channel();
         let watch = move || {
-            let mut said = Vec::new();
+            let mut captured = Vec::new();
             if let Some(mut stderr) = child.stderr.take() {
-                let _ = stderr.by_ref().take(16 * 1024).read_to_end(&mut said);
+                let _ = stderr.by_ref().take(16 * 1024).read_to_end(&mut captured);
                 let _ = io::copy(&mut stderr, &mut io::sink());
             }
             let _ = child.wait();
-            let _ = send.send(String::from_utf8_lossy(&said).trim().to_owned());
+            let _ = send.send(String::from_utf8_lossy(&captured).trim().to_owned());
         };
         thread::Builder::new().name("proxy".to_owned()).spawn(watch).map_err(failed)?;
         Ok((Self(receive), near.into()))
     }
 
-    /// The last line it printed, if it has ended.
-    pub fn said(&self) -> Option<String> {
-        let said = self.0.recv_timeout(LAST_WORDS).ok()?;
-        said.lines().last().map(str::to_owned)
+    /// Returns the last line of the program's standard error. Returns `None` if it printed nothing or does not end within [`EXIT_TIMEOUT`].
+    pub fn last_error_line(&self) -> Option<String> {
+        let stderr = self.0.recv_timeout(EXIT_TIMEOUT).ok()?;
+        stderr.lines().last().map(str::to_owned)
     }
 }

@@ -1,4 +1,4 @@
-//! `RevokedHostKeys` (ssh_config(5)): keys that no host may show any more.
+//! Checks host keys against `RevokedHostKeys` files (ssh_config(5)). The entry point is [`is_key_revoked`].
 
 use std::fs;
 use std::io::Write;
@@ -8,40 +8,41 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 
-use super::auth::public_line;
+use super::auth::decode_public_key_line;
 use crate::local::LocalTransport;
-use crate::{Request, Transport};
+use crate::{CommandRequest, Transport};
 
-/// Begins a key revocation list (openssh PROTOCOL.krl).
-const KRL: &[u8] = b"SSHKRL\n\0";
-/// Longest time for `ssh-keygen`.
-const LIMIT: Duration = Duration::from_secs(15);
+/// The first bytes of a key revocation list (openssh PROTOCOL.krl).
+const KRL_MAGIC: &[u8] = b"SSHKRL\n\0";
+/// The timeout for `ssh-keygen`.
+const SSH_KEYGEN_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Whether a file revokes a key; an error says why that cannot be told, and then no key is good, as with ssh.
-pub(super) fn lists(file: &Path, kind: &str, key: &[u8]) -> Result<bool, String> {
+/// Returns whether `file`, a list of public keys or a key revocation list, revokes `key`. An error explains why that cannot be determined,
+/// in which case no key may be trusted, as in ssh.
+pub(super) fn is_key_revoked(file: &Path, key_type: &str, key: &[u8]) -> Result<bool, String> {
     let bytes = fs::read(file).map_err(|e| e.to_string())?;
-    if bytes.starts_with(KRL) {
-        return asks(file, kind, key);
+    if bytes.starts_with(KRL_MAGIC) {
+        return query_revocation_list(file, key_type, key);
     }
     for (index, line) in String::from_utf8_lossy(&bytes).lines().enumerate() {
         let is_key = !line.trim().is_empty() && !line.trim_start().starts_with('#');
-        if is_key && public_line(line).ok_or_else(|| format!("line {} is no public key", index + 1))? == key {
+        if is_key && decode_public_key_line(line).ok_or_else(|| format!("line {} is no public key", index + 1))? == key {
             return Ok(true);
         }
     }
     Ok(false)
 }
 
-/// Only OpenSSH reads a revocation list.
-fn asks(file: &Path, kind: &str, key: &[u8]) -> Result<bool, String> {
-    let mut shown = tempfile::NamedTempFile::new().map_err(|e| e.to_string())?;
-    writeln!(shown, "{kind} {}", STANDARD.encode(key)).map_err(|e| e.to_string())?;
-    let [file, path] = [file, shown.path()].map(|path| path.display().to_string());
-    let request = Request::new(["ssh-keygen", "-Q", "-f", &file, &path]).within(LIMIT);
+/// Returns whether the key revocation list `file` revokes `key`. It runs `ssh-keygen -Q`, because only OpenSSH can read that format.
+fn query_revocation_list(file: &Path, key_type: &str, key: &[u8]) -> Result<bool, String> {
+    let mut key_file = tempfile::NamedTempFile::new().map_err(|e| e.to_string())?;
+    writeln!(key_file, "{key_type} {}", STANDARD.encode(key)).map_err(|e| e.to_string())?;
+    let [file, path] = [file, key_file.path()].map(|path| path.display().to_string());
+    let request = CommandRequest::new(["ssh-keygen", "-Q", "-f", &file, &path]).with_timeout(SSH_KEYGEN_TIMEOUT);
     let output = LocalTransport::new("this machine").run(&request).map_err(|e| format!("it is a revocation list: {e}"))?;
-    match output.text().trim_end() {
+    match output.stdout_text().trim_end() {
         _ if output.success() => Ok(false),
-        said if said.ends_with(": REVOKED") => Ok(true),
-        _ => Err(output.error_text().trim().to_owned()),
+        stdout if stdout.ends_with(": REVOKED") => Ok(true),
+        _ => Err(output.stderr_text().trim().to_owned()),
     }
 }

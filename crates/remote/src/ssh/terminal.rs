@@ -1,4 +1,4 @@
-//! This process's terminal, given to a shell on a node.
+//! Attaches this process's terminal to a shell on a node. The entry point is [`run_interactive_session`].
 
 use std::io::{self, Read, Write};
 use std::os::fd::AsFd;
@@ -8,19 +8,20 @@ use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::termios::{OptionalActions, Termios, isatty, tcgetattr, tcgetwinsize, tcsetattr};
 use ssh2::Channel;
 
-use super::code::{again, words};
-use super::link::Link;
-use crate::{Exit, RemoteError};
+use super::error_code::{is_would_block, ssh_error_message};
+use super::link::SshLink;
+use crate::{CommandExit, RemoteError};
 
-/// Longest time until a change of the window's size is seen, and until the connection is looked after.
-const TICK: Duration = Duration::from_millis(500);
-const CHUNK: usize = 16 * 1024;
+/// The longest time until a change of the window size is noticed and the connection's periodic work is done.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const BUFFER_SIZE: usize = 16 * 1024;
 
-/// A terminal that hands every key on; as it was before when this is dropped.
-struct Raw(Termios);
+/// Keeps the terminal in raw mode, in which every key is passed on, and restores its settings on drop.
+struct RawModeGuard(Termios);
 
-impl Raw {
-    fn new() -> io::Result<Self> {
+impl RawModeGuard {
+    /// Switches the terminal on standard input to raw mode.
+    fn enable() -> io::Result<Self> {
         let before = tcgetattr(io::stdin())?;
         let mut raw = before.clone();
         raw.make_raw();
@@ -29,111 +30,117 @@ impl Raw {
     }
 }
 
-impl Drop for Raw {
+impl Drop for RawModeGuard {
     fn drop(&mut self) {
         let _ = tcsetattr(io::stdin(), OptionalActions::Now, &self.0);
     }
 }
 
-/// Columns and rows of this terminal.
-fn size() -> (u32, u32) {
+/// Returns the columns and rows of this terminal, or 80 by 24 if they are unknown.
+fn terminal_size() -> (u32, u32) {
     tcgetwinsize(io::stdin()).map_or((80, 24), |size| (u32::from(size.ws_col.max(1)), u32::from(size.ws_row.max(1))))
 }
 
-/// Runs the login's shell, or a command line, with this process's input and outputs until it ends. Where the input is a terminal, it gets one.
-pub(super) fn attach(link: &mut Link, command: Option<&str>) -> Result<Exit, RemoteError> {
+/// Runs the login shell, or `command`, with this process's input and outputs until it ends. A pseudo-terminal is requested if the input is
+/// a terminal.
+pub(super) fn run_interactive_session(link: &mut SshLink, command: Option<&str>) -> Result<CommandExit, RemoteError> {
     let node = link.node.clone();
-    let here = |error: io::Error| RemoteError::Settings { node, reason: format!("this terminal: {error}") };
+    let terminal_error = |error: io::Error| RemoteError::Settings { node, reason: format!("this terminal: {error}") };
     let interactive = isatty(io::stdin());
-    let mut channel = link.open()?;
-    let mut shown = size();
+    let mut channel = link.open_channel()?;
+    let mut reported_size = terminal_size();
     if interactive {
         let term = std::env::var("TERM").unwrap_or_else(|_| "vt100".to_owned());
-        link.must("asking for a terminal", |_| channel.request_pty(&term, None, Some((shown.0, shown.1, 0, 0))))?;
+        link.complete_or_mark_lost("asking for a terminal", |_| {
+            channel.request_pty(&term, None, Some((reported_size.0, reported_size.1, 0, 0)))
+        })?;
     }
-    link.must("starting a shell", |_| match command {
+    link.complete_or_mark_lost("starting a shell", |_| match command {
         None => channel.shell(),
         Some(line) => channel.exec(line),
     })?;
-    let raw = if interactive { Some(Raw::new().map_err(here)?) } else { None };
-    let mut keys = Keys { waiting: Vec::new(), open: true, ended: false };
+    let raw = if interactive { Some(RawModeGuard::enable().map_err(terminal_error)?) } else { None };
+    let mut input = InputForwarder { pending: Vec::new(), is_stdin_open: true, eof_sent: false };
     loop {
-        let moved = output(link, &mut channel)? | keys.send(link, &mut channel)?;
+        let moved = forward_output(link, &mut channel)? | input.send_pending(link, &mut channel)?;
         if channel.eof() {
             break;
         }
-        if interactive && size() != shown {
-            shown = size();
-            link.must("telling the window's size", |_| channel.request_pty_size(shown.0, shown.1, None, None))?;
+        if interactive && terminal_size() != reported_size {
+            reported_size = terminal_size();
+            link.complete_or_mark_lost("telling the window's size", |_| {
+                channel.request_pty_size(reported_size.0, reported_size.1, None, None)
+            })?;
         }
-        // Keys are read also while output comes without end: one of them may be Ctrl-C.
-        keys.wait(link, if moved { Duration::ZERO } else { TICK })?;
+        // Input is also read during endless output, because it may contain Ctrl-C.
+        input.wait_and_read(link, if moved { Duration::ZERO } else { POLL_INTERVAL })?;
     }
     drop(raw);
-    link.finish(&mut channel)
+    link.close_and_read_exit(&mut channel)
 }
 
-/// Hands on a piece of what the node printed; says whether there was anything.
-fn output(link: &mut Link, channel: &mut Channel) -> Result<bool, RemoteError> {
-    let mut buffer = [0; CHUNK];
+/// Copies available output of the channel to this process's standard output and standard error. Returns whether there was any.
+fn forward_output(link: &mut SshLink, channel: &mut Channel) -> Result<bool, RemoteError> {
+    let mut buffer = [0; BUFFER_SIZE];
     let mut moved = false;
     for stream in [0, 1] {
-        if let Some(n) = link.step(channel.stream(stream).read(&mut buffer))?.filter(|n| *n > 0) {
+        if let Some(n) = link.check_io_result(channel.stream(stream).read(&mut buffer))?.filter(|n| *n > 0) {
             let bytes = buffer.get(..n).unwrap_or_default();
-            // Where nobody reads any more, the shell's end is what is waited for.
-            let _ = if stream == 0 { write(io::stdout(), bytes) } else { write(io::stderr(), bytes) };
+            // If the local output is closed, the session still waits for the shell to end.
+            let _ = if stream == 0 { write_and_flush(io::stdout(), bytes) } else { write_and_flush(io::stderr(), bytes) };
             moved = true;
         }
     }
     Ok(moved)
 }
 
-fn write(mut to: impl Write, bytes: &[u8]) -> io::Result<()> {
-    to.write_all(bytes)?;
-    to.flush()
+fn write_and_flush(mut writer: impl Write, bytes: &[u8]) -> io::Result<()> {
+    writer.write_all(bytes)?;
+    writer.flush()
 }
 
-/// What was typed here and is not sent yet.
-struct Keys {
-    waiting: Vec<u8>,
-    open: bool,
-    ended: bool,
+/// Forwards this process's standard input to a channel.
+struct InputForwarder {
+    pending: Vec<u8>,
+    is_stdin_open: bool,
+    eof_sent: bool,
 }
 
-impl Keys {
-    fn send(&mut self, link: &mut Link, channel: &mut Channel) -> Result<bool, RemoteError> {
-        if !self.waiting.is_empty() {
-            let sent = link.step(channel.write(&self.waiting))?.unwrap_or_default();
-            self.waiting.drain(..sent);
+impl InputForwarder {
+    /// Writes pending input to the channel, or sends EOF once standard input has ended. Returns whether any bytes were written.
+    fn send_pending(&mut self, link: &mut SshLink, channel: &mut Channel) -> Result<bool, RemoteError> {
+        if !self.pending.is_empty() {
+            let sent = link.check_io_result(channel.write(&self.pending))?.unwrap_or_default();
+            self.pending.drain(..sent);
             return Ok(sent > 0);
         }
-        if !self.open && !self.ended {
+        if !self.is_stdin_open && !self.eof_sent {
             match channel.send_eof() {
-                Err(e) if again(&e) => {}
-                Err(e) if !channel.eof() => return Err(link.lose(words(&e))),
-                _ => self.ended = true,
+                Err(e) if is_would_block(&e) => {}
+                Err(e) if !channel.eof() => return Err(link.mark_lost(ssh_error_message(&e))),
+                _ => self.eof_sent = true,
             }
         }
         Ok(false)
     }
 
-    /// Sleeps until the node or this side has something to say, `longest` at most.
-    fn wait(&mut self, link: &mut Link, longest: Duration) -> Result<(), RemoteError> {
+    /// Waits for at most `timeout` until the node or standard input has data, reads any new input, and does the link's periodic work.
+    fn wait_and_read(&mut self, link: &mut SshLink, timeout: Duration) -> Result<(), RemoteError> {
         let socket = link.socket();
         let stdin = io::stdin();
         let mut fds = vec![PollFd::from_borrowed_fd(socket.as_fd(), PollFlags::IN)];
-        // More is read only when the node has taken what there is.
-        let listens = self.open && self.waiting.is_empty();
-        if listens {
+        // More input is read only after the node has accepted the pending input.
+        let wants_input = self.is_stdin_open && self.pending.is_empty();
+        if wants_input {
             fds.push(PollFd::from_borrowed_fd(stdin.as_fd(), PollFlags::IN));
         }
-        let _ = poll(&mut fds, Timespec::try_from(longest).ok().as_ref());
-        if listens && fds.get(1).is_some_and(|fd| !fd.revents().is_empty()) {
-            // Past std's buffer, which a later poll would not see.
-            let mut buffer = [0; CHUNK];
+        let _ = poll(&mut fds, Timespec::try_from(timeout).ok().as_ref());
+        if wants_input && fds.get(1).is_some_and(|fd| !fd.revents().is_empty()) {
+            // This bypasses the buffer of std, whose content a later poll would not see.
+            let mut buffer = [0; BUFFER_SIZE];
             if let Ok(read) = rustix::io::read(&stdin, &mut buffer[..]) {
-                self.open = read > 0;
-                self.waiting.extend(buffer.get(..read).unwrap_or_default());
+                self.is_stdin_open = read > 0;
+                self.pending.extend(buffer.get(..read).unwrap_or_default());
             }
         }
         link.wait(Instant::now())

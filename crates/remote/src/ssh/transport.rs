@@ -1,144 +1,171 @@
-//! Commands, the held command and TCP connections over one session.
+//! Runs commands, the held command and TCP tunnels over one SSH session. The entry point is [`SshTransport`].
 
 use std::io::{self, Cursor, Read, Write};
 use std::time::{Duration, Instant};
 
 use ssh2::{Channel, Session};
 
-use super::answer::{Marks, OutputReader};
-use super::code::{channel_refused, words};
-use super::link::{CHANNEL_TIME, Fault, Link};
-use super::no_answer;
-use super::sudo::Root;
-use crate::{BEAT, Exit, Output, Printed, RemoteError, Request, STOP_TIME, Stream, Streamed, SudoFailure, Take, Transport, shell};
+use super::connect_timeout_error;
+use super::error_code::{is_channel_refused, ssh_error_message};
+use super::link::{CHANNEL_TIMEOUT, LinkFailure, SshLink};
+use super::login_shell::{OutputMarkers, OutputReader};
+use super::sudo::RootAccess;
+use crate::{
+    CommandExit, CommandOutput, CommandRequest, OutputSink, PartialStdout, RemoteError, STREAM_POLL_INTERVAL, STREAM_STOP_TIMEOUT,
+    StreamOutcome, SudoFailure, Transport, TunnelStream, shell,
+};
 
-/// How long after the node's own deadline ours ends a command.
-const GRACE: Duration = Duration::from_secs(10);
-/// Longest time until the login shell begins with a command; sudo may take as long. Who has a dead disk or no memory begins with none, and
-/// would be waited for until the command's own time is over. What has not begun dies with its output, also when that machine wakes up.
-const BEGINS_WITHIN: Duration = Duration::from_secs(30);
+/// How long after the timeout on the node the local timeout ends a command.
+const LOCAL_TIMEOUT_GRACE: Duration = Duration::from_secs(10);
+/// How long the login shell, including sudo, may take to start a command.
+///
+/// A host with a dead disk or without free memory starts none, and would otherwise be waited for until the command's own timeout. A command
+/// that has not started dies when its output is closed, even if the host recovers later.
+const COMMAND_START_TIMEOUT: Duration = Duration::from_secs(30);
 /// Bytes read or written at once.
-const CHUNK: usize = 32 * 1024;
-/// Bytes of a streamed command's standard error that are kept, the last ones.
-const STREAM_TAIL: usize = 16 * 1024;
-/// Statuses with which `timeout -k` ends after it had to stop a command (timeout(1)).
-const TIMED_OUT: [i32; 2] = [124, 137];
-/// For bash under `timeout`: connects, prints `open` or why not, and carries bytes until either side ends. `timeout` limits only the
-/// connecting: its TERM is ignored after that. The process group is its own, so the end of the input ends all that runs here.
-const RELAY: &str = r#"exec 2>&1 3<>"/dev/tcp/$0/$1" || exit
+const BUFFER_SIZE: usize = 32 * 1024;
+/// The number of bytes that are retained from the end of a streamed command's standard error.
+const STREAM_STDERR_TAIL_LENGTH: usize = 16 * 1024;
+/// The exit codes of `timeout -k` after it had to stop a command (timeout(1)).
+const TIMEOUT_EXIT_CODES: [i32; 2] = [124, 137];
+/// A bash script, run under `timeout`, that connects to a TCP port, prints `open` or the error, and relays bytes until either side ends.
+///
+/// `timeout` limits only the connecting, because its TERM is ignored afterwards. The script has its own process group, so the end of the
+/// input ends all its processes.
+const TCP_RELAY_SCRIPT: &str = r#"exec 2>&1 3<>"/dev/tcp/$0/$1" || exit
 trap '' TERM
 echo open
 exec 2>/dev/null
 { cat; kill -KILL 0; } <&0 >&3 &
 exec cat <&3"#;
 
+/// The [`Transport`] over an authenticated SSH session.
 pub(super) struct SshTransport {
-    link: Link,
-    root: Root,
-    /// The login that becomes root.
+    link: SshLink,
+    root_access: RootAccess,
+    /// The login user that becomes root.
     user: String,
-    marks: Marks,
+    markers: OutputMarkers,
     output_limit: usize,
-    /// A command that was sent ahead.
-    begun: Option<(Request, Started)>,
+    /// The command that was started in the background, until its result is collected.
+    background_command: Option<(CommandRequest, RunningCommand)>,
 }
 
-struct Started {
+/// A command that has been sent to the node and whose result has not been collected.
+struct RunningCommand {
     channel: Channel,
-    state: Exchange,
-    at: Instant,
-    /// When the node has ended it. A server that was slow to start it takes nothing from its time.
-    until: Instant,
+    io: CommandIo,
+    started_at: Instant,
+    /// When the timeout on the node ends the command. It counts from the start on the server, so a slow server does not shorten it.
+    deadline: Instant,
 }
 
-/// Argv for messages: quoted, at most 120 characters.
-fn shorten(argv: &[String]) -> String {
-    let line = shell::join(argv);
+/// Formats `argv` for messages as a quoted command line of at most 120 characters.
+fn abbreviate_command(argv: &[String]) -> String {
+    let line = shell::shell_join(argv);
     if line.chars().count() <= 120 { line } else { line.chars().take(119).chain(['…']).collect() }
 }
 
 impl SshTransport {
-    pub fn new(link: Link, output_limit: usize) -> Self {
-        Self { link, root: Root::Login, user: String::new(), marks: Marks::new(), output_limit, begun: None }
+    /// Creates a transport that runs commands as the login user until `set_root_access` is called.
+    pub fn new(link: SshLink, output_limit: usize) -> Self {
+        Self {
+            link,
+            root_access: RootAccess::RootLogin,
+            user: String::new(),
+            markers: OutputMarkers::new(),
+            output_limit,
+            background_command: None,
+        }
     }
 
-    /// Commands of this login become root's this way from now on.
-    pub fn become_root(&mut self, root: Root, user: &str) {
-        (self.root, self.user) = (root, user.to_owned());
+    /// Sets how all further commands of the login `user` obtain root privileges.
+    pub fn set_root_access(&mut self, root_access: RootAccess, user: &str) {
+        (self.root_access, self.user) = (root_access, user.to_owned());
     }
 
-    /// Sends a command; `open` as in [`Exchange::new`].
-    fn start(&mut self, request: &Request, open: bool) -> Result<Started, RemoteError> {
+    /// Starts `request` as root in a new channel, under the node's `timeout`. With `keep_stdin_open`, its input stays open after the last
+    /// byte.
+    fn start_command(&mut self, request: &CommandRequest, keep_stdin_open: bool) -> Result<RunningCommand, RemoteError> {
         check_argv(&self.link.node, &request.argv)?;
         let at = Instant::now();
         self.link.keep_alive()?;
-        let (line, input) = self.root.carry(&self.marks, &request.argv, Some(seconds(request.deadline)), &request.stdin);
-        let channel = self.link.start(&line)?;
-        let until = Instant::now() + Duration::from_secs(seconds(request.deadline));
-        Ok(Started { channel, state: Exchange::new(&self.marks, input, open), at, until })
+        let (line, input) =
+            self.root_access.wrap_command(&self.markers, &request.argv, Some(whole_seconds(request.timeout)), &request.stdin);
+        let channel = self.link.start_command(&line)?;
+        let deadline = Instant::now() + Duration::from_secs(whole_seconds(request.timeout));
+        Ok(RunningCommand { channel, io: CommandIo::new(&self.markers, input, keep_stdin_open), started_at: at, deadline })
     }
 
-    /// Moves input and output until the command ends; nothing is given for one that `take` ended. Without `take` all output is kept.
-    fn follow(&mut self, request: &Request, started: Started, mut take: Option<Take>) -> Result<Option<Output>, RemoteError> {
-        let Started { mut channel, mut state, at, until } = started;
-        // What was sent ahead may have ended long ago: its answer still has to be read.
-        let ours = until.max(Instant::now()) + GRACE;
+    /// Exchanges input and output with a started command until it ends. With a `sink`, standard output is streamed to it, and the result is
+    /// `None` if the sink stopped the command. Without one, all output is collected.
+    fn run_to_completion(
+        &mut self,
+        request: &CommandRequest,
+        started: RunningCommand,
+        mut sink: Option<OutputSink>,
+    ) -> Result<Option<CommandOutput>, RemoteError> {
+        let RunningCommand { mut channel, io: mut state, started_at: at, deadline } = started;
+        // A background command may have ended long ago, but its output still has to be read.
+        let local_deadline = deadline.max(Instant::now()) + LOCAL_TIMEOUT_GRACE;
         let limit = self.output_limit;
-        let mut stopping: Option<Instant> = None;
-        let mut begins = Instant::now() + BEGINS_WITHIN;
+        let mut stop_deadline: Option<Instant> = None;
+        let mut start_deadline = Instant::now() + COMMAND_START_TIMEOUT;
         loop {
-            let progress = state.step(&mut self.link, &mut channel)?;
-            if let Some(take) = &mut take {
-                let over = state.stderr.len().saturating_sub(STREAM_TAIL);
+            let progress = state.transfer_once(&mut self.link, &mut channel)?;
+            if let Some(sink) = &mut sink {
+                let over = state.stderr.len().saturating_sub(STREAM_STDERR_TAIL_LENGTH);
                 state.stderr.drain(..over);
                 let piece = std::mem::take(&mut state.stdout);
-                if stopping.is_none() && take(&piece).is_break() {
+                if stop_deadline.is_none() && sink(&piece).is_break() {
                     state.eof_sent = false;
-                    stopping = Some(Instant::now() + STOP_TIME);
+                    stop_deadline = Some(Instant::now() + STREAM_STOP_TIMEOUT);
                 }
             } else if state.stdout.len() > limit || state.stderr.len() > limit {
-                let _ = self.link.must("closing a channel", |_| channel.close());
-                return Err(RemoteError::TooMuchOutput { node: self.link.node.clone(), command: shorten(&request.argv), limit });
+                let _ = self.link.complete_or_mark_lost("closing a channel", |_| channel.close());
+                return Err(RemoteError::TooMuchOutput { node: self.link.node.clone(), command: abbreviate_command(&request.argv), limit });
             }
             if channel.eof() {
                 break;
             }
             let now = Instant::now();
-            if progress || state.out.begun || state.err.begun {
-                begins = now + BEGINS_WITHIN;
+            if progress || state.stdout_reader.saw_marker || state.stderr_reader.saw_marker {
+                start_deadline = now + COMMAND_START_TIMEOUT;
             }
-            let stopped = stopping.is_some_and(|until| now >= until);
-            if stopped || now >= ours.min(begins) {
-                // A channel that does not even close shows in `lose`; the verdict on this command is the same.
-                let _ = self.link.must("closing a channel", |_| channel.close());
-                return match now >= begins {
+            let stopped = stop_deadline.is_some_and(|deadline| now >= deadline);
+            if stopped || now >= local_deadline.min(start_deadline) {
+                // If the channel does not even close, the link is marked as lost. The result of this command is the same.
+                let _ = self.link.complete_or_mark_lost("closing a channel", |_| channel.close());
+                return match now >= start_deadline {
                     _ if stopped => Ok(None),
-                    true => Err(self.never_started(request)),
-                    false => Err(self.timeout(request, state.stdout)),
+                    true => Err(self.start_timeout_error(request)),
+                    false => Err(self.timeout_error(request, state.stdout)),
                 };
             }
             if !progress {
-                self.link.wait(if take.is_some() { now + BEAT } else { ours })?;
+                self.link.wait(if sink.is_some() { now + STREAM_POLL_INTERVAL } else { local_deadline })?;
             }
         }
-        if stopping.is_some() {
-            self.link.finish(&mut channel)?;
+        if stop_deadline.is_some() {
+            self.link.close_and_read_exit(&mut channel)?;
             return Ok(None);
         }
-        let exit = self.ended(&mut channel, &mut state)?;
-        self.judge(request, Output { exit, stdout: state.stdout, stderr: state.stderr, elapsed: at.elapsed() }).map(Some)
+        let exit = self.read_exit_status(&mut channel, &mut state)?;
+        self.detect_remote_timeout(request, CommandOutput { exit, stdout: state.stdout, stderr: state.stderr, elapsed: at.elapsed() })
+            .map(Some)
     }
 
-    /// How a command ended: by its own mark, else by what the server says.
-    fn ended(&mut self, channel: &mut Channel, state: &mut Exchange) -> Result<Exit, RemoteError> {
-        let told = self.link.finish(channel)?;
-        if !state.out.begun && !state.err.begun {
-            return Err(self.never_began(state, &told));
+    /// Closes the channel and returns how its command ended, from the end marker or else from the server's report. Fails if the command
+    /// never ran, or if the channel was closed before its end.
+    fn read_exit_status(&mut self, channel: &mut Channel, state: &mut CommandIo) -> Result<CommandExit, RemoteError> {
+        let reported_exit = self.link.close_and_read_exit(channel)?;
+        if !state.stdout_reader.saw_marker && !state.stderr_reader.saw_marker {
+            return Err(self.shell_failure_error(state, &reported_exit));
         }
-        match (self.marks.take_end(&mut state.stderr), told) {
+        match (self.markers.take_exit_status(&mut state.stderr), reported_exit) {
             (Some(exit), _) => Ok(exit),
-            // Whoever ran it was killed together with it.
-            (None, told) if told != Exit::Code(0) => Ok(told),
+            // The wrapping shell was killed together with the command.
+            (None, reported_exit) if reported_exit != CommandExit::Code(0) => Ok(reported_exit),
             (None, _) => {
                 let reason = "sshd there closed the command's channel before its end (ChannelTimeout in its sshd_config?)".to_owned();
                 Err(RemoteError::Lost { node: self.link.node.clone(), reason })
@@ -146,114 +173,129 @@ impl SshTransport {
         }
     }
 
-    /// What was printed instead of a mark says why.
-    fn never_began(&self, state: &Exchange, told: &Exit) -> RemoteError {
+    /// Builds the error for a channel that ended before the begin marker, from the last lines that the login shell or sudo printed instead.
+    fn shell_failure_error(&self, state: &CommandIo, reported_exit: &CommandExit) -> RemoteError {
         let text = |reader: &OutputReader| String::from_utf8_lossy(&reader.greeting).trim().to_owned();
-        let said = [text(&state.err), text(&state.out)].into_iter().find(|said| !said.is_empty());
-        let said = said.unwrap_or_else(|| format!("it ended with {told:?}"));
+        let said = [text(&state.stderr_reader), text(&state.stdout_reader)].into_iter().find(|said| !said.is_empty());
+        let said = said.unwrap_or_else(|| format!("it ended with {reported_exit:?}"));
         let lines: Vec<&str> = said.lines().collect();
         let said = lines[lines.len().saturating_sub(3)..].join("; ");
         let node = self.link.node.clone();
-        match self.root {
-            Root::Login => RemoteError::Shell { node, said },
-            // The shell works: it has run the question for sudo, whose answer may hold for a while only.
-            Root::Free | Root::Password(_) => RemoteError::Sudo { node, user: self.user.clone(), reason: SudoFailure::Denied(said) },
+        match self.root_access {
+            RootAccess::RootLogin => RemoteError::Shell { node, said },
+            // The shell works, because it has run the sudo probe. The result of that probe may have been valid only temporarily.
+            RootAccess::PasswordlessSudo | RootAccess::SudoWithPassword(_) => {
+                RemoteError::Sudo { node, user: self.user.clone(), reason: SudoFailure::Denied(said) }
+            }
         }
     }
 
-    /// Starts a command that stays, and waits for its first line. What else it has printed is in the exchange.
-    fn stay(&mut self, request: &Request, carried: (String, Vec<u8>)) -> Result<(Channel, String, Exchange), RemoteError> {
+    /// Starts a long-running command and waits for its first line. `wrapped` holds its command line and input. Returns the channel, that
+    /// line, and the I/O state with any further output.
+    fn start_and_read_first_line(
+        &mut self,
+        request: &CommandRequest,
+        wrapped: (String, Vec<u8>),
+    ) -> Result<(Channel, String, CommandIo), RemoteError> {
         check_argv(&self.link.node, &request.argv)?;
         self.link.keep_alive()?;
-        let (line, input) = carried;
-        let mut channel = self.link.start(&line)?;
-        let until = Instant::now() + request.deadline;
-        let mut session = Exchange::new(&self.marks, input, true);
+        let (line, input) = wrapped;
+        let mut channel = self.link.start_command(&line)?;
+        let deadline = Instant::now() + request.timeout;
+        let mut command_io = CommandIo::new(&self.markers, input, true);
         loop {
-            let progress = session.step(&mut self.link, &mut channel)?;
-            let newline = session.stdout.iter().position(|b| *b == b'\n');
-            if let (Some(end), true) = (newline, session.sent == session.input.len() && session.err.begun) {
-                let line = String::from_utf8_lossy(session.stdout.get(..end).unwrap_or_default()).into_owned();
-                session.stdout.drain(..=end);
-                return Ok((channel, line, session));
+            let progress = command_io.transfer_once(&mut self.link, &mut channel)?;
+            let newline = command_io.stdout.iter().position(|b| *b == b'\n');
+            if let (Some(end), true) = (newline, command_io.sent == command_io.input.len() && command_io.stderr_reader.saw_marker) {
+                let line = String::from_utf8_lossy(command_io.stdout.get(..end).unwrap_or_default()).into_owned();
+                command_io.stdout.drain(..=end);
+                return Ok((channel, line, command_io));
             }
             if channel.eof() {
-                let exit = self.link.finish(&mut channel)?;
-                if !session.out.begun {
-                    return Err(self.never_began(&session, &exit));
+                let exit = self.link.close_and_read_exit(&mut channel)?;
+                if !command_io.stdout_reader.saw_marker {
+                    return Err(self.shell_failure_error(&command_io, &exit));
                 }
-                let said = String::from_utf8_lossy(&session.stderr).trim().to_owned();
-                let reason = format!("the command to be held ended at once ({exit:?}): {said}");
+                let stderr = String::from_utf8_lossy(&command_io.stderr).trim().to_owned();
+                let reason = format!("the command to be held ended at once ({exit:?}): {stderr}");
                 return Err(RemoteError::Lost { node: self.link.node.clone(), reason });
             }
-            if Instant::now() >= until {
-                let _ = self.link.must("closing a channel", |_| channel.close());
-                return Err(self.timeout(request, Vec::new()));
+            if Instant::now() >= deadline {
+                let _ = self.link.complete_or_mark_lost("closing a channel", |_| channel.close());
+                return Err(self.timeout_error(request, Vec::new()));
             }
             if !progress {
-                self.link.wait(until)?;
+                self.link.wait(deadline)?;
             }
         }
     }
 
-    /// A TCP connection made by a command of the login, where sshd makes none.
-    fn relay<'a>(&'a mut self, host: &str, port: u16, deadline: Duration) -> Result<Box<dyn Stream + 'a>, RemoteError> {
-        let (node, address, begin) = (self.link.node.clone(), format!("{host}:{port}"), Instant::now());
-        let (limit, port) = (seconds(deadline).to_string(), port.to_string());
-        let request = Request::new(["timeout", &limit, "bash", "-c", RELAY, host, &port]).within(deadline + GRACE);
-        let carried = Root::Login.carry(&self.marks, &request.argv, None, &[]);
-        let (channel, line, rest) = match self.stay(&request, carried) {
-            Err(RemoteError::Lost { .. }) if self.link.check().is_ok() && begin.elapsed() >= deadline => {
-                return Err(no_answer(&node, &address, deadline));
+    /// Opens a TCP connection from the node with a bash relay that runs as the login user, for servers that forbid port forwarding.
+    fn open_tcp_via_bash<'a>(&'a mut self, host: &str, port: u16, timeout: Duration) -> Result<Box<dyn TunnelStream + 'a>, RemoteError> {
+        let (node, address, started) = (self.link.node.clone(), format!("{host}:{port}"), Instant::now());
+        let (limit, port) = (whole_seconds(timeout).to_string(), port.to_string());
+        let request = CommandRequest::new(["timeout", &limit, "bash", "-c", TCP_RELAY_SCRIPT, host, &port])
+            .with_timeout(timeout + LOCAL_TIMEOUT_GRACE);
+        let wrapped = RootAccess::RootLogin.wrap_command(&self.markers, &request.argv, None, &[]);
+        let (channel, line, rest) = match self.start_and_read_first_line(&request, wrapped) {
+            Err(RemoteError::Lost { .. }) if self.link.check_not_lost().is_ok() && started.elapsed() >= timeout => {
+                return Err(connect_timeout_error(&node, &address, timeout));
             }
-            Err(RemoteError::Lost { reason, .. }) if self.link.check().is_ok() => {
+            Err(RemoteError::Lost { reason, .. }) if self.link.check_not_lost().is_ok() => {
                 return Err(RemoteError::ForwardingForbidden { node, reason });
             }
             outcome => outcome?,
         };
-        let stream = TcpChannel { link: &mut self.link, channel, deadline, early: Cursor::new(rest.stdout) };
+        let stream = TcpChannel { link: &mut self.link, channel, timeout, buffered: Cursor::new(rest.stdout) };
         match line.rsplit(": ").next().unwrap_or_default() {
             "open" => Ok(Box::new(stream)),
             "Connection refused" => Err(RemoteError::Refused { node, address }),
-            why => Err(RemoteError::Unreachable { node, reason: format!("{address}: {why}") }),
+            detail => Err(RemoteError::Unreachable { node, reason: format!("{address}: {detail}") }),
         }
     }
 
-    fn timeout(&self, request: &Request, printed: Vec<u8>) -> RemoteError {
-        let (node, command) = (self.link.node.clone(), shorten(&request.argv));
-        RemoteError::Timeout { node, command, deadline: request.deadline, printed: Printed(printed) }
+    /// Builds the [`RemoteError::Timeout`] for a command that ran too long, with the standard output that was received so far.
+    fn timeout_error(&self, request: &CommandRequest, partial_stdout: Vec<u8>) -> RemoteError {
+        let (node, command) = (self.link.node.clone(), abbreviate_command(&request.argv));
+        RemoteError::Timeout { node, command, deadline: request.timeout, partial_stdout: PartialStdout(partial_stdout) }
     }
 
-    fn never_started(&self, request: &Request) -> RemoteError {
-        let command = format!("{} (not even started: its disk, memory or logins hang)", shorten(&request.argv));
-        RemoteError::Timeout { node: self.link.node.clone(), command, deadline: BEGINS_WITHIN, printed: Printed::default() }
+    /// Builds the [`RemoteError::Timeout`] for a command that the node did not start within [`COMMAND_START_TIMEOUT`].
+    fn start_timeout_error(&self, request: &CommandRequest) -> RemoteError {
+        let command = format!("{} (not even started: its disk, memory or logins hang)", abbreviate_command(&request.argv));
+        RemoteError::Timeout {
+            node: self.link.node.clone(),
+            command,
+            deadline: COMMAND_START_TIMEOUT,
+            partial_stdout: PartialStdout::default(),
+        }
     }
 
-    /// Tells an end that the node's `timeout` made from one of the command's own.
-    fn judge(&self, request: &Request, output: Output) -> Result<Output, RemoteError> {
+    /// Returns a timeout error if the node's `timeout` ended the command, and otherwise the unchanged output.
+    fn detect_remote_timeout(&self, request: &CommandRequest, output: CommandOutput) -> Result<CommandOutput, RemoteError> {
         let stopped = match &output.exit {
-            Exit::Code(status) => TIMED_OUT.contains(status),
-            Exit::Signal(name) => name == "KILL" || name == "TERM",
+            CommandExit::Code(status) => TIMEOUT_EXIT_CODES.contains(status),
+            CommandExit::Signal(name) => name == "KILL" || name == "TERM",
         };
-        // A command may end with 124 by itself; before its time was over it did.
-        if stopped && output.elapsed >= Duration::from_secs(seconds(request.deadline)) {
-            return Err(self.timeout(request, output.stdout));
+        // A command may exit with 124 by itself, which is certain if its timeout had not expired.
+        if stopped && output.elapsed >= Duration::from_secs(whole_seconds(request.timeout)) {
+            return Err(self.timeout_error(request, output.stdout));
         }
         Ok(output)
     }
 }
 
-/// Whole seconds for `timeout`, which on some nodes takes no fractions.
-fn seconds(deadline: Duration) -> u64 {
-    deadline.as_secs() + u64::from(deadline.subsec_nanos() > 0 || deadline.is_zero())
+/// Rounds a timeout up to whole seconds, and to at least one, because `timeout` accepts no fractions on some nodes.
+fn whole_seconds(timeout: Duration) -> u64 {
+    timeout.as_secs() + u64::from(timeout.subsec_nanos() > 0 || timeout.is_zero())
 }
 
-/// Checks what a shell or libssh2 could not carry.
+/// Rejects a command that a shell or libssh2 could not transmit: one that is empty, has no valid program name, or contains a NUL byte.
 fn check_argv(node: &str, argv: &[String]) -> Result<(), RemoteError> {
     let settings = |reason: &str| Err(RemoteError::Settings { node: node.to_owned(), reason: reason.to_owned() });
     match argv.first() {
         None => settings("an empty command"),
-        // `env` would take it for a variable.
+        // Such a name could be mistaken for an option or a variable assignment.
         Some(program) if program.is_empty() || program.starts_with('-') || program.contains('=') => settings("a command without a program"),
         _ if argv.iter().any(|word| word.contains('\0')) => settings("a command with a NUL byte"),
         _ => Ok(()),
@@ -261,109 +303,111 @@ fn check_argv(node: &str, argv: &[String]) -> Result<(), RemoteError> {
 }
 
 impl Transport for SshTransport {
-    fn begin(&mut self, request: &Request) -> Result<(), RemoteError> {
-        let mut started = self.start(request, false)?;
-        let until = Instant::now() + CHANNEL_TIME;
+    fn start_in_background(&mut self, request: &CommandRequest) -> Result<(), RemoteError> {
+        let mut started = self.start_command(request, false)?;
+        let deadline = Instant::now() + CHANNEL_TIMEOUT;
         // libssh2 does nothing else while a packet is half sent.
-        while !started.state.has_sent_all() {
-            if !started.state.step(&mut self.link, &mut started.channel)? {
-                self.link.wait(until)?;
+        while !started.io.has_sent_all() {
+            if !started.io.transfer_once(&mut self.link, &mut started.channel)? {
+                self.link.wait(deadline)?;
             }
-            if Instant::now() >= until {
-                return Err(self.link.lose("a command takes no input"));
+            if Instant::now() >= deadline {
+                return Err(self.link.mark_lost("a command takes no input"));
             }
         }
-        self.begun = Some((request.clone(), started));
+        self.background_command = Some((request.clone(), started));
         Ok(())
     }
 
-    fn run(&mut self, request: &Request) -> Result<Output, RemoteError> {
-        let started = match self.begun.take_if(|begun| begun.0 == *request) {
+    fn run(&mut self, request: &CommandRequest) -> Result<CommandOutput, RemoteError> {
+        let started = match self.background_command.take_if(|begun| begun.0 == *request) {
             Some((_, started)) => started,
-            None => self.start(request, false)?,
+            None => self.start_command(request, false)?,
         };
-        self.follow(request, started, None)?.ok_or_else(|| self.timeout(request, Vec::new()))
+        self.run_to_completion(request, started, None)?.ok_or_else(|| self.timeout_error(request, Vec::new()))
     }
 
-    fn stream(&mut self, request: &Request, take: Take) -> Result<Streamed, RemoteError> {
-        // The end of its input is what ends the command.
-        let started = self.start(request, true)?;
-        Ok(self.follow(request, started, Some(take))?.map_or(Streamed::Stopped, Streamed::Ended))
+    fn stream(&mut self, request: &CommandRequest, sink: OutputSink) -> Result<StreamOutcome, RemoteError> {
+        // Closing its input is what ends the command.
+        let started = self.start_command(request, true)?;
+        Ok(self.run_to_completion(request, started, Some(sink))?.map_or(StreamOutcome::Stopped, StreamOutcome::Ended))
     }
 
-    fn hold(&mut self, request: &Request) -> Result<String, RemoteError> {
-        let carried = self.root.carry(&self.marks, &request.argv, None, &request.stdin);
-        let (channel, line, rest) = self.stay(request, carried)?;
-        self.link.hold(channel, &[rest.stdout, rest.stderr].concat());
+    fn start_held_command(&mut self, request: &CommandRequest) -> Result<String, RemoteError> {
+        let wrapped = self.root_access.wrap_command(&self.markers, &request.argv, None, &request.stdin);
+        let (channel, line, rest) = self.start_and_read_first_line(request, wrapped)?;
+        self.link.set_held_command(channel, &[rest.stdout, rest.stderr].concat());
         Ok(line)
     }
 
     fn send_line(&mut self, line: &str) -> Result<(), RemoteError> {
-        self.link.check_held(true)?;
+        self.link.check_held_command(true)?;
         self.link.send_line(line)
     }
 
     fn keep_alive(&mut self) -> Result<(), RemoteError> {
         self.link.keep_alive()?;
-        self.link.check_held(false)
+        self.link.check_held_command(false)
     }
 
-    fn terminal(&mut self, command: Option<&str>) -> Result<Exit, RemoteError> {
-        super::terminal::attach(&mut self.link, command)
+    fn attach_terminal(&mut self, command: Option<&str>) -> Result<CommandExit, RemoteError> {
+        super::terminal::run_interactive_session(&mut self.link, command)
     }
 
-    fn tcp<'a>(&'a mut self, host: &str, port: u16, deadline: Duration) -> Result<Box<dyn Stream + 'a>, RemoteError> {
+    fn open_tcp<'a>(&'a mut self, host: &str, port: u16, timeout: Duration) -> Result<Box<dyn TunnelStream + 'a>, RemoteError> {
         self.link.keep_alive()?;
-        let until = Instant::now() + deadline;
+        let deadline = Instant::now() + timeout;
         let node = self.link.node.clone();
         let address = format!("{host}:{port}");
-        let opened = self.link.drive(until, |session: &Session| session.channel_direct_tcpip(host, port, None));
+        let opened = self.link.retry_until(deadline, |session: &Session| session.channel_direct_tcpip(host, port, None));
         match opened {
-            Ok(channel) => Ok(Box::new(TcpChannel { link: &mut self.link, channel, deadline, early: Cursor::default() })),
-            Err(Fault::Lost(error)) => Err(error),
-            Err(Fault::Late) => {
-                // A channel left half open would be handed to the next one who asks.
-                self.link.lose(format!("no answer while connecting to {address}"));
-                Err(no_answer(&node, &address, deadline))
+            Ok(channel) => Ok(Box::new(TcpChannel { link: &mut self.link, channel, timeout, buffered: Cursor::default() })),
+            Err(LinkFailure::Lost(error)) => Err(error),
+            Err(LinkFailure::TimedOut) => {
+                // A half-open channel would be handed to the next caller that opens one.
+                self.link.mark_lost(format!("no answer while connecting to {address}"));
+                Err(connect_timeout_error(&node, &address, timeout))
             }
-            // `AllowTcpForwarding no`. sshd 7.4 says it also where there is no route.
-            Err(Fault::Ssh(e)) if words(&e).contains("prohibited") => self.relay(host, port, deadline),
-            Err(Fault::Ssh(e)) if channel_refused(&e) => Err(RemoteError::Refused { node, address }),
-            Err(Fault::Ssh(e)) => Err(RemoteError::Unreachable { node, reason: format!("{address}: {}", words(&e)) }),
+            // This means `AllowTcpForwarding no`. sshd 7.4 also reports it when there is no route.
+            Err(LinkFailure::Ssh(e)) if ssh_error_message(&e).contains("prohibited") => self.open_tcp_via_bash(host, port, timeout),
+            Err(LinkFailure::Ssh(e)) if is_channel_refused(&e) => Err(RemoteError::Refused { node, address }),
+            Err(LinkFailure::Ssh(e)) => Err(RemoteError::Unreachable { node, reason: format!("{address}: {}", ssh_error_message(&e)) }),
         }
     }
 }
 
-struct Exchange {
+/// The input that remains to be sent to a command, and the output received from it so far.
+struct CommandIo {
     input: Vec<u8>,
     sent: usize,
     eof_sent: bool,
-    out: OutputReader,
-    err: OutputReader,
+    stdout_reader: OutputReader,
+    stderr_reader: OutputReader,
     stdout: Vec<u8>,
     stderr: Vec<u8>,
 }
 
-impl Exchange {
-    /// `open`: the input stays open after its last byte.
-    fn new(marks: &Marks, input: Vec<u8>, open: bool) -> Self {
-        let (out, err) = (OutputReader::new(marks), OutputReader::new(marks));
-        Self { input, sent: 0, eof_sent: open, out, err, stdout: Vec::new(), stderr: Vec::new() }
+impl CommandIo {
+    /// Creates the state for a command with this input. With `keep_stdin_open`, no EOF is sent after the last byte.
+    fn new(markers: &OutputMarkers, input: Vec<u8>, keep_stdin_open: bool) -> Self {
+        let (out, err) = (OutputReader::new(markers), OutputReader::new(markers));
+        Self { input, sent: 0, eof_sent: keep_stdin_open, stdout_reader: out, stderr_reader: err, stdout: Vec::new(), stderr: Vec::new() }
     }
 
+    /// Returns whether all input has been sent, including the EOF if one is due.
     fn has_sent_all(&self) -> bool {
         self.sent == self.input.len() && self.eof_sent
     }
 
-    /// Moves what can be moved now; says whether anything was.
-    fn step(&mut self, link: &mut Link, channel: &mut Channel) -> Result<bool, RemoteError> {
+    /// Writes pending input and reads available output without blocking. Returns whether there was any progress.
+    fn transfer_once(&mut self, link: &mut SshLink, channel: &mut Channel) -> Result<bool, RemoteError> {
         let mut progress = false;
         if let Some(rest) = self.input.get(self.sent..).filter(|rest| !rest.is_empty()) {
-            let piece = rest.get(..CHUNK).unwrap_or(rest);
+            let piece = rest.get(..BUFFER_SIZE).unwrap_or(rest);
             if channel.eof() {
                 // The command ended without reading it all.
                 self.sent = self.input.len();
-            } else if let Some(n) = link.step(channel.write(piece))? {
+            } else if let Some(n) = link.check_io_result(channel.write(piece))? {
                 self.sent += n;
                 progress |= n > 0;
             }
@@ -373,14 +417,14 @@ impl Exchange {
                     self.eof_sent = true;
                     progress = true;
                 }
-                Err(e) if super::code::again(&e) => {}
+                Err(e) if super::error_code::is_would_block(&e) => {}
                 Err(_) if channel.eof() => self.eof_sent = true,
-                Err(e) => return Err(link.lose(words(&e))),
+                Err(e) => return Err(link.mark_lost(ssh_error_message(&e))),
             }
         }
-        let mut buffer = [0; CHUNK];
-        for (stream, reader, into) in [(0, &mut self.out, &mut self.stdout), (1, &mut self.err, &mut self.stderr)] {
-            if let Some(n) = link.step(channel.stream(stream).read(&mut buffer))? {
+        let mut buffer = [0; BUFFER_SIZE];
+        for (stream, reader, into) in [(0, &mut self.stdout_reader, &mut self.stdout), (1, &mut self.stderr_reader, &mut self.stderr)] {
+            if let Some(n) = link.check_io_result(channel.stream(stream).read(&mut buffer))? {
                 reader.feed(buffer.get(..n).unwrap_or_default(), into);
                 progress |= n > 0;
             }
@@ -391,42 +435,43 @@ impl Exchange {
 
 /// A TCP connection made by the node.
 struct TcpChannel<'a> {
-    link: &'a mut Link,
+    link: &'a mut SshLink,
     channel: Channel,
-    /// Longest time of one read or write.
-    deadline: Duration,
-    /// What came while it was opened.
-    early: Cursor<Vec<u8>>,
+    /// The timeout of one read or write.
+    timeout: Duration,
+    /// The data that arrived while the connection was being opened.
+    buffered: Cursor<Vec<u8>>,
 }
 
 impl TcpChannel<'_> {
-    fn repeat(&mut self, mut operation: impl FnMut(&mut Channel) -> io::Result<usize>) -> io::Result<usize> {
-        let until = Instant::now() + self.deadline;
+    /// Repeats a nonblocking read or write on the channel until it transfers data, reaches the end, fails or times out.
+    fn retry_until_ready(&mut self, mut operation: impl FnMut(&mut Channel) -> io::Result<usize>) -> io::Result<usize> {
+        let deadline = Instant::now() + self.timeout;
         loop {
             match operation(&mut self.channel) {
                 Ok(0) if !self.channel.eof() => {}
                 Err(e) if e.kind() == io::ErrorKind::WouldBlock => {}
                 outcome => return outcome,
             }
-            if Instant::now() >= until {
+            if Instant::now() >= deadline {
                 return Err(io::ErrorKind::TimedOut.into());
             }
-            self.link.wait(until).map_err(io::Error::other)?;
+            self.link.wait(deadline).map_err(io::Error::other)?;
         }
     }
 }
 
 impl Read for TcpChannel<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let early = self.early.read(buffer)?;
-        if early > 0 || buffer.is_empty() { Ok(early) } else { self.repeat(|channel| channel.read(buffer)) }
+        let early = self.buffered.read(buffer)?;
+        if early > 0 || buffer.is_empty() { Ok(early) } else { self.retry_until_ready(|channel| channel.read(buffer)) }
     }
 }
 
 impl Write for TcpChannel<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let piece = bytes.get(..CHUNK).unwrap_or(bytes);
-        if piece.is_empty() { Ok(0) } else { self.repeat(|channel| channel.write(piece)) }
+        let piece = bytes.get(..BUFFER_SIZE).unwrap_or(bytes);
+        if piece.is_empty() { Ok(0) } else { self.retry_until_ready(|channel| channel.write(piece)) }
     }
 
     fn flush(&mut self) -> io::Result<()> {
@@ -436,6 +481,6 @@ impl Write for TcpChannel<'_> {
 
 impl Drop for TcpChannel<'_> {
     fn drop(&mut self) {
-        let _ = self.link.must("closing a channel", |_| self.channel.close());
+        let _ = self.link.complete_or_mark_lost("closing a channel", |_| self.channel.close());
     }
 }

@@ -1,7 +1,8 @@
-//! The threads that ask: one a node, each over a connection it keeps, each at its own pace.
+//! The polling threads of the dashboard: one per node, each with a persistent connection and its own pace. The entry point is
+//! [`PollerPool::start`].
 //!
-//! A node that is dead holds up nobody but itself. The threads are left behind at the end: one that waits for a dead node
-//! must not keep the operator waiting too.
+//! A dead node delays only its own thread. The threads are never joined, so that a thread that waits for a dead node does not keep the
+//! operator waiting.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::mpsc::Sender;
@@ -9,170 +10,196 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::engine::fleet::{Slot, without_name};
+use crate::engine::fleet::{ConnectionSlot, strip_node_prefix};
 use crate::health::{MasterReply, NodeView};
-use crate::inventory::model::{Cluster, Node, Role};
-use crate::remote::Connect;
+use crate::inventory::model::{Cluster, Node, NodeRole};
+use crate::remote::Connector;
 use crate::remote::semaphore::Semaphore;
-use crate::report::watch::{Look, Message};
+use crate::report::watch::{DashboardMessage, NodePollResult};
 use crate::survey;
-use crate::workflow::daemons::ask_master;
-use crate::workflow::observe::{look_at, now};
-use crate::workflow::screen::ASKS;
+use crate::workflow::daemons::query_master;
+use crate::workflow::observe::{observe_node, unix_time_now};
+use crate::workflow::screen::POLL_THREAD_PREFIX;
 
-/// Least time between attempts on a node that could not be asked.
-const RETRY: Duration = Duration::from_secs(5);
-/// How often a thread that waits keeps its connection alive.
-const BREATH: Duration = Duration::from_secs(1);
+/// Minimum time between two attempts to poll a node after a failure.
+const MIN_RETRY_INTERVAL: Duration = Duration::from_secs(5);
+/// Time between keep-alives on the connection of an idle thread.
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// What the threads are told.
+/// The shared state that controls the polling threads.
 #[derive(Default)]
-struct Orders {
+struct PollerControl {
     paused: bool,
-    dismissed: bool,
-    /// Raised when everybody is to be asked now.
-    round: u64,
-    /// When the master last answered through a master's node; at first when that was first asked about.
-    answered: Option<Instant>,
-    /// The node that asks the virtual address while no master's node can, and when it last did.
-    deputy: Option<(String, Instant)>,
+    shutting_down: bool,
+    /// Incremented to make every thread poll immediately.
+    refresh_count: u64,
+    /// When mfsmaster last responded to a query from a master node. Until then, the time of the first check of this field.
+    master_responded_at: Option<Instant>,
+    /// The node that queries the virtual IP while no master node can, and when it last did so.
+    fallback_poller: Option<(String, Instant)>,
 }
 
+/// The handle that controls the threads that poll the nodes.
 pub struct PollerPool {
-    orders: Mutex<Orders>,
+    control: Mutex<PollerControl>,
     changed: Condvar,
-    gate: Semaphore,
+    semaphore: Semaphore,
     interval: Duration,
 }
 
 impl PollerPool {
-    fn new(jobs: usize, seconds: u16) -> Self {
-        let interval = Duration::from_secs(u64::from(seconds));
-        Self { orders: Mutex::default(), changed: Condvar::new(), gate: Semaphore::new(jobs.max(1)), interval }
+    /// Creates the shared state for at most `jobs` concurrent polls, without starting any thread.
+    fn new(jobs: usize, interval_seconds: u16) -> Self {
+        let interval = Duration::from_secs(u64::from(interval_seconds));
+        Self { control: Mutex::default(), changed: Condvar::new(), semaphore: Semaphore::new(jobs.max(1)), interval }
     }
 
-    fn orders(&self) -> MutexGuard<'_, Orders> {
-        self.orders.lock().unwrap_or_else(PoisonError::into_inner)
+    /// Locks the control state, even if a panicking thread has poisoned the mutex.
+    fn lock_control(&self) -> MutexGuard<'_, PollerControl> {
+        self.control.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Starts a thread for each node; at most `jobs` ask at a time.
-    pub fn start(cluster: &Arc<Cluster>, connector: Arc<dyn Connect>, jobs: usize, seconds: u16, sender: &Sender<Message>) -> Arc<Self> {
-        let shared = Arc::new(Self::new(jobs, seconds));
-        for at in 0..cluster.nodes.len() {
+    /// Starts one polling thread per node, which sends its observations to `sender`. At most `jobs` threads poll at the same time.
+    pub fn start(
+        cluster: &Arc<Cluster>,
+        connector: Arc<dyn Connector>,
+        jobs: usize,
+        interval_seconds: u16,
+        sender: &Sender<DashboardMessage>,
+    ) -> Arc<Self> {
+        let pool = Arc::new(Self::new(jobs, interval_seconds));
+        for index in 0..cluster.nodes.len() {
             let (cluster, connector) = (Arc::clone(cluster), Arc::clone(&connector));
-            let (shared, told) = (Arc::clone(&shared), sender.clone());
-            let name = cluster.nodes[at].name.clone();
-            let work = move || asks(&cluster, &cluster.nodes[at], connector.as_ref(), &shared, &told);
-            if let Err(error) = thread::Builder::new().name(format!("{ASKS}{name}")).spawn(work) {
+            let (pool, thread_sender) = (Arc::clone(&pool), sender.clone());
+            let name = cluster.nodes[index].name.clone();
+            let work = move || poll_node_until_shutdown(&cluster, &cluster.nodes[index], connector.as_ref(), &pool, &thread_sender);
+            if let Err(error) = thread::Builder::new().name(format!("{POLL_THREAD_PREFIX}{name}")).spawn(work) {
                 let view = Err(format!("no thread to ask it: {error}"));
-                let _ = sender.send(Message::Looked(Box::new(Look { node: name, at: now(), view, word: None })));
+                let _ = sender.send(DashboardMessage::PollFinished(Box::new(NodePollResult {
+                    node: name,
+                    at: unix_time_now(),
+                    view,
+                    master_reply: None,
+                })));
             }
         }
-        shared
+        pool
     }
 
+    /// Makes every thread poll its node immediately, even while polling is paused.
     pub fn refresh(&self) {
-        self.orders().round += 1;
+        self.lock_control().refresh_count += 1;
         self.changed.notify_all();
     }
 
-    pub fn pause(&self, paused: bool) {
-        self.orders().paused = paused;
+    /// Pauses or resumes the periodic polling.
+    pub fn set_paused(&self, paused: bool) {
+        self.lock_control().paused = paused;
         self.changed.notify_all();
     }
 
-    /// Lets them go; none is waited for.
-    pub fn dismiss(&self) {
-        self.orders().dismissed = true;
+    /// Signals all threads to exit, without waiting for them.
+    pub fn shut_down(&self) {
+        self.lock_control().shutting_down = true;
         self.changed.notify_all();
     }
 }
 
-/// One thread's work: looks at its node again and again.
-fn asks(cluster: &Cluster, node: &Node, connector: &dyn Connect, shared: &PollerPool, told: &Sender<Message>) {
-    let mut slot = Slot::default();
+/// Polls `node` repeatedly and sends each observation to `sender`, until the pool shuts down or the receiver is dropped. A panic during a
+/// poll is reported as a failed observation.
+fn poll_node_until_shutdown(
+    cluster: &Cluster,
+    node: &Node,
+    connector: &dyn Connector,
+    pool: &PollerPool,
+    sender: &Sender<DashboardMessage>,
+) {
+    let mut slot = ConnectionSlot::default();
     loop {
-        let round = shared.orders().round;
-        let begun = Instant::now();
-        let looked = shared.gate.pass(|| {
-            let _ = told.send(Message::Asking(node.name.clone(), now()));
-            catch_unwind(AssertUnwindSafe(|| visit(cluster, node, connector, &mut slot, shared)))
+        let refresh_count = pool.lock_control().refresh_count;
+        let started_at = Instant::now();
+        let result = pool.semaphore.with_permit(|| {
+            let _ = sender.send(DashboardMessage::PollStarted(node.name.clone(), unix_time_now()));
+            catch_unwind(AssertUnwindSafe(|| poll_node_once(cluster, node, connector, &mut slot, pool)))
         });
-        let (view, word) = looked.unwrap_or_else(|_| (Err("internal error: asking it panicked".to_owned()), None));
+        let (view, master_reply) = result.unwrap_or_else(|_| (Err("internal error: asking it panicked".to_owned()), None));
         let failed = view.is_err();
         if failed {
             slot.close();
         }
-        let look = Look { node: node.name.clone(), at: now(), view, word };
-        if told.send(Message::Looked(Box::new(look))).is_err() {
+        let observation = NodePollResult { node: node.name.clone(), at: unix_time_now(), view, master_reply };
+        if sender.send(DashboardMessage::PollFinished(Box::new(observation))).is_err() {
             return;
         }
-        let pause = if failed { shared.interval.max(RETRY) } else { shared.interval };
-        if !rest(shared, &mut slot, begun + pause, round) {
+        let pause = if failed { pool.interval.max(MIN_RETRY_INTERVAL) } else { pool.interval };
+        if !wait_for_next_poll(pool, &mut slot, started_at + pause, refresh_count) {
             return;
         }
     }
 }
 
-/// Waits until it is time, or everybody is to be asked; `false` when nobody is to be asked any more.
-fn rest(shared: &PollerPool, slot: &mut Slot, until: Instant, round: u64) -> bool {
-    let mut orders = shared.orders();
+/// Keeps the connection alive until the time `until` has come and polling is not paused, or until a refresh is requested. Returns `false`
+/// if the pool is shutting down.
+fn wait_for_next_poll(pool: &PollerPool, slot: &mut ConnectionSlot, until: Instant, refresh_count: u64) -> bool {
+    let mut control = pool.lock_control();
     loop {
-        if orders.dismissed {
+        if control.shutting_down {
             return false;
         }
-        let left = until.saturating_duration_since(Instant::now());
-        if orders.round != round || (left.is_zero() && !orders.paused) {
+        let remaining = until.saturating_duration_since(Instant::now());
+        if control.refresh_count != refresh_count || (remaining.is_zero() && !control.paused) {
             return true;
         }
-        let pause = if orders.paused { BREATH } else { left.min(BREATH) };
-        orders = shared.changed.wait_timeout(orders, pause).unwrap_or_else(PoisonError::into_inner).0;
-        drop(orders);
-        // A connection found dead is noticed by the next look.
-        let _ = slot.open().map(|transport| transport.keep_alive());
-        orders = shared.orders();
+        let pause = if control.paused { KEEP_ALIVE_INTERVAL } else { remaining.min(KEEP_ALIVE_INTERVAL) };
+        control = pool.changed.wait_timeout(control, pause).unwrap_or_else(PoisonError::into_inner).0;
+        drop(control);
+        // A dead connection is detected by the next poll.
+        let _ = slot.transport().map(|transport| transport.keep_alive());
+        control = pool.lock_control();
     }
 }
 
-/// Connects where needed, looks, and asks the master where that is this node's turn.
-fn visit(
+/// Connects to `node` if necessary and observes it. Returns the observation, and mfsmaster's reply if this node queried it as a master node
+/// or as the fallback poller.
+fn poll_node_once(
     cluster: &Cluster,
     node: &Node,
-    connector: &dyn Connect,
-    slot: &mut Slot,
-    shared: &PollerPool,
+    connector: &dyn Connector,
+    slot: &mut ConnectionSlot,
+    pool: &PollerPool,
 ) -> (Result<NodeView, String>, Option<MasterReply>) {
     let transport = match slot.connect(connector, node) {
         Ok(transport) => transport,
-        Err(error) => return (Err(without_name(node, &error.to_string())), None),
+        Err(error) => return (Err(strip_node_prefix(node, &error.to_string())), None),
     };
-    let (view, mut word, facts) = look_at(cluster, node, transport, &survey::glance);
+    let (view, mut master_reply, facts) = observe_node(cluster, node, transport, &survey::survey_for_live_view);
     if facts.is_err() {
         return (Err(view.unreachable_reason.unwrap_or_default()), None);
     }
-    if node.is(Role::Master) {
-        if matches!(word, Some(Ok(_))) {
-            shared.orders().answered = Some(Instant::now());
+    if node.has_role(NodeRole::Master) {
+        if matches!(master_reply, Some(Ok(_))) {
+            pool.lock_control().master_responded_at = Some(Instant::now());
         }
-    } else if is_deputy(shared, node) {
-        word = Some(ask_master(cluster, &[cluster.vip.address], transport));
+    } else if try_become_fallback_poller(pool, node) {
+        master_reply = Some(query_master(cluster, &[cluster.vip.address], transport));
     }
-    (Ok(view), word)
+    (Ok(view), master_reply)
 }
 
-/// Whether this node is to ask the virtual address: no master's node had an answer lately, and no other node does it.
-fn is_deputy(shared: &PollerPool, node: &Node) -> bool {
-    let lately = shared.interval * 2 + Duration::from_secs(3);
-    let mut orders = shared.orders();
-    // At the start the masters' nodes get their time first.
-    if orders.answered.get_or_insert_with(Instant::now).elapsed() < lately {
-        orders.deputy = None;
+/// Makes `node` the one that queries the virtual IP, if no master node had a recent response and no other node has that task. Returns
+/// whether `node` has the task.
+fn try_become_fallback_poller(pool: &PollerPool, node: &Node) -> bool {
+    let max_age = pool.interval * 2 + Duration::from_secs(3);
+    let mut control = pool.lock_control();
+    // At startup, the master nodes get time to respond first.
+    if control.master_responded_at.get_or_insert_with(Instant::now).elapsed() < max_age {
+        control.fallback_poller = None;
         return false;
     }
-    match &orders.deputy {
-        Some((name, at)) if *name != node.name && at.elapsed() < lately => false,
+    match &control.fallback_poller {
+        Some((name, at)) if *name != node.name && at.elapsed() < max_age => false,
         _ => {
-            orders.deputy = Some((node.name.clone(), Instant::now()));
+            control.fallback_poller = Some((node.name.clone(), Instant::now()));
             true
         }
     }
@@ -185,13 +212,13 @@ mod tests {
 
     use super::*;
     use crate::remote::local::LocalTransport;
-    use crate::remote::{RemoteError, Target, Transport};
+    use crate::remote::{ConnectionTarget, RemoteError, Transport};
 
-    /// Every node is this machine; node4 never lets anybody in, node5 refuses, node6 breaks the program.
-    struct Here;
+    /// A connector that maps every node to this machine, except that node4 hangs, node5 refuses the connection, and node6 panics.
+    struct LocalTestConnector;
 
-    impl Connect for Here {
-        fn connect(&self, target: &Target) -> Result<Box<dyn Transport>, RemoteError> {
+    impl Connector for LocalTestConnector {
+        fn connect(&self, target: &ConnectionTarget) -> Result<Box<dyn Transport>, RemoteError> {
             match target.name.as_str() {
                 "node4" => loop {
                     thread::sleep(Duration::from_secs(60));
@@ -203,60 +230,65 @@ mod tests {
         }
     }
 
-    /// Of each node the looks that ended well, and its last failure.
-    type Seen = BTreeMap<String, (usize, Option<String>)>;
+    /// For each node, the number of successful polls and the last failure.
+    type PollCounts = BTreeMap<String, (usize, Option<String>)>;
 
-    fn collect(messages: &Receiver<Message>, within: Duration, until: impl Fn(&Seen) -> bool) -> Seen {
-        let mut seen = Seen::new();
-        let end = Instant::now() + within;
-        while Instant::now() < end && !until(&seen) {
-            if let Ok(Message::Looked(look)) = messages.recv_timeout(Duration::from_millis(100)) {
-                let of = seen.entry(look.node.clone()).or_default();
+    /// Counts the observations in `messages` until the condition `until` holds or the timeout passes.
+    fn collect_poll_counts(messages: &Receiver<DashboardMessage>, timeout: Duration, until: impl Fn(&PollCounts) -> bool) -> PollCounts {
+        let mut counts = PollCounts::new();
+        let deadline = Instant::now() + timeout;
+        while Instant::now() < deadline && !until(&counts) {
+            if let Ok(DashboardMessage::PollFinished(look)) = messages.recv_timeout(Duration::from_millis(100)) {
+                let node_counts = counts.entry(look.node.clone()).or_default();
                 match look.view {
-                    Ok(_) => of.0 += 1,
-                    Err(reason) => of.1 = Some(reason),
+                    Ok(_) => node_counts.0 += 1,
+                    Err(reason) => node_counts.1 = Some(reason),
                 }
             }
         }
-        seen
+        counts
     }
 
     #[test]
-    fn a_node_that_hangs_or_breaks_holds_up_nobody() {
-        let cluster = Arc::new(crate::step::testing::cluster());
+    fn hanging_or_panicking_node_does_not_delay_the_others() {
+        let cluster = Arc::new(crate::step::testing::reference_cluster());
         let (sender, messages) = mpsc::channel();
-        let pollers = PollerPool::start(&cluster, Arc::new(Here), 32, 1, &sender);
-        let well = ["node1", "node2", "node3", "node7", "node8"];
-        let looked = |seen: &Seen, looks| well.iter().all(|n| seen.get(*n).is_some_and(|s| s.0 >= looks));
-        let failed = |seen: &Seen| seen.contains_key("node5") && seen.contains_key("node6");
-        let seen = collect(&messages, Duration::from_secs(90), |seen| looked(seen, 2) && failed(seen));
-        assert!(looked(&seen, 2) && failed(&seen), "{seen:?}");
-        assert!(!seen.contains_key("node4"), "{seen:?}");
-        assert_eq!(seen["node5"], (0, Some("connection refused by 172.16.0.45:22".to_owned())));
-        assert_eq!(seen["node6"], (0, Some("internal error: asking it panicked".to_owned())));
+        let pollers = PollerPool::start(&cluster, Arc::new(LocalTestConnector), 32, 1, &sender);
+        let healthy_nodes = ["node1", "node2", "node3", "node7", "node8"];
+        let all_polled = |counts: &PollCounts, min_polls| healthy_nodes.iter().all(|n| counts.get(*n).is_some_and(|s| s.0 >= min_polls));
+        let failed = |counts: &PollCounts| counts.contains_key("node5") && counts.contains_key("node6");
+        let counts = collect_poll_counts(&messages, Duration::from_secs(90), |counts| all_polled(counts, 2) && failed(counts));
+        assert!(all_polled(&counts, 2) && failed(&counts), "{counts:?}");
+        assert!(!counts.contains_key("node4"), "{counts:?}");
+        assert_eq!(counts["node5"], (0, Some("connection refused by 172.16.0.45:22".to_owned())));
+        assert_eq!(counts["node6"], (0, Some("internal error: asking it panicked".to_owned())));
 
-        // Nobody is asked in a pause, whoever was being asked is told; then everybody is.
-        pollers.pause(true);
-        let quiet = (0..20).any(|_| collect(&messages, Duration::from_secs(3), |seen| looked(seen, 1)).is_empty());
+        // No poll starts during a pause, but those in progress still report. A refresh then polls every node.
+        pollers.set_paused(true);
+        let quiet = (0..20).any(|_| collect_poll_counts(&messages, Duration::from_secs(3), |counts| all_polled(counts, 1)).is_empty());
         assert!(quiet, "somebody is asked in a pause");
         pollers.refresh();
-        let seen = collect(&messages, Duration::from_secs(60), |seen| looked(seen, 1));
-        assert!(looked(&seen, 1), "{seen:?}");
-        pollers.dismiss();
+        let counts = collect_poll_counts(&messages, Duration::from_secs(60), |counts| all_polled(counts, 1));
+        assert!(all_polled(&counts, 1), "{counts:?}");
+        pollers.shut_down();
     }
 
     #[test]
-    fn one_node_asks_in_the_masters_stead() {
-        let cluster = crate::step::testing::cluster();
+    fn only_one_node_becomes_the_fallback_poller() {
+        let cluster = crate::step::testing::reference_cluster();
         let long_ago = Instant::now().checked_sub(Duration::from_secs(60)).unwrap();
-        let shared = PollerPool::new(1, 1);
-        shared.orders().answered = Some(long_ago);
+        let pool = PollerPool::new(1, 1);
+        pool.lock_control().master_responded_at = Some(long_ago);
         let node = |name: &str| cluster.node(name).unwrap();
-        assert!(is_deputy(&shared, node("node3")) && !is_deputy(&shared, node("node4")) && is_deputy(&shared, node("node3")));
-        // The deputy is gone for long: another takes its place.
-        shared.orders().deputy = Some(("node3".to_owned(), long_ago));
-        assert!(is_deputy(&shared, node("node4")));
-        shared.orders().answered = Some(Instant::now());
-        assert!(!is_deputy(&shared, node("node4")) && shared.orders().deputy.is_none());
+        assert!(
+            try_become_fallback_poller(&pool, node("node3"))
+                && !try_become_fallback_poller(&pool, node("node4"))
+                && try_become_fallback_poller(&pool, node("node3"))
+        );
+        // The fallback poller has been silent for too long, so another node replaces it.
+        pool.lock_control().fallback_poller = Some(("node3".to_owned(), long_ago));
+        assert!(try_become_fallback_poller(&pool, node("node4")));
+        pool.lock_control().master_responded_at = Some(Instant::now());
+        assert!(!try_become_fallback_poller(&pool, node("node4")) && pool.lock_control().fallback_poller.is_none());
     }
 }

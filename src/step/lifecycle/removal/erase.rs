@@ -1,21 +1,26 @@
-//! Volumes and data directories: unmounted, and erased only when the operator gave their data up.
+//! Unmounts volumes and data directories when a cluster is removed, and erases them only if the operator asked for that. The entry points
+//! are [`plan_remove_chunk_disks`] and [`plan_remove_metadata_volume`].
 
 use std::time::Duration;
 
-use super::{deletes_data, shared};
-use crate::fact::block::Probe;
-use crate::fact::drbd::IS_NINE;
-use crate::inventory::layout::moosefs as mfs;
-use crate::inventory::model::{ChunkDisk, Layout, Role};
-use crate::step::moosefs::daemon::script;
+use super::{shared_config, should_delete_data};
+use crate::fact::block::DeviceScan;
+use crate::fact::drbd::IS_DRBD9_FUNCTION;
+use crate::inventory::layout::moosefs as moosefs_layout;
+use crate::inventory::model::{ChunkDisk, DiskLayout, NodeRole};
+use crate::step::moosefs::daemon::script_command;
 use crate::step::storage::{disk, filesystem, lvm};
-use crate::step::{Action, Outcome, Refusal, View};
+use crate::step::{HostAction, StepOutcome, StepRefusal, StepView};
 
-/// Deletes a logical volume with what is on it; then its volume group, where nothing else is in it, with the physical volumes, and the
-/// partitions that mfsctl made for them: the kernel names those, because blkid before 2.24 (Enterprise Linux 7) says nothing of an empty
-/// one. The wipefs of that system does not tell the kernel that they are gone. After [`IS_NINE`] and
-/// [`disk::MARK_ERASED`].
-/// Arguments: group, volume, what it must hold, `yes` when the group is mfsctl's, and the physical volume mfsctl would make.
+/// Deletes a logical volume with its content. If its volume group is mfsctl's and is then empty, also deletes the group, its physical
+/// volumes and the partitions that mfsctl created for them.
+///
+/// Partition names are read from the kernel, because blkid before 2.24 (Enterprise Linux 7) prints nothing for an empty partition. The
+/// wipefs of that system does not notify the kernel that the partitions are gone. The script must be preceded by [`IS_DRBD9_FUNCTION`] and
+/// [`disk::MARK_ERASED_FUNCTION`].
+///
+/// Arguments: the volume group, the volume, the content type that it must have, `yes` if the group is mfsctl's, and the physical volume
+/// that mfsctl would create.
 pub const DELETE_VOLUME: &str = r#"vg=$1 lv=$2 kind=$3 own=$4 volumes=$5
 if lvs "$vg/$lv" >/dev/null 2>&1; then
   lvchange -a y "$vg/$lv" || exit
@@ -42,105 +47,129 @@ for volume in $volumes; do
   wipefs -q -a "/dev/${disk##*/}" || exit
   blockdev --rereadpt "/dev/${disk##*/}" 2>/dev/null || :
 done"#;
-/// 0 when the device `$1` has the label `$2`: names of devices change, labels of mfsctl's tell node and path.
-const LABELLED: &str = r#"[ "$(blkid -p -o value -s LABEL "$1")" = "$2" ] && ! grep -q "^$(readlink -f "$1") " /proc/mounts"#;
-/// Deletes what a chunkserver put into a directory; the file by which it is known goes last.
+/// Succeeds if the device `$1` has the label `$2` and is not mounted. Device names can change, whereas mfsctl's labels identify the node
+/// and the path.
+const CHECK_LABEL_AND_UNMOUNTED: &str =
+    r#"[ "$(blkid -p -o value -s LABEL "$1")" = "$2" ] && ! grep -q "^$(readlink -f "$1") " /proc/mounts"#;
+/// Deletes the files of a chunkserver in the directory `$1`. The files that identify it as a data directory are deleted last.
 pub const DELETE_CHUNKS: &str = r#"LC_ALL=C; export LC_ALL
 cd "$1" || exit
 [ -e .metaid ] || [ -e .lock ] || { echo "$1 has neither .metaid nor .lock: it is no data directory of a chunkserver" >&2; exit 1; }
 rm -rf --one-file-system -- [0-9A-F][0-9A-F] .chunkdb* && rm -f .lock .metaid"#;
-/// Deletes what metalogger and chunkserver keep in their own directory.
-const DELETE_NOTES: &str = r#"rm -f -- "$1"/*_ml* "$1"/*_ml_back* "$1"/chunkserverid.mfs "$1"/csstats.mfs"#;
-/// The chunkserver has stopped; somebody may still look.
+/// Deletes the files that a metalogger and a chunkserver keep in their working directory `$1`.
+const DELETE_DAEMON_STATE: &str = r#"rm -f -- "$1"/*_ml* "$1"/*_ml_back* "$1"/chunkserverid.mfs "$1"/csstats.mfs"#;
+/// Unmounts `$1` if it is mounted. It is retried, because another process may still use the directory after the chunkserver has stopped.
 const UNMOUNT: &str = r#"! mountpoint -q "$1" || umount "$1""#;
-/// Large directories take their time.
-const DELETING: Duration = Duration::from_secs(3600);
+/// Deleting a large data directory takes a long time.
+const DELETE_CHUNKS_TIMEOUT: Duration = Duration::from_secs(3600);
 
-pub fn disks(view: &View) -> Result<Outcome, Refusal> {
-    let mut actions = shared::chunk_disks(view)?;
-    actions.extend(view.node.disks.iter().flat_map(|disk| one_disk(view, disk)));
-    actions.extend(notes(view));
-    Ok(Outcome::from_actions(actions, if deletes_data(view) { "no data is left" } else { "no data directory is mounted; data stay" }))
+/// Plans `removal-disks`: removes the chunk disks from `/etc/fstab` and unmounts them. On request it also deletes the chunks and the
+/// daemons' state.
+pub fn plan_remove_chunk_disks(view: &StepView) -> Result<StepOutcome, StepRefusal> {
+    let mut actions = shared_config::fstab_disk_removal_actions(view)?;
+    actions.extend(view.node.disks.iter().flat_map(|disk| disk_removal_actions(view, disk)));
+    actions.extend(daemon_state_deletion_actions(view));
+    Ok(StepOutcome::from_actions(
+        actions,
+        if should_delete_data(view) { "no data is left" } else { "no data directory is mounted; data stay" },
+    ))
 }
 
-/// A file system that mfsctl made is unmounted, and erased where that was asked for. One that was there before stays mounted as it was
-/// found, and so does a directory of another one: only their chunks are ever deleted.
-fn one_disk(view: &View, disk: &ChunkDisk) -> Vec<Action> {
+/// Returns the actions that release one data directory.
+///
+/// A file system that mfsctl created is unmounted, and erased on request. A file system that existed before, or a plain directory on
+/// another file system, stays mounted, and at most its chunks are deleted.
+fn disk_removal_actions(view: &StepView, disk: &ChunkDisk) -> Vec<HostAction> {
     let (path, facts) = (&disk.path, view.facts);
-    let mounted = facts.mounts.at(path).is_some();
-    let made = filesystem::is_made(view.node, disk, facts);
+    let mounted = facts.mounts.mounted_at(path).is_some();
+    let formatted_by_mfsctl = filesystem::is_formatted_by_mfsctl(view.node, disk, facts);
     let mut actions = Vec::new();
-    if made && mounted {
-        actions.push(Action::wait(format!("unmount {path}"), script(UNMOUNT, &[path]), Duration::from_secs(2), Duration::from_secs(60)));
+    if formatted_by_mfsctl && mounted {
+        actions.push(HostAction::poll(
+            format!("unmount {path}"),
+            script_command(UNMOUNT, &[path]),
+            Duration::from_secs(2),
+            Duration::from_secs(60),
+        ));
     }
-    if !deletes_data(view) {
+    if !should_delete_data(view) {
         return actions;
     }
-    if !made && (mounted || disk.device.is_none()) && facts.moosefs.disks.get(path).is_some_and(|d| d.used) {
-        actions.push(Action::run(format!("DELETE the chunks in {path}"), script(DELETE_CHUNKS, &[path])).within(DELETING));
+    if !formatted_by_mfsctl && (mounted || disk.device.is_none()) && facts.moosefs.disks.get(path).is_some_and(|d| d.used) {
+        actions.push(
+            HostAction::run(format!("DELETE the chunks in {path}"), script_command(DELETE_CHUNKS, &[path]))
+                .with_timeout(DELETE_CHUNKS_TIMEOUT),
+        );
     }
     match (&disk.device, &disk.lvm) {
-        // Also when an earlier run was cut off after the volume was deleted.
-        (Some(device), Some((vg, lv))) if made || facts.blocks.lv(vg, lv).is_none() => {
-            actions.extend(delete(view, vg, lv, &disk.fs, true, device));
+        // This also covers an earlier run that was interrupted after it had deleted the volume.
+        (Some(device), Some((vg, lv))) if formatted_by_mfsctl || facts.blocks.logical_volume(vg, lv).is_none() => {
+            actions.extend(volume_deletion_action(view, vg, lv, &disk.fs, true, device));
         }
-        (Some(device), None) if made => {
-            let label = filesystem::label(&view.node.name, path);
-            let erase = Action::run(format!("ERASE {device} with the chunks on it"), ["wipefs", "-q", "-a", device]);
-            actions.push(erase.require(format!("{device} has the label {label} and is not mounted"), script(LABELLED, &[device, &label])));
+        (Some(device), None) if formatted_by_mfsctl => {
+            let label = filesystem::chunk_disk_label(&view.node.name, path);
+            let erase = HostAction::run(format!("ERASE {device} with the chunks on it"), ["wipefs", "-q", "-a", device]);
+            actions.push(erase.require(
+                format!("{device} has the label {label} and is not mounted"),
+                script_command(CHECK_LABEL_AND_UNMOUNTED, &[device, &label]),
+            ));
         }
         _ => {}
     }
     actions
 }
 
-/// Copies of the metadata, and the chunkserver's number.
-fn notes(view: &View) -> Vec<Action> {
-    if !deletes_data(view) {
+/// Returns the actions that delete the metalogger's copies of the metadata and the chunkserver's id. There are none if the data is kept.
+fn daemon_state_deletion_actions(view: &StepView) -> Vec<HostAction> {
+    if !should_delete_data(view) {
         return Vec::new();
     }
-    let delete = |what: &str, dir: &str| Action::run(format!("DELETE {what} in {dir}"), script(DELETE_NOTES, &[dir]));
-    let copies = view.node.is(Role::Metalogger) && view.facts.moosefs.metalogger.copies().next().is_some();
-    let number = view.node.is(Role::Chunkserver) && view.facts.identity.server.is_some();
-    let copies = copies.then(|| delete("the copies of the metadata", mfs::metalogger_dir(view.node)));
-    copies.into_iter().chain(number.then(|| delete("the chunkserver's number", mfs::DATA_DIR))).collect()
+    let delete = |what: &str, dir: &str| HostAction::run(format!("DELETE {what} in {dir}"), script_command(DELETE_DAEMON_STATE, &[dir]));
+    let copies = view.node.has_role(NodeRole::Metalogger) && view.facts.moosefs.metalogger.metalogger_file_names().next().is_some();
+    let has_server_id = view.node.has_role(NodeRole::Chunkserver) && view.facts.identity.server_id.is_some();
+    let copies = copies.then(|| delete("the copies of the metadata", moosefs_layout::metalogger_dir(view.node)));
+    copies.into_iter().chain(has_server_id.then(|| delete("the chunkserver's number", moosefs_layout::DATA_DIR))).collect()
 }
 
-pub fn volume(view: &View) -> Outcome {
-    let Some(storage) = &view.node.storage else { return Outcome::Unchanged("there is no metadata volume here".to_owned()) };
-    if !deletes_data(view) {
-        return Outcome::Unchanged(format!("{} stays, with the metadata on it", storage.lv_path()));
+/// Plans `removal-volume`: deletes the metadata volume if the operator asked for the data to be deleted.
+pub fn plan_remove_metadata_volume(view: &StepView) -> StepOutcome {
+    let Some(storage) = &view.node.storage else { return StepOutcome::Unchanged("there is no metadata volume here".to_owned()) };
+    if !should_delete_data(view) {
+        return StepOutcome::Unchanged(format!("{} stays, with the metadata on it", storage.lv_path()));
     }
-    let own = storage.layout != Layout::ExistingVg;
-    let action = delete(view, &storage.vg, &storage.lv, "drbd", own, &storage.disk);
-    Outcome::from_actions(action.into_iter().collect(), format!("{} is deleted", storage.lv_path()))
+    let owns_group = storage.layout != DiskLayout::ExistingVg;
+    let action = volume_deletion_action(view, &storage.vg, &storage.lv, "drbd", owns_group, &storage.disk);
+    StepOutcome::from_actions(action.into_iter().collect(), format!("{} is deleted", storage.lv_path()))
 }
 
-/// Deletes a volume, and what mfsctl made under it; none when all of that is gone.
-fn delete(view: &View, vg: &str, lv: &str, kind: &str, own: bool, device: &str) -> Option<Action> {
+/// Returns the action that deletes the logical volume `vg/lv` and, if `owns_group` is set, the LVM structures that mfsctl created for it on
+/// `device`. Returns `None` if all of that is already gone.
+fn volume_deletion_action(view: &StepView, vg: &str, lv: &str, content_type: &str, owns_group: bool, device: &str) -> Option<HostAction> {
     let blocks = &view.facts.blocks;
-    let alone = blocks.lvs.iter().all(|l| l.vg != vg || l.name == lv);
-    let group = own && alone && blocks.vg(vg).is_some();
-    let probe = blocks.probes.get(device);
-    let half = own && blocks.vg(vg).is_none() && probe.is_some_and(|probe| is_half_made(view, probe));
-    if blocks.lv(vg, lv).is_none() && !group && !half {
+    let is_only_volume = blocks.lvs.iter().all(|l| l.vg != vg || l.name == lv);
+    let deletes_group = owns_group && is_only_volume && blocks.volume_group(vg).is_some();
+    let probe = blocks.scans.get(device);
+    let is_incomplete = owns_group && blocks.volume_group(vg).is_none() && probe.is_some_and(|probe| has_incomplete_lvm_setup(view, probe));
+    if blocks.logical_volume(vg, lv).is_none() && !deletes_group && !is_incomplete {
         return None;
     }
     let partitioned = probe.is_some_and(|probe| !probe.partitions.is_empty());
     let path = probe.map_or(device, |probe| probe.path.as_str());
-    let physical = if partitioned { disk::partition(path, 1) } else { path.to_owned() };
-    let title = match (group || half, device) {
+    let physical = if partitioned { disk::partition_path(path, 1) } else { path.to_owned() };
+    let title = match (deletes_group || is_incomplete, device) {
         (true, "") => format!("DELETE volume {vg}/{lv} with everything on it, and volume group {vg}"),
         (true, _) => format!("DELETE volume {vg}/{lv} with everything on it, and volume group {vg} on {device}"),
         (false, _) => format!("DELETE volume {vg}/{lv} with everything on it"),
     };
-    let words = [vg, lv, kind, if own { "yes" } else { "no" }, &physical];
-    Some(Action::run(title, script(&format!("{IS_NINE}{}{DELETE_VOLUME}", disk::MARK_ERASED), &words)))
+    let arguments = [vg, lv, content_type, if owns_group { "yes" } else { "no" }, &physical];
+    Some(HostAction::run(title, script_command(&format!("{IS_DRBD9_FUNCTION}{}{DELETE_VOLUME}", disk::MARK_ERASED_FUNCTION), &arguments)))
 }
 
-/// What mfsctl makes on a disk before there is a volume group, or leaves there when a removal is cut off.
-fn is_half_made(view: &View, probe: &Probe) -> bool {
-    let orphan = |p: &Probe| view.facts.blocks.is_orphan(p);
-    let named = |p: &Probe| p.tags.get("PART_ENTRY_NAME").is_some_and(|name| name == lvm::PARTITION_NAME) && (p.is_empty() || orphan(p));
+/// Returns whether a disk holds only what mfsctl creates before the volume group, or what an interrupted removal leaves: an orphaned
+/// physical volume, or a single unused partition with mfsctl's name.
+fn has_incomplete_lvm_setup(view: &StepView, probe: &DeviceScan) -> bool {
+    let orphan = |p: &DeviceScan| view.facts.blocks.is_orphan_pv(p);
+    let named =
+        |p: &DeviceScan| p.tags.get("PART_ENTRY_NAME").is_some_and(|name| name == lvm::PARTITION_NAME) && (p.is_empty() || orphan(p));
     orphan(probe) || matches!(probe.partitions.as_slice(), [part] if named(part))
 }

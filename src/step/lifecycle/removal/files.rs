@@ -1,39 +1,42 @@
-//! Files of mfsctl's own: configuration, scripts, units, repositories, notes.
+//! Removes mfsctl's own files from a node: configuration, scripts, units, repositories and state. The entry point is [`plan_remove_files`].
 
 use std::time::Duration;
 
-use super::deletes_data;
-use super::shared::SHARED;
+use super::shared_config::SHARED_FILES;
+use super::should_delete_data;
 use crate::fact::HostFacts;
 use crate::fact::file::FileFact;
-use crate::inventory::layout::moosefs as mfs;
-use crate::inventory::layout::{self, PENDING_DIR, SIGNATURE, alerts, maintenance, storage, takeover as at};
+use crate::inventory::layout::moosefs as moosefs_layout;
+use crate::inventory::layout::{self, PENDING_DIR, SIGNATURE, alerts, high_availability as ha_layout, maintenance, storage};
 use crate::inventory::model::{Cluster, MooseFsSource};
 use crate::inventory::pgp;
 use crate::step::moosefs::chunk_mounts;
-use crate::step::moosefs::daemon::script;
-use crate::step::{Action, Outcome, View};
+use crate::step::moosefs::daemon::script_command;
+use crate::step::{HostAction, StepOutcome, StepView};
 
-/// What mfsctl keeps on nodes besides the files it writes from here.
-const KEPT: [&str; 11] = [
+/// What mfsctl stores on nodes in addition to the managed files that steps write.
+const STATE_PATHS: [&str; 11] = [
     storage::FORMATTING_DIR,
     maintenance::DIR,
     "/var/log/mfsctl",
     "/run/mfsctl-admin",
     "/run/mfs-ha",
-    at::PROGRAM_DIR,
+    ha_layout::PROGRAM_DIR,
     alerts::RUN_DIR,
     alerts::VAR_DIR,
-    at::WITNESS_DIR,
-    mfs::MOUNTS_DIR,
-    // Of the first release; the present HA_VRRP does its work.
+    ha_layout::WITNESS_DIR,
+    moosefs_layout::MOUNTS_DIR,
+    // Installed by the first release. `HA_VRRP` has replaced it.
     "/usr/local/sbin/mfs-ha-healthy",
 ];
 
-/// Removes files: those before the first `--` make way for what stood there before mfsctl, where that was kept; those before the
-/// second only lose their earlier versions; the others go as a whole, then directories that are empty, after a third. The notes that
-/// tell that something is left go last: where this is cut off, the next run does all of it again.
-pub const REMOVE: &str = concat!(
+/// Removes files. The arguments form four groups, separated by `--`:
+///
+/// The first group is replaced with the versions from before mfsctl if those were saved, and is deleted otherwise. The second only loses
+/// its backup copies. The third is deleted recursively. The fourth holds directories that are deleted if they are empty.
+///
+/// The state that shows that something is left is deleted last, so that the next run repeats everything after an interruption.
+pub const REMOVE_FILES_SCRIPT: &str = concat!(
     include_str!("../../../../playbooks/files/replace.sh"),
     r#"
 back() { prepare "$2" && cat -- "$1" >"$draft" && replace "$(stat -c %a -- "$1")" "$(stat -c %U:%G -- "$1")" && rm -f -- "$1"; }
@@ -59,74 +62,81 @@ if [ -d /var/lib/mfs-ha ]; then find /var/lib/mfs-ha -mindepth 1 -maxdepth 1 ! -
 rm -rf /var/lib/mfsctl/pending /var/lib/mfsctl/program /usr/local/lib/mfsctl /dev/shm/mfsctl-program-0 /var/tmp/mfsctl-program-0 && { rmdir /var/lib/mfsctl 2>/dev/null || :; }"#
 );
 
-pub fn plan(view: &View) -> Outcome {
+/// Plans `removal-files`: removes mfsctl's files, state and RPM keys, and restores the files that mfsctl had replaced.
+pub fn plan_remove_files(view: &StepView) -> StepOutcome {
     let (cluster, facts) = (view.cluster, view.facts);
-    let mut all: Vec<String> = layout::files(cluster, view.node).into_iter().filter(|path| !SHARED.contains(&path.as_str())).collect();
-    if !deletes_data(view) && chunk_mounts::has_unmanaged_mount(view) {
-        all.retain(|path| path != mfs::CHUNK_MOUNTS);
+    let mut all: Vec<String> =
+        layout::managed_files(cluster, view.node).into_iter().filter(|path| !SHARED_FILES.contains(&path.as_str())).collect();
+    if !should_delete_data(view) && chunk_mounts::has_unmanaged_mount(view) {
+        all.retain(|path| path != moosefs_layout::CHUNK_MOUNTS);
     }
     let is_file = |path: &str| facts.files.content(path).is_some();
     let signed = |path: &&String| *path != storage::YUM_BASE && facts.files.content(path).is_some_and(|text| text.contains(SIGNATURE));
     let signed: Vec<&String> = all.iter().filter(signed).collect();
-    let named: Vec<&String> = all.iter().filter(|p| is_file(p) && !signed.contains(p) && is_ours_by_name(cluster, facts, p)).collect();
-    let noted = matches!(facts.files.get(PENDING_DIR), Some(FileFact::Directory(_))) || facts.takeover.down.is_some();
-    let data: Vec<&str> = if deletes_data(view) { kept(facts) } else { Vec::new() };
-    if signed.is_empty() && named.is_empty() && !noted && data.is_empty() {
-        return Outcome::Unchanged("no file of mfsctl's is left".to_owned());
+    let named: Vec<&String> =
+        all.iter().filter(|p| is_file(p) && !signed.contains(p) && is_unsigned_managed_file(cluster, facts, p)).collect();
+    let has_state = matches!(facts.files.get(PENDING_DIR), Some(FileFact::Directory(_))) || facts.ha_agent.planned_stop.is_some();
+    let data: Vec<&str> = if should_delete_data(view) { backup_directories(facts) } else { Vec::new() };
+    if signed.is_empty() && named.is_empty() && !has_state && data.is_empty() {
+        return StepOutcome::Unchanged("no file of mfsctl's is left".to_owned());
     }
-    let mut words: Vec<&str> = signed.iter().map(|p| p.as_str()).collect();
-    words.push("--");
-    words.extend(all.iter().map(String::as_str).chain(SHARED));
-    words.push("--");
-    // DRBD's own note of the volume under it.
+    let mut arguments: Vec<&str> = signed.iter().map(|p| p.as_str()).collect();
+    arguments.push("--");
+    arguments.extend(all.iter().map(String::as_str).chain(SHARED_FILES));
+    arguments.push("--");
+    // DRBD's own record of its backing device.
     let backing = format!("/var/lib/drbd/drbd-minor-{}.lkbd", cluster.drbd.minor());
-    words.extend(named.iter().map(|p| p.as_str()).chain(KEPT).chain([backing.as_str()]).chain(data));
-    words.push("--");
-    let parents: Vec<&str> = signed.iter().filter_map(|p| p.rsplit_once('/')).map(|(dir, _)| dir).filter(|dir| is_made(dir)).collect();
-    words.extend(parents);
-    words.extend(view.node.disks.iter().filter(|d| d.device.is_some()).map(|d| d.path.as_str()));
-    words.extend(view.node.mounts.iter().map(|m| m.path.as_str()));
-    words.extend(view.node.storage.as_ref().map(|_| cluster.mount_point.as_str()));
+    arguments.extend(named.iter().map(|p| p.as_str()).chain(STATE_PATHS).chain([backing.as_str()]).chain(data));
+    arguments.push("--");
+    let parents: Vec<&str> =
+        signed.iter().filter_map(|p| p.rsplit_once('/')).map(|(dir, _)| dir).filter(|dir| is_created_by_mfsctl(dir)).collect();
+    arguments.extend(parents);
+    arguments.extend(view.node.disks.iter().filter(|d| d.device.is_some()).map(|d| d.path.as_str()));
+    arguments.extend(view.node.mounts.iter().map(|m| m.path.as_str()));
+    arguments.extend(view.node.storage.as_ref().map(|_| cluster.mount_point.as_str()));
     let count = signed.len() + named.len();
-    let mut actions: Vec<Action> = keys(facts);
+    let mut actions: Vec<HostAction> = rpm_key_removal_actions(facts);
     let title = format!("remove {count} files that mfsctl made, and its notes");
-    actions.push(Action::run(title, script(REMOVE, &words)).within(Duration::from_secs(300)));
-    Outcome::Do(actions)
+    actions.push(HostAction::run(title, script_command(REMOVE_FILES_SCRIPT, &arguments)).with_timeout(Duration::from_secs(300)));
+    StepOutcome::Actions(actions)
 }
 
-/// Directories that mfsctl made for files of its own.
-fn is_made(dir: &str) -> bool {
+/// Returns whether mfsctl creates the directory `dir` for its own files.
+fn is_created_by_mfsctl(dir: &str) -> bool {
     (dir.starts_with("/etc/systemd/system/") && dir.ends_with(".d")) || dir == "/usr/libexec/keepalived"
 }
 
-/// Files without a comment: lists, keys and stamps.
-fn is_ours_by_name(cluster: &Cluster, facts: &HostFacts, path: &str) -> bool {
+/// Returns whether a file without mfsctl's signature comment, such as a list, a key or a stamp, nevertheless belongs to mfsctl.
+fn is_unsigned_managed_file(cluster: &Cluster, facts: &HostFacts, path: &str) -> bool {
     let repositories = &cluster.repositories;
     match path {
-        at::DRBD_MODULES_LOAD => {
+        ha_layout::DRBD_MODULES_LOAD => {
             matches!(facts.files.content(path), Some("drbd\n" | "drbd\nxfs\n" | "drbd\ndrbd_transport_tcp\nxfs\n"))
         }
         alerts::CA => true,
-        // The system's own: without them it has no packages at all.
+        // This belongs to the system, which has no packages at all without it.
         storage::YUM_BASE => false,
         storage::YUM_OFFICIAL => repositories.moosefs == MooseFsSource::Official,
         storage::YUM_KEY => repositories.moosefs != MooseFsSource::Distribution,
-        // Without a mirror it belongs to the package elrepo-release, but not that of Enterprise Linux 10.
+        // Without a mirror the key belongs to the package elrepo-release, except on Enterprise Linux 10.
         storage::ELREPO_KEY => repositories.elrepo_mirror.is_some() || facts.system.os.major() >= 10,
         _ => path.contains("mfsctl"),
     }
 }
 
-/// Keys that rpm was given: packages to it, and one where two repositories have the same.
-fn keys(facts: &HostFacts) -> Vec<Action> {
+/// Returns the actions that remove the imported repository keys from rpm. rpm treats each key as a package, and a key that two repositories
+/// share is removed once.
+fn rpm_key_removal_actions(facts: &HostFacts) -> Vec<HostAction> {
     let texts = [storage::YUM_KEY, storage::ELREPO_KEY].map(|path| facts.files.content(path).unwrap_or_default());
-    let imported = facts.packages.rpm_keys.iter().filter(|key| texts.iter().any(|text| pgp::is_named(text, key)));
-    let remove = |key: &String| Action::run(format!("remove {key} from rpm"), ["rpm", "-e", "--allmatches", &format!("gpg-pubkey-{key}")]);
+    let imported = facts.packages.rpm_keys.iter().filter(|key| texts.iter().any(|text| pgp::matches_rpm_key_name(text, key)));
+    let remove =
+        |key: &String| HostAction::run(format!("remove {key} from rpm"), ["rpm", "-e", "--allmatches", &format!("gpg-pubkey-{key}")]);
     imported.map(remove).collect()
 }
 
-/// Data outside the volumes, where there are any.
-pub fn kept(facts: &HostFacts) -> Vec<&'static str> {
+/// Returns the existing directories that hold data outside the volumes: saved copies of metadata, and the configuration from before an
+/// adoption.
+pub fn backup_directories(facts: &HostFacts) -> Vec<&'static str> {
     let directory = |path: &&'static str| matches!(facts.files.get(path), Some(FileFact::Directory(_)));
-    [mfs::RESTORE_DIR, at::ADOPTED_DIR].into_iter().chain(at::HA_KEPT).filter(directory).collect()
+    [moosefs_layout::RESTORE_DIR, ha_layout::ADOPTED_DIR].into_iter().chain(ha_layout::HA_QUARANTINE_DIRS).filter(directory).collect()
 }

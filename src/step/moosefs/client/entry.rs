@@ -1,40 +1,47 @@
-//! A mount's line in /etc/fstab, and the file with its password.
+//! Builds a mount's line in `/etc/fstab` and the options file that holds its password. The entry points are [`mount_fstab_entries`] and
+//! [`options_file_actions`].
 
-use super::mark;
+use super::remount_marker;
 use crate::fact::capability;
-use crate::fact::system::{Family, Init, Os};
-use crate::inventory::layout::moosefs as layout;
-use crate::inventory::model::{Mount, MountForm};
+use crate::fact::system::{InitSystem, OsRelease, PackageFamily};
+use crate::inventory::layout::moosefs as moosefs_layout;
+use crate::inventory::model::{ClientMount, MountForm};
 use crate::inventory::secret::Secret;
 use crate::step::config::file::{self, ManagedFile};
-use crate::step::config::fstab::Entry;
-use crate::step::{Action, Refusal, View};
+use crate::step::config::fstab::FstabEntry;
+use crate::step::{HostAction, StepRefusal, StepView};
 
-/// Without a wait for the network nothing else orders a mount at boot after the loading of FUSE; mount(8) does not hand `x-` options on.
-const AFTER_FUSE: &str = "x-systemd.after=systemd-modules-load.service";
-/// libfuse before 3.14.1 refuses the mount with these. Nothing is lost without them: of FUSE no kernel notes times of access.
-const NEWER_OPTIONS: [&str; 2] = ["nodiratime", "nostrictatime"];
+/// Orders the mount at boot after the FUSE module is loaded, which nothing else does if there is no wait for the network. mount(8) does not
+/// pass `x-` options on.
+const AFTER_FUSE_OPTION: &str = "x-systemd.after=systemd-modules-load.service";
+/// The options with which libfuse before 3.14.1 refuses to mount. Omitting them loses nothing, because no kernel records access times for
+/// FUSE.
+const NEW_LIBFUSE_OPTIONS: [&str; 2] = ["nodiratime", "nostrictatime"];
 
-pub(in crate::step) fn entries(view: &View) -> Vec<Entry> {
-    view.node.mounts.iter().filter(|m| m.present).map(|m| entry(view, m, form(view, m))).collect()
+/// Returns the `/etc/fstab` entries for the node's mounts that the inventory marks as present.
+pub(in crate::step) fn mount_fstab_entries(view: &StepView) -> Vec<FstabEntry> {
+    view.node.mounts.iter().filter(|m| m.present).map(|m| mount_fstab_entry(view, m, supported_mount_form(view, m))).collect()
 }
 
-/// The form of a mount's line. `mount.moosefs` hands `_netdev` on, and a line without that and `nofail` ends a boot in emergency mode when
-/// its mount fails, as it does on a directory with files.
-fn form(view: &View, mount: &Mount) -> MountForm {
-    if view.facts.can(&capability::NETDEV_OPTION) { mount.form } else { MountForm::Classic }
+/// Returns the inventory's form for a mount's fstab line, or the classic form if the client does not support `_netdev` in the other.
+///
+/// `mount.moosefs` passes `_netdev` on. A line with neither that option nor `nofail` sends the boot into emergency mode if the mount fails,
+/// as it does on a directory that holds files.
+fn supported_mount_form(view: &StepView, mount: &ClientMount) -> MountForm {
+    if view.facts.has_capability(&capability::NETDEV_OPTION) { mount.form } else { MountForm::Classic }
 }
 
-pub(super) fn entry(view: &View, mount: &Mount, form: MountForm) -> Entry {
-    let has = |word: &str| mount.options.iter().any(|o| o == word);
+/// Builds the `/etc/fstab` entry for `mount` in the given form, with only the options that the node's software supports.
+pub(super) fn mount_fstab_entry(view: &StepView, mount: &ClientMount, form: MountForm) -> FstabEntry {
+    let has_option = |name: &str| mount.options.iter().any(|o| o == name);
     let master = &view.cluster.vip.name;
     let mut options: Vec<String> = Vec::new();
-    if !has("ro") && !has("rw") {
+    if !has_option("ro") && !has_option("rw") {
         options.push("rw".to_owned());
     }
     if form == MountForm::Classic {
         options.push(format!("mfsmaster={master}"));
-        if mount.port != layout::CLIENT_PORT {
+        if mount.port != moosefs_layout::CLIENT_PORT {
             options.push(format!("mfsport={}", mount.port));
         }
         if mount.folder != "/" {
@@ -42,88 +49,92 @@ pub(super) fn entry(view: &View, mount: &Mount, form: MountForm) -> Entry {
         }
     }
     if mount.password.is_some() {
-        options.push(format!("mfscfgfile={}", layout::mount_cfg(mount)));
+        options.push(format!("mfscfgfile={}", moosefs_layout::mount_options_path(mount)));
     }
-    let nofail = (form == MountForm::Classic && view.facts.can(&capability::NOFAIL_OPTION)).then_some("nofail");
-    // Without systemd mfsmount would get it, which does not know it.
-    let after = (view.facts.system.init == Init::Systemd).then_some(AFTER_FUSE);
-    let own = ["mfsdelayedinit", "_netdev"].into_iter().chain(after).chain(nofail);
-    options.extend(own.filter(|o| !has(o)).map(str::to_owned));
-    options.extend(mount.options.iter().filter(|option| takes(&view.facts.system.os, option)).cloned());
+    let nofail = (form == MountForm::Classic && view.facts.has_capability(&capability::NOFAIL_OPTION)).then_some("nofail");
+    // Without systemd the option would reach mfsmount, which does not know it.
+    let after = (view.facts.system.init == InitSystem::Systemd).then_some(AFTER_FUSE_OPTION);
+    let default_options = ["mfsdelayedinit", "_netdev"].into_iter().chain(after).chain(nofail);
+    options.extend(default_options.filter(|o| !has_option(o)).map(str::to_owned));
+    options.extend(mount.options.iter().filter(|option| libfuse_supports_option(&view.facts.system.os, option)).cloned());
     let (source, fs) = match form {
         MountForm::Classic => ("mfsmount".to_owned(), "fuse"),
         MountForm::Nfs => (nfs_source(master, mount), "moosefs"),
     };
-    Entry { source, target: mount.path.clone(), fs: fs.to_owned(), options: options.join(",") }
+    FstabEntry { source, target: mount.path.clone(), fs: fs.to_owned(), options: options.join(",") }
 }
 
-/// Whether the libfuse of a system takes an option.
-fn takes(os: &Os, option: &str) -> bool {
+/// Returns whether the libfuse of the operating system `os` accepts a mount option.
+fn libfuse_supports_option(os: &OsRelease, option: &str) -> bool {
     let since = match os.family() {
-        Some(Family::Apt) if os.id == "ubuntu" => 25,
-        Some(Family::Apt) => 13,
-        Some(Family::Yum | Family::Dnf) | None => 10,
+        Some(PackageFamily::Apt) if os.id == "ubuntu" => 25,
+        Some(PackageFamily::Apt) => 13,
+        Some(PackageFamily::Yum | PackageFamily::Dnf) | None => 10,
     };
-    os.major() >= since || !NEWER_OPTIONS.contains(&option)
+    os.major() >= since || !NEW_LIBFUSE_OPTIONS.contains(&option)
 }
 
-/// `HOST[:PORT]:[FOLDER]` (man mfsmount).
-fn nfs_source(master: &str, mount: &Mount) -> String {
+/// Formats the source of a mount in the NFS-like form `HOST[:PORT]:[FOLDER]` (man mfsmount).
+fn nfs_source(master: &str, mount: &ClientMount) -> String {
     let folder = if mount.folder == "/" { "" } else { mount.folder.as_str() };
-    if mount.port == layout::CLIENT_PORT { format!("{master}:{folder}") } else { format!("{master}:{}:{folder}", mount.port) }
+    if mount.port == moosefs_layout::CLIENT_PORT { format!("{master}:{folder}") } else { format!("{master}:{}:{folder}", mount.port) }
 }
 
-pub(in crate::step) fn options_files(view: &View) -> Result<Vec<Action>, Refusal> {
-    view.node.mounts.iter().filter_map(|m| options_file(view, m).transpose()).collect()
+/// Returns the actions that write or remove the options files of all the node's mounts.
+pub(in crate::step) fn options_file_actions(view: &StepView) -> Result<Vec<HostAction>, StepRefusal> {
+    view.node.mounts.iter().filter_map(|m| options_file_action(view, m).transpose()).collect()
 }
 
-fn options_file(view: &View, mount: &Mount) -> Result<Option<Action>, Refusal> {
-    let path = layout::mount_cfg(mount);
+/// Returns the action that writes the options file of a present mount with a password, or that removes the file otherwise. Returns `None`
+/// if nothing has to change.
+fn options_file_action(view: &StepView, mount: &ClientMount) -> Result<Option<HostAction>, StepRefusal> {
+    let path = moosefs_layout::mount_options_path(mount);
     match &mount.password {
         Some(password) if mount.present => {
-            let file = ManagedFile::new(path, options(mount, password));
-            file::ensure(view, file.mode(0o600).secret(password).marks(mark(&mount.path)))
+            let file = ManagedFile::new(path, render_options_file(mount, password));
+            file::ensure_file(view, file.with_mode(0o600).with_secret(password).with_marker(remount_marker(&mount.path)))
         }
         _ => {
-            let there = file::stands(view.facts, &path);
-            Ok(there.then(|| Action::run(format!("remove {path}"), ["rm", "-f", "--", &path, &format!("{path}.mfsctl-previous")])))
+            let exists = file::path_exists(view.facts, &path);
+            Ok(exists.then(|| HostAction::run(format!("remove {path}"), ["rm", "-f", "--", &path, &format!("{path}.mfsctl-previous")])))
         }
     }
 }
 
-pub(super) fn options(mount: &Mount, password: &Secret) -> String {
-    let why = "written by mfsctl. They stand here because others may read /etc/fstab.";
-    format!("# Options of {}, {why}\nmfspassword={}\n", mount.path, password.expose())
+/// Renders the content of a mount's options file, which holds its password.
+pub(super) fn render_options_file(mount: &ClientMount, password: &Secret) -> String {
+    let explanation = "written by mfsctl. They stand here because others may read /etc/fstab.";
+    format!("# Options of {}, {explanation}\nmfspassword={}\n", mount.path, password.expose())
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::{client_mounts, world};
+    use super::super::tests::{plan_both_client_steps, unconfigured_client};
     use super::*;
-    use crate::step::testing::show;
+    use crate::step::testing::render_outcome;
 
     #[test]
-    fn older_programs_get_no_option_they_do_not_know() {
-        let mut world = world();
-        let mut other = world.node("node6").mounts[0].clone();
+    fn old_clients_get_no_unsupported_options() {
+        let mut world = unconfigured_client();
+        let mut other = world.node_mut("node6").mounts[0].clone();
         (other.path, other.form) = ("/mnt/b".into(), MountForm::Nfs);
-        world.node("node6").mounts.push(other);
+        world.node_mut("node6").mounts.push(other);
         world.resurvey();
         for (name, version) in [("moosefs-client", "3.0.97-1.rhsystemd"), ("fuse", "2.9.2-11.el7")] {
-            world.installed("node6", name, version);
+            world.install_package("node6", name, version);
         }
-        let shown = show(&world.plan("node6", client_mounts));
+        let shown = render_outcome(&world.plan("node6", plan_both_client_steps));
         let nfs = shown.lines().find(|l| l.contains("mfsmount /mnt/b fuse ")).unwrap();
         assert!(nfs.contains("_netdev") && !shown.contains("nofail"), "{shown}");
     }
 
     #[test]
     fn an_option_that_only_newer_systems_take_is_left_out_on_others() {
-        let mut world = world();
-        world.node("node6").mounts[0].options = vec!["nodiratime".into()];
+        let mut world = unconfigured_client();
+        world.node_mut("node6").mounts[0].options = vec!["nodiratime".into()];
         let mut written = |version: &str| {
-            world.facts("node6").system.os.version = version.into();
-            show(&world.plan("node6", client_mounts)).contains("nodiratime")
+            world.facts_mut("node6").system.os.version = version.into();
+            render_outcome(&world.plan("node6", plan_both_client_steps)).contains("nodiratime")
         };
         assert!(!written("12") && written("13"));
     }

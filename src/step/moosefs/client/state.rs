@@ -1,80 +1,88 @@
-//! What a client has mounted, compared with the inventory: from which master, with which password, and whether it is served.
+//! Compares a client's current mounts with the inventory: their master, their password and whether they are served. Start with
+//! [`is_mount_served`].
 
-use super::entry::options;
-use super::{mark, upgrade_mark};
+use super::entry::render_options_file;
+use super::{remount_marker, upgrade_marker};
 use crate::fact::HostFacts;
-use crate::fact::mount::Mounted;
-use crate::inventory::layout::moosefs as layout;
-use crate::inventory::model::{Cluster, Mount, Node};
+use crate::fact::mount::MountEntry;
+use crate::inventory::layout::moosefs as moosefs_layout;
+use crate::inventory::model::{ClientMount, Cluster, Node};
 use crate::step::config::fstab;
 use crate::step::{ClusterState, facts_of};
 
-/// Mounts that an upgrade took away and that do not serve since. What a person unmounted is not among them.
-pub fn lost<'a>(node: &'a Node, facts: &HostFacts) -> Vec<&'a str> {
-    let serves = |path: &str| facts.client_mount(path).is_some() && !matches!(facts.moosefs.answers.get(path), Some(None));
-    let wanted = node.mounts.iter().filter(|m| m.present).map(|m| m.path.as_str());
-    wanted.filter(|path| facts.pending.contains(&upgrade_mark(path)) && !serves(path)).collect()
+/// Returns the mount points that an upgrade unmounted and that have not worked since. Mounts that an administrator unmounted are not
+/// included.
+pub fn mounts_lost_in_upgrade<'a>(node: &'a Node, facts: &HostFacts) -> Vec<&'a str> {
+    let is_responding = |path: &str| facts.client_mount(path).is_some() && !matches!(facts.moosefs.mount_space.get(path), Some(None));
+    let present_paths = node.mounts.iter().filter(|m| m.present).map(|m| m.path.as_str());
+    present_paths.filter(|path| facts.pending.contains(&upgrade_marker(path)) && !is_responding(path)).collect()
 }
 
-/// Whether what is mounted is what is wanted there. By the virtual address itself it is of the same master: one in use stays.
-pub(super) fn is_from(cluster: &Cluster, mount: &Mount, at: &Mounted) -> bool {
+/// Returns whether `mounted` comes from the master, port and directory that `mount` specifies. The virtual IP counts as the same master as
+/// its name, so such a mount is left alone.
+pub(super) fn has_expected_source(cluster: &Cluster, mount: &ClientMount, mounted: &MountEntry) -> bool {
     let masters = [cluster.vip.name.clone(), cluster.vip.address.to_string()].map(|master| format!("{master}:{}", mount.port));
-    at.moosefs_master().is_some_and(|from| masters.iter().any(|master| from == *master))
-        && at.moosefs_folder().is_none_or(|folder| folder == mount.folder)
+    mounted.moosefs_master().is_some_and(|from| masters.iter().any(|master| from == *master))
+        && mounted.moosefs_subdirectory().is_none_or(|folder| folder == mount.folder)
 }
 
-/// Whether the master serves a mount, at whichever address it sees the client. One that it refuses answers too, with a size of nothing,
-/// and so does each one while there is no chunkserver.
-pub fn is_served(cluster: &Cluster, mount: &Mount, facts: &HostFacts) -> bool {
-    let space = facts.moosefs.answers.get(&mount.path).copied().flatten();
+/// Returns whether this cluster's master serves the mount, whichever address it sees the client at.
+///
+/// The mount must report a size above zero, because a mount that the master refuses responds too, with a size of zero. So does every mount
+/// while there is no chunkserver.
+pub fn is_mount_served(cluster: &Cluster, mount: &ClientMount, facts: &HostFacts) -> bool {
+    let space = facts.moosefs.mount_space.get(&mount.path).copied().flatten();
     // The master of another cluster may have the same name.
     let mut masters = facts.moosefs.masters.get(&mount.port).into_iter().flatten();
     space.is_some_and(|space| space.total > 0)
         && masters.all(|master| *master == cluster.vip.address)
-        && facts.client_mount(&mount.path).is_some_and(|at| is_from(cluster, mount, at))
+        && facts.client_mount(&mount.path).is_some_and(|mounted| has_expected_source(cluster, mount, mounted))
 }
 
-/// Whether what is mounted on that mount point of a client was mounted with this folder, as /etc/fstab has it.
-pub fn was_mounted_with(facts: &HostFacts, path: &str, folder: &str) -> bool {
-    // A detached mount lives on for programs that use it. One that is still to be mounted again has the folder of an earlier line.
-    if facts.client_mount(path).is_none() || facts.pending.contains(&mark(path)) {
+/// Returns whether the current mount at `path` was mounted from the MooseFS directory `directory`, judging by its line in `/etc/fstab`.
+pub fn was_mounted_with_directory(facts: &HostFacts, path: &str, directory: &str) -> bool {
+    // A detached mount lives on for the programs that use it. A mount that awaits a remount still has the directory of an earlier line.
+    if facts.client_mount(path).is_none() || facts.pending.contains(&remount_marker(path)) {
         return false;
     }
-    let entry = facts.files.content(layout::FSTAB).and_then(|text| fstab::ours(text, path));
+    let entry = facts.files.content(moosefs_layout::FSTAB).and_then(|text| fstab::find_managed_entry(text, path));
     entry.is_some_and(|entry| {
         let of_source = entry.source.rsplit(':').next();
-        of_source == Some(folder) || entry.options.split(',').any(|option| option.strip_prefix("mfssubfolder=") == Some(folder))
+        of_source == Some(directory) || entry.options.split(',').any(|option| option.strip_prefix("mfssubfolder=") == Some(directory))
     })
 }
 
-/// Whether nothing on a client is mounted there with an earlier password; `false` where nobody could look.
-pub(in crate::step) fn is_settled(state: &ClusterState, node: &Node, mount: &Mount) -> bool {
+/// Returns whether `mount` on `node` is either unmounted or mounted with the inventory's password. Returns `false` if the node was not
+/// surveyed.
+pub(in crate::step) fn has_no_outdated_password(state: &ClusterState, node: &Node, mount: &ClientMount) -> bool {
     let Some(facts) = facts_of(state, &node.name) else { return false };
-    let wanted = mount.password.as_ref().map(|password| options(mount, password));
-    let has_it = facts.files.content(&layout::mount_cfg(mount)) == wanted.as_deref() && !facts.pending.contains(&mark(&mount.path));
-    facts.client_mount(&mount.path).is_none() || has_it
+    let expected = mount.password.as_ref().map(|password| render_options_file(mount, password));
+    let uses_current_password = facts.files.content(&moosefs_layout::mount_options_path(mount)) == expected.as_deref()
+        && !facts.pending.contains(&remount_marker(&mount.path));
+    facts.client_mount(&mount.path).is_none() || uses_current_password
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::tests::settled;
+    use super::super::tests::provisioned_client;
     use super::*;
-    use crate::step::testing::World;
+    use crate::step::testing::StepFixture;
 
     #[test]
-    fn a_mount_that_an_upgrade_took_away_is_told_from_one_that_a_person_did() {
-        let mut world = settled();
-        let mounted = world.facts("node6").mounts.mounted.clone();
-        let lost = |world: &World| super::lost(world.cluster.node("node6").unwrap(), world.view("node6").facts).len();
-        world.facts("node6").mounts.mounted.clear();
+    fn only_mounts_unmounted_by_an_upgrade_count_as_lost() {
+        let mut world = provisioned_client();
+        let mounted = world.facts_mut("node6").mounts.mounted.clone();
+        let lost =
+            |world: &StepFixture| super::mounts_lost_in_upgrade(world.cluster.node("node6").unwrap(), world.view("node6").facts).len();
+        world.facts_mut("node6").mounts.mounted.clear();
         assert_eq!(lost(&world), 0, "by a person");
-        world.facts("node6").pending.insert(upgrade_mark("/mnt/mfs"));
+        world.facts_mut("node6").pending.insert(upgrade_marker("/mnt/mfs"));
         assert_eq!(lost(&world), 1);
-        world.facts("node6").mounts.mounted = mounted;
+        world.facts_mut("node6").mounts.mounted = mounted;
         assert_eq!(lost(&world), 0, "it is back");
-        world.facts("node6").moosefs.answers.insert("/mnt/mfs".into(), None);
+        world.facts_mut("node6").moosefs.mount_space.insert("/mnt/mfs".into(), None);
         assert_eq!(lost(&world), 1, "it does not answer");
-        world.node("node6").mounts[0].present = false;
+        world.node_mut("node6").mounts[0].present = false;
         assert_eq!(lost(&world), 0, "it is not wanted any more");
     }
 }

@@ -1,31 +1,37 @@
-//! Metadata on the backing volume, and the resource brought up on it.
+//! Steps that create DRBD's metadata on the backing volume and bring the resource up. The entry points are [`plan_create_metadata`] and
+//! [`plan_up`].
 
 use std::time::Duration;
 
-use super::{MAKE_EQUAL, take_down, unequal, with_state};
+use super::{UNEQUAL_SIZES_REMEDY, drbd_state_command, take_down_action, unequal_sizes_refusal};
 use crate::fact::HostFacts;
-use crate::fact::drbd::{Backing, IS_NINE};
-use crate::fact::drbd_status::{Connection, Disk, DrbdRole};
-use crate::inventory::layout::takeover as at;
+use crate::fact::drbd::{BackingContent, IS_DRBD9_FUNCTION};
+use crate::fact::drbd_status::{DrbdConnectionState, DrbdDataState, DrbdResourceRole};
+use crate::inventory::layout::high_availability as ha_layout;
 use crate::inventory::model::{Cluster, MasterStorage, Node};
-use crate::step::storage::disk::{self, FormatCheck, format_command};
-use crate::step::storage::lvm::NEW_VOLUME;
-use crate::step::{Action, Outcome, Refusal, View, is_primary};
+use crate::step::storage::disk::{self, FormatCheck, checked_format_command};
+use crate::step::storage::lvm::NEW_DRBD_VOLUME_TAG;
+use crate::step::{HostAction, StepOutcome, StepRefusal, StepView, is_primary};
 
-/// What to do where the disk with the newest metadata is gone: on a new one the other master's older data would be copied, and served.
-pub const FIND_DISK: &str = "bring back the disk that is missing, then reboot its machine: that disk has the newest metadata; if it is \
+/// The remedy if the disk with the newest MooseFS metadata is missing. The peer's older data would be copied to a new disk, and then
+/// served.
+pub const MISSING_DISK_REMEDY: &str = "bring back the disk that is missing, then reboot its machine: that disk has the newest metadata; if it is \
                              lost, `mfsctl restore-meta --list` shows who has a copy: restore that before you use a new disk";
 
-/// Longest time two peers may take to find each other: both bring up LVM and DRBD on slow machines.
-const CONNECT_WITHIN: Duration = Duration::from_secs(45);
+/// Timeout for the two peers to connect. It allows for both bringing up LVM and DRBD on slow machines.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(45);
 
-/// 0 when nothing at all lies on the volume `$1`; `blkid` gives 2 then, and also when it cannot read. After [`IS_NINE`].
-pub(super) const BLANK: &str =
+/// Shell check that succeeds if the volume `$1` is readable and has no signature at all. `blkid` exits with 2 in that case, but also if it
+/// cannot read the volume. It must follow [`IS_DRBD9_FUNCTION`].
+pub(super) const BLANK_VOLUME_CHECK: &str =
     r#"test -b "$1" && test -r "$1" || exit 1; blkid -p "$1" >/dev/null; test $? -eq 2 || exit 1; is_nine "$1"; test $? -eq 1"#;
-/// 0 when the volume holds nothing or DRBD's own metadata; else says what. DRBD itself wants the first 68 KiB to be zero: a new volume
-/// of ours has in them what an earlier one left there, and nobody's data; so it is with metadata of DRBD 9 that `lvcreate` did not know.
-/// After [`IS_NINE`].
-const NOTHING_FOREIGN: &str = r#"
+/// Script that succeeds if the volume `$1` is empty or has DRBD's own metadata, and otherwise reports what it holds. It must follow
+/// [`IS_DRBD9_FUNCTION`].
+///
+/// DRBD requires the first 68 KiB to be zero. On a volume that mfsctl has just created (it has the LVM tag `$2`), they hold only the
+/// leftovers of an earlier volume, so the script zeroes them. It does the same with leftover metadata of DRBD 9, which `lvcreate` did not
+/// recognise.
+const NO_FOREIGN_DATA_SCRIPT: &str = r#"
 test -b "$1" || { echo "$1: no such block device" >&2; exit 1; }
 found=$(blkid -p -o value -s TYPE -s PTTYPE "$1"); status=$?
 if [ "$found" != drbd ] && is_nine "$1"; then
@@ -45,102 +51,129 @@ drbd) exit 0 ;;
 esac
 echo "$1 holds $found: nothing is written over it" >&2
 exit 1"#;
-/// Makes the metadata; from then on the volume is no new one.
-const MAKE: &str = r#"drbdadm create-md "$1" </dev/null || exit
+/// Creates DRBD's metadata for resource `$1`, and then removes the tag `$3`, which marks a new volume, from the volume `$2`.
+const CREATE_METADATA_SCRIPT: &str = r#"drbdadm create-md "$1" </dev/null || exit
 ! lvs --noheadings -o lv_tags "$2" | grep -qw "$3" || lvchange -q --deltag "$3" "$2""#;
 
-pub fn metadata(view: &View) -> Outcome {
-    let Some(storage) = &view.node.storage else { return Outcome::refused("no storage in the inventory", "give the master a disk") };
+/// Plans the step `drbd-metadata`, which creates DRBD's metadata on the backing volume if that is empty.
+///
+/// Refuses if the volume holds anything else, if this master has lost the disk with the newest data, if the peer's state is unknown, or if
+/// the volumes differ in size.
+pub fn plan_create_metadata(view: &StepView) -> StepOutcome {
+    let Some(storage) = &view.node.storage else { return StepOutcome::refused("no storage in the inventory", "give the master a disk") };
     let (lv, resource) = (storage.lv_path(), &view.cluster.drbd.resource);
     match &view.facts.drbd.backing {
-        Backing::Drbd => return Outcome::Unchanged(format!("{lv} has DRBD metadata")),
-        // A volume that was extended and not yet resized by DRBD has the metadata where it ended before, and looks like its content.
-        Backing::Other(_) | Backing::Unreadable if attached(view.cluster, view.facts) => {
-            return Outcome::Unchanged(format!("DRBD uses {lv}"));
+        BackingContent::Drbd => return StepOutcome::Unchanged(format!("{lv} has DRBD metadata")),
+        // If a volume was extended and DRBD has not resized it yet, the metadata are still at its old end, so it is identified by its
+        // content.
+        BackingContent::Other(_) | BackingContent::Unreadable if is_disk_attached(view.cluster, view.facts) => {
+            return StepOutcome::Unchanged(format!("DRBD uses {lv}"));
         }
-        Backing::Unreadable => {
-            return Outcome::refused(format!("the disk of {lv} does not answer"), "run this again; if it stays so, replace the disk");
+        BackingContent::Unreadable => {
+            return StepOutcome::refused(format!("the disk of {lv} does not answer"), "run this again; if it stays so, replace the disk");
         }
-        Backing::Other(what) => {
-            // So does a volume look that was extended, and whose own metadata DRBD does not find since.
-            let look = match what.as_str() {
+        BackingContent::Other(content) => {
+            // An extended volume on which DRBD no longer finds its metadata looks the same.
+            let advice = match content.as_str() {
                 "xfs" => "check what it is: after an interrupted `mfsctl grow` it is the cluster's metadata (`mfsctl docs grow`)",
                 _ => "check what it is",
             };
-            return Outcome::refused(
-                format!("{lv} has {what}, which does not belong to DRBD"),
-                format!("{look}; if you do not need it, run `wipefs -a {lv}` there, then `mfsctl provision` again"),
+            return StepOutcome::refused(
+                format!("{lv} has {content}, which does not belong to DRBD"),
+                format!("{advice}; if you do not need it, run `wipefs -a {lv}` there, then `mfsctl provision` again"),
             );
         }
-        Backing::Absent | Backing::Blank => {}
+        BackingContent::Absent | BackingContent::Blank => {}
     }
-    if has_lost_newest(view) {
+    if has_lost_authoritative_data(view) {
         let (name, peer) = (&view.node.name, &view.cluster.peer(view.node).name);
-        return Outcome::refused(format!("{name} served alone until it lost its disk: the data of {peer} may be older"), FIND_DISK);
+        return StepOutcome::refused(
+            format!("{name} served alone until it lost its disk: the data of {peer} may be older"),
+            MISSING_DISK_REMEDY,
+        );
     }
-    if let Some(refusal) = super::sync::unseen_peer(view).or_else(|| unequal(view)) {
-        return Outcome::Refused(refusal);
+    if let Some(refusal) = super::sync::unknown_peer_refusal(view).or_else(|| unequal_sizes_refusal(view)) {
+        return StepOutcome::Refused(refusal);
     }
-    let (foreign, blank) = (format!("{IS_NINE}{NOTHING_FOREIGN}"), format!("{IS_NINE}{BLANK}"));
-    let make = format_command(&lv, FormatCheck::UsersAndData, ["sh", "-c", MAKE, "mfsctl", resource, &lv, NEW_VOLUME]);
+    let (foreign, blank) = (format!("{IS_DRBD9_FUNCTION}{NO_FOREIGN_DATA_SCRIPT}"), format!("{IS_DRBD9_FUNCTION}{BLANK_VOLUME_CHECK}"));
+    let create = checked_format_command(
+        &lv,
+        FormatCheck::UsersAndData,
+        ["sh", "-c", CREATE_METADATA_SCRIPT, "mfsctl", resource, &lv, NEW_DRBD_VOLUME_TAG],
+    );
     let actions = [
-        activate(storage),
-        Action::run(format!("check that {lv} has no other data"), ["sh", "-c", &foreign, "mfsctl", &lv, NEW_VOLUME]),
-        Action::run(format!("make DRBD metadata on {lv}"), make).only_if(format!("{lv} is empty"), ["sh", "-c", &blank, "mfsctl", &lv]),
+        activate_volume_action(storage),
+        HostAction::run(format!("check that {lv} has no other data"), ["sh", "-c", &foreign, "mfsctl", &lv, NEW_DRBD_VOLUME_TAG]),
+        HostAction::run(format!("make DRBD metadata on {lv}"), create)
+            .only_if(format!("{lv} is empty"), ["sh", "-c", &blank, "mfsctl", &lv]),
     ];
-    give_up_content(view, &lv).map_or_else(Outcome::Refused, |first| Outcome::Do(first.into_iter().chain(actions).collect()))
+    discard_foreign_content(view, &lv)
+        .map_or_else(StepOutcome::Refused, |erase_action| StepOutcome::Actions(erase_action.into_iter().chain(actions).collect()))
 }
 
-/// Refuses a volume that somebody else made and that is in use or has data. With `--overwrite`, the action tags it as a new volume, whose
-/// content is nobody's.
-fn give_up_content(view: &View, lv: &str) -> Result<Option<Action>, Refusal> {
-    let probe = view.facts.blocks.probes.get(lv).filter(|probe| !probe.users.is_empty() || probe.foreign_data.is_some());
+/// Returns the action that tags a foreign volume with raw data as new, which allows its content to be overwritten. Returns `None` if the
+/// volume has no such data and is not in use.
+///
+/// # Errors
+/// Refuses if the volume is in use, or has data and was not named in `--overwrite`.
+fn discard_foreign_content(view: &StepView, lv: &str) -> Result<Option<HostAction>, StepRefusal> {
+    let probe = view.facts.blocks.scans.get(lv).filter(|probe| !probe.users.is_empty() || probe.foreign_data.is_some());
     let Some(probe) = probe else { return Ok(None) };
-    disk::make_way(view, lv, probe)?;
-    let title = format!("ERASE {lv}, which has {}", disk::contents(view, probe).join("; "));
-    let tag = Action::run(title, ["lvchange", "-q", "--addtag", NEW_VOLUME, lv]);
-    Ok(Some(tag.require(format!("{lv} is not in use"), disk::idle_guard(lv))))
+    disk::erase_disk_if_allowed(view, lv, probe)?;
+    let title = format!("ERASE {lv}, which has {}", disk::describe_contents(view, probe).join("; "));
+    let tag = HostAction::run(title, ["lvchange", "-q", "--addtag", NEW_DRBD_VOLUME_TAG, lv]);
+    Ok(Some(tag.require(format!("{lv} is not in use"), disk::unused_device_guard(lv))))
 }
 
-fn activate(storage: &MasterStorage) -> Action {
+/// Returns the action that activates the logical volume. It is skipped if the volume is active.
+fn activate_volume_action(storage: &MasterStorage) -> HostAction {
     let (lv, vg_lv) = (storage.lv_path(), format!("{}/{}", storage.vg, storage.lv));
-    Action::run(format!("activate {vg_lv}"), ["lvchange", "-ay", &vg_lv]).only_if("it is inactive", ["test", "!", "-b", &lv])
+    HostAction::run(format!("activate {vg_lv}"), ["lvchange", "-ay", &vg_lv]).only_if("it is inactive", ["test", "!", "-b", &lv])
 }
 
-/// Whether a master's volume is there, and only not active yet.
-fn is_inactive(master: &Node, facts: &HostFacts) -> bool {
-    let lv = master.storage.as_ref().and_then(|storage| facts.blocks.lv(&storage.vg, &storage.lv));
-    facts.drbd.backing == Backing::Absent && lv.is_some()
+/// Returns whether a master's logical volume exists but is not active yet.
+fn is_volume_inactive(master: &Node, facts: &HostFacts) -> bool {
+    let lv = master.storage.as_ref().and_then(|storage| facts.blocks.logical_volume(&storage.vg, &storage.lv));
+    facts.drbd.backing == BackingContent::Absent && lv.is_some()
 }
 
-/// Whether a master's volume was in use before.
-pub fn has_data(master: &Node, facts: &HostFacts) -> bool {
-    !facts.drbd.is_fresh() || is_inactive(master, facts)
+/// Returns whether a master's volume has been used before. An inactive volume cannot be inspected, and counts as used.
+pub fn may_have_data(master: &Node, facts: &HostFacts) -> bool {
+    !facts.drbd.is_fresh() || is_volume_inactive(master, facts)
 }
 
-/// Whether the newest data were on a disk of a master that is gone: it still holds the votes, or its note says so, after a power cut.
-pub fn lacks_newest(master: &Node, facts: &HostFacts) -> bool {
-    let is_gone = matches!(facts.drbd.backing, Backing::Absent | Backing::Blank) && !is_inactive(master, facts);
-    is_gone && (facts.takeover.holding || facts.takeover.newest)
+/// Returns whether a master had the newest data on a volume that is now missing or blank. That it had them shows in the votes that it still
+/// holds or, after a power cut, in its persistent state.
+pub fn is_newest_disk_missing(master: &Node, facts: &HostFacts) -> bool {
+    let is_gone = matches!(facts.drbd.backing, BackingContent::Absent | BackingContent::Blank) && !is_volume_inactive(master, facts);
+    is_gone && (facts.ha_agent.holds_votes || facts.ha_agent.has_newest_data)
 }
 
-/// The same, as long as these data count. That is over where a person let the other one's count, which has the votes or serves then, and
-/// where that one has none either.
-fn has_lost_newest(view: &View) -> bool {
+/// Returns whether this master has lost the disk with the newest data (see [`is_newest_disk_missing`]) and these data still matter.
+///
+/// They no longer matter once the operator has made the peer's data authoritative, so that the peer holds the votes or serves, or if the
+/// peer has no data either.
+fn has_lost_authoritative_data(view: &StepView) -> bool {
     let peer = view.cluster.peer(view.node);
-    let serves = |facts: &HostFacts| is_primary(view.cluster, view.state, &peer.name) && facts.moosefs.runs("mfsmaster");
-    let is_over = view.peer_facts().is_some_and(|facts| facts.takeover.holding || serves(facts) || !has_data(peer, facts));
-    lacks_newest(view.node, view.facts) && !is_over
+    let peer_serves = |facts: &HostFacts| is_primary(view.cluster, view.state, &peer.name) && facts.moosefs.is_running("mfsmaster");
+    let is_superseded =
+        view.peer_facts().is_some_and(|facts| facts.ha_agent.holds_votes || peer_serves(facts) || !may_have_data(peer, facts));
+    is_newest_disk_missing(view.node, view.facts) && !is_superseded
 }
 
-/// Whether the kernel has the volume attached: then its metadata was found.
-pub(super) fn attached(cluster: &Cluster, facts: &HostFacts) -> bool {
+/// Returns whether DRBD has the backing volume attached, which proves that it found its metadata there.
+pub(super) fn is_disk_attached(cluster: &Cluster, facts: &HostFacts) -> bool {
     let resource = facts.drbd.resource(cluster);
-    resource.is_some_and(|r| !matches!(r.disk, Disk::Diskless | Disk::DUnknown | Disk::Failed | Disk::Attaching | Disk::Detaching))
+    resource.is_some_and(|r| {
+        !matches!(
+            r.disk,
+            DrbdDataState::Diskless | DrbdDataState::DUnknown | DrbdDataState::Failed | DrbdDataState::Attaching | DrbdDataState::Detaching
+        )
+    })
 }
 
-/// 0 when connected; says why not otherwise.
-const CONNECTED: &str = r#"
+/// Shell check that succeeds if the resource is connected, and otherwise prints the reason.
+const CONNECTED_CHECK: &str = r#"
 line=$(state "$1" "$2")
 case $line in
 cs:Connected*|cs:Sync*|cs:Verify*|cs:PausedSync*|cs:WFBitMap*|cs:WFSyncUUID*|cs:StartingSync*|cs:Ahead*|cs:Behind*) exit 0 ;;
@@ -149,88 +182,104 @@ esac
 echo "not connected: ${line:-the resource is not up}" >&2
 exit 1"#;
 
-pub fn up(view: &View) -> Outcome {
-    if let Some(refusal) = unequal(view) {
-        return Outcome::Refused(refusal);
+/// Plans the step `drbd-up`, which brings the resource up, or applies a changed configuration, with `drbdadm adjust`.
+///
+/// Refuses if the volumes differ in size, if this node is a diskless Primary, or if the kernel dropped the connection for a reason that
+/// reconnecting does not fix.
+pub fn plan_up(view: &StepView) -> StepOutcome {
+    if let Some(refusal) = unequal_sizes_refusal(view) {
+        return StepOutcome::Refused(refusal);
     }
-    let adjust = view.pending.contains(at::MARK_ADJUST);
+    let needs_adjust = view.pending_markers.contains(ha_layout::DRBD_ADJUST_MARKER);
     let name = &view.cluster.drbd.resource;
     let resource = view.facts.drbd.resource(view.cluster);
     let mut actions = Vec::new();
     if let Some(resource) = resource {
-        let alone = !resource.connection.is_connected();
-        if resource.disk == Disk::Diskless && resource.role == DrbdRole::Primary {
-            return Outcome::refused(
+        let is_disconnected = !resource.connection.is_connected();
+        if resource.disk == DrbdDataState::Diskless && resource.role == DrbdResourceRole::Primary {
+            return StepOutcome::refused(
                 format!("resource {name} is Primary without a disk: the disk was detached after an I/O error"),
                 "it steps down by itself unless the takeover is paused, even if the other master cannot take over (`mfsctl ha status`); \
                  then replace the disk (`mfsctl docs replace master disk`)",
             );
         }
-        if !alone && !adjust && resource.disk != Disk::Diskless {
-            return Outcome::Unchanged(format!("{}, {}/{}", resource.connection, resource.disk, resource.peer_disk));
+        if !is_disconnected && !needs_adjust && resource.disk != DrbdDataState::Diskless {
+            return StepOutcome::Unchanged(format!("{}, {}/{}", resource.connection, resource.disk, resource.peer_disk));
         }
-        if resource.connection == Connection::StandAlone
-            && !adjust
-            && let Some(outcome) = refused_by_kernel(view)
+        if resource.connection == DrbdConnectionState::StandAlone
+            && !needs_adjust
+            && let Some(outcome) = standalone_refusal(view)
         {
             return outcome;
         }
-        // An attempt without metadata leaves it configured but empty, and `adjust` alone does not fix that.
-        if alone && resource.disk == Disk::Diskless {
-            actions.push(take_down(view.cluster, "drbdadm"));
+        // An attempt without metadata leaves the resource configured but diskless, and `adjust` alone does not fix that.
+        if is_disconnected && resource.disk == DrbdDataState::Diskless {
+            actions.push(take_down_action(view.cluster, "drbdadm"));
         }
     }
-    actions.extend(view.node.storage.as_ref().filter(|_| view.facts.drbd.backing == Backing::Absent).map(activate));
-    actions.push(Action::run(format!("bring up resource {name}"), ["drbdadm", "adjust", name]).clears(at::MARK_ADJUST));
-    Outcome::Do(actions)
+    actions.extend(view.node.storage.as_ref().filter(|_| view.facts.drbd.backing == BackingContent::Absent).map(activate_volume_action));
+    actions.push(
+        HostAction::run(format!("bring up resource {name}"), ["drbdadm", "adjust", name]).clears_marker(ha_layout::DRBD_ADJUST_MARKER),
+    );
+    StepOutcome::Actions(actions)
 }
 
-/// Plans `drbd-connected`, for when both sides are up.
-pub fn connected(view: &View) -> Outcome {
+/// Plans the step `drbd-connected`, which waits until the resource is connected once both sides are up. It does not wait for a peer that
+/// could not be surveyed.
+pub fn plan_wait_connected(view: &StepView) -> StepOutcome {
     let name = &view.cluster.drbd.resource;
     if let Some(resource) = view.facts.drbd.resource(view.cluster).filter(|r| r.connection.is_connected()) {
-        return Outcome::Unchanged(resource.connection.to_string());
+        return StepOutcome::Unchanged(resource.connection.to_string());
     }
     if view.peer_facts().is_none() {
-        return Outcome::Unchanged("the state of the other master is not known: not waiting for it".to_owned());
+        return StepOutcome::Unchanged("the state of the other master is not known: not waiting for it".to_owned());
     }
-    let wait = with_state(view.cluster, CONNECTED);
-    Outcome::Do(vec![Action::wait(format!("wait until resource {name} is connected"), wait, Duration::from_secs(1), CONNECT_WITHIN)])
+    let wait = drbd_state_command(view.cluster, CONNECTED_CHECK);
+    StepOutcome::Actions(vec![HostAction::poll(
+        format!("wait until resource {name} is connected"),
+        wait,
+        Duration::from_secs(1),
+        CONNECT_TIMEOUT,
+    )])
 }
 
-/// What the kernel's log says of a connection it gave up. Different secrets are no reason: both sides get the same one in this run.
-fn refused_by_kernel(view: &View) -> Option<Outcome> {
-    let last = view.facts.drbd.kernel_log.last()?;
+/// Returns a refusal that explains, from the kernel's log, why DRBD dropped the connection. Returns `None` if the log shows no known cause
+/// or connecting again can succeed.
+///
+/// Differing secrets are no obstacle while the peer is reachable, because this run writes the same secret on both sides.
+fn standalone_refusal(view: &StepView) -> Option<StepOutcome> {
+    let last_log_line = view.facts.drbd.kernel_log.last()?;
     let peer = view.peer_facts();
-    // A volume that is new since, or has new metadata, is never refused: DRBD gives it everything from the other side. If a volume with data
-    // only looks new, because it is not active yet, DRBD itself refuses it again.
+    // A side whose volume or metadata are new since then is never rejected: DRBD gives it a full copy of the other side. If a volume with
+    // data only looks new because it is not active yet, DRBD itself rejects it again.
     if view.facts.drbd.is_fresh() || peer.is_some_and(|facts| facts.drbd.is_fresh()) {
         return None;
     }
-    let (what, fix) = if ["Authentication of peer failed", "cram-hmac", "AuthChallenge"].iter().any(|words| last.contains(words)) {
-        // The kernel does not try again by itself.
-        if peer.is_some() {
-            return None;
-        }
-        (
-            "the peers have different shared secrets",
-            "make the other master reachable: `mfsctl provision` writes the same drbd.secret on both",
-        )
-    } else if last.contains("disk size is too small") {
-        ("the peer's volume is smaller", MAKE_EQUAL)
-    } else if last.contains("Split-Brain") {
-        (
-            "SPLIT BRAIN: both sides have changes that the other lacks",
-            "mfsctl does not overwrite anything here: compare both sides with `mfsctl split-brain show`",
-        )
-    } else if last.to_lowercase().contains("unrelated data") {
-        (
-            "the peers have unrelated data: one side belongs to another cluster or was recreated",
-            "find out which one has this cluster's metadata (`mfsctl split-brain show`), then keep that one with `mfsctl split-brain \
+    let (cause, fix) =
+        if ["Authentication of peer failed", "cram-hmac", "AuthChallenge"].iter().any(|phrase| last_log_line.contains(phrase)) {
+            // The kernel does not retry by itself, so the step must reconnect.
+            if peer.is_some() {
+                return None;
+            }
+            (
+                "the peers have different shared secrets",
+                "make the other master reachable: `mfsctl provision` writes the same drbd.secret on both",
+            )
+        } else if last_log_line.contains("disk size is too small") {
+            ("the peer's volume is smaller", UNEQUAL_SIZES_REMEDY)
+        } else if last_log_line.contains("Split-Brain") {
+            (
+                "SPLIT BRAIN: both sides have changes that the other lacks",
+                "mfsctl does not overwrite anything here: compare both sides with `mfsctl split-brain show`",
+            )
+        } else if last_log_line.to_lowercase().contains("unrelated data") {
+            (
+                "the peers have unrelated data: one side belongs to another cluster or was recreated",
+                "find out which one has this cluster's metadata (`mfsctl split-brain show`), then keep that one with `mfsctl split-brain \
              resolve --keep NODE`",
-        )
-    } else {
-        return None;
-    };
-    Some(Outcome::refused(format!("replication is StandAlone: {what} (kernel: {})", last.trim()), fix))
+            )
+        } else {
+            return None;
+        };
+    Some(StepOutcome::refused(format!("replication is StandAlone: {cause} (kernel: {})", last_log_line.trim()), fix))
 }

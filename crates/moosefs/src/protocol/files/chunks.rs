@@ -1,4 +1,5 @@
-//! Chunks of files: how many copies they have and where, and the repair of a file that lost some.
+//! Inspects how many copies the chunks of files have and where they are, and repairs files with lost chunks. The entry point is
+//! [`FileSystemSession::list_chunks`].
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -6,94 +7,105 @@ use std::net::Ipv4Addr;
 use serde::Serialize;
 
 use super::tree::Inode;
-use super::{Files, FilesError, Op, Status, WINDOW, as_root};
-use crate::protocol::wire::Wire;
+use super::{FileSystemSession, FilesError, MAX_REQUESTS_IN_FLIGHT, MasterStatus, SessionMessage, append_root_credentials};
+use crate::protocol::wire::PayloadReader;
 
-const CHECK: Op = Op { name: "FUSE_CHECK", command: 440 };
-const REPAIR: Op = Op { name: "FUSE_REPAIR", command: 466 };
+const CHECK: SessionMessage = SessionMessage { name: "FUSE_CHECK", command: 440 };
+const REPAIR: SessionMessage = SessionMessage { name: "FUSE_REPAIR", command: 466 };
 
-/// Bytes of a chunk.
-pub const CHUNK: u64 = 64 << 20;
-/// What a master wants free below a hard limit of the size before each write: a chunk and its header.
-pub const NEXT_CHUNK: u64 = CHUNK + 8192;
-/// So many holes in a row are told one by one. More are one entry: a file of a few bytes can have 16 million of them.
-const HOLES: u32 = 16;
+/// The size of a chunk in bytes.
+pub const CHUNK_SIZE: u64 = 64 << 20;
+/// The bytes that must be free below a hard size quota before the master allows a write: one chunk and its header.
+pub const WRITE_QUOTA_RESERVE: u64 = CHUNK_SIZE + 8192;
+/// The longest run of holes that is listed hole by hole. A longer run becomes one entry, because a file of a few bytes can have 16 million
+/// holes.
+const MAX_SEPARATE_HOLES: u32 = 16;
 
-/// A file's chunks by their readable copies; the parts of an erasure-coded chunk count as the copies it can do without, and one.
+/// The chunks of a file, counted by their number of readable copies. An erasure-coded chunk counts as one copy plus the number of parts
+/// that it can lose.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize)]
-pub struct Counts {
+pub struct CopyHistogram {
     /// Chunks with 0, 1, … 9, and 10 or more copies.
     pub by_copies: [u32; 11],
-    /// Places in the file without a chunk: zeros.
+    /// The number of positions in the file that have no chunk and read as zeros.
     pub holes: u32,
 }
 
-impl Counts {
-    /// Chunks that cannot be read now.
+impl CopyHistogram {
+    /// Returns the number of chunks without a readable copy.
     pub fn missing(&self) -> u32 {
         self.by_copies[0]
     }
 
-    pub fn chunks(&self) -> u32 {
+    /// Returns the number of chunks, not counting holes.
+    pub fn total_chunks(&self) -> u32 {
         self.by_copies.iter().sum()
     }
 
-    /// Chunks with fewer copies than that.
-    pub fn below(&self, copies: usize) -> u32 {
+    /// Returns the number of chunks that have fewer than `copies` copies.
+    pub fn chunks_with_fewer_copies(&self, copies: usize) -> u32 {
         self.by_copies.iter().take(copies).sum()
     }
 
-    pub fn plus(mut self, other: &Self) -> Self {
+    /// Returns the sum of both histograms, saturating on overflow.
+    pub fn merged_with(mut self, other: &Self) -> Self {
         self.by_copies.iter_mut().zip(other.by_copies).for_each(|(a, b)| *a = a.saturating_add(b));
         self.holes = self.holes.saturating_add(other.holes);
         self
     }
 }
 
-/// One chunk of a file, or a hole.
+/// One chunk of a file with its copies, or a run of holes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct ChunkCopies {
-    /// Its place in the file, 0 for the first.
+    /// The position in the file, starting at 0.
     pub index: u32,
-    /// How many places it takes: 1, and more for a long row of holes.
+    /// The number of positions that the entry covers: 1, or more for a long run of holes.
     #[serde(skip_serializing_if = "is_one")]
-    pub places: u32,
-    /// Its number; 0 for a hole.
+    #[serde(rename = "places")]
+    pub span: u32,
+    /// The chunk id, or 0 for a hole.
     pub chunk: u64,
     pub version: u32,
     /// Its copies on connected chunkservers.
-    pub copies: Vec<Copy>,
+    pub copies: Vec<ChunkCopy>,
 }
 
+/// Returns whether the value is 1, so that serde can omit it.
 fn is_one(places: &u32) -> bool {
     *places == 1
 }
 
 impl ChunkCopies {
-    fn hole(index: u32, places: u32) -> Self {
-        Self { index, places, chunk: 0, version: 0, copies: Vec::new() }
+    /// Creates an entry for `span` consecutive holes that start at `index`.
+    fn hole(index: u32, span: u32) -> Self {
+        Self { index, span, chunk: 0, version: 0, copies: Vec::new() }
     }
 
-    /// Whether it can be read: a hole, a whole copy, or enough parts of an erasure-coded one.
+    /// Returns whether the chunk can be read: it is a hole, or has a full copy or enough erasure-coded parts.
     pub fn is_readable(&self) -> bool {
-        self.chunk == 0 || self.is_whole(|state| matches!(state, CopyState::Valid | CopyState::Leaving))
+        self.chunk == 0 || self.is_recoverable_from(|state| matches!(state, CopyState::Valid | CopyState::MarkedForRemoval))
     }
 
-    /// Whether an older version is all that is left. A master counts parts of all versions together, and makes zeros of too few.
-    pub fn is_only_old(&self) -> bool {
-        !self.is_readable() && self.is_whole(|state| state != CopyState::Invalid)
+    /// Returns whether the chunk is unreadable but can be recovered at an older version. A master counts the parts of all versions
+    /// together, and replaces the chunk with zeros if there are too few.
+    pub fn has_only_outdated_copies(&self) -> bool {
+        !self.is_readable() && self.is_recoverable_from(|state| state != CopyState::Invalid)
     }
 
-    /// Whether copies in such states are a whole one, or enough parts.
-    fn is_whole(&self, counts: fn(CopyState) -> bool) -> bool {
-        let good = || self.copies.iter().filter(move |c| counts(c.state));
-        let enough = |wanted: usize| good().filter_map(Copy::part).filter(|p| p.1 == wanted).collect::<BTreeSet<_>>().len() >= wanted;
-        good().any(|c| c.part().is_none()) || enough(4) || enough(8)
+    /// Returns whether the copies whose state satisfies `is_usable` include a full copy or enough erasure-coded parts.
+    fn is_recoverable_from(&self, is_usable: fn(CopyState) -> bool) -> bool {
+        let good = || self.copies.iter().filter(move |c| is_usable(c.state));
+        let enough = |data_parts: usize| {
+            good().filter_map(ChunkCopy::erasure_part).filter(|p| p.1 == data_parts).collect::<BTreeSet<_>>().len() >= data_parts
+        };
+        good().any(|c| c.erasure_part().is_none()) || enough(4) || enough(8)
     }
 }
 
+/// A full copy or an erasure-coded part of a chunk on one chunkserver.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-pub struct Copy {
+pub struct ChunkCopy {
     /// The chunkserver.
     pub address: Ipv4Addr,
     pub port: u16,
@@ -102,9 +114,9 @@ pub struct Copy {
     pub part: u8,
 }
 
-impl Copy {
-    /// Which part of an erasure-coded chunk it is, 1 for the first, and how many are needed to read it.
-    pub fn part(&self) -> Option<(u8, usize)> {
+impl ChunkCopy {
+    /// Returns the 1-based number of this erasure-coded part and how many parts are needed to read the chunk, or `None` for a full copy.
+    pub fn erasure_part(&self) -> Option<(u8, usize)> {
         match self.part {
             0 => None,
             four @ 0x10..=0x1F => Some((four - 0x0F, 4)),
@@ -113,25 +125,28 @@ impl Copy {
     }
 }
 
-/// What a copy is good for.
+/// The condition of a copy of a chunk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum CopyState {
     /// Readable.
     Valid,
     /// Readable, on a disk marked for removal.
-    Leaving,
-    /// Of an older version: a write did not reach it.
-    Old,
-    /// Both of these.
-    OldLeaving,
+    #[serde(rename = "leaving")]
+    MarkedForRemoval,
+    /// Has an older version, because a write did not reach it.
+    #[serde(rename = "old")]
+    Outdated,
+    /// Has an older version and is on a disk marked for removal.
+    #[serde(rename = "old-leaving")]
+    OutdatedMarkedForRemoval,
     /// Damaged.
     Invalid,
 }
 
-/// What a repair did.
+/// The numbers of a file's chunks by the outcome of a repair.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize)]
-pub struct Repaired {
+pub struct RepairCounts {
     /// Chunks that were readable.
     pub unchanged: u32,
     /// Chunks that are zeros now.
@@ -140,112 +155,117 @@ pub struct Repaired {
     pub older: u32,
 }
 
-impl Repaired {
-    /// Adds what another try did; each tells of all chunks of the file.
-    pub fn add(&mut self, again: Self) {
-        let all = again.unchanged + again.erased + again.older;
-        self.erased += again.erased;
-        self.older += again.older;
+impl RepairCounts {
+    /// Merges the result of another repair attempt on the same file. Each attempt reports on all chunks of the file.
+    pub fn add_attempt(&mut self, attempt: Self) {
+        let all = attempt.unchanged + attempt.erased + attempt.older;
+        self.erased += attempt.erased;
+        self.older += attempt.older;
         self.unchanged = all.saturating_sub(self.erased + self.older);
     }
 }
 
-impl Files<'_> {
-    /// Counts the copies of files' chunks, in their order; `None` for what is no file (any more).
-    pub fn counts(&mut self, files: &[Inode]) -> Result<Vec<Option<Counts>>, FilesError> {
-        let answers = self.all(files.iter().map(|f| (CHECK, f.0.to_be_bytes().to_vec())).collect())?;
-        answers.into_iter().map(|answer| answer.ok().map(|payload| counts(&payload)).transpose()).collect()
+impl FileSystemSession<'_> {
+    /// Returns a histogram of chunk copies for each of `files`, in order. An entry is `None` if the inode is not a file or no longer
+    /// exists.
+    pub fn count_copies(&mut self, files: &[Inode]) -> Result<Vec<Option<CopyHistogram>>, FilesError> {
+        let responses = self.send_batch(files.iter().map(|f| (CHECK, f.0.to_be_bytes().to_vec())).collect())?;
+        responses.into_iter().map(|response| response.ok().map(|payload| decode_copy_histogram(&payload)).transpose()).collect()
     }
 
-    /// The chunks of a file of that length with their copies, and its holes.
-    pub fn chunks(&mut self, file: Inode, length: u64) -> Result<Vec<ChunkCopies>, FilesError> {
-        let count = u32::try_from(length.div_ceil(CHUNK)).unwrap_or(u32::MAX);
-        // The end that nobody wrote has no entries in the master's table of chunks. Asked for one, 4.x says the same as of a lost chunk.
-        let known = counts(&self.ask(CHECK, &file.0.to_be_bytes())?)?;
-        let known = count.min(known.chunks().saturating_add(known.holes));
-        // Since 4.0 parts of erasure-coded chunks are told of when asked for.
+    /// Lists the chunks of a file of `length` bytes with their copies, including its holes.
+    pub fn list_chunks(&mut self, file: Inode, length: u64) -> Result<Vec<ChunkCopies>, FilesError> {
+        let count = u32::try_from(length.div_ceil(CHUNK_SIZE)).unwrap_or(u32::MAX);
+        // The unwritten end of a file has no entries in the master's chunk table. For such a position, 4.x answers as it does for a lost
+        // chunk.
+        let known = decode_copy_histogram(&self.send_request(CHECK, &file.0.to_be_bytes())?)?;
+        let known = count.min(known.total_chunks().saturating_add(known.holes));
+        // Since 4.0, the master lists the parts of erasure-coded chunks on request.
         let with_parts = self.version().major >= 4;
         let mode: &[u8] = if with_parts { &[1] } else { &[] };
-        let ask = |index: u32| (CHECK, [mode, &file.0.to_be_bytes(), &index.to_be_bytes()].concat());
+        let request = |index: u32| (CHECK, [mode, &file.0.to_be_bytes(), &index.to_be_bytes()].concat());
         let (mut chunks, mut holes) = (Vec::new(), 0);
-        for first in (0..known).step_by(WINDOW) {
-            let part = first..known.min(first.saturating_add(WINDOW as u32));
-            let answers = self.all(part.clone().map(ask).collect())?;
-            for (index, answer) in part.zip(answers) {
-                let chunk = copies(index, answer, with_parts)?;
+        for first in (0..known).step_by(MAX_REQUESTS_IN_FLIGHT) {
+            let part = first..known.min(first.saturating_add(MAX_REQUESTS_IN_FLIGHT as u32));
+            let responses = self.send_batch(part.clone().map(request).collect())?;
+            for (index, response) in part.zip(responses) {
+                let chunk = decode_chunk_copies(index, response, with_parts)?;
                 if chunk.chunk == 0 {
                     holes += 1;
                     continue;
                 }
-                add_holes(&mut chunks, index, holes);
+                append_holes(&mut chunks, index, holes);
                 holes = 0;
                 chunks.push(chunk);
             }
         }
-        add_holes(&mut chunks, count, holes + (count - known));
+        append_holes(&mut chunks, count, holes + (count - known));
         Ok(chunks)
     }
 
-    /// Makes a file readable again: a chunk without a readable copy goes back to its newest older version, or becomes zeros. For good.
-    pub fn repair(&mut self, file: Inode) -> Result<Repaired, FilesError> {
+    /// Makes a file readable again, irreversibly. Each chunk without a readable copy reverts to its newest older version, or is replaced
+    /// with zeros.
+    pub fn repair_file(&mut self, file: Inode) -> Result<RepairCounts, FilesError> {
         let mut request = file.0.to_be_bytes().to_vec();
-        as_root(&mut request);
+        append_root_credentials(&mut request);
         if self.version().major >= 4 {
-            // Without it 4.x lets clients read zeros, but counts the chunk as missing for ever.
+            // Without this flag, 4.x lets clients read zeros but counts the chunk as missing forever.
             const GIVE_UP: u8 = 1;
             request.push(GIVE_UP);
         }
-        let answer = self.ask(REPAIR, &request)?;
-        let mut wire = Wire::new(REPAIR.name, &answer);
-        let repaired = Repaired { unchanged: wire.u32()?, erased: wire.u32()?, older: wire.u32()? };
-        wire.end()?;
+        let response = self.send_request(REPAIR, &request)?;
+        let mut reader = PayloadReader::new(REPAIR.name, &response);
+        let repaired = RepairCounts { unchanged: reader.read_u32()?, erased: reader.read_u32()?, older: reader.read_u32()? };
+        reader.expect_end()?;
         Ok(repaired)
     }
 }
 
-/// Adds so many holes, the last of them right before the place `end`.
-fn add_holes(chunks: &mut Vec<ChunkCopies>, end: u32, holes: u32) {
+/// Appends entries for a run of `holes` holes that ends just before the position `end`. A long run becomes a single entry.
+fn append_holes(chunks: &mut Vec<ChunkCopies>, end: u32, holes: u32) {
     let first = end - holes;
-    if holes > HOLES {
+    if holes > MAX_SEPARATE_HOLES {
         chunks.push(ChunkCopies::hole(first, holes));
     } else {
         chunks.extend((first..end).map(|index| ChunkCopies::hole(index, 1)));
     }
 }
 
-fn counts(payload: &[u8]) -> Result<Counts, FilesError> {
-    let mut wire = Wire::new(CHECK.name, payload);
-    let mut counts = Counts::default();
+/// Decodes the `FUSE_CHECK` response for a whole file.
+fn decode_copy_histogram(payload: &[u8]) -> Result<CopyHistogram, FilesError> {
+    let mut reader = PayloadReader::new(CHECK.name, payload);
+    let mut counts = CopyHistogram::default();
     for count in &mut counts.by_copies {
-        *count = wire.u32()?;
+        *count = reader.read_u32()?;
     }
-    counts.holes = wire.u32()?;
-    wire.end()?;
+    counts.holes = reader.read_u32()?;
+    reader.expect_end()?;
     Ok(counts)
 }
 
-fn copies(index: u32, answer: Result<Vec<u8>, Status>, with_parts: bool) -> Result<ChunkCopies, FilesError> {
-    const NO_CHUNK: Status = Status(13);
-    let payload = match answer {
+/// Decodes the `FUSE_CHECK` response for the chunk at `index`. A chunk that the master does not know gets the id `u64::MAX` and no copies.
+fn decode_chunk_copies(index: u32, response: Result<Vec<u8>, MasterStatus>, with_parts: bool) -> Result<ChunkCopies, FilesError> {
+    const NO_CHUNK: MasterStatus = MasterStatus(13);
+    let payload = match response {
         Ok(payload) => payload,
         // The master has no record of it at all.
-        Err(NO_CHUNK) => return Ok(ChunkCopies { index, places: 1, chunk: u64::MAX, version: 0, copies: Vec::new() }),
+        Err(NO_CHUNK) => return Ok(ChunkCopies { index, span: 1, chunk: u64::MAX, version: 0, copies: Vec::new() }),
         Err(status) => return Err(FilesError::Status(status)),
     };
-    let mut wire = Wire::new(CHECK.name, &payload);
-    // The highest bit says that its zeros may be read.
-    let (chunk, version) = (wire.u64()?, wire.u32()? & 0x7FFF_FFFF);
-    let copies = wire.records(|wire| {
-        let (address, port) = (wire.ip()?, wire.u16()?);
-        let state = match wire.u8()? {
+    let mut reader = PayloadReader::new(CHECK.name, &payload);
+    // The highest bit of the version means that the chunk may be read as zeros.
+    let (chunk, version) = (reader.read_u64()?, reader.read_u32()? & 0x7FFF_FFFF);
+    let copies = reader.read_records(|reader| {
+        let (address, port) = (reader.read_ipv4()?, reader.read_u16()?);
+        let state = match reader.read_u8()? {
             0 => CopyState::Valid,
-            1 => CopyState::Leaving,
-            2 => CopyState::Old,
-            3 => CopyState::OldLeaving,
+            1 => CopyState::MarkedForRemoval,
+            2 => CopyState::Outdated,
+            3 => CopyState::OutdatedMarkedForRemoval,
             _ => CopyState::Invalid,
         };
-        let part = if with_parts { wire.u8()? } else { 0 };
-        Ok(Copy { address, port, state, part })
+        let part = if with_parts { reader.read_u8()? } else { 0 };
+        Ok(ChunkCopy { address, port, state, part })
     })?;
-    Ok(ChunkCopies { index, places: 1, chunk, version, copies })
+    Ok(ChunkCopies { index, span: 1, chunk, version, copies })
 }

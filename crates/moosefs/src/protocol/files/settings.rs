@@ -1,68 +1,74 @@
-//! What is set on files and folders: goal or storage class, trash time, extra attributes, quota; and new storage classes.
+//! Reads and changes the settings of files and directories (goal or storage class, trash time, extra attributes and quota), and creates
+//! storage classes. Start with [`FileSystemSession::query_policies`] and [`FileSystemSession::set_policy`].
 
 use std::collections::BTreeSet;
 
 use serde::Serialize;
 
-use super::tree::{Entry, Inode, Kind};
-use super::{Files, FilesError, Op, Status, Switch, named};
-use crate::protocol::wire::Wire;
-use crate::protocol::{Archive, ErasureCode, ParsePlacementError, Places, ProtocolError, QuotaState, StorageClass, Version};
+use super::tree::{DirectoryEntry, Inode, InodeKind};
+use super::{DisableFlag, FileSystemSession, FilesError, MasterStatus, SessionMessage, append_name};
+use crate::protocol::wire::PayloadReader;
+use crate::protocol::{
+    ArchiveRule, ChunkPlacement, ErasureCode, ParsePlacementError, ProtocolError, QuotaState, ReleaseVersion, StorageClass,
+};
 
-pub(super) const GET_TIME: Op = Op { name: "FUSE_GETTRASHTIME", command: 442 };
-const SET_TIME: Op = Op { name: "FUSE_SETTRASHTIME", command: 444 };
-const GET_CLASS: Op = Op { name: "FUSE_GETSCLASS", command: 446 };
-const SET_CLASS: Op = Op { name: "FUSE_SETSCLASS", command: 448 };
-const GET_EATTR: Op = Op { name: "FUSE_GETEATTR", command: 472 };
-const SET_EATTR: Op = Op { name: "FUSE_SETEATTR", command: 474 };
-const QUOTA: Op = Op { name: "FUSE_QUOTACONTROL", command: 476 };
-const NEW_CLASS: Op = Op { name: "SCLASS_CREATE", command: 350 };
+pub(super) const GET_TRASH_TIME: SessionMessage = SessionMessage { name: "FUSE_GETTRASHTIME", command: 442 };
+const SET_TRASH_TIME: SessionMessage = SessionMessage { name: "FUSE_SETTRASHTIME", command: 444 };
+const GET_CLASS: SessionMessage = SessionMessage { name: "FUSE_GETSCLASS", command: 446 };
+const SET_CLASS: SessionMessage = SessionMessage { name: "FUSE_SETSCLASS", command: 448 };
+const GET_EATTR: SessionMessage = SessionMessage { name: "FUSE_GETEATTR", command: 472 };
+const SET_EATTR: SessionMessage = SessionMessage { name: "FUSE_SETEATTR", command: 474 };
+const QUOTA: SessionMessage = SessionMessage { name: "FUSE_QUOTACONTROL", command: 476 };
+const CREATE_CLASS: SessionMessage = SessionMessage { name: "SCLASS_CREATE", command: 350 };
 
-/// Seconds a soft limit may be exceeded when nobody says how long: the default of QUOTA_DEFAULT_GRACE_PERIOD.
-const WEEK: u32 = 604_800;
+/// The seconds for which a soft limit may be exceeded if no period is given. This is the default of `QUOTA_DEFAULT_GRACE_PERIOD`.
+const DEFAULT_GRACE_SECONDS: u32 = 604_800;
 
-/// Files and folders that one order or question is about. A master answers nobody else meanwhile, and after 45 seconds of that the
-/// takeover replaces it.
-const AT_ONCE: u32 = 1_000_000;
+/// The maximum number of files and directories that one recursive request covers. A master serves no other client meanwhile, and the HA
+/// agent replaces a master that is unresponsive for 45 seconds.
+const MAX_INODES_PER_REQUEST: u32 = 1_000_000;
 
-/// Extra attributes by their bits, as MooseFS calls them.
-pub const EATTRS: [&str; 8] =
+/// MooseFS's names of the extra attributes, indexed by bit.
+pub const EATTR_NAMES: [&str; 8] =
     ["noowner", "noattrcache", "noentrycache", "nodatacache", "snapshot", "undeletable", "appendonly", "immutable"];
-/// The last three, since 3.0.113; a master lets only an export with `admin` change them.
-pub const PROTECTION: u8 = 0xE0;
-/// `snapshot`: what belongs to a snapshot.
-pub const MARK: u8 = 0x10;
+/// The bits of `undeletable`, `appendonly` and `immutable`, which exist since 3.0.113. Only an export with `admin` may change them.
+pub const PROTECTION_EATTRS: u8 = 0xE0;
+/// The bit of `snapshot`, which marks everything that belongs to a snapshot.
+pub const SNAPSHOT_EATTR: u8 = 0x10;
 
-/// How many copies are kept, and where.
+/// A goal or a storage class, which decides how many copies are stored and where.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Policy {
-    /// That many copies anywhere.
+pub enum StoragePolicy {
+    /// This many copies on any chunkservers.
     Goal(u8),
-    /// As the storage class of that name says.
+    /// The storage class with this name.
     Class(String),
 }
 
-/// A setting, and how many files and folders have it.
+/// One value of a setting, and how many files and directories have it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Settings<T> {
+pub struct SettingCount<T> {
     pub value: T,
     pub files: u32,
-    pub folders: u32,
+    #[serde(rename = "folders")]
+    pub directories: u32,
 }
 
+/// How a new value is combined with the current value of a setting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum How {
-    /// To exactly that.
+pub enum SetMode {
+    /// Replaces the value.
     Set,
-    /// Only where it is less; of attributes: these too.
+    /// Replaces only smaller values. For extra attributes, adds the given bits.
     Raise,
-    /// Only where it is more; of attributes: these no longer.
+    /// Replaces only greater values. For extra attributes, clears the given bits.
     Lower,
 }
 
-impl How {
-    fn mode(self, recursive: bool) -> u8 {
+impl SetMode {
+    /// Encodes this mode and the `recursive` flag as the mode byte of a request.
+    fn to_wire(self, recursive: bool) -> u8 {
         let mode = match self {
             Self::Set => 0,
             Self::Raise => 1,
@@ -72,27 +78,28 @@ impl How {
     }
 }
 
-/// What came of setting something, in files and folders.
+/// The numbers of files and directories by the outcome of changing a setting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize)]
-pub struct Changed {
+pub struct SetOutcome {
     pub changed: u32,
-    /// Were so already.
+    /// Those that already had the value.
     pub unchanged: u32,
-    /// Not permitted.
+    /// Those for which the change was not permitted.
     pub refused: u32,
 }
 
-impl Changed {
-    fn add(&mut self, more: Self) {
-        self.changed = self.changed.saturating_add(more.changed);
-        self.unchanged = self.unchanged.saturating_add(more.unchanged);
-        self.refused = self.refused.saturating_add(more.refused);
+impl SetOutcome {
+    /// Adds the counts of `other`, saturating on overflow.
+    fn add(&mut self, other: Self) {
+        self.changed = self.changed.saturating_add(other.changed);
+        self.unchanged = self.unchanged.saturating_add(other.unchanged);
+        self.refused = self.refused.saturating_add(other.refused);
     }
 }
 
-/// Limits to set; `None` leaves one as it is.
+/// Soft or hard quota limits to set. `None` leaves a limit unchanged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Limits {
+pub struct QuotaLimits {
     /// Files and folders.
     pub inodes: Option<u32>,
     /// Sum of the files' lengths.
@@ -103,329 +110,382 @@ pub struct Limits {
     pub real_size: Option<u64>,
 }
 
-impl Limits {
-    fn bits(&self) -> u8 {
+impl QuotaLimits {
+    /// Returns a mask with one bit for each limit that is given, in field order.
+    fn presence_mask(&self) -> u8 {
         let given = [self.inodes.is_some(), self.length.is_some(), self.size.is_some(), self.real_size.is_some()];
         given.iter().enumerate().map(|(bit, is)| u8::from(*is) << bit).sum()
     }
 
-    fn write(&self, out: &mut Vec<u8>) {
+    /// Appends the four limits to a request, with 0 for those that are not given.
+    fn encode(&self, out: &mut Vec<u8>) {
         out.extend(self.inodes.unwrap_or(0).to_be_bytes());
         [self.length, self.size, self.real_size].iter().for_each(|l| out.extend(l.unwrap_or(0).to_be_bytes()));
     }
 }
 
 impl QuotaState {
-    fn soft(&self) -> Limits {
+    /// Returns the current soft limits, in the form in which they can be set again.
+    fn soft_limits(&self) -> QuotaLimits {
         let inodes = self.inodes.soft.and_then(|n| u32::try_from(n).ok());
-        Limits { inodes, length: self.length.soft, size: self.size.soft, real_size: self.real_size.soft }
+        QuotaLimits { inodes, length: self.length.soft, size: self.size.soft, real_size: self.real_size.soft }
     }
 }
 
+/// The definition of a storage class that is to be created.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct NewClass {
+pub struct NewStorageClass {
     pub name: String,
-    /// Where new chunks are written first; `None`: where they are kept.
-    pub create_on: Option<Places>,
+    /// Where new chunks are written first. `None` uses `keep_on`.
+    pub create_on: Option<ChunkPlacement>,
     /// Where chunks are kept.
-    pub keep_on: Places,
-    /// Where those of old files are kept.
-    pub archive: Option<Archive>,
+    pub keep_on: ChunkPlacement,
+    /// Where and when the chunks of old files are archived.
+    pub archive: Option<ArchiveRule>,
 }
 
-impl NewClass {
-    /// A class of that many copies anywhere, called as 4.x calls its own ones.
-    pub fn of_copies(copies: u8) -> Result<Self, ParsePlacementError> {
-        Ok(Self { name: format!("{copies}CP"), create_on: None, keep_on: Places::parse(&copies.to_string())?, archive: None })
+impl NewStorageClass {
+    /// Defines a class of `copies` copies on any chunkservers, named like the built-in classes of 4.x (`2CP`). Fails unless `copies` is 1
+    /// to 9.
+    pub fn with_copies(copies: u8) -> Result<Self, ParsePlacementError> {
+        Ok(Self { name: format!("{copies}CP"), create_on: None, keep_on: ChunkPlacement::parse(&copies.to_string())?, archive: None })
     }
 
-    /// What a master of that version is told.
-    pub(super) fn request(&self, master: Version) -> Result<Vec<u8>, String> {
-        const ANYBODY: u8 = 0;
-        const OTHERS_WHEN_FULL: u8 = 1;
+    /// Encodes the `SCLASS_CREATE` payload for a master of this version. Fails with an explanation if that version cannot express the
+    /// class.
+    pub(super) fn encode_request(&self, master_version: ReleaseVersion) -> Result<Vec<u8>, String> {
+        const NOT_ADMIN_ONLY: u8 = 0;
+        const STANDARD_LABEL_MODE: u8 = 1;
         let mut request = Vec::new();
-        named(&mut request, self.name.as_bytes());
+        append_name(&mut request, self.name.as_bytes());
         let hours = self.archive.as_ref().map_or(0, |a| a.after_hours);
-        let archive = self.archive.as_ref().map(|a| &a.on);
+        let archive = self.archive.as_ref().map(|a| &a.placement);
         let short = |number: u32| u16::try_from(number).map_err(|_| format!("{number} hours until the archive are too many"));
-        if master.major < 4 {
-            // Form 0 counts days and wants all three, in 4.x too, which knows more in form 1.
+        if master_version.major < 4 {
+            // Format 0 counts days and requires all three placements. That also holds in 4.x, whose format 1 can express more.
             if !hours.is_multiple_of(24) {
                 return Err("MooseFS 3 counts whole days until files are archived".to_owned());
             }
-            request.extend([0, ANYBODY, OTHERS_WHEN_FULL]);
+            request.extend([0, NOT_ADMIN_ONLY, STANDARD_LABEL_MODE]);
             request.extend(short(hours / 24)?.to_be_bytes());
             let all = [self.create_on.as_ref().unwrap_or(&self.keep_on), &self.keep_on, archive.unwrap_or(&self.keep_on)];
-            request.extend(all.map(Places::count));
+            request.extend(all.map(ChunkPlacement::expression_count));
             for places in all {
-                request.extend(places.groups()?);
+                request.extend(places.encode_v3()?);
             }
             return Ok(request);
         }
-        request.extend([1, ANYBODY, OTHERS_WHEN_FULL]);
+        request.extend([1, NOT_ADMIN_ONLY, STANDARD_LABEL_MODE]);
         request.extend(short(hours)?.to_be_bytes());
         request.extend([0; 2]); // time in the trash
-        request.extend([archive.and_then(|a| a.code).map_or(0, ErasureCode::byte), 0]);
+        request.extend([archive.and_then(|a| a.erasure_code).map_or(0, ErasureCode::to_wire), 0]);
         let all = [self.create_on.as_ref(), Some(&self.keep_on), archive, None];
-        request.extend(all.iter().flat_map(|places| places.map_or(0, Places::apart).to_be_bytes()));
-        request.extend(all.map(|places| places.map_or(0, Places::count)));
+        request.extend(all.iter().flat_map(|places| places.map_or(0, ChunkPlacement::distinct_mask).to_be_bytes()));
+        request.extend(all.map(|places| places.map_or(0, ChunkPlacement::expression_count)));
         for places in all.into_iter().flatten() {
-            request.extend(places.expressions()?);
+            request.extend(places.encode_v4()?);
         }
         Ok(request)
     }
 }
 
-impl From<NewClass> for StorageClass {
-    fn from(new: NewClass) -> Self {
+impl From<NewStorageClass> for StorageClass {
+    fn from(new: NewStorageClass) -> Self {
         Self { create_on: new.create_on, archive: new.archive, ..Self::new(new.name, new.keep_on) }
     }
 }
 
-impl Files<'_> {
-    /// Goals and storage classes of a file, or of a folder and, when `recursive`, of all below it.
-    pub fn policies(&mut self, inode: Inode, recursive: bool) -> Result<Vec<Settings<Policy>>, FilesError> {
-        self.get(GET_CLASS, inode, recursive, false, |wire| {
-            Ok(match wire.u8()? {
-                0xFF => Policy::Class(wire.short_text()?),
-                goal => Policy::Goal(goal),
+impl FileSystemSession<'_> {
+    /// Returns the goals and storage classes of a file or directory, with `recursive` including everything below it. Each value comes with
+    /// the numbers of files and directories that have it.
+    pub fn query_policies(&mut self, inode: Inode, recursive: bool) -> Result<Vec<SettingCount<StoragePolicy>>, FilesError> {
+        self.query_setting(GET_CLASS, inode, recursive, false, |reader| {
+            Ok(match reader.read_u8()? {
+                0xFF => StoragePolicy::Class(reader.read_short_string()?),
+                goal => StoragePolicy::Goal(goal),
             })
         })
     }
 
-    pub fn set_policy(&mut self, inode: Inode, policy: &Policy, recursive: bool) -> Result<Changed, FilesError> {
-        self.needs(Switch::SETSCLASS)?;
-        self.set(SET_CLASS, inode, recursive, &|recursive| match policy {
-            Policy::Goal(goal) => vec![*goal, How::Set.mode(recursive)],
-            Policy::Class(name) => {
-                let mut order = vec![0xFF, How::Set.mode(recursive)];
-                named(&mut order, name.as_bytes());
-                order
+    /// Sets the goal or storage class of a file or directory, with `recursive` including everything below it.
+    pub fn set_policy(&mut self, inode: Inode, policy: &StoragePolicy, recursive: bool) -> Result<SetOutcome, FilesError> {
+        self.ensure_enabled(DisableFlag::SETSCLASS)?;
+        self.apply_setting(SET_CLASS, inode, recursive, &|recursive| match policy {
+            StoragePolicy::Goal(goal) => vec![*goal, SetMode::Set.to_wire(recursive)],
+            StoragePolicy::Class(name) => {
+                let mut arguments = vec![0xFF, SetMode::Set.to_wire(recursive)];
+                append_name(&mut arguments, name.as_bytes());
+                arguments
             }
         })
     }
 
-    /// Trash times in seconds, as [`Files::policies`].
-    pub fn trash_times(&mut self, inode: Inode, recursive: bool) -> Result<Vec<Settings<u32>>, FilesError> {
-        self.get(GET_TIME, inode, recursive, true, |wire| wire.u32())
+    /// Returns the trash times, in seconds, of a file or directory, with `recursive` including everything below it. Each value comes with
+    /// the numbers of files and directories that have it.
+    pub fn query_trash_times(&mut self, inode: Inode, recursive: bool) -> Result<Vec<SettingCount<u32>>, FilesError> {
+        self.query_setting(GET_TRASH_TIME, inode, recursive, true, |reader| reader.read_u32())
     }
 
-    /// Sets the trash time; the master rounds it up to whole hours.
-    pub fn set_trash_time(&mut self, inode: Inode, seconds: u32, how: How, recursive: bool) -> Result<Changed, FilesError> {
-        self.needs(Switch::SETTRASH)?;
-        self.set(SET_TIME, inode, recursive, &|recursive| [&seconds.to_be_bytes()[..], &[how.mode(recursive)]].concat())
+    /// Sets the trash time of a file or directory, with `recursive` including everything below it. The master rounds the time up to whole
+    /// hours.
+    pub fn set_trash_time(&mut self, inode: Inode, seconds: u32, mode: SetMode, recursive: bool) -> Result<SetOutcome, FilesError> {
+        self.ensure_enabled(DisableFlag::SETTRASH)?;
+        self.apply_setting(SET_TRASH_TIME, inode, recursive, &|recursive| [&seconds.to_be_bytes()[..], &[mode.to_wire(recursive)]].concat())
     }
 
-    /// Extra attributes as bits of [`EATTRS`], as [`Files::policies`].
-    pub fn eattrs(&mut self, inode: Inode, recursive: bool) -> Result<Vec<Settings<u8>>, FilesError> {
-        self.get(GET_EATTR, inode, recursive, false, |wire| wire.u8())
+    /// Returns the extra attributes, as bits of [`EATTR_NAMES`], of a file or directory, with `recursive` including everything below it.
+    /// Each value comes with the numbers of files and directories that have it.
+    pub fn query_eattrs(&mut self, inode: Inode, recursive: bool) -> Result<Vec<SettingCount<u8>>, FilesError> {
+        self.query_setting(GET_EATTR, inode, recursive, false, |reader| reader.read_u8())
     }
 
-    /// Extra attributes of each of these; none of what is gone.
-    pub fn marks(&mut self, inodes: &[Inode]) -> Result<Vec<u8>, FilesError> {
-        let answers = self.all(inodes.iter().map(|i| (GET_EATTR, with(*i, 0))).collect())?;
-        let bits = |payload: Vec<u8>| Ok(counted_values(GET_EATTR, &payload, false, |wire| wire.u8())?.first().map_or(0, |s| s.value));
-        answers.into_iter().map(|answer| answer.map_or(Ok(0), bits)).collect()
+    /// Returns the extra attribute bits of each inode, in order. An inode that no longer exists yields 0.
+    pub fn query_eattrs_of_each(&mut self, inodes: &[Inode]) -> Result<Vec<u8>, FilesError> {
+        let responses = self.send_batch(inodes.iter().map(|i| (GET_EATTR, encode_inode_and_flags(*i, 0))).collect())?;
+        let bits = |payload: Vec<u8>| {
+            Ok(decode_setting_counts(GET_EATTR, &payload, false, |reader| reader.read_u8())?.first().map_or(0, |s| s.value))
+        };
+        responses.into_iter().map(|response| response.map_or(Ok(0), bits)).collect()
     }
 
-    pub fn set_eattrs(&mut self, inode: Inode, bits: u8, how: How, recursive: bool) -> Result<Changed, FilesError> {
-        self.needs(Switch::SETEATTR)?;
-        if bits & PROTECTION != 0 && self.version() < Version::new(3, 0, 113) {
+    /// Sets, adds or clears the extra attribute `bits` of a file or directory, with `recursive` including everything below it. Fails for
+    /// protection attributes before 3.0.113.
+    pub fn set_eattrs(&mut self, inode: Inode, bits: u8, mode: SetMode, recursive: bool) -> Result<SetOutcome, FilesError> {
+        self.ensure_enabled(DisableFlag::SETEATTR)?;
+        if bits & PROTECTION_EATTRS != 0 && self.version() < ReleaseVersion::new(3, 0, 113) {
             return Err(FilesError::Impossible("undeletable, appendonly and immutable need MooseFS 3.0.113".to_owned()));
         }
-        self.set(SET_EATTR, inode, recursive, &|recursive| vec![bits, how.mode(recursive)])
+        self.apply_setting(SET_EATTR, inode, recursive, &|recursive| vec![bits, mode.to_wire(recursive)])
     }
 
-    /// Sets [`MARK`] on a folder and all below it in one order, however much that is: all of it gets the same time of change.
-    pub(super) fn set_mark(&mut self, folder: Inode, how: How) -> Result<(), FilesError> {
-        self.needs(Switch::SETEATTR)?;
-        let request = [&folder.0.to_be_bytes()[..], &[0; 4], &[MARK, how.mode(true)]].concat();
-        self.ask(SET_EATTR, &request).map(drop)
+    /// Adds or clears [`SNAPSHOT_EATTR`] on a directory and everything below it. It uses a single request however large the tree is, so
+    /// that all inodes get the same change time.
+    pub(super) fn set_snapshot_eattr(&mut self, directory: Inode, mode: SetMode) -> Result<(), FilesError> {
+        self.ensure_enabled(DisableFlag::SETEATTR)?;
+        let request = [&directory.0.to_be_bytes()[..], &[0; 4], &[SNAPSHOT_EATTR, mode.to_wire(true)]].concat();
+        self.send_request(SET_EATTR, &request).map(drop)
     }
 
-    /// Asks what a file or folder has, and with `recursive` all below it: in parts, if that is much.
-    fn get<T: PartialEq>(
+    /// Queries one setting of a file or directory, with `recursive` including everything below it. A large tree is split into several
+    /// requests.
+    ///
+    /// `wide_counts` and `read_value` describe the response, as in [`decode_setting_counts`].
+    fn query_setting<T: PartialEq>(
         &mut self,
-        op: Op,
+        message: SessionMessage,
         inode: Inode,
         recursive: bool,
-        wide: bool,
-        mut value: impl FnMut(&mut Wire) -> Result<T, ProtocolError>,
-    ) -> Result<Vec<Settings<T>>, FilesError> {
-        let mut large = if recursive { self.large(&[inode])? } else { BTreeSet::new() };
+        wide_counts: bool,
+        mut read_value: impl FnMut(&mut PayloadReader) -> Result<T, ProtocolError>,
+    ) -> Result<Vec<SettingCount<T>>, FilesError> {
+        let mut large = if recursive { self.filter_large_directories(&[inode])? } else { BTreeSet::new() };
         if large.is_empty() {
-            return counted_values(op, &self.ask(op, &with(inode, u8::from(recursive)))?, wide, value);
+            return decode_setting_counts(
+                message,
+                &self.send_request(message, &encode_inode_and_flags(inode, u8::from(recursive)))?,
+                wide_counts,
+                read_value,
+            );
         }
         let mut sum = Vec::new();
-        while let Some(folder) = large.pop_first() {
-            let (now, later) = self.below(folder)?;
-            let asks = now.iter().map(|entry| (op, with(entry.inode, 1)));
-            for answer in self.all(std::iter::once((op, with(folder, 0))).chain(asks).collect())? {
-                match answer {
-                    Ok(answer) => counted_values(op, &answer, wide, &mut value)?.into_iter().for_each(|more| add(&mut sum, more)),
-                    // Deleted meanwhile; or a link, which has no goal and no trash time.
-                    Err(Status::ENOENT | Status::EPERM) => {}
+        while let Some(directory) = large.pop_first() {
+            let (entries, large_directories) = self.partition_children(directory)?;
+            let requests = entries.iter().map(|entry| (message, encode_inode_and_flags(entry.inode, 1)));
+            for response in self.send_batch(std::iter::once((message, encode_inode_and_flags(directory, 0))).chain(requests).collect())? {
+                match response {
+                    Ok(response) => decode_setting_counts(message, &response, wide_counts, &mut read_value)?
+                        .into_iter()
+                        .for_each(|more| merge_setting_count(&mut sum, more)),
+                    // The entry was deleted meanwhile, or it is a symbolic link, which has no goal and no trash time.
+                    Err(MasterStatus::ENOENT | MasterStatus::EPERM) => {}
                     Err(status) => return Err(FilesError::Status(status)),
                 }
             }
-            large.extend(later);
+            large.extend(large_directories);
         }
         Ok(sum)
     }
 
-    /// What is in a folder: what one order can be about, and folders that are too large for one.
-    fn below(&mut self, folder: Inode) -> Result<(Vec<Entry>, BTreeSet<Inode>), FilesError> {
-        let mut below = self.list(&[folder])?.remove(0);
-        let folders: Vec<Inode> = below.iter().filter(|entry| entry.attr.is_folder()).map(|entry| entry.inode).collect();
-        let large = self.large(&folders)?;
-        below.retain(|entry| !large.contains(&entry.inode));
-        Ok((below, large))
+    /// Lists a directory and splits its children into those that one recursive request can cover and the subdirectories that are too large
+    /// for that.
+    fn partition_children(&mut self, directory: Inode) -> Result<(Vec<DirectoryEntry>, BTreeSet<Inode>), FilesError> {
+        let mut children = self.list_directories(&[directory])?.remove(0);
+        let directories: Vec<Inode> = children.iter().filter(|entry| entry.attr.is_directory()).map(|entry| entry.inode).collect();
+        let large = self.filter_large_directories(&directories)?;
+        children.retain(|entry| !large.contains(&entry.inode));
+        Ok((children, large))
     }
 
-    /// Gives an order about a file or folder, and with `recursive` about all below it: in parts, if that is much. `order` is what follows
-    /// the inode and the user.
-    fn set(&mut self, op: Op, inode: Inode, recursive: bool, order: &dyn Fn(bool) -> Vec<u8>) -> Result<Changed, FilesError> {
-        let request = |inode: Inode, recursive| [&inode.0.to_be_bytes()[..], &[0; 4], &order(recursive)].concat();
-        let mut large = if recursive { self.large(&[inode])? } else { BTreeSet::new() };
+    /// Changes one setting of a file or directory, with `recursive` including everything below it. A large tree is split into several
+    /// requests.
+    ///
+    /// `encode_arguments` receives the recursion flag of a request and returns the bytes that follow the inode and the user.
+    fn apply_setting(
+        &mut self,
+        message: SessionMessage,
+        inode: Inode,
+        recursive: bool,
+        encode_arguments: &dyn Fn(bool) -> Vec<u8>,
+    ) -> Result<SetOutcome, FilesError> {
+        let request = |inode: Inode, recursive| [&inode.0.to_be_bytes()[..], &[0; 4], &encode_arguments(recursive)].concat();
+        let mut large = if recursive { self.filter_large_directories(&[inode])? } else { BTreeSet::new() };
         if large.is_empty() {
-            return changed(op, &self.ask(op, &request(inode, recursive))?);
+            return decode_set_outcome(message, &self.send_request(message, &request(inode, recursive))?);
         }
-        let mut sum = Changed::default();
-        while let Some(folder) = large.pop_first() {
-            // Itself first: what is made in it from now on has the new setting.
-            match self.ask(op, &request(folder, false)) {
-                Ok(answer) => sum.add(changed(op, &answer)?),
-                Err(FilesError::Status(Status::EPERM)) => sum.refused += 1,
+        let mut sum = SetOutcome::default();
+        while let Some(directory) = large.pop_first() {
+            // The directory itself comes first, so that files created in it from now on inherit the new setting.
+            match self.send_request(message, &request(directory, false)) {
+                Ok(response) => sum.add(decode_set_outcome(message, &response)?),
+                Err(FilesError::Status(MasterStatus::EPERM)) => sum.refused += 1,
                 // Deleted since it was found.
-                Err(FilesError::Status(Status::ENOENT)) if folder != inode => continue,
+                Err(FilesError::Status(MasterStatus::ENOENT)) if directory != inode => continue,
                 Err(error) => return Err(error),
             }
-            let (now, later) = self.below(folder)?;
-            let answers = self.all(now.iter().map(|entry| (op, request(entry.inode, true))).collect())?;
-            for (entry, answer) in now.iter().zip(answers) {
-                match answer {
-                    Ok(answer) => sum.add(changed(op, &answer)?),
+            let (entries, large_directories) = self.partition_children(directory)?;
+            let responses = self.send_batch(entries.iter().map(|entry| (message, request(entry.inode, true))).collect())?;
+            for (entry, response) in entries.iter().zip(responses) {
+                match response {
+                    Ok(response) => sum.add(decode_set_outcome(message, &response)?),
                     // Deleted meanwhile.
-                    Err(Status::ENOENT) => {}
-                    // A link has no goal and no trash time. For files and folders the export does not allow it at all.
-                    Err(Status::EPERM) if matches!(entry.attr.kind, Kind::Symlink | Kind::Special) => {}
+                    Err(MasterStatus::ENOENT) => {}
+                    // A symbolic link has no goal and no trash time. For files and directories, EPERM means that the export forbids the
+                    // change altogether.
+                    Err(MasterStatus::EPERM) if matches!(entry.attr.kind, InodeKind::Symlink | InodeKind::Special) => {}
                     Err(status) => return Err(FilesError::Status(status)),
                 }
             }
-            large.extend(later);
+            large.extend(large_directories);
         }
         Ok(sum)
     }
 
-    /// Those of the folders that are too large for one order.
-    fn large(&mut self, folders: &[Inode]) -> Result<BTreeSet<Inode>, FilesError> {
-        let all = folders.iter().zip(self.all_stats(folders)?);
-        Ok(all.filter(|(_, stats)| stats.is_ok_and(|stats| stats.inodes > AT_ONCE)).map(|(folder, _)| *folder).collect())
+    /// Returns those of `directories` that contain too many inodes for one recursive request.
+    fn filter_large_directories(&mut self, directories: &[Inode]) -> Result<BTreeSet<Inode>, FilesError> {
+        let all = directories.iter().zip(self.query_stats_of_each(directories)?);
+        Ok(all
+            .filter(|(_, stats)| stats.is_ok_and(|stats| stats.inodes > MAX_INODES_PER_REQUEST))
+            .map(|(directory, _)| *directory)
+            .collect())
     }
 
-    /// The quota of a folder.
+    /// Returns the quota limits and the usage of a directory.
     ///
     /// # Errors
-    /// [`super::Status::EPERM`] when it is no folder.
-    pub fn quota(&mut self, folder: Inode) -> Result<QuotaState, FilesError> {
-        let answer = self.ask(QUOTA, &with(folder, 0))?;
-        Ok(quota(&answer)?)
+    /// `EPERM` if the inode is not a directory.
+    pub fn query_quota(&mut self, directory: Inode) -> Result<QuotaState, FilesError> {
+        let response = self.send_request(QUOTA, &encode_inode_and_flags(directory, 0))?;
+        Ok(decode_quota_state(&response)?)
     }
 
-    /// Sets limits; the others stay. A period of 0 is the usual one again.
+    /// Sets the given quota limits on a directory, leaves the others unchanged, and returns the new state. `grace` is in seconds, and 0
+    /// restores the default period.
     ///
     /// # Errors
-    /// [`super::Status::EPERM`] when the export is without `admin`, [`FilesError::Impossible`] for a period without a soft limit.
-    pub fn set_quota(&mut self, folder: Inode, soft: Limits, hard: Limits, grace: Option<u32>) -> Result<QuotaState, FilesError> {
-        let now = self.quota(folder)?;
-        // 3.0 takes the period as it comes, so the present one is said again. Without a limit beside it, it is not written into the
-        // changelog, and the next takeover loses it. With 0, 4.x takes its own. 3.x keeps what it has, and where that is nothing, it
-        // refuses writes a second after a soft limit.
-        let usual = if self.version().major < 4 { WEEK } else { 0 };
+    /// `EPERM` if the export lacks `admin`, and [`FilesError::Impossible`] for a grace period without a soft limit.
+    pub fn set_quota(
+        &mut self,
+        directory: Inode,
+        soft: QuotaLimits,
+        hard: QuotaLimits,
+        grace: Option<u32>,
+    ) -> Result<QuotaState, FilesError> {
+        let current = self.query_quota(directory)?;
+        // 3.0 takes the grace period as sent, so the current one is sent again. Without a limit in the same request, the period is not
+        // written to the changelog, and the next failover loses it. Given 0, 4.x uses its default. 3.x keeps the period that it has, and if
+        // it has none, it refuses writes one second after a soft limit is exceeded.
+        let default_grace = if self.version().major < 4 { DEFAULT_GRACE_SECONDS } else { 0 };
         let grace = match grace {
-            Some(0) => usual,
+            Some(0) => default_grace,
             Some(seconds) => seconds,
-            None => now.grace.unwrap_or(if soft.bits() == 0 { 0 } else { usual }),
+            None => current.grace.unwrap_or(if soft.presence_mask() == 0 { 0 } else { default_grace }),
         };
-        let soft = if soft.bits() | hard.bits() == 0 { now.soft() } else { soft };
-        if soft.bits() | hard.bits() == 0 {
+        let soft = if soft.presence_mask() | hard.presence_mask() == 0 { current.soft_limits() } else { soft };
+        if soft.presence_mask() | hard.presence_mask() == 0 {
             return Err(FilesError::Impossible("a grace period needs a soft limit: add --soft-size".to_owned()));
         }
-        let mut request = with(folder, soft.bits() | hard.bits() << 4);
+        let mut request = encode_inode_and_flags(directory, soft.presence_mask() | hard.presence_mask() << 4);
         request.extend(grace.to_be_bytes());
-        soft.write(&mut request);
-        hard.write(&mut request);
-        let answer = self.ask(QUOTA, &request)?;
-        Ok(quota(&answer)?)
+        soft.encode(&mut request);
+        hard.encode(&mut request);
+        let response = self.send_request(QUOTA, &request)?;
+        Ok(decode_quota_state(&response)?)
     }
 
-    pub fn remove_quota(&mut self, folder: Inode) -> Result<QuotaState, FilesError> {
-        let answer = self.ask(QUOTA, &with(folder, 0xFF))?;
-        Ok(quota(&answer)?)
+    /// Removes all quota limits from a directory and returns the new state.
+    pub fn remove_quota(&mut self, directory: Inode) -> Result<QuotaState, FilesError> {
+        let response = self.send_request(QUOTA, &encode_inode_and_flags(directory, 0xFF))?;
+        Ok(decode_quota_state(&response)?)
     }
 
-    /// Makes a storage class.
+    /// Creates a storage class.
     ///
     /// # Errors
-    /// [`super::Status::NOTADMIN`] when the export is without `admin`, [`super::Status::CLASSEXISTS`],
-    /// [`FilesError::Impossible`] when this version has no such classes.
-    pub fn create_class(&mut self, class: &NewClass) -> Result<(), FilesError> {
-        let request = class.request(self.version()).map_err(FilesError::Impossible)?;
-        self.ask(NEW_CLASS, &request).map(drop)
+    /// `NOTADMIN` if the export lacks `admin`, `CLASSEXISTS` if the name is taken, and [`FilesError::Impossible`] if this version of
+    /// MooseFS cannot express the class.
+    pub fn create_class(&mut self, class: &NewStorageClass) -> Result<(), FilesError> {
+        let request = class.encode_request(self.version()).map_err(FilesError::Impossible)?;
+        self.send_request(CREATE_CLASS, &request).map(drop)
     }
 }
 
-pub(super) fn with(inode: Inode, last: u8) -> Vec<u8> {
-    [&inode.0.to_be_bytes()[..], &[last]].concat()
+/// Encodes a request payload that consists of an inode and one byte of mode or flags.
+pub(super) fn encode_inode_and_flags(inode: Inode, flags: u8) -> Vec<u8> {
+    [&inode.0.to_be_bytes()[..], &[flags]].concat()
 }
 
-/// The trash time of one file.
-pub(super) fn only_time(payload: &[u8]) -> Result<u32, FilesError> {
-    Ok(counted_values(GET_TIME, payload, true, |wire| wire.u32())?.first().map_or(0, |s| s.value))
+/// Decodes the trash time, in seconds, from the response for a single file.
+pub(super) fn decode_trash_time(payload: &[u8]) -> Result<u32, FilesError> {
+    Ok(decode_setting_counts(GET_TRASH_TIME, payload, true, |reader| reader.read_u32())?.first().map_or(0, |s| s.value))
 }
 
-/// How many values files have, how many folders have, then each value with its count: files first.
-fn counted_values<T: PartialEq>(
-    op: Op,
+/// Decodes the response to a query for a setting into its values, each with the numbers of files and directories that have it.
+///
+/// The response starts with the number of distinct values among files and among directories, in 32 bits if `wide_counts` and otherwise
+/// in 8. Each value then follows with its count, files first.
+fn decode_setting_counts<T: PartialEq>(
+    message: SessionMessage,
     payload: &[u8],
-    wide: bool,
-    mut value: impl FnMut(&mut Wire) -> Result<T, ProtocolError>,
-) -> Result<Vec<Settings<T>>, FilesError> {
-    let mut wire = Wire::new(op.name, payload);
-    let count = |wire: &mut Wire| if wide { wire.u32() } else { wire.u8().map(u32::from) };
-    let (of_files, of_folders) = (count(&mut wire)?, count(&mut wire)?);
-    let mut all: Vec<Settings<T>> = Vec::new();
-    for at in 0..of_files.saturating_add(of_folders) {
-        let value = value(&mut wire)?;
-        let count = wire.u32()?;
-        let (files, folders) = if at < of_files { (count, 0) } else { (0, count) };
-        add(&mut all, Settings { value, files, folders });
+    wide_counts: bool,
+    mut value: impl FnMut(&mut PayloadReader) -> Result<T, ProtocolError>,
+) -> Result<Vec<SettingCount<T>>, FilesError> {
+    let mut reader = PayloadReader::new(message.name, payload);
+    let count = |reader: &mut PayloadReader| if wide_counts { reader.read_u32() } else { reader.read_u8().map(u32::from) };
+    let (file_values, directory_values) = (count(&mut reader)?, count(&mut reader)?);
+    let mut all: Vec<SettingCount<T>> = Vec::new();
+    for at in 0..file_values.saturating_add(directory_values) {
+        let value = value(&mut reader)?;
+        let count = reader.read_u32()?;
+        let (files, directories) = if at < file_values { (count, 0) } else { (0, count) };
+        merge_setting_count(&mut all, SettingCount { value, files, directories });
     }
-    wire.end()?;
+    reader.expect_end()?;
     Ok(all)
 }
 
-/// Counts files and folders of the same value together.
-fn add<T: PartialEq>(all: &mut Vec<Settings<T>>, more: Settings<T>) {
-    match all.iter_mut().find(|known| known.value == more.value) {
+/// Adds `addition` to the entry of `counts` that has the same value, or appends it if there is none.
+fn merge_setting_count<T: PartialEq>(counts: &mut Vec<SettingCount<T>>, addition: SettingCount<T>) {
+    match counts.iter_mut().find(|known| known.value == addition.value) {
         Some(known) => {
-            known.files += more.files;
-            known.folders += more.folders;
+            known.files += addition.files;
+            known.directories += addition.directories;
         }
-        None => all.push(more),
+        None => counts.push(addition),
     }
 }
 
-fn changed(op: Op, payload: &[u8]) -> Result<Changed, FilesError> {
-    let mut wire = Wire::new(op.name, payload);
-    Ok(Changed { changed: wire.u32()?, unchanged: wire.u32()?, refused: wire.u32()? })
+/// Decodes the response to a request that changes a setting.
+fn decode_set_outcome(message: SessionMessage, payload: &[u8]) -> Result<SetOutcome, FilesError> {
+    let mut reader = PayloadReader::new(message.name, payload);
+    Ok(SetOutcome { changed: reader.read_u32()?, unchanged: reader.read_u32()?, refused: reader.read_u32()? })
 }
 
-/// 89 bytes, and since 4.51 one more in front of the grace period: whether that is the master's own, which the folder does not have.
-fn quota(payload: &[u8]) -> Result<QuotaState, ProtocolError> {
-    let mut wire = Wire::new(QUOTA.name, payload);
-    let flags = wire.u8()?;
-    let is_default = payload.len() > 89 && wire.u8()? != 0;
-    let grace = wire.u32()?;
-    QuotaState::read(&mut wire, flags, grace, is_default)
+/// Decodes a `FUSE_QUOTACONTROL` response of 89 bytes. Since 4.51, one more byte before the grace period shows whether that period is the
+/// master's default and not set on the directory.
+fn decode_quota_state(payload: &[u8]) -> Result<QuotaState, ProtocolError> {
+    let mut reader = PayloadReader::new(QUOTA.name, payload);
+    let flags = reader.read_u8()?;
+    let is_default = payload.len() > 89 && reader.read_u8()? != 0;
+    let grace = reader.read_u32()?;
+    QuotaState::read(&mut reader, flags, grace, is_default)
 }

@@ -1,16 +1,16 @@
-//! Words for the master's one-byte answers.
+//! The master's one-byte status codes and their messages. See [`MasterStatus`].
 
 use std::fmt;
 
-/// A status other than "done", as MooseFS numbers them.
+/// An error status from the master, in MooseFS's numbering.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Status(pub u8);
+pub struct MasterStatus(pub u8);
 
-impl Status {
+impl MasterStatus {
     pub const EPERM: Self = Self(1);
     pub const ENOTDIR: Self = Self(2);
     pub const ENOENT: Self = Self(3);
-    /// No right to do it; of a registration: no export for this address.
+    /// Permission denied. For a registration, it means that there is no export for this address.
     pub const EACCES: Self = Self(4);
     pub const EEXIST: Self = Self(5);
     pub const EINVAL: Self = Self(6);
@@ -20,7 +20,7 @@ impl Status {
     pub const ENAMETOOLONG: Self = Self(58);
 }
 
-impl fmt::Display for Status {
+impl fmt::Display for MasterStatus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self.0 {
             1 => "not permitted",

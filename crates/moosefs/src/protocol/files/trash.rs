@@ -1,189 +1,205 @@
-//! Deleted files: the trash, and those that are still open somewhere. Only for a session of [`super::Part::Meta`].
+//! Lists, restores and purges deleted files: those in the trash, and those that are still open on a client. The trash operations require a
+//! session of [`super::SessionKind::Meta`]. The entry point is [`FileSystemSession::list_trash`].
 
 use std::collections::BTreeMap;
 
-use super::settings::{GET_TIME, only_time, with};
-use super::tree::{Attr, Inode, LONGEST_PATH};
-use super::{Files, FilesError, Op, Status, counted};
-use crate::protocol::frame::Ask;
-use crate::protocol::wire::Wire;
-use crate::protocol::{Master, MissingChunk, Place, Session, missing, sessions};
+use super::settings::{GET_TRASH_TIME, decode_trash_time, encode_inode_and_flags};
+use super::tree::{Inode, InodeAttributes, MAX_TRASH_PATH_LENGTH};
+use super::{FileSystemSession, FilesError, MasterStatus, SessionMessage, append_with_u32_length};
+use crate::protocol::frame::ProtocolRequest;
+use crate::protocol::wire::PayloadReader;
+use crate::protocol::{ClientSession, InodeLocation, MasterClient, MissingChunk, missing, sessions};
 
-const LIST: Op = Op { name: "FUSE_GETTRASH", command: 450 };
-const ATTR: Op = Op { name: "FUSE_GETDETACHEDATTR", command: 452 };
-const SET_PATH: Op = Op { name: "FUSE_SETTRASHPATH", command: 456 };
-const UNDELETE: Op = Op { name: "FUSE_UNDEL", command: 458 };
-const PURGE: Op = Op { name: "FUSE_PURGE", command: 460 };
-const SUSTAINED: Op = Op { name: "FUSE_GETSUSTAINED", command: 470 };
+const LIST_TRASH: SessionMessage = SessionMessage { name: "FUSE_GETTRASH", command: 450 };
+const GET_DETACHED_ATTR: SessionMessage = SessionMessage { name: "FUSE_GETDETACHEDATTR", command: 452 };
+const SET_PATH: SessionMessage = SessionMessage { name: "FUSE_SETTRASHPATH", command: 456 };
+const UNDELETE: SessionMessage = SessionMessage { name: "FUSE_UNDEL", command: 458 };
+const PURGE: SessionMessage = SessionMessage { name: "FUSE_PURGE", command: 460 };
+const LIST_SUSTAINED: SessionMessage = SessionMessage { name: "FUSE_GETSUSTAINED", command: 470 };
 
-/// Parts the trash has, by the low bits of the files' numbers.
-const PARTS: u32 = 4096;
-/// Parts asked for at once.
-const AT_ONCE: u32 = 1024;
+/// The number of buckets in the trash. A file's bucket is given by the low bits of its inode.
+const TRASH_BUCKETS: u32 = 4096;
+/// The number of buckets that are requested in one batch.
+const BUCKETS_PER_BATCH: u32 = 1024;
 
-/// A file in the trash, as it is found there.
+/// The inode and the path of a file in the trash.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Deleted {
+pub struct TrashEntry {
     pub inode: Inode,
-    /// Where it was, and goes back to.
+    /// The original path, to which the file is restored.
     pub path: Vec<u8>,
 }
 
-impl Deleted {
-    /// Whether the beginning of its path is known.
-    pub fn has_whole_path(&self) -> bool {
-        self.path.len() <= LONGEST_PATH
+impl TrashEntry {
+    /// Returns whether the path is complete. The master keeps only the end of an overlong path.
+    pub fn has_complete_path(&self) -> bool {
+        self.path.len() <= MAX_TRASH_PATH_LENGTH
     }
 }
 
-/// A file in the trash with all that is known of it.
+/// A file in the trash, with its attributes and its trash time.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TrashFile {
     pub inode: Inode,
-    /// Where it was, and goes back to.
+    /// The original path, to which the file is restored.
     pub path: Vec<u8>,
-    /// What the master knows of it; `changed` is when it was deleted.
-    pub attr: Attr,
-    /// Seconds it stays there.
-    pub stays: u32,
+    /// The file's attributes, in which `changed` is the time of the deletion.
+    pub attr: InodeAttributes,
+    /// The seconds for which the file stays in the trash.
+    pub trash_time: u32,
 }
 
 impl TrashFile {
-    /// When it goes for good, seconds since 1970: the trash time counts from the latest of its three times.
-    pub fn expires(&self) -> u64 {
+    /// Returns when the file is purged, in seconds since 1970. The trash time counts from the latest of its access, modification and change
+    /// times.
+    pub fn expires_at(&self) -> u64 {
         let latest = self.attr.changed.max(self.attr.modified).max(self.attr.accessed);
-        u64::from(latest) + u64::from(self.stays)
+        u64::from(latest) + u64::from(self.trash_time)
     }
 }
 
-impl Files<'_> {
-    /// Finds every file in the trash; `look` is told how many there are so far, and how much of the trash was looked through.
-    pub fn trash<E: From<FilesError>>(&mut self, look: &mut dyn FnMut(usize, f64) -> Result<(), E>) -> Result<Vec<Deleted>, E> {
-        let mut found = Vec::new();
-        for first in (0..PARTS).step_by(AT_ONCE as usize) {
-            let parts = (first..first + AT_ONCE).map(|part| (LIST, part.to_be_bytes().to_vec())).collect();
+impl FileSystemSession<'_> {
+    /// Lists every file in the trash.
+    ///
+    /// After each batch, `on_progress` receives the number of files found so far and the fraction of the trash that was searched. Its error
+    /// aborts the listing.
+    pub fn list_trash<E: From<FilesError>>(
+        &mut self,
+        on_progress: &mut dyn FnMut(usize, f64) -> Result<(), E>,
+    ) -> Result<Vec<TrashEntry>, E> {
+        let mut entries = Vec::new();
+        for first in (0..TRASH_BUCKETS).step_by(BUCKETS_PER_BATCH as usize) {
+            let requests = (first..first + BUCKETS_PER_BATCH).map(|part| (LIST_TRASH, part.to_be_bytes().to_vec())).collect();
             let mut inodes = Vec::new();
-            for answer in self.all(parts)? {
-                inodes.extend(numbers(&answer.map_err(FilesError::Status)?)?);
+            for response in self.send_batch(requests)? {
+                inodes.extend(decode_listed_inodes(&response.map_err(FilesError::Status)?)?);
             }
-            // One question for many paths; the names in the list are of no use.
-            let places = self.places(&inodes.iter().map(|i| i.0).collect::<Vec<_>>())?;
-            found.extend(places.into_iter().filter_map(|(inode, mut places)| match places.pop() {
-                Some(Place::Trash(path)) => Some(Deleted { inode: Inode(inode), path }),
+            // The paths are resolved in bulk, because the names in the listing are shortened.
+            let places = self.resolve_paths(&inodes.iter().map(|i| i.0).collect::<Vec<_>>())?;
+            entries.extend(places.into_iter().filter_map(|(inode, mut places)| match places.pop() {
+                Some(InodeLocation::Trash(path)) => Some(TrashEntry { inode: Inode(inode), path }),
                 _ => None,
             }));
-            look(found.len(), f64::from(first + AT_ONCE) / f64::from(PARTS))?;
+            on_progress(entries.len(), f64::from(first + BUCKETS_PER_BATCH) / f64::from(TRASH_BUCKETS))?;
         }
-        Ok(found)
+        Ok(entries)
     }
 
-    /// What the master knows of files in the trash, in their order; `None` of one that is gone meanwhile.
-    pub fn trash_files(&mut self, files: &[Deleted]) -> Result<Vec<Option<TrashFile>>, FilesError> {
+    /// Queries the attributes and the trash time of each of `files`, in order. An entry is `None` if the file has left the trash meanwhile.
+    pub fn query_trash_details(&mut self, files: &[TrashEntry]) -> Result<Vec<Option<TrashFile>>, FilesError> {
         const IN_TRASH: u8 = 1;
-        let two = |file: &Deleted| [(ATTR, with(file.inode, IN_TRASH)), (GET_TIME, with(file.inode, 0))];
-        let answers = self.all(files.iter().flat_map(two).collect())?;
-        let known = |(file, two): (&Deleted, &[super::Answer])| -> Result<Option<TrashFile>, FilesError> {
-            let [Ok(attr), Ok(time)] = two else { return Ok(None) };
-            let attr = Attr::read(&mut Wire::new(ATTR.name, attr))?;
-            Ok(Some(TrashFile { inode: file.inode, path: file.path.clone(), attr, stays: only_time(time)? }))
+        let pair = |file: &TrashEntry| {
+            [(GET_DETACHED_ATTR, encode_inode_and_flags(file.inode, IN_TRASH)), (GET_TRASH_TIME, encode_inode_and_flags(file.inode, 0))]
         };
-        files.iter().zip(answers.chunks(2)).map(known).collect()
+        let responses = self.send_batch(files.iter().flat_map(pair).collect())?;
+        let decode = |(file, pair): (&TrashEntry, &[super::SessionResponse])| -> Result<Option<TrashFile>, FilesError> {
+            let [Ok(attr), Ok(time)] = pair else { return Ok(None) };
+            let attr = InodeAttributes::read(&mut PayloadReader::new(GET_DETACHED_ATTR.name, attr))?;
+            Ok(Some(TrashFile { inode: file.inode, path: file.path.clone(), attr, trash_time: decode_trash_time(time)? }))
+        };
+        files.iter().zip(responses.chunks(2)).map(decode).collect()
     }
 
-    /// Puts files from their old paths to new ones, which may be the same; missing folders are made, and nothing that exists is
-    /// replaced.
+    /// Restores files from the trash. Each item holds the inode, the old path and the new path, which may be the same. Missing directories
+    /// are created, and nothing is overwritten.
+    ///
+    /// The result for a file is an error status if its path exists ([`MasterStatus::EEXIST`]), leads through a file, or is too long. An
+    /// overlong path is truncated, so restoring to it would put the file into unexpected directories under the root.
     ///
     /// # Errors
-    /// When the exchange fails; what each file met is in the answers: [`Status::EEXIST`], a file where a folder is needed, or a path that
-    /// is too long. Put back where the end of its path leads from the root, a file would be in folders that nobody knows.
-    pub fn undelete(&mut self, files: &[(Inode, &[u8], &[u8])]) -> Result<Vec<Result<(), Status>>, FilesError> {
-        let fits = |to: &[u8]| to.len() <= LONGEST_PATH;
-        // What cannot go to another path gets its old one back at once: however this is cut, at most one file has a wrong one.
-        let mut asks = Vec::new();
+    /// Fails as a whole only if the exchange with the master fails.
+    pub fn undelete(&mut self, files: &[(Inode, &[u8], &[u8])]) -> Result<Vec<Result<(), MasterStatus>>, FilesError> {
+        let fits = |to: &[u8]| to.len() <= MAX_TRASH_PATH_LENGTH;
+        // A file that cannot be restored to its new path gets its old path back at once. Wherever the batch is interrupted, at most one
+        // file has a wrong path.
+        let mut requests = Vec::new();
         for (inode, from, to) in files.iter().filter(|(_, _, to)| fits(to)) {
             let undelete = (UNDELETE, inode.0.to_be_bytes().to_vec());
             if from == to {
-                asks.push(undelete);
+                requests.push(undelete);
             } else {
-                asks.extend([path_order(*inode, to), undelete, path_order(*inode, from)]);
+                requests.extend([set_trash_path_request(*inode, to), undelete, set_trash_path_request(*inode, from)]);
             }
         }
-        let mut answers = self.all(asks)?.into_iter();
-        let mut ends = Vec::with_capacity(files.len());
+        let mut responses = self.send_batch(requests)?.into_iter();
+        let mut results = Vec::with_capacity(files.len());
         for (_, from, to) in files {
             if !fits(to) {
-                ends.push(Err(Status::ENAMETOOLONG));
+                results.push(Err(MasterStatus::ENAMETOOLONG));
                 continue;
             }
             if from != to {
-                answers.next();
+                responses.next();
             }
-            ends.extend(answers.next().map(|a| a.map(drop)));
+            results.extend(responses.next().map(|a| a.map(drop)));
             if from != to {
-                answers.next();
+                responses.next();
             }
         }
-        Ok(ends)
+        Ok(results)
     }
 
-    /// Removes files from the trash for good.
-    pub fn purge(&mut self, inodes: &[Inode]) -> Result<Vec<Result<(), Status>>, FilesError> {
-        let asks = inodes.iter().map(|i| (PURGE, i.0.to_be_bytes().to_vec())).collect();
-        Ok(self.all(asks)?.into_iter().map(|a| a.map(drop)).collect())
+    /// Permanently removes files from the trash, and returns the result for each.
+    pub fn purge_from_trash(&mut self, inodes: &[Inode]) -> Result<Vec<Result<(), MasterStatus>>, FilesError> {
+        let requests = inodes.iter().map(|i| (PURGE, i.0.to_be_bytes().to_vec())).collect();
+        Ok(self.send_batch(requests)?.into_iter().map(|a| a.map(drop)).collect())
     }
 
-    /// Deleted files that are still open.
-    pub fn sustained(&mut self) -> Result<Vec<(Inode, Attr)>, FilesError> {
+    /// Lists the files that are deleted but still open on a client.
+    pub fn list_sustained(&mut self) -> Result<Vec<(Inode, InodeAttributes)>, FilesError> {
         const SUSTAINED_ONLY: u8 = 2;
-        let list = self.ask(SUSTAINED, &[])?;
-        let inodes = numbers(&list)?;
-        let asks = inodes.iter().map(|i| (ATTR, with(*i, SUSTAINED_ONLY))).collect();
-        let answers = self.all(asks)?;
+        let list = self.send_request(LIST_SUSTAINED, &[])?;
+        let inodes = decode_listed_inodes(&list)?;
+        let requests = inodes.iter().map(|i| (GET_DETACHED_ATTR, encode_inode_and_flags(*i, SUSTAINED_ONLY))).collect();
+        let responses = self.send_batch(requests)?;
         let mut files = Vec::new();
-        for (inode, answer) in inodes.into_iter().zip(answers) {
-            if let Ok(attr) = answer {
-                files.push((inode, Attr::read(&mut Wire::new(ATTR.name, &attr))?));
+        for (inode, response) in inodes.into_iter().zip(responses) {
+            if let Ok(attr) = response {
+                files.push((inode, InodeAttributes::read(&mut PayloadReader::new(GET_DETACHED_ATTR.name, &attr))?));
             }
         }
         Ok(files)
     }
 
-    /// Where files are; whole paths, which the meta file system's names are not.
-    pub fn places(&mut self, inodes: &[u32]) -> Result<BTreeMap<u32, Vec<Place>>, FilesError> {
-        Ok(Master::places(&mut self.stream, inodes)?)
+    /// Resolves inodes to their full paths, which the names in the meta file system do not provide.
+    pub fn resolve_paths(&mut self, inodes: &[u32]) -> Result<BTreeMap<u32, Vec<InodeLocation>>, FilesError> {
+        Ok(MasterClient::resolve_paths(&mut self.stream, inodes)?)
     }
 
-    /// Which sessions have which files open.
-    pub fn open_files(&mut self) -> Result<Vec<(u32, Inode)>, FilesError> {
+    /// Lists all open files of the cluster as pairs of session id and inode.
+    pub fn list_open_files(&mut self) -> Result<Vec<(u32, Inode)>, FilesError> {
         const ALL_SESSIONS: &[u8] = &[0; 4];
-        const ASK: Ask = Ask { name: "LIST_OPEN_FILES", command: 532, payload: ALL_SESSIONS };
-        let answer = ASK.exchange(&mut self.stream)?;
-        Ok(Wire::new(ASK.name, &answer).records(|wire| Ok((wire.u32()?, Inode(wire.u32()?))))?)
+        const REQUEST: ProtocolRequest = ProtocolRequest { name: "LIST_OPEN_FILES", command: 532, payload: ALL_SESSIONS };
+        let response = REQUEST.exchange(&mut self.stream)?;
+        Ok(PayloadReader::new(REQUEST.name, &response).read_records(|reader| Ok((reader.read_u32()?, Inode(reader.read_u32()?))))?)
     }
 
-    pub fn sessions(&mut self) -> Result<Vec<Session>, FilesError> {
-        let answer = sessions::ASK.exchange(&mut self.stream)?;
-        Ok(sessions::decode(&answer)?)
+    /// Lists all client sessions that the master knows.
+    pub fn list_sessions(&mut self) -> Result<Vec<ClientSession>, FilesError> {
+        let response = sessions::REQUEST.exchange(&mut self.stream)?;
+        Ok(sessions::decode_sessions(&response)?)
     }
 
-    /// Every chunk that the master's last check of all files found missing.
-    pub fn missing(&mut self) -> Result<Vec<MissingChunk>, FilesError> {
-        let answer = missing::ASK.exchange(&mut self.stream)?;
-        Ok(missing::all(&answer)?)
+    /// Lists every chunk that the master's last check of all files found missing.
+    pub fn list_missing_chunks(&mut self) -> Result<Vec<MissingChunk>, FilesError> {
+        let response = missing::REQUEST.exchange(&mut self.stream)?;
+        Ok(missing::decode_all_missing(&response)?)
     }
 }
 
-fn path_order(inode: Inode, path: &[u8]) -> (Op, Vec<u8>) {
+/// Builds the request that changes the path to which a file in the trash is restored.
+fn set_trash_path_request(inode: Inode, path: &[u8]) -> (SessionMessage, Vec<u8>) {
     let mut request = inode.0.to_be_bytes().to_vec();
-    counted(&mut request, path.strip_prefix(b"/").unwrap_or(path));
+    append_with_u32_length(&mut request, path.strip_prefix(b"/").unwrap_or(path));
     (SET_PATH, request)
 }
 
-/// The numbers in a list of shortened names, in which slashes are bars.
-fn numbers(payload: &[u8]) -> Result<Vec<Inode>, FilesError> {
-    let inodes = Wire::new(LIST.name, payload).records(|wire| {
-        wire.short_bytes()?;
-        Ok(Inode(wire.u32()?))
+/// Decodes the inodes from a listing of deleted files. The names in it are skipped, because they are shortened and have bars in place of
+/// slashes.
+fn decode_listed_inodes(payload: &[u8]) -> Result<Vec<Inode>, FilesError> {
+    let inodes = PayloadReader::new(LIST_TRASH.name, payload).read_records(|reader| {
+        reader.read_short_bytes()?;
+        Ok(Inode(reader.read_u32()?))
     });
     Ok(inodes?)
 }

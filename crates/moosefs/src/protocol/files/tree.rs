@@ -1,52 +1,56 @@
-//! Folders and files: finding them, listing them, snapshots.
+//! Looks up, lists, creates and snapshots files and directories. The entry point is [`FileSystemSession::lookup_path`].
 
 use std::ops::Range;
 
 use serde::Serialize;
 
-use super::{Files, FilesError, How, Op, Status, Switch, as_root, named};
-use crate::protocol::wire::Wire;
-use crate::protocol::{ProtocolError, Version};
+use super::{DisableFlag, FileSystemSession, FilesError, MasterStatus, SessionMessage, SetMode, append_name, append_root_credentials};
+use crate::protocol::wire::PayloadReader;
+use crate::protocol::{ProtocolError, ReleaseVersion};
 
-const LOOKUP: Op = Op { name: "FUSE_LOOKUP", command: 406 };
-const GETATTR: Op = Op { name: "FUSE_GETATTR", command: 408 };
-const SETATTR: Op = Op { name: "FUSE_SETATTR", command: 410 };
-const MKDIR: Op = Op { name: "FUSE_MKDIR", command: 418 };
-const READDIR: Op = Op { name: "FUSE_READDIR", command: 428 };
-const APPEND: Op = Op { name: "FUSE_APPEND_SLICE", command: 438 };
-const DIRSTATS: Op = Op { name: "FUSE_GETDIRSTATS", command: 462 };
-const SNAPSHOT: Op = Op { name: "FUSE_SNAPSHOT", command: 468 };
+const LOOKUP: SessionMessage = SessionMessage { name: "FUSE_LOOKUP", command: 406 };
+const GETATTR: SessionMessage = SessionMessage { name: "FUSE_GETATTR", command: 408 };
+const SETATTR: SessionMessage = SessionMessage { name: "FUSE_SETATTR", command: 410 };
+const MKDIR: SessionMessage = SessionMessage { name: "FUSE_MKDIR", command: 418 };
+const READDIR: SessionMessage = SessionMessage { name: "FUSE_READDIR", command: 428 };
+const APPEND: SessionMessage = SessionMessage { name: "FUSE_APPEND_SLICE", command: 438 };
+const DIRSTATS: SessionMessage = SessionMessage { name: "FUSE_GETDIRSTATS", command: 462 };
+const SNAPSHOT: SessionMessage = SessionMessage { name: "FUSE_SNAPSHOT", command: 468 };
 
-pub const ROOT: Inode = Inode(1);
-/// Longest name of a file or folder, bytes.
-pub const LONGEST_NAME: usize = 255;
-/// Longest path that a master keeps of a deleted file, bytes. Of a longer one it has only the end.
-pub const LONGEST_PATH: usize = 1023;
-/// Folders looked at together while a tree is walked.
-const FOLDERS: usize = 256;
-/// Entries listed at once. A master has whole lists in its memory until they are fetched: a gigabyte for seven folders of two million.
-const ENTRIES: u32 = 500_000;
-/// Masters that do not mark the folders of a snapshot as such, and so refuse to remove it.
-const WITHOUT_MARKS: Range<Version> = Version::new(3, 0, 101)..Version::new(3, 0, 103);
+/// The inode of the root directory.
+pub const ROOT_INODE: Inode = Inode(1);
+/// The maximum length of a file or directory name, in bytes.
+pub const MAX_NAME_LENGTH: usize = 255;
+/// The maximum length, in bytes, of the path that a master stores for a deleted file. Of a longer path it keeps only the end.
+pub const MAX_TRASH_PATH_LENGTH: usize = 1023;
+/// The number of directories that are processed together while a tree is walked.
+const DIRECTORIES_PER_WALK_STEP: usize = 256;
+/// The maximum number of entries that are listed in one batch. A master holds whole listings in memory until they are fetched, which takes
+/// a gigabyte for seven directories of two million entries.
+const MAX_ENTRIES_PER_BATCH: u32 = 500_000;
+/// The versions that do not set the `snapshot` attribute on the directories of a snapshot, and therefore refuse to remove it.
+const VERSIONS_WITHOUT_SNAPSHOT_EATTR: Range<ReleaseVersion> = ReleaseVersion::new(3, 0, 101)..ReleaseVersion::new(3, 0, 103);
 
-/// The number of a file or folder.
+/// The inode number of a file or directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize)]
 pub struct Inode(pub u32);
 
+/// The file type of an inode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Kind {
+pub enum InodeKind {
     File,
-    Folder,
+    #[serde(rename = "folder")]
+    Directory,
     Symlink,
     /// A device, pipe or socket.
     Special,
 }
 
-/// What the master knows of it without its chunks.
+/// The attributes of an inode, as in `stat`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
-pub struct Attr {
-    pub kind: Kind,
+pub struct InodeAttributes {
+    pub kind: InodeKind,
     pub mode: u16,
     pub uid: u32,
     pub gid: u32,
@@ -54,347 +58,377 @@ pub struct Attr {
     pub accessed: u32,
     /// Last change of the content.
     pub modified: u32,
-    /// Last change of anything; of a file in the trash, when it was deleted.
+    /// The time of the last change of any kind. For a file in the trash, it is the time of the deletion.
     pub changed: u32,
-    /// Names it has.
+    /// The number of hard links.
     pub links: u32,
-    /// Bytes of a file.
+    /// The length of a regular file in bytes, and 0 for other types.
     pub length: u64,
 }
 
-impl Attr {
-    pub fn is_folder(&self) -> bool {
-        self.kind == Kind::Folder
+impl InodeAttributes {
+    pub fn is_directory(&self) -> bool {
+        self.kind == InodeKind::Directory
     }
 
     pub fn is_file(&self) -> bool {
-        self.kind == Kind::File
+        self.kind == InodeKind::File
     }
 
-    /// 35 bytes, and one more since 3.0.93, which is left where it is.
-    pub(super) fn read(wire: &mut Wire) -> Result<Self, ProtocolError> {
-        wire.u8()?; // flags for a client's caches
-        let mode = wire.u16()?;
+    /// Reads the 35 bytes of an attribute record. The additional byte that masters send since 3.0.93 is left unread.
+    pub(super) fn read(reader: &mut PayloadReader) -> Result<Self, ProtocolError> {
+        reader.read_u8()?; // flags for a client's caches
+        let mode = reader.read_u16()?;
         let kind = match mode >> 12 {
-            1 => Kind::File,
-            2 => Kind::Folder,
-            3 => Kind::Symlink,
-            4..=7 => Kind::Special,
-            other => return Err(wire.malformed(format!("type {other} of a file"))),
+            1 => InodeKind::File,
+            2 => InodeKind::Directory,
+            3 => InodeKind::Symlink,
+            4..=7 => InodeKind::Special,
+            other => return Err(reader.malformed_error(format!("type {other} of a file"))),
         };
-        let (uid, gid) = (wire.u32()?, wire.u32()?);
-        let (accessed, modified, changed, links) = (wire.u32()?, wire.u32()?, wire.u32()?, wire.u32()?);
-        let length = wire.u64()?;
-        let length = if kind == Kind::File { length } else { 0 };
+        let (uid, gid) = (reader.read_u32()?, reader.read_u32()?);
+        let (accessed, modified, changed, links) = (reader.read_u32()?, reader.read_u32()?, reader.read_u32()?, reader.read_u32()?);
+        let length = reader.read_u64()?;
+        let length = if kind == InodeKind::File { length } else { 0 };
         Ok(Self { kind, mode: mode & 0o7777, uid, gid, accessed, modified, changed, links, length })
     }
 }
 
-/// A name in a folder.
+/// A name in a directory, with its inode and attributes.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Entry {
-    /// Its bytes; empty for the root.
+pub struct DirectoryEntry {
+    /// The bytes of the name, which are empty for the root.
     pub name: Vec<u8>,
     pub inode: Inode,
-    pub attr: Attr,
+    pub attr: InodeAttributes,
 }
 
-/// Entries with their paths below a folder.
-pub type Found = Vec<(Vec<u8>, Entry)>;
+/// A batch of entries from a tree walk, each with its path relative to the starting directory.
+pub type WalkBatch = Vec<(Vec<u8>, DirectoryEntry)>;
 
-/// Sums over a folder with all that is below it.
+/// The totals of a directory and everything below it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize)]
 pub struct DirStats {
-    /// Files, folders and all else.
+    /// The number of inodes of all types.
     pub inodes: u32,
-    pub folders: u32,
+    #[serde(rename = "folders")]
+    pub directories: u32,
     pub files: u32,
     pub chunks: u32,
     /// Sum of the files' lengths, bytes.
     pub length: u64,
     /// Sum of their chunks, bytes.
     pub size: u64,
-    /// Sum of all wanted copies of their chunks, bytes.
+    /// The size of their chunks multiplied by the goals, in bytes.
     pub real_size: u64,
 }
 
-/// Whether a name can stand in a folder.
-fn name_fits(name: &[u8]) -> bool {
-    (1..=LONGEST_NAME).contains(&name.len()) && name != b"." && name != b".." && !name.contains(&b'/') && !name.contains(&0)
+/// Returns whether `name` is valid in a directory: 1 to 255 bytes, without `/` or NUL, and neither `.` nor `..`.
+fn is_valid_name(name: &[u8]) -> bool {
+    (1..=MAX_NAME_LENGTH).contains(&name.len()) && name != b"." && name != b".." && !name.contains(&b'/') && !name.contains(&0)
 }
 
-impl Files<'_> {
-    /// The entry at an absolute path; slashes may be doubled.
+impl FileSystemSession<'_> {
+    /// Returns the entry at an absolute path. Repeated slashes are allowed.
     ///
     /// # Errors
-    /// [`Status::ENOENT`] or [`Status::ENOTDIR`] when it is not there, [`FilesError::Impossible`] when the path leads through a link.
-    pub fn find(&mut self, path: &[u8]) -> Result<Entry, FilesError> {
-        let mut request = ROOT.0.to_be_bytes().to_vec();
+    /// [`MasterStatus::ENOENT`] or [`MasterStatus::ENOTDIR`] if the path does not exist, and [`FilesError::Impossible`] if it leads through
+    /// a symbolic link.
+    pub fn lookup_path(&mut self, path: &[u8]) -> Result<DirectoryEntry, FilesError> {
+        let mut request = ROOT_INODE.0.to_be_bytes().to_vec();
         request.extend([0; 9]); // not open, user root
-        let answer = self.ask(GETATTR, &request)?;
-        let attr = Attr::read(&mut Wire::new(GETATTR.name, &answer))?;
-        let mut at = Entry { name: Vec::new(), inode: ROOT, attr };
+        let response = self.send_request(GETATTR, &request)?;
+        let attr = InodeAttributes::read(&mut PayloadReader::new(GETATTR.name, &response))?;
+        let mut current = DirectoryEntry { name: Vec::new(), inode: ROOT_INODE, attr };
         for name in path.split(|b| *b == b'/').filter(|n| !n.is_empty()) {
-            match at.attr.kind {
-                Kind::Folder => {}
-                // Where it leads to depends on where a client has its mount.
-                Kind::Symlink => {
-                    let link = String::from_utf8_lossy(&at.name);
+            match current.attr.kind {
+                InodeKind::Directory => {}
+                // The target of a link depends on where a client has mounted the file system.
+                InodeKind::Symlink => {
+                    let link = String::from_utf8_lossy(&current.name);
                     return Err(FilesError::Impossible(format!("{link:?} is a symbolic link: write the path that it points to")));
                 }
-                Kind::File | Kind::Special => return Err(FilesError::Status(Status::ENOTDIR)),
+                InodeKind::File | InodeKind::Special => return Err(FilesError::Status(MasterStatus::ENOTDIR)),
             }
-            at = self.child(at.inode, name)?;
+            current = self.lookup_child(current.inode, name)?;
         }
-        Ok(at)
+        Ok(current)
     }
 
-    /// The entry of that name in a folder.
+    /// Returns the entry with this name in a directory.
     ///
     /// # Errors
-    /// [`Status::ENOENT`] when there is none.
-    pub fn child(&mut self, folder: Inode, name: &[u8]) -> Result<Entry, FilesError> {
-        self.children(&[(folder, name)])?.remove(0).map_err(FilesError::Status)
+    /// [`MasterStatus::ENOENT`] if there is none.
+    pub fn lookup_child(&mut self, directory: Inode, name: &[u8]) -> Result<DirectoryEntry, FilesError> {
+        self.lookup_children(&[(directory, name)])?.remove(0).map_err(FilesError::Status)
     }
 
-    /// The entries of these names in their folders, or why there is none.
-    pub fn children(&mut self, names: &[(Inode, &[u8])]) -> Result<Vec<Result<Entry, Status>>, FilesError> {
-        const DO_NOT_REMEMBER: Status = Status(48);
-        let request = |(folder, name): &(Inode, &[u8])| {
-            let mut request = folder.0.to_be_bytes().to_vec();
-            named(&mut request, name);
-            as_root(&mut request);
+    /// Looks up several pairs of directory and name in one batch, and returns the entry or the error status for each. Fails as a whole if
+    /// any name is invalid.
+    pub fn lookup_children(&mut self, names: &[(Inode, &[u8])]) -> Result<Vec<Result<DirectoryEntry, MasterStatus>>, FilesError> {
+        const ENOENT_NOCACHE: MasterStatus = MasterStatus(48);
+        let request = |(directory, name): &(Inode, &[u8])| {
+            let mut request = directory.0.to_be_bytes().to_vec();
+            append_name(&mut request, name);
+            append_root_credentials(&mut request);
             (LOOKUP, request)
         };
-        if let Some((_, name)) = names.iter().find(|(_, name)| !name_fits(name)) {
-            return Err(FilesError::Name(name.to_vec()));
+        if let Some((_, name)) = names.iter().find(|(_, name)| !is_valid_name(name)) {
+            return Err(FilesError::InvalidName(name.to_vec()));
         }
-        let answers = self.all(names.iter().map(request).collect())?;
-        let read = |((_, name), answer): (&(Inode, &[u8]), super::Answer)| match answer {
+        let responses = self.send_batch(names.iter().map(request).collect())?;
+        let read = |((_, name), response): (&(Inode, &[u8]), super::SessionResponse)| match response {
             Ok(payload) => {
-                let mut wire = Wire::new(LOOKUP.name, &payload);
-                let inode = Inode(wire.u32()?);
-                Ok(Ok(Entry { name: name.to_vec(), inode, attr: Attr::read(&mut wire)? }))
+                let mut reader = PayloadReader::new(LOOKUP.name, &payload);
+                let inode = Inode(reader.read_u32()?);
+                Ok(Ok(DirectoryEntry { name: name.to_vec(), inode, attr: InodeAttributes::read(&mut reader)? }))
             }
-            Err(DO_NOT_REMEMBER) => Ok(Err(Status::ENOENT)),
+            Err(ENOENT_NOCACHE) => Ok(Err(MasterStatus::ENOENT)),
             Err(status) => Ok(Err(status)),
         };
-        names.iter().zip(answers).map(read).collect()
+        names.iter().zip(responses).map(read).collect()
     }
 
-    /// Makes folders, each with owner, group and mode of another.
-    pub fn make_folders(&mut self, folders: &[(Inode, &[u8], Attr)]) -> Result<Vec<Result<Entry, Status>>, FilesError> {
-        if let Some((_, name, _)) = folders.iter().find(|(_, name, _)| !name_fits(name)) {
-            return Err(FilesError::Name(name.to_vec()));
+    /// Creates directories in one batch, and returns the entry or the error status for each. Each item holds the parent, the name, and the
+    /// attributes from which owner, group and mode are copied.
+    pub fn create_directories(
+        &mut self,
+        directories: &[(Inode, &[u8], InodeAttributes)],
+    ) -> Result<Vec<Result<DirectoryEntry, MasterStatus>>, FilesError> {
+        if let Some((_, name, _)) = directories.iter().find(|(_, name, _)| !is_valid_name(name)) {
+            return Err(FilesError::InvalidName(name.to_vec()));
         }
-        let request = |(parent, name, like): &(Inode, &[u8], Attr)| {
+        let request = |(parent, name, template): &(Inode, &[u8], InodeAttributes)| {
             let mut request = parent.0.to_be_bytes().to_vec();
-            named(&mut request, name);
-            request.extend(like.mode.to_be_bytes());
+            append_name(&mut request, name);
+            request.extend(template.mode.to_be_bytes());
             request.extend([0; 2]); // umask
-            as_root(&mut request);
-            request.push(1); // the set-group-id bit goes on to folders below
+            append_root_credentials(&mut request);
+            request.push(1); // subdirectories inherit the set-group-id bit
             (MKDIR, request)
         };
-        let answers = self.all(folders.iter().map(request).collect())?;
-        let mut made = Vec::with_capacity(folders.len());
-        for ((_, name, like), answer) in folders.iter().zip(answers) {
-            made.push(match answer {
-                Ok(payload) => Ok(Entry { name: name.to_vec(), inode: Inode(Wire::new(MKDIR.name, &payload).u32()?), attr: *like }),
+        let responses = self.send_batch(directories.iter().map(request).collect())?;
+        let mut created = Vec::with_capacity(directories.len());
+        for ((_, name, template), response) in directories.iter().zip(responses) {
+            created.push(match response {
+                Ok(payload) => Ok(DirectoryEntry {
+                    name: name.to_vec(),
+                    inode: Inode(PayloadReader::new(MKDIR.name, &payload).read_u32()?),
+                    attr: *template,
+                }),
                 Err(status) => Err(status),
             });
         }
-        let own = made.iter().flatten().map(|e| (SETATTR, self.owned(e.inode, &e.attr))).collect();
-        for answer in self.all(own)? {
-            answer.map_err(FilesError::Status)?;
+        let ownership_requests = created.iter().flatten().map(|e| (SETATTR, self.encode_set_ownership(e.inode, &e.attr))).collect();
+        for response in self.send_batch(ownership_requests)? {
+            response.map_err(FilesError::Status)?;
         }
-        Ok(made)
+        Ok(created)
     }
 
-    /// Gives it the owner, group and mode of another.
-    fn owned(&self, inode: Inode, like: &Attr) -> Vec<u8> {
+    /// Encodes a `FUSE_SETATTR` payload that gives `inode` the owner, group and mode of `template`.
+    fn encode_set_ownership(&self, inode: Inode, template: &InodeAttributes) -> Vec<u8> {
         const MODE_UID_GID: u8 = 0x0E;
         let mut request = inode.0.to_be_bytes().to_vec();
         request.push(0); // not open
-        as_root(&mut request);
+        append_root_credentials(&mut request);
         request.push(MODE_UID_GID);
-        request.extend(like.mode.to_be_bytes());
-        request.extend(like.uid.to_be_bytes());
-        request.extend(like.gid.to_be_bytes());
+        request.extend(template.mode.to_be_bytes());
+        request.extend(template.uid.to_be_bytes());
+        request.extend(template.gid.to_be_bytes());
         request.extend([0; 8]); // times, not set
-        if self.long_attr() {
+        if self.uses_long_attributes() {
             request.push(0);
         }
         request.push(0); // leave the set-id bits
         request
     }
 
-    /// Lists folders, in their order; one that is gone meanwhile is empty.
+    /// Returns the entries of each directory, in order, without `.` and `..`. A directory that no longer exists is reported as empty.
     ///
     /// # Errors
-    /// [`FilesError::SwitchedOff`] when the export has `disable=readdir`.
-    pub fn list(&mut self, folders: &[Inode]) -> Result<Vec<Vec<Entry>>, FilesError> {
-        self.needs(Switch::READDIR)?;
-        let request = |folder: &Inode| {
-            let mut request = folder.0.to_be_bytes().to_vec();
-            as_root(&mut request);
+    /// [`FilesError::DisabledByExport`] if the export has `disable=readdir`.
+    pub fn list_directories(&mut self, directories: &[Inode]) -> Result<Vec<Vec<DirectoryEntry>>, FilesError> {
+        self.ensure_enabled(DisableFlag::READDIR)?;
+        let request = |directory: &Inode| {
+            let mut request = directory.0.to_be_bytes().to_vec();
+            append_root_credentials(&mut request);
             request.push(1); // with attributes
-            request.extend([0xFF; 4]); // all entries: a second part is not to be had from masters before 4.58
+            request.extend([0xFF; 4]); // all entries: masters before 4.58 cannot continue a listing
             request.extend([0; 8]);
             (READDIR, request)
         };
-        let long = self.long_attr();
-        let answers = self.all(folders.iter().map(request).collect())?;
-        let read = |answer: super::Answer| match answer {
-            Ok(payload) => entries(&payload, long),
-            Err(Status::ENOENT | Status::ENOTDIR) => Ok(Vec::new()),
+        let has_long_attributes = self.uses_long_attributes();
+        let responses = self.send_batch(directories.iter().map(request).collect())?;
+        let read = |response: super::SessionResponse| match response {
+            Ok(payload) => decode_directory_entries(&payload, has_long_attributes),
+            Err(MasterStatus::ENOENT | MasterStatus::ENOTDIR) => Ok(Vec::new()),
             Err(status) => Err(FilesError::Status(status)),
         };
-        answers.into_iter().map(read).collect()
+        responses.into_iter().map(read).collect()
     }
 
-    /// Which of these folders to list at once, in their order.
-    pub fn parts(&mut self, folders: &[Inode]) -> Result<Vec<Range<usize>>, FilesError> {
-        let sums = self.all_stats(folders)?;
-        Ok(parts(sums.into_iter().map(|sums| sums.map_or(0, |sums| sums.inodes))))
+    /// Splits `directories` into consecutive index ranges, each of which is small enough to be listed in one batch.
+    pub fn plan_listing_batches(&mut self, directories: &[Inode]) -> Result<Vec<Range<usize>>, FilesError> {
+        let stats = self.query_stats_of_each(directories)?;
+        Ok(group_into_batches(stats.into_iter().map(|stats| stats.map_or(0, |stats| stats.inodes))))
     }
 
-    /// Visits everything below a folder, folders before what is in them. `take` gets the path below the folder.
-    pub fn walk<E: From<FilesError>>(&mut self, folder: Inode, take: &mut dyn FnMut(&mut Self, Found) -> Result<(), E>) -> Result<(), E> {
-        let mut waiting = vec![(Vec::new(), folder)];
-        while !waiting.is_empty() {
-            let now = waiting.split_off(waiting.len().saturating_sub(FOLDERS));
-            let inodes: Vec<Inode> = now.iter().map(|(_, inode)| *inode).collect();
-            for part in self.parts(&inodes)? {
-                let lists = self.list(&inodes[part.clone()])?;
-                let mut found = Vec::new();
-                for ((path, _), list) in now[part].iter().zip(lists) {
+    /// Walks everything below a directory, and passes the entries to `visit` in batches, with their paths relative to that directory. A
+    /// directory is visited before its contents.
+    pub fn walk_tree<E: From<FilesError>>(
+        &mut self,
+        directory: Inode,
+        visit: &mut dyn FnMut(&mut Self, WalkBatch) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let mut pending = vec![(Vec::new(), directory)];
+        while !pending.is_empty() {
+            let current = pending.split_off(pending.len().saturating_sub(DIRECTORIES_PER_WALK_STEP));
+            let inodes: Vec<Inode> = current.iter().map(|(_, inode)| *inode).collect();
+            for range in self.plan_listing_batches(&inodes)? {
+                let lists = self.list_directories(&inodes[range.clone()])?;
+                let mut batch = Vec::new();
+                for ((path, _), list) in current[range].iter().zip(lists) {
                     for entry in list {
                         let path = [path.as_slice(), b"/", entry.name.as_slice()].concat();
-                        if entry.attr.kind == Kind::Folder {
-                            waiting.push((path.clone(), entry.inode));
+                        if entry.attr.kind == InodeKind::Directory {
+                            pending.push((path.clone(), entry.inode));
                         }
-                        found.push((path, entry));
+                        batch.push((path, entry));
                     }
                 }
-                take(self, found)?;
+                visit(self, batch)?;
             }
         }
         Ok(())
     }
 
-    /// Sums over a folder, or of one file.
-    pub fn stats(&mut self, inode: Inode) -> Result<DirStats, FilesError> {
-        self.all_stats(&[inode])?.remove(0).map_err(FilesError::Status)
+    /// Returns the totals of a directory tree, or those of a single file.
+    pub fn query_stats(&mut self, inode: Inode) -> Result<DirStats, FilesError> {
+        self.query_stats_of_each(&[inode])?.remove(0).map_err(FilesError::Status)
     }
 
-    /// The same for each of these, or why there are none: of links a master has none ([`Status::EPERM`]).
-    pub fn all_stats(&mut self, inodes: &[Inode]) -> Result<Vec<Result<DirStats, Status>>, FilesError> {
-        let answers = self.all(inodes.iter().map(|inode| (DIRSTATS, inode.0.to_be_bytes().to_vec())).collect())?;
-        let read = |answer: super::Answer| match answer {
-            Ok(payload) => Ok(Ok(dir_stats(&payload)?)),
+    /// Returns the totals of each directory tree or file, or its error status. A symbolic link has no totals and yields
+    /// [`MasterStatus::EPERM`].
+    pub fn query_stats_of_each(&mut self, inodes: &[Inode]) -> Result<Vec<Result<DirStats, MasterStatus>>, FilesError> {
+        let responses = self.send_batch(inodes.iter().map(|inode| (DIRSTATS, inode.0.to_be_bytes().to_vec())).collect())?;
+        let read = |response: super::SessionResponse| match response {
+            Ok(payload) => Ok(Ok(decode_dir_stats(&payload)?)),
             Err(status) => Ok(Err(status)),
         };
-        answers.into_iter().map(read).collect()
+        responses.into_iter().map(read).collect()
     }
 
-    /// Makes a snapshot: a copy that shares all chunks with the original until one of them changes. It never replaces anything.
+    /// Creates a snapshot of `source` as `name` in `directory`. A snapshot shares all chunks with the original until either of them
+    /// changes. Nothing is ever overwritten.
     ///
     /// # Errors
-    /// [`Status::EEXIST`] when something of that name is there, [`Status::EINVAL`] for a copy inside itself.
-    pub fn snapshot(&mut self, source: Inode, folder: Inode, name: &[u8]) -> Result<(), FilesError> {
-        self.needs(Switch::SNAPSHOT)?;
-        if self.child(folder, name).is_ok() {
-            return Err(FilesError::Status(Status::EEXIST));
+    /// [`MasterStatus::EEXIST`] if the name exists, and [`MasterStatus::EINVAL`] for a snapshot inside its own source.
+    pub fn create_snapshot(&mut self, source: Inode, directory: Inode, name: &[u8]) -> Result<(), FilesError> {
+        self.ensure_enabled(DisableFlag::SNAPSHOT)?;
+        if self.lookup_child(directory, name).is_ok() {
+            return Err(FilesError::Status(MasterStatus::EEXIST));
         }
-        self.snapshot_order(source.0, folder, name, 0)?;
-        if WITHOUT_MARKS.contains(&self.version()) {
-            let made = self.child(folder, name)?.inode;
-            // Set again on everything, they leave one time of change on all of it: another is somebody's change.
-            self.set_mark(made, How::Lower)?;
-            self.set_mark(made, How::Raise)?;
+        self.send_snapshot_request(source.0, directory, name, 0)?;
+        if VERSIONS_WITHOUT_SNAPSHOT_EATTR.contains(&self.version()) {
+            let created = self.lookup_child(directory, name)?.inode;
+            // Clearing and setting the attribute gives the whole tree one change time, so that any other time reveals a later modification.
+            self.set_snapshot_eattr(created, SetMode::Lower)?;
+            self.set_snapshot_eattr(created, SetMode::Raise)?;
         }
         Ok(())
     }
 
-    /// Removes a snapshot at once; what is no snapshot, or has other files in it, is refused by the master.
+    /// Removes the snapshot `name` from `directory` immediately.
     ///
     /// # Errors
-    /// [`Status::EPERM`] then.
-    pub fn remove_snapshot(&mut self, folder: Inode, name: &[u8]) -> Result<(), FilesError> {
+    /// [`MasterStatus::EPERM`] if the entry is not a snapshot or contains other files.
+    pub fn remove_snapshot(&mut self, directory: Inode, name: &[u8]) -> Result<(), FilesError> {
         const DELETE: u8 = 0x80;
-        self.snapshot_order(0, folder, name, DELETE)
+        self.send_snapshot_request(0, directory, name, DELETE)
     }
 
-    fn snapshot_order(&mut self, source: u32, folder: Inode, name: &[u8], mode: u8) -> Result<(), FilesError> {
-        if !name_fits(name) {
-            return Err(FilesError::Status(Status::EINVAL));
+    /// Sends a `FUSE_SNAPSHOT` request, which creates or removes the snapshot `name` in `directory`, depending on `mode`.
+    fn send_snapshot_request(&mut self, source: u32, directory: Inode, name: &[u8], mode: u8) -> Result<(), FilesError> {
+        if !is_valid_name(name) {
+            return Err(FilesError::Status(MasterStatus::EINVAL));
         }
         let mut request = source.to_be_bytes().to_vec();
-        request.extend(folder.0.to_be_bytes());
-        named(&mut request, name);
-        as_root(&mut request);
+        request.extend(directory.0.to_be_bytes());
+        append_name(&mut request, name);
+        append_root_credentials(&mut request);
         request.push(mode);
         request.extend([0; 2]); // umask
-        self.ask(SNAPSHOT, &request).map(drop)
+        self.send_request(SNAPSHOT, &request).map(drop)
     }
 
-    /// Appends the chunks of one file to another, sharing them.
-    pub fn append(&mut self, target: Inode, source: Inode) -> Result<(), FilesError> {
-        self.needs(Switch::APPENDCHUNKS)?;
+    /// Appends the chunks of `source` to `target`. The chunks are shared and not copied.
+    pub fn append_chunks(&mut self, target: Inode, source: Inode) -> Result<(), FilesError> {
+        self.ensure_enabled(DisableFlag::APPENDCHUNKS)?;
         let mut request = vec![0];
         request.extend(target.0.to_be_bytes());
         request.extend(source.0.to_be_bytes());
         request.extend(0_u32.to_be_bytes()); // from the first chunk
         request.extend(0x8000_0000_u32.to_be_bytes()); // to the last
-        as_root(&mut request);
-        self.ask(APPEND, &request).map(drop)
+        append_root_credentials(&mut request);
+        self.send_request(APPEND, &request).map(drop)
     }
 
-    /// Since 3.0.93 an attribute has one more byte; 4.0.0 and 4.0.1 are without it.
-    pub(super) fn long_attr(&self) -> bool {
+    /// Returns whether this master's attribute records have one more byte. They do since 3.0.93, except in 4.0.0 and 4.0.1.
+    pub(super) fn uses_long_attributes(&self) -> bool {
         let version = self.version();
-        version >= Version::new(3, 0, 93) && !(version.major == 4 && version.minor == 0 && version.patch < 2)
+        version >= ReleaseVersion::new(3, 0, 93) && !(version.major == 4 && version.minor == 0 && version.patch < 2)
     }
 }
 
-/// Neighbours with so many entries at most, those in the folders below counted too; a folder with more is alone.
-fn parts(sizes: impl Iterator<Item = u32>) -> Vec<Range<usize>> {
-    let (mut parts, mut sum): (Vec<Range<usize>>, u32) = (Vec::new(), 0);
+/// Groups consecutive directories, given by their recursive entry counts, into index ranges with at most [`MAX_ENTRIES_PER_BATCH`] entries.
+/// A larger directory gets a range of its own.
+fn group_into_batches(sizes: impl Iterator<Item = u32>) -> Vec<Range<usize>> {
+    let (mut batches, mut sum): (Vec<Range<usize>>, u32) = (Vec::new(), 0);
     for (at, size) in sizes.enumerate() {
         sum = sum.saturating_add(size);
-        match parts.last_mut() {
-            Some(part) if sum <= ENTRIES => part.end = at + 1,
+        match batches.last_mut() {
+            Some(batch) if sum <= MAX_ENTRIES_PER_BATCH => batch.end = at + 1,
             _ => {
-                parts.push(at..at + 1);
+                batches.push(at..at + 1);
                 sum = size;
             }
         }
     }
-    parts
+    batches
 }
 
-fn dir_stats(payload: &[u8]) -> Result<DirStats, ProtocolError> {
-    const SHORT: usize = 40;
-    let mut wire = Wire::new(DIRSTATS.name, payload);
-    let (inodes, folders, files) = (wire.u32()?, wire.u32()?, wire.u32()?);
+/// Decodes a `FUSE_GETDIRSTATS` response in the layout of 3.0 or 4.x.
+fn decode_dir_stats(payload: &[u8]) -> Result<DirStats, ProtocolError> {
+    const SHORT_LAYOUT_LENGTH: usize = 40;
+    let mut reader = PayloadReader::new(DIRSTATS.name, payload);
+    let (inodes, directories, files) = (reader.read_u32()?, reader.read_u32()?, reader.read_u32()?);
     // 3.0 has counts of damaged files and chunks in between, always zero; 4.x has not.
-    let long = payload.len() > SHORT;
-    wire.bytes(if long { 8 } else { 0 })?;
-    let chunks = wire.u32()?;
-    wire.bytes(if long { 8 } else { 0 })?;
-    let stats = DirStats { inodes, folders, files, chunks, length: wire.u64()?, size: wire.u64()?, real_size: wire.u64()? };
-    wire.end()?;
+    let long = payload.len() > SHORT_LAYOUT_LENGTH;
+    reader.read_bytes(if long { 8 } else { 0 })?;
+    let chunks = reader.read_u32()?;
+    reader.read_bytes(if long { 8 } else { 0 })?;
+    let stats = DirStats {
+        inodes,
+        directories,
+        files,
+        chunks,
+        length: reader.read_u64()?,
+        size: reader.read_u64()?,
+        real_size: reader.read_u64()?,
+    };
+    reader.expect_end()?;
     Ok(stats)
 }
 
-fn entries(payload: &[u8], long: bool) -> Result<Vec<Entry>, FilesError> {
-    let mut wire = Wire::new(READDIR.name, payload);
-    wire.u64()?; // where the next part would begin
-    let mut entries = wire.records(|wire| {
-        let name = wire.short_bytes()?.to_vec();
-        let entry = Entry { name, inode: Inode(wire.u32()?), attr: Attr::read(wire)? };
-        wire.bytes(usize::from(long))?;
+/// Decodes a `FUSE_READDIR` response and omits `.` and `..`.
+fn decode_directory_entries(payload: &[u8], has_long_attributes: bool) -> Result<Vec<DirectoryEntry>, FilesError> {
+    let mut reader = PayloadReader::new(READDIR.name, payload);
+    reader.read_u64()?; // the cursor for continuing the listing
+    let mut entries = reader.read_records(|reader| {
+        let name = reader.read_short_bytes()?.to_vec();
+        let entry = DirectoryEntry { name, inode: Inode(reader.read_u32()?), attr: InodeAttributes::read(reader)? };
+        reader.read_bytes(usize::from(has_long_attributes))?;
         Ok(entry)
     })?;
     entries.retain(|entry| entry.name != b"." && entry.name != b"..");

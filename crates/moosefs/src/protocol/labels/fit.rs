@@ -1,121 +1,135 @@
-//! On how many chunkservers the copies of a chunk find a place, as mfsmaster itself finds them (mfsmaster/chunks.c of 3.0.117 and 4.59.2:
-//! `do_advanced_match`, `chunk_creation_servers`, `chunk_check_forcekeep_condidiotns_for_ec`).
+//! Computes how many copies of a chunk can be placed on given chunkservers. The entry point is [`ChunkPlacement::fit`].
+//!
+//! The algorithm follows mfsmaster's own (mfsmaster/chunks.c of 3.0.117 and 4.59.2: `do_advanced_match`, `chunk_creation_servers`,
+//! `chunk_check_forcekeep_condidiotns_for_ec`).
 
 use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use super::{BY_ADDRESS, BY_RACK, ErasureCode, Places, Servers};
-use crate::protocol::Chunkserver;
+use super::{ChunkPlacement, DISTINCT_BY_ADDRESS, DISTINCT_BY_RACK, ErasureCode, LabelExpression};
+use crate::protocol::ChunkserverInfo;
 
-/// What a master does where chunkservers with the labels of a class are missing (`LABELS_MODE_…`).
+/// What a master does when chunkservers with the labels of a class are unavailable (`LABELS_MODE_…`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Mode {
-    /// It takes any others, also while the right ones are only busy.
+pub enum LabelMode {
+    /// It uses any other chunkservers, even while the matching ones are only busy.
     Loose,
-    /// It takes any others while the right ones are full or away.
+    /// It uses any other chunkservers while the matching ones are full or disconnected.
     Standard,
     /// It makes no copy elsewhere.
     Strict,
 }
 
-impl Mode {
-    /// `None`: another one counts, that of the class.
-    pub(in crate::protocol) fn read(byte: u8) -> Option<Self> {
+impl LabelMode {
+    /// Decodes a label mode. Returns `None` for any other value, which means that the mode of the class applies.
+    pub(in crate::protocol) fn from_wire(byte: u8) -> Option<Self> {
         [Self::Loose, Self::Standard, Self::Strict].get(usize::from(byte)).copied()
     }
 }
 
-/// The copies that a chunk can have; of erasure coding what its parts are as good as.
+/// How many copies of a chunk can be placed. Erasure coding is counted as the equivalent number of copies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize)]
-pub struct Fit {
-    pub wanted: u8,
-    /// On chunkservers that the labels allow.
-    pub fitting: u8,
-    /// All that are made, wherever.
-    pub made: u8,
+pub struct PlacementFit {
+    /// The copies that the placement requires.
+    #[serde(rename = "wanted")]
+    pub required: u8,
+    /// The copies that can be placed on chunkservers with matching labels.
+    #[serde(rename = "fitting")]
+    pub matching: u8,
+    /// The copies that the master creates, on any chunkservers.
+    #[serde(rename = "made")]
+    pub placed: u8,
 }
 
-impl Fit {
-    /// Whether something is worse than it was.
-    pub fn is_less_than(self, before: Self) -> bool {
-        self.fitting < before.fitting || self.made < before.made
+impl PlacementFit {
+    /// Returns whether fewer copies match the labels, or fewer are placed, than in `before`.
+    pub fn is_worse_than(self, before: Self) -> bool {
+        self.matching < before.matching || self.placed < before.placed
     }
 }
 
-impl Places {
-    /// How many copies can be had on those that take copies now, each chunkserver used once.
-    pub fn fit(&self, mode: Mode, servers: &[Chunkserver]) -> Fit {
-        let servers: Vec<&Chunkserver> = servers.iter().filter(|s| s.takes_copies()).collect();
+impl ChunkPlacement {
+    /// Computes how many copies can be placed on those of `servers` that currently accept copies, using each chunkserver once.
+    pub fn fit(&self, mode: LabelMode, servers: &[ChunkserverInfo]) -> PlacementFit {
+        let servers: Vec<&ChunkserverInfo> = servers.iter().filter(|s| s.accepts_copies()).collect();
         let wanted = self.copies();
-        if let Some(code) = self.code {
-            let made = if self.has_parts(code, mode, &servers) { wanted } else { 0 };
-            return Fit { wanted, fitting: made, made };
+        if let Some(code) = self.erasure_code {
+            let made = if self.can_erasure_code(code, mode, &servers) { wanted } else { 0 };
+            return PlacementFit { required: wanted, matching: made, placed: made };
         }
-        let few = |count: usize| u8::try_from(count).unwrap_or(u8::MAX).min(wanted);
-        let fitting = few(self.placed(&servers).iter().flatten().count());
-        Fit { wanted, fitting, made: if mode == Mode::Strict { fitting } else { few(servers.len()) } }
+        let cap = |count: usize| u8::try_from(count).unwrap_or(u8::MAX).min(wanted);
+        let fitting = cap(self.assign_copies(&servers).iter().flatten().count());
+        PlacementFit { required: wanted, matching: fitting, placed: if mode == LabelMode::Strict { fitting } else { cap(servers.len()) } }
     }
 
-    /// The labels of copies that find no chunkserver, however full or away these are.
-    pub fn lacking(&self, servers: &[Chunkserver]) -> Vec<String> {
-        let servers: Vec<&Chunkserver> = servers.iter().collect();
-        let without = self.servers.iter().zip(self.placed(&servers)).filter(|(place, at)| at.is_none() && **place != Servers::Any);
-        let mut lacking: Vec<String> = without.map(|(place, _)| place.to_string()).collect();
+    /// Returns the label expressions of the copies for which `servers` has no matching chunkserver. Full and disconnected chunkservers
+    /// count as available.
+    pub fn unsatisfied_labels(&self, servers: &[ChunkserverInfo]) -> Vec<String> {
+        let servers: Vec<&ChunkserverInfo> = servers.iter().collect();
+        let unassigned =
+            self.expressions.iter().zip(self.assign_copies(&servers)).filter(|(place, at)| at.is_none() && **place != LabelExpression::Any);
+        let mut lacking: Vec<String> = unassigned.map(|(place, _)| place.to_string()).collect();
         lacking.dedup();
         lacking
     }
 
-    /// Whether whole copies become parts: mfsmaster wants room for the parity twice.
-    fn has_parts(&self, code: ErasureCode, mode: Mode, servers: &[&Chunkserver]) -> bool {
+    /// Returns whether there are enough chunkservers for mfsmaster to convert full copies into erasure-coded parts. It requires room for
+    /// the parity twice.
+    fn can_erasure_code(&self, code: ErasureCode, mode: LabelMode, servers: &[&ChunkserverInfo]) -> bool {
         let (data, parity) = (usize::from(code.data), usize::from(code.parity));
-        let with = |place: &Servers| servers.iter().filter(|s| place.have(&s.labels)).count();
-        match self.servers.as_slice() {
-            [one] if mode != Mode::Loose => with(one) >= data + 2 * parity,
-            [first, second] if mode != Mode::Loose => {
-                servers.len() >= data + 2 * parity && with(first) >= data + parity && with(second) >= 2 * parity
+        let count_matching = |place: &LabelExpression| servers.iter().filter(|s| place.matches(&s.labels)).count();
+        match self.expressions.as_slice() {
+            [one] if mode != LabelMode::Loose => count_matching(one) >= data + 2 * parity,
+            [first, second] if mode != LabelMode::Loose => {
+                servers.len() >= data + 2 * parity && count_matching(first) >= data + parity && count_matching(second) >= 2 * parity
             }
             _ => servers.len() >= data + 2 * parity,
         }
     }
 
-    /// For each copy the group of chunkservers it lies on: as many copies as possible, no two in one group.
-    fn placed(&self, servers: &[&Chunkserver]) -> Vec<Option<usize>> {
+    /// Assigns as many copies as possible to failure domains, at most one to each. Returns the domain's index for each copy, or `None` for
+    /// a copy that is left over.
+    fn assign_copies(&self, servers: &[&ChunkserverInfo]) -> Vec<Option<usize>> {
         let mut groups: BTreeMap<(u32, usize), Vec<&str>> = BTreeMap::new();
         for (at, server) in servers.iter().enumerate() {
-            groups.entry(self.group(server, at)).or_default().push(&server.labels);
+            groups.entry(self.failure_domain(server, at)).or_default().push(&server.labels);
         }
         let groups: Vec<Vec<&str>> = groups.into_values().collect();
-        let mut taken = vec![None; groups.len()];
-        // What may lie anywhere takes what the others leave.
-        let (any, labelled): (Vec<usize>, Vec<usize>) = (0..self.servers.len()).partition(|copy| self.servers[*copy] == Servers::Any);
+        let mut assignments = vec![None; groups.len()];
+        // Copies without label constraints take the domains that the others leave.
+        let (any, labelled): (Vec<usize>, Vec<usize>) =
+            (0..self.expressions.len()).partition(|copy| self.expressions[*copy] == LabelExpression::Any);
         for copy in labelled.into_iter().chain(any) {
-            self.place(copy, &groups, &mut taken, &mut vec![false; groups.len()]);
+            self.try_assign_copy(copy, &groups, &mut assignments, &mut vec![false; groups.len()]);
         }
-        (0..self.servers.len()).map(|copy| taken.iter().position(|by| *by == Some(copy))).collect()
+        (0..self.expressions.len()).map(|copy| assignments.iter().position(|by| *by == Some(copy))).collect()
     }
 
-    /// What no other copy may have: the address, the labels that must differ, or just the chunkserver. Racks are known to the master
-    /// alone; without `mfstopology.cfg` each chunkserver counts as one.
-    fn group(&self, server: &Chunkserver, at: usize) -> (u32, usize) {
-        let alike = match self.apart {
-            apart if apart & BY_ADDRESS != 0 => server.address.to_bits(),
-            apart if apart & BY_RACK != 0 => 0,
+    /// Returns the key of the chunkserver's failure domain, which no two copies may share: its address, its labels that must differ, or
+    /// just its `index`.
+    ///
+    /// Only the master knows the racks. Without `mfstopology.cfg`, each chunkserver counts as a rack of its own.
+    fn failure_domain(&self, server: &ChunkserverInfo, index: usize) -> (u32, usize) {
+        let alike = match self.distinct_mask {
+            apart if apart & DISTINCT_BY_ADDRESS != 0 => server.address.to_bits(),
+            apart if apart & DISTINCT_BY_RACK != 0 => 0,
             apart => server.labels.bytes().fold(0, |bits, label| bits | 1 << (label - b'A')) & apart,
         };
-        if alike == 0 { (0, at) } else { (alike, 0) }
+        if alike == 0 { (0, index) } else { (alike, 0) }
     }
 
-    /// Finds a group for a copy; another copy moves where that helps.
-    fn place(&self, copy: usize, groups: &[Vec<&str>], taken: &mut [Option<usize>], seen: &mut [bool]) -> bool {
+    /// Tries to assign `copy` to one of the failure domains in `groups`, moving other copies if that helps (an augmenting path in bipartite
+    /// matching). Returns whether it succeeded.
+    fn try_assign_copy(&self, copy: usize, groups: &[Vec<&str>], assignments: &mut [Option<usize>], visited: &mut [bool]) -> bool {
         for at in 0..groups.len() {
-            if seen[at] || !groups[at].iter().any(|labels| self.servers[copy].have(labels)) {
+            if visited[at] || !groups[at].iter().any(|labels| self.expressions[copy].matches(labels)) {
                 continue;
             }
-            seen[at] = true;
-            if taken[at].is_none_or(|other| self.place(other, groups, taken, seen)) {
-                taken[at] = Some(copy);
+            visited[at] = true;
+            if assignments[at].is_none_or(|other| self.try_assign_copy(other, groups, assignments, visited)) {
+                assignments[at] = Some(copy);
                 return true;
             }
         }
@@ -128,17 +142,18 @@ mod tests {
     use std::net::Ipv4Addr;
 
     use super::*;
-    use crate::protocol::{Load, Maintenance, Removal};
+    use crate::protocol::{ChunkserverLoad, DiskRemovalState, MaintenanceMode};
 
-    /// Chunkservers with these labels; `-` is away, `=` is full, `@` has the address of the one before.
-    fn servers(labels: &str) -> Vec<Chunkserver> {
+    /// Builds one chunkserver for each space-separated set of labels. `-` marks it as disconnected, `=` as full, and `@` gives it the
+    /// address of the previous one.
+    fn chunkservers_with_labels(labels: &str) -> Vec<ChunkserverInfo> {
         let mut last = 0;
         let one = |(at, word): (usize, &str)| {
             last = if word.contains('@') { last } else { u8::try_from(at).unwrap() + 1 };
             let address = Ipv4Addr::new(10, 0, 0, last);
-            Chunkserver {
+            ChunkserverInfo {
                 address,
-                registered: address,
+                registered_address: address,
                 port: 9422,
                 id: 1,
                 labels: word.replace(['-', '=', '@', '.'], ""),
@@ -150,33 +165,33 @@ mod tests {
                 removal_used: 0,
                 removal_total: 0,
                 removal_chunks: 0,
-                removal: Removal::None,
+                removal: DiskRemovalState::None,
                 errors: 0,
                 queue: 0,
-                load: Load::Normal,
-                maintenance: Maintenance::Off,
+                load: ChunkserverLoad::Normal,
+                maintenance: MaintenanceMode::Off,
             }
         };
         labels.split(' ').enumerate().map(one).collect()
     }
 
-    /// What a master of 4.59.2 does, by its sources.
+    /// The expected values follow the sources of mfsmaster 4.59.2.
     #[test]
-    fn copies_find_their_places_as_the_master_finds_them() {
-        use Mode::{Loose, Standard, Strict};
+    fn copies_are_placed_as_mfsmaster_places_them() {
+        use LabelMode::{Loose, Standard, Strict};
         for (places, mode, there, fit) in [
             ("2", Standard, ". . .", (2, 2, 2)),
             ("3", Standard, ". .", (3, 2, 2)),
             ("3", Strict, ". . -", (3, 2, 2)),
             ("2", Standard, ". =", (2, 1, 1)),
-            // Others take what the labels do not: not in strict mode.
+            // Other chunkservers take the copies that match no label, except in strict mode.
             ("A,B", Standard, "A A", (2, 1, 2)),
             ("A,B", Loose, "A A", (2, 1, 2)),
             ("A,B", Strict, "A A", (2, 1, 1)),
             ("X,Y", Strict, "A B", (2, 0, 0)),
             ("X,Y", Standard, "A B", (2, 0, 2)),
             ("S,S", Strict, "S S- H", (2, 1, 1)),
-            // One with both labels is used once, and the first copy moves to let the second in.
+            // A chunkserver with both labels is used once, and the first copy moves to make room for the second.
             ("A,B", Strict, "AB", (2, 1, 1)),
             ("A,B", Strict, "AB A", (2, 2, 2)),
             ("A,A+B,B", Strict, "AB A B", (3, 3, 3)),
@@ -184,7 +199,7 @@ mod tests {
             ("A,!A", Strict, "A A", (2, 1, 1)),
             ("A,!A", Strict, "A A .", (2, 2, 2)),
             ("B[X+Y],B", Strict, "BX B", (2, 2, 2)),
-            // A word: one chunkserver with all of its letters.
+            // A run of letters needs one chunkserver with all of these labels.
             ("SSD", Standard, "S S D", (1, 0, 1)),
             ("SSD", Strict, "DS", (1, 1, 1)),
             // Copies that must lie apart.
@@ -194,7 +209,7 @@ mod tests {
             ("2/AB", Strict, "A B", (2, 2, 2)),
             ("2/AB", Strict, "C C", (2, 2, 2)),
             ("2/[RACK]", Strict, ". .", (2, 2, 2)),
-            // Whole copies become parts where the parity has room twice.
+            // Full copies are converted to parts if there is room for the parity twice.
             ("EC4+1", Standard, ". . . . . .", (2, 2, 2)),
             ("EC4+1", Standard, ". . . . .", (2, 0, 0)),
             ("EC4+1,A", Standard, "A A A A A .", (2, 0, 0)),
@@ -202,14 +217,16 @@ mod tests {
             ("EC4+1,A,B", Strict, "A A A A AB B", (2, 2, 2)),
             ("EC4+1,A,B", Strict, "A A A A AB .", (2, 0, 0)),
         ] {
-            let found = Places::parse(places).unwrap().fit(mode, &servers(there));
-            assert_eq!((found.wanted, found.fitting, found.made), fit, "{places} {mode:?} on {there}");
+            let found = ChunkPlacement::parse(places).unwrap().fit(mode, &chunkservers_with_labels(there));
+            assert_eq!((found.required, found.matching, found.placed), fit, "{places} {mode:?} on {there}");
         }
     }
 
     #[test]
-    fn labels_that_nobody_has_are_named() {
-        let lacking = |places: &str, there: &str| Places::parse(places).unwrap().lacking(&servers(there)).join(" ");
+    fn unsatisfied_labels_are_listed() {
+        let lacking = |places: &str, there: &str| {
+            ChunkPlacement::parse(places).unwrap().unsatisfied_labels(&chunkservers_with_labels(there)).join(" ")
+        };
         for (places, there, labels) in
             [("2S,2H", "S S H", "H"), ("SH", "S H", "SH"), ("2,![S+H]", "S S HX", "![S+H]"), ("S,*", "S- =", ""), ("2X", "A B", "X")]
         {
@@ -218,8 +235,10 @@ mod tests {
     }
 
     #[test]
-    fn a_word_is_one_chunkserver_with_all_of_its_letters() {
-        let word = |places: &str| Places::parse(places).unwrap().spelled().map(|word| (word.text, word.labels.concat(), word.repeats));
+    fn runs_of_letters_are_recognized_as_label_words() {
+        let word = |places: &str| {
+            ChunkPlacement::parse(places).unwrap().find_label_word().map(|word| (word.text, word.labels.concat(), word.has_repeated_letter))
+        };
         assert_eq!(word("SSD"), Some(("SSD".into(), "SD".into(), true)));
         assert_eq!(word("2,HD"), Some(("HD".into(), "HD".into(), false)));
         assert_eq!([word("S,S,D"), word("S+D"), word("B[X+Y]"), word("2")], [None, None, None, None]);

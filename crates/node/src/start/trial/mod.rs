@@ -1,8 +1,12 @@
-//! mfsmaster tries its configuration. What a running one cannot use it ignores when it reads its settings again; the next start, here or on the peer,
-//! fails by it, or leaves out exports. So it is started with them by another name, on an empty file system and in a network of its own.
-//! `tried` in the run directory: the uptime with `starts`, `fails` or `untried WHY`, then a line for all that it refuses.
+//! Tests mfsmaster's configuration with a trial start. The entry point is [`run_config_trial`].
+//!
+//! A running mfsmaster ignores settings that it cannot use when it reloads them. The next start, here or on the peer, then fails or leaves
+//! out exports. So mfsmaster is started with these settings under another name, on an empty file system and in its own network namespace.
+//!
+//! The result is in the file `tried` in the run directory: the uptime with `starts`, `fails` or `untried WHY`, then one line for each
+//! problem.
 
-mod said;
+mod output;
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -18,50 +22,55 @@ use agent_status::TrialOutcome;
 use nix::sched::{CloneFlags, unshare};
 use rustix::process::{Pid, Signal, kill_process};
 
-use self::said::{judge, served};
-use crate::keep::codes::{TRIAL_CODES, write_codes};
-use crate::look::{Look, Task};
-use crate::machine::{self, config, uptime};
-use crate::program::run;
-use crate::settings::Settings;
+use self::output::{evaluate_trial_output, has_initialised};
+use crate::machine::{self, config, uptime_ms};
+use crate::settings::HaSettings;
+use crate::state_files::codes::{TRIAL_CODES, write_codes};
+use crate::subprocess::run_with_timeout;
+use crate::tick::{BackgroundTask, TickContext};
 use crate::{files, neighbours};
 
-/// Twice what it takes, beside a mfsmaster that serves.
-const KIB: u64 = 430_000;
-const DAY: u64 = 86_400;
-const PATIENCE: u64 = 120_000;
-/// Only what concerns the process, and where its data are, differs from the node's own settings.
-const OWN: [&str; 5] = ["DATA_PATH", "SYSLOG_IDENT", "NICE_LEVEL", "LOCK_MEMORY", "DISABLE_OOM_KILLER"];
-/// Seconds between two looks at its files.
-const EVERY: u64 = 5;
+/// The memory that must be available. It is twice what a trial takes, because it runs next to a serving mfsmaster.
+const REQUIRED_MEMORY_KIB: u64 = 430_000;
+const TRIAL_INTERVAL_SECONDS: u64 = 86_400;
+const TRIAL_TIMEOUT_MS: u64 = 120_000;
+/// The only settings that differ from the node's own. They concern the process and the location of its data.
+const OVERRIDDEN_KEYS: [&str; 5] = ["DATA_PATH", "SYSLOG_IDENT", "NICE_LEVEL", "LOCK_MEMORY", "DISABLE_OOM_KILLER"];
+/// The time between two checks whether the configuration has changed.
+const CHANGE_CHECK_INTERVAL_SECONDS: u64 = 5;
 
+/// Starts a trial of mfsmaster's configuration after each change, and once a day.
 #[derive(Default)]
-pub struct Trial {
-    at: Option<u64>,
-    look_at: u64,
-    task: Task,
+pub struct ConfigTrialScheduler {
+    next_trial_at: Option<u64>,
+    next_check_at: u64,
+    task: BackgroundTask,
 }
 
-impl Trial {
-    pub fn look(&mut self, at: &Look) {
-        if self.due(at.settings, at.now, at.busy) {
-            let settings = Arc::clone(at.settings);
-            self.task.run(move || drop(tried(&settings, false)));
+impl ConfigTrialScheduler {
+    /// Starts a trial in the background if one is due.
+    pub fn on_tick(&mut self, tick: &TickContext) {
+        if self.poll_due(tick.settings, tick.now, tick.busy) {
+            let settings = Arc::clone(tick.settings);
+            self.task.spawn_if_idle(move || drop(run_config_trial(&settings, false)));
         }
     }
 
-    /// Tried when something changed, and once a day. Who changes one file may change another: it gets a moment.
-    fn due(&mut self, settings: &Settings, now: u64, busy: bool) -> bool {
-        let due = self.at.get_or_insert(now + DAY);
+    /// Updates the schedule, and returns whether a trial should start now. None starts while the node is `busy`.
+    ///
+    /// A trial is due once a day, two minutes after one that could not run, and a few seconds after a change. That delay leaves time for
+    /// changes to further files.
+    fn poll_due(&mut self, settings: &HaSettings, now: u64, busy: bool) -> bool {
+        let due = self.next_trial_at.get_or_insert(now + TRIAL_INTERVAL_SECONDS);
         if now >= *due {
-            self.at = self.at.filter(|_| busy);
+            self.next_trial_at = self.next_trial_at.filter(|_| busy);
             return !busy;
         }
-        if now >= self.look_at {
-            self.look_at = now + EVERY;
-            if changed(settings).is_some() {
-                *due = (*due).min(now + EVERY);
-            } else if settings.run.join("untried").exists() {
+        if now >= self.next_check_at {
+            self.next_check_at = now + CHANGE_CHECK_INTERVAL_SECONDS;
+            if newest_change_since_last_trial(settings).is_some() {
+                *due = (*due).min(now + CHANGE_CHECK_INTERVAL_SECONDS);
+            } else if settings.run_dir.join("untried").exists() {
                 *due = (*due).min(now + 120);
             }
         }
@@ -69,216 +78,238 @@ impl Trial {
     }
 }
 
-fn modified(path: &Path) -> Option<SystemTime> {
+/// Returns the modification time of `path`, or `None` if it cannot be read.
+fn modification_time(path: &Path) -> Option<SystemTime> {
     fs::metadata(path).and_then(|meta| meta.modified()).ok()
 }
 
-/// When the newest of settings, accounts, the directory of the program and the list of libraries changed, where that was since the last trial began.
-fn changed(settings: &Settings) -> Option<SystemTime> {
-    let began = modified(&settings.run.join("trial-began"));
+/// Returns the time of the newest change to mfsmaster's configuration, the accounts, the directory of its executable or the library cache.
+/// Returns `None` if nothing has changed since the last trial began.
+fn newest_change_since_last_trial(settings: &HaSettings) -> Option<SystemTime> {
+    let began = modification_time(&settings.run_dir.join("trial-began"));
     let etc = settings.master_cfg.parent().unwrap_or(Path::new("/etc/mfs"));
     let accounts = settings.passwd.parent().unwrap_or(Path::new("/etc"));
     let configurations = fs::read_dir(etc).into_iter().flatten().flatten().map(|entry| entry.path());
     let program = Path::new(&settings.master_bin).parent().map(Path::to_path_buf);
     let others = [etc.to_path_buf(), settings.passwd.clone(), accounts.join("group"), accounts.join("ld.so.cache")];
     let sources = configurations.filter(|path| path.extension().is_some_and(|end| end == "cfg")).chain(program).chain(others);
-    let newest = sources.filter_map(|path| modified(&path)).max()?;
+    let newest = sources.filter_map(|path| modification_time(&path)).max()?;
     began.is_none_or(|began| newest > began).then_some(newest)
 }
 
-/// What mfsmaster made of its configuration.
+/// The result of a trial of mfsmaster's configuration.
 #[derive(Debug, PartialEq, Eq)]
-pub struct Tried {
-    pub end: TrialOutcome,
-    pub refused: Vec<String>,
+pub struct ConfigTrialResult {
+    pub verdict: TrialOutcome,
+    /// One message for each thing that mfsmaster refused.
+    pub problems: Vec<String>,
     /// The lines of [`TRIAL_CODES`] for the messages that this trial has added to `refused`.
     codes: Vec<String>,
 }
 
-/// One at a time; a person's waits for the one under way.
-pub fn tried(settings: &Settings, waits: bool) -> Tried {
-    let untried = |why: &str| Tried { end: TrialOutcome::NotRun(why.to_owned()), refused: Vec::new(), codes: Vec::new() };
-    let Ok(lock) = File::create(settings.run.join("trial.lock")) else { return untried("nothing can be written to the run directory") };
-    if !files::locks(&lock, Duration::from_millis(if waits { PATIENCE + 10_000 } else { 0 })) {
+/// Starts mfsmaster in isolation with its current configuration, and records and returns the result.
+///
+/// Only one trial runs at a time. With `wait_for_lock`, as for an operator, it waits for a running one. The verdict is `untried` during a
+/// failover, or if memory is short.
+pub fn run_config_trial(settings: &HaSettings, wait_for_lock: bool) -> ConfigTrialResult {
+    let untried =
+        |reason: &str| ConfigTrialResult { verdict: TrialOutcome::NotRun(reason.to_owned()), problems: Vec::new(), codes: Vec::new() };
+    let Ok(lock) = File::create(settings.run_dir.join("trial.lock")) else { return untried("nothing can be written to the run directory") };
+    if !files::try_lock_within(&lock, Duration::from_millis(if wait_for_lock { TRIAL_TIMEOUT_MS + 10_000 } else { 0 })) {
         return untried("another trial is under way");
     }
-    let run = |name: &str| settings.run.join(name);
-    end(settings);
-    let same = run("tried").exists() && changed(settings).is_none();
-    let _ = fs::write(run("trial-began"), "");
-    // What was written while the clock was wrong would be new for ever.
-    if let (Some(newest), Ok(began)) = (changed(settings), File::options().write(true).open(run("trial-began"))) {
+    let run_file = |name: &str| settings.run_dir.join(name);
+    clean_up_trial(settings);
+    let is_unchanged = run_file("tried").exists() && newest_change_since_last_trial(settings).is_none();
+    let _ = fs::write(run_file("trial-began"), "");
+    // A file that was written while the clock was wrong would otherwise count as changed forever.
+    if let (Some(newest), Ok(began)) = (newest_change_since_last_trial(settings), File::options().write(true).open(run_file("trial-began")))
+    {
         let _ = began.set_modified(newest);
     }
-    let busy = || run("busy").exists();
-    let kib = available(settings).unwrap_or(KIB);
-    let mut found = if busy() {
+    let busy = || run_file("busy").exists();
+    let kib = available_memory_kib(settings).unwrap_or(REQUIRED_MEMORY_KIB);
+    let mut result = if busy() {
         untried("a takeover is under way")
-    } else if kib < KIB {
-        untried(&format!("{kib} KiB of memory are available, a trial needs {KIB}"))
+    } else if kib < REQUIRED_MEMORY_KIB {
+        untried(&format!("{kib} KiB of memory are available, a trial needs {REQUIRED_MEMORY_KIB}"))
     } else {
-        match make(settings) {
-            Ok(()) => start(settings, &busy).map_or_else(|why| untried(&why), |ended| judge(settings, &text(&home(settings)), ended)),
-            Err(_) => untried(&format!("nothing can be written to {}", settings.run.display())),
+        match prepare_trial_directory(settings) {
+            Ok(()) => run_trial_master(settings, &busy).map_or_else(
+                |reason| untried(&reason),
+                |ended| evaluate_trial_output(settings, &read_trial_output(&trial_directory(settings)), ended),
+            ),
+            Err(_) => untried(&format!("nothing can be written to {}", settings.run_dir.display())),
         }
     };
-    end(settings);
+    clean_up_trial(settings);
     if busy() {
-        // It gets its turn after that.
-        let _ = files::remove(&run("trial-began"));
+        // Repeat the trial after the failover.
+        let _ = files::remove_if_exists(&run_file("trial-began"));
     }
-    if matches!(found.end, TrialOutcome::NotRun(_)) {
-        let _ = fs::write(run("untried"), "");
-        // What is known of the same configuration still counts.
-        if same {
-            found.refused = refused(settings);
-            return found;
+    if matches!(result.verdict, TrialOutcome::NotRun(_)) {
+        let _ = fs::write(run_file("untried"), "");
+        // The earlier result for the same configuration remains valid.
+        if is_unchanged {
+            result.problems = read_last_trial_problems(settings);
+            return result;
         }
     } else {
-        let _ = files::remove(&run("untried"));
+        let _ = files::remove_if_exists(&run_file("untried"));
     }
-    let lines = std::iter::once(format!("{} {}", uptime() / 1000, found.end)).chain(found.refused.iter().cloned());
-    let _ = files::put(&run("tried"), &lines.collect::<Vec<_>>().join("\n"));
-    write_codes(settings, TRIAL_CODES, &found.codes);
-    found
+    let lines = std::iter::once(format!("{} {}", uptime_ms() / 1000, result.verdict)).chain(result.problems.iter().cloned());
+    let _ = files::write_atomically(&run_file("tried"), &lines.collect::<Vec<_>>().join("\n"));
+    write_codes(settings, TRIAL_CODES, &result.codes);
+    result
 }
 
-/// What the last trial found.
-pub fn refused(settings: &Settings) -> Vec<String> {
-    let text = fs::read_to_string(settings.run.join("tried")).unwrap_or_default();
+/// Returns the problems that the last recorded trial found in mfsmaster's configuration.
+pub fn read_last_trial_problems(settings: &HaSettings) -> Vec<String> {
+    let text = fs::read_to_string(settings.run_dir.join("tried")).unwrap_or_default();
     text.lines().skip(1).map(str::to_owned).collect()
 }
 
-fn available(settings: &Settings) -> Option<u64> {
+/// Returns `MemAvailable` from `/proc/meminfo`.
+fn available_memory_kib(settings: &HaSettings) -> Option<u64> {
     let text = fs::read_to_string(settings.proc.join("meminfo")).ok()?;
     text.lines().find_map(|line| line.strip_prefix("MemAvailable:"))?.split_whitespace().next()?.parse().ok()
 }
 
-fn home(settings: &Settings) -> PathBuf {
-    settings.run.join("trial")
+/// Returns the directory that holds the configuration, the data and the output of a trial.
+fn trial_directory(settings: &HaSettings) -> PathBuf {
+    settings.run_dir.join("trial")
 }
 
-/// Whoever works in its directory belongs to it.
-fn processes(home: &Path) -> impl Iterator<Item = Pid> {
-    let ours = move |process: &u32| fs::read_link(format!("/proc/{process}/cwd")).is_ok_and(|cwd| cwd.starts_with(home));
-    machine::processes(Path::new("/proc")).into_iter().filter(ours).filter_map(|process| Pid::from_raw(process.cast_signed()))
+/// Returns the processes that belong to a trial, which are those whose working directory is in `trial_dir`.
+fn find_trial_processes(trial_dir: &Path) -> impl Iterator<Item = Pid> {
+    let is_in_trial = move |process: &u32| fs::read_link(format!("/proc/{process}/cwd")).is_ok_and(|cwd| cwd.starts_with(trial_dir));
+    machine::list_pids(Path::new("/proc")).into_iter().filter(is_in_trial).filter_map(|process| Pid::from_raw(process.cast_signed()))
 }
 
-/// Also one that somebody killed half-way.
-fn end(settings: &Settings) {
-    let home = home(settings);
-    if home.exists() {
-        for process in processes(&home) {
+/// Kills the processes of a trial and removes its directory. This also clears the remains of a trial that was killed halfway.
+fn clean_up_trial(settings: &HaSettings) {
+    let trial_dir = trial_directory(settings);
+    if trial_dir.exists() {
+        for process in find_trial_processes(&trial_dir) {
             let _ = kill_process(process, Signal::KILL);
         }
-        let _ = fs::remove_dir_all(&home);
+        let _ = fs::remove_dir_all(&trial_dir);
     }
 }
 
-/// Both the configuration and what mfsmaster says of it may have secrets.
-fn private(path: &Path) -> io::Result<File> {
+/// Creates a new file that only its owner can read. Both the configuration and mfsmaster's output about it may contain secrets.
+fn create_private_file(path: &Path) -> io::Result<File> {
     File::options().write(true).create_new(true).mode(0o600).open(path)
 }
 
-/// As mfsmaster would find it: this program alone knows only the file of hosts and the name servers.
-pub fn resolved(name: &str) -> Option<String> {
-    let said = run(Duration::from_secs(30), Command::new("getent").args(["ahostsv4", name])).ok()?;
-    said.split_whitespace().next().map(str::to_owned)
+/// Resolves a host name to an IPv4 address with `getent`, as mfsmaster would resolve it. This static program itself knows only the hosts
+/// file and DNS.
+pub fn resolve_ipv4_address(name: &str) -> Option<String> {
+    let output = run_with_timeout(Duration::from_secs(30), Command::new("getent").args(["ahostsv4", name])).ok()?;
+    output.split_whitespace().next().map(str::to_owned)
 }
 
-fn make(settings: &Settings) -> io::Result<()> {
-    let (home, cfg) = (home(settings), &settings.master_cfg);
-    let data = home.join("data");
+/// Creates the directory of a trial, with an adapted copy of mfsmaster's configuration, an empty file system, and a link to mfsmaster named
+/// `mfs-trial`.
+fn prepare_trial_directory(settings: &HaSettings) -> io::Result<()> {
+    let (trial_dir, cfg) = (trial_directory(settings), &settings.master_cfg);
+    let data = trial_dir.join("data");
     fs::create_dir_all(&data)?;
-    let own = |line: &&str| {
+    let is_overridden = |line: &&str| {
         let key = line.split('=').next().unwrap_or_default().trim();
-        line.contains('=') && OWN.contains(&key)
+        line.contains('=') && OVERRIDDEN_KEYS.contains(&key)
     };
     let text = String::from_utf8_lossy(&fs::read(cfg).unwrap_or_default()).into_owned();
-    let mut lines: Vec<String> = text.lines().filter(|line| !own(line)).map(str::to_owned).collect();
+    let mut lines: Vec<String> = text.lines().filter(|line| !is_overridden(line)).map(str::to_owned).collect();
     lines.push(format!("DATA_PATH = {}", data.display()));
     lines.extend(["SYSLOG_IDENT = mfs-trial", "NICE_LEVEL = 19", "LOCK_MEMORY = 0", "DISABLE_OOM_KILLER = 0"].map(str::to_owned));
     for key in ["MATOML_LISTEN_HOST", "MATOCS_LISTEN_HOST", "MATOCL_LISTEN_HOST"] {
-        // It asks no name server there. What does not resolve here either it gets as it is.
-        let name = config::value(cfg, key).filter(|host| host.contains(|sign: char| sign.is_ascii_alphabetic()));
-        lines.extend(name.and_then(|name| resolved(&name)).map(|address| format!("{key} = {address}")));
+        // No name server is reachable in the trial's network. A name that does not resolve here either is passed on unchanged.
+        let name = config::read_config_value(cfg, key).filter(|host| host.contains(|character: char| character.is_ascii_alphabetic()));
+        lines.extend(name.and_then(|name| resolve_ipv4_address(&name)).map(|address| format!("{key} = {address}")));
     }
-    private(&home.join("cfg"))?.write_all((lines.join("\n") + "\n").as_bytes())?;
+    create_private_file(&trial_dir.join("cfg"))?.write_all((lines.join("\n") + "\n").as_bytes())?;
     fs::write(data.join("metadata.mfs"), "MFSM NEW")?;
-    if let Ok((user, group, _)) = config::account(cfg, &settings.passwd) {
+    if let Ok((user, group, _)) = config::resolve_master_account(cfg, &settings.passwd) {
         for path in [data.join("metadata.mfs"), data] {
             let _ = std::os::unix::fs::chown(path, Some(user), Some(group));
         }
     }
-    // Its user has to get there, whoever made the directory above.
-    for dir in [&settings.run, &home] {
+    // mfsmaster's user must be able to reach the directory, whoever created its parent.
+    for dir in [&settings.run_dir, &trial_dir] {
         let mode = fs::metadata(dir)?.permissions().mode();
         fs::set_permissions(dir, PermissionsExt::from_mode(mode | 0o111))?;
     }
-    symlink(&settings.master_bin, home.join("mfs-trial"))
+    symlink(&settings.master_bin, trial_dir.join("mfs-trial"))
 }
 
-/// The exit status, where it ended before it served.
+/// Runs the trial's mfsmaster until it has initialised, exits or times out, or until `busy` returns true. Returns its exit status if it
+/// exited by itself, and `None` if it was stopped.
 ///
 /// # Errors
 /// Why it was not started.
-fn start(settings: &Settings, busy: &dyn Fn() -> bool) -> Result<Option<i32>, String> {
-    let home = home(settings);
-    // Those that it would have as the active master.
+fn run_trial_master(settings: &HaSettings, busy: &dyn Fn() -> bool) -> Result<Option<i32>, String> {
+    let trial_dir = trial_directory(settings);
+    // Give it the addresses that it would have on the active master.
     let next = settings.next_vip.as_deref().and_then(|next| next.split('/').next()).map(str::to_owned);
     let addresses: Vec<String> =
-        neighbours::own().into_iter().chain([settings.address.clone(), settings.vip.clone()]).chain(next).collect();
-    // Only that thread leaves the node's network, with all that it starts.
-    let started = thread::scope(|scope| thread::Builder::new().spawn_scoped(scope, || start_apart(&home, &addresses)).ok()?.join().ok());
+        neighbours::local_address_strings().into_iter().chain([settings.address.clone(), settings.vip.clone()]).chain(next).collect();
+    // Only the new thread, with the processes that it starts, leaves the node's network namespace.
+    let started = thread::scope(|scope| {
+        thread::Builder::new().spawn_scoped(scope, || spawn_in_network_namespace(&trial_dir, &addresses)).ok()?.join().ok()
+    });
     let mut child = started.ok_or("it was killed: too little memory, or no time for it")??;
-    // Where memory is short it is ended before all others. What is forked from here on inherits that.
-    let ends_first = |process: i64| drop(fs::write(format!("/proc/{process}/oom_score_adj"), "1000\n"));
-    ends_first(child.id().into());
-    processes(&home).for_each(|process| ends_first(process.as_raw_nonzero().get().into()));
-    let until = uptime() + PATIENCE;
-    let ended = loop {
+    // Make it the first victim if memory runs short. Processes that are forked from now on inherit that.
+    let raise_oom_score = |process: i64| drop(fs::write(format!("/proc/{process}/oom_score_adj"), "1000\n"));
+    raise_oom_score(child.id().into());
+    find_trial_processes(&trial_dir).for_each(|process| raise_oom_score(process.as_raw_nonzero().get().into()));
+    let deadline = uptime_ms() + TRIAL_TIMEOUT_MS;
+    let exit_status = loop {
         match child.try_wait() {
             Ok(Some(status)) => break Some(status.code().unwrap_or(128 + status.signal().unwrap_or(9))),
-            _ if uptime() >= until || busy() || served(&text(&home)) => break None,
+            _ if uptime_ms() >= deadline || busy() || has_initialised(&read_trial_output(&trial_dir)) => break None,
             _ => thread::sleep(Duration::from_millis(100)),
         }
     };
-    if ended.is_none() {
+    if exit_status.is_none() {
         let _ = child.kill();
         let _ = child.wait();
     }
-    Ok(ended)
+    Ok(exit_status)
 }
 
-fn start_apart(home: &Path, addresses: &[String]) -> Result<Child, String> {
-    let ip = |words: &[&str]| run(Duration::from_secs(30), Command::new("ip").args(words));
-    let apart = unshare(CloneFlags::CLONE_NEWNET).map_err(|why| format!("unshare: {why}"));
-    let apart = apart.and_then(|()| ip(&["link", "set", "lo", "up"]));
-    apart.map_err(|why| format!("a network of its own is not possible here: {}", why.replace('\n', " ")))?;
+/// Moves the calling thread into a new network namespace with `addresses` on loopback, and starts the trial's mfsmaster there.
+fn spawn_in_network_namespace(trial_dir: &Path, addresses: &[String]) -> Result<Child, String> {
+    let ip = |args: &[&str]| run_with_timeout(Duration::from_secs(30), Command::new("ip").args(args));
+    let isolated = unshare(CloneFlags::CLONE_NEWNET).map_err(|reason| format!("unshare: {reason}"));
+    let isolated = isolated.and_then(|()| ip(&["link", "set", "lo", "up"]));
+    isolated.map_err(|reason| format!("a network of its own is not possible here: {}", reason.replace('\n', " ")))?;
     for address in addresses.iter().filter(|address| *address != "127.0.0.1") {
         let _ = ip(&["address", "add", address, "dev", "lo"]);
     }
     let spawn = || {
-        let said = private(&home.join("said"))?;
-        // It ends also where this program does not live to end it.
+        let output_file = create_private_file(&trial_dir.join("said"))?;
+        // `timeout` ends it even if this program dies first.
         let mut master = Command::new("timeout");
-        master.args(["-s", "KILL", "120", "nice", "-n", "19", "./mfs-trial", "-c"]).arg(home.join("cfg")).args(["-f", "start"]);
-        master.current_dir(home).stdin(Stdio::null()).stdout(said.try_clone()?).stderr(said).spawn()
+        master.args(["-s", "KILL", "120", "nice", "-n", "19", "./mfs-trial", "-c"]).arg(trial_dir.join("cfg")).args(["-f", "start"]);
+        master.current_dir(trial_dir).stdin(Stdio::null()).stdout(output_file.try_clone()?).stderr(output_file).spawn()
     };
-    spawn().map_err(|why| format!("it could not be started: {why}"))
+    spawn().map_err(|reason| format!("it could not be started: {reason}"))
 }
 
-fn text(home: &Path) -> String {
-    String::from_utf8_lossy(&fs::read(home.join("said")).unwrap_or_default()).into_owned()
+/// Returns what the trial's mfsmaster has printed so far.
+fn read_trial_output(trial_dir: &Path) -> String {
+    String::from_utf8_lossy(&fs::read(trial_dir.join("said")).unwrap_or_default()).into_owned()
 }
 
-/// For a person, and for mfsctl: what to print, and the exit status. 3: there is no answer.
-pub fn command(settings: &Settings) -> (String, u8) {
-    let tried = tried(settings, true);
-    match &tried.end {
-        TrialOutcome::NotRun(why) => (format!("not tried: {why}"), 3),
-        _ if tried.refused.is_empty() => ("mfsmaster would start with its configuration, and use all of it".to_owned(), 0),
-        _ => (tried.refused.join("\n"), 1),
+/// Runs `mfs-ha trial` for an operator or mfsctl, and returns the text to print and the exit status: 0 if mfsmaster accepts its whole
+/// configuration, 1 if it refuses something, and 3 if the trial gave no answer.
+pub fn run_trial_command(settings: &HaSettings) -> (String, u8) {
+    let result = run_config_trial(settings, true);
+    match &result.verdict {
+        TrialOutcome::NotRun(reason) => (format!("not tried: {reason}"), 3),
+        _ if result.problems.is_empty() => ("mfsmaster would start with its configuration, and use all of it".to_owned(), 0),
+        _ => (result.problems.join("\n"), 1),
     }
 }
 
@@ -287,24 +318,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_is_tried_when_something_changes_and_once_a_day() {
+    fn trial_is_due_after_a_change_and_once_a_day() {
         let dir = tempfile::tempdir().unwrap();
         let (etc, began) = (dir.path().join("etc"), dir.path().join("trial-began"));
         fs::create_dir(&etc).unwrap();
         let text =
             format!("NODE=m1 PEER=m2 VIP=127.0.0.9 RUN={0} MASTER_CFG={1}/m.cfg PASSWD={1}/passwd", dir.path().display(), etc.display());
-        let (settings, mut trial) = (Settings::parse(&text).unwrap(), Trial::default());
-        let hence =
+        let (settings, mut trial) = (HaSettings::parse(&text).unwrap(), ConfigTrialScheduler::default());
+        let touch_in_future =
             |file: &Path, seconds| File::create(file).unwrap().set_modified(SystemTime::now() + Duration::from_secs(seconds)).unwrap();
-        let mut first = |from: u64| (from..from + 2 * DAY).find(|now| trial.due(&settings, *now, false));
-        assert_eq!(first(1000), Some(1005));
-        hence(&began, 10);
-        hence(&etc.join("m.cfg"), 20);
-        assert_eq!(first(2000), Some(2005));
-        hence(&began, 30);
+        let mut first_due = |from: u64| (from..from + 2 * TRIAL_INTERVAL_SECONDS).find(|now| trial.poll_due(&settings, *now, false));
+        assert_eq!(first_due(1000), Some(1005));
+        touch_in_future(&began, 10);
+        touch_in_future(&etc.join("m.cfg"), 20);
+        assert_eq!(first_due(2000), Some(2005));
+        touch_in_future(&began, 30);
         fs::write(dir.path().join("untried"), "").unwrap();
-        assert_eq!(first(3000), Some(3120));
+        assert_eq!(first_due(3000), Some(3120));
         fs::remove_file(dir.path().join("untried")).unwrap();
-        assert_eq!(first(3121), Some(3121 + DAY));
+        assert_eq!(first_due(3121), Some(3121 + TRIAL_INTERVAL_SECONDS));
     }
 }

@@ -1,4 +1,4 @@
-//! What people, mfsctl and keepalived ask of a master.
+//! Tests the `mfs-ha` commands that operators, mfsctl and keepalived run on a master. This file holds their shared helpers.
 
 mod down;
 mod explain;
@@ -8,16 +8,16 @@ mod keepalived;
 mod report;
 mod side;
 mod switchover;
-mod view;
+mod volume_view;
 mod wait;
 
 use std::io::{Read, Write};
 use std::net::TcpListener;
 
-use crate::sandbox::{Node, Running, text};
+use crate::sandbox::{ChildGuard, MasterSandbox, lossy_text};
 
-/// What answers for its mfsmaster at the virtual address, on a port of its own.
-fn with_master(node: Node) -> Node {
+/// Starts a server on a free port of the virtual IP that answers as mfsmaster does, and configures `node` to use that port.
+fn with_fake_mfsmaster(node: MasterSandbox) -> MasterSandbox {
     let listener = TcpListener::bind("127.0.0.9:0").unwrap();
     let port = listener.local_addr().unwrap().port();
     std::thread::spawn(move || {
@@ -25,61 +25,63 @@ fn with_master(node: Node) -> Node {
             let _ = stream.read_exact(&mut [0; 8]).and_then(|()| stream.write_all(&[0, 0, 0, 11, 0, 0, 0, 0]));
         }
     });
-    node.set(&format!("MASTER_PORT={port} INTERFACE=lo PEER_ADDRESS=127.0.0.9"));
+    node.add_settings(&format!("MASTER_PORT={port} INTERFACE=lo PEER_ADDRESS=127.0.0.9"));
     for file in ["bin/systemctl", "proc/net/tcp"] {
         node.write(file, &node.read(file).replace(":24CD", &format!(":{port:04X}")));
     }
     node
 }
 
-/// An elected node that serves, and its service, which has found it healthy.
-fn served() -> (Node, Running) {
-    let node = with_master(Node::active());
+/// Returns an elected, serving master and its HA agent, once the agent has found it healthy.
+fn start_healthy_active_master() -> (MasterSandbox, ChildGuard) {
+    let node = with_fake_mfsmaster(MasterSandbox::active_master());
     node.notify("master");
-    let service = node.service();
-    node.until("it is healthy", |n| n.read("run/health") == "0\n");
+    let service = node.spawn_agent();
+    node.wait_until("it is healthy", |n| n.read("run/health") == "0\n");
     (node, service)
 }
 
-/// The command succeeds.
-fn does(node: &Node, args: &[&str]) {
-    let out = node.ha(args);
-    assert!(out.status.success(), "{args:?}: {}{}{}", text(&out.stdout), text(&out.stderr), node.read("log"));
+/// Runs `mfs-ha ARGS` and asserts that it succeeds.
+fn assert_succeeds(node: &MasterSandbox, args: &[&str]) {
+    let out = node.run_ha(args);
+    assert!(out.status.success(), "{args:?}: {}{}{}", lossy_text(&out.stdout), lossy_text(&out.stderr), node.read("log"));
 }
 
-/// For as long as the service needs to change its mind, and a look more.
-fn stays(node: &Node, what: &str, holds: impl Fn(&Node) -> bool) {
+/// Asserts that `condition` remains true for 3.5 seconds. That is as long as the HA agent needs to change a decision, plus one tick.
+fn assert_stays_true(node: &MasterSandbox, description: &str, condition: impl Fn(&MasterSandbox) -> bool) {
     for _ in 0..70 {
-        assert!(holds(node), "{what}: not for long; log:\n{}", node.read("log"));
+        assert!(condition(node), "{description}: not for long; log:\n{}", node.read("log"));
         std::thread::sleep(std::time::Duration::from_millis(50));
     }
 }
 
-/// Values of a key of `key=value` lines.
-fn values(lines: &str, key: &str) -> Vec<String> {
+/// Returns all values of `key` in `key=value` lines.
+fn values_of_key(lines: &str, key: &str) -> Vec<String> {
     lines.lines().filter_map(|line| line.strip_prefix(key)?.strip_prefix('=').map(str::to_owned)).collect()
 }
 
-fn value(lines: &str, key: &str) -> String {
-    values(lines, key).pop().unwrap_or_else(|| panic!("no {key} in {lines}"))
+/// Returns the last value of `key` in `key=value` lines. Panics if there is none.
+fn value_of_key(lines: &str, key: &str) -> String {
+    values_of_key(lines, key).pop().unwrap_or_else(|| panic!("no {key} in {lines}"))
 }
 
-fn uptime() -> u64 {
+/// Returns this machine's uptime in whole seconds.
+fn uptime_seconds() -> u64 {
     std::fs::read_to_string("/proc/uptime").unwrap().split('.').next().unwrap().parse().unwrap()
 }
 
-/// A node whose alerts are taken by nobody: they stay to be read.
-fn telling(node: Node) -> Node {
+/// Creates the node's alert inbox. No sender empties it, so a test can read the alerts.
+fn with_alert_inbox(node: MasterSandbox) -> MasterSandbox {
     std::fs::create_dir_all(node.path("alerts")).unwrap();
     node
 }
 
-/// `severity kind: text` of each alert, in order.
-fn told(node: &Node) -> Vec<String> {
+/// Returns each complete alert in the inbox as `severity kind: text`, ordered by file name.
+fn raised_alerts(node: &MasterSandbox) -> Vec<String> {
     let read = |name: &String| {
         let alert = node.read(&format!("alerts/{name}"));
         let lines: Vec<&str> = alert.lines().collect();
         (lines.len() == 4).then(|| format!("{} {}: {}", lines[0], lines[1], lines[2]))
     };
-    node.names("alerts").iter().filter_map(read).collect()
+    node.list_dir("alerts").iter().filter_map(read).collect()
 }

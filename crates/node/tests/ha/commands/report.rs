@@ -1,95 +1,97 @@
-//! What a node tells of itself.
+//! Tests the reports of a master (`status`, `report` and `votes`), DRBD's event handlers, and the usage text.
 
-use super::{does, telling, told, uptime, value, values};
-use crate::sandbox::{Node, text};
-use crate::witnesses::Witnesses;
+use super::{assert_succeeds, raised_alerts, uptime_seconds, value_of_key, values_of_key, with_alert_inbox};
+use crate::sandbox::{MasterSandbox, lossy_text};
+use crate::witnesses::WitnessSandbox;
 
 #[test]
 fn the_report_has_every_key_in_its_order() {
-    let node = Node::active();
+    let node = MasterSandbox::active_master();
     let status = "node=node1\nwish=none\nrole=Primary\npeer_role=Secondary\nconnection=Connected\ndisk=UpToDate\npeer_disk=UpToDate\n\
                   mounted=yes\nmaster=active\nlistening=yes\nvip=yes\nhealth=1\nwhy=\nfault=\nhold=\nyield=\nswitchover=\nspace=\n\
                   holding=no\nwitnesses=0\n";
     let more = "fault_left=\nhold_left=\nhold_by=\nrestarting_left=\nbusy=no\nkeepalived=active\nworker=active\nagent=active\n\
                 lost_since=\nready_age=\nwitnesses_change=no\nwitness_lists=\n";
-    assert_eq!(node.tells(&["status"]), status);
-    assert_eq!(node.tells(&["report"]), format!("{status}{more}"));
-    assert_eq!(node.tells(&["votes"]), "", "mfsctl takes no empty line");
+    assert_eq!(node.ha_stdout(&["status"]), status);
+    assert_eq!(node.ha_stdout(&["report"]), format!("{status}{more}"));
+    assert_eq!(node.ha_stdout(&["votes"]), "", "mfsctl takes no empty line");
 }
 
 #[test]
-fn a_report_tells_what_the_service_would_not() {
-    let node = Node::alone("node1");
-    node.drbd("cs:Unconfigured");
+fn report_shows_faults_and_failed_units_without_a_running_agent() {
+    let node = MasterSandbox::without_witnesses("node1");
+    node.set_drbd_state("cs:Unconfigured");
     node.write("run/fault", "99999999 promotion failed\n");
     node.write("run/busy", "");
-    node.write("run/ready", &format!("{}\nport 9421 is taken\n", uptime()));
-    node.write("run/lost", &format!("{} {}\n", uptime() - 7, (uptime() - 7) * 100));
+    node.write("run/ready", &format!("{}\nport 9421 is taken\n", uptime_seconds()));
+    node.write("run/lost", &format!("{} {}\n", uptime_seconds() - 7, (uptime_seconds() - 7) * 100));
     node.write("unit-mfs-ha", "Warning: The unit file of mfs-ha.service changed on disk.\nfailed\n");
     node.write("proc/mounts", &format!("/dev/sdb {} xfs rw 0 0\n", node.path("data").display()));
-    let report = node.tells(&["report"]);
+    let report = node.ha_stdout(&["report"]);
     let keys = ["role", "peer_role", "peer_disk", "mounted", "fault", "busy", "keepalived", "worker", "agent", "lacks"];
     let expected = ["unknown", "Unknown", "DUnknown", "yes", "promotion failed", "yes", "active", "failed", "failed", "port 9421 is taken"];
-    assert_eq!(keys.map(|key| value(&report, key)), expected);
-    assert!((7..20).contains(&value(&report, "lost_since").parse::<u32>().unwrap()), "{report}");
+    assert_eq!(keys.map(|key| value_of_key(&report, key)), expected);
+    assert!((7..20).contains(&value_of_key(&report, "lost_since").parse::<u32>().unwrap()), "{report}");
 }
 
 #[test]
-fn on_a_full_system_disk_the_state_is_told_as_it_is() {
-    let node = Node::active();
+fn status_works_on_a_full_disk() {
+    let node = MasterSandbox::active_master();
     node.write("proc/drbd", "version: 9.2.8 (api:2/proto:86-122)\n");
-    node.fake("drbdsetup", "echo 'exists resource name:mfs role:Primary suspended:no'");
-    assert_eq!(value(&node.with_full("var", 64, "TMPDIR=$S/var $HA status"), "role"), "Primary");
-    assert_eq!(value(&node.with_full_run(":", "$HA status"), "role"), "Primary");
+    node.fake_program("drbdsetup", "echo 'exists resource name:mfs role:Primary suspended:no'");
+    assert_eq!(value_of_key(&node.run_with_full_dir("var", 64, "TMPDIR=$S/var $HA status"), "role"), "Primary");
+    assert_eq!(value_of_key(&node.run_with_full_run_dir(":", "$HA status"), "role"), "Primary");
 }
 
 #[test]
 fn votes_names_every_holder() {
-    let witnesses = Witnesses::new(3);
-    let node = witnesses.node("node1");
-    witnesses.deafen(2, true);
-    assert_eq!(node.tells(&["votes"]), "127.0.0.1: nobody\n127.0.0.2: no answer\n127.0.0.3: nobody\n");
+    let witnesses = WitnessSandbox::new(3);
+    let node = witnesses.create_master("node1");
+    witnesses.set_unreachable(2, true);
+    assert_eq!(node.ha_stdout(&["votes"]), "127.0.0.1: nobody\n127.0.0.2: no answer\n127.0.0.3: nobody\n");
     std::fs::create_dir_all(witnesses.path("w3")).unwrap();
     std::fs::write(witnesses.path("w3/mfs"), "node2 some-token\n").unwrap();
-    assert_eq!(values(&node.tells(&["report"]), "vote"), ["127.0.0.1 -", "127.0.0.2 ?", "127.0.0.3 node2"]);
+    assert_eq!(values_of_key(&node.ha_stdout(&["report"]), "vote"), ["127.0.0.1 -", "127.0.0.2 ?", "127.0.0.3 node2"]);
 }
 
 #[test]
-fn while_the_witnesses_change_each_list_is_told() {
-    let witnesses = Witnesses::new(3);
-    let node = witnesses.node("node1");
+fn report_shows_each_witness_set_during_a_change_of_witnesses() {
+    let witnesses = WitnessSandbox::new(3);
+    let node = witnesses.create_master("node1");
     for (now, earlier, lists, count) in [
         ("127.0.0.1 127.0.0.2", "127.0.0.2 127.0.0.3", "127.0.0.1 127.0.0.2;127.0.0.2 127.0.0.3", "3"),
         ("", "127.0.0.1", "none;127.0.0.1", "1"),
         ("127.0.0.1", "none", "127.0.0.1;none", "1"),
         ("127.0.0.1", "127.0.0.2;none", "127.0.0.1;127.0.0.2;none", "2"),
     ] {
-        node.set(&format!("WITNESSES='{now}' EARLIER='{earlier}'"));
-        let report = node.tells(&["report"]);
-        assert_eq!(["witnesses_change", "witness_lists", "witnesses"].map(|key| value(&report, key)), ["yes", lists, count]);
+        node.add_settings(&format!("WITNESSES='{now}' EARLIER='{earlier}'"));
+        let report = node.ha_stdout(&["report"]);
+        assert_eq!(["witnesses_change", "witness_lists", "witnesses"].map(|key| value_of_key(&report, key)), ["yes", lists, count]);
     }
 }
 
 #[test]
-fn drbds_handlers_tell_and_return_at_once() {
-    let node = telling(Node::alone("node1"));
-    node.drbd("cs:StandAlone ro:Primary/Unknown ds:UpToDate/DUnknown   r-----");
+fn drbd_event_handlers_raise_alerts() {
+    let node = with_alert_inbox(MasterSandbox::without_witnesses("node1"));
+    node.set_drbd_state("cs:StandAlone ro:Primary/Unknown ds:UpToDate/DUnknown   r-----");
     for handler in ["split-brain", "initial-split-brain", "pri-lost-after-sb", "pri-on-incon-degr", "local-io-error"] {
-        does(&node, &["drbd-event", handler]);
+        assert_succeeds(&node, &["drbd-event", handler]);
     }
-    assert_eq!(node.status(&["drbd-event", "surprise"]), 64);
-    let told = told(&node);
-    assert_eq!(told.len(), 5);
-    assert!(told[0].starts_with("critical split-brain: SPLIT BRAIN: ") && told[0].ends_with("(Primary, StandAlone, UpToDate/DUnknown)"));
+    assert_eq!(node.ha_exit_status(&["drbd-event", "surprise"]), 64);
+    let alerts = raised_alerts(&node);
+    assert_eq!(alerts.len(), 5);
+    assert!(
+        alerts[0].starts_with("critical split-brain: SPLIT BRAIN: ") && alerts[0].ends_with("(Primary, StandAlone, UpToDate/DUnknown)")
+    );
     assert!(node.read("log").starts_with("drbd: SPLIT BRAIN"), "{}", node.read("log"));
 }
 
 #[test]
-fn no_arguments_and_unknown_ones_explain_themselves() {
-    let node = Node::alone("node1");
-    let (none, unknown) = (node.ha(&[]), node.ha(&["frobnicate"]));
+fn missing_or_unknown_command_prints_the_usage() {
+    let node = MasterSandbox::without_witnesses("node1");
+    let (none, unknown) = (node.run_ha(&[]), node.run_ha(&["frobnicate"]));
     assert_eq!((none.status.code(), unknown.status.code()), (Some(64), Some(64)));
-    let usage = node.tells(&["help"]);
+    let usage = node.ha_stdout(&["help"]);
     assert!(usage.contains("\n  restart-master ") && usage.contains("\n  explain "), "{usage}");
-    assert_eq!((text(&none.stdout), text(&unknown.stderr)), (usage.clone(), usage));
+    assert_eq!((lossy_text(&none.stdout), lossy_text(&unknown.stderr)), (usage.clone(), usage));
 }

@@ -1,132 +1,138 @@
-//! Damaged and unreadable files before a start: what is repaired, what is refused, and that a refusal changes nothing.
+//! Tests damaged and unreadable files before a start: what is repaired, what is refused, and that a refusal changes nothing.
 
 use std::collections::BTreeMap;
 use std::fs;
 
-use super::holes::with_metalogger;
-use super::metadata::{change, check, node_with};
-use crate::sandbox::{Node, UNREADABLE_FILES, text};
+use super::gaps::crashed_master_with_metalogger;
+use super::metadata::{edit_data_file, master_with_fixture, run_start_check};
+use crate::sandbox::{MasterSandbox, UNREADABLE_FILES, lossy_text};
 
-const LOG: &str = "data/mfs/changelog.0.mfs";
+const CHANGELOG: &str = "data/mfs/changelog.0.mfs";
 
-/// Every file in mfsmaster's directory that can be read, with its content.
-fn snapshot(node: &Node) -> BTreeMap<String, Option<Vec<u8>>> {
-    node.names("data/mfs").into_iter().map(|name| (name.clone(), fs::read(node.path("data/mfs").join(name)).ok())).collect()
+/// Returns the content of every entry in mfsmaster's data directory by name, with `None` for an unreadable one.
+fn snapshot_data_directory(node: &MasterSandbox) -> BTreeMap<String, Option<Vec<u8>>> {
+    node.list_dir("data/mfs").into_iter().map(|name| (name.clone(), fs::read(node.path("data/mfs").join(name)).ok())).collect()
 }
 
-/// Starts twice, and expects the same refusal and unchanged files.
+/// Runs the start check twice, and asserts that it refuses both times with the same message containing `reason`. The first run must not
+/// change any file.
 #[track_caller]
-fn assert_refused(node: &Node, reason: &str) {
-    let before = snapshot(node);
-    let first = check(node).unwrap_err();
+fn assert_refused(node: &MasterSandbox, reason: &str) {
+    let before = snapshot_data_directory(node);
+    let first = run_start_check(node).unwrap_err();
     assert!(first.contains(reason), "{reason:?} is not in {first}");
-    assert!(snapshot(node) == before, "the refusal changed files: {first}");
-    assert_eq!(check(node), Err(first));
+    assert!(snapshot_data_directory(node) == before, "the refusal changed files: {first}");
+    assert_eq!(run_start_check(node), Err(first));
 }
 
-/// Replaces the lines of these changes in `changelog.0.mfs`, whose first change is 1.
-fn damage_lines(node: &Node, ids: std::ops::RangeInclusive<usize>, damage: fn(&[u8]) -> Vec<u8>) {
-    change(node, "changelog.0.mfs", |log| {
+/// Passes the lines of the changes `ids` in `changelog.0.mfs` through `damage`. The file must begin with change 1.
+fn damage_lines(node: &MasterSandbox, ids: std::ops::RangeInclusive<usize>, damage: fn(&[u8]) -> Vec<u8>) {
+    edit_data_file(node, "changelog.0.mfs", |log| {
         let lines = (1..).zip(log.split_inclusive(|byte| *byte == b'\n'));
         lines.flat_map(|(id, line)| if ids.contains(&id) { damage(line) } else { line.to_vec() }).collect()
     });
 }
 
-fn garble(line: &[u8]) -> Vec<u8> {
+/// Replaces every byte except the newline with `#`.
+fn garble_line(line: &[u8]) -> Vec<u8> {
     line.iter().map(|byte| if *byte == b'\n' { b'\n' } else { b'#' }).collect()
 }
 
-fn zero(line: &[u8]) -> Vec<u8> {
+/// Replaces every byte, including the newline, with NUL.
+fn zero_line(line: &[u8]) -> Vec<u8> {
     vec![0; line.len()]
 }
 
+/// Replaces the newline with a space, which joins the line to the next.
 fn join_lines(line: &[u8]) -> Vec<u8> {
     line.iter().map(|byte| if *byte == b'\n' { b' ' } else { *byte }).collect()
 }
 
 #[test]
 fn more_than_an_interrupted_write_is_refused_at_every_attempt() {
-    for (first, damage) in [(168, garble as fn(&[u8]) -> _), (201, garble), (168, zero), (197, zero), (100, zero), (168, join_lines)] {
-        let node = node_with("m1.crash2");
+    for (first, damage) in
+        [(168, garble_line as fn(&[u8]) -> _), (201, garble_line), (168, zero_line), (197, zero_line), (100, zero_line), (168, join_lines)]
+    {
+        let node = master_with_fixture("m1.crash2");
         damage_lines(&node, first..=202, damage);
         assert_refused(&node, &format!("from change {first} on, more than one interrupted write"));
         assert!(node.read("run/refused").contains("run mfsctl restore-meta"));
     }
-    let node = node_with("m1.crash2");
-    change(&node, "changelog.0.mfs", |log| [log, vec![0; 22 << 20]].concat());
+    let node = master_with_fixture("m1.crash2");
+    edit_data_file(&node, "changelog.0.mfs", |log| [log, vec![0; 22 << 20]].concat());
     assert_refused(&node, "more than one interrupted write");
     // The torn line shows that seven changes before it are missing.
-    let node = node_with("m1.crash2");
-    change(&node, "changelog.0.mfs", |log| [log, b"210: 17953".to_vec()].concat());
+    let node = master_with_fixture("m1.crash2");
+    edit_data_file(&node, "changelog.0.mfs", |log| [log, b"210: 17953".to_vec()].concat());
     assert_refused(&node, "from change 203 on");
 }
 
 #[test]
 fn an_interrupted_write_of_any_length_is_dropped() {
-    let node = node_with("m1.crash2");
-    let whole = node.read(LOG);
-    node.write(LOG, &format!("{whole}203: 1795342444|SETXATTR(5,user.a,{}", "x".repeat(60_000)));
-    assert_eq!((check(&node), node.read(LOG)), (Ok("-a".to_owned()), whole));
+    let node = master_with_fixture("m1.crash2");
+    let whole = node.read(CHANGELOG);
+    node.write(CHANGELOG, &format!("{whole}203: 1795342444|SETXATTR(5,user.a,{}", "x".repeat(60_000)));
+    assert_eq!((run_start_check(&node), node.read(CHANGELOG)), (Ok("-a".to_owned()), whole));
 }
 
 #[test]
 fn the_metalogger_must_supply_all_damaged_changes() {
-    for (first, damage) in [(168, garble as fn(&[u8]) -> _), (168, zero), (100, zero)] {
-        let node = with_metalogger();
-        let (whole, logged) = (node.read(LOG), node.read("ml/changelog_ml.0.mfs"));
+    for (first, damage) in [(168, garble_line as fn(&[u8]) -> _), (168, zero_line), (100, zero_line)] {
+        let node = crashed_master_with_metalogger();
+        let (whole, logged) = (node.read(CHANGELOG), node.read("ml/changelog_ml.0.mfs"));
         damage_lines(&node, first..=202, damage);
         node.write("ml/changelog_ml.0.mfs", &logged[..logged.find("\n190: ").unwrap() + 1]);
         assert_refused(&node, "has no change 190");
         node.write("ml/changelog_ml.0.mfs", &logged);
-        assert_eq!((check(&node), node.read(LOG)), (Ok("-a".to_owned()), whole));
+        assert_eq!((run_start_check(&node), node.read(CHANGELOG)), (Ok("-a".to_owned()), whole));
     }
 }
 
 #[test]
-fn a_refusal_leaves_what_could_have_been_repaired() {
+fn refusal_leaves_even_repairable_damage_untouched() {
     // One gap that the metalogger can fill, one that it cannot, and a torn last line.
-    let node = with_metalogger();
+    let node = crashed_master_with_metalogger();
     damage_lines(&node, 170..=171, |_| Vec::new());
     damage_lines(&node, 130..=131, |_| Vec::new());
-    change(&node, "changelog.0.mfs", |log| [log, b"203: 17".to_vec()].concat());
+    edit_data_file(&node, "changelog.0.mfs", |log| [log, b"203: 17".to_vec()].concat());
     node.write("ml/changelog_ml.0.mfs", &node.read("ml/changelog_ml.0.mfs").replace("\n171: ", "\nxxx: "));
     node.write("data/mfs/metadata.mfs.empty", "MFSM NEW");
     assert_refused(&node, "changes 170 to 171 are missing");
 
     // mfsmaster cannot start from version 2497, and a write was in progress.
-    let node = node_with("m1.crash2");
+    let node = master_with_fixture("m1.crash2");
     fs::remove_file(node.path("data/mfs/metadata.mfs.back.1")).unwrap();
-    change(&node, "metadata.mfs.back", |whole| [&whole[..8], &2497_u64.to_be_bytes(), &whole[16..]].concat());
-    node.write(LOG, "2497: 1795342500|ACCESS(1)\n2498: 1795342500|WRITE(5,0,1,0):7\n2499: 17");
+    edit_data_file(&node, "metadata.mfs.back", |whole| [&whole[..8], &2497_u64.to_be_bytes(), &whole[16..]].concat());
+    node.write(CHANGELOG, "2497: 1795342500|ACCESS(1)\n2498: 1795342500|WRITE(5,0,1,0):7\n2499: 17");
     assert_refused(&node, "divides by zero");
 }
 
 #[test]
 fn a_repair_that_finds_no_space_changes_nothing() {
-    let node = with_metalogger();
+    let node = crashed_master_with_metalogger();
     damage_lines(&node, 150..=160, |_| Vec::new());
-    change(&node, "changelog.0.mfs", |log| [log, b"203: 17".to_vec()].concat());
-    let said = node.with_full("data", 256, "$HA before-master 2>&1; cat \"$S/data/mfs/changelog.0.mfs\"");
-    assert!(said.contains("free or add space") && said.ends_with(&node.read(LOG)), "{said}");
+    edit_data_file(&node, "changelog.0.mfs", |log| [log, b"203: 17".to_vec()].concat());
+    let output = node.run_with_full_dir("data", 256, "$HA before-master 2>&1; cat \"$S/data/mfs/changelog.0.mfs\"");
+    assert!(output.contains("free or add space") && output.ends_with(&node.read(CHANGELOG)), "{output}");
 }
 
 #[test]
 fn changelogs_that_the_start_does_not_need_are_not_examined() {
     let junk = format!("1: 1795342000|ACCESS(1)\n{}", "junk\n".repeat(90));
-    let node = node_with("m1.crash2");
+    let node = master_with_fixture("m1.crash2");
     node.write("data/mfs/changelog.7.mfs", &junk);
     fs::create_dir(node.path("data/mfs/changelog.8.mfs")).unwrap();
-    assert_eq!((check(&node), node.read("data/mfs/changelog.7.mfs")), (Ok("-a".to_owned()), junk.clone()));
-    // After a clean stop it needs none.
-    let node = node_with("m1.clean1");
+    assert_eq!((run_start_check(&node), node.read("data/mfs/changelog.7.mfs")), (Ok("-a".to_owned()), junk.clone()));
+    // After a clean stop, no changelog is needed.
+    let node = master_with_fixture("m1.clean1");
     node.write("data/mfs/changelog.1.mfs", &junk);
-    assert_eq!((check(&node), node.read("data/mfs/changelog.1.mfs")), (Ok(String::new()), junk));
+    assert_eq!((run_start_check(&node), node.read("data/mfs/changelog.1.mfs")), (Ok(String::new()), junk));
 }
 
 /// mfsmaster would stop reading at the damage, or skip the file, and serve older metadata without an error.
 #[test]
 fn damage_that_covers_no_needed_change_is_removed() {
-    let whole = node_with("m1.crash2").read(LOG);
+    let whole = master_with_fixture("m1.crash2").read(CHANGELOG);
     let from = |id: u32| whole[whole.find(&format!("\n{id}: ")).unwrap() + 1..].to_owned();
     for (damaged, repaired) in [
         (whole.replace("\n150: ", "\njunk\n150: "), whole.clone()),
@@ -134,16 +140,16 @@ fn damage_that_covers_no_needed_change_is_removed() {
         (whole.replace("\n124: ", "\n###: "), from(125)),
         (format!("#{whole}"), from(2)),
     ] {
-        let node = node_with("m1.crash2");
-        node.write(LOG, &damaged);
-        assert_eq!((check(&node), node.read(LOG)), (Ok("-a".to_owned()), repaired));
+        let node = master_with_fixture("m1.crash2");
+        node.write(CHANGELOG, &damaged);
+        assert_eq!((run_start_check(&node), node.read(CHANGELOG)), (Ok("-a".to_owned()), repaired));
     }
 }
 
 #[test]
 fn changes_out_of_order_are_refused() {
-    let node = node_with("m1.crash2");
-    change(&node, "changelog.0.mfs", |log| [log, b"190: 1795342999|ACCESS(1)\n".to_vec()].concat());
+    let node = master_with_fixture("m1.crash2");
+    edit_data_file(&node, "changelog.0.mfs", |log| [log, b"190: 1795342999|ACCESS(1)\n".to_vec()].concat());
     assert_refused(&node, "change 190 follows change 202");
 }
 
@@ -151,23 +157,23 @@ fn changes_out_of_order_are_refused() {
 fn a_file_that_cannot_be_read_does_not_count_as_absent() {
     for (kind, make_unreadable) in UNREADABLE_FILES {
         for name in ["data/mfs/changelog.0.mfs", "data/mfs/metadata.mfs.back", "data/mfs/metadata.mfs"] {
-            let node = node_with("m1.crash2");
+            let node = master_with_fixture("m1.crash2");
             make_unreadable(&node.path(name));
             assert_refused(&node, &format!("cannot read {}", node.path(name).display()));
         }
         // An older copy of the metadata is not needed.
-        let node = node_with("m1.crash2");
+        let node = master_with_fixture("m1.crash2");
         make_unreadable(&node.path("data/mfs/metadata.mfs.back.1"));
         make_unreadable(&node.path("data/mfs/metadata.mfs.emergency"));
-        assert_eq!(check(&node), Ok("-a".to_owned()), "{kind}");
-        assert!(node.names("data/mfs").contains(&"metadata.mfs.emergency".to_owned()), "{kind}: it was deleted");
+        assert_eq!(run_start_check(&node), Ok("-a".to_owned()), "{kind}");
+        assert!(node.list_dir("data/mfs").contains(&"metadata.mfs.emergency".to_owned()), "{kind}: it was deleted");
 
-        // Without this note nobody knows whether the emergency metadata are the newest.
+        // Without this marker, it is unknown whether the emergency metadata are the newest.
         node.write("emergency/metadata.mfs.emergency", "stored when the volume was full");
         make_unreadable(&node.path("var/served"));
         make_unreadable(&node.path("run/start-option"));
-        let out = node.ha(&["exec-master"]);
-        assert!(!out.status.success() && out.stdout.is_empty(), "{kind}: it started without -a: {}", text(&out.stdout));
+        let out = node.run_ha(&["exec-master"]);
+        assert!(!out.status.success() && out.stdout.is_empty(), "{kind}: it started without -a: {}", lossy_text(&out.stdout));
         assert_refused(&node, "cannot tell whether");
         assert!(node.exists("emergency/metadata.mfs.emergency"), "{kind}");
     }

@@ -1,13 +1,14 @@
-//! The metadata before a start of mfsmaster.
+//! Tests `mfs-ha before-master`, which checks and repairs the metadata before each start of mfsmaster. The shared helpers are in
+//! [`metadata`].
 
 mod cost;
 mod damage;
-mod dice;
-mod found;
+mod gaps;
 mod histories;
-mod holes;
+mod leftovers;
 mod metadata;
 mod new_chunks;
 mod release;
 mod replay;
+mod rng;
 mod sessions;

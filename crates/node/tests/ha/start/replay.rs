@@ -1,36 +1,38 @@
-//! New chunks that are taken back before a start, judged by mfsmaster itself: it replays thousands of histories, each with what the start
-//! appends to it. What comes out must be what would be there had the write never begun. `HISTORIES=20000` makes more of them.
+//! Verifies the rollback of new chunks against the real mfsmaster. The entry point is [`verify_rollbacks`].
+//!
+//! mfsmaster replays generated histories, each followed by what the start check appends to it. The result must be the same as if the write
+//! had never begun. `HISTORIES=20000` generates more than the default of 200.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use super::histories::{Change, History, World};
-use crate::sandbox::{epoch, text};
+use super::histories::{CrashHistory, GeneratedChange, HistoryGenerator};
+use crate::sandbox::{lossy_text, unix_seconds};
 
-/// In one log: a start of mfsmaster takes a second however little it reads.
-const TOGETHER: usize = 1000;
+/// The number of histories in one changelog. They are batched because a start of mfsmaster takes a second however little it reads.
+const HISTORIES_PER_LOG: usize = 1000;
 
-/// Where mfsctl keeps the packages of its labs.
+/// Returns the directory in which mfsctl caches the packages of its labs.
 fn lab_cache() -> PathBuf {
     let path = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
     path("MFSCTL_LAB_CACHE").or_else(|| Some(path("XDG_CACHE_HOME")?.join("mfsctl"))).unwrap_or_else(|| "/var/cache/mfsctl".into())
 }
 
-/// mfsmaster of one version, unpacked from the lab's packages, or by `scripts/setup`.
-struct Master {
+/// One version of the real mfsmaster, unpacked from the lab's packages or by `scripts/setup`.
+struct RealMfsmaster {
     version: String,
     tree: PathBuf,
-    /// Removes what was unpacked here.
+    /// Removes the unpacked files on drop.
     _unpacked: Option<tempfile::TempDir>,
-    /// The C library that it needs, where this machine's is too old: the one of the lab's kernel.
+    /// The directory of the C library of the lab's kernel, if this machine's library is too old.
     library: Option<PathBuf>,
 }
 
-impl Master {
-    /// The newest that the lab would install of MooseFS 3 and of MooseFS 4, as far as its cache has them.
-    fn all() -> Vec<Self> {
+impl RealMfsmaster {
+    /// Returns the newest cached package of each major version of MooseFS that runs here, or else the mfsmaster of `scripts/setup`.
+    fn find_all() -> Vec<Self> {
         let below = |dir: &Path| std::fs::read_dir(dir).into_iter().flatten().flatten().map(|e| e.path()).collect::<Vec<_>>();
         let cache = below(&lab_cache());
         let pools = cache.iter().flat_map(|entry| below(&entry.join("public/debian/pool")));
@@ -43,33 +45,37 @@ impl Master {
             *known = known.clone().max((key, package));
         }
         let library = cache.into_iter().find(|entry| entry.join("ld-linux-x86-64.so.2").exists());
-        let found: Vec<Self> = newest.into_values().filter_map(|(key, package)| Self::unpacked(&key, &package, library.clone())).collect();
-        if found.is_empty() { Self::of_this_system().into_iter().collect() } else { found }
+        let masters: Vec<Self> = newest.into_values().filter_map(|(key, package)| Self::unpack(&key, &package, library.clone())).collect();
+        if masters.is_empty() { Self::from_setup_script().into_iter().collect() } else { masters }
     }
 
-    /// Where no lab has run yet.
-    fn of_this_system() -> Option<Self> {
+    /// Returns the mfsmaster that `scripts/setup` unpacked, if it runs. It is the fallback where no lab has run yet.
+    fn from_setup_script() -> Option<Self> {
         let tree = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/moosefs");
         let master = Self { version: "of this system".to_owned(), tree, _unpacked: None, library: None };
-        Some(master).filter(Self::runs)
+        Some(master).filter(Self::can_run)
     }
 
-    fn runs(&self) -> bool {
-        self.program("mfsmaster").arg("-v").output().is_ok_and(|out| out.status.success())
+    /// Returns whether `mfsmaster -v` succeeds on this machine.
+    fn can_run(&self) -> bool {
+        self.command("mfsmaster").arg("-v").output().is_ok_and(|out| out.status.success())
     }
 
-    fn unpacked(version: &[u32], package: &Path, library: Option<PathBuf>) -> Option<Self> {
+    /// Unpacks a Debian package into a temporary directory. Returns `None` if its mfsmaster runs neither with this machine's C library nor
+    /// with `library`.
+    fn unpack(version: &[u32], package: &Path, library: Option<PathBuf>) -> Option<Self> {
         let version = version.iter().map(u32::to_string).collect::<Vec<_>>().join(".");
         let tree = tempfile::tempdir().unwrap();
         assert!(Command::new("dpkg-deb").arg("-x").arg(package).arg(tree.path()).status().unwrap().success());
         let master = Self { version, tree: tree.path().to_owned(), _unpacked: Some(tree), library: None };
-        if master.runs() {
+        if master.can_run() {
             return Some(master);
         }
-        Some(Self { library, ..master }).filter(Self::runs)
+        Some(Self { library, ..master }).filter(Self::can_run)
     }
 
-    fn program(&self, name: &str) -> Command {
+    /// Returns a command for the package's program `name`, through the lab's dynamic loader if necessary.
+    fn command(&self, name: &str) -> Command {
         let program = self.tree.join("usr/sbin").join(name);
         let Some(library) = &self.library else { return Command::new(program) };
         let mut command = Command::new(library.join("ld-linux-x86-64.so.2"));
@@ -77,69 +83,85 @@ impl Master {
         command
     }
 
-    /// The metadata that mfsmaster makes of a log, without its network: each line by what it is about.
-    fn replay(&self, log: &str) -> Result<BTreeMap<String, String>, String> {
+    /// Replays `changelog` on an empty file system with `mfsmaster restore`, which uses no network.
+    ///
+    /// Returns the lines of the resulting metadata dump, keyed by the inode or chunk that each describes. The error is mfsmaster's
+    /// complaint.
+    fn replay(&self, changelog: &str) -> Result<BTreeMap<String, String>, String> {
         let dir = tempfile::tempdir().unwrap();
         let path = |name: &str| dir.path().join(name);
         std::fs::create_dir(path("data")).unwrap();
         std::fs::write(path("data/metadata.mfs"), "MFSM NEW").unwrap();
-        std::fs::write(path("data/changelog.0.mfs"), log).unwrap();
+        std::fs::write(path("data/changelog.0.mfs"), changelog).unwrap();
         let (user, group) = (rustix::process::getuid().as_raw(), rustix::process::getgid().as_raw());
         let settings = format!("DATA_PATH = {}\nWORKING_USER = #{user}\nWORKING_GROUP = #{group}\n", path("data").display());
         std::fs::write(path("cfg"), settings).unwrap();
-        let out = self.program("mfsmaster").arg("-c").arg(path("cfg")).arg("restore").output().unwrap();
+        let out = self.command("mfsmaster").arg("-c").arg(path("cfg")).arg("restore").output().unwrap();
         if !out.status.success() {
-            let said = text(&out.stderr) + &text(&out.stdout);
-            return Err(said.lines().find(|l| l.contains("operation (")).unwrap_or(&said).to_owned());
+            let output = lossy_text(&out.stderr) + &lossy_text(&out.stdout);
+            return Err(output.lines().find(|l| l.contains("operation (")).unwrap_or(&output).to_owned());
         }
-        let dump = text(&self.program("mfsmetadump").arg(path("data/metadata.mfs")).output().unwrap().stdout);
+        let dump = lossy_text(&self.command("mfsmetadump").arg(path("data/metadata.mfs")).output().unwrap().stdout);
         assert!(dump.contains("MFS END OF FILE MARKER"), "{dump}");
-        // Directories have no chunks, and the first has the time of this start.
-        let about = |line: &str| !line.starts_with('#') && !line.starts_with("NODE|k:D");
+        // Directories have no chunks, and the root directory has the time of this run.
+        let is_relevant = |line: &str| !line.starts_with('#') && !line.starts_with("NODE|k:D");
         let key = |line: &str| line.split('|').find(|f| f.starts_with("i:")).map(|id| format!("{}{id}", &line[..4]));
-        Ok(dump.lines().filter(|l| about(l)).map(|l| (key(l).unwrap_or_else(|| l.to_owned()), l.to_owned())).collect())
+        Ok(dump.lines().filter(|l| is_relevant(l)).map(|l| (key(l).unwrap_or_else(|| l.to_owned()), l.to_owned())).collect())
     }
 }
 
-/// What a start finds at the end of a history: locked chunks, and of them those to be taken back with their places.
-struct Found {
+/// The writes that the start check finds in progress at the end of a history.
+struct InterruptedWrites {
+    /// The chunks that are still locked.
     locked: Vec<u64>,
-    first: BTreeMap<u64, (u64, u64)>,
+    /// The locked chunks that are to be rolled back, each with its inode and its index in the file.
+    new_chunks: BTreeMap<u64, (u64, u64)>,
 }
 
-/// Each history ended five seconds ago.
-fn found(history: &History) -> Found {
+/// Runs the start check's search for locks on the visible part of `history`, with timestamps shifted so that it ended five seconds ago.
+fn find_interrupted_writes(history: &CrashHistory) -> InterruptedWrites {
     let dir = tempfile::tempdir().unwrap();
-    let History { changes, seen } = history;
-    let time = |change: &Change| epoch() - 5 + u64::from(change.time) - u64::from(changes.last().unwrap().time);
+    let CrashHistory { changes, first_visible: seen } = history;
+    let time = |change: &GeneratedChange| unix_seconds() - 5 + u64::from(change.time) - u64::from(changes.last().unwrap().time);
     let lines = changes.iter().enumerate().skip(*seen).map(|(n, c)| format!("{}: {}|{}\n", 1000 + n, time(c), c.text));
     std::fs::write(dir.path().join("changelog.0.mfs"), lines.collect::<String>()).unwrap();
-    let (under, first) = node::metadata::locks::find(dir.path(), 1000 + changes.len() as u64).unwrap();
-    Found { locked: under.locked.into_keys().collect(), first: first.into_iter().map(|new| (new.chunk, (new.inode, new.index))).collect() }
+    let (in_progress, new_chunks) = node::metadata::locks::find_writes_in_progress(dir.path(), 1000 + changes.len() as u64).unwrap();
+    InterruptedWrites {
+        locked: in_progress.locked_chunks.into_keys().collect(),
+        new_chunks: new_chunks.into_iter().map(|new| (new.chunk, (new.inode, new.index))).collect(),
+    }
 }
 
-/// What is done about the new chunks of writes that a crash cut off.
+/// How a changelog treats the new chunks of writes that a crash interrupted.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Way {
-    /// Only their locks are given back.
-    Left,
-    /// They are taken back.
-    Back,
-    /// There never was such a write; the chunk's number is used, and the file as long as the write made it.
-    Never,
+enum ChunkTreatment {
+    /// Only their locks are released.
+    UnlockOnly,
+    /// They are rolled back.
+    RollBack,
+    /// The write never happened. The chunk's ID is still used up, and the file is as long as the write made it.
+    NeverWritten,
 }
 
-fn log(way: Way, beginning: &[Change], histories: &[History], found: &[Found]) -> String {
+/// Returns one changelog with `initial_changes` and all `histories`, in which the new chunks of interrupted writes get `treatment`.
+fn render_changelog(
+    treatment: ChunkTreatment,
+    initial_changes: &[GeneratedChange],
+    histories: &[CrashHistory],
+    found: &[InterruptedWrites],
+) -> String {
     let (mut log, mut number) = (String::new(), 0);
     let mut add = |time: u32, change: &str| {
         number += 1;
         writeln!(log, "{number}: {time}|{change}").unwrap();
     };
-    beginning.iter().for_each(|c| add(c.time, &c.text));
-    for (history, Found { locked, first }) in histories.iter().zip(found) {
-        for Change { time, text, grown } in &history.changes {
+    initial_changes.iter().for_each(|c| add(c.time, &c.text));
+    for (history, InterruptedWrites { locked, new_chunks: first }) in histories.iter().zip(found) {
+        for GeneratedChange { time, text, grown_length: grown } in &history.changes {
             let chunk = text.strip_prefix("WRITE(").and_then(|t| t.rsplit(':').next()?.parse().ok());
-            let Some((chunk, (inode, _))) = chunk.and_then(|c: u64| first.get_key_value(&c)).filter(|_| way == Way::Never) else {
+            let Some((chunk, (inode, _))) =
+                chunk.and_then(|c: u64| first.get_key_value(&c)).filter(|_| treatment == ChunkTreatment::NeverWritten)
+            else {
                 add(*time, text);
                 continue;
             };
@@ -150,7 +172,7 @@ fn log(way: Way, beginning: &[Change], histories: &[History], found: &[Found]) -
         }
         let time = history.changes.last().unwrap().time;
         for chunk in locked {
-            match first.get(chunk).filter(|_| way == Way::Back) {
+            match first.get(chunk).filter(|_| treatment == ChunkTreatment::RollBack) {
                 Some((inode, index)) => add(time, &format!("ROLLBACK({inode},{index},0,{chunk})")),
                 None => add(time, &format!("UNLOCK({chunk})")),
             }
@@ -159,8 +181,8 @@ fn log(way: Way, beginning: &[Change], histories: &[History], found: &[Found]) -
     log
 }
 
-/// A file's line with that chunk's place empty.
-fn without(line: &str, chunk: u64) -> String {
+/// Returns a file's line of the metadata dump with `chunk` replaced by a hole, and with trailing holes removed.
+fn dump_line_without_chunk(line: &str, chunk: u64) -> String {
     let (head, chunks) = line.rsplit_once("|c:(").unwrap();
     let mut chunks: Vec<&str> = chunks.trim_end_matches(')').split(',').collect();
     let name = format!("{chunk:016X}");
@@ -169,63 +191,75 @@ fn without(line: &str, chunk: u64) -> String {
     format!("{head}|c:({})", chunks[..kept].join(","))
 }
 
-/// How many chunks were taken back, each rightly; or what is wrong.
-fn judge(master: &Master, beginning: &[Change], histories: &[History], found: &[Found]) -> Result<usize, String> {
-    let replay = |way| master.replay(&log(way, beginning, histories, found));
-    let left = replay(Way::Left).unwrap_or_else(|why| panic!("mfsmaster {} does not write such histories: {why}", master.version));
-    let (back, never) = (replay(Way::Back)?, replay(Way::Never)?);
-    if let Some((key, line)) = back.iter().find(|(key, line)| never.get(*key) != Some(line)) {
-        return Err(format!("not as if the write had never begun:\n{line}\n{:?}", never.get(key)));
+/// Has `master` replay the histories with each [`ChunkTreatment`], and checks that a rollback equals a write that never began and changes
+/// nothing else.
+///
+/// Returns the number of chunks rolled back, or a description of the first difference.
+fn verify_rollbacks(
+    master: &RealMfsmaster,
+    initial_changes: &[GeneratedChange],
+    histories: &[CrashHistory],
+    found: &[InterruptedWrites],
+) -> Result<usize, String> {
+    let replay = |treatment| master.replay(&render_changelog(treatment, initial_changes, histories, found));
+    let unlocked = replay(ChunkTreatment::UnlockOnly)
+        .unwrap_or_else(|error| panic!("mfsmaster {} does not write such histories: {error}", master.version));
+    let (rolled_back, never_written) = (replay(ChunkTreatment::RollBack)?, replay(ChunkTreatment::NeverWritten)?);
+    if let Some((key, line)) = rolled_back.iter().find(|(key, line)| never_written.get(*key) != Some(line)) {
+        return Err(format!("not as if the write had never begun:\n{line}\n{:?}", never_written.get(key)));
     }
-    let mut expected = left;
+    let mut expected = unlocked;
     let mut count = 0;
-    for (chunk, (inode, _)) in found.iter().flat_map(|f| &f.first) {
+    for (chunk, (inode, _)) in found.iter().flat_map(|f| &f.new_chunks) {
         let file = expected.get_mut(&format!("NODEi:{inode:>10}")).ok_or(format!("no file {inode}"))?;
-        let empty = without(file, *chunk);
+        let empty = dump_line_without_chunk(file, *chunk);
         if *file == empty {
             return Err(format!("chunk {chunk:X} is not there: {file}"));
         }
         *file = empty;
-        // MooseFS 4 tells how many files have a chunk.
+        // MooseFS 4 also dumps how many files refer to a chunk.
         let key = format!("CHUNi:0x{chunk:016X}");
-        expected.insert(key.clone(), back.get(&key).ok_or("no chunk")?.clone());
+        expected.insert(key.clone(), rolled_back.get(&key).ok_or("no chunk")?.clone());
         count += 1;
     }
-    match expected.iter().find(|(key, line)| back.get(*key) != Some(line)) {
-        Some((key, line)) => Err(format!("more than the place differs:\n{line}\n{:?}", back.get(key))),
-        None if expected.len() != back.len() => Err("there is more than before".into()),
+    match expected.iter().find(|(key, line)| rolled_back.get(*key) != Some(line)) {
+        Some((key, line)) => Err(format!("more than the place differs:\n{line}\n{:?}", rolled_back.get(key))),
+        None if expected.len() != rolled_back.len() => Err("there is more than before".into()),
         None => Ok(count),
     }
 }
 
-fn histories(seed: u64, four: bool, count: usize) -> (Vec<Change>, Vec<History>) {
-    let mut world = World::new(seed, 1_900_000_000, four);
-    (world.beginning(), (0..count).map(|_| world.history()).collect())
+/// Generates the initial changes and `count` histories from `seed`.
+fn generate_histories(seed: u64, is_moosefs_4: bool, count: usize) -> (Vec<GeneratedChange>, Vec<CrashHistory>) {
+    let mut generator = HistoryGenerator::new(seed, 1_900_000_000, is_moosefs_4);
+    (generator.initial_changes(), (0..count).map(|_| generator.next_history()).collect())
 }
 
-// What was judged, and by which mfsmaster, or that there is none.
+// The test prints what it verified with which mfsmaster, or that there is none.
 #[allow(clippy::print_stdout)]
 #[test]
-fn what_is_taken_back_is_as_if_it_had_never_begun() {
-    let wanted = std::env::var("HISTORIES").ok().map_or(200, |n| n.parse::<usize>().unwrap());
-    let masters = Master::all();
+fn rolled_back_write_equals_one_that_never_began() {
+    let history_count = std::env::var("HISTORIES").ok().map_or(200, |n| n.parse::<usize>().unwrap());
+    let masters = RealMfsmaster::find_all();
     if masters.is_empty() {
         println!("left out: there is no mfsmaster that runs here; `scripts/setup` gets one");
     }
     for master in masters {
-        let (mut seed, mut judged, mut writes, mut back) = (0, 0, 0, 0);
-        while judged < wanted {
-            let (beginning, histories) = histories(seed, master.version.starts_with('4'), TOGETHER.min(wanted - judged));
-            let found: Vec<Found> = histories.iter().map(found).collect();
-            back += judge(&master, &beginning, &histories, &found).unwrap_or_else(|why| panic!("{}, seed {seed}: {why}", master.version));
+        let (mut seed, mut verified, mut writes, mut rolled_back) = (0, 0, 0, 0);
+        while verified < history_count {
+            let (initial_changes, histories) =
+                generate_histories(seed, master.version.starts_with('4'), HISTORIES_PER_LOG.min(history_count - verified));
+            let found: Vec<InterruptedWrites> = histories.iter().map(find_interrupted_writes).collect();
+            rolled_back += verify_rollbacks(&master, &initial_changes, &histories, &found)
+                .unwrap_or_else(|error| panic!("{}, seed {seed}: {error}", master.version));
             writes += found.iter().map(|f| f.locked.len()).sum::<usize>();
-            judged += histories.len();
+            verified += histories.len();
             seed += 1;
         }
         println!(
-            "mfsmaster {}: {judged} histories, {writes} writes in progress, {back} new chunks taken back, none wrongly",
+            "mfsmaster {}: {verified} histories, {writes} writes in progress, {rolled_back} new chunks taken back, none wrongly",
             master.version
         );
-        assert!(back * 10 > judged, "too few to prove anything: {back}");
+        assert!(rolled_back * 10 > verified, "too few to prove anything: {rolled_back}");
     }
 }

@@ -1,15 +1,17 @@
-//! File locks survive a long load. The real mfsmaster 3.0 runs in a network namespace, with a clock that jumps forward during the load.
+//! Tests that file locks survive a long load of the metadata. The real mfsmaster 3.0 runs in a network namespace, with a clock that jumps
+//! forward during the load.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use super::metadata::check;
-use crate::sandbox::{Node, Running, epoch, text};
+use super::metadata::run_start_check;
+use crate::sandbox::{ChildGuard, MasterSandbox, lossy_text, unix_seconds};
 
-/// mfsmaster reads `time` before it loads its metadata, and `gettimeofday` in its main loop.
-const CLOCK_JUMP: &str = r#"
+/// The C source of a preloaded library that advances `gettimeofday` by `LOAD_SECONDS`. mfsmaster reads `time` before it loads its metadata,
+/// and `gettimeofday` in its main loop.
+const CLOCK_JUMP_SOURCE: &str = r#"
 #include <stdlib.h>
 #include <sys/time.h>
 #include <time.h>
@@ -22,9 +24,9 @@ int gettimeofday(struct timeval *now, void *zone) {
 }
 "#;
 /// mfsmaster looks for expired sessions every 10 seconds.
-const SESSION_CHECK: Duration = Duration::from_secs(12);
+const SESSION_CHECK_WAIT: Duration = Duration::from_secs(12);
 
-/// The changes by which client `session` mounts, creates a file and locks it.
+/// Returns the changes by which the client `session` mounts, creates a file, opens it and locks it. `lock` is `FLOCK` or `POSIXLOCK`.
 fn lock_changes(session: u32, lock: &str) -> [String; 4] {
     let inode = session + 1;
     [
@@ -35,25 +37,27 @@ fn lock_changes(session: u32, lock: &str) -> [String; 4] {
     ]
 }
 
-fn write_changelog(node: &Node, first_id: u32, changes: &[String]) {
-    let lines = (first_id..).zip(changes).map(|(id, change)| format!("{id}: {}|{change}\n", epoch() - 5));
+/// Replaces `changelog.0.mfs` with `changes`, numbered from `first_id` and dated five seconds ago.
+fn write_changelog(node: &MasterSandbox, first_id: u32, changes: &[String]) {
+    let lines = (first_id..).zip(changes).map(|(id, change)| format!("{id}: {}|{change}\n", unix_seconds() - 5));
     node.write("data/mfs/changelog.0.mfs", &lines.collect::<String>());
 }
 
-/// A node whose metadata file has a lock of session 1. After a crash its changelog has one of session 2 as well.
-fn node_with_locks(master: &Path, lock: &str, crashed: bool) -> Node {
-    let node = Node::active();
+/// Returns a node with the real mfsmaster at `master`, whose metadata file has a lock of session 1. If it has `crashed`, its changelog also
+/// has a lock of session 2.
+fn node_with_locks(master: &Path, lock: &str, crashed: bool) -> MasterSandbox {
+    let node = MasterSandbox::active_master();
     node.write("bin/mfsmaster", &format!("#!/bin/sh\nexec {} \"$@\"\n", master.display()));
     let (user, group) = (rustix::process::getuid().as_raw(), rustix::process::getgid().as_raw());
     let exports = node.path("etc/mfsexports.cfg");
-    node.master_cfg(&format!(
+    node.write_master_cfg(&format!(
         "WORKING_USER = #{user}\nWORKING_GROUP = #{group}\nNICE_LEVEL = 0\nCHANGELOG_SAVE_MODE = 1\nEXPORTS_FILENAME = {}\n",
         exports.display()
     ));
     node.write("data/mfs/metadata.mfs", "MFSM NEW");
     write_changelog(&node, 1, &[&["SETMETAID(123456789012)".to_owned()][..], &lock_changes(1, lock)].concat());
     let out = Command::new(master).arg("-c").arg(node.path("etc/mfsmaster.cfg")).arg("restore").output().unwrap();
-    assert!(out.status.success(), "{}", text(&out.stderr));
+    assert!(out.status.success(), "{}", lossy_text(&out.stderr));
     fs::remove_file(node.path("data/mfs/changelog.0.mfs")).unwrap();
     if crashed {
         fs::rename(node.path("data/mfs/metadata.mfs"), node.path("data/mfs/metadata.mfs.back")).unwrap();
@@ -62,49 +66,51 @@ fn node_with_locks(master: &Path, lock: &str, crashed: bool) -> Node {
     node
 }
 
-/// Starts mfsmaster as its unit does, and returns when it has loaded the metadata.
-fn start_with_load_of(node: &Node, seconds: u32, clock_jump: &Path) -> Running {
+/// Starts mfsmaster as its unit does, with a load that appears to take `seconds`, and waits until it has loaded the metadata.
+fn start_with_load_of(node: &MasterSandbox, seconds: u32, clock_jump: &Path) -> ChildGuard {
     let script = "exec sh \"$0\" exec-master 2>\"$1\"";
     let mut command = node.command("unshare");
     command.args(["--net", "sh", "-c", script]).arg(node.path("mfs-ha")).arg(node.path("log")).stdout(Stdio::null());
     let master = node.read("bin/mfsmaster").replace("exec ", &format!("LOAD_SECONDS={seconds} LD_PRELOAD={} exec ", clock_jump.display()));
     node.write("bin/mfsmaster", &master);
-    let running = Running(command.spawn().unwrap());
-    node.until("mfsmaster has loaded its metadata", |n| n.read("log").contains("initialized properly"));
+    let running = ChildGuard(command.spawn().unwrap());
+    node.wait_until("mfsmaster has loaded its metadata", |n| n.read("log").contains("initialized properly"));
     running
 }
 
+/// Compiles [`CLOCK_JUMP_SOURCE`] into a shared library in `dir`, and returns its path.
 fn compile_clock_jump(dir: &Path) -> PathBuf {
     let (source, library) = (dir.join("clock.c"), dir.join("clock.so"));
-    fs::write(&source, CLOCK_JUMP).unwrap();
+    fs::write(&source, CLOCK_JUMP_SOURCE).unwrap();
     assert!(Command::new("cc").args(["-shared", "-fPIC", "-o"]).arg(&library).arg(source).status().unwrap().success());
     library
 }
 
-fn removed_sessions(node: &Node) -> usize {
+/// Returns the number of sessions whose removal is in the current changelog.
+fn removed_sessions(node: &MasterSandbox) -> usize {
     node.read("data/mfs/changelog.0.mfs").matches("|SESDEL(").count()
 }
 
-// It says when there is no mfsmaster to test with.
+// The test prints a note if there is no mfsmaster to test with.
 #[allow(clippy::print_stdout)]
 #[test]
 fn file_locks_survive_a_long_load_but_not_for_ever() {
     let master = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/moosefs/usr/sbin/mfsmaster");
-    if !Command::new(&master).arg("-v").output().is_ok_and(|out| text(&out.stdout).contains("version: 3.0.")) {
+    if !Command::new(&master).arg("-v").output().is_ok_and(|out| lossy_text(&out.stdout).contains("version: 3.0.")) {
         return println!("left out: there is no mfsmaster 3.0 that runs here; `scripts/setup` gets one");
     }
     let dir = tempfile::tempdir().unwrap();
     let clock_jump = compile_clock_jump(dir.path());
     let start = |lock: &str, crashed: bool, seconds: u32| {
         let node = node_with_locks(&master, lock, crashed);
-        assert_eq!(check(&node), Ok(if crashed { "-a" } else { "" }.to_owned()));
+        assert_eq!(run_start_check(&node), Ok(if crashed { "-a" } else { "" }.to_owned()));
         let running = start_with_load_of(&node, seconds, &clock_jump);
         (running, node)
     };
     let mut kept = [start("FLOCK", false, 400), start("POSIXLOCK", false, 400), start("FLOCK", true, 400)];
     let (_running, abandoned) = start("POSIXLOCK", true, 900);
-    std::thread::sleep(SESSION_CHECK);
-    abandoned.until("the sessions of clients that stay away are removed", |n| removed_sessions(n) == 2);
+    std::thread::sleep(SESSION_CHECK_WAIT);
+    abandoned.wait_until("the sessions of clients that stay away are removed", |n| removed_sessions(n) == 2);
     for (running, node) in &mut kept {
         assert!(running.0.try_wait().unwrap().is_none(), "{}", node.read("log"));
         assert_eq!(removed_sessions(node), 0, "{}", node.read("data/mfs/changelog.0.mfs"));
@@ -122,11 +128,11 @@ fn only_live_sessions_of_a_file_system_with_locks_get_a_change_and_only_before_m
         ("3.0.117", &[mount, create, open], &[]),
         ("4.57.5", &with_lock, &[]),
     ] {
-        let node = Node::active();
+        let node = MasterSandbox::active_master();
         node.write("bin/mfsmaster", &format!("#!/bin/sh\necho 'version: {version}-1'\n"));
         node.write("data/mfs/metadata.mfs", "MFSM NEW");
         write_changelog(&node, 1, changes);
-        assert_eq!(check(&node), Ok("-a".to_owned()));
+        assert_eq!(run_start_check(&node), Ok("-a".to_owned()));
         let log = node.read("data/mfs/changelog.0.mfs");
         assert_eq!(log.lines().skip(changes.len()).map(|line| line.split_once('|').unwrap().1).collect::<Vec<_>>(), expected, "{version}");
     }

@@ -1,4 +1,4 @@
-//! What was connected to a master that lost its power.
+//! Tests what happens to the clients' connections after the active master has lost power.
 
 use std::fs;
 use std::io::{ErrorKind, Read, Write};
@@ -9,53 +9,53 @@ use std::time::Duration;
 use nix::sched::{CloneFlags, unshare};
 use nix::sys::socket::{setsockopt, sockopt::TcpRepair};
 
-use super::{LISTENS, calls, does, logs, remove};
-use crate::sandbox::Node;
+use super::{LISTENING_TCP_TABLE, assert_succeeds, count_calls, remove_sandbox_file, wait_for_log};
+use crate::sandbox::MasterSandbox;
 
-const LIST: &str = "data/.mfs-ha/connections";
+const CONNECTION_LIST: &str = "data/.mfs-ha/connections";
 
-/// In a network of this thread's own.
+/// This runs in a network namespace that is private to the test's thread.
 #[test]
-fn the_next_master_resets_what_the_last_one_had_open_and_nothing_that_lives() {
+fn new_master_resets_the_dead_masters_connections_but_no_live_ones() {
     unshare(CloneFlags::CLONE_NEWNET).unwrap();
     assert!(Command::new("ip").args(["link", "set", "lo", "up"]).status().unwrap().success());
     let master = TcpListener::bind("127.0.0.9:0").unwrap();
     let connect = || (TcpStream::connect(master.local_addr().unwrap()).unwrap(), master.accept().unwrap().0);
-    let ((mut waits, lost), (mut lives, mut served)) = (connect(), connect());
+    let ((mut waiting_client, dead_server_end), (mut live_client, mut live_server_end)) = (connect(), connect());
 
-    let (last, next) = (Node::active(), Node::alone("node2"));
-    [&last, &next].iter().for_each(|node| fs::create_dir(node.path("data/.mfs-ha")).unwrap());
-    last.write("proc/net/tcp", &(LISTENS.to_owned() + &fs::read_to_string("/proc/thread-self/net/tcp").unwrap()));
-    last.notify("master");
-    let service = last.service();
-    last.until("both are noted", |node| node.read(LIST).lines().count() == 2);
+    let (old_master, new_master) = (MasterSandbox::active_master(), MasterSandbox::without_witnesses("node2"));
+    [&old_master, &new_master].iter().for_each(|node| fs::create_dir(node.path("data/.mfs-ha")).unwrap());
+    old_master.write("proc/net/tcp", &(LISTENING_TCP_TABLE.to_owned() + &fs::read_to_string("/proc/thread-self/net/tcp").unwrap()));
+    old_master.notify("master");
+    let service = old_master.spawn_agent();
+    old_master.wait_until("both are noted", |node| node.read(CONNECTION_LIST).lines().count() == 2);
     drop(service);
-    // It ends without a word to the other end.
-    setsockopt(&lost, TcpRepair, &1).unwrap();
-    drop(lost);
+    // In repair mode, the socket closes without sending anything to the other end.
+    setsockopt(&dead_server_end, TcpRepair, &1).unwrap();
+    drop(dead_server_end);
 
-    next.write(LIST, &format!("no connection\n10.9.9.9:9421 127.0.0.1:1\n{}", last.read(LIST)));
-    does(&next, "promote");
-    waits.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
-    assert_eq!(waits.read(&mut [0]).map_err(|error| error.kind()), Err(ErrorKind::ConnectionReset));
-    lives.write_all(b"x").unwrap();
-    served.read_exact(&mut [0]).unwrap();
+    new_master.write(CONNECTION_LIST, &format!("no connection\n10.9.9.9:9421 127.0.0.1:1\n{}", old_master.read(CONNECTION_LIST)));
+    assert_succeeds(&new_master, "promote");
+    waiting_client.set_read_timeout(Some(Duration::from_secs(10))).unwrap();
+    assert_eq!(waiting_client.read(&mut [0]).map_err(|error| error.kind()), Err(ErrorKind::ConnectionReset));
+    live_client.write_all(b"x").unwrap();
+    live_server_end.read_exact(&mut [0]).unwrap();
 }
 
 #[test]
-fn after_a_power_cut_nobody_hears_of_the_address_before_mfsmaster_listens() {
+fn vip_is_announced_only_after_mfsmaster_listens_if_the_peer_was_lost() {
     for lost in [true, false] {
-        let node = Node::alone("node2");
+        let node = MasterSandbox::without_witnesses("node2");
         if lost {
-            node.lost("Secondary");
+            node.set_peer_lost("Secondary");
         }
         node.write("mount-waits", "");
-        let mut promotion = node.spawn(&["promote"]);
-        node.until("it mounts", |node| calls(node, "mount") > 0);
-        assert_eq!(calls(&node, "arping -q -A"), usize::from(!lost), "{}", node.read("calls"));
-        remove(&node, "mount-waits");
-        logs(&node, "promote: mfsmaster listens");
+        let mut promotion = node.spawn_ha(&["promote"]);
+        node.wait_until("it mounts", |node| count_calls(node, "mount") > 0);
+        assert_eq!(count_calls(&node, "arping -q -A"), usize::from(!lost), "{}", node.read("calls"));
+        remove_sandbox_file(&node, "mount-waits");
+        wait_for_log(&node, "promote: mfsmaster listens");
         assert!(promotion.0.wait().unwrap().success());
-        assert_eq!(calls(&node, "arping -q -A"), usize::from(!lost) + 1, "{}", node.read("calls"));
+        assert_eq!(count_calls(&node, "arping -q -A"), usize::from(!lost) + 1, "{}", node.read("calls"));
     }
 }

@@ -1,118 +1,122 @@
-//! From the standby to the active node.
+//! Tests the promotion of a standby to the active master.
 
 use std::fs;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use super::{ACTIVE, PASSIVE, calls, does, first, logs, remove, started_by_hand, state, timeline};
-use crate::sandbox::{Node, Running};
-use crate::witnesses::Witnesses;
+use super::{
+    ACTIVE, PASSIVE, assert_succeeds, count_calls, held_resources, prepend_to_fake, remove_sandbox_file, set_serving_outside_unit,
+    timeline_steps, wait_for_log,
+};
+use crate::sandbox::{ChildGuard, MasterSandbox};
+use crate::witnesses::WitnessSandbox;
 
-const STEPS: [&str; 5] =
+const PROMOTION_STEPS: [&str; 5] =
     ["promote: begin", "promote: primary", "promote: 127.0.0.9 on eth0", "promote: /data mounted", "promote: mfsmaster listens"];
 
 #[test]
-fn a_promotion_takes_four_changes_and_tells_their_times() {
-    let node = Node::alone("node1");
-    for note in ["silence", "mute", "hung"] {
-        node.write(&format!("run/{note}"), "1\n");
+fn promotion_runs_four_steps_and_logs_their_times() {
+    let node = MasterSandbox::without_witnesses("node1");
+    for marker in ["silence", "mute", "hung"] {
+        node.write(&format!("run/{marker}"), "1\n");
     }
     node.write("run/timeline", &"1 old\n".repeat(60));
-    does(&node, "promote");
-    assert_eq!(state(&node), ACTIVE);
+    assert_succeeds(&node, "promote");
+    assert_eq!(held_resources(&node), ACTIVE);
     let mount = "mount -t xfs -o noatime,nodev,nosuid,noexec /dev/drbd0";
-    node.called_in_order(&["drbdadm primary mfs", "ip addr add 127.0.0.9/24 dev eth0", mount, "systemctl start moosefs-master"]);
-    assert_eq!(["drbdadm", "mount", "systemctl"].map(|program| calls(&node, program)), [1; 3], "each process makes clients wait");
-    assert_eq!(timeline(&node), STEPS);
+    node.assert_call_order(&["drbdadm primary mfs", "ip addr add 127.0.0.9/24 dev eth0", mount, "systemctl start moosefs-master"]);
+    assert_eq!(["drbdadm", "mount", "systemctl"].map(|program| count_calls(&node, program)), [1; 3], "each process makes clients wait");
+    assert_eq!(timeline_steps(&node), PROMOTION_STEPS);
     assert!(node.read("log").starts_with("promote: begin [+0.") && node.read("log").contains("promote: mfsmaster listens [+"));
-    assert!(["silence", "mute", "hung", "busy"].iter().all(|note| !node.exists(&format!("run/{note}"))));
-    does(&node, "promote");
-    assert_eq!(calls(&node, "systemctl start"), 1, "a second one changes nothing");
+    assert!(["silence", "mute", "hung", "busy"].iter().all(|marker| !node.exists(&format!("run/{marker}"))));
+    assert_succeeds(&node, "promote");
+    assert_eq!(count_calls(&node, "systemctl start"), 1, "a second one changes nothing");
 }
 
 #[test]
-fn a_wish_for_master_makes_the_node_active() {
-    let node = Node::alone("node1");
-    let _service = node.service();
+fn agent_promotes_the_node_when_keepalived_requests_master() {
+    let node = MasterSandbox::without_witnesses("node1");
+    let _service = node.spawn_agent();
     node.notify("master");
-    logs(&node, "promote: mfsmaster listens [+");
-    assert_eq!((state(&node), timeline(&node)), (ACTIVE, STEPS.map(str::to_owned).to_vec()));
+    wait_for_log(&node, "promote: mfsmaster listens [+");
+    assert_eq!((held_resources(&node), timeline_steps(&node)), (ACTIVE, PROMOTION_STEPS.map(str::to_owned).to_vec()));
 }
 
 #[test]
 fn every_failing_step_ends_as_a_demoted_faulty_node() {
-    for (fault, why) in [
+    for (fault, reason) in [
         ("primary-fails", "drbdadm primary: Need access"),
         ("mount-fails", "mount /dev/drbd0: wrong fs type"),
         ("start-fails", "systemctl start moosefs-master: Job failed"),
         ("dies-loading", "it cannot read change 204. Run mfsctl restore-meta"),
     ] {
-        let node = Node::alone("node1");
+        let node = MasterSandbox::without_witnesses("node1");
         node.write(fault, "Need access to UpToDate data\n");
         if fault == "dies-loading" {
             node.write("never-listens", "");
             fs::create_dir_all(node.path("data/.mfs-ha")).unwrap();
-            let said = "changelog.0.mfs:204: operation (1795342933|UNLOCK(18)\n) error: 13 (No such chunk)";
-            node.fake("journalctl", &format!("cat <<'END'\n{said}\nEND"));
+            let journal = "changelog.0.mfs:204: operation (1795342933|UNLOCK(18)\n) error: 13 (No such chunk)";
+            node.fake_program("journalctl", &format!("cat <<'END'\n{journal}\nEND"));
         }
-        let _service = node.service();
+        let _service = node.spawn_agent();
         node.notify("master");
-        node.until(why, |n| n.read("run/fault").contains(why) && state(n) == PASSIVE && n.read("run/health") == "1\n");
+        node.wait_until(reason, |n| n.read("run/fault").contains(reason) && held_resources(n) == PASSIVE && n.read("run/health") == "1\n");
         assert!(!node.exists("proc/sysrq-trigger"), "{fault}");
     }
 }
 
-/// Neither master can mount a damaged one, and nothing else says what to do.
+/// Neither master can mount a damaged file system, and no other message tells the operator what to do.
 #[test]
-fn what_keeps_the_volume_from_its_place_is_told() {
-    let node = Node::alone("node1");
-    for said in ["mount(2) system call failed: Structure needs cleaning.", "wrong fs type, bad option, bad superblock on /dev/drbd0"] {
-        node.fake("mount", &format!("echo 'mount: /data/drbd: {said}' >&2; exit 32"));
-        node.refuses(&["promote"], "promote: the file system is damaged, run `mfsctl restore-meta --repair-volume`: mount ");
+fn promotion_reports_why_the_volume_cannot_be_mounted() {
+    let node = MasterSandbox::without_witnesses("node1");
+    for mount_error in ["mount(2) system call failed: Structure needs cleaning.", "wrong fs type, bad option, bad superblock on /dev/drbd0"]
+    {
+        node.fake_program("mount", &format!("echo 'mount: /data/drbd: {mount_error}' >&2; exit 32"));
+        node.assert_refuses(&["promote"], "promote: the file system is damaged, run `mfsctl restore-meta --repair-volume`: mount ");
     }
     node.write("proc/mounts", &format!("tmpfs {} tmpfs rw 0 0\n", node.path("data").display()));
-    node.refuses(&["promote"], "promote: tmpfs is mounted on ");
-    node.drbd("cs:Unconfigured");
-    node.refuses(&["promote"], "resource mfs is not up");
-    assert_eq!(calls(&node, "systemctl start"), 0);
+    node.assert_refuses(&["promote"], "promote: tmpfs is mounted on ");
+    node.set_drbd_state("cs:Unconfigured");
+    node.assert_refuses(&["promote"], "resource mfs is not up");
+    assert_eq!(count_calls(&node, "systemctl start"), 0);
 }
 
-/// Its start reads and saves the metadata first, and cannot be ended half-way.
+/// mfsmaster's start first loads and saves the metadata, and cannot be stopped halfway.
 #[test]
-fn a_wish_withdrawn_before_mfsmaster_starts_is_obeyed_at_once() {
-    let node = Node::alone("node1");
+fn promotion_is_aborted_at_once_if_the_request_is_withdrawn_before_mfsmaster_starts() {
+    let node = MasterSandbox::without_witnesses("node1");
     node.write("mount-waits", "");
-    let _service = node.service();
+    let _service = node.spawn_agent();
     node.notify("master");
-    node.until("the volume is being mounted", |n| calls(n, "mount") > 0);
+    node.wait_until("the volume is being mounted", |n| count_calls(n, "mount") > 0);
     node.notify("fault");
-    remove(&node, "mount-waits");
-    logs(&node, "demote: done");
-    assert_eq!((state(&node), calls(&node, "systemctl start moosefs-master")), (PASSIVE, 0));
+    remove_sandbox_file(&node, "mount-waits");
+    wait_for_log(&node, "demote: done");
+    assert_eq!((held_resources(&node), count_calls(&node, "systemctl start moosefs-master")), (PASSIVE, 0));
 }
 
 #[test]
-fn it_waits_for_a_peer_that_is_letting_go() {
-    let node = Node::alone("node1");
-    node.in_sync("Secondary/Primary");
-    let mut promotion = node.spawn(&["promote"]);
-    logs(&node, "promote: begin");
+fn promotion_waits_for_peer_to_demote() {
+    let node = MasterSandbox::without_witnesses("node1");
+    node.set_in_sync("Secondary/Primary");
+    let mut promotion = node.spawn_ha(&["promote"]);
+    wait_for_log(&node, "promote: begin");
     std::thread::sleep(Duration::from_secs(1));
-    assert_eq!(calls(&node, "drbdadm primary"), 0, "it would only be refused");
-    node.in_sync("Secondary/Secondary");
-    assert!(promotion.0.wait().unwrap().success() && state(&node) == ACTIVE);
+    assert_eq!(count_calls(&node, "drbdadm primary"), 0, "it would only be refused");
+    node.set_in_sync("Secondary/Secondary");
+    assert!(promotion.0.wait().unwrap().success() && held_resources(&node) == ACTIVE);
 }
 
-/// Gigabytes that the other master stores arrive here, too.
+/// The gigabytes that the peer saves are replicated to this node, which shows the progress.
 #[test]
-fn a_standby_waits_for_a_master_that_stores() {
-    let node = Node::alone("node1");
-    node.set("PROMOTE_WAIT=1 STOP_WAIT=1 MASTER_PORT=1");
-    node.in_sync("Secondary/Primary");
-    node.refuses(&["promote"], "the peer stays primary");
+fn promotion_waits_longer_while_the_peer_saves_metadata() {
+    let node = MasterSandbox::without_witnesses("node1");
+    node.add_settings("PROMOTE_WAIT=1 STOP_WAIT=1 MASTER_PORT=1");
+    node.set_in_sync("Secondary/Primary");
+    node.assert_refuses(&["promote"], "the peer stays primary");
     node.write("log", "");
-    let mut promotion = node.spawn(&["promote"]);
-    logs(&node, "promote: begin");
+    let mut promotion = node.spawn_ha(&["promote"]);
+    wait_for_log(&node, "promote: begin");
     let began = Instant::now();
     while began.elapsed() < Duration::from_secs(5) {
         let state = "cs:Connected ro:Secondary/Primary ds:UpToDate/UpToDate C r-----";
@@ -122,100 +126,105 @@ fn a_standby_waits_for_a_master_that_stores() {
     assert!(promotion.0.try_wait().unwrap().is_none(), "{}", node.read("log"));
 }
 
-/// DRBD asks for no votes beside a peer that it holds for outdated.
+/// DRBD does not call the fence handler if it considers the peer outdated.
 #[test]
-fn a_person_does_not_promote_against_the_witnesses() {
+fn manual_promotion_is_refused_if_the_witnesses_name_the_peer() {
     const OUTDATED: &str = "cs:WFConnection ro:Secondary/Unknown ds:UpToDate/Outdated C r-----";
-    let witnesses = Witnesses::new(3);
-    let (one, two) = (witnesses.node("node1"), witnesses.node("node2"));
-    two.drbd(OUTDATED);
-    does(&two, "promote");
-    two.until("all witnesses name it", |_| witnesses.holders().iter().filter(|holder| *holder == "node2").count() >= 2);
-    assert!(!two.read("var/holding").is_empty());
-    one.drbd(OUTDATED);
-    one.refuses(&["promote"], "the witnesses name node2, which may serve already");
-    assert_eq!((calls(&one, "drbdadm primary"), one.exists("var/holding")), (0, false));
-    // A standby that was shut down is no reason to wait for witnesses.
-    witnesses.deafen_all(true);
-    does(&one, "promote");
-    // Nor do they count where a person has just said that the peer is dead.
-    witnesses.deafen_all(false);
-    one.drbd(OUTDATED);
-    one.write("var/holding", "token\n");
-    one.refuses(&["promote"], "the witnesses name node2");
-    one.write("run/alone", "99999999 confirmed by hand\n");
-    does(&one, "promote");
+    let witnesses = WitnessSandbox::new(3);
+    let (node1, node2) = (witnesses.create_master("node1"), witnesses.create_master("node2"));
+    node2.set_drbd_state(OUTDATED);
+    assert_succeeds(&node2, "promote");
+    node2.wait_until("all witnesses name it", |_| witnesses.vote_holders().iter().filter(|holder| *holder == "node2").count() >= 2);
+    assert!(!node2.read("var/holding").is_empty());
+    node1.set_drbd_state(OUTDATED);
+    node1.assert_refuses(&["promote"], "the witnesses name node2, which may serve already");
+    assert_eq!((count_calls(&node1, "drbdadm primary"), node1.exists("var/holding")), (0, false));
+    // A standby that was shut down cleanly is no reason to wait for unreachable witnesses.
+    witnesses.set_all_unreachable(true);
+    assert_succeeds(&node1, "promote");
+    // The witnesses are also ignored if an operator has just confirmed that the peer is dead.
+    witnesses.set_all_unreachable(false);
+    node1.set_drbd_state(OUTDATED);
+    node1.write("var/holding", "token\n");
+    node1.assert_refuses(&["promote"], "the witnesses name node2");
+    node1.write("run/alone", "99999999 confirmed by hand\n");
+    assert_succeeds(&node1, "promote");
 }
 
 #[test]
-fn a_refusal_without_the_peer_says_so() {
-    let node = Node::alone("node1");
-    node.lost("Secondary");
+fn refused_promotion_mentions_the_lost_peer() {
+    let node = MasterSandbox::without_witnesses("node1");
+    node.set_peer_lost("Secondary");
     node.write("primary-fails", "Need access to UpToDate data\n");
-    node.refuses(&["promote"], "promote: the peer is lost: drbdadm primary: Need access to UpToDate data");
+    node.assert_refuses(&["promote"], "promote: the peer is lost: drbdadm primary: Need access to UpToDate data");
 }
 
-/// Lets this process have mfsmaster's name and port.
-fn listens_as_master(node: &Node, pid: u32) {
+/// Makes the process `pid` appear in the fake `/proc` as an mfsmaster that listens on its port.
+fn disguise_as_mfsmaster(node: &MasterSandbox, pid: u32) {
     fs::create_dir_all(node.path(&format!("proc/{pid}/fd"))).unwrap();
     std::os::unix::fs::symlink("socket:[4711]", node.path(&format!("proc/{pid}/fd/9"))).unwrap();
     node.write(&format!("proc/{pid}/comm"), "mfsmaster\n");
     node.write("proc/net/tcp", "  sl\n0: 00000000:24CD 00000000:0000 0A 00000000:00000000 00:00000000 00000000 0 0 4711 1\n");
 }
 
-/// Its lock is elsewhere, so `mfsmaster stop` does not find it: with the virtual address it would pass for the master.
+/// Its lock file is elsewhere, so `mfsmaster stop` does not find it. With the virtual IP, clients would take it for the master.
 #[test]
-fn a_master_with_other_metadata_is_gone_before_the_address_comes() {
-    let node = Node::alone("node1");
+fn mfsmaster_with_other_metadata_is_killed_before_the_vip_is_added() {
+    let node = MasterSandbox::without_witnesses("node1");
     let mut other = Command::new("sleep").arg("60").spawn().unwrap();
     let pid = other.id();
-    listens_as_master(&node, pid);
+    disguise_as_mfsmaster(&node, pid);
     std::thread::scope(|scope| {
         scope.spawn(|| {
             other.wait().unwrap();
             node.write("addresses-then", &node.read("addresses"));
             node.write("proc/net/tcp", "  sl\n");
         });
-        does(&node, "promote");
+        assert_succeeds(&node, "promote");
     });
     assert!(node.read("log").contains(&format!("killing process {pid} ()")), "{}", node.read("log"));
     assert!(!node.read("addresses-then").contains("127.0.0.9"), "{}", node.read("addresses-then"));
-    assert_eq!((state(&node), calls(&node, "systemctl start moosefs-master")), (ACTIVE, 1));
+    assert_eq!((held_resources(&node), count_calls(&node, "systemctl start moosefs-master")), (ACTIVE, 1));
 }
 
-/// It has the right metadata, and stores them only when it is stopped.
+/// That mfsmaster has the right metadata, and saves them only when it is stopped cleanly.
 #[test]
 fn a_master_on_the_volume_mounted_elsewhere_is_not_killed() {
-    let node = Node::alone("node1");
-    node.fake("mfsmaster", "sed -i '/:24CD/d' \"$PROC/net/tcp\"");
-    started_by_hand(&node);
+    let node = MasterSandbox::without_witnesses("node1");
+    node.fake_program("mfsmaster", "sed -i '/:24CD/d' \"$PROC/net/tcp\"");
+    set_serving_outside_unit(&node);
     node.write("proc/mounts", "/dev/drbd0 /mnt xfs rw 0 0\n");
-    let mut other = Running(Command::new("sleep").arg("60").spawn().unwrap());
-    listens_as_master(&node, other.0.id());
-    does(&node, "promote");
-    node.called_in_order(&["mfsmaster -c", "systemctl start moosefs-master"]);
+    let mut other = ChildGuard(Command::new("sleep").arg("60").spawn().unwrap());
+    disguise_as_mfsmaster(&node, other.0.id());
+    assert_succeeds(&node, "promote");
+    node.assert_call_order(&["mfsmaster -c", "systemctl start moosefs-master"]);
     assert!(other.0.try_wait().unwrap().is_none(), "{}", node.read("log"));
-    assert_eq!(state(&node), ACTIVE);
+    assert_eq!(held_resources(&node), ACTIVE);
 }
 
-/// `umount -l`: mfsmaster goes on there.
+/// After `umount -l`, mfsmaster keeps running on the detached file system.
 #[test]
 fn a_volume_that_somebody_unmounted_under_its_master_is_mounted_again() {
-    let node = Node::active();
+    let node = MasterSandbox::active_master();
     node.write("proc/mounts", "/dev/sda1 / ext4 rw 0 0\n");
     node.notify("master");
-    let _service = node.service();
-    logs(&node, "promote: mfsmaster listens");
-    assert_eq!((state(&node), calls(&node, "systemctl start") + calls(&node, "systemctl stop")), (ACTIVE, 0), "{}", node.read("log"));
+    let _service = node.spawn_agent();
+    wait_for_log(&node, "promote: mfsmaster listens");
+    assert_eq!(
+        (held_resources(&node), count_calls(&node, "systemctl start") + count_calls(&node, "systemctl stop")),
+        (ACTIVE, 0),
+        "{}",
+        node.read("log")
+    );
 }
 
-/// A journal that somebody stopped and started again leaves running services without standard error.
+/// Stopping and starting the journal leaves running services without standard error.
 #[test]
-fn who_cannot_say_what_it_does_goes_on() {
-    let node = Node::active();
-    first(&node, "logger", "exit 1");
-    for (command, then) in [("demote", PASSIVE), ("promote", ACTIVE)] {
-        let out = node.sent(&format!("/usr/local/sbin/mfs-ha {command} >/dev/full 2>&1"), &[]);
-        assert!(out.status.success() && state(&node) == then, "{command}: {}", node.read("calls"));
+fn promotion_and_demotion_succeed_although_logging_fails() {
+    let node = MasterSandbox::active_master();
+    prepend_to_fake(&node, "logger", "exit 1");
+    for (command, expected) in [("demote", PASSIVE), ("promote", ACTIVE)] {
+        let out = node.run_mfsctl_script(&format!("/usr/local/sbin/mfs-ha {command} >/dev/full 2>&1"), &[]);
+        assert!(out.status.success() && held_resources(&node) == expected, "{command}: {}", node.read("calls"));
     }
 }

@@ -1,0 +1,100 @@
+//! Passes one event to the failover core, saves the state that it has changed, and executes its actions. The entry point is
+//! [`HaAgent::run_core`].
+
+use agent_status::code_line;
+use takeover::{CoreAction, CoreEvent, StatusEvent, WitnessVerb};
+
+use super::step_runner::REPAIR_RESTART_REASON;
+use super::{AgentMode, HaAgent};
+use crate::machine::uptime_ms;
+use crate::monitors::transitions;
+use crate::state_files::codes::HEALTH_CODES;
+
+impl HaAgent {
+    /// Passes `event` to the core with the existing observation, saves the changed state, and executes and logs the resulting actions.
+    pub(super) fn run_core(&mut self, event: CoreEvent) {
+        let witnesses = self.witnesses;
+        if matches!(event, CoreEvent::WitnessReplied { .. }) {
+            self.queries.outstanding_replies = self.queries.outstanding_replies.saturating_sub(1);
+        }
+        let finished_query = self.with_monitors(|monitors, tick, _, _| monitors.before_core_event(tick, event, witnesses));
+        self.note_requested_master_stop(event);
+        let (votes_before, was_in_grace, mut actions) = (self.core.persistent.held_votes, self.core.is_in_reelection_grace(), Vec::new());
+        self.core.handle_event(uptime_ms(), &self.observed, event, &mut actions);
+        self.queries.last_held_token = self.core.persistent.held_votes.or(votes_before).or(self.queries.last_held_token);
+        self.files.save_persistent_state(&self.core.persistent, &self.tokens);
+        // The requests to the witnesses go first, because clients are waiting for them.
+        for action in &actions {
+            self.send_witness_request(*action);
+        }
+        // A fault's reason is written before keepalived learns of the fault, and the marker `busy` before a step begins.
+        let fault_message = actions.iter().rev().find_map(|action| match action {
+            CoreAction::Report(StatusEvent::FaultRaised(cause)) => Some(self.describe_fault(*cause)),
+            _ => None,
+        });
+        self.files.save_runtime_state(&self.core.runtime, fault_message.as_ref(), REPAIR_RESTART_REASON);
+        if !self.core.is_paused() {
+            (self.health_problem, self.health_message) = self.describe_health_problem();
+            self.files.update_value("why", Some(&self.health_message));
+            let code = self.health_problem.map(|problem| code_line(self.classify_health_problem(problem), &self.health_message));
+            self.files.update_value(HEALTH_CODES, code.as_deref());
+        }
+        if !self.core.externally_controlled {
+            self.files.update_value("busy", self.core.has_job().then_some(""));
+        }
+        self.log_state_changes(votes_before.is_none(), !was_in_grace);
+        if let Some((_, message)) = &fault_message {
+            self.report_new_fault(message);
+        }
+        for action in actions {
+            self.execute_action(action, fault_message.is_some());
+        }
+        match (finished_query, event) {
+            (Some((WitnessVerb::Seize, count)), CoreEvent::WitnessReplied { query_id, .. }) => self.on_seize_finished(query_id, &count),
+            (Some((WitnessVerb::Release, count)), CoreEvent::WitnessReplied { query_id, .. }) => self.log_vote_release(query_id, &count),
+            _ => {}
+        }
+        self.restore_withdrawn_vip();
+        if self.mode != AgentMode::VotesCommand {
+            let silent = self.observation_state.liveness.unanswered_for();
+            self.with_monitors(|monitors, tick, core, _| monitors.after_core_event(tick, core, witnesses, silent));
+        }
+    }
+
+    /// Tells the core before a tick that mfsmaster was stopped on request, so that its exit does not count as a fault.
+    fn note_requested_master_stop(&mut self, event: CoreEvent) {
+        let now = uptime_ms();
+        if event == CoreEvent::Tick && !self.observed.master_running && self.files.active_timer("stopping", now / 1000).is_some() {
+            self.core.handle_event(now, &self.observed, CoreEvent::Notified(takeover::Notification::MasterStopped), &mut Vec::new());
+        }
+    }
+
+    /// Logs a fault that the core has just set, raises its alert, and ends the timeline of the promotion.
+    fn report_new_fault(&mut self, message: &str) {
+        self.steps.role_change.abandon_promotion();
+        let ((count, since), until) = (self.core.runtime.fault_history, self.core.runtime.fault.map_or(0, |(until, _)| until));
+        self.with_monitors(|_, tick, _, _| transitions::report_fault(tick, count, until.saturating_sub(since) / 1000, message));
+    }
+
+    fn execute_action(&mut self, action: CoreAction, has_new_fault: bool) {
+        let witnesses = self.witnesses;
+        // A fault has its own report, and the queries have been sent already.
+        let already_reported =
+            matches!(action, CoreAction::QueryWitness { .. }) || (has_new_fault && action == CoreAction::SetHealthy(false));
+        if !already_reported {
+            self.with_monitors(|monitors, tick, _, _| monitors.on_core_action(tick, action, witnesses));
+        }
+        match action {
+            CoreAction::AnswerFence(may_continue) => {
+                self.log_fence_answer(may_continue);
+                self.on_fence_answered(may_continue);
+            }
+            CoreAction::RunStep(step) => self.start_step(step),
+            CoreAction::SelfFence(cause) => self.self_fence(cause),
+            CoreAction::SetHealthy(healthy) => self.files.write_value("health", if healthy { "0" } else { "1" }),
+            CoreAction::SetServing(serving) => self.files.write_value("serving", if serving { "1" } else { "0" }),
+            CoreAction::Report(event) => self.log_report(event),
+            CoreAction::QueryWitness { .. } | CoreAction::PersistState => {}
+        }
+    }
+}

@@ -1,0 +1,173 @@
+//! The `mfs-ha` commands that need a decision of the failover core. The entry point is [`run_agent_command`].
+//!
+//! They send a request to the HA agent, so that only one process decides. If no agent answers, they run the same core themselves.
+
+use std::process::{Command, ExitCode};
+use std::thread;
+use std::time::Duration;
+
+use takeover::RequestedRole;
+
+use super::control_socket::{self, ControlRequest, ControlRequestError, ControlResponse};
+use super::startup;
+use crate::machine::{LocalMachine, uptime_ms};
+use crate::monitors::transitions;
+use crate::settings::HaSettings;
+use crate::state_files::{StateFiles, process_start_stamp, wake_agent};
+use crate::{files, log_failure, log_message, print_with_status, subprocess};
+
+/// How long `reconcile` waits in addition to the configured timeouts, because large metadata take minutes to load.
+const RECONCILE_EXTRA_WAIT_SECS: u64 = 900;
+
+/// Runs the `mfs-ha` command in `args` and returns its exit code, or `None` if it is not one of this module's commands.
+pub fn run_agent_command(settings: &HaSettings, args: &[String]) -> Option<ExitCode> {
+    let arg = |index: usize| args.get(index).map_or("", String::as_str);
+    let submit = |request| submit_request(settings, request);
+    Some(match (arg(0), arg(1)) {
+        ("worker", _) => startup::run_daemon(settings),
+        // The systemd units of earlier versions still start this command.
+        ("agent", _) => loop {
+            thread::park();
+        },
+        ("fence", _) => submit(ControlRequest::Fence).0.into(),
+        // mfsmaster's writes wait for this command, and a witness that is down takes seconds. So the agent releases the votes, and nothing
+        // waits for it here.
+        ("unfence", _) => {
+            wake_agent(settings);
+            ExitCode::SUCCESS
+        }
+        ("seize", "THE-PEER-IS-DEAD") => print_response(submit(if arg(2) == "WITHOUT-WITNESSES" {
+            ControlRequest::ForceWithoutWitnesses
+        } else {
+            ControlRequest::SeizeVotes
+        })),
+        ("seize", _) => log_failure("seize: add THE-PEER-IS-DEAD, and be sure: two primaries destroy data", 64),
+        ("force-primary", "I-ACCEPT-THE-LOSS") => crate::exit_code_for(force_drbd_primary(settings), "force-primary"),
+        ("force-primary", _) => log_failure("force-primary: add I-ACCEPT-THE-LOSS: changes that only the peer has are lost", 64),
+        ("release", _) => print_response(submit(ControlRequest::ReleaseVotes)),
+        ("clear-fault", "restored") => print_response(submit(ControlRequest::MetadataRestored)),
+        ("clear-fault", _) => print_response(submit(ControlRequest::ClearFault)),
+        ("decline", reason) => {
+            print_response(submit(ControlRequest::DeclineElection(if reason.is_empty() { "by hand" } else { reason }.to_owned())))
+        }
+        ("check", _) => match submit(ControlRequest::CheckHealth) {
+            (0, _) => ExitCode::SUCCESS,
+            (status, reason) => print_with_status((format!("not healthy: {reason}"), status)),
+        },
+        ("reconcile", _) => print_response(submit(ControlRequest::Reconcile)),
+        ("stop-all", _) => run_stop_all(settings),
+        ("master-exited", _) => run_master_exited(settings),
+        _ => return None,
+    })
+}
+
+/// Prints the message of a response, as output on success and as an error otherwise, and returns its exit code.
+fn print_response((status, message): ControlResponse) -> ExitCode {
+    match status {
+        _ if message.is_empty() => status.into(),
+        0 => print_with_status((message, 0)),
+        _ => log_failure(&message, status),
+    }
+}
+
+/// Sends `request` to the HA agent and returns its response. Handles the request in this process if no agent is running or the agent hangs.
+///
+/// An agent that exits meanwhile gets the request again when it is back. A fence request does not wait long for that, because the peer
+/// claims the votes half a second later.
+fn submit_request(settings: &HaSettings, request: ControlRequest) -> ControlResponse {
+    let (silence_timeout, attempts) = if request == ControlRequest::Fence { (4, 10) } else { (30, 250) };
+    let max_seconds = if request == ControlRequest::Reconcile {
+        settings.promote_timeout + settings.stop_timeout + RECONCILE_EXTRA_WAIT_SECS
+    } else {
+        u64::MAX
+    };
+    let mut lock = None;
+    for _ in 0..attempts {
+        match control_socket::send_request(settings, &request, silence_timeout, max_seconds) {
+            Ok(response) => return response,
+            Err(ControlRequestError::TimedOut) => {
+                return (1, format!("reconcile: not done within {max_seconds} s: the service goes on with it"));
+            }
+            Err(ControlRequestError::Unresponsive) => break,
+            Err(ControlRequestError::NotRunning) => {}
+        }
+        if let Ok(acquired) = startup::try_lock_core(settings) {
+            lock = acquired;
+            break;
+        }
+        // The holder of the lock is just starting, or accepts no requests.
+        thread::sleep(Duration::from_millis(20));
+    }
+    let response = startup::handle_request_locally(settings, request);
+    drop(lock);
+    response
+}
+
+/// Runs `drbdadm primary --force`, which makes data that are not up to date the only valid data, and tells the core to accept the loss.
+///
+/// # Errors
+/// The resource is down or has no disk, the peer is connected, this node does not hold the votes, or `drbdadm` fails.
+fn force_drbd_primary(settings: &HaSettings) -> Result<(), String> {
+    let mut machine = LocalMachine::new(&settings.proc);
+    let drbd_state = machine.read_drbd_state(settings);
+    let refusal = match (drbd_state.role.as_str(), drbd_state.disk.as_str()) {
+        ("", _) => format!("resource {} is not up", settings.resource),
+        ("Primary", _) => return Ok(()),
+        _ if machine.observe(settings, &drbd_state).is_connected() => "refused: the peer is connected".to_owned(),
+        _ if StateFiles::new(settings).held_votes().is_none() => "refused: this node does not hold the votes (seize)".to_owned(),
+        (_, disk @ ("Diskless" | "Failed" | "Detaching" | "Attaching")) => format!("refused: the disk is {disk}"),
+        (_, disk) => {
+            log_message(&format!("force-primary: by hand, with the disk {disk}"));
+            subprocess::run_with_timeout(
+                Duration::from_secs(40),
+                Command::new("drbdadm").args(["primary", "--force", &settings.resource]),
+            )?;
+            if machine.read_drbd_state(settings).role == "Primary" {
+                submit_request(settings, ControlRequest::AcceptDataLoss);
+                return Ok(());
+            }
+            "still not Primary".to_owned()
+        }
+    };
+    Err(refusal)
+}
+
+/// Runs `mfs-ha stop-all`, which follows the end of keepalived: demotes this node and returns once it is passive, however long saving the
+/// metadata takes. Does nothing while failover is paused.
+fn run_stop_all(settings: &HaSettings) -> ExitCode {
+    let files = StateFiles::new(settings);
+    if let Some((_, reason)) = files.active_pause(uptime_ms() / 1000) {
+        log_message(&format!("stop-all: the takeover is paused ({reason}): nothing is stopped"));
+        return ExitCode::SUCCESS;
+    }
+    let lock = files::acquire_lock_file(&settings.run_dir.join("wish.lock"), Duration::from_secs(5));
+    files.write_value("wish", "stop");
+    // An earlier notification from keepalived may still arrive, and must not override this one.
+    files.write_value("wish-born", &process_start_stamp());
+    drop(lock);
+    submit_request(settings, ControlRequest::StopAll);
+    // `/run` is lost at a shutdown, so unsent alerts are saved to the disk.
+    if settings.alert_inbox.is_dir() {
+        let _ = subprocess::run_with_timeout(Duration::from_secs(5), Command::new(&settings.program).args(["alert", "save"]));
+    }
+    ExitCode::SUCCESS
+}
+
+/// Runs `mfs-ha master-exited`: records how mfsmaster exited, and notifies the HA agent unless the exit was requested. systemd runs this
+/// after each exit of mfsmaster, and starts no new one before it returns. An agent that is not running finds mfsmaster missing when it
+/// starts.
+fn run_master_exited(settings: &HaSettings) -> ExitCode {
+    let exit_description = transitions::record_master_exit(settings);
+    let (files, now) = (StateFiles::new(settings), uptime_ms() / 1000);
+    if files.requested_role() != RequestedRole::Master || files.exists("busy") || files.active_timer("stopping", now).is_some() {
+        return ExitCode::SUCCESS;
+    }
+    // At a shutdown, the end of keepalived demotes this node.
+    let (Ok(system_state) | Err(system_state)) =
+        subprocess::run_with_timeout(Duration::from_secs(5), Command::new("systemctl").arg("is-system-running"));
+    if system_state == "stopping" {
+        files.write_value("stopping", &format!("{} shutdown", now + settings.stop_timeout + 30));
+    }
+    let _ = control_socket::send_request(settings, &ControlRequest::MasterExited(exit_description), 5, 5);
+    ExitCode::SUCCESS
+}

@@ -1,0 +1,234 @@
+//! The HA agent: the event loop that passes a tick each second, and every event in between, to the failover core, and executes its actions.
+//! The entry points are [`run_agent_command`] and [`HaAgent::run_once`].
+//!
+//! If the agent is not running, a command runs the same loop in its own process, for its own request only.
+
+mod actions;
+mod commands;
+mod control_socket;
+mod observe;
+mod reporting;
+mod requests;
+mod retry;
+mod self_fence;
+mod startup;
+mod step_runner;
+mod witness_queries;
+
+use std::collections::VecDeque;
+use std::os::unix::net::UnixStream;
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, Sender};
+use std::time::Duration;
+
+use takeover::{CoreEvent, FailoverCore, FailoverStep, HealthProblem, Millis, NodeObservation, OperatorCommand, RequestedRole, WitnessSet};
+
+pub use commands::run_agent_command;
+
+use crate::machine::drbd::DrbdResourceState;
+use crate::machine::{LocalMachine, uptime_ms};
+use crate::monitors::AgentMonitors;
+use crate::settings::HaSettings;
+use crate::state_files::StateFiles;
+use crate::steps::StepError;
+use crate::tick::TickContext;
+use crate::witness_client::TokenRegistry;
+use crate::{files, readers};
+use control_socket::ControlRequest;
+
+const TICK_INTERVAL_MS: Millis = 1_000;
+/// How often DRBD's state is polled while its event stream is not running.
+const DRBD_POLL_INTERVAL_MS: Millis = 250;
+/// How often the background write of the persistent state is polled while a request waits for it.
+const PERSIST_POLL_INTERVAL_MS: Millis = 20;
+
+/// A message from another thread to the agent's event loop.
+enum AgentMessage {
+    /// Another process has changed a state file.
+    StateFilesChanged,
+    /// DRBD's state may have changed.
+    DrbdEvent,
+    /// A command has sent a request, and waits for the response on this connection.
+    ControlRequest(ControlRequest, UnixStream),
+    /// An event to pass to the failover core.
+    ForCore(CoreEvent),
+    /// A step has ended, successfully or with an error message.
+    StepFinished(FailoverStep, Result<(), StepError>),
+}
+
+/// The purpose for which this process runs the failover core. It limits the steps that the process may run.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum AgentMode {
+    /// The HA agent itself.
+    Daemon,
+    /// A command that stands in for the agent to promote, demote or check the node.
+    RoleCommand,
+    /// A command about votes or faults that stands in for the agent. It may move only the virtual IP.
+    VotesCommand,
+}
+
+/// The failover core, together with everything that feeds it and executes its actions.
+struct HaAgent {
+    settings: Arc<HaSettings>,
+    mode: AgentMode,
+    core: FailoverCore,
+    witnesses: WitnessSet,
+    machine: LocalMachine,
+    files: StateFiles,
+    tokens: Arc<TokenRegistry>,
+    sender: Sender<AgentMessage>,
+    inbox: Receiver<AgentMessage>,
+    /// Events that are passed to the core before any other.
+    queued_events: VecDeque<CoreEvent>,
+    next_tick_at: Millis,
+    /// The role that keepalived has requested, as last read from its state file.
+    requested_role: RequestedRole,
+    was_paused: bool,
+    drbd_state: DrbdResourceState,
+    observed: NodeObservation,
+    /// The problem that `why` describes.
+    health_problem: Option<HealthProblem>,
+    /// Why this node is unhealthy. Empty if nothing is wrong.
+    health_message: String,
+    endpoints: startup::ControlEndpoints,
+    observation_state: observe::ObservationState,
+    queries: witness_queries::WitnessQueries,
+    steps: step_runner::StepRunner,
+    retries: retry::RetryState,
+    requests: requests::PendingRequests,
+    report_details: reporting::ReportDetails,
+    monitors: AgentMonitors,
+}
+
+impl HaAgent {
+    /// Runs one iteration of the event loop: handles a queued event, a due tick or the next message, and then responds to finished
+    /// requests. A due tick comes before messages, so that no flood can delay it.
+    fn run_once(&mut self) {
+        let now = uptime_ms();
+        if let Some(event) = self.queued_events.pop_front() {
+            self.dispatch_event(event);
+        } else if now >= self.next_tick_at {
+            self.next_tick_at = (self.next_tick_at + TICK_INTERVAL_MS).max(now + TICK_INTERVAL_MS / 2);
+            self.tick();
+        } else {
+            let awaits_write = !self.files.is_persistent_state_saved() && (self.mode != AgentMode::Daemon || self.requests.has_waiting());
+            let max_wait = match () {
+                () if awaits_write => PERSIST_POLL_INTERVAL_MS,
+                () if self.machine.receives_drbd_events() => TICK_INTERVAL_MS,
+                () => DRBD_POLL_INTERVAL_MS,
+            };
+            match self.inbox.recv_timeout(Duration::from_millis(max_wait.min(self.next_tick_at - now))) {
+                Ok(AgentMessage::StateFilesChanged) => self.handle_wakeup(),
+                Ok(AgentMessage::ControlRequest(request, stream)) => self.accept_request(request, Some(stream)),
+                Ok(AgentMessage::ForCore(event)) => self.dispatch_event(event),
+                Ok(AgentMessage::StepFinished(step, result)) => self.on_step_finished(step, result),
+                Err(_) if uptime_ms() >= self.next_tick_at => {}
+                Ok(AgentMessage::DrbdEvent) | Err(_) if self.machine.may_drbd_state_have_changed(&self.settings) => self.handle_wakeup(),
+                Ok(AgentMessage::DrbdEvent) | Err(_) if awaits_write => self.files.load_core_state(&mut self.core, &self.tokens),
+                Ok(AgentMessage::DrbdEvent) | Err(_) => {}
+            }
+        }
+        self.send_ready_responses();
+    }
+
+    /// Does the work of each second: expires timers, sends the core a tick and heartbeats to waiting commands, and runs the monitors.
+    fn tick(&mut self) {
+        self.files.refresh();
+        self.files.remove_expired_timers(uptime_ms() / 1000);
+        self.dispatch_event(CoreEvent::Tick);
+        self.spawn_waiting_steps();
+        self.requests.send_heartbeats();
+        self.check_peer_save_progress();
+        if self.mode == AgentMode::Daemon {
+            self.ensure_control_endpoints();
+            // A command that demotes this node would otherwise have to kill the agent to unmount the volume.
+            if self.core.externally_controlled {
+                readers::interrupt_all_readers();
+            }
+            self.check_standalone_cause();
+            self.with_monitors(|monitors, tick, core, machine| monitors.on_tick(tick, core, machine));
+            self.restart_master_if_changes_missing();
+        }
+    }
+
+    /// Lets the core react at once to a change of DRBD or of the state files.
+    fn handle_wakeup(&mut self) {
+        self.dispatch_event(CoreEvent::DrbdChanged);
+        self.dispatch_event(CoreEvent::Wakeup);
+    }
+
+    /// Observes the machine and the state files, and passes `event` to the core. A new request from keepalived is passed first, so that
+    /// nothing is done for an outdated one.
+    fn dispatch_event(&mut self, event: CoreEvent) {
+        self.refresh_observation(event);
+        let role = self.files.requested_role();
+        if role != std::mem::replace(&mut self.requested_role, role) {
+            self.on_requested_role_changed();
+            self.run_core(CoreEvent::RoleRequested(role));
+            self.files.load_core_state(&mut self.core, &self.tokens);
+        }
+        self.run_core(event);
+        // Whatever was skipped during a pause is done when it ends.
+        let paused = self.core.is_paused();
+        if std::mem::replace(&mut self.was_paused, paused) && !paused {
+            self.reconcile();
+        }
+        self.record_election_timeout();
+    }
+
+    /// Moves this node to its requested role unless failover is paused. Unlike a tick, this also starts mfsmaster if nothing else is
+    /// missing.
+    fn reconcile(&mut self) {
+        self.refresh_observation(CoreEvent::Wakeup);
+        if !self.core.is_paused() {
+            self.run_core(CoreEvent::Operator(OperatorCommand::ReleaseHold));
+        }
+    }
+
+    /// Discards the timeline of an idle promotion and the marker of an abandoned switchover when keepalived requests another role.
+    fn on_requested_role_changed(&mut self) {
+        if !self.steps.has_running_step() {
+            self.steps.role_change.abandon_promotion();
+        }
+        // This node was elected again after an abandoned switchover, so a later demotion has another cause.
+        if self.requested_role == RequestedRole::Master
+            && self.observed.master_listening
+            && self.files.active_timer("yield", uptime_ms() / 1000).is_none()
+        {
+            self.files.remove("switchover");
+        }
+    }
+
+    /// Changes the stored role from `undecided` to `backup` once the core has decided that keepalived did not confirm this node within one
+    /// election. A notification that arrives at this moment is not overwritten.
+    fn record_election_timeout(&mut self) {
+        if self.requested_role == RequestedRole::Undecided && self.core.runtime.requested_role == RequestedRole::Backup {
+            let _lock = files::acquire_lock_file(&self.settings.run_dir.join("wish.lock"), Duration::from_secs(1));
+            self.files.refresh();
+            if self.files.requested_role() == RequestedRole::Undecided {
+                self.files.write_value("wish", "backup");
+            }
+            self.requested_role = RequestedRole::Backup;
+        }
+    }
+
+    /// Calls `call` with the monitors, which handle everything outside the core's scope, and a snapshot of the current state.
+    fn with_monitors<T>(&mut self, call: impl FnOnce(&mut AgentMonitors, &TickContext, &FailoverCore, &LocalMachine) -> T) -> T {
+        let now = uptime_ms();
+        let tick = TickContext {
+            now: now / 1000,
+            settings: &self.settings,
+            files: &self.files,
+            volume: &self.drbd_state,
+            observation: &self.observed,
+            requested_role: self.requested_role,
+            healthy: self.core.runtime.healthy,
+            problem: &self.health_message,
+            has_votes: self.core.persistent.held_votes.is_some(),
+            stopped_on_purpose: self.core.persistent.stay_down,
+            peer_lost_for: self.core.runtime.peer_lost_at.map(|tick| now.saturating_sub(tick) / 1000),
+            busy: self.core.has_job() || self.core.externally_controlled,
+        };
+        call(&mut self.monitors, &tick, &self.core, &self.machine)
+    }
+}

@@ -1,0 +1,331 @@
+//! Handles the requests that commands send to the HA agent, and responds when each is complete. The entry point is
+//! [`HaAgent::accept_request`].
+
+use std::os::unix::net::UnixStream;
+
+use takeover::{CoreEvent, DrbdRole, Millis, Notification, OperatorCommand, RequestedRole};
+
+use super::control_socket::{self, ControlRequest, ControlResponse, FENCE_GRANTED_STATUS};
+use super::{AgentMode, HaAgent};
+use crate::log_message;
+use crate::machine::uptime_ms;
+use crate::monitors::vote_counts::VoteCount;
+
+/// How long an operator's confirmation lets a standby become Primary without the witnesses.
+const FORCED_VOTES_VALIDITY_SECS: u64 = 600;
+/// How long a refusal stays valid. DRBD calls its fence-peer handler four times for one promotion. One refusal answers all four, or
+/// `drbdadm` would time out before it ends.
+const FENCE_REFUSAL_CACHE_MS: Millis = 3_000;
+/// How long a response waits for the state to be written or the virtual IP to move. The system disk may hang, and removing an address may
+/// fail.
+const COMPLETION_TIMEOUT_MS: Millis = 5_000;
+
+/// The condition under which a request gets its response.
+#[derive(Clone, PartialEq, Eq)]
+enum CompletionCondition {
+    Immediately(ControlResponse),
+    /// The core has answered DRBD's fence request.
+    FenceAnswered,
+    /// The persistent state has been written.
+    StateSaved(ControlResponse),
+    /// The witnesses have answered the query with this id. The first response applies if a majority granted it, the second otherwise.
+    VotesSeized(u64, ControlResponse, ControlResponse),
+    /// All witnesses have replied, and the persistent state has been written.
+    VotesReleased,
+    /// The agent has done all it can to reach the requested role.
+    RoleReached,
+}
+
+/// A request that has not had its response yet.
+struct PendingRequest {
+    /// The connection to the client, or `None` for the request of this process itself when it stands in for the agent.
+    stream: Option<UnixStream>,
+    condition: CompletionCondition,
+    since: Millis,
+}
+
+/// All requests that are waiting for their response.
+#[derive(Default)]
+pub struct PendingRequests {
+    waiting: Vec<PendingRequest>,
+    /// The response for this process itself when it stands in for the agent.
+    pub local_response: Option<ControlResponse>,
+    /// Whether a fence request has been passed to the core and is not answered yet.
+    fence_pending: bool,
+}
+
+impl PendingRequests {
+    pub fn has_waiting(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+
+    /// Sends a heartbeat to every waiting client, and drops those that have disconnected.
+    pub fn send_heartbeats(&mut self) {
+        self.waiting.retain(|waiting| waiting.stream.as_ref().is_none_or(|stream| control_socket::write_to_client(stream, "\n")));
+    }
+
+    /// Replaces the condition of each request for which `next_condition` returns a new one, and restarts its timer.
+    fn advance_conditions(&mut self, next_condition: impl Fn(&CompletionCondition) -> Option<CompletionCondition>) {
+        for waiting in &mut self.waiting {
+            if let Some(condition) = next_condition(&waiting.condition) {
+                (waiting.condition, waiting.since) = (condition, uptime_ms());
+            }
+        }
+    }
+
+    /// Completes the requests that wait for a change of role, because nothing more can be done for them.
+    pub fn complete_role_requests(&mut self) {
+        self.advance_conditions(|condition| {
+            (*condition == CompletionCondition::RoleReached).then(|| CompletionCondition::Immediately(success_response("")))
+        });
+    }
+}
+
+/// Returns a response with the exit status 0.
+fn success_response(message: &str) -> ControlResponse {
+    (0, message.to_owned())
+}
+
+/// Returns the condition that responds at once with the exit status 1 and `message`.
+fn immediate_refusal(message: &str) -> CompletionCondition {
+    CompletionCondition::Immediately((1, message.to_owned()))
+}
+
+impl HaAgent {
+    /// Starts to handle a request, and queues it until its response is ready. `stream` is `None` for this process's own request. Concurrent
+    /// fence requests share one decision.
+    pub(super) fn accept_request(&mut self, request: ControlRequest, stream: Option<UnixStream>) {
+        // A client that has waited too long has disconnected, and has made the decision itself.
+        if stream.as_ref().is_some_and(|stream| !control_socket::write_to_client(stream, "\n")) {
+            return;
+        }
+        self.refresh_observation(CoreEvent::Wakeup);
+        let is_fence = request == ControlRequest::Fence;
+        let condition = self.start_request(request);
+        let starts_fence =
+            is_fence && condition == CompletionCondition::FenceAnswered && !std::mem::replace(&mut self.requests.fence_pending, true);
+        self.requests.waiting.push(PendingRequest { stream, condition, since: uptime_ms() });
+        if starts_fence {
+            self.set_high_priority(self.observed.is_primary());
+            self.report_details.fence_request_unlogged = true;
+            self.dispatch_event(CoreEvent::FenceRequested);
+        }
+        self.send_ready_responses();
+    }
+
+    /// Executes or refuses the immediate part of `request`, and returns the condition under which it is complete.
+    fn start_request(&mut self, request: ControlRequest) -> CompletionCondition {
+        let (observed, now) = (self.observed, uptime_ms());
+        match request {
+            ControlRequest::Fence => {
+                let refusal = self.files.read_value("refusal").and_then(|centis| centis.parse::<Millis>().ok());
+                if !observed.is_primary() && refusal.is_some_and(|centis| now / 10 < centis + FENCE_REFUSAL_CACHE_MS / 10) {
+                    immediate_refusal("")
+                } else {
+                    CompletionCondition::FenceAnswered
+                }
+            }
+            // A connected peer without a disk cannot serve, but may still hold the votes.
+            ControlRequest::SeizeVotes | ControlRequest::ForceWithoutWitnesses
+                if observed.is_connected() && (observed.peer_role == DrbdRole::Primary || !observed.has_diskless_peer()) =>
+            {
+                immediate_refusal("seize: refused: the peer is connected")
+            }
+            ControlRequest::SeizeVotes => {
+                let failed = (1, "seize: no majority of the witnesses answered".to_owned());
+                self.start_seize(OperatorCommand::SeizeVotes, success_response("this node has the votes"), failed)
+            }
+            ControlRequest::ForceWithoutWitnesses => self.force_without_witnesses(),
+            ControlRequest::AcceptDataLoss => {
+                self.dispatch_event(CoreEvent::Operator(OperatorCommand::AcceptDataLoss));
+                CompletionCondition::StateSaved(success_response(""))
+            }
+            ControlRequest::ReleaseVotes if !observed.is_in_sync() => {
+                log_message(&format!("votes kept: {} {}/{}", self.drbd_state.connection, self.drbd_state.disk, self.drbd_state.peer_disk));
+                immediate_refusal("")
+            }
+            ControlRequest::ReleaseVotes => {
+                self.dispatch_event(CoreEvent::Operator(OperatorCommand::ReleaseVotes));
+                CompletionCondition::VotesReleased
+            }
+            ControlRequest::ClearFault | ControlRequest::MetadataRestored => {
+                self.files.remove("fault");
+                self.files.remove("faults");
+                if request == ControlRequest::MetadataRestored {
+                    self.start_seize(OperatorCommand::MetadataRestored, success_response(""), success_response(""))
+                } else {
+                    CompletionCondition::Immediately(success_response(""))
+                }
+            }
+            ControlRequest::DeclineElection(_) if observed.is_primary() => immediate_refusal("decline: refused: this node is Primary"),
+            ControlRequest::DeclineElection(reason) => {
+                self.report_details.decline_reason = reason;
+                self.dispatch_event(CoreEvent::Operator(OperatorCommand::DeclineElection));
+                CompletionCondition::Immediately(success_response(""))
+            }
+            ControlRequest::CheckHealth => self.check_health(),
+            ControlRequest::Reconcile | ControlRequest::StopAll => {
+                if request == ControlRequest::StopAll {
+                    // The command may have failed to write the requested role, because `/run` is full.
+                    self.files.update_value("wish", Some("stop"));
+                }
+                self.dispatch_event(CoreEvent::Wakeup);
+                self.reconcile();
+                CompletionCondition::RoleReached
+            }
+            ControlRequest::MasterExited(description) => {
+                self.report_details.master_exit = Some(description);
+                self.observation_state.mark_master_exit_reported();
+                let was_requested = self.files.active_timer("stopping", now / 1000).is_some();
+                self.dispatch_event(CoreEvent::Notified(if was_requested {
+                    Notification::MasterStopped
+                } else {
+                    Notification::MasterExited
+                }));
+                CompletionCondition::Immediately(success_response(""))
+            }
+        }
+    }
+
+    /// Evaluates the node's health now, and responds with the problem if there is one. A pause counts as healthy, but a step that an
+    /// operator is running does not.
+    fn check_health(&mut self) -> CompletionCondition {
+        let externally_controlled = std::mem::take(&mut self.core.externally_controlled);
+        let requested_role = self.core.runtime.requested_role;
+        // mfsmaster does not listen yet during a promotion.
+        if self.files.exists("busy") && requested_role == RequestedRole::Master {
+            self.core.runtime.requested_role = RequestedRole::Unset;
+        }
+        self.core.set_observation(uptime_ms(), &self.observed);
+        let (problem, why) = self.describe_health_problem();
+        (self.core.externally_controlled, self.core.runtime.requested_role) = (externally_controlled, requested_role);
+        CompletionCondition::Immediately((u8::from(problem.is_some()), why))
+    }
+
+    /// Passes an operator command that may seize the votes to the core, and returns the condition that waits for the witnesses. If the core
+    /// starts no such query, the response is `on_failure`.
+    fn start_seize(&mut self, command: OperatorCommand, on_success: ControlResponse, on_failure: ControlResponse) -> CompletionCondition {
+        self.files.remove("refusal");
+        self.queries.seize_query_id = None;
+        self.dispatch_event(CoreEvent::Operator(command));
+        match self.queries.seize_query_id {
+            Some(query_id) => CompletionCondition::VotesSeized(query_id, on_success, on_failure),
+            None => CompletionCondition::StateSaved(on_failure),
+        }
+    }
+
+    /// Grants this node the votes on the operator's authority, without contacting the witnesses.
+    fn force_without_witnesses(&mut self) -> CompletionCondition {
+        self.files.remove("refusal");
+        self.files.write_value("alone", &format!("{} confirmed by hand", uptime_ms() / 1000 + FORCED_VOTES_VALIDITY_SECS));
+        self.dispatch_event(CoreEvent::Operator(OperatorCommand::ForceWithoutWitnesses));
+        self.clear_data_uncertainty();
+        log_message("votes taken without the witnesses, by hand");
+        CompletionCondition::StateSaved(success_response("this node continues alone"))
+    }
+
+    /// Clears and persists the marker for uncertain data: with votes that an operator has granted, this node serves the data that it has.
+    fn clear_data_uncertainty(&mut self) {
+        self.core.persistent.data_uncertain = false;
+        self.files.save_persistent_state(&self.core.persistent, &self.tokens);
+    }
+
+    /// Completes the requests that wait for the seizure `query_id`. Called when every witness has replied and the core has handled the
+    /// result.
+    pub(super) fn on_seize_finished(&mut self, query_id: u64, count: &VoteCount) {
+        let granted = count.tally.granted;
+        if granted
+            && self
+                .requests
+                .waiting
+                .iter()
+                .any(|waiting| matches!(waiting.condition, CompletionCondition::VotesSeized(id, ..) if id == query_id))
+        {
+            log_message(&format!("votes forced by hand ({} of {})", count.granted, count.total));
+            self.clear_data_uncertainty();
+        }
+        self.requests.advance_conditions(|condition| match condition {
+            CompletionCondition::VotesSeized(id, on_success, on_failure) if *id == query_id => {
+                Some(CompletionCondition::StateSaved(if granted { on_success } else { on_failure }.clone()))
+            }
+            _ => None,
+        });
+    }
+
+    /// Passes the core's answer to the waiting fence requests, and caches the refusal of a disconnected standby for DRBD's repeated calls.
+    pub(super) fn on_fence_answered(&mut self, may_continue: bool) {
+        self.requests.fence_pending = false;
+        self.set_high_priority(false);
+        if !may_continue && !self.observed.is_primary() && !self.observed.is_connected() && self.witnesses.members() != 0 {
+            self.files.write_value("refusal", &(uptime_ms() / 10).to_string());
+        }
+        self.requests.advance_conditions(|condition| {
+            (*condition == CompletionCondition::FenceAnswered)
+                .then(|| CompletionCondition::Immediately((if may_continue { FENCE_GRANTED_STATUS } else { 1 }, String::new())))
+        });
+    }
+
+    /// Responds to every request that is complete, and removes it from the queue.
+    pub(super) fn send_ready_responses(&mut self) {
+        for waiting in std::mem::take(&mut self.requests.waiting) {
+            match (self.response_if_ready(&waiting), &waiting.stream) {
+                (None, _) => self.requests.waiting.push(waiting),
+                (Some((status, message)), Some(stream)) => {
+                    let _ = control_socket::write_to_client(stream, &format!("{status} {}\n", crate::files::to_single_line(&message)));
+                }
+                (response, None) => self.requests.local_response = response,
+            }
+        }
+    }
+
+    /// Returns the response to a request if its condition is met or has timed out, and `None` if it has to wait longer.
+    fn response_if_ready(&self, waiting: &PendingRequest) -> Option<ControlResponse> {
+        let waited = uptime_ms().saturating_sub(waiting.since);
+        let witnesses_timed_out = waited > 2 * self.core.timeouts.witness + COMPLETION_TIMEOUT_MS;
+        match &waiting.condition {
+            CompletionCondition::Immediately(response) => Some(response.clone()),
+            CompletionCondition::FenceAnswered => None,
+            CompletionCondition::StateSaved(_) if !self.files.is_persistent_state_saved() && waited < COMPLETION_TIMEOUT_MS => None,
+            // Only the daemon can remember votes that could not be written to any file.
+            CompletionCondition::StateSaved(_)
+                if self.mode != AgentMode::Daemon && self.core.persistent.held_votes.is_some() && self.files.held_votes().is_none() =>
+            {
+                Some((1, "seize: neither the disk nor /run takes a note".to_owned()))
+            }
+            CompletionCondition::StateSaved(response) => Some(response.clone()),
+            CompletionCondition::VotesSeized(_, _, on_failure) => witnesses_timed_out.then(|| on_failure.clone()),
+            CompletionCondition::VotesReleased => ((self.queries.outstanding_replies == 0 && self.files.is_persistent_state_saved())
+                || witnesses_timed_out)
+                .then(|| success_response("")),
+            CompletionCondition::RoleReached => self.is_role_settled(waited).then(|| success_response("")),
+        }
+    }
+
+    /// Returns whether the agent has done all it can to reach the requested role: the node has that role, or a pause, a switchover or a
+    /// fault prevents it. `waited` is the age of the request.
+    fn is_role_settled(&self, waited: Millis) -> bool {
+        let (core, now) = (&self.core, uptime_ms() / 1000);
+        if core.has_job() || self.steps.is_changing_role() {
+            return false;
+        }
+        let reason = |name| self.files.active_timer(name, now).map(|(_, reason)| reason);
+        if let Some((_, reason)) = self.files.active_pause(now) {
+            log_message(&format!("reconcile: the takeover is paused ({reason})"));
+            return true;
+        }
+        if let Some(reason) = reason("serve-on").filter(|_| {
+            self.observed.is_primary()
+                && matches!(self.requested_role, RequestedRole::Backup | RequestedRole::Fault)
+                && !core.persistent.stay_down
+        }) {
+            log_message(&format!("reconcile: keeps serving ({reason})"));
+            return true;
+        }
+        let vip_misplaced = self.observed.has_vip != self.observed.is_primary()
+            && self.requested_role != RequestedRole::Unset
+            && waited < COMPLETION_TIMEOUT_MS;
+        !core.externally_controlled
+            && !vip_misplaced
+            && (core.has_requested_role() || (self.requested_role == RequestedRole::Master && reason("fault").is_some()))
+    }
+}

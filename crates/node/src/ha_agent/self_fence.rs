@@ -1,0 +1,56 @@
+//! Self-fencing, the last resort: a node that cannot demote itself, or has no right to continue, reboots so that it does not block its
+//! peer. The entry point is [`HaAgent::self_fence`].
+
+use std::fs::{self, OpenOptions};
+use std::io::Write;
+use std::process::Command;
+use std::thread;
+use std::time::Duration;
+
+use takeover::{CoreEvent, Notification, RebootCause};
+
+use super::HaAgent;
+use crate::subprocess::try_spawn_thread;
+use crate::{alert, log_message, subprocess};
+
+impl HaAgent {
+    pub(super) fn self_fence(&mut self, cause: RebootCause) {
+        let failed = self.report_details.step_error_message();
+        let reason = match cause {
+            RebootCause::PeerHoldsVotes | RebootCause::QuorumTimeout => {
+                "primary without its peer and without a majority of the witnesses".to_owned()
+            }
+            RebootCause::DemotionFailed if self.files.fault_kind().is_from_promotion() => {
+                format!("cannot release the volume after a failed promotion: {failed}")
+            }
+            RebootCause::DemotionFailed => format!("cannot release the volume: {failed}"),
+        };
+        // Neither the journal nor a hanging disk may delay the reboot.
+        let (message, file) = (format!("SELF-FENCE: {reason}"), self.settings.var_dir.join("self-fence.log"));
+        let _ = try_spawn_thread(move || log_message(&message));
+        let _ = try_spawn_thread(move || {
+            if let Ok(mut file) = OpenOptions::new().append(true).create(true).open(file) {
+                let _ = writeln!(file, "{} {reason}", jiff::Timestamp::now().strftime("%Y-%m-%dT%H:%M:%S"));
+                let _ = file.sync_all();
+            }
+            alert::persist_self_fence_alert(&format!("fenced itself and reboots: {reason}"));
+        });
+        thread::sleep(Duration::from_millis(500));
+        if self.settings.self_fence {
+            let _ = fs::write(self.settings.proc.join("sys/kernel/sysrq"), "1\n");
+            let _ = fs::write(self.settings.proc.join("sysrq-trigger"), "b\n");
+            // This point is reached only on a kernel without SysRq.
+            for _ in 0..5 {
+                self.requests.send_heartbeats();
+                thread::sleep(Duration::from_secs(1));
+            }
+            let _ = subprocess::run_with_timeout(Duration::from_secs(30), Command::new("reboot").args(["-f", "-f"]));
+        } else {
+            log_message("SELF-FENCE: switched off by the settings");
+        }
+        if cause == RebootCause::DemotionFailed {
+            self.queued_events.push_back(CoreEvent::Notified(Notification::SelfFenceSkipped));
+            self.requests.complete_role_requests();
+        }
+    }
+}

@@ -1,0 +1,208 @@
+//! Starts the HA agent and resumes what an earlier process has left unfinished, or runs one request in the agent's place. The entry points
+//! are [`run_daemon`] and [`handle_request_locally`].
+
+use std::fs::{self, File};
+use std::sync::Arc;
+use std::sync::mpsc::channel;
+use std::thread::JoinHandle;
+
+use rustix::fs::{FlockOperation, flock};
+use takeover::{CoreEvent, FailoverCore, Millis, PersistentState, RuntimeState};
+
+use super::control_socket::{self, ControlRequest, ControlResponse};
+use super::{AgentMessage, AgentMode, HaAgent, witness_queries};
+use crate::machine::{self, LocalMachine, uptime_ms};
+use crate::monitors::drbd_resource;
+use crate::settings::{HaSettings, core_timeouts};
+use crate::state_files::{self, StateFiles};
+use crate::{log_message, steps, witness_client};
+
+/// How long a quorum is assumed after the loss of the peer, while the first query is in progress.
+const QUORUM_GRACE_MS: Millis = 15_000;
+/// How long an answer from a majority of the witnesses stays valid.
+const QUORUM_VALIDITY_MS: Millis = 25_000;
+
+/// The threads that listen on the agent's control socket and on its wake-up pipe.
+#[derive(Default)]
+pub struct ControlEndpoints {
+    socket: Option<JoinHandle<()>>,
+    pipe: Option<JoinHandle<()>>,
+    checked_at: Millis,
+}
+
+/// Tries to take the lock that entitles a process to run the failover core. It is a lock on the run directory itself, which needs no free
+/// space. Returns `Ok(None)` if that directory cannot be opened.
+///
+/// # Errors
+/// Another process holds the lock. The error is the open directory, on which the caller can wait.
+pub fn try_lock_core(settings: &HaSettings) -> Result<Option<File>, File> {
+    let Ok(dir) = File::open(&settings.run_dir) else { return Ok(None) };
+    match flock(&dir, FlockOperation::NonBlockingLockExclusive) {
+        Err(rustix::io::Errno::WOULDBLOCK) => Err(dir),
+        _ => Ok(Some(dir)),
+    }
+}
+
+/// Makes a panic in any thread exit the process, which systemd then restarts. A thread that ended in a panic would leave its step in
+/// progress for ever.
+fn install_exit_on_panic_hook() {
+    std::panic::set_hook(Box::new(|info| {
+        log_message(&format!("mfs-ha: {info}"));
+        std::process::exit(70);
+    }));
+}
+
+/// Runs the HA agent for ever, after waiting for any other process that runs the core on this node.
+pub fn run_daemon(settings: &HaSettings) -> ! {
+    install_exit_on_panic_hook();
+    let _lock = try_lock_core(settings).unwrap_or_else(|dir| {
+        log_message("waits for another mfs-ha that decides on this node");
+        let _ = rustix::io::retry_on_intr(|| flock(&dir, FlockOperation::LockExclusive));
+        Some(dir)
+    });
+    machine::tune_kernel(settings);
+    drbd_resource::mark_if_never_up(settings);
+    let mut agent = HaAgent::new(settings, AgentMode::Daemon);
+    agent.ensure_control_endpoints();
+    let sender = agent.sender.clone();
+    agent.machine.subscribe_to_changes(settings, move || drop(sender.send(AgentMessage::DrbdEvent)));
+    agent.clear_interrupted_repair();
+    steps::resume_after_restart(&agent.settings);
+    log_message("begins");
+    // An interrupted promotion or demotion continues.
+    agent.apply_initial_role();
+    loop {
+        agent.run_once();
+    }
+}
+
+/// Runs the failover core in this process, in place of the HA agent, until `request` has its response.
+pub fn handle_request_locally(settings: &HaSettings, request: ControlRequest) -> ControlResponse {
+    install_exit_on_panic_hook();
+    state_files::prepare_run_directory(settings);
+    let is_role_command = matches!(request, ControlRequest::Reconcile | ControlRequest::StopAll | ControlRequest::CheckHealth);
+    let mut agent = HaAgent::new(settings, if is_role_command { AgentMode::RoleCommand } else { AgentMode::VotesCommand });
+    if request == ControlRequest::Reconcile {
+        agent.apply_initial_role();
+    }
+    agent.accept_request(request, None);
+    let response = loop {
+        match agent.requests.local_response.take() {
+            Some(response) => break response,
+            None => agent.run_once(),
+        }
+    };
+    // The state is still being written, and votes released. DRBD waits for this process to exit, so a successful fence request hardly waits
+    // for witnesses that it does not need.
+    let (started_at, witness_wait) = (uptime_ms(), if response.0 == control_socket::FENCE_GRANTED_STATUS { 300 } else { 2_000 });
+    let has_pending_work = |agent: &HaAgent, elapsed: Millis| {
+        (elapsed < 5_000 && (!agent.files.is_persistent_state_saved() || agent.steps.has_running_step()))
+            || (elapsed < witness_wait && agent.queries.outstanding_replies > 0)
+    };
+    while has_pending_work(&agent, uptime_ms() - started_at) {
+        agent.next_tick_at = uptime_ms() + 50;
+        agent.run_once();
+    }
+    response
+}
+
+impl HaAgent {
+    /// Creates the agent from the state files and a first observation of the machine.
+    fn new(settings: &HaSettings, mode: AgentMode) -> Self {
+        let (sender, inbox) = channel();
+        let (witnesses, addresses) = witness_client::configured_witnesses(settings);
+        let files = StateFiles::new(settings);
+        let requested_role = files.requested_role();
+        let mut runtime = RuntimeState { requested_role, epoch_queried: true, epoch_confirmed: true, ..RuntimeState::default() };
+        files.restore_runtime_state(&mut runtime);
+        let mut core = FailoverCore::new(1, std::process::id(), witnesses, PersistentState::default(), runtime);
+        (core.timeouts, core.epochs_disabled) = (core_timeouts(settings), true);
+        let mut agent = Self {
+            settings: Arc::new(settings.clone()),
+            mode,
+            core,
+            witnesses,
+            machine: LocalMachine::new(&settings.proc),
+            files,
+            tokens: Arc::default(),
+            sender,
+            inbox,
+            queued_events: Default::default(),
+            next_tick_at: uptime_ms(),
+            requested_role,
+            was_paused: false,
+            drbd_state: Default::default(),
+            observed: Default::default(),
+            health_problem: None,
+            health_message: String::new(),
+            endpoints: ControlEndpoints::default(),
+            observation_state: Default::default(),
+            queries: witness_queries::WitnessQueries::new(addresses),
+            steps: Default::default(),
+            retries: Default::default(),
+            requests: Default::default(),
+            report_details: Default::default(),
+            monitors: Default::default(),
+        };
+        agent.refresh_observation(CoreEvent::Wakeup);
+        agent.restore_quorum_grace();
+        agent.migrate_legacy_forced_votes();
+        agent
+    }
+
+    /// Passes keepalived's current request to the core, and starts to reconcile. The request is read again, because it may have changed
+    /// since the agent was created.
+    fn apply_initial_role(&mut self) {
+        self.refresh_observation(CoreEvent::Wakeup);
+        self.requested_role = self.files.requested_role();
+        self.run_core(CoreEvent::RoleRequested(self.requested_role));
+        self.dispatch_event(CoreEvent::Wakeup);
+    }
+
+    /// Assumes a quorum for a while if the peer was lost just before or during this start, as a running agent would. Otherwise keepalived
+    /// would learn that this node does not serve.
+    fn restore_quorum_grace(&mut self) {
+        let runtime = &mut self.core.runtime;
+        if runtime.healthy
+            && runtime.last_quorum_check.is_none()
+            && !self.observed.is_connected()
+            && (runtime.peer_lost_at.is_some() || runtime.data_state == takeover::LocalDataState::InSync)
+        {
+            runtime.last_quorum_check =
+                Some(((runtime.peer_lost_at.unwrap_or_else(uptime_ms) + QUORUM_GRACE_MS).saturating_sub(QUORUM_VALIDITY_MS), true));
+        }
+    }
+
+    /// Converts the first release's record of votes that an operator forced without the witnesses. That release wrote only the file
+    /// `alone`, right after the votes. So it refers to the votes held now, unless they are newer than that file.
+    fn migrate_legacy_forced_votes(&mut self) {
+        let alone = self.files.read_value("alone").unwrap_or_default();
+        let (Some(until), Some(votes)) = (agent_status::legacy::parse_forced_votes_expiry(&alone), self.files.held_votes()) else { return };
+        let modified_at = |file| fs::metadata(file).and_then(|file| file.modified()).ok();
+        if modified_at(self.settings.var_dir.join("holding")) <= modified_at(self.settings.run_dir.join("alone")) {
+            self.files.write_value("forced", &votes);
+        }
+        self.files.write_value("alone", &format!("{until} confirmed by hand"));
+    }
+
+    /// Creates the control socket and the wake-up pipe if they are missing or their threads have ended, and renews the watch on the state
+    /// files once a minute. Called every second, because space or threads may have been lacking, or somebody may have removed a file.
+    pub(super) fn ensure_control_endpoints(&mut self) {
+        let now = uptime_ms();
+        let has_ended = |listener: &Option<JoinHandle<()>>| listener.as_ref().is_none_or(JoinHandle::is_finished);
+        let needs_socket = has_ended(&self.endpoints.socket) || !self.files.exists("socket");
+        let needs_pipe = has_ended(&self.endpoints.pipe) || !self.files.exists("wake");
+        if needs_socket || needs_pipe || now >= self.endpoints.checked_at + 60_000 {
+            self.endpoints.checked_at = now;
+            let _ = fs::create_dir_all(&self.settings.run_dir);
+            state_files::prepare_run_directory(&self.settings);
+            if needs_socket {
+                self.endpoints.socket = control_socket::spawn_socket_listener(&self.settings, self.sender.clone());
+            }
+            if needs_pipe {
+                self.endpoints.pipe = control_socket::spawn_pipe_listener(&self.settings, self.sender.clone());
+            }
+            self.files.watch_and_retry_writes();
+        }
+    }
+}

@@ -1,0 +1,11 @@
+//! The monitors that the HA agent runs in addition to the failover core: alerts, the standby's readiness, and repairs that change no role.
+//! The entry point is [`AgentMonitors`].
+
+mod dispatch;
+pub mod drbd_resource;
+mod election;
+pub mod readiness;
+pub mod transitions;
+pub mod vote_counts;
+
+pub use dispatch::AgentMonitors;

@@ -1,0 +1,184 @@
+//! Counts the witnesses' replies for log messages and alerts. The core decides from the same replies, independently of this module. The
+//! main type is [`VoteCounter`].
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use takeover::{VoteTally, WitnessMask, WitnessReply, WitnessSet, WitnessVerb};
+
+use crate::alert::{AlertSeverity, raise_alert};
+use crate::log_message;
+use crate::settings::HaSettings;
+use crate::tick::{TickContext, claim_notification_slot};
+use crate::witness_client::{self, WitnessRequest, configured_witnesses};
+
+const SECONDS_PER_DAY: u64 = 86_400;
+/// How long a missing quorum is not reported, so that witnesses can restart.
+const QUORUM_LOSS_GRACE_SECS: u64 = 60;
+
+/// The witnesses' replies to one query so far.
+#[derive(Clone, Copy)]
+struct QueryReplies {
+    verb: WitnessVerb,
+    granted_by: WitnessMask,
+    refused_by: WitnessMask,
+    silent: WitnessMask,
+}
+
+/// Collects the replies to the core's pending queries, and remembers those to the last claim.
+#[derive(Default)]
+pub struct VoteCounter {
+    pending: BTreeMap<u64, QueryReplies>,
+    /// The last claim.
+    last_claim: Option<QueryReplies>,
+}
+
+/// How many witnesses granted and answered a query, out of how many, and the resulting tally.
+pub struct VoteCount {
+    pub granted: u32,
+    pub answered: u32,
+    pub total: u32,
+    pub tally: VoteTally,
+}
+
+impl QueryReplies {
+    /// Counts the replies of the witnesses in `witness_set`.
+    fn count(self, witness_set: WitnessSet, is_primary: bool) -> VoteCount {
+        let members = witness_set.members();
+        let size = |mask: WitnessMask| (mask & members).count_ones();
+        VoteCount {
+            granted: size(self.granted_by),
+            answered: size(self.granted_by | self.refused_by),
+            total: size(members),
+            tally: witness_set.tally(self.granted_by, self.refused_by, is_primary),
+        }
+    }
+}
+
+impl VoteCounter {
+    /// Starts to collect the replies to a query. At most 32 queries are kept.
+    pub fn register_query(&mut self, query_id: u64, verb: WitnessVerb) {
+        self.pending.entry(query_id).or_insert(QueryReplies { verb, granted_by: 0, refused_by: 0, silent: 0 });
+        while self.pending.len() > 32 {
+            self.pending.pop_first();
+        }
+    }
+
+    /// Records one witness's reply. Returns the verb and the count once every witness has answered or timed out, and `None` before that or
+    /// for an unknown query.
+    pub fn record_reply(
+        &mut self,
+        query_id: u64,
+        witness: u8,
+        reply: WitnessReply,
+        witness_set: WitnessSet,
+        is_primary: bool,
+    ) -> Option<(WitnessVerb, VoteCount)> {
+        let replies = self.pending.get_mut(&query_id)?;
+        let bit = WitnessMask::checked_shl(1, witness.into()).unwrap_or(0);
+        match reply {
+            WitnessReply::Answered { granted: true, .. } => replies.granted_by |= bit,
+            WitnessReply::Answered { .. } => replies.refused_by |= bit,
+            WitnessReply::Silent => replies.silent |= bit,
+        }
+        let replies = *replies;
+        if matches!(replies.verb, WitnessVerb::Claim | WitnessVerb::Hold) {
+            self.last_claim = Some(replies);
+        }
+        let all_replied = (replies.granted_by | replies.refused_by | replies.silent) & witness_set.members() == witness_set.members();
+        if all_replied {
+            self.pending.remove(&query_id);
+        }
+        all_replied.then(|| (replies.verb, replies.count(witness_set, is_primary)))
+    }
+
+    pub fn clear_last_claim(&mut self) {
+        self.last_claim = None;
+    }
+
+    /// Returns the count of the replies to the last claim so far, or `None` if there is none.
+    pub fn last_claim_count(&self, witness_set: WitnessSet, is_primary: bool) -> Option<VoteCount> {
+        self.last_claim.map(|claim| claim.count(witness_set, is_primary))
+    }
+}
+
+/// Records how many witnesses answer. Raises an alert when the active master has had no quorum for a minute, then once a day, and again
+/// when the quorum is back.
+pub fn report_witness_quorum(tick: &TickContext, count: &VoteCount) {
+    let VoteCount { answered, total, .. } = count;
+    tick.files.write_value("witnesses", &format!("{} {answered} {total}", tick.now));
+    let previous = tick.files.read_value("minority").unwrap_or_default();
+    if count.tally.quorate {
+        tick.files.remove("minority");
+        tick.files.remove("minority-grace");
+        tick.files.remove("told-minority");
+        if previous == "told" {
+            let message = format!("a majority of the witnesses answers again ({answered} of {total})");
+            raise_alert(AlertSeverity::Notice, "witnesses-back", &message);
+        }
+    } else if tick.observation.is_primary() {
+        if previous.is_empty() {
+            tick.files.write_value("minority", "once");
+            tick.files.write_value("minority-grace", &(tick.now + QUORUM_LOSS_GRACE_SECS).to_string());
+        }
+        if tick.files.active_timer("minority-grace", tick.now).is_some() {
+            return;
+        }
+        tick.files.update_value("minority", Some("told"));
+        if claim_notification_slot(&tick.settings.run_dir.join("told-minority"), tick.now, SECONDS_PER_DAY, "minority") {
+            let peer = &tick.settings.peer;
+            let message = format!(
+                "{answered} of {total} witnesses answer, no majority: clients are served, but if {peer} is lost now, this node freezes and reboots"
+            );
+            log_message(&format!("votes: {message}"));
+            raise_alert(AlertSeverity::Critical, "witnesses-lost", &format!("{message} (mfsctl status shows what to do)"));
+        }
+    }
+}
+
+/// Queries all witnesses concurrently for the holder of their vote. `-` stands for nobody, and `None` for a witness that does not answer.
+pub fn query_vote_holders(settings: &HaSettings, timeout: Duration) -> Vec<(SocketAddr, Option<String>)> {
+    let HaSettings { resource, node, witness_secret: secret, .. } = settings;
+    let request = &WitnessRequest { resource, node, secret, verb: WitnessVerb::Get, token: 0 };
+    std::thread::scope(|scope| {
+        let query_holder = move |witness| witness_client::query_vote_holder(witness, timeout, request);
+        let spawn_query = |witness| (witness, std::thread::Builder::new().spawn_scoped(scope, move || query_holder(witness)));
+        let queries: Vec<_> = configured_witnesses(settings).1.into_iter().map(spawn_query).collect();
+        queries
+            .into_iter()
+            .map(|(witness, queries)| (witness, queries.map_or_else(|_| query_holder(witness), |queries| queries.join().ok().flatten())))
+            .collect()
+    })
+}
+
+/// Counts the witnesses that answered in the result of [`query_vote_holders`], and tallies whether they form a quorum.
+pub fn count_answering_witnesses(settings: &HaSettings, holders: &[(SocketAddr, Option<String>)]) -> VoteCount {
+    let answering = holders.iter().enumerate().filter(|(_, (_, holder))| holder.is_some());
+    let answered_by = answering.filter_map(|(number, _)| WitnessMask::checked_shl(1, u32::try_from(number).ok()?)).sum();
+    QueryReplies { verb: WitnessVerb::Get, granted_by: answered_by, refused_by: 0, silent: 0 }
+        .count(configured_witnesses(settings).0, false)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_query_is_counted_only_when_all_witnesses_have_replied() {
+        let witness_set = WitnessSet { current: 0b111, ..WitnessSet::default() };
+        let mut counter = VoteCounter::default();
+        let granted = WitnessReply::Answered { granted: true, own_token: None, held_by_other: false, epoch: 0 };
+        counter.register_query(7, WitnessVerb::ReportInSync);
+        assert!(
+            counter.record_reply(7, 0, granted, witness_set, true).is_none()
+                && counter.record_reply(7, 1, WitnessReply::Silent, witness_set, true).is_none()
+        );
+        let (_, count) = counter.record_reply(7, 2, WitnessReply::Silent, witness_set, true).unwrap();
+        assert_eq!((count.answered, count.total, count.tally.quorate), (1, 3, false));
+        counter.register_query(8, WitnessVerb::Claim);
+        assert!(counter.record_reply(8, 1, granted, witness_set, true).is_none());
+        assert_eq!(counter.last_claim_count(witness_set, true).unwrap().granted, 1);
+        assert!(counter.record_reply(9, 1, granted, witness_set, true).is_none(), "nobody asked that");
+    }
+}

@@ -1,0 +1,189 @@
+//! Starts mfsmaster and waits while it loads the metadata. The entry point is [`start_master`].
+//!
+//! Loading may take any time. The wait ends when mfsmaster listens, exits or stops making progress, or when the start is cancelled.
+
+use std::fs::{self, File};
+use std::io::Read;
+use std::process::Command;
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::context::{StepContext, UptimeStopwatch};
+use super::{master_stop, master_unit};
+use crate::machine::ActivityMonitor;
+use crate::settings::{HaSettings, REFUSED_CHANGES_FILE};
+use crate::start::{refused, release};
+use crate::subprocess::ProgramError;
+use crate::{files, start, subprocess};
+
+const HUGE_PAGES_SETTING: &str = "kernel/mm/transparent_hugepage/enabled";
+const CANCELLED_MESSAGE: &str = "promote: no longer requested";
+/// How long the diagnosis of a failed start may take on the volume.
+const VOLUME_ACCESS_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Starts mfsmaster and waits until it listens, with transparent huge pages enabled meanwhile.
+///
+/// mfsmaster loads its metadata up to a fifth faster in huge pages, but does not request them. So the mode `madvise` is changed to `always`
+/// until it has started. The mode `never` is left alone, because somebody chose it on purpose.
+pub fn start_master(context: &StepContext) -> Result<(), String> {
+    let (settings, setting) = (&context.settings, context.settings.sys.join(HUGE_PAGES_SETTING));
+    if files::read_first_line(&setting).is_some_and(|value| value.contains("[madvise]"))
+        && File::create(settings.run_dir.join("huge-pages")).is_ok()
+    {
+        let _ = fs::write(setting, "always\n");
+    }
+    let result = start_and_wait_for_load(context);
+    restore_huge_pages_setting(settings);
+    result
+}
+
+/// Sets transparent huge pages back to `madvise` if [`start_master`] has changed them.
+pub fn restore_huge_pages_setting(settings: &HaSettings) {
+    let marker = settings.run_dir.join("huge-pages");
+    if marker.exists() && fs::write(settings.sys.join(HUGE_PAGES_SETTING), "madvise\n").is_ok() {
+        let _ = files::remove_if_exists(&marker);
+    }
+}
+
+/// Starts mfsmaster's unit unless it is already serving, and waits until it listens. Stops an mfsmaster that runs outside the unit first,
+/// and starts again after a failure that correcting the changelogs has resolved.
+fn start_and_wait_for_load(context: &StepContext) -> Result<(), String> {
+    // `None` means that nothing listens, or that systemd does not answer. In the second case the listener may be the unit's own process.
+    match context.is_master_port_listening().then(|| master_unit::query_active_state(context)).flatten().as_deref() {
+        Some("active") => {
+            let context = context.clone();
+            subprocess::spawn_detached(move || record_start_by_earlier_version(&context));
+        }
+        state => {
+            if state.is_some() {
+                master_stop::stop_master_outside_unit(context)?;
+            }
+            let _reading = prefetch_metadata(context);
+            start_master_unit(context)?;
+            while !wait_until_loaded(context)? {
+                prepare_start_retry(context)?;
+                start_master_unit(context)?;
+            }
+        }
+    }
+    let refusal_record = context.settings.agent_directory().join(REFUSED_CHANGES_FILE);
+    subprocess::run_in_thread_with_timeout(Duration::from_secs(5), move || files::remove_if_exists(&refusal_record));
+    context.log_promotion("mfsmaster listens");
+    Ok(())
+}
+
+/// Reads the metadata file into the page cache in the background, so that a slow disk works while the changelogs are still being checked.
+/// Dropping the returned guard stops the read, because an open file keeps the volume busy.
+fn prefetch_metadata(context: &StepContext) -> Arc<()> {
+    let guard = Arc::new(());
+    let (weak_guard, data) = (Arc::downgrade(&guard), context.settings.data_path.clone());
+    subprocess::spawn_detached(move || {
+        let is_non_empty = |file: &File| file.metadata().is_ok_and(|meta| meta.len() > 0);
+        let mut files = ["metadata.mfs", "metadata.mfs.back"].into_iter().filter_map(|name| File::open(data.join(name)).ok());
+        let Some(mut file) = files.find(is_non_empty) else { return };
+        let mut buffer = vec![0; 128 << 10];
+        while weak_guard.strong_count() > 0 && file.read(&mut buffer).is_ok_and(|count| count > 0) {}
+    });
+    guard
+}
+
+/// Starts mfsmaster's unit, which first checks the metadata. A demotion needs this step's lock, so the wait ends as soon as one begins; it then
+/// stops the unit, and the check with it.
+fn start_master_unit(context: &StepContext) -> Result<(), String> {
+    if context.is_cancelled() {
+        return Err(CANCELLED_MESSAGE.to_owned());
+    }
+    // Checking gigabytes of changes takes many minutes, so it is waited for like the loading.
+    let is_checking = || master_unit::query_active_state(context).as_deref() == Some("activating");
+    let start = || {
+        master_unit::start_unless_cancelled(context)
+            .or_else(|output| if context.is_cancelled() || is_checking() { Ok(()) } else { Err(output) })
+    };
+    // A unit that has failed may need `reset-failed`. Trying the start first is cheaper than querying the unit's state.
+    let reset_failed_state = || {
+        read_start_refusal(context).is_none()
+            && master_unit::query_active_state_with_retry(context).is_some()
+            && master_unit::run_systemctl(context, 30, &["reset-failed"]).is_ok()
+    };
+    let started = start().or_else(|output| if reset_failed_state() { start() } else { Err(output) });
+    started.map_err(|output| {
+        read_start_refusal(context).unwrap_or_else(|| format!("systemctl start {}: {output}", context.settings.master_unit))
+    })
+}
+
+/// Returns the reason with which the metadata check has refused the start, if it has. Only the first line of a fault is shown, and
+/// systemd's own first line explains nothing.
+fn read_start_refusal(context: &StepContext) -> Option<String> {
+    context.state_files().read_value("refused").map(|reason| format!("mfsmaster not started: {reason}"))
+}
+
+/// Waits until mfsmaster listens. Returns false if it has exited instead.
+///
+/// # Errors
+/// The start was cancelled, or mfsmaster made no progress for `loading_wait` seconds.
+fn wait_until_loaded(context: &StepContext) -> Result<bool, String> {
+    let (stopwatch, mut second_timer, mut activity_timer) = (UptimeStopwatch::start(), UptimeStopwatch::start(), UptimeStopwatch::start());
+    let (mut machine, mut activity, idle_timeout) = (context.machine(), None, context.settings.loading_timeout);
+    while !context.is_master_port_listening() {
+        if context.is_cancelled() {
+            return Err(CANCELLED_MESSAGE.to_owned());
+        }
+        stopwatch.sleep_before_next_poll();
+        if !second_timer.restart_if_elapsed(1) {
+            continue;
+        }
+        context.extend_restart_pause(60);
+        let is_running = machine.find_master_pid().is_some();
+        if !is_running && master_unit::query_active_state_with_retry(context).is_none_or(|state| master_unit::is_stopped_state(&state)) {
+            return Ok(false);
+        }
+        let activity = activity.get_or_insert_with(|| {
+            ActivityMonitor::start(
+                &context.settings,
+                Some(if is_running { 0 } else { master_unit::query_start_check_pid(context).unwrap_or(0) }),
+            )
+        });
+        if activity_timer.restart_if_elapsed(5) && !activity.was_active_within(idle_timeout) {
+            return Err(format!("mfsmaster hangs while loading the metadata: no activity for {idle_timeout} s"));
+        }
+    }
+    Ok(true)
+}
+
+/// Diagnoses an exit of mfsmaster during loading from its journal, and corrects the changelogs if that helps. Returns an error if another
+/// start would fail in the same way.
+fn prepare_start_retry(context: &StepContext) -> Result<(), String> {
+    if let Some(reason) = read_start_refusal(context) {
+        return Err(reason);
+    }
+    let (settings, unit) = (Arc::clone(&context.settings), &context.settings.master_unit);
+    let mut journalctl = Command::new("journalctl");
+    journalctl.args(["-q", "--no-pager", "-o", "cat", "--since=-1min", "-u", unit]);
+    let said = match subprocess::run_cancellable(Duration::from_secs(10), &mut journalctl, || false) {
+        Ok(output) => output,
+        // journalctl begins a complaint about its own arguments with its name.
+        Err(ProgramError::Failed { output }) if !output.starts_with("journalctl") => output,
+        // One that failed without a word has told nothing of mfsmaster.
+        Err(_) => String::new(),
+    };
+    let (reason, can_retry) =
+        subprocess::run_in_thread_with_timeout(VOLUME_ACCESS_TIMEOUT, move || refused::record_failed_start(&settings, &said))
+            .unwrap_or_default();
+    let reason = if reason.is_empty() { format!("see journalctl -u {unit}") } else { reason };
+    let reason = format!("mfsmaster stopped while loading the metadata: {reason}");
+    if !can_retry {
+        return Err(reason);
+    }
+    context.log_promotion(&format!("{reason}: one more start, with corrected changelogs"));
+    Ok(())
+}
+
+/// Writes the records of a start for the running mfsmaster if they are missing, which means that an earlier version of `mfs-ha` has started
+/// it.
+pub fn record_start_by_earlier_version(context: &StepContext) {
+    let settings = &context.settings;
+    if !settings.var_dir.join("served").exists() || !release::release_record_path(settings).exists() {
+        let program = settings.proc.join(master_unit::find_master_pid(context).unwrap_or(0).to_string()).join("exe");
+        start::record_running_master(settings, &program.to_string_lossy());
+    }
+}

@@ -1,0 +1,277 @@
+//! Sends requests to witnesses in the protocol of `mfs-witness`. The entry point is [`query_witness`].
+//!
+//! The shared secret authenticates both the request and the response, and is never sent.
+
+use std::collections::VecDeque;
+use std::io::{BufRead, BufReader, Write};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
+use std::path::Path;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use moosefs::metadata::sha256_hex;
+use sha2::{Digest, Sha256};
+use takeover::{VoteToken, WitnessMask, WitnessReply, WitnessSet, WitnessVerb};
+
+use crate::machine::uptime_ms;
+use crate::settings::HaSettings;
+use crate::{files, log_message};
+
+/// Stands for a witness whose address is invalid. Nothing can listen on port 0.
+const NO_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
+/// No witness sends more than this.
+const MAX_RESPONSE_BYTES: u64 = 4096;
+
+/// Maps between the failover core's numeric tokens and the text that witnesses keep, `BOOT.UPTIME.RANDOM`.
+///
+/// The uptime lets a witness tell which claim of a boot is newer, so that a request that a slow network delivers late does not replace it.
+#[derive(Default)]
+pub struct TokenRegistry(Mutex<TokenCache>);
+
+/// The most recently used pairs of a numeric token and its text.
+#[derive(Default)]
+struct TokenCache {
+    /// The pairs, with the most recently used one last.
+    entries: VecDeque<(VoteToken, String)>,
+    /// The uptime in the newest token, in hundredths of a second.
+    newest_uptime: u64,
+}
+
+/// No more tokens than these are ever in use.
+const MAX_CACHED_TOKENS: usize = 64;
+
+impl TokenCache {
+    /// Returns the first pair that matches `predicate`, and marks it as the most recently used.
+    fn find_and_touch(&mut self, predicate: impl Fn(&(VoteToken, String)) -> bool) -> Option<(VoteToken, String)> {
+        let found = self.entries.iter().position(predicate).and_then(|at| self.entries.remove(at))?;
+        self.entries.push_back(found.clone());
+        Some(found)
+    }
+
+    /// Adds a pair, and evicts the least recently used one if the cache is full.
+    fn insert(&mut self, number: VoteToken, text: &str) {
+        self.entries.push_back((number, text.to_owned()));
+        if self.entries.len() > MAX_CACHED_TOKENS {
+            self.entries.pop_front();
+        }
+    }
+}
+
+impl TokenRegistry {
+    fn lock_cache(&self) -> MutexGuard<'_, TokenCache> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the numeric token for a token's text. An unknown text gets a number from its hash.
+    pub fn number_for(&self, text: &str) -> VoteToken {
+        let mut known = self.lock_cache();
+        if let Some((number, _)) = known.find_and_touch(|(_, known)| known == text) {
+            return number;
+        }
+        let number = Sha256::digest(text).iter().take(8).fold(0, |number, byte| number << 8 | u64::from(*byte));
+        known.insert(number, text);
+        number
+    }
+
+    /// Returns the text of a numeric token. An unknown number gets a new text with the current uptime, which is later than that of all
+    /// earlier ones.
+    pub fn text_for(&self, number: VoteToken) -> String {
+        let mut known = self.lock_cache();
+        if let Some((_, text)) = known.find_and_touch(|(known, _)| *known == number) {
+            return text;
+        }
+        let random = |name: &str| {
+            let line = files::read_first_line(&Path::new("/proc/sys/kernel/random").join(name)).unwrap_or_default();
+            line.split('-').next().unwrap_or_default().to_owned()
+        };
+        known.newest_uptime = (uptime_ms() / 10).max(known.newest_uptime + 1);
+        let text = format!("{}.{}.{}", random("boot_id"), known.newest_uptime, random("uuid"));
+        known.insert(number, &text);
+        text
+    }
+}
+
+/// A request to a witness, with the secret that authenticates it.
+pub struct WitnessRequest<'a> {
+    pub resource: &'a str,
+    pub node: &'a str,
+    pub secret: &'a str,
+    pub verb: WitnessVerb,
+    pub token: VoteToken,
+}
+
+/// Sends one request to a witness. Returns [`WitnessReply::Silent`] on a timeout, or if the reply is not authenticated.
+pub fn query_witness(address: SocketAddr, timeout: Duration, request: &WitnessRequest, tokens: &TokenRegistry) -> WitnessReply {
+    query_witness_if_needed(|| true, address, timeout, request, tokens)
+}
+
+/// Like [`query_witness`], but sends nothing and returns [`WitnessReply::Silent`] if `is_still_needed` returns false once the connection is
+/// established.
+pub fn query_witness_if_needed(
+    is_still_needed: impl Fn() -> bool,
+    address: SocketAddr,
+    timeout: Duration,
+    request: &WitnessRequest,
+    tokens: &TokenRegistry,
+) -> WitnessReply {
+    let verb = wire_verb(request.verb);
+    let token = if verb == "get" { NO_TOKEN.to_owned() } else { tokens.text_for(request.token) };
+    let Some([verdict, holder, held_token]) = exchange_messages_if_needed(&is_still_needed, address, timeout, request, verb, &token) else {
+        return WitnessReply::Silent;
+    };
+    let (is_ours, is_free) = (holder == request.node, holder == NO_HOLDER);
+    WitnessReply::Answered {
+        granted: verdict == "yes",
+        own_token: is_ours.then(|| tokens.number_for(&held_token)),
+        held_by_other: !is_ours && !is_free,
+        epoch: 0,
+    }
+}
+
+/// The token of a request that refers to no claim.
+const NO_TOKEN: &str = "0";
+const NO_HOLDER: &str = "-";
+
+/// Returns the node that holds a witness's vote, or `-` if nobody does. Returns `None` if the witness gives no authenticated response.
+pub fn query_vote_holder(address: SocketAddr, timeout: Duration, request: &WitnessRequest) -> Option<String> {
+    exchange_messages(address, timeout, request, "get", NO_TOKEN).map(|[_, holder, _]| holder)
+}
+
+/// Asks a witness to delete its vote if the holder is neither this node nor `peer`. The caller must be in sync with its peer, so that
+/// nobody needs that vote.
+pub fn clear_vote_of_former_master(address: SocketAddr, timeout: Duration, request: &WitnessRequest, peer: &str) {
+    let Some(holder) = query_vote_holder(address, timeout, request).filter(|holder| holder != NO_HOLDER) else { return };
+    if holder != request.node
+        && holder != peer
+        && exchange_messages(address, timeout, request, "forget", NO_TOKEN).is_some_and(|[verdict, ..]| verdict == "yes")
+    {
+        log_message(&format!("votes of {holder}, which is no master any more, were deleted (1)"));
+    }
+}
+
+/// Asks the witness on a chunkserver which of these newly created `chunks` it has. Returns `None` if it does not answer or cannot tell.
+pub fn query_new_chunks(address: SocketAddr, timeout: Duration, request: &WitnessRequest, chunks: &[u64]) -> Option<Vec<u64>> {
+    let names: Vec<String> = chunks.iter().map(|chunk| format!("{chunk:016X}")).collect();
+    let [verdict, _, listed] = exchange_messages(address, timeout, request, "chunks", &names.join("."))?;
+    (verdict == "yes").then(|| listed.split('.').filter(|name| *name != "-").map(|name| u64::from_str_radix(name, 16).ok()).collect())?
+}
+
+/// Sends `verb` and `token` to a witness, and returns the fields of its response: `yes` or `no`, the holder, and the token. Returns `None`
+/// on a timeout, or if the response is not authenticated.
+fn exchange_messages(address: SocketAddr, timeout: Duration, request: &WitnessRequest, verb: &str, token: &str) -> Option<[String; 3]> {
+    exchange_messages_if_needed(&|| true, address, timeout, request, verb, token)
+}
+
+/// Like [`exchange_messages`], but sends nothing and returns `None` if `is_still_needed` returns false after the nonce has arrived.
+/// `timeout` covers the whole exchange.
+fn exchange_messages_if_needed(
+    is_still_needed: &dyn Fn() -> bool,
+    address: SocketAddr,
+    timeout: Duration,
+    request: &WitnessRequest,
+    verb: &str,
+    token: &str,
+) -> Option<[String; 3]> {
+    let deadline = Instant::now() + timeout;
+    let time_left = || deadline.checked_duration_since(Instant::now()).filter(|time_left| !time_left.is_zero());
+    let stream = TcpStream::connect_timeout(&address, time_left()?).ok()?;
+    stream.set_nodelay(true).ok()?;
+    let mut reader = BufReader::new(std::io::Read::take(stream.try_clone().ok()?, MAX_RESPONSE_BYTES));
+    let mut line = || -> Option<String> {
+        stream.set_read_timeout(Some(time_left()?)).ok()?;
+        let mut line = String::new();
+        reader.read_line(&mut line).ok()?;
+        line.strip_suffix('\n').map(str::to_owned)
+    };
+    let nonce = line().filter(|_| is_still_needed())?;
+    let WitnessRequest { resource, node, secret, .. } = request;
+    let signed_text = format!("{nonce}|{verb}|{resource}|{node}|{token}");
+    let sealed = compute_seal(secret, &signed_text);
+    stream.set_write_timeout(Some(time_left()?)).ok()?;
+    (&stream).write_all(format!("{verb} {resource} {node} {token} {sealed}\n").as_bytes()).ok()?;
+    let response = line()?;
+    let [verdict, holder, held_token, sealed] = response.split(' ').collect::<Vec<_>>()[..] else { return None };
+    let is_authentic = sealed == compute_seal(secret, &format!("{signed_text}|{verdict}|{holder}|{held_token}"));
+    is_authentic.then(|| [verdict, holder, held_token].map(str::to_owned))
+}
+
+/// Returns the protocol's verb for a verb of the failover core. Those that real witnesses do not know are sent as `get` or `claim`.
+fn wire_verb(verb: WitnessVerb) -> &'static str {
+    match verb {
+        WitnessVerb::Get | WitnessVerb::ReportInSync | WitnessVerb::ReportEpoch => "get",
+        WitnessVerb::Claim | WitnessVerb::Hold => "claim",
+        WitnessVerb::Release => "release",
+        WitnessVerb::Seize => "seize",
+    }
+}
+
+/// Returns the hash that authenticates `text` with the shared `secret`: the SHA-256 of `SECRET|TEXT|SECRET` and a newline, in hex.
+pub fn compute_seal(secret: &str, text: &str) -> String {
+    sha256_hex(format!("{secret}|{text}|{secret}\n").as_bytes())
+}
+
+/// Returns the sets of witnesses that each need a majority, and the address of each witness by its number. The settings separate several
+/// earlier sets with `;`.
+pub fn configured_witnesses(settings: &HaSettings) -> (WitnessSet, Vec<SocketAddr>) {
+    let mut all: Vec<(String, SocketAddr)> = Vec::new();
+    let mut parse_set = |names: &str| {
+        names.split_whitespace().filter(|name| *name != "none").fold(0, |parse_set, name| {
+            // An entry that is no address is a witness that never answers. Leaving it out would lower the quorum.
+            let witness = name.parse::<IpAddr>().map_or(NO_ADDRESS, |address| SocketAddr::new(address, settings.witness_port));
+            let is_same = |(known_name, known): &(String, SocketAddr)| *known == witness && (witness != NO_ADDRESS || known_name == name);
+            let number = all.iter().position(is_same).unwrap_or_else(|| {
+                all.push((name.to_owned(), witness));
+                all.len() - 1
+            });
+            parse_set | u32::try_from(number).ok().and_then(|number| WitnessMask::checked_shl(1, number)).unwrap_or(0)
+        })
+    };
+    let now = parse_set(&settings.witnesses.join(" "));
+    let earlier = settings.earlier_witnesses.as_ref().map(|words| words.join(" "));
+    let mut earlier = earlier.iter().flat_map(|lists| lists.split(';')).map(parse_set);
+    // This leaks a few bytes, and only if an interrupted change of the witnesses is followed by another.
+    let lists = WitnessSet { current: now, previous: earlier.next(), older: earlier.collect::<Vec<_>>().leak() };
+    (lists, all.into_iter().map(|(_, address)| address).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_earlier_list_needs_its_own_majority() {
+        let lists = |earlier: &str| {
+            let text = format!("NODE=m1 PEER=m2 VIP=10.0.0.9 WITNESSES='10.0.0.1 10.0.0.2' EARLIER='{earlier}'");
+            let lists = configured_witnesses(&HaSettings::parse(&text).unwrap()).0;
+            [lists.current].into_iter().chain(lists.previous).chain(lists.older.iter().copied()).collect::<Vec<_>>()
+        };
+        assert_eq!((lists(""), lists("none")), (vec![0b11], vec![0b11, 0]));
+        assert_eq!(lists("10.0.0.2 10.0.0.3; 10.0.0.4;10.0.0.1; none"), [0b11, 0b110, 0b1000, 0b1, 0]);
+    }
+
+    #[test]
+    fn a_witness_with_an_invalid_address_still_counts_for_the_quorum() {
+        let settings = HaSettings::parse("NODE=m1 PEER=m2 VIP=10.0.0.9 WITNESSES='10.0.0.1 10.0.0.x 10.0.0.y'").unwrap();
+        assert_eq!(configured_witnesses(&settings).0.current, 0b111);
+    }
+
+    /// This order lets a witness recognise a claim that arrives late.
+    #[test]
+    fn token_uptime_increases_within_a_boot() {
+        let tokens = TokenRegistry::default();
+        let [older, newer] = [8, 7].map(|token| tokens.text_for(token).split('.').map(str::to_owned).collect::<Vec<_>>());
+        assert!(older.len() == 3 && older[0] == newer[0] && older[0].len() == 8, "{older:?} {newer:?}");
+        assert!(older[1].parse::<u64>().unwrap() < newer[1].parse().unwrap(), "{older:?} {newer:?}");
+    }
+
+    #[test]
+    fn token_text_and_number_stay_paired() {
+        let tokens = TokenRegistry::default();
+        let earlier = "4a3f5b0e.5512.9a433a1a";
+        let number = tokens.number_for(earlier);
+        assert_eq!((tokens.text_for(number), tokens.number_for(earlier)), (earlier.to_owned(), number));
+        let made = tokens.text_for(255);
+        (0..2 * MAX_CACHED_TOKENS as u64).for_each(|other| drop((tokens.text_for(1000 + other), tokens.number_for(&made))));
+        assert_eq!((tokens.number_for(&made), tokens.text_for(255)), (255, made), "one in use is not forgotten");
+    }
+}

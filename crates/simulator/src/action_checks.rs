@@ -1,0 +1,306 @@
+//! Checks each call of the failover core for mistakes that clients would not notice yet: actions at the wrong time, and missing actions
+//! that were due at once. The entry points are [`Simulation::check_action`] and [`Simulation::check_required_actions`].
+
+use takeover::{
+    CoreAction, CoreEvent, DrbdDiskState, DrbdLinkState, DrbdRole, FailoverStep, FaultCause, Millis, NodeObservation, OperatorCommand,
+    PersistentState, RequestedRole, StatusEvent, WitnessVerb,
+};
+
+use crate::keepalived::VrrpState;
+use crate::violations::ViolationKind;
+use crate::{MACHINE_NAMES, Simulation};
+
+/// What a master has done and received since its HA agent started. Times are uptimes.
+#[derive(Default)]
+pub struct ActionHistory {
+    /// The step of a promotion or demotion that is under way.
+    pub running_step: Option<FailoverStep>,
+    drbd_up_at: Option<Millis>,
+    /// When mfsmaster was last restarted in place.
+    master_restarted_at: Option<Millis>,
+    /// Whether the last step belongs to a restart of mfsmaster that an operator requested.
+    in_requested_restart: bool,
+    /// Until when the node must stay unhealthy, because mfsmaster has failed to start on it.
+    pub unhealthy_until: Millis,
+    /// When keepalived started, while nobody has been elected yet.
+    undecided_since: Option<Millis>,
+    /// When the node was last elected and reported that it serves.
+    pub last_served_at: Option<Millis>,
+    /// While DRBD waits for an answer: how much of that wait the core has seen in ticks, and when the wait began.
+    pub pending_fence: Option<(Millis, Millis)>,
+    /// Whether a witness has refused a request since the last fence request.
+    witness_refused: bool,
+    /// Whether the node has claimed votes since the last fence request, and not released them.
+    has_unreleased_claim: bool,
+    was_in_sync: bool,
+    reconnected_at: Option<Millis>,
+}
+
+/// One call of the failover core: its inputs, and its state before the call.
+pub struct CoreCall {
+    pub event: CoreEvent,
+    pub observed: NodeObservation,
+    pub persistent: PersistentState,
+    pub requested_role: RequestedRole,
+    pub paused: bool,
+    /// Whether the last step belonged to a requested restart of mfsmaster.
+    in_requested_restart: bool,
+}
+
+impl Simulation {
+    /// Updates a master's history with the event that its core is about to receive, and returns the state before that call.
+    pub fn record_core_call(&mut self, node: usize, event: CoreEvent) -> CoreCall {
+        let (now, observed) = (self.uptime(node), self.observe(node));
+        let master = &mut self.nodes[node];
+        let (core, history) = (&master.core, &mut master.history);
+        match event {
+            CoreEvent::StepFinished { step, succeeded } if history.running_step == Some(step) => {
+                history.running_step = None;
+                if step == FailoverStep::StartMaster && !succeeded && !history.in_requested_restart {
+                    history.unhealthy_until = now + 20_000;
+                }
+            }
+            CoreEvent::Operator(OperatorCommand::ClearStayDown | OperatorCommand::SeizeVotes | OperatorCommand::ForceWithoutWitnesses) => {
+                history.unhealthy_until = 0
+            }
+            CoreEvent::RoleRequested(requested_role) => {
+                let is_startup = requested_role == RequestedRole::Backup
+                    && matches!(core.runtime.requested_role, RequestedRole::Stop | RequestedRole::Undecided);
+                history.undecided_since = is_startup.then_some(now);
+            }
+            CoreEvent::FenceRequested => {
+                (history.pending_fence, history.witness_refused, history.has_unreleased_claim) = (Some((0, now)), false, false)
+            }
+            CoreEvent::Tick => history.pending_fence.iter_mut().for_each(|(waited, _)| *waited += 1_000),
+            CoreEvent::WitnessReplied { reply: takeover::WitnessReply::Answered { granted: false, .. }, .. } => {
+                history.witness_refused = true
+            }
+            _ => {}
+        }
+        let paused = now < core.runtime.hold_until.max(core.runtime.restarting_until);
+        CoreCall {
+            event,
+            observed,
+            persistent: core.persistent.clone(),
+            requested_role: core.runtime.requested_role,
+            paused,
+            in_requested_restart: history.in_requested_restart,
+        }
+    }
+
+    /// Records a violation if `action` is not allowed now or comes too often, and adds it to the master's history.
+    pub fn check_action(&mut self, node: usize, call: &CoreCall, action: &CoreAction) {
+        if self.is_action_forbidden(node, call, action) {
+            let description =
+                if let CoreAction::QueryWitness { verb, .. } = action { format!("asks {verb:?}") } else { format!("{action:?}") };
+            self.record_violation(ViolationKind::ForbiddenAction, &format!("{}: {description}", MACHINE_NAMES[node]));
+        }
+        self.check_action_rate(node, action);
+        let now = self.uptime(node);
+        let history = &mut self.nodes[node].history;
+        match *action {
+            CoreAction::RunStep(FailoverStep::DrbdUp) => history.drbd_up_at = Some(now),
+            CoreAction::RunStep(FailoverStep::DrbdDown) => history.drbd_up_at = None,
+            CoreAction::RunStep(FailoverStep::ReconnectDrbd) => history.reconnected_at = Some(now),
+            CoreAction::RunStep(
+                step @ (FailoverStep::PromoteDrbd
+                | FailoverStep::MountVolume
+                | FailoverStep::StartMaster
+                | FailoverStep::StopMaster
+                | FailoverStep::UnmountVolume
+                | FailoverStep::DemoteDrbd),
+            ) => {
+                history.running_step = Some(step);
+                history.in_requested_restart = call.event == CoreEvent::Operator(OperatorCommand::RestartMaster)
+                    || (history.in_requested_restart && step == FailoverStep::StartMaster);
+            }
+            CoreAction::QueryWitness { verb: WitnessVerb::Claim, .. } => history.has_unreleased_claim = true,
+            CoreAction::QueryWitness { verb: WitnessVerb::Release, .. } => history.has_unreleased_claim = false,
+            CoreAction::Report(StatusEvent::MasterRestarting) => history.master_restarted_at = Some(now),
+            _ => {}
+        }
+    }
+
+    /// Returns whether the core must not emit `action` in the master's current state.
+    fn is_action_forbidden(&self, node: usize, call: &CoreCall, action: &CoreAction) -> bool {
+        let (master, observed, now) = (&self.nodes[node], call.observed, self.uptime(node));
+        let (history, persistent, requested_role) = (&master.history, &master.core.persistent, master.core.runtime.requested_role);
+        let paused = now < master.core.runtime.hold_until;
+        let has_resources = observed.is_primary() || observed.mounted || observed.master_running;
+        match *action {
+            CoreAction::QueryWitness { verb, token, .. } => match verb {
+                WitnessVerb::ReportInSync => !observed.is_in_sync(),
+                WitnessVerb::Release => persistent.held_votes == Some(token),
+                WitnessVerb::Seize => !persistent.votes_forced && call.event != CoreEvent::Operator(OperatorCommand::SeizeVotes),
+                WitnessVerb::Hold if persistent.votes_forced => true,
+                // Only a node that serves or is elected, or that has the only disk with the newest data, may claim votes.
+                WitnessVerb::Claim | WitnessVerb::Hold => {
+                    let needs_none = observed.has_up_to_date_peer()
+                        || (verb == WitnessVerb::Hold && observed.is_connected() && observed.master_listening);
+                    let has_newest =
+                        observed.has_diskless_peer() || (observed.disk == DrbdDiskState::Diskless && observed.is_peer_known_stale());
+                    history.pending_fence.is_none()
+                        && (needs_none || !(observed.is_primary() || requested_role == RequestedRole::Master || has_newest))
+                }
+                WitnessVerb::Get | WitnessVerb::ReportEpoch => false,
+            },
+            CoreAction::RunStep(FailoverStep::DrbdUp) => {
+                let comes_up = history.drbd_up_at.is_some_and(|at| now < at + 20_000);
+                master.drbd_up
+                    || master.taken_down
+                    || comes_up
+                    || (self.can_all_witnesses_answer(node) && self.do_witnesses_know_higher_epoch(node))
+            }
+            CoreAction::RunStep(FailoverStep::DrbdDown) => observed.is_primary() || history.running_step.is_some(),
+            CoreAction::RunStep(FailoverStep::ReconnectDrbd) => {
+                let pause = if master.reconnect_attempts >= Some(5) { 590_000 } else { 25_000 };
+                observed.link != DrbdLinkState::StandAlone
+                    || paused
+                    || master.taken_down
+                    || history.reconnected_at.is_some_and(|at| now < at + pause)
+            }
+            CoreAction::RunStep(FailoverStep::RestartKeepalived) => {
+                matches!(requested_role, RequestedRole::Master | RequestedRole::Backup)
+                    || paused
+                    || observed.is_primary()
+                    || !master.healthy
+            }
+            CoreAction::RunStep(FailoverStep::KillMaster) => !master.fence_pending && (master.hangs_since.is_none() || paused),
+            CoreAction::RunStep(FailoverStep::PromoteDrbd | FailoverStep::AddVip | FailoverStep::MountVolume)
+                if requested_role != RequestedRole::Master || persistent.stay_down =>
+            {
+                true
+            }
+            // DRBD would allow this and read from the peer, but the service would end with the next short loss of the connection.
+            CoreAction::RunStep(FailoverStep::PromoteDrbd | FailoverStep::MountVolume)
+                if master.session != 0 && matches!(master.disk, DrbdDiskState::Inconsistent | DrbdDiskState::Outdated) =>
+            {
+                true
+            }
+            CoreAction::RunStep(FailoverStep::PromoteDrbd) => {
+                observed.is_primary()
+                    || observed.disk == DrbdDiskState::Diskless
+                    || (observed.is_connected() && observed.peer_role == DrbdRole::Primary)
+            }
+            // Outside a promotion, the virtual IP is restored only on the rightful active master.
+            CoreAction::RunStep(FailoverStep::AddVip) if observed.master_listening => {
+                observed.has_vip || paused || (master.fence_pending && history.pending_fence.is_some()) || !master.core.has_right_to_serve()
+            }
+            CoreAction::RunStep(FailoverStep::AddVip) => {
+                !observed.is_primary() || history.running_step.is_some_and(|step| step != FailoverStep::StartMaster)
+            }
+            CoreAction::RunStep(FailoverStep::MountVolume) => {
+                observed.disk == DrbdDiskState::Diskless || !master.core.is_data_known_newest()
+            }
+            CoreAction::RunStep(FailoverStep::StartMaster) => observed.master_listening || !observed.mounted,
+            CoreAction::RunStep(FailoverStep::StopMaster) if call.event == CoreEvent::Operator(OperatorCommand::RestartMaster) => false,
+            CoreAction::RunStep(FailoverStep::StopMaster) => {
+                !has_resources || self.must_serve_until_commit == Some((node, self.fault_count)) || self.must_keep_serving(node, &observed)
+            }
+            CoreAction::RunStep(FailoverStep::RemoveVip) => {
+                (!has_resources && !observed.has_vip) || (call.paused && call.event == CoreEvent::Tick && master.core.has_right_to_serve())
+            }
+            CoreAction::RunStep(FailoverStep::FullResync) => {
+                self.current_witnesses().all(|witness| witness.vote.is_none_or(|(holder, _)| holder == node))
+            }
+            CoreAction::SelfFence(_) => {
+                // A machine that was stalled could not query the witnesses meanwhile.
+                let may_give_up = |(waited, since)| history.witness_refused || waited >= 9_000 || now >= since + 20_000;
+                !matches!(call.event, CoreEvent::StepFinished { succeeded: false, .. }) && !history.pending_fence.is_some_and(may_give_up)
+            }
+            // The votes that a failed claim has left with some witnesses would keep the peer from getting its majority.
+            CoreAction::AnswerFence(false) => {
+                history.has_unreleased_claim && persistent.held_votes.is_none() && !(observed.is_primary() && history.witness_refused)
+            }
+            CoreAction::SetHealthy(true) => {
+                let yields = self.must_yield == Some((node, self.fault_count)) && observed.peer_role != DrbdRole::Primary;
+                master.healthy || call.paused || now < history.unhealthy_until || yields
+            }
+            CoreAction::SetHealthy(false) => !master.healthy,
+            CoreAction::SetServing(serving) => serving == master.serving,
+            CoreAction::Report(event @ (StatusEvent::MasterRestarting | StatusEvent::FaultRaised(FaultCause::MasterExited))) => {
+                let sound = observed.disk == DrbdDiskState::UpToDate && observed.writable;
+                let restarted_recently = observed.has_up_to_date_peer() && history.master_restarted_at.is_some_and(|at| now < at + 600_000);
+                paused
+                    || requested_role != RequestedRole::Master
+                    || persistent.stay_down
+                    || (event == StatusEvent::MasterRestarting && (!sound || restarted_recently))
+            }
+            _ => false,
+        }
+    }
+
+    /// Returns whether a master that serves must not stop yet. Large metadata take minutes to load, so it has to await the end of an
+    /// election if nobody else could serve, or if keepalived has just started.
+    fn must_keep_serving(&self, node: usize, observed: &NodeObservation) -> bool {
+        let (master, now) = (&self.nodes[node], self.uptime(node));
+        let alone = !observed.is_connected()
+            && master.core.persistent.held_votes.is_some()
+            && self.holds_majority(node)
+            && self.can_all_witnesses_answer(node);
+        let just_served =
+            master.history.last_served_at.is_some_and(|at| now < at + 10_000) && master.core.runtime.requested_role != RequestedRole::Stop;
+        let undecided = master.history.undecided_since.is_some_and(|at| now < at + 6_000);
+        observed.master_listening
+            && !master.core.persistent.stay_down
+            && (undecided || (alone && just_served && master.healthy && master.vrrp != VrrpState::Off))
+    }
+
+    /// Records a violation if `actions` lack something that had to follow from this call at once.
+    pub fn check_required_actions(&mut self, node: usize, call: &CoreCall, actions: &[CoreAction]) {
+        let (master, now, CoreCall { event, observed, .. }) = (&self.nodes[node], self.uptime(node), call);
+        let (history, persistent, runtime) = (&master.history, &master.core.persistent, &master.core.runtime);
+        let runs_step = |step| actions.contains(&CoreAction::RunStep(step));
+        let is_observation = matches!(event, CoreEvent::Tick | CoreEvent::DrbdChanged);
+        let deposed = call.requested_role == RequestedRole::Master
+            && observed.master_listening
+            && !call.paused
+            && now >= runtime.keep_serving_until
+            && history.running_step.is_none();
+        let has_no_claim = match event {
+            CoreEvent::RoleRequested(RequestedRole::Fault) => {
+                observed.is_connected() || !master.healthy || !master.core.has_right_to_serve()
+            }
+            CoreEvent::RoleRequested(RequestedRole::Backup) => observed.is_connected() || persistent.held_votes.is_none(),
+            _ => false,
+        };
+        let stuck =
+            matches!(event, CoreEvent::StepFinished { step: FailoverStep::StopMaster | FailoverStep::UnmountVolume, succeeded: false })
+                && !call.in_requested_restart;
+        let restarts = call.in_requested_restart && *event == CoreEvent::StepFinished { step: FailoverStep::StopMaster, succeeded: true };
+        let answers_fence = actions.iter().any(|action| matches!(action, CoreAction::AnswerFence(_)));
+        let held_back = history.pending_fence.is_some() && !answers_fence && !history.in_requested_restart;
+        let requirements = [
+            (*persistent != call.persistent && !actions.contains(&CoreAction::PersistState), "does not write down its notes"),
+            (
+                is_observation
+                    && history.was_in_sync
+                    && observed.disk == DrbdDiskState::Diskless
+                    && !observed.is_peer_known_stale()
+                    && !persistent.data_outdated,
+                "does not note that its disk has failed",
+            ),
+            (deposed && has_no_claim && !runs_step(FailoverStep::StopMaster), "does not step down"),
+            (
+                held_back && runs_step(FailoverStep::StopMaster) && !runs_step(FailoverStep::KillMaster),
+                "keeps changes that DRBD holds back",
+            ),
+            (stuck && !actions.iter().any(|action| matches!(action, CoreAction::SelfFence(_))), "keeps the volume, and does not reboot"),
+            (restarts && !runs_step(FailoverStep::StartMaster), "does not start mfsmaster again"),
+            (
+                *event == CoreEvent::Operator(OperatorCommand::StayDown) && persistent.stay_down && master.healthy,
+                "is stopped on purpose, and can be elected",
+            ),
+        ];
+        let history = &mut self.nodes[node].history;
+        if is_observation {
+            history.was_in_sync = observed.is_in_sync();
+        }
+        if answers_fence {
+            history.pending_fence = None;
+        }
+        if let Some((_, description)) = requirements.iter().find(|(violated, _)| *violated) {
+            self.record_violation(ViolationKind::MissingAction, &format!("{} {description}", MACHINE_NAMES[node]));
+        }
+    }
+}

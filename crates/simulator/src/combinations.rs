@@ -1,0 +1,60 @@
+//! Prepared combinations of faults that random schedules would produce once in a hundred thousand runs, or never. The entry point is
+//! [`all_fault_combinations`].
+
+use crate::faults::FaultTarget::{Active, Master, Standby};
+use crate::faults::InjectedFault as F;
+
+/// A list of faults, each with its offset from the beginning and its duration, both in seconds.
+pub type FaultCombination = Vec<(f64, F, f64)>;
+
+/// Returns every prepared combination.
+pub fn all_fault_combinations() -> Vec<FaultCombination> {
+    let witnesses_off = || F::WitnessesOff(vec![0, 1, 2]);
+    vec![
+        // The master with the only good disk is off when the other one returns, whose disk failed while its agent was down.
+        vec![
+            (0.0, F::CleanShutdown(Standby), 1.0),
+            (5.0, F::AgentKilled(Active), 120.0),
+            (80.0, F::DiskFails(Active), 60.0),
+            (85.0, F::PowerLoss(Standby), 200.0),
+        ],
+        // The standby's disk fails while its agent is down, and the active master is cut off.
+        vec![(0.0, F::AgentKilled(Standby), 60.0), (40.0, F::DiskDetached(Standby), 15.0), (41.5, F::Isolated(Active), 90.0)],
+        // The votes arrive after the peer has reconnected, and then the disk fails.
+        vec![(0.0, F::SlowNetwork(1_330), 4.8), (7.3, F::DiskFails(Active), 28.0), (45.0, F::MastersPartitioned, 115.0)],
+        // The standby's disk fails while its peer is lost. That peer continues after reconnecting, and then loses power.
+        vec![(0.0, F::SlowNetwork(1_313), 4.9), (3.0, F::DiskDetached(Standby), 22.0), (6.2, F::PowerLoss(Active), 40.0)],
+        // Both disks are rolled back.
+        vec![(100.0, F::RolledBack(Master(0), 76_000, false), 90.0), (150.0, F::RolledBack(Master(1), 72_000, true), 16.0)],
+        // A disk is rolled back, and its master boots while the witnesses are down.
+        vec![(100.0, F::RolledBack(Master(1), 76_000, false), 20.0), (115.0, witnesses_off(), 200.0)],
+        // keepalived sees a fault on a master that serves alone: twice for a moment, and once for a long time.
+        vec![(0.0, F::PowerLoss(Standby), 100.0), (30.0, F::VrrpInterfaceDown(Active), 4.0), (60.0, F::VrrpInterfaceDown(Active), 4.0)],
+        vec![(0.0, F::PowerLoss(Standby), 150.0), (30.0, F::VrrpInterfaceDown(Active), 60.0)],
+        // The same happens while the witnesses are down too.
+        vec![(0.0, F::PowerLoss(Standby), 150.0), (20.0, witnesses_off(), 100.0), (80.0, F::VrrpInterfaceDown(Active), 4.0)],
+        // The masters receive each other's adverts again, and the one that cannot serve is elected.
+        vec![(0.0, F::MastersPartitioned, 100.0), (30.0, F::Outranked(Active), 3.0)],
+        vec![(0.0, F::MastersPartitioned, 150.0), (30.0, F::Outranked(Active), 60.0)],
+        // keepalived is restarted with another configuration on the active master.
+        vec![(0.0, F::Hold(Active), 1.0), (0.5, F::KeepalivedKilled(Active), 0.1)],
+        // The virtual IP is removed and mfsmaster exits, both during a hold.
+        vec![(0.0, F::Hold(Active), 30.0), (5.0, F::VipRemoved, 1.0), (10.0, F::MasterExits, 0.1)],
+        // The only running master is stopped on purpose.
+        vec![(0.0, F::PowerLoss(Standby), 100.0), (30.0, F::StayDown(Active), 30.0)],
+        // The service moves, mfsctl is killed, and the new master is lost.
+        vec![(0.0, F::SwitchoverInterrupted(true), 200.0), (90.0, F::PowerLoss(Active), 150.0)],
+        // A short partition during a switchover leaves the target behind: before its election, and during the demotion of the active
+        // master.
+        vec![(0.0, F::Switchover, 30.0), (0.1, F::MastersPartitioned, 3.0)],
+        vec![(0.0, F::Switchover, 30.0), (0.7, F::MastersPartitioned, 3.0)],
+        // The active master's adverts are lost for a long time.
+        vec![(0.0, F::AdvertsLost(Active), 200.0)],
+        // DRBD refuses the peer for a long time, partly during a hold.
+        vec![(0.0, F::ForeignData(Standby), 400.0), (40.0, F::Hold(Active), 40.0)],
+        // An operator forces a failover to a standby whose HA agent has just restarted.
+        vec![(0.0, F::ForcedFailover, 70.0), (3.7, F::AgentKilled(Standby), 6.2)],
+        // The machine is suspended while DRBD waits for the witnesses.
+        vec![(0.0, witnesses_off(), 16.0), (0.0, F::MastersPartitioned, 60.0), (4.0, F::Suspended(Active, false), 9.0)],
+    ]
+}

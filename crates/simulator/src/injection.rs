@@ -1,0 +1,486 @@
+//! Applies the beginning and the end of each fault, and simulates the operators. The entry points are [`Simulation::begin_fault`] and
+//! [`Simulation::end_fault`].
+
+use takeover::{CoreEvent, DrbdDiskState, DrbdLinkState, DrbdRole, Millis, OperatorCommand, RequestedRole, WitnessSet};
+
+use crate::drbd::SimulatedDisk;
+use crate::faults::{FaultTarget, InjectedFault, all_links_of_machine};
+use crate::keepalived::VrrpState;
+use crate::violations::ViolationKind;
+use crate::{
+    MACHINE_COUNT, MACHINE_NAMES, MASTER_COUNT, MasterEvent, ScheduledFault, Simulation, SimulationEvent, WITNESS_COUNT, log_timeline,
+};
+
+/// The state of an operator's switchover that is in progress.
+#[derive(Clone, Copy, Debug)]
+pub struct SimulatedSwitchover {
+    from: usize,
+    deadline: Millis,
+    /// The number of faults at the beginning, if the switchover began with a healthy pair. It must succeed unless another fault follows.
+    fault_count_if_healthy: Option<u32>,
+    /// Whether mfsctl survives to report the end of the switchover.
+    reports_end: bool,
+}
+
+impl Simulation {
+    /// Returns the index of the master that `target` denotes now.
+    fn resolve_target(&self, target: FaultTarget) -> usize {
+        let active = self.client.served_by.unwrap_or(0);
+        match target {
+            FaultTarget::Master(node) => node,
+            FaultTarget::Active => active,
+            FaultTarget::Standby => 1 - active,
+        }
+    }
+    /// Returns `fault` with its target replaced by a master's index, and with any partition expressed as cut links.
+    fn resolve_fault(&self, fault: &InjectedFault) -> InjectedFault {
+        let index_of = |target: &FaultTarget| self.resolve_target(*target);
+        let resolved = |target: &FaultTarget| FaultTarget::Master(index_of(target));
+        let others = |node: usize| (0..MACHINE_COUNT).filter(move |other| *other != node);
+        match fault {
+            InjectedFault::PowerLoss(target) => InjectedFault::PowerLoss(resolved(target)),
+            InjectedFault::Isolated(target) => InjectedFault::LinksCut(all_links_of_machine(index_of(target))),
+            InjectedFault::MastersPartitioned => InjectedFault::LinksCut(vec![(0, 1), (1, 0)]),
+            InjectedFault::OutgoingCut(target) => {
+                InjectedFault::LinksCut(others(index_of(target)).map(|other| (index_of(target), other)).collect())
+            }
+            InjectedFault::AdvertsLost(target) => InjectedFault::AdvertsLost(resolved(target)),
+            InjectedFault::DiskFails(target) => InjectedFault::DiskFails(resolved(target)),
+            InjectedFault::DiskDetached(target) => InjectedFault::DiskDetached(resolved(target)),
+            InjectedFault::DiskHangs(target) => InjectedFault::DiskHangs(resolved(target)),
+            InjectedFault::FileSystemShutdown(target) => InjectedFault::FileSystemShutdown(resolved(target)),
+            InjectedFault::Suspended(target, clock) => InjectedFault::Suspended(resolved(target), *clock),
+            InjectedFault::CannotStart(target) => InjectedFault::CannotStart(resolved(target)),
+            InjectedFault::SlowStart(target, by) => InjectedFault::SlowStart(resolved(target), *by),
+            InjectedFault::ForeignData(target) => InjectedFault::ForeignData(resolved(target)),
+            InjectedFault::AgentKilled(target) => InjectedFault::AgentKilled(resolved(target)),
+            InjectedFault::KeepalivedKilled(target) => InjectedFault::KeepalivedKilled(resolved(target)),
+            InjectedFault::KeepalivedStuck(target) => InjectedFault::KeepalivedStuck(resolved(target)),
+            InjectedFault::RolledBack(target, ago, whole) => InjectedFault::RolledBack(resolved(target), *ago, *whole),
+            InjectedFault::CleanShutdown(target) => InjectedFault::CleanShutdown(resolved(target)),
+            InjectedFault::Hold(target) => InjectedFault::Hold(resolved(target)),
+            InjectedFault::StayDown(target) => InjectedFault::StayDown(resolved(target)),
+            InjectedFault::VrrpInterfaceDown(target) => InjectedFault::VrrpInterfaceDown(resolved(target)),
+            InjectedFault::Outranked(target) => InjectedFault::Outranked(resolved(target)),
+            InjectedFault::DrbdTakenDown(target, whole) => InjectedFault::DrbdTakenDown(resolved(target), *whole),
+            other => other.clone(),
+        }
+    }
+    /// Passes an operator's command to a master's core, unless that machine is off or suspended.
+    fn send_operator_command(&mut self, node: usize, person: OperatorCommand) {
+        if self.nodes[node].powered_on && !self.nodes[node].suspended {
+            log_timeline!(self, "person", "{}: {person:?}", MACHINE_NAMES[node]);
+            self.send_to_core(node, CoreEvent::Operator(person));
+        }
+    }
+
+    /// Records the current time as that of the last beginning or end of a fault.
+    fn note_disturbance(&mut self, fault: &InjectedFault) {
+        self.last_fault_change_at = self.now;
+        if !matches!(fault, InjectedFault::VrrpInterfaceDown(_) | InjectedFault::Outranked(_) | InjectedFault::KeepalivedStuck(_)) {
+            self.last_disturbed_at = self.last_disturbed_at.max(self.now);
+        }
+    }
+
+    /// Injects the fault at `index` of the schedule, and updates whether the service may move.
+    pub fn begin_fault(&mut self, index: usize) {
+        self.has_failover_cause |= self.schedule[index].fault.can_justify_failover();
+        let fault = self.resolve_fault(&self.schedule[index].fault);
+        let duration = self.schedule[index].duration;
+        log_timeline!(self, "FAULT", "{fault:?} for {}.{:03} s", duration / 1_000, duration % 1_000);
+        self.schedule[index].fault = fault.clone();
+        let active = self.resolve_target(FaultTarget::Active);
+        self.may_move = self.has_failover_cause && (self.fault_count > 0 || !fault.is_tolerated_alone(active));
+        self.active_faults += 1;
+        self.fault_count += 1;
+        self.note_disturbance(&fault);
+        match fault {
+            InjectedFault::PowerLoss(FaultTarget::Master(node)) | InjectedFault::RolledBack(FaultTarget::Master(node), ..) => {
+                self.cut_power(node)
+            }
+            InjectedFault::ForcedFailover => {
+                let standby = 1 - active;
+                // An operator forces a failover only to a standby that had all data.
+                if self.is_green(standby) && self.is_green(active) {
+                    self.schedule_at(self.now + 10_000, SimulationEvent::ForceFailover(standby));
+                    if self.random.one_in(2) {
+                        self.add_fault(ScheduledFault {
+                            at: self.now,
+                            fault: InjectedFault::WitnessesOff((0..WITNESS_COUNT).collect()),
+                            duration,
+                        });
+                    }
+                }
+                self.schedule[index].fault = InjectedFault::PowerLoss(FaultTarget::Master(active));
+                self.cut_power(active);
+            }
+            InjectedFault::LinksCut(links) => {
+                links.iter().for_each(|&(from, to)| self.link_cuts[from][to] += 1);
+                for node in 0..MASTER_COUNT {
+                    let reaches_witness =
+                        (MASTER_COUNT..MACHINE_COUNT).any(|witness| self.can_reach(node, witness) && self.can_reach(witness, node));
+                    if !reaches_witness {
+                        self.outcome.record_contact_loss(self.now, node);
+                    }
+                }
+            }
+            InjectedFault::AdvertsLost(FaultTarget::Master(node)) => self.adverts_cut[node] += 1,
+            InjectedFault::SlowNetwork(delay) => self.extra_latency += delay,
+            InjectedFault::LostPackets(one_in) => self.packet_loss_one_in = one_in,
+            InjectedFault::SlowWitnesses(slow) => slow.iter().for_each(|&witness| self.witnesses[witness].slowdowns += 1),
+            InjectedFault::WitnessesOff(off) => off.iter().for_each(|&witness| {
+                let machine = &mut self.witnesses[witness];
+                (machine.powered_on, machine.boot_count) = (false, machine.boot_count + 1);
+            }),
+            InjectedFault::WitnessLosesDisk(witness) => {
+                let machine = &mut self.witnesses[witness];
+                (machine.powered_on, machine.boot_count) = (false, machine.boot_count + 1);
+                machine.lose_disk();
+            }
+            InjectedFault::DiskFails(FaultTarget::Master(node)) | InjectedFault::DiskDetached(FaultTarget::Master(node)) => {
+                self.outcome.record_disk_failure(self.now, node);
+                self.fail_disk(node);
+            }
+            InjectedFault::FileSystemShutdown(FaultTarget::Master(node)) => {
+                self.nodes[node].writable = false;
+                self.nodes[node].pending_write = None;
+            }
+            InjectedFault::DiskHangs(FaultTarget::Master(node)) => {
+                let machine = &mut self.nodes[node];
+                machine.disk_hangs = true;
+                machine.hangs_since = machine.master_running.then_some(self.now);
+            }
+            InjectedFault::Suspended(FaultTarget::Master(node), _) if self.nodes[node].powered_on => {
+                self.outcome.record_suspension(self.now, node);
+                self.expect_peer_to_serve(node, self.active_faults - 1);
+                self.nodes[node].suspended = true;
+            }
+            InjectedFault::MasterExits => self.end_mfsmaster(active),
+            InjectedFault::MasterHangs(sleeps) if self.nodes[active].master_listening => {
+                (self.nodes[active].hangs_since, self.nodes[active].master_sleeps) = (Some(self.now), sleeps);
+            }
+            InjectedFault::CannotStart(FaultTarget::Master(node)) => self.nodes[node].start_blockers += 1,
+            InjectedFault::SlowStart(FaultTarget::Master(node), by) => self.nodes[node].extra_start_time += by,
+            InjectedFault::ForeignData(FaultTarget::Master(node)) => {
+                self.stop_drbd(node);
+                let disk = &mut self.nodes[node].backing_disk;
+                *disk = SimulatedDisk { current_uuid: self.random.next_u64(), epoch: disk.epoch, ..SimulatedDisk::blank() };
+                self.start_drbd(node);
+            }
+            InjectedFault::AgentKilled(FaultTarget::Master(node)) => self.kill_agent(node),
+            InjectedFault::KeepalivedKilled(FaultTarget::Master(node)) if self.nodes[node].powered_on => self.kill_keepalived(node),
+            InjectedFault::KeepalivedStuck(FaultTarget::Master(node)) | InjectedFault::VrrpInterfaceDown(FaultTarget::Master(node)) => {
+                self.nodes[node].keepalived_stuck = true;
+                self.apply_health_check(node);
+            }
+            InjectedFault::Outranked(FaultTarget::Master(node)) => {
+                for after in (0..duration).step_by(1_000) {
+                    self.schedule_on_master(node, after, MasterEvent::AdvertReceived { priority: 255 });
+                }
+            }
+            // An operator does this only to a healthy cluster.
+            InjectedFault::DrbdTakenDown(FaultTarget::Master(node), take_down) if self.active_faults == 1 && self.is_cluster_healthy() => {
+                self.stop_drbd(node);
+                if !take_down {
+                    self.start_drbd(node);
+                    self.nodes[node].link = DrbdLinkState::StandAlone;
+                }
+                self.nodes[node].taken_down = true;
+            }
+            InjectedFault::VipRemoved => self.nodes[active].has_vip = false,
+            InjectedFault::VipDuplicated => self.nodes[1 - active].has_vip = true,
+            InjectedFault::CleanShutdown(FaultTarget::Master(node)) => self.begin_clean_shutdown(node),
+            InjectedFault::SwitchoverInterrupted(false) => self.send_operator_command(active, OperatorCommand::BeginSwitchover(duration)),
+            InjectedFault::Switchover | InjectedFault::SwitchoverInterrupted(true) => {
+                let machine = &self.nodes[active];
+                let is_healthy_pair = self.is_green(0)
+                    && self.is_green(1)
+                    && self.active_faults == 1
+                    && machine.master_listening
+                    && !machine.core.is_paused();
+                let (before, can_switch_over) =
+                    (machine.core.runtime.yield_until, self.observe(active).is_in_sync() && machine.role == DrbdRole::Primary);
+                self.send_operator_command(active, OperatorCommand::BeginSwitchover(duration));
+                if !can_switch_over && self.nodes[active].core.runtime.yield_until > before {
+                    self.record_violation(ViolationKind::ForbiddenAction, "a planned move begins without a standby");
+                }
+                self.must_serve_until_commit = is_healthy_pair.then_some((active, self.fault_count));
+                self.must_yield = self.must_serve_until_commit.filter(|_| fault != InjectedFault::Switchover);
+                let (is_healthy_pair, reports_end) = (is_healthy_pair.then_some(self.fault_count), fault == InjectedFault::Switchover);
+                self.schedule_at(
+                    self.now + 100,
+                    SimulationEvent::SwitchoverPoll(SimulatedSwitchover {
+                        from: active,
+                        deadline: self.now + duration,
+                        fault_count_if_healthy: is_healthy_pair,
+                        reports_end,
+                    }),
+                );
+            }
+            InjectedFault::Hold(FaultTarget::Master(node)) => self.send_operator_command(node, OperatorCommand::Hold(duration)),
+            InjectedFault::MasterRestart => self.send_operator_command(active, OperatorCommand::RestartMaster),
+            InjectedFault::StayDown(FaultTarget::Master(node)) => self.send_operator_command(node, OperatorCommand::StayDown),
+            // The witnesses are changed only while both masters have all data, on one master after the other.
+            InjectedFault::NewWitnesses(witness_set) if self.is_green(0) && self.is_green(1) && self.witness_set.previous.is_none() => {
+                self.distribute_witness_set(witness_set)
+            }
+            _ => {}
+        }
+        // Neither a partition nor a missing quorum justifies a move alone, but both together do.
+        if !self.can_reach(0, 1) && !self.can_majority_vote() {
+            (self.has_failover_cause, self.may_move) = (true, true);
+        }
+        self.start_drbd_polling();
+    }
+
+    /// Ends the fault at `index` of the schedule, including any repair by an operator.
+    pub fn end_fault(&mut self, index: usize) {
+        let fault = self.schedule[index].fault.clone();
+        log_timeline!(self, "FAULT", "over: {fault:?}");
+        self.active_faults -= 1;
+        self.note_disturbance(&fault);
+        match fault {
+            InjectedFault::PowerLoss(FaultTarget::Master(node)) | InjectedFault::RolledBack(FaultTarget::Master(node), ..) => {
+                self.power_cuts[node] -= 1;
+                if let InjectedFault::RolledBack(_, _, with_system_disk) = fault
+                    && !self.nodes[node].powered_on
+                {
+                    self.roll_back(node, with_system_disk);
+                }
+                self.boot_if_powered(node);
+            }
+            InjectedFault::LinksCut(links) => links.iter().for_each(|&(from, to)| self.link_cuts[from][to] -= 1),
+            InjectedFault::AdvertsLost(FaultTarget::Master(node)) => self.adverts_cut[node] -= 1,
+            InjectedFault::SlowNetwork(delay) => self.extra_latency -= delay,
+            InjectedFault::LostPackets(_) => self.packet_loss_one_in = 0,
+            InjectedFault::SlowWitnesses(slow) => slow.iter().for_each(|&witness| self.witnesses[witness].slowdowns -= 1),
+            InjectedFault::WitnessesOff(off) => off.iter().for_each(|&witness| self.witnesses[witness].powered_on = true),
+            InjectedFault::WitnessLosesDisk(witness) => self.witnesses[witness].powered_on = true,
+            // If the node has not rebooted by itself, an operator reboots it.
+            InjectedFault::DiskHangs(FaultTarget::Master(node)) if self.nodes[node].powered_on && self.nodes[node].disk_hangs => {
+                log_timeline!(self, "person", "reboots {}, for its disk", MACHINE_NAMES[node]);
+                self.power_off(node);
+                self.boot_if_powered(node);
+            }
+            InjectedFault::KeepalivedKilled(FaultTarget::Master(node))
+                if self.nodes[node].powered_on && self.nodes[node].vrrp == VrrpState::Off =>
+            {
+                self.start_keepalived(node)
+            }
+            InjectedFault::DiskFails(FaultTarget::Master(node)) | InjectedFault::DiskDetached(FaultTarget::Master(node)) => {
+                let attached = matches!(fault, InjectedFault::DiskDetached(_)) && self.try_reattach_disk(node);
+                if !attached && self.nodes[node].powered_on && self.nodes[node].disk == DrbdDiskState::Diskless {
+                    log_timeline!(self, "person", "reboots {}, for its disk", MACHINE_NAMES[node]);
+                    self.power_off(node);
+                    self.boot_if_powered(node);
+                }
+            }
+            // The file system is sound again once it is mounted afresh.
+            InjectedFault::FileSystemShutdown(FaultTarget::Master(node))
+                if self.nodes[node].powered_on && self.nodes[node].mounted && !self.nodes[node].writable =>
+            {
+                self.power_off(node);
+                self.boot_if_powered(node);
+            }
+            InjectedFault::Suspended(FaultTarget::Master(node), clock_stops) => {
+                let machine = &mut self.nodes[node];
+                if machine.suspended {
+                    machine.suspended = false;
+                    if clock_stops {
+                        machine.booted_at += self.schedule[index].duration;
+                    }
+                    for event in std::mem::take(&mut self.nodes[node].deferred_events) {
+                        self.schedule_on_master(node, 0, event);
+                    }
+                }
+            }
+            InjectedFault::CannotStart(FaultTarget::Master(node)) => self.nodes[node].start_blockers -= 1,
+            InjectedFault::SlowStart(FaultTarget::Master(node), by) => self.nodes[node].extra_start_time -= by,
+            // `mfsctl split-brain resolve`
+            InjectedFault::ForeignData(FaultTarget::Master(node)) => {
+                self.stop_drbd(node);
+                self.invalidate_disk(node);
+                self.nodes[1 - node].link = DrbdLinkState::Connecting;
+            }
+            InjectedFault::AgentKilled(FaultTarget::Master(node)) if self.nodes[node].powered_on => {
+                self.schedule_on_master(node, 0, MasterEvent::AgentStarts)
+            }
+            InjectedFault::CleanShutdown(FaultTarget::Master(node)) => {
+                self.power_cuts[node] -= 1;
+                self.boot_if_powered(node);
+            }
+            InjectedFault::Hold(FaultTarget::Master(node)) => self.send_operator_command(node, OperatorCommand::ReleaseHold),
+            InjectedFault::VrrpInterfaceDown(FaultTarget::Master(node)) => {
+                self.nodes[node].keepalived_stuck = false;
+                self.apply_health_check(node);
+            }
+            InjectedFault::DrbdTakenDown(FaultTarget::Master(node), _) if self.nodes[node].taken_down => {
+                self.nodes[node].taken_down = false;
+                if !self.nodes[node].drbd_up {
+                    self.start_drbd(node);
+                } else if self.nodes[node].link == DrbdLinkState::StandAlone {
+                    self.nodes[node].link = DrbdLinkState::Connecting;
+                }
+            }
+            InjectedFault::SwitchoverInterrupted(_) => self.must_yield = None,
+            InjectedFault::StayDown(FaultTarget::Master(node)) => self.clear_stay_down(node),
+            InjectedFault::NewWitnesses(_) if self.witness_set.previous.is_some() => self.finish_witness_change(),
+            _ => {}
+        }
+        self.start_drbd_polling();
+    }
+
+    /// Powers a master off, and keeps it off until the fault ends.
+    fn cut_power(&mut self, node: usize) {
+        self.outcome.record_contact_loss(self.now, node);
+        if self.nodes[node].powered_on {
+            self.expect_peer_to_serve(node, self.active_faults - 1);
+            self.power_off(node);
+        }
+        self.power_cuts[node] += 1;
+    }
+    /// Boots a master, unless it is running or another fault keeps it without power.
+    fn boot_if_powered(&mut self, node: usize) {
+        let boot = self.nodes[node].boot_count;
+        self.power_on(node, boot);
+    }
+
+    /// Begins a clean shutdown of a master by stopping keepalived. The services stop in order, which may take a while.
+    fn begin_clean_shutdown(&mut self, node: usize) {
+        self.power_cuts[node] += 1;
+        if self.nodes[node].powered_on && !self.nodes[node].suspended {
+            self.outcome.record_contact_loss(self.now, node);
+            self.expect_peer_to_serve(node, self.active_faults - 1);
+            self.stop_keepalived(node);
+            self.schedule_at(
+                self.now + 100,
+                SimulationEvent::ShutdownPoll { node, boot: self.nodes[node].boot_count, deadline: self.now + 100_000 },
+            );
+        }
+    }
+    /// Stops DRBD and powers a master off once it is demoted or `deadline` has passed, and checks again later otherwise. It boots again as
+    /// soon as its fault has ended.
+    pub fn finish_clean_shutdown(&mut self, node: usize, boot: u32, deadline: Millis) {
+        let machine = &self.nodes[node];
+        if !machine.powered_on || machine.boot_count != boot {
+            return;
+        }
+        if (machine.role == DrbdRole::Primary || machine.mounted) && self.now < deadline {
+            return self.schedule_at(self.now + 100, SimulationEvent::ShutdownPoll { node, boot, deadline });
+        }
+        self.stop_drbd(node);
+        log_timeline!(self, MACHINE_NAMES[node], "is shut down");
+        self.power_off(node);
+        self.boot_if_powered(node);
+    }
+
+    /// Simulates `mfsctl start` for a master, and repeats it until its HA agent can receive the command.
+    pub fn clear_stay_down(&mut self, node: usize) {
+        if self.nodes[node].agent_running && !self.nodes[node].suspended {
+            self.send_operator_command(node, OperatorCommand::ClearStayDown);
+        } else {
+            self.schedule_at(self.now + 5_000, SimulationEvent::ClearStayDown(node));
+        }
+    }
+
+    /// Drops the previous list of witnesses as soon as both masters are healthy and in sync. Until then they query both lists.
+    pub fn finish_witness_change(&mut self) {
+        if self.is_green(0) && self.is_green(1) {
+            self.distribute_witness_set(WitnessSet { previous: None, ..self.witness_set });
+        } else {
+            self.schedule_at(self.now + 10_000, SimulationEvent::FinishWitnessChange);
+        }
+    }
+    /// Schedules each master to learn a new set of witnesses within three seconds.
+    fn distribute_witness_set(&mut self, witness_set: WitnessSet) {
+        for node in 0..MASTER_COUNT {
+            let delay = self.random.below(3_000);
+            self.schedule_at(self.now + delay, SimulationEvent::WitnessSetArrives(node, witness_set));
+        }
+    }
+    /// Passes a new set of witnesses to one master's core.
+    pub fn apply_witness_set(&mut self, node: usize, witness_set: WitnessSet) {
+        self.witness_set = witness_set;
+        log_timeline!(self, "person", "{} asks other witnesses now", MACHINE_NAMES[node]);
+        self.send_to_core(node, CoreEvent::WitnessesChanged(witness_set));
+    }
+
+    /// Polls until the peer is elected, and then commits the switchover. Records a violation if it proceeds although the peer lacks data,
+    /// or times out on a healthy pair.
+    pub fn advance_switchover(&mut self, switchover: SimulatedSwitchover) {
+        let SimulatedSwitchover { from, deadline, fault_count_if_healthy, reports_end } = switchover;
+        if self.nodes[1 - from].core.runtime.requested_role == RequestedRole::Master {
+            self.must_serve_until_commit = None;
+            let machine = &self.nodes[from];
+            let (held_until, peer_has_data) =
+                (machine.core.runtime.keep_serving_until, machine.session != 0 && machine.peer_disk == DrbdDiskState::UpToDate);
+            self.send_operator_command(from, OperatorCommand::CommitSwitchover);
+            if !peer_has_data && self.nodes[from].core.runtime.keep_serving_until < held_until {
+                self.record_violation(ViolationKind::ForbiddenAction, "a planned move goes on, although the peer lacks data");
+            }
+        } else if self.now < deadline {
+            return self.schedule_at(self.now + 200, SimulationEvent::SwitchoverPoll(switchover));
+        } else if fault_count_if_healthy == Some(self.fault_count) {
+            self.record_violation(ViolationKind::SwitchoverFailed, &format!("{} still serves", MACHINE_NAMES[from]));
+        }
+        self.must_serve_until_commit = None;
+        if reports_end {
+            self.send_operator_command(from, OperatorCommand::EndSwitchover);
+        }
+    }
+    /// Simulates the operator who chooses among the remaining data when nobody serves because the only disk with the newest data was rolled
+    /// back. Schedules itself again.
+    pub fn choose_data_after_rollback(&mut self) {
+        let rolled_back = |node: usize| self.nodes[node].core.persistent.rolled_back;
+        if !(0..MASTER_COUNT).any(rolled_back) || self.client.served_at + 60_000 > self.now || self.active_faults > 0 {
+            return self.schedule_at(self.now + 30_000, SimulationEvent::RollbackRecoveryPoll);
+        }
+        let has_complete_data = |node: usize| {
+            self.nodes[node].backing_disk.state >= DrbdDiskState::Outdated && self.nodes[node].disk != DrbdDiskState::Inconsistent
+        };
+        let node = (0..MASTER_COUNT)
+            .find(|node| !rolled_back(*node) && has_complete_data(*node))
+            .or_else(|| (0..MASTER_COUNT).find(|node| has_complete_data(*node)));
+        if let Some(node) = node {
+            self.client.acknowledged = self.client.acknowledged.intersection(&self.nodes[node].backing_disk.records);
+            // `drbdadm primary --force`
+            let machine = &mut self.nodes[node];
+            machine.backing_disk.state = DrbdDiskState::Consistent;
+            if machine.session == 0 && machine.drbd_up && machine.disk < DrbdDiskState::Consistent {
+                machine.disk = DrbdDiskState::Consistent;
+            }
+            self.send_operator_command(node, OperatorCommand::AcceptDataLoss);
+            self.send_operator_command(node, OperatorCommand::SeizeVotes);
+        }
+        self.schedule_at(self.now + 120_000, SimulationEvent::RollbackRecoveryPoll);
+    }
+    /// Simulates `mfsctl failover --force` to `node`, unless its peer is running again. If all witnesses are down, the votes are forced
+    /// without them.
+    pub fn force_failover(&mut self, node: usize) {
+        if self.nodes[1 - node].powered_on {
+            return;
+        }
+        if self.witnesses.iter().any(|witness| witness.powered_on) {
+            self.send_operator_command(node, OperatorCommand::SeizeVotes);
+        } else {
+            if self.fault_count == 2 {
+                self.schedule_at(
+                    self.now + 30_000 + self.metadata_load_time,
+                    SimulationEvent::ServiceDeadline { node, fault_count: self.fault_count, kind: ViolationKind::StandbyDidNotTakeOver },
+                );
+            }
+            self.send_operator_command(node, OperatorCommand::ForceWithoutWitnesses);
+            self.power_cuts[1 - node] += 1;
+            self.restore_peer_when_votes_confirmed(node);
+        }
+    }
+    /// Keeps the peer of `node` powered off until the witnesses have confirmed the votes that were forced without them, and then boots it.
+    pub fn restore_peer_when_votes_confirmed(&mut self, node: usize) {
+        let persistent = &self.nodes[node].core.persistent;
+        if persistent.votes_forced && !persistent.rolled_back {
+            return self.schedule_at(self.now + 2_000, SimulationEvent::ForcedVotesPoll(node));
+        }
+        self.power_cuts[1 - node] -= 1;
+        self.boot_if_powered(1 - node);
+    }
+}

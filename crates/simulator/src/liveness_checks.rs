@@ -1,0 +1,153 @@
+//! Checks that a master leaves no required work undone for long. The entry point is [`Simulation::check_liveness`].
+
+use takeover::{DrbdDiskState, DrbdLinkState, DrbdRole, FailoverStep, FaultCategory, Millis, RequestedRole};
+
+use crate::keepalived::VrrpState;
+use crate::violations::ViolationKind;
+use crate::{MACHINE_NAMES, MASTER_COUNT, Simulation};
+
+const LIVENESS_RULE_COUNT: usize = 20;
+
+/// For each liveness rule, the uptime since which its unwanted condition has held.
+pub type LivenessTimers = [Option<Millis>; LIVENESS_RULE_COUNT];
+
+impl Simulation {
+    /// Records a violation for each unwanted condition that has held on a master for longer than its limit. Called at each tick.
+    pub fn check_liveness(&mut self, node: usize) {
+        if !self.is_cluster_healthy() {
+            self.nodes[node].rates.last_unhealthy_at = self.now;
+        }
+        let now = self.uptime(node);
+        let master = &mut self.nodes[node];
+        // Time in which the machine was suspended does not count.
+        let is_monitored =
+            master.agent_running && !master.core.is_paused() && now <= std::mem::replace(&mut master.last_tick_at, now) + 2_000;
+        if master.serving && master.vrrp == VrrpState::Master {
+            master.history.last_served_at = Some(now);
+        }
+        for (index, (holds, time_limit, description)) in self.evaluate_liveness_rules(node).into_iter().enumerate() {
+            let since = &mut self.nodes[node].liveness_timers[index];
+            *since = (holds && is_monitored).then(|| since.unwrap_or(now));
+            if since.is_some_and(|since| now > since + time_limit) {
+                self.record_violation(ViolationKind::MissingAction, &format!("{} {description}", MACHINE_NAMES[node]));
+            }
+        }
+    }
+
+    /// Returns, for each liveness rule, whether its unwanted condition holds on a master now, for how long it may hold, and its
+    /// description.
+    fn evaluate_liveness_rules(&self, node: usize) -> [(bool, Millis, &'static str); LIVENESS_RULE_COUNT] {
+        let (master, observed) = (&self.nodes[node], self.observe(node));
+        let (persistent, runtime) = (&master.core.persistent, &master.core.runtime);
+        let elected = master.vrrp == VrrpState::Master;
+        let (witnesses_reachable, has_majority) = (self.can_all_witnesses_answer(node), self.holds_majority(node));
+        let votes = self.count_votes_for(node);
+        let no_votes_held = self.current_witnesses().all(|witness| witness.vote.is_none());
+        let quorum_unreachable =
+            self.count_reachable_witnesses(node) * 2 < self.current_witnesses().count() && self.witness_set.previous.is_none();
+        let alone = !observed.is_connected();
+        let serves = observed.is_primary() && observed.master_listening && elected && !master.io_frozen;
+        let failed = runtime.fault.is_some_and(|(_, reason)| matches!(reason, FaultCategory::Other | FaultCategory::PeerStayedPrimary));
+        let standby = observed.role == DrbdRole::Secondary
+            && observed.is_in_sync()
+            && observed.peer_role == DrbdRole::Primary
+            && !persistent.stay_down
+            && !failed;
+        let down = !master.drbd_up && !master.taken_down && !runtime.drbd_was_up && !persistent.rolled_back;
+        let unwanted = !matches!(runtime.requested_role, RequestedRole::Master | RequestedRole::Unset)
+            && self.uptime(node) >= runtime.keep_serving_until;
+        let idle = master.history.running_step.is_none_or(|step| step == FailoverStep::StartMaster);
+        let fence_pending = master.history.pending_fence.is_some();
+        let may_vote = self.current_witnesses().all(|witness| !witness.lost_state) && self.count_votes_for(1 - node) == 0;
+        let rolled_back = master.drbd_up
+            && observed.role == DrbdRole::Secondary
+            && observed.disk != DrbdDiskState::Diskless
+            && self.do_witnesses_know_higher_epoch(node);
+        let lost_with_votes = master.drbd_up
+            && alone
+            && observed.disk == DrbdDiskState::Diskless
+            && observed.role == DrbdRole::Secondary
+            && persistent.held_votes.is_some();
+        let needs_votes =
+            may_vote && ((alone && observed.is_peer_known_stale()) || (observed.has_diskless_peer() && !persistent.data_outdated));
+        let peer_stays = runtime.requested_role == RequestedRole::Master
+            && master.healthy
+            && observed.is_connected()
+            && observed.peer_role == DrbdRole::Primary;
+        let quick_majority =
+            self.count_reachable_witnesses(node) * 2 > self.current_witnesses().count() && self.is_network_settled() && may_vote;
+        [
+            (master.serving && !elected, 5_000, "says that it serves, and is not elected"),
+            (
+                master.serving && alone && quorum_unreachable && persistent.held_votes.is_some() && !persistent.votes_forced,
+                45_000,
+                "says that it serves, and cannot know",
+            ),
+            (
+                serves && !master.serving && (!alone || (has_majority && witnesses_reachable) || persistent.votes_forced),
+                45_000,
+                "serves, and does not say so",
+            ),
+            (standby && witnesses_reachable && no_votes_held && !master.healthy, 12_000, "has all data, and stays out"),
+            (serves && witnesses_reachable && !has_majority && needs_votes, 45_000, "has the only newest data, and not the votes"),
+            (
+                serves && witnesses_reachable && alone && has_majority && may_vote && votes < self.current_witnesses().count(),
+                60_000,
+                "leaves a witness untold",
+            ),
+            (serves && witnesses_reachable && persistent.votes_forced, 60_000, "does not tell the witnesses of a person's word"),
+            (persistent.votes_forced && !alone, 2_000, "takes a peer for dead that is connected"),
+            (observed.is_in_sync() && witnesses_reachable && votes > 0, 20_000, "keeps a vote that it does not need"),
+            (fence_pending && quick_majority, 3_000, "lets DRBD wait for a witness that is not needed"),
+            (fence_pending && observed.is_primary(), 25_000, "lets DRBD wait for ever"),
+            (observed.has_vip && alone && !master.core.has_right_to_serve(), 6_000, "keeps the address while it is cut off"),
+            (down && witnesses_reachable, 15_000, "does not bring DRBD up"),
+            (down, 135_000, "waits for the witnesses for ever"),
+            (rolled_back && witnesses_reachable, 90_000, "has DRBD up with a disk that was rolled back"),
+            (lost_with_votes && idle, 5_000, "has DRBD up with the votes, and with neither its disk nor its peer"),
+            (
+                master.drbd_up && observed.link == DrbdLinkState::StandAlone && master.reconnect_attempts.is_some_and(|tries| tries < 5),
+                60_000,
+                "does not connect again",
+            ),
+            ((observed.is_primary() || observed.mounted) && idle && unwanted, 30_000, "keeps the volume, and is not elected"),
+            (
+                (observed.is_primary() || observed.mounted) && idle && persistent.stay_down,
+                15_000,
+                "keeps the volume, and is stopped on purpose",
+            ),
+            (peer_stays && observed.role == DrbdRole::Secondary, 90_000, "stays elected beside a peer that does not step down"),
+        ]
+    }
+
+    /// Returns how many of the current witnesses vote for this master.
+    fn count_votes_for(&self, node: usize) -> usize {
+        self.current_witnesses().filter(|witness| witness.vote.is_some_and(|(holder, _)| holder == node)).count()
+    }
+    /// Returns whether a majority of the current witnesses votes for this master.
+    pub fn holds_majority(&self, node: usize) -> bool {
+        self.count_votes_for(node) * 2 > self.current_witnesses().count()
+    }
+    /// Returns how many of the current witnesses are running and reachable from this master in both directions.
+    fn count_reachable_witnesses(&self, node: usize) -> usize {
+        let is_reachable = |number: usize| self.can_reach(node, MASTER_COUNT + number) && self.can_reach(MASTER_COUNT + number, node);
+        (0..self.witnesses.len())
+            .filter(|number| self.witness_set.current >> number & 1 == 1 && self.witnesses[*number].powered_on && is_reachable(*number))
+            .count()
+    }
+    /// Returns whether neither the network nor a witness is slow, the set of witnesses is not changing, and nothing has disturbed them for
+    /// ten seconds.
+    fn is_network_settled(&self) -> bool {
+        let quick = self.extra_latency == 0 && self.packet_loss_one_in == 0 && self.witnesses.iter().all(|witness| witness.slowdowns == 0);
+        quick && self.witness_set.previous.is_none() && self.now > self.last_disturbed_at + 10_000
+    }
+    /// Returns whether all current witnesses would answer this master without delay.
+    pub fn can_all_witnesses_answer(&self, node: usize) -> bool {
+        self.is_network_settled() && self.count_reachable_witnesses(node) == self.current_witnesses().count()
+    }
+    /// Returns whether every current witness knows a higher epoch of this master than its core has, which means that its disk was rolled
+    /// back.
+    pub fn do_witnesses_know_higher_epoch(&self, node: usize) -> bool {
+        self.current_witnesses().all(|witness| witness.epochs[node] > self.nodes[node].core.persistent.epoch)
+    }
+}

@@ -1,0 +1,120 @@
+//! How often each fault occurs, how long it lasts, and how long operations take. Faults are far more frequent than in reality, so that they
+//! overlap. The main table is [`FAULT_WEIGHTS`].
+//!
+//! In each table, the first number of an entry is its weight. A pair of times is a range in milliseconds.
+
+use takeover::Millis;
+
+/// The kinds of faults from which a random schedule draws. `InjectedFault::random` turns one into a concrete fault.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum RandomFaultKind {
+    PowerLoss,
+    MastersPartitioned,
+    OneWayCut,
+    Isolated,
+    OutgoingCut,
+    /// The masters cannot reach each other, and one of them cannot reach one witness.
+    WitnessCut,
+    AdvertsLost,
+    SlowNetwork,
+    LostPackets,
+    SlowWitnesses,
+    WitnessOff,
+    WitnessLosesDisk,
+    DiskFails,
+    DiskDetached,
+    DiskHangs,
+    FileSystemShutdown,
+    Suspended,
+    MasterExits,
+    MasterHangs,
+    CannotStart,
+    SlowStart,
+    AgentKilled,
+    KeepalivedKilled,
+    KeepalivedStuck,
+    VipRemoved,
+    VipDuplicated,
+    RolledBack,
+    CleanShutdown,
+    CleanReboot,
+    Switchover,
+    SwitchoverInterrupted,
+    Hold,
+    MasterRestart,
+    StayDown,
+    DrbdTakenDown,
+    ForcedFailover,
+    NewWitnesses,
+}
+
+pub const FAULT_WEIGHTS: &[(u64, RandomFaultKind)] = &[
+    (20, RandomFaultKind::PowerLoss),
+    (5, RandomFaultKind::MastersPartitioned),
+    (2, RandomFaultKind::OneWayCut),
+    (3, RandomFaultKind::Isolated),
+    (2, RandomFaultKind::OutgoingCut),
+    (2, RandomFaultKind::WitnessCut),
+    (4, RandomFaultKind::AdvertsLost),
+    (4, RandomFaultKind::SlowNetwork),
+    (4, RandomFaultKind::LostPackets),
+    (12, RandomFaultKind::SlowWitnesses),
+    (4, RandomFaultKind::WitnessOff),
+    (2, RandomFaultKind::WitnessLosesDisk),
+    (10, RandomFaultKind::DiskFails),
+    (3, RandomFaultKind::DiskDetached),
+    (1, RandomFaultKind::DiskHangs),
+    (2, RandomFaultKind::FileSystemShutdown),
+    (4, RandomFaultKind::Suspended),
+    (3, RandomFaultKind::MasterExits),
+    (3, RandomFaultKind::MasterHangs),
+    (2, RandomFaultKind::CannotStart),
+    (1, RandomFaultKind::SlowStart),
+    (3, RandomFaultKind::AgentKilled),
+    (2, RandomFaultKind::KeepalivedKilled),
+    (2, RandomFaultKind::KeepalivedStuck),
+    (2, RandomFaultKind::VipRemoved),
+    (2, RandomFaultKind::VipDuplicated),
+    (3, RandomFaultKind::RolledBack),
+    // Actions of operators.
+    (4, RandomFaultKind::CleanShutdown),
+    (3, RandomFaultKind::CleanReboot),
+    (5, RandomFaultKind::Switchover),
+    (2, RandomFaultKind::SwitchoverInterrupted),
+    (2, RandomFaultKind::Hold),
+    (2, RandomFaultKind::MasterRestart),
+    (2, RandomFaultKind::StayDown),
+    (1, RandomFaultKind::DrbdTakenDown),
+    (2, RandomFaultKind::ForcedFailover),
+    (2, RandomFaultKind::NewWitnesses),
+];
+
+/// How many faults a run has.
+pub const FAULT_COUNT_WEIGHTS: &[(u64, u64)] = &[(1, 1), (1, 2), (1, 3), (1, 4)];
+/// The longest time from the beginning of one fault to that of the next.
+pub const FAULT_GAP_WEIGHTS: &[(u64, Millis)] = &[(1, 500), (1, 5_000), (1, 30_000), (1, 100_000)];
+/// How long a fault lasts.
+pub const FAULT_DURATION_WEIGHTS: &[(u64, (Millis, Millis))] = &[(1, (200, 15_000)), (1, (15_000, 120_000))];
+/// One run in this many has one of the prepared combinations instead of random faults.
+pub const COMBINATION_ONE_IN: u64 = 16;
+/// One run in this many does not end with a power loss of the active master after a quiet period.
+pub const NO_FINAL_POWER_LOSS_ONE_IN: u64 = 2;
+/// One run in this many continues to its end even after the cluster has recovered.
+pub const RUN_TO_END_ONE_IN: u64 = 16;
+
+/// How long mfsmaster loads its metadata: for ten thousand files, for millions, and for a hundred million.
+pub const METADATA_LOAD_TIME_WEIGHTS: &[(u64, (Millis, Millis))] = &[(12, (500, 3_000)), (3, (3_000, 15_000)), (1, (60_000, 240_000))];
+/// One cluster in this many has DRBD 9.
+pub const DRBD_9_ONE_IN: u64 = 4;
+
+pub const BOOT_TIME: (Millis, Millis) = (8_000, 40_000);
+/// How long a witness takes to write its vote to disk.
+pub const WITNESS_WRITE_TIME: (Millis, Millis) = (5, 60);
+pub const SLOW_WITNESS_WRITE_TIME: (Millis, Millis) = (1_000, 15_000);
+pub const STEP_TIME: (Millis, Millis) = (20, 300);
+pub const DRBD_UP_TIME: (Millis, Millis) = (20, 1_500);
+pub const MASTER_STOP_TIME: (Millis, Millis) = (100, 1_500);
+pub const FENCE_HANDLER_START_TIME: (Millis, Millis) = (10, 60);
+pub const STATE_WRITE_TIME: (Millis, Millis) = (2, 30);
+pub const RESYNC_TIME: (Millis, Millis) = (200, 20_000);
+pub const FULL_RESYNC_TIME: (Millis, Millis) = (10_000, 60_000);

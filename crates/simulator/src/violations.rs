@@ -1,0 +1,177 @@
+//! The invariants that a run must not violate, and the double failures that excuse a violation. The main types are [`ViolationKind`] and
+//! [`SimulationOutcome`].
+
+use takeover::{DrbdLinkState, HealthProblem, Millis};
+
+use crate::{MACHINE_NAMES, MASTER_COUNT, Simulation, log_timeline};
+
+/// The invariant that a run has violated. [`Self::ALL`] describes each one.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum ViolationKind {
+    TwoWriters,
+    RecordLost,
+    StaleDataServed,
+    StandbyDidNotTakeOver,
+    ActiveStopped,
+    NobodyServes,
+    UnjustifiedMove,
+    SwitchoverFailed,
+    DuplicateVip,
+    StandbyNotRecovered,
+    ForbiddenAction,
+    MissingAction,
+    ExcessiveActivity,
+}
+
+impl ViolationKind {
+    /// Every kind with its description.
+    pub const ALL: [(ViolationKind, &str); 13] = [
+        (ViolationKind::TwoWriters, "two masters take writes at once"),
+        (ViolationKind::RecordLost, "an acknowledged record is lost, though a disk has it"),
+        (ViolationKind::StaleDataServed, "older data are served in silence"),
+        (ViolationKind::StandbyDidNotTakeOver, "a green standby does not serve within a minute"),
+        (ViolationKind::ActiveStopped, "the active master stops when its standby is lost"),
+        (ViolationKind::NobodyServes, "the service does not come back by itself"),
+        (ViolationKind::UnjustifiedMove, "the service moves without a cause"),
+        (ViolationKind::SwitchoverFailed, "a planned move does not happen"),
+        (ViolationKind::DuplicateVip, "both masters keep the address"),
+        (ViolationKind::StandbyNotRecovered, "the standby does not come back by itself"),
+        (ViolationKind::ForbiddenAction, "a master does something at the wrong time"),
+        (ViolationKind::MissingAction, "a master leaves something undone"),
+        (ViolationKind::ExcessiveActivity, "a master finds no rest"),
+    ];
+}
+
+/// The first violation of one invariant in a run.
+#[derive(Clone, Debug)]
+pub struct InvariantViolation {
+    pub kind: ViolationKind,
+    pub at: Millis,
+    pub message: String,
+}
+
+/// The violations of one run, and the times of the failures that may excuse them.
+#[derive(Default)]
+pub struct SimulationOutcome {
+    pub violations: Vec<InvariantViolation>,
+    /// When which master lost its disk.
+    disk_failures: Vec<(Millis, usize)>,
+    /// When which master became unable to inform anybody, because it lost power or was cut off.
+    contact_losses: Vec<(Millis, usize)>,
+    suspensions: Vec<(Millis, usize)>,
+    /// When a witness held a vote that nobody needed: the masters had just got in sync again, or a slow witness had just written it.
+    leftover_vote_times: Vec<Millis>,
+}
+
+impl SimulationOutcome {
+    pub fn record_disk_failure(&mut self, now: Millis, node: usize) {
+        self.disk_failures.push((now, node));
+    }
+    /// Records that a master can no longer inform anybody, because it has lost power or is cut off.
+    pub fn record_contact_loss(&mut self, now: Millis, node: usize) {
+        self.contact_losses.push((now, node));
+    }
+    pub fn record_suspension(&mut self, now: Millis, node: usize) {
+        self.suspensions.push((now, node));
+    }
+    /// Records a moment at which the witnesses may hold a vote that nobody needs.
+    pub fn record_leftover_vote(&mut self, now: Millis) {
+        self.leftover_vote_times.push(now);
+    }
+    /// Records that a slow witness has written a vote that its master no longer needs. If that master is not running, the vote counts as
+    /// left over since the time of its loss.
+    pub fn record_late_vote(&mut self, now: Millis, node: usize, is_running: bool) {
+        let lost =
+            self.contact_losses.iter().chain(&self.suspensions).filter(|(_, lost)| !is_running && *lost == node).map(|(at, _)| *at).max();
+        self.leftover_vote_times.push(lost.unwrap_or(now));
+    }
+    /// Returns whether nothing could have prevented `violation`: it is of a kind that two failures within a second cause, and such a pair
+    /// preceded it.
+    pub fn is_unavoidable(&self, violation: &InvariantViolation) -> bool {
+        let coincide = |first: Millis, second: Millis| first.abs_diff(second) <= 1_000 && first.max(second) <= violation.at;
+        match violation.kind {
+            // The only disk with the newest data failed before anybody could record or report that it was the only one.
+            ViolationKind::RecordLost | ViolationKind::StaleDataServed => self.disk_failures.iter().any(|(at, node)| {
+                let other_disk = self.disk_failures.iter().filter(|(_, second)| second != node);
+                other_disk.chain(&self.contact_losses).any(|(then, _)| coincide(*at, *then))
+            }),
+            // A master was lost just before its votes were released.
+            ViolationKind::StandbyDidNotTakeOver | ViolationKind::ActiveStopped => {
+                let mut lost = self.contact_losses.iter().chain(&self.suspensions).chain(&self.disk_failures);
+                lost.any(|(at, _)| self.leftover_vote_times.iter().any(|since| coincide(*at, *since)))
+            }
+            _ => false,
+        }
+    }
+    /// Returns the violations that no double failure excuses.
+    pub fn avoidable_violations(&self) -> impl Iterator<Item = &InvariantViolation> {
+        self.violations.iter().filter(|violation| !self.is_unavoidable(violation))
+    }
+}
+
+impl Simulation {
+    /// Records a violation at the current time, unless one of this kind is recorded already.
+    pub fn record_violation(&mut self, kind: ViolationKind, why: &str) {
+        if self.outcome.violations.iter().all(|known| known.kind != kind) {
+            log_timeline!(self, "*****", "{why}");
+            self.outcome.violations.push(InvariantViolation { kind, at: self.now, message: why.to_owned() });
+        }
+    }
+
+    /// Records a violation of `kind` if no write was acknowledged in the last five seconds, unless another fault has begun since the
+    /// deadline was set.
+    pub fn check_service_deadline(&mut self, node: usize, fault_count: u32, kind: ViolationKind) {
+        if self.fault_count == fault_count && self.client.served_at + 5_000 < self.now {
+            self.record_violation(kind, &format!("{} does not serve", MACHINE_NAMES[node]));
+        }
+    }
+
+    /// Returns whether clients are being served, both masters are green, and no votes remain to be released.
+    pub fn is_cluster_healthy(&self) -> bool {
+        let served = self.client.served_at + 3_000 > self.now;
+        let nobody_has_votes = self.current_witnesses().all(|witness| witness.vote.is_none());
+        served
+            && nobody_has_votes
+            && (0..MASTER_COUNT).all(|node| self.is_green(node) && self.nodes[node].core.persistent.held_votes.is_none())
+    }
+
+    /// Checks at the end of a run that the service is back with all acknowledged records, and that the standby has recovered unless it
+    /// needs an operator.
+    pub fn check_final_state(&mut self) {
+        if !self.is_cluster_healthy() {
+            for (node, name) in MACHINE_NAMES.iter().enumerate().take(MASTER_COUNT) {
+                let (observed, core) = (self.observe(node), &self.nodes[node].core);
+                let wrong = core.health_problem().map_or("nothing is wrong", HealthProblem::message);
+                log_timeline!(
+                    self,
+                    name,
+                    "{:?}, {:?}/{:?}, {:?}, keepalived wants {:?}: {wrong}",
+                    observed.role,
+                    observed.disk,
+                    observed.peer_disk,
+                    observed.link,
+                    core.runtime.requested_role
+                );
+            }
+        }
+        if self.client.served_at + 10_000 < self.now {
+            self.record_violation(ViolationKind::NobodyServes, "all machines work, but nobody serves");
+        } else if let Some(node) = self.client.served_by {
+            let missing = self.count_missing_records(node);
+            if missing > 0 {
+                self.record_violation(
+                    ViolationKind::RecordLost,
+                    &format!("{} lacks {missing} acknowledged records at the end", MACHINE_NAMES[node]),
+                );
+            }
+            // An operator has to choose a side after a split brain, and to start a master whose snapshot was taken while it was stopped.
+            let needs_operator = self.nodes.iter().any(|node| node.link == DrbdLinkState::StandAlone || node.core.persistent.stay_down);
+            if !needs_operator && !self.is_cluster_healthy() {
+                self.record_violation(
+                    ViolationKind::StandbyNotRecovered,
+                    "all machines work, but there is no standby, or somebody still has votes",
+                );
+            }
+        }
+    }
+}

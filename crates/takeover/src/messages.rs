@@ -1,0 +1,204 @@
+//! The interface of the failover core: a [`CoreEvent`] goes in, and any number of [`CoreAction`]s come out.
+
+use crate::events::{RebootCause, StatusEvent};
+use crate::observation::Millis;
+use crate::witness_set::{VoteToken, WitnessSet};
+
+/// The role that keepalived has requested for this node with its latest notification.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub enum RequestedRole {
+    /// keepalived has sent no notification since the boot.
+    #[default]
+    Unset,
+    /// keepalived has just started in its backup state, before any election. This is no order to release a volume that is in use.
+    Undecided,
+    /// keepalived has elected this node.
+    Master,
+    /// keepalived has not elected this node.
+    Backup,
+    /// keepalived's health check or its network interface has failed.
+    Fault,
+    /// keepalived has stopped.
+    Stop,
+}
+
+/// One operation on the node that the core asks its caller to run. Each step has its own deadline and ends with one
+/// [`CoreEvent::StepFinished`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum FailoverStep {
+    // The steps of a promotion, in order.
+    /// Makes the DRBD resource Primary.
+    PromoteDrbd,
+    /// Adds the virtual IP to this node.
+    AddVip,
+    /// Mounts the metadata volume.
+    MountVolume,
+    /// Starts mfsmaster and waits until it listens.
+    StartMaster,
+    // The steps of a demotion, in order.
+    /// Stops mfsmaster.
+    StopMaster,
+    /// Removes the virtual IP from this node.
+    RemoveVip,
+    /// Unmounts the metadata volume.
+    UnmountVolume,
+    /// Makes the DRBD resource Secondary.
+    DemoteDrbd,
+    // Steps that belong to no sequence.
+    /// Brings the DRBD resource up, so that it connects to its peer.
+    DrbdUp,
+    /// Takes the DRBD resource down, which disconnects it from its peer.
+    DrbdDown,
+    /// Kills an mfsmaster that hangs. This loses no acknowledged change.
+    KillMaster,
+    /// Makes a `StandAlone` DRBD resource try to connect again.
+    ReconnectDrbd,
+    /// Restarts a keepalived that takes no part in elections although this node is healthy.
+    RestartKeepalived,
+    /// Discards this node's data: brings DRBD up and resyncs the whole volume from the peer.
+    FullResync,
+}
+
+/// A request from an operator, or from a command that an operator has run.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum OperatorCommand {
+    /// Begins a switchover: this node reports itself unhealthy for the given time so that the peer is elected, and keeps serving meanwhile.
+    BeginSwitchover(Millis),
+    /// Continues a switchover after the peer was elected: this node demotes itself.
+    CommitSwitchover,
+    /// Ends a switchover, whether or not it succeeded.
+    EndSwitchover,
+    /// Keeps this standby out of the next election by setting a fault.
+    DeclineElection,
+    /// Pauses automatic failover for the given time, whatever happens.
+    Hold(Millis),
+    /// Ends a hold, and reconciles the node with its requested role.
+    ReleaseHold,
+    /// Restarts mfsmaster in place. Failover is paused meanwhile.
+    RestartMaster,
+    /// Stops this node on purpose, also across reboots, until [`Self::ClearStayDown`].
+    StayDown,
+    /// Lets a node that was stopped on purpose serve again.
+    ClearStayDown,
+    /// Declares the peer dead, and takes the witnesses' votes from it.
+    SeizeVotes,
+    /// Declares the peer and the witnesses dead: this node continues on the operator's authority. The witnesses are informed as soon as
+    /// they answer.
+    ForceWithoutWitnesses,
+    /// Gives up the changes that only the peer has, so that this node may serve its own data.
+    AcceptDataLoss,
+    /// Declares that the metadata on this node were restored. They take precedence over those of a peer that has lost its disk.
+    MetadataRestored,
+    /// Releases this node's votes at once. Allowed only while the masters are in sync.
+    ReleaseVotes,
+}
+
+/// A fact that the caller has learnt and that the core cannot derive from an observation of the node.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Notification {
+    /// mfsmaster has exited unexpectedly.
+    MasterExited,
+    /// mfsmaster has exited because it was asked to stop.
+    MasterStopped,
+    /// The peer has stopped serving but still writes to the volume, which means that it is saving its metadata.
+    PeerSavingMetadata,
+    /// The volume cannot be released, and the node was not rebooted because the settings do not allow it.
+    SelfFenceSkipped,
+    /// DRBD is `StandAlone` because it could not bind to the node's address, and not because an operator disconnected it.
+    DrbdBindFailed,
+}
+
+/// An input of the failover core: something that has happened on or around this node.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum CoreEvent {
+    /// The periodic check. The caller sends it once a second.
+    Tick,
+    /// DRBD's state has changed. Triggers the reactions that cannot wait for the next tick.
+    DrbdChanged,
+    /// A condition that a promotion or demotion waits for may have been met, so the work continues before the next tick.
+    Wakeup,
+    /// The caller has learnt something that no observation shows.
+    Notified(Notification),
+    /// keepalived has requested a role.
+    RoleRequested(RequestedRole),
+    /// DRBD's fence-peer handler asks whether this node may stay or become Primary without its peer.
+    FenceRequested,
+    /// The outcome of one [`CoreAction::QueryWitness`].
+    WitnessReplied { query_id: u64, witness: u8, reply: WitnessReply },
+    /// The outcome of one [`CoreAction::RunStep`].
+    StepFinished { step: FailoverStep, succeeded: bool },
+    /// An operator has issued a command.
+    Operator(OperatorCommand),
+    /// The set of witnesses has changed. During the transition, a majority of both the old and the new list is needed.
+    WitnessesChanged(WitnessSet),
+}
+
+/// The operation that a master requests from a witness.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum WitnessVerb {
+    /// Reads who holds the witness's vote.
+    Get,
+    /// Like `ReportEpoch`, from a master that is in sync with its peer. In that state nobody is entitled to a vote.
+    ReportInSync,
+    /// Requests the vote. The witness refuses if the other master holds it.
+    Claim,
+    /// Like `Claim`, from a master that already holds the votes.
+    Hold,
+    /// Gives back the vote that was granted for this token.
+    Release,
+    /// Like `Claim`, but succeeds even if the other master holds the vote.
+    Seize,
+    /// Reports this node's epoch. The witness keeps the highest one that it has received from this node.
+    ReportEpoch,
+}
+
+/// The outcome of one request to one witness.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum WitnessReply {
+    /// No valid answer arrived in time.
+    Silent,
+    /// The witness has answered.
+    Answered {
+        /// Whether the witness granted the request.
+        granted: bool,
+        /// The token of the witness's vote, if this node holds that vote.
+        own_token: Option<VoteToken>,
+        /// Whether another node holds the witness's vote.
+        held_by_other: bool,
+        /// The highest epoch that the witness knows: of this node or, for [`WitnessVerb::Get`], of the holder of the vote.
+        epoch: u64,
+    },
+}
+
+/// An output of the failover core: something that its caller has to do.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum CoreAction {
+    /// Sends one request to one witness. The caller answers with exactly one [`CoreEvent::WitnessReplied`], at the latest when the timeout
+    /// expires.
+    QueryWitness {
+        /// Identifies the query. The requests of one query to all witnesses share it.
+        query_id: u64,
+        /// The index of the witness, which is its bit in a `WitnessMask`.
+        witness: u8,
+        verb: WitnessVerb,
+        /// The token of the claim or, for `ReportEpoch` and `ReportInSync`, this node's epoch.
+        token: VoteToken,
+        /// Unless it is 0, the uptime before which the request must not be sent, which gives the other master a head start. Such a request
+        /// is sent only if the peer is still lost by then.
+        not_before: Millis,
+        timeout: Millis,
+    },
+    /// Answers DRBD's fence request. `true` lets this node stay or become Primary without its peer.
+    AnswerFence(bool),
+    /// Runs a step. The caller reports its end with [`CoreEvent::StepFinished`].
+    RunStep(FailoverStep),
+    SelfFence(RebootCause),
+    /// Sets the result of keepalived's health check.
+    SetHealthy(bool),
+    /// Sets whether this node serves. A node that serves has a higher VRRP priority than any node that does not.
+    SetServing(bool),
+    /// Writes the persistent state to disk, because it has changed.
+    PersistState,
+    /// Reports an event, for the log and for alerts.
+    Report(StatusEvent),
+}

@@ -1,0 +1,288 @@
+//! Adopts an unmanaged cluster: both masters are prepared while the cluster serves, the service moves in one switchover, and the other
+//! nodes follow. The entry point is [`adopt_cluster`].
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use serde_json::json;
+
+use super::{AdoptArgs, adoption_run_options, finish, undo};
+use crate::context::CommandContext;
+use crate::engine::converge::PlaybookJob;
+use crate::engine::run::{self, HostResults};
+use crate::error::{Error, ErrorKind, Result};
+use crate::fact::journal::RunResult;
+use crate::health::adoption::{self, RemainingAdoptionWork};
+use crate::health::preflight::{CheckName, PreflightCheck};
+use crate::health::unmanaged;
+use crate::inventory::layout::high_availability::HA_SCRIPT;
+use crate::inventory::model::Node;
+use crate::playbook::plan::{ClusterPlan, PlanScope};
+use crate::playbook::{self, Playbook};
+use crate::remote::CommandRequest;
+use crate::report;
+use crate::step::moosefs::master;
+use crate::step::{ClusterState, StepRefusal};
+use crate::survey;
+use crate::workflow::change;
+use crate::workflow::observe::{ClusterSnapshot, take_snapshot};
+use crate::workflow::operation::{Operation, RunRecord};
+use crate::workflow::outcome::{RunReport, finish_run, hosts_json, hosts_table, unfinished_error};
+use crate::workflow::switchover::timings::describe_expected_pause;
+use crate::workflow::switchover::verify::SwitchoverStatus;
+use crate::workflow::switchover::{self, SwitchoverDirection, SwitchoverOutcome};
+use crate::workflow::vip_probe::ensure_no_vip_conflict;
+
+/// Stages of the `adopt` playbook that run before the switchover.
+const PREPARATION_STAGES: [&str; 7] = ["kept", "witnesses", "standby", "serving", "joins", "copies", "retry"];
+/// Stages of the `adopt` playbook that perform the switchover.
+const SWITCHOVER_STAGES: [&str; 5] = ["elect", "elected", "release", "take-over", "settle"];
+/// Maximum time for the prepared standby to become ready to take over. It includes the wait for metaloggers that download all metadata.
+const STANDBY_READY_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// Adopts the cluster of the inventory, resuming where an earlier run stopped. With `--undo` it reverts the preparation instead.
+pub fn adopt_cluster(context: &CommandContext, args: &AdoptArgs) -> Result<()> {
+    let accepted = change::parse_accepted_checks(&args.accept, &[CheckName::VirtualIp])?;
+    let cluster = context.load_cluster()?;
+    let mut operation = Operation::new(context, &cluster)?;
+    let state = operation.lock_and_observe("adopt", args.dry_run, &cluster.all_names())?;
+    let remaining = adoption::remaining_adoption_work(&cluster, &state).map_err(|refusal| refusal_error(&[refusal]))?;
+    if args.undo {
+        return undo::run_adopt_undo(&mut operation, args, remaining, &state);
+    }
+    let (mut results, mut timings) = (HostResults::new(), None);
+    match remaining {
+        RemainingAdoptionWork::Nothing => {
+            report::print_message(
+                "nothing to do: no takeover was built by hand; `mfsctl provision` keeps the cluster as the inventory says",
+            );
+            return Ok(());
+        }
+        RemainingAdoptionWork::AfterSwitchover => {
+            report::print_message(
+                "the service has moved already; what is left: old scripts, mounts, chunkservers one by one, then `mfsctl provision`",
+            );
+            if args.dry_run {
+                return Ok(());
+            }
+            operation.confirm(args.yes, "finish the adoption; the master stays where it is")?;
+            operation.journal_start()?;
+        }
+        RemainingAdoptionWork::Everything(from, to) => {
+            let direction = SwitchoverDirection { cluster: &cluster, from, to };
+            let Some(switchover_outcome) = prepare_and_switch_over(&mut operation, args, &accepted, direction, state, &mut results)? else {
+                return Ok(());
+            };
+            timings = switchover_outcome.timings;
+        }
+    }
+    let failures = finish::finish_adoption(&mut operation, &mut results)?;
+    let record = RunRecord { receipt: timings.as_ref(), ..RunRecord::new(operation.run_result(failures.is_empty()), &results) };
+    finish_run(&mut operation, &record, |operation| Ok(adoption_report(operation, &record, &failures)))
+}
+
+/// Combines refusals into one error that lists each problem and has each fix as a hint.
+fn refusal_error(reasons: &[StepRefusal]) -> Error {
+    let problems: Vec<&str> = reasons.iter().map(|r| r.found.as_str()).collect();
+    let error = Error::refused(format!("\n{}", problems.join("\n")));
+    reasons.iter().fold(error, |error, r| error.hint(r.fix.clone()))
+}
+
+/// Checks the preconditions, asks for confirmation, prepares both masters and performs the switchover. Returns `None` for a dry run.
+fn prepare_and_switch_over(
+    operation: &mut Operation,
+    args: &AdoptArgs,
+    accepted: &[CheckName],
+    direction: SwitchoverDirection,
+    state: ClusterState,
+    results: &mut HostResults,
+) -> Result<Option<SwitchoverOutcome>> {
+    let mut refusals = adoption::find_adoption_blockers(direction.cluster, &state, direction.from);
+    refusals.extend(check_master_files(operation, direction)?);
+    if !refusals.is_empty() {
+        return Err(refusal_error(&refusals));
+    }
+    let moves_metadata = master::data_path_if_mount_point(direction.cluster, &state).is_some();
+    let job = PlaybookJob::new("adopt", direction.cluster, PlanScope::for_stages(&PREPARATION_STAGES), adoption_run_options(), state)?;
+    let forecast = describe_expected_pause(&operation.past_switchover_timings(), None);
+    print_adoption_plan(operation, args, direction, &job.plan, &forecast);
+    change::ensure_no_refused_or_unknown_hosts(operation, &[&job.plan])?;
+    ensure_no_vip_conflict(operation, &job.state, "adopt", accepted)?;
+    if args.dry_run {
+        return Ok(None);
+    }
+    operation.confirm(args.yes, &format!("{} takes over from {}: {forecast}", direction.to.name, direction.from.name))?;
+    operation.journal_start()?;
+    prepare_masters(operation, job, direction, results)?;
+    let switchover_outcome = switch_over_when_ready(operation, direction, moves_metadata, results)?;
+    run::merge_results(results, switchover_outcome.results.clone());
+    if let Err(error) = switchover_outcome.to_result(direction) {
+        operation.record_end(&RunRecord {
+            receipt: switchover_outcome.timings.as_ref(),
+            ..RunRecord::new(switchover_outcome.status.into(), results)
+        });
+        return Err(match switchover_outcome.status {
+            SwitchoverStatus::RolledBack => error.hint("`mfsctl adopt --undo` puts the old takeover back"),
+            _ => error.hint("then `mfsctl adopt` does the rest"),
+        });
+    }
+    Ok(Some(switchover_outcome))
+}
+
+/// Inspects the files of both masters again, and returns the obstacles to adoption that they contain now. `mfsctl adopt --output` listed
+/// the same kind of obstacles when it wrote the inventory.
+fn check_master_files(operation: &mut Operation, direction: SwitchoverDirection) -> Result<Vec<StepRefusal>> {
+    let mut refusals = Vec::new();
+    for node in direction.cluster.masters() {
+        let machine = operation
+            .fleet
+            .with_connection(&node.name, |transport| survey::unmanaged::survey_unmanaged_machine(node, transport))
+            .map_err(Error::failed)?;
+        let node_refusals =
+            unmanaged::find_boot_and_cron_conflicts(&machine, &direction.cluster.drbd.device, &direction.cluster.mount_point);
+        refusals
+            .extend(node_refusals.into_iter().map(|refusal| StepRefusal { found: format!("{}: {}", node.name, refusal.found), ..refusal }));
+    }
+    Ok(refusals)
+}
+
+/// Prints the three phases of the adoption, with the plan for the preparation and the forecast of the client pause. JSON is printed only
+/// for a dry run.
+fn print_adoption_plan(operation: &Operation, args: &AdoptArgs, direction: SwitchoverDirection, plan: &ClusterPlan, forecast: &str) {
+    if operation.context.is_json() {
+        if args.dry_run {
+            let plan = report::plan::plan_json(plan, args.diff, &operation.masker);
+            let document = json!({ "from": direction.from.name, "to": direction.to.name, "forecast": forecast, "plan": plan });
+            report::print_json(&document);
+        }
+        return;
+    }
+    let text = format!(
+        "1. Prepare both masters; clients notice nothing, and everything can be undone. Nobody takes over by itself for about a minute:\n\n\
+         {}\n2. Move the master from {} to {}: THE ONLY GAP; {forecast}\n\
+         3. Then the rest, as `mfsctl provision` does it: {} as standby, chunkservers one by one, mounts without unmounting",
+        operation.render_plan(plan, args.diff),
+        direction.from.name,
+        direction.to.name,
+        direction.from.name,
+    );
+    if args.dry_run { report::print_data(&text) } else { report::print_message(&text) }
+}
+
+/// Runs the preparation stages. If they fail or are interrupted, undoes them, ends the operation and returns an error.
+fn prepare_masters(operation: &mut Operation, job: PlaybookJob, direction: SwitchoverDirection, results: &mut HostResults) -> Result<()> {
+    let initial_plan = job.plan.clone();
+    let stage_results = operation.converge(job)?;
+    let failures = run::format_stop_reasons(&stage_results);
+    run::merge_results(results, stage_results);
+    if failures.is_empty() && !operation.interrupt.is_requested() {
+        return Ok(());
+    }
+    operation.monitor.print_note("not finished; undoing it");
+    let undo_results = undo::undo_preparation(operation, &initial_plan, direction.from, direction.to);
+    let undo_failures = run::format_stop_reasons(&undo_results);
+    run::merge_results(results, undo_results);
+    operation.journal_end_as(if undo_failures.is_empty() { RunResult::RolledBack } else { RunResult::Incomplete }, results);
+    let reason = if failures.is_empty() { "stopped by the operator".to_owned() } else { operation.masker.mask(&failures.join("\n")) };
+    if !undo_failures.is_empty() {
+        let message = format!("{reason}\nnot everything could be undone:\n{}", operation.masker.mask(&undo_failures.join("\n")));
+        return Err(Error::new(ErrorKind::Incomplete, message).hint("`mfsctl adopt --undo` tries it again"));
+    }
+    Err(Error::new(ErrorKind::RolledBack, format!("{reason}\nthe old takeover is back, and clients noticed nothing"))
+        .hint("fix what is shown above, then run the same command again"))
+}
+
+/// Waits until every preflight check passes, and then performs the adoption's single switchover.
+fn switch_over_when_ready(
+    operation: &mut Operation,
+    direction: SwitchoverDirection,
+    moves_metadata: bool,
+    results: &HostResults,
+) -> Result<SwitchoverOutcome> {
+    let mut switchover_playbook = playbook::load_embedded_playbook("adopt")?;
+    switchover_playbook.stages.retain(|stage| SWITCHOVER_STAGES.contains(&stage.id.as_str()));
+    // If the metadata is relocated, the old master keeps its old configuration until the switchover.
+    if moves_metadata {
+        switchover_playbook.gates.retain(|check| *check != PreflightCheck::SameConfiguration);
+    }
+    let snapshot = wait_for_standby(operation, &switchover_playbook, direction, results)?;
+    switchover::perform_switchover(operation, &switchover_playbook, direction, &snapshot)
+}
+
+/// Waits until the preflight checks and the standby's own self-test pass, and returns the last snapshot. On a timeout or an interrupt, ends
+/// the operation and returns an error.
+fn wait_for_standby(
+    operation: &mut Operation,
+    playbook: &Playbook,
+    direction: SwitchoverDirection,
+    results: &HostResults,
+) -> Result<ClusterSnapshot> {
+    let deadline = Instant::now() + STANDBY_READY_TIMEOUT;
+    let mut last_reason = String::new();
+    loop {
+        let snapshot = take_snapshot(operation);
+        let preflight = direction.run_preflight_checks(&playbook.gates, &snapshot);
+        let first_failed = preflight.iter().find(|g| !g.passed).map(|g| (format!("{}: {}", g.name, g.measured), g.fix.clone()));
+        let Some((reason, fix)) = first_failed.or_else(|| run_standby_self_test(operation, direction.to)) else { return Ok(snapshot) };
+        if operation.interrupt.is_requested() || Instant::now() > deadline {
+            let kind = if operation.interrupt.is_requested() { ErrorKind::Interrupted } else { ErrorKind::Incomplete };
+            operation.journal_end_as(kind.into(), results);
+            return Err(Error::new(
+                kind,
+                format!("{} is prepared and serves; {} cannot take over yet: {reason}", direction.from.name, direction.to.name),
+            )
+            .hint(fix)
+            .hint("then run the same command again; `mfsctl adopt --undo` puts the old takeover back"));
+        }
+        if reason != last_reason {
+            operation.monitor.print_note(&format!("waiting for {}: {reason}", direction.to.name));
+            last_reason = reason;
+        }
+        thread::sleep(Duration::from_secs(1));
+    }
+}
+
+/// Runs `mfs-ha prove` on the standby, so that it tests its readiness now instead of within the next minute. Returns `None` if it is ready,
+/// otherwise the reason and the fix.
+fn run_standby_self_test(operation: &mut Operation, standby: &Node) -> Option<(String, String)> {
+    let prove = CommandRequest::new([HA_SCRIPT, "prove"]).with_timeout(Duration::from_secs(60));
+    let reason = match operation.fleet.run_if_connected(&standby.name, &prove) {
+        Some(Ok(output)) if output.success() => return None,
+        Some(Ok(output)) => output.stdout_text().trim().to_owned(),
+        Some(Err(error)) => error.to_string(),
+        None => "the connection is lost".to_owned(),
+    };
+    Some((reason, "correct that on the standby first".to_owned()))
+}
+
+/// Builds the report of an adoption whose master has moved. `stopped` says where the remaining work has stopped.
+fn adoption_report(operation: &Operation, record: &RunRecord, failures: &[String]) -> RunReport {
+    let (RunRecord { result, hosts, receipt, .. }, seconds) = (*record, operation.elapsed_seconds());
+    let document = json!({
+        "run": operation.run_id, "result": result, "seconds": seconds, "receipt": receipt, "hosts": hosts_json(operation, hosts),
+    });
+    let timings = receipt.map(|receipt| report::switchover::render_switchover_timings(receipt, operation.context.color));
+    let verdict = if result == RunResult::Done {
+        Ok(vec![format!("done in {seconds} s: mfsctl runs this cluster now; `mfsctl status` shows it")])
+    } else {
+        let reason = format!("the master is taken over; the rest is left\n{}", failures.join("\n"));
+        Err(unfinished_error(operation, reason.trim_end()))
+    };
+    RunReport { document: Some(document), text: timings.into_iter().chain([hosts_table(operation, hosts)]).collect(), verdict }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::remote::fake::{FakeConnector, FakeReply};
+
+    #[test]
+    fn a_master_that_cannot_be_examined_does_not_count_as_free_of_obstacles() {
+        let fake = FakeConnector::new();
+        fake.host("node1").set_default_reply(FakeReply::lose_connection());
+        let mut operation = crate::workflow::testing::fake_operation(&fake);
+        let direction = SwitchoverDirection::from_active(operation.cluster, &ClusterState::new());
+        assert!(check_master_files(&mut operation, direction).is_err());
+        assert_eq!(fake.host("node1").connection_count(), 1);
+    }
+}

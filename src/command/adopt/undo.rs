@@ -1,0 +1,56 @@
+//! `mfsctl adopt --undo`: reverts an adoption, which is possible until the switchover. The entry point is [`run_adopt_undo`].
+
+use super::{AdoptArgs, adoption_run_options};
+use crate::engine::run::{self, HostResults};
+use crate::error::{Error, ErrorKind, Result};
+use crate::fact::adoption::{AdoptionStage, adoption_stage};
+use crate::health::adoption::RemainingAdoptionWork;
+use crate::inventory::model::{Node, NodeRole};
+use crate::playbook;
+use crate::playbook::plan::{self, ClusterPlan, PlanScope};
+use crate::report;
+use crate::step::{ClusterState, facts_of};
+use crate::workflow::operation::Operation;
+
+/// Restores the saved files and the old keepalived setup of a partly adopted cluster, after confirmation. Refuses once the service has
+/// moved.
+pub fn run_adopt_undo(operation: &mut Operation, args: &AdoptArgs, remaining: RemainingAdoptionWork, state: &ClusterState) -> Result<()> {
+    let RemainingAdoptionWork::Everything(from, to) = remaining else {
+        let message = "the service has moved, so the old takeover cannot come back";
+        return Err(Error::refused(message).hint("`mfsctl adopt` finishes what is left"));
+    };
+    if [from, to].iter().all(|n| facts_of(state, &n.name).is_some_and(|facts| adoption_stage(facts) == AdoptionStage::NotStarted)) {
+        report::print_message("nothing to undo: no adoption was begun");
+        return Ok(());
+    }
+    let scope = PlanScope::for_stages(&["standby", "serving", "retry"]);
+    let plan = plan::build_plan(&playbook::load_embedded_playbook("adopt")?, operation.cluster, state, &scope, &adoption_run_options())?;
+    let description = format!("the kept files and the old keepalived come back on {} and {}; {} serves on", from.name, to.name, from.name);
+    if args.dry_run {
+        report::print_human_text(&description);
+        return Ok(());
+    }
+    operation.confirm(args.yes, &description)?;
+    operation.journal_start()?;
+    let results = undo_preparation(operation, &plan, from, to);
+    let failures = run::format_stop_reasons(&results);
+    operation.journal_end(&results);
+    if failures.is_empty() {
+        report::print_message("done: the old takeover is back");
+        return Ok(());
+    }
+    Err(Error::new(ErrorKind::Incomplete, operation.masker.mask(&failures.join("\n"))).hint("fix what is shown above, then run this again"))
+}
+
+/// Runs the undo actions of the stages that prepared the masters and chunkservers, whichever run began them, and returns the result for
+/// each host.
+///
+/// Of the two masters, the active one (`from`) is restored first, so that it wins the election again.
+pub fn undo_preparation(operation: &mut Operation, plan: &ClusterPlan, from: &Node, to: &Node) -> HostResults {
+    let chunkservers = operation.cluster.nodes_with_role(NodeRole::Chunkserver).map(|node| (node, "retry"));
+    let mut results = HostResults::new();
+    for (node, stage) in chunkservers.chain([(from, "serving"), (to, "standby")]) {
+        results.entry(node.name.clone()).or_default().done.push((stage.to_owned(), String::new()));
+    }
+    operation.undo_plan(plan, &results)
+}

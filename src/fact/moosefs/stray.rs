@@ -1,0 +1,213 @@
+//! Finds daemons that run outside their systemd units. Started by hand, they hold locks and ports, so their units cannot start. The entry
+//! points are [`stray_daemon_script`] and [`MooseFsFacts::process_blocking_unit`].
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use super::{DaemonProcess, MooseFsFacts, parse_error};
+use crate::fact::FactError;
+use crate::fact::unit::UnitFacts;
+use crate::inventory::layout::high_availability as ha_layout;
+use crate::inventory::layout::moosefs as moosefs_layout;
+use crate::inventory::model::Cluster;
+
+/// Daemons by the name of their process, each with its unit.
+pub const DAEMON_UNITS: [(&str, &str); 6] = [
+    ("mfsmaster", moosefs_layout::MASTER_UNIT),
+    ("mfsmetalogger", moosefs_layout::METALOGGER_UNIT),
+    ("mfschunkserver", moosefs_layout::CHUNKSERVER_UNIT),
+    ("mfscgiserv", moosefs_layout::CGI_UNIT),
+    ("mfsgui", moosefs_layout::GUI_UNIT),
+    ("keepalived", ha_layout::KEEPALIVED_UNIT),
+];
+
+/// The subcommands with which these programs perform one action instead of running as a daemon.
+const ONE_SHOT_COMMANDS: [&str; 7] = ["stop", "reload", "restore", "test", "kill", "info", "status"];
+
+/// A daemon process that runs outside its systemd unit.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StrayDaemon {
+    /// The systemd unit or session in which it was started.
+    pub cgroup: String,
+    /// Whether it uses the unit's configuration. Otherwise it is a separate instance or runs in a container, and mfsctl leaves it alone.
+    pub uses_unit_config: bool,
+}
+
+/// Returns the shell that prints `PID|CGROUP|PIDS|COMMAND` for each daemon in `$kernel` (lines of /proc/PID/stat) that runs outside its
+/// unit. It starts processes only for those. PIDS has a second field for a process in a container, which is `?` on kernels before 4.1.
+pub fn stray_daemon_script() -> String {
+    let units: Vec<String> = DAEMON_UNITS.iter().map(|(process, unit)| format!("'({process})='*/{unit}*")).collect();
+    format!(
+        r#"section outside; printf '%s\n' "$kernel" | while read -r pid name _; do
+case $name in '(mfsmount)') continue ;; '('*) ;; *) continue ;; esac
+place=''
+while IFS= read -r line; do case $line in 0::/?* | *:name=systemd:/?*) place=${{line##*:}} ;; esac; done <"/proc/$pid/cgroup"
+case $name=$place in *= | {}) continue ;; esac
+pids=$(sed -n 's/^NSpid:[[:blank:]]*//p' "/proc/$pid/status")
+[ -n "$pids" ] || [ "$(readlink "/proc/$pid/ns/pid")" = "$(readlink /proc/1/ns/pid)" ] || pids="$pid ?"
+command=$(tr '\0' ' ' <"/proc/$pid/cmdline")
+echo "$pid|$place|$pids|$command"
+done 2>/dev/null
+"#,
+        units.join(" | ")
+    )
+}
+
+/// Parses the output of [`stray_daemon_script`] into stray daemons by process id. Processes that have exited or only run a one-shot command
+/// are skipped.
+pub fn parse_stray_daemons(
+    cluster: &Cluster,
+    lines: &[&str],
+    processes: &[DaemonProcess],
+) -> Result<BTreeMap<u32, StrayDaemon>, FactError> {
+    let mut strays = BTreeMap::new();
+    for line in lines {
+        let [pid, cgroup, pids, command] = line.splitn(4, '|').collect::<Vec<_>>()[..] else {
+            return Err(parse_error("a daemon's place", line));
+        };
+        let pid = pid.parse().map_err(|_| parse_error("a process id", line))?;
+        // Skip a process that has exited in the meantime or only runs a one-shot command.
+        let Some(process) = processes.iter().find(|p| p.pid == pid).filter(|_| !command.trim().is_empty()) else { continue };
+        let argv: Vec<&str> = command.split_whitespace().collect();
+        if argv.last().is_some_and(|word| ONE_SHOT_COMMANDS.contains(word)) {
+            continue;
+        }
+        let is_in_container = pids.split_whitespace().count() > 1;
+        let cgroup = cgroup.rsplit('/').next().unwrap_or(cgroup).to_owned();
+        strays
+            .insert(pid, StrayDaemon { cgroup, uses_unit_config: !is_in_container && matches_unit_config(cluster, &process.name, &argv) });
+    }
+    Ok(strays)
+}
+
+/// Returns whether a daemon started with `argv` uses the configuration of its unit, and therefore the same lock or port.
+fn matches_unit_config(cluster: &Cluster, process: &str, argv: &[&str]) -> bool {
+    let (option, unit_config) = match process {
+        "mfsmaster" => ("-c", moosefs_layout::MASTER_CFG),
+        "mfsmetalogger" => ("-c", moosefs_layout::METALOGGER_CFG),
+        "mfschunkserver" => ("-c", moosefs_layout::CHUNKSERVER_CFG),
+        "mfsgui" => ("-c", moosefs_layout::GUI_CFG),
+        "keepalived" => ("-f", ha_layout::KEEPALIVED_CONF),
+        _ => ("-P", ""),
+    };
+    let given = argv.iter().enumerate().find_map(|(at, word)| {
+        let rest = word.strip_prefix("--use-file=").or_else(|| word.strip_prefix(option))?;
+        if rest.is_empty() { argv.get(at + 1).copied() } else { Some(rest) }
+    });
+    match given {
+        // The CGI server has a port instead of a configuration.
+        _ if unit_config.is_empty() => given.unwrap_or("9425") == cluster.moosefs.cgi_port.to_string(),
+        Some(path) => path == unit_config,
+        None => true,
+    }
+}
+
+impl MooseFsFacts {
+    /// Returns the oldest process that keeps `unit` from starting: a daemon outside the unit that uses its configuration, or one left
+    /// behind in the unit while that is not running.
+    pub fn process_blocking_unit(&self, unit: &str, state: &UnitFacts) -> Option<&DaemonProcess> {
+        let (name, _) = DAEMON_UNITS.iter().find(|(_, daemon_unit)| *daemon_unit == unit)?;
+        let is_stopped = matches!(state.active.as_str(), "inactive" | "failed") || state.sub == "auto-restart";
+        let blocks =
+            |p: &&DaemonProcess| p.name == *name && self.stray_daemons.get(&p.pid).map_or(is_stopped, |outside| outside.uses_unit_config);
+        // Parents come before what they started.
+        self.processes.iter().filter(blocks).max_by(|a, b| a.age.total_cmp(&b.age).then(Reverse(a.pid).cmp(&Reverse(b.pid))))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fact::testing::{FakeNodeDir, run_shell};
+
+    fn daemon_process(pid: u32, name: &str) -> DaemonProcess {
+        DaemonProcess { pid, name: name.to_owned(), age: 5.0 }
+    }
+
+    /// Parses one line of output about process 7, which is called `name`.
+    fn parse_single(line: &str, name: &str) -> Option<StrayDaemon> {
+        let cluster = crate::step::testing::reference_cluster();
+        parse_stray_daemons(&cluster, &[line], &[daemon_process(7, name)]).unwrap().remove(&7)
+    }
+
+    #[test]
+    fn only_a_daemon_with_the_unit_config_conflicts() {
+        let same = |name: &str, command: &str| {
+            parse_single(&format!("7|/user.slice/session-3.scope|7|{command}"), name).map(|o| o.uses_unit_config)
+        };
+        assert_eq!(same("mfschunkserver", "mfschunkserver start "), Some(true));
+        assert_eq!(same("mfschunkserver", "/usr/sbin/mfschunkserver -c /etc/mfs/mfschunkserver.cfg start "), Some(true));
+        assert_eq!(same("mfschunkserver", "mfschunkserver -c /etc/mfs/second.cfg start "), Some(false));
+        assert_eq!(same("mfsmaster", "mfsmaster -c/etc/mfs/mfsmaster.cfg -a "), Some(true));
+        assert_eq!(same("mfsmaster", "mfsmaster -c /etc/mfs/mfsmaster.cfg reload "), None, "it ends by itself");
+        assert_eq!(same("keepalived", "keepalived -D -f /etc/other.conf "), Some(false));
+        assert_eq!(same("keepalived", "keepalived --use-file=/etc/keepalived/keepalived.conf "), Some(true));
+        assert_eq!(same("mfscgiserv", "/usr/bin/python3 /usr/sbin/mfscgiserv start "), Some(true));
+        assert_eq!(same("mfscgiserv", "/usr/bin/python3 /usr/sbin/mfscgiserv -P 9500 start "), Some(false));
+        assert_eq!(
+            parse_single("7|/lxc/web|7 1|mfschunkserver start ", "mfschunkserver").map(|o| o.uses_unit_config),
+            Some(false),
+            "it is in a container"
+        );
+        assert_eq!(parse_single("7|/system.slice/ssh.service|7|mfsmaster start ", "mfsmaster").unwrap().cgroup, "ssh.service");
+    }
+
+    #[test]
+    fn a_unit_is_blocked_by_its_own_daemon_only() {
+        let mut facts = MooseFsFacts {
+            processes: vec![daemon_process(8, "mfschunkserver"), daemon_process(7, "mfschunkserver")],
+            ..MooseFsFacts::default()
+        };
+        let unit = |active: &str, sub: &str| UnitFacts { active: active.into(), sub: sub.into(), ..UnitFacts::default() };
+        let pid =
+            |facts: &MooseFsFacts, unit: &UnitFacts| facts.process_blocking_unit(moosefs_layout::CHUNKSERVER_UNIT, unit).map(|p| p.pid);
+        assert_eq!(pid(&facts, &unit("active", "running")), None);
+        assert_eq!(pid(&facts, &unit("failed", "failed")), Some(7), "left behind in the unit, the parent first");
+        let place = || "session-3.scope".to_owned();
+        facts.stray_daemons = BTreeMap::from([
+            (7, StrayDaemon { cgroup: place(), uses_unit_config: false }),
+            (8, StrayDaemon { cgroup: place(), uses_unit_config: true }),
+        ]);
+        assert_eq!(pid(&facts, &unit("failed", "failed")), Some(8), "another instance is left alone");
+        assert_eq!(pid(&facts, &unit("active", "running")), Some(8), "between two failures the unit looks active");
+        assert!(facts.process_blocking_unit(moosefs_layout::METALOGGER_UNIT, &unit("failed", "failed")).is_none());
+    }
+
+    #[test]
+    fn probe_reads_the_cgroup_of_each_daemon() {
+        let proc = FakeNodeDir::with_files(&[]);
+        let put = |pid: u32, cgroup: &str, command: &str| {
+            proc.write(&format!("{pid}/cgroup"), cgroup);
+            proc.write(&format!("{pid}/status"), format!("Name:\tx\nNSpid:\t{pid}\n"));
+            proc.write(&format!("{pid}/cmdline"), command.replace(' ', "\0"));
+        };
+        put(5, "0::/system.slice/moosefs-chunkserver.service\n", "mfschunkserver start ");
+        put(7, "2:cpu:/\n1:name=systemd:/user.slice/session-3.scope\n0::/\n", "mfschunkserver -c /a b ");
+        put(8, "0::/system.slice/moosefs-master.service\n", "mfschunkserver start ");
+        put(9, "1:name=systemd:/\n0::/\n", "mfsmaster start ");
+        let kernel = "5 (mfschunkserver) S 1\n7 (mfschunkserver) S 1\n8 (mfschunkserver) S 1\n9 (mfsmaster) S 1\n3 (mfsmetalogger) S 1\n  4: 0A00 01";
+        let probe = stray_daemon_script().replace("/proc/", &proc.path_of(""));
+        let script = format!("section() {{ echo \"== $1\"; }}\nkernel='{kernel}'\n{probe}");
+        for shell in ["dash", "bash"] {
+            let out = std::process::Command::new(shell).args(["-c", &script]).output().unwrap();
+            assert!(out.stderr.is_empty(), "{}", String::from_utf8_lossy(&out.stderr));
+            let expected = "== outside\n7|/user.slice/session-3.scope|7|mfschunkserver -c /a b \n\
+                          8|/system.slice/moosefs-master.service|8|mfschunkserver start \n";
+            assert_eq!(String::from_utf8(out.stdout).unwrap(), expected, "{shell}");
+        }
+    }
+
+    #[test]
+    fn a_container_is_known_where_the_kernel_has_no_nspid() {
+        let proc = FakeNodeDir::with_files(&[]);
+        for (pid, namespace) in [("1", "pid:[1]"), ("7", "pid:[1]"), ("8", "pid:[2]")] {
+            proc.symlink(&format!("{pid}/ns/pid"), namespace);
+            for (name, text) in [("cgroup", "1:name=systemd:/x\n"), ("status", "Name:\tx\n"), ("cmdline", "mfsmaster")] {
+                proc.write(&format!("{pid}/{name}"), text);
+            }
+        }
+        let probe = stray_daemon_script().replace("/proc/", &proc.path_of(""));
+        let script = format!("section() {{ :; }}\nkernel='7 (mfsmaster) S 1\n8 (mfsmaster) S 1'\n{probe}");
+        assert_eq!(run_shell(&script), "7|/x||mfsmaster\n8|/x|8 ?|mfsmaster\n");
+    }
+}

@@ -1,0 +1,129 @@
+//! Probes which TCP ports of other hosts a node can reach. The entry points are [`reachability_probe`] and [`parse_reachability`].
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::{FactError, ShellProbe, parse_enum_variant};
+use crate::remote::shell;
+
+const NAME: &str = "reach";
+/// Timeout for one attempt. A lost SYN is retransmitted after one second (RFC 6298), so two may be lost.
+const CONNECT_TIMEOUT_SECS: u64 = 4;
+/// Attempts at once on one node.
+const MAX_PARALLEL_ATTEMPTS: usize = 32;
+
+/// The result of an attempt to connect to a TCP port.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum PortReachability {
+    /// The connection was accepted, and closed again without sending data.
+    Open,
+    /// The host, or a firewall on its behalf, refused the connection.
+    Refused,
+    /// No answer.
+    Timeout,
+    /// A router or a firewall reported that the host is unreachable.
+    Unreachable,
+    /// The node has neither bash nor timeout, or the attempt failed otherwise.
+    Unknown,
+}
+
+impl PortReachability {
+    /// Returns the result as text for the operator.
+    pub fn description(self) -> &'static str {
+        match self {
+            Self::Open => "open",
+            Self::Refused => "refused",
+            Self::Timeout => "no answer",
+            Self::Unreachable => "unreachable (firewall or route)",
+            Self::Unknown => "not known",
+        }
+    }
+}
+
+/// The result of each connection attempt, by address and port.
+pub type ReachabilityByTarget = BTreeMap<(Ipv4Addr, u16), PortReachability>;
+
+/// The probe's script. bash opens a connection for a redirection to `/dev/tcp/HOST/PORT`, and both Debian and EL have bash. `timeout` is
+/// from coreutils.
+const SCRIPT: &str = r#"if ! command -v bash >/dev/null 2>&1 || ! command -v timeout >/dev/null 2>&1; then echo 'no tool'; return 0; fi
+try() {
+  words=$(timeout "$1" bash -c 'exec 3<>"/dev/tcp/$0/$1"' "${2%:*}" "${2##*:}" 2>&1); code=$?
+  case $code:$words in
+    0:*) result=open ;;
+    124:*|*'timed out'*) result=timeout ;;
+    *refused*) result=refused ;;
+    *'No route to host'*|*unreachable*|*'not permitted'*) result=unreachable ;;
+    *) result=unknown ;;
+  esac
+  echo "$result ${2%:*} ${2##*:}"
+}
+limit=$1 width=$2 n=0
+shift 2
+for target; do
+  try "$limit" "$target" &
+  n=$((n + 1))
+  [ $((n % width)) -ne 0 ] || wait
+done
+wait
+:
+"#;
+
+/// Builds the probe that connects to all `targets` in parallel and closes each connection at once.
+pub fn reachability_probe(targets: &[(Ipv4Addr, u16)]) -> ShellProbe {
+    let mut args = vec![CONNECT_TIMEOUT_SECS.to_string(), MAX_PARALLEL_ATTEMPTS.to_string()];
+    args.extend(targets.iter().map(|(address, port)| format!("{address}:{port}")));
+    ShellProbe { name: NAME.to_owned(), script: format!("set -- {}\n{SCRIPT}", shell::shell_join(&args)) }
+}
+
+/// Returns the timeout for a [`reachability_probe`] with this many targets.
+pub fn reachability_timeout(target_count: usize) -> Duration {
+    Duration::from_secs(20 + 2 * CONNECT_TIMEOUT_SECS * target_count.div_ceil(MAX_PARALLEL_ATTEMPTS) as u64)
+}
+
+/// Parses the output of [`reachability_probe`]. The result is empty if the node lacks bash or `timeout`.
+pub fn parse_reachability(output: &str) -> Result<ReachabilityByTarget, FactError> {
+    let mut reached = ReachabilityByTarget::new();
+    for line in output.lines().filter(|l| !l.is_empty() && *l != "no tool") {
+        let error = || FactError::new(NAME, "a result, an address and a port", line);
+        let [result, address, port] = line.split(' ').collect::<Vec<_>>()[..] else { return Err(error()) };
+        let reach = parse_enum_variant(result).ok_or_else(error)?;
+        reached.insert((address.parse().map_err(|_| error())?, port.parse().map_err(|_| error())?), reach);
+    }
+    Ok(reached)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fact::testing::run_shell;
+
+    #[test]
+    fn parses_each_kind_of_result() {
+        let text = "open 10.0.0.1 9421\nrefused 10.0.0.1 9420\ntimeout 10.0.0.2 9422\nunreachable 10.0.0.3 9422\nunknown 10.0.0.4 1\n";
+        let reached = parse_reachability(text).unwrap();
+        assert_eq!(reached[&("10.0.0.2".parse().unwrap(), 9422)], PortReachability::Timeout);
+        assert_eq!(reached.len(), 5);
+        assert!(parse_reachability("no tool\n").unwrap().is_empty());
+        for malformed in ["open 10.0.0.1\n", "shut 10.0.0.1 1\n", "open host 1\n", "open 10.0.0.1 70000\n"] {
+            assert!(parse_reachability(malformed).is_err(), "{malformed}");
+        }
+    }
+
+    #[test]
+    fn probe_runs_on_this_machine() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let open = listener.local_addr().unwrap().port();
+        // Nothing listens on this port, and no other test can be assigned it.
+        let closed = 1;
+        let local = Ipv4Addr::LOCALHOST;
+        let reached = parse_reachability(&run_shell(&reachability_probe(&[(local, open), (local, closed)]).script)).unwrap();
+        assert_eq!(
+            reached,
+            ReachabilityByTarget::from([((local, open), PortReachability::Open), ((local, closed), PortReachability::Refused)])
+        );
+    }
+}

@@ -1,0 +1,269 @@
+//! Finds faults and contradictions in the reports of the two HA agents, which cover keepalived, DRBD, the volume, mfsmaster and the votes.
+//! The entry point is [`evaluate_agent_reports`].
+
+use agent_status::{UnhealthyReason, legacy};
+
+use super::catalogue::{FindingDefinition, pair, takeover};
+use super::rules::failover as rules;
+use super::{CLUSTER, Finding, Findings, Severity, drbd};
+use crate::fact::drbd_status::DrbdConnectionState;
+use crate::fact::ha_report::{AgentQueryError, HaReport, SpaceState, WitnessVoteState};
+use crate::step::ha_agent::split_brain::TWO_MASTERS_HOLD_REASON;
+
+/// A master's name and its HA agent's report, or the reason why there is none.
+pub type NamedAgentReport = (String, Result<HaReport, AgentQueryError>);
+
+/// Returns the problems in the reports of both masters, the most severe first. Healthy state produces no findings.
+pub fn evaluate_agent_reports(agent_reports: &[NamedAgentReport]) -> Vec<Finding> {
+    let mut findings = Findings { rule: "takeover", items: Vec::new() };
+    let reports: Vec<&HaReport> = agent_reports.iter().filter_map(|(_, r)| r.as_ref().ok()).collect();
+    for (node, reason) in agent_reports.iter().filter_map(|(n, r)| r.as_ref().err().map(|e| (n, e))) {
+        let (message, fix) = match reason {
+            AgentQueryError::AgentMissing => {
+                (reason.to_string(), format!("run `mfsctl provision --limit {node} --only takeover,serving,standby`"))
+            }
+            AgentQueryError::Failed(_) => (
+                format!("it could not be reached: {reason}"),
+                "make it reachable, or check at its console whether it runs: its state is not known".to_owned(),
+            ),
+        };
+        findings.add_with_fix(&takeover::TAKEOVER_UNASKED, node, message, "both masters answer", fix);
+    }
+    for report in &reports {
+        check_agent_units(report, &mut findings);
+        check_node_fitness(report, &mut findings);
+        if let Some(ready) = report.readiness.as_ref().filter(|r| report.role != "Primary" && !r.obstacles.is_empty()) {
+            rules::add_unready_standby_finding(&report.node, &ready.obstacles, &mut findings);
+        }
+        check_role_consistency(report, &mut findings);
+        check_witness_votes(report, &mut findings);
+    }
+    let all_answered = reports.len() == agent_reports.len();
+    check_pair_roles(&reports, all_answered, &mut findings);
+    check_pauses(&reports, &mut findings);
+    check_requested_roles(&reports, &mut findings);
+    findings.items.sort_by_key(|f| std::cmp::Reverse(f.severity));
+    findings.items
+}
+
+/// Describes the promotions and demotions that ending the pause of failover would trigger. It is empty if nothing would change.
+pub fn describe_moves_after_release(agent_reports: &[NamedAgentReport]) -> Vec<String> {
+    agent_reports.iter().filter_map(|(_, r)| r.as_ref().ok()).filter_map(describe_pending_transition).collect()
+}
+
+/// Describes what the node would do to reach the role that keepalived requests, or returns `None` if it needs to do nothing.
+fn describe_pending_transition(report: &HaReport) -> Option<String> {
+    let primary = report.role == "Primary";
+    let name = &report.node;
+    match report.requested_role.as_str() {
+        "master" if !primary => Some(format!("{name} becomes active: keepalived has elected it meanwhile")),
+        "master" if !report.listening => Some(format!("{name} starts mfsmaster again, because it does not run")),
+        "master" if matches!(report.disk.as_str(), "Diskless" | "Failed" | "Detaching") => Some(format!(
+            "{name} stops mfsmaster and releases the volume: it has no disk; if the other master cannot take over, nobody serves"
+        )),
+        "backup" | "fault" | "stop" if primary || report.mounted => {
+            Some(format!("{name} stops mfsmaster and releases the volume: keepalived requests the role {}", report.requested_role))
+        }
+        "undecided" if primary => {
+            Some(format!("{name} releases the volume, unless keepalived elects it again within seconds: keepalived was restarted"))
+        }
+        _ => None,
+    }
+}
+
+/// Reports if keepalived, the worker or the HA agent is not active.
+fn check_agent_units(report: &HaReport, findings: &mut Findings) {
+    for (unit, state) in [("keepalived", &report.keepalived), ("mfs-ha", &report.worker), ("mfs-ha-agent", &report.agent)] {
+        if state != "active" {
+            let fix = takeover::TAKEOVER_UNIT_DOWN.fix_for_node(&report.node).replace("UNIT", unit);
+            findings.add_with_fix(&takeover::TAKEOVER_UNIT_DOWN, &report.node, format!("{unit} is {state}"), "active", fix);
+        }
+    }
+}
+
+/// Reports a master that is unhealthy or locked out after a fault, or whose DRBD connection is impaired.
+fn check_node_fitness(report: &HaReport, findings: &mut Findings) {
+    if report.healthy != Some(true) {
+        let why = if report.unhealthy_reason.is_empty() { "the agent has not reported yet" } else { &report.unhealthy_reason };
+        let message = format!("not healthy: {why}");
+        let reason = report.unhealthy_reason();
+        if reason == UnhealthyReason::StoppedByOperator {
+            findings.add(&takeover::STOPPED_ON_PURPOSE, &report.node, message, "healthy");
+        } else if reason == UnhealthyReason::Switchover {
+            findings.add(&takeover::TAKEOVER_BUSY, &report.node, "a planned switchover is in progress", "none");
+        } else {
+            let fix = rules::unhealthy_agent_fix(&report.node, Some(reason));
+            findings.add_with_fix(&takeover::AGENT_UNFIT, &report.node, message, "healthy", fix);
+        }
+    }
+    if let Some(fault) = &report.fault {
+        let message = format!("locked out by a fault for another {}: {}", fault.format_remaining(), fault.reason);
+        findings.add(&takeover::TAKEOVER_FAULT, &report.node, message, "no fault");
+    }
+    if let Some(definition) = drbd::explain_connection_state(&DrbdConnectionState::from_drbd_name(&report.connection)).definition {
+        let lost_for = report.lost_seconds.map_or_else(String::new, |s| format!(" for {s} s"));
+        let message = format!("replication is {}{lost_for}, {}/{}", report.connection, report.disk, report.peer_disk);
+        let fix = "if a side is StandAlone, run `mfsctl split-brain show`; otherwise check the peer and the network";
+        findings.add_with_fix(definition, &report.node, message, "Connected, UpToDate/UpToDate", fix);
+        findings.cap_last_severity(Severity::Warning);
+    }
+}
+
+/// Reports a mount, virtual IP or mfsmaster that does not match the node's DRBD role, and a nearly full volume. During a promotion or
+/// demotion it only adds a notice.
+fn check_role_consistency(report: &HaReport, findings: &mut Findings) {
+    if report.busy {
+        findings.add(&takeover::TAKEOVER_BUSY, &report.node, "a promotion or demotion is in progress", "none");
+        return;
+    }
+    let primary = report.role == "Primary";
+    if let Some(space) = report.space.as_ref().filter(|s| primary && s.state != SpaceState::Ok) {
+        let in_sync = [&report.connection, &report.disk, &report.peer_disk].map(String::as_str) == ["Connected", "UpToDate", "UpToDate"];
+        rules::add_volume_space_finding(findings, &report.node, space, in_sync);
+    }
+    if !primary && report.mounted {
+        let message = "something is mounted at the mount point, but it is not Primary";
+        // Unless failover is paused, the HA agent does that by itself.
+        let fix = "look what it is (`findmnt`), then run `mfs-ha demote` there: it unmounts it";
+        findings.add_with_fix(&pair::MOUNTED_NOT_PRIMARY, &report.node, message, "mounted on the Primary only", fix);
+    }
+    let mut add_if = |condition: bool, definition: &FindingDefinition, message: &str, expected: &str| {
+        if condition {
+            findings.add(definition, &report.node, message, expected);
+        }
+    };
+    if primary {
+        add_if(!report.mounted, &pair::PRIMARY_NOT_MOUNTED, "it is Primary, but the volume is not mounted", "mounted on the Primary");
+        add_if(!report.vip, &pair::MASTER_WITHOUT_VIP, "it is Primary, but the virtual address is not here", "the address on the Primary");
+        add_if(
+            !report.listening,
+            &pair::MASTER_NOT_RUNNING,
+            "it is Primary, but mfsmaster does not listen",
+            "mfsmaster listens on the Primary",
+        );
+    } else {
+        add_if(report.vip, &pair::VIP_NOT_ON_PRIMARY, "it has the virtual address, but it is not Primary", "the address on the Primary");
+        add_if(report.listening, &pair::MASTER_ON_STANDBY, "mfsmaster listens, but it is not Primary", "mfsmaster on the Primary only");
+    }
+}
+
+/// Reports witnesses that do not answer, an unfinished change of the witnesses, and votes that the node holds without need or only believes
+/// that it holds.
+fn check_witness_votes(report: &HaReport, findings: &mut Findings) {
+    if report.witness_change_pending {
+        let message = "a majority of the old witnesses is needed too";
+        findings.add(&takeover::WITNESSES_CHANGE, &report.node, message, "both masters use the same witnesses");
+    }
+    let Some(votes) = &report.votes else {
+        findings.add(&takeover::VOTES_ASKED, &report.node, "another query to the witnesses is running", "an answer");
+        return;
+    };
+    let majority_answered = report.has_majority_where(|v| *v != WitnessVoteState::Silent);
+    let has_majority = report.has_majority_where(|v| matches!(v, WitnessVoteState::Held(holder) if *holder == report.node));
+    let silent: Vec<String> = votes.iter().filter(|(_, v)| **v == WitnessVoteState::Silent).map(|(a, _)| a.to_string()).collect();
+    if !silent.is_empty() {
+        let message = format!("{} of {} witnesses do not answer: {}", silent.len(), votes.len(), silent.join(", "));
+        if majority_answered {
+            findings.add(&takeover::WITNESS_SILENT, &report.node, message, "all answer");
+        } else {
+            let message = format!("{message}; without a majority it cannot continue alone");
+            findings.add(&takeover::WITNESS_MAJORITY_LOST, &report.node, message, "a majority answers");
+        }
+    }
+    // Only the HA script of an earlier mfsctl reports this. A witness that does not answer at all has been reported above.
+    let is_about_silent = |reason: &str| {
+        votes.iter().any(|(witness, vote)| *vote == WitnessVoteState::Silent && legacy::mentions_chunkserver(reason, *witness))
+    };
+    if let Some(reason) = report.new_chunks_unknown_reason.as_ref().filter(|reason| !is_about_silent(reason)) {
+        let message = format!("after a crash it could not find out which new chunks exist: {reason}");
+        findings.add(&takeover::NEW_CHUNKS_UNTOLD, &report.node, message, "all chunkservers answer");
+    }
+    if report.holds_votes && !has_majority && majority_answered {
+        let others = votes.values().filter_map(|v| match v {
+            WitnessVoteState::Held(holder) if *holder != report.node => Some(holder.clone()),
+            _ => None,
+        });
+        let others: std::collections::BTreeSet<String> = others.collect();
+        let others = if others.is_empty() { "nobody".to_owned() } else { others.into_iter().collect::<Vec<_>>().join(" and ") };
+        let message = format!("it thinks that it holds the votes, but the witnesses name {others}");
+        findings.add(&takeover::VOTES_TAKEN, &report.node, message, "the same holder everywhere");
+    } else if report.holds_votes && report.connection == "Connected" {
+        findings.add(&takeover::VOTES_KEPT, &report.node, "it holds the votes although the peer is connected", "released");
+    }
+}
+
+/// Reports two Primaries or none, two holders of the virtual IP, and masters that disagree about each other's DRBD role.
+fn check_pair_roles(reports: &[&HaReport], all_answered: bool, findings: &mut Findings) {
+    let nodes_where = |test: &dyn Fn(&HaReport) -> bool| reports.iter().filter(|r| test(r)).map(|r| r.node.as_str()).collect::<Vec<_>>();
+    let (primaries, holders) = (nodes_where(&|r| r.role == "Primary"), nodes_where(&|r| r.vip));
+    if primaries.len() > 1 {
+        let message = format!("{} are both Primary", primaries.join(" and "));
+        findings.add_with_fix(
+            &pair::DRBD_TWO_PRIMARIES,
+            CLUSTER,
+            message,
+            "one Primary",
+            super::rules::pair::two_primaries_fix(holders.len()),
+        );
+    }
+    if holders.len() > 1 {
+        findings.add(&pair::VIP_TWO, CLUSTER, format!("{} both have the virtual address", holders.join(" and ")), "one holder");
+    }
+    if primaries.is_empty() && all_answered && !reports.iter().any(|r| r.busy) {
+        findings.add(&pair::DRBD_NO_PRIMARY, CLUSTER, "neither master is Primary: nobody serves", "one Primary");
+    }
+    if let [a, b] = reports
+        && reports.iter().all(|r| r.connection == "Connected" && !r.busy)
+    {
+        for (here, there) in [(a, b), (b, a)].into_iter().filter(|(here, there)| here.peer_role != there.role) {
+            let message = format!("it sees {} as {}, but that node reports {}", there.node, here.peer_role, there.role);
+            findings.add(&takeover::PEER_VIEW_DIFFERS, &here.node, message, "the same on both");
+        }
+    }
+}
+
+/// Reports each pause of failover, and a pause that is set on only one master.
+fn check_pauses(reports: &[&HaReport], findings: &mut Findings) {
+    for report in reports {
+        if let Some(hold) = &report.hold {
+            rules::add_pause_finding(findings, &report.node, hold.describe(), hold);
+        }
+    }
+    if let [a, b] = reports
+        && a.hold.is_some() != b.hold.is_some()
+    {
+        let (paused, unpaused) = if a.hold.is_some() { (a, b) } else { (b, a) };
+        // After both masters served, one of them is paused on purpose to keep it from serving again.
+        if paused.hold.as_ref().is_some_and(|hold| hold.reason == TWO_MASTERS_HOLD_REASON) {
+            return;
+        }
+        let message = format!(
+            "the takeover is paused on {} only: {} was restarted, or was not reached; it may still take over",
+            paused.node, unpaused.node
+        );
+        findings.add(&takeover::HOLD_ON_ONE, CLUSTER, message, "on both or on none");
+    }
+}
+
+/// Reports if keepalived has elected both masters, or if a master does not have the role that keepalived requests.
+fn check_requested_roles(reports: &[&HaReport], findings: &mut Findings) {
+    let nodes_requesting = |role: &str| reports.iter().filter(|r| r.requested_role == role).map(|r| r.node.as_str()).collect::<Vec<_>>();
+    let masters = nodes_requesting("master");
+    if masters.len() > 1 {
+        let message = format!("keepalived has elected {} at the same time", masters.join(" and "));
+        findings.add(&takeover::TWO_WISHES, CLUSTER, message, "one elected master");
+    }
+    for report in reports.iter().filter(|r| !r.busy && r.unhealthy_reason() != UnhealthyReason::Switchover) {
+        let Some(transition) = describe_pending_transition(report) else { continue };
+        if report.hold.is_some() {
+            findings.add(&takeover::WISH_AFTER_HOLD, &report.node, format!("when the pause ends: {transition}"), "the requested role");
+        } else if report.role != "Primary" || report.requested_role != "master" {
+            let message = format!("the node does not have the requested role: {transition}");
+            findings.add(&takeover::WISH_DISAGREES, &report.node, message, "the requested role");
+        }
+    }
+}
+
+#[cfg(test)]
+#[path = "takeover_tests.rs"]
+mod tests;

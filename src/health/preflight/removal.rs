@@ -1,0 +1,304 @@
+//! The preflight checks for removing a node or a disk, and the progress of moving its chunks elsewhere. The entry points are
+//! [`run_removal_checks`] and [`RemovalContext::drain_progress`].
+
+use super::{CheckName, CheckResult, classes, join_or_none};
+use crate::fact::HostFacts;
+use crate::health::copy_loss::{self, CopyLoss};
+use crate::health::local::configured_disk_paths;
+use crate::health::repair::incomplete_chunks_fix;
+use crate::health::{ClusterReport, NodeView};
+use crate::inventory::layout::moosefs::CHUNKSERVER_UNIT;
+use crate::inventory::model::{Cluster, Node, NodeRole};
+use crate::protocol::{ChunkserverInfo, MasterReport};
+use crate::step::config::fstab::is_same_mount_point;
+use crate::step::moosefs::departure;
+use crate::step::storage::disk::format_size;
+use crate::step::{self, ClusterState};
+
+/// A vote needs a majority of the witnesses. With fewer than three, a single absent witness prevents a majority.
+const MIN_WITNESSES: usize = 3;
+
+/// The node or disk that is to be removed, and a snapshot of the cluster.
+#[derive(Clone, Copy)]
+pub struct RemovalContext<'a> {
+    pub cluster: &'a Cluster,
+    pub report: &'a ClusterReport,
+    pub state: &'a ClusterState,
+    pub node: &'a Node,
+    /// The data directory to remove, or `None` to remove the whole node.
+    pub disk: Option<&'a str>,
+}
+
+/// How far the chunks of a removed node or disk have been copied elsewhere.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DrainProgress {
+    /// The chunkserver has not applied the removal mark yet, or cannot be queried.
+    Unmarked,
+    /// The counters cannot be trusted yet.
+    Counting,
+    /// This many chunks have too few copies elsewhere.
+    Remaining(u64),
+    /// Every chunk has its copies elsewhere.
+    Done,
+}
+
+/// Evaluates the preflight checks that apply to the removal of this node or disk.
+pub fn run_removal_checks(context: &RemovalContext) -> Vec<CheckResult> {
+    let silent = || CheckResult::unknown("an answer of the master", "an answer", "see `mfsctl status`: the master must serve");
+    let by_master = |check: fn(&RemovalContext, &MasterReport) -> CheckResult| {
+        context.master_report().map_or_else(silent, |master_report| check(context, master_report))
+    };
+    let (node, whole_node) = (context.node, context.disk.is_none());
+    let is_chunkserver = node.has_role(NodeRole::Chunkserver);
+    // A dead or empty disk has no chunks that other chunkservers must take.
+    let moves_chunks = is_chunkserver && (whole_node || context.bytes_to_move() != Some(0));
+    let checks = [
+        (CheckName::ChunkserversConnected, is_chunkserver, by_master(check_other_chunkservers_connected)),
+        (CheckName::ChunksWhole, is_chunkserver, by_master(check_chunks_fully_replicated)),
+        (CheckName::DisksListed, is_chunkserver && !context.is_disconnected(), check_disks_in_inventory(context)),
+        (CheckName::NoMaintenance, moves_chunks && !context.is_disconnected(), by_master(check_others_not_in_maintenance)),
+        (CheckName::EnoughChunkservers, moves_chunks, by_master(check_enough_chunkservers)),
+        (classes::STORAGE_CLASSES_CHECK, is_chunkserver && whole_node, by_master(check_labels_remain)),
+        (CheckName::SpaceElsewhere, is_chunkserver, by_master(check_space_elsewhere)),
+        (CheckName::AnotherDisk, is_chunkserver && !whole_node, check_another_disk_remains(context)),
+        (CheckName::Witnesses, whole_node && context.cluster.ha.witnesses.contains(&node.name), check_enough_witnesses_remain(context)),
+        (CheckName::MetaloggersLeft, whole_node && node.has_role(NodeRole::Metalogger), by_master(check_another_metalogger_runs)),
+    ];
+    checks.into_iter().filter(|(_, applies, _)| *applies).map(|(name, _, result)| result.with_name(name)).collect()
+}
+
+/// The checks whose failure the operator may override with `--accept`, because no chunk loses a copy as a result.
+pub const ACCEPTABLE_CHECKS: &[CheckName] = &[classes::STORAGE_CLASSES_CHECK, CheckName::Witnesses, CheckName::MetaloggersLeft];
+
+impl<'a> RemovalContext<'a> {
+    /// Returns the MooseFS master's report, or `None` if it did not answer.
+    fn master_report(&self) -> Option<&'a MasterReport> {
+        self.report.master_report()
+    }
+
+    /// Returns the snapshot of the affected node.
+    fn node_view(&self) -> Option<&'a NodeView> {
+        self.report.node(&self.node.name)
+    }
+
+    /// Returns the master's entry for the affected chunkserver.
+    pub fn chunkserver(&self) -> Option<&'a ChunkserverInfo> {
+        self.report.chunkserver(self.node_view()?)
+    }
+
+    /// Returns whether the whole node is being removed and the master reports its chunkserver as not connected. None of its copies count in
+    /// that case.
+    pub fn is_disconnected(&self) -> bool {
+        self.disk.is_none() && self.master_report().is_some() && !self.chunkserver().is_some_and(|s| s.connected)
+    }
+
+    /// Returns whether the node or disk may still be serving chunks.
+    ///
+    /// A chunkserver that is being stopped may stay connected for a while. A running chunkserver counts as serving until the master or its
+    /// own list of disks shows otherwise.
+    pub fn may_serve_chunks(&self) -> bool {
+        let runs = |facts: &HostFacts| facts.units.get(CHUNKSERVER_UNIT).is_active();
+        let may_be_connected = self.master_report().is_none() || self.chunkserver().is_some_and(|s| s.connected);
+        match self.disk.zip(self.node_view().and_then(|v| v.disks.as_ref())) {
+            Some((path, disks)) => disks.iter().any(|d| d.is_at(path)),
+            None => may_be_connected && step::facts_of(self.state, &self.node.name).is_some_and(runs),
+        }
+    }
+
+    /// Returns all chunkservers that the master knows, except the affected one.
+    fn other_chunkservers(&self, master_report: &'a MasterReport) -> impl Iterator<Item = &'a ChunkserverInfo> + use<'a> {
+        let own = self.chunkserver().map(|s| (s.address, s.port));
+        master_report.chunkservers.iter().filter(move |s| Some((s.address, s.port)) != own)
+    }
+
+    /// Returns what the storage classes would lose without this chunkserver.
+    fn copy_losses(&self, master_report: &'a MasterReport) -> Vec<CopyLoss> {
+        let remaining: Vec<ChunkserverInfo> = self.other_chunkservers(master_report).cloned().collect();
+        copy_loss::losses_from_chunkserver_change(
+            master_report.optional_stats.classes.as_deref().unwrap_or_default(),
+            &master_report.chunkservers,
+            &remaining,
+        )
+    }
+
+    /// Returns the size of the chunks that must move elsewhere, or `None` if it is unknown.
+    pub fn bytes_to_move(&self) -> Option<u64> {
+        match self.disk {
+            None => self.master_report().map(|_| self.chunkserver().map_or(0, |s| s.used + s.removal_used)),
+            // A dead disk has no chunks, whatever usage its file system still reports.
+            Some(path) => {
+                let disks = self.node_view()?.disks.as_ref()?;
+                Some(disks.iter().find(|d| d.is_at(path) && d.chunks > 0).map_or(0, |d| d.used))
+            }
+        }
+    }
+
+    /// Returns the bytes of free space that this removal and all other running removals need elsewhere, or `None` if the disks are unknown.
+    ///
+    /// Copies stay on a marked disk after they have been replicated (mfsmaster/chunks.c, `chunk_do_jobs`). So only the number of chunks
+    /// that lack other copies shows how much still has to move.
+    fn space_needed(&self, master_report: &MasterReport) -> Option<u64> {
+        let unmarked = match self.disk {
+            None => self.chunkserver().map_or(0, |s| s.used),
+            Some(path) => {
+                let is_marked = self.node_view()?.disks.as_ref()?.iter().any(|d| d.is_at(path) && d.marked_for_removal);
+                if is_marked { 0 } else { self.bytes_to_move()? }
+            }
+        };
+        let marked = || master_report.chunkservers.iter().filter(|s| master_report.is_draining(s));
+        let (bytes, chunks): (u64, u64) = (marked().map(|s| s.removal_used).sum(), marked().map(|s| u64::from(s.removal_chunks)).sum());
+        Some(unmarked + bytes / chunks.max(1) * master_report.chunks.regular.below_goal().min(chunks))
+    }
+
+    /// Returns whether the node with this name was removed or is being removed.
+    fn is_also_removed(&self, name: &str) -> bool {
+        step::facts_of(self.state, name).is_some_and(|facts| departure::recorded_departures(facts).stage(None).is_some())
+    }
+
+    /// Returns how far the chunks of the node or disk have been copied elsewhere.
+    pub fn drain_progress(&self) -> DrainProgress {
+        let (Some(master_report), Some(server)) = (self.master_report(), self.chunkserver().filter(|s| s.connected)) else {
+            return DrainProgress::Unmarked;
+        };
+        let Some(disks) = self.node_view().and_then(|v| v.disks.as_ref()) else { return DrainProgress::Unmarked };
+        // A dead disk never gets the removal mark: at the reload, 3.0.97 drops it from its list and later versions report it as invalid
+        // (mfschunkserver/hddspacemgr.c, `hdd_parseline`). Its copies count as gone.
+        let affected_disks: Vec<_> = disks.iter().filter(|d| !d.invalid && self.disk.is_none_or(|path| d.is_at(path))).collect();
+        if !affected_disks.iter().all(|d| d.marked_for_removal && !d.scanning) {
+            return DrainProgress::Unmarked;
+        }
+        // The chunkserver notifies the master some seconds after it has applied the mark. Until then it looks as if no chunks remained.
+        if server.removal_chunks == 0 && affected_disks.iter().any(|d| d.chunks > 0) {
+            return DrainProgress::Counting;
+        }
+        match master_report.chunks.regular.below_goal() {
+            0 if master_report.chunks.progress.is_settled() && !server.removal.is_pending() => DrainProgress::Done,
+            0 => DrainProgress::Counting,
+            remaining => DrainProgress::Remaining(remaining),
+        }
+    }
+}
+
+/// Checks that all other chunkservers of the inventory are connected.
+fn check_other_chunkservers_connected(context: &RemovalContext, _: &MasterReport) -> CheckResult {
+    let is_other = |n: &&NodeView| n.name != context.node.name;
+    let count = context.report.with_role(NodeRole::Chunkserver).filter(is_other).count();
+    let disconnected: Vec<&str> = context.report.disconnected_chunkservers().filter(is_other).map(|n| n.name.as_str()).collect();
+    let ok_message = format!("all {count} others connected");
+    CheckResult::fail_if_any(
+        "not connected",
+        &disconnected,
+        ok_message,
+        "every other chunkserver connected",
+        "bring it back first: copies may be only there",
+    )
+}
+
+/// Checks that no other chunkserver is in maintenance mode.
+///
+/// Such a chunkserver receives no copies from marked disks, even while it is connected (mfsmaster/matocsserv.c,
+/// `matocsserv_get_server_groups`). While it is disconnected, no copies are made anywhere.
+fn check_others_not_in_maintenance(context: &RemovalContext, master_report: &MasterReport) -> CheckResult {
+    CheckResult::check_none_in_maintenance(context.report, context.other_chunkservers(master_report))
+}
+
+/// Checks that the master has finished counting, and that no chunk is missing, endangered or below its goal.
+fn check_chunks_fully_replicated(_: &RemovalContext, master_report: &MasterReport) -> CheckResult {
+    let (all, settled) = (&master_report.chunks.all, master_report.chunks.progress.is_settled());
+    let measured = format!("missing {}, endangered {}, under goal {}", all.missing, all.endangered, all.undergoal);
+    let measured = if settled { measured } else { format!("{measured}, still counting") };
+    let passed = settled && all.below_goal() == 0;
+    CheckResult::new(passed, measured, "0, 0, 0", incomplete_chunks_fix(&master_report.chunks))
+}
+
+/// Checks that every directory in the node's mfshdd.cfg is in the inventory. Setting the removal marks rewrites the whole file, so an
+/// unlisted directory and its chunks would disappear at once.
+fn check_disks_in_inventory(context: &RemovalContext) -> CheckResult {
+    let (node, facts) = (context.node, step::facts_of(context.state, &context.node.name));
+    let used = facts.into_iter().flat_map(configured_disk_paths);
+    let unknown: Vec<&str> = used.filter(|path| !node.disks.iter().any(|disk| is_same_mount_point(&disk.path, path))).collect();
+    let fix = format!("get the latest inventory, or add them to the disks of {}", node.name);
+    CheckResult::fail_if_any("not in the inventory", &unknown, "all are", "all directories that it uses are in the inventory", fix)
+}
+
+/// Checks that enough other chunkservers accept chunks for the highest goal, for erasure coding and for strict storage classes.
+///
+/// With fewer servers than parts, mfsmaster turns erasure-coded chunks into full copies again, which may fill all disks
+/// (mfsmaster/chunks.c, `chunk_check_forcekeep_condidiotns_for_ec`), and parts on a single marked disk would stay there. So would the
+/// copies of a strict class, which are made nowhere else; new files of that class could not even be written (`chunk_creation_servers`).
+fn check_enough_chunkservers(context: &RemovalContext, master_report: &MasterReport) -> CheckResult {
+    let (goal, parts) = (master_report.chunks.highest_goal().max(1), master_report.chunks.max_erasure_parts);
+    let (needed, reason, alternative) = match parts > goal {
+        true => (parts, "the parts of erasure-coded chunks", "give these files a class without erasure coding"),
+        false => (goal, "the highest goal in use", "lower the goal"),
+    };
+    let others = context.other_chunkservers(master_report).filter(|s| s.accepts_copies()).count();
+    let losses: Vec<CopyLoss> =
+        context.copy_losses(master_report).into_iter().filter(|loss| context.disk.is_none() && loss.reduces_copy_count()).collect();
+    if others >= needed && !losses.is_empty() {
+        return CheckResult { fix: copy_loss::remedy_for_losses(&losses).to_owned(), ..classes::check_no_copy_loss(&losses) };
+    }
+    let fix = format!(
+        "add a chunkserver first, or {alternative} (`mfsctl goal set`); to move data between the disks of one server use `mark: '<'`"
+    );
+    CheckResult::new(others >= needed, format!("{others} others accept chunks"), format!("{needed}, {reason}"), fix)
+}
+
+/// Checks that no copies would end up on chunkservers without the labels of their class. The operator may accept this, because the number
+/// of copies stays the same.
+fn check_labels_remain(context: &RemovalContext, master_report: &MasterReport) -> CheckResult {
+    let losses: Vec<CopyLoss> = context.copy_losses(master_report).into_iter().filter(|loss| !loss.reduces_copy_count()).collect();
+    classes::check_no_copy_loss(&losses)
+}
+
+/// Checks that the chunks to be moved fit into 90 % of the free space on the other chunkservers.
+fn check_space_elsewhere(context: &RemovalContext, master_report: &MasterReport) -> CheckResult {
+    let Some(need) = context.space_needed(master_report) else {
+        let name = &context.node.name;
+        let fix = format!("start it: `mfsctl start {name}`; if a dead disk prevents that: `mfsctl doctor --fix`");
+        return CheckResult::unknown(&format!("what is on the disks of {name}"), "an answer of its chunkserver", fix);
+    };
+    let free: u64 = context.other_chunkservers(master_report).filter(|s| s.accepts_copies()).map(|s| s.total.saturating_sub(s.used)).sum();
+    // A tenth stays free, because chunks differ in size and copies must be on different servers.
+    let usable = free / 10 * 9;
+    CheckResult::new(
+        usable >= need,
+        format!("{} free elsewhere", format_size(free)),
+        format!("{} to move, plus 10 %", format_size(need)),
+        "add a chunkserver or a disk first, or delete what is not needed",
+    )
+}
+
+/// Checks that the chunkserver keeps at least one data directory that is not being removed.
+fn check_another_disk_remains(context: &RemovalContext) -> CheckResult {
+    let departure = step::facts_of(context.state, &context.node.name).map(departure::recorded_departures).unwrap_or_default();
+    let stays = |path: &str| Some(path) != context.disk && departure.stage(Some(path)).is_none();
+    let others: Vec<&str> = context.node.disks.iter().map(|d| d.path.as_str()).filter(|p| stays(p)).collect();
+    let fix = format!("to take the whole chunkserver out: mfsctl node remove {}", context.node.name);
+    CheckResult::new(!others.is_empty(), join_or_none(&others), "another data directory that stays", fix)
+}
+
+/// Checks that at least [`MIN_WITNESSES`] witnesses remain, not counting nodes that are being removed.
+fn check_enough_witnesses_remain(context: &RemovalContext) -> CheckResult {
+    let stays = context.cluster.ha.witnesses.iter().filter(|name| **name != context.node.name);
+    let count = stays.filter(|name| !context.is_also_removed(name)).count();
+    CheckResult::new(
+        count >= MIN_WITNESSES,
+        format!("{count} witnesses stay"),
+        format!("{MIN_WITNESSES} or more, so that one may be away"),
+        "first add another node to ha.witnesses and run `mfsctl provision`; or --accept witnesses: the takeover is then less safe",
+    )
+}
+
+/// Checks that another metalogger is running and is not being removed.
+fn check_another_metalogger_runs(context: &RemovalContext, _: &MasterReport) -> CheckResult {
+    let others =
+        context.report.with_role(NodeRole::Metalogger).filter(|n| n.name != context.node.name && !context.is_also_removed(&n.name));
+    let count = others.filter(|n| n.metalogger_running == Some(true)).count();
+    let fix = "start another metalogger first; or --accept metaloggers-left: then there is no second copy of the metadata";
+    CheckResult::new(count >= 1, format!("{count} others run"), "1 or more", fix)
+}
+
+#[cfg(test)]
+#[path = "leave_tests.rs"]
+mod tests;

@@ -1,0 +1,140 @@
+//! The paths, units and markers of DRBD, keepalived, the HA agent and the witnesses. [`high_availability_files`] lists the files of a node.
+
+use super::super::model::{Cluster, Node, NodeRole};
+pub use super::moosefs::MASTER_UNIT;
+
+/// Loads the DRBD kernel module at boot.
+pub const DRBD_MODULES_LOAD: &str = "/etc/modules-load.d/drbd.conf";
+/// Keeps multipathd away from DRBD's devices.
+pub const MULTIPATH_CONF: &str = "/etc/multipath/conf.d/mfs-ha.conf";
+/// DRBD's main configuration, which includes the common settings and the resource file.
+pub const DRBD_CONF: &str = "/etc/drbd.conf";
+/// Settings common to all resources.
+pub const DRBD_COMMON: &str = "/etc/drbd.d/global_common.conf";
+pub const HA_SCRIPT: &str = "/usr/local/sbin/mfs-ha";
+pub const PROGRAM_DIR: &str = "/usr/local/lib/mfs-ha";
+/// The node program (`crates/node`), which [`HA_SCRIPT`] and the witness and alert scripts call.
+pub const HA_PROGRAM: &str = "/usr/local/lib/mfs-ha/program";
+/// The script that keepalived calls.
+pub const HA_VRRP: &str = "/usr/libexec/keepalived/mfs-ha-vrrp";
+/// The settings of the HA agent. They contain the witness secret, so the mode is 0600.
+pub const HA_CONF: &str = "/etc/mfs-ha.conf";
+/// The file in which the HA agent publishes the node's health; 0 means healthy.
+pub const HA_HEALTH: &str = "/run/mfs-ha/health";
+/// The directories with metadata that a master has quarantined: the discarded side of a split brain, and whatever was cut off or moved away
+/// before a start.
+pub const HA_QUARANTINE_DIRS: [&str; 2] = ["/var/lib/mfs-ha/split-brain", "/var/lib/mfs-ha/set-aside"];
+/// The reason for which the masters are stopped while a cluster is being removed. It shows a later run that the first run was allowed to
+/// begin.
+pub const CLUSTER_REMOVAL_REASON: &str = "the cluster is being removed (mfsctl remove-cluster)";
+/// Virtual addresses that the active master has added since its boot.
+pub const HA_ADDRESSES: &str = "/run/mfs-ha/addresses";
+pub const HA_UNIT: &str = "mfs-ha.service";
+/// The unit that reports the health on nodes where shell scripts perform the failover. With the node program it runs nothing.
+pub const HA_AGENT_UNIT: &str = "mfs-ha-agent.service";
+pub const HA_UNIT_FILE: &str = "/etc/systemd/system/mfs-ha.service";
+pub const HA_AGENT_UNIT_FILE: &str = "/etc/systemd/system/mfs-ha-agent.service";
+pub const KEEPALIVED_CONF: &str = "/etc/keepalived/keepalived.conf";
+pub const KEEPALIVED_UNIT: &str = "keepalived.service";
+pub const KEEPALIVED_DROP_IN: &str = "/etc/systemd/system/keepalived.service.d/mfs-ha.conf";
+pub const MASTER_DROP_IN: &str = "/etc/systemd/system/moosefs-master.service.d/mfs-ha.conf";
+/// Drop-in of the old unit that brings up all resources.
+pub const DRBD_DROP_IN: &str = "/etc/systemd/system/drbd.service.d/mfs-ha.conf";
+/// Holds what an unmanaged master had before its adoption.
+pub const ADOPTED_DIR: &str = "/var/lib/mfsctl/adopted";
+/// Records how far the adoption has progressed.
+pub const ADOPTION_STATE_FILE: &str = "/var/lib/mfsctl/adopted/state";
+pub const WITNESS_SCRIPT: &str = "/usr/local/sbin/mfs-witness";
+/// The settings of the witness. They contain the witness secret, so the mode is 0600.
+pub const WITNESS_CONF: &str = "/etc/mfs-witness.conf";
+/// The persistent state of the witness, which records who holds its vote.
+pub const WITNESS_DIR: &str = "/var/lib/mfs-witness";
+pub const WITNESS_SOCKET: &str = "mfs-witness.socket";
+pub const WITNESS_SOCKET_FILE: &str = "/etc/systemd/system/mfs-witness.socket";
+/// The template unit that is started for each connection.
+pub const WITNESS_SERVICE_FILE: &str = "/etc/systemd/system/mfs-witness@.service";
+
+/// DRBD's configuration has changed and has not been applied to the kernel yet.
+pub const DRBD_ADJUST_MARKER: &str = "drbd:adjust";
+/// The copy that a master received for DRBD 9 has not been compared with its peer's yet.
+pub const DRBD_COMPARE_MARKER: &str = "drbd:compare";
+/// multipathd has not read its new configuration yet.
+pub const MULTIPATH_RELOAD_MARKER: &str = "multipathd:reload";
+/// The program or the settings of the HA agent have changed, and the service still runs with the old ones.
+pub const HA_RESTART_MARKER: &str = "mfs-ha:restart";
+/// keepalived's configuration has changed and must be reloaded.
+pub const KEEPALIVED_RELOAD_MARKER: &str = "keepalived:reload";
+/// The witness's socket unit has changed and must be restarted.
+pub const WITNESS_RESTART_MARKER: &str = "mfs-witness:restart";
+/// mfsmaster must read its configuration again.
+pub const MASTER_RELOAD_MARKER: &str = "moosefs-master:reload";
+/// mfsmaster must be restarted.
+pub const MASTER_RESTART_MARKER: &str = "moosefs-master:restart";
+
+/// Returns the path of the DRBD resource file.
+pub fn drbd_resource_file(cluster: &Cluster) -> String {
+    format!("/etc/drbd.d/{}.res", cluster.drbd.resource)
+}
+
+/// Returns the name of the target that keeps the resource configured, in drbd-utils 9 and later.
+pub fn drbd_target_unit(cluster: &Cluster) -> String {
+    format!("drbd@{}.target", cluster.drbd.resource)
+}
+
+/// Returns the name of the service that configures the resource at boot, in drbd-utils 9 and later.
+pub fn drbd_instance_unit(cluster: &Cluster) -> String {
+    format!("drbd@{}.service", cluster.drbd.resource)
+}
+
+/// Returns the path of mfsctl's drop-in for [`drbd_instance_unit`].
+pub fn drbd_instance_drop_in(cluster: &Cluster) -> String {
+    format!("/etc/systemd/system/{}.d/mfs-ha.conf", drbd_instance_unit(cluster))
+}
+
+/// Returns the name of the service that activates the logical volume at boot, in drbd-utils 9 and later.
+pub fn drbd_lvchange_unit(cluster: &Cluster) -> String {
+    format!("drbd-lvchange@{}.service", cluster.drbd.resource)
+}
+
+/// The target that starts the resources' units at boot since drbd-utils 9.31. Before that, the system's own target did.
+pub const DRBD_CONFIGURED: &str = "drbd-configured.target";
+/// The old unit that brings up all resources; used only where there is no `drbd@.target`.
+pub const DRBD_UNIT: &str = "drbd.service";
+
+/// Returns whether the node is one of the cluster's witnesses.
+pub fn is_witness(cluster: &Cluster, node: &Node) -> bool {
+    cluster.ha.witnesses.contains(&node.name)
+}
+
+/// Returns the managed files and directories of DRBD, keepalived, the HA agent and the witness on a node.
+pub fn high_availability_files(cluster: &Cluster, node: &Node) -> Vec<String> {
+    let mut files: Vec<String> = Vec::new();
+    if node.has_role(NodeRole::Master) {
+        files.extend(
+            [
+                DRBD_MODULES_LOAD,
+                MULTIPATH_CONF,
+                DRBD_CONF,
+                DRBD_COMMON,
+                HA_SCRIPT,
+                HA_VRRP,
+                HA_CONF,
+                ADOPTED_DIR,
+                ADOPTION_STATE_FILE,
+                HA_UNIT_FILE,
+                HA_AGENT_UNIT_FILE,
+                KEEPALIVED_CONF,
+                KEEPALIVED_DROP_IN,
+                MASTER_DROP_IN,
+            ]
+            .map(str::to_owned),
+        );
+        files.push(drbd_resource_file(cluster));
+        files.extend([DRBD_DROP_IN.to_owned(), drbd_instance_drop_in(cluster)]);
+        files.extend(HA_QUARANTINE_DIRS.map(str::to_owned));
+    }
+    if is_witness(cluster, node) {
+        files.extend([WITNESS_SCRIPT, WITNESS_CONF, WITNESS_DIR, WITNESS_SOCKET_FILE, WITNESS_SERVICE_FILE].map(str::to_owned));
+    }
+    files
+}

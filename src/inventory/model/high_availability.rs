@@ -1,0 +1,134 @@
+//! The `keepalived` and `ha` sections of the inventory. See [`KeepalivedConfig`] and [`HaConfig`].
+
+use super::*;
+use crate::inventory::stored_secret::SecretKind;
+
+/// The VRRP settings of the master pair.
+#[derive(Debug, Clone, Serialize)]
+pub struct KeepalivedConfig {
+    pub router_id: u8,
+    /// Seconds; fractions need VRRP version 3.
+    pub advert_interval: f64,
+    pub unicast: bool,
+    /// VRRP version 2 only.
+    pub password: Option<Secret>,
+}
+
+/// The failover settings: the witnesses, the timeouts and the reserved space.
+#[derive(Debug, Clone, Serialize)]
+pub struct HaConfig {
+    pub witnesses: Vec<String>,
+    pub witness_port: u16,
+    pub witness_secret: Secret,
+    #[serde(serialize_with = "serialize_duration")]
+    pub promote_wait: Duration,
+    #[serde(serialize_with = "serialize_duration")]
+    pub stop_wait: Duration,
+    #[serde(serialize_with = "serialize_duration")]
+    pub fence_wait: Duration,
+    #[serde(serialize_with = "serialize_duration")]
+    pub fence_handicap: Duration,
+    /// MiB kept in reserve on the metadata volume; `None` lets the node choose by the volume's size.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reserve_mib: Option<u64>,
+}
+
+/// The `ha` section as it is written. Whether it needs a secret is known only when the witnesses have been determined.
+#[derive(Debug)]
+pub struct RawHaConfig {
+    /// The timeouts, port and secret, with defaults filled in.
+    pub values: HaConfig,
+    pub witnesses: Option<Vec<Located<String>>>,
+    pub port_at: SourcePosition,
+    /// Whether a secret was given, even an invalid one.
+    pub has_secret_key: bool,
+}
+
+impl KeepalivedConfig {
+    /// Reads the `keepalived` section. A password together with a fractional advert interval is an error.
+    pub fn read(f: &mut FieldReader<'_, '_>) -> Self {
+        let router_id = f.key("router_id", "virtual_router_id, unique in the network segment; default 51").int(1, 255).unwrap_or(51);
+        let interval = f
+            .key("advert_interval", "seconds between adverts; default 0.5, or 1 with a password")
+            .read_with(ValueShape::Number, ValueReader::read_number);
+        if let Some(i) = interval.as_ref().filter(|i| !(0.1..=40.0).contains(&i.value)) {
+            f.reader.error(i.at, format!("advert_interval {} is out of range", i.value), "from 0.1 to 40 seconds");
+        }
+        let unicast = f.key("mode", "how adverts are sent; default unicast").one_of(&["unicast", "multicast"]) != Some("multicast");
+        let password = f
+            .key("password", "VRRP password, at most 8 characters; only with a whole advert_interval")
+            .warn_if_swallowed("the masters' adverts have none")
+            .cluster_secret(SecretKind::Keepalived, rule::validate_vrrp_password);
+        if let Some(i) = interval.as_ref().filter(|i| i.value.fract() != 0.0 && password.is_some()) {
+            let message = format!("a keepalived password has no effect with advert_interval {}", i.value);
+            f.reader.error(
+                i.at,
+                message,
+                "fractions of a second need VRRP version 3, which has no authentication: use 1, or remove the password",
+            );
+        }
+        let default_interval = if password.is_some() { 1.0 } else { 0.5 };
+        Self { router_id, advert_interval: interval.map_or(default_interval, |i| i.value), unicast, password }
+    }
+}
+
+impl RawHaConfig {
+    /// Reads the `ha` section and fills in the defaults, except for the witnesses.
+    pub fn read(f: &mut FieldReader<'_, '_>) -> Self {
+        let witnesses = f.key("witnesses", "nodes that vote; default: chunkservers, and metaloggers that are not masters").text_list();
+        let witness_port = f.key("witness_port", "port of the vote service; default 9479").port().unwrap_or(9479);
+        let witness_secret = "secret between masters and witnesses; required when there are witnesses";
+        let witness_secret = f
+            .key("witness_secret", witness_secret)
+            .cluster_secret(SecretKind::Witness, rule::validate_witness_secret)
+            .unwrap_or(Secret::new(""));
+        let mut read_timeout = |key, about, default_ms| f.key(key, about).duration().unwrap_or(Duration::from_millis(default_ms));
+        let mut values = HaConfig {
+            witnesses: Vec::new(),
+            witness_port,
+            witness_secret,
+            promote_wait: read_timeout("promote_wait", "longest time until a standby is DRBD Primary; default 30s", 30_000),
+            stop_wait: read_timeout(
+                "stop_wait",
+                "a master that stops is killed when its save has made no progress for so long; default 45s",
+                45_000,
+            ),
+            fence_wait: read_timeout(
+                "fence_wait",
+                "how long a cut-off primary tries for votes before it fences itself; default 10s",
+                10_000,
+            ),
+            fence_handicap: read_timeout(
+                "fence_handicap",
+                "how long a secondary waits before it asks for votes, so that the primary is first; default 500ms",
+                500,
+            ),
+            reserve_mib: None,
+        };
+        let about = "space reserved on the metadata volume and released when it is full, so that changes can still be written; default 5 % \
+                     of it, 8MiB to 4GiB";
+        values.reserve_mib =
+            f.key("reserve", about).read_with(ValueShape::AnyOf(vec![ValueShape::OneOf(&["none"]), ValueShape::Size]), read_reserve_mib);
+        Self { values, witnesses, port_at: f.position_of("witness_port"), has_secret_key: f.get("witness_secret").is_some() }
+    }
+}
+
+/// Reads the reserved space on the metadata volume in MiB, rounded up. `none` is 0.
+fn read_reserve_mib(reader: &mut ValueReader<'_>, tree: &YamlNode, label: &str) -> Option<u64> {
+    match &tree.kind {
+        YamlValue::Scalar { text, .. } if text == "none" => Some(0),
+        // Existing inventories may have bytes without a unit here, and their clusters work.
+        YamlValue::Scalar { text, .. } if text.parse().is_ok_and(|bytes: u64| (1..unit::MIN_UNITLESS_BYTES).contains(&bytes)) => {
+            let text = reader.read_text(tree, label)?;
+            reader.warn_if_unitless(&text, label);
+            text.value.parse::<u64>().ok().map(|bytes| bytes.div_ceil(1024 * 1024))
+        }
+        // Round up, because less than one MiB would mean no reserve.
+        _ => reader.read_size(tree, label).map(|size| size.value.div_ceil(1024 * 1024)),
+    }
+}
+
+/// Serializes a duration in inventory notation, such as `1m30s`.
+fn serialize_duration<S: serde::Serializer>(value: &Duration, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(&unit::format_compact_duration(*value))
+}

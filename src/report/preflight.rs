@@ -1,0 +1,34 @@
+//! Renders the results of the preflight checks and the verification of a change. The entry point is [`render_check_results`].
+
+use crate::health::preflight::CheckResult;
+
+use super::table::{self, CellTone, TableCell, plain_cell};
+
+/// Renders check results as a table, followed by the remedy for each check that did not pass.
+pub fn render_check_results(title: &str, results: &[CheckResult], color: bool) -> String {
+    render_results_table(title, "pre-check", results, color)
+}
+
+/// Renders results like [`render_check_results`], with `name_header` as the heading of the first column.
+pub(super) fn render_results_table(title: &str, name_header: &str, results: &[CheckResult], color: bool) -> String {
+    let row = |a: &CheckResult| -> Vec<TableCell> {
+        let (label, tone) = match (a.passed, a.inconclusive) {
+            (true, _) => ("ok", CellTone::Good),
+            (false, true) => ("not known", CellTone::Warn),
+            (false, false) => ("NO", CellTone::Bad),
+        };
+        vec![plain_cell(a.name.as_str()), (label.to_owned(), tone), plain_cell(&a.measured), plain_cell(&a.expected)]
+    };
+    let rows: Vec<_> = results.iter().map(row).collect();
+    let mut out = table::render_table(title, &[name_header, "", "measured", "wanted"], &rows, color);
+    for result in results.iter().filter(|a| !a.passed) {
+        out.push_str(&format!("{}: {}\n", result.name, result.fix));
+    }
+    out
+}
+
+/// Lists the checks that did not pass, each preceded by a newline so that the list can be appended to a message.
+pub fn format_failed_checks(results: &[CheckResult]) -> String {
+    let line = |result: &CheckResult| format!("\n{result}");
+    results.iter().filter(|a| !a.passed).map(line).collect()
+}

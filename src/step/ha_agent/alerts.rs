@@ -1,0 +1,148 @@
+//! Installs the alert sender with its settings and units on both masters, or removes it if the inventory has no `notify`. The entry point
+//! is [`STEPS`].
+
+#[cfg(test)]
+mod tests;
+
+use serde_json::json;
+
+use crate::inventory::layout::alerts as alert_layout;
+use crate::inventory::layout::high_availability::HA_PROGRAM;
+use crate::inventory::secret::Secret;
+use crate::remote::shell::shell_quote;
+use crate::step::config::file::{self, ManagedFile};
+use crate::step::config::template;
+use crate::step::ha_agent::installation::node_program;
+use crate::step::moosefs::daemon;
+use crate::step::{HostAction, StepDefinition, StepOutcome, StepRefusal, StepView};
+
+pub const STEPS: &[StepDefinition] = &[StepDefinition {
+    name: "alerts",
+    description: "Takeovers and faults are reported by mail and webhook",
+    plan: |v| plan_alerts(v).into(),
+}];
+
+const CONFIG_TEMPLATE: &str = include_str!("../../../playbooks/files/mfs-alert.conf");
+const PATH_UNIT: &str = include_str!("../../../playbooks/files/mfs-alert.path");
+const SERVICE_UNIT: &str = include_str!("../../../playbooks/files/mfs-alert.service");
+
+/// The `mfs-alert` command. It is a wrapper: the sender itself is part of the node program.
+pub const ALERT_SCRIPT: &str =
+    concat!(include_str!("../../../playbooks/files/mfs-alert.sh"), include_str!("../../../playbooks/files/generation.sh"));
+
+/// Plans the step `alerts`, which writes the sender's files and enables or restarts its units. It removes them if the inventory has no
+/// `notify`.
+fn plan_alerts(view: &StepView) -> Result<StepOutcome, StepRefusal> {
+    if view.cluster.notify.is_empty() {
+        return Ok(plan_alert_removal(view));
+    }
+    let mut actions = file::ensure_files(view, render_alert_files(view)?)?;
+    // The command calls the node program, which is installed with the HA agent's files. `--only` may skip that step.
+    if !node_program::is_installed(view) {
+        let version_check = ["sh", "-c", r#"[ "$("$1" version)" = "$2" ]"#, "mfsctl", HA_PROGRAM, node_program::VERSION];
+        let guard =
+            |action: HostAction| action.require("this mfsctl's program is on the node (`mfsctl provision` writes it)", version_check);
+        actions = actions.into_iter().map(|action| if action.writes_file(alert_layout::SCRIPT) { guard(action) } else { action }).collect();
+    }
+    if view.cluster.notify.ca.is_none() && file::path_exists(view.facts, alert_layout::CA) {
+        actions.push(HostAction::run("remove certificates that are no longer wanted", ["rm", "-f", "--", alert_layout::CA]));
+    }
+    let path_unit = view.facts.units.get(alert_layout::PATH_UNIT);
+    if !path_unit.is_enabled() {
+        // Enabling also makes systemd reload its unit files.
+        actions.push(HostAction::run("start alerts at boot", ["systemctl", "enable", alert_layout::PATH_UNIT]));
+    } else {
+        actions.extend(daemon::daemon_reload_if_needed(view, &[alert_layout::PATH_UNIT, alert_layout::SERVICE_UNIT], &actions));
+    }
+    if view.pending_markers.contains(alert_layout::RESTART_MARKER) || !path_unit.is_active() {
+        // A running sender is stopped. Alerts that are still queued start it again.
+        if path_unit.exists() {
+            actions.push(HostAction::run("stop the sender that has the old settings", ["systemctl", "stop", alert_layout::SERVICE_UNIT]));
+        }
+        actions.push(
+            HostAction::run("start alerts", ["systemctl", "restart", alert_layout::PATH_UNIT]).clears_marker(alert_layout::RESTART_MARKER),
+        );
+    }
+    Ok(StepOutcome::from_actions(actions, describe_receivers(view)))
+}
+
+/// Describes who receives alerts, briefly and without secrets.
+fn describe_receivers(view: &StepView) -> String {
+    let notify = &view.cluster.notify;
+    let mut channels = Vec::new();
+    if !notify.to.is_empty() {
+        channels.push(format!("{} receivers through {} mail accounts", notify.to.len(), notify.smtp.len()));
+    }
+    if notify.webhook.is_some() {
+        channels.push("a webhook".to_owned());
+    }
+    format!("reports to {}", channels.join(" and "))
+}
+
+/// Renders the files of the alert sender: its command, settings, units and optional CA certificates.
+fn render_alert_files(view: &StepView) -> Result<Vec<ManagedFile>, StepRefusal> {
+    let notify = &view.cluster.notify;
+    let quote_secret = |secret: Option<&Secret>| shell_quote(secret.map(Secret::expose).unwrap_or_default());
+    let accounts: Vec<_> = notify
+        .smtp
+        .iter()
+        .map(|a| {
+            json!({
+                "host": shell_quote(&a.host), "port": a.port, "security": shell_quote(&a.security), "from": shell_quote(&a.from),
+                "user": shell_quote(a.user.as_deref().unwrap_or_default()), "password": quote_secret(a.password.as_ref()),
+            })
+        })
+        .collect();
+    let webhook = notify.webhook.as_ref();
+    let headers: Vec<String> = webhook.iter().flat_map(|w| &w.headers).map(|h| shell_quote(h.expose())).collect();
+    let context = json!({
+        "node": shell_quote(&view.node.name), "cluster": shell_quote(&view.cluster.name), "to": shell_quote(&notify.to.join(" ")), "accounts": accounts,
+        "hook": quote_secret(webhook.map(|w| &w.url)), "token": quote_secret(webhook.and_then(|w| w.token.as_ref())),
+        "headers": headers, "ca": shell_quote(if notify.ca.is_some() { alert_layout::CA } else { "" }),
+    });
+    let mut conf = ManagedFile::new(alert_layout::CONF, template::render_template("mfs-alert.conf", CONFIG_TEMPLATE, context)?)
+        .with_mode(0o600)
+        .with_marker(alert_layout::RESTART_MARKER);
+    for secret in notify.secrets() {
+        // Mask the secret in its shell-quoted form too, which is how the file contains it.
+        conf = conf.with_secret(&Secret::new(shell_quote(secret.expose()))).with_secret(&secret);
+    }
+    let mut files = vec![
+        ManagedFile::new(alert_layout::SCRIPT, ALERT_SCRIPT).with_mode(0o755).with_marker(alert_layout::RESTART_MARKER),
+        conf,
+        ManagedFile::new(alert_layout::SERVICE_UNIT_FILE, SERVICE_UNIT).with_marker(alert_layout::RESTART_MARKER),
+        ManagedFile::new(alert_layout::PATH_UNIT_FILE, PATH_UNIT).with_marker(alert_layout::RESTART_MARKER),
+    ];
+    if let Some(ca) = &notify.ca {
+        files.push(ManagedFile::new(alert_layout::CA, format!("{}\n", ca.expose().trim_end())).with_marker(alert_layout::RESTART_MARKER));
+    }
+    Ok(files)
+}
+
+/// Plans the removal of the alert sender's units, files and directories. The units are stopped first, so that no alert is queued where
+/// nothing reads it.
+fn plan_alert_removal(view: &StepView) -> StepOutcome {
+    let path_unit = view.facts.units.get(alert_layout::PATH_UNIT);
+    let existing: Vec<&str> = alert_layout::FILES.into_iter().filter(|file| file::path_exists(view.facts, file)).collect();
+    if existing.is_empty() && !path_unit.is_active() && !path_unit.is_enabled() {
+        return StepOutcome::Unchanged("the inventory has no `notify`".to_owned());
+    }
+    let mut actions = Vec::new();
+    if path_unit.exists() {
+        let argv = daemon::disable_and_stop_command(&[alert_layout::PATH_UNIT, alert_layout::SERVICE_UNIT]);
+        actions.push(HostAction::run("stop the alerts: the inventory has no `notify`", argv));
+    }
+    // The backup of a replaced file may contain an old password.
+    let previous = existing.iter().map(|file| format!("{file}.mfsctl-previous"));
+    let to_delete = existing
+        .iter()
+        .map(|file| (*file).to_owned())
+        .chain(previous)
+        .chain([alert_layout::RUN_DIR, alert_layout::VAR_DIR].map(str::to_owned));
+    actions.push(HostAction::run("remove the files of the alerts", ["rm", "-rf", "--"].map(str::to_owned).into_iter().chain(to_delete)));
+    actions.push(
+        HostAction::run("make systemd read its unit files again", ["systemctl", "daemon-reload"])
+            .clears_marker(alert_layout::RESTART_MARKER),
+    );
+    StepOutcome::Actions(actions)
+}

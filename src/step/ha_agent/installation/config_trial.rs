@@ -1,0 +1,43 @@
+//! Has mfsmaster test its configuration on both masters with `mfs-ha trial`, because the next start may be on either. The entry point is
+//! [`plan_config_trial`].
+
+use std::time::Duration;
+
+use crate::inventory::layout::high_availability as ha_layout;
+use crate::step::moosefs::{exports::plan_exports, master};
+use crate::step::{HostAction, StepOutcome, StepRefusal, StepView};
+
+/// Runs the trial. Exit status 3 means that no trial is possible, which counts as success.
+const TRIAL_SCRIPT: &str = r#""$1" trial >&2 || [ $? -eq 3 ]"#;
+
+/// Plans the step `configuration-tried`, which has mfsmaster test its configuration unless that is unchanged and passed the last trial.
+pub fn plan_config_trial(view: &StepView) -> Result<StepOutcome, StepRefusal> {
+    let changes = [master::plan_master_config(view)?, plan_exports(view)?].iter().any(|outcome| matches!(outcome, StepOutcome::Actions(_)));
+    if !changes && view.facts.ha_agent.trial.as_ref().is_some_and(|tried| tried.rejections.is_empty()) {
+        return Ok(StepOutcome::Unchanged("mfsmaster accepts its configuration".to_owned()));
+    }
+    let trial = HostAction::run("have mfsmaster try its configuration", ["sh", "-c", TRIAL_SCRIPT, "mfsctl", ha_layout::HA_SCRIPT]);
+    Ok(StepOutcome::Actions(vec![trial.with_timeout(Duration::from_secs(300))]))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fact::ha_report::MasterTrialResult;
+    use crate::step::testing::{StepFixture, render_outcome};
+
+    #[test]
+    fn trial_runs_after_a_change_and_while_the_configuration_is_rejected() {
+        let mut world = StepFixture::new();
+        let tries = |world: &StepFixture| render_outcome(&world.plan("node2", plan_config_trial)).contains("mfs-ha");
+        assert!(tries(&world), "nobody has tried it");
+        world.facts_mut("node2").ha_agent.trial = Some(MasterTrialResult::default());
+        assert!(tries(&world), "its files are not written yet");
+        world.plan_and_apply("node2", master::plan_master_config);
+        world.plan_and_apply("node2", plan_exports);
+        assert!(!tries(&world));
+        world.facts_mut("node2").ha_agent.trial =
+            Some(MasterTrialResult { skipped_reason: None, rejections: vec!["mfsmaster would not start".to_owned()] });
+        assert!(tries(&world));
+    }
+}

@@ -1,0 +1,49 @@
+//! Installs the node program on masters and witnesses. The entry point is [`ensure_node_program`].
+
+use std::time::Duration;
+
+use crate::inventory::layout::high_availability::HA_PROGRAM;
+use crate::metadata::sha256_hex;
+use crate::step::moosefs::daemon::script_command;
+use crate::step::{HostAction, StepRefusal, StepView};
+
+pub use crate::fact::node_program::{VERSION, embedded_binary};
+
+/// Installs standard input as the program `$1`, after checking that its checksum is `$2` and that it runs and reports the version `$3`.
+const INSTALL_SCRIPT: &str = concat!(
+    include_str!("../../../../playbooks/files/replace.sh"),
+    r#"
+umask 022
+mkdir -p -- "${1%/*}" && prepare "$1" && cat >"$draft" || exit
+trap 'rm -f -- "$draft"' EXIT
+[ "$(sha256sum <"$draft")" = "$2  -" ] || { echo "content arrived damaged" >&2; exit 1; }
+chmod 0755 "$draft"
+said=$("$draft" version 2>&1) && [ "$said" = "$3" ] || { echo "it does not run here: $said" >&2; exit 1; }
+replace 0755 root:root"#
+);
+
+/// Returns the node program that this mfsctl embeds for the node's architecture, or refuses if there is none.
+pub fn require_embedded_binary(view: &StepView) -> Result<&'static [u8], StepRefusal> {
+    let architecture = &view.facts.node_program.architecture;
+    embedded_binary(architecture).ok_or_else(|| StepRefusal {
+        found: format!("{} is a machine of the type {architecture}, and this mfsctl has no program for that type", view.node.name),
+        fix: "use an mfsctl that has one: `mfsctl docs install` says how it is built".to_owned(),
+    })
+}
+
+/// Returns whether the node has exactly the version of the node program that this mfsctl embeds.
+pub fn is_installed(view: &StepView) -> bool {
+    view.facts.node_program.version.as_deref() == Some(VERSION)
+}
+
+/// Returns the action that uploads and installs the node program, or `None` if this version is installed. Refuses an unsupported
+/// architecture.
+pub fn ensure_node_program(view: &StepView) -> Result<Option<HostAction>, StepRefusal> {
+    if is_installed(view) {
+        return Ok(None);
+    }
+    let program = require_embedded_binary(view)?;
+    let install = script_command(INSTALL_SCRIPT, &[HA_PROGRAM, &sha256_hex(program), VERSION]);
+    let verb = if view.facts.node_program.version.is_none() { "write" } else { "change" };
+    Ok(Some(HostAction::run(format!("{verb} {HA_PROGRAM}"), install).with_stdin(program).with_timeout(Duration::from_secs(300))))
+}

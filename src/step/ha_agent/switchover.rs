@@ -1,0 +1,201 @@
+//! Steps of a switchover: the active master yields, its peer is elected and takes over, and mfsctl polls both until that is done. The nodes
+//! move the service themselves, so the switchover also completes if mfsctl loses its connection. The entry points are [`STEPS`] and, for a
+//! forced failover, [`forced_failover_actions`].
+
+use std::time::Duration;
+
+use serde::Serialize;
+
+use crate::fact::HostFacts;
+use crate::inventory::layout::high_availability as ha_layout;
+use crate::inventory::model::Cluster;
+use crate::step::ha_agent::installation::election_seconds;
+use crate::step::ha_agent::{EXIT_NEVER, poll_serving_action, wait_for_agent_state};
+use crate::step::storage::drbd::drbd_state_command;
+use crate::step::{HostAction, StepDefinition, StepOutcome, StepView};
+
+pub const STEPS: &[StepDefinition] = &[
+    StepDefinition {
+        name: "takeover-yield",
+        description: "The active node allows the election of its peer, and keeps serving",
+        plan: plan_yield,
+    },
+    StepDefinition {
+        name: "takeover-let-go",
+        description: "The active node stops serving, because its peer is elected",
+        plan: plan_hand_over,
+    },
+    StepDefinition { name: "takeover-keep", description: "The active node keeps serving, or serves again", plan: plan_cancel_yield },
+    StepDefinition { name: "takeover-decline", description: "This node does not take over", plan: plan_decline },
+    StepDefinition { name: "takeover-elected", description: "keepalived elects this node", plan: plan_wait_until_elected },
+    StepDefinition { name: "drbd-promote", description: "This node is Primary: the point of no return", plan: plan_wait_until_primary },
+    StepDefinition { name: "takeover-serving", description: "This node serves at the virtual address", plan: plan_wait_until_serving },
+    StepDefinition {
+        name: "takeover-standby",
+        description: "This node has released everything and is the standby",
+        plan: plan_wait_until_standby,
+    },
+];
+
+/// Shell check that succeeds unless this node is Primary.
+const NOT_PRIMARY_CHECK: &str = r#"
+case $(state "$1" "$2") in *ro:Primary*) exit 1 ;; esac
+exit 0"#;
+
+/// Returns the seconds that the peer's election may take while the active master yields, with slack for a busy node. The active master
+/// yields for twice as long, so that the result of the election stands.
+fn election_timeout_seconds(cluster: &Cluster) -> u64 {
+    election_seconds(cluster).max(15)
+}
+
+/// Returns an action that waits until keepalived elects this node.
+fn wait_until_elected(timeout: Duration) -> HostAction {
+    let poll_command = [ha_layout::HA_SCRIPT, "await", "elected", "5"];
+    HostAction::poll("wait until keepalived elects it", poll_command, Duration::from_millis(200), timeout).give_up_on(EXIT_NEVER)
+}
+
+/// Returns an action that waits until this node serves at the virtual IP.
+fn wait_until_node_serves(cluster: &Cluster, title_suffix: &str) -> HostAction {
+    poll_serving_action(cluster, format!("wait until it serves at {}{title_suffix}", cluster.vip.address), &["await", "serving", "5"])
+}
+
+/// Plans the step `takeover-yield`, in which the active master allows its peer to be elected while it keeps serving. Unless the peer is
+/// known to have the same MooseFS version, the active master is instructed to save its full metadata when it stops.
+fn plan_yield(view: &StepView) -> StepOutcome {
+    let peer = view.cluster.peer(view.node);
+    let installed = |facts: &HostFacts| facts.packages.version("moosefs-master").map(str::to_owned);
+    let is_same_version = view.peer_facts().is_some_and(|facts| installed(facts) == installed(view.facts));
+    let seconds = (2 * election_timeout_seconds(view.cluster)).to_string();
+    let argv = [ha_layout::HA_SCRIPT, "yield", &seconds, "mfsctl"].into_iter().chain((!is_same_version).then_some("store"));
+    StepOutcome::Actions(vec![HostAction::run(format!("allow the election of {}", peer.name), argv)])
+}
+
+/// Plans the step `takeover-let-go`, in which the active master stops serving so that its elected peer can take over.
+fn plan_hand_over(view: &StepView) -> StepOutcome {
+    let peer = view.cluster.peer(view.node);
+    StepOutcome::Actions(vec![HostAction::run(format!("let {} take over", peer.name), [ha_layout::HA_SCRIPT, "let-go"])])
+}
+
+/// Plans the step `takeover-keep`, which cancels the switchover on the active master and waits until it serves again.
+fn plan_cancel_yield(view: &StepView) -> StepOutcome {
+    StepOutcome::Actions(vec![
+        HostAction::run("cancel the switchover", [ha_layout::HA_SCRIPT, "unyield"]),
+        wait_until_node_serves(view.cluster, " again"),
+    ])
+}
+
+/// Plans the step `takeover-decline`, which keeps the target of a cancelled switchover from taking over.
+fn plan_decline(_: &StepView) -> StepOutcome {
+    StepOutcome::Actions(vec![HostAction::run("do not take over", [ha_layout::HA_SCRIPT, "decline", "switchover undone"])])
+}
+
+/// How far a forced failover must override the witnesses.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum ForceLevel {
+    /// No override: the witnesses can arbitrate, and their votes prove that the peer cannot continue.
+    Claim,
+    /// The votes must be taken from the peer, which the operator declares dead.
+    Seize,
+    /// No majority of the witnesses is reachable. Only the operator's statement shows that the peer is dead.
+    #[serde(rename = "alone")]
+    WithoutWitnesses,
+}
+
+/// Returns the actions with which a node takes over from a peer that is gone, and the actions that undo them. With `accept_older_data` the
+/// node is promoted even though its data may be outdated. See [`ForceLevel`].
+pub fn forced_failover_actions(cluster: &Cluster, force_level: ForceLevel, accept_older_data: bool) -> (Vec<HostAction>, Vec<HostAction>) {
+    let ha_command =
+        |args: &[&str]| std::iter::once(ha_layout::HA_SCRIPT).chain(args.iter().copied()).map(str::to_owned).collect::<Vec<_>>();
+    // Before version 2, keepalived checks whether a fault has ended only once per election period, and only then starts an election.
+    let election_timeout = (2 * election_seconds(cluster)).max(40);
+    let pause_seconds = (election_timeout + 260).to_string();
+    let mut actions = vec![
+        HostAction::run(
+            "start keepalived, agent and worker",
+            ["systemctl", "start", ha_layout::HA_AGENT_UNIT, ha_layout::HA_UNIT, ha_layout::KEEPALIVED_UNIT],
+        ),
+        HostAction::run("pause the takeover while the votes are taken", ha_command(&["hold", &pause_seconds, "forced takeover"])),
+        HostAction::run("forget earlier faults", ha_command(&["clear-fault"])),
+        HostAction::run("report this node as healthy, so that keepalived elects it", ha_command(&["stand"])),
+        wait_until_elected(Duration::from_secs(election_timeout)),
+    ];
+    match force_level {
+        // The promotion itself claims the votes.
+        ForceLevel::Claim if !accept_older_data => {}
+        ForceLevel::Claim => actions.push(HostAction::run("take the votes", ha_command(&["seize", "THE-PEER-IS-DEAD"]))),
+        ForceLevel::Seize => actions.push(HostAction::run("take the votes from the dead peer", ha_command(&["seize", "THE-PEER-IS-DEAD"]))),
+        ForceLevel::WithoutWitnesses => {
+            actions.push(HostAction::run("continue without witnesses", ha_command(&["seize", "THE-PEER-IS-DEAD", "WITHOUT-WITNESSES"])))
+        }
+    }
+    if accept_older_data {
+        actions.push(HostAction::run("make this side's older data the valid data", ha_command(&["force-primary", "I-ACCEPT-THE-LOSS"])));
+    }
+    actions.push(HostAction::run("end the pause: the takeover continues", ha_command(&["unhold"])));
+    actions.push(wait_until_node_serves(cluster, ""));
+    // A node that is already Primary continues.
+    let decline = HostAction::run("do not take over", ha_command(&["decline", "forced takeover undone"]));
+    let undo = vec![
+        decline.only_if("it is not Primary", drbd_state_command(cluster, NOT_PRIMARY_CHECK)),
+        HostAction::run("end the pause of the takeover", ha_command(&["unhold"])),
+    ];
+    (actions, undo)
+}
+
+/// Plans the step `takeover-elected`, which waits until keepalived elects this node.
+fn plan_wait_until_elected(view: &StepView) -> StepOutcome {
+    let timeout = Duration::from_secs(election_timeout_seconds(view.cluster));
+    StepOutcome::Actions(vec![wait_until_elected(timeout)])
+}
+
+/// Plans the step `drbd-promote`, which waits until the HA agent has made this node Primary. This is the switchover's point of no return.
+fn plan_wait_until_primary(view: &StepView) -> StepOutcome {
+    // The peer gets its time to stop, then this node its time to promote.
+    let timeout = view.cluster.ha.stop_wait + view.cluster.ha.promote_wait + Duration::from_secs(30);
+    StepOutcome::Actions(vec![wait_for_agent_state("wait until it is Primary", "primary", timeout)])
+}
+
+/// Plans the step `takeover-serving`, which waits until this node serves at the virtual IP.
+fn plan_wait_until_serving(view: &StepView) -> StepOutcome {
+    StepOutcome::Actions(vec![wait_until_node_serves(view.cluster, "")])
+}
+
+/// Plans the step `takeover-standby`, which waits until the former active master is the standby and then records the end of the switchover.
+fn plan_wait_until_standby(view: &StepView) -> StepOutcome {
+    let timeout = view.cluster.ha.stop_wait + Duration::from_secs(60);
+    StepOutcome::Actions(vec![wait_for_agent_state("wait until it is the standby", "standby", timeout), finish_switchover_action()])
+}
+
+/// Returns the action that records on the former active master that the switchover is finished. Until then, the next switchover would only
+/// complete this one.
+pub(in crate::step) fn finish_switchover_action() -> HostAction {
+    HostAction::run("record that the switchover is finished", [ha_layout::HA_SCRIPT, "unyield"])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::step::testing::{StepFixture, render_outcome};
+
+    #[test]
+    fn a_master_that_loads_for_most_of_an_hour_is_waited_for() {
+        let plan = StepFixture::new().plan("node2", plan_wait_until_serving);
+        assert!(render_outcome(&plan).contains("run (7200 s"), "{}", render_outcome(&plan));
+    }
+
+    #[test]
+    fn election_timeouts_scale_with_the_advert_interval() {
+        let mut world = StepFixture::new();
+        let mut render_plans = |interval: f64| {
+            world.cluster.keepalived.advert_interval = interval;
+            let forced = StepOutcome::Actions(forced_failover_actions(&world.cluster, ForceLevel::Claim, false).0);
+            [world.plan("node1", plan_yield), world.plan("node2", plan_wait_until_elected), forced].map(|outcome| render_outcome(&outcome))
+        };
+        for (interval, yields, planned, pause, alone) in [(0.5, 30, 15, 300, 40), (6.0, 56, 28, 316, 56), (40.0, 328, 164, 588, 328)] {
+            let [give, elected, forced] = render_plans(interval);
+            assert!(give.contains(&format!("yield {yields} ")) && elected.contains(&format!("run ({planned} s")), "{give}{elected}");
+            assert!(forced.contains(&format!("hold {pause} ")) && forced.contains(&format!("run ({alone} s")), "{forced}");
+        }
+    }
+}
