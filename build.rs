@@ -16,8 +16,8 @@ const NODE_PROGRAM_SOURCES: [&str; 8] = [
     "crates/moosefs/Cargo.toml",
     "crates/node/src",
     "crates/node/Cargo.toml",
-    "crates/takeover/src",
-    "crates/takeover/Cargo.toml",
+    "crates/failover-core/src",
+    "crates/failover-core/Cargo.toml",
 ];
 
 fn main() -> Result<(), Box<dyn Error>> {

@@ -4,6 +4,9 @@ use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use lab;
+use remote::Connector;
+use remote::ssh::{SshConnector, SshOptions};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::cli::{ColorMode, DEFAULT_INVENTORY, GlobalOptions, OutputFormat};
@@ -12,9 +15,6 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::inventory::diagnostic::MAX_DIAGNOSTICS;
 use crate::inventory::model::Cluster;
 use crate::inventory::{self, Diagnostic, LoadOptions, LoadedInventory, SourceText};
-use crate::lab;
-use crate::remote::Connector;
-use crate::remote::ssh::{SshConnector, SshOptions};
 use crate::report;
 
 /// The limit on open files that mfsctl asks for. It is lower than the system's maximum, because some child programs close every descriptor

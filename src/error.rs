@@ -14,9 +14,8 @@
 
 use std::fmt;
 
+use remote::RemoteError;
 use serde_json::{Value, json};
-
-use crate::remote::RemoteError;
 
 /// The category of an error, which determines the exit status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

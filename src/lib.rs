@@ -18,8 +18,3 @@ pub mod report;
 pub mod step;
 pub mod survey;
 pub mod workflow;
-
-// The other crates of this repository, re-exported as modules.
-pub use lab;
-pub use moosefs::{metadata, protocol};
-pub use remote;

@@ -10,9 +10,9 @@ use std::time::Duration;
 use mfsctl::archive::{BackupManifest, BackupSourceRole, BackupStore, verify_checksums};
 use mfsctl::command::backup_meta::verify::restore_in_scratch_directory;
 use mfsctl::error::{Error, ErrorKind};
-use mfsctl::remote::local::LocalTransport;
-use mfsctl::remote::{CommandOutput, CommandRequest, RemoteError, Transport, TunnelStream};
 use mfsctl::workflow::backup::download::{DownloadSpec, download_metadata};
+use remote::local::LocalTransport;
+use remote::{CommandOutput, CommandRequest, RemoteError, Transport, TunnelStream};
 use tempfile::TempDir;
 
 /// Returns the fixture with the metadata directory of a crashed master.
@@ -64,7 +64,7 @@ impl Transport for StubbedPathTransport {
         let argv = ["env".to_owned(), format!("PATH={}", self.path)].into_iter().chain(request.argv.clone()).collect();
         self.inner.run(&CommandRequest { argv, ..request.clone() })
     }
-    fn stream(&mut self, request: &CommandRequest, take: mfsctl::remote::OutputSink) -> Result<mfsctl::remote::StreamOutcome, RemoteError> {
+    fn stream(&mut self, request: &CommandRequest, take: remote::OutputSink) -> Result<remote::StreamOutcome, RemoteError> {
         self.inner.stream(request, take)
     }
     fn start_held_command(&mut self, request: &CommandRequest) -> Result<String, RemoteError> {

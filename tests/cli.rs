@@ -13,7 +13,7 @@ use std::sync::Arc;
 use assert_cmd::Command;
 use mfsctl::command;
 use mfsctl::context::CommandContext;
-use mfsctl::remote::fake::FakeConnector;
+use remote::fake::FakeConnector;
 
 /// The path of a valid inventory.
 const LAB_INVENTORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/inventory/lab.yaml");

@@ -27,7 +27,6 @@ use mfsctl::command::Cli;
 use mfsctl::fact::capability::{self, Capability};
 use mfsctl::inventory::daemon::{MooseFsDaemon, PROCESS_KEYS};
 use mfsctl::inventory::{self, LoadEnvironment, SourceText};
-
 use page::ParsedPage;
 
 /// The pages that are generated from the finding catalogue and from the inventory keys.

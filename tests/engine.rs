@@ -17,11 +17,11 @@ use mfsctl::inventory::model::Cluster;
 use mfsctl::inventory::{self, LoadOptions};
 use mfsctl::playbook::plan::{ClusterPlan, HostPlan, HostStage, PlanScope, PlannedStep};
 use mfsctl::playbook::{self, PlaybookStage, StageSelector};
-use mfsctl::remote::fake::{FakeConnector, FakeReply};
-use mfsctl::remote::local::LocalTransport;
-use mfsctl::remote::{CommandRequest, ConnectionTarget, Connector, RemoteError, Transport};
 use mfsctl::step::config::file::ManagedFile;
 use mfsctl::step::{ActionKind, ClusterState, HostAction, RunOptions, StepOutcome};
+use remote::fake::{FakeConnector, FakeReply};
+use remote::local::LocalTransport;
+use remote::{CommandRequest, ConnectionTarget, Connector, RemoteError, Transport};
 
 static CLUSTER: LazyLock<Cluster> = LazyLock::new(|| {
     let options = LoadOptions { without_secrets: true, ..LoadOptions::default() };
@@ -111,7 +111,7 @@ fn wait_until(condition: impl Fn() -> bool) -> bool {
 /// Returns a reply that succeeds as soon as `condition` holds, and fails if it does not within ten seconds.
 fn reply_when(condition: impl Fn() -> bool + Send + Sync + 'static) -> FakeReply {
     FakeReply::from_fn(move |_| {
-        mfsctl::remote::fake::fake_output(mfsctl::remote::CommandExit::Code(i32::from(!wait_until(&condition))), Vec::new(), Vec::new())
+        remote::fake::fake_output(remote::CommandExit::Code(i32::from(!wait_until(&condition))), Vec::new(), Vec::new())
     })
 }
 
@@ -384,7 +384,7 @@ fn an_interruption_stops_waiting_hosts() {
         |_| true,
         FakeReply::from_fn(move |_| {
             interrupt.request();
-            mfsctl::remote::fake::fake_output(mfsctl::remote::CommandExit::Code(0), Vec::new(), Vec::new())
+            remote::fake::fake_output(remote::CommandExit::Code(0), Vec::new(), Vec::new())
         }),
     );
     let stages = vec![make_stage("a", &[], &[]), make_stage("b", &["a"], &[])];
@@ -439,7 +439,7 @@ fn the_jobs_limit_holds() {
                 wait_until(|| *most.lock().unwrap() >= 3);
                 std::thread::sleep(Duration::from_millis(20));
                 *now.lock().unwrap() -= 1;
-                mfsctl::remote::fake::fake_output(mfsctl::remote::CommandExit::Code(0), Vec::new(), Vec::new())
+                remote::fake::fake_output(remote::CommandExit::Code(0), Vec::new(), Vec::new())
             }),
         );
     }

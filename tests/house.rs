@@ -50,7 +50,7 @@ fn files(dir: &Path, found: &mut Vec<PathBuf>) {
 /// All that ships; unit tests may import anything.
 fn sources() -> Vec<Source> {
     let mut found = Vec::new();
-    ["src", "crates/agent-status", "crates/lab", "crates/moosefs", "crates/remote", "crates/simulator", "crates/takeover"]
+    ["src", "crates/agent-status", "crates/lab", "crates/moosefs", "crates/remote", "crates/simulator", "crates/failover-core"]
         .iter()
         .for_each(|root| files(Path::new(root), &mut found));
     found.retain(|f| f != Path::new("src/lib.rs") && !f.ends_with("testing.rs") && !f.to_str().unwrap().ends_with("tests.rs"));

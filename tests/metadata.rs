@@ -8,10 +8,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use mfsctl::archive::read_metadata_directory;
-use mfsctl::metadata::{ChangeRange, ChangelogTail, FileSummary, MetadataDirectory, MetadataFileKind, best_restore_source};
-use mfsctl::remote::local::LocalTransport;
 use mfsctl::workflow::backup::download::scan_metadata_directory;
+use moosefs::metadata::{ChangeRange, ChangelogTail, FileSummary, MetadataDirectory, MetadataFileKind, best_restore_source};
 use proptest::prelude::*;
+use remote::local::LocalTransport;
 use tempfile::TempDir;
 
 /// The metadata id of the cluster from which the fixtures come.

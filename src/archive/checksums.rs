@@ -5,8 +5,9 @@ use std::fs::{self, File};
 use std::io;
 use std::path::Path;
 
+use moosefs::metadata::sha256_hex_of_reader;
+
 use super::{ArchiveError, damaged_error, io_error_at, is_metadata_or_changelog, list_directory};
-use crate::metadata::sha256_hex_of_reader;
 
 /// Name of the checksum list in a backup.
 pub const CHECKSUMS_FILE: &str = "SHA256SUMS";

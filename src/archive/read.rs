@@ -5,7 +5,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use crate::metadata::{
+use moosefs::metadata::{
     ChangeRange, ChangelogSummary, FileSummary, MetadataDirectory, MetadataDirectoryEntry, MetadataFileKind, MetadataSummary,
     hash_change_range,
 };

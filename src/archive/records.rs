@@ -5,12 +5,12 @@ use std::fs::{self, DirBuilder};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
+use remote::local::LocalTransport;
+use remote::{CommandExit, CommandRequest, Transport, shell};
 use serde::{Deserialize, Serialize};
 
 use super::{ArchiveError, io_error_at, sync_directory, to_pretty_json, write_private_file};
 use crate::fact::mount::BOUNDED_FUNCTION;
-use crate::remote::local::LocalTransport;
-use crate::remote::{CommandExit, CommandRequest, Transport, shell};
 
 /// The last backup made from this machine.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,9 +1,10 @@
 //! Tests of creating, locking and pruning backups in a [`BackupStore`].
 
+use std::os::unix::fs::PermissionsExt;
+
 use super::*;
 use crate::archive::testing::{create_sample_backup, empty_store, sample_manifest, sample_proof, sorted_file_names};
 use crate::archive::verify_checksums;
-use std::os::unix::fs::PermissionsExt;
 
 /// Creates a backup with the given timestamp in its name, so that no test has to wait for the next second.
 fn create_backup_at(store: &BackupStore, time: &str, manifest: BackupManifest) -> PathBuf {

@@ -3,6 +3,7 @@
 
 use std::ffi::OsString;
 
+use moosefs::protocol::files::{CHUNK_SIZE, CopyHistogram, FilesError, Inode, MasterStatus, SNAPSHOT_EATTR, SetMode};
 use serde_json::json;
 
 use crate::context::CommandContext;
@@ -10,7 +11,6 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::fact::capability;
 use crate::files::access::RequiredAccess;
 use crate::files::path;
-use crate::protocol::files::{CHUNK_SIZE, CopyHistogram, FilesError, Inode, MasterStatus, SNAPSHOT_EATTR, SetMode};
 use crate::report::{self, format};
 use crate::workflow::files::{self, error_with_path, json_with_paths};
 
@@ -130,8 +130,9 @@ fn error_with_resume_hint(target: &[u8], sources: &[Vec<u8>], failed_index: usiz
 
 #[cfg(test)]
 mod tests {
+    use moosefs::protocol::ProtocolError;
+
     use super::*;
-    use crate::protocol::ProtocolError;
 
     #[test]
     fn file_that_ends_in_a_hole_is_detected() {

@@ -3,11 +3,10 @@
 
 mod search;
 
-pub use search::heading_anchor;
-
 use std::sync::LazyLock;
 
 use clap::CommandFactory;
+pub use search::heading_anchor;
 
 use crate::cli::overview::commands_for_synonym;
 use crate::context::CommandContext;

@@ -1,9 +1,10 @@
 //! `mfsctl eattr`: shows and changes MooseFS's extra attributes of files and directories. The entry point is [`run_eattr`].
 
+use moosefs::protocol::files::{EATTR_NAMES, PROTECTION_EATTRS, SetMode};
+
 use crate::context::CommandContext;
 use crate::error::{Error, Result, quote_if_needed};
 use crate::files::access::RequiredAccess;
-use crate::protocol::files::{EATTR_NAMES, PROTECTION_EATTRS, SetMode};
 use crate::workflow::file_settings::{self, PathTargetArgs};
 
 /// Show or set extra attributes of files and folders

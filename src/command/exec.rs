@@ -3,12 +3,12 @@
 use std::io::Read;
 use std::time::Duration;
 
+use remote::{CommandExit, CommandOutput, CommandRequest, LogDetail, RemoteError};
 use serde_json::json;
 
 use crate::context::CommandContext;
 use crate::error::{Error, ErrorKind, Result};
 use crate::inventory::unit;
-use crate::remote::{CommandExit, CommandOutput, CommandRequest, LogDetail, RemoteError};
 use crate::report;
 use crate::report::format::sanitize_lines;
 use crate::workflow::nodes;
@@ -188,7 +188,7 @@ mod tests {
         assert_eq!(exit_status_of(&result_with_exit(CommandExit::Code(3))), 3);
         assert_eq!(exit_status_of(&result_with_exit(CommandExit::Signal("KILL".to_owned()))), 137);
         let (node, command, deadline) = ("a".to_owned(), "x".to_owned(), Duration::from_secs(1));
-        let late = RemoteError::Timeout { node, command, deadline, partial_stdout: crate::remote::PartialStdout::default() };
+        let late = RemoteError::Timeout { node, command, deadline, partial_stdout: remote::PartialStdout::default() };
         assert_eq!(exit_status_of(&Err(late)), 124);
         assert_eq!(exit_status_of(&Err(RemoteError::Lost { node: "a".to_owned(), reason: "x".to_owned() })), 255);
     }

@@ -7,12 +7,12 @@ use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::time::Duration;
 
+use collector::MetricsCollector;
+
 use crate::context::CommandContext;
 use crate::engine::interrupt::InterruptFlag;
 use crate::error::{Error, Result};
 use crate::report;
-
-use collector::MetricsCollector;
 
 /// Serve the cluster's metrics over HTTP, for Prometheus
 ///

@@ -6,7 +6,6 @@ mod force;
 use crate::cli::ChangeOptions;
 use crate::context::CommandContext;
 use crate::error::Result;
-
 use crate::workflow::switchover::{SwitchoverRequest, run_switchover};
 
 /// Move the metadata master to the standby

@@ -6,6 +6,8 @@
 mod create;
 mod wait;
 
+use moosefs::protocol::files::{DirStats, FilesError, MasterStatus, NewStorageClass, SettingCount, StoragePolicy};
+use moosefs::protocol::{ReleaseVersion, StorageClass};
 use serde_json::json;
 
 use crate::context::CommandContext;
@@ -14,8 +16,6 @@ use crate::files::access::RequiredAccess;
 use crate::files::path;
 use crate::health::copy_loss;
 use crate::health::preflight::classes;
-use crate::protocol::files::{DirStats, FilesError, MasterStatus, NewStorageClass, SettingCount, StoragePolicy};
-use crate::protocol::{ReleaseVersion, StorageClass};
 use crate::report::{self, format, table};
 use crate::workflow::change::parse_accepted_checks;
 use crate::workflow::copies::ensure_passed_or_accepted;
@@ -314,8 +314,9 @@ fn run_class_list(context: &CommandContext) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use moosefs::protocol::{ArchiveRule, ChunkPlacement};
+
     use super::*;
-    use crate::protocol::{ArchiveRule, ChunkPlacement};
 
     fn storage_class(name: &str, labels: &str) -> StorageClass {
         StorageClass::new(name, ChunkPlacement::parse(labels).unwrap())

@@ -1,5 +1,6 @@
 //! `mfsctl history`: prints the journal of past runs. The entry point is [`run_history`].
 
+use remote::CommandRequest;
 use serde_json::json;
 
 use crate::context::CommandContext;
@@ -8,7 +9,6 @@ use crate::engine::history::{self, RecordedRun};
 use crate::error::{Error, Result, quote_if_needed};
 use crate::fact::journal::RunResult;
 use crate::inventory::layout::JOURNAL_FILE;
-use crate::remote::CommandRequest;
 use crate::report;
 use crate::report::format::{format_duration, format_ms_as_seconds, sanitize_keeping_colors, sanitize_line};
 use crate::report::table::{self, CellTone, TableCell, plain_cell};

@@ -9,10 +9,10 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use clap::Subcommand;
+use lab::{self, DebianSuite, Lab, LabDirs, LabError, MASTER_MEMORY_MIB};
 
 use crate::context::CommandContext;
 use crate::error::{Error, ErrorKind, Result};
-use crate::lab::{self, DebianSuite, Lab, LabDirs, LabError, MASTER_MEMORY_MIB};
 use crate::report::{self, table};
 
 /// The help heading of the options that all subcommands of `lab` share.

@@ -4,9 +4,8 @@ mod fetch;
 mod follow;
 mod window;
 
-use regex::{Regex, RegexBuilder};
-
 use fetch::{FetchedLog, fetch_logs};
+use regex::{Regex, RegexBuilder};
 
 use crate::cli::time_args;
 use crate::context::CommandContext;

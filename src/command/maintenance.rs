@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use moosefs::protocol::{ChunkserverInfo, MaintenanceMode};
 use serde_json::{Value, json};
 
 use crate::cli::time_args::parse_duration_arg;
@@ -13,7 +14,6 @@ use crate::fact::journal::RunResult;
 use crate::health::ClusterReport;
 use crate::health::ok_to_stop::{self, StopRequest};
 use crate::inventory::model::{Cluster, Node, NodeRole};
-use crate::protocol::{ChunkserverInfo, MaintenanceMode};
 use crate::report;
 use crate::report::table::{self, plain_cell};
 use crate::workflow::maintenance;

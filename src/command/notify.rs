@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::Subcommand;
+use remote::{CommandExit, CommandRequest, Transport};
 
 use crate::context::CommandContext;
 use crate::engine::fleet::strip_node_prefix;
@@ -11,7 +12,6 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::fact::alert;
 use crate::inventory::layout::alerts as alert_layout;
 use crate::inventory::model::{Cluster, Node, NodeRole, NotifyConfig};
-use crate::remote::{CommandExit, CommandRequest, Transport};
 use crate::report::mask::SecretMasker;
 use crate::report::notify::{NodeAlertTests, alert_tests_json, render_alert_tests};
 use crate::report::{self, table};

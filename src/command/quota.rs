@@ -2,6 +2,8 @@
 
 use std::ffi::OsString;
 
+use moosefs::protocol::files::{FileSystemSession, FilesError, Inode, QuotaLimits, QuotaState, WRITE_QUOTA_RESERVE};
+use moosefs::protocol::{DirectoryQuota, InodeLocation};
 use serde_json::json;
 
 use crate::context::CommandContext;
@@ -10,8 +12,6 @@ use crate::files::access::RequiredAccess;
 use crate::files::path;
 use crate::inventory::model::Cluster;
 use crate::inventory::unit;
-use crate::protocol::files::{FileSystemSession, FilesError, Inode, QuotaLimits, QuotaState, WRITE_QUOTA_RESERVE};
-use crate::protocol::{DirectoryQuota, InodeLocation};
 use crate::report::{self, format, table};
 use crate::workflow::files::{self, error_with_path};
 
@@ -239,9 +239,10 @@ fn tenant_quota_mismatch_warning(cluster: &Cluster, path: &[u8], limit: Option<u
 
 #[cfg(test)]
 mod tests {
+    use moosefs::protocol::QuotaUsage;
+
     use super::*;
     use crate::inventory::model::Tenant;
-    use crate::protocol::QuotaUsage;
 
     #[test]
     fn hard_limit_below_usage_causes_a_warning() {

@@ -9,13 +9,13 @@ mod transfer;
 
 use std::path::PathBuf;
 
+use sources::RestoreSnapshot;
+
 use crate::context::CommandContext;
 use crate::error::{Error, ErrorKind, Result};
 use crate::health::restore::{RestoreAssessment, RestoreChoice, RestoreSource};
 use crate::report::{self, table};
 use crate::workflow::operation::Operation;
-
-use sources::RestoreSnapshot;
 
 /// Restore the metadata from the best copy there is
 ///

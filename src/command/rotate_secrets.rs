@@ -5,6 +5,8 @@ mod draft;
 
 use std::collections::BTreeSet;
 
+use draft::SecretRotationDraft;
+
 use crate::cli::ChangeOptions;
 use crate::context::CommandContext;
 use crate::engine::converge::PlaybookJob;
@@ -18,8 +20,6 @@ use crate::step::{ClusterState, RunOptions, facts_of};
 use crate::workflow::observe::{self, ClusterSnapshot};
 use crate::workflow::vip_probe::ensure_changed_vip_is_free;
 use crate::workflow::{change, outcome};
-
-use draft::SecretRotationDraft;
 
 /// Maximum number of mounts that a warning lists by name. The rest are only counted.
 const MAX_LISTED_MOUNTS: usize = 8;

@@ -3,6 +3,9 @@
 
 use std::ffi::OsString;
 
+use moosefs::protocol::files::{
+    DirectoryEntry, FileSystemSession, FilesError, Inode, MAX_NAME_LENGTH, MasterStatus, PROTECTION_EATTRS, SNAPSHOT_EATTR,
+};
 use serde_json::json;
 
 use crate::context::CommandContext;
@@ -10,9 +13,6 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::fact::capability;
 use crate::files::access::RequiredAccess;
 use crate::files::path;
-use crate::protocol::files::{
-    DirectoryEntry, FileSystemSession, FilesError, Inode, MAX_NAME_LENGTH, MasterStatus, PROTECTION_EATTRS, SNAPSHOT_EATTR,
-};
 use crate::report::{self, format, table};
 use crate::workflow::files::{self, error_with_path, json_with_paths};
 use crate::workflow::operation::Operation;

@@ -1,9 +1,10 @@
 //! `mfsctl ssh`: opens an interactive terminal on a node. The entry point is [`run_ssh`].
 
+use remote::{CommandExit, shell};
+
 use crate::context::CommandContext;
 use crate::engine::fleet::ssh_target;
 use crate::error::{Error, ErrorKind, Result};
-use crate::remote::{CommandExit, shell};
 use crate::workflow::nodes;
 
 /// Log in to a node of the cluster, with the settings of the inventory

@@ -9,12 +9,12 @@ mod restart;
 mod start;
 mod stop;
 
+pub use restart::run_restart;
+pub use start::run_start;
+
 use crate::cli::ChangeOptions;
 use crate::context::CommandContext;
 use crate::error::Result;
-
-pub use restart::run_restart;
-pub use start::run_start;
 
 /// Stop the cluster, a role or nodes, in the safe order
 ///

@@ -230,9 +230,10 @@ fn no_match_error(window: &DeletionWindowArgs) -> Error {
 
 #[cfg(test)]
 mod tests {
+    use remote::fake::{FakeConnector, RecordedCall};
+
     use super::*;
     use crate::inventory::model::ExportRule;
-    use crate::remote::fake::{FakeConnector, RecordedCall};
     use crate::step::testing::reference_cluster;
     use crate::workflow::testing::{fake_context, registration_reply, respond_to_frames};
 

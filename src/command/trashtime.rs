@@ -1,10 +1,11 @@
 //! `mfsctl trashtime`: shows and sets how long deleted files stay in the trash. The entry point is [`run_trashtime`].
 
+use moosefs::protocol::files::SetMode;
+
 use crate::context::CommandContext;
 use crate::error::{Error, Result, quote_if_needed};
 use crate::files::access::RequiredAccess;
 use crate::inventory::unit;
-use crate::protocol::files::SetMode;
 use crate::report;
 use crate::report::files::format_short_duration;
 use crate::workflow::file_settings::{self, PathTargetArgs};

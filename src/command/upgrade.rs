@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde_json::{Value, json};
+use state::{RoleUpgrade, UpgradeState};
 
 use crate::cli::time_args::parse_duration_arg;
 use crate::context::CommandContext;
@@ -23,8 +24,6 @@ use crate::playbook::{self, Playbook};
 use crate::report;
 use crate::workflow::change::ensure_preflight_passed;
 use crate::workflow::operation::Operation;
-
-use state::{RoleUpgrade, UpgradeState};
 
 /// Upgrade MooseFS to another release, one node at a time
 ///

@@ -2,11 +2,12 @@
 
 use std::time::{Duration, Instant};
 
+use remote::{CommandExit, CommandOutput, CommandRequest, RemoteError, Transport};
+
 use super::error::ActionError;
 use super::interrupt::InterruptFlag;
 use super::program;
 use super::script::{self, FILE_CHANGED};
-use crate::remote::{CommandExit, CommandOutput, CommandRequest, RemoteError, Transport};
 use crate::step::{ActionCommand, ActionKind, ActionProgress, GuardFailurePolicy, HostAction};
 
 /// How an action ended successfully.
@@ -194,11 +195,12 @@ mod tests {
     use std::cell::RefCell;
     use std::sync::atomic::{AtomicUsize, Ordering};
 
+    use remote::fake::{FakeConnector, FakeReply, fake_output};
+    use remote::{ConnectionTarget, Connector};
+
     use super::*;
     use crate::playbook;
     use crate::playbook::plan::{self, PlanScope};
-    use crate::remote::fake::{FakeConnector, FakeReply, fake_output};
-    use crate::remote::{ConnectionTarget, Connector};
     use crate::step::StepOutcome;
     use crate::step::testing::StepFixture;
 
@@ -243,7 +245,7 @@ mod tests {
         let run = |safe: &str, needed: &str| {
             let action =
                 HostAction::run("make", ["touch", file.to_str().unwrap()]).require("it is safe", [safe]).only_if("it is needed", [needed]);
-            execute_action(&action, &mut crate::remote::local::LocalTransport::new("here"), &InterruptFlag::default(), &|_| {})
+            execute_action(&action, &mut remote::local::LocalTransport::new("here"), &InterruptFlag::default(), &|_| {})
         };
         for safe in ["true", "false"] {
             assert_eq!(run(safe, "false").unwrap(), ActionOutcome::Skipped("it is needed".to_owned()));

@@ -148,10 +148,11 @@ fn record_unconverged_hosts(total: &mut HostResults, plan: &ClusterPlan) {
 
 #[cfg(test)]
 mod tests {
+    use remote::fake::FakeConnector;
+
     use super::*;
     use crate::playbook::PlaybookStage;
     use crate::playbook::plan::{HostPlan, HostStage, PlannedStep};
-    use crate::remote::fake::FakeConnector;
     use crate::step::testing::StepFixture;
     use crate::step::{HostAction, StepOutcome};
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::remote::RemoteError;
+use remote::RemoteError;
 
 /// The reason why an action did not succeed.
 #[derive(Debug, thiserror::Error)]

@@ -5,13 +5,14 @@ use std::sync::{Condvar, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use remote::semaphore::Semaphore;
+use remote::{CommandOutput, CommandRequest, Connector, RemoteError, Transport};
+
 use super::event::{EngineEvent, EngineEventKind, EventSink};
 use super::lock::OperatorLocks;
 pub use super::slot::{ConnectionSlot, ssh_target, strip_node_prefix};
 use crate::fact::HostFacts;
 use crate::inventory::model::{Cluster, Node};
-use crate::remote::semaphore::Semaphore;
-use crate::remote::{CommandOutput, CommandRequest, Connector, RemoteError, Transport};
 use crate::step::{ClusterState, facts_of};
 use crate::survey;
 
@@ -315,8 +316,9 @@ fn ensure_connected(connector: &dyn Connector, node: &Node, slot: &mut Connectio
 mod tests {
     use std::sync::atomic::{AtomicBool, Ordering};
 
+    use remote::fake::{FakeConnector, RecordedCall};
+
     use super::*;
-    use crate::remote::fake::{FakeConnector, RecordedCall};
     use crate::step::testing::reference_cluster;
 
     #[test]

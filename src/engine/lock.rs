@@ -6,9 +6,10 @@
 use std::sync::{Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use remote::{CommandRequest, RemoteError, Transport};
+
 use super::slot::ConnectionSlot;
 use crate::inventory::layout::{JOURNAL_FILE, LOCK_FILE};
-use crate::remote::{CommandRequest, RemoteError, Transport};
 
 /// The longest time until the lock of a lost connection has expired: half a minute without a keep-alive, plus a margin for a busy node.
 const STALE_LOCK_TIMEOUT: Duration = Duration::from_secs(40);
@@ -225,9 +226,10 @@ pub fn append_to_master_journal(transport: &mut dyn Transport, line: &str) -> Re
 mod tests {
     use std::path::Path;
 
+    use remote::local::LocalTransport;
+
     use super::*;
     use crate::inventory::layout::high_availability::HA_SCRIPT;
-    use crate::remote::local::LocalTransport;
     use crate::step::ha_agent::split_brain::{HOLD_REASON as REPAIR_HOLD_REASON, TWO_MASTERS_HOLD_REASON};
     use crate::step::lifecycle::restore::HOLD_REASON;
 

@@ -7,12 +7,12 @@ mod protocol;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use remote::{
+    CommandExit, CommandOutput, CommandRequest, LogDetail, OutputSink, RemoteError, StreamOutcome, Transport, TunnelStream, shell,
+};
 use tracing::{debug, trace};
 
 use self::protocol::LoggedStream;
-use crate::remote::{
-    CommandExit, CommandOutput, CommandRequest, LogDetail, OutputSink, RemoteError, StreamOutcome, Transport, TunnelStream, shell,
-};
 
 /// An argument with more bytes, usually a script, is logged only at the level `trace`.
 const ARGUMENT_LIMIT: usize = 400;

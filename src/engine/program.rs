@@ -4,9 +4,10 @@
 
 use std::time::Duration;
 
+use remote::{CommandOutput, CommandRequest, Transport};
+
 use super::error::ActionError;
 use crate::fact::node_program;
-use crate::remote::{CommandOutput, CommandRequest, Transport};
 
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(300);
 
@@ -52,11 +53,12 @@ fn run_script(transport: &mut dyn Transport, request: CommandRequest) -> Result<
 
 #[cfg(test)]
 mod tests {
+    use remote::fake::{FakeConnector, FakeReply};
+    use remote::{ConnectionTarget, Connector};
+
     use super::*;
     use crate::engine::act::execute_action;
     use crate::engine::interrupt::InterruptFlag;
-    use crate::remote::fake::{FakeConnector, FakeReply};
-    use crate::remote::{ConnectionTarget, Connector};
     use crate::step::HostAction;
 
     /// Executes an action on a fake node that answers the probe for the node program with `probe_output` and fails the first command ending

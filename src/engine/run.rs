@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Condvar, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use remote::semaphore::Semaphore;
+use remote::{Connector, RemoteError};
 use tracing::debug;
 
 use super::act::{self, ActionOutcome};
@@ -15,8 +17,6 @@ use super::interrupt::InterruptFlag;
 use crate::inventory::model::Node;
 use crate::playbook::PlaybookStage;
 use crate::playbook::plan::{ClusterPlan, HostPlan, HostStage, PlannedStep};
-use crate::remote::semaphore::Semaphore;
-use crate::remote::{Connector, RemoteError};
 use crate::step::{HostAction, StepOutcome};
 
 /// The result of a run for each host, by host name.

@@ -4,10 +4,11 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
+use moosefs::metadata::sha256_hex;
+use remote::{CommandRequest, LogDetail, shell};
+
 use crate::fact::{self, node_program};
 use crate::inventory::layout::PENDING_DIR;
-use crate::metadata::sha256_hex;
-use crate::remote::{CommandRequest, LogDetail, shell};
 use crate::step::config::file::ManagedFile;
 use crate::step::{ActionKind, HostAction};
 
@@ -163,9 +164,10 @@ fn wrap_with_guard_and_markers(action: &HostAction, command: &str) -> String {
 mod tests {
     use std::os::unix::fs::{MetadataExt, PermissionsExt, symlink};
 
+    use remote::local::LocalTransport;
+    use remote::{CommandOutput, Transport};
+
     use super::*;
-    use crate::remote::local::LocalTransport;
-    use crate::remote::{CommandOutput, Transport};
 
     #[test]
     fn copy_of_a_package_sample_is_replaced() {

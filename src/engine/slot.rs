@@ -1,8 +1,9 @@
 //! The connection to one host, which is opened on demand. Start with [`ConnectionSlot`].
 
+use remote::{ConnectionTarget, Connector, RemoteError, Transport};
+
 use super::logged_transport::LoggedTransport;
 use crate::inventory::model::Node;
-use crate::remote::{ConnectionTarget, Connector, RemoteError, Transport};
 
 /// A callback that takes the operator lock on a connection that replaces a lost one. It receives the node's name.
 pub type RelockFn = Box<dyn Fn(&str, &mut dyn Transport) -> Result<(), RemoteError> + Send>;

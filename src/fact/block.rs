@@ -5,12 +5,13 @@ mod lvm;
 
 use std::collections::BTreeMap;
 
+use lvm::add_lvm_line;
+pub use lvm::{LogicalVolume, PhysicalVolume, VolumeGroup};
+use remote::shell;
+
 use super::drbd::IS_DRBD9_FUNCTION;
 use super::mount::BOUNDED_FUNCTION;
 use super::{FactError, ShellProbe};
-use crate::remote::shell;
-use lvm::add_lvm_line;
-pub use lvm::{LogicalVolume, PhysicalVolume, VolumeGroup};
 
 const NAME: &str = "block";
 /// Timeout for all disks together. Reading a disk that is busy with a hundred chunks takes a while.

@@ -7,12 +7,12 @@
 use std::fmt;
 use std::ops::Range;
 
+use moosefs::protocol::ReleaseVersion;
+pub use moosefs::release::{can_read_metadata_of, can_take_over_from, parse_package_version};
+
 use super::HostFacts;
 use super::system::{PackageFamily, SystemFacts};
 use crate::inventory::model::VersionLine;
-use crate::protocol::ReleaseVersion;
-
-pub use moosefs::release::{can_read_metadata_of, can_take_over_from, parse_package_version};
 
 /// A third-party program whose features depend on the version of its package.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -6,6 +6,7 @@ use std::net::Ipv4Addr;
 
 use jiff::civil::date;
 use jiff::{Span, Unit};
+use remote::shell;
 use serde::Serialize;
 
 use super::{FactError, ShellProbe};
@@ -13,7 +14,6 @@ use crate::inventory::layout::high_availability::MASTER_UNIT;
 use crate::inventory::layout::moosefs::metalogger_dir;
 use crate::inventory::layout::{self};
 use crate::inventory::model::{Cluster, Node, NodeRole};
-use crate::remote::shell;
 
 const NAME: &str = "checkup";
 

@@ -4,11 +4,12 @@
 //! A healthy pair is recognized from `/proc` and `/sys` alone, or with DRBD 9 from `drbdsetup status`. Other programs run only if something
 //! is wrong, so that a survey of a provisioned cluster stays quick.
 
+use remote::shell;
+
 use super::drbd_status::{self, DrbdResource, DrbdStatus};
 use super::mount::BOUNDED_FUNCTION;
 use super::{FactError, ShellProbe};
 use crate::inventory::model::{Cluster, Node};
-use crate::remote::shell;
 
 const NAME: &str = "drbd";
 

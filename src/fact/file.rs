@@ -3,8 +3,9 @@
 
 use std::collections::BTreeMap;
 
+use remote::shell;
+
 use super::{FactError, IS_LISTED_FUNCTION, ShellProbe};
-use crate::remote::shell;
 
 const NAME: &str = "files";
 

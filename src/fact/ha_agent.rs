@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
+use ::moosefs::protocol::ReleaseVersion;
 use agent_status::{MessageCodes, UnhealthyReason};
 
 use super::capability::parse_package_version;
@@ -12,7 +13,6 @@ use super::{FactError, HostFacts, IS_LISTED_FUNCTION, ShellProbe};
 use crate::inventory::layout::high_availability::{HA_CONF, HA_UNIT, KEEPALIVED_UNIT};
 use crate::inventory::layout::moosefs;
 use crate::inventory::model::{Cluster, Node};
-use crate::protocol::ReleaseVersion;
 
 const NAME: &str = "takeover";
 

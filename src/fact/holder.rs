@@ -7,11 +7,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use remote::shell;
 use serde::Serialize;
 
 use super::mount::unescape_octal;
 use super::{FactError, ShellProbe, split_sections};
-use crate::remote::shell;
 
 const NAME: &str = "holders";
 /// Timeout for reading the maps or names of processes. A process that hangs in a page fault can block such a read.

@@ -3,8 +3,9 @@
 
 use std::collections::BTreeMap;
 
+use remote::shell;
+
 use super::{FactError, ShellProbe};
-use crate::remote::shell;
 
 const NAME: &str = "identity";
 

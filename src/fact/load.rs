@@ -3,9 +3,10 @@
 
 use std::collections::BTreeMap;
 
+use remote::shell;
+
 use super::mount::BOUNDED_FUNCTION;
 use super::{FactError, ShellProbe, split_sections};
-use crate::remote::shell;
 
 pub const NAME: &str = "load";
 

@@ -7,11 +7,11 @@ mod syslog;
 
 use std::fmt::Write;
 
+pub use order::{ClockOffset, count_misordered_lines};
+use remote::shell;
+
 use super::{FactError, ShellProbe};
 use crate::inventory::layout::logs::LogSource;
-use crate::remote::shell;
-
-pub use order::{ClockOffset, count_misordered_lines};
 
 const NAME: &str = "logs";
 /// The maximum size of each part of the output. Beyond it, the oldest lines are cut off.

@@ -3,13 +3,14 @@
 //!
 //! The probe reads whole changelogs, so it is not part of every survey. It runs only when metadata is backed up or restored.
 
-use super::node_program::metadata_command;
-use super::{FactError, ShellProbe};
-use crate::metadata::{
+use moosefs::metadata::{
     BlockChecksum, ChangeRange, ChangeStamp, ChangelogSummary, ChangelogTail, FileSummary, MetadataDirectory, MetadataDirectoryEntry,
     MetadataFileKind, MetadataSummary,
 };
-use crate::remote::shell;
+use remote::shell;
+
+use super::node_program::metadata_command;
+use super::{FactError, ShellProbe};
 
 const NAME: &str = "metadata-dir";
 

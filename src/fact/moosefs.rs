@@ -11,12 +11,12 @@ mod stray;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
+pub use moosefs::metadata::MetadataHeader;
 pub use parse::parse_moosefs_facts;
 pub use probe::moosefs_probe;
 pub use stray::{DAEMON_UNITS, StrayDaemon};
 
 use crate::fact::FactError;
-pub use crate::metadata::MetadataHeader;
 
 const NAME: &str = "moosefs";
 

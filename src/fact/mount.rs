@@ -3,9 +3,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use remote::shell;
+
 use super::{FactError, ShellProbe};
 use crate::inventory::model::relative_path;
-use crate::remote::shell;
 
 const NAME: &str = "mounts";
 

@@ -1,10 +1,11 @@
 //! The node program that is embedded in mfsctl: its binaries, the probe for the installed version, and the command lines that upload and
 //! run it. Start with [`node_program_probe`] and [`node_program_call`].
 
+use moosefs::metadata::sha256_hex;
+
 use super::ShellProbe;
 use crate::inventory::layout::high_availability::HA_PROGRAM;
 use crate::inventory::layout::maintenance::PROGRAM as TIMER_PROGRAM;
-use crate::metadata::sha256_hex;
 
 /// The node program for each architecture as `uname -m` names it. A binary is empty if this mfsctl was built without it.
 const EMBEDDED_BINARIES: [(&str, &[u8]); 2] = [

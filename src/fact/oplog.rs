@@ -1,9 +1,10 @@
 //! Shows which programs use a mount and for what, by sampling one second of its `.oplog` and aggregating it on the node. The entry points
 //! are [`oplog_probe`] and [`parse_oplog`].
 
+use remote::shell;
+
 use super::mount::BOUNDED_FUNCTION;
 use super::{FactError, ShellProbe};
-use crate::remote::shell;
 
 const NAME: &str = "oplog";
 /// Timeout for taking the one-second sample.

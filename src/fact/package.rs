@@ -3,8 +3,9 @@
 
 use std::collections::BTreeMap;
 
+use remote::shell;
+
 use super::{FactError, ShellProbe, release};
-use crate::remote::shell;
 
 const NAME: &str = "packages";
 /// First comment of the policy-rc.d that keeps daemons from starting while packages are installed.

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
+use remote::shell;
 use serde::{Deserialize, Serialize};
 
 use super::{FactError, ShellProbe, parse_enum_variant};
-use crate::remote::shell;
 
 const NAME: &str = "reach";
 /// Timeout for one attempt. A lost SYN is retransmitted after one second (RFC 6298), so two may be lost.

@@ -7,13 +7,14 @@
 
 use std::collections::BTreeSet;
 
+use moosefs::metadata::{MetadataDirectory, MetadataFileKind};
+use remote::shell;
+
 use super::node_program::metadata_command;
 use super::{FactError, ProbeOutput, ProbeOutputs, ShellProbe, metadata_dir};
 use crate::inventory::layout::high_availability::HA_SCRIPT;
 use crate::inventory::layout::moosefs as moosefs_layout;
 use crate::inventory::model::{Cluster, Node, NodeRole};
-use crate::metadata::{MetadataDirectory, MetadataFileKind};
-use crate::remote::shell;
 
 const STATE_SCRIPT: &str = include_str!("../../playbooks/files/mfs-metadata/state.sh");
 const NAME: &str = "restore";
@@ -243,7 +244,7 @@ mod tests {
         cluster.nodes[2].disks[0].path = dir.path().display().to_string();
         std::fs::write(dir.path().join(".metaid"), 0x6b02_c020_d883_eb1c_u64.to_be_bytes()).unwrap();
         let node = &cluster.nodes[2];
-        crate::engine::program::ensure_node_program(&mut crate::remote::local::LocalTransport::new("n")).unwrap();
+        crate::engine::program::ensure_node_program(&mut remote::local::LocalTransport::new("n")).unwrap();
         let nonce = frame::generate_nonce();
         let out = Command::new("sh").arg("-c").arg(frame::build_survey_script(&restore_probes(node), &nonce)).output().unwrap();
         let mut outputs = frame::split_outputs(&out.stdout, &nonce, &[]).unwrap();

@@ -2,12 +2,12 @@
 //! addresses, volumes, the HA agent's report, and the journal of runs on masters. The entry point is [`support_probes`].
 
 use base64::Engine;
+use remote::shell;
 
 use super::ShellProbe;
 use super::mount::BOUNDED_FUNCTION;
 use crate::inventory::layout::{self, JOURNAL_FILE, high_availability};
 use crate::inventory::model::{Cluster, Node, NodeRole};
-use crate::remote::shell;
 
 /// The name of the probe whose output contains the configuration files.
 pub const CONFIG_FILES_PROBE_NAME: &str = "configuration";

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use remote::shell;
+
 use super::{FactError, ShellProbe};
-use crate::remote::shell;
 
 const NAME: &str = "system";
 

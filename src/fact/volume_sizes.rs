@@ -1,9 +1,10 @@
 //! Probes the sizes of the metadata volume's three layers (logical volume, DRBD device and file system) and of the disks below them. The
 //! entry points are [`volume_size_probe`] and [`parse_volume_sizes`].
 
+use remote::shell;
+
 use super::{FactError, ShellProbe};
 use crate::inventory::model::{Cluster, Node};
-use crate::remote::shell;
 
 const NAME: &str = "growth";
 

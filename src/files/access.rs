@@ -1,9 +1,10 @@
 //! Determines from the inventory's exports through which nodes the file system can be opened. The entry point is [`find_access_routes`].
 
+use moosefs::protocol::SessionRights;
+
 use crate::inventory::export::network_contains;
 use crate::inventory::model::{Cluster, ExportRule, Node, NodeRole};
 use crate::inventory::secret::Secret;
-use crate::protocol::SessionRights;
 
 /// The kind of access to the file system that a command needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -5,10 +5,9 @@
 use std::fmt::Write as _;
 
 use base64::Engine;
+use moosefs::protocol::files::MAX_NAME_LENGTH;
+use remote::shell;
 use serde_json::{Map, Value};
-
-use crate::protocol::files::MAX_NAME_LENGTH;
-use crate::remote::shell;
 
 /// Parses an absolute path and removes doubled and trailing slashes. Rejects `.`, `..` and names that are too long.
 pub fn parse_path(input: &[u8]) -> Result<Vec<u8>, String> {

@@ -5,9 +5,9 @@ use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 
 use globset::{GlobBuilder, GlobMatcher};
+use moosefs::protocol::files::{MAX_NAME_LENGTH, TrashEntry, TrashFile};
 
 use super::path;
-use crate::protocol::files::{MAX_NAME_LENGTH, TrashEntry, TrashFile};
 
 /// The prefix of a pattern that names a file by its inode number: `id:1234`.
 const ID_PREFIX: &[u8] = b"id:";
@@ -230,8 +230,9 @@ pub fn alternative_restore_path(target: &[u8], attempt: u32) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
+    use moosefs::protocol::files::{Inode, InodeAttributes, InodeKind};
+
     use super::*;
-    use crate::protocol::files::{Inode, InodeAttributes, InodeKind};
 
     fn trash_file(inode: u32, path: &[u8], deleted: u32) -> TrashFile {
         let attr = InodeAttributes {

@@ -3,12 +3,12 @@
 
 use std::net::Ipv4Addr;
 
+use moosefs::protocol::ClientSession;
 use serde::Serialize;
 
 use super::ClusterReport;
 use crate::inventory::layout::moosefs::ADMIN_MOUNT;
 use crate::inventory::model::{Cluster, NodeRole};
-use crate::protocol::ClientSession;
 use crate::step::moosefs::client::is_mount_served;
 use crate::step::{ClusterState, facts_of};
 
@@ -227,10 +227,11 @@ pub fn describe_connected_sessions<'a>(
 
 #[cfg(test)]
 mod tests {
+    use moosefs::protocol::MasterReport;
+
     use super::*;
     use crate::fact::moosefs::FilesystemSpace;
     use crate::health::testing::{self, client_session, report_from_master_only};
-    use crate::protocol::MasterReport;
     use crate::step::testing::StepFixture;
 
     fn mount_statuses(world: &StepFixture, sessions: Option<Vec<ClientSession>>) -> Vec<ClientMountStatus> {

@@ -5,6 +5,7 @@ use std::net::{Ipv4Addr, SocketAddrV4};
 use std::sync::Arc;
 
 use agent_status::UnhealthyReason;
+use moosefs::protocol::{ChunkserverDisk, ChunkserverInfo, ClientSession, MasterReport, MetaloggerInfo};
 use serde::Serialize;
 
 use super::local::NodeLocalState;
@@ -16,7 +17,6 @@ use crate::fact::journal::{LastDrill, LastSwitchover};
 use crate::fact::maintenance::{MaintenanceExpiries, MaintenanceExpiry};
 use crate::inventory::model::{ClientMount, Cluster, Node, NodeRole, VersionLine};
 use crate::inventory::setting;
-use crate::protocol::{ChunkserverDisk, ChunkserverInfo, ClientSession, MasterReport, MetaloggerInfo};
 
 /// How long the master keeps the session of an absent client by default (`SESSION_SUSTAIN_TIME` in mfsmaster.cfg).
 const DEFAULT_SESSION_SUSTAIN_SECS: u32 = 86_400;

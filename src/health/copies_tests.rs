@@ -1,8 +1,9 @@
 //! Tests the prediction of lost copies when chunkservers or storage classes change.
 
+use moosefs::protocol::{ArchiveRule, ChunkPlacement, LabelMode};
+
 use super::*;
 use crate::health::testing::healthy_chunkserver;
-use crate::protocol::{ArchiveRule, ChunkPlacement, LabelMode};
 
 fn labelled_chunkservers(labels: &[&str]) -> Vec<ChunkserverInfo> {
     let make_server = |(at, labels): (usize, &&str)| {

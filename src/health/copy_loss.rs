@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use crate::protocol::{ChunkserverInfo, PlacementFit, StorageClass, StoragePhase};
+use moosefs::protocol::{ChunkserverInfo, PlacementFit, StorageClass, StoragePhase};
 
 /// A predicted loss for the files of one storage class: fewer copies than now, or fewer on chunkservers with the class's labels.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -34,14 +34,12 @@ pub mod upgrade;
 pub mod usage;
 pub mod vip_conflict;
 
-use serde::Serialize;
-
 use catalogue::FindingDefinition;
-
 pub use cluster::{
     ClusterReport, HaAgentView, MasterQueryError, MasterQueryResult, MasterReply, MetaloggerCopyView, MountView, NodeView, OperationRecords,
 };
 pub use rules::moosefs::{SPACE_CRITICAL_PERCENT, SPACE_WARNING_PERCENT};
+use serde::Serialize;
 
 /// How serious a [`Finding`] is, in ascending order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]

@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use moosefs::metadata::MetadataFileKind;
+
 use super::local::NodeLocalState;
 use super::{ClusterReport, HaAgentView, MetaloggerCopyView, NodeView};
 use crate::fact::HostFacts;
@@ -12,7 +14,6 @@ use crate::fact::moosefs::MetadataHeader;
 use crate::inventory::layout::high_availability::KEEPALIVED_UNIT;
 use crate::inventory::layout::moosefs::MASTER_UNIT;
 use crate::inventory::model::{Cluster, Node, NodeRole};
-use crate::metadata::MetadataFileKind;
 use crate::step::moosefs::client::is_mount_served;
 use crate::step::moosefs::departure::{self, DepartureStage};
 use crate::step::os::firewall::{self, FirewallOpening};

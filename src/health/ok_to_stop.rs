@@ -10,15 +10,14 @@ mod pair;
 
 use std::collections::BTreeSet;
 
+pub use chunks::{ChunksAtRisk, CountBounds};
+pub use pair::RemainingVotes;
 use serde::{Serialize, Serializer};
 use serde_json::json;
 
 use super::preflight::{CheckName, CheckResult, join_or_none};
 use super::{ClusterReport, NodeView};
 use crate::inventory::model::{Cluster, NodeRole};
-
-pub use chunks::{ChunksAtRisk, CountBounds};
-pub use pair::RemainingVotes;
 
 /// What is to be stopped: whole machines, or only some MooseFS services on them.
 #[derive(Debug, Clone)]

@@ -15,6 +15,7 @@ use std::borrow::Borrow;
 use std::fmt;
 
 pub use before_switchover::{check_metadata_format_reversible, target_can_take_over, version_differences};
+use moosefs::protocol::{ChunkserverInfo, MaintenanceMode, MasterReport};
 pub use name::CheckName;
 use serde::{Deserialize, Serialize};
 
@@ -22,7 +23,6 @@ use super::{ClusterReport, MasterQueryResult, NodeView};
 use crate::error::quote_if_needed;
 use crate::fact::HostFacts;
 use crate::inventory::model::{Cluster, Node};
-use crate::protocol::{ChunkserverInfo, MaintenanceMode, MasterReport};
 use crate::step::{self, ClusterState};
 
 /// The input of a check: a snapshot of the cluster, and the direction in which the service moves.

@@ -4,8 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 
+use moosefs::protocol::{ChunkMatrix, ChunkserverDisk, MaintenanceMode, MasterReport};
+
 use crate::inventory::model::{Cluster, NodeRole};
-use crate::protocol::{ChunkMatrix, ChunkserverDisk, MaintenanceMode, MasterReport};
 
 /// Returns advice for chunks that lack copies. The master replicates a chunk that still has a copy, but a chunk without any may be
 /// permanently lost.

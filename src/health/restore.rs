@@ -7,11 +7,10 @@ mod rating_reason;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use serde::Serialize;
-
-use crate::metadata::{ChangeRange, ChangeStamp, MetadataDirectory, MetadataFileKind, RestoreCandidate};
 pub use loss::RestoreLoss;
 use loss::{compute_restore_loss, describe_diverged_history, describe_unconfirmed_end, find_unread_changes};
+use moosefs::metadata::{ChangeRange, ChangeStamp, MetadataDirectory, MetadataFileKind, RestoreCandidate};
+use serde::Serialize;
 
 /// The kind of location that holds a copy of the metadata, in order of preference.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

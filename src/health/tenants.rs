@@ -1,6 +1,7 @@
 //! Compares the tenants of the inventory with their actual state, and finds the clients that a change of their exports would cut off. The
 //! entry point is [`tenant_statuses`].
 
+use moosefs::protocol::ClientSession;
 use serde::Serialize;
 
 use super::ClusterReport;
@@ -10,7 +11,6 @@ use crate::fact::unmanaged::config;
 use crate::inventory::export;
 use crate::inventory::layout::moosefs::EXPORTS_CFG;
 use crate::inventory::model::{Cluster, Node, NodeRole, Tenant};
-use crate::protocol::ClientSession;
 use crate::step::moosefs::client::was_mounted_with_directory;
 use crate::step::moosefs::tenant::tenants_to_create;
 use crate::step::{ClusterState, active_master, facts_of};
@@ -182,13 +182,14 @@ pub fn active_export_has_password(cluster: &Cluster, state: &ClusterState, tenan
 mod tests {
     use std::net::Ipv4Addr;
 
+    use moosefs::protocol::MasterReport;
+
     use super::*;
     use crate::health::clients;
     use crate::health::testing::{client_session, healthy_master_report, report_from_master_only};
     use crate::inventory::layout::moosefs::{FSTAB, escape_mount_point};
     use crate::inventory::model::ExportRule;
     use crate::inventory::secret::Secret;
-    use crate::protocol::MasterReport;
     use crate::step::testing::StepFixture;
 
     fn sample_tenant() -> Tenant {

@@ -4,6 +4,8 @@
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
+use moosefs::protocol::*;
+
 use super::local::NodeLocalState;
 use super::{ClusterReport, HaAgentView, MasterQueryResult, MetaloggerCopyView, NodeView};
 use crate::fact::file::{FileAttributes, FileFact};
@@ -13,7 +15,6 @@ use crate::fact::moosefs::MetadataHeader;
 use crate::fact::unit::UnitFacts;
 use crate::fact::{HostFacts, drbd_status};
 use crate::inventory::model::NodeRole;
-use crate::protocol::*;
 use crate::step::testing::{self, StepFixture};
 
 /// Returns the DRBD resource that `/proc/drbd` describes with this line: `cs:… ro:… ds:… C r-----`.

@@ -2,6 +2,10 @@
 
 use std::net::Ipv4Addr;
 
+use ::moosefs::protocol::{
+    ChunkLoop, ChunkserverDisk, ChunkserverInfo, ChunkserverLoad, DiskError, DiskReadStats, MaintenanceMode, MasterReport, ReleaseVersion,
+};
+
 use super::local::NodeLocalState;
 use super::testing::{drbd_resource, healthy_chunkserver, healthy_disk, healthy_report, saved_header};
 use super::*;
@@ -14,9 +18,6 @@ use crate::fact::mount::MountEntry;
 use crate::inventory::layout::alerts::PATH_UNIT;
 use crate::inventory::layout::high_availability::{HA_CONF, WITNESS_SOCKET};
 use crate::inventory::layout::moosefs::{CHUNKSERVER_CFG, EXPORTS_CFG, HDD_CFG, MASTER_CFG, RESTORE_IN_PROGRESS_FILE};
-use crate::protocol::{
-    ChunkLoop, ChunkserverDisk, ChunkserverInfo, ChunkserverLoad, DiskError, DiskReadStats, MaintenanceMode, MasterReport, ReleaseVersion,
-};
 
 /// DRBD states that several cases use.
 const STANDALONE_PRIMARY: &str = "cs:StandAlone ro:Primary/Unknown ds:UpToDate/DUnknown   r-----";

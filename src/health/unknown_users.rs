@@ -1,12 +1,13 @@
 //! Finds clients and chunkservers that use the cluster but are not in the inventory, and that would lose access if the cluster were removed
 //! or a password changed. The entry point is [`find_unknown_users`].
 
+use moosefs::protocol::ClientSession;
+
 use super::clients::{self, ClientMountState, ClientMountStatus};
 use super::{ClusterReport, MasterQueryResult};
 use crate::inventory::export;
 use crate::inventory::layout::high_availability::{CLUSTER_REMOVAL_REASON, HA_CONF};
 use crate::inventory::model::{Cluster, ExportRule, NodeRole};
-use crate::protocol::ClientSession;
 use crate::step::{ClusterState, facts_of};
 
 /// Describes each connected client mount and chunkserver that is not in the inventory. With `ignore_detached`, programs that still use a
@@ -61,10 +62,11 @@ fn is_known_not_to_serve(cluster: &Cluster, state: &ClusterState) -> bool {
 mod tests {
     use std::net::Ipv4Addr;
 
+    use moosefs::protocol::MasterReport;
+
     use super::*;
     use crate::health::testing::{client_session, healthy_chunkserver, healthy_master_report, report_from_master_only};
     use crate::inventory::secret::Secret;
-    use crate::protocol::MasterReport;
     use crate::step::testing::StepFixture;
 
     fn unknown_users_with(world: &StepFixture, master: Option<MasterReport>) -> Result<Vec<String>, String> {

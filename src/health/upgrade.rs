@@ -6,14 +6,15 @@ mod preflight;
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
+use moosefs::protocol::{ChunkMatrix, ReleaseVersion};
+pub use preflight::{describe_unsafe_chunks, run_upgrade_checks};
+
 use super::ClusterReport;
 use crate::fact::capability::parse_package_version;
 use crate::fact::release::{self, ReleaseFacts};
 use crate::inventory::model::{Cluster, Node, NodeRole, VersionLine};
-use crate::protocol::{ChunkMatrix, ReleaseVersion};
 use crate::step::ClusterState;
 use crate::step::lifecycle::upgrade as step;
-pub use preflight::{describe_unsafe_chunks, run_upgrade_checks};
 
 /// The group of nodes that is upgraded in one phase. The variants are in the order of an upgrade.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -2,12 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use moosefs::protocol::{DiskRemovalState, MaintenanceMode};
+
 use super::*;
 use crate::fact::capability;
 use crate::fact::release::ProcessBinaryStatus;
 use crate::health::preflight::CheckResult;
 use crate::health::testing;
-use crate::protocol::{DiskRemovalState, MaintenanceMode};
 use crate::step::testing::StepFixture;
 
 struct UpgradeFixture {
@@ -204,7 +205,7 @@ fn goal_1_may_be_accepted_and_moosefs_4_is_never_downgraded() {
     fixture.accept = true;
     assert_eq!(fixture.failed_checks(UpgradePart::Chunkservers).0, Vec::<&str>::new());
     let master_report = fixture.report.master_report_mut();
-    master_report.version = crate::protocol::ReleaseVersion::new(4, 59, 2);
+    master_report.version = moosefs::protocol::ReleaseVersion::new(4, 59, 2);
     fixture.set_installed("node1", "master", "4.59.2-1");
     let (failed, messages) = fixture.failed_checks(UpgradePart::Masters);
     assert!(failed.contains(&"not-older") && messages.contains("MooseFS 3 cannot read metadata that MooseFS 4 has stored"), "{messages}");

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
+use moosefs::protocol::{ChunkserverDisk, ClientSession, LatencyStats, MasterActivity};
 use serde::{Deserialize, Serialize};
 
 use crate::fact::drbd_status::{DrbdConnectionState, DrbdResource, DrbdResourceRole};
@@ -11,7 +12,6 @@ use crate::fact::load::{LoadSample, MountLoad};
 use crate::fact::oplog::OperationRate;
 use crate::inventory::layout::moosefs::ADMIN_MOUNT;
 use crate::inventory::model::{Cluster, relative_path};
-use crate::protocol::{ChunkserverDisk, ClientSession, LatencyStats, MasterActivity};
 
 /// The counters of the nodes and the master at one moment.
 #[derive(Debug, Clone, Default)]
@@ -249,7 +249,7 @@ fn compute_client_usage(cluster: &Cluster, before: &UsageSample, now: &UsageSamp
     let seconds = (later - earlier).max(0.1);
     let earlier_counters: BTreeMap<u32, _> =
         earlier_activity.sessions.iter().map(|(session, operations)| (session.id, operations)).collect();
-    let none = crate::protocol::OperationCounters::default();
+    let none = moosefs::protocol::OperationCounters::default();
     let mut all: Vec<(f64, ClientUsage)> = Vec::new();
     for (session, operations) in activity.sessions.iter().filter(|(s, _)| s.connections > 0 && s.mount_point != ADMIN_MOUNT) {
         // A session that is new since the first sample starts from zero. Counters that are inconsistent with the earlier ones are ignored.

@@ -1,9 +1,10 @@
 //! Tests the rates that are computed from two samples of the cluster's counters.
 
+use moosefs::protocol::{DiskIoStats, OperationCounters};
+
 use super::*;
 use crate::fact::load::{LoadSample, TcpSegmentCounts};
 use crate::health::testing;
-use crate::protocol::{DiskIoStats, OperationCounters};
 use crate::step::testing::reference_cluster;
 
 /// Returns two samples of the reference cluster, ten seconds apart. node6 makes many lookups, node7 writes, and all other nodes are idle.

@@ -2,9 +2,10 @@
 
 use std::net::Ipv4Addr;
 
+use moosefs::protocol::SessionRights;
+
 use super::model::ExportRule;
 use super::rule::parse_network_range;
-use crate::protocol::SessionRights;
 
 impl ExportRule {
     /// Returns the rights that the export's options grant.

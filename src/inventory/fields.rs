@@ -12,6 +12,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use remote::ConnectionTarget;
+
 use super::diagnostic::{Located, SourcePosition};
 use super::keys::{FieldSchema, SectionSchema, ValueShape};
 use super::native_line;
@@ -21,7 +23,6 @@ use super::secret::Secret;
 use super::stored_secret::SecretKind;
 use super::suggest::format_word_list;
 use super::tree::{self, YamlNode, YamlValue};
-use crate::remote::ConnectionTarget;
 
 /// Reads the keys of one mapping and records which keys were declared.
 pub struct FieldReader<'r, 'a> {

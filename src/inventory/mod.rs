@@ -42,18 +42,16 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 pub use diagnostic::Diagnostic;
-pub use document::inventory_keys;
-
 use diagnostic::{DiagnosticCollector, SourcePosition};
 use document::InventoryDocument;
+pub use document::inventory_keys;
 use model::Cluster;
 use reader::ValueReader;
+use remote::shell::shell_quote;
 use secret::Secret;
 use stored_secret::StoredSecret;
 use tree::{YamlNode, YamlValue};
 use workstation::SecretResolver;
-
-use crate::remote::shell::shell_quote;
 
 /// The content of an inventory or overlay, with the name that messages use for it.
 #[derive(Debug, Clone)]

@@ -22,8 +22,20 @@ use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+pub use drbd::DrbdConfig;
+pub use high_availability::{HaConfig, KeepalivedConfig, RawHaConfig};
 use indexmap::IndexMap;
+pub use layer::{NodeGroup, RawNode, SettingsLayer};
+pub use moosefs::{DaemonSettings, LocatedSettings, MooseFsConfig, RawMooseFsConfig, strip_positions};
+pub use mount::{CLIENT_PORT, ClientMount, MountForm};
+pub use notify::{NotifyConfig, SmtpAccount, WebhookConfig};
+pub use repository::{MooseFsSource, PackageMirror, RepositoryConfig};
 use serde::Serialize;
+pub use share::{ExportRule, TopologyEntry};
+pub use ssh::NodeSshConfig;
+pub use storage::{ChunkDisk, DiskLayout, MIN_VOLUME_BYTES, MasterStorage, RawMasterStorage};
+pub use tenant::{RawTenant, Tenant};
+pub use vip::VirtualIp;
 
 use super::daemon::MooseFsDaemon;
 use super::diagnostic::{Located, SourcePosition};
@@ -35,18 +47,6 @@ use super::suggest::closest_match;
 use super::tree::{YamlNode, YamlValue};
 pub use super::version_line::VersionLine;
 use super::{mount_option, pgp, rule, unit};
-pub use drbd::DrbdConfig;
-pub use high_availability::{HaConfig, KeepalivedConfig, RawHaConfig};
-pub use layer::{NodeGroup, RawNode, SettingsLayer};
-pub use moosefs::{DaemonSettings, LocatedSettings, MooseFsConfig, RawMooseFsConfig, strip_positions};
-pub use mount::{CLIENT_PORT, ClientMount, MountForm};
-pub use notify::{NotifyConfig, SmtpAccount, WebhookConfig};
-pub use repository::{MooseFsSource, PackageMirror, RepositoryConfig};
-pub use share::{ExportRule, TopologyEntry};
-pub use ssh::NodeSshConfig;
-pub use storage::{ChunkDisk, DiskLayout, MIN_VOLUME_BYTES, MasterStorage, RawMasterStorage};
-pub use tenant::{RawTenant, Tenant};
-pub use vip::VirtualIp;
 
 /// Returns `path` relative to `ancestor`, which is empty if both are the same. Returns `None` if `path` lies outside `ancestor`.
 pub fn relative_path<'a>(path: &'a str, ancestor: &str) -> Option<&'a str> {

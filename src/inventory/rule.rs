@@ -5,8 +5,7 @@
 use std::net::Ipv4Addr;
 
 use ipnet::Ipv4Net;
-
-use crate::remote::{ConnectionTarget, ssh};
+use remote::{ConnectionTarget, ssh};
 
 /// The result of validating a string. The error states what is allowed.
 pub type ValidationResult = Result<(), &'static str>;

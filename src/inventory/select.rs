@@ -5,10 +5,11 @@
 
 use std::collections::HashSet;
 
+use remote::ssh::matches_wildcard;
+
 use super::model::{Cluster, Node, NodeRole};
 use super::rule::InputProblem;
 use super::suggest::{closest_match, format_word_list};
-use crate::remote::ssh::matches_wildcard;
 
 /// The plural names with which a selector refers to all nodes of a role.
 pub const ROLE_SELECTORS: [(&str, NodeRole); 4] = [

@@ -11,6 +11,8 @@ use std::sync::mpsc::{Receiver, channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use remote::local;
+use remote::shell::shell_quote;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 
@@ -19,8 +21,6 @@ use super::encoding;
 use super::rule::InputProblem;
 use super::secret::Secret;
 use super::source::SecretSource;
-use crate::remote::local;
-use crate::remote::shell::shell_quote;
 
 /// Longest time a `!command` may take.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);

@@ -230,7 +230,7 @@ fn build_host_plan(stages: &[PlaybookStage], cluster: &Cluster, state: &ClusterS
             steps.push(PlannedStep { name: definition.name, outcome });
         }
         if !stage.run.is_empty() && !refused {
-            let action = HostAction::run(format!("run {}", crate::remote::shell::shell_join(&stage.run)), stage.run.iter().cloned());
+            let action = HostAction::run(format!("run {}", remote::shell::shell_join(&stage.run)), stage.run.iter().cloned());
             steps.push(PlannedStep { name: "run", outcome: StepOutcome::Actions(vec![action.with_timeout(SITE_COMMAND_TIMEOUT)]) });
         }
         let undo = |definition: &'static step::StepDefinition| {

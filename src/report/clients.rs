@@ -22,7 +22,7 @@ fn client_cells(row: &ClientMountStatus) -> Vec<TableCell> {
         _ => CellTone::Bad,
     };
     let session = row.session.as_ref();
-    let session_cell = |read: &dyn Fn(&crate::protocol::ClientSession) -> String| session.map_or_else(dash_cell, |s| plain_cell(read(s)));
+    let session_cell = |read: &dyn Fn(&moosefs::protocol::ClientSession) -> String| session.map_or_else(dash_cell, |s| plain_cell(read(s)));
     vec![
         plain_cell(row.host_label()),
         // Any machine that mounts chooses these two values, and a line break in them would look like another row.

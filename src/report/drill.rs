@@ -1,10 +1,9 @@
 //! Renders the result of a failover drill. The entry point is [`render_drill_result`].
 
-use crate::fact::journal::DrillRecord;
-use crate::health::preflight::CheckResult;
-
 use super::format::{format_ms_as_seconds, sanitize_line};
 use super::{preflight, switchover};
+use crate::fact::journal::DrillRecord;
+use crate::health::preflight::CheckResult;
 
 /// Renders a drill's checks, the timings of each move, the longest service gap, and the result of the test client's writes.
 pub fn render_drill_result(drill: &DrillRecord, checks: &[CheckResult], color: bool) -> String {

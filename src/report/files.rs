@@ -4,13 +4,13 @@ use std::fmt::Write as _;
 use std::net::Ipv4Addr;
 
 use jiff::Zoned;
+use moosefs::protocol::ClassFulfillment;
+use moosefs::protocol::files::{ChunkCopies, ChunkCopy, CopyHistogram, CopyState, DirStats, DirectoryEntry, QuotaState, StoragePolicy};
 
 use super::format;
 use super::table::{self, CellTone, TableCell, plain_cell};
 use crate::files::path;
 use crate::files::trash::SelectedTrashFile;
-use crate::protocol::ClassFulfillment;
-use crate::protocol::files::{ChunkCopies, ChunkCopy, CopyHistogram, CopyState, DirStats, DirectoryEntry, QuotaState, StoragePolicy};
 
 /// Formats a Unix time from the master as date and time in the time zone of `zone`.
 pub fn format_master_time(seconds: u32, zone: &Zoned) -> String {

@@ -9,11 +9,12 @@ pub mod exporter;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
+use moosefs::protocol::{self, ChunkserverInfo, MaintenanceMode, MasterReport};
+
 use crate::fact::drbd_status::{DrbdConnectionState, DrbdDataState, DrbdResource, DrbdResourceRole};
 use crate::fact::ha_report::MetadataVolumeSpace;
 use crate::health::{self, ClusterReport, Finding, NodeView, Severity};
 use crate::inventory::model::NodeRole;
-use crate::protocol::{self, ChunkserverInfo, MaintenanceMode, MasterReport};
 
 /// Renders all metrics of a cluster in the Prometheus text format.
 pub fn render_metrics(report: &ClusterReport, findings: &[Finding]) -> String {

@@ -49,10 +49,11 @@ fn render_stop_impact(assessment: &StopAssessment) -> String {
 mod tests {
     use std::collections::BTreeSet;
 
+    use moosefs::protocol::{MaintenanceMode, ReleaseVersion};
+
     use super::*;
     use crate::health::ClusterReport;
     use crate::health::ok_to_stop::{StopRequest, assess_stop};
-    use crate::protocol::{MaintenanceMode, ReleaseVersion};
 
     /// `maintenance on` refers the operator to this output.
     #[test]

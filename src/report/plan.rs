@@ -1,5 +1,6 @@
 //! Renders a plan and the results of running it, as text and as JSON. The entry points are [`render_plan`] and [`render_run_summary`].
 
+use remote::shell;
 use serde_json::{Value, json};
 use similar::TextDiff;
 
@@ -8,7 +9,6 @@ use super::mask::{SecretMasker, mask_values_after_keys};
 use super::table::{self, CellTone, TableCell, plain_cell};
 use crate::engine::run::{HostResult, StopKind};
 use crate::playbook::plan::{ClusterPlan, HostPlan};
-use crate::remote::shell;
 use crate::step::config::file::ManagedFile;
 use crate::step::{ActionKind, GuardFailurePolicy, HostAction, StepOutcome};
 

@@ -1,8 +1,7 @@
 //! Renders the results of the preflight checks and the verification of a change. The entry point is [`render_check_results`].
 
-use crate::health::preflight::CheckResult;
-
 use super::table::{self, CellTone, TableCell, plain_cell};
+use crate::health::preflight::CheckResult;
 
 /// Renders check results as a table, followed by the remedy for each check that did not pass.
 pub fn render_check_results(title: &str, results: &[CheckResult], color: bool) -> String {

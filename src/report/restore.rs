@@ -129,9 +129,10 @@ fn restore_source_cells(source: &RatedSource) -> Vec<TableCell> {
 
 #[cfg(test)]
 mod tests {
+    use moosefs::metadata::{ChangeRange, ChangeStamp, RestoreCandidate};
+
     use super::*;
     use crate::health::restore::{RestoreEvidence, RestoreSource, RestoreSourceKind, assess_restore_sources};
-    use crate::metadata::{ChangeRange, ChangeStamp, RestoreCandidate};
 
     /// Builds a rated source that reaches version `next`, or has no metadata if `next` is 0.
     fn rated_source(place: &str, verdict: SourceRating, next: u64, reason: &str) -> RatedSource {

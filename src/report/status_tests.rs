@@ -1,12 +1,13 @@
 //! Tests of the text and JSON output of `mfsctl status`, mostly against snapshots.
 
+use moosefs::protocol::{ChunkLoop, DirectoryQuota, FileCheckLoop, MaintenanceMode, MissingChunk, MissingChunks, QuotaState, QuotaUsage};
+
 use super::*;
 use crate::archive::LastBackup;
 use crate::fact::journal::LastSwitchover;
 use crate::health::OperationRecords;
 use crate::health::testing::{drbd_resource, healthy_report};
 use crate::health::{MasterQueryResult, evaluate_health};
-use crate::protocol::{ChunkLoop, DirectoryQuota, FileCheckLoop, MaintenanceMode, MissingChunk, MissingChunks, QuotaState, QuotaUsage};
 
 fn render_at_80_columns(report: &ClusterReport) -> String {
     render_within_width(report, 80, false)
@@ -78,7 +79,7 @@ fn detailed_report() -> ClusterReport {
         backup_location: "/root/.local/state/mfsctl".to_owned(),
         switchover_sources: looked,
     });
-    report.node_mut("node3").disks.as_mut().unwrap()[0].last_error = Some(crate::protocol::DiskError { chunk: 77, time: 1_795_346_800 });
+    report.node_mut("node3").disks.as_mut().unwrap()[0].last_error = Some(moosefs::protocol::DiskError { chunk: 77, time: 1_795_346_800 });
     report.node_mut("node1").metalogger_copy.as_mut().unwrap().next_change = Some(10_000);
     report.node_mut("node1").metalogger_copy.as_mut().unwrap().change_age = Some(700);
     let master = report.master_report_mut();

@@ -1,9 +1,8 @@
 //! Renders the timings of a switchover. The entry point is [`render_switchover_timings`].
 
-use crate::fact::journal::SwitchoverTimings;
-
 use super::format::format_ms_as_seconds;
 use super::table::{self, TableCell, plain_cell};
+use crate::fact::journal::SwitchoverTimings;
 
 /// Renders a table of the steps of a switchover with their times, followed by the total duration and the measured service gap.
 pub fn render_switchover_timings(timings: &SwitchoverTimings, color: bool) -> String {

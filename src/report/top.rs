@@ -6,13 +6,13 @@ mod screen;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+pub use screen::TopScreen;
+
 use super::format::{format_bytes, format_number, sanitize_line};
 use super::status::dash_cell;
 use super::table::{CellTone, TableCell, plain_cell};
 use super::watch::grid::{GridRow, TextGrid};
 use crate::health::usage::{ClientUsage, ClusterUsage, DiskUsage, NodeUsage, ProgramUsage};
-
-pub use screen::TopScreen;
 
 /// Maximum number of rows of a table that is printed once. The JSON document has all rows.
 const MAX_ROWS: usize = 15;

@@ -17,6 +17,7 @@ pub mod testing;
 
 use std::collections::BTreeSet;
 
+pub use action::{ActionCommand, ActionGuard, ActionKind, ActionProgress, GuardFailurePolicy, HostAction};
 use serde::Serialize;
 
 use crate::fact::HostFacts;
@@ -24,7 +25,6 @@ pub use crate::fact::cluster::{
     ClusterState, active_master, facts_of, is_primary, non_master_with_vip, previous_vip_in_use, survey_failure_reason,
 };
 use crate::inventory::model::{Cluster, Node, NodeRole};
-pub use action::{ActionCommand, ActionGuard, ActionKind, ActionProgress, GuardFailurePolicy, HostAction};
 
 /// A named step that playbooks can refer to, with the function that plans it.
 #[derive(Clone, Copy)]

@@ -369,7 +369,7 @@ fn render_action(action: &HostAction) -> String {
             GuardFailurePolicy::Skip => "only if",
             GuardFailurePolicy::Stop => "require",
         };
-        text += &format!("    {keyword} ({}): {}\n", guard.description, crate::remote::shell::shell_join(&guard.argv));
+        text += &format!("    {keyword} ({}): {}\n", guard.description, remote::shell::shell_join(&guard.argv));
     }
     match &action.kind {
         ActionKind::Run(run) => {
@@ -380,7 +380,7 @@ fn render_action(action: &HostAction) -> String {
             if run.success_codes != [0] {
                 text += &format!(", ok {:?}", run.success_codes);
             }
-            text += &format!("): {}\n", crate::remote::shell::shell_join(&run.argv));
+            text += &format!("): {}\n", remote::shell::shell_join(&run.argv));
             if !run.stdin.is_empty() {
                 text += "    stdin: …\n";
             }

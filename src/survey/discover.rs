@@ -3,6 +3,8 @@
 
 use std::net::Ipv4Addr;
 
+use remote::Transport;
+
 use super::{SURVEY_TIMEOUT, output_text, run_probes};
 use crate::fact::FactError;
 use crate::fact::block::{self, BlockDeviceFacts, DeviceScan};
@@ -11,7 +13,6 @@ use crate::fact::network::{self, InterfaceAddress};
 use crate::fact::network_location::{self, NetworkLocation};
 use crate::fact::system;
 use crate::inventory::model::{MIN_VOLUME_BYTES, Node, NodeSshConfig};
-use crate::remote::Transport;
 
 /// The facts about a machine that are needed to write an inventory for it.
 #[derive(Debug, Clone, PartialEq)]
@@ -133,8 +134,9 @@ fn describe_signatures(probe: &DeviceScan) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
+    use remote::local::LocalTransport;
+
     use super::*;
-    use crate::remote::local::LocalTransport;
 
     #[test]
     fn local_machine_can_be_discovered() {

@@ -1,8 +1,9 @@
 //! Combines many probes into one script, and separates their outputs by marker lines with a random nonce. The entry points are
 //! [`build_survey_script`] and [`split_outputs`].
 
+use remote::shell;
+
 use crate::fact::{self, ProbeOutput, ProbeOutputs, ShellProbe};
-use crate::remote::shell;
 
 /// Generates a random token that no output contains by accident.
 pub fn generate_nonce() -> String {

@@ -4,6 +4,10 @@ pub mod discover;
 pub mod frame;
 pub mod unmanaged;
 
+use std::time::Duration;
+
+use remote::{CommandRequest, RemoteError, Transport, shell};
+
 use crate::fact::holder::{self, HoldersByMount};
 use crate::fact::{
     FactError, HostFacts, ProbeOutputs, ShellProbe, block, drbd, file, firewall, ha_agent, identity, journal, maintenance, moosefs, mount,
@@ -11,8 +15,6 @@ use crate::fact::{
 };
 use crate::inventory::layout;
 use crate::inventory::model::{Cluster, Node, NodeRole};
-use crate::remote::{CommandRequest, RemoteError, Transport, shell};
-use std::time::Duration;
 
 /// The longest time that the survey of one host may take. A healthy host responds in well under a second.
 const SURVEY_TIMEOUT: Duration = Duration::from_secs(60);
@@ -230,8 +232,9 @@ fn survey_node_except(
 
 #[cfg(test)]
 mod tests {
+    use remote::local::LocalTransport;
+
     use super::*;
-    use crate::remote::local::LocalTransport;
 
     /// An error that only mentions `sh -s` would send the operator to the wrong place.
     #[test]

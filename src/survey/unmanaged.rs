@@ -1,11 +1,12 @@
 //! Inspects a machine of an unmanaged cluster, which was built by hand, without changing it. The entry point is
 //! [`survey_unmanaged_machine`].
 
+use remote::Transport;
+
 use super::{SURVEY_TIMEOUT, output_text, run_probes};
 use crate::fact::unmanaged::{self, UnmanagedMachine};
 use crate::fact::{FactError, block, disk, file, mount, network, network_location, package, system, unit};
 use crate::inventory::model::Node;
-use crate::remote::Transport;
 
 /// Collects the facts of a machine of an unmanaged cluster in two round trips. The caller fills in how the machine was named.
 pub fn survey_unmanaged_machine(node: &Node, transport: &mut dyn Transport) -> Result<UnmanagedMachine, String> {
@@ -49,9 +50,10 @@ pub fn survey_unmanaged_machine(node: &Node, transport: &mut dyn Transport) -> R
 
 #[cfg(test)]
 mod tests {
+    use remote::local::LocalTransport;
+
     use super::*;
     use crate::inventory::model::NodeSshConfig;
-    use crate::remote::local::LocalTransport;
     use crate::survey::discover::bare_node;
 
     #[test]

@@ -5,6 +5,10 @@ mod source;
 
 use std::path::{Path, PathBuf};
 
+use download::CopiedMetadata;
+use moosefs::protocol::MasterReport;
+use source::{BackupSource, SourceSelection};
+
 use crate::archive::{self, ArchiveError, BackupManifest, BackupStore, ChangeTime, LastBackup, LastRehearsal};
 use crate::context::CommandContext;
 use crate::engine::fleet::ssh_target;
@@ -14,14 +18,11 @@ use crate::fact::journal::RunResult;
 use crate::fact::mount::{self, MountEntry, MountFacts};
 use crate::inventory::layout::storage::FSTAB;
 use crate::inventory::model::Cluster;
-use crate::protocol::MasterReport;
 use crate::report;
 use crate::report::backup::BackupSummary;
 use crate::step::ClusterState;
 use crate::step::config::fstab::is_mounted_at_boot;
 use crate::workflow::operation::Operation;
-use download::CopiedMetadata;
-use source::{BackupSource, SourceSelection};
 
 /// Local disk space that a backup must leave free.
 const RESERVED_FREE_BYTES: u64 = 16 << 20;

@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use moosefs::protocol::MasterReport;
+
 use super::master;
 use crate::error::{Error, Result};
 use crate::health::copy_loss;
@@ -12,7 +14,6 @@ use crate::inventory::daemon::normalize_labels;
 use crate::inventory::layout::moosefs::CHUNKSERVER_CFG;
 use crate::inventory::model::{Cluster, NodeRole};
 use crate::playbook::plan::ClusterPlan;
-use crate::protocol::MasterReport;
 use crate::report;
 use crate::step::moosefs::daemon_config::read_setting;
 use crate::step::moosefs::tenant;
@@ -91,10 +92,11 @@ fn planned_tenant_classes<'a>(cluster: &'a Cluster, state: &ClusterState, plans:
 
 #[cfg(test)]
 mod tests {
+    use moosefs::protocol::{ChunkPlacement, StorageClass};
+
     use super::*;
     use crate::health::testing::healthy_master_report;
     use crate::playbook::plan::PlanScope;
-    use crate::protocol::{ChunkPlacement, StorageClass};
     use crate::step::testing::StepFixture;
 
     fn plan_chunkservers(world: &StepFixture) -> ClusterPlan {

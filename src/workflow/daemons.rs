@@ -3,13 +3,14 @@
 use std::net::Ipv4Addr;
 use std::time::Duration;
 
+use moosefs::protocol::{ChunkserverClient, ChunkserverDisk, MasterClient};
+use remote::{RemoteError, Transport};
+
 use crate::engine::fleet::{Fleet, strip_node_prefix};
 use crate::fact::ha_agent::master_client_port;
 use crate::health::{MasterQueryError, MasterReply};
 use crate::inventory::layout::moosefs::chunkserver_port;
 use crate::inventory::model::{Cluster, Node, NodeRole};
-use crate::protocol::{ChunkserverClient, ChunkserverDisk, MasterClient};
-use crate::remote::{RemoteError, Transport};
 
 /// Timeout for each read from a MooseFS daemon. They normally respond within milliseconds.
 const READ_TIMEOUT: Duration = Duration::from_secs(5);

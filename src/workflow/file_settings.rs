@@ -3,13 +3,13 @@
 
 use std::ffi::OsString;
 
+use moosefs::protocol::files::{DirectoryEntry, FileSystemSession, FilesError, Inode, SetOutcome, SettingCount};
 use serde_json::{Value, json};
 
 use crate::context::CommandContext;
 use crate::error::{Error, ErrorKind, Result};
 use crate::files::access::RequiredAccess;
 use crate::files::path;
-use crate::protocol::files::{DirectoryEntry, FileSystemSession, FilesError, Inode, SetOutcome, SettingCount};
 use crate::report::{self, format, table};
 use crate::workflow::files::{self, error_with_entry};
 use crate::workflow::operation::Operation;

@@ -13,6 +13,8 @@ use std::time::Duration;
 
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, Zoned};
+use moosefs::protocol::files::{DirectoryEntry, FileSystemSession, FilesError, InodeKind, MasterStatus, SessionKind};
+use remote::CommandRequest;
 use serde_json::{Map, Value};
 
 use crate::context::CommandContext;
@@ -24,8 +26,6 @@ use crate::files::access::{self, AccessRoute, RequiredAccess};
 use crate::files::path;
 use crate::inventory::layout::moosefs::ADMIN_MOUNT;
 use crate::inventory::model::Cluster;
-use crate::protocol::files::{DirectoryEntry, FileSystemSession, FilesError, InodeKind, MasterStatus, SessionKind};
-use crate::remote::CommandRequest;
 use crate::report::monitor::ProgressMonitor;
 use crate::report::{self, format};
 use crate::workflow::operation::Operation;
@@ -149,7 +149,7 @@ pub fn with_session<T>(
 
 /// Registers a session on `stream` with the route's password, and verifies that the master grants the access `need`.
 fn open_session<'a>(
-    stream: Box<dyn crate::remote::TunnelStream + 'a>,
+    stream: Box<dyn remote::TunnelStream + 'a>,
     need: RequiredAccess,
     route: &AccessRoute,
 ) -> std::result::Result<FileSystemSession<'a>, String> {
@@ -284,9 +284,10 @@ pub fn format_file_total(count: usize, bytes: u64) -> String {
 
 #[cfg(test)]
 mod tests {
+    use remote::RemoteError;
+    use remote::fake::FakeConnector;
+
     use super::*;
-    use crate::remote::RemoteError;
-    use crate::remote::fake::FakeConnector;
     use crate::step::testing::reference_cluster;
     use crate::workflow::testing::{registration_reply, respond_to_frames};
 
@@ -317,7 +318,7 @@ mod tests {
             error_with_path(b"/a", FilesError::Status(MasterStatus::NOTADMIN)).to_string(),
             format!("/a: {}", missing_export_error(RequiredAccess::Admin))
         );
-        let closed = FilesError::Protocol(crate::protocol::ProtocolError::Closed { message: "FUSE_LOOKUP" });
+        let closed = FilesError::Protocol(moosefs::protocol::ProtocolError::Closed { message: "FUSE_LOOKUP" });
         assert!(error_with_path(b"/a", closed).message().starts_with("the master: "));
     }
 }

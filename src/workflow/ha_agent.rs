@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use remote::{CommandExit, CommandOutput, CommandRequest, LogDetail, RemoteError};
+
 use crate::engine::fleet::{Fleet, strip_node_prefix};
 use crate::fact::FactError;
 use crate::fact::ha_report::{self, AgentQueryError, HaReport, WitnessVoteState};
 use crate::health::ha_agent::NamedAgentReport;
 use crate::inventory::layout::high_availability::HA_SCRIPT;
 use crate::inventory::model::{Cluster, Node};
-use crate::remote::{CommandExit, CommandOutput, CommandRequest, LogDetail, RemoteError};
 
 /// Timeout for a master's report. The master queries the witnesses for at most four seconds.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -79,9 +80,10 @@ fn parse_ha_output<T>(subcommand: &str, output: &CommandOutput, parse: fn(&str) 
 
 #[cfg(test)]
 mod tests {
+    use remote::fake::{FakeConnector, FakeReply};
+
     use super::*;
     use crate::health::ha_agent::evaluate_agent_reports;
-    use crate::remote::fake::{FakeConnector, FakeReply};
 
     /// The cluster has one witness, whose response to the first query is late.
     #[test]

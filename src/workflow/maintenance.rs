@@ -4,14 +4,15 @@
 
 use std::time::{Duration, Instant};
 
+use moosefs::protocol::{ChunkserverCommand, ChunkserverCommandStatus, ChunkserverInfo, MaintenanceMode};
+use remote::{CommandRequest, LogDetail};
+
 use crate::engine::converge::PlaybookJob;
 use crate::engine::run::StopKind;
 use crate::fact::ha_agent::master_client_port;
 use crate::inventory::layout::maintenance::SCRIPT;
 use crate::inventory::model::NodeRole;
 use crate::playbook::plan::PlanScope;
-use crate::protocol::{ChunkserverCommand, ChunkserverCommandStatus, ChunkserverInfo, MaintenanceMode};
-use crate::remote::{CommandRequest, LogDetail};
 use crate::step::RunOptions;
 use crate::workflow::master;
 use crate::workflow::observe::ClusterSnapshot;

@@ -2,8 +2,9 @@
 
 use std::sync::{Arc, Mutex};
 
+use remote::fake::{FakeConnector, FakeReply};
+
 use super::*;
-use crate::remote::fake::{FakeConnector, FakeReply};
 use crate::workflow::testing::{captured_reply, connected_fake_operation, respond_to_frames};
 
 const IN_MAINTENANCE: &str = "one-in-maintenance";

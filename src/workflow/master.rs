@@ -8,13 +8,14 @@ use std::net::Ipv4Addr;
 use std::ops::ControlFlow::{self, Break, Continue};
 use std::time::Duration;
 
+use moosefs::protocol::{
+    ChunkserverCommand, ChunkserverCommandStatus, ChunkserverInfo, InodeLocation, MasterActivity, MasterClient, MasterReport, ProtocolError,
+};
+use remote::{Transport, TunnelStream};
+
 use crate::engine::fleet::Fleet;
 use crate::fact::ha_agent::master_client_port;
 use crate::inventory::model::{Cluster, Node, NodeRole};
-use crate::protocol::{
-    ChunkserverCommand, ChunkserverCommandStatus, ChunkserverInfo, InodeLocation, MasterActivity, MasterClient, MasterReport, ProtocolError,
-};
-use crate::remote::{Transport, TunnelStream};
 use crate::workflow::daemons::query_master;
 
 /// Timeout for each read from the master.
@@ -103,8 +104,9 @@ fn try_connected_nodes<T>(
 
 #[cfg(test)]
 mod tests {
+    use remote::fake::{FakeConnector, RecordedCall};
+
     use super::*;
-    use crate::remote::fake::{FakeConnector, RecordedCall};
     use crate::workflow::testing::{connected_fake_operation, fake_operation};
 
     const SERVER: Ipv4Addr = Ipv4Addr::new(172, 16, 0, 43);

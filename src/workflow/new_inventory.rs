@@ -6,13 +6,14 @@ use std::net::Ipv4Addr;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
+use remote::Transport;
+use remote::semaphore::Semaphore;
+
 use crate::context::CommandContext;
 use crate::engine::fleet::ssh_target;
 use crate::error::{Error, Result};
 use crate::inventory::model::{Node, NodeSshConfig};
 use crate::inventory::rule;
-use crate::remote::Transport;
-use crate::remote::semaphore::Semaphore;
 use crate::survey::discover::bare_node;
 
 /// Connects to `machines` (each `[user@]host[:port]`) in parallel and calls `examine` for each. Returns the results in order, or one error

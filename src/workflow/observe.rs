@@ -7,6 +7,9 @@ use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use moosefs::protocol::MasterReport;
+use remote::{Connector, RemoteError, Transport};
+
 use crate::context::CommandContext;
 use crate::engine::event::EventSink;
 use crate::engine::fleet::{self, Fleet, strip_node_prefix};
@@ -15,8 +18,6 @@ use crate::error::{self, Error};
 use crate::fact::HostFacts;
 use crate::health::{ClusterReport, MasterQueryError, MasterQueryResult, MasterReply, NodeView, clients};
 use crate::inventory::model::{Cluster, Node, NodeRole};
-use crate::protocol::MasterReport;
-use crate::remote::{Connector, RemoteError, Transport};
 use crate::report::print_message;
 use crate::step::ClusterState;
 pub use crate::survey::{survey_for_health, survey_node};

@@ -2,11 +2,12 @@
 
 use std::net::Ipv4Addr;
 
+use remote::fake::{FakeConnector, RecordedCall};
+
 use super::*;
 use crate::fact::moosefs::DaemonProcess;
 use crate::fact::network::InterfaceAddress;
 use crate::health::{Severity, evaluate_health};
-use crate::remote::fake::{FakeConnector, RecordedCall};
 use crate::step::testing::reference_cluster;
 use crate::workflow::testing;
 

@@ -9,6 +9,8 @@ use std::path::PathBuf;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
+pub use journal::RunRecord;
+
 use crate::context::CommandContext;
 use crate::engine::converge::{self, PlaybookJob};
 use crate::engine::event::EventSink;
@@ -25,7 +27,6 @@ use crate::report;
 use crate::report::mask::SecretMasker;
 use crate::report::monitor::ProgressMonitor;
 use crate::step::ClusterState;
-pub use journal::RunRecord;
 
 /// Timeout of a prompt while the operator lock is held. An operator who has left would otherwise block all work by others, including a
 /// failover.
@@ -315,9 +316,10 @@ pub fn operator_identity() -> String {
 
 #[cfg(test)]
 mod tests {
+    use remote::fake::FakeConnector;
+
     use super::*;
     use crate::fact::journal::{RunResult, SwitchoverTimings};
-    use crate::remote::fake::FakeConnector;
     use crate::workflow::testing::{connected_fake_operation, fake_operation};
 
     /// Takes the operator lock on one of the masters.

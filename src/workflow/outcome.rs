@@ -122,9 +122,10 @@ pub fn unfinished_error(operation: &Operation, reason: &str) -> Error {
 
 #[cfg(test)]
 mod tests {
+    use remote::fake::FakeConnector;
+
     use super::*;
     use crate::fact::journal::RunResult;
-    use crate::remote::fake::FakeConnector;
     use crate::workflow::testing::fake_operation;
 
     #[test]

@@ -6,12 +6,13 @@
 
 use std::time::Duration;
 
+use remote::{CommandRequest, LogDetail};
+
 use crate::error::{Error, ErrorKind, Result};
 use crate::health::forced_failover::{self, WitnessVoteCounts};
 use crate::inventory::layout::high_availability::HA_SCRIPT;
 use crate::inventory::model::{Cluster, Node};
 use crate::playbook::plan::ClusterPlan;
-use crate::remote::{CommandRequest, LogDetail};
 use crate::step::ha_agent::switchover::ForceLevel;
 use crate::step::storage::drbd::may_have_data;
 use crate::step::{ClusterState, facts_of, is_primary};
@@ -87,8 +88,9 @@ pub fn query_witness_votes(operation: &mut Operation, node: &Node) -> Result<Wit
 
 #[cfg(test)]
 mod tests {
+    use remote::fake::{FakeConnector, FakeReply};
+
     use super::*;
-    use crate::remote::fake::{FakeConnector, FakeReply};
     use crate::workflow::testing::connected_fake_operation;
 
     /// Empty output would look like a cluster without witnesses, in which no master can have continued alone.

@@ -6,10 +6,11 @@ use std::io::Write;
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
+use remote::{CommandRequest, Transport, transfer};
+
 use crate::archive::{available_space, file_sha256_with_keepalive};
 use crate::engine::history;
 use crate::inventory::layout::high_availability::HA_SCRIPT;
-use crate::remote::{CommandRequest, Transport, transfer};
 use crate::step::ha_agent::split_brain::SIDE_BACKUP_TIMEOUT;
 
 /// A copy of the metadata that is saved on a node.
@@ -127,11 +128,12 @@ pub fn download_saved_copy(
 
 #[cfg(test)]
 mod tests {
+    use remote::fake::FakeConnector;
+    use remote::local::LocalTransport;
+    use remote::{ConnectionTarget, Connector};
+
     use super::*;
     use crate::archive::file_sha256;
-    use crate::remote::fake::FakeConnector;
-    use crate::remote::local::LocalTransport;
-    use crate::remote::{ConnectionTarget, Connector};
 
     #[test]
     fn unsafe_names_and_malformed_output_are_rejected() {

@@ -9,16 +9,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use std::{io, panic, thread};
 
+pub use prompt::ClosablePrompt;
 use ratatui::DefaultTerminal;
 use ratatui::crossterm::event::{self, Event};
+use remote::ssh::{SshConnector, SshOptions};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 
 use crate::cli::OutputFormat;
 use crate::context::{CommandContext, supports_escape_sequences};
 use crate::error::{Error, ErrorKind, Result};
-use crate::remote::ssh::{SshConnector, SshOptions};
-
-pub use prompt::ClosablePrompt;
 
 /// Longest time between two redraws, and the interval at which messages from worker threads are processed.
 pub const REDRAW_INTERVAL: Duration = Duration::from_millis(100);

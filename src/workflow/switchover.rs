@@ -9,7 +9,10 @@ pub mod verify;
 use std::thread;
 use std::time::{Duration, Instant};
 
+pub use execute::{StopOnDrop, SwitchoverOutcome, perform_switchover, with_gap_measurement};
+use remote::{CommandExit, CommandOutput, CommandRequest};
 use serde_json::{Value, json};
+use verify::{RECONNECT_TIMEOUT, SwitchoverStatus, wait_for_checks};
 
 use crate::cli::ChangeOptions;
 use crate::context::CommandContext;
@@ -24,7 +27,6 @@ use crate::inventory::layout::high_availability::HA_SCRIPT;
 use crate::inventory::model::{Cluster, Node, NodeRole};
 use crate::playbook::plan::{self, ClusterPlan, PlanScope};
 use crate::playbook::{self, Playbook};
-use crate::remote::{CommandExit, CommandOutput, CommandRequest};
 use crate::report;
 use crate::step::{self, ClusterState, RunOptions};
 use crate::workflow::change::{ensure_preflight_passed, parse_accepted_checks, print_preflight_results, print_preview};
@@ -32,8 +34,6 @@ use crate::workflow::nodes::require_master;
 use crate::workflow::observe::{ClusterSnapshot, lock_and_take_snapshot, take_snapshot};
 use crate::workflow::operation::{Operation, RunRecord};
 use crate::workflow::outcome::{RunReport, finish_run};
-pub use execute::{StopOnDrop, SwitchoverOutcome, perform_switchover, with_gap_measurement};
-use verify::{RECONNECT_TIMEOUT, SwitchoverStatus, wait_for_checks};
 
 /// Preflight checks that the operator may skip with `--accept`. Neither a permanently dead node, nor one whose system offers no newer
 /// MooseFS, may pin the service to a failing master.

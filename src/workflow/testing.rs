@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use remote::fake::FakeConnector;
+
 use crate::cli::GlobalOptions;
 use crate::context::CommandContext;
-use crate::remote::fake::FakeConnector;
 use crate::step::testing::reference_cluster;
 use crate::workflow::operation::Operation;
 

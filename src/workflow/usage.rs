@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use moosefs::protocol::InodeLocation;
+
 use crate::context::CommandContext;
 use crate::engine::fleet::{Fleet, strip_node_prefix};
 use crate::error::{Error, Result};
 use crate::fact::{drbd, load, oplog};
 use crate::health::usage::{ClusterUsage, ProgramUsage, UsageSample, busiest_programs, common_directory, compute_usage};
 use crate::inventory::model::{Cluster, NodeRole};
-use crate::protocol::InodeLocation;
 use crate::survey;
 use crate::workflow::daemons::query_chunkserver_disks;
 use crate::workflow::master;

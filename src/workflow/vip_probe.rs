@@ -3,6 +3,8 @@
 
 use std::collections::BTreeSet;
 
+use remote::Transport;
+
 use super::copies::ensure_passed_or_accepted;
 use super::operation::Operation;
 use crate::engine::fleet::Fleet;
@@ -15,7 +17,6 @@ use crate::health::preflight::CheckName;
 use crate::health::vip_conflict::VipUsage;
 use crate::inventory::model::{Cluster, NodeRole};
 use crate::playbook::plan::ClusterPlan;
-use crate::remote::Transport;
 use crate::step::{ClusterState, facts_of};
 
 /// Runs the ARP probe on one machine. It takes about a second and leaves nothing behind.

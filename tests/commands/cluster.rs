@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
 
 use mfsctl::inventory::layout::high_availability::HA_PROGRAM;
-use mfsctl::remote::fake::{FakeConnector, FakeReply, RecordedCall, fake_output};
-use mfsctl::remote::{CommandExit, CommandOutput, CommandRequest, RemoteError, shell};
 use mfsctl::step::ha_agent::installation::node_program;
+use remote::fake::{FakeConnector, FakeReply, RecordedCall, fake_output};
+use remote::{CommandExit, CommandOutput, CommandRequest, RemoteError, shell};
 
 /// The inventory of the fake cluster. Its addresses are those in the captured responses.
 pub const INVENTORY: &str = "\

@@ -18,7 +18,7 @@ const RUST_LITERAL_PATTERN: &str = r####"(?s)//[^\n]*|/\*.*?\*/|r#".*?"#|r"[^"]*
 /// pages. Raw strings are skipped, because they hold scripts and samples.
 pub fn user_visible_texts() -> Vec<(PathBuf, usize, String)> {
     let mut files = Vec::new();
-    for root in ["src", "crates/lab", "crates/moosefs", "crates/node", "crates/remote", "crates/takeover", "playbooks", "monitoring"] {
+    for root in ["src", "crates/lab", "crates/moosefs", "crates/node", "crates/remote", "crates/failover-core", "playbooks", "monitoring"] {
         page::collect_files(Path::new(root), &mut files);
     }
     let rust = Regex::new(RUST_LITERAL_PATTERN).unwrap();

@@ -207,7 +207,7 @@ fn install_packages_and_files(w: &LabWorld, node: &str) {
     let list = format!(
         "deb [signed-by=/etc/apt/keyrings/moosefs.asc] http://{}:{}/debian {} main",
         lab.spec().gateway,
-        mfsctl::lab::PACKAGE_SERVER_PORT,
+        lab::PACKAGE_SERVER_PORT,
         lab.suite()
     );
     w.sh(node, &format!("echo '{list}' >/etc/apt/sources.list.d/moosefs.list"));

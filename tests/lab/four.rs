@@ -6,7 +6,7 @@ use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use mfsctl::lab::overlay_path;
+use lab::overlay_path;
 
 use crate::LabScenario;
 use crate::chaos::client::{self, RecorderRun};

@@ -10,7 +10,7 @@ use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime};
 
-use mfsctl::lab::{Lab, LabDirs};
+use lab::{Lab, LabDirs};
 
 /// Separates a login greeting from the output of the command.
 const OUTPUT_MARKER: &str = "answer:";

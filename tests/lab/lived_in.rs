@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::Duration;
 
-use mfsctl::lab::overlay_path;
+use lab::overlay_path;
 
 use crate::LabScenario;
 use crate::doctor::wait_until_only_findings;

@@ -4,8 +4,8 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
+use lab::overlay_path;
 use mfsctl::fact::capability::{self, Capability};
-use mfsctl::lab::overlay_path;
 
 use crate::LabScenario;
 use crate::chaos::client::{self, RecorderRun};

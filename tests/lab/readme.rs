@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use mfsctl::lab::overlay_path;
+use lab::overlay_path;
 
 use crate::LabScenario;
 

@@ -1,8 +1,9 @@
 //! Tests everything between `ssh` and a command: greetings, login shells, their startup files, and sudo.
 
-use mfsctl::remote::ssh::{NoPrompt, SshConnector, SshOptions};
-use mfsctl::remote::{CommandExit, CommandRequest, ConnectionTarget, Connector, Transport};
 use std::sync::Arc;
+
+use remote::ssh::{NoPrompt, SshConnector, SshOptions};
+use remote::{CommandExit, CommandRequest, ConnectionTarget, Connector, Transport};
 
 use crate::node::{NamespaceCluster, combined_output};
 

@@ -6,8 +6,8 @@ use std::thread;
 use std::time::Duration;
 
 use mfsctl::archive::BackupStore;
-use mfsctl::remote::{CommandRequest, Connector};
 use mfsctl::workflow::backup::download::{DownloadSpec, download_metadata};
+use remote::{CommandRequest, Connector};
 
 use crate::server::{SshdSandbox, run_with_timeout};
 

@@ -5,7 +5,7 @@ use std::net::{TcpListener, TcpStream};
 use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 
-use mfsctl::remote::{CommandExit, CommandRequest, ConnectionTarget, Connector, RemoteError, StreamOutcome, Transport};
+use remote::{CommandExit, CommandRequest, ConnectionTarget, Connector, RemoteError, StreamOutcome, Transport};
 
 use crate::server::{FIND_SESSION_SSHD, PASSWORD, SshdSandbox, SshdSetup, free_port, run_with_timeout, start_echo_server, wait_until};
 
@@ -81,8 +81,8 @@ fn five_mebibytes_of_input_arrive_and_may_be_ignored() {
 fn too_much_output_is_cut_off_and_the_connection_goes_on() {
     run_with_timeout(30, || {
         let server = SshdSandbox::start_default();
-        let options = mfsctl::remote::ssh::SshOptions { output_limit: 1 << 20, ..server.options() };
-        let mut node = mfsctl::remote::ssh::SshConnector::new(options).connect(&server.target()).unwrap();
+        let options = remote::ssh::SshOptions { output_limit: 1 << 20, ..server.options() };
+        let mut node = remote::ssh::SshConnector::new(options).connect(&server.target()).unwrap();
         let error = node.run(&CommandRequest::new(["cat", "/dev/zero"])).unwrap_err();
         assert_eq!(error.to_string(), "node1: more than 1 MiB of output: cat /dev/zero");
         assert!(node.run(&CommandRequest::new(["true"])).unwrap().success());
@@ -132,7 +132,7 @@ fn endless_printer(marker: &str) -> CommandRequest {
 
 /// Searches the command lines of all processes on the node for `marker`, and returns the output of `grep -c`. That is `0` and a newline if
 /// no process matches.
-fn grep_process_list(node: &mut Box<dyn mfsctl::remote::Transport>, marker: &str) -> String {
+fn grep_process_list(node: &mut Box<dyn remote::Transport>, marker: &str) -> String {
     let (head, tail) = marker.split_at(1);
     node.run(&CommandRequest::new(["sh", "-c", &format!("cat /proc/[0-9]*/cmdline | tr '\\0' ' ' | grep -c '[{head}]{tail}' || :")]))
         .unwrap()
@@ -140,7 +140,7 @@ fn grep_process_list(node: &mut Box<dyn mfsctl::remote::Transport>, marker: &str
 }
 
 /// Waits until no process on the node has `marker` in its command line.
-fn wait_until_processes_end(node: &mut Box<dyn mfsctl::remote::Transport>, marker: &str) {
+fn wait_until_processes_end(node: &mut Box<dyn remote::Transport>, marker: &str) {
     wait_until(&format!("{marker} is gone"), || grep_process_list(node, marker) == "0\n");
 }
 
@@ -241,8 +241,8 @@ fn a_command_started_in_advance_does_not_time_out_if_its_result_is_fetched_late(
 fn held_and_ordinary_commands_share_one_connection() {
     run_with_timeout(40, || {
         let server = SshdSandbox::start_default();
-        let options = mfsctl::remote::ssh::SshOptions { keepalive_interval: Duration::from_millis(300), ..server.options() };
-        let mut node = mfsctl::remote::ssh::SshConnector::new(options).connect(&server.target()).unwrap();
+        let options = remote::ssh::SshOptions { keepalive_interval: Duration::from_millis(300), ..server.options() };
+        let mut node = remote::ssh::SshConnector::new(options).connect(&server.target()).unwrap();
         assert!(node.send_line("x").is_err(), "nothing is held yet");
         let heard = server.home.path().join("heard").display().to_string();
         let script = "echo ready; while read -r line; do echo \"$line\" >>$0; [ \"$line\" = bye ] && exit 4; done; echo closed >>$0";

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use mfsctl::remote::ssh::{NoPrompt, SshConnector, SshOptions};
-use mfsctl::remote::{CommandRequest, ConnectionTarget, Connector, RemoteError, Transport};
+use remote::ssh::{NoPrompt, SshConnector, SshOptions};
+use remote::{CommandRequest, ConnectionTarget, Connector, RemoteError, Transport};
 
 use crate::server::{FIND_SESSION_SSHD, PASSWORD, SshdSandbox, SshdSetup, TestNetns, run_tool, run_with_timeout, wait_until};
 

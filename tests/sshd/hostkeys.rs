@@ -3,8 +3,8 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
-use mfsctl::remote::ssh::{SshConnector, SshOptions};
-use mfsctl::remote::{ConnectionTarget, Connector, RemoteError};
+use remote::ssh::{SshConnector, SshOptions};
+use remote::{ConnectionTarget, Connector, RemoteError};
 
 use crate::server::{SshdSandbox, SshdSetup, expect_connect_error, key_path, known_hosts_line, run_tool, run_with_timeout};
 

@@ -3,8 +3,8 @@
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, chown};
 
-use mfsctl::remote::ssh::{SshConnector, SshOptions};
-use mfsctl::remote::{CommandRequest, ConnectionTarget, Connector, RemoteError};
+use remote::ssh::{SshConnector, SshOptions};
+use remote::{CommandRequest, ConnectionTarget, Connector, RemoteError};
 
 use crate::server::{
     OTHER_PASSWORD, OTHER_PASSWORD_HASH, PASSPHRASE, PASSWORD, ScriptedPrompt, SshdSandbox, SshdSetup, TestSshAgent, expect_connect_error,

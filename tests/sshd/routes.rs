@@ -4,8 +4,8 @@ use std::fs;
 use std::net::{Ipv4Addr, TcpListener};
 use std::time::{Duration, Instant};
 
-use mfsctl::remote::ssh::{SshConnector, SshOptions};
-use mfsctl::remote::{CommandRequest, ConnectionTarget, Connector, RemoteError};
+use remote::ssh::{SshConnector, SshOptions};
+use remote::{CommandRequest, ConnectionTarget, Connector, RemoteError};
 
 use crate::server::{
     PASSWORD, SshdSandbox, SshdSetup, TestNetns, expect_connect_error, free_port, known_hosts_line, run_tool, run_with_timeout,

@@ -12,8 +12,8 @@ use std::sync::{Arc, Mutex, OnceLock, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use mfsctl::remote::ssh::{NoPrompt, SecretPrompt, SshConnector, SshOptions};
-use mfsctl::remote::{ConnectionTarget, Connector, RemoteError, Transport};
+use remote::ssh::{NoPrompt, SecretPrompt, SshConnector, SshOptions};
+use remote::{ConnectionTarget, Connector, RemoteError, Transport};
 use tempfile::TempDir;
 
 /// The password of every test user, with characters that wrong quoting would break.

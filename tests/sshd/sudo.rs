@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use mfsctl::remote::{CommandExit, CommandRequest, ConnectionTarget, Connector, RemoteError, Transport};
+use remote::{CommandExit, CommandRequest, ConnectionTarget, Connector, RemoteError, Transport};
 
 use crate::server::{OTHER_PASSWORD, OTHER_PASSWORD_HASH, PASSWORD, SshdSandbox, SshdSetup, expect_connect_error, run_with_timeout};
 

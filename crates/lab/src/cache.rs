@@ -149,9 +149,10 @@ fn remove_unmounted_tree(path: &Path) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
     use super::super::progress::ignore_progress;
     use super::*;
-    use std::sync::atomic::{AtomicUsize, Ordering};
 
     /// Increments `count` and returns a build function that writes `text` to `sub/file`.
     fn counting_builder(text: &'static str, count: &AtomicUsize) -> impl FnOnce(&Path) -> Result<()> {

@@ -35,25 +35,23 @@ use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use rustix::fs::{FlockOperation, flock};
-use serde::{Deserialize, Serialize};
-
 pub use debian::DebianSuite;
 pub use down::tear_down_lab;
 pub use error::{LabError, Result};
 pub use faults::{InvalidClockShift, parse_clock_shift};
 pub use host_command::HostCommandOutput;
 pub use inventory::{LabInventorySource, inventory_path, overlay_path};
+use machine::{BOOT_TIMEOUT, VirtualMachine};
 pub use package_server::{PACKAGE_SERVER_PORT, serve_packages};
 pub use progress::{LabEvent, ProgressCallback, ignore_progress, run_with_progress};
 pub use rpm_stubs::build_rpm_repository;
+use rustix::fs::{FlockOperation, flock};
+use serde::{Deserialize, Serialize};
 pub use spec::{
     CHUNK_DISK_BYTES, InvalidLabName, LabDiskSpec, LabNodeSpec, LabSpec, MASTER_DISK_BYTES, MASTER_MEMORY_MIB, NODE_MEMORY_MIB,
     highest_free_address, inventory_option, lab_up_command, validate_lab_name,
 };
 pub use up::{LabUpOptions, LabUpOutcome, bring_up_lab};
-
-use machine::{BOOT_TIMEOUT, VirtualMachine};
 
 /// The host directories in which labs are stored.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -274,8 +272,9 @@ fn acquire_file_lock(path: &Path, operation: FlockOperation, busy_message: &str,
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use std::sync::Mutex;
+
+    use super::*;
 
     /// The other lock is released as soon as the wait is reported, so this test would hang without the report.
     #[test]

@@ -169,8 +169,9 @@ fn send_signal(identity: ProcessIdentity, signal: Signal) {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use std::process::Command;
+
+    use super::*;
 
     #[test]
     fn a_name_with_parentheses_does_not_confuse_the_parser() {

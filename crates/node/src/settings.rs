@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use takeover::FailoverTimeouts;
+use failover_core::FailoverTimeouts;
 
 /// The directories, in addition to its account's home, where mfsmaster leaves metadata that it cannot save in its own
 /// (mfsmaster/metadata.c, `meta_emergency_locations`).

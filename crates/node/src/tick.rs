@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
-use takeover::{NodeObservation, RequestedRole};
+use failover_core::{NodeObservation, RequestedRole};
 
 use crate::files;
 use crate::machine::drbd::DrbdResourceState;

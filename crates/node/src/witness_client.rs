@@ -9,9 +9,9 @@ use std::path::Path;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use failover_core::{VoteToken, WitnessMask, WitnessReply, WitnessSet, WitnessVerb};
 use moosefs::metadata::sha256_hex;
 use sha2::{Digest, Sha256};
-use takeover::{VoteToken, WitnessMask, WitnessReply, WitnessSet, WitnessVerb};
 
 use crate::machine::uptime_ms;
 use crate::settings::HaSettings;

@@ -34,8 +34,11 @@ use ssh2::{MethodType, Session};
 use tracing::debug;
 
 use self::auth::LoginError;
+pub use self::config::matches_wildcard;
 use self::error_code::{is_disconnected, is_key_exchange_failure, is_timeout, ssh_error_message};
+pub use self::jump::parse_destination;
 use self::link::SshLink;
+pub use self::prompt::{NoPrompt, SecretPrompt, TerminalPrompt};
 use self::prompt::{SecretCache, SecretOutcome};
 use self::proxy::ProxyProcess;
 use self::settings::ResolvedSshSettings;
@@ -43,10 +46,6 @@ use self::sudo::RootAccess;
 use self::transport::SshTransport;
 use super::semaphore::{Semaphore, SemaphorePermit};
 use super::{ConnectionTarget, Connector, RemoteError, SudoFailure, Transport, lock_ignoring_poison};
-
-pub use self::config::matches_wildcard;
-pub use self::jump::parse_destination;
-pub use self::prompt::{NoPrompt, SecretPrompt, TerminalPrompt};
 
 /// The number of attempts to connect to a server that disconnects before the login.
 const MAX_CONNECT_ATTEMPTS: u32 = 6;

@@ -85,14 +85,15 @@ fn test_mutants(count: u64, seed: u64, runs: u64, cores: Option<u64>) -> io::Res
 /// Copies the core and the simulator into `copy_dir`, and rewrites each condition of the core so that the selected mutation can replace it
 /// at run time. Returns all mutations.
 fn create_mutated_workspace(root: &Path, copy_dir: &Path) -> io::Result<Vec<ConditionMutation>> {
-    for package in ["takeover", "simulator"] {
+    for package in ["failover-core", "simulator"] {
         copy_directory(&root.join("crates").join(package), &copy_dir.join(package))?;
     }
-    let manifest = "[workspace]\nmembers = [\"takeover\", \"simulator\"]\nresolver = \"3\"\n[workspace.lints.rust]\nwarnings = \"allow\"\n[profile.release]\ndebug-assertions = true\n";
+    let manifest = "[workspace]\nmembers = [\"failover-core\", \"simulator\"]\nresolver = \"3\"\n[workspace.lints.rust]\nwarnings = \"allow\"\n[profile.release]\ndebug-assertions = true\n";
     fs::write(copy_dir.join("Cargo.toml"), manifest)?;
 
     let mut mutants = Vec::new();
-    let mut files: Vec<PathBuf> = fs::read_dir(copy_dir.join("takeover/src"))?.map(|entry| Ok(entry?.path())).collect::<io::Result<_>>()?;
+    let mut files: Vec<PathBuf> =
+        fs::read_dir(copy_dir.join("failover-core/src"))?.map(|entry| Ok(entry?.path())).collect::<io::Result<_>>()?;
     files.sort();
     for file in files {
         let name = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
@@ -111,7 +112,7 @@ fn create_mutated_workspace(root: &Path, copy_dir: &Path) -> io::Result<Vec<Cond
     let selector = "std::env::var(\"MUTANT\").ok().and_then(|number| number.parse().ok()).unwrap_or(0)";
     let main_header = "fn main() -> ExitCode {\n";
     let text = fs::read_to_string(&example)?
-        .replace(main_header, &format!("{main_header}takeover::MUTANT.store({selector}, Ordering::Relaxed);\n"));
+        .replace(main_header, &format!("{main_header}failover_core::MUTANT.store({selector}, Ordering::Relaxed);\n"));
     fs::write(example, text)?;
     Ok(mutants)
 }

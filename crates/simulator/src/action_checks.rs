@@ -1,7 +1,7 @@
 //! Checks each call of the failover core for mistakes that clients would not notice yet: actions at the wrong time, and missing actions
 //! that were due at once. The entry points are [`Simulation::check_action`] and [`Simulation::check_required_actions`].
 
-use takeover::{
+use failover_core::{
     CoreAction, CoreEvent, DrbdDiskState, DrbdLinkState, DrbdRole, FailoverStep, FaultCause, Millis, NodeObservation, OperatorCommand,
     PersistentState, RequestedRole, StatusEvent, WitnessVerb,
 };
@@ -72,7 +72,7 @@ impl Simulation {
                 (history.pending_fence, history.witness_refused, history.has_unreleased_claim) = (Some((0, now)), false, false)
             }
             CoreEvent::Tick => history.pending_fence.iter_mut().for_each(|(waited, _)| *waited += 1_000),
-            CoreEvent::WitnessReplied { reply: takeover::WitnessReply::Answered { granted: false, .. }, .. } => {
+            CoreEvent::WitnessReplied { reply: failover_core::WitnessReply::Answered { granted: false, .. }, .. } => {
                 history.witness_refused = true
             }
             _ => {}

@@ -1,7 +1,7 @@
 //! A simulated client that writes numbered records and remembers which were acknowledged. The entry point is
 //! [`Simulation::issue_client_writes`].
 
-use takeover::{DrbdDiskState, DrbdRole, Millis};
+use failover_core::{DrbdDiskState, DrbdRole, Millis};
 
 use crate::master::{PendingWrite, SimulatedMaster};
 use crate::records::RecordSet;

@@ -1,7 +1,7 @@
 //! A model of DRBD 8.4 and 9 with protocol C, `fencing resource-and-stonith` and `on-io-error detach`. The entry points are
 //! [`Simulation::start_drbd`] and [`Simulation::poll_drbd_connection`].
 
-use takeover::{CoreEvent, DrbdDiskState, DrbdLinkState, DrbdRole, FailoverStep};
+use failover_core::{CoreEvent, DrbdDiskState, DrbdLinkState, DrbdRole, FailoverStep};
 
 use crate::probabilities;
 use crate::records::RecordSet;

@@ -1,6 +1,6 @@
 //! The faults that can happen to the simulated cluster, by accident or through an operator. The main type is [`InjectedFault`].
 
-use takeover::{Millis, WitnessSet};
+use failover_core::{Millis, WitnessSet};
 
 use crate::probabilities::{self, RandomFaultKind};
 use crate::random::SeededRng;

@@ -1,7 +1,7 @@
 //! Applies the beginning and the end of each fault, and simulates the operators. The entry points are [`Simulation::begin_fault`] and
 //! [`Simulation::end_fault`].
 
-use takeover::{CoreEvent, DrbdDiskState, DrbdLinkState, DrbdRole, Millis, OperatorCommand, RequestedRole, WitnessSet};
+use failover_core::{CoreEvent, DrbdDiskState, DrbdLinkState, DrbdRole, Millis, OperatorCommand, RequestedRole, WitnessSet};
 
 use crate::drbd::SimulatedDisk;
 use crate::faults::{FaultTarget, InjectedFault, all_links_of_machine};

@@ -1,7 +1,7 @@
 //! A model of keepalived's VRRP election, with `nopreempt` and one advert per second. The entry points are [`Simulation::start_keepalived`]
 //! and [`Simulation::on_vrrp_timer`].
 
-use takeover::{CoreEvent, Millis, RequestedRole};
+use failover_core::{CoreEvent, Millis, RequestedRole};
 
 use crate::{MACHINE_NAMES, MasterEvent, Simulation, log_timeline};
 

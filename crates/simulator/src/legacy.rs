@@ -1,7 +1,7 @@
 //! Approximates a master that still runs the shell scripts of the previous version, by removing from its core what those scripts lack. The
 //! entry point is [`strip_to_legacy_state`].
 
-use takeover::{FailoverCore, WitnessVerb};
+use failover_core::{FailoverCore, WitnessVerb};
 
 /// Clears the state that the scripts do not have. They record neither that their data are outdated nor an epoch, and do not wait until the
 /// peer has released its votes.

@@ -26,16 +26,14 @@ mod witness;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-use takeover::{CoreEvent, FailoverStep, Millis, VoteToken, WitnessMask, WitnessSet, WitnessVerb};
-
-pub use violations::{InvariantViolation, ViolationKind};
-
 use client::SimulatedClient;
+use failover_core::{CoreEvent, FailoverStep, Millis, VoteToken, WitnessMask, WitnessSet, WitnessVerb};
 use faults::{FaultTarget, InjectedFault};
 use injection::SimulatedSwitchover;
 use master::SimulatedMaster;
 use random::SeededRng;
 use violations::SimulationOutcome;
+pub use violations::{InvariantViolation, ViolationKind};
 use witness::SimulatedWitness;
 
 pub const MASTER_COUNT: usize = 2;

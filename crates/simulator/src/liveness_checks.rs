@@ -1,6 +1,6 @@
 //! Checks that a master leaves no required work undone for long. The entry point is [`Simulation::check_liveness`].
 
-use takeover::{DrbdDiskState, DrbdLinkState, DrbdRole, FailoverStep, FaultCategory, Millis, RequestedRole};
+use failover_core::{DrbdDiskState, DrbdLinkState, DrbdRole, FailoverStep, FaultCategory, Millis, RequestedRole};
 
 use crate::keepalived::VrrpState;
 use crate::violations::ViolationKind;

@@ -1,7 +1,7 @@
 //! One simulated master: what its failover core observes, and how the core's actions take effect. The entry point is
 //! [`Simulation::send_to_core`].
 
-use takeover::{
+use failover_core::{
     CoreAction, CoreEvent, DrbdDiskState, DrbdLinkState, DrbdRole, FailoverCore, FailoverStep, LocalDataState, Millis, NodeObservation,
     PersistentState, RequestedRole, RuntimeState, WitnessReply, WitnessSet,
 };

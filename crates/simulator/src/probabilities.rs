@@ -3,7 +3,7 @@
 //!
 //! In each table, the first number of an entry is its weight. A pair of times is a range in milliseconds.
 
-use takeover::Millis;
+use failover_core::Millis;
 
 /// The kinds of faults from which a random schedule draws. `InjectedFault::random` turns one into a concrete fault.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -1,7 +1,7 @@
 //! Checks that a master neither queries the witnesses nor writes its persistent state too often. The entry point is
 //! [`Simulation::check_action_rate`].
 
-use takeover::{CoreAction, CoreEvent, Millis, WitnessReply, WitnessVerb};
+use failover_core::{CoreAction, CoreEvent, Millis, WitnessReply, WitnessVerb};
 
 use crate::violations::ViolationKind;
 use crate::{MACHINE_NAMES, Simulation};

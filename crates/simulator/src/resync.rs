@@ -1,7 +1,7 @@
 //! A model of DRBD's handshake and resync: which master has the newer data, and what is copied. The entry point is
 //! [`Simulation::connect_drbd`].
 
-use takeover::{CoreEvent, DrbdDiskState, DrbdLinkState, DrbdRole, FailoverStep};
+use failover_core::{CoreEvent, DrbdDiskState, DrbdLinkState, DrbdRole, FailoverStep};
 
 use crate::drbd::SimulatedDisk;
 use crate::probabilities;

@@ -1,7 +1,7 @@
 //! The invariants that a run must not violate, and the double failures that excuse a violation. The main types are [`ViolationKind`] and
 //! [`SimulationOutcome`].
 
-use takeover::{DrbdLinkState, HealthProblem, Millis};
+use failover_core::{DrbdLinkState, HealthProblem, Millis};
 
 use crate::{MACHINE_NAMES, MASTER_COUNT, Simulation, log_timeline};
 

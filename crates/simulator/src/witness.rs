@@ -1,6 +1,6 @@
 //! The simulated witnesses, and the network between them and the masters. The entry point is [`Simulation::handle_witness_request`].
 
-use takeover::{CoreEvent, Millis, VoteToken, WitnessReply, WitnessVerb};
+use failover_core::{CoreEvent, Millis, VoteToken, WitnessReply, WitnessVerb};
 
 use crate::probabilities;
 use crate::{MACHINE_NAMES, MASTER_COUNT, MasterEvent, SimulatedWitnessRequest, Simulation, SimulationEvent, log_timeline};

@@ -4,13 +4,12 @@
 
 use std::collections::BTreeMap;
 
-use simulator::faults::{FaultTarget, InjectedFault};
-use simulator::random::SeededRng;
-use simulator::{ScheduledFault, Simulation, WARM_UP_MS};
-
 use ExpectedMove::{Either, No, Yes};
 use FaultTarget::{Active, Standby};
 use InjectedFault as F;
+use simulator::faults::{FaultTarget, InjectedFault};
+use simulator::random::SeededRng;
+use simulator::{ScheduledFault, Simulation, WARM_UP_MS};
 
 /// Whether a scenario is expected to move the service to the other master.
 #[derive(Clone, Copy, PartialEq, Debug)]

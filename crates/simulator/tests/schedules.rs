@@ -4,11 +4,11 @@
 
 use std::thread;
 
-use simulator::{INITIAL_WITNESSES, InvariantViolation, Simulation, ViolationKind};
-use takeover::{
+use failover_core::{
     CoreAction, CoreEvent, DrbdDiskState, DrbdLinkState, DrbdRole, FailoverCore, NodeObservation, PersistentState, RuntimeState,
     WitnessReply, WitnessSet,
 };
+use simulator::{INITIAL_WITNESSES, InvariantViolation, Simulation, ViolationKind};
 
 const SCHEDULE_COUNT: u64 = 20_000;
 

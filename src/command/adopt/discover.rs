@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+use remote::shell::shell_quote;
+
 use crate::context::{CommandContext, inventory_error};
 use crate::error::{Error, Result};
 use crate::fact::unmanaged::remark::{AdoptionRemark, AdoptionRemarks, RemarkSeverity};
@@ -9,7 +11,6 @@ use crate::fact::unmanaged::{draft, render};
 use crate::health::unmanaged;
 use crate::inventory::starter::generate_secret;
 use crate::inventory::{parse_inventory_text, rule};
-use crate::remote::shell::shell_quote;
 use crate::report;
 use crate::survey;
 use crate::workflow::new_inventory::{examine_machines, ssh_inventory_entries, write_new_inventory};

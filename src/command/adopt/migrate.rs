@@ -4,6 +4,7 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
+use remote::CommandRequest;
 use serde_json::json;
 
 use super::{AdoptArgs, adoption_run_options, finish, undo};
@@ -19,7 +20,6 @@ use crate::inventory::layout::high_availability::HA_SCRIPT;
 use crate::inventory::model::Node;
 use crate::playbook::plan::{ClusterPlan, PlanScope};
 use crate::playbook::{self, Playbook};
-use crate::remote::CommandRequest;
 use crate::report;
 use crate::step::moosefs::master;
 use crate::step::{ClusterState, StepRefusal};
@@ -273,8 +273,9 @@ fn adoption_report(operation: &Operation, record: &RunRecord, failures: &[String
 
 #[cfg(test)]
 mod tests {
+    use remote::fake::{FakeConnector, FakeReply};
+
     use super::*;
-    use crate::remote::fake::{FakeConnector, FakeReply};
 
     #[test]
     fn a_master_that_cannot_be_examined_does_not_count_as_free_of_obstacles() {

@@ -7,6 +7,10 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
+use moosefs::metadata::MetadataSummary;
+use remote::local::LocalTransport;
+use remote::{CommandRequest, Transport, transfer};
+
 use super::BackupMetaArgs;
 use crate::archive::{self, ArchiveError, BackupManifest, LastRehearsal, RestoreProof};
 use crate::context::CommandContext;
@@ -16,9 +20,6 @@ use crate::error::{Error, ErrorKind, Result};
 use crate::fact::journal::RunResult;
 use crate::fact::node_program::metadata_command;
 use crate::inventory::model::{Cluster, Node, NodeRole};
-use crate::metadata::MetadataSummary;
-use crate::remote::local::LocalTransport;
-use crate::remote::{CommandRequest, Transport, transfer};
 use crate::report;
 use crate::report::backup::{VerifiedBackup, render_verified_backup};
 use crate::step::facts_of;

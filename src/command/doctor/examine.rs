@@ -6,6 +6,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use remote::{CommandRequest, Transport};
+
 use crate::engine::fleet::Fleet;
 use crate::error::Result;
 use crate::fact::checkup::{self, CheckupFacts};
@@ -17,7 +19,6 @@ use crate::health::ports::{self, PortProbe};
 use crate::inventory::model::{Cluster, Node};
 use crate::playbook;
 use crate::playbook::plan::{self, HostPlan, PlanScope};
-use crate::remote::{CommandRequest, Transport};
 use crate::step::{ClusterState, RunOptions, StepOutcome};
 use crate::survey;
 use crate::workflow::master;

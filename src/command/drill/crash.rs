@@ -3,10 +3,11 @@
 
 use std::time::{Duration, Instant};
 
+use remote::CommandRequest;
+
 use crate::engine::run::{HostResult, HostResults};
 use crate::error::{Error, Result};
 use crate::health::preflight::{CheckResult, PostChangeCheck};
-use crate::remote::CommandRequest;
 use crate::workflow::observe::ClusterSnapshot;
 use crate::workflow::operation::Operation;
 use crate::workflow::switchover::verify::{RECONNECT_TIMEOUT, SwitchoverStatus, wait_for_checks};

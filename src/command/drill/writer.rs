@@ -6,10 +6,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::Sender;
 use std::time::Duration;
 
+use remote::{CommandRequest, Connector};
+
 use crate::engine::fleet::ssh_target;
 use crate::fact::journal::ClientWriteStats;
 use crate::inventory::model::{Cluster, Node, NodeRole};
-use crate::remote::{CommandRequest, Connector};
 use crate::step::{self, ClusterState};
 
 /// The directory for the records, inside the client's mount. If a killed drill leaves it behind, the next drill empties it.
@@ -137,8 +138,9 @@ fn tally_batch(output: &str, last_number: u64, stats: &mut ClientWriteStats, ack
 
 #[cfg(test)]
 mod tests {
+    use remote::fake::{FakeConnector, FakeReply};
+
     use super::*;
-    use crate::remote::fake::{FakeConnector, FakeReply};
 
     #[test]
     fn tally_counts_writes_and_tracks_the_slowest() {

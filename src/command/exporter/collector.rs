@@ -5,12 +5,13 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
+use remote::Connector;
+
 use super::server::HttpResponse;
 use crate::engine::fleet::Fleet;
 use crate::engine::interrupt::InterruptFlag;
 use crate::health;
 use crate::inventory::model::Cluster;
-use crate::remote::Connector;
 use crate::report::metrics::{self, exporter::ExporterStats};
 use crate::workflow::observe;
 
@@ -161,9 +162,10 @@ fn wait_for_next_collection(cluster: &Cluster, fleet: &mut Fleet, started_at: Du
 
 #[cfg(test)]
 mod tests {
+    use remote::RemoteError;
+    use remote::fake::FakeConnector;
+
     use super::*;
-    use crate::remote::RemoteError;
-    use crate::remote::fake::FakeConnector;
     use crate::step::testing::reference_cluster;
 
     /// Starts a collector for a cluster whose nodes are all unreachable.

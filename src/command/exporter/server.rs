@@ -8,7 +8,7 @@ use std::net::{Shutdown, TcpListener, TcpStream};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::remote::semaphore::Semaphore;
+use remote::semaphore::Semaphore;
 
 /// Maximum number of connections served at once. Further connections wait.
 const MAX_CONNECTIONS: usize = 32;

@@ -3,14 +3,14 @@
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 
+use moosefs::protocol::InodeLocation;
+use moosefs::protocol::files::{CopyHistogram, FileSystemSession, Inode};
 use serde_json::json;
 
 use crate::context::CommandContext;
 use crate::error::{Error, ErrorKind, Result};
 use crate::files::access::RequiredAccess;
 use crate::files::path;
-use crate::protocol::InodeLocation;
-use crate::protocol::files::{CopyHistogram, FileSystemSession, Inode};
 use crate::report::{self, format};
 use crate::workflow::files::{self, json_with_paths};
 use crate::workflow::operation::Operation;

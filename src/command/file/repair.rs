@@ -6,6 +6,8 @@ use std::net::Ipv4Addr;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use moosefs::protocol::MasterReport;
+use moosefs::protocol::files::{CHUNK_SIZE, ChunkCopies, FileSystemSession, RepairCounts};
 use serde_json::json;
 
 use crate::context::CommandContext;
@@ -14,8 +16,6 @@ use crate::files::access::RequiredAccess;
 use crate::files::path;
 use crate::health::repair::{describe_unavailable_disks, reasons_chunks_may_return, unlisted_chunkservers};
 use crate::inventory::model::{Cluster, NodeRole};
-use crate::protocol::MasterReport;
-use crate::protocol::files::{CHUNK_SIZE, ChunkCopies, FileSystemSession, RepairCounts};
 use crate::report::{self, format};
 use crate::workflow::daemons;
 use crate::workflow::files::{self, error_with_path};

@@ -1,5 +1,7 @@
 //! `mfsctl class create`: creates a storage class. The entry point is [`run_class_create`].
 
+use moosefs::protocol::files::{MasterStatus, NewStorageClass};
+use moosefs::protocol::{ArchiveRule, ChunkPlacement};
 use serde_json::json;
 
 use crate::context::CommandContext;
@@ -7,8 +9,6 @@ use crate::error::{Error, ErrorKind, Result, quote_if_needed};
 use crate::files::access::RequiredAccess;
 use crate::health::preflight::classes;
 use crate::inventory::unit;
-use crate::protocol::files::{MasterStatus, NewStorageClass};
-use crate::protocol::{ArchiveRule, ChunkPlacement};
 use crate::report;
 use crate::workflow::change::parse_accepted_checks;
 use crate::workflow::copies::ensure_passed_or_accepted;

@@ -3,9 +3,10 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
+use moosefs::protocol::files::{CopyHistogram, DirectoryEntry, FileSystemSession, Inode};
+
 use crate::error::{Error, ErrorKind, Result};
 use crate::files::access::RequiredAccess;
-use crate::protocol::files::{CopyHistogram, DirectoryEntry, FileSystemSession, Inode};
 use crate::report::{self, format};
 use crate::workflow::files;
 use crate::workflow::operation::Operation;
@@ -114,8 +115,9 @@ fn report_replication_result(total: u32, missing: u32, copies: u8) -> Result<()>
 mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
 
+    use remote::fake::FakeConnector;
+
     use super::*;
-    use crate::remote::fake::FakeConnector;
     use crate::step::testing::reference_cluster;
     use crate::workflow::testing::{fake_context, registration_reply, respond_to_frames};
 

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
+use remote::CommandRequest;
 use serde_json::json;
 
 use crate::cli::time_args;
@@ -14,7 +15,6 @@ use crate::fact::ha_report::{HaReport, TimedSuspension};
 use crate::health::ha_agent::{NamedAgentReport, describe_moves_after_release};
 use crate::inventory::layout::high_availability::HA_SCRIPT;
 use crate::inventory::model::{Cluster, NodeRole};
-use crate::remote::CommandRequest;
 use crate::report;
 use crate::workflow::ha_agent::query_ha_reports;
 use crate::workflow::nodes;

@@ -3,6 +3,8 @@
 
 use std::path::Path;
 
+use remote::shell::shell_quote;
+
 use super::flags::{InventoryInitArgs, MachineArg};
 use super::{discover, format_node_summary, import};
 use crate::cli::DEFAULT_INVENTORY;
@@ -12,7 +14,6 @@ use crate::inventory::parse_inventory_text;
 use crate::inventory::secret::Secret;
 use crate::inventory::starter::{StarterInventory, StarterNode, generate_secret};
 use crate::inventory::workstation::STDIN;
-use crate::remote::shell::shell_quote;
 use crate::report;
 use crate::report::mask::SecretMasker;
 use crate::workflow::new_inventory::{file_exists_error, write_new_inventory};

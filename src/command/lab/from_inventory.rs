@@ -5,15 +5,15 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use ipnet::Ipv4Net;
+use lab::{
+    CHUNK_DISK_BYTES, LabDiskSpec, LabInventorySource, LabNodeSpec, LabSpec, MASTER_DISK_BYTES, MASTER_MEMORY_MIB, NODE_MEMORY_MIB,
+    highest_free_address,
+};
 
 use crate::context::inventory_error;
 use crate::error::{Error, Result};
 use crate::inventory::model::{Cluster, DiskLayout, Node, NodeRole};
 use crate::inventory::{self, Diagnostic, LoadOptions};
-use crate::lab::{
-    CHUNK_DISK_BYTES, LabDiskSpec, LabInventorySource, LabNodeSpec, LabSpec, MASTER_DISK_BYTES, MASTER_MEMORY_MIB, NODE_MEMORY_MIB,
-    highest_free_address,
-};
 
 /// The inventory of the reference cluster, which is used when no other one is given.
 const BUILT_IN_INVENTORY: &str = include_str!("../../../inventory/lab.yaml");

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressStyle};
+use lab::LabEvent;
 
-use crate::lab::LabEvent;
 use crate::report;
 
 /// Displays a lab's progress events: as a spinner on a terminal, otherwise as one line at the start and one at the end of each step.

@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use remote::Transport;
+
 use super::{GREP_SEARCH_LINES, LogSelection};
 use crate::engine::fleet::{Fleet, strip_node_prefix};
 use crate::fact::log::{self, ClockOffset, HostLog, LogQuery};
 use crate::inventory::model::{Cluster, Node};
-use crate::remote::Transport;
 use crate::survey;
 use crate::workflow::observe::unix_time_now;
 

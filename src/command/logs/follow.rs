@@ -7,6 +7,9 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use remote::semaphore::Semaphore;
+use remote::{CommandRequest, Connector, RemoteError, STREAM_POLL_INTERVAL, StreamOutcome};
+
 use super::window::ReorderWindow;
 use super::{FetchedLog, LogSelection};
 use crate::engine::fleet::{ConnectionSlot, Fleet, strip_node_prefix};
@@ -14,8 +17,6 @@ use crate::engine::interrupt::InterruptFlag;
 use crate::error::{Error, Result};
 use crate::fact::log::{self, FollowStart, LogStreamParser, NodeLogLine};
 use crate::inventory::model::{Cluster, Node};
-use crate::remote::semaphore::Semaphore;
-use crate::remote::{CommandRequest, Connector, RemoteError, STREAM_POLL_INTERVAL, StreamOutcome};
 use crate::report;
 use crate::report::logs::LogFormatter;
 

@@ -2,11 +2,12 @@
 
 use std::time::{Duration, Instant};
 
+use remote::fake::{FakeConnector, FakeReply, RecordedCall, fake_output};
+use remote::{CommandExit, CommandRequest, RemoteError};
+
 use super::*;
 use crate::engine::fleet::Fleet;
 use crate::engine::interrupt::InterruptFlag;
-use crate::remote::fake::{FakeConnector, FakeReply, RecordedCall, fake_output};
-use crate::remote::{CommandExit, CommandRequest, RemoteError};
 use crate::step::testing::reference_cluster;
 
 fn parse_logs_args(argv: &[&str]) -> LogsArgs {

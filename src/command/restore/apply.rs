@@ -4,6 +4,7 @@
 use std::thread;
 use std::time::Duration;
 
+use remote::CommandRequest;
 use serde_json::json;
 
 use super::repair;
@@ -22,7 +23,6 @@ use crate::inventory::layout::moosefs as moosefs_layout;
 use crate::inventory::model::{Cluster, Node, NodeRole};
 use crate::playbook::plan::ClusterPlan;
 use crate::playbook::{self, Playbook};
-use crate::remote::CommandRequest;
 use crate::report;
 use crate::step;
 use crate::step::lifecycle::restore::{MetadataBuildSpec, MetadataRestore, replaced_metadata_dir, restore_work_dir, takes_part_in_restore};

@@ -3,6 +3,7 @@
 //! `xfs_repair` knows nothing about the content of files. So the repair is the first part of a restore, which then has mfsmaster load the
 //! metadata, and takes from the metaloggers what the volume has lost.
 
+use moosefs::metadata::ChangeRange;
 use serde_json::json;
 
 use super::sources::{self, RestoreSnapshot};
@@ -14,7 +15,6 @@ use crate::fact::journal::RunResult;
 use crate::health::preflight;
 use crate::health::restore::{RestoreChoice, RestoreSourceKind};
 use crate::inventory::model::NodeRole;
-use crate::metadata::ChangeRange;
 use crate::playbook::{self, plan::ClusterPlan};
 use crate::report;
 use crate::step::facts_of;

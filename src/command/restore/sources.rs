@@ -5,6 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use moosefs::metadata::{MetadataDirectory, MetadataFileKind};
+use remote::Transport;
+
 use crate::archive;
 use crate::engine::event::EventSink;
 use crate::engine::fleet::Fleet;
@@ -16,8 +19,6 @@ use crate::fact::restore::{self, RestoreFacts};
 use crate::health::ClusterReport;
 use crate::health::restore::{RestoreAssessment, RestoreEvidence, RestoreSource, RestoreSourceKind, assess_restore_sources};
 use crate::inventory::model::{Cluster, Node, NodeRole};
-use crate::metadata::{MetadataDirectory, MetadataFileKind};
-use crate::remote::Transport;
 use crate::step::lifecycle::restore::takes_part_in_restore;
 use crate::step::{ClusterState, facts_of, survey_failure_reason};
 use crate::survey;

@@ -5,14 +5,15 @@
 use std::fs::File;
 use std::path::{Path, PathBuf};
 
+use moosefs::metadata::{MetadataFileKind, sha256_hex};
+use remote::{CommandRequest, Transport, transfer};
+
 use crate::archive::{self, BackupManifest, CHECKSUMS_FILE};
 use crate::engine::history;
 use crate::error::{self, Error};
 use crate::fact::node_program::metadata_command;
 use crate::health::restore::{RestoreSource, RestoreSourceKind};
 use crate::inventory::layout::high_availability::HA_SCRIPT;
-use crate::metadata::{MetadataFileKind, sha256_hex};
-use crate::remote::{CommandRequest, Transport, transfer};
 use crate::report::format;
 use crate::step::lifecycle::restore::{RESTORE_STEP_TIMEOUT, restore_work_dir};
 use crate::workflow::operation::Operation;
@@ -216,8 +217,9 @@ mod tests {
     use std::thread;
     use std::time::Duration;
 
+    use remote::fake::FakeConnector;
+
     use super::*;
-    use crate::remote::fake::FakeConnector;
     use crate::workflow::testing::fake_context;
 
     #[test]

@@ -333,10 +333,11 @@ impl<'a> NodeRemoval<'a> {
 mod tests {
     use std::time::Instant;
 
+    use remote::fake::FakeConnector;
+
     use super::*;
     use crate::cli::ChangeOptions;
     use crate::inventory::layout::moosefs::{FSTAB, HDD_CFG, LEAVING_FILE};
-    use crate::remote::fake::FakeConnector;
     use crate::step::testing::{StepFixture, assert_in_order, reference_cluster, step_planner};
     use crate::workflow::testing::fake_operation;
 

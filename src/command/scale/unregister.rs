@@ -4,11 +4,12 @@
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 
+use moosefs::protocol::{ChunkMatrix, ChunkserverCommand, ChunkserverCommandStatus, ChunkserverInfo};
+
 use super::{ScaleRequest, print_scale_result};
 use crate::context::CommandContext;
 use crate::error::{Error, Result};
 use crate::inventory::model::{Cluster, NodeRole};
-use crate::protocol::{ChunkMatrix, ChunkserverCommand, ChunkserverCommandStatus, ChunkserverInfo};
 use crate::report;
 use crate::workflow::master;
 use crate::workflow::observe::{ClusterSnapshot, require_master_report, start_operation_with_snapshot, take_snapshot_quietly};

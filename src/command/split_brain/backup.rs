@@ -1,12 +1,13 @@
 //! Selects how the discarded side of a split brain is saved, and checks before the first change that there is space for it. The entry
 //! points are [`choose_backup`] and [`ensure_backup_space`].
 
+use remote::{CommandRequest, Transport};
+
 use crate::engine::fleet::Fleet;
 use crate::engine::program::ensure_node_program;
 use crate::error::{Error, Result};
 use crate::fact::node_program;
 use crate::fact::volume_side::{self, VolumeSide};
-use crate::remote::{CommandRequest, Transport};
 use crate::report::{self, format};
 use crate::step::SideBackup;
 use crate::step::ha_agent::split_brain::{IMAGE_DIRECTORY, IMAGE_TIMEOUT};

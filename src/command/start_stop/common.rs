@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::json;
 
+use super::selection::ServiceSelection;
 use crate::engine::run::{self, HostResults};
 use crate::error::{Error, ErrorKind, Result, quote_if_needed};
 use crate::fact::journal::RunResult;
@@ -16,8 +17,6 @@ use crate::workflow::observe::ClusterSnapshot;
 use crate::workflow::operation::{Operation, RunRecord};
 use crate::workflow::outcome::{RERUN_HINT, RunReport, finish_run, hosts_json, hosts_table, interrupted_error};
 use crate::workflow::switchover::SwitchoverDirection;
-
-use super::selection::ServiceSelection;
 
 /// The command that the operator ran. Hints depend on it, so that they name only flags that it has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -129,9 +128,10 @@ fn service_command_verdict(
 
 #[cfg(test)]
 mod tests {
+    use remote::fake::FakeConnector;
+
     use super::*;
     use crate::engine::run::HostResult;
-    use crate::remote::fake::FakeConnector;
     use crate::workflow::testing::fake_operation;
 
     #[test]

@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::thread;
 use std::time::Duration;
 
+use moosefs::protocol::MaintenanceMode;
+
 use super::common::{self, ServiceCommand, finish_service_command};
 use super::selection::ServiceSelection;
 use super::{RestartArgs, StartArgs, StopArgs, start, stop};
@@ -21,7 +23,6 @@ use crate::inventory::layout::high_availability::HA_SCRIPT;
 use crate::inventory::model::{Cluster, NodeRole};
 use crate::playbook;
 use crate::playbook::plan;
-use crate::protocol::MaintenanceMode;
 use crate::report;
 use crate::step::ha_agent::MASTER_RESTART_TIMEOUT;
 use crate::step::{self, HostAction, RunOptions};

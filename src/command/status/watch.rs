@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
+use pollers::PollerPool;
 use ratatui::DefaultTerminal;
 use ratatui::crossterm::event::Event;
 
@@ -17,7 +18,6 @@ use crate::error::Result;
 use crate::report::{self, watch};
 use crate::workflow::observe::unix_time_now;
 use crate::workflow::screen::{self, ClosablePrompt, REDRAW_INTERVAL};
-use pollers::PollerPool;
 
 /// How long to wait for the first responses before switching to full screen. Connections that need a passphrase prompt for it during this
 /// time.

@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use remote::Transport;
+
 use crate::engine::fleet::Fleet;
 use crate::fact::log::{self, HostLog};
 use crate::fact::{HostFacts, ProbeOutputs, support};
 use crate::health::ClusterReport;
 use crate::inventory::layout::logs::log_sources;
 use crate::inventory::model::{Cluster, Node};
-use crate::remote::Transport;
 use crate::survey;
 use crate::workflow::observe;
 

@@ -1,13 +1,14 @@
 //! Tests that a support bundle is complete, records unreachable nodes, and contains no secret.
 
+use remote::fake::{FakeConnector, FakeReply, fake_output};
+use remote::{CommandExit, RemoteError};
+
 use super::super::collect::collect_support_data;
 use super::*;
 use crate::archive::testing::unpack_bundle;
 use crate::engine::fleet::Fleet;
 use crate::inventory::model::{NotifyConfig, SmtpAccount, WebhookConfig};
 use crate::inventory::secret::Secret;
-use crate::remote::fake::{FakeConnector, FakeReply, fake_output};
-use crate::remote::{CommandExit, RemoteError};
 use crate::step::testing;
 
 /// Returns the reference cluster with every kind of secret, each containing characters that some file format quotes.

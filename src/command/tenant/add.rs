@@ -1,5 +1,9 @@
 //! `mfsctl tenant add`: adds a tenant to the inventory and provisions it. The entry point is [`run_tenant_add`].
 
+use moosefs::protocol::files::{
+    DirectoryEntry, FileSystemSession, FilesError, InodeAttributes, MasterStatus, QuotaState, StoragePolicy, WRITE_QUOTA_RESERVE,
+};
+
 use super::draft::{self, format_yaml_scalar};
 use super::nodes_affected_by_tenant;
 use crate::cli::ChangeOptions;
@@ -13,9 +17,6 @@ use crate::health::preflight::classes::STORAGE_CLASSES_CHECK;
 use crate::health::{clients, tenants};
 use crate::inventory::model::{Cluster, Tenant};
 use crate::playbook::plan::PlanScope;
-use crate::protocol::files::{
-    DirectoryEntry, FileSystemSession, FilesError, InodeAttributes, MasterStatus, QuotaState, StoragePolicy, WRITE_QUOTA_RESERVE,
-};
 use crate::report::{self, format};
 use crate::step::RunOptions;
 use crate::step::moosefs::tenant::{directory_matches_tenant, distrust_stamp, expected_directory_mode};
@@ -298,9 +299,10 @@ fn ensure_password_cuts_off_no_client(
 
 #[cfg(test)]
 mod tests {
+    use moosefs::protocol::QuotaUsage;
+    use moosefs::protocol::files::InodeKind;
+
     use super::*;
-    use crate::protocol::QuotaUsage;
-    use crate::protocol::files::InodeKind;
 
     #[test]
     fn quota_below_current_usage_causes_a_warning() {

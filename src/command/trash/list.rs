@@ -6,6 +6,7 @@ use std::ops::ControlFlow;
 use std::sync::mpsc;
 use std::thread;
 
+use moosefs::protocol::InodeLocation;
 use serde_json::json;
 
 use super::{DeletionWindowArgs, find_in_trash, parse_trash_patterns, scan_trash, total_length, window_by_master_clock};
@@ -13,7 +14,6 @@ use crate::context::CommandContext;
 use crate::error::Result;
 use crate::files::access::RequiredAccess;
 use crate::files::trash::SelectedTrashFile;
-use crate::protocol::InodeLocation;
 use crate::report::{self, table};
 use crate::workflow::files;
 use crate::workflow::operation::Operation;

@@ -4,6 +4,7 @@
 use std::ffi::OsString;
 
 use jiff::Zoned;
+use moosefs::protocol::files::{Inode, MasterStatus};
 use serde_json::json;
 
 use super::{DeletionWindowArgs, find_in_trash, no_match_error, parse_trash_patterns, total_length, window_by_master_clock};
@@ -13,7 +14,6 @@ use crate::files::access::RequiredAccess;
 use crate::files::path;
 use crate::files::trash::{DeletionTimeRange, SelectedTrashFile, TrashPattern};
 use crate::inventory::unit;
-use crate::protocol::files::{Inode, MasterStatus};
 use crate::report::{self, format};
 use crate::workflow::files;
 use crate::workflow::operation::Operation;

@@ -6,6 +6,10 @@ use std::ffi::OsString;
 use std::io::IsTerminal;
 
 use jiff::Zoned;
+use moosefs::protocol::InodeLocation;
+use moosefs::protocol::files::{
+    DirectoryEntry, FileSystemSession, FilesError, Inode, InodeAttributes, MAX_TRASH_PATH_LENGTH, MasterStatus, ROOT_INODE, TrashFile,
+};
 use serde_json::{Value, json};
 
 use super::resume::TrashRestoreState;
@@ -16,10 +20,6 @@ use crate::files::access::RequiredAccess;
 use crate::files::path;
 use crate::files::trash::{self, SelectedTrashFile};
 use crate::inventory::model::Tenant;
-use crate::protocol::InodeLocation;
-use crate::protocol::files::{
-    DirectoryEntry, FileSystemSession, FilesError, Inode, InodeAttributes, MAX_TRASH_PATH_LENGTH, MasterStatus, ROOT_INODE, TrashFile,
-};
 use crate::report::{self, format};
 use crate::workflow::files;
 use crate::workflow::operation::Operation;
@@ -415,8 +415,9 @@ mod tests {
     use std::collections::VecDeque;
     use std::io::{self, Read, Write};
 
+    use moosefs::protocol::files::{InodeKind, SessionKind};
+
     use super::*;
-    use crate::protocol::files::{InodeKind, SessionKind};
 
     /// A fake master connection that returns prepared replies, regardless of the requests.
     struct ScriptedMaster(VecDeque<u8>);

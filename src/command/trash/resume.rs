@@ -9,12 +9,12 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use moosefs::protocol::files::TrashFile;
 use serde::{Deserialize, Serialize};
 
 use crate::engine::history;
 use crate::error::{Error, Result};
 use crate::files::trash::SelectedTrashFile;
-use crate::protocol::files::TrashFile;
 
 /// Age after which a state file is ignored, so that the same command starts a new restore.
 const MAX_STATE_AGE: Duration = Duration::from_secs(86_400);
@@ -75,8 +75,9 @@ impl TrashRestoreState {
 
 #[cfg(test)]
 mod tests {
+    use moosefs::protocol::files::{Inode, InodeAttributes, InodeKind};
+
     use super::*;
-    use crate::protocol::files::{Inode, InodeAttributes, InodeKind};
 
     #[test]
     fn state_applies_to_the_same_command_for_one_day() {

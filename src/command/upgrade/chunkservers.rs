@@ -4,6 +4,8 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use moosefs::protocol::{ChunkMatrix, MaintenanceMode};
+
 use super::state::{MAINTENANCE_NOTE_PREFIX, RoleUpgrade, UpgradeState, apply_plan_to_node, probe_node_releases};
 use super::{UpgradeJob, halted_upgrade_error};
 use crate::engine::run::HostResult;
@@ -11,7 +13,6 @@ use crate::error::Result;
 use crate::health::preflight::{CheckName, CheckResult};
 use crate::health::upgrade::describe_unsafe_chunks;
 use crate::inventory::model::{Node, NodeRole};
-use crate::protocol::{ChunkMatrix, MaintenanceMode};
 use crate::workflow::daemons;
 use crate::workflow::maintenance;
 use crate::workflow::master;

@@ -278,8 +278,9 @@ fn run_site_hooks(operation: &mut Operation, playbook: &Playbook, state: &Upgrad
 
 #[cfg(test)]
 mod tests {
+    use remote::fake::FakeConnector;
+
     use super::*;
-    use crate::remote::fake::FakeConnector;
     use crate::workflow::testing::fake_operation;
 
     #[test]

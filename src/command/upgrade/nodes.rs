@@ -4,6 +4,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use remote::CommandRequest;
+
 use super::state::{apply_plan_to_node, probe_node_releases};
 use super::{UpgradeJob, halted_upgrade_error};
 use crate::engine::run::HostResult;
@@ -11,7 +13,6 @@ use crate::error::Result;
 use crate::fact::release::ReleaseFacts;
 use crate::health::upgrade::UpgradePart;
 use crate::inventory::model::Node;
-use crate::remote::CommandRequest;
 use crate::step::moosefs::client::CHECK_MOUNT_RESPONDS;
 use crate::step::moosefs::daemon::script_command;
 use crate::workflow::master;
@@ -120,10 +121,11 @@ fn wait_for_new_program(operation: &mut Operation, node: &Node, part: UpgradePar
 
 #[cfg(test)]
 mod tests {
+    use remote::fake::{FakeConnector, FakeReply};
+
     use super::*;
     use crate::fact::release::ProcessBinaryStatus;
     use crate::playbook::plan::{ClusterPlan, HostPlan};
-    use crate::remote::fake::{FakeConnector, FakeReply};
     use crate::workflow::testing::fake_operation;
 
     /// Clients may be switched off.

@@ -5,6 +5,9 @@ use std::collections::BTreeSet;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use moosefs::protocol::{ChunkMatrix, MaintenanceMode};
+use remote::CommandRequest;
+
 use crate::engine::act;
 use crate::engine::event::{EngineEvent, EngineEventKind};
 use crate::error::{Error, Result};
@@ -16,8 +19,6 @@ use crate::health::upgrade::{self, ReleasesByNode, UpgradeContext, UpgradePart};
 use crate::inventory::model::{Cluster, Node, NodeRole};
 use crate::playbook::plan::{self, ClusterPlan, PlanScope};
 use crate::playbook::{Playbook, PlaybookStage, StageSelector};
-use crate::protocol::{ChunkMatrix, MaintenanceMode};
-use crate::remote::CommandRequest;
 use crate::step::lifecycle::upgrade::{UpgradeTarget, exclusive_apt_sources};
 use crate::step::moosefs::client;
 use crate::step::moosefs::daemon::script_command;
@@ -258,7 +259,7 @@ fn probe_all_releases(operation: &mut Operation, state: &ClusterState, refresh_r
 }
 
 /// Runs the release probe `request` on a node and parses its output.
-fn run_release_probe(transport: &mut dyn crate::remote::Transport, request: &CommandRequest) -> std::result::Result<ReleaseFacts, String> {
+fn run_release_probe(transport: &mut dyn remote::Transport, request: &CommandRequest) -> std::result::Result<ReleaseFacts, String> {
     let output = transport.run(request).map_err(|e| e.to_string())?;
     release::parse_releases(&output.stdout_text()).map_err(|e| e.to_string())
 }
@@ -320,9 +321,10 @@ fn run_upgrade_action(operation: &mut Operation, node_name: &str, stage: &str, a
 
 #[cfg(test)]
 mod tests {
+    use remote::fake::{FakeConnector, RecordedCall};
+
     use super::*;
     use crate::health::testing::healthy_report;
-    use crate::remote::fake::{FakeConnector, RecordedCall};
     use crate::step::testing::StepFixture;
     use crate::workflow::testing::connected_fake_operation;
 

@@ -6,9 +6,8 @@
 use std::io::{self, Read, Write};
 use std::time::Instant;
 
+use remote::TunnelStream;
 use tracing::debug;
-
-use crate::remote::TunnelStream;
 
 /// The command of the empty message that keeps a connection alive.
 const KEEPALIVE: u32 = 0;

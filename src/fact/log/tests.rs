@@ -1,12 +1,12 @@
 //! Tests reading and following a node's logs, with captured lines and a fake journalctl.
 
 use jiff::Timestamp;
+use remote::local::LocalTransport;
+use remote::{CommandRequest, Transport};
 
 use super::*;
 use crate::fact::testing::FakeNodeDir;
 use crate::inventory::layout::logs::log_sources;
-use crate::remote::local::LocalTransport;
-use crate::remote::{CommandRequest, Transport};
 use crate::step::testing::reference_cluster;
 
 /// From a Debian 12 (systemd 252) and, the fourth line, an EL7 (systemd 219), which prints spaces and all fields.
@@ -214,7 +214,7 @@ fn following_yields_whole_lines_and_ends_when_stdin_closes() {
         stopped_at = Some(std::time::Instant::now());
         ControlFlow::Break(())
     });
-    assert!(matches!(end, Ok(crate::remote::StreamOutcome::Stopped)), "{end:?}");
+    assert!(matches!(end, Ok(remote::StreamOutcome::Stopped)), "{end:?}");
     let took = stopped_at.unwrap().elapsed();
     assert!(took < std::time::Duration::from_secs(10), "it did not end by itself: {took:?}");
     assert_eq!(received.iter().map(|l| l.name.as_str()).collect::<Vec<_>>(), ["kernel", "mfsmaster"]);

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use remote::shell;
+
 use super::{NAME, stray};
 use crate::fact::ha_agent::master_client_port;
 use crate::fact::mount::BOUNDED_FUNCTION;
 use crate::fact::{IS_LISTED_FUNCTION, ShellProbe};
 use crate::inventory::layout::moosefs as moosefs_layout;
 use crate::inventory::model::{Cluster, Node, NodeRole};
-use crate::remote::shell;
 
 /// Seconds a mount may take to answer before it counts as hung.
 const MOUNT_TIMEOUT_SECS: u32 = 3;

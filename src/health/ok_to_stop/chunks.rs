@@ -1,6 +1,7 @@
 //! Checks a stop of chunkservers: bounds for the effect on chunks, and whether the master replicates meanwhile. The entry point is
 //! [`check_chunkserver_stop`].
 
+use moosefs::protocol::{ChunkserverInfo, MaintenanceMode, MasterReport, ReleaseVersion};
 use serde::Serialize;
 
 use super::{CheckResult, StopImpact, StopRequest, join_or_none};
@@ -9,7 +10,6 @@ use crate::health::preflight::CheckName;
 use crate::health::repair::incomplete_chunks_fix;
 use crate::health::{ClusterReport, NodeView};
 use crate::inventory::model::NodeRole;
-use crate::protocol::{ChunkserverInfo, MaintenanceMode, MasterReport, ReleaseVersion};
 
 /// How long the master does not replace the copies of a chunkserver that was stopped cleanly (3.0.117 and 4.59.2).
 const CLEAN_STOP_REPLICATION_DELAY_SECS: u32 = 1800;

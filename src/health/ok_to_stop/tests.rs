@@ -1,10 +1,11 @@
 //! Tests the decision whether nodes or services may stop.
 
+use moosefs::protocol::{DiskRemovalState, MaintenanceMode, ReleaseVersion};
+
 use super::*;
 use crate::fact::maintenance::MaintenanceExpiry;
 use crate::health::testing::healthy_report;
 use crate::inventory::layout::high_availability::WITNESS_SOCKET;
-use crate::protocol::{DiskRemovalState, MaintenanceMode, ReleaseVersion};
 use crate::step::testing;
 
 fn name_set(nodes: &[&str]) -> BTreeSet<String> {

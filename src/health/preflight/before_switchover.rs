@@ -358,7 +358,7 @@ pub(super) fn check_last_metadata_save(context: &CheckContext) -> CheckResult {
     let Some(info) = context.master_report().map(|t| &t.info) else {
         return CheckResult::unknown("the last store", expected, "see master-answers");
     };
-    let failed = info.last_save_status == crate::protocol::MetadataSaveStatus::Checksum;
+    let failed = info.last_save_status == moosefs::protocol::MetadataSaveStatus::Checksum;
     let measured = match (failed, info.last_save_time) {
         (true, _) => "storing failed: the master has only a checksum".to_owned(),
         (false, None) => "none since the master started".to_owned(),

@@ -1,8 +1,9 @@
 //! The preflight check for every change that can reduce the copies of files. The entry point is [`check_no_copy_loss`].
 
+use moosefs::protocol::{ChunkserverInfo, StorageClass};
+
 use super::{CheckName, CheckResult};
 use crate::health::copy_loss::{self, CopyLoss};
-use crate::protocol::{ChunkserverInfo, StorageClass};
 
 /// The name of this check, which `--accept` takes too.
 pub const STORAGE_CLASSES_CHECK: CheckName = CheckName::StorageClasses;
@@ -36,9 +37,10 @@ pub fn check_new_class_labels(class: &StorageClass, servers: &[ChunkserverInfo])
 mod tests {
     use std::net::Ipv4Addr;
 
+    use moosefs::protocol::ChunkPlacement;
+
     use super::*;
     use crate::health::testing::healthy_chunkserver;
-    use crate::protocol::ChunkPlacement;
 
     #[test]
     fn new_class_needs_existing_single_letter_labels() {

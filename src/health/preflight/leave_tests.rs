@@ -1,10 +1,11 @@
 //! Tests the preflight checks and the drain progress of removing a node or a disk.
 
+use moosefs::protocol::{ChunkPlacement, ChunkserverDisk, DiskRemovalState, LabelMode, MaintenanceMode};
+
 use super::*;
 use crate::health::testing;
 use crate::inventory::layout::moosefs::{HDD_CFG, LEAVING_FILE};
 use crate::inventory::model::ChunkDisk;
-use crate::protocol::{ChunkPlacement, ChunkserverDisk, DiskRemovalState, LabelMode, MaintenanceMode};
 use crate::step::testing::StepFixture;
 
 /// A healthy cluster with chunks of goal 2, which each test modifies.

@@ -1,6 +1,8 @@
 //! The preflight checks for removing a node or a disk, and the progress of moving its chunks elsewhere. The entry points are
 //! [`run_removal_checks`] and [`RemovalContext::drain_progress`].
 
+use moosefs::protocol::{ChunkserverInfo, MasterReport};
+
 use super::{CheckName, CheckResult, classes, join_or_none};
 use crate::fact::HostFacts;
 use crate::health::copy_loss::{self, CopyLoss};
@@ -9,7 +11,6 @@ use crate::health::repair::incomplete_chunks_fix;
 use crate::health::{ClusterReport, NodeView};
 use crate::inventory::layout::moosefs::CHUNKSERVER_UNIT;
 use crate::inventory::model::{Cluster, Node, NodeRole};
-use crate::protocol::{ChunkserverInfo, MasterReport};
 use crate::step::config::fstab::is_same_mount_point;
 use crate::step::moosefs::departure;
 use crate::step::storage::disk::format_size;

@@ -1,11 +1,12 @@
 //! Tests that each preflight check and post-change check passes and fails when it should.
 
+use moosefs::protocol::MetadataSaveStatus;
+
 use super::*;
 use crate::fact::ha_report::{MasterTrialResult, MetadataVolumeSpace, PromotionObstacle, TimedSuspension};
 use crate::fact::moosefs::MetadataFileStat;
 use crate::health::testing::{self, saved_header};
 use crate::inventory::layout::high_availability as ha_layout;
-use crate::protocol::MetadataSaveStatus;
 use crate::step::testing::StepFixture;
 
 const ID: u64 = 0x5B0E_11D0_0000_0001;
@@ -229,7 +230,7 @@ fn irreversible_version_change_must_be_accepted_by_operator() {
     assert_eq!(summarize_failures(run_preflight_checks(&adoption, &fixture.context())).0, Vec::<&str>::new());
     let fix = fixture.preflight_result("same-versions").fix;
     assert!(fix.starts_with("`mfsctl upgrade masters --to 4.57.6` backs up") && fix.contains("MooseFS 3.0.117 cannot read"), "{fix}");
-    fixture.report.master_report_mut().version = crate::protocol::ReleaseVersion::new(4, 57, 6);
+    fixture.report.master_report_mut().version = moosefs::protocol::ReleaseVersion::new(4, 57, 6);
     assert_eq!(fixture.failed_preflight_checks().0, Vec::<&str>::new(), "it runs already");
 }
 

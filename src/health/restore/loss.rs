@@ -2,10 +2,10 @@
 //!
 //! [`compute_restore_loss`] computes the known loss. The other functions find reasons why more may be missing than any source shows.
 
+use moosefs::metadata::{ChangeRange, ChangeStamp, ChangelogTail, FileSummary, MetadataDirectory, MetadataFileKind, RestoreCandidate};
 use serde::Serialize;
 
 use super::{NewestKnownChange, RestoreEvidence, RestoreSource, RestoreSourceKind, shows_history_extent, version_after_last_change};
-use crate::metadata::{ChangeRange, ChangeStamp, ChangelogTail, FileSummary, MetadataDirectory, MetadataFileKind, RestoreCandidate};
 
 /// The changes that a restore from the chosen source would lose.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]

@@ -1,7 +1,8 @@
 //! Explains why a restore source is used, could be used or is unusable. The entry point is [`explain_source_rating`].
 
+use moosefs::metadata::{FileSummary, MetadataDirectory, MetadataFileKind, MetadataHeader, MetadataSummary, RestoreCandidate};
+
 use super::{NewestKnownChange, RestoreSource};
-use crate::metadata::{FileSummary, MetadataDirectory, MetadataFileKind, MetadataHeader, MetadataSummary, RestoreCandidate};
 
 /// Explains why a source is used, could be used or is unusable. `is_extension` is `None` if the restore does not use the source, and
 /// otherwise tells whether it only adds changelogs to the chosen one.

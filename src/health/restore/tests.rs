@@ -2,8 +2,9 @@
 
 use std::io::Cursor;
 
+use moosefs::metadata::{ChangelogSummary, FileSummary, MetadataDirectoryEntry, MetadataSummary};
+
 use super::*;
-use crate::metadata::{ChangelogSummary, FileSummary, MetadataDirectoryEntry, MetadataSummary};
 
 const ID: u64 = 0x6b02_c020_d883_eb1c;
 

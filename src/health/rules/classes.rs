@@ -1,9 +1,10 @@
 //! The health rule for storage classes, [`check_storage_classes`].
 
+use ::moosefs::protocol::{ChunkserverInfo, StorageClass};
+
 use super::super::catalogue::moosefs;
 use super::super::{CLUSTER, ClusterReport, Findings, Severity, copy_loss};
 use crate::inventory::daemon;
-use crate::protocol::{ChunkserverInfo, StorageClass};
 
 /// The labels assumed for a disconnected chunkserver that is not in the inventory. The master only reports the labels of connected ones.
 const ALL_LABELS: &str = "ABCDEFGHIJKLMNOPQRSTUVWXYZ";
@@ -74,9 +75,10 @@ fn name_needed_chunkservers(
 
 #[cfg(test)]
 mod tests {
+    use ::moosefs::protocol::{ChunkPlacement, LabelMode};
+
     use super::*;
     use crate::health::testing::healthy_report;
-    use crate::protocol::{ChunkPlacement, LabelMode};
 
     #[test]
     fn missing_label_is_distinguished_from_disconnected_chunkserver() {

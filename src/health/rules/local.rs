@@ -2,6 +2,8 @@
 
 use std::net::Ipv4Addr;
 
+use ::moosefs::metadata::estimate_restart_seconds;
+
 use super::super::catalogue::{moosefs, node, pair, takeover};
 use super::super::node_view::standby_firewall_obstacle;
 use super::super::{CLUSTER, ClusterReport, Findings, NodeView, Severity, drbd};
@@ -13,7 +15,6 @@ use crate::inventory::layout::alerts::PATH_UNIT;
 use crate::inventory::layout::moosefs as moosefs_layout;
 use crate::inventory::layout::storage::HOSTS;
 use crate::inventory::model::{Cluster, NodeRole};
-use crate::metadata::estimate_restart_seconds;
 use crate::step::lifecycle::doctor;
 use crate::step::moosefs::daemon_config::read_setting;
 use crate::step::storage::lvm::format_size_setting;

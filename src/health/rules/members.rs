@@ -1,12 +1,13 @@
 //! Health rules for metaloggers and clients: [`check_metaloggers_connected`], [`check_metalogger_copies`] and [`check_client_mounts`].
 
+use ::moosefs::protocol::ClientSession;
+
 use super::super::catalogue::moosefs;
 use super::super::{ClusterReport, Findings};
 use crate::fact::ha_agent::master_client_port;
 use crate::files::path;
 use crate::inventory::layout::moosefs::{RESTORE_IN_PROGRESS_FILE, port_for_metaloggers};
 use crate::inventory::model::NodeRole;
-use crate::protocol::ClientSession;
 
 /// Reports metaloggers that are not connected to the master, or on which a restore of the metadata is unfinished.
 pub fn check_metaloggers_connected(report: &ClusterReport, findings: &mut Findings) {

@@ -1,6 +1,8 @@
 //! Health rules for what the MooseFS master reports about itself, its chunkservers, their disks and the chunks. Each public `check_`
 //! function is a rule, starting with [`check_master_answers`].
 
+use ::moosefs::protocol::{ChunkLoop, ChunkserverDisk, ChunkserverInfo, ChunkserverLoad, MaintenanceMode, MasterReport};
+
 use super::super::catalogue::moosefs;
 use super::super::local::configured_disk_paths;
 use super::super::{CLUSTER, ClusterReport, Findings, MasterQueryError, MasterQueryResult, NodeView};
@@ -8,7 +10,6 @@ use super::{failover, identity};
 use crate::fact::capability::INVALID_DISKS;
 use crate::fact::ha_agent::master_client_port;
 use crate::inventory::model::{NodeRole, VersionLine};
-use crate::protocol::{ChunkLoop, ChunkserverDisk, ChunkserverInfo, ChunkserverLoad, MaintenanceMode, MasterReport};
 
 /// The share of used space at which a warning starts. Chunkservers refuse new chunks shortly before they are full.
 pub const SPACE_WARNING_PERCENT: u32 = 90;

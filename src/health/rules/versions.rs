@@ -3,6 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use ::moosefs::protocol::ReleaseVersion;
+
 use super::super::catalogue::{FindingDefinition, moosefs, pair, takeover};
 use super::super::local::NodeLocalState;
 use super::super::{CLUSTER, ClusterReport, Findings, NodeView, Severity};
@@ -13,7 +15,6 @@ use crate::fact::release::{compare_versions, upstream_version};
 use crate::fact::system::PackageFamily;
 use crate::inventory::layout::high_availability::DRBD_COMPARE_MARKER;
 use crate::inventory::model::NodeRole;
-use crate::protocol::ReleaseVersion;
 
 /// The advice on Enterprise Linux. ELRepo builds the DRBD module for each minor release, some time after that release.
 const UPDATE_KMOD_FIX: &str = "`yum update 'kmod-drbd*'` there, before it boots; if that brings none for this kernel, let the running one \

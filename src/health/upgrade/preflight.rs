@@ -2,13 +2,14 @@
 
 use std::cmp::Ordering;
 
+use moosefs::protocol::{ChunkMatrix, ChunkserverInfo, MaintenanceMode, MasterReport};
+
 use super::{UpgradeContext, UpgradePart, installed_versions, is_newer, packages_to_install, reachable_part_nodes, would_downgrade};
 use crate::fact::release::{self, ReleaseFacts};
 use crate::fact::system::OsRelease;
 use crate::health::preflight::{CheckName, CheckResult};
 use crate::health::repair::incomplete_chunks_fix;
 use crate::inventory::model::{Node, NodeRole};
-use crate::protocol::{ChunkMatrix, ChunkserverInfo, MaintenanceMode, MasterReport};
 use crate::step;
 
 /// The free space that is needed where packages are unpacked.

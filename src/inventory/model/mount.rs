@@ -1,9 +1,9 @@
 //! The client mounts of the inventory. See [`ClientMount`].
 
+pub use mount_option::MountForm;
+
 use super::*;
 use crate::inventory::stored_secret::SecretKind;
-
-pub use mount_option::MountForm;
 
 /// The default port on which mfsmaster listens for clients and to which mfsmount connects (see `man mfsmaster.cfg`).
 pub const CLIENT_PORT: u16 = 9421;

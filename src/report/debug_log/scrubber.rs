@@ -121,8 +121,9 @@ fn mask_long_tokens(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use remote::shell::shell_quote;
+
     use super::*;
-    use crate::remote::shell::shell_quote;
 
     const SECRET: &str = "Zq7'x \"Kw,9\\Jv-密码-Xy41";
 

@@ -1,9 +1,10 @@
 //! The metalogger and client tables of `mfsctl status`. See [`metalogger_rows`] and [`client_rows`].
 
+use moosefs::protocol::ClientSession;
+
 use super::{TableCell, boolean_cell, dash_cell, text_cell, unknown_cell};
 use crate::health::{ClusterReport, MountView, NodeView};
 use crate::inventory::model::NodeRole;
-use crate::protocol::ClientSession;
 use crate::report::format::{format_duration, format_number};
 use crate::report::table::CellTone;
 

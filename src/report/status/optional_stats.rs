@@ -1,10 +1,11 @@
 //! The sections that `status -v` adds: the goal matrix, storage classes, quotas and the master's own checks. The entry point is
 //! [`render_optional_stats`].
 
+use moosefs::protocol::{ChunkMatrix, ClassFulfillment, DirectoryQuota, MasterReport, OptionalStats, QuotaUsage};
+
 use super::storage::{render_usage_bar, usage_tone};
 use super::{TableCell, dash_cell, format_time_ago, text_cell};
 use crate::health::ClusterReport;
-use crate::protocol::{ChunkMatrix, ClassFulfillment, DirectoryQuota, MasterReport, OptionalStats, QuotaUsage};
 use crate::report::format::{format_bytes, format_duration, format_number, wrap_paragraph};
 use crate::report::table::{CellTone, named_row, render_table_within};
 

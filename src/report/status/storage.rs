@@ -1,9 +1,10 @@
 //! The sections of `mfsctl status` about chunkservers, disks, chunks and space. Start with [`chunkserver_rows`].
 
+use moosefs::protocol::{ChunkserverDisk, ChunkserverInfo, ChunkserverLoad, MaintenanceMode};
+
 use super::{TableCell, dash_cell, format_time_ago, text_cell, unknown_cell};
 use crate::health::{ClusterReport, NodeView, SPACE_CRITICAL_PERCENT, SPACE_WARNING_PERCENT};
 use crate::inventory::model::NodeRole;
-use crate::protocol::{ChunkserverDisk, ChunkserverInfo, ChunkserverLoad, MaintenanceMode};
 use crate::report::format::{format_bytes, format_duration, format_number, format_percent};
 use crate::report::table::CellTone;
 

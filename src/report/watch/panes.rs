@@ -2,11 +2,12 @@
 
 use std::cmp::Reverse;
 
+use moosefs::protocol::ClientSession;
+
 use super::grid::{GridRow, TextGrid};
 use super::model::{DashboardModel, DashboardPane};
 use crate::health::{CLUSTER, MountView, NodeView};
 use crate::inventory::model::NodeRole;
-use crate::protocol::ClientSession;
 use crate::report::format::{format_duration, format_number, format_percent};
 use crate::report::status::{dash_cell, members, pair, severity_tone, storage, text_cell, unknown_cell};
 use crate::report::table::{CellTone, TableCell, plain_cell};

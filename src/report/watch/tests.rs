@@ -193,7 +193,7 @@ fn missing_chunks_name_a_file_and_the_command_that_shows_all() {
     report.master_report_mut().chunks.all.missing = 3;
     let text = |report: &ClusterReport| screen_text(&model_after_rounds(report, 2), 80, 24);
     assert!(text(&report).contains("mfsctl file check / finds the files"), "{}", text(&report));
-    report.master_report_mut().optional_stats.missing = Some(crate::protocol::MissingChunks { listed: 1, first: Vec::new() });
+    report.master_report_mut().optional_stats.missing = Some(moosefs::protocol::MissingChunks { listed: 1, first: Vec::new() });
     assert!(text(&report).contains("mfsctl file check names the files"), "they are in the trash: {}", text(&report));
     report.master_report_mut().optional_stats.missing_files = vec![format!("/business1/{}", "long/".repeat(40))];
     assert!(text(&report).contains("mfsctl file check: /business1/lo"), "{}", text(&report));

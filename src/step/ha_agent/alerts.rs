@@ -4,12 +4,12 @@
 #[cfg(test)]
 mod tests;
 
+use remote::shell::shell_quote;
 use serde_json::json;
 
 use crate::inventory::layout::alerts as alert_layout;
 use crate::inventory::layout::high_availability::HA_PROGRAM;
 use crate::inventory::secret::Secret;
-use crate::remote::shell::shell_quote;
 use crate::step::config::file::{self, ManagedFile};
 use crate::step::config::template;
 use crate::step::ha_agent::installation::node_program;

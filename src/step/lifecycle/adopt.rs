@@ -3,13 +3,14 @@
 
 use std::time::Duration;
 
+use moosefs::metadata::sha256_hex;
+
 use crate::fact::adoption::{AdoptionStage, adoption_stage, has_unmanaged_keepalived};
 use crate::fact::capability;
 use crate::fact::file::FileFact;
 use crate::inventory::layout::high_availability as ha_layout;
 use crate::inventory::layout::moosefs as moosefs_layout;
 use crate::inventory::layout::storage::FSTAB;
-use crate::metadata::sha256_hex;
 use crate::step::config::{fstab, managed_block};
 use crate::step::ha_agent::{installation, switchover};
 use crate::step::moosefs::daemon::script_command;

@@ -1,13 +1,14 @@
 //! The repairs that `doctor --fix` may make. None of them moves a service, touches data or needs a decision by the operator. The entry
 //! point is [`STEPS`].
 
+use remote::shell;
+
 use crate::fact::file::FileFact;
 use crate::fact::{HostFacts, capability};
 use crate::inventory::layout;
 use crate::inventory::layout::high_availability::MASTER_UNIT;
 use crate::inventory::layout::moosefs::{CHUNKSERVER_UNIT, HDD_CFG};
 use crate::inventory::model::{Cluster, Node, NodeRole};
-use crate::remote::shell;
 use crate::step::config::file;
 use crate::step::moosefs::chunk_disk::{parse_hdd_line_path, unmounted_disks};
 use crate::step::moosefs::{chunkserver, daemon};

@@ -1,7 +1,8 @@
 //! Tests the steps that stop and start a cluster.
 
+use moosefs::protocol::ReleaseVersion;
+
 use super::*;
-use crate::protocol::ReleaseVersion;
 use crate::step::RunOptions;
 use crate::step::testing::{StepFixture, action_argv, action_titles, expect_refusal, planned_actions, run_locally, step_planner};
 

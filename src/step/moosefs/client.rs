@@ -8,8 +8,10 @@ mod entry;
 mod mount;
 mod state;
 
+use entry::mount_fstab_entry;
 pub(in crate::step) use entry::{mount_fstab_entries, options_file_actions};
 pub use mount::CHECK_MOUNT_RESPONDS;
+use mount::mount_action_if_needed;
 pub(in crate::step) use mount::{mount_action, start_mount_actions};
 pub(in crate::step) use state::has_no_outdated_password;
 pub use state::{is_mount_served, mounts_lost_in_upgrade, was_mounted_with_directory};
@@ -24,8 +26,6 @@ use crate::step::moosefs::departure;
 use crate::step::moosefs::unmount::unmount_action;
 use crate::step::storage::filesystem::chunk_fstab_entries;
 use crate::step::{ActionKind, HostAction, StepDefinition, StepOutcome, StepRefusal, StepView};
-use entry::mount_fstab_entry;
-use mount::mount_action_if_needed;
 
 /// The suffix of the marker for a mount that an upgrade has unmounted.
 const UPGRADE_MARKER_SUFFIX: &str = ":upgrade";

@@ -3,10 +3,11 @@
 
 use std::collections::BTreeMap;
 
+use moosefs::protocol::ReleaseVersion;
+
 use crate::fact::capability::{self, Capability, ExternalProgram};
 use crate::inventory::daemon::MooseFsDaemon;
 use crate::inventory::model::{Cluster, DaemonSettings, NodeRole};
-use crate::protocol::ReleaseVersion;
 use crate::step::{ClusterState, facts_of};
 
 /// The settings that were added after 3.0.97, each with the first version that reads it.

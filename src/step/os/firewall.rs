@@ -12,6 +12,7 @@ use std::net::Ipv4Addr;
 use std::ops::RangeInclusive;
 
 use indexmap::IndexSet;
+use remote::shell;
 
 use crate::fact::firewall::{FirewallBackend, FirewallFacts};
 use crate::fact::ha_agent::master_client_port;
@@ -20,7 +21,6 @@ use crate::inventory::layout::moosefs as moosefs_layout;
 use crate::inventory::layout::{NFTABLES_CONF, NFTABLES_CONF_EL};
 use crate::inventory::model::{Cluster, Node, NodeRole};
 use crate::inventory::rule::parse_network_range;
-use crate::remote::shell;
 use crate::step::config::managed_block;
 use crate::step::{ActionKind, HostAction, StepDefinition, StepOutcome, StepRefusal, StepView};
 

@@ -7,13 +7,12 @@ mod sync;
 mod tests;
 mod volume;
 
-pub use convert::is_conversion_due;
-pub use sync::{wait_until_in_sync, wait_until_standby_synced};
-pub use volume::{MISSING_DISK_REMEDY, is_newest_disk_missing, may_have_data};
-
 use std::collections::{BTreeMap, BTreeSet};
 
+pub use convert::is_conversion_due;
 use serde_json::{Value, json};
+pub use sync::{wait_until_in_sync, wait_until_standby_synced};
+pub use volume::{MISSING_DISK_REMEDY, is_newest_disk_missing, may_have_data};
 
 use crate::fact::HostFacts;
 use crate::fact::drbd_versions::{self, INCOMPATIBILITY_REMEDY};

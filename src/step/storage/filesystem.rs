@@ -3,6 +3,8 @@
 
 use std::time::Duration;
 
+use moosefs::metadata::sha256_hex;
+
 use crate::fact::block::DeviceScan;
 use crate::fact::file::FileFact;
 use crate::fact::mount::BOUNDED_FUNCTION;
@@ -10,7 +12,6 @@ use crate::fact::{HostFacts, ha_agent};
 use crate::inventory::layout::high_availability::HA_CONF;
 use crate::inventory::layout::storage::{FSTAB, find_volume_collision};
 use crate::inventory::model::{ChunkDisk, DiskLayout, MasterStorage, Node};
-use crate::metadata::sha256_hex;
 use crate::step::config::file::assigned_value;
 use crate::step::config::fstab::{self, FstabBlock, FstabEntry};
 use crate::step::storage::disk::{FormatCheck, UNSTABLE_NAMES_HINT};

@@ -1,12 +1,14 @@
 //! Tests of downloading metadata from captured directories, including rotations during the copy.
 
-use super::*;
-use crate::archive::testing::{empty_store, sorted_file_names};
-use crate::remote::local::LocalTransport;
-use crate::remote::{CommandOutput, RemoteError, TunnelStream};
 use std::fs;
 use std::path::PathBuf;
+
+use remote::local::LocalTransport;
+use remote::{CommandOutput, RemoteError, TunnelStream};
 use tempfile::TempDir;
+
+use super::*;
+use crate::archive::testing::{empty_store, sorted_file_names};
 
 const ID: u64 = 0x6b02_c020_d883_eb1c;
 
@@ -132,7 +134,7 @@ impl Transport for HookedTransport<'_> {
     fn run(&mut self, request: &CommandRequest) -> Result<CommandOutput, RemoteError> {
         self.0.run(request)
     }
-    fn stream(&mut self, request: &CommandRequest, take: crate::remote::OutputSink) -> Result<crate::remote::StreamOutcome, RemoteError> {
+    fn stream(&mut self, request: &CommandRequest, take: remote::OutputSink) -> Result<remote::StreamOutcome, RemoteError> {
         self.0.stream(request, take)
     }
     fn start_held_command(&mut self, request: &CommandRequest) -> Result<String, RemoteError> {

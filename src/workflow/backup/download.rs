@@ -10,11 +10,12 @@ use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
+use moosefs::metadata::{self, ChangelogTail, FileSummary, MetadataDirectory, MetadataDirectoryEntry, MetadataFileKind, RestoreCandidate};
+use remote::{CommandRequest, Transport, shell, transfer};
+
 use crate::archive::{self, BackupStore, PartialBackup};
 use crate::engine::program;
 use crate::fact::metadata_dir;
-use crate::metadata::{self, ChangelogTail, FileSummary, MetadataDirectory, MetadataDirectoryEntry, MetadataFileKind, RestoreCandidate};
-use crate::remote::{CommandRequest, Transport, shell, transfer};
 
 /// Maximum number of attempts if the copy has a gap or is behind the master.
 const MAX_ATTEMPTS: usize = 4;

@@ -5,14 +5,15 @@ use std::net::Ipv4Addr;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use moosefs::metadata::{self, MetadataDirectory};
+use moosefs::protocol::MasterReport;
+use remote::CommandRequest;
+
 use super::download::{self, DownloadSpec};
 use crate::archive::BackupSourceRole;
 use crate::error::{Error, Result, quote_if_needed};
 use crate::inventory::layout::moosefs as moosefs_layout;
 use crate::inventory::model::{Cluster, Node, NodeRole};
-use crate::metadata::{self, MetadataDirectory};
-use crate::protocol::MasterReport;
-use crate::remote::CommandRequest;
 use crate::step::facts_of;
 use crate::workflow::daemons::query_master;
 use crate::workflow::operation::Operation;

@@ -38,7 +38,7 @@ impl Operation<'_> {
             time: timestamp_now(),
             operator: operator_identity(),
             cluster: self.cluster.name.clone(),
-            command: self.masker.mask(&crate::remote::shell::shell_join(&command)),
+            command: self.masker.mask(&remote::shell::shell_join(&command)),
             version: env!("CARGO_PKG_VERSION").to_owned(),
         };
         (self.start_journaled, self.changed) = (true, true);

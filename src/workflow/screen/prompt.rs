@@ -2,7 +2,7 @@
 
 use std::sync::{Mutex, PoisonError};
 
-use crate::remote::ssh::{SecretPrompt, TerminalPrompt};
+use remote::ssh::{SecretPrompt, TerminalPrompt};
 
 /// A passphrase prompt that uses the terminal until it is closed, and declines all requests afterwards.
 #[derive(Default)]

@@ -6,6 +6,8 @@ use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use remote::CommandRequest;
+
 use super::verify::{SwitchoverStatus, await_switchover_result};
 use super::{SwitchoverDirection, gap_probe, plan_switchover, timings};
 use crate::engine::event::{EngineEvent, EngineEventKind};
@@ -19,7 +21,6 @@ use crate::inventory::layout::high_availability::HA_SCRIPT;
 use crate::inventory::model::{Cluster, Node, NodeRole};
 use crate::playbook::Playbook;
 use crate::playbook::plan::ClusterPlan;
-use crate::remote::CommandRequest;
 use crate::step::{self, ClusterState};
 use crate::workflow::observe::{ClusterSnapshot, take_snapshot};
 use crate::workflow::operation::Operation;

@@ -4,9 +4,10 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use remote::{CommandRequest, Connector};
+
 use crate::engine::fleet::ssh_target;
 use crate::inventory::model::Node;
-use crate::remote::{CommandRequest, Connector};
 
 /// Polls the master for some seconds, and prints `UPTIME 1` for each response and `UPTIME 0` for each attempt without one within a second.
 /// It needs bash for `/dev/tcp`.

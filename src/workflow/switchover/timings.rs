@@ -3,14 +3,15 @@
 
 use std::time::{Duration, Instant};
 
+use moosefs::metadata::estimate_load_ms;
+use moosefs::protocol::MasterReport;
+use remote::{CommandRequest, LogDetail};
+
 use super::SwitchoverDirection;
 use crate::engine::fleet::Fleet;
 use crate::fact::journal::{SwitchoverPhase, SwitchoverTimings};
 use crate::health::ClusterReport;
 use crate::inventory::layout::high_availability::HA_SCRIPT;
-use crate::metadata::estimate_load_ms;
-use crate::protocol::MasterReport;
-use crate::remote::{CommandRequest, LogDetail};
 use crate::report::format;
 
 /// Fetches the timelines of both masters and merges them, with times relative to `requested_at`, when the switchover was requested. A

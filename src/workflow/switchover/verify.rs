@@ -192,9 +192,10 @@ fn rollback_reason(results: &HostResults) -> String {
 
 #[cfg(test)]
 mod tests {
+    use remote::fake::FakeConnector;
+
     use super::*;
     use crate::health::testing::healthy_report;
-    use crate::remote::fake::FakeConnector;
     use crate::step::testing::StepFixture;
     use crate::workflow::testing::fake_operation;
 

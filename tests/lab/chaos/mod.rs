@@ -24,9 +24,9 @@ use std::time::{Duration, Instant};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
+use runner::{ChaosRunner, FaultOutcome, FaultScenario};
 
 use crate::harness::LabWorld;
-use runner::{ChaosRunner, FaultOutcome, FaultScenario};
 
 /// The most important faults, which run under one shared client load. The others take hours.
 const KEY_FAULTS: [&str; 8] = [

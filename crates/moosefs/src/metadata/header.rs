@@ -100,8 +100,9 @@ impl MetadataSummary {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use std::io::Cursor;
+
+    use super::*;
 
     /// Builds a metadata file of version 125 and id 7 with the given signature and last bytes, and reads it.
     fn read_saved_metadata(format: &[u8], tail: &[u8]) -> MetadataSummary {

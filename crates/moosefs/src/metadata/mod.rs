@@ -15,14 +15,13 @@ mod line;
 use std::fmt;
 use std::io::{self, Read};
 
-use serde::Serialize;
-use sha2::{Digest, Sha256};
-
 pub use changelog::{BlockChecksum, ChangeStamp, ChangelogReader, ChangelogSummary, ChangelogTail, hash_change_range};
 pub use directory::{FileSummary, MetadataDirectory, MetadataDirectoryEntry, RestoreCandidate, best_restore_source};
 pub use file_kind::MetadataFileKind;
 pub use header::{MetadataHeader, MetadataSummary};
 pub use line::{ChangelogLine, MAX_LINE_LENGTH};
+use serde::Serialize;
+use sha2::{Digest, Sha256};
 
 /// Estimates the milliseconds that mfsmaster needs to load metadata with this many inodes, at two per thousand inodes.
 pub const fn estimate_load_ms(inodes: u64) -> u64 {

@@ -18,20 +18,19 @@ mod tree;
 use std::io::{self, BufReader, Read, Write};
 use std::time::{Duration, Instant};
 
-use md5::{Digest, Md5};
-
-use super::sessions::ExportAccessOptions;
-use super::wire::PayloadReader;
-use super::{MasterClient, MasterReport, ProtocolError, ProtocolStream, ReleaseVersion, SessionRights, frame, version};
-
-pub use super::QuotaState;
 pub use chunks::{CHUNK_SIZE, ChunkCopies, ChunkCopy, CopyHistogram, CopyState, RepairCounts, WRITE_QUOTA_RESERVE};
+use md5::{Digest, Md5};
 pub use settings::{
     EATTR_NAMES, NewStorageClass, PROTECTION_EATTRS, QuotaLimits, SNAPSHOT_EATTR, SetMode, SetOutcome, SettingCount, StoragePolicy,
 };
 pub use status::MasterStatus;
 pub use trash::{TrashEntry, TrashFile};
 pub use tree::{DirStats, DirectoryEntry, Inode, InodeAttributes, InodeKind, MAX_NAME_LENGTH, MAX_TRASH_PATH_LENGTH, ROOT_INODE};
+
+pub use super::QuotaState;
+use super::sessions::ExportAccessOptions;
+use super::wire::PayloadReader;
+use super::{MasterClient, MasterReport, ProtocolError, ProtocolStream, ReleaseVersion, SessionRights, frame, version};
 
 const REGISTER: SessionMessage = SessionMessage { name: "FUSE_REGISTER", command: 400 };
 /// The fixed string that starts every registration request.

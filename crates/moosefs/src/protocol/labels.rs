@@ -9,14 +9,13 @@ mod fit;
 
 use std::fmt;
 
+use expression::{ENCODED_EXPRESSION_LENGTH, LabelExpression};
+pub use expression::{LabelExpressionError, LabelWord};
+pub use fit::{LabelMode, PlacementFit};
 use serde::Serialize;
 
 use super::ProtocolError;
 use super::wire::PayloadReader;
-use expression::{ENCODED_EXPRESSION_LENGTH, LabelExpression};
-
-pub use expression::{LabelExpressionError, LabelWord};
-pub use fit::{LabelMode, PlacementFit};
 
 /// The number of alternative label groups that 3.x stores for each copy.
 const LABEL_GROUPS_PER_COPY: usize = 4;

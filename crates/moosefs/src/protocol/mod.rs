@@ -38,8 +38,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Write};
 use std::time::Duration;
 
-use serde::Serialize;
-
 pub use activity::{MasterActivity, OperationCounters};
 pub use chunkserver_command::{ChunkserverCommand, ChunkserverCommandStatus};
 pub use chunkservers::{ChunkserverInfo, ChunkserverLoad, DiskRemovalState, MaintenanceMode};
@@ -54,6 +52,7 @@ pub use metaloggers::MetaloggerInfo;
 pub use missing::{MissingChunk, MissingChunks};
 pub use quotas::{DirectoryQuota, QuotaState, QuotaUsage};
 pub use resolve::InodeLocation;
+use serde::Serialize;
 pub use sessions::{ClientSession, ExportAccessOptions};
 pub use version::ReleaseVersion;
 

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use takeover::{
+use failover_core::{
     CoreAction, CoreEvent, DrbdDiskState, DrbdLinkState, DrbdRole, FailoverCore, FailoverStep, HealthProblem, Millis, NodeObservation,
     PersistentState, RebootCause, RequestedRole, RuntimeState, WitnessReply, WitnessVerb,
 };

@@ -6,7 +6,7 @@
 //! The marker `switchover` stays until the requester has seen the end (`unyield`), so that a second requester can see it, or until this
 //! node is active again.
 
-use takeover::DrbdDiskState;
+use failover_core::DrbdDiskState;
 
 use super::report::non_empty_or;
 use super::{CommandArguments, CommandResult, pause, refuse_command, to_single_line, uptime_seconds, write_run_file};

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use takeover::{DrbdRole, Millis};
+use failover_core::{DrbdRole, Millis};
 
 use super::local_state::{LocalServiceState, is_stopped_on_purpose};
 use super::report::non_empty_or;

@@ -2,7 +2,7 @@
 //! [`HaAgent::run_core`].
 
 use agent_status::code_line;
-use takeover::{CoreAction, CoreEvent, StatusEvent, WitnessVerb};
+use failover_core::{CoreAction, CoreEvent, StatusEvent, WitnessVerb};
 
 use super::step_runner::REPAIR_RESTART_REASON;
 use super::{AgentMode, HaAgent};
@@ -65,7 +65,7 @@ impl HaAgent {
     fn note_requested_master_stop(&mut self, event: CoreEvent) {
         let now = uptime_ms();
         if event == CoreEvent::Tick && !self.observed.master_running && self.files.active_timer("stopping", now / 1000).is_some() {
-            self.core.handle_event(now, &self.observed, CoreEvent::Notified(takeover::Notification::MasterStopped), &mut Vec::new());
+            self.core.handle_event(now, &self.observed, CoreEvent::Notified(failover_core::Notification::MasterStopped), &mut Vec::new());
         }
     }
 

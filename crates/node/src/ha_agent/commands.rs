@@ -6,7 +6,7 @@ use std::process::{Command, ExitCode};
 use std::thread;
 use std::time::Duration;
 
-use takeover::RequestedRole;
+use failover_core::RequestedRole;
 
 use super::control_socket::{self, ControlRequest, ControlRequestError, ControlResponse};
 use super::startup;

@@ -21,9 +21,11 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, Sender};
 use std::time::Duration;
 
-use takeover::{CoreEvent, FailoverCore, FailoverStep, HealthProblem, Millis, NodeObservation, OperatorCommand, RequestedRole, WitnessSet};
-
 pub use commands::run_agent_command;
+use control_socket::ControlRequest;
+use failover_core::{
+    CoreEvent, FailoverCore, FailoverStep, HealthProblem, Millis, NodeObservation, OperatorCommand, RequestedRole, WitnessSet,
+};
 
 use crate::machine::drbd::DrbdResourceState;
 use crate::machine::{LocalMachine, uptime_ms};
@@ -34,7 +36,6 @@ use crate::steps::StepError;
 use crate::tick::TickContext;
 use crate::witness_client::TokenRegistry;
 use crate::{files, readers};
-use control_socket::ControlRequest;
 
 const TICK_INTERVAL_MS: Millis = 1_000;
 /// How often DRBD's state is polled while its event stream is not running.

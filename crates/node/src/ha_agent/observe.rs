@@ -3,7 +3,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use takeover::{CoreEvent, DrbdDiskState, DrbdLinkState, Millis, RequestedRole};
+use failover_core::{CoreEvent, DrbdDiskState, DrbdLinkState, Millis, RequestedRole};
 
 use super::{AgentMode, HaAgent};
 use crate::machine::liveness::LivenessMonitor;

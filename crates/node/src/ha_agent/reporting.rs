@@ -1,7 +1,7 @@
 //! What the core says, in the words of the journal, of faults and of alerts. Released versions of mfsctl and of this program still interpret some of them.
 
 use agent_status::{FaultKind, UnhealthyReason};
-use takeover::{DrbdDiskState, DrbdRole, FaultCause, HealthProblem, RequestedRole, StatusEvent};
+use failover_core::{DrbdDiskState, DrbdRole, FaultCause, HealthProblem, RequestedRole, StatusEvent};
 
 use super::HaAgent;
 use crate::alert::{AlertSeverity, raise_alert};

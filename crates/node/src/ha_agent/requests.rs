@@ -3,7 +3,7 @@
 
 use std::os::unix::net::UnixStream;
 
-use takeover::{CoreEvent, DrbdRole, Millis, Notification, OperatorCommand, RequestedRole};
+use failover_core::{CoreEvent, DrbdRole, Millis, Notification, OperatorCommand, RequestedRole};
 
 use super::control_socket::{self, ControlRequest, ControlResponse, FENCE_GRANTED_STATUS};
 use super::{AgentMode, HaAgent};

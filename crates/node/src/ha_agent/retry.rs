@@ -6,7 +6,7 @@ use std::process::Command;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use takeover::{CoreEvent, FailoverStep, Millis, Notification};
+use failover_core::{CoreEvent, FailoverStep, Millis, Notification};
 
 use super::step_runner::StepFn;
 use super::{AgentMessage, HaAgent};

@@ -7,7 +7,7 @@ use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
-use takeover::{CoreEvent, Notification, RebootCause};
+use failover_core::{CoreEvent, Notification, RebootCause};
 
 use super::HaAgent;
 use crate::subprocess::try_spawn_thread;

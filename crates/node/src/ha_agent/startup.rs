@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::sync::mpsc::channel;
 use std::thread::JoinHandle;
 
+use failover_core::{CoreEvent, FailoverCore, Millis, PersistentState, RuntimeState};
 use rustix::fs::{FlockOperation, flock};
-use takeover::{CoreEvent, FailoverCore, Millis, PersistentState, RuntimeState};
 
 use super::control_socket::{self, ControlRequest, ControlResponse};
 use super::{AgentMessage, AgentMode, HaAgent, witness_queries};
@@ -166,7 +166,7 @@ impl HaAgent {
         if runtime.healthy
             && runtime.last_quorum_check.is_none()
             && !self.observed.is_connected()
-            && (runtime.peer_lost_at.is_some() || runtime.data_state == takeover::LocalDataState::InSync)
+            && (runtime.peer_lost_at.is_some() || runtime.data_state == failover_core::LocalDataState::InSync)
         {
             runtime.last_quorum_check =
                 Some(((runtime.peer_lost_at.unwrap_or_else(uptime_ms) + QUORUM_GRACE_MS).saturating_sub(QUORUM_VALIDITY_MS), true));

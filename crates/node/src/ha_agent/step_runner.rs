@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use takeover::{CoreEvent, FailoverStep, Millis, Notification, OperatorCommand, RequestedRole};
+use failover_core::{CoreEvent, FailoverStep, Millis, Notification, OperatorCommand, RequestedRole};
 
 use super::{AgentMessage, AgentMode, HaAgent};
 use crate::log_message;

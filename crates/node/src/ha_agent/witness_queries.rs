@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use takeover::{CoreAction, CoreEvent, Millis, VoteToken, WitnessReply, WitnessVerb};
+use failover_core::{CoreAction, CoreEvent, Millis, VoteToken, WitnessReply, WitnessVerb};
 
 use super::{AgentMessage, AgentMode, HaAgent};
 use crate::machine::uptime_ms;

@@ -6,7 +6,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use takeover::Millis;
+use failover_core::Millis;
 
 use super::{list_pids, uptime_ms};
 use crate::settings::HaSettings;

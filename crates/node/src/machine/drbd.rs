@@ -1,7 +1,7 @@
 //! Parses the state of the DRBD resource into a [`DrbdResourceState`]: from `/proc/drbd` for DRBD 8, and from `drbdsetup events2` for DRBD
 //! 9.
 
-use takeover::{DrbdDiskState, DrbdLinkState, DrbdRole};
+use failover_core::{DrbdDiskState, DrbdLinkState, DrbdRole};
 
 /// The connection state, roles and disk states of the DRBD resource, in the terms that DRBD 8 prints.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use takeover::Millis;
+use failover_core::Millis;
 
 use crate::machine::{ActivityMonitor, LocalMachine, uptime_ms};
 

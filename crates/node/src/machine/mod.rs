@@ -18,7 +18,7 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
-use takeover::{DrbdRole, Millis, NodeObservation};
+use failover_core::{DrbdRole, Millis, NodeObservation};
 
 pub use self::activity::ActivityMonitor;
 use self::drbd::DrbdResourceState;

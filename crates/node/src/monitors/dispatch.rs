@@ -1,6 +1,6 @@
 //! Calls all monitors of the HA agent, each second and after each event of the core. The main type is [`AgentMonitors`].
 
-use takeover::{CoreAction, CoreEvent, FailoverCore, Millis, WitnessSet, WitnessVerb};
+use failover_core::{CoreAction, CoreEvent, FailoverCore, Millis, WitnessSet, WitnessVerb};
 
 use super::drbd_resource::DrbdResourceMonitor;
 use super::election::ElectionMonitor;

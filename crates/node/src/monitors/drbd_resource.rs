@@ -14,8 +14,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use failover_core::FailoverStep;
 use jiff::civil::DateTime;
-use takeover::FailoverStep;
 
 use crate::settings::HaSettings;
 use crate::steps::run_standalone_step;

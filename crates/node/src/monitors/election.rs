@@ -7,7 +7,7 @@
 use std::process::Command;
 use std::time::Duration;
 
-use takeover::RequestedRole;
+use failover_core::RequestedRole;
 
 use crate::log_message;
 use crate::subprocess::run_with_timeout;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use takeover::{VoteTally, WitnessMask, WitnessReply, WitnessSet, WitnessVerb};
+use failover_core::{VoteTally, WitnessMask, WitnessReply, WitnessSet, WitnessVerb};
 
 use crate::alert::{AlertSeverity, raise_alert};
 use crate::log_message;

@@ -27,9 +27,8 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::str::FromStr;
 
-use rustix::fs::Mode;
-
 use disk::with_work_directory_lock;
+use rustix::fs::Mode;
 use system::SystemTools;
 
 /// The result of a `metadata` command. The error is a sentence for the operator.

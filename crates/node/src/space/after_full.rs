@@ -7,8 +7,8 @@ use std::fs;
 use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::time::Duration;
 
+use failover_core::RequestedRole;
 use moosefs::protocol::MasterClient;
-use takeover::RequestedRole;
 
 use super::capacity::{SpaceThresholds, VolumeSpace, largest_metadata_file_mib};
 use crate::alert::{AlertSeverity, raise_alert};

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use takeover::WitnessVerb;
+use failover_core::WitnessVerb;
 
 use crate::alert::{AlertSeverity, raise_alert};
 use crate::machine::{LocalMachine, config, find_mount_source, uptime_ms};

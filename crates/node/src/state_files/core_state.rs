@@ -2,7 +2,7 @@
 //! The entry points are [`StateFiles::load_core_state`], [`StateFiles::save_persistent_state`] and [`StateFiles::save_runtime_state`].
 
 use agent_status::{FaultKind, code_line};
-use takeover::{FailoverCore, FaultCategory, LocalDataState, Millis, PersistentState, RuntimeState};
+use failover_core::{FailoverCore, FaultCategory, LocalDataState, Millis, PersistentState, RuntimeState};
 
 use super::StateFiles;
 use super::codes::FAULT_CODES;

@@ -9,15 +9,14 @@ mod core_state;
 mod persistent_writer;
 mod run_directory;
 
-use takeover::{Millis, RequestedRole, RuntimeState};
-
+use cache::StateFileCache;
+use failover_core::{Millis, RequestedRole, RuntimeState};
+use persistent_writer::{PersistentStateWriter, StateDirectories};
 pub use run_directory::{prepare_run_directory, process_start_stamp, read_requested_role_name, wake_agent};
 
 use crate::alert::{AlertSeverity, raise_alert};
 use crate::log_message;
 use crate::settings::HaSettings;
-use cache::StateFileCache;
-use persistent_writer::{PersistentStateWriter, StateDirectories};
 
 /// The state files that survive a reboot. While the disk does not accept one, it is kept under `run` instead.
 const PERSISTENT_STATE_FILES: [&str; 5] = ["older", "newest", "unsure", "forced", "holding"];

@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 use std::thread;
 use std::time::Duration;
 
-use takeover::{DrbdRole, Millis};
+use failover_core::{DrbdRole, Millis};
 
 use super::deadline::ProgressDeadline;
 use super::{RoleChangeDirection, STOP_COUNT};

@@ -6,7 +6,7 @@ use std::io::Write;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use takeover::FailoverStep;
+use failover_core::FailoverStep;
 
 use super::context::{StepContext, poll_until};
 use super::lock::{ROLE_LOCK_FILE, StepLock};

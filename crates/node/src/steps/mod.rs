@@ -22,9 +22,10 @@ mod volume;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use takeover::{FailoverStep, Millis};
-
+use context::StepContext;
 pub use error::StepError;
+use failover_core::{FailoverStep, Millis};
+use lock::StepLock;
 pub use lock::is_manual_step_running;
 pub use manual::run_step_command;
 
@@ -32,8 +33,6 @@ use crate::alert::{AlertSeverity, raise_alert};
 use crate::machine::uptime_ms;
 use crate::settings::HaSettings;
 use crate::{log_message, subprocess};
-use context::StepContext;
-use lock::StepLock;
 
 /// The number of stops of mfsmaster that the HA agent has begun. A start that began before the latest stop is cancelled.
 static STOP_COUNT: AtomicU64 = AtomicU64::new(0);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::mpsc::channel;
 use std::time::Duration;
 
-use takeover::{DrbdDiskState, DrbdRole, WitnessMask, WitnessReply, WitnessVerb};
+use failover_core::{DrbdDiskState, DrbdRole, WitnessMask, WitnessReply, WitnessVerb};
 
 use super::context::{StepContext, UptimeStopwatch, redact_shared_secret, run_with_timeout, sleep_before_retry};
 use super::{StepError, blocking_processes, volume};

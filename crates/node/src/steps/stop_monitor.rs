@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::mpsc::{Receiver, TryRecvError, channel};
 use std::time::{Duration, SystemTime};
 
-use takeover::Millis;
+use failover_core::Millis;
 
 use super::context::{StepContext, UptimeStopwatch};
 use super::deadline::record_progress;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use takeover::RequestedRole;
+use failover_core::RequestedRole;
 
 use super::context::{StepContext, poll_until, run_with_timeout};
 use crate::neighbours::{self, LocalAddress};

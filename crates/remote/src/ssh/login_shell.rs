@@ -152,8 +152,9 @@ pub(super) fn script_with_arguments(wrapper: &str, argv: &[&str]) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use std::process::Command;
+
+    use super::*;
 
     /// Feeds `pieces` to a new reader, and returns the command's own output and the reader.
     fn feed_pieces(markers: &OutputMarkers, pieces: &[&[u8]]) -> (Vec<u8>, OutputReader) {

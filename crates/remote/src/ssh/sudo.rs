@@ -121,8 +121,9 @@ impl RootAccess {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use std::process::{Command, Stdio};
+
+    use super::*;
 
     #[test]
     fn password_is_never_an_argument() {

@@ -4,14 +4,15 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
+use moosefs::protocol::MasterReport;
+use remote::RemoteError;
+
 use super::NodeRemoval;
 use crate::context::CommandContext;
 use crate::error::{Error, ErrorKind, Result};
 use crate::health::MasterQueryResult;
 use crate::health::preflight::removal::DrainProgress;
 use crate::inventory::model::NodeRole;
-use crate::protocol::MasterReport;
-use crate::remote::RemoteError;
 use crate::report::format;
 use crate::step;
 use crate::step::moosefs::departure::{self, DepartureStage};
@@ -186,12 +187,13 @@ fn format_drain_progress(remaining: u64, total: u64, elapsed: Duration) -> Strin
 
 #[cfg(test)]
 mod tests {
+    use moosefs::protocol::ChunkLoop;
+    use remote::fake::FakeConnector;
+
     use super::super::tests::removal_of;
     use super::*;
     use crate::health::testing::healthy_report;
     use crate::inventory::layout::moosefs::LEAVING_FILE;
-    use crate::protocol::ChunkLoop;
-    use crate::remote::fake::FakeConnector;
     use crate::step::ClusterState;
     use crate::step::testing::StepFixture;
     use crate::workflow::testing::fake_operation;
@@ -224,7 +226,7 @@ mod tests {
             node: "node3".to_owned(),
             user: "ann".to_owned(),
             tried: "agent (does not answer)".to_owned(),
-            cause: crate::remote::AuthFailure::CredentialsRejected,
+            cause: remote::AuthFailure::CredentialsRejected,
             is_jump_host: false,
         };
         fake.host("node3").set_down(Some(refusal));

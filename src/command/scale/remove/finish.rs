@@ -3,11 +3,12 @@
 
 use std::time::Duration;
 
+use moosefs::protocol::{ChunkserverCommand, ChunkserverCommandStatus};
+
 use super::NodeRemoval;
 use crate::error::{Error, Result};
 use crate::health::preflight::{CheckName, CheckResult, removal};
 use crate::inventory::model::{Node, NodeRole};
-use crate::protocol::{ChunkserverCommand, ChunkserverCommandStatus};
 use crate::report;
 use crate::step;
 use crate::workflow::change::{ensure_preflight_passed, print_preflight_results};

@@ -10,11 +10,12 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use remote::Connector;
+use remote::semaphore::Semaphore;
+
 use crate::engine::fleet::{ConnectionSlot, strip_node_prefix};
 use crate::health::{MasterReply, NodeView};
 use crate::inventory::model::{Cluster, Node, NodeRole};
-use crate::remote::Connector;
-use crate::remote::semaphore::Semaphore;
 use crate::report::watch::{DashboardMessage, NodePollResult};
 use crate::survey;
 use crate::workflow::daemons::query_master;
@@ -210,9 +211,10 @@ mod tests {
     use std::collections::BTreeMap;
     use std::sync::mpsc::{self, Receiver};
 
+    use remote::local::LocalTransport;
+    use remote::{ConnectionTarget, RemoteError, Transport};
+
     use super::*;
-    use crate::remote::local::LocalTransport;
-    use crate::remote::{ConnectionTarget, RemoteError, Transport};
 
     /// A connector that maps every node to this machine, except that node4 hangs, node5 refuses the connection, and node6 panics.
     struct LocalTestConnector;

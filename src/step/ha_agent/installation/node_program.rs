@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use crate::inventory::layout::high_availability::HA_PROGRAM;
-use crate::metadata::sha256_hex;
-use crate::step::moosefs::daemon::script_command;
-use crate::step::{HostAction, StepRefusal, StepView};
+use moosefs::metadata::sha256_hex;
 
 pub use crate::fact::node_program::{VERSION, embedded_binary};
+use crate::inventory::layout::high_availability::HA_PROGRAM;
+use crate::step::moosefs::daemon::script_command;
+use crate::step::{HostAction, StepRefusal, StepView};
 
 /// Installs standard input as the program `$1`, after checking that its checksum is `$2` and that it runs and reports the version `$3`.
 const INSTALL_SCRIPT: &str = concat!(

@@ -1,11 +1,12 @@
 //! Ensures that the active master serves at the virtual IP with the configuration that is on its disk. The entry point is
 //! [`plan_master_serving`].
 
+use moosefs::metadata::estimate_restart_seconds;
+
 use crate::fact::{capability, ha_agent};
 use crate::inventory::layout::PENDING_DIR;
 use crate::inventory::layout::high_availability as ha_layout;
 use crate::inventory::layout::moosefs::{EXPORTS_CFG, port_for_chunkservers};
-use crate::metadata::estimate_restart_seconds;
 use crate::step::ha_agent::{MASTER_RESTART_TIMEOUT, refuse_unrequested_upgrade, wait_until_any_master_serves};
 use crate::step::moosefs::daemon::script_command;
 use crate::step::{HostAction, StepOutcome, StepRefusal, StepView};

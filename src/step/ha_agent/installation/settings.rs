@@ -6,6 +6,7 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use ipnet::Ipv4Net;
+use remote::shell::shell_quote;
 use serde_json::json;
 
 use super::voters::voting_witnesses;
@@ -15,7 +16,6 @@ use crate::fact::drbd_status::DrbdResource;
 use crate::fact::ha_agent::master_client_port;
 use crate::inventory::layout::high_availability as ha_layout;
 use crate::inventory::model::{Cluster, Node, NodeRole};
-use crate::remote::shell::shell_quote;
 use crate::step::config::file::{ManagedFile, assigned_value};
 use crate::step::config::template;
 use crate::step::{self, StepRefusal, StepView};

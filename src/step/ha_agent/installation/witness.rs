@@ -1,5 +1,6 @@
 //! Installs or removes the vote service of a witness, a socket unit that starts the node program. The entry point is [`plan_witness`].
 
+use remote::shell::shell_quote;
 use serde_json::json;
 
 use super::voters::voting_witnesses;
@@ -9,7 +10,6 @@ use crate::fact::file::FileFact;
 use crate::inventory::layout::high_availability as ha_layout;
 use crate::inventory::model::NodeRole;
 use crate::inventory::secret::Secret;
-use crate::remote::shell::shell_quote;
 use crate::step::config::file::{self, ManagedFile};
 use crate::step::config::template;
 use crate::step::moosefs::{daemon, departure};

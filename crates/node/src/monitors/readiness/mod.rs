@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use agent_status::{VolumeProblem, code_line};
-use takeover::{DrbdRole, RequestedRole};
+use failover_core::{DrbdRole, RequestedRole};
 
 use self::arp_owners::{has_at_most_one_owner, list_owners_with_arping};
 use self::query_cache::QueryCache;

@@ -8,7 +8,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::sync::Mutex;
 
-use takeover::Millis;
+use failover_core::Millis;
 
 use crate::machine::uptime_ms;
 

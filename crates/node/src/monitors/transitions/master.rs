@@ -4,7 +4,7 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
-use takeover::{Millis, RequestedRole};
+use failover_core::{Millis, RequestedRole};
 
 use crate::alert::{AlertSeverity, raise_alert};
 use crate::machine::{MASTER_UNIT, uptime_ms};

@@ -4,7 +4,7 @@
 mod master;
 mod replication;
 
-use takeover::{DrbdRole, FailoverCore, HealthProblem, Millis, RequestedRole};
+use failover_core::{DrbdRole, FailoverCore, HealthProblem, Millis, RequestedRole};
 
 pub use self::master::{MasterFailureReporter, record_master_exit};
 pub use self::replication::ReplicationReporter;

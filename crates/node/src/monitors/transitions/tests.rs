@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use takeover::NodeObservation;
+use failover_core::NodeObservation;
 
 use super::*;
 use crate::machine::drbd::parse_drbd8_state;
