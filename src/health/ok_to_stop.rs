@@ -147,5 +147,223 @@ fn worst_safety(results: &[CheckResult]) -> StopSafety {
 }
 
 #[cfg(test)]
-#[path = "ok_to_stop/tests.rs"]
-mod tests;
+mod tests {
+    //! Tests the decision whether nodes or services may stop.
+
+    use moosefs::protocol::{DiskRemovalState, MaintenanceMode, ReleaseVersion};
+
+    use super::*;
+    use crate::fact::maintenance::MaintenanceExpiry;
+    use crate::health::testing::healthy_report;
+    use crate::inventory::layout::high_availability::WITNESS_SOCKET;
+    use crate::step::testing;
+
+    fn name_set(nodes: &[&str]) -> BTreeSet<String> {
+        nodes.iter().map(|n| (*n).to_owned()).collect()
+    }
+
+    /// Returns the reference cluster with `chunks` given as (goal, copies present, count), and with that many `copies` on each chunkserver.
+    fn report_with_chunks(chunks: &[(usize, usize, u32)], copies: [u32; 3]) -> ClusterReport {
+        let mut report = healthy_report();
+        let master_report = report.master_report_mut();
+        for (goal, present, count) in chunks {
+            master_report.chunks.table[*goal][*present] = *count;
+        }
+        master_report.chunks.all.single_copy = u64::from(master_report.chunks.table[1][1]);
+        for (server, copies) in master_report.chunkservers.iter_mut().zip(copies) {
+            server.chunks = copies;
+        }
+        for session in &mut master_report.sessions {
+            session.open_files = 0;
+        }
+        report
+    }
+
+    fn assess_machines(report: &ClusterReport, nodes: &[&str]) -> StopAssessment {
+        assess_stop(&testing::reference_cluster(), report, &StopRequest::machines(&name_set(nodes)))
+    }
+
+    /// Assesses the stop of one service on these nodes.
+    fn assess_service(report: &ClusterReport, nodes: &[&str], role: NodeRole) -> StopAssessment {
+        assess_stop(&testing::reference_cluster(), report, &StopRequest::services(&name_set(nodes), [role]))
+    }
+
+    fn failed_check_names(assessment: &StopAssessment) -> Vec<&'static str> {
+        assessment.failed_checks().map(|r| r.name.as_str()).collect()
+    }
+
+    #[test]
+    fn one_of_three_chunkservers_with_goal_two_is_safe() {
+        let report = report_with_chunks(&[(2, 2, 30)], [20, 20, 20]);
+        let assessment = assess_machines(&report, &["node3"]);
+        assert_eq!((assessment.safety, failed_check_names(&assessment)), (StopSafety::Safe, vec![]), "{assessment:#?}");
+        let chunks = assessment.impact.chunks.unwrap_or_default();
+        assert_eq!((chunks.missing, chunks.max_endangered, chunks.max_undergoal), (CountBounds::default(), 20, 20));
+        assert_eq!((assessment.impact.chunkservers_left, assessment.impact.replication_held_seconds), (2, Some(1800)));
+        assert_eq!(assessment.impact.votes, RemainingVotes { remaining: 2, needed: 2, total: 3 });
+    }
+
+    #[test]
+    fn the_stable_measurement_of_chunks_leaves_out_those_under_goal() {
+        let mut report = report_with_chunks(&[(2, 2, 30)], [20, 20, 20]);
+        report.master_report_mut().chunks.all.undergoal = 9;
+        let assessment = assess_machines(&report, &["node3"]);
+        let chunks = assessment.failed_checks().find(|reason| reason.name == CheckName::Chunks).unwrap();
+        assert_eq!(chunks.measured, "0 missing, 0 endangered, 9 under goal");
+        assert_eq!(chunks.stable_measurement.as_deref(), Some("0 missing, 0 endangered"));
+    }
+
+    #[test]
+    fn replication_is_not_delayed_before_3_0_75() {
+        let mut report = report_with_chunks(&[(2, 2, 30)], [20, 20, 20]);
+        for (version, held) in [(ReleaseVersion::new(2, 0, 91), None), (ReleaseVersion::new(3, 0, 97), Some(1800))] {
+            report.master_report_mut().version = version;
+            assert_eq!(assess_machines(&report, &["node3"]).impact.replication_held_seconds, held, "{version}");
+        }
+    }
+
+    #[test]
+    fn stopping_two_of_three_loses_chunks_and_quorum() {
+        let assessment = assess_machines(&report_with_chunks(&[(2, 2, 30)], [20, 20, 20]), &["node3", "node4"]);
+        assert_eq!(failed_check_names(&assessment), ["chunks-lost", "witnesses"]);
+        let chunks = assessment.impact.chunks.unwrap_or_default();
+        assert_eq!((chunks.missing.min, chunks.missing.max), (0, 20), "40 copies make 20 chunks of two");
+        let services = assess_service(&report_with_chunks(&[(3, 3, 7)], [7, 7, 7]), &["node3", "node4"], NodeRole::Chunkserver);
+        assert_eq!(failed_check_names(&services), Vec::<&str>::new(), "a service that stops leaves the machine its vote");
+    }
+
+    #[test]
+    fn stop_is_refused_if_server_may_hold_goal_one_chunks() {
+        let report = report_with_chunks(&[(2, 2, 30), (1, 1, 6)], [22, 22, 22]);
+        let assessment = assess_machines(&report, &["node3"]);
+        assert_eq!(failed_check_names(&assessment), ["chunks-lost"]);
+        assert_eq!(assessment.impact.chunks.map(|c| c.single_copy), Some(CountBounds { min: 0, max: 6 }));
+        // 25 copies, of which 20 at most can be copies of the 20 chunks with two
+        let assessment = assess_machines(&report_with_chunks(&[(2, 2, 20), (1, 1, 6)], [25, 11, 10]), &["node3"]);
+        assert_eq!(assessment.impact.chunks.map(|c| c.single_copy), Some(CountBounds { min: 5, max: 6 }));
+        // no copy at all there
+        let assessment = assess_machines(&report_with_chunks(&[(1, 1, 6)], [0, 3, 3]), &["node3"]);
+        assert_eq!(assessment.safety, StopSafety::Safe, "{assessment:#?}");
+    }
+
+    #[test]
+    fn chunk_count_of_just_connected_server_is_not_trusted() {
+        let assessment = assess_machines(&report_with_chunks(&[(1, 1, 6)], [0, 2, 2]), &["node3"]);
+        assert_eq!(assessment.impact.chunks.map(|c| c.single_copy), Some(CountBounds { min: 0, max: 6 }));
+        let mut report = report_with_chunks(&[(2, 2, 3)], [2, 2, 2]);
+        report.master_report_mut().chunks.progress.connecting = true;
+        assert_eq!(assess_machines(&report, &["node3"]).safety, StopSafety::Unknown);
+    }
+
+    #[test]
+    fn chunks_above_and_below_goal_are_counted_correctly() {
+        // one copy too many each: losing one is no loss, losing two is
+        let over = report_with_chunks(&[(2, 3, 10)], [10, 10, 10]);
+        let one = assess_machines(&over, &["node3"]).impact.chunks.unwrap_or_default();
+        assert_eq!((one.missing.max, one.max_endangered, one.max_undergoal), (0, 0, 0));
+        let two = assess_machines(&over, &["node3", "node4"]).impact.chunks.unwrap_or_default();
+        assert_eq!((two.missing.max, two.max_endangered, two.max_undergoal), (0, 10, 10));
+        let mut report = report_with_chunks(&[(2, 1, 4), (2, 2, 6)], [6, 5, 5]);
+        report.master_report_mut().chunks.all.endangered = 4;
+        let assessment = assess_machines(&report, &["node3"]);
+        assert_eq!(failed_check_names(&assessment), ["chunks", "chunks-lost"]);
+        assert_eq!(assessment.impact.chunks.map(|c| (c.missing.max, c.single_copy.max)), Some((4, 0)));
+    }
+
+    #[test]
+    fn stop_is_refused_while_another_chunkserver_is_disconnected_or_draining() {
+        let mut report = report_with_chunks(&[(3, 3, 5)], [5, 5, 5]);
+        report.master_report_mut().chunkservers[1].connected = false;
+        let assessment = assess_machines(&report, &["node3"]);
+        assert!(failed_check_names(&assessment).contains(&"other-chunkservers"), "{assessment:#?}");
+        assert_eq!(assessment.impact.replication_held_seconds, None, "it is away without maintenance");
+        report.master_report_mut().chunkservers[1].maintenance = MaintenanceMode::Temporary(None);
+        assert_eq!(assess_machines(&report, &["node3"]).impact.replication_held_seconds, Some(1800));
+        let mut report = report_with_chunks(&[(3, 3, 5)], [5, 5, 5]);
+        report.master_report_mut().chunkservers[2].removal = DiskRemovalState::InProgress;
+        report.master_report_mut().chunks.regular.undergoal = 2;
+        assert_eq!(failed_check_names(&assess_machines(&report, &["node3"])), ["removal"]);
+        report.master_report_mut().chunks.regular.undergoal = 0;
+        assert_eq!(assess_machines(&report, &["node3"]).safety, StopSafety::Safe, "nobody needs what is left there");
+        let mut report = report_with_chunks(&[(3, 3, 5)], [5, 5, 5]);
+        let mut stranger = report.master_report_mut().chunkservers[0].clone();
+        (stranger.address, stranger.connected) = (std::net::Ipv4Addr::new(10, 9, 9, 9), false);
+        report.master_report_mut().chunkservers.push(stranger);
+        assert_eq!(failed_check_names(&assess_machines(&report, &["node3"])), ["other-chunkservers"]);
+    }
+
+    /// With two chunkservers and goal 2, no copies can be made elsewhere, but the machine must be repairable.
+    #[test]
+    fn node_with_stopped_chunkserver_may_stop() {
+        let mut report = report_with_chunks(&[(2, 1, 30)], [0, 15, 15]);
+        report.master_report_mut().chunkservers[0].connected = false;
+        report.master_report_mut().chunks.all.endangered = 30;
+        assert_eq!(failed_check_names(&assess_machines(&report, &["node3"])), ["chunks"], "it runs, and is on its way back");
+        report.node_mut("node3").chunkserver_running = Some(false);
+        assert_eq!(assess_machines(&report, &["node3"]).safety, StopSafety::Safe);
+        assert!(failed_check_names(&assess_machines(&report, &["node3", "node4"])).contains(&"chunks"));
+        report.master_report_mut().chunks.all.missing = 1;
+        assert_eq!(failed_check_names(&assess_machines(&report, &["node3"])), ["chunks"], "only its disks may have that one");
+    }
+
+    /// Otherwise two operators who both check before their work could take both copies offline.
+    #[test]
+    fn stop_is_refused_while_another_chunkserver_is_in_maintenance() {
+        let mut report = report_with_chunks(&[(2, 2, 30)], [20, 20, 20]);
+        report.master_report_mut().chunkservers[1].maintenance = MaintenanceMode::On;
+        let key = std::net::SocketAddrV4::new(std::net::Ipv4Addr::new(172, 16, 0, 44), 9422);
+        let limit = MaintenanceExpiry { seconds_left: 3000, started_by: "ann@desk".to_owned(), note: "new memory".to_owned() };
+        report.node_mut("node1").maintenance_expiries.insert(key, limit);
+        let assessment = assess_machines(&report, &["node3"]);
+        assert_eq!(failed_check_names(&assessment), ["maintenance"]);
+        assert!(assessment.checks.iter().any(|r| r.measured == "node4 (by ann@desk: new memory; ends in 50 min)"), "{assessment:#?}");
+        assert_eq!(assess_machines(&report, &["node4"]).safety, StopSafety::Safe, "its own is what it is for");
+    }
+
+    #[test]
+    fn active_master_needs_switchover_and_standby_needs_up_to_date_peer() {
+        let report = report_with_chunks(&[], [0, 0, 0]);
+        let assessment = assess_machines(&report, &["node1"]);
+        assert_eq!(failed_check_names(&assessment), ["master"]);
+        assert!(assessment.checks.iter().any(|r| r.fix.contains("failover --to node2")));
+        assert_eq!(assess_machines(&report, &["node2"]).safety, StopSafety::Safe);
+        assert!(failed_check_names(&assess_machines(&report, &["node1", "node2"])).contains(&"master"));
+        let mut syncing = report.clone();
+        syncing.set_drbd_state("node1", "cs:SyncTarget ro:Primary/Secondary ds:Inconsistent/UpToDate C r-----");
+        assert_eq!(failed_check_names(&assess_machines(&syncing, &["node2"])), ["master"]);
+        let mut lost = report.clone();
+        lost.make_unreachable("node1");
+        assert_eq!(assess_machines(&lost, &["node2"]).safety, StopSafety::Unknown);
+        let mut alone = report;
+        alone.make_unreachable("node3");
+        alone.make_unreachable("node4");
+        assert_eq!(failed_check_names(&assess_machines(&alone, &["node2"])), ["witnesses"], "the one that stays would fence itself");
+    }
+
+    #[test]
+    fn a_witness_whose_vote_service_does_not_run_is_no_vote() {
+        let mut report = report_with_chunks(&[(2, 2, 30)], [20, 20, 20]);
+        report.set_unit("node4", WITNESS_SOCKET, "failed");
+        let assessment = assess_machines(&report, &["node3"]);
+        assert_eq!((failed_check_names(&assessment), assessment.impact.votes.remaining), (vec!["witnesses"], 1));
+    }
+
+    #[test]
+    fn last_metalogger_and_open_files_block_a_stop() {
+        let mut report = report_with_chunks(&[], [0, 0, 0]);
+        assert_eq!(failed_check_names(&assess_service(&report, &["node1", "node2"], NodeRole::Metalogger)), ["metaloggers-left"]);
+        let one = assess_service(&report, &["node2"], NodeRole::Metalogger);
+        assert_eq!((one.safety, one.impact.metaloggers_left), (StopSafety::Safe, 1));
+        assert_eq!(assess_machines(&report, &["node6"]).impact.mounts, ["node6:/mnt/mfs"]);
+        report.master_report_mut().sessions[0].open_files = 2;
+        assert_eq!(failed_check_names(&assess_machines(&report, &["node6"])), ["clients"]);
+    }
+
+    #[test]
+    fn silent_master_makes_the_result_unknown() {
+        let mut report = report_with_chunks(&[], [0, 0, 0]);
+        report.master = crate::health::MasterQueryResult::silent("refused");
+        assert_eq!(assess_machines(&report, &["node3"]).safety, StopSafety::Unknown);
+        assert_eq!(assess_machines(&report, &["node6"]).safety, StopSafety::Unknown);
+    }
+}

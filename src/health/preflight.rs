@@ -252,5 +252,388 @@ impl CheckContext<'_> {
 }
 
 #[cfg(test)]
-#[path = "preflight/tests.rs"]
-mod tests;
+mod tests {
+    //! Tests that each preflight check and post-change check passes and fails when it should.
+
+    use moosefs::protocol::MetadataSaveStatus;
+
+    use super::*;
+    use crate::fact::ha_report::{MasterTrialResult, MetadataVolumeSpace, PromotionObstacle, TimedSuspension};
+    use crate::fact::moosefs::MetadataFileStat;
+    use crate::health::testing::{self, saved_header};
+    use crate::inventory::layout::high_availability as ha_layout;
+    use crate::step::testing::StepFixture;
+
+    const ID: u64 = 0x5B0E_11D0_0000_0001;
+
+    /// A snapshot of the healthy reference cluster with node1 active, which each test modifies.
+    struct SwitchoverFixture {
+        world: StepFixture,
+        report: ClusterReport,
+    }
+
+    impl SwitchoverFixture {
+        fn healthy() -> Self {
+            let mut world = StepFixture::new();
+            for node in ["node1", "node2"] {
+                for unit in [ha_layout::KEEPALIVED_UNIT, ha_layout::HA_AGENT_UNIT, ha_layout::HA_UNIT] {
+                    world.set_unit(node, unit, "active", "");
+                }
+                world.facts_mut(node).moosefs.metalogger.headers.insert("metadata_ml.mfs.back".to_owned(), saved_header(ID));
+                world.set_file(node, "/etc/mfs/mfsmaster.cfg", "AUTH_CODE = x\n", 0o640);
+            }
+            let active = world.facts_mut("node1");
+            active.moosefs.data.headers.insert("metadata.mfs.back".to_owned(), saved_header(ID));
+            active
+                .moosefs
+                .data
+                .files
+                .insert("metadata.mfs.back".to_owned(), MetadataFileStat { size: 100 << 20, ..MetadataFileStat::default() });
+            active.system.free.insert("/data/drbd".to_owned(), 300 << 20);
+            Self { world, report: testing::healthy_report() }
+        }
+
+        /// Returns the healthy cluster after a switchover to node2.
+        fn after_switchover() -> Self {
+            let mut fixture = Self::healthy();
+            let [one, two, ..] = &mut fixture.report.nodes[..] else { panic!("two masters") };
+            std::mem::swap(one, two);
+            std::mem::swap(&mut one.name, &mut two.name);
+            std::mem::swap(&mut one.address, &mut two.address);
+            let data = std::mem::take(&mut fixture.world.facts_mut("node1").moosefs.data);
+            fixture.world.facts_mut("node2").moosefs.data = data;
+            fixture
+        }
+
+        fn context(&self) -> CheckContext<'_> {
+            let node = |name: &str| self.world.cluster.node(name).unwrap();
+            CheckContext {
+                cluster: &self.world.cluster,
+                report: &self.report,
+                state: &self.world.state,
+                from: node("node1"),
+                to: node("node2"),
+            }
+        }
+
+        fn preflight_result(&self, name: &str) -> CheckResult {
+            run_preflight_checks(&[name.to_owned().try_into().unwrap()], &self.context()).remove(0)
+        }
+
+        /// Evaluates one post-change check against a cluster that was healthy before.
+        fn post_change_result(&self, name: &str) -> CheckResult {
+            run_post_change_checks(&[name.to_owned().try_into().unwrap()], &SwitchoverFixture::healthy().context(), &self.context())
+                .remove(0)
+        }
+
+        /// Returns the names and messages of the failing preflight checks of a switchover.
+        fn failed_preflight_checks(&self) -> (Vec<&'static str>, String) {
+            let names = crate::playbook::load_embedded_playbook("failover").unwrap().gates;
+            summarize_failures(run_preflight_checks(&names, &self.context()))
+        }
+
+        /// Returns the names and messages of the failing checks after a switchover from a healthy cluster.
+        fn failed_post_change_checks(&self) -> (Vec<&'static str>, String) {
+            let names = crate::playbook::load_embedded_playbook("failover").unwrap().verify;
+            summarize_failures(run_post_change_checks(&names, &SwitchoverFixture::healthy().context(), &self.context()))
+        }
+    }
+
+    /// Returns the names and messages of the failed results, and asserts that each of them is fully described.
+    fn summarize_failures(results: Vec<CheckResult>) -> (Vec<&'static str>, String) {
+        let failed: Vec<CheckResult> = results.into_iter().filter(|a| !a.passed).collect();
+        assert!(failed.iter().all(|a| !a.fix.is_empty() && !a.expected.is_empty() && !a.measured.is_empty()));
+        (failed.iter().map(|a| a.name.as_str()).collect(), failed.iter().map(|a| format!("{}\n", a.measured)).collect())
+    }
+
+    /// The checks that must fail, a part of their messages, and the function that injects the fault.
+    type FailureCase = (&'static [&'static str], &'static str, fn(&mut SwitchoverFixture));
+
+    fn assert_failure_cases(
+        cases: &[FailureCase],
+        start: fn() -> SwitchoverFixture,
+        evaluate: fn(&SwitchoverFixture) -> (Vec<&'static str>, String),
+    ) {
+        for (names, text, inject_fault) in cases {
+            let mut fixture = start();
+            inject_fault(&mut fixture);
+            let (failed, messages) = evaluate(&fixture);
+            assert!(failed == *names && messages.contains(text), "{names:?}, {text:?}: {failed:?}, {messages}");
+        }
+    }
+
+    #[test]
+    fn each_preflight_check_fails_for_its_own_reason() {
+        let cases: &[FailureCase] = &[
+            (&[], "", |_| {}),
+            (&["replication-in-sync"], "SyncSource", |s| {
+                s.report.set_drbd_state("node1", "cs:SyncSource ro:Primary/Secondary ds:UpToDate/Inconsistent C r-----")
+            }),
+            (&["one-active"], "address: node1 and node2", |s| s.report.node_mut("node2").vip_present = Some(true)),
+            (&["one-active"], "Primary: nobody", |s| {
+                s.report.set_drbd_state("node1", "cs:Connected ro:Secondary/Secondary ds:UpToDate/UpToDate C r-----")
+            }),
+            (&["standby-ready"], "neither the peer", |s| {
+                let agent = s.report.agent_mut("node2");
+                (agent.healthy, agent.note) = (false, "neither the peer nor a majority of the witnesses can be reached".to_owned());
+                agent.unhealthy_reason = Some(agent_status::UnhealthyReason::NoQuorum);
+            }),
+            (&["standby-ready"], "node2 could not take over: there is no user mfs", |s| {
+                s.report.agent_mut("node2").obstacles.extend(PromotionObstacle::parse("account there is no user mfs", &Default::default()));
+            }),
+            (&["standby-ready"], "its firewall blocks 9421/tcp, that of node1 does not", |s| s.report.block_client_port("node2")),
+            (&["takeover-runs"], "keepalived.service on node2", |s| {
+                s.world.facts_mut("node2").units.0.remove(ha_layout::KEEPALIVED_UNIT);
+            }),
+            (&["takeover-runs"], "the takeover on node1 is paused for another 90 s (patching)", |s| {
+                s.world.facts_mut("node1").ha_agent.hold =
+                    Some(TimedSuspension { seconds_left: 90, reason: "patching".to_owned(), set_by: String::new() });
+            }),
+            (&["standby-clean"], "metadata.mfs", |s| {
+                s.world.facts_mut("node2").mounts.dir_entries.insert("/data/drbd".to_owned(), vec!["metadata.mfs".to_owned()]);
+            }),
+            (&["same-configuration"], "/etc/mfs/mfsmaster.cfg", |s| {
+                s.world.set_file("node2", "/etc/mfs/mfsmaster.cfg", "AUTH_CODE = y\n", 0o640)
+            }),
+            // The standby was away when `vip` changed.
+            (&["same-configuration"], "/etc/mfs-ha.conf", |s| {
+                s.world.set_file("node1", ha_layout::HA_CONF, "VIP=172.16.0.47\n", 0o600);
+                s.world.set_file("node2", ha_layout::HA_CONF, "VIP=172.16.0.46\n", 0o600);
+            }),
+            (&["configuration-tried"], "node2: mfsmaster would not start: no exports defined !!!", |s| {
+                let refused = vec!["mfsmaster would not start: no exports defined !!!".to_owned()];
+                s.world.facts_mut("node2").ha_agent.trial = Some(MasterTrialResult { skipped_reason: None, rejections: refused });
+            }),
+            (&["volume-space"], "199.0 MiB free", |s| {
+                s.world.facts_mut("node1").system.free.insert("/data/drbd".to_owned(), 199 << 20);
+            }),
+            (&["volume-space"], "the volume is full: 20 of 505 MiB free, no reserve", |s| {
+                s.world.facts_mut("node1").ha_agent.space = MetadataVolumeSpace::parse("full 20 505 0");
+            }),
+            (&["volume-space"], "not known", |s| {
+                s.world.facts_mut("node1").system.free.clear();
+            }),
+            (&["metadata-stored"], "storing failed", |s| s.report.master_report_mut().info.last_save_status = MetadataSaveStatus::Checksum),
+            (&["chunkservers-connected"], "node4", |s| s.report.master_report_mut().chunkservers[1].connected = false),
+            (&["metaloggers-current"], "node2 is not connected", |s| {
+                s.report.master_report_mut().metaloggers.pop();
+            }),
+            (&["metaloggers-current"], "another file system", |s| {
+                s.world.facts_mut("node2").moosefs.metalogger.headers.insert("metadata_ml.mfs.back".to_owned(), saved_header(7));
+            }),
+            (&["metaloggers-current"], "no full copy", |s| s.world.facts_mut("node1").moosefs.metalogger.headers.clear()),
+        ];
+        assert_failure_cases(cases, SwitchoverFixture::healthy, SwitchoverFixture::failed_preflight_checks);
+    }
+
+    /// With hundreds of millions of files, saving takes a quarter of each hour.
+    #[test]
+    fn running_metadata_save_does_not_block_switchover() {
+        let mut fixture = SwitchoverFixture::healthy();
+        let facts = fixture.world.facts_mut("node1");
+        facts.system.free.insert("/data/drbd".to_owned(), 150 << 20);
+        facts
+            .moosefs
+            .data
+            .files
+            .insert("metadata.mfs.back.tmp".to_owned(), MetadataFileStat { size: 60 << 20, ..MetadataFileStat::default() });
+        assert_eq!(fixture.failed_preflight_checks(), (Vec::new(), String::new()));
+        fixture.world.facts_mut("node1").moosefs.data.files.remove("metadata.mfs.back.tmp");
+        let result = fixture.preflight_result("volume-space");
+        assert!(!result.passed && result.fix.contains("/data/drbd/.mfsctl-restore/RUN and /data/drbd/.mfs-ha/TIME"), "{}", result.fix);
+    }
+
+    /// A system update is applied to the standby first and to the other master after a switchover.
+    #[test]
+    fn masters_may_differ_as_long_as_each_can_take_over() {
+        let fixture = |one: [&str; 2], two: [&str; 2]| {
+            let mut fixture = SwitchoverFixture::healthy();
+            for (node, [moosefs, keepalived]) in [("node1", one), ("node2", two)] {
+                fixture.world.install_package(node, "moosefs-master", moosefs);
+                fixture.world.install_package(node, "keepalived", keepalived);
+            }
+            fixture
+        };
+        let (old, patched, four) = (["3.0.117-1", "1:2.2.7-1"], ["3.0.118-1", "1:2.2.7-1+b2"], ["4.57.6-1", "1:2.3.3-1"]);
+        assert_eq!(fixture(old, patched).failed_preflight_checks().0, Vec::<&str>::new());
+        assert_eq!(fixture(patched, old).failed_preflight_checks().0, Vec::<&str>::new());
+        assert_eq!(
+            fixture(old, four).failed_preflight_checks().0,
+            ["same-versions"],
+            "there is no way back: only where a person accepts that"
+        );
+        assert_eq!(fixture(four, old).failed_preflight_checks().0, ["same-versions"]);
+        assert!(
+            target_can_take_over(&fixture(old, four).context()) && !target_can_take_over(&fixture(four, old).context()),
+            "nobody can accept that"
+        );
+        assert!(!target_can_take_over(&SwitchoverFixture::healthy().context()), "without a version nothing is known");
+        let fix = fixture(old, four).preflight_result("same-versions").fix;
+        assert!(
+            fix.starts_with("`mfsctl upgrade masters --to 4.57.6` moves") && fix.contains("node1 too: it cannot read what node2"),
+            "{fix}"
+        );
+        let fix = fixture(four, old).preflight_result("same-versions").fix;
+        assert!(fix.starts_with("`mfsctl upgrade masters --to 4.57.6` upgrades node2 first"), "{fix}");
+    }
+
+    /// A nightly update has replaced the packages on both masters, and the old mfsmaster is still running.
+    #[test]
+    fn irreversible_version_change_must_be_accepted_by_operator() {
+        let mut fixture = SwitchoverFixture::healthy();
+        let mut installed = |one: &str, two: &str| {
+            fixture.world.install_package("node1", "moosefs-master", one);
+            fixture.world.install_package("node2", "moosefs-master", two);
+            fixture.failed_preflight_checks().0
+        };
+        assert_eq!(installed("3.0.118-1", "3.0.118-1"), Vec::<&str>::new());
+        assert_eq!(installed("4.57.6-1", "4.59.2-1"), ["same-versions"]);
+        assert_eq!(installed("4.57.6-1", "4.57.6-1"), ["same-versions"]);
+        assert!(target_can_take_over(&fixture.context()));
+        let restart = check_metadata_format_reversible(&fixture.context(), fixture.context().from);
+        assert!(restart.is_some_and(|result| result.measured == "MooseFS 3.0.117 runs, node1 would start 4.57.6"));
+        // Masters that were built by hand may have run so for years, and could not be upgraded before they are adopted.
+        let adoption = crate::playbook::load_embedded_playbook("adopt").unwrap().gates;
+        assert_eq!(summarize_failures(run_preflight_checks(&adoption, &fixture.context())).0, Vec::<&str>::new());
+        let fix = fixture.preflight_result("same-versions").fix;
+        assert!(fix.starts_with("`mfsctl upgrade masters --to 4.57.6` backs up") && fix.contains("MooseFS 3.0.117 cannot read"), "{fix}");
+        fixture.report.master_report_mut().version = moosefs::protocol::ReleaseVersion::new(4, 57, 6);
+        assert_eq!(fixture.failed_preflight_checks().0, Vec::<&str>::new(), "it runs already");
+    }
+
+    #[test]
+    fn a_master_that_is_a_chunkserver_too_has_disks_of_its_own() {
+        let mut fixture = SwitchoverFixture::healthy();
+        fixture.world.node_mut("node2").roles.insert(crate::inventory::model::NodeRole::Chunkserver);
+        for node in ["node1", "node2"] {
+            fixture.world.set_file(node, "/etc/mfs/mfshdd.cfg", &format!("# mfshdd.cfg of {node}\n/mnt/mfs1\n"), 0o640);
+        }
+        assert_eq!(fixture.failed_preflight_checks(), (Vec::new(), String::new()));
+    }
+
+    #[test]
+    fn a_secret_that_other_resources_have_on_one_master_is_no_difference() {
+        let mut fixture = SwitchoverFixture::healthy();
+        let common = |more: &str| format!("common {{\n    net {{\n        protocol C;\n{more}    }}\n}}\n");
+        fixture.world.set_file(
+            "node1",
+            ha_layout::DRBD_COMMON,
+            &common("        # For others.\n        shared-secret \"theirs\";\n"),
+            0o600,
+        );
+        fixture.world.set_file("node2", ha_layout::DRBD_COMMON, &common(""), 0o644);
+        assert_eq!(fixture.failed_preflight_checks(), (Vec::new(), String::new()));
+        fixture.world.set_file("node2", ha_layout::DRBD_COMMON, &common("        timeout 30;\n"), 0o644);
+        assert_eq!(fixture.failed_preflight_checks().0, ["same-configuration"]);
+    }
+
+    /// `provision` updates one master after the other, and the updated one may have to take over before the run ends.
+    #[test]
+    fn ha_script_may_differ_in_version_but_not_by_edits() {
+        let mut fixture = SwitchoverFixture::healthy();
+        let present = "#!/bin/sh\n# Generation of these scripts: 7\n";
+        fixture.world.set_file("node1", ha_layout::HA_SCRIPT, "#!/bin/sh\n", 0o755);
+        fixture.world.set_file("node2", ha_layout::HA_SCRIPT, present, 0o755);
+        assert_eq!(fixture.failed_preflight_checks(), (Vec::new(), String::new()));
+        fixture.world.set_file("node1", ha_layout::HA_SCRIPT, &format!("{present}exit\n"), 0o755);
+        assert_eq!(fixture.failed_preflight_checks().0, ["same-configuration"]);
+    }
+
+    /// On the way from DRBD 8.4 to 9 the service moves once between them.
+    #[test]
+    fn resource_file_may_differ_between_drbd_8_and_9() {
+        let mut fixture = SwitchoverFixture::healthy();
+        let path = ha_layout::drbd_resource_file(&fixture.world.cluster);
+        fixture.world.set_file("node1", &path, "resource mfs {\n}\n", 0o600);
+        fixture.world.set_file("node2", &path, "resource mfs {\n    options {\n        auto-promote no;\n    }\n}\n", 0o600);
+        for (version, failed) in [("8.4.11", vec!["same-configuration"]), ("9.2.8", vec![])] {
+            fixture.world.facts_mut("node1").drbd.status.version = Some("8.4.11".to_owned());
+            fixture.world.facts_mut("node2").drbd.status.version = Some(version.to_owned());
+            assert_eq!(fixture.failed_preflight_checks().0, failed, "{version}");
+        }
+    }
+
+    #[test]
+    fn changed_virtual_ip_is_reported_with_its_remedy() {
+        let mut fixture = SwitchoverFixture::healthy();
+        let active = fixture.report.node_mut("node1");
+        active.vip_present = Some(false);
+        active.local.as_mut().unwrap().previous_vips = vec![std::net::Ipv4Addr::new(172, 16, 0, 46)];
+        let fix = fixture.preflight_result("one-active").fix;
+        assert!(fix.starts_with("172.16.0.46 is still in use") && fix.contains("run `mfsctl provision`"), "{fix}");
+    }
+
+    #[test]
+    fn unknown_state_fails_preflight_checks() {
+        let mut fixture = SwitchoverFixture::healthy();
+        fixture.report.master = MasterQueryResult::silent("connection refused");
+        let (failed, messages) = fixture.failed_preflight_checks();
+        assert_eq!(failed, ["master-answers", "metadata-stored", "chunkservers-connected", "metaloggers-current"], "{messages}");
+        let mut fixture = SwitchoverFixture::healthy();
+        fixture.report.make_unreachable("node2");
+        fixture.world.state.insert("node2".to_owned(), Err("no route to host".to_owned()));
+        let (failed, messages) = fixture.failed_preflight_checks();
+        for check in
+            ["one-active", "standby-ready", "replication-in-sync", "takeover-runs", "standby-clean", "same-versions", "same-configuration"]
+        {
+            assert!(failed.contains(&check), "{check}: {messages}");
+        }
+    }
+
+    #[test]
+    fn each_post_change_check_fails_for_its_own_reason() {
+        let cases: &[FailureCase] = &[
+            (&[], "", |_| {}),
+            (&["target-is-active", "old-master-inactive", "metadata-id-same"], "", |s| *s = SwitchoverFixture::healthy()),
+            (&["old-master-inactive"], "still: mounted", |s| s.report.node_mut("node1").volume_mounted = Some(true)),
+            (&["target-is-active"], "not: address", |s| s.report.node_mut("node2").vip_present = Some(false)),
+            (&["metadata-id-same"], "0000000000000007", |s| {
+                s.world.facts_mut("node2").moosefs.data.headers.insert("metadata.mfs.back".to_owned(), saved_header(7));
+            }),
+            (&["metadata-version-not-lower"], "10412", |s| s.report.master_report_mut().info.metadata_version = 10_412),
+            (&["chunkservers-back"], "node3", |s| s.report.master_report_mut().chunkservers[0].connected = false),
+            (&["sessions-back"], "/mnt/mfs on node7", |s| s.report.master_report_mut().sessions[1].connections = 0),
+            (&["chunks-not-worse"], "5 missing", |s| s.report.master_report_mut().chunks.all.missing = 5),
+            (&["replication-in-sync-again"], "WFConnection", |s| {
+                s.report.set_drbd_state("node2", "cs:WFConnection ro:Primary/Unknown ds:UpToDate/DUnknown C r-----")
+            }),
+        ];
+        assert_failure_cases(cases, SwitchoverFixture::after_switchover, SwitchoverFixture::failed_post_change_checks);
+    }
+
+    /// The message "another file system" makes operators stop everything, so it appears only if another id was actually read.
+    #[test]
+    fn unreadable_metadata_id_is_not_reported_as_another_file_system() {
+        let mut now = SwitchoverFixture::after_switchover();
+        now.world.facts_mut("node2").moosefs.data.headers.clear();
+        assert!(!now.post_change_result("metadata-id-same").fix.contains("another file system"));
+        now.world.facts_mut("node2").moosefs.data.headers.insert("metadata.mfs.back".to_owned(), saved_header(7));
+        assert!(now.post_change_result("metadata-id-same").fix.starts_with("STOP: this is another file system"));
+    }
+
+    #[test]
+    fn older_metadata_is_advised_only_when_every_chunkserver_is_there() {
+        let mut now = SwitchoverFixture::healthy();
+        now.report.master_report_mut().chunks.all.missing = 5;
+        let fix = |now: &SwitchoverFixture| now.post_change_result("no-chunk-missing").fix;
+        assert!(fix(&now).contains("an older copy of the metadata"));
+        now.report.master_report_mut().chunkservers[0].connected = false;
+        assert!(fix(&now).starts_with("bring node3 back"), "{}", fix(&now));
+    }
+
+    #[test]
+    fn stopped_master_must_have_saved_its_last_reported_version() {
+        let failure_message = |stored: Option<&str>| {
+            let mut now = SwitchoverFixture::healthy();
+            now.world.facts_mut("node1").ha_agent.saved_metadata = stored.map(str::to_owned);
+            summarize_failures(vec![now.post_change_result("metadata-stored-whole")]).1
+        };
+        let whole = format!("whole 10413 {ID:016x}");
+        assert_eq!(failure_message(Some(&whole)), "");
+        assert_eq!(failure_message(Some(&whole.replace("10413", "10500"))), "", "a later version is what the last changes made");
+        assert!(failure_message(Some(&whole.replace("10413", "10412"))).contains("10412"));
+        assert!(failure_message(Some(&whole.replace("5b0e", "6b0e"))).contains("6B0E"), "another file system");
+        assert!(failure_message(Some("torn metadata.mfs is missing or incomplete")).contains("metadata.mfs is missing or incomplete"));
+        assert!(failure_message(None).contains("not known"));
+    }
+}

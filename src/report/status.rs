@@ -160,5 +160,267 @@ pub(super) fn colorize_by_severity(label: &str, severity: Severity, color: bool)
 }
 
 #[cfg(test)]
-#[path = "status_tests.rs"]
-mod tests;
+mod tests {
+    //! Tests of the text and JSON output of `mfsctl status`, mostly against snapshots.
+
+    use moosefs::protocol::{
+        ChunkLoop, DirectoryQuota, FileCheckLoop, MaintenanceMode, MissingChunk, MissingChunks, QuotaState, QuotaUsage,
+    };
+
+    use super::*;
+    use crate::archive::LastBackup;
+    use crate::fact::journal::LastSwitchover;
+    use crate::health::OperationRecords;
+    use crate::health::testing::{drbd_resource, healthy_report};
+    use crate::health::{MasterQueryResult, evaluate_health};
+
+    fn render_at_80_columns(report: &ClusterReport) -> String {
+        render_within_width(report, 80, false)
+    }
+
+    /// Renders the status, and asserts that no line is wider than `width`.
+    fn render_within_width(report: &ClusterReport, width: u16, verbose: bool) -> String {
+        let text = render_status(report, &evaluate_health(report), false, Some(width), verbose);
+        for line in text.lines() {
+            assert!(line.chars().count() <= usize::from(width), "{} columns: {line}", line.chars().count());
+        }
+        text
+    }
+
+    /// Returns a report with many problems at once.
+    fn unhealthy_report() -> ClusterReport {
+        let mut report = healthy_report();
+        report.make_unreachable("node5");
+        report.node_mut("node1").drbd = Some(drbd_resource("cs:StandAlone ro:Primary/Unknown ds:UpToDate/DUnknown   r-----"));
+        report.node_mut("node2").drbd = Some(drbd_resource("cs:WFConnection ro:Secondary/Unknown ds:Outdated/DUnknown C r-----"));
+        report.node_mut("node2").master_enabled = Some(true);
+        report.node_mut("node2").agent.as_mut().unwrap().healthy = false;
+        report.node_mut("node2").agent.as_mut().unwrap().note = "fault: disk is Outdated".to_owned();
+        report.node_mut("node4").disks.as_mut().unwrap()[0].damaged = true;
+        report.node_mut("node7").mounts[0].mounted = Some(false);
+        let master = report.master_report_mut();
+        master.sessions.remove(1);
+        master.sessions[1].connections = 0;
+        master.metaloggers.remove(1);
+        (master.chunks.all.missing, master.chunks.all.endangered) = (3, 12_345);
+        let server = &mut master.chunkservers[2];
+        (server.connected, server.version, server.maintenance) = (false, None, MaintenanceMode::Temporary(Some(1792)));
+        report
+    }
+
+    /// Returns an unhealthy report that also has all optional statistics and records of past operations.
+    fn detailed_report() -> ClusterReport {
+        let mut report = unhealthy_report();
+        report.observed_at = 1_795_346_900;
+        let backup = LastBackup {
+            path: "/var/backups/mfs/reference-20261122T100000Z".into(),
+            time: "2026-11-22T10:00:00Z".to_owned(),
+            node: "node1".to_owned(),
+            version: 10_120,
+            degraded: vec!["the last change is not in it".to_owned()],
+        };
+        let switchover = LastSwitchover {
+            time: "2026-11-21T04:05:06Z".to_owned(),
+            run: "r".to_owned(),
+            result: "done".to_owned(),
+            from: "node2".to_owned(),
+            to: "node1".to_owned(),
+            gap_ms: Some(5240),
+            total_ms: 17_300,
+        };
+        let drill = crate::fact::journal::LastDrill {
+            time: "2026-11-10T04:05:06Z".to_owned(),
+            run: "d".to_owned(),
+            result: "done".to_owned(),
+            crash: true,
+            gap_ms: Some(4810),
+        };
+        let looked = vec!["this machine".to_owned(), "node1".to_owned()];
+        report.records = Some(OperationRecords {
+            backup: Some(backup),
+            rehearsal: None,
+            switchover: Some(switchover),
+            drill: Some(drill),
+            backup_location: "/root/.local/state/mfsctl".to_owned(),
+            switchover_sources: looked,
+        });
+        report.node_mut("node3").disks.as_mut().unwrap()[0].last_error =
+            Some(moosefs::protocol::DiskError { chunk: 77, time: 1_795_346_800 });
+        report.node_mut("node1").metalogger_copy.as_mut().unwrap().next_change = Some(10_000);
+        report.node_mut("node1").metalogger_copy.as_mut().unwrap().change_age = Some(700);
+        let master = report.master_report_mut();
+        master.sessions[1].expires = 85_000;
+        let table = &mut master.chunks.table;
+        (table[1][1], table[2][0], table[2][1], table[2][2], table[0][2], table[10][10]) = (4, 3, 12_345, 1200, 9, 1);
+        master.chunks.progress.disconnecting = true;
+        let bound = QuotaUsage { used: 70, soft: Some(50), hard: Some(100) };
+        let none = QuotaUsage { used: 7_000_000, soft: None, hard: None };
+        let size = QuotaUsage { used: 7_000_000, soft: None, hard: Some(9_000_000) };
+        master.optional_stats.quotas = Some(vec![DirectoryQuota {
+            path: "/business1".to_owned(),
+            inode: 2,
+            exceeded: true,
+            since: Some(1_795_340_000),
+            blocked_in: Some(587_800),
+            state: QuotaState { grace: Some(604_800), inodes: bound, length: none, size, real_size: none },
+        }]);
+        let words = vec!["currently unavailable chunk 000000000000004D".to_owned()];
+        master.optional_stats.check_loop = Some(FileCheckLoop {
+            started: Some(1_795_346_000),
+            ended: Some(1_795_346_300),
+            files: 1900,
+            undergoal_files: 2,
+            missing_files: 3,
+            chunks: 13_582,
+            undergoal_chunks: 2,
+            missing_chunks: 3,
+            messages: words,
+        });
+        master.optional_stats.chunk_loop =
+            Some(ChunkLoop { started: None, ended: Some(1_795_346_000), copied: 12, moved: 1, deleted: 0, left_undone: Some(5) });
+        let chunk = |chunk| MissingChunk { chunk, inode: 12, index: 0 };
+        master.optional_stats.missing = Some(MissingChunks { listed: 7, first: (77..84).map(chunk).collect() });
+        master.optional_stats.missing_files = vec!["/business1/db/orders.ibd".to_owned(), "/business1/a b".to_owned()];
+        master.optional_stats.decode_errors = vec!["SCLASS_INFO: cannot read the answer of 2 bytes: more expected".to_owned()];
+        report
+    }
+
+    #[test]
+    fn verbose_status_shows_every_section() {
+        for width in [80, 140] {
+            insta::assert_snapshot!(format!("everything_at_{width}_columns"), render_within_width(&detailed_report(), width, true));
+        }
+    }
+
+    #[test]
+    fn missing_records_name_where_they_were_searched() {
+        let mut report = healthy_report();
+        let looked_for_switchovers = vec!["this machine".to_owned(), "node1".to_owned()];
+        report.records = Some(OperationRecords {
+            backup_location: "/s".to_owned(),
+            switchover_sources: looked_for_switchovers,
+            ..OperationRecords::default()
+        });
+        let text = render_at_80_columns(&report);
+        assert!(text.contains("Last backup: none known (only backups made on this machine are known: /s"), "{text}");
+        assert!(text.contains("Last switchover: none known in the history of this machine, node1"), "{text}");
+    }
+
+    #[test]
+    fn of_many_disks_only_the_bad_ones_are_shown_unless_asked() {
+        let mut report = healthy_report();
+        let disks = report.node_mut("node3").disks.as_mut().unwrap();
+        *disks = (0..20).map(|n| crate::health::testing::healthy_disk(&format!("/mnt/d{n}/"))).collect();
+        disks[7].damaged = true;
+        assert_eq!(storage::disk_rows(&report, false, true).len(), 1);
+        assert_eq!(storage::disk_rows(&report, true, true).len(), 22);
+    }
+
+    #[test]
+    fn usage_bars_are_clamped_and_show_any_usage() {
+        for (part, whole, bar) in [(0, 10, "░░░░"), (1, 100, "█░░░"), (5, 10, "██░░"), (20, 10, "████"), (1, 0, "░░")]
+        {
+            assert_eq!(storage::render_usage_bar(part, whole, bar.chars().count()), bar);
+        }
+    }
+
+    #[test]
+    fn healthy_cluster() {
+        insta::assert_snapshot!(render_at_80_columns(&healthy_report()));
+    }
+
+    #[test]
+    fn silent_master_and_a_sync() {
+        let mut report = healthy_report();
+        report.master = MasterQueryResult::silent("172.16.0.47:9421: connection refused");
+        let text = include_str!("../../tests/fixtures/drbd/proc/connected-secondary-primary.node2.txt");
+        report.node_mut("node2").drbd = Some(crate::fact::drbd_status::parse_drbd_status(text, "").unwrap().resources.remove(0));
+        insta::assert_snapshot!(render_at_80_columns(&report));
+    }
+
+    #[test]
+    fn lost_standby() {
+        let mut report = healthy_report();
+        report.make_unreachable("node2");
+        report.node_mut("node1").drbd = Some(drbd_resource("cs:WFConnection ro:Primary/Unknown ds:UpToDate/DUnknown C r-----"));
+        report.node_mut("node6").mounts[0].responds = Some(false);
+        insta::assert_snapshot!(render_at_80_columns(&report));
+    }
+
+    #[test]
+    fn colour_changes_nothing_but_colour() {
+        let report = unhealthy_report();
+        let findings = evaluate_health(&report);
+        let (plain, colored) =
+            (render_status(&report, &findings, false, Some(80), true), render_status(&report, &findings, true, Some(80), true));
+        let stripped = regex::Regex::new("\u{1b}[^m]*m").unwrap().replace_all(&colored, "").into_owned();
+        assert_ne!(plain, colored);
+        assert_eq!(plain, stripped);
+    }
+
+    #[test]
+    fn text_from_nodes_cannot_inject_escape_sequences() {
+        let mut report = healthy_report();
+        report.node_mut("node1").agent.as_mut().unwrap().note = "\u{1b}]0;x\u{7}".to_owned();
+        report.node_mut("node3").disks.as_mut().unwrap()[0].path = "/a\u{1b}[2J".to_owned();
+        assert!(!render_at_80_columns(&report).contains('\u{1b}'));
+    }
+
+    #[test]
+    fn json_has_the_documented_form() {
+        let mut report = healthy_report();
+        let mut findings = evaluate_health(&report);
+        // The other nodes, and further findings of a rule, have the same form.
+        let is_shown = |name: &str| !["node2", "node4", "node5", "node7", "node8"].contains(&name);
+        report.nodes.retain(|node| is_shown(&node.name));
+        findings.retain(|finding| is_shown(&finding.subject));
+        findings.dedup_by_key(|finding| finding.rule);
+        insta::assert_snapshot!("json_healthy", format!("{:#}", status_json(&report, &findings)));
+        // Cover what a healthy cluster lacks: a finding with an id, and a temporary maintenance.
+        let mut ill = unhealthy_report();
+        ill.nodes.truncate(1);
+        let wrong: Vec<Finding> = evaluate_health(&ill).into_iter().filter(|finding| finding.severity > Severity::Ok).collect();
+        insta::assert_snapshot!("json_ill", serde_json::to_string_pretty(&(wrong, &ill.master_report_mut().chunkservers[2])).unwrap());
+    }
+
+    /// Collects the names of fields whose number exceeds the precision of a 64-bit float, which is how many programs read JSON numbers.
+    fn collect_large_number_fields<'v>(name: &'v str, value: &'v Value, found: &mut Vec<&'v str>) {
+        match value {
+            Value::Object(fields) => fields.iter().for_each(|(name, value)| collect_large_number_fields(name, value, found)),
+            Value::Array(items) => items.iter().for_each(|value| collect_large_number_fields(name, value, found)),
+            Value::Number(number) if number.as_u64().is_some_and(|n| n > 1 << 53) => found.push(name),
+            _ => {}
+        }
+    }
+
+    #[test]
+    fn reference_documents_textual_times_and_oversized_numbers() {
+        let page = include_str!("../../docs/reference.md");
+        let mut report = detailed_report();
+        report.master_report_mut().info.metadata_id = Some(u64::MAX);
+        let json = status_json(&report, &[]);
+        let time = json["report"]["records"]["backup"]["time"].as_str().unwrap();
+        assert!(page.contains(&format!("`{time}`")), "{time}");
+        let mut found = Vec::new();
+        collect_large_number_fields("", &json, &mut found);
+        assert_eq!(found.len(), 2, "{found:?}");
+        assert!(found.iter().all(|name| page.contains(&format!("`{name}`"))), "{found:?}");
+    }
+
+    #[test]
+    fn headline_counts_findings_and_explains_a_deliberate_stop() {
+        assert_eq!(health_headline(&evaluate_health(&healthy_report())), "healthy");
+        assert_eq!(health_headline(&evaluate_health(&unhealthy_report())), "NOT HEALTHY (4 critical, 9 warnings, 1 notice)");
+        let mut stopped = healthy_report();
+        for node in ["node1", "node2"] {
+            let agent = stopped.node_mut(node).agent.as_mut().unwrap();
+            (agent.healthy, agent.note) = (false, "stopped on purpose: new rack".to_owned());
+            agent.unhealthy_reason = Some(agent_status::UnhealthyReason::StoppedByOperator);
+        }
+        assert!(
+            health_headline(&evaluate_health(&stopped)).ends_with(": stopped on purpose, `mfsctl start` starts it"),
+            "{}",
+            health_headline(&evaluate_health(&stopped))
+        );
+    }
+}

@@ -366,5 +366,374 @@ fn compute_password_proof(challenge: &[u8], password: &str) -> Vec<u8> {
 }
 
 #[cfg(test)]
-#[path = "files/tests.rs"]
-mod tests;
+mod tests {
+    //! Tests of [`FileSystemSession`] against a peer that replays prepared responses.
+
+    use std::rc::Rc;
+
+    use super::*;
+    use crate::protocol::testing::ScriptedPeer;
+    use crate::protocol::{ArchiveRule, ChunkPlacement, InodeLocation};
+
+    const VERSION: (u32, &[u8]) = (11, &[0, 3, 0, 234, b'3', 0]);
+
+    /// Builds the response to a successful registration with these session flags and this mapping of root.
+    fn registration_response(flags: u8, root_uid: u8) -> Vec<u8> {
+        let mut answer = vec![0, 3, 0, 234, 0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0, 9, flags, 0, 0, 0, 0, 0, root_uid];
+        answer.extend([0; 20]);
+        answer
+    }
+
+    /// Opens a session with a master that then sends these response frames.
+    fn session_with_responses(responses: &[(u32, &[u8])]) -> FileSystemSession<'static> {
+        let registered = registration_response(0, 0);
+        let frames = [&[VERSION, (401, registered.as_slice())][..], responses].concat();
+        FileSystemSession::open(ScriptedPeer::from_frames(&frames), SessionKind::Root, "/x", None).unwrap()
+    }
+
+    #[test]
+    fn new_class_is_encoded_for_each_master_version() {
+        let places = |text: &str| ChunkPlacement::parse(text).unwrap();
+        let mut class = NewStorageClass { name: "x".into(), create_on: None, keep_on: places("A"), archive: None };
+        let (three, four) = (ReleaseVersion::new(3, 0, 97), ReleaseVersion::new(4, 57, 5));
+        let a = [0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0];
+        assert_eq!(class.encode_request(three).unwrap(), [&[1, b'x', 0, 0, 1, 0, 0, 1, 1, 1][..], &a, &a, &a].concat());
+        class.archive = Some(ArchiveRule { placement: places("EC4+1"), after_hours: 48 });
+        assert!(class.encode_request(three).unwrap_err().contains("since MooseFS 4"));
+        let request = class.encode_request(four).unwrap();
+        let (head, expressions) = request.split_at(request.len() - 2 * 128);
+        assert_eq!(head, [&[1, b'x', 1, 0, 1, 0, 48, 0, 0, 0x41, 0][..], &[0; 16], &[0, 1, 1, 0]].concat());
+        assert_eq!((expressions[0], expressions[1..].iter().all(|b| *b == 0)), (0xC0, true));
+        class.archive = Some(ArchiveRule { placement: places("B"), after_hours: 36 });
+        assert!(class.encode_request(three).unwrap_err().contains("whole days"));
+        class.archive = Some(ArchiveRule { placement: places("B"), after_hours: 70_000 });
+        assert!(class.encode_request(four).is_err());
+    }
+
+    #[test]
+    fn repair_attempts_are_merged() {
+        let mut sum = RepairCounts::default();
+        for (unchanged, erased, older) in [(3, 1, 0), (3, 0, 1), (4, 0, 0)] {
+            sum.add_attempt(RepairCounts { unchanged, erased, older });
+        }
+        assert_eq!(sum, RepairCounts { unchanged: 2, erased: 1, older: 1 });
+    }
+
+    #[test]
+    fn a_password_is_proved_without_sending_it() {
+        let random: Vec<u8> = (0..32).collect();
+        let hex: String = compute_password_proof(&random, "secret").iter().map(|b| format!("{b:02x}")).collect();
+        assert_eq!(hex, "52e26806aa4187d43d08d5bc6b284a96");
+    }
+
+    #[test]
+    fn keepalive_is_sent_while_waiting_for_responses() {
+        let peer = ScriptedPeer::from_bytes([1_u8; 3]);
+        let received = Rc::clone(&peer.received);
+        let mut stream = KeepaliveStream::new(Box::new(peer));
+        let mut byte = [0];
+        stream.read_exact(&mut byte).unwrap();
+        assert!(received.borrow().is_empty(), "it spoke a moment ago");
+        stream.last_write = Instant::now().checked_sub(2 * KEEPALIVE_INTERVAL).unwrap();
+        stream.read_exact(&mut byte).unwrap();
+        stream.read_exact(&mut byte).unwrap();
+        assert_eq!(*received.borrow(), frame::NOP_FRAME, "once");
+    }
+
+    #[test]
+    fn rights_are_read_from_the_registration() {
+        let rights = |flags, root| {
+            FileSystemSession::open(
+                ScriptedPeer::from_frames(&[VERSION, (401, &registration_response(flags, root))]),
+                SessionKind::Root,
+                "/x",
+                None,
+            )
+            .unwrap()
+            .rights()
+        };
+        assert_eq!(rights(8, 0), SessionRights { write: true, root: true, admin: true, delete: true });
+        assert_eq!(rights(1, 99), SessionRights { write: false, root: false, admin: false, delete: true });
+        let refused =
+            FileSystemSession::open(ScriptedPeer::from_frames(&[VERSION, (401, &[36])]), SessionKind::Meta, "/x", None).err().unwrap();
+        assert_eq!(refused.to_string(), "a password is needed");
+        let old = FileSystemSession::open(ScriptedPeer::from_frames(&[(11, &[0, 2, 0, 20])]), SessionKind::Root, "/x", None).err().unwrap();
+        assert!(matches!(old, FilesError::TooOld(_)));
+    }
+
+    #[test]
+    fn disconnect_by_starting_old_master_is_explained() {
+        let error_message = |last: u8| {
+            FileSystemSession::open(ScriptedPeer::from_frames(&[(11, &[0, 3, 0, last])]), SessionKind::Root, "/x", None)
+                .err()
+                .unwrap()
+                .to_string()
+        };
+        assert!(error_message(194).contains("after its start") && error_message(234).contains("before the answer was complete"));
+    }
+
+    #[test]
+    fn snapshot_attribute_is_set_where_the_master_omits_it() {
+        let folder = [&[0_u8, 0, 0, 2, 0, 0, 0, 9, 0, 0x21, 0xC0][..], &[0; 33]].concat();
+        let changed = |number: u8| [&[0, 0, 0, number][..], &[0; 12]].concat();
+        let (lowered, raised, registered) = (changed(3), changed(4), registration_response(0, 0));
+        for (last, marks) in [(194, false), (202, true), (206, false)] {
+            let version = [0, 3, 0, last];
+            let peer = ScriptedPeer::from_frames(&[
+                (11, &version),
+                (401, &registered),
+                (407, &[0, 0, 0, 0, 3]),
+                (469, &[0, 0, 0, 1, 0]),
+                (407, &folder),
+                (475, &lowered),
+                (475, &raised),
+            ]);
+            let received = Rc::clone(&peer.received);
+            let mut files = FileSystemSession::open(peer, SessionKind::Root, "/x", None).unwrap();
+            files.create_snapshot(Inode(5), ROOT_INODE, b"b").unwrap();
+            let mark = [0, 0, 1, 0xDA, 0, 0, 0, 14, 0, 0, 0, 4, 0, 0, 0, 9, 0, 0, 0, 0, 0x10, 5];
+            assert_eq!(received.borrow().ends_with(&mark), marks, "{last}");
+        }
+    }
+
+    /// Builds the statistics response for a directory that contains `entries` times 65,536 inodes.
+    fn dir_stats_response(request_id: u8, entries: u8) -> Vec<u8> {
+        [&[0, 0, 0, request_id, 0, entries, 0, 0][..], &[0; 36]].concat()
+    }
+
+    /// Builds one entry of a directory listing. `kind` is MooseFS's number for the file type.
+    fn encode_directory_entry(inode: u8, kind: u8) -> Vec<u8> {
+        [&[1, b'a' + inode, 0, 0, 0, inode, 0, kind << 4, 0][..], &[0; 33]].concat()
+    }
+
+    #[test]
+    fn large_tree_is_queried_in_several_requests() {
+        let list = [vec![0, 0, 0, 1], vec![0; 8], encode_directory_entry(5, 2), encode_directory_entry(6, 1), encode_directory_entry(7, 3)]
+            .concat();
+        let encode = |numbers: &[u32]| numbers.iter().flat_map(|n| n.to_be_bytes()).collect::<Vec<u8>>();
+        let mut files = session_with_responses(&[
+            (463, &dir_stats_response(0, 0x20)), // two million
+            (429, &list),
+            (463, &dir_stats_response(2, 0)),
+            (443, &encode(&[3, 0, 1, 3600, 1])),
+            (443, &encode(&[4, 1, 1, 3600, 10, 3600, 2])),
+            (443, &encode(&[5, 1, 0, 7200, 1])),
+            (443, &[0, 0, 0, 6, 1]), // a link
+        ]);
+        let settings = |value, files, folders| SettingCount { value, files, directories: folders };
+        assert_eq!(files.query_trash_times(ROOT_INODE, true).unwrap(), [settings(3600, 10, 3), settings(7200, 1, 0)]);
+    }
+
+    #[test]
+    fn large_tree_is_changed_in_several_requests() {
+        let changed = |number: u8, changed: u8| [&[0, 0, 0, number, 0, 0, 0, changed][..], &[0; 8]].concat();
+        let list = [vec![0, 0, 0, 2], vec![0; 8], encode_directory_entry(5, 2), encode_directory_entry(6, 1), encode_directory_entry(7, 3)]
+            .concat();
+        let mut files = session_with_responses(&[
+            (463, &dir_stats_response(0, 0x20)), // two million
+            (445, &changed(1, 1)),
+            (429, &list),
+            (463, &dir_stats_response(3, 0)),
+            (445, &changed(4, 10)),
+            (445, &changed(5, 1)),
+            (445, &[0, 0, 0, 6, 1]), // a link
+        ]);
+        let sum = files.set_trash_time(ROOT_INODE, 3600, SetMode::Set, true).unwrap();
+        assert_eq!(sum, SetOutcome { changed: 12, unchanged: 0, refused: 0 });
+        // The export allows no such trash time.
+        let mut files = session_with_responses(&[
+            (463, &dir_stats_response(0, 0x20)),
+            (445, &[0, 0, 0, 1, 1]),
+            (429, &list),
+            (463, &dir_stats_response(3, 0)),
+            (445, &[0, 0, 0, 4, 1]),
+            (445, &[0, 0, 0, 5, 1]),
+            (445, &[0, 0, 0, 6, 1]),
+        ]);
+        assert!(matches!(files.set_trash_time(ROOT_INODE, 3600, SetMode::Set, true), Err(FilesError::Status(MasterStatus::EPERM))));
+    }
+
+    #[test]
+    fn huge_directories_are_listed_one_at_a_time() {
+        let list = |number: u8, entries: &[Vec<u8>]| [&[0, 0, 0, number][..], &[0; 8], entries.concat().as_slice()].concat();
+        let mut files = session_with_responses(&[
+            (463, &dir_stats_response(0, 0x40)),
+            (
+                429,
+                &list(
+                    1,
+                    &[
+                        encode_directory_entry(5, 2),
+                        encode_directory_entry(6, 2),
+                        encode_directory_entry(7, 2),
+                        encode_directory_entry(8, 2),
+                    ],
+                ),
+            ),
+            (463, &dir_stats_response(2, 0x20)), // two million
+            (463, &dir_stats_response(3, 0x20)),
+            (463, &dir_stats_response(4, 1)),
+            (463, &dir_stats_response(5, 1)),
+            (429, &list(6, &[encode_directory_entry(9, 1)])),
+            (429, &list(7, &[encode_directory_entry(10, 1)])),
+            (429, &list(8, &[encode_directory_entry(11, 1)])),
+            (429, &list(9, &[encode_directory_entry(12, 1)])),
+        ]);
+        let mut parts = Vec::new();
+        let walked = files.walk_tree::<FilesError>(ROOT_INODE, &mut |_, found| {
+            parts.push(found.len());
+            Ok(())
+        });
+        walked.unwrap();
+        assert_eq!(parts, [4, 1, 1, 2]);
+    }
+
+    #[test]
+    fn responses_are_matched_to_requests_and_other_frames_are_skipped() {
+        let mut files = session_with_responses(&[(0, &[0; 4]), (461, &[0, 0, 0, 0, 0]), (461, &[0, 0, 0, 1, 3])]);
+        assert_eq!(files.purge_from_trash(&[Inode(5), Inode(6)]).unwrap(), [Ok(()), Err(MasterStatus::ENOENT)]);
+        let mut files = session_with_responses(&[(461, &[0, 0, 0, 9, 0])]);
+        assert!(files.purge_from_trash(&[Inode(5)]).is_err(), "an answer to another request");
+    }
+
+    #[test]
+    fn file_with_truncated_path_is_not_undeleted() {
+        let path = b"/folder".repeat(150);
+        assert_eq!(session_with_responses(&[]).undelete(&[(Inode(5), &path, &path)]).unwrap(), [Err(MasterStatus::ENAMETOOLONG)]);
+    }
+
+    #[test]
+    fn chunkserver_notification_does_not_disturb_a_query_without_request_id() {
+        let place = [[5_u32, 7, 3].map(u32::to_be_bytes).concat(), b"a/b".to_vec()].concat();
+        let mut files = session_with_responses(&[(706, &[0; 4]), (537, &place)]);
+        assert_eq!(files.resolve_paths(&[5]).unwrap()[&5], [InodeLocation::Live(b"/a/b".to_vec())]);
+    }
+
+    #[test]
+    fn frame_limit_accepts_long_responses_and_rejects_other_services() {
+        let end = |head: [u8; 8]| frame::receive_frame(&mut ScriptedPeer::from_bytes(head), "x").unwrap_err();
+        let [a, b, c, d] = (200_u32 << 20).to_be_bytes();
+        assert!(matches!(end([0, 0, 1, 173, a, b, c, d]), ProtocolError::Closed { .. }), "a folder of three million files");
+        for greeting in [b"HTTP/1.1", b"220 mail"] {
+            assert!(matches!(end(*greeting), ProtocolError::TooLarge { .. }));
+        }
+    }
+
+    #[test]
+    fn forbidden_listing_is_an_error_and_not_an_empty_directory() {
+        let folders = |status: u8| {
+            let mut files = session_with_responses(&[(429, &[0, 0, 0, 0, status])]);
+            files.list_directories(&[ROOT_INODE]).map(|lists| lists.len()).map_err(|error| error.status())
+        };
+        assert_eq!([3, 2, 1].map(folders), [Ok(1), Ok(1), Err(Some(MasterStatus::EPERM))]);
+    }
+
+    #[test]
+    fn operations_disabled_by_the_export_are_named() {
+        let mut session = registration_response(0, 0);
+        session.resize(45, 0);
+        session.extend((1_u32 << 13 | 1 << 20).to_be_bytes());
+        let frames = [VERSION, (401, &session)];
+        let mut files = FileSystemSession::open(ScriptedPeer::from_frames(&frames), SessionKind::Root, "/x", None).unwrap();
+        let refused = files.set_trash_time(ROOT_INODE, 3600, SetMode::Set, false).unwrap_err();
+        assert_eq!(
+            (refused.to_string().as_str(), refused.status()),
+            ("not permitted: the export has disable=settrash", Some(MasterStatus::EPERM))
+        );
+        assert!(files.list_directories(&[ROOT_INODE]).unwrap_err().to_string().ends_with("disable=readdir"));
+        let error = files.set_policy(ROOT_INODE, &StoragePolicy::Goal(2), false).unwrap_err();
+        assert!(matches!(error, FilesError::Protocol(_)), "the master is asked: {error}");
+    }
+
+    #[test]
+    fn too_few_parts_of_an_older_version_become_zeros() {
+        let is_only_old = |copies: &[(u8, CopyState)]| {
+            let copy = |&(part, state): &(u8, CopyState)| ChunkCopy { address: std::net::Ipv4Addr::LOCALHOST, port: 9422, state, part };
+            ChunkCopies { index: 0, span: 1, chunk: 7, version: 2, copies: copies.iter().map(copy).collect() }.has_only_outdated_copies()
+        };
+        let (old, valid) = (CopyState::Outdated, CopyState::Valid);
+        assert!(is_only_old(&[(0, old)]) && is_only_old(&[(0x10, valid), (0x11, old), (0x12, old), (0x13, old)]));
+        assert!(!is_only_old(&[(0x10, old), (0x11, old), (0x12, old)]) && !is_only_old(&[(0, valid), (0x10, old)]));
+    }
+
+    #[test]
+    fn unwritten_end_of_a_file_is_not_a_lost_chunk() {
+        let session = registration_response(0, 0);
+        let number = |n: u32| n.to_be_bytes();
+        let counts = [vec![number(0), number(1), number(1)], vec![number(0); 9], vec![number(1)]].concat().concat();
+        let answer = |at: u32, chunk: u64| [&number(at)[..], &chunk.to_be_bytes(), &number(1)].concat();
+        let (first, hole, lost) = (answer(1, 7), answer(2, 0), [&number(3)[..], &[13]].concat());
+        let four: (u32, &[u8]) = (11, &[0, 4, 57, 10, b'4', 0]);
+        let frames = [four, (401, &session), (441, &counts), (441, &first), (441, &hole), (441, &lost)];
+        let mut files = FileSystemSession::open(ScriptedPeer::from_frames(&frames), SessionKind::Root, "/x", None).unwrap();
+        let chunks = files.list_chunks(Inode(5), 5 * CHUNK_SIZE).unwrap();
+        assert_eq!(chunks.iter().map(|c| (c.index, c.chunk)).collect::<Vec<_>>(), [(0, 7), (1, 0), (2, u64::MAX), (3, 0), (4, 0)]);
+    }
+
+    #[test]
+    fn long_run_of_holes_is_one_entry() {
+        let number = |n: u32| n.to_be_bytes();
+        let counts = [vec![number(0), number(0), number(2)], vec![number(0); 9], vec![number(18)]].concat().concat();
+        let answer = |at: u32| [&number(at)[..], &u64::from(at == 1 || at == 20).to_be_bytes(), &number(1)].concat();
+        let answers: Vec<Vec<u8>> = (1..=20).map(answer).collect();
+        let frames: Vec<(u32, &[u8])> = std::iter::once(&counts).chain(&answers).map(|answer| (441, answer.as_slice())).collect();
+        let chunks = session_with_responses(&frames).list_chunks(Inode(5), 1 << 50).unwrap();
+        let entries: Vec<_> = chunks.iter().map(|c| (c.index, c.span, c.chunk)).collect();
+        assert_eq!(entries, [(0, 1, 1), (1, 18, 0), (19, 1, 1), (20, (1 << 24) - 20, 0)]);
+        let json = serde_json::to_value(&chunks[..2]).unwrap();
+        assert_eq!((json[0].get("places"), json[1]["places"].as_u64()), (None, Some(18)));
+    }
+
+    #[test]
+    fn default_grace_period_is_not_attributed_to_the_directory() {
+        let week = 604_800_u32.to_be_bytes();
+        let grace = |is_default: &[u8]| {
+            let answer = [&[0, 0, 0, 0, 1], is_default, &week, &[0; 84]].concat();
+            session_with_responses(&[(477, &answer)]).query_quota(ROOT_INODE).unwrap().grace
+        };
+        assert_eq!([grace(&[]), grace(&[0]), grace(&[1])], [Some(604_800), Some(604_800), None], "set again, it would stay for good");
+    }
+
+    #[test]
+    fn grace_period_defaults_to_a_week_in_version_3_too() {
+        let session = registration_response(8, 0);
+        let first = vec![0_u8; 93];
+        let mut second = first.clone();
+        second[3] = 1;
+        let sent_grace = |version: &[u8], grace: Option<u32>| {
+            let peer = ScriptedPeer::from_frames(&[(11, version), (401, &session), (477, &first), (477, &second)]);
+            let received = Rc::clone(&peer.received);
+            let mut files = FileSystemSession::open(peer, SessionKind::Root, "/x", None).unwrap();
+            files
+                .set_quota(ROOT_INODE, QuotaLimits { size: Some(1 << 40), ..QuotaLimits::default() }, QuotaLimits::default(), grace)
+                .unwrap();
+            let received = received.borrow();
+            let order = &received[received.len() - 69..];
+            u32::from_be_bytes([order[9], order[10], order[11], order[12]])
+        };
+        let (three, four) = ([0, 3, 0, 194], [0, 4, 59, 4]);
+        assert_eq!([sent_grace(&three, None), sent_grace(&three, Some(60)), sent_grace(&four, None)], [604_800, 60, 0]);
+        assert_eq!([sent_grace(&three, Some(0)), sent_grace(&four, Some(0))], [604_800, 0], "3.x would keep the old period");
+    }
+
+    #[test]
+    fn protection_attributes_are_refused_for_old_masters() {
+        let session = registration_response(8, 0);
+        let mut files = FileSystemSession::open(
+            ScriptedPeer::from_frames(&[(11, &[0, 3, 0, 194, b'3', 0]), (401, &session)]),
+            SessionKind::Root,
+            "/x",
+            None,
+        )
+        .unwrap();
+        assert!(matches!(files.set_eattrs(ROOT_INODE, PROTECTION_EATTRS, SetMode::Raise, false), Err(FilesError::Impossible(_))));
+    }
+
+    #[test]
+    fn invalid_file_names_are_not_sent() {
+        let mut files = session_with_responses(&[]);
+        for name in [&b""[..], b".", b"..", b"a/b", b"a\0", &[b'a'; 256]] {
+            assert!(matches!(files.lookup_child(ROOT_INODE, name), Err(FilesError::InvalidName(_))));
+        }
+    }
+}

@@ -106,7 +106,7 @@ pub fn provision_or_attach() -> LabWorld {
     if let Some(name) = std::env::var("CHAOS_LAB").ok().filter(|n| !n.is_empty()) {
         return LabWorld::attach(&name);
     }
-    let mut world = LabWorld::new("chaos-hours", include_str!("../chaos.yaml"));
+    let mut world = LabWorld::new("chaos-hours", include_str!("chaos.yaml"));
     let file_count = env_number("FILES", 0);
     many_files::provision_for_file_count(&mut world, file_count);
     if file_count > 0 {

@@ -15,7 +15,7 @@ use crate::inventory::model::Cluster;
 use crate::step::moosefs::daemon::script_command;
 use crate::step::{HostAction, StepRefusal, StepView, is_primary};
 
-const POLL_SERVING_SCRIPT: &str = include_str!("../../../playbooks/files/mfs-serving.sh");
+const POLL_SERVING_SCRIPT: &str = include_str!("../../playbooks/files/mfs-serving.sh");
 /// Exit status of that script and of `mfs-ha await` if this master will not reach the awaited state.
 const EXIT_NEVER: i32 = 3;
 /// Exit status of the polling scripts while no master is working towards the awaited state.

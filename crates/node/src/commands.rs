@@ -26,7 +26,7 @@ use crate::start::trial;
 use crate::state_files::prepare_run_directory;
 use crate::{files, log_failure, print_with_status, volume_view};
 
-pub const USAGE: &str = include_str!("usage.txt");
+pub const USAGE: &str = include_str!("commands/usage.txt");
 
 /// The reason why a command was refused or failed, and its exit status.
 struct CommandRefusal(String, u8);
