@@ -1,8 +1,6 @@
 //! Tests the scripts that install Debian packages, with the real apt and a repository on loopback. This includes the recovery from package
 //! lists that a power cut damaged. Packages are only downloaded, never installed. The fixture is [`AptSandbox`].
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
-
 use std::fs;
 use std::io::{BufRead, BufReader};
 use std::os::unix::fs::PermissionsExt;

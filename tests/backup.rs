@@ -1,6 +1,5 @@
 //! Tests a backup from its creation to its verification on this machine, with real files, the real node program and a stub of mfsmaster.
 //! The lab group `backup` restores a backup with the real mfsmaster.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

@@ -1,6 +1,6 @@
 //! Tests the checker of `make chaos`: it must detect lost and damaged data, and the times at which both masters claim the service.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, clippy::print_stderr, dead_code)]
+#![allow(clippy::print_stdout, clippy::print_stderr, dead_code)]
 
 #[path = "lab/recorder/check.rs"]
 mod check;

@@ -1,8 +1,6 @@
 //! Tests the command line as an operator meets it: help, invalid flags and invalid inventories. No test here contacts a host. Start with
 //! [`run_mfsctl`] and [`run_in_process`].
 
-#![allow(clippy::unwrap_used, clippy::panic)]
-
 use std::ffi::{OsStr, OsString};
 use std::fs::Permissions;
 use std::os::unix::ffi::OsStrExt;

@@ -1,11 +1,8 @@
 //! Tests whole commands against in-memory nodes: their exit status, their output, and what they send to each node. Start with
 //! [`run_command`].
 //!
-//! `INSTA_UPDATE=always cargo test --test commands` rewrites the snapshots.
+//! `INSTA_UPDATE=always cargo test --test integration commands::` rewrites the snapshots.
 
-#![allow(clippy::unwrap_used)]
-
-#[path = "commands/cluster.rs"]
 mod cluster;
 
 use std::process::Command;
@@ -46,7 +43,7 @@ fn run_command_on(inventory: &str, command_line: &str) -> String {
     let home = tempfile::tempdir().unwrap();
     std::fs::write(home.path().join("inventory.yaml"), inventory).unwrap();
     let mut command = Command::new(std::env::current_exe().unwrap());
-    command.args(["--exact", "clients", "--nocapture"]).env_clear().current_dir(home.path());
+    command.args(["--exact", "commands::clients", "--nocapture"]).env_clear().current_dir(home.path());
     command.env("HOME", home.path()).env("USER", "tester").env("COLUMNS", "120").env(COMMAND_LINE_VAR, command_line);
     let output = command.stdin(std::process::Stdio::null()).output().unwrap();
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();

@@ -1,19 +1,12 @@
 //! Tests the manual: links resolve, commands parse, sentences are short, and generated pages are current. [`read_all_pages`] loads the
 //! pages.
 
-#![allow(clippy::unwrap_used, clippy::panic)]
-
-#[path = "docs/advice.rs"]
 mod advice;
-#[path = "docs/chinese.rs"]
 mod chinese;
-#[path = "docs/keys.rs"]
+pub mod command;
 mod keys;
-#[path = "docs/page.rs"]
 mod page;
-#[path = "docs/questions.rs"]
 mod questions;
-#[path = "docs/shown.rs"]
 mod shown;
 
 use std::collections::BTreeSet;
@@ -463,7 +456,7 @@ fn assert_generated_section_is_current(path: &str, marker: &str, expected: &str)
         fs::write(path, format!("{head}{begin}{expected}{end}{tail}")).unwrap();
         return;
     }
-    assert!(written == expected, "{path} is not current: run `UPDATE_DOCS=1 cargo test --test docs current`");
+    assert!(written == expected, "{path} is not current: run `UPDATE_DOCS=1 cargo test --test integration -- is_current are_current`");
 }
 
 #[test]

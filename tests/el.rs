@@ -2,7 +2,6 @@
 //! packages in an install root, with exactly the files and commands that the steps plan. The fixture is [`RpmInstallRoot`].
 //!
 //! No Enterprise Linux runs here, so its kernel, SELinux and yum 3 are not covered.
-#![allow(clippy::unwrap_used, clippy::panic)]
 
 use std::collections::BTreeSet;
 use std::fs;

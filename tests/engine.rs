@@ -1,7 +1,5 @@
 //! Tests the engine on in-memory nodes, with every fault that it must survive. The fixture is [`EngineFixture`].
 
-#![allow(clippy::unwrap_used)]
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, LazyLock, Mutex};

@@ -1,5 +1,4 @@
 //! Tests `mfsctl inventory`, and the commands that edit the inventory, through the command line. Start with [`run_mfsctl`].
-#![allow(clippy::unwrap_used, clippy::panic)]
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};

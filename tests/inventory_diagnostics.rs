@@ -1,7 +1,6 @@
 //! Tests every check of inventories with an invalid file and its exact diagnostics. Start with [`assert_fixture_diagnostics`].
 //!
 //! `MFSCTL_UPDATE_FIXTURES=1` writes the current diagnostics next to each file. Read the difference before you keep it.
-#![allow(clippy::unwrap_used, clippy::panic)]
 
 use std::path::Path;
 

@@ -1,5 +1,4 @@
 //! Tests that the example inventories load, and resolve to the expected clusters.
-#![allow(clippy::unwrap_used, clippy::panic)]
 
 use std::path::Path;
 

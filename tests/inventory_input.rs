@@ -1,6 +1,5 @@
 //! Tests inventories as people, editors and programs write them: other encodings, look-alike characters, sizes without units, and thousands
 //! of nodes. Start with [`parse_inventory`] and [`example_with`].
-#![allow(clippy::unwrap_used, clippy::panic)]
 
 use std::fmt::Write;
 

@@ -1,6 +1,5 @@
 //! Property tests: whatever a file contains, parsing returns a cluster or a list of errors, and never panics. Start with
 //! [`check_parse_result`].
-#![allow(clippy::unwrap_used)]
 
 use std::path::Path;
 

@@ -1,6 +1,5 @@
 //! Tests how an inventory is resolved: the precedence of defaults, groups and nodes, overlays, and loading from real files. Start with
 //! [`resolve_cluster`].
-#![allow(clippy::unwrap_used, clippy::panic)]
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};

@@ -1,6 +1,5 @@
 //! Tests the two readers of metadata directories, the library and the node program, on directories that real masters and metaloggers of
 //! MooseFS 3.0.117 left. Both must agree, also on damaged directories. Start with [`read_with_both`].
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 use std::fs;
 use std::os::unix::fs::FileExt;
@@ -11,6 +10,7 @@ use mfsctl::archive::read_metadata_directory;
 use mfsctl::workflow::backup::download::scan_metadata_directory;
 use moosefs::metadata::{ChangeRange, ChangelogTail, FileSummary, MetadataDirectory, MetadataFileKind, best_restore_source};
 use proptest::prelude::*;
+use proptest::test_runner::FileFailurePersistence;
 use remote::local::LocalTransport;
 use tempfile::TempDir;
 
@@ -268,7 +268,12 @@ fn changelog_fragment() -> impl Strategy<Value = Vec<u8>> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 64, max_shrink_iters: 200, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: 64,
+        max_shrink_iters: 200,
+        failure_persistence: Some(Box::new(FileFailurePersistence::WithSource("proptest-regressions"))),
+        ..ProptestConfig::default()
+    })]
     #[test]
     fn both_readers_agree_on_any_changelog(pieces in prop::collection::vec(changelog_fragment(), 0..12), header in prop::collection::vec(any::<u8>(), 0..40)) {
         let dir = tempfile::tempdir().unwrap();

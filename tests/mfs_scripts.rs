@@ -1,8 +1,6 @@
 //! Runs the node-side shell scripts for MooseFS, DRBD's module and adoption in a temporary directory, with stubs for the daemons. The
 //! fixture is [`NodeScriptSandbox`].
 
-#![allow(clippy::unwrap_used)]
-
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};

@@ -1,7 +1,5 @@
 //! Tests that every playbook loads, that the probes are valid shell, and how `provision` is planned for unreachable and misnamed servers.
 
-#![allow(clippy::unwrap_used)]
-
 use std::collections::BTreeMap;
 use std::path::Path;
 

@@ -4,8 +4,6 @@
 //! `tests/fixtures/released` was generated from that release. Its lists are never shortened, because each removed line is a program that
 //! breaks.
 
-#![allow(clippy::unwrap_used)]
-
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;

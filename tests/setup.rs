@@ -1,8 +1,6 @@
 //! Tests `scripts/setup`, the first step of `make install`, on a computer without Rust. The installers are stubs that only record their
 //! calls.
 
-#![allow(clippy::unwrap_used)]
-
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;

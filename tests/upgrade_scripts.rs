@@ -1,8 +1,6 @@
 //! Runs the node-side scripts of upgrades with stubs of systemd, yum and dnf, and with processes that hold real locks. The fixture is
 //! [`UpgradeScriptSandbox`].
 
-#![allow(clippy::unwrap_used)]
-
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;

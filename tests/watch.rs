@@ -3,8 +3,6 @@
 //!
 //! The terminal comes from `script` (in Debian's `bsdutils`, which is always installed). All nodes point to a closed port on loopback.
 
-#![allow(clippy::unwrap_used, clippy::panic)]
-
 use std::io::{Read, Write};
 use std::path::Path;
 use std::process::{Child, ChildStdin, Command, Stdio};

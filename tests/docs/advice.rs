@@ -6,8 +6,7 @@ use std::fs;
 
 use mfsctl::health::catalogue;
 
-#[path = "command.rs"]
-mod command;
+use super::command;
 
 /// The findings whose remedy no scenario runs, each with the reason. A fault that a scenario can cause belongs in a scenario instead.
 const NOT_TRIED: &[(&str, &str)] = &[

@@ -55,7 +55,7 @@ fn translations_follow_the_english_pages() {
             fs::write(&chinese, mark.replace(&text, current_marker.as_str()).as_bytes()).unwrap();
         } else if !text.contains(&current_marker) {
             outdated.push(format!(
-                "{chinese}: translate what `git log -p {english}` shows, then run `TRANSLATED=1 cargo test --test docs translations`"
+                "{chinese}: translate what `git log -p {english}` shows, then run `TRANSLATED=1 cargo test --test integration translations`"
             ));
         }
     }

@@ -3,10 +3,8 @@
 
 use std::fs;
 
-use crate::node::{NamespaceCluster, combined_output, run_tool};
-
-#[path = "../docs/command.rs"]
-mod command;
+use crate::docs::command;
+use crate::nodes::node::{NamespaceCluster, combined_output, run_tool};
 
 /// Runs `mfsctl status`, and returns the host and the remedy of the finding `id`, or `None` if it is not reported.
 fn find_reported_finding(cluster: &NamespaceCluster, id: &str) -> Option<(String, String)> {

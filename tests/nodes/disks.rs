@@ -7,7 +7,7 @@ use std::process::Command;
 use mfsctl::step::storage::disk::empty_device_guard;
 use tempfile::TempDir;
 
-use crate::node::{NamespaceCluster, combined_output, run_tool};
+use crate::nodes::node::{NamespaceCluster, combined_output, run_tool};
 
 /// A loop device of 64 MiB on this machine. It is detached on drop.
 struct LoopDevice {

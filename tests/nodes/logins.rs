@@ -5,7 +5,7 @@ use std::sync::Arc;
 use remote::ssh::{NoPrompt, SshConnector, SshOptions};
 use remote::{CommandExit, CommandRequest, ConnectionTarget, Connector, Transport};
 
-use crate::node::{NamespaceCluster, combined_output};
+use crate::nodes::node::{NamespaceCluster, combined_output};
 
 const AWKWARD_ARGS: [&str; 14] = ["a b", "", "'", "\"", "$HOME", "`id`", "\\", "a\nb", "*", "ä→\u{1}", "!x", "!!", "~", "a;b|c&d^e"];
 /// A script that writes startup files for all shells. They print on stdout and stderr, with and without a final newline, set a umask, and
@@ -52,7 +52,7 @@ fn assert_commands_work(node: &mut dyn Transport, shell: &str) {
 #[test]
 fn every_shell_with_a_greeting_runs_every_command() {
     for path in ["/bin/bash", "/bin/dash", "/usr/bin/fish", "/usr/bin/tcsh", "/usr/bin/bsd-csh", "/usr/bin/zsh"] {
-        assert!(std::path::Path::new(path).exists(), "{path} is missing: see tests/nodes/main.rs");
+        assert!(std::path::Path::new(path).exists(), "{path} is missing: see tests/nodes.rs");
         let cluster = NamespaceCluster::boot(&[(&login_shell_setup(path), "")], "/dev/sdb");
         let options = SshOptions {
             home: Some(cluster.home.path().to_owned()),

@@ -1,6 +1,6 @@
 //! Tests host names, and the editing of `/etc/hosts` in the forms that real servers have it.
 
-use crate::node::{NamespaceCluster, combined_output};
+use crate::nodes::node::{NamespaceCluster, combined_output};
 
 #[test]
 fn bytes_of_other_encodings_are_preserved() {

@@ -2,7 +2,7 @@
 
 use std::process::{Command, Output};
 
-use crate::node::{NamespaceCluster, NamespaceNode, combined_output};
+use crate::nodes::node::{NamespaceCluster, NamespaceNode, combined_output};
 
 const VIP: &str = "172.16.0.47";
 const ROUTER_MAC: &str = "02:00:00:00:00:fe";

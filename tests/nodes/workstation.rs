@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::node::{NamespaceCluster, combined_output, run_tool};
+use crate::nodes::node::{NamespaceCluster, combined_output, run_tool};
 
 /// Aliases, users, a `ProxyCommand` and included files all come from the SSH configuration. No host key is known or saved.
 #[test]
@@ -64,6 +64,6 @@ fn a_new_inventory_leaves_dockers_network_out() {
     let mut init = std::process::Command::new("nsenter");
     init.arg(format!("--net={}", cluster.nodes[0].netns_path().display())).arg(env!("CARGO_BIN_EXE_mfsctl"));
     init.args(["-i", "new.yaml", "inventory", "init", "root@172.16.0.41", "--dry-run"]).current_dir(cluster.home.path());
-    let output = crate::node::combined_output(&init.env("HOME", cluster.home.path()).env_remove("SSH_AUTH_SOCK").output().unwrap());
+    let output = crate::nodes::node::combined_output(&init.env("HOME", cluster.home.path()).env_remove("SSH_AUTH_SOCK").output().unwrap());
     assert!(output.contains("left out: 172.17.0.1 (docker0);"), "{output}");
 }

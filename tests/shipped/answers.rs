@@ -3,7 +3,7 @@
 
 use mfsctl::fact::{ha_report, volume_side};
 
-use crate::sandbox::MasterSandbox;
+use crate::shipped::sandbox::MasterSandbox;
 
 #[test]
 fn a_report_preserves_the_reason_and_the_operator_of_a_hold() {

@@ -61,12 +61,15 @@ fn scripts_that_changed_are_a_new_generation() {
         std::fs::write(record_path, format!("{} {sum}\n", generation + 1)).unwrap();
         return;
     }
-    assert_eq!(recorded, current, "the program or its scripts have changed: run `UPDATE_DOCS=1 cargo test --test shipped generation`");
+    assert_eq!(
+        recorded, current,
+        "the program or its scripts have changed: run `UPDATE_DOCS=1 cargo test --test integration new_generation`"
+    );
 }
 
 #[test]
 fn missing_and_unknown_arguments_are_usage_errors() {
-    let node = crate::sandbox::MasterSandbox::without_witnesses("node1");
+    let node = crate::shipped::sandbox::MasterSandbox::without_witnesses("node1");
     assert_eq!(node.ha_exit_status(&[]), 64);
     assert_eq!(node.ha_exit_status(&["frobnicate"]), 64);
     assert_eq!(node.ha_exit_status(&["notify", "sideways"]), 64);
@@ -76,7 +79,7 @@ fn missing_and_unknown_arguments_are_usage_errors() {
 
 #[test]
 fn the_keepalived_check_returns_at_once_on_a_change_and_otherwise_rarely() {
-    let node = crate::sandbox::MasterSandbox::without_witnesses("node1");
+    let node = crate::shipped::sandbox::MasterSandbox::without_witnesses("node1");
     node.fake_program("sleep", r#"[ ! -e "$S/changes" ] || [ "$(grep -c sleep "$S/calls")" -lt 3 ] || echo 1 >"$S/run/serving""#);
     node.write("run/serving", "0\n");
     let path = format!("{}:{}", node.path("bin").display(), std::env::var("PATH").unwrap());
@@ -95,7 +98,7 @@ fn the_keepalived_check_returns_at_once_on_a_change_and_otherwise_rarely() {
     node.write("calls", "");
     let mut vrrp = Command::new("dash");
     vrrp.args(["playbooks/files/mfs-ha-vrrp", "serving"]).env("PATH", &path).env("S", node.dir.path());
-    let mut vrrp = crate::sandbox::ChildGuard(vrrp.env("MFS_HA_VRRP_RUN", node.path("run")).spawn().unwrap());
+    let mut vrrp = crate::shipped::sandbox::ChildGuard(vrrp.env("MFS_HA_VRRP_RUN", node.path("run")).spawn().unwrap());
     std::thread::sleep(Duration::from_millis(1500));
     assert!(vrrp.0.try_wait().unwrap().is_none(), "nothing has changed");
     node.write("run/serving", "0\n");

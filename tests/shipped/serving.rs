@@ -1,6 +1,6 @@
 //! Tests `mfs-serving.sh`, which reports the progress of a failover while mfsctl waits for a master.
 
-use crate::sandbox::{MasterSandbox, lossy_text};
+use crate::shipped::sandbox::{MasterSandbox, lossy_text};
 
 /// Runs `mfs-serving.sh` with `args` while connections to the virtual IP fail with `connect_error`. Returns its exit status and the first
 /// line of its output.

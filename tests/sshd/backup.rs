@@ -9,7 +9,7 @@ use mfsctl::archive::BackupStore;
 use mfsctl::workflow::backup::download::{DownloadSpec, download_metadata};
 use remote::{CommandRequest, Connector};
 
-use crate::server::{SshdSandbox, run_with_timeout};
+use crate::sshd::server::{SshdSandbox, run_with_timeout};
 
 #[test]
 fn a_large_directory_is_downloaded_intact_and_a_lost_connection_leaves_nothing() {

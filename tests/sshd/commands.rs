@@ -7,7 +7,9 @@ use std::time::{Duration, Instant};
 
 use remote::{CommandExit, CommandRequest, ConnectionTarget, Connector, RemoteError, StreamOutcome, Transport};
 
-use crate::server::{FIND_SESSION_SSHD, PASSWORD, SshdSandbox, SshdSetup, free_port, run_with_timeout, start_echo_server, wait_until};
+use crate::sshd::server::{
+    FIND_SESSION_SSHD, PASSWORD, SshdSandbox, SshdSetup, free_port, run_with_timeout, start_echo_server, wait_until,
+};
 
 #[test]
 fn exit_statuses_signals_and_both_outputs_come_back() {

@@ -3,7 +3,7 @@
 use std::os::unix::fs::PermissionsExt;
 use std::process::{Command, Output};
 
-use crate::server::{PASSWORD, SshdSandbox, SshdSetup, run_with_timeout};
+use crate::sshd::server::{PASSWORD, SshdSandbox, SshdSetup, run_with_timeout};
 
 /// A secret of the inventory.
 const KNOWN_SECRET: &str = "Kn0wn-drbd-Zq7xJv41";

@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::server::{SshdSandbox, key_path, run_with_timeout, wait_until};
+use crate::sshd::server::{SshdSandbox, key_path, run_with_timeout, wait_until};
 
 /// Writes the example inventory with SSH settings that send every node to `server`.
 fn write_inventory(server: &SshdSandbox, user: &str, identity: &str) {

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use remote::ssh::{NoPrompt, SshConnector, SshOptions};
 use remote::{CommandRequest, ConnectionTarget, Connector, RemoteError, Transport};
 
-use crate::server::{FIND_SESSION_SSHD, PASSWORD, SshdSandbox, SshdSetup, TestNetns, run_tool, run_with_timeout, wait_until};
+use crate::sshd::server::{FIND_SESSION_SSHD, PASSWORD, SshdSandbox, SshdSetup, TestNetns, run_tool, run_with_timeout, wait_until};
 
 /// Returns a command that sends `signal` to the sshd process that serves it.
 fn signal_own_session_request(signal: &str) -> CommandRequest {

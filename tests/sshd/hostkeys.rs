@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use remote::ssh::{SshConnector, SshOptions};
 use remote::{ConnectionTarget, Connector, RemoteError};
 
-use crate::server::{SshdSandbox, SshdSetup, expect_connect_error, key_path, known_hosts_line, run_tool, run_with_timeout};
+use crate::sshd::server::{SshdSandbox, SshdSetup, expect_connect_error, key_path, known_hosts_line, run_tool, run_with_timeout};
 
 #[test]
 fn an_unknown_key_is_refused_with_the_fingerprint_ssh_shows() {

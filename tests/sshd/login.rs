@@ -6,7 +6,7 @@ use std::os::unix::fs::{PermissionsExt, chown};
 use remote::ssh::{SshConnector, SshOptions};
 use remote::{CommandRequest, ConnectionTarget, Connector, RemoteError};
 
-use crate::server::{
+use crate::sshd::server::{
     OTHER_PASSWORD, OTHER_PASSWORD_HASH, PASSPHRASE, PASSWORD, ScriptedPrompt, SshdSandbox, SshdSetup, TestSshAgent, expect_connect_error,
     key_path, known_hosts_line, run_with_timeout, wait_until,
 };
@@ -263,7 +263,7 @@ fn the_agents_key_of_a_configured_identity_is_tried_first_without_a_pub_file() {
         // The key is encrypted, so that only the agent can use it. Its public half is stored in the clear.
         let identity = server.home.path().join("mine");
         fs::copy(key_path("ecdsa"), &identity).unwrap();
-        crate::server::run_tool(&["ssh-keygen", "-q", "-p", "-P", "", "-N", PASSPHRASE, "-f", &identity.display().to_string()]);
+        crate::sshd::server::run_tool(&["ssh-keygen", "-q", "-p", "-P", "", "-N", PASSPHRASE, "-f", &identity.display().to_string()]);
         let options = SshOptions { agent: Some(agent.socket.clone()), ..server.options() };
         assert_login_works(&SshConnector::new(options), &ConnectionTarget { identities: vec![identity], ..server.target() });
     });
@@ -279,7 +279,7 @@ fn a_certificate_in_the_agent_belongs_to_its_configured_key() {
         fs::copy(key_path("other"), &mine).unwrap();
         let public = format!("{mine}.pub");
         fs::copy(key_path("other.pub"), &public).unwrap();
-        crate::server::run_tool(&[
+        crate::sshd::server::run_tool(&[
             "ssh-keygen",
             "-q",
             "-s",

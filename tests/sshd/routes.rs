@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use remote::ssh::{SshConnector, SshOptions};
 use remote::{CommandRequest, ConnectionTarget, Connector, RemoteError};
 
-use crate::server::{
+use crate::sshd::server::{
     PASSWORD, SshdSandbox, SshdSetup, TestNetns, expect_connect_error, free_port, known_hosts_line, run_tool, run_with_timeout,
 };
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use remote::{CommandExit, CommandRequest, ConnectionTarget, Connector, RemoteError, Transport};
 
-use crate::server::{OTHER_PASSWORD, OTHER_PASSWORD_HASH, PASSWORD, SshdSandbox, SshdSetup, expect_connect_error, run_with_timeout};
+use crate::sshd::server::{OTHER_PASSWORD, OTHER_PASSWORD_HASH, PASSWORD, SshdSandbox, SshdSetup, expect_connect_error, run_with_timeout};
 
 /// Returns the reason of a sudo error, and asserts that it has a hint. Panics on any other error.
 fn sudo_failure_reason(error: RemoteError) -> String {

@@ -1,6 +1,6 @@
 //! Replays the faults of `make chaos` in the simulator, and checks that the results match the lab's: the service moves or stays as it did
 //! there, nothing is lost, and clients wait about as long.
-#![allow(clippy::unwrap_used, clippy::panic, clippy::print_stdout)]
+#![allow(clippy::print_stdout)]
 
 use std::collections::BTreeMap;
 

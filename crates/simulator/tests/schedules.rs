@@ -1,6 +1,5 @@
 //! Runs twenty thousand random fault schedules, none of which may violate an invariant, and tests races that are too short for a schedule
 //! to hit.
-#![allow(clippy::unwrap_used, clippy::panic)]
 
 use std::thread;
 

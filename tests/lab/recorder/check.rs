@@ -8,7 +8,7 @@ use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::record;
+use super::record;
 
 /// Outages and operations that are shorter than this are not reported.
 const MIN_REPORTED_MS: u64 = 500;

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::record;
+use super::record;
 
 /// The time after which an operation is logged as stalled.
 const STALL_THRESHOLD_MS: u64 = 4000;

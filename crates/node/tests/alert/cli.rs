@@ -2,8 +2,8 @@
 
 use std::time::Instant;
 
-use crate::sandbox::{AlertSandbox, account_settings, parse_delivery_test, start_unavailable_webhook, webhook_settings};
-use crate::server::{MailServer, MailServerBehaviour, WebhookServer};
+use crate::alert::sandbox::{AlertSandbox, account_settings, parse_delivery_test, start_unavailable_webhook, webhook_settings};
+use crate::alert::server::{MailServer, MailServerBehaviour, WebhookServer};
 
 #[test]
 fn test_command_tries_every_channel_at_once_and_reports_each_result() {

@@ -3,8 +3,8 @@
 use std::fs::{self, File};
 use std::time::{Duration, Instant};
 
-use crate::sandbox::{AlertSandbox, account_settings, start_unavailable_webhook, webhook_settings};
-use crate::server::{MailServer, MailServerBehaviour};
+use crate::alert::sandbox::{AlertSandbox, account_settings, start_unavailable_webhook, webhook_settings};
+use crate::alert::server::{MailServer, MailServerBehaviour};
 
 /// Returns a sandbox that mails its alerts to `ops@example.com` through `server`.
 fn sandbox_mailing_to(server: &MailServer) -> AlertSandbox {

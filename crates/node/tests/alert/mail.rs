@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use crate::sandbox::{AlertSandbox, account_settings, shell_quote};
-use crate::server::{MailServer, MailServerBehaviour, TlsIdentity};
+use crate::alert::sandbox::{AlertSandbox, account_settings, shell_quote};
+use crate::alert::server::{MailServer, MailServerBehaviour, TlsIdentity};
 
 const OPS_RECIPIENT: &str = "TO='ops@example.com'\n";
 

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, Instant};
 
-use crate::sandbox::{AlertSandbox, account_settings};
-use crate::server::{MailServer, MailServerBehaviour, ReceivedMail};
+use crate::alert::sandbox::{AlertSandbox, account_settings};
+use crate::alert::server::{MailServer, MailServerBehaviour, ReceivedMail};
 
 /// Returns a sandbox that mails its alerts to `ops@example.com` through `server`, with additional `settings`.
 fn sandbox_mailing_to(server: &MailServer, settings: &str) -> AlertSandbox {

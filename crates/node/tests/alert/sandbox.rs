@@ -10,8 +10,8 @@ use std::process::{Child, Command, Output, Stdio};
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::built;
-use crate::server::WebhookServer;
+use crate::alert::server::WebhookServer;
+use crate::node_binary::program_path;
 
 /// A temporary directory with the settings and the queue of `mfs-alert`, and with fakes of `hostname`, `logger` and `systemctl`. The fake
 /// `logger` appends to the file `log`.
@@ -23,7 +23,7 @@ impl AlertSandbox {
     /// Creates a sandbox with short retry delays. `settings` are further shell assignments, as in the node's settings file.
     pub fn new(settings: &str) -> Self {
         // Build the program now, before any test measures a duration.
-        built::program();
+        program_path();
         let node = Self { dir: tempfile::tempdir().unwrap() };
         let dir = node.dir.path().display().to_string();
         fs::create_dir(node.path("bin")).unwrap();
@@ -75,7 +75,7 @@ impl AlertSandbox {
 
     /// Returns the command `mfs-alert ARGS` for this sandbox, without starting it.
     pub fn alert_command(&self, args: &[&str]) -> Command {
-        let mut command = self.sandboxed_command(built::program());
+        let mut command = self.sandboxed_command(program_path());
         command.arg("alert").args(args);
         command
     }
@@ -121,7 +121,7 @@ impl AlertSandbox {
     pub fn run_in_mount_namespace(&self, script: &str) -> Output {
         let mut unshare = self.sandboxed_command("unshare");
         unshare.args(["-m", "--propagation", "private", "sh", "-c", script]);
-        let out = unshare.env("D", self.dir.path()).env("P", built::program()).output().unwrap();
+        let out = unshare.env("D", self.dir.path()).env("P", program_path()).output().unwrap();
         assert!(out.status.success(), "{out:?}: {}", self.read("log"));
         out
     }

@@ -4,8 +4,8 @@ use std::io::{Read, Write};
 use std::net::{Ipv4Addr, TcpListener};
 use std::time::{Duration, Instant};
 
-use crate::sandbox::{AlertSandbox, DeliveryTestRow, account_settings, parse_delivery_test, webhook_settings};
-use crate::server::{MailServer, MailServerBehaviour, ReceivedPost, WebhookServer};
+use crate::alert::sandbox::{AlertSandbox, DeliveryTestRow, account_settings, parse_delivery_test, webhook_settings};
+use crate::alert::server::{MailServer, MailServerBehaviour, ReceivedPost, WebhookServer};
 
 #[test]
 fn post_has_the_json_document_the_token_and_the_custom_headers() {

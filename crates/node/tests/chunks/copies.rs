@@ -3,7 +3,7 @@
 use std::fs;
 use std::sync::atomic::Ordering;
 
-use crate::sandbox::{CHUNKS_MATRIX, ChunksSandbox, chunk_counter_table, empty_counters_response, start_counting_daemon};
+use crate::chunks::sandbox::{CHUNKS_MATRIX, ChunksSandbox, chunk_counter_table, empty_counters_response, start_counting_daemon};
 
 /// Starts a fake master and returns its port. It reports seven chunks for each pair of goal and number of copies. Its second table does not
 /// count copies on disks that are marked for removal.

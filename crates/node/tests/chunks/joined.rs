@@ -1,6 +1,6 @@
 //! Tests `chunks joined`, which waits for chunkservers to connect to the master.
 
-use crate::sandbox::{ChunksSandbox, LOOPBACK, recorded_response, start_fake_daemon};
+use crate::chunks::sandbox::{ChunksSandbox, LOOPBACK, recorded_response, start_fake_daemon};
 
 /// Runs `chunks joined` for `servers` without waiting, in a new sandbox whose `journalctl` prints `journal`.
 fn run_joined(servers: &[&str], port: u16, journal: &str) -> Result<(), String> {

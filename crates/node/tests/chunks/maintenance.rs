@@ -4,8 +4,8 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::sync::{Arc, Mutex};
 
-use crate::built::program;
-use crate::sandbox::{ChunksSandbox, LOOPBACK, recorded_response, start_fake_daemon};
+use crate::chunks::sandbox::{ChunksSandbox, LOOPBACK, recorded_response, start_fake_daemon};
+use crate::node_binary::program_path;
 
 const SERVER: &str = "10.45.0.3:9422";
 /// The message that tells the master to change the state of a chunkserver.
@@ -106,7 +106,7 @@ fn install_copies_the_program_for_the_timer() {
     let node = ChunksSandbox::new();
     let copy = node.path_string("lib/maintenance");
     assert_eq!(run_maintenance(&node, &["install", &copy]), (Some(0), String::new()));
-    assert!(fs::read(&copy).unwrap() == fs::read(program()).unwrap());
+    assert!(fs::read(&copy).unwrap() == fs::read(program_path()).unwrap());
     assert_eq!(fs::metadata(&copy).unwrap().permissions().mode() & 0o777, 0o755);
     assert_eq!(run_maintenance(&node, &["install", &node.path_string("lib")]).0, Some(1));
     assert!(!fs::read_dir(node.path("")).unwrap().any(|entry| entry.unwrap().file_name().to_string_lossy().starts_with(".new")));

@@ -5,7 +5,7 @@ use std::net::{TcpListener, TcpStream};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use crate::sandbox::{
+use crate::chunks::sandbox::{
     CHUNKS_MATRIX, ChunksSandbox, HDD_LIST, LOOPBACK, empty_counters_response, single_disk_response, start_counting_daemon,
 };
 

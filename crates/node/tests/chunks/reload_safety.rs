@@ -2,7 +2,7 @@
 //!
 //! On a reload, MooseFS before 3.0.104 takes the chunks of a disk that it only flagged as damaged for duplicates of themselves.
 
-use crate::sandbox::{ChunksSandbox, HDD_LIST, single_disk_response, start_counting_daemon};
+use crate::chunks::sandbox::{ChunksSandbox, HDD_LIST, single_disk_response, start_counting_daemon};
 
 /// Returns the error with which a reload of the chunkserver at `port` is refused, or `None` if the reload is safe.
 fn reload_refusal(node: &ChunksSandbox, port: u16) -> Option<String> {

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use rustix::net::{AddressFamily, SocketFlags, SocketType, bind, socket_with};
 
-use crate::built::program;
+use crate::node_binary::program_path;
 
 pub const LOOPBACK: &str = "127.0.0.1";
 /// The request for the master's chunk counters.
@@ -63,7 +63,7 @@ impl ChunksSandbox {
 
     /// Runs the node program with `subcommand` and `args` in the sandbox.
     pub fn run_program(&self, subcommand: &str, args: &[&str]) -> Output {
-        let mut command = Command::new(program());
+        let mut command = Command::new(program_path());
         command.arg(subcommand).args(args).env("PATH", self.path("bin")).env("STATE", self.dir.path());
         command.env("MFS_MAINTENANCE_DIR", self.path("limits")).output().unwrap()
     }

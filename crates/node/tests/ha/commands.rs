@@ -14,7 +14,7 @@ mod wait;
 use std::io::{Read, Write};
 use std::net::TcpListener;
 
-use crate::sandbox::{ChildGuard, MasterSandbox, lossy_text};
+use crate::ha::sandbox::{ChildGuard, MasterSandbox, lossy_text};
 
 /// Starts a server on a free port of the virtual IP that answers as mfsmaster does, and configures `node` to use that port.
 fn with_fake_mfsmaster(node: MasterSandbox) -> MasterSandbox {

@@ -10,8 +10,8 @@ mod unreadable;
 
 use agent_status::{FaultKind, UnhealthyReason};
 
-use crate::sandbox::{ChildGuard, MasterSandbox};
-use crate::witnesses::WitnessSandbox;
+use crate::ha::sandbox::{ChildGuard, MasterSandbox};
+use crate::ha::witnesses::WitnessSandbox;
 
 /// Starts the HA agent and waits until it accepts requests.
 fn start_agent(node: &MasterSandbox) -> ChildGuard {

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use agent_status::StatusCode;
 use agent_status::legacy::FromLegacyMessage;
 
-use crate::built::program;
+use crate::node_binary::program_path;
 
 /// The names and shell scripts of the fake system programs. `$S` is the sandbox's directory.
 ///
@@ -117,7 +117,7 @@ impl MasterSandbox {
         // The fake programs get their settings from the same file.
         node.write(
             "mfs-ha",
-            &format!("#!/bin/sh\n. \"$MFS_HA_CONF\"; export PATH MFS_HA_SANDBOX={dir}; exec {} \"$@\"\n", program().display()),
+            &format!("#!/bin/sh\n. \"$MFS_HA_CONF\"; export PATH MFS_HA_SANDBOX={dir}; exec {} \"$@\"\n", program_path().display()),
         );
         node.make_executable("mfs-ha");
         node.write(
@@ -130,7 +130,7 @@ impl MasterSandbox {
                  PROGRAM={} MASTER_CFG={dir}/etc/mfsmaster.cfg PASSWD={dir}/etc/passwd EMERGENCY_PLACES={dir}/emergency\n\
                  PROMOTE_WAIT=2 STOP_WAIT=20 FENCE_WAIT=20 FENCE_HANDICAP_CENTIS=0 SETTLE=1\n\
                  RESERVE=8 SYS={dir}/sys DPKG_LOG={dir}/dpkg.log ALERTS={dir}/alerts LAST_WORDS={dir}/last-words S={dir} PATH={dir}/bin:$PATH\nexport S PROC MOUNT_POINT\n",
-                program().display()
+                program_path().display()
             ),
         );
         for (program, body) in FAKE_PROGRAMS {

@@ -12,7 +12,7 @@ mod vip;
 
 use std::fs;
 
-use crate::sandbox::{MasterSandbox, lossy_text};
+use crate::ha::sandbox::{MasterSandbox, lossy_text};
 
 /// The `/proc` directory of the fake mfsmaster, whose PID no real process can have.
 const MFSMASTER_PROC_DIR: &str = "proc/5000000";

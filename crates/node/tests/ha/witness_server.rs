@@ -4,9 +4,9 @@ use std::process::{Command, Stdio};
 
 use moosefs::metadata::sha256_hex;
 
-use crate::built::program;
-use crate::sandbox::lossy_text;
-use crate::witnesses::WitnessSandbox;
+use crate::ha::sandbox::lossy_text;
+use crate::ha::witnesses::WitnessSandbox;
+use crate::node_binary::program_path;
 
 const SECRET: &str = "s3cret $x";
 
@@ -104,7 +104,7 @@ fn empty_record_grants_no_vote_until_it_is_seized() {
 
 #[test]
 fn a_record_that_cannot_be_read_gives_no_vote() {
-    for (_, make_unreadable) in crate::sandbox::UNREADABLE_FILES {
+    for (_, make_unreadable) in crate::ha::sandbox::UNREADABLE_FILES {
         let witness = WitnessSandbox::new(1);
         assert_responses(&witness, &[("claim mfs node2 a", "yes node2 a")]);
         make_unreadable(&witness.path("w1/mfs"));
@@ -148,7 +148,7 @@ fn connection_from_an_unexpected_address_is_refused_and_logged() {
     let witness = WitnessSandbox::new(1);
     add_witness_settings(&witness, "MASTERS='10.1.0.1 10.1.0.2'\n");
     let stderr_for = |from: &str| {
-        let mut command = Command::new(program());
+        let mut command = Command::new(program_path());
         command.arg("witness").env("MFS_WITNESS_CONF", witness.path("conf1")).env("REMOTE_ADDR", from).stdin(Stdio::null());
         lossy_text(&command.output().unwrap().stderr)
     };

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use crate::built::program;
-use crate::sandbox::{MasterSandbox, lossy_text};
+use crate::ha::sandbox::{MasterSandbox, lossy_text};
+use crate::node_binary::program_path;
 
 /// Witnesses that listen on 127.0.0.1, 127.0.0.2 and so on, all on one port, and are numbered from 1. Each connection starts one process,
 /// as under systemd.
@@ -23,7 +23,7 @@ pub struct WitnessSandbox {
 impl WitnessSandbox {
     /// Starts `count` witnesses that run the node program.
     pub fn new(count: usize) -> Self {
-        Self::with_script(&format!("exec {} witness", program().display()), count)
+        Self::with_script(&format!("exec {} witness", program_path().display()), count)
     }
 
     /// Starts `count` witnesses that run the shell script `source`, such as the witness of an earlier release.

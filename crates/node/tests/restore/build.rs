@@ -3,7 +3,7 @@
 
 use std::fs;
 
-use crate::sandbox::{
+use crate::restore::sandbox::{
     FILE_SYSTEM_ID, RestoreSandbox, current_identity, kill_at_every_step, metadata_version, value_of_key, with_each_mfsmaster,
 };
 

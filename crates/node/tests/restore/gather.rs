@@ -5,7 +5,7 @@
 use std::fs;
 use std::os::unix::fs::FileExt;
 
-use crate::sandbox::RestoreSandbox;
+use crate::restore::sandbox::RestoreSandbox;
 
 const CHANGELOG: &str = "data/changelog.0.mfs";
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-use crate::sandbox::{RestoreSandbox, kill_at_every_step, metadata_version};
+use crate::restore::sandbox::{RestoreSandbox, kill_at_every_step, metadata_version};
 
 /// Returns a new sandbox that is set up by [`with_rebuilt_metadata`].
 fn sandbox_with_rebuilt_metadata() -> RestoreSandbox {

@@ -1,6 +1,6 @@
 //! Tests that the changelogs of two sources are merged only where both have the same history.
 
-use crate::sandbox::{RestoreSandbox, value_of_key};
+use crate::restore::sandbox::{RestoreSandbox, value_of_key};
 
 const BACK_METADATA: &[&str] = &["metadata.mfs.back"];
 

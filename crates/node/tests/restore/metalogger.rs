@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use crate::sandbox::{RestoreSandbox, kill_at_every_step};
+use crate::restore::sandbox::{RestoreSandbox, kill_at_every_step};
 
 /// A fake `systemctl`. On a restart, its metalogger downloads the file `served` and appends a new change to whatever changelog exists.
 const FAKE_SYSTEMCTL: &str = r#"#!/bin/sh

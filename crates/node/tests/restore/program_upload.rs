@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use moosefs::metadata::sha256_hex;
 
-use crate::sandbox::RestoreSandbox;
+use crate::restore::sandbox::RestoreSandbox;
 
 const SCRIPT: &str = include_str!("../../../../playbooks/files/mfs-metadata/program.sh");
 const FAKE_PROGRAM: &str = "#!/bin/sh\n[ \"$1\" != version ] || exec echo v1\necho \"$0 $*\"\n";

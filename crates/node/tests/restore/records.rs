@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::{Duration, SystemTime};
 
-use crate::sandbox::RestoreSandbox;
+use crate::restore::sandbox::RestoreSandbox;
 
 /// Runs `metadata begin` for a restore, and asserts that it succeeds silently.
 fn begin_restore(node: &RestoreSandbox, run_id: &str) {

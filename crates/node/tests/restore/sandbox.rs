@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::OnceLock;
 
-use crate::built::program;
+use crate::node_binary::program_path;
 
 /// The ID of the file system in the fixtures.
 pub const FILE_SYSTEM_ID: &str = "6b02c020d883eb1c";
@@ -162,9 +162,9 @@ impl RestoreSandbox {
     /// Returns the command `program metadata ARGS` for this sandbox. If there are `strace_args`, it runs under strace, which can make
     /// system calls fail.
     fn metadata_command<S: AsRef<str>>(&self, strace_args: &[&str], args: &[S]) -> Command {
-        let mut command = if strace_args.is_empty() { Command::new(program()) } else { Command::new("strace") };
+        let mut command = if strace_args.is_empty() { Command::new(program_path()) } else { Command::new("strace") };
         if !strace_args.is_empty() {
-            command.args(["-qq", "-o", "/dev/null"]).args(strace_args).arg(program());
+            command.args(["-qq", "-o", "/dev/null"]).args(strace_args).arg(program_path());
         }
         command.arg("metadata").args(args.iter().map(AsRef::as_ref)).stdin(Stdio::null());
         let path = format!("{}:/usr/sbin:/usr/bin:/sbin:/bin", self.path_string("bin"));

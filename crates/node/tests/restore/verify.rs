@@ -3,7 +3,7 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
-use crate::sandbox::{RestoreSandbox, with_each_mfsmaster};
+use crate::restore::sandbox::{RestoreSandbox, with_each_mfsmaster};
 
 /// Runs `metadata verify` on a copy of a crashed master's directory, and returns its report or its error message.
 fn verify_crashed_fixture(node: &RestoreSandbox, timeout_seconds: &str) -> Result<String, String> {

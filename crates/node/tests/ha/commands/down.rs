@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 
 use super::{assert_stays_true, assert_succeeds, raised_alerts, start_healthy_active_master, with_alert_inbox};
-use crate::sandbox::MasterSandbox;
+use crate::ha::sandbox::MasterSandbox;
 
 #[test]
 fn stay_down_demotes_the_active_master_until_come_back() {

@@ -1,8 +1,8 @@
 //! Tests `mfs-ha explain`, which reports what a node observes, what it would do if its peer died now, and why.
 
 use super::{assert_succeeds, uptime_seconds};
-use crate::sandbox::MasterSandbox;
-use crate::witnesses::WitnessSandbox;
+use crate::ha::sandbox::MasterSandbox;
+use crate::ha::witnesses::WitnessSandbox;
 
 /// Returns what `mfs-ha explain` predicts that the node would do if its peer died now, with the reason.
 fn predicted_action(node: &MasterSandbox) -> String {

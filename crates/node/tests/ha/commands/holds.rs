@@ -3,7 +3,7 @@
 use super::{
     assert_stays_true, assert_succeeds, raised_alerts, start_healthy_active_master, value_of_key, with_alert_inbox, with_fake_mfsmaster,
 };
-use crate::sandbox::MasterSandbox;
+use crate::ha::sandbox::MasterSandbox;
 
 /// Returns the reason, the operator and the remaining seconds of the hold in `mfs-ha report`.
 fn reported_hold(node: &MasterSandbox) -> (String, String, Option<u64>) {

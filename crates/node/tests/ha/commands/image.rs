@@ -6,7 +6,7 @@ use std::process::Command;
 
 use super::value_of_key;
 use super::volume_view::fake_snapshot_tools;
-use crate::sandbox::MasterSandbox;
+use crate::ha::sandbox::MasterSandbox;
 
 const STANDALONE_SECONDARY: &str = "cs:StandAlone ro:Secondary/Unknown ds:UpToDate/DUnknown   r-----";
 /// Not a multiple of the block size of an image.

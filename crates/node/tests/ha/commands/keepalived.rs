@@ -5,7 +5,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use super::{assert_succeeds, start_healthy_active_master};
-use crate::sandbox::{ChildGuard, MasterSandbox};
+use crate::ha::sandbox::{ChildGuard, MasterSandbox};
 
 #[test]
 fn prepare_marks_the_node_unhealthy_until_the_agent_has_checked_it() {

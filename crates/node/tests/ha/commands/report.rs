@@ -1,8 +1,8 @@
 //! Tests the reports of a master (`status`, `report` and `votes`), DRBD's event handlers, and the usage text.
 
 use super::{assert_succeeds, raised_alerts, uptime_seconds, value_of_key, values_of_key, with_alert_inbox};
-use crate::sandbox::{MasterSandbox, lossy_text};
-use crate::witnesses::WitnessSandbox;
+use crate::ha::sandbox::{MasterSandbox, lossy_text};
+use crate::ha::witnesses::WitnessSandbox;
 
 #[test]
 fn the_report_has_every_key_in_its_order() {

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use super::volume_view::fake_snapshot_tools;
 use super::{value_of_key, values_of_key};
-use crate::sandbox::MasterSandbox;
+use crate::ha::sandbox::MasterSandbox;
 
 /// Gives `node` a `dmesg` that prints nothing.
 fn with_empty_kernel_log(node: MasterSandbox) -> MasterSandbox {

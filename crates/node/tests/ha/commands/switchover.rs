@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use super::{assert_stays_true, assert_succeeds, start_healthy_active_master};
-use crate::sandbox::{MasterSandbox, lossy_text};
+use crate::ha::sandbox::{MasterSandbox, lossy_text};
 
 /// Returns whether mfsmaster's unit is active and the node is DRBD Primary.
 fn is_serving(node: &MasterSandbox) -> bool {

@@ -2,7 +2,7 @@
 //! hold.
 
 use super::{assert_succeeds, with_fake_mfsmaster};
-use crate::sandbox::{MasterSandbox, lossy_text};
+use crate::ha::sandbox::{MasterSandbox, lossy_text};
 
 #[test]
 fn mounted_volume_is_read_in_place() {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{assert_succeeds, with_fake_mfsmaster};
-use crate::sandbox::{MasterSandbox, lossy_text};
+use crate::ha::sandbox::{MasterSandbox, lossy_text};
 
 /// Runs `mfs-ha await STATE SECONDS`, and returns its exit status and its trimmed output.
 fn run_await(node: &MasterSandbox, state: &str, seconds: &str) -> (i32, String) {

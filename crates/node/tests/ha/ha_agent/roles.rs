@@ -240,7 +240,7 @@ fn check_reports_the_health_for_each_drbd_state() {
             let _service = start(&node);
             let out = node.run_ha(&["check"]);
             let expected = if reason.is_empty() { (0, String::new()) } else { (1, format!("not healthy: {reason}\n")) };
-            assert_eq!((out.status.code().unwrap(), crate::sandbox::lossy_text(&out.stdout)), expected, "{state}");
+            assert_eq!((out.status.code().unwrap(), crate::ha::sandbox::lossy_text(&out.stdout)), expected, "{state}");
         }
     });
 }

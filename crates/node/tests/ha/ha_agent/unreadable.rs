@@ -1,7 +1,7 @@
 //! Tests that a state file which cannot be read never counts as absent.
 
 use super::*;
-use crate::sandbox::UNREADABLE_FILES;
+use crate::ha::sandbox::UNREADABLE_FILES;
 
 #[test]
 fn a_standby_with_an_unreadable_state_file_is_not_promoted() {

@@ -3,7 +3,7 @@
 
 use std::path::PathBuf;
 
-use crate::sandbox::MasterSandbox;
+use crate::ha::sandbox::MasterSandbox;
 
 /// Creates the node's two inboxes: `alerts`, and `last-words` for alerts that must survive a reboot.
 pub fn with_alert_inboxes(node: MasterSandbox) -> MasterSandbox {

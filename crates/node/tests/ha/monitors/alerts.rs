@@ -1,8 +1,8 @@
 //! Tests which alerts the HA agent raises, and that a failure to raise one does not affect it.
 
 use super::alert_inbox::{alert_kind, alerts_in, alerts_of_kinds, raised_alerts, take_alerts, wait_for_alert, with_alert_inboxes};
-use crate::sandbox::{ChildGuard, MasterSandbox};
-use crate::witnesses::WitnessSandbox;
+use crate::ha::sandbox::{ChildGuard, MasterSandbox};
+use crate::ha::witnesses::WitnessSandbox;
 
 const ROLE_CHANGE_KINDS: &[&str] = &["active", "passive"];
 

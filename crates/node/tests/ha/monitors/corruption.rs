@@ -4,7 +4,7 @@ use std::fs;
 use std::io::Write;
 
 use super::alert_inbox::{alerts_of_kinds, wait_for_alert, with_alert_inboxes};
-use crate::sandbox::MasterSandbox;
+use crate::ha::sandbox::MasterSandbox;
 
 const LOCAL_RECORD: &str = "var/corruption";
 const VOLUME_RECORD: &str = "data/.mfs-ha/corruption";

@@ -8,9 +8,9 @@ use nix::unistd::Pid;
 
 use super::liveness::{LivenessFixture, start_liveness_fixture};
 use super::readiness::as_ready_standby;
-use crate::bench;
-use crate::sandbox::{ChildGuard, MasterSandbox};
-use crate::witnesses::WitnessSandbox;
+use crate::ha::bench;
+use crate::ha::sandbox::{ChildGuard, MasterSandbox};
+use crate::ha::witnesses::WitnessSandbox;
 
 /// Returns a numeric field of the agent's `/proc/PID/stat`, numbered as in proc(5).
 fn proc_stat_field(agent: &ChildGuard, field: usize) -> u64 {

@@ -4,7 +4,7 @@
 //! The agent waits before each repair, so the cases of a test run at the same time. That a node does nothing is checked after a node that
 //! started later has acted.
 
-use crate::sandbox::{ChildGuard, MasterSandbox};
+use crate::ha::sandbox::{ChildGuard, MasterSandbox};
 
 const DISKLESS: &str = "cs:Connected ro:Secondary/Secondary ds:Diskless/UpToDate C r-----";
 

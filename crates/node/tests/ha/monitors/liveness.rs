@@ -5,7 +5,7 @@ use std::net::TcpListener;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
-use crate::sandbox::{ChildGuard, MasterSandbox};
+use crate::ha::sandbox::{ChildGuard, MasterSandbox};
 
 /// An active master with a fake mfsmaster on loopback, which counts liveness queries and can be made to stop responding.
 pub struct LivenessFixture {

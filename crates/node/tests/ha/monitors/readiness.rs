@@ -1,7 +1,7 @@
 //! Tests the readiness check, by which a standby verifies everything that a promotion will need.
 
 use super::alert_inbox::{raised_alerts, with_alert_inboxes};
-use crate::sandbox::{MasterSandbox, lossy_text};
+use crate::ha::sandbox::{MasterSandbox, lossy_text};
 
 /// Returns `node2` without witnesses as a standby that passes the readiness check.
 fn ready_standby() -> MasterSandbox {

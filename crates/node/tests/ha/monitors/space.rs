@@ -14,7 +14,7 @@ use std::time::{Duration, SystemTime};
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 
 use super::alert_inbox::{alerts_of_kinds, raised_alerts, wait_for_alert, with_alert_inboxes};
-use crate::sandbox::{ChildGuard, MasterSandbox};
+use crate::ha::sandbox::{ChildGuard, MasterSandbox};
 
 const MIB: u64 = 1 << 20;
 const RESERVE: &str = ".mfs-ha/reserve";

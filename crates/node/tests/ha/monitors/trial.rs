@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{FlockOperation, flock};
 
 use super::readiness::as_ready_standby;
-use crate::sandbox::{MasterSandbox, lossy_text};
+use crate::ha::sandbox::{MasterSandbox, lossy_text};
 
 /// Returns the path of the mfsmaster that `scripts/setup` unpacks. Panics if it is missing.
 fn real_mfsmaster_path() -> PathBuf {

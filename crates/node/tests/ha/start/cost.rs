@@ -5,8 +5,8 @@ use std::io::{BufWriter, Write};
 use std::time::Instant;
 
 use super::metadata::master_with_fixture;
-use crate::bench;
-use crate::sandbox::lossy_text;
+use crate::ha::bench;
+use crate::ha::sandbox::lossy_text;
 
 /// The ID of the first change that the fixture `m1.crash2` does not have.
 const NEXT_CHANGE_ID: u64 = 203;

@@ -5,7 +5,7 @@ use std::fs;
 
 use super::gaps::crashed_master_with_metalogger;
 use super::metadata::{edit_data_file, master_with_fixture, run_start_check};
-use crate::sandbox::{MasterSandbox, UNREADABLE_FILES, lossy_text};
+use crate::ha::sandbox::{MasterSandbox, UNREADABLE_FILES, lossy_text};
 
 const CHANGELOG: &str = "data/mfs/changelog.0.mfs";
 

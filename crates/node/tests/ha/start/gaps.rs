@@ -4,7 +4,7 @@ use std::fs;
 use std::time::{Duration, SystemTime};
 
 use super::metadata::{edit_data_file, master_with_fixture, quarantined_files, run_start_check};
-use crate::sandbox::{MasterSandbox, lossy_text};
+use crate::ha::sandbox::{MasterSandbox, lossy_text};
 
 /// Returns a crashed master with metadata at version 125 and changes up to 202, and a local metalogger that received all of them ten
 /// minutes ago.

@@ -5,7 +5,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 
 use super::metadata::{master_with_fixture, run_start_check};
-use crate::sandbox::{lossy_text, unix_seconds};
+use crate::ha::sandbox::{lossy_text, unix_seconds};
 
 const EMERGENCY_METADATA: &str = "emergency/metadata.mfs.emergency";
 

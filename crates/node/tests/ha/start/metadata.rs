@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::Path;
 
-use crate::sandbox::{MasterSandbox, lossy_text};
+use crate::ha::sandbox::{MasterSandbox, lossy_text};
 
 /// Returns a promoted master whose mfsmaster is not started yet, with the data directory `fixture` from `tests/fixtures/metadata-dirs`.
 pub fn master_with_fixture(fixture: &str) -> MasterSandbox {

@@ -8,8 +8,8 @@ use std::os::unix::fs::PermissionsExt;
 use sha2::{Digest, Sha256};
 
 use super::metadata::{edit_data_file, run_start_check, with_metadata_fixture};
-use crate::sandbox::{MasterSandbox, lossy_text, unix_seconds};
-use crate::witnesses::WitnessSandbox;
+use crate::ha::sandbox::{MasterSandbox, lossy_text, unix_seconds};
+use crate::ha::witnesses::WitnessSandbox;
 
 /// The changes by which a client creates a file, begins to write to it and accesses it again. `NOW` stands for their timestamp.
 const INTERRUPTED_FIRST_WRITE: &str = "CREATE(1,f|x,1,438,18,0,0,0):40\nACQUIRE(1,40)\nWRITE(40,0,1,0):4011\nAMTIME(40,NOW,NOW,NOW)\n";

@@ -1,7 +1,7 @@
 //! Tests an unplanned start of another MooseFS release. If there is no way back to the previous release, its metadata are copied first.
 
 use super::metadata::master_with_fixture;
-use crate::sandbox::{MasterSandbox, lossy_text};
+use crate::ha::sandbox::{MasterSandbox, lossy_text};
 
 /// Returns a crashed master whose mfsmaster is of the release `installed`, with metadata that the release `previous` left.
 fn master_with_release(installed: &str, previous: &str) -> MasterSandbox {

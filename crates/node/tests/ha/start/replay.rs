@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use super::histories::{CrashHistory, GeneratedChange, HistoryGenerator};
-use crate::sandbox::{lossy_text, unix_seconds};
+use crate::ha::sandbox::{lossy_text, unix_seconds};
 
 /// The number of histories in one changelog. They are batched because a start of mfsmaster takes a second however little it reads.
 const HISTORIES_PER_LOG: usize = 1000;

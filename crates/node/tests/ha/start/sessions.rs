@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use super::metadata::run_start_check;
-use crate::sandbox::{ChildGuard, MasterSandbox, lossy_text, unix_seconds};
+use crate::ha::sandbox::{ChildGuard, MasterSandbox, lossy_text, unix_seconds};
 
 /// The C source of a preloaded library that advances `gettimeofday` by `LOAD_SECONDS`. mfsmaster reads `time` before it loads its metadata,
 /// and `gettimeofday` in its main loop.

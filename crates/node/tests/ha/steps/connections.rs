@@ -10,7 +10,7 @@ use nix::sched::{CloneFlags, unshare};
 use nix::sys::socket::{setsockopt, sockopt::TcpRepair};
 
 use super::{LISTENING_TCP_TABLE, assert_succeeds, count_calls, remove_sandbox_file, wait_for_log};
-use crate::sandbox::MasterSandbox;
+use crate::ha::sandbox::MasterSandbox;
 
 const CONNECTION_LIST: &str = "data/.mfs-ha/connections";
 

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use super::{
     MFSMASTER_PROC_DIR, PASSIVE, assert_succeeds, count_calls, held_resources, prepend_to_fake, remove_sandbox_file, wait_for_log,
 };
-use crate::monitors::alert_inbox::{alerts_of_kinds, with_alert_inboxes};
-use crate::sandbox::{ChildGuard, MasterSandbox};
+use crate::ha::monitors::alert_inbox::{alerts_of_kinds, with_alert_inboxes};
+use crate::ha::sandbox::{ChildGuard, MasterSandbox};
 
 /// Returns an active master whose mfsmaster cannot save until the file `saves` exists. Each attempt writes megabytes and is followed by a
 /// sleep.

@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use super::{PASSIVE, assert_succeeds, count_calls, held_resources, prepend_to_fake, remove_sandbox_file, timeline_steps, wait_for_log};
-use crate::sandbox::{ChildGuard, MasterSandbox};
+use crate::ha::sandbox::{ChildGuard, MasterSandbox};
 
 #[test]
 fn demotion_stops_mfsmaster_then_releases_vip_mount_and_drbd() {

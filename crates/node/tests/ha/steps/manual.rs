@@ -6,7 +6,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use super::{ACTIVE, PASSIVE, assert_succeeds, count_calls, held_resources, prepend_to_fake, remove_sandbox_file, wait_for_log};
-use crate::sandbox::{MasterSandbox, lossy_text};
+use crate::ha::sandbox::{MasterSandbox, lossy_text};
 
 #[test]
 fn open_volume_needs_a_hold_and_starts_neither_vip_nor_mfsmaster() {

@@ -7,7 +7,7 @@ use super::{
     ACTIVE, LISTENING_TCP_TABLE, MFSMASTER_PROC_DIR, PASSIVE, assert_succeeds, count_calls, held_resources, prepend_to_fake,
     remove_sandbox_file, set_serving_outside_unit, timeline_steps, wait_for_log,
 };
-use crate::sandbox::MasterSandbox;
+use crate::ha::sandbox::MasterSandbox;
 
 /// Returns a standby whose mfsmaster dies while it loads, until the files `dies-loading` and `never-listens` are removed.
 fn standby_whose_mfsmaster_dies_loading() -> MasterSandbox {

@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use super::{MFSMASTER_PROC_DIR, PASSIVE, assert_succeeds, count_calls, held_resources, prepend_to_fake, wait_for_log};
-use crate::sandbox::{ChildGuard, MasterSandbox};
+use crate::ha::sandbox::{ChildGuard, MasterSandbox};
 
 #[test]
 fn mfsmaster_that_saves_for_longer_than_stop_wait_is_not_killed() {

@@ -8,8 +8,8 @@ use super::{
     ACTIVE, PASSIVE, assert_succeeds, count_calls, held_resources, prepend_to_fake, remove_sandbox_file, set_serving_outside_unit,
     timeline_steps, wait_for_log,
 };
-use crate::sandbox::{ChildGuard, MasterSandbox};
-use crate::witnesses::WitnessSandbox;
+use crate::ha::sandbox::{ChildGuard, MasterSandbox};
+use crate::ha::witnesses::WitnessSandbox;
 
 const PROMOTION_STEPS: [&str; 5] =
     ["promote: begin", "promote: primary", "promote: 127.0.0.9 on eth0", "promote: /data mounted", "promote: mfsmaster listens"];

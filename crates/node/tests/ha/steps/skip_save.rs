@@ -9,7 +9,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::Command;
 
 use super::{MFSMASTER_PROC_DIR, assert_succeeds, prepend_to_fake};
-use crate::sandbox::{ChildGuard, MasterSandbox};
+use crate::ha::sandbox::{ChildGuard, MasterSandbox};
 
 /// Starts a server at the node's master port that reports metadata version 21 and a last save that took `last_save_ms`.
 fn start_fake_mfsmaster(node: &MasterSandbox, last_save_ms: u32) {

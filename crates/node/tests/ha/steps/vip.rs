@@ -1,7 +1,7 @@
 //! Tests how the virtual IP is added, announced and removed.
 
 use super::{ACTIVE, PASSIVE, assert_succeeds, count_calls, has_address, held_resources, prepend_to_fake, wait_for_log};
-use crate::sandbox::{MasterSandbox, lossy_text};
+use crate::ha::sandbox::{MasterSandbox, lossy_text};
 
 #[test]
 fn previous_vip_is_removed_by_the_next_demotion() {

@@ -3,7 +3,6 @@
 //!
 //! Needs root and Debian's `openssh-server`, `openssh-client`, `sudo`, `iproute2` and `util-linux`. Every server runs in its own mount and
 //! PID namespaces with its own users, so the machine's files are not touched.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod backup;
 mod commands;

@@ -1,12 +1,10 @@
 //! Tests the node program that is embedded in this mfsctl, and the scripts around it. It uses the [`sandbox`] of `crates/node`, which has
 //! the tests of the program itself.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod answers;
-mod built;
 mod embedded_shell;
 #[allow(dead_code)]
-#[path = "../../crates/node/tests/ha/sandbox.rs"]
+#[path = "../crates/node/tests/ha/sandbox.rs"]
 mod sandbox;
 mod scripts;
 mod serving;

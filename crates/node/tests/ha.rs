@@ -1,10 +1,8 @@
 //! Tests the node program as it runs on a master. Start with `sandbox::MasterSandbox`.
 //!
 //! Each test has its own `/run`, `/var` and `/proc`, fake system programs on `PATH`, and real witnesses on loopback addresses.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod bench;
-mod built;
 mod commands;
 mod ha_agent;
 mod monitors;

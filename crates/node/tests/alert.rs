@@ -1,10 +1,7 @@
 //! Tests `mfs-alert`, the sender of alerts, as it runs on a master. Start with `sandbox::AlertSandbox`.
 //!
 //! Its queue is in a temporary directory, and the real curl talks to small mail and webhook servers on the loopback interface.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
-#[path = "../ha/built.rs"]
-mod built;
 mod cli;
 mod durability;
 mod mail;

@@ -4,7 +4,6 @@
 //!
 //! Needs root, overlayfs, and Debian's `openssh-server`, `openssh-client`, `sudo`, `iproute2`, `util-linux`, `e2fsprogs`, `fish`, `tcsh`,
 //! `csh` and `zsh`. The machine's files are not touched.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod advice;
 mod disks;

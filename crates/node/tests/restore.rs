@@ -2,11 +2,9 @@
 //!
 //! The tests use directories that real masters and metaloggers left behind, damage them in every known way, and kill the commands at every
 //! step. They run a fake mfsmaster, and also the real one if its package is cached. They need strace, and those with full disks need root.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stderr)]
+#![allow(clippy::print_stderr)]
 
 mod build;
-#[path = "../ha/built.rs"]
-mod built;
 mod gather;
 mod install;
 mod merge;

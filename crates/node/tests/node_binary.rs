@@ -7,7 +7,7 @@ use std::sync::OnceLock;
 /// Returns the path of the node program, which the first call builds. `MFS_HA_PROGRAM` selects another build by its absolute path.
 ///
 /// The program is a Cargo example, and Cargo builds no examples when a test target is selected by name.
-pub fn program() -> &'static Path {
+pub fn program_path() -> &'static Path {
     static PROGRAM: OnceLock<PathBuf> = OnceLock::new();
     PROGRAM.get_or_init(|| {
         if let Some(program) = std::env::var_os("MFS_HA_PROGRAM") {

@@ -2,7 +2,6 @@
 //! namespaces. The fixture is [`harness::MooseFsSandbox`].
 //!
 //! Needs root, `/dev/fuse`, and what `scripts/setup` puts under `target/moosefs`.
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
 
 mod cost;
 mod harness;

@@ -8,7 +8,7 @@ use std::sync::OnceLock;
 use mfsctl::step::ha_agent::installation;
 
 /// Returns the path of the embedded node program, which the first call writes to cargo's temporary directory.
-pub fn program() -> &'static Path {
+pub fn program_path() -> &'static Path {
     static PROGRAM: OnceLock<PathBuf> = OnceLock::new();
     PROGRAM.get_or_init(|| {
         let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join("mfs-ha");

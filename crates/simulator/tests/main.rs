@@ -1,0 +1,5 @@
+//! The tests of the simulator, in one program so that they are linked once.
+#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic)]
+
+mod recorded;
+mod schedules;
