@@ -31,7 +31,7 @@ test-lab: setup
 chaos: setup
 	@scripts/chaos
 
-# Schedules of faults against the takeover's core: RUNS=1000000, SEED=4711 for the timeline of one, or MUTANTS=25; see crates/simulator.
+# Schedules of faults against the failover core: RUNS=1000000, SEED=4711 for the timeline of one, or MUTANTS=25; see crates/simulator.
 simulate:
 	@RUNS="$(RUNS)" SEED="$(SEED)" MUTANTS="$(MUTANTS)" scripts/simulate
 

@@ -153,7 +153,7 @@ pub fn run_cli(argv: Vec<OsString>, make_context: impl FnOnce(GlobalOptions) -> 
     }
     // `logs` prints one JSON object per line. A trailing error document would break programs that read it line by line.
     let json = cli.global.format == OutputFormat::Json && !matches!(cli.command, CliCommand::Logs(_));
-    let result = debug_log::init(cli.global.verbose, std::env::var_os(debug_log::FILTER_VARIABLE).as_deref()).and_then(|()| {
+    let result = debug_log::init_debug_log(cli.global.verbose, std::env::var_os(debug_log::FILTER_VARIABLE).as_deref()).and_then(|()| {
         tracing::debug!(target: "mfsctl", version = env!("CARGO_PKG_VERSION"), "started");
         run_command(&make_context(cli.global), cli.command)
             .inspect_err(|error| tracing::debug!(target: "mfsctl", exit = error.exit_code(), "failed"))

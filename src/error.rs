@@ -7,7 +7,7 @@
 //! {"error": {"kind": "refused", "message": "…", "hints": ["…"], "node": "node1"}}
 //! ```
 //!
-//! `kind` is one of the words of [`ErrorKind::word`]; `node` is null where it is about no node, or about several.
+//! `kind` is one of the words of [`ErrorKind::as_str`]; `node` is null where it is about no node, or about several.
 //!
 //! That a command changed nothing is a property of its error, and only this module words it: see [`Error::refused`], [`Error::aborted`]
 //! and [`Error::nothing_changed`].

@@ -209,7 +209,7 @@ pub struct HostFacts {
     pub drill: Option<journal::LastDrill>,
     /// Masters only: the last run in the journal that applied an inventory to the nodes.
     pub last_applied: Option<journal::RunBegin>,
-    /// What keeps each mount busy, if that was probed (see [`crate::survey::holders`]).
+    /// What keeps each mount busy, if that was probed (see [`crate::survey::survey_mount_holders`]).
     pub holders: holder::HoldersByMount,
     /// Markers of work that was begun and not finished (see [`crate::inventory::layout::PENDING_DIR`]).
     pub pending: BTreeSet<String>,

@@ -218,8 +218,6 @@ const RULES: &[HealthRule] = &[
 ];
 
 #[cfg(test)]
-mod drbd_tests;
-#[cfg(test)]
 pub mod testing;
 
 #[cfg(test)]

@@ -135,9 +135,9 @@ pub fn run_probes(node: &Node, transport: &mut dyn Transport, probes: &[ShellPro
 /// Runs a prepared survey script and splits its output by probe. On a timeout, the error names what was not responding.
 fn run_probe_request(node: &Node, transport: &mut dyn Transport, nonce: &str, request: &CommandRequest) -> Result<ProbeOutputs, String> {
     let output = transport.run(request).map_err(|error| match &error {
-        RemoteError::Timeout { partial_stdout: printed, deadline, .. } => frame::find_unfinished_probe(&printed.0, nonce).map_or_else(
+        RemoteError::Timeout { partial_stdout: printed, timeout, .. } => frame::find_unfinished_probe(&printed.0, nonce).map_or_else(
             || error.to_string(),
-            |probe| format!("{}: {} within {} s", node.name, describe_hung_probe(&probe), deadline.as_secs()),
+            |probe| format!("{}: {} within {} s", node.name, describe_hung_probe(&probe), timeout.as_secs()),
         ),
         _ => error.to_string(),
     })?;

@@ -36,7 +36,7 @@ type ModulePath = Vec<String>;
 struct SourceFile {
     path: PathBuf,
     module: ModulePath,
-    /// Each `crate::architecture::` and `super::` path outside unit tests, resolved, with its line number.
+    /// Each `crate::` and `super::` path outside unit tests, resolved, with its line number.
     imports: Vec<(usize, ModulePath)>,
 }
 

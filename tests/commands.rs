@@ -134,7 +134,7 @@ fn the_debug_log_records_decisions_and_changes_nothing_else() {
     assert_eq!(log_line.replace_all(&logged, ""), run_command("failover --yes --format json -v"));
     let logged = [logged, run_command("slow: failover --yes -vv"), run_command("provision --only names --yes -vv")].concat();
     for expected in [
-        "lock: requested the operator lock node=m1 again=false answer=held",
+        "lock: requested the operator lock node=m1 is_reacquire=false answer=held",
         "lock: releasing the operator lock node=m2 changed=true",
         "protocol: request node=m1 name=INFO code=510 bytes=0",
         "protocol: response node=m1 name=INFO code=511",

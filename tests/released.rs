@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
+use std::sync::LazyLock;
 
 use clap::{CommandFactory, Parser};
 use mfsctl::command::Cli;
@@ -35,9 +36,9 @@ fn collect_rust_sources(dir: &Path, texts: &mut Vec<String>) {
     for entry in fs::read_dir(dir).unwrap() {
         let path = entry.unwrap().path();
         let name = path.file_name().unwrap().to_str().unwrap();
-        if path.is_dir() {
+        if path.is_dir() && name != "tests" {
             collect_rust_sources(&path, texts);
-        } else if name.ends_with(".rs") && !name.ends_with("tests.rs") && name != "testing.rs" {
+        } else if name.ends_with(".rs") && name != "testing.rs" {
             texts.push(fs::read_to_string(&path).unwrap().split("#[cfg(test)]\nmod tests").next().unwrap().to_owned());
         }
     }
@@ -83,12 +84,12 @@ fn released_exit_codes_are_unchanged() {
 #[test]
 fn released_json_keys_still_exist() {
     let skipped = Regex::new(r"#\[serde\(skip\)\]\s+(?:///[^\n]*\n\s*)*[^\n]*\n").unwrap();
-    let key = Regex::new(r#"(?m)^\s+(?:pub )?([a-z_0-9]+): |^    ([A-Z]\w*)(?:[,({ ]|$)|"([a-z_]+)":"#).unwrap();
+    let key = Regex::new(r#"(?m)^\s+(?:pub )?([a-z_0-9]+): |^    ([A-Z]\w*)(?:[,({ ]|$)|"([\w.]+)":"#).unwrap();
     let derived = Regex::new(r"(?m)^#\[derive\([^\n]*\bSerialize\b").unwrap();
     let mut texts = Vec::new();
     collect_rust_sources(Path::new("src"), &mut texts);
     collect_rust_sources(Path::new("crates"), &mut texts);
-    let flattened = Regex::new(r"#\[serde\(flatten\)\]\s+pub \w+: (\w+),").unwrap();
+    let flattened = Regex::new(r"#\[serde\(flatten\)\]\s+(?:pub )?\w+: (?:&'\w+ )?(\w+),").unwrap();
     let whole = texts.concat();
     let of_type =
         |name: &str| whole.split_once(&format!("\npub struct {name} {{")).map_or("", |(_, rest)| rest.split("\n}\n").next().unwrap());
@@ -99,11 +100,26 @@ fn released_json_keys_still_exist() {
         for part in types.chain(written) {
             let part = flattened.replace_all(part, |found: &regex::Captures| of_type(&found[1]).to_owned());
             let part = skipped.replace_all(&part, "");
+            let part = apply_serde_renames(&part);
             let keys = key.captures_iter(&part).filter_map(|found| found.iter().skip(1).flatten().next().map(|k| k.as_str().to_owned()));
             parts.push(keys.collect());
         }
     }
     assert_every_line_holds("documents.txt", |line| parts.iter().any(|part| line.split(' ').all(|word| part.contains(word))));
+}
+
+/// Replaces the name of each field and variant that has `#[serde(rename)]` with `"SERIALIZED_NAME":`. Variants are written in camel case,
+/// as the fixture lists them.
+fn apply_serde_renames(source: &str) -> String {
+    static RENAMED: LazyLock<Regex> =
+        LazyLock::new(|| Regex::new(r#"#\[serde\(rename = "([^"]+)"[^\n]*\n(?:\s*(?:///|#\[)[^\n]*\n)*\s*(?:pub )?(\w+)"#).unwrap());
+    let capitalize = |word: &str| word[..1].to_uppercase() + &word[1..];
+    let renamed = RENAMED.replace_all(source, |found: &regex::Captures| {
+        let is_variant = found[2].starts_with(char::is_uppercase);
+        let name = if is_variant { found[1].split(['-', '_']).map(capitalize).collect() } else { found[1].to_owned() };
+        format!("\"{name}\":")
+    });
+    renamed.into_owned()
 }
 
 /// Returns `text` up to and including the brace that closes its first opening brace.
@@ -147,7 +163,7 @@ fn released_findings_keep_their_ids_and_severities() {
 /// webhook fields, the replies of `mfs-ha` to an mfsctl of another version, and the settings that it finds in the middle of `provision`.
 #[test]
 fn released_names_still_exist() {
-    let mut health = Vec::new();
+    let mut health = vec![fs::read_to_string("src/health.rs").unwrap()];
     collect_rust_sources(Path::new("src/health"), &mut health);
     let health = health.concat();
     let mut program = Vec::new();
@@ -223,7 +239,8 @@ fn strings_in_array(list: &Value) -> Vec<String> {
 /// left to do.
 #[test]
 fn released_files_on_nodes_are_still_managed() {
-    let mut texts = vec![fs::read_to_string("src/step/lifecycle/removal/files.rs").unwrap()];
+    let mut texts =
+        ["src/step/lifecycle/removal/files.rs", "src/inventory/layout.rs"].map(|file| fs::read_to_string(file).unwrap()).to_vec();
     collect_rust_sources(Path::new("src/inventory/layout"), &mut texts);
     assert_every_line_holds("files.txt", |path| texts.iter().any(|text| text.contains(&format!("\"{path}\""))));
 }

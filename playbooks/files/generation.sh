@@ -1,1 +1,1 @@
-# Generation of these scripts: 44
+# Generation of these scripts: 45

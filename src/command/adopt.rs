@@ -34,6 +34,7 @@ use crate::step::RunOptions;
 ///   mfsctl -i inventory.yaml adopt --undo
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
+#[allow(rustdoc::broken_intra_doc_links, reason = "help text, not Markdown")]
 pub struct AdoptArgs {
     /// Every machine of the cluster: [user@]host[:port], as for ssh
     #[arg(value_name = "HOST", requires = "output")]

@@ -29,7 +29,7 @@ use crate::workflow::observe::{ClusterSnapshot, start_operation_with_snapshot, t
 use crate::workflow::operation::{Operation, RunRecord};
 use crate::workflow::outcome::{RunReport, finish_run};
 use crate::workflow::switchover::timings::describe_expected_pause;
-use crate::workflow::switchover::{StopOnDrop, SwitchoverDirection, SwitchoverOutcome, perform_switchover};
+use crate::workflow::switchover::{StopOnDrop, SwitchoverDirection, SwitchoverOutcome, execute_switchover};
 
 /// Maximum time for the former active master to become a ready standby again. It allows for a reboot and a resync.
 const STANDBY_READY_TIMEOUT: Duration = Duration::from_secs(1800);
@@ -204,12 +204,12 @@ impl DrillState {
         let first = if self.drill.crash {
             crash::crash_active_master(operation, direction, snapshot)
         } else {
-            perform_switchover(operation, playbook, direction, snapshot)
+            execute_switchover(operation, playbook, direction, snapshot)
         };
         self.record_move(first?, direction)?;
         let return_direction = direction.reversed();
         let snapshot = wait_for_switchback_ready(operation, playbook, return_direction)?;
-        let second = perform_switchover(operation, playbook, return_direction, &snapshot)?;
+        let second = execute_switchover(operation, playbook, return_direction, &snapshot)?;
         self.record_move(second, return_direction)
     }
 

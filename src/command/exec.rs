@@ -187,8 +187,8 @@ mod tests {
     fn results_map_to_shell_exit_statuses() {
         assert_eq!(exit_status_of(&result_with_exit(CommandExit::Code(3))), 3);
         assert_eq!(exit_status_of(&result_with_exit(CommandExit::Signal("KILL".to_owned()))), 137);
-        let (node, command, deadline) = ("a".to_owned(), "x".to_owned(), Duration::from_secs(1));
-        let late = RemoteError::Timeout { node, command, deadline, partial_stdout: remote::PartialStdout::default() };
+        let (node, command, timeout) = ("a".to_owned(), "x".to_owned(), Duration::from_secs(1));
+        let late = RemoteError::Timeout { node, command, timeout, partial_stdout: remote::PartialStdout::default() };
         assert_eq!(exit_status_of(&Err(late)), 124);
         assert_eq!(exit_status_of(&Err(RemoteError::Lost { node: "a".to_owned(), reason: "x".to_owned() })), 255);
     }

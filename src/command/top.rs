@@ -35,6 +35,7 @@ use crate::workflow::usage::measure_usage;
 ///   mfsctl top --once --format json | jq '.clients[0]'
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
+#[allow(rustdoc::broken_intra_doc_links, reason = "help text, not Markdown")]
 pub struct TopArgs {
     /// Print it once, and end
     #[arg(long)]

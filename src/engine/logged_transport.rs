@@ -36,14 +36,14 @@ impl LoggedTransport {
 }
 
 /// A command whose start has been logged.
-struct RunningCommand<'a> {
+struct LoggedCommand<'a> {
     node: &'a str,
     request: &'a CommandRequest,
     id: u64,
     started: Instant,
 }
 
-impl<'a> RunningCommand<'a> {
+impl<'a> LoggedCommand<'a> {
     fn log_start(node: &'a str, request: &'a CommandRequest) -> Self {
         let id = NEXT_COMMAND_ID.fetch_add(1, Ordering::Relaxed);
         let (stdin_bytes, timeout_s) = (request.stdin.len(), request.timeout.as_secs());
@@ -75,7 +75,7 @@ impl<'a> RunningCommand<'a> {
     }
 
     fn log_error(&self, error: &RemoteError) {
-        // The messages of the first two quote the command line.
+        // The messages of the first two errors quote the command line.
         let error: &dyn std::fmt::Display = match error {
             RemoteError::Timeout { .. } => &"timed out",
             RemoteError::TooMuchOutput { .. } => &"too much output",
@@ -103,7 +103,7 @@ fn loggable_text(output: &[u8]) -> Option<&str> {
 
 impl Transport for LoggedTransport {
     fn run(&mut self, request: &CommandRequest) -> Result<CommandOutput, RemoteError> {
-        let command = RunningCommand::log_start(&self.node, request);
+        let command = LoggedCommand::log_start(&self.node, request);
         self.inner
             .run(request)
             .inspect(|output| command.log_exit(output, output.stdout.len()))
@@ -117,7 +117,7 @@ impl Transport for LoggedTransport {
     }
 
     fn stream(&mut self, request: &CommandRequest, take: OutputSink) -> Result<StreamOutcome, RemoteError> {
-        let command = RunningCommand::log_start(&self.node, request);
+        let command = LoggedCommand::log_start(&self.node, request);
         let mut stdout_bytes = 0;
         let result = self.inner.stream(request, &mut |piece| {
             stdout_bytes += piece.len();
@@ -135,7 +135,7 @@ impl Transport for LoggedTransport {
     }
 
     fn start_held_command(&mut self, request: &CommandRequest) -> Result<String, RemoteError> {
-        let command = RunningCommand::log_start(&self.node, request);
+        let command = LoggedCommand::log_start(&self.node, request);
         let line = self.inner.start_held_command(request).inspect_err(|error| command.log_error(error))?;
         let elapsed_ms = command.started.elapsed().as_millis();
         debug!(target: "command", node = self.node, id = command.id, elapsed_ms, stdout_bytes = line.len(), "keeps running");

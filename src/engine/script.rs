@@ -142,7 +142,8 @@ pub fn guard_failure_marker(index: usize) -> String {
     if index == 0 { GUARD_FAILED.to_owned() } else { format!("{GUARD_FAILED} ({index})") }
 }
 
-/// `command` behind the action's guards, its marks removed after a good end.
+/// Returns a script that runs `command` only if all of the action's guards succeed, and removes the action's markers after a successful
+/// exit.
 fn wrap_with_guard_and_markers(action: &HostAction, command: &str) -> String {
     let mut script = String::new();
     for (index, guard) in action.guards.iter().enumerate() {

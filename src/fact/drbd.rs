@@ -27,7 +27,7 @@ pub enum BackingContent {
     Blank,
     /// DRBD's metadata.
     Drbd,
-    /// Something else, in `blkid`'s words: `xfs`, `LVM2_member`, `dos partition table`.
+    /// Another signature, as `blkid` names it: `xfs`, `LVM2_member`, `dos partition table`.
     Other(String),
     /// Not known, because the disk hangs or cannot be read.
     Unreadable,
@@ -393,8 +393,8 @@ mod tests {
         assert_eq!(reported("6.1.0-10-amd64", " 6.1.0-10-amd64 "), None, "the older one is not started");
     }
 
-    /// Runs the probe against a fake DRBD 9. `json` names the fixture for `drbdsetup status --json`; `status` and `dmesg` are the outputs of
-    /// `drbdsetup status` and `dmesg`.
+    /// Runs the probe against a fake DRBD 9. `json` names the fixture for `drbdsetup status --json`; `status` and `dmesg` are the outputs
+    /// of `drbdsetup status` and `dmesg`.
     fn probe_fake_drbd9(json: &str, status: &str, dmesg: &str) -> DrbdFacts {
         let dir = FakeNodeDir::with_files(&[("proc", "version: 9.1.23 (api:2/proto:86-121)\n"), ("status", status), ("dmesg", dmesg)]);
         let fixture = format!("{}/tests/fixtures/drbd/json/{json}.json", env!("CARGO_MANIFEST_DIR"));

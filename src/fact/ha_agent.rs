@@ -90,7 +90,7 @@ impl CorruptionRecord {
 }
 
 impl HaAgentFacts {
-    /// Why the agent reports this node as unhealthy; `None` if the node is healthy or the agent does not run.
+    /// Returns why the HA agent reports this node as unhealthy, or `None` if the node is healthy or the agent does not run.
     pub fn unhealthy_reason(&self) -> Option<UnhealthyReason> {
         (self.healthy == Some(false)).then(|| self.codes.classify(&self.unhealthy_reason))
     }

@@ -226,7 +226,7 @@ impl PromotionObstacle {
         Self { kind: kind.to_owned(), reason: why, volume_problem: None }
     }
 
-    /// Reads `KIND WHY`, and classifies it by the codes that came with it.
+    /// Parses `KIND REASON`, and classifies it by the accompanying status codes. Returns `None` if the line has no space.
     pub fn parse(line: &str, codes: &MessageCodes) -> Option<Self> {
         let (kind, reason) = line.split_once(' ')?;
         Some(Self { volume_problem: (kind == "volume").then(|| codes.classify(reason)), ..Self::new(kind, reason.to_owned()) })
@@ -252,7 +252,7 @@ pub enum WitnessVoteState {
 }
 
 impl HaReport {
-    /// Classifies the message in `why`. Without a message that is [`UnhealthyReason::Other`].
+    /// Classifies the message in `why`. Without a message, returns [`UnhealthyReason::Other`].
     pub fn unhealthy_reason(&self) -> UnhealthyReason {
         self.codes.classify(&self.unhealthy_reason)
     }

@@ -4,11 +4,11 @@
 //! A rule can only report what is defined here, because the `Findings` collector takes a definition instead of an id. `docs/findings.md` is
 //! generated from the catalogue.
 
+pub mod ha_agent;
 pub mod moosefs;
 pub mod node;
 pub mod pair;
 pub mod slow;
-pub mod takeover;
 
 use serde::Serialize;
 
@@ -68,7 +68,7 @@ pub type FindingGroup = (&'static str, &'static [&'static FindingDefinition]);
 /// All finding definitions, grouped by topic.
 pub const GROUPS: &[FindingGroup] = &[
     ("The pair of masters", pair::ALL),
-    ("The takeover", takeover::ALL),
+    ("The takeover", ha_agent::ALL),
     ("MooseFS", moosefs::ALL),
     ("Single nodes and the network", node::ALL),
     ("What makes it slow", slow::ALL),
@@ -105,11 +105,12 @@ mod tests {
         for entry in std::fs::read_dir(dir).unwrap() {
             let path = entry.unwrap().path();
             let name = path.file_name().unwrap().to_str().unwrap();
+            if ["catalogue", "catalogue.rs", "testing.rs"].contains(&name) {
+                continue;
+            }
             if path.is_dir() {
-                if name != "catalogue" {
-                    append_rule_source(&path, text);
-                }
-            } else if !name.ends_with("tests.rs") && name != "testing.rs" {
+                append_rule_source(&path, text);
+            } else {
                 let content = std::fs::read_to_string(&path).unwrap();
                 text.push_str(content.split("#[cfg(test)]").next().unwrap());
             }
@@ -143,7 +144,7 @@ mod tests {
     /// After a restore, the replaced directory is the largest item on the volume that can be deleted.
     #[test]
     fn full_volume_advice_names_directories_left_by_mfsctl() {
-        for entry in [takeover::VOLUME_LOW, takeover::VOLUME_FULL] {
+        for entry in [ha_agent::VOLUME_LOW, ha_agent::VOLUME_FULL] {
             assert!([VOLUME_REPLACED_DIR, VOLUME_STATE_DIR].iter().all(|dir| entry.fix.contains(dir)), "{}", entry.id);
         }
     }
@@ -152,12 +153,12 @@ mod tests {
     /// own.
     #[test]
     fn rules_use_every_definition_and_define_none() {
-        let mut text = String::new();
+        let mut text = std::fs::read_to_string("src/health.rs").unwrap().split("#[cfg(test)]").next().unwrap().to_owned();
         append_rule_source(Path::new("src/health"), &mut text);
         let used: BTreeSet<&str> = text.match_indices("::").filter_map(|(at, _)| leading_constant_name(&text[at + 2..])).collect();
         let mut named = 0;
         for (file, entries) in
-            [("pair", pair::ALL), ("takeover", takeover::ALL), ("moosefs", moosefs::ALL), ("node", node::ALL), ("slow", slow::ALL)]
+            [("pair", pair::ALL), ("ha_agent", ha_agent::ALL), ("moosefs", moosefs::ALL), ("node", node::ALL), ("slow", slow::ALL)]
         {
             let source = std::fs::read_to_string(format!("src/health/catalogue/{file}.rs")).unwrap();
             let names: Vec<&str> = source

@@ -183,7 +183,7 @@ pub struct HaAgentView {
 }
 
 impl HaAgentView {
-    /// Whether an operator has stopped the node.
+    /// Returns whether an operator has stopped the node.
     pub fn is_stopped_by_operator(&self) -> bool {
         self.unhealthy_reason == Some(UnhealthyReason::StoppedByOperator)
     }

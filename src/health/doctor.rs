@@ -9,7 +9,7 @@ mod security;
 
 use std::collections::BTreeMap;
 
-use super::catalogue::{node, pair, takeover};
+use super::catalogue::{ha_agent, node, pair};
 use super::ha_agent::NamedAgentReport;
 use super::ports::PortProbe;
 use super::vip_conflict::VipUsage;
@@ -70,9 +70,9 @@ pub fn evaluate_doctor_rules(context: &DoctorContext) -> Vec<Finding> {
 fn is_duplicate_finding(survey_finding: &Finding, agent_finding: &Finding) -> bool {
     let connection = survey_finding.rule == "drbd-connection" && survey_finding.severity > Severity::Ok;
     let of_drbd = agent_finding.id.is_some_and(|id| id.starts_with("drbd-"));
-    let unreachable = survey_finding.id == Some(node::MASTER_UNREACHABLE.id) && agent_finding.id == Some(takeover::TAKEOVER_UNASKED.id);
+    let unreachable = survey_finding.id == Some(node::MASTER_UNREACHABLE.id) && agent_finding.id == Some(ha_agent::TAKEOVER_UNASKED.id);
     // Only the survey knows how much space the next metadata save needs.
-    let space = survey_finding.id == Some(takeover::VOLUME_FULL.id) && agent_finding.id == Some(takeover::VOLUME_LOW.id);
+    let space = survey_finding.id == Some(ha_agent::VOLUME_FULL.id) && agent_finding.id == Some(ha_agent::VOLUME_LOW.id);
     survey_finding.subject == agent_finding.subject
         && (survey_finding.id == agent_finding.id || (connection && of_drbd) || unreachable || space)
 }

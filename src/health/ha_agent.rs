@@ -3,7 +3,7 @@
 
 use agent_status::{UnhealthyReason, legacy};
 
-use super::catalogue::{FindingDefinition, pair, takeover};
+use super::catalogue::{FindingDefinition, ha_agent, pair};
 use super::rules::failover as rules;
 use super::{CLUSTER, Finding, Findings, Severity, drbd};
 use crate::fact::drbd_status::DrbdConnectionState;
@@ -27,7 +27,7 @@ pub fn evaluate_agent_reports(agent_reports: &[NamedAgentReport]) -> Vec<Finding
                 "make it reachable, or check at its console whether it runs: its state is not known".to_owned(),
             ),
         };
-        findings.add_with_fix(&takeover::TAKEOVER_UNASKED, node, message, "both masters answer", fix);
+        findings.add_with_fix(&ha_agent::TAKEOVER_UNASKED, node, message, "both masters answer", fix);
     }
     for report in &reports {
         check_agent_units(report, &mut findings);
@@ -75,8 +75,8 @@ fn describe_pending_transition(report: &HaReport) -> Option<String> {
 fn check_agent_units(report: &HaReport, findings: &mut Findings) {
     for (unit, state) in [("keepalived", &report.keepalived), ("mfs-ha", &report.worker), ("mfs-ha-agent", &report.agent)] {
         if state != "active" {
-            let fix = takeover::TAKEOVER_UNIT_DOWN.fix_for_node(&report.node).replace("UNIT", unit);
-            findings.add_with_fix(&takeover::TAKEOVER_UNIT_DOWN, &report.node, format!("{unit} is {state}"), "active", fix);
+            let fix = ha_agent::TAKEOVER_UNIT_DOWN.fix_for_node(&report.node).replace("UNIT", unit);
+            findings.add_with_fix(&ha_agent::TAKEOVER_UNIT_DOWN, &report.node, format!("{unit} is {state}"), "active", fix);
         }
     }
 }
@@ -88,17 +88,17 @@ fn check_node_fitness(report: &HaReport, findings: &mut Findings) {
         let message = format!("not healthy: {why}");
         let reason = report.unhealthy_reason();
         if reason == UnhealthyReason::StoppedByOperator {
-            findings.add(&takeover::STOPPED_ON_PURPOSE, &report.node, message, "healthy");
+            findings.add(&ha_agent::STOPPED_ON_PURPOSE, &report.node, message, "healthy");
         } else if reason == UnhealthyReason::Switchover {
-            findings.add(&takeover::TAKEOVER_BUSY, &report.node, "a planned switchover is in progress", "none");
+            findings.add(&ha_agent::TAKEOVER_BUSY, &report.node, "a planned switchover is in progress", "none");
         } else {
             let fix = rules::unhealthy_agent_fix(&report.node, Some(reason));
-            findings.add_with_fix(&takeover::AGENT_UNFIT, &report.node, message, "healthy", fix);
+            findings.add_with_fix(&ha_agent::AGENT_UNFIT, &report.node, message, "healthy", fix);
         }
     }
     if let Some(fault) = &report.fault {
         let message = format!("locked out by a fault for another {}: {}", fault.format_remaining(), fault.reason);
-        findings.add(&takeover::TAKEOVER_FAULT, &report.node, message, "no fault");
+        findings.add(&ha_agent::TAKEOVER_FAULT, &report.node, message, "no fault");
     }
     if let Some(definition) = drbd::explain_connection_state(&DrbdConnectionState::from_drbd_name(&report.connection)).definition {
         let lost_for = report.lost_seconds.map_or_else(String::new, |s| format!(" for {s} s"));
@@ -113,7 +113,7 @@ fn check_node_fitness(report: &HaReport, findings: &mut Findings) {
 /// demotion it only adds a notice.
 fn check_role_consistency(report: &HaReport, findings: &mut Findings) {
     if report.busy {
-        findings.add(&takeover::TAKEOVER_BUSY, &report.node, "a promotion or demotion is in progress", "none");
+        findings.add(&ha_agent::TAKEOVER_BUSY, &report.node, "a promotion or demotion is in progress", "none");
         return;
     }
     let primary = report.role == "Primary";
@@ -152,10 +152,10 @@ fn check_role_consistency(report: &HaReport, findings: &mut Findings) {
 fn check_witness_votes(report: &HaReport, findings: &mut Findings) {
     if report.witness_change_pending {
         let message = "a majority of the old witnesses is needed too";
-        findings.add(&takeover::WITNESSES_CHANGE, &report.node, message, "both masters use the same witnesses");
+        findings.add(&ha_agent::WITNESSES_CHANGE, &report.node, message, "both masters use the same witnesses");
     }
     let Some(votes) = &report.votes else {
-        findings.add(&takeover::VOTES_ASKED, &report.node, "another query to the witnesses is running", "an answer");
+        findings.add(&ha_agent::VOTES_ASKED, &report.node, "another query to the witnesses is running", "an answer");
         return;
     };
     let majority_answered = report.has_majority_where(|v| *v != WitnessVoteState::Silent);
@@ -164,10 +164,10 @@ fn check_witness_votes(report: &HaReport, findings: &mut Findings) {
     if !silent.is_empty() {
         let message = format!("{} of {} witnesses do not answer: {}", silent.len(), votes.len(), silent.join(", "));
         if majority_answered {
-            findings.add(&takeover::WITNESS_SILENT, &report.node, message, "all answer");
+            findings.add(&ha_agent::WITNESS_SILENT, &report.node, message, "all answer");
         } else {
             let message = format!("{message}; without a majority it cannot continue alone");
-            findings.add(&takeover::WITNESS_MAJORITY_LOST, &report.node, message, "a majority answers");
+            findings.add(&ha_agent::WITNESS_MAJORITY_LOST, &report.node, message, "a majority answers");
         }
     }
     // Only the HA script of an earlier mfsctl reports this. A witness that does not answer at all has been reported above.
@@ -176,7 +176,7 @@ fn check_witness_votes(report: &HaReport, findings: &mut Findings) {
     };
     if let Some(reason) = report.new_chunks_unknown_reason.as_ref().filter(|reason| !is_about_silent(reason)) {
         let message = format!("after a crash it could not find out which new chunks exist: {reason}");
-        findings.add(&takeover::NEW_CHUNKS_UNTOLD, &report.node, message, "all chunkservers answer");
+        findings.add(&ha_agent::NEW_CHUNKS_UNTOLD, &report.node, message, "all chunkservers answer");
     }
     if report.holds_votes && !has_majority && majority_answered {
         let others = votes.values().filter_map(|v| match v {
@@ -186,9 +186,9 @@ fn check_witness_votes(report: &HaReport, findings: &mut Findings) {
         let others: std::collections::BTreeSet<String> = others.collect();
         let others = if others.is_empty() { "nobody".to_owned() } else { others.into_iter().collect::<Vec<_>>().join(" and ") };
         let message = format!("it thinks that it holds the votes, but the witnesses name {others}");
-        findings.add(&takeover::VOTES_TAKEN, &report.node, message, "the same holder everywhere");
+        findings.add(&ha_agent::VOTES_TAKEN, &report.node, message, "the same holder everywhere");
     } else if report.holds_votes && report.connection == "Connected" {
-        findings.add(&takeover::VOTES_KEPT, &report.node, "it holds the votes although the peer is connected", "released");
+        findings.add(&ha_agent::VOTES_KEPT, &report.node, "it holds the votes although the peer is connected", "released");
     }
 }
 
@@ -217,7 +217,7 @@ fn check_pair_roles(reports: &[&HaReport], all_answered: bool, findings: &mut Fi
     {
         for (here, there) in [(a, b), (b, a)].into_iter().filter(|(here, there)| here.peer_role != there.role) {
             let message = format!("it sees {} as {}, but that node reports {}", there.node, here.peer_role, there.role);
-            findings.add(&takeover::PEER_VIEW_DIFFERS, &here.node, message, "the same on both");
+            findings.add(&ha_agent::PEER_VIEW_DIFFERS, &here.node, message, "the same on both");
         }
     }
 }
@@ -241,7 +241,7 @@ fn check_pauses(reports: &[&HaReport], findings: &mut Findings) {
             "the takeover is paused on {} only: {} was restarted, or was not reached; it may still take over",
             paused.node, unpaused.node
         );
-        findings.add(&takeover::HOLD_ON_ONE, CLUSTER, message, "on both or on none");
+        findings.add(&ha_agent::HOLD_ON_ONE, CLUSTER, message, "on both or on none");
     }
 }
 
@@ -251,15 +251,15 @@ fn check_requested_roles(reports: &[&HaReport], findings: &mut Findings) {
     let masters = nodes_requesting("master");
     if masters.len() > 1 {
         let message = format!("keepalived has elected {} at the same time", masters.join(" and "));
-        findings.add(&takeover::TWO_WISHES, CLUSTER, message, "one elected master");
+        findings.add(&ha_agent::TWO_WISHES, CLUSTER, message, "one elected master");
     }
     for report in reports.iter().filter(|r| !r.busy && r.unhealthy_reason() != UnhealthyReason::Switchover) {
         let Some(transition) = describe_pending_transition(report) else { continue };
         if report.hold.is_some() {
-            findings.add(&takeover::WISH_AFTER_HOLD, &report.node, format!("when the pause ends: {transition}"), "the requested role");
+            findings.add(&ha_agent::WISH_AFTER_HOLD, &report.node, format!("when the pause ends: {transition}"), "the requested role");
         } else if report.role != "Primary" || report.requested_role != "master" {
             let message = format!("the node does not have the requested role: {transition}");
-            findings.add(&takeover::WISH_DISAGREES, &report.node, message, "the requested role");
+            findings.add(&ha_agent::WISH_DISAGREES, &report.node, message, "the requested role");
         }
     }
 }

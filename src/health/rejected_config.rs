@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use agent_status::ConfigProblem;
 
-use super::catalogue::takeover;
+use super::catalogue::ha_agent;
 use super::{ClusterReport, Findings, Severity};
 use crate::inventory::model::NodeRole;
 
@@ -18,7 +18,7 @@ pub(super) fn check_configuration_accepted(report: &ClusterReport, findings: &mu
         let (name, Some(trial), Some(local)) = (&master.name, &master.facts.ha_agent.trial, &master.local) else { continue };
         let expected = "mfsmaster starts with it, and uses all of it";
         if let Some(reason) = &trial.skipped_reason {
-            findings.add(&takeover::CONFIGURATION_UNTRIED, name, format!("its configuration could not be tried: {reason}"), expected);
+            findings.add(&ha_agent::CONFIGURATION_UNTRIED, name, format!("its configuration could not be tried: {reason}"), expected);
         }
         let peer_accounts = report
             .with_role(NodeRole::Master)
@@ -27,7 +27,7 @@ pub(super) fn check_configuration_accepted(report: &ClusterReport, findings: &mu
         // A missing exports file has a finding of its own.
         for rejection in trial.rejections.iter().filter(|_| !local.exports_missing) {
             let fix = rejected_config_fix(rejection, name, peer_accounts);
-            findings.add_with_fix(&takeover::CONFIGURATION_REFUSED, name, rejection.clone(), expected, fix);
+            findings.add_with_fix(&ha_agent::CONFIGURATION_REFUSED, name, rejection.clone(), expected, fix);
             if master.facts.ha_agent.codes.classify::<ConfigProblem>(rejection) == ConfigProblem::ExportIgnored {
                 findings.cap_last_severity(Severity::Warning);
             }
@@ -56,7 +56,7 @@ pub fn rejected_config_fix(rejection: &str, node: &str, peer_accounts: Option<&E
     if rejection.contains("can't find user with uid") {
         return format!("add the group's number in the inventory's exports (mapall=UID:GID), then {provision}");
     }
-    takeover::CONFIGURATION_REFUSED.fix_for_node(node)
+    ha_agent::CONFIGURATION_REFUSED.fix_for_node(node)
 }
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
 //! The debug log: `tracing` events, written to standard error as one line each, with secrets masked.
 //!
-//! [`init`] switches it on. An event names one of [`TARGETS`] as its target, not its module, so that an operator's filter survives a
-//! change of the code. Every value passes through a [`Scrubber`] first, and is only then shortened and escaped. Record text with `%` or as
-//! `&str`, never with `?`: the rules that find a secret behind a key expect text that is not escaped yet.
+//! [`init_debug_log`] switches it on. An event names one of [`TARGETS`] as its target, not its module, so that an operator's filter
+//! survives a change of the code. Every value passes through a [`Scrubber`] first, and is only then shortened and escaped. Record text with
+//! `%` or as `&str`, never with `?`: the rules that find a secret behind a key expect text that is not escaped yet.
 
 mod scrubber;
 
@@ -30,7 +30,7 @@ const TARGETS: [&str; 8] = ["check", "command", "lock", "mfsctl", "plan", "proto
 
 /// The longest value that is logged whole, in characters.
 const VALUE_LIMIT: usize = 2_000;
-/// The same for events of the level `trace`, which include whole scripts.
+/// The longest value that is logged whole in events of the level `trace`, which include whole scripts.
 const TRACE_VALUE_LIMIT: usize = 16_000;
 
 /// Fields that hold the output of a command on a node, which may quote a configuration file.
@@ -45,7 +45,7 @@ static DROPPED_LINES: Mutex<Option<u64>> = Mutex::new(None);
 ///
 /// # Errors
 /// An input error if the filter is invalid.
-pub fn init(verbosity: u8, filter: Option<&OsStr>) -> Result<()> {
+pub fn init_debug_log(verbosity: u8, filter: Option<&OsStr>) -> Result<()> {
     if let Some(filter) = select_filter(verbosity, filter)? {
         // This fails only if the process has a log already, which then stays.
         let _ = tracing::subscriber::set_global_default(tracing_subscriber::registry().with(filter).with(StderrLayer));
@@ -134,7 +134,7 @@ impl Visit for FieldFormatter<'_> {
     fn record_str(&mut self, field: &Field, value: &str) {
         let name = field.name();
         let masked = if OUTPUT_FIELDS.contains(&name) { self.scrubber.scrub_output(value) } else { self.scrubber.scrub(value) };
-        let value = shorten(&masked, self.limit);
+        let value = truncate_middle(&masked, self.limit);
         if name == "message" {
             self.message = value.escape_debug().to_string();
         } else if !value.is_empty() && value.chars().all(|c| c.is_ascii_graphic() && !"\"\\=".contains(c)) {
@@ -150,7 +150,7 @@ impl Visit for FieldFormatter<'_> {
 }
 
 /// Cuts the middle out of a text that has more than `limit` characters. The end stays, because that is where programs report errors.
-fn shorten(text: &str, limit: usize) -> String {
+fn truncate_middle(text: &str, limit: usize) -> String {
     let (length, half) = (text.chars().count(), limit / 2);
     if length <= limit {
         return text.to_owned();

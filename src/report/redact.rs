@@ -61,7 +61,7 @@ pub fn masker_with_escaped_forms(cluster: &Cluster) -> SecretMasker {
     SecretMasker::from_secrets(cluster.secrets().iter().flat_map(|s| escaped_forms(s.expose())).map(Secret::new).collect())
 }
 
-/// Returns a secret as it is, and as shells, JSON, URLs and keepalived write it.
+/// Returns the forms in which a secret may appear: verbatim, and as shells, JSON, URLs and keepalived write it.
 pub(super) fn escaped_forms(secret: &str) -> Vec<String> {
     let json = serde_json::to_string(secret).unwrap_or_default();
     let encoded: String = secret

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::format::{format_duration, sanitize_line, wrap_paragraph};
 use super::table::{CellTone, TableCell, render_table_within};
-use crate::health::catalogue::takeover::STOPPED_ON_PURPOSE;
+use crate::health::catalogue::ha_agent::STOPPED_ON_PURPOSE;
 use crate::health::{self, ClusterReport, Finding, NodeView, Severity};
 use crate::inventory::model::NodeRole;
 

@@ -149,7 +149,7 @@ impl HostAction {
         }
     }
 
-    /// Whether the action writes the file at this path.
+    /// Returns whether the action writes the file at this path.
     pub fn writes_file(&self, path: &str) -> bool {
         self.file().is_some_and(|file| file.path == path)
     }
@@ -201,7 +201,7 @@ impl HostAction {
         self.command().is_some_and(|run| run.serialized)
     }
 
-    /// Whether its command or one of its guards is a [`node_program::node_program_call`].
+    /// Returns whether the action's command or one of its guards is a [`node_program::node_program_call`].
     pub fn calls_node_program(&self) -> bool {
         self.command().is_some_and(|run| node_program::is_node_program_call(&run.argv))
             || self.guards.iter().any(|g| node_program::is_node_program_call(&g.argv))
@@ -227,7 +227,7 @@ impl HostAction {
         self.with_guard(description, argv, GuardFailurePolicy::Stop)
     }
 
-    /// Whether the action has at least one guard.
+    /// Returns whether the action has at least one guard.
     pub fn is_guarded(&self) -> bool {
         !self.guards.is_empty()
     }

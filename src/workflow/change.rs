@@ -67,7 +67,8 @@ pub fn confirm_plan(operation: &mut Operation, plan: &ClusterPlan, diff: bool, y
     operation.journal_start()
 }
 
-/// Has the operator confirm the job's plan, unless it is empty, and applies it until the hosts have converged or can go no further.
+/// Asks the operator to confirm the job's plan, unless it is empty, and applies it until the hosts have converged or can go no further.
+/// Returns the result of each host.
 pub fn confirm_and_apply(operation: &mut Operation, job: PlaybookJob, diff: bool, yes: bool, prompt: &str) -> Result<HostResults> {
     confirm_and_begin(operation, &job.plan, diff, yes, prompt)?;
     operation.converge(job)

@@ -39,7 +39,8 @@ impl From<FilesError> for Error {
     }
 }
 
-/// Converts the failure of a request to the master. A status that the master returned is attributed to `path`, if one is given.
+/// Converts the failure of a request to the master into the command's error. A status that the master returned is attributed to `path`, if
+/// one is given.
 fn files_error(error: &FilesError, path: Option<&[u8]>) -> Error {
     let subject = path.map_or_else(|| "the master".to_owned(), path::display_path);
     match error {

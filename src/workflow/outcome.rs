@@ -51,7 +51,7 @@ pub fn finish_run(operation: &mut Operation, record: &RunRecord, verify: impl Fn
 
 /// Ends a run that has applied a plan, and reports the result of each host.
 ///
-/// `idle` completes the line "all N hosts are …", which is printed if there was nothing to do.
+/// `idle_state` completes the line "all N hosts are …", which is printed if there was nothing to do.
 pub fn finish_convergence(operation: &mut Operation, results: &HostResults, idle_state: &str) -> Result<()> {
     let record = RunRecord::new(operation.run_result(run::all_succeeded(results)), results);
     finish_run(operation, &record, |operation| {
@@ -80,6 +80,9 @@ fn host_result_rows(cluster: &Cluster, results: &HostResults) -> Vec<(String, St
     cluster.nodes.iter().filter_map(row).collect()
 }
 
+/// Returns the closing message if all hosts finished, and otherwise the error for an interrupted, refused or incomplete run, with hints.
+///
+/// `idle_state` completes the message "all N hosts are …", which is used if there was nothing to do.
 fn evaluate_results(results: &HostResults, operation: &Operation, idle_state: &str) -> Result<Vec<String>> {
     let stopped: Vec<(&str, StopKind)> = results.iter().filter_map(|(node, r)| Some((node.as_str(), r.stopped.as_ref()?.kind))).collect();
     if operation.interrupt.is_requested() {

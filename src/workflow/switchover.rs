@@ -1,4 +1,4 @@
-//! The planned switchover: its direction, preflight checks, confirmation and result. The entry point is [`perform_switchover`]; the move
+//! The planned switchover: its direction, preflight checks, confirmation and result. The entry point is [`run_switchover`]; the move
 //! itself is [`execute_switchover`].
 
 mod execute;
@@ -9,7 +9,7 @@ pub mod verify;
 use std::thread;
 use std::time::{Duration, Instant};
 
-pub use execute::{StopOnDrop, SwitchoverOutcome, perform_switchover, with_gap_measurement};
+pub use execute::{StopOnDrop, SwitchoverOutcome, execute_switchover, with_gap_measurement};
 use remote::{CommandExit, CommandOutput, CommandRequest};
 use serde_json::{Value, json};
 use verify::{RECONNECT_TIMEOUT, SwitchoverStatus, wait_for_checks};
@@ -121,7 +121,7 @@ pub fn run_switchover(context: &CommandContext, request: &SwitchoverRequest) -> 
     let accepted = parse_accepted_checks(&request.accept, ACCEPTABLE_CHECKS)?;
     let cluster = context.load_cluster()?;
     let mut playbook = playbook::load_embedded_playbook("failover")?;
-    playbook.gates.retain(|gate| !request.skipped_checks.contains(gate));
+    playbook.gates.retain(|check| !request.skipped_checks.contains(check));
     let mut operation = Operation::new(context, &cluster)?;
     request.to.as_deref().map_or(Ok(()), |name| require_master(&cluster, "--to", name).map(drop))?;
     let mut snapshot = lock_and_take_snapshot(&mut operation, request.command_name, request.change.dry_run)?;
@@ -155,7 +155,7 @@ pub fn run_switchover(context: &CommandContext, request: &SwitchoverRequest) -> 
     operation.confirm(request.change.yes, &prompt)?;
     operation.journal_start()?;
     operation.fleet.abandon_unreachable(&snapshot.state, |node| !node.has_role(NodeRole::Master));
-    let outcome = perform_switchover(&mut operation, &playbook, direction, &snapshot)?;
+    let outcome = execute_switchover(&mut operation, &playbook, direction, &snapshot)?;
     let record = RunRecord { receipt: outcome.timings.as_ref(), ..RunRecord::new(outcome.status.into(), &outcome.results) };
     finish_run(&mut operation, &record, |operation| Ok(switchover_report(operation, request, direction, &outcome)))
 }

@@ -30,7 +30,7 @@ pub fn user_visible_texts() -> Vec<(PathBuf, usize, String)> {
         if !name.ends_with(".rs") {
             let lines = text.lines().enumerate().filter(|(_, line)| !line.trim_start().starts_with('#'));
             texts.extend(lines.map(|(at, line)| (file.clone(), at + 1, line.to_owned())));
-        } else if !name.ends_with("tests.rs") && !name.ends_with("testing.rs") && !name.contains("/tests/") {
+        } else if !name.ends_with("testing.rs") && !name.contains("/tests/") {
             let product = text.split("#[cfg(test)]\n#[allow").next().unwrap().split("#[cfg(test)]\nmod tests {").next().unwrap();
             let literals = rust.captures_iter(product).filter_map(|c| c.get(1)).filter(|l| l.as_str().contains(' '));
             texts.extend(literals.map(|l| (file.clone(), product[..l.start()].matches('\n').count() + 1, l.as_str().to_owned())));

@@ -34,7 +34,7 @@ impl fmt::Display for TrialOutcome {
     }
 }
 
-/// Who holds the vote of one witness, as `mfs-ha votes` prints it.
+/// The holder of the vote of one witness, as `mfs-ha votes` prints it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum VoteHolder<'a> {
     /// The vote is free.

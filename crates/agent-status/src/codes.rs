@@ -59,7 +59,7 @@ tokens!(FaultKind {
 });
 
 impl FaultKind {
-    /// Whether the fault is the result of a promotion that failed or was refused.
+    /// Returns whether the fault is the result of a promotion that failed or was refused.
     pub fn is_from_promotion(self) -> bool {
         self != Self::Other
     }

@@ -81,7 +81,7 @@ pub fn parse_forced_votes_expiry(line: &str) -> Option<&str> {
     line.strip_suffix(" said by hand")
 }
 
-/// Whether the `new_chunks` message in a report of `4ddd1b8` is about this chunkserver.
+/// Returns whether the `new_chunks` message in a report of `4ddd1b8` is about this chunkserver.
 pub fn mentions_chunkserver(message: &str, chunkserver: Ipv4Addr) -> bool {
     message.contains(&format!(" {chunkserver} "))
 }

@@ -1,6 +1,6 @@
-//! The typed events and causes that the core reports. Callers match on the variants; each `message` is for people only.
+//! The typed events and causes that the core reports. Callers match on the variants; each `message` is for display only.
 
-/// Something that the core has noticed or completed, reported in [`CoreAction::Report`](crate::Action::Tell).
+/// Something that the core has noticed or completed, reported in [`CoreAction::Report`](crate::CoreAction::Report).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum StatusEvent {
     /// A promotion has completed: mfsmaster serves here.

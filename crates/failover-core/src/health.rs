@@ -34,6 +34,8 @@ impl FailoverCore {
         }
     }
 
+    /// Returns the first reason why this node cannot be or become the active master. Returns `None` if there is none, or if failover is
+    /// paused.
     pub fn health_problem(&self) -> Option<HealthProblem> {
         let observed = self.observed;
         let fault = self.runtime.fault.filter(|(until, _)| self.now < *until).map(|(_, reason)| reason);

@@ -97,7 +97,7 @@ impl Lab {
     }
 }
 
-/// A text that is no clock shift, or one that is too large.
+/// The error for a clock shift that is malformed or too large.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} is not a clock shift like +90s, -2m, +1h or -1d")]
 pub struct InvalidClockShift(String);

@@ -103,7 +103,7 @@ impl LabNodeSpec {
     }
 }
 
-/// A name that cannot be used for a lab.
+/// The error for a name that cannot be used for a lab.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{0:?} is not a lab's name (1–32 of a–z, 0–9 and -)")]
 pub struct InvalidLabName(String);

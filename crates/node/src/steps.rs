@@ -151,6 +151,8 @@ fn run_step_with_deadline(
     deadline::supervise_demotion_step(&context.settings, &context.deadline, move || run(step, &supervised))
 }
 
+/// Waits for the lock that `step` needs, and executes the step. Fails if the demotion's deadline has expired, or the node has stopped being
+/// Primary, during that wait.
 fn execute_step_with_lock(step: FailoverStep, context: &StepContext) -> Result<(), StepError> {
     let lock = match step {
         // Restarting keepalived demotes this node, which needs the lock itself.
@@ -172,6 +174,7 @@ fn execute_step_with_lock(step: FailoverStep, context: &StepContext) -> Result<(
     execute_step(step, context)
 }
 
+/// Executes one step. The caller holds the necessary lock.
 fn execute_step(step: FailoverStep, context: &StepContext) -> Result<(), StepError> {
     let result = match step {
         FailoverStep::PromoteDrbd => return replication::try_promote_drbd(context).map(|()| context.log_promotion("primary")),

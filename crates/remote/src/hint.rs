@@ -60,11 +60,11 @@ impl RemoteError {
             }
             Self::Lost { .. } => "it is not known whether the last command took effect; run the same command again".to_owned(),
             // cloud-init makes root's key print this message (`disable_root`).
-            Self::Shell { said, .. } if said.contains("login as the user") => {
+            Self::Shell { output, .. } if output.contains("login as the user") => {
                 "set `ssh.user` in the inventory to the user that it names; mfsctl becomes root there with sudo".to_owned()
             }
             // sshd prints this instead of running a command (session.c, `do_pwchange`). With a terminal, it prompts for a new password.
-            Self::Shell { node, said } if said.contains("Password change required") => {
+            Self::Shell { node, output } if output.contains("Password change required") => {
                 let node = shell::shell_quote(node);
                 format!("`mfsctl ssh {node}` asks for a new password; without the old one, root sets it on the console: `passwd USER`")
             }
@@ -135,7 +135,7 @@ mod tests {
         assert!(full.contains("`ssh.identity`") && !full.contains("ssh-add"), "{full}");
         let away = auth("admin", AuthFailure::AccountRejected, false);
         assert!(away.contains("`journalctl -t sshd ") && !away.contains("ssh-add"), "{away}");
-        let shell = |said: &str| RemoteError::Shell { node: "node1".into(), said: said.into() }.hint().unwrap();
+        let shell = |output: &str| RemoteError::Shell { node: "node1".into(), output: output.into() }.hint().unwrap();
         assert!(shell("Please login as the user \"ubuntu\" rather than the user \"root\".").contains("`ssh.user`"));
         assert!(shell("This account is currently not available.").contains("/etc/passwd"));
         let expired = "WARNING: Your password has expired.; Password change required but no TTY available.";

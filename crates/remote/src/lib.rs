@@ -54,7 +54,7 @@ pub struct CommandRequest {
     pub stdin: Vec<u8>,
     /// The maximum run time. `timeout -k` enforces it on the node, and the local timeout follows a little later.
     pub timeout: Duration,
-    /// How much of it the debug log may show.
+    /// How much of the command the debug log may show.
     pub log_detail: LogDetail,
 }
 
@@ -98,7 +98,7 @@ impl CommandRequest {
         self
     }
 
-    /// Sets how much of it the debug log may show.
+    /// Sets how much of the command the debug log may show.
     pub fn with_log_detail(self, log_detail: LogDetail) -> Self {
         Self { log_detail, ..self }
     }
@@ -106,7 +106,7 @@ impl CommandRequest {
     /// Builds the [`RemoteError::Timeout`] for this request, with the standard output that was received so far.
     fn timeout_error(&self, node: &str, partial_stdout: Vec<u8>) -> RemoteError {
         let (node, command) = (node.to_owned(), shell::shell_join(&self.argv));
-        RemoteError::Timeout { node, command, deadline: self.timeout, partial_stdout: PartialStdout(partial_stdout) }
+        RemoteError::Timeout { node, command, timeout: self.timeout, partial_stdout: PartialStdout(partial_stdout) }
     }
 }
 
@@ -204,15 +204,15 @@ pub enum RemoteError {
     #[error("{node}: {user} may not become root: {reason}")]
     Sudo { node: String, user: String, reason: SudoFailure },
     /// The login shell ended without running the command.
-    #[error("{node}: its login shell does not run commands: {said}")]
-    Shell { node: String, said: String },
+    #[error("{node}: its login shell does not run commands: {output}")]
+    Shell { node: String, output: String },
     /// The command did not end within its timeout. Whether it took effect is unknown.
-    #[error("{node}: not finished within {} s: {command}", .deadline.as_secs())]
+    #[error("{node}: not finished within {} s: {command}", .timeout.as_secs())]
     Timeout {
         node: String,
         /// The command, shortened, no input shown.
         command: String,
-        deadline: Duration,
+        timeout: Duration,
         partial_stdout: PartialStdout,
     },
     /// The connection died in mid-command. Whether it took effect is unknown.

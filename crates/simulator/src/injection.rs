@@ -67,10 +67,10 @@ impl Simulation {
         }
     }
     /// Passes an operator's command to a master's core, unless that machine is off or suspended.
-    fn send_operator_command(&mut self, node: usize, person: OperatorCommand) {
+    fn send_operator_command(&mut self, node: usize, command: OperatorCommand) {
         if self.nodes[node].powered_on && !self.nodes[node].suspended {
-            log_timeline!(self, "person", "{}: {person:?}", MACHINE_NAMES[node]);
-            self.send_to_core(node, CoreEvent::Operator(person));
+            log_timeline!(self, "person", "{}: {command:?}", MACHINE_NAMES[node]);
+            self.send_to_core(node, CoreEvent::Operator(command));
         }
     }
 

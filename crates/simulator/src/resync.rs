@@ -85,9 +85,9 @@ impl Simulation {
             _ => [false, false],
         };
         if refused != [false, false] {
-            let why =
+            let reason =
                 if decision == ResyncDecision::SplitBrain { "split brain" } else { "a Primary would lose its data, or both are Primary" };
-            log_timeline!(self, "DRBD", "refuses the connection: {why}");
+            log_timeline!(self, "DRBD", "refuses the connection: {reason}");
             for (node, refused) in self.nodes.iter_mut().zip(refused) {
                 if refused {
                     node.link = DrbdLinkState::StandAlone;

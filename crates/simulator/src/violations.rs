@@ -111,10 +111,10 @@ impl SimulationOutcome {
 
 impl Simulation {
     /// Records a violation at the current time, unless one of this kind is recorded already.
-    pub fn record_violation(&mut self, kind: ViolationKind, why: &str) {
+    pub fn record_violation(&mut self, kind: ViolationKind, message: &str) {
         if self.outcome.violations.iter().all(|known| known.kind != kind) {
-            log_timeline!(self, "*****", "{why}");
-            self.outcome.violations.push(InvariantViolation { kind, at: self.now, message: why.to_owned() });
+            log_timeline!(self, "*****", "{message}");
+            self.outcome.violations.push(InvariantViolation { kind, at: self.now, message: message.to_owned() });
         }
     }
 
@@ -141,11 +141,11 @@ impl Simulation {
         if !self.is_cluster_healthy() {
             for (node, name) in MACHINE_NAMES.iter().enumerate().take(MASTER_COUNT) {
                 let (observed, core) = (self.observe(node), &self.nodes[node].core);
-                let wrong = core.health_problem().map_or("nothing is wrong", HealthProblem::message);
+                let problem = core.health_problem().map_or("nothing is wrong", HealthProblem::message);
                 log_timeline!(
                     self,
                     name,
-                    "{:?}, {:?}/{:?}, {:?}, keepalived wants {:?}: {wrong}",
+                    "{:?}, {:?}/{:?}, {:?}, keepalived wants {:?}: {problem}",
                     observed.role,
                     observed.disk,
                     observed.peer_disk,

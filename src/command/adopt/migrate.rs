@@ -206,7 +206,7 @@ fn switch_over_when_ready(
         switchover_playbook.gates.retain(|check| *check != PreflightCheck::SameConfiguration);
     }
     let snapshot = wait_for_standby(operation, &switchover_playbook, direction, results)?;
-    switchover::perform_switchover(operation, &switchover_playbook, direction, &snapshot)
+    switchover::execute_switchover(operation, &switchover_playbook, direction, &snapshot)
 }
 
 /// Waits until the preflight checks and the standby's own self-test pass, and returns the last snapshot. On a timeout or an interrupt, ends
@@ -255,7 +255,7 @@ fn run_standby_self_test(operation: &mut Operation, standby: &Node) -> Option<(S
     Some((reason, "correct that on the standby first".to_owned()))
 }
 
-/// Builds the report of an adoption whose master has moved. `stopped` says where the remaining work has stopped.
+/// Builds the report of an adoption whose master has moved. `failures` describes where the remaining work has stopped.
 fn adoption_report(operation: &Operation, record: &RunRecord, failures: &[String]) -> RunReport {
     let (RunRecord { result, hosts, receipt, .. }, seconds) = (*record, operation.elapsed_seconds());
     let document = json!({

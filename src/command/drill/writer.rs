@@ -37,10 +37,11 @@ while :; do
   read -r from _ </proc/uptime
 done
 "#;
-/// Prints the records in a folder, and fails if they cannot be read. An empty folder has lost them: that is no read error.
+/// Shell script that prints the records in a directory, and fails if they cannot be read. An empty directory means lost records, not a read
+/// error.
 const READ_BACK_SCRIPT: &str = r#"names=$(ls -A "$1") || exit
 [ -z "$names" ] || cat "$1/records""#;
-/// Removes the records and their folder.
+/// Shell script that removes the records and their directory.
 const CLEAN_UP: &str = r#"rm -f "$1"/records*; rmdir "$1""#;
 /// Maximum duration of one script. MooseFS clients abandon a request after about 132 s.
 const SCRIPT_TIMEOUT: Duration = Duration::from_secs(200);

@@ -241,6 +241,7 @@ fn check_disks_available(
     refuse_if_chunks_may_return(&describe_unavailable_disks(operation.cluster, &disk_reports, dead), progress)
 }
 
+/// Turns the `reasons` why chunks may be missing only temporarily into a refusal. Succeeds if there are none.
 fn refuse_if_chunks_may_return(reasons: &[String], progress: RepairProgress) -> Result<()> {
     if reasons.is_empty() {
         return Ok(());

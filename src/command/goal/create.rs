@@ -42,6 +42,7 @@ use crate::workflow::operation::Operation;
 ///   mfsctl class create cold 2 --archive EC4+1 --archive-after 30d
 #[derive(Debug, clap::Args)]
 #[command(verbatim_doc_comment)]
+#[allow(rustdoc::broken_intra_doc_links, reason = "help text, not Markdown")]
 pub struct ClassCreateArgs {
     /// Its name
     name: String,

@@ -223,28 +223,28 @@ fn describe_foreign_holds_ended(before: &[NamedAgentReport], operator_name: &str
 /// Runs the command that sets or ends a hold on each of `nodes`, queries the masters again, and ends the run.
 ///
 /// Returns the masters' new reports, and a line for each node on which it failed. The report decides, not the command's exit status: a
-/// node has succeeded if `holds` is true of its report.
+/// node has succeeded if its report satisfies `is_applied`.
 fn apply_hold_command(
     operation: &mut Operation,
     before: &[NamedAgentReport],
     nodes: &BTreeSet<String>,
     argv: &[&str],
     title: &str,
-    holds: impl Fn(&HaReport) -> bool,
+    is_applied: impl Fn(&HaReport) -> bool,
 ) -> Result<(Vec<NamedAgentReport>, Vec<String>)> {
     let request = CommandRequest::new(argv.iter().copied()).with_timeout(Duration::from_secs(20));
-    let mut told = operation.fleet.query_hosts(nodes, |_, transport| {
+    let mut command_results = operation.fleet.query_hosts(nodes, |_, transport| {
         let output = transport.run(&request).map_err(|e| e.to_string())?;
         if output.success() { Ok(()) } else { Err(output.stderr_text().trim().to_owned()) }
     });
     let after = wait_for_settled_reports(operation, before);
     let (mut results, mut failed) = (BTreeMap::new(), Vec::new());
     for (node, reports) in &after {
-        let Some(told) = told.remove(node) else { continue };
+        let Some(command_result) = command_results.remove(node) else { continue };
         let ended = match reports {
-            Ok(report) if holds(report) => Ok(()),
-            Ok(_) => told.and(Err("it did not take effect there".to_owned())),
-            Err(reason) => told.and(Err(reason.to_string())),
+            Ok(report) if is_applied(report) => Ok(()),
+            Ok(_) => command_result.and(Err("it did not take effect there".to_owned())),
+            Err(reason) => command_result.and(Err(reason.to_string())),
         };
         let mut result = HostResult::default();
         match ended {

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 /// Arguments of `init`.
 #[derive(Debug, clap::Args)]
+#[allow(rustdoc::broken_intra_doc_links, reason = "help text, not Markdown")]
 pub struct InventoryInitArgs {
     /// Machines to log in to and look at: [user@]host[:port], as for ssh
     #[arg(value_name = "MACHINE")]

@@ -18,8 +18,8 @@ use crate::report;
 use crate::report::mask::SecretMasker;
 use crate::workflow::new_inventory::{file_exists_error, write_new_inventory};
 
-/// Runs `mfsctl inventory init`: renders a new inventory with fresh secrets, validates it, and writes or prints it. Never overwrites an
-/// existing file.
+/// Runs `mfsctl inventory init`: builds an inventory from flags, an imported file or the named machines, adds fresh secrets, and writes or
+/// prints it. Only an inventory discovered from machines must be complete. Never overwrites an existing file.
 pub fn run_inventory_init(context: &CommandContext, args: &InventoryInitArgs) -> Result<()> {
     let path = &context.global.inventory;
     if path != Path::new(STDIN) && path.exists() {

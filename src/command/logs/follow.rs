@@ -175,7 +175,7 @@ impl NodeLogStream<'_> {
             match stream_result {
                 Ok(StreamOutcome::Stopped) => return,
                 // The command has reached its maximum lifetime. The next one resumes behind the last line.
-                Err(RemoteError::Timeout { deadline, .. }) if deadline == MAX_STREAM_DURATION => {}
+                Err(RemoteError::Timeout { timeout, .. }) if timeout == MAX_STREAM_DURATION => {}
                 Ok(StreamOutcome::Ended(output)) => {
                     let stderr = output.stderr_text();
                     self.send_note(&format!(

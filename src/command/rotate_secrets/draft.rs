@@ -40,7 +40,8 @@ pub struct SecretRotationDraft {
 }
 
 impl SecretGroup {
-    /// Returns whether the secret at `place` is of this group. `tenants` holds the tenants' passwords, which mounts may repeat.
+    /// Returns whether the secret at `location` belongs to this group. `tenant_passwords` holds the passwords of tenants, which
+    /// mounts may repeat.
     fn includes(self, location: &StoredSecret, tenant_passwords: &BTreeSet<&str>) -> bool {
         let password = matches!(location.kind, Some(SecretKind::ExportPassword | SecretKind::TenantPassword));
         match self {

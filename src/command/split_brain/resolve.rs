@@ -376,12 +376,12 @@ impl SplitBrainResolution {
         steps_succeeded: bool,
         stopped: &[String],
     ) -> Result<Vec<String>> {
-        let told = |text: String| operation.masker.mask(format!("{text}\n{}", stopped.join("\n")).trim_end());
+        let with_stop_reasons = |text: String| operation.masker.mask(format!("{text}\n{}", stopped.join("\n")).trim_end());
         let again = "run the same command again: what is done stays done";
         let sides = match observed {
             Ok(sides) => sides,
             Err(error) => {
-                return Err(Error::new(ErrorKind::Unknown, told(format!("the result is not known: {}", error.message())))
+                return Err(Error::new(ErrorKind::Unknown, with_stop_reasons(format!("the result is not known: {}", error.message())))
                     .hint(format!("once both masters can be reached, {again}")));
             }
         };
@@ -391,7 +391,7 @@ impl SplitBrainResolution {
         }
         let error = match operation.interrupt.is_requested() {
             true => Error::new(ErrorKind::Interrupted, "stopped by the operator").hint(again),
-            false => Error::new(ErrorKind::Incomplete, told(format!("not finished: {}", state.description_and_fix().0)))
+            false => Error::new(ErrorKind::Incomplete, with_stop_reasons(format!("not finished: {}", state.description_and_fix().0)))
                 .hint(format!("fix what is shown above, then {again}")),
         };
         let files_not_saved =

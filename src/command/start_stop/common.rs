@@ -75,7 +75,7 @@ pub fn validate_unsafe_flag(selection: &ServiceSelection, unsafe_value: Option<&
 
 /// Records and reports the end of a start, stop or restart. It has succeeded if no host stopped and all `checks` passed.
 ///
-/// `rest` is the hint on how to continue, where the same command would repeat what is done.
+/// `rest` replaces the usual hint to run the command again, for cases where that would repeat finished work.
 pub fn finish_service_command(
     operation: &mut Operation,
     (command, name): (&str, &str),

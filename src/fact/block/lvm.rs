@@ -61,7 +61,8 @@ impl BlockDeviceFacts {
     }
 }
 
-/// Eight columns are a physical volume with its group and a logical volume on it, four a logical volume.
+/// Adds one line of `pvs` or `lvs` output to `blocks`. Eight columns describe a physical volume with its group and a logical volume on it,
+/// and four describe a logical volume. Returns `None` if the line is malformed.
 pub(super) fn add_lvm_line(blocks: &mut BlockDeviceFacts, line: &str) -> Option<()> {
     let fields: Vec<&str> = line.trim().split('|').map(str::trim).collect();
     // For a physical volume outside any group, these fields are empty or 0.

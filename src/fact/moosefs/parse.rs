@@ -209,8 +209,8 @@ fn add_tenant_settings<'a>(mount: &str, lines: &dyn Fn(&str) -> &'a [&'a str], t
     }
 }
 
-/// Parses the tenants' section: the mount point, then `stat` lines, then the exit status. Returns `None` unless the mount answered, which
-/// means status 0, or 1 if some directories are missing.
+/// Parses the tenants' section (mount point, `stat` lines, exit status) into each directory's mode and owner. Returns `None` unless the
+/// status is 0 or 1 (some directories are missing) and `facts.mount_space` has a value for the mount.
 fn parse_tenant_dirs(lines: &[&str], facts: &MooseFsFacts) -> Result<Option<BTreeMap<String, TenantDir>>, FactError> {
     let Some((mount, rest)) = lines.split_first() else { return Ok(None) };
     let mut dirs = BTreeMap::new();

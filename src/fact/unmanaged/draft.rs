@@ -106,7 +106,7 @@ pub fn draft_inventory(machines: &[UnmanagedMachine], name: &str, remarks: &mut 
     note_unknown_lines(remarks, active, moosefs_layout::MASTER_CFG, &unparsed);
     let auth = setting_value(&settings, "AUTH_CODE").unwrap_or_default().to_owned();
     if auth.is_empty() {
-        // Before 3.0.104 a reload of a chunkserver may delete chunks (`capability::SPARING_RELOAD`).
+        // Before 3.0.104 a reload of a chunkserver may delete chunks (`capability::RELOAD_KEEPS_CHUNKS`).
         let advice = "set one in mfschunkserver.cfg of every chunkserver, restart them one after the other, then set it in mfsmaster.cfg and \
                     reload that";
         remarks.add_for_machine(

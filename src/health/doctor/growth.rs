@@ -1,7 +1,7 @@
 //! Predicts when the masters will run out of memory or metadata space if the number of files keeps growing as in recent months. The entry
 //! point is [`check_capacity_forecast`].
 
-use super::super::catalogue::{node, takeover};
+use super::super::catalogue::{ha_agent, node};
 use super::super::{CLUSTER, Findings};
 use super::DoctorContext;
 use crate::health::rules::local::MAX_MASTER_MEMORY_PERCENT;
@@ -33,7 +33,7 @@ pub fn check_capacity_forecast(context: &DoctorContext, findings: &mut Findings)
         let days = (space.free_mib * used).checked_div(stored * growth);
         if let Some(days) = days.filter(|days| *days < WARNING_HORIZON_DAYS) {
             let message = format!("the metadata volume has room for {days} more days: {}", space.describe());
-            findings.add(&takeover::VOLUME_LOW, &view.name, message, expected);
+            findings.add(&ha_agent::VOLUME_LOW, &view.name, message, expected);
         }
     }
     findings.add_ok_if_none(CLUSTER, "memory and metadata volume are large enough for three more months", expected);

@@ -115,7 +115,8 @@ fn check_other_chunkservers_connected(report: &ClusterReport, request: &StopRequ
     CheckResult::fail_if_any("not connected", &disconnected, format!("all {count} others"), "every other chunkserver connected", fix)
 }
 
-/// Checks that no chunk can become unreadable during the stop.
+/// Passes if the estimate `risk` shows that no chunk can have all its copies on the chunkservers to be stopped. `master_report` only
+/// supplies a count for the message.
 fn check_no_chunk_unreadable(master_report: &MasterReport, risk: ChunksAtRisk) -> CheckResult {
     let single = master_report.chunks.all.single_copy;
     let format_bounds = |b: CountBounds| if b.min == b.max { b.max.to_string() } else { format!("{} to {}", b.min, b.max) };

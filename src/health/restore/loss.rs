@@ -26,7 +26,7 @@ impl RestoreLoss {
     }
 }
 
-/// Names a part of the volume that could not be read and may hold the newest changes.
+/// Returns the name of a part of the volume that could not be read and may hold the newest changes.
 pub(super) fn find_unread_changes(sources: &[RestoreSource], evidence: &RestoreEvidence) -> Option<String> {
     let unread_changelog = |source: &RestoreSource| {
         let changelogs = source.contents.as_ref().ok()?.files.iter().filter_map(|file| match (file.kind, &file.content) {
@@ -42,6 +42,7 @@ pub(super) fn find_unread_changes(sources: &[RestoreSource], evidence: &RestoreE
     unread_side.or_else(|| sources.iter().filter(|source| source.kind == RestoreSourceKind::Volume).find_map(unread_changelog))
 }
 
+/// Returns what a restore from `chosen` loses: the known later changes, or an unknown number if it is a backup or has no changelog.
 pub(super) fn compute_restore_loss(
     sources: &[RestoreSource],
     chosen: &RestoreCandidate,
@@ -69,8 +70,10 @@ pub(super) fn compute_restore_loss(
     loss
 }
 
-/// What nobody knows where no master serves: how far the volume went when only a metalogger is left, which hears of a change up to a second
-/// later, or beside it the older volume of a standby that was away; and what a torn end had, when nobody else reaches as far.
+/// Describes why changes after `chosen` may be missing when no master is running, or returns `None` if its end is confirmed.
+///
+/// A metalogger receives a change up to a second late, so the end is unknown if only a metalogger is left, or a metalogger and the older
+/// volume of a standby that was offline. The content of a torn last line is unknown too, unless another source reaches as far.
 pub(super) fn describe_unconfirmed_end(
     sources: &[RestoreSource],
     reach: &[Option<RestoreCandidate>],
@@ -105,8 +108,10 @@ pub(super) fn describe_unconfirmed_end(
     })
 }
 
-/// What is lost though its numbers are taken: another place went on without the last changes of this one, as a master that took over
-/// without them. Its last change is then the later one in time, but not by its number.
+/// Describes changes of another history that the restore would lose although it covers their numbers, or returns `None` if there are none.
+///
+/// This happens if another source continued without the last changes of `base`, as a master does that takes over without them. Its last
+/// change is then later in time but has no higher number.
 pub(super) fn describe_diverged_history(
     sources: &[RestoreSource],
     reach: &[Option<RestoreCandidate>],

@@ -1,6 +1,6 @@
 //! The health rule for corruption of the file system on the metadata volume, [`check_volume_corruption`].
 
-use super::super::catalogue::takeover;
+use super::super::catalogue::ha_agent;
 use super::super::{CLUSTER, ClusterReport, Findings};
 use super::failover::reachable_masters;
 
@@ -19,5 +19,5 @@ pub fn check_volume_corruption(report: &ClusterReport, findings: &mut Findings) 
         None => "a master has recorded".to_owned(),
     };
     let message = format!("the file system on the metadata volume is corrupt; {origin}: {}", record.message);
-    findings.add(&takeover::VOLUME_CORRUPT, CLUSTER, message, expected);
+    findings.add(&ha_agent::VOLUME_CORRUPT, CLUSTER, message, expected);
 }

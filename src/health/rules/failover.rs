@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use agent_status::{FaultKind, UnhealthyReason, VolumeProblem};
 
-use super::super::catalogue::takeover;
+use super::super::catalogue::ha_agent;
 use super::super::node_view::join_obstacle_reasons;
 use super::super::{CLUSTER, ClusterReport, Findings, HaAgentView, NodeView, older_data, rejected_config};
 use crate::fact::drbd_status::{DrbdResource, DrbdResourceRole};
@@ -88,7 +88,7 @@ pub fn check_ha_agents(report: &ClusterReport, findings: &mut Findings) {
         let Some(agent) = &node.agent else { continue };
         let expected = "no fault";
         if let Some(error) = &node.facts.ha_agent.state_error {
-            findings.add(&takeover::STATE_UNREADABLE, &node.name, error, "every state file can be read");
+            findings.add(&ha_agent::STATE_UNREADABLE, &node.name, error, "every state file can be read");
         }
         let stopped = node.local.as_ref().map(|l| l.stopped_units.as_slice()).unwrap_or_default();
         // The results of the standby's readiness check are reported below. If that check no longer runs, a stopped unit is the reason.
@@ -100,7 +100,7 @@ pub fn check_ha_agents(report: &ClusterReport, findings: &mut Findings) {
             };
             let message = format!("not running: {}; {consequence}", stopped.join(", "));
             let fix = format!("`systemctl start {}` there, and find out why it stopped", stopped.join(" "));
-            findings.add_with_fix(&takeover::TAKEOVER_UNIT_DOWN, &node.name, message, "active", fix);
+            findings.add_with_fix(&ha_agent::TAKEOVER_UNIT_DOWN, &node.name, message, "active", fix);
         }
         let message = format!("takeover agent reports: {}", agent.note);
         // Settings that mfsmaster rejects have a rule of their own.
@@ -113,12 +113,12 @@ pub fn check_ha_agents(report: &ClusterReport, findings: &mut Findings) {
         } else if agent.healthy {
             findings.add_ok(&node.name, format!("takeover agent: {}", agent.note), expected);
         } else if agent.is_stopped_by_operator() {
-            findings.add(&takeover::STOPPED_ON_PURPOSE, &node.name, message, expected);
+            findings.add(&ha_agent::STOPPED_ON_PURPOSE, &node.name, message, expected);
         } else if agent.unhealthy_reason == Some(UnhealthyReason::Switchover) {
-            findings.add(&takeover::TAKEOVER_BUSY, &node.name, "a planned switchover is in progress", "none");
+            findings.add(&ha_agent::TAKEOVER_BUSY, &node.name, "a planned switchover is in progress", "none");
         } else {
             findings.add_with_fix(
-                &takeover::AGENT_UNFIT,
+                &ha_agent::AGENT_UNFIT,
                 &node.name,
                 message,
                 expected,
@@ -128,17 +128,17 @@ pub fn check_ha_agents(report: &ClusterReport, findings: &mut Findings) {
     }
 }
 
-/// What to do about a master that its agent calls unhealthy, by the reason it gives; `None` if the agent does not run.
+/// Returns the remedy for a master that its HA agent reports as unhealthy. `reason` is `None` if the agent does not run.
 pub fn unhealthy_agent_fix(node: &str, reason: Option<UnhealthyReason>) -> String {
     match reason {
         // The masters are connected through DRBD, but keepalived has elected this one too.
         Some(UnhealthyReason::Fault(FaultKind::PeerStaysPrimary)) => {
-            format!("keepalived elects both masters: {}", takeover::TWO_WISHES.fix_for_node(node))
+            format!("keepalived elects both masters: {}", ha_agent::TWO_WISHES.fix_for_node(node))
         }
         Some(UnhealthyReason::NoQuorum) => {
-            format!("check its network, and the witnesses: {}", takeover::WITNESS_MAJORITY_LOST.fix_for_node(node))
+            format!("check its network, and the witnesses: {}", ha_agent::WITNESS_MAJORITY_LOST.fix_for_node(node))
         }
-        _ => reason.and_then(older_data::older_data_fix).map_or_else(|| takeover::AGENT_UNFIT.fix_for_node(node), str::to_owned),
+        _ => reason.and_then(older_data::older_data_fix).map_or_else(|| ha_agent::AGENT_UNFIT.fix_for_node(node), str::to_owned),
     }
 }
 
@@ -146,7 +146,7 @@ pub fn unhealthy_agent_fix(node: &str, reason: Option<UnhealthyReason>) -> Strin
 pub fn add_unready_standby_finding(node: &str, obstacles: &[PromotionObstacle], findings: &mut Findings) {
     let message = format!("it could not take over: {}", join_obstacle_reasons(obstacles));
     findings.add_with_fix(
-        &takeover::STANDBY_UNREADY,
+        &ha_agent::STANDBY_UNREADY,
         node,
         message,
         "everything that a promotion needs",
@@ -189,7 +189,7 @@ pub fn unready_standby_fix(node: &str, obstacles: &[PromotionObstacle]) -> Strin
         steps.push(format!("if `dmesg` on {node} shows errors of its disk, replace that (`mfsctl docs replace master disk`)"));
     }
     if obstacles.iter().any(|obstacle| obstacle.kind == "votes") {
-        steps.push(format!("for the witnesses, {}", takeover::WITNESS_MAJORITY_LOST.fix_for_node(node)));
+        steps.push(format!("for the witnesses, {}", ha_agent::WITNESS_MAJORITY_LOST.fix_for_node(node)));
     }
     steps.extend(
         obstacles
@@ -222,11 +222,11 @@ pub fn add_volume_space_finding(findings: &mut Findings, node: &str, space: &Met
         (SpaceState::Ok, _) => return findings.add_ok(node, format!("metadata volume: {usage}"), expected),
         (SpaceState::Low, Some(needed)) => {
             let consequence = format!("mfsmaster needs {needed} MiB to store its metadata at the next full hour, and ends without them");
-            (&takeover::VOLUME_FULL, format!("the metadata volume has too little room: {usage}; {consequence}"))
+            (&ha_agent::VOLUME_FULL, format!("the metadata volume has too little room: {usage}; {consequence}"))
         }
-        (SpaceState::Low, None) => (&takeover::VOLUME_LOW, format!("the metadata volume is nearly full: {usage}")),
+        (SpaceState::Low, None) => (&ha_agent::VOLUME_LOW, format!("the metadata volume is nearly full: {usage}")),
         (SpaceState::Full, _) => {
-            (&takeover::VOLUME_FULL, format!("the metadata volume is FULL: {usage}; soon changes are no longer written"))
+            (&ha_agent::VOLUME_FULL, format!("the metadata volume is FULL: {usage}; soon changes are no longer written"))
         }
     };
     if in_sync {
@@ -255,8 +255,8 @@ pub fn check_failover_not_paused(report: &ClusterReport, findings: &mut Findings
 
 /// Adds the finding for an active pause of failover, with advice that depends on the pause's reason.
 pub fn add_pause_finding(findings: &mut Findings, node: &str, message: String, hold: &TimedSuspension) {
-    let fix = protective_pause_fix(hold).map_or_else(|| takeover::TAKEOVER_HOLD.fix_for_node(node), str::to_owned);
-    findings.add_with_fix(&takeover::TAKEOVER_HOLD, node, message, "no hold", fix);
+    let fix = protective_pause_fix(hold).map_or_else(|| ha_agent::TAKEOVER_HOLD.fix_for_node(node), str::to_owned);
+    findings.add_with_fix(&ha_agent::TAKEOVER_HOLD, node, message, "no hold", fix);
 }
 
 /// Returns advice for a pause that must not simply be released, because the metadata may be half restored or a second master would serve
@@ -288,7 +288,7 @@ pub fn check_witnesses(report: &ClusterReport, findings: &mut Findings) {
     for node in report.nodes.iter().filter(|n| report.inventory.ha.witnesses.contains(&n.name) && is_vote_service_stopped(n)) {
         let message = "its vote service (mfs-witness.socket) does not run";
         let fix = format!("run `mfsctl provision --limit {} --only witnesses`", node.name);
-        findings.add_with_fix(&takeover::WITNESS_SILENT, &node.name, message, "it runs on every witness", fix);
+        findings.add_with_fix(&ha_agent::WITNESS_SILENT, &node.name, message, "it runs on every witness", fix);
     }
     // Witnesses that a standby cannot reach appear among the obstacles to its promotion.
     for node in reachable_masters(report).filter(|n| n.is_primary() == Some(true)) {
@@ -296,11 +296,11 @@ pub fn check_witnesses(report: &ClusterReport, findings: &mut Findings) {
         if answering * 2 <= total && node.facts.ha_agent.majority_in_doubt {
             let message = format!("{answering} of {total} witnesses answered it in time");
             let fix = "look again in two minutes: it asks them again by then";
-            findings.add_with_fix(&takeover::WITNESS_SILENT, &node.name, message, "all answer", fix);
+            findings.add_with_fix(&ha_agent::WITNESS_SILENT, &node.name, message, "all answer", fix);
         } else if answering * 2 <= total {
             let message =
                 format!("{answering} of {total} witnesses answer it, no majority: if it loses its peer now, it freezes and then reboots");
-            findings.add(&takeover::WITNESS_MAJORITY_LOST, &node.name, message, "a majority answers");
+            findings.add(&ha_agent::WITNESS_MAJORITY_LOST, &node.name, message, "a majority answers");
         }
     }
     let expected = "3 or more";
@@ -308,6 +308,6 @@ pub fn check_witnesses(report: &ClusterReport, findings: &mut Findings) {
     if report.witnesses >= 3 {
         findings.add_ok(CLUSTER, message, expected);
     } else {
-        findings.add(&takeover::WITNESSES_FEW, CLUSTER, message, expected);
+        findings.add(&ha_agent::WITNESSES_FEW, CLUSTER, message, expected);
     }
 }

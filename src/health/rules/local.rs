@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 
 use ::moosefs::metadata::estimate_restart_seconds;
 
-use super::super::catalogue::{moosefs, node, pair, takeover};
+use super::super::catalogue::{ha_agent, moosefs, node, pair};
 use super::super::node_view::standby_firewall_obstacle;
 use super::super::{CLUSTER, ClusterReport, Findings, NodeView, Severity, drbd};
 use super::versions;
@@ -129,7 +129,7 @@ fn check_standby_matches_active(report: &ClusterReport, findings: &mut Findings)
     if !problems.is_empty() {
         let message = format!("it could not take over as it should: {}", problems.join("; "));
         let expected = "files, memory and metadata as on the active master";
-        findings.add_with_fix(&takeover::STANDBY_UNREADY, &to.name, message, expected, fixes.join("; "));
+        findings.add_with_fix(&ha_agent::STANDBY_UNREADY, &to.name, message, expected, fixes.join("; "));
     }
 }
 
@@ -240,14 +240,14 @@ fn check_alert_delivery(cluster: &Cluster, master: &NodeView, findings: &mut Fin
     if !notify.is_empty() && sender.exists() && !sender.is_active() {
         let fix = format!("`systemctl start {PATH_UNIT}` there, and find out why it stopped");
         findings.add_with_fix(
-            &takeover::ALERTS_UNSENT,
+            &ha_agent::ALERTS_UNSENT,
             &master.name,
             format!("it sends no alerts: {PATH_UNIT} does not run"),
             expected,
             fix,
         );
     } else if !unsent.is_empty() {
-        findings.add(&takeover::ALERTS_UNSENT, &master.name, format!("it cannot send alerts to {}", unsent.join(", ")), expected);
+        findings.add(&ha_agent::ALERTS_UNSENT, &master.name, format!("it cannot send alerts to {}", unsent.join(", ")), expected);
     }
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use ::moosefs::protocol::ReleaseVersion;
 
-use super::super::catalogue::{FindingDefinition, moosefs, pair, takeover};
+use super::super::catalogue::{FindingDefinition, ha_agent, moosefs, pair};
 use super::super::local::NodeLocalState;
 use super::super::{CLUSTER, ClusterReport, Findings, NodeView, Severity};
 use crate::fact::HostFacts;
@@ -71,7 +71,7 @@ pub fn check_script_versions(report: &ClusterReport, findings: &mut Findings) {
             let journal = report.with_role(NodeRole::Master).next().map_or("NODE", |master| master.name.as_str());
             let fix =
                 format!("use that one, or a newer one; `mfsctl history --from {journal}` shows who ran mfsctl, and on which computer");
-            findings.add_with_fix(&takeover::SCRIPTS_NEWER, &view.name, message, expected, fix);
+            findings.add_with_fix(&ha_agent::SCRIPTS_NEWER, &view.name, message, expected, fix);
             continue;
         }
         if local.old_scripts.is_empty() {
@@ -79,7 +79,7 @@ pub fn check_script_versions(report: &ClusterReport, findings: &mut Findings) {
             continue;
         }
         let message = format!("from another version of mfsctl: {}", local.old_scripts.join(", "));
-        findings.add(&takeover::SCRIPTS_OLD, &view.name, message, expected);
+        findings.add(&ha_agent::SCRIPTS_OLD, &view.name, message, expected);
     }
 }
 

@@ -84,7 +84,7 @@ impl Scrubber {
     }
 }
 
-/// Whether quoting or line wrapping may insert this character into a secret. The search ignores such characters.
+/// Returns whether quoting or line wrapping may insert this character into a secret. The search ignores such characters.
 fn is_separator(character: char) -> bool {
     character.is_whitespace() || matches!(character, '\'' | '"' | '\\')
 }

@@ -57,7 +57,7 @@ pub const STEPS: &[StepDefinition] = &[
 pub struct StopOptions {
     /// Whether mounts that are in use are detached.
     pub lazy: bool,
-    /// The reason for the stop, which is recorded for whoever inspects the cluster later.
+    /// The reason for the stop, which is recorded for an operator who inspects the cluster later.
     #[serde(rename = "why")]
     pub reason: String,
     /// The metadata version that the master reported before the stop.

@@ -38,7 +38,7 @@ pub fn current_mount<'a>(facts: &'a HostFacts, path: &str) -> &'a str {
     facts.mounts.containing_mount(resolve_path(facts, path)).map_or("/", |mount| &mount.target)
 }
 
-/// Whether a data directory is itself a mount point, with something mounted on it.
+/// Returns whether a data directory is itself a mount point, with something mounted on it.
 pub fn is_mount_point(facts: &HostFacts, path: &str) -> bool {
     current_mount(facts, path) == resolve_path(facts, path)
 }
@@ -68,7 +68,7 @@ fn has_lock_file(facts: &HostFacts, path: &str) -> bool {
     facts.moosefs.disks.get(path).is_some_and(|directory| directory.used)
 }
 
-/// Whether mfshdd.cfg was changed and the chunkserver has not read it yet.
+/// Returns whether mfshdd.cfg was changed and the chunkserver has not read it yet.
 fn awaits_first_start(facts: &HostFacts) -> bool {
     facts.pending.contains(&CHUNKSERVER_UNIT.replace(".service", ":reload"))
 }

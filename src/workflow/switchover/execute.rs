@@ -58,8 +58,9 @@ impl SwitchoverOutcome {
     }
 }
 
-/// Runs the switchover playbook while it measures the downtime, undoes a failed attempt, and waits until the result is clear.
-pub fn perform_switchover(
+/// Runs the switchover playbook while measuring the service gap, undoes it if it fails before the point of no return, and observes the
+/// cluster until the outcome is clear.
+pub fn execute_switchover(
     operation: &mut Operation,
     playbook: &Playbook,
     direction: SwitchoverDirection,

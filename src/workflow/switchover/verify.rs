@@ -1,5 +1,5 @@
 //! Determines how a switchover or failover ended, from the state that is observed on the nodes. The entry point is
-//! [`await_switchover_outcome`].
+//! [`await_switchover_result`].
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -116,7 +116,7 @@ pub fn await_switchover_result(
             stall.last_progress = Instant::now();
         }
         let blind = [direction.from, direction.to].iter().all(|n| step::facts_of(&now.state, &n.name).is_none());
-        let missing = now.report.master_report().map(|told| told.chunks.all.missing).filter(|_| !operation.interrupt.is_requested());
+        let missing = now.report.master_report().map(|report| report.chunks.all.missing).filter(|_| !operation.interrupt.is_requested());
         let waited = stall.update_and_elapsed(missing);
         if blind && waited > UNREACHABLE_TIMEOUT {
             return (

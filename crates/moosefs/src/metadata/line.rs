@@ -69,8 +69,8 @@ impl ChangelogLine<'_> {
     /// Returns the part of this line's `text` that is identical in all copies of the same history.
     ///
     /// For most operations that is the whole text. Some changes may be corrected or dropped when mfsmaster is started, on the volume only
-    /// (see `same_change` in the node program). For those it is only the id and the time, or nothing if the correction changes the time as
-    /// well.
+    /// (see `is_same_change` in the node program). For those it is only the id and the time, or nothing if the correction changes the time
+    /// as well.
     pub fn comparable_part<'t>(&self, text: &'t [u8]) -> &'t [u8] {
         let head = text.split_inclusive(|byte| *byte == b'|').next().unwrap_or_default();
         match self.operation {

@@ -48,17 +48,17 @@ impl ProtocolRequest<'_> {
     /// Receives the response to this request, which must have been sent already, and returns its payload. NOPs and notifications are
     /// skipped; any other frame is an error.
     pub fn receive_response<S: ProtocolStream + ?Sized>(&self, stream: &mut S) -> Result<Vec<u8>, ProtocolError> {
-        let wanted = self.command + 1;
+        let expected = self.command + 1;
         for _ in 0..MAX_SKIPPED_FRAMES {
-            let (got, payload) = receive_frame(stream, self.name)?;
-            if got == wanted {
+            let (actual, payload) = receive_frame(stream, self.name)?;
+            if actual == expected {
                 return Ok(payload);
             }
-            if got != NOP && !NOTIFICATIONS.contains(&got) {
-                return Err(ProtocolError::Unexpected { message: self.name, wanted, got });
+            if actual != NOP && !NOTIFICATIONS.contains(&actual) {
+                return Err(ProtocolError::Unexpected { message: self.name, expected, actual });
             }
         }
-        Err(ProtocolError::Unexpected { message: self.name, wanted, got: NOP })
+        Err(ProtocolError::Unexpected { message: self.name, expected, actual: NOP })
     }
 }
 

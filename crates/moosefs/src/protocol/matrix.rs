@@ -26,7 +26,7 @@ pub struct ChunkMatrix {
     /// Copies on disks marked for removal left out.
     pub regular: ChunkHealthSummary,
     /// The counts as `[goal][copies]`, with all copies included.
-    #[serde(rename = "matrix", serialize_with = "cells")]
+    #[serde(rename = "matrix", serialize_with = "serialize_nonzero_cells")]
     pub table: [[u32; TABLE_SIDE]; TABLE_SIDE],
     /// The number of distinct chunkservers that the parts of an erasure-coded chunk need, or 0 without such chunks.
     #[serde(skip)]
@@ -122,7 +122,7 @@ fn count_max_erasure_parts(table: &[[u32; TABLE_SIDE]; TABLE_SIDE], data_parts: 
 }
 
 /// Serializes the nonzero cells of a table, each as `{ "goal": 2, "copies": 1, "chunks": 7 }`.
-fn cells<S: serde::Serializer>(table: &[[u32; TABLE_SIDE]; TABLE_SIDE], serializer: S) -> Result<S::Ok, S::Error> {
+fn serialize_nonzero_cells<S: serde::Serializer>(table: &[[u32; TABLE_SIDE]; TABLE_SIDE], serializer: S) -> Result<S::Ok, S::Error> {
     #[derive(Serialize)]
     struct MatrixCell {
         goal: usize,

@@ -82,7 +82,7 @@ pub fn execute_disk_subcommand(conf: &AlertConfig, args: &[String]) -> Result<()
         args.split_first().filter(|(_, names)| !names.iter().any(|name| name.starts_with('/'))).ok_or(AlertCommandError::Usage)?;
     let result = match DiskJob::ALL.into_iter().find(|job| job.as_str() == job_name).ok_or(AlertCommandError::Usage)? {
         DiskJob::Persist => try_all(names, |name| persist_alert(conf, name)),
-        DiskJob::MarkDone => names.split_first().map_or(Ok(()), |(way, names)| persist_done_markers(conf, way, names)),
+        DiskJob::MarkDone => names.split_first().map_or(Ok(()), |(channel, names)| persist_done_markers(conf, channel, names)),
         DiskJob::Remove => try_all(names, |name| remove_persisted_alert(conf, name)),
         DiskJob::ImportSelfFenceAlerts => try_all(list_entries(&conf.var_dir.join("in")), |file| import_self_fence_alert(conf, &file)),
         DiskJob::Load => load_persisted_alerts(conf),

@@ -13,8 +13,7 @@ use std::time::Duration;
 use moosefs::metadata::sha256_hex_of_reader;
 use rustix::fs::{Advice, fadvise};
 
-use super::saved::{self, copy_directory, current_generation, free_kib, verify_and_report_copy};
-use super::side::{SPARE_KIB, disk_usage_kib};
+use super::saved::{self, SPARE_KIB, copy_directory, current_generation, disk_usage_kib, free_kib, verify_and_report_copy};
 use super::{CommandRefusal, refuse_command};
 use crate::machine::LocalMachine;
 use crate::settings::HaSettings;

@@ -4,18 +4,23 @@
 //! commands print `saved=DIRECTORY`, and `file=SHA256 BYTES NAME` for each file.
 
 use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
+use std::process::Command;
+use std::time::{Duration, SystemTime};
 
 use moosefs::metadata::sha256_hex;
 
 use super::local_state::LocalServiceState;
 use super::report::KeyValueReport;
-use super::side::{SPARE_KIB, disk_usage_kib, list_file_names, read_generation_identifiers};
 use super::{CommandRefusal, refuse_command};
 use crate::settings::HaSettings;
 use crate::start::release;
-use crate::{copies, files, volume_view};
+use crate::{copies, files, subprocess, volume_view};
+
+/// The space that must stay free after a copy is made.
+pub(super) const SPARE_KIB: u64 = 65_536;
 
 /// Returns the directory that holds all saved copies, `split-brain` under `/var/lib/mfs-ha`.
 pub(super) fn copies_directory(settings: &HaSettings) -> PathBuf {
@@ -119,4 +124,39 @@ pub(super) fn report_newest_copy(settings: &HaSettings, parent: &Path) -> Result
     let generation = generation.as_deref().unwrap_or("(unknown)");
     let newest = copies.iter().rev().find_map(|(_, dir)| verify_and_report_copy(dir));
     newest.ok_or_else(|| format!("there is no complete copy of this side's generation {generation}"))
+}
+
+/// Returns DRBD's generation identifiers as `CURRENT:BITMAP:HISTORY1:HISTORY2`, or `None` if `drbdadm get-gi` does not report them.
+pub(super) fn read_generation_identifiers(settings: &HaSettings) -> Option<String> {
+    let output = subprocess::run_with_timeout(Duration::from_secs(5), Command::new("drbdadm").args(["get-gi", &settings.resource])).ok()?;
+    let is_identifier = |word: &&str| word.len() == 16 && word.bytes().all(|byte| byte.is_ascii_hexdigit());
+    output.split_whitespace().find_map(|word| {
+        let identifiers: Vec<&str> = word.split(':').take_while(is_identifier).collect();
+        Some(identifiers.get(..4)?.join(":"))
+    })
+}
+
+/// Returns the sorted names of the regular files in a directory. An incomplete listing is an error, because a copy made from it would lack
+/// files.
+pub(super) fn list_file_names(dir: &Path) -> Result<Vec<String>, String> {
+    let unreadable = |path: &Path, error: io::Error| format!("{} cannot be read: {error}", path.display());
+    let mut names = Vec::new();
+    for entry in fs::read_dir(dir).map_err(|error| unreadable(dir, error))? {
+        let entry = entry.map_err(|error| unreadable(dir, error))?;
+        match fs::metadata(entry.path()) {
+            Ok(metadata) if metadata.is_file() => names.extend(entry.file_name().into_string()),
+            // A running master renames its files.
+            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(unreadable(&entry.path(), error)),
+            _ => {}
+        }
+    }
+    names.sort();
+    Ok(names)
+}
+
+/// Returns the KiB that a file, or a directory with all its content, occupies on disk. A path that cannot be read counts as 0.
+pub(super) fn disk_usage_kib(path: &Path) -> u64 {
+    let Ok(metadata) = fs::symlink_metadata(path) else { return 0 };
+    let inside = metadata.is_dir().then(|| fs::read_dir(path).ok()).flatten();
+    metadata.blocks().div_ceil(2) + inside.into_iter().flatten().flatten().map(|entry| disk_usage_kib(&entry.path())).sum::<u64>()
 }

@@ -1,28 +1,26 @@
 //! `mfs-ha side`: shows this side of a split brain, with its state, its metadata and its newest changes. The entry point is [`run_side`].
 //! Nothing is changed.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read, Seek, SeekFrom, Write};
-use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::time::Duration;
 
 use moosefs::metadata::{MetadataFileKind, MetadataSummary};
 
 use super::local_state::LocalServiceState;
 use super::report::{KeyValueReport, format_yes_no, non_empty_or};
-use super::{CommandResult, print_text, saved, uptime_seconds};
+use super::saved::{self, SPARE_KIB, disk_usage_kib, list_file_names, read_generation_identifiers};
+use super::{CommandResult, print_text, uptime_seconds};
 use crate::machine::LocalMachine;
 use crate::metadata::changes;
 use crate::settings::HaSettings;
 use crate::state_files::StateFiles;
-use crate::{subprocess, volume_view};
+use crate::volume_view;
 
 /// The number of newest changes that are printed. mfsctl compares them with those of the other side.
 const MAX_CHANGES_SHOWN: usize = 20_000;
-/// The space that must stay free after a copy is made.
-pub(super) const SPARE_KIB: u64 = 65_536;
 
 /// Runs `side`, which prints this node's state, its DRBD generations, its metadata files and its newest changes. A volume that cannot be
 /// read is reported as `unread=REASON`, and is no failure.
@@ -57,16 +55,6 @@ pub(super) fn run_side(settings: &HaSettings) -> CommandResult {
     Ok(())
 }
 
-/// Returns DRBD's generation identifiers as `CURRENT:BITMAP:HISTORY1:HISTORY2`, or `None` if `drbdadm get-gi` does not report them.
-pub(super) fn read_generation_identifiers(settings: &HaSettings) -> Option<String> {
-    let output = subprocess::run_with_timeout(Duration::from_secs(5), Command::new("drbdadm").args(["get-gi", &settings.resource])).ok()?;
-    let is_identifier = |word: &&str| word.len() == 16 && word.bytes().all(|byte| byte.is_ascii_hexdigit());
-    output.split_whitespace().find_map(|word| {
-        let identifiers: Vec<&str> = word.split(':').take_while(is_identifier).collect();
-        Some(identifiers.get(..4)?.join(":"))
-    })
-}
-
 /// Returns the last five lines of the kernel log in which DRBD refused a connection. The log is streamed, because it may be larger than
 /// this program's memory limit.
 fn recent_connection_refusals() -> Vec<String> {
@@ -86,31 +74,6 @@ fn is_connection_refusal(line: &str) -> bool {
         ["disk size is too small", "Split-Brain detected", "Unrelated data", "unrelated data", "cram-hmac", "expected AuthChallenge"];
     // A connection that broke during authentication is no refusal. Its line ends with `failed, trying again`.
     line.contains("drbd") && (line.ends_with("Authentication of peer failed") || reasons.iter().any(|reason| line.contains(reason)))
-}
-
-/// Returns the sorted names of the regular files in a directory. An incomplete listing is an error, because a copy made from it would lack
-/// files.
-pub(super) fn list_file_names(dir: &Path) -> Result<Vec<String>, String> {
-    let unreadable = |path: &Path, error: io::Error| format!("{} cannot be read: {error}", path.display());
-    let mut names = Vec::new();
-    for entry in fs::read_dir(dir).map_err(|error| unreadable(dir, error))? {
-        let entry = entry.map_err(|error| unreadable(dir, error))?;
-        match fs::metadata(entry.path()) {
-            Ok(metadata) if metadata.is_file() => names.extend(entry.file_name().into_string()),
-            // A running master renames its files.
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(unreadable(&entry.path(), error)),
-            _ => {}
-        }
-    }
-    names.sort();
-    Ok(names)
-}
-
-/// Returns the KiB that a file, or a directory with all its content, occupies on disk. A path that cannot be read counts as 0.
-pub(super) fn disk_usage_kib(path: &Path) -> u64 {
-    let Ok(metadata) = fs::symlink_metadata(path) else { return 0 };
-    let inside = metadata.is_dir().then(|| fs::read_dir(path).ok()).flatten();
-    metadata.blocks().div_ceil(2) + inside.into_iter().flatten().flatten().map(|entry| disk_usage_kib(&entry.path())).sum::<u64>()
 }
 
 /// Returns the report lines about the directory `data`: its `source`, the space for a copy, and the version and ID of each metadata file.

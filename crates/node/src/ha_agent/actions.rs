@@ -61,7 +61,7 @@ impl HaAgent {
         }
     }
 
-    /// Tells the core before a tick that mfsmaster was stopped on request, so that its exit does not count as a fault.
+    /// Notifies the core before a tick that mfsmaster was stopped on request, so that its exit does not count as a fault.
     fn note_requested_master_stop(&mut self, event: CoreEvent) {
         let now = uptime_ms();
         if event == CoreEvent::Tick && !self.observed.master_running && self.files.active_timer("stopping", now / 1000).is_some() {
@@ -76,6 +76,7 @@ impl HaAgent {
         self.with_monitors(|_, tick, _, _| transitions::report_fault(tick, count, until.saturating_sub(since) / 1000, message));
     }
 
+    /// Executes one action of the core and passes it to the monitors. Witness queries and the persistent state have been handled already.
     fn execute_action(&mut self, action: CoreAction, has_new_fault: bool) {
         let witnesses = self.witnesses;
         // A fault has its own report, and the queries have been sent already.

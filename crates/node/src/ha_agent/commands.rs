@@ -73,7 +73,7 @@ fn print_response((status, message): ControlResponse) -> ExitCode {
 /// Sends `request` to the HA agent and returns its response. Handles the request in this process if no agent is running or the agent hangs.
 ///
 /// An agent that exits meanwhile gets the request again when it is back. A fence request does not wait long for that, because the peer
-/// claims the votes half a second later.
+/// claims the votes half a second later. A reconcile request that exceeds its time limit returns status 1 while the agent continues with it.
 fn submit_request(settings: &HaSettings, request: ControlRequest) -> ControlResponse {
     let (silence_timeout, attempts) = if request == ControlRequest::Fence { (4, 10) } else { (30, 250) };
     let max_seconds = if request == ControlRequest::Reconcile {

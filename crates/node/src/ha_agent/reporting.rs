@@ -1,4 +1,5 @@
-//! What the core says, in the words of the journal, of faults and of alerts. Released versions of mfsctl and of this program still interpret some of them.
+//! Turns the failover core's events into the messages of the journal, of faults and of alerts. Released versions of mfsctl and of this
+//! program still parse some of them. The entry point is [`HaAgent::log_report`].
 
 use agent_status::{FaultKind, UnhealthyReason};
 use failover_core::{DrbdDiskState, DrbdRole, FaultCause, HealthProblem, RequestedRole, StatusEvent};

@@ -14,6 +14,8 @@ use crate::subprocess::try_spawn_thread;
 use crate::{alert, log_message, subprocess};
 
 impl HaAgent {
+    /// Records the cause and reboots this machine at once, without a shutdown. Returns only if self-fencing is disabled or the reboot
+    /// fails; a failed demotion then starts over.
     pub(super) fn self_fence(&mut self, cause: RebootCause) {
         let failed = self.report_details.step_error_message();
         let reason = match cause {

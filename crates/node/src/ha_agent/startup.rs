@@ -76,7 +76,8 @@ pub fn run_daemon(settings: &HaSettings) -> ! {
     }
 }
 
-/// Runs the failover core in this process, in place of the HA agent, until `request` has its response.
+/// Handles `request` by running the failover core in this process, in place of the HA agent. Before it returns the response, it waits
+/// briefly for the state to be saved, for running steps to end and for the witnesses to reply.
 pub fn handle_request_locally(settings: &HaSettings, request: ControlRequest) -> ControlResponse {
     install_exit_on_panic_hook();
     state_files::prepare_run_directory(settings);

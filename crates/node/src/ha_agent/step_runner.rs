@@ -110,6 +110,7 @@ impl HaAgent {
         }
     }
 
+    /// Records the end of a step, logs its error unless that is reported elsewhere, and passes the result to the core.
     pub(super) fn on_step_finished(&mut self, step: FailoverStep, result: Result<(), StepError>) {
         if let Some(index) = self.steps.running.iter().position(|running| *running == step) {
             self.steps.running.remove(index);

@@ -1,4 +1,5 @@
-//! Tells an mfsmaster that works from one that hangs, by its use of the processor, memory and I/O. The entry point is [`ActivityMonitor`].
+//! Distinguishes a busy mfsmaster from a hung one by its use of the processor, memory and I/O. The entry point is
+//! [`ActivityMonitor`].
 //!
 //! Saving or loading gigabytes, or computing something for every inode, can take any time, so no wait for mfsmaster is limited by time
 //! alone. This module touches no disk.

@@ -148,8 +148,9 @@ fn has_stored_locks(path: &Path) -> io::Result<bool> {
     Ok(false)
 }
 
-/// Raises the disconnection time of every session in a metadata file to `earliest`, in place. Any subset of these writes leaves a valid file, and
-/// each start repeats them, so they are not flushed. The file keeps its modification time, by which emergency metadata are judged.
+/// Raises the disconnection time of every session in a metadata file to `earliest`, in place. Any subset of these writes leaves a valid
+/// file, and each start repeats them, so they are not flushed. The file keeps its modification time, by which emergency metadata are
+/// evaluated.
 fn raise_disconnection_times(path: &Path, earliest: u32) -> io::Result<()> {
     let file = fs::OpenOptions::new().read(true).write(true).open(path)?;
     let Some(section) = find_section(&file, b"SESS")? else { return Ok(()) };

@@ -235,7 +235,7 @@ fn prepare_trial_directory(settings: &HaSettings) -> io::Result<()> {
             let _ = std::os::unix::fs::chown(path, Some(user), Some(group));
         }
     }
-    // mfsmaster's user must be able to reach the directory, whoever created its parent.
+    // mfsmaster's user must be able to reach the directory, regardless of who created its parent.
     for dir in [&settings.run_dir, &trial_dir] {
         let mode = fs::metadata(dir)?.permissions().mode();
         fs::set_permissions(dir, PermissionsExt::from_mode(mode | 0o111))?;

@@ -99,7 +99,8 @@ impl StateFiles {
         &self.runtime_before
     }
 
-    /// After a step: what the core has changed of its memory. `fault` is the kind and message of a new one, `restart` the message of a restart.
+    /// Writes the parts of the runtime state that the core has changed while handling an event. `fault_message` is the kind and message of
+    /// a fault that has just been set, and `restart_reason` describes a restart of mfsmaster that has just begun.
     pub fn save_runtime_state(&self, runtime: &RuntimeState, fault_message: Option<&(FaultKind, String)>, restart_reason: &str) {
         let before = &self.runtime_before;
         match (runtime.fault, fault_message) {

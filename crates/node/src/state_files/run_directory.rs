@@ -25,7 +25,7 @@ pub fn prepare_run_directory(settings: &HaSettings) {
     }
 }
 
-/// Tells the HA agent to read the state files again, and returns whether an agent is listening. Never blocks.
+/// Signals the HA agent to read the state files again, and returns whether an agent is listening. Never blocks.
 pub fn wake_agent(settings: &HaSettings) -> bool {
     let nonblocking = rustix::fs::OFlags::NONBLOCK.bits().cast_signed();
     let pipe = OpenOptions::new().write(true).custom_flags(nonblocking).open(settings.run_dir.join("wake"));

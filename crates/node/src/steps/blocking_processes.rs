@@ -43,12 +43,12 @@ pub fn list_open_files(process_dir: &Path) -> impl Iterator<Item = PathBuf> {
     fs::read_dir(process_dir.join("fd")).into_iter().flatten().flatten().filter_map(|file| fs::read_link(file.path()).ok())
 }
 
-/// Whether the process with this directory in /proc has the name of mfsmaster's program.
+/// Returns whether the process with this directory in /proc has the name of mfsmaster's program.
 pub fn is_master(settings: &HaSettings, process: &Path) -> bool {
     files::read_first_line(&process.join("comm")).as_deref() == Some(master_name(settings))
 }
 
-/// The file name of mfsmaster's program, which is also the name of its processes.
+/// Returns the file name of mfsmaster's program, which is also the name of its processes.
 pub fn master_name(settings: &HaSettings) -> &str {
     settings.master_bin.rsplit('/').next().unwrap_or_default()
 }

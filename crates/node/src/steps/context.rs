@@ -63,7 +63,7 @@ impl StepContext {
         }
     }
 
-    /// To the journal; on the way to another role with the time since its beginning.
+    /// Writes `message` to the journal. During a change of role, it appends the time since that change began.
     pub fn log(&self, message: &str) {
         let Some(started_at) = self.role_change_started_at else { return log_message(message) };
         let tenths = uptime_ms().saturating_sub(started_at) / 100;

@@ -87,8 +87,8 @@ fn prefetch_metadata(context: &StepContext) -> Arc<()> {
     guard
 }
 
-/// Starts mfsmaster's unit, which first checks the metadata. A demotion needs this step's lock, so the wait ends as soon as one begins; it then
-/// stops the unit, and the check with it.
+/// Starts mfsmaster's unit, which first checks the metadata. A demotion needs this step's lock, so the wait ends as soon as one begins; it
+/// then stops the unit, and the check with it.
 fn start_master_unit(context: &StepContext) -> Result<(), String> {
     if context.is_cancelled() {
         return Err(CANCELLED_MESSAGE.to_owned());
@@ -120,7 +120,7 @@ fn read_start_refusal(context: &StepContext) -> Option<String> {
 /// Waits until mfsmaster listens. Returns false if it has exited instead.
 ///
 /// # Errors
-/// The start was cancelled, or mfsmaster made no progress for `loading_wait` seconds.
+/// The start was cancelled, or mfsmaster made no progress for `loading_timeout`.
 fn wait_until_loaded(context: &StepContext) -> Result<bool, String> {
     let (stopwatch, mut second_timer, mut activity_timer) = (UptimeStopwatch::start(), UptimeStopwatch::start(), UptimeStopwatch::start());
     let (mut machine, mut activity, idle_timeout) = (context.machine(), None, context.settings.loading_timeout);
@@ -159,15 +159,15 @@ fn prepare_start_retry(context: &StepContext) -> Result<(), String> {
     let (settings, unit) = (Arc::clone(&context.settings), &context.settings.master_unit);
     let mut journalctl = Command::new("journalctl");
     journalctl.args(["-q", "--no-pager", "-o", "cat", "--since=-1min", "-u", unit]);
-    let said = match subprocess::run_cancellable(Duration::from_secs(10), &mut journalctl, || false) {
+    let journal = match subprocess::run_cancellable(Duration::from_secs(10), &mut journalctl, || false) {
         Ok(output) => output,
-        // journalctl begins a complaint about its own arguments with its name.
+        // journalctl begins an error message about its own arguments with its name.
         Err(ProgramError::Failed { output }) if !output.starts_with("journalctl") => output,
-        // One that failed without a word has told nothing of mfsmaster.
+        // If `journalctl` failed without output, the error says nothing about mfsmaster.
         Err(_) => String::new(),
     };
     let (reason, can_retry) =
-        subprocess::run_in_thread_with_timeout(VOLUME_ACCESS_TIMEOUT, move || refused::record_failed_start(&settings, &said))
+        subprocess::run_in_thread_with_timeout(VOLUME_ACCESS_TIMEOUT, move || refused::record_failed_start(&settings, &journal))
             .unwrap_or_default();
     let reason = if reason.is_empty() { format!("see journalctl -u {unit}") } else { reason };
     let reason = format!("mfsmaster stopped while loading the metadata: {reason}");

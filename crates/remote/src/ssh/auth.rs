@@ -139,6 +139,7 @@ impl SshAuthenticator<'_> {
         self.agent_attempts += 1;
     }
 
+    /// Builds the [`RemoteError::Auth`] that lists all attempts, followed by `note` or else by the server's methods.
     fn auth_error(&self, cause: AuthFailure, note: Option<&str>) -> RemoteError {
         let mut tried = if self.tried.is_empty() { "nothing: no key, no agent, no password".to_owned() } else { self.tried.join(", ") };
         tried += &note.map_or_else(|| format!("; the server takes {}", self.methods.join(", ")), |note| format!("; {note}"));

@@ -61,8 +61,9 @@ pub(super) fn parse_root_access_probe(stdout: &str, stderr: &str) -> Result<Opti
     }
 }
 
-/// Why sudo refuses whatever the password. All else counts as a wish for a password: there is more than one sudo,
-/// each with words of its own.
+/// Returns the failure if `stderr` shows that sudo refuses regardless of the password.
+///
+/// Anything else yields `None` and is treated as a request for a password, because each implementation of sudo has its own messages.
 pub(super) fn parse_sudo_refusal(stderr: &str) -> Option<SudoFailure> {
     let contains = |part: &str| stderr.contains(part);
     if stderr.lines().any(|line| line.trim() == NOEXEC_MARKER) {

@@ -176,16 +176,16 @@ impl SshTransport {
     /// Builds the error for a channel that ended before the begin marker, from the last lines that the login shell or sudo printed instead.
     fn shell_failure_error(&self, state: &CommandIo, reported_exit: &CommandExit) -> RemoteError {
         let text = |reader: &OutputReader| String::from_utf8_lossy(&reader.greeting).trim().to_owned();
-        let said = [text(&state.stderr_reader), text(&state.stdout_reader)].into_iter().find(|said| !said.is_empty());
-        let said = said.unwrap_or_else(|| format!("it ended with {reported_exit:?}"));
-        let lines: Vec<&str> = said.lines().collect();
-        let said = lines[lines.len().saturating_sub(3)..].join("; ");
+        let output = [text(&state.stderr_reader), text(&state.stdout_reader)].into_iter().find(|output| !output.is_empty());
+        let output = output.unwrap_or_else(|| format!("it ended with {reported_exit:?}"));
+        let lines: Vec<&str> = output.lines().collect();
+        let output = lines[lines.len().saturating_sub(3)..].join("; ");
         let node = self.link.node.clone();
         match self.root_access {
-            RootAccess::RootLogin => RemoteError::Shell { node, said },
+            RootAccess::RootLogin => RemoteError::Shell { node, output },
             // The shell works, because it has run the sudo probe. The result of that probe may have been valid only temporarily.
             RootAccess::PasswordlessSudo | RootAccess::SudoWithPassword(_) => {
-                RemoteError::Sudo { node, user: self.user.clone(), reason: SudoFailure::Denied(said) }
+                RemoteError::Sudo { node, user: self.user.clone(), reason: SudoFailure::Denied(output) }
             }
         }
     }
@@ -257,7 +257,7 @@ impl SshTransport {
     /// Builds the [`RemoteError::Timeout`] for a command that ran too long, with the standard output that was received so far.
     fn timeout_error(&self, request: &CommandRequest, partial_stdout: Vec<u8>) -> RemoteError {
         let (node, command) = (self.link.node.clone(), abbreviate_command(&request.argv));
-        RemoteError::Timeout { node, command, deadline: request.timeout, partial_stdout: PartialStdout(partial_stdout) }
+        RemoteError::Timeout { node, command, timeout: request.timeout, partial_stdout: PartialStdout(partial_stdout) }
     }
 
     /// Builds the [`RemoteError::Timeout`] for a command that the node did not start within [`COMMAND_START_TIMEOUT`].
@@ -266,7 +266,7 @@ impl SshTransport {
         RemoteError::Timeout {
             node: self.link.node.clone(),
             command,
-            deadline: COMMAND_START_TIMEOUT,
+            timeout: COMMAND_START_TIMEOUT,
             partial_stdout: PartialStdout::default(),
         }
     }

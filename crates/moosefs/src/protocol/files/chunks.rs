@@ -61,7 +61,7 @@ pub struct ChunkCopies {
     /// The position in the file, starting at 0.
     pub index: u32,
     /// The number of positions that the entry covers: 1, or more for a long run of holes.
-    #[serde(skip_serializing_if = "is_one")]
+    #[serde(skip_serializing_if = "is_single_position")]
     #[serde(rename = "places")]
     pub span: u32,
     /// The chunk id, or 0 for a hole.
@@ -71,8 +71,8 @@ pub struct ChunkCopies {
     pub copies: Vec<ChunkCopy>,
 }
 
-/// Returns whether the value is 1, so that serde can omit it.
-fn is_one(places: &u32) -> bool {
+/// Returns whether an entry covers exactly one position, in which case serde omits the count.
+fn is_single_position(places: &u32) -> bool {
     *places == 1
 }
 

@@ -203,6 +203,7 @@ impl LabelParser<'_> {
         is_match
     }
 
+    /// Returns the syntax error for the current position.
     fn syntax_error(&self) -> LabelExpressionError {
         let expression = self.text.to_owned();
         let at = self.text.len() - self.rest.len();
@@ -212,6 +213,7 @@ impl LabelParser<'_> {
         }
     }
 
+    /// Parses alternatives that are separated by `+` or `|`.
     fn parse_sum(&mut self) -> Result<LabelExpression, LabelExpressionError> {
         let mut all = vec![self.parse_product()?];
         while self.accept(b"+|") {
@@ -220,6 +222,7 @@ impl LabelParser<'_> {
         Ok(if all.len() == 1 { all.remove(0) } else { LabelExpression::Or(all) })
     }
 
+    /// Parses a conjunction of factors that are adjacent or separated by `&` or `*`.
     fn parse_product(&mut self) -> Result<LabelExpression, LabelExpressionError> {
         let mut all = vec![self.parse_factor()?];
         while self.accept(b"&*") || self.peek().is_some_and(|token| token.is_ascii_uppercase() || b"[(!~-".contains(&token)) {
@@ -228,6 +231,7 @@ impl LabelParser<'_> {
         Ok(if all.len() == 1 { all.remove(0) } else { LabelExpression::And(all) })
     }
 
+    /// Parses a label, a negation or an expression in brackets.
     fn parse_factor(&mut self) -> Result<LabelExpression, LabelExpressionError> {
         if self.accept(b"!~-") {
             return Ok(LabelExpression::Not(Box::new(self.parse_factor()?)));

@@ -54,14 +54,14 @@ impl ChunkPlacement {
     /// Computes how many copies can be placed on those of `servers` that currently accept copies, using each chunkserver once.
     pub fn fit(&self, mode: LabelMode, servers: &[ChunkserverInfo]) -> PlacementFit {
         let servers: Vec<&ChunkserverInfo> = servers.iter().filter(|s| s.accepts_copies()).collect();
-        let wanted = self.copies();
+        let required = self.copies();
         if let Some(code) = self.erasure_code {
-            let made = if self.can_erasure_code(code, mode, &servers) { wanted } else { 0 };
-            return PlacementFit { required: wanted, matching: made, placed: made };
+            let made = if self.can_erasure_code(code, mode, &servers) { required } else { 0 };
+            return PlacementFit { required, matching: made, placed: made };
         }
-        let cap = |count: usize| u8::try_from(count).unwrap_or(u8::MAX).min(wanted);
+        let cap = |count: usize| u8::try_from(count).unwrap_or(u8::MAX).min(required);
         let fitting = cap(self.assign_copies(&servers).iter().flatten().count());
-        PlacementFit { required: wanted, matching: fitting, placed: if mode == LabelMode::Strict { fitting } else { cap(servers.len()) } }
+        PlacementFit { required, matching: fitting, placed: if mode == LabelMode::Strict { fitting } else { cap(servers.len()) } }
     }
 
     /// Returns the label expressions of the copies for which `servers` has no matching chunkserver. Full and disconnected chunkservers

@@ -24,8 +24,9 @@ struct ChunkCluster {
 
 /// Returns `mfschunkserver.cfg` as `provision` writes it, taken from the snapshot of that step.
 fn provisioned_chunkserver_cfg() -> String {
-    let steps =
-        include_str!("../../../../../src/step/moosefs/snapshots/mfsctl__step__moosefs__chunkserver__tests__the_files_then_nothing.snap");
+    let steps = include_str!(
+        "../../../../../src/step/moosefs/snapshots/mfsctl__step__moosefs__chunkserver__tests__config_files_are_written_once.snap"
+    );
     let lines = steps.lines().skip_while(|l| *l != "- write /etc/mfs/mfschunkserver.cfg").skip(2);
     let text: String = lines.map_while(|l| l.strip_prefix("    | ")).map(|l| format!("{l}\n")).collect();
     assert!(text.contains("\nHDD_CONF_FILENAME = /etc/mfs/mfshdd.cfg\n"), "{text}");
